@@ -220,10 +220,7 @@ impl Feed {
                 first_db = db;
             }
             // MULTI comes behind the first SELECT, as in Redis.
-            if inner.db != Some(db) {
-                encode_command(&[b"SELECT".as_slice(), db.to_string().as_bytes()], &mut scratch);
-                inner.db = Some(db);
-            }
+            inner.select(db, &mut scratch);
             if is_wrapped && i == 0 {
                 encode_command(&[b"MULTI"], &mut scratch);
             }
@@ -249,12 +246,9 @@ impl Feed {
             return Offset(inner.end);
         }
         let start = inner.end;
-        if inner.db != Some(db) {
-            let mut select = Vec::new();
-            encode_command(&[b"SELECT".as_slice(), db.to_string().as_bytes()], &mut select);
-            inner.push(&select);
-            inner.db = Some(db);
-        }
+        let mut select = Vec::new();
+        inner.select(db, &mut select);
+        inner.push(&select);
         inner.push_block(command);
         inner.mark(start, slot, db);
         self.publish(inner);
@@ -422,6 +416,14 @@ impl Inner {
         }
         self.tail.extend_from_slice(bytes);
         self.end += bytes.len() as u64;
+    }
+
+    /// Writes SELECT if the stream is at another database.
+    fn select(&mut self, db: u16, out: &mut Vec<u8>) {
+        if self.db != Some(db) {
+            encode_command(&[b"SELECT".as_slice(), db.to_string().as_bytes()], out);
+            self.db = Some(db);
+        }
     }
 
     fn push_block(&mut self, bytes: Bytes) {

@@ -42,6 +42,8 @@ pub enum Error {
 }
 
 impl Error {
+    pub const CLUSTER_DOWN: Error = Error::text("CLUSTERDOWN The cluster is down");
+
     /// `-ERR` with this text.
     pub fn err(text: &str) -> Error {
         Error::Text(Cow::Owned(format!("ERR {text}")))

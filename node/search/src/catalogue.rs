@@ -210,6 +210,15 @@ impl Catalogue {
         *lock(&self.cursors) = Cursors::default();
         self.change(std::mem::take).all
     }
+    /// All keys are gone. As in RediSearch the indexes go as well, but those of a cluster stay: all its nodes have the same, whatever
+    /// their keys. Returns what [`Catalogue::clear`] does.
+    pub fn on_emptied(&self, is_cluster: bool) -> Arc<[Arc<Index>]> {
+        if !is_cluster {
+            return self.clear();
+        }
+        self.reset();
+        Arc::default()
+    }
     /// Bytes that all indexes take, about.
     pub fn bytes(&self) -> usize {
         self.all().iter().map(|index| index.bytes()).sum()

@@ -197,13 +197,13 @@ impl<S> PendingReply<S> {
         PendingReply { part: Some((all, index)), ..self }
     }
     /// Answers with what `write` writes. A client that went away is not missed.
-    pub fn answer(self, write: impl FnOnce(&mut proto::resp::Reply)) {
+    pub fn answer(self, write: impl FnOnce(&mut Reply)) {
         let Some((all, index)) = &self.part else { return self.post(write) };
         let mut out = Reply::new(self.is_resp3);
         write(&mut out);
         all.put(*index, out.take());
     }
-    fn post(&self, write: impl FnOnce(&mut proto::resp::Reply)) {
+    fn post(&self, write: impl FnOnce(&mut Reply)) {
         let mut out = Reply::new(self.is_resp3);
         write(&mut out);
         self.inbox

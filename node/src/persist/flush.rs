@@ -91,14 +91,6 @@ fn note<E: Env>(shared: &Arc<Shared<E>>, saved: std::io::Result<()>, dirty: u64)
 }
 
 impl<E: Env> Shared<E> {
-    /// Whoever brings other data brings their indexes. In a cluster all nodes have the same, whatever their data.
-    pub(super) fn forget_indexes(&self) {
-        match self.settings().is_cluster {
-            true => self.engine.search.reset(),
-            false => drop(self.engine.search.clear()),
-        }
-    }
-
     /// Removes all data, at once for all clients; it is freed in the background.
     pub fn flush_all(&self) {
         let closed = self.close_gate();
@@ -114,7 +106,8 @@ impl<E: Env> Shared<E> {
     ) -> crate::memory::lazy_free::Garbage {
         let now_ms = self.env.now().wall.0;
         let before = engine::keys::replace::replace(&self.engine.keyspace, next, now_ms, closed);
-        self.forget_indexes();
+        // Whoever brings other data brings their indexes.
+        self.engine.search.on_emptied(self.settings().is_cluster);
         crate::shared::invalidate::invalidate_all(self);
         before.into_iter().map(|table| Box::new(table) as Box<dyn std::any::Any + Send>).collect()
     }

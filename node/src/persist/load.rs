@@ -592,7 +592,7 @@ fn recover_offset<E: Env>(shared: &Arc<Shared<E>>, files: &LogFiles, base: Optio
 /// Empties all databases, and forgets all function libraries and indexes. The global lock is held exclusively.
 pub(super) fn clear<E: Env>(shared: &Shared<E>) {
     shared.engine.scripts.libraries.flush();
-    shared.forget_indexes();
+    shared.engine.search.on_emptied(shared.settings().is_cluster);
     let keyspace = &shared.engine.keyspace;
     for slot in Slot::all() {
         let mut guard = keyspace.lock_wait(slot);

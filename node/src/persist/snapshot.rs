@@ -140,7 +140,9 @@ pub async fn snapshot<E: Env>(
             let read = async { Ok(read_cold(shared, parts).await) };
             file.add_all(active.watch(read).await.map_err(SnapshotError)??);
         }
-        let is_last = file.finish(is_last);
+        if is_last {
+            file.finish();
+        }
         if let Some(delay) = save_delay(shared, file.keys - keys) {
             let slept = async {
                 tokio::time::sleep(delay).await;
@@ -193,7 +195,9 @@ pub fn snapshot_exclusive<E: Env>(
         let is_last = file.fill(&active);
         let blocks = std::mem::take(&mut file.cold).into_iter().map(ColdPart::read);
         file.add_all(blocks.collect::<Result<_, _>>()?);
-        let is_last = file.finish(is_last);
+        if is_last {
+            file.finish();
+        }
         if file.out.len() >= CHUNK_BYTES || is_last {
             file.bytes += file.out.len() as u64;
             write(&file.out).map_err(SnapshotError)?;
@@ -401,17 +405,13 @@ impl File {
 
     /// Adds what is there, and walks a step when nothing is. Returns whether that was all.
     fn fill<E: Env>(&mut self, active: &Active<E>) -> bool {
-        let writer = self.writer.as_mut().expect("a complete file is not filled again");
         let snapshot = &active.snapshot;
         let is_walked = snapshot.is_walked();
         let begun = active.shared.env.now().mono;
         let mut walks = 0;
         while self.out.len() < CHUNK_BYTES {
             match snapshot.next_part() {
-                Some(SnapshotPart::Block(block)) => {
-                    self.keys += block.keys as u64;
-                    writer.records(block.db, &block.records, &mut self.out);
-                }
+                Some(SnapshotPart::Block(block)) => self.add(&block),
                 Some(SnapshotPart::Cold(part)) => {
                     self.cold.push(part);
                     if bytes_of(&self.cold) >= COLD_BYTES {
@@ -439,17 +439,14 @@ impl File {
         is_last && !self.cold.is_empty() || bytes_of(&self.cold) >= COLD_BYTES
     }
     fn add_all(&mut self, blocks: Vec<Block>) {
-        let writer = self.writer.as_mut().expect("a complete file is not filled again");
-        for block in blocks {
-            self.keys += block.keys as u64;
-            writer.records(block.db, &block.records, &mut self.out);
-        }
+        blocks.iter().for_each(|block| self.add(block));
     }
-    /// Ends the file if that `is_last`. Returns the same.
-    fn finish(&mut self, is_last: bool) -> bool {
-        if is_last {
-            self.writer.take().expect("it ends once").finish(&mut self.out);
-        }
-        is_last
+    fn add(&mut self, block: &Block) {
+        self.keys += block.keys as u64;
+        let writer = self.writer.as_mut().expect("nothing is added to a complete file");
+        writer.records(block.db, &block.records, &mut self.out);
+    }
+    fn finish(&mut self) {
+        self.writer.take().expect("it ends once").finish(&mut self.out);
     }
 }

@@ -7,9 +7,10 @@ use crate::env::Env;
 use crate::shared::Shared;
 use crate::shared::connect::connect;
 use crate::worker::host::HostCx;
+use engine::Error;
 use proto::resp::{Value, encode_command};
 use proto::view::{Health, NodeView};
-use proto::{ClusterView, NodeId, Slot, SlotRange};
+use proto::{ClusterView, NodeId, SlotRange};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -22,7 +23,6 @@ const LOOK: Duration = Duration::from_millis(100);
 const SILENCE_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Sets of connections that are kept.
 const IDLE_MAX: usize = 64;
-const DOWN: &str = "CLUSTERDOWN The cluster is down";
 
 /// Connections that no question uses. Each question has such a set for itself, so that none waits behind another.
 #[derive(Default)]
@@ -84,7 +84,7 @@ pub async fn ask_all<E: Env>(shared: &Arc<Shared<E>>, question: &Question) -> Re
 }
 
 async fn ask_once<E: Env>(shared: &Arc<Shared<E>>, question: &Question) -> Result<Vec<Vec<u8>>, Failure> {
-    let down = || Failure::ForNow(DOWN.into());
+    let down = || Failure::ForNow(Error::CLUSTER_DOWN.to_string());
     let view = shared.view.load_full().ok_or_else(down)?;
     if !view.is_ok && shared.settings().engine.cluster_require_full_coverage {
         return Err(down());
@@ -146,7 +146,7 @@ async fn ask_node<E: Env>(
         }
     };
     let [greeting, reply] = answer.replies.as_slice() else {
-        let text = answer.error.unwrap_or_else(|| DOWN.into());
+        let text = answer.error.unwrap_or_else(|| Error::CLUSTER_DOWN.to_string());
         return Err(Failure::ForNow(format!("CLUSTERDOWN {}:{}: {text}", target.host, target.port)));
     };
     if let Value::Error(text) = greeting {
@@ -176,17 +176,31 @@ async fn is_gone<E: Env>(shared: &Shared<E>, id: NodeId) {
     }
 }
 
+/// Whether the parts are about all slots that somebody owns, and each of these is in one part.
 fn is_each_there_once(view: &ClusterView, parts: &[Vec<SlotRange>]) -> bool {
-    let mut seen = vec![false; Slot::COUNT];
-    let mut slots = parts.iter().flatten().flat_map(|range| range.iter());
-    let is_unique = slots.all(|slot| !std::mem::replace(&mut seen[slot.index()], true));
-    is_unique && Slot::all().all(|slot| seen[slot.index()] == view.owner(slot).is_some())
+    let there = joined(parts.iter().flatten());
+    there.is_some() && there == joined(view.nodes.iter().flat_map(|node| &node.slots))
+}
+
+/// The fewest ranges that cover the same slots. `None`: some have a slot in common.
+fn joined<'a>(ranges: impl Iterator<Item = &'a SlotRange>) -> Option<Vec<SlotRange>> {
+    let mut ranges: Vec<SlotRange> = ranges.copied().collect();
+    ranges.sort_unstable();
+    let mut joined: Vec<SlotRange> = Vec::new();
+    for range in ranges {
+        match joined.last_mut() {
+            Some(last) if range.first <= last.last => return None,
+            Some(last) if range.first.index() == last.last.index() + 1 => last.last = range.last,
+            _ => joined.push(range),
+        }
+    }
+    Some(joined)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proto::Epoch;
+    use proto::{Epoch, Slot};
 
     #[test]
     fn each_slot_that_somebody_owns_is_there_once() {

@@ -130,7 +130,7 @@ pub(super) fn put_model(out: &mut Vec<u8>, model: &Model, format: &Encoding<'_>)
 pub(super) fn read_model(input: &mut Input<'_>) -> Result<Model, Stop> {
     let id = input.len()?;
     let (name, version) = (module_name(id), id & ((1 << VERSION_BITS) - 1));
-    let Some(kind) = Kind::MODELS.into_iter().find(|kind| kind.name() == name) else {
+    let Some(kind) = Kind::MODELS.iter().copied().find(|kind| kind.name() == name) else {
         return Err(Stop::Unsupported(format!("a value of module '{name}', which is not supported")));
     };
     if version > version_of(kind) {
@@ -255,6 +255,6 @@ mod tests {
         ] {
             assert_eq!(id_of(kind), id, "{kind:?}");
         }
-        Kind::MODELS.into_iter().for_each(|kind| assert_eq!(module_name(id_of(kind)), kind.name()));
+        Kind::MODELS.iter().for_each(|kind| assert_eq!(module_name(id_of(*kind)), kind.name()));
     }
 }

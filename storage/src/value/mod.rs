@@ -73,16 +73,7 @@ impl Kind {
     ];
 
     /// Those of [`Model`]s.
-    pub const MODELS: [Kind; 8] = [
-        Kind::Bloom,
-        Kind::Cuckoo,
-        Kind::CountMin,
-        Kind::TopK,
-        Kind::TDigest,
-        Kind::Json,
-        Kind::VectorSet,
-        Kind::Suggestions,
-    ];
+    pub const MODELS: &[Kind] = Kind::ALL.split_at(Kind::Bloom as usize).1;
 
     /// The name that TYPE prints.
     pub const fn name(self) -> &'static str {

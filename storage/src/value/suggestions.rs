@@ -180,8 +180,8 @@ fn after(folded: &[u8]) -> Vec<u8> {
     after
 }
 
-/// Changes of a letter that make some beginning of a text of what is wanted, if one is enough. `Err`: after so many bytes it was known that no
-/// text with this beginning is near.
+/// Changes of a letter that make some beginning of a text of what is wanted, if one is enough. `Err`: after so many bytes it was known
+/// that no text with this beginning is near.
 fn distance(wanted: &[char], text: &[u8]) -> Result<u32, usize> {
     let (mut row, mut best): (Vec<u32>, _) = ((0..=wanted.len() as u32).collect(), wanted.len() as u32);
     let text = String::from_utf8_lossy(text);

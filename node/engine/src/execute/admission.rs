@@ -184,7 +184,7 @@ pub fn route(context: &ExecContext, session: &Session, slots: &[Slot], flags: u6
         // The move's target takes them; without a lease it may have been replaced.
         return match context.status.has_lease {
             true => Ok(Route::Here),
-            false => Err(Error::text("CLUSTERDOWN The cluster is down")),
+            false => Err(Error::CLUSTER_DOWN),
         };
     }
     let slot = slots[0];
@@ -196,7 +196,7 @@ pub fn route(context: &ExecContext, session: &Session, slots: &[Slot], flags: u6
     };
     if !view.is_ok && context.settings.cluster_require_full_coverage {
         return match (context.settings.cluster_allow_reads_when_down, is_write) {
-            (false, _) => Err(Error::text("CLUSTERDOWN The cluster is down")),
+            (false, _) => Err(Error::CLUSTER_DOWN),
             (true, true) => {
                 Err(Error::text("CLUSTERDOWN The cluster is down and only accepts read commands"))
             }
@@ -240,7 +240,7 @@ fn route_by_owner(
     let hint = if view.hints.is_empty() { None } else { view.hint(slot) };
     if owner == view.myself {
         if !context.status.has_lease {
-            return Err(Error::text("CLUSTERDOWN The cluster is down"));
+            return Err(Error::CLUSTER_DOWN);
         }
         return Ok(match hint {
             Some(hint) if hint.is_migrating => Route::HereOrAsk(hint.to),
@@ -252,11 +252,7 @@ fn route_by_owner(
         && hint.to == view.myself
         && is_asking
     {
-        return if context.status.has_lease {
-            Ok(Route::Importing)
-        } else {
-            Err(Error::text("CLUSTERDOWN The cluster is down"))
-        };
+        return if context.status.has_lease { Ok(Route::Importing) } else { Err(Error::CLUSTER_DOWN) };
     }
     if view.me().role == Role::Replica(owner) && session.is_readonly && !is_write {
         return Ok(Route::Here);

@@ -214,7 +214,7 @@ fn run_resolved(
     if spec.has(flag::SCATTERED) && context.cluster.is_some() && !session.is_primary_link {
         match session.face {
             Face::Hop if context.status.has_lease => {}
-            Face::Hop => return Err(Error::text("CLUSTERDOWN The cluster is down")),
+            Face::Hop => return Err(Error::CLUSTER_DOWN),
             _ => return run_host(context, session, spec, args, out).map(|(outcome, _)| outcome),
         }
     }

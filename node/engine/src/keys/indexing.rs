@@ -49,15 +49,11 @@ impl Keys<'_> {
         self.effects.indexed = changed;
     }
 
-    /// A database was emptied, or all were: as in RediSearch the indexes go as well. In a cluster only this node has been emptied, and all have
-    /// the same indexes.
+    /// A database was emptied, or all were.
     pub(super) fn drop_indexes(&mut self, db: Option<u16>) {
         if db.is_none_or(|db| db == DB) {
             self.effects.indexed.clear();
-            if self.cluster.is_some() {
-                return self.engine.search.reset();
-            }
-            let indexes = self.engine.search.clear();
+            let indexes = self.engine.search.on_emptied(self.cluster.is_some());
             if !indexes.is_empty() {
                 self.effects.garbage.push(Box::new(indexes));
             }

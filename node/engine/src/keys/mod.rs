@@ -686,7 +686,8 @@ impl<'g> Keys<'g> {
     }
 
     /// Runs `f` on the string at a key, made and filled up with zeros to `len_min` bytes as needed; gives what `f` gives and
-    /// whether the string has grown. `Err` when the key holds another type, or nothing has changed and much would be copied. The caller says [`Keys::changed`].
+    /// whether the string has grown. `Err` when the key holds another type, or much would be copied here: nothing has changed. The
+    /// caller says [`Keys::changed`].
     pub fn update_str<R>(
         &mut self,
         key: &[u8],

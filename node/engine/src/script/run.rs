@@ -782,7 +782,7 @@ impl Run<'_, '_> {
                 let text = error.to_string();
                 return refused(if text.contains("only accepts read") {
                     "ERR Script attempted to execute a write command while the cluster is down and readonly"
-                } else if text == "CLUSTERDOWN The cluster is down" {
+                } else if error == Error::CLUSTER_DOWN {
                     "ERR Script attempted to execute a command while the cluster is down"
                 } else {
                     NOT_LOCAL

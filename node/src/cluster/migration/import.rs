@@ -18,8 +18,8 @@ pub fn sync_slots<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
     let attempt = u32::try_from(number(6)?).map_err(|_| Error::NotInteger)?;
     let tag = Tag { id, epoch_from: Epoch(from), epoch_to: Epoch(to), attempt };
     let shared = cx.shared().clone();
-    let topology = shared.topology.load_full().ok_or(Error::text("CLUSTERDOWN The cluster is down"))?;
-    let view = cx.host.batch_state.view.ok_or(Error::text("CLUSTERDOWN The cluster is down"))?;
+    let topology = shared.topology.load_full().ok_or(Error::CLUSTER_DOWN)?;
+    let view = cx.host.batch_state.view.ok_or(Error::CLUSTER_DOWN)?;
     // The source may have heard of the move first.
     let mv = topology.find_move(id).ok_or(Error::text("TRYAGAIN No such slot migration here yet"))?;
     let epoch = |shard| topology.shard(shard).map(|s| s.epoch.0);

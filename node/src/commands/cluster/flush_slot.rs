@@ -23,7 +23,7 @@ pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         return Err(Error::ReadOnlyReplica);
     }
     if !cx.host.batch_state.status.has_lease {
-        return Err(Error::text("CLUSTERDOWN The cluster is down"));
+        return Err(Error::CLUSTER_DOWN);
     }
     let shared = cx.shared().clone();
     loop {

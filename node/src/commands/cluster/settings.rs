@@ -44,8 +44,8 @@ struct Pending {
     refused: Option<Refusal>,
 }
 
-/// Has the voters decide these settings; `None`: there is to be none of that name. `then` runs on the control thread when this node has taken
-/// them up. `Err`: the text for who has asked.
+/// Has the voters decide these settings; `None`: there is to be none of that name. `then` runs on the control thread when this node has
+/// taken them up. `Err`: the text for who has asked.
 pub fn ask_voters<E: Env>(
     shared: &Arc<Shared<E>>,
     settings: Vec<(String, Option<String>)>,

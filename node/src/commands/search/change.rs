@@ -1,13 +1,13 @@
 //! What changes the indexes of a cluster: the voters decide it, see [`crate::search::definitions`].
 
-use super::{Outcome, error};
+use super::Outcome;
 use crate::commands::cluster::settings::ask_voters;
 use crate::env::Env;
 use crate::search::ask;
 use crate::search::definitions::{changes, decided};
 use crate::worker::host::HostCx;
 use ::search::Catalogue;
-use engine::commands::search::check_user;
+use engine::commands::search::{check_user, error};
 use engine::{Error, HostOutcome};
 use gossip::topology::TEXT_BYTES_MAX;
 use proto::resp::Reply;
@@ -17,7 +17,7 @@ pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     // Nodes that are asked check this for themselves; the voters do not.
     check_user(cx.session.may_read_any_key(cx.spec, cx.args))?;
     let shared = cx.shared().clone();
-    let topology = shared.topology.load_full().ok_or(Error::text("CLUSTERDOWN The cluster is down"))?;
+    let topology = shared.topology.load_full().ok_or(Error::CLUSTER_DOWN)?;
     let (now_ms, before, next) = (shared.env.now().wall.0, decided(&topology), Catalogue::default());
     next.become_defined(&before, 0, now_ms);
     let mut command = cx.args.to_vec();

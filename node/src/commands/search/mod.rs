@@ -15,23 +15,17 @@ use ::search::rows::Rows;
 use ::search::search::{Found, Search};
 use ::search::spelling::Checked;
 use ::search::{Index, Result as SearchResult};
+use engine::commands::search::{UNKNOWN, UNKNOWN_INDEX, error, no_such_index};
 use engine::{Error, HostOutcome};
 use proto::resp::Reply;
 use std::sync::Arc;
 
 type Outcome = Result<HostOutcome, Error>;
 
-fn error(error: ::search::Error) -> Error {
-    Error::Text(error.into_text())
-}
-
 /// The index that the first argument names. `Err`: `missing` says so.
 fn find<E: Env>(cx: &HostCx<E>, missing: impl FnOnce() -> Error) -> Result<Arc<Index>, Error> {
     let now_ms = cx.shared().env.now().wall.0;
     cx.shared().engine.search.find(cx.args[1], now_ms).ok_or_else(missing)
-}
-fn no_such_index<E: Env>(cx: &HostCx<E>) -> Error {
-    Error::Text(format!("{}: no such index", cx.text(1)).into())
 }
 
 /// Has all primaries carry out the client's command, and answers with what `join` makes of their parts.
@@ -58,7 +52,7 @@ fn scatter<E: Env>(
 
 fn run_search<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let search = Search::parse(&cx.args[2..], cx.shared().engine.search.defaults()).map_err(error)?;
-    find(cx, || no_such_index(cx))?;
+    find(cx, || no_such_index(cx.args[1]))?;
     scatter(cx, move |parts, out| {
         let found = parts.iter().map(|part| Found::read(part)).collect::<SearchResult<_>>()?;
         search.reply(&search.join(found), out);
@@ -68,7 +62,7 @@ fn run_search<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 
 fn aggregate<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let aggregate = Aggregate::parse(&cx.args[2..], cx.shared().engine.search.defaults()).map_err(error)?;
-    let (index, shared) = (find(cx, || no_such_index(cx))?, cx.shared().clone());
+    let (index, shared) = (find(cx, || no_such_index(cx.args[1]))?, cx.shared().clone());
     scatter(cx, move |parts, out| {
         let now_ms = shared.env.now().wall.0;
         let rows = aggregate.join(&aggregate.begin(&index, now_ms)?, parts)?;
@@ -81,7 +75,7 @@ fn aggregate<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 }
 
 fn tag_values<E: Env>(cx: &mut HostCx<E>) -> Outcome {
-    find(cx, || Error::text("Unknown Index name"))?;
+    find(cx, || UNKNOWN_INDEX)?;
     scatter(cx, |parts, out| {
         let tags = join_lists(parts)?;
         out.set(tags.len());
@@ -91,7 +85,7 @@ fn tag_values<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 }
 
 fn check_spelling<E: Env>(cx: &mut HostCx<E>) -> Outcome {
-    find(cx, || Error::text("Unknown Index name"))?;
+    find(cx, || UNKNOWN_INDEX)?;
     scatter(cx, |parts, out| {
         Checked::join(parts)?.reply(out);
         Ok(())
@@ -99,7 +93,7 @@ fn check_spelling<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 }
 
 fn describe<E: Env>(cx: &mut HostCx<E>) -> Outcome {
-    let index = find(cx, || Error::text("Unknown index name"))?;
+    let index = find(cx, || UNKNOWN)?;
     let shared = cx.shared().clone();
     scatter(cx, move |parts, out| {
         info::reply(&shared.engine.search, &index, &Sums::join(parts)?, out);

@@ -1,7 +1,7 @@
 //! Which indexes there are: FT.CREATE, FT.ALTER, FT.DROPINDEX, FT.INFO, FT._LIST, FT.ALIAS* and FT.CONFIG.
 
 use super::part::{Part, check_alone};
-use super::{BASE, CHANGE, INDEX, SCATTERED, UNKNOWN, check, error, find};
+use super::{BASE, CHANGE, INDEX, SCATTERED, UNKNOWN, UNKNOWN_INDEX, check, check_change, error, find};
 use crate::Error;
 use crate::execute::command_context::Cx;
 use crate::keys::indexing::DB;
@@ -22,8 +22,7 @@ pub const CREATE: Command = Command {
     ..CHANGE
 };
 fn create(cx: &mut Cx) -> Result<(), Error> {
-    check_alone(cx)?;
-    check(cx)?;
+    check_change(cx)?;
     if cx.keys.db != DB {
         return Err(Error::text("Cannot create index on db != 0"));
     }
@@ -54,8 +53,7 @@ pub const ALTER: Command = Command {
         Arg::string("field").multiple(),
     ],
     run: Handler::Keys(|cx| {
-        check_alone(cx)?;
-        check(cx)?;
+        check_change(cx)?;
         cx.keys.engine.search.alter(&cx.args[1..], cx.keys.now_ms).map_err(error)?;
         changed(cx)
     }),
@@ -75,7 +73,7 @@ fn drop_index(cx: &mut Cx) -> Result<(), Error> {
     check_alone(cx)?;
     let part = if cx.keys.is_hop { Part::begin(cx)? } else { None };
     let name = cx.args[1];
-    let index = find(cx, name, || Error::text("Unknown Index name"))?;
+    let index = find(cx, name, || UNKNOWN_INDEX)?;
     if cx.is_word(2, "DD") {
         cx.keys.fill(&index)?;
         let db = std::mem::replace(&mut cx.keys.db, DB);
@@ -146,8 +144,7 @@ pub const ALIASUPDATE: Command = Command {
     ..ALIASADD
 };
 fn add_alias(cx: &mut Cx, may_replace: bool) -> Result<(), Error> {
-    check_alone(cx)?;
-    check(cx)?;
+    check_change(cx)?;
     cx.keys.engine.search.add_alias(cx.args[1], cx.args[2], may_replace).map_err(error)?;
     changed(cx)
 }
@@ -157,8 +154,7 @@ pub const ALIASDEL: Command = Command {
     arity: 2,
     args: &[ALIAS],
     run: Handler::Keys(|cx| {
-        check_alone(cx)?;
-        check(cx)?;
+        check_change(cx)?;
         cx.keys.engine.search.remove_alias(cx.args[1]).map_err(error)?;
         changed(cx)
     }),

@@ -27,7 +27,7 @@ const CHANGE: Command =
 const INDEX: Arg = Arg::string("index");
 const QUERY: Arg = Arg::string("query");
 
-fn error(error: search::Error) -> Error {
+pub fn error(error: search::Error) -> Error {
     Error::Text(error.into_text())
 }
 
@@ -41,6 +41,12 @@ pub fn check_user(may_read_any: bool) -> Result<(), Error> {
     if may_read_any { Ok(()) } else { Err(REFUSED) }
 }
 
+/// The same for those that change which indexes there are.
+fn check_change(cx: &Cx) -> Result<(), Error> {
+    part::check_alone(cx)?;
+    check(cx)
+}
+
 /// An index whose name is an argument, with all that was written before.
 fn find(cx: &mut Cx, name: &[u8], missing: impl Fn() -> Error) -> Result<Arc<Index>, Error> {
     check(cx)?;
@@ -49,10 +55,12 @@ fn find(cx: &mut Cx, name: &[u8], missing: impl Fn() -> Error) -> Result<Arc<Ind
     Ok(index)
 }
 
-fn no_such_index(name: &[u8]) -> Error {
+pub fn no_such_index(name: &[u8]) -> Error {
     Error::Text(format!("{}: no such index", String::from_utf8_lossy(name)).into())
 }
-const UNKNOWN: Error = Error::text("Unknown index name");
+pub const UNKNOWN: Error = Error::text("Unknown index name");
+/// So others of RediSearch's commands write it.
+pub const UNKNOWN_INDEX: Error = Error::text("Unknown Index name");
 
 #[cfg(test)]
 mod tests;

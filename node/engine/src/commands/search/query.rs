@@ -2,7 +2,7 @@
 
 use super::documents::KeyDocuments;
 use super::part::Part;
-use super::{BASE, INDEX, QUERY, SCATTERED, check, error, find, no_such_index};
+use super::{BASE, INDEX, QUERY, SCATTERED, UNKNOWN_INDEX, check, error, find, no_such_index};
 use crate::execute::command_context::Cx;
 use crate::spec::{Arg, Command, Handler};
 use crate::text::number::{parse_u64, parse_within};
@@ -233,7 +233,7 @@ pub const TAGVALS: Command = Command {
 fn tagvals(cx: &mut Cx) -> Result<(), Error> {
     let part = Part::begin(cx)?;
     let name = cx.args[1];
-    let index = find(cx, name, || Error::text("Unknown Index name"))?;
+    let index = find(cx, name, || UNKNOWN_INDEX)?;
     let schema = index.schema();
     let field = schema.field(cx.args[2]).ok_or(Error::text("No such field"))?;
     if !matches!(field.kind, Kind::Tag { .. }) {

@@ -1,9 +1,8 @@
-//! Suggestions for who has typed the beginning of a word: FT.SUGADD, FT.SUGGET, FT.SUGDEL and FT.SUGLEN. They are a value of a key, and in a
-//! cluster where its slot is.
+//! Suggestions for who has typed the beginning of a word: FT.SUGADD, FT.SUGGET, FT.SUGDEL and FT.SUGLEN. They are a value of a key, and
+//! in a cluster where its slot is.
 
 use super::BASE as SEARCH;
 use crate::Error;
-use crate::commands::collection::wrong_arity;
 use crate::execute::command_context::Cx;
 use crate::spec::{Arg, Command, Handler, KeySpec, flag, key};
 use crate::text::number::{parse_f64, parse_i64};
@@ -193,9 +192,6 @@ pub const SUGLEN: Command = Command {
     arity: 2,
     args: &[KEY],
     run: Handler::Keys(|cx| {
-        if cx.args.len() != 2 {
-            return Err(wrong_arity(cx));
-        }
         let count = cx.keys.read_as::<Suggestions>(cx.args[1])?.map_or(0, Suggestions::items);
         cx.out.int(count as i64);
         Ok(())
@@ -235,6 +231,7 @@ mod tests {
             ("FT.SUGADD s x 1 foo", "Unknown argument `foo`"),
             ("FT.SUGGET s h MAX 0", "MAX: Value is outside acceptable bounds"),
             ("FT.SUGGET s h foo", "Unrecognized argument: foo"),
+            ("FT.SUGLEN s s", "ERR wrong number of arguments for 'ft.suglen' command"),
         ] {
             assert_eq!(r.run(command), format!("-{error}\r\n"));
         }

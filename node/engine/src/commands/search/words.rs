@@ -1,7 +1,9 @@
 //! Words beside documents: FT.SYNUPDATE, FT.SYNDUMP, FT.DICTADD, FT.DICTDEL, FT.DICTDUMP and FT.SPELLCHECK.
 
 use super::part::{Part, check_alone};
-use super::{BASE, CHANGE, INDEX, QUERY, SCATTERED, UNKNOWN, check, error, find};
+use super::{
+    BASE, CHANGE, INDEX, QUERY, SCATTERED, UNKNOWN, UNKNOWN_INDEX, check, check_change, error, find,
+};
 use crate::Error;
 use crate::execute::command_context::Cx;
 use crate::spec::{Arg, Command, Handler};
@@ -58,8 +60,7 @@ pub const DICTADD: Command = Command {
     arity: -3,
     args: &[DICTIONARY, WORD],
     run: Handler::Keys(|cx| {
-        check_alone(cx)?;
-        check(cx)?;
+        check_change(cx)?;
         let added = cx.keys.engine.search.add_words(cx.args[1], &cx.args[2..]);
         answer_count(cx, added)
     }),
@@ -69,8 +70,7 @@ pub const DICTDEL: Command = Command {
     name: "ft.dictdel",
     summary: "Removes words from a dictionary.",
     run: Handler::Keys(|cx| {
-        check_alone(cx)?;
-        check(cx)?;
+        check_change(cx)?;
         let removed = cx.keys.engine.search.remove_words(cx.args[1], &cx.args[2..]);
         answer_count(cx, removed)
     }),
@@ -107,7 +107,7 @@ pub const SPELLCHECK: Command = Command {
     run: Handler::Keys(|cx| {
         let part = Part::begin(cx)?;
         let name = cx.args[1];
-        let index = find(cx, name, || Error::text("Unknown Index name"))?;
+        let index = find(cx, name, || UNKNOWN_INDEX)?;
         cx.keys.fill(&index)?;
         let checked = Checked::of(&cx.keys.engine.search, &index, &cx.args[2..]).map_err(error)?;
         if let Some(part) = part {
