@@ -6,7 +6,7 @@
 //!
 //! Invariant: a command that answers with an error has changed nothing that is not in the feed.
 //! Invariant: there are no globals; two engines live in one process.
-//! Invariant: no unsafe code but [`script`]'s small part that speaks to Lua.
+//! Invariant: no unsafe code but [`script`]'s small part that speaks to Lua, and one call that locks reserved slots.
 
 #![deny(unsafe_code)]
 

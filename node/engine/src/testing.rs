@@ -55,6 +55,7 @@ impl Mailbox for Letters {
 #[derive(Default)]
 struct NoHost {
     published: Vec<String>,
+    on_reserved: Option<Box<dyn FnOnce()>>,
 }
 
 impl Host for NoHost {
@@ -66,6 +67,9 @@ impl Host for NoHost {
         _out: &mut Reply,
     ) -> Result<HostOutcome, Error> {
         panic!("{} needs a node", spec.full_name)
+    }
+    fn has_reserved(&mut self) {
+        self.on_reserved.take().into_iter().for_each(|then| then());
     }
     fn dispose(&mut self, garbage: Vec<Box<dyn Any + Send>>) {
         drop(garbage);
@@ -112,7 +116,8 @@ impl Runner {
         let feed = Arc::new(Recorder::default());
         let table = Table::new(crate::commands::all());
         let letters = Arc::new(Letters::default());
-        let local = Local::new(42, letters.clone());
+        let mut local = Local::new(42, letters.clone());
+        local.reserves_keys = std::env::var_os("SHOAL_TEST_LONG").is_some();
         let stats = Stats::new(table.len());
         Runner {
             engine: Engine {
@@ -158,6 +163,19 @@ impl Runner {
         let mut session = std::mem::replace(&mut self.session, Session::new(0));
         let reply = self.run_as(&mut session, line);
         self.session = session;
+        reply
+    }
+
+    /// Runs a line as a long command. Once that has reserved its keys, `meanwhile` gets another client of the same keys.
+    pub fn run_long(&mut self, line: &str, meanwhile: impl FnOnce(&mut Runner) + 'static) -> String {
+        let mut other = Runner::hot();
+        other.local.reserves_keys = false;
+        other.engine.keyspace = self.engine.keyspace.clone();
+        self.local.reserves_keys = true;
+        self.host.on_reserved = Some(Box::new(move || meanwhile(&mut other)));
+        let reply = self.run(line);
+        self.local.reserves_keys = false;
+        assert!(self.host.on_reserved.is_none(), "{line} has reserved nothing");
         reply
     }
 

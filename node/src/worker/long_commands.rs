@@ -7,6 +7,8 @@
 //! as for any reply that another thread makes. The side thread steps back behind the worker where both share a core, but
 //! not so far that it starves: it may hold what the worker's clients wait for.
 //!
+//! A long command reserves its keys ([`storage::Reservation`]), so clients that use other keys of its slots go on as well.
+//!
 //! A hop costs more than a short script. A script that took less than a millisecond each time of late therefore runs in
 //! line.
 //!
@@ -30,7 +32,7 @@ use crate::shared::Shared;
 use crate::shared::batch_state::BatchState;
 use crossbeam::queue::SegQueue;
 use engine::script::LastRun;
-use engine::spec::{Handler, flag};
+use engine::spec::{FlowCommand, Handler, flag};
 use engine::stats::Stats;
 use engine::{Args, ExecContext, Local, Outcome, Ran, Session, Spec, YieldPoint, execute};
 use proto::resp::{Reply, Span};
@@ -129,13 +131,11 @@ fn script_of<E: Env>(shared: &Shared<E>, spec: &Spec, args: Args) -> u64 {
 impl LongCommands {
     /// Whether a command of this client may run on the side thread.
     pub fn may_leave<E: Env>(shared: &Shared<E>, spec: &Spec, session: &Session) -> bool {
-        // A transaction is as long as its commands; what is queued for one is not run.
-        let is_exec = spec.has(flag::NOT_QUEUED);
-        let answers = spec.has(flag::LONG) || matches!(spec.command.run, Handler::Keys(_));
-        let may_leave = match &session.multi {
-            Some(multi) => is_exec && multi.is_long() && multi.may_run_aside(),
-            None => !is_exec,
-        };
+        let is_flow = matches!(spec.command.run, Handler::Flow(_));
+        let answers = is_flow || spec.has(flag::LONG) || matches!(spec.command.run, Handler::Keys(_));
+        // What is queued for a transaction is not run.
+        let may_leave =
+            session.multi.as_ref().is_none_or(|multi| spec.has(flag::NOT_QUEUED) && multi.may_run_aside());
         shared.env.has_side_threads()
             && session.is_authenticated()
             && may_leave
@@ -146,12 +146,24 @@ impl LongCommands {
             && (!session.is_subscribed() || session.is_resp3)
     }
 
-    /// Where a long command runs.
+    /// Whether it is known before a command runs that it has much to do. `bytes`: of the command as it came.
+    pub fn is_large(spec: &Spec, args: Args, bytes: u32, session: &Session) -> bool {
+        let ends_transaction = matches!(
+            spec.command.run,
+            Handler::Flow(FlowCommand::Exec | FlowCommand::Discard | FlowCommand::Unwatch)
+        );
+        args.len() > ARGS_MAX || bytes > BYTES_MAX || ends_transaction && session.has_long_transaction()
+    }
+
+    /// Where a command with the flag LONG runs.
     pub fn choose<E: Env>(&self, shared: &Shared<E>, spec: &Spec, args: Args, session: &Session) -> Choice {
         if !LongCommands::may_leave(shared, spec, session) {
             return Choice::InLine(None);
         }
-        if !spec.has(flag::SCRIPT) {
+        if matches!(spec.command.run, Handler::Flow(_)) && !session.has_long_transaction() {
+            return Choice::InLine(None);
+        }
+        if !spec.has(flag::SCRIPT) || args.len() > ARGS_MAX {
             return Choice::Aside;
         }
         let script = script_of(shared, spec, args);
@@ -256,6 +268,7 @@ impl<E: Env> Side<E> {
         let mailbox = shared.inboxes[worker].clone();
         let mut local = Local::new(shared.env.rand(), mailbox);
         local.effects.guests.gives_up = shared.engine.keyspace.tier().is_some();
+        local.reserves_keys = true;
         let gate = shared.engine.keyspace.gate().register_patient();
         Side { shared, functions, worker, local, gate }
     }

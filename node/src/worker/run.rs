@@ -490,9 +490,8 @@ impl<E: Env> Worker<E> {
         });
         if let Ok(spec) = &resolved
             && may_leave
-            // Those with very many keys hold nearly all slots, wherever they run.
-            && spec.is_single_key
-            && (args.len() > long_commands::ARGS_MAX || item.raw.len > long_commands::BYTES_MAX)
+            && !spec.has(flag::LONG)
+            && LongCommands::is_large(spec, args, item.raw.len, session)
         {
             return send_on(*spec, session, out);
         }

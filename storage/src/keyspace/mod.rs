@@ -15,6 +15,7 @@ pub(crate) mod lock;
 #[cfg(test)]
 pub(crate) mod model_test;
 pub(crate) mod prefetch;
+pub(crate) mod reservation;
 pub(crate) mod segment;
 pub(crate) mod slot;
 pub(crate) mod snapshot;
@@ -50,6 +51,7 @@ pub struct Keyspace {
     /// Access clock of entries that are made now.
     pub(crate) clock: AtomicU32,
     gate: Gate,
+    reserved: reservation::Reserved,
 }
 
 /// One database's tables and the hints about them that are read without locks.
@@ -113,6 +115,7 @@ impl Keyspace {
             snapshot: Mutex::default(),
             clock: AtomicU32::new(0),
             gate: Gate::default(),
+            reserved: Default::default(),
         };
         keyspace.counters.add_bytes(keyspace.own_bytes() as isize);
         keyspace
@@ -172,16 +175,7 @@ impl Keyspace {
     }
     /// Locks a slot, yielding the thread while it is held. For background work, never for workers.
     pub fn lock_wait(&self, slot: Slot) -> SlotGuard<'_> {
-        const YIELDS_MAX: u32 = 20;
-        let mut looks = 0;
-        loop {
-            if let Some(guard) = self.lock(slot) {
-                return guard;
-            }
-            looks += 1;
-            // The holder's thread may have a lower priority than this one.
-            if looks < YIELDS_MAX { std::thread::yield_now() } else { crate::sync::rest() }
-        }
+        wait_for(|| self.lock(slot))
     }
 
     /// As [`Keyspace::lock_wait`], for about a millisecond at most: a script may hold a slot for ever.
@@ -317,6 +311,20 @@ impl Keyspace {
 
     pub(crate) fn next_expiry(&self, slot: Slot, home: u16) -> i64 {
         self.homes[home as usize].get().map_or(i64::MAX, |h| h.next_expiry[slot.index()].get())
+    }
+}
+
+/// Tries to lock a slot until that succeeds, yielding the thread in between.
+fn wait_for<'a>(lock: impl Fn() -> Option<SlotGuard<'a>>) -> SlotGuard<'a> {
+    const YIELDS_MAX: u32 = 20;
+    let mut looks = 0;
+    loop {
+        if let Some(guard) = lock() {
+            return guard;
+        }
+        looks += 1;
+        // The holder's thread may have a lower priority than this one.
+        if looks < YIELDS_MAX { std::thread::yield_now() } else { crate::sync::rest() }
     }
 }
 

@@ -109,6 +109,10 @@ impl<'a> SlotGuard<'a> {
     pub fn slot(&self) -> Slot {
         self.slot
     }
+    /// Whether a long command has reserved keys of the slot.
+    pub fn is_reserved(&self) -> bool {
+        self.line.lock.is_reserved()
+    }
     #[inline]
     pub fn state(&self) -> &SlotState {
         // SAFETY: the lock is held by this guard, and `&self` excludes `state_mut`.

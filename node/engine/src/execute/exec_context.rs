@@ -106,6 +106,8 @@ pub struct Local {
     /// Where replies for clients go that wait in this or another worker.
     pub mailbox: Arc<dyn Mailbox>,
     pub scripts: LocalScripts,
+    /// The thread is one for long commands: they reserve their keys, and leave the other keys of their slots to other threads.
+    pub reserves_keys: bool,
 }
 
 impl Local {
@@ -117,6 +119,7 @@ impl Local {
             ticked: 0,
             mailbox,
             scripts: LocalScripts::new(seed),
+            reserves_keys: false,
         }
     }
 
@@ -163,6 +166,8 @@ pub trait Host {
     fn run_later(&mut self, _queue: &[(&'static Spec, Vec<Vec<u8>>)], _session: &mut Session) {
         unreachable!("only clients of a node change its cluster");
     }
+    /// The command has reserved its keys, and is about to run.
+    fn has_reserved(&mut self) {}
     /// Takes what was removed from the keyspace and is too large to be freed here.
     fn dispose(&mut self, garbage: Vec<Box<dyn Any + Send>>);
     /// A keyspace notification that a client may have subscribed to.

@@ -1,10 +1,11 @@
 //! The slots that a command holds, and where its keys are: nearly always one, so that one costs no list.
 
 use super::exec_context::ExecContext;
+use crate::spec::flag;
 use crate::{Args, Error, Spec};
 use proto::Slot;
 use smallvec::SmallVec;
-use storage::{GateClosed, KeyAhead, Keyspace, LookAhead, SlotGuard};
+use storage::{Entry, GateClosed, KeyAhead, Keyspace, LookAhead, Reservation, SlotGuard};
 
 /// Locked slots, all taken before the first effect: ascending, where one waits for them; under the exclusive global lock they
 /// are taken as they are met, since no other command runs.
@@ -18,6 +19,8 @@ pub struct Locks<'g> {
     /// Which of these was used last.
     last: usize,
     exclusive: Option<&'g GateClosed<'g>>,
+    /// What a long command has in the place of `first` and `more`.
+    reservation: Option<Box<Reservation<'g>>>,
 }
 
 impl<'g> Locks<'g> {
@@ -64,7 +67,7 @@ impl<'g> Locks<'g> {
     fn number(&self, slot: Slot) -> Option<usize> {
         match &self.first {
             Some(first) if first.slot() == slot => Some(0),
-            _ => self.place(slot).map(|place| place + 1),
+            _ => place_among(&self.more, self.is_ascending, slot).map(|place| place + 1),
         }
     }
 
@@ -90,8 +93,69 @@ impl<'g> Locks<'g> {
         }
     }
 
+    /// As [`Locks::take_for`], for commands with these flags whose keys have these hashes. A long command reserves its keys. Others
+    /// get into its slots, unless they want one of them.
+    #[inline(always)]
+    pub(crate) fn take_for_keys<I: Iterator<Item = u64>>(
+        context: &mut ExecContext<'g>,
+        slots: &[Slot],
+        flags: u64,
+        hashes: impl FnOnce() -> I,
+    ) -> Result<Locks<'g>, Slot> {
+        if flags & flag::UNNAMED_KEYS != 0 || context.exclusive.is_some() || slots.is_empty() {
+            return Locks::take_for(context, slots);
+        }
+        if context.local.reserves_keys {
+            return Locks::reserve(context, slots, &mut hashes());
+        }
+        let keyspace = &context.engine.keyspace;
+        Locks::take(keyspace, slots).or_else(|_| Locks::take_beside(keyspace, slots, &mut hashes()))
+    }
+
+    #[cold]
+    fn reserve(
+        context: &mut ExecContext<'g>,
+        slots: &[Slot],
+        hashes: &mut dyn Iterator<Item = u64>,
+    ) -> Result<Locks<'g>, Slot> {
+        let (keyspace, keys) = (&context.engine.keyspace, hashes.collect());
+        let reservation = keyspace.reserve(keys, Locks::take_more(keyspace, slots)?.into_iter());
+        context.host.has_reserved();
+        Ok(Locks { reservation: Some(Box::new(reservation)), ..Locks::none(keyspace) })
+    }
+
+    #[cold]
+    #[allow(unsafe_code)]
+    fn take_beside(
+        keyspace: &'g Keyspace,
+        slots: &[Slot],
+        hashes: &mut dyn Iterator<Item = u64>,
+    ) -> Result<Locks<'g>, Slot> {
+        // SAFETY: a command without UNNAMED_KEYS uses the keys that it names, as `keys::touched` checks for each. The keys of a client
+        // that it serves pass `try_extend`, which refuses reserved slots.
+        let guards = unsafe { keyspace.lock_beside(slots, hashes) }?;
+        Ok(Locks::of_guards(keyspace, guards))
+    }
+
+    /// `guards` ascend.
+    fn of_guards(keyspace: &'g Keyspace, guards: Vec<SlotGuard<'g>>) -> Locks<'g> {
+        let mut guards = guards.into_iter();
+        Locks { first: guards.next(), more: guards.collect(), ..Locks::none(keyspace) }
+    }
+
+    /// Between two steps of a long command: others may use the slot that it used last.
+    pub(crate) fn give_way(&mut self) {
+        self.reservation.iter_mut().for_each(|reservation| reservation.unlock());
+    }
+
     /// Also locks `slots` if none of them has to be waited for. Order does not matter for a lock that is not waited for.
     pub fn try_extend(&mut self, slots: &[Slot]) -> bool {
+        if let Some(reservation) = self.reservation.take() {
+            *self = Locks::of_guards(self.keyspace, reservation.into_guards());
+        }
+        if slots.iter().filter_map(|slot| self.nth(self.number(*slot)?)).any(SlotGuard::is_reserved) {
+            return false;
+        }
         for slot in slots.iter().filter(|slot| !self.holds(**slot)).collect::<SmallVec<[_; 4]>>() {
             let Some(guard) = self.keyspace.try_lock(*slot) else { return false };
             if self.first.is_none() {
@@ -112,15 +176,6 @@ impl<'g> Locks<'g> {
         self.number(slot).is_some()
     }
 
-    /// Which of the others is this slot's.
-    fn place(&self, slot: Slot) -> Option<usize> {
-        const FEW: usize = 16; // among which to look at each is quicker
-        if self.more.len() <= FEW || !self.is_ascending {
-            return self.more.iter().position(|g| g.slot() == slot);
-        }
-        self.more.binary_search_by_key(&slot, |g| g.slot()).ok()
-    }
-
     /// Number of slots that are held at present.
     pub fn len(&self) -> usize {
         self.first.is_some() as usize + self.more.len()
@@ -131,7 +186,10 @@ impl<'g> Locks<'g> {
 
     /// Slots that are held at present.
     pub fn slots(&self) -> SmallVec<[Slot; 4]> {
-        self.first.iter().chain(&self.more).map(|g| g.slot()).collect()
+        match &self.reservation {
+            Some(reservation) => reservation.slots().into(),
+            None => self.first.iter().chain(&self.more).map(|g| g.slot()).collect(),
+        }
     }
 
     /// Proof that the global lock is exclusive, if it is.
@@ -142,7 +200,15 @@ impl<'g> Locks<'g> {
     /// No locks.
     #[inline]
     pub(crate) fn none(keyspace: &'g Keyspace) -> Locks<'g> {
-        Locks { keyspace, first: None, more: Vec::new(), is_ascending: true, last: 0, exclusive: None }
+        Locks {
+            keyspace,
+            first: None,
+            more: Vec::new(),
+            is_ascending: true,
+            last: 0,
+            exclusive: None,
+            reservation: None,
+        }
     }
     /// Takes the lock that a command of one key needs, when none is held.
     #[inline]
@@ -153,14 +219,15 @@ impl<'g> Locks<'g> {
     /// Unlocks all.
     #[inline(always)] // for nearly all there is one
     pub fn release(&mut self) {
-        self.first = None;
-        if !self.more.is_empty() {
+        // With a reservation there is no first.
+        if self.first.take().is_none() || !self.more.is_empty() {
             self.release_more();
         }
     }
     #[inline(never)]
     fn release_more(&mut self) {
         self.more.clear();
+        self.reservation = None;
     }
 
     /// The guard of a slot. Panics when the slot is not among the locked: the key specs of the command are wrong.
@@ -180,6 +247,30 @@ impl<'g> Locks<'g> {
             false => self.guard(at.slot),
         }
     }
+    /// The entry of a key, for reading. `touch` may set its clock.
+    #[inline(always)]
+    pub(crate) fn read(
+        &mut self,
+        at: At,
+        db: u16,
+        key: &[u8],
+        touch: impl FnOnce(Entry<'_>),
+    ) -> Option<Entry<'_>> {
+        if !self.is_hinted(at) && self.reservation.is_some() {
+            return self.read_reserved(at, db, key, touch);
+        }
+        self.guard_at(at).db(db).get(key, at.hash).inspect(|entry| touch(*entry))
+    }
+    #[cold]
+    fn read_reserved(
+        &mut self,
+        at: At,
+        db: u16,
+        key: &[u8],
+        touch: impl FnOnce(Entry<'_>),
+    ) -> Option<Entry<'_>> {
+        self.reservation.as_mut()?.read(at.slot, db, key, at.hash, touch)
+    }
     /// Whether the guard that a place names is its slot's.
     #[inline]
     fn is_hinted(&self, at: At) -> bool {
@@ -198,21 +289,18 @@ impl<'g> Locks<'g> {
     /// Asks for the memory of the next keys, in stages, so that their reads overlap. Leaves out what is not locked. The first call is
     /// for those at the begin, others follow when [`Places::find_among`] says so.
     pub(crate) fn prefetch(&self, db: u16, places: &mut Places) {
-        /// Keys that go from stage to stage together: a choice, about as many as a core reads lines at a time.
-        const AHEAD: usize = 16;
         let end = places.more.len().min(places.asked + PREFETCHED);
         let ahead = &places.more[places.asked..end];
         places.asked = end;
         for places in ahead.chunks(AHEAD) {
-            let mut begun: SmallVec<[LookAhead<'_>; AHEAD]> = SmallVec::new();
-            for Place { at, .. } in places {
-                if let Some(guard) = self.held(*at)
-                    && let Some(one) = guard.db(db).look_ahead(at.hash)
-                {
-                    begun.push(one);
-                }
-            }
-            LookAhead::go_on(&mut begun);
+            let places = places.iter().map(|place| place.at);
+            let Some(reservation) = &self.reservation else {
+                look_ahead(db, places.filter_map(|at| Some((self.held(at)?, at.hash))));
+                continue;
+            };
+            let locked: SmallVec<[_; AHEAD]> =
+                places.filter_map(|at| Some((reservation.try_lock(at.slot)?, at.hash))).collect();
+            look_ahead(db, locked.iter().map(|(guard, hash)| (guard, *hash)));
         }
     }
 
@@ -224,17 +312,21 @@ impl<'g> Locks<'g> {
 
     #[cold]
     fn other_guard(&mut self, slot: Slot) -> &mut SlotGuard<'g> {
+        if let Some(ref mut reservation) = self.reservation {
+            return reservation.guard(slot);
+        }
         // A command looks several times at a key before it comes to the next.
         if self.more.get(self.last).is_some_and(|g| g.slot() == slot) {
             return &mut self.more[self.last];
         }
-        if let Some(place) = self.place(slot) {
+        if let Some(place) = place_among(&self.more, self.is_ascending, slot) {
             self.last = place;
             return &mut self.more[place];
         }
         assert!(self.exclusive.is_some(), "slot {slot} is not locked: a key outside the declared key specs");
         // A long exclusive command must not hold all slots that it passed.
-        self.release();
+        self.first = None;
+        self.more.clear();
         self.first.insert(self.keyspace.lock_wait(slot))
     }
 
@@ -248,6 +340,26 @@ impl<'g> Locks<'g> {
         assert!(self.first.is_none(), "waiting for a slot while another is held");
         Ok(f(&mut self.keyspace.lock_soon(slot).ok_or(Error::NeedsGate)?))
     }
+}
+
+/// Which of these guards is this slot's.
+fn place_among(guards: &[SlotGuard<'_>], is_ascending: bool, slot: Slot) -> Option<usize> {
+    const FEW: usize = 16; // among which to look at each is quicker
+    if guards.len() <= FEW || !is_ascending {
+        return guards.iter().position(|g| g.slot() == slot);
+    }
+    guards.binary_search_by_key(&slot, |g| g.slot()).ok()
+}
+
+/// Keys that go from stage to stage together: a choice, about as many as a core reads lines at a time.
+const AHEAD: usize = 16;
+
+/// Asks for the memory of keys, by the guards of their slots and their hashes.
+#[inline]
+fn look_ahead<'a>(db: u16, keys: impl Iterator<Item = (&'a SlotGuard<'a>, u64)>) {
+    let mut begun: SmallVec<[LookAhead<'_>; AHEAD]> =
+        keys.filter_map(|(guard, hash)| guard.db(db).look_ahead(hash)).collect();
+    LookAhead::go_on(&mut begun);
 }
 
 /// Keys whose memory is asked for at a time: half of what a first-level cache holds, since the next are asked for before these are
@@ -317,6 +429,24 @@ impl From<Place> for Places {
 /// Slots of the keys, ascending and each once.
 pub(crate) type Slots = SmallVec<[Slot; 16]>;
 
+/// Slots that are sorted. Of more it is quicker to mark each among all.
+const SORTED_MAX: usize = 2048;
+
+/// These slots, ascending and each once.
+pub(crate) fn ascending<A: smallvec::Array<Item = Slot>>(
+    mut slots: impl Iterator<Item = Slot>,
+) -> SmallVec<A> {
+    let mut first: SmallVec<A> = slots.by_ref().take(SORTED_MAX).collect();
+    if first.len() < SORTED_MAX {
+        first.sort_unstable();
+        first.dedup();
+        return first;
+    }
+    let mut is_there = vec![false; Slot::COUNT];
+    first.into_iter().chain(slots).for_each(|slot| is_there[slot.index()] = true);
+    Slot::all().filter(|slot| is_there[slot.index()]).collect()
+}
+
 impl Places {
     /// As [`Places::fill`], into a new list.
     pub(crate) fn of(keyspace: &Keyspace, spec: &Spec, args: Args, ahead: &[KeyAhead]) -> Places {
@@ -353,6 +483,10 @@ impl Places {
         }
     }
 
+    pub(crate) fn hashes(&self) -> impl Iterator<Item = u64> {
+        self.only.iter().chain(&self.more).map(|place| place.at.hash)
+    }
+
     /// The slot of all of several keys, if there is only one.
     pub(crate) fn common_slot(&self) -> Option<Slot> {
         let (first, others) = self.more.split_first()?;
@@ -362,6 +496,10 @@ impl Places {
     /// Tells each place which of the slots is its own: their number among all, ascending and each once, which are returned.
     pub(crate) fn number(&mut self) -> Slots {
         let places = &mut self.more;
+        if places.len() > SORTED_MAX {
+            // These have no hint: so many are nearly always reserved.
+            return ascending(places.iter().map(|place| place.at.slot));
+        }
         let mut order: SmallVec<[u64; 16]> = SmallVec::with_capacity(places.len());
         // The slot, then which place it is.
         let word = |(i, place): (usize, &Place)| (place.at.slot.number() as u64) << 32 | i as u64;

@@ -3,17 +3,19 @@
 pub mod admission;
 pub mod away;
 pub mod command_context;
+mod exec;
 pub mod exec_context;
 pub mod fast_path;
 pub mod locks;
 pub mod mirror;
 pub mod propagate;
+#[cfg(test)]
+mod reserved_test;
 pub mod session;
 pub mod transaction;
 
-use crate::acl::Context;
 use crate::keys::waiters::Waiter;
-use crate::keys::{Keys, SLOT_COPIED, SizeLimit, blocking};
+use crate::keys::{Keys, SLOT_COPIED, blocking};
 use crate::spec::table::Spec;
 use crate::spec::{FlowCommand, Handler, flag};
 use crate::{Args, Error, Rng, script};
@@ -24,7 +26,6 @@ use locks::{Locks, Place, Places};
 use proto::Slot;
 use proto::resp::Reply;
 use session::{Face, ReplyMode, Session};
-use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// What became of a command.
@@ -264,11 +265,11 @@ fn run_flow(
 ) -> Result<Outcome, Error> {
     let db = session.db;
     let result = match command {
-        FlowCommand::Exec => exec(context, session, out),
-        FlowCommand::Watch => watch(context, session, spec, args, out),
+        FlowCommand::Exec => exec::exec(context, session, out),
+        FlowCommand::Watch => exec::watch(context, session, spec, args, out),
         _ => transaction::unlocked(command, session, context.engine, out).map(|()| Outcome::Done),
     };
-    if matches!(result, Ok(Outcome::Busy(_) | Outcome::NeedsGate | Outcome::Cold)) {
+    if matches!(result, Ok(Outcome::Busy(_) | Outcome::NeedsGate | Outcome::Elsewhere | Outcome::Cold)) {
         return result;
     }
     let ticks = context.local.lap(context.ticks);
@@ -427,7 +428,7 @@ fn run_placed(
         Some(_) => admission::route(context, session, slots, spec.command.flags)?,
         None => Route::Here,
     };
-    let locks = match Locks::take_for(context, slots) {
+    let locks = match Locks::take_for_keys(context, slots, spec.command.flags, || places.hashes()) {
         Ok(locks) => locks,
         Err(slot) if session.is_primary_link => return Ok(Outcome::Busy(slot)),
         Err(slot) => return held(context, slot),
@@ -461,6 +462,7 @@ fn run_placed(
     let waiting = if session.is_primary_link { Waiting::Refused } else { Waiting::Allowed };
     let start = out.len();
     keys.may_reply_unlocked = true;
+    keys.locks.give_way();
     let unfinished = run_one(context, spec, args, raw, out, &mut keys, waiting);
     if unfinished.is_none() && mirror::is_of_all(&mut keys, slots) {
         // A second system's reply is compared with it.
@@ -704,157 +706,4 @@ fn append(context: &ExecContext, session: &mut Session, keys: &Keys<'_>, slots: 
         session.written = context.engine.feed.append(slot, unit);
     }
     session.written
-}
-
-fn watch(
-    context: &mut ExecContext,
-    session: &mut Session,
-    spec: &Spec,
-    args: Args,
-    out: &mut Reply,
-) -> Result<Outcome, Error> {
-    if session.in_multi() {
-        return Err(Error::text("ERR WATCH inside MULTI is not allowed"));
-    }
-    let slots = spec.slots(args).unwrap_or_default();
-    admission::route(context, session, &slots, 0)?;
-    let locks = match Locks::take_for(context, &slots) {
-        Ok(locks) => locks,
-        Err(slot) => return held(context, slot),
-    };
-    let mut keys = keys(context, session, locks);
-    transaction::watch(session, &mut keys, args);
-    conclude(context, session, &mut keys, &slots);
-    out.ok();
-    Ok(Outcome::Done)
-}
-
-fn exec(context: &mut ExecContext, session: &mut Session, out: &mut Reply) -> Result<Outcome, Error> {
-    let Some(transaction) = &session.multi else { return Err(Error::text("ERR EXEC without MULTI")) };
-    if transaction.is_aborted {
-        transaction::discard(session, context.engine);
-        return Err(Error::text("EXECABORT Transaction discarded because of previous errors."));
-    }
-    let flags = transaction.flags();
-    let is_all = flags & (flag::EXCLUSIVE | flag::WHOLE_DB | flag::SCRIPT | flag::ANY_KEY) != 0;
-    if is_all && context.exclusive.is_none() {
-        return Ok(Outcome::NeedsGate);
-    }
-    let slots = transaction.slots();
-    let route = match admission::route(context, session, &slots, flags & !flag::ASKING) {
-        Ok(route) => route,
-        Err(error) => {
-            transaction::discard(session, context.engine);
-            return Err(error);
-        }
-    };
-    if context.status.is_paused && flags & (flag::WRITE | flag::MAY_REPLICATE) != 0 {
-        return Ok(Outcome::Busy(Slot::default()));
-    }
-    let locks = match transaction::locks(session, context) {
-        Ok(locks) => locks,
-        Err(slot) => {
-            return held(context, slot).map_err(|error| discard(context, session, &error));
-        }
-    };
-    if let Err(error) = admission::check_import(session) {
-        drop(locks);
-        transaction::discard(session, context.engine);
-        return Err(error);
-    }
-    let mut keys = keys(context, session, locks);
-    if let Some(slot) = paused(&mut keys, session, &slots) {
-        keys.give_back(context);
-        return Ok(Outcome::Busy(slot));
-    }
-    if is_copied(context, &mut keys, &slots, flags) {
-        keys.give_back(context);
-        transaction::discard(session, context.engine);
-        return Err(Error::TryAgain);
-    }
-    let is_broken = transaction::is_watch_broken(session, &mut keys);
-    if !is_broken && transaction::lacks_values(session, &mut keys) {
-        conclude(context, session, &mut keys, &slots);
-        return Ok(Outcome::Cold);
-    }
-    let transaction = *session.multi.take().expect("checked above");
-    let mut later = None;
-    if is_broken {
-        out.null_array();
-    } else if transaction.flags() & flag::LATER != 0 {
-        later = Some(transaction.queue);
-    } else {
-        run_queue(context, session, &mut keys, transaction, route, out);
-    }
-    conclude(context, session, &mut keys, &slots);
-    transaction::unwatch(session, context.engine);
-    if let Some(queue) = later {
-        context.host.run_later(&queue, session);
-        return Ok(Outcome::Later);
-    }
-    Ok(Outcome::Done)
-}
-
-fn run_queue<'g>(
-    context: &mut ExecContext<'g>,
-    session: &mut Session,
-    keys: &mut Keys<'g>,
-    transaction: session::Multi,
-    route: Route,
-    out: &mut Reply,
-) {
-    keys.size_limit = SizeLimit::NONE;
-    // What the commands before have changed stays.
-    let gives_up = keys.set_gives_up(false);
-    out.array(transaction.queue.len());
-    let may_take_long = transaction.flags() & flag::LONG != 0;
-    for (spec, args) in &transaction.queue {
-        if may_take_long {
-            context.host.renew_user(session);
-        }
-        let args: SmallVec<[&[u8]; 8]> = args.iter().map(|a| a.as_slice()).collect();
-        keys.db = session.db;
-        if let Err(denied) = session.check(spec, &args) {
-            context.host.denied(&denied, Context::Multi, spec, &args, session);
-            let error = denied.error_in_exec();
-            keys.stats.count_error(error.code());
-            out.error(&error.to_string());
-            continue;
-        }
-        keys.may_read_any = session.is_free() || session.may_read_any_key(spec, &args);
-        match spec.command.run {
-            Handler::Keys(_) => {
-                let slot = spec.slots(&args).and_then(|s| s.first().copied()).unwrap_or_default();
-                if let Err(error) =
-                    admission::check_presence(context, session, route, keys, spec, &args, slot)
-                {
-                    out.error(&error.to_string());
-                    continue;
-                }
-                run_one(context, spec, &args, None, out, keys, Waiting::Refused);
-                if session.is_watched() {
-                    remember(context, session, keys, spec, &args);
-                }
-            }
-            Handler::Host => match run_host(context, session, spec, &args, out) {
-                Ok((Outcome::Done, true)) => push(keys, &args, None),
-                Ok((Outcome::Done, false)) => {}
-                _ => panic!("{} in a transaction answers at once", spec.full_name),
-            },
-            Handler::Script(command) => {
-                script::run::execute_queued(context, session, spec, command, &args, keys, out);
-            }
-            Handler::Engine(_) => {
-                let has_changed = run_engine(context, spec, &args, session.db, out);
-                if has_changed {
-                    keys.effects.dirty += 1;
-                    push(keys, &args, None);
-                }
-            }
-            // Inside a transaction there is nothing left to forget.
-            Handler::Flow(_) => out.ok(),
-            Handler::Container => out.error(&Error::Arity(spec.full_name.clone()).to_string()),
-        }
-    }
-    keys.set_gives_up(gives_up);
 }

@@ -305,6 +305,13 @@ impl Session {
         self.multi.is_some()
     }
 
+    /// Its transaction, or forgetting the keys that it watches, would make others wait.
+    pub fn has_long_transaction(&self) -> bool {
+        const WATCHED_MAX: usize = 2048; // a choice: some hundred microseconds
+        self.multi.as_ref().is_some_and(|multi| multi.is_long())
+            || self.watches.as_ref().is_some_and(|watches| watches.keys.len() > WATCHED_MAX)
+    }
+
     /// It sends commands over a plain connection and gets their replies, nothing more.
     pub fn may_move(&self) -> bool {
         let is_told = self.is_subscribed() || self.tracking.is_some() || self.is_monitor;
@@ -324,6 +331,12 @@ pub struct Multi {
     /// Flags that some of them has, and those that some of them lacks.
     some: u64,
     lacking: u64,
+    /// Arguments of all commands.
+    args: usize,
+    /// The slots of all keys, in any order and maybe several times.
+    slots: SmallVec<[Slot; 8]>,
+    /// A command changes what the connection is subscribed to.
+    subscribes: bool,
 }
 
 impl Multi {
@@ -334,19 +347,25 @@ impl Multi {
     pub fn push_as(&mut self, spec: &'static Spec, args: Args, flags: u64) {
         self.some |= flags;
         self.lacking |= !flags;
+        self.args += args.len();
+        self.slots.extend(spec.slots(args).unwrap_or_default());
+        self.subscribes |= spec.has(flag::PUBSUB) && spec.has(flag::NOSCRIPT);
         self.bytes += args.iter().map(|a| a.len()).sum::<usize>();
         self.queue.push((spec, args.iter().map(|a| a.to_vec()).collect()));
     }
     /// The slots of all keys, ascending and each once.
     pub fn slots(&self) -> SmallVec<[Slot; 4]> {
-        let mut slots: SmallVec<[Slot; 4]> = SmallVec::new();
-        for (spec, args) in &self.queue {
-            let args: SmallVec<[&[u8]; 8]> = args.iter().map(|a| a.as_slice()).collect();
-            slots.extend(spec.slots(&args).unwrap_or_default());
-        }
-        slots.sort_unstable();
-        slots.dedup();
-        slots
+        super::locks::ascending(self.slots.iter().copied())
+    }
+    /// The keys of all commands.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.queue.iter().flat_map(|(spec, args)| -> SmallVec<[&[u8]; 1]> {
+            if spec.is_single_key {
+                return [args[1].as_slice()].into();
+            }
+            let args: SmallVec<[&[u8]; 8]> = args.iter().map(Vec::as_slice).collect();
+            spec.key_positions(&args).unwrap_or_default().iter().map(|at| args[*at]).collect()
+        })
     }
     /// Flags that all queued commands have.
     pub fn common_flags(&self) -> u64 {
@@ -355,13 +374,13 @@ impl Multi {
     /// Whether it may run on another thread than its connection's: none of its commands changes what the connection is
     /// subscribed to, or is answered later.
     pub fn may_run_aside(&self) -> bool {
-        self.flags() & flag::LATER == 0
-            && self.queue.iter().all(|(spec, _)| !(spec.has(flag::PUBSUB) && spec.has(flag::NOSCRIPT)))
+        self.flags() & flag::LATER == 0 && !self.subscribes
     }
-    /// It has so many commands that others would wait, or a script.
+    /// It has so many commands or arguments that others would wait, or a script.
     pub fn is_long(&self) -> bool {
         const COMMANDS_MAX: usize = 1024; // a choice: some hundred microseconds
-        self.flags() & flag::SCRIPT != 0 || self.queue.len() > COMMANDS_MAX
+        const ARGS_MAX: usize = 8 * COMMANDS_MAX;
+        self.flags() & flag::SCRIPT != 0 || self.queue.len() > COMMANDS_MAX || self.args > ARGS_MAX
     }
     /// Union of the queued commands' flags.
     pub fn flags(&self) -> u64 {

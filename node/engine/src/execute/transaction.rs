@@ -5,7 +5,7 @@ pub use super::session::{Multi, Watches};
 pub use crate::keys::watched::WatchedKey;
 pub use crate::spec::FlowCommand;
 
-use super::locks::Locks;
+use super::locks::{Locks, ascending};
 use super::session::Session;
 use crate::keys::Keys;
 use crate::keys::waiters::SlotWaiters;
@@ -39,9 +39,13 @@ pub fn watch(session: &mut Session, keys: &mut Keys<'_>, args: Args) {
 /// are forgotten the next time. Called outside of any lock.
 pub fn unwatch(session: &mut Session, engine: &Engine) {
     let Some(watches) = session.watches.take() else { return };
-    let mut left = engine.scripts.left.lock().unwrap_or_else(PoisonError::into_inner);
-    left.extend(watches.keys);
-    left.retain(|key| !remove_mark(engine, key));
+    let left = || engine.scripts.left.lock().unwrap_or_else(PoisonError::into_inner);
+    let before = std::mem::take(&mut *left());
+    let mut held: Vec<_> =
+        before.into_iter().chain(watches.keys).filter(|key| !remove_mark(engine, key)).collect();
+    if !held.is_empty() {
+        left().append(&mut held);
+    }
 }
 
 /// False: the slot is held.
@@ -83,11 +87,15 @@ pub fn lacks_values(session: &Session, keys: &mut Keys<'_>) -> bool {
 
 /// The slots of the watched keys, ascending and each once.
 pub fn watched_slots(session: &Session) -> SmallVec<[Slot; 4]> {
-    let mut slots: SmallVec<[Slot; 4]> =
-        session.watches.iter().flat_map(|w| w.keys.keys()).map(|(_, key)| Slot::of_key(key)).collect();
-    slots.sort_unstable();
-    slots.dedup();
-    slots
+    with_watched(session, &[])
+}
+
+fn with_watched(session: &Session, slots: &[Slot]) -> SmallVec<[Slot; 4]> {
+    ascending(slots.iter().copied().chain(watched_keys(session).map(Slot::of_key)))
+}
+
+fn watched_keys(session: &Session) -> impl Iterator<Item = &[u8]> {
+    session.watches.iter().flat_map(|watches| watches.keys.keys()).map(|(_, key)| key.as_slice())
 }
 
 /// MULTI, DISCARD and UNWATCH; EXEC and WATCH need locks and live in [`crate::execute`].
@@ -119,11 +127,19 @@ pub fn discard(session: &mut Session, engine: &Engine) {
 
 /// Locks for a transaction: the slots of its keys and of what it watches.
 pub fn locks<'g>(session: &Session, context: &ExecContext<'g>) -> Result<Locks<'g>, Slot> {
-    let mut slots = session.multi.as_ref().map(|m| m.slots()).unwrap_or_default();
-    slots.extend(watched_slots(session));
-    slots.sort_unstable();
-    slots.dedup();
-    Locks::take_for(context, &slots)
+    let slots = session.multi.as_ref().map(|m| m.slots()).unwrap_or_default();
+    Locks::take_for(context, &with_watched(session, &slots))
+}
+
+/// As [`locks`], by the rules of [`Locks::take_for_keys`]. `slots`: of its commands.
+pub(super) fn locks_of<'g>(
+    session: &Session,
+    context: &mut ExecContext<'g>,
+    slots: &[Slot],
+) -> Result<Locks<'g>, Slot> {
+    let (multi, keyspace) = (session.multi.as_ref().expect("in a transaction"), &context.engine.keyspace);
+    let hashes = || multi.keys().chain(watched_keys(session)).map(|key| keyspace.hash(key));
+    Locks::take_for_keys(context, &with_watched(session, slots), multi.flags(), hashes)
 }
 
 const FLOW: u64 =

@@ -165,6 +165,12 @@ fn miss(stats: &Stats, effects: &mut Effects, settings: &Settings, db: u16, key:
     }
 }
 
+/// Whether others would wait while a value is freed.
+pub fn is_freed_later(value: &Value) -> bool {
+    const FREED_HERE_MAX: usize = 64 * 1024; // bytes; about 10 microseconds of freeing
+    value.as_ref().outside_bytes() > FREED_HERE_MAX
+}
+
 /// Fields of one hash that expire at once: some hundred microseconds of work.
 pub const FIELDS_MAX: usize = 512;
 
@@ -382,8 +388,8 @@ impl<'g> Keys<'g> {
     /// Whether the key is there and has not expired. An expired one is removed where this node may.
     pub fn exists(&mut self, key: &[u8]) -> bool {
         let now_ms = self.now_ms;
-        let (db, hash) = self.db(key);
-        let expire = match db.get(key, hash) {
+        let at = self.place(key);
+        let expire = match self.locks.read(at, self.db, key, |_| {}) {
             None => return false,
             Some(entry) => entry.expire_ms(),
         };
@@ -517,14 +523,16 @@ impl<'g> Keys<'g> {
         other: impl FnOnce(Found<'k>) -> Result<Option<T>, Error>,
     ) -> Result<Option<T>, Error> {
         let Keys { locks, stats, effects, engine, settings, db, now_ms, clock, is_no_touch, .. } = self;
-        let Some(entry) = locks.guard_at(at).db(*db).get(key, at.hash) else {
+        let touch = |entry: Entry<'_>| {
+            if !*is_no_touch {
+                entry.set_clock(clock.unwrap_or_else(|| settings.lfu.touched(entry.clock(), *now_ms)));
+            }
+        };
+        let Some(entry) = locks.read(at, *db, key, touch) else {
             miss(stats, effects, settings, *db, key);
             return Ok(None);
         };
         stats.hits.add(1);
-        if !*is_no_touch {
-            entry.set_clock(clock.unwrap_or_else(|| settings.lfu.touched(entry.clock(), *now_ms)));
-        }
         match of(entry) {
             Some(found) => Ok(Some(found)),
             None => {
@@ -561,7 +569,7 @@ impl<'g> Keys<'g> {
         if self.may_be_due(at) && !self.exists(key) {
             return None;
         }
-        self.locks.guard_at(at).db(self.db).get(key, at.hash)
+        self.locks.read(at, self.db, key, |_| {})
     }
     /// As [`Keys::peek`], with the value. What the command has read before is there.
     pub fn peek_value(&mut self, key: &[u8]) -> Result<Option<Entry<'_>>, Error> {
@@ -570,7 +578,7 @@ impl<'g> Keys<'g> {
             return Ok(None);
         }
         let Keys { locks, effects, engine, db, .. } = self;
-        let entry = locks.guard_at(at).db(*db).get(key, at.hash);
+        let entry = locks.read(at, *db, key, |_| {});
         entry
             .map(|entry| {
                 Found { entry, effects, keyspace: &engine.keyspace, db: *db, counted: None }.with_value()
@@ -763,8 +771,7 @@ impl<'g> Keys<'g> {
 
     /// Frees a value: here if it is small, elsewhere if it is not.
     fn discard(&mut self, value: Value) {
-        const FREED_HERE_MAX: usize = 64 * 1024; // bytes; about 10 microseconds of freeing
-        if value.as_ref().outside_bytes() > FREED_HERE_MAX {
+        if is_freed_later(&value) {
             self.effects.garbage.push(Box::new(value));
         }
     }

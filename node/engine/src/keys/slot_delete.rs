@@ -5,6 +5,10 @@ use super::watched::Presence;
 use crate::Engine;
 use crate::execute::propagate::Unit;
 use proto::Slot;
+use storage::{SlotGuard, Value};
+
+/// Keys that were deleted, with their values. Large ones take long to free.
+pub type Taken = Vec<(Vec<u8>, Value)>;
 
 /// Deletes up to `keys_max` keys of a slot, of one database after the other, and replays that. Returns how many.
 /// Called under the global lock; waits for the slot.
@@ -19,8 +23,15 @@ pub fn delete_keys_telling(
     keys_max: usize,
     told: &mut dyn FnMut(&[u8]),
 ) -> usize {
-    let guard = engine.keyspace.lock_wait(slot);
-    let Some(db) = (0..engine.keyspace.databases()).find(|db| !guard.db(*db).is_empty()) else { return 0 };
+    take_keys(engine, slot, keys_max).iter().inspect(|(key, _)| told(key)).count()
+}
+
+/// As [`delete_keys`], and hands over what was there.
+pub fn take_keys(engine: &Engine, slot: Slot, keys_max: usize) -> Taken {
+    let mut guard = engine.keyspace.lock_wait(slot);
+    let Some(db) = (0..engine.keyspace.databases()).find(|db| !guard.db(*db).is_empty()) else {
+        return Vec::new();
+    };
     let mut keys: Vec<Vec<u8>> = Vec::new();
     let mut cursor = 0;
     loop {
@@ -33,10 +44,8 @@ pub fn delete_keys_telling(
             break;
         }
     }
-    drop(guard);
     let keys: Vec<&[u8]> = keys.iter().map(|k| k.as_slice()).collect();
-    delete_telling(engine, slot, db, &keys, told);
-    keys.len()
+    take(engine, &mut guard, db, &keys)
 }
 
 /// Deletes keys of one slot and replays that. Called under the global lock; waits for the slot.
@@ -46,12 +55,17 @@ pub fn delete(engine: &Engine, slot: Slot, db: u16, keys: &[&[u8]]) {
 
 /// As [`delete`]; `told` gets each key that was there.
 pub fn delete_telling(engine: &Engine, slot: Slot, db: u16, keys: &[&[u8]], told: &mut dyn FnMut(&[u8])) {
-    let mut guard = engine.keyspace.lock_wait(slot);
+    take(engine, &mut engine.keyspace.lock_wait(slot), db, keys).iter().for_each(|(key, _)| told(key));
+}
+
+/// As [`delete`] in a slot that is locked, and hands over what was there.
+pub fn take(engine: &Engine, guard: &mut SlotGuard<'_>, db: u16, keys: &[&[u8]]) -> Taken {
+    let mut taken = Vec::new();
     let mut args: Vec<&[u8]> = vec![b"DEL"];
     for key in keys {
-        if guard.db_mut(db).delete(key, engine.keyspace.hash(key)) {
+        if let Some(value) = guard.db_mut(db).remove(key, engine.keyspace.hash(key)) {
             args.push(key);
-            told(key);
+            taken.push((key.to_vec(), value));
         }
         if let Some(side) = guard.state_mut().side.as_mut().and_then(|s| s.downcast_mut::<SlotWaiters>()) {
             side.mark_watchers(db, key, Presence::Live, Presence::Absent);
@@ -60,8 +74,9 @@ pub fn delete_telling(engine: &Engine, slot: Slot, db: u16, keys: &[&[u8]], told
     if args.len() > 1 {
         let mut unit = Unit::default();
         unit.push(db, &args);
-        engine.feed.append(Some(slot), &unit);
+        engine.feed.append(Some(guard.slot()), &unit);
     }
+    taken
 }
 
 /// Tells the clients that wait for keys of a slot to ask again: the slot is another's now.

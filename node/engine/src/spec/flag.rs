@@ -37,6 +37,9 @@ pub const LONG: u64 = 1 << 24;
 /// is closed for it.
 pub const ANY_KEY: u64 = 1 << 25;
 
+/// A command with none of these uses only the keys that its arguments name.
+pub const UNNAMED_KEYS: u64 = EXCLUSIVE | WHOLE_DB | SCRIPT | ANY_KEY;
+
 /// Of a container: to users' rights any word may be its subcommand, as where its commands are plain arguments.
 pub const OPEN_SUBCOMMANDS: u64 = 1 << 26;
 

@@ -64,6 +64,10 @@ impl Spec {
     pub fn has(&self, flags: u64) -> bool {
         self.command.flags & flags != 0
     }
+    /// The engine runs it, on no other keys than those among its arguments.
+    pub fn names_its_keys(&self) -> bool {
+        matches!(self.command.run, super::Handler::Keys(_)) && !self.has(flag::UNNAMED_KEYS)
+    }
     /// It may run while a slow script holds the global lock exclusively: it touches no slot.
     pub fn runs_outside_the_gate(&self) -> bool {
         self.has(flag::ALLOW_BUSY) && self.command.keys.is_empty()

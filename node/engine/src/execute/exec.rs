@@ -1,0 +1,192 @@
+//! WATCH and EXEC: the steps of a transaction that take locks.
+
+use super::admission::{self, Route};
+use super::command_context::{Unfinished, Waiting};
+use super::locks::{Locks, Place, Places};
+use super::session::Multi;
+use super::{
+    Outcome, conclude, discard, held, is_copied, keys, paused, push, remember, run_engine, run_host, run_one,
+    transaction,
+};
+use crate::acl::Context;
+use crate::keys::{Keys, SizeLimit};
+use crate::spec::{Handler, flag};
+use crate::{Args, Error, ExecContext, Session, Spec, script};
+use proto::Slot;
+use proto::resp::Reply;
+use smallvec::SmallVec;
+
+pub(super) fn watch(
+    context: &mut ExecContext,
+    session: &mut Session,
+    spec: &Spec,
+    args: Args,
+    out: &mut Reply,
+) -> Result<Outcome, Error> {
+    if session.in_multi() {
+        return Err(Error::text("ERR WATCH inside MULTI is not allowed"));
+    }
+    let mut places = Places::of(&context.engine.keyspace, spec, args, &[]);
+    let slots = places.number();
+    admission::route(context, session, &slots, 0)?;
+    let locks = match Locks::take_for_keys(context, &slots, 0, || places.hashes()) {
+        Ok(locks) => locks,
+        Err(slot) => return held(context, slot),
+    };
+    let mut keys = keys(context, session, locks);
+    keys.take_places(places);
+    transaction::watch(session, &mut keys, args);
+    conclude(context, session, &mut keys, &slots);
+    out.ok();
+    Ok(Outcome::Done)
+}
+
+pub(super) fn exec(
+    context: &mut ExecContext,
+    session: &mut Session,
+    out: &mut Reply,
+) -> Result<Outcome, Error> {
+    let Some(transaction) = &session.multi else { return Err(Error::text("ERR EXEC without MULTI")) };
+    if transaction.is_aborted {
+        transaction::discard(session, context.engine);
+        return Err(Error::text("EXECABORT Transaction discarded because of previous errors."));
+    }
+    let flags = transaction.flags();
+    if flags & flag::UNNAMED_KEYS != 0 && context.exclusive.is_none() {
+        return Ok(Outcome::NeedsGate);
+    }
+    let slots = transaction.slots();
+    let route = match admission::route(context, session, &slots, flags & !flag::ASKING) {
+        Ok(route) => route,
+        Err(error) => {
+            transaction::discard(session, context.engine);
+            return Err(error);
+        }
+    };
+    if context.status.is_paused && flags & (flag::WRITE | flag::MAY_REPLICATE) != 0 {
+        return Ok(Outcome::Busy(Slot::default()));
+    }
+    let locks = match transaction::locks_of(session, context, &slots) {
+        Ok(locks) => locks,
+        Err(slot) => {
+            return held(context, slot).map_err(|error| discard(context, session, &error));
+        }
+    };
+    if let Err(error) = admission::check_import(session) {
+        drop(locks);
+        transaction::discard(session, context.engine);
+        return Err(error);
+    }
+    let mut keys = keys(context, session, locks);
+    if let Some(slot) = paused(&mut keys, session, &slots) {
+        keys.give_back(context);
+        return Ok(Outcome::Busy(slot));
+    }
+    if is_copied(context, &mut keys, &slots, flags) {
+        keys.give_back(context);
+        transaction::discard(session, context.engine);
+        return Err(Error::TryAgain);
+    }
+    let is_broken = transaction::is_watch_broken(session, &mut keys);
+    if !is_broken && transaction::lacks_values(session, &mut keys) {
+        conclude(context, session, &mut keys, &slots);
+        return Ok(Outcome::Cold);
+    }
+    let transaction = session.multi.take().expect("checked above");
+    let mut later = None;
+    if is_broken {
+        out.null_array();
+    } else if transaction.flags() & flag::LATER != 0 {
+        later = Some(transaction.queue);
+    } else if !run_queue(context, session, &mut keys, &transaction, route, out) {
+        session.multi = Some(transaction);
+        conclude(context, session, &mut keys, &slots);
+        return Ok(Outcome::Elsewhere);
+    }
+    conclude(context, session, &mut keys, &slots);
+    transaction::unwatch(session, context.engine);
+    if let Some(queue) = later {
+        context.host.run_later(&queue, session);
+        return Ok(Outcome::Later);
+    }
+    Ok(Outcome::Done)
+}
+
+/// False: it has only read so far, and has come to a command that takes long. All of it is to run elsewhere.
+fn run_queue<'g>(
+    context: &mut ExecContext<'g>,
+    session: &mut Session,
+    keys: &mut Keys<'g>,
+    transaction: &Multi,
+    route: Route,
+    out: &mut Reply,
+) -> bool {
+    let start = out.len();
+    // What the commands before have changed stays.
+    let gives_up = keys.set_gives_up(false);
+    out.array(transaction.queue.len());
+    let may_take_long = transaction.flags() & flag::LONG != 0;
+    for (spec, args) in &transaction.queue {
+        if may_take_long {
+            context.host.renew_user(session);
+        }
+        let args: SmallVec<[&[u8]; 8]> = args.iter().map(|a| a.as_slice()).collect();
+        keys.db = session.db;
+        keys.locks.give_way();
+        if keys.effects.dirty > 0 || !keys.unit.is_empty() || !spec.names_its_keys() {
+            keys.size_limit = SizeLimit::NONE;
+        }
+        if let Err(denied) = session.check(spec, &args) {
+            context.host.denied(&denied, Context::Multi, spec, &args, session);
+            let error = denied.error_in_exec();
+            keys.stats.count_error(error.code());
+            out.error(&error.to_string());
+            continue;
+        }
+        keys.may_read_any = session.is_free() || session.may_read_any_key(spec, &args);
+        match spec.command.run {
+            Handler::Keys(_) => {
+                let slot = || spec.slots(&args).and_then(|s| s.first().copied()).unwrap_or_default();
+                if route != Route::Here
+                    && let Err(error) =
+                        admission::check_presence(context, session, route, keys, spec, &args, slot())
+                {
+                    out.error(&error.to_string());
+                    continue;
+                }
+                if spec.is_single_key {
+                    keys.set_only_place(Place::new(args[1], context.engine.keyspace.key_ahead(args[1])));
+                }
+                let unfinished = run_one(context, spec, &args, None, out, keys, Waiting::Refused);
+                if matches!(unfinished, Some(Unfinished::Elsewhere)) {
+                    out.truncate(start);
+                    keys.set_gives_up(gives_up);
+                    return false;
+                }
+                if session.is_watched() {
+                    remember(context, session, keys, spec, &args);
+                }
+            }
+            Handler::Host => match run_host(context, session, spec, &args, out) {
+                Ok((Outcome::Done, true)) => push(keys, &args, None),
+                Ok((Outcome::Done, false)) => {}
+                _ => panic!("{} in a transaction answers at once", spec.full_name),
+            },
+            Handler::Script(command) => {
+                script::run::execute_queued(context, session, spec, command, &args, keys, out);
+            }
+            Handler::Engine(_) => {
+                let has_changed = run_engine(context, spec, &args, session.db, out);
+                if has_changed {
+                    keys.effects.dirty += 1;
+                    push(keys, &args, None);
+                }
+            }
+            // Inside a transaction there is nothing left to forget.
+            Handler::Flow(_) => out.ok(),
+            Handler::Container => out.error(&Error::Arity(spec.full_name.clone()).to_string()),
+        }
+    }
+    keys.set_gives_up(gives_up);
+    true
+}
