@@ -7,26 +7,22 @@
 //!
 //! Invariant: a transaction of which the end never comes changes nothing.
 
-use crate::client::pubsub::Space;
-use crate::client::registry::Door;
-use crate::config::NodeSettings;
+mod host;
+mod plan;
+mod run;
+mod side_threads;
+
 use crate::env::Env;
 use crate::shared::Shared;
-use crate::shared::batch_state::BatchState;
-use engine::execute::session::Multi;
-use engine::keys::waiters::Mailbox;
-use engine::spec::Handler;
-use engine::stats::Stats;
-use engine::{Args, Error, FastPath, Host, HostOutcome, Local, Outcome, Session, Spec, Status, execute};
+use engine::{Local, Session};
+use plan::Plan;
 use proto::Slot;
 use proto::resp::{Limits, Partial, Reply, Request, Span, parse_request};
-use smallvec::SmallVec;
-use std::any::Any;
+use side_threads::SideThreads;
 use std::fmt;
-use std::ops::Range;
 use std::sync::Arc;
-use storage::aof::{Unit, Units};
-use storage::{GateClosed, GateReader, KeyAhead};
+use storage::GateReader;
+use storage::aof::Units;
 
 /// Longest unit of a stream, in bytes. Choice: near what spans can say. What a primary carried out has no other limit here.
 const UNIT_BYTES_MAX: usize = 3 << 30;
@@ -90,15 +86,13 @@ pub struct Applier<E: Env> {
     errors: u64,
     /// The link whose stream this is. Nothing is carried out once that has ended.
     link: Option<u64>,
+    side_threads: SideThreads,
 }
-
-type Command<'a> = SmallVec<[&'a [u8]; 8]>;
 
 impl<E: Env> Applier<E> {
     pub fn new(shared: Arc<Shared<E>>) -> Applier<E> {
-        let local = Local::new(shared.env.rand(), Arc::new(Nobody));
         Applier {
-            local,
+            local: host::local(&shared),
             gate: shared.engine.keyspace.gate().register(),
             session: Session::for_replay(),
             out: Reply::new(false),
@@ -108,6 +102,7 @@ impl<E: Env> Applier<E> {
             open: None,
             errors: 0,
             link: None,
+            side_threads: SideThreads::new(),
             shared,
         }
     }
@@ -141,318 +136,92 @@ impl<E: Env> Applier<E> {
     pub fn push(&mut self, bytes: &[u8], each: &mut dyn FnMut(&Applied<'_>)) -> Result<(), ApplyError> {
         self.buffer.extend_from_slice(bytes);
         let buffer = std::mem::take(&mut self.buffer);
-        let mut done = 0;
-        let result = self.run(&buffer, &mut done, each);
+        let mut plan = Plan::default();
+        let parsed = self.parse(&buffer, &mut plan);
+        let result = self.run(&plan, each).and(parsed);
+        let done: usize = plan.units.iter().map(|unit| unit.raw.len()).sum();
         self.buffer = buffer;
-        self.buffer.drain(..done);
-        self.at -= done;
-        for span in self.open.iter_mut().flatten().flatten() {
-            span.start -= done as u32;
+        if done > 0 {
+            self.buffer.drain(..done);
+            self.at -= done;
+            self.open.iter_mut().flatten().flatten().for_each(|span| span.start -= done as u32);
         }
         result?;
         if self.buffer.len() > UNIT_BYTES_MAX { Err(ApplyError::TooLong) } else { Ok(()) }
     }
 
-    /// `done`: where the last whole unit ends.
-    fn run(
-        &mut self,
-        buffer: &[u8],
-        done: &mut usize,
-        each: &mut dyn FnMut(&Applied<'_>),
-    ) -> Result<(), ApplyError> {
-        let limits = Limits::authenticated(UNIT_BYTES_MAX);
+    /// Adds the units that are whole to the plan.
+    fn parse<'a>(&mut self, buffer: &'a [u8], plan: &mut Plan<'a>) -> Result<(), ApplyError> {
+        let (engine, limits) = (&self.shared.engine, Limits::authenticated(UNIT_BYTES_MAX));
+        let (mut spans, mut begin) = (Vec::new(), 0);
         loop {
-            let mut spans = Vec::new();
+            spans.clear();
             let request = parse_request(buffer, self.at, &limits, &mut spans, &mut self.partial);
-            let end = match request.map_err(|e| ApplyError::Protocol(e.0))? {
+            self.at = match request.map_err(|e| ApplyError::Protocol(e.0))? {
                 Request::Incomplete => return Ok(()),
                 Request::Command { end } => end,
                 // An empty line is a sign of life.
                 Request::Inline { args, end } if args.is_empty() => end,
                 Request::Inline { .. } => return Err(ApplyError::Protocol("expected '*'".into())),
             };
-            self.at = end;
-            let name: &[u8] = spans.first().map_or(b"", |s| s.of(buffer));
-            let is_open = self.open.is_some();
-            if name.eq_ignore_ascii_case(b"MULTI") && !is_open {
-                self.open = Some(Vec::new());
-                continue;
-            }
-            let is_exec = name.eq_ignore_ascii_case(b"EXEC") && is_open;
-            if let Some(open) = &mut self.open
-                && !is_exec
-            {
-                open.push(spans);
-                continue;
-            }
-            let raw = &buffer[*done..end];
-            if is_exec {
-                let queued = self.open.take().expect("checked above");
-                let commands: Vec<Command> =
-                    queued.iter().map(|c| c.iter().map(|s| s.of(buffer)).collect()).collect();
-                self.unit_or_pass(&commands, true, raw, each)?;
-            } else {
-                let command: Command = spans.iter().map(|s| s.of(buffer)).collect();
-                match is_link_command(name) {
-                    true => self.pass(raw, &command, each)?,
-                    false => self.unit_or_pass(&[command], false, raw, each)?,
+            let (raw, of) = (&buffer[begin..self.at], |span: &Span| span.of(buffer));
+            let name: &[u8] = spans.first().map_or(b"", of);
+            let pushed = match &mut self.open {
+                Some(open) if name.eq_ignore_ascii_case(b"EXEC") => {
+                    plan.push_transaction(engine, open.iter().map(|spans| spans.iter().map(of)), raw)
                 }
+                Some(open) => {
+                    open.push(spans.clone());
+                    continue;
+                }
+                None if name.eq_ignore_ascii_case(b"MULTI") => {
+                    self.open = Some(Vec::new());
+                    continue;
+                }
+                None if is_link_command(name) => {
+                    plan.push_passed(spans.iter().map(of), raw);
+                    Ok(())
+                }
+                None => plan.push(engine, spans.iter().map(of), raw),
+            };
+            (self.open, begin) = (None, self.at);
+            match pushed {
+                // A stream goes on behind commands of a later release, as in Redis.
+                Err(ApplyError::Unknown(why)) => {
+                    report_unknown(&mut self.errors, &why);
+                    plan.push_passed(std::iter::empty(), raw);
+                }
+                pushed => pushed?,
             }
-            *done = end;
         }
     }
 
     /// Applies one unit that was parsed elsewhere: all of it or none.
     pub fn apply(&mut self, commands: &[Vec<Vec<u8>>]) -> Result<(), ApplyError> {
-        let is_multi = commands.len() != 1;
-        let commands: Vec<Command> = commands.iter().map(|c| c.iter().map(Vec::as_slice).collect()).collect();
-        self.unit(&commands, is_multi, b"", &mut |_| {})
-    }
-
-    /// As [`Applier::unit`]. Of a later release's commands a stream goes on behind those that are not known here, as in Redis.
-    fn unit_or_pass(
-        &mut self,
-        commands: &[Command],
-        is_multi: bool,
-        raw: &[u8],
-        each: &mut dyn FnMut(&Applied<'_>),
-    ) -> Result<(), ApplyError> {
-        let why = match self.unit(commands, is_multi, raw, each) {
-            Err(ApplyError::Unknown(why)) => why,
-            done => return done,
-        };
-        self.errors += 1;
-        if self.errors <= ERRORS_LOGGED_MAX {
-            tracing::error!(
-                "== CRITICAL == This replica is sending an error to its master: '{why}'. What the command wrote is missing here: let this replica sync anew with a release that knows it"
-            );
-        }
-        self.pass(raw, &Command::new(), each)
+        let mut plan = Plan::default();
+        let args = commands.iter().map(|command| command.iter().map(Vec::as_slice));
+        plan.push_transaction(&self.shared.engine, args, b"")?;
+        self.run(&plan, &mut |_| {})
     }
 
     /// Applies units of the append-only file in order, whose keys are looked up together.
     pub fn apply_units(&mut self, units: &Units<'_>) -> Result<(), ApplyError> {
-        let shared = self.shared.clone();
-        let (table, keyspace) = (&shared.engine.table, &shared.engine.keyspace);
-        let (mut args, mut keys, mut plan) = (Vec::new(), Vec::new(), Vec::new());
-        for unit in units.iter() {
-            let (first_arg, first_key) = (args.len(), keys.len());
-            if unit.len() == 1 {
-                args.extend(unit.commands().flatten());
-            }
-            let own = &args[first_arg..];
-            let spec = if own.is_empty() { None } else { table.resolve_replayed(own).ok() };
-            if let Some(spec) = spec {
-                spec.keys_ahead(own.len()).each(|at| keys.push(keyspace.key_ahead(own[at])));
-            }
-            plan.push(Planned { unit, spec, args: first_arg..args.len(), keys: first_key..keys.len() });
-        }
-        keyspace.prefetch(self.session.db, &keys);
-        let mut left = &plan[..];
-        while !left.is_empty() {
-            left = &left[self.run_plain(left, &args, &keys)..];
-            if let Some((first, others)) = left.split_first() {
-                let commands: Vec<Command> = first.unit.commands().map(Iterator::collect).collect();
-                self.unit(&commands, commands.len() != 1, b"", &mut |_| {})?;
-                left = others;
-            }
-        }
-        Ok(())
-    }
-
-    /// Runs single commands that need no other locks than those of their keys. Returns how many: the next one is none, or
-    /// another thread has its slot.
-    fn run_plain(&mut self, plan: &[Planned<'_>], args: Args, keys: &[KeyAhead]) -> usize {
-        let shared = self.shared.clone();
-        let (settings, stats) = (shared.settings(), stream_stats(&shared));
-        let batch_state = batch_state(&shared, &settings);
-        let mut host = StreamHost { shared: &shared };
-        self.local.ticked = (shared.env.ticks())();
-        let _inside = self.gate.enter_wait();
-        let mut context = batch_state.exec_context(&shared, stats, &mut self.local, &mut host, None);
-        let mut fast_path = FastPath::open_replay(&mut context, &self.session);
-        let mut errors = stats.errors.get();
-        let mut done = 0;
-        for Planned { unit, spec, args: own, keys: ahead } in plan {
-            let Some(spec) = spec else { break };
-            let (own, ahead) = (&args[own.clone()], &keys[ahead.clone()]);
-            self.out.clear();
-            let (session, out) = (&mut self.session, &mut self.out);
-            let outcome = fast_path.run(&mut context, session, spec, ahead, own, unit.raw(), out);
-            if !matches!(outcome, Some(Outcome::Done)) {
-                break;
-            }
-            if stats.errors.get() != errors {
-                errors = stats.errors.get();
-                report(&mut self.errors, spec, &self.out);
-            }
-            done += 1;
-        }
-        fast_path.close(&mut context);
-        done
-    }
-
-    fn pass(
-        &mut self,
-        raw: &[u8],
-        command: &Command,
-        each: &mut dyn FnMut(&Applied<'_>),
-    ) -> Result<(), ApplyError> {
-        let db = self.session.db;
-        let _inside = self.gate.enter_wait();
-        look_at_link(&self.shared, self.link)?;
-        let link_command = Some(command.as_slice()).filter(|c| !c.is_empty());
-        each(&Applied { raw, slot: None, db, db_after: db, link_command });
-        Ok(())
-    }
-
-    fn unit(
-        &mut self,
-        commands: &[Command],
-        is_multi: bool,
-        raw: &[u8],
-        each: &mut dyn FnMut(&Applied<'_>),
-    ) -> Result<(), ApplyError> {
-        let mut specs: SmallVec<[&'static Spec; 1]> = SmallVec::new();
-        let mut slots: SmallVec<[Slot; 4]> = SmallVec::new();
-        for command in commands {
-            let spec = match command.as_slice() {
-                [] => Err(Error::text("ERR an empty command")),
-                args => self.shared.engine.table.resolve_replayed(args),
-            };
-            let spec = spec.map_err(|e| ApplyError::Unknown(e.to_string()))?;
-            self.check_select(spec, command)?;
-            slots.extend(spec.slots(command).unwrap_or_default());
-            specs.push(spec);
-        }
-        slots.sort_unstable();
-        slots.dedup();
-        if is_multi {
-            let mut multi = Multi::default();
-            specs.iter().zip(commands).for_each(|(spec, args)| multi.push(spec, args));
-            self.session.multi = Some(Box::new(multi));
-        }
-        let exec: &[&[u8]] = &[b"EXEC"];
-        let (spec, args) = match is_multi {
-            true => (self.shared.engine.table.resolve_replayed(exec).expect("EXEC is declared"), exec),
-            false => (specs[0], commands[0].as_slice()),
-        };
-        let slot = if let [slot] = *slots { Some(slot) } else { None };
-        let db = self.session.db;
-        let applied = Applied { raw, slot, db, db_after: db, link_command: None };
-        self.execute(spec, args, &applied, each)
-    }
-
-    /// Data that would go into another database than it came from is worse than none.
-    fn check_select(&self, spec: &Spec, args: &[&[u8]]) -> Result<(), ApplyError> {
-        if spec.full_name == "select" && selected(args, self.shared.engine.keyspace.databases()).is_none() {
-            let db = String::from_utf8_lossy(args[1]);
-            return Err(ApplyError::Command(format!("database {db} is out of range: raise 'databases'")));
-        }
-        Ok(())
-    }
-
-    fn execute(
-        &mut self,
-        spec: &'static Spec,
-        args: Args,
-        applied: &Applied<'_>,
-        each: &mut dyn FnMut(&Applied<'_>),
-    ) -> Result<(), ApplyError> {
-        let shared = self.shared.clone();
-        let (settings, stats) = (shared.settings(), stream_stats(&shared));
-        let errors = stats.errors.get();
-        let batch_state = batch_state(&shared, &settings);
-        let mut host = StreamHost { shared: &shared };
-        self.out.clear();
-        self.local.ticked = (shared.env.ticks())();
-        loop {
-            let inside = self.gate.enter_wait();
-            look_at_link(&shared, self.link)?;
-            let mut context = batch_state.exec_context(&shared, stats, &mut self.local, &mut host, None);
-            match execute(&mut context, &mut self.session, &Ok(spec), args, None, &mut self.out) {
-                // Another command holds the slot. It ends soon, or is ended.
-                Outcome::Busy(_) => shared.end_slow_scripts(),
-                Outcome::NeedsGate => {
-                    drop(inside);
-                    let Some(closed): Option<GateClosed<'_>> = shared.engine.keyspace.gate().try_close()
-                    else {
-                        shared.end_slow_scripts();
-                        continue;
-                    };
-                    look_at_link(&shared, self.link)?;
-                    let mut context =
-                        batch_state.exec_context(&shared, stats, &mut self.local, &mut host, Some(&closed));
-                    execute(&mut context, &mut self.session, &Ok(spec), args, None, &mut self.out);
-                    each(&Applied { db_after: self.session.db, ..*applied });
-                    break;
-                }
-                _ => {
-                    each(&Applied { db_after: self.session.db, ..*applied });
-                    break;
-                }
-            }
-            drop(inside);
-            std::thread::yield_now();
-        }
-        if stats.errors.get() != errors {
-            report(&mut self.errors, spec, &self.out);
-        }
-        Ok(())
+        let (mut plan, engine) = (Plan::default(), &self.shared.engine);
+        let planned = units.iter().try_for_each(|unit| match unit.len() {
+            1 => plan.push(engine, unit.commands().flatten(), unit.raw()),
+            _ => plan.push_transaction(engine, unit.commands(), b""),
+        });
+        self.run(&plan, &mut |_| {}).and(planned)
     }
 }
 
-/// Under the global lock: nothing is carried out for a link that has ended.
-fn look_at_link<E: Env>(shared: &Shared<E>, link: Option<u64>) -> Result<(), ApplyError> {
-    match link {
-        Some(link) if link != shared.replication.link_number() => Err(ApplyError::Ended),
-        _ => Ok(()),
-    }
-}
-
-/// Counts a command that failed, and logs it if it is one of the first.
-fn report(errors: &mut u64, spec: &Spec, out: &Reply) {
+fn report_unknown(errors: &mut u64, why: &str) {
     *errors += 1;
     if *errors <= ERRORS_LOGGED_MAX {
-        let reply = String::from_utf8_lossy(&out.as_bytes()[..out.len().min(200)]).into_owned();
-        tracing::warn!(
-            "'{}' failed although it succeeded where it came from: {}",
-            spec.full_name,
-            reply.trim_end()
+        tracing::error!(
+            "== CRITICAL == This replica is sending an error to its master: '{why}'. What the command wrote is missing here: let this replica sync anew with a release that knows it"
         );
     }
-}
-
-fn stream_stats<E: Env>(shared: &Shared<E>) -> &Stats {
-    shared.stats.last().expect("one is for what is carried out again")
-}
-
-/// What holds for commands that were carried out before: they run whatever state the node is in.
-fn batch_state<'a, E: Env>(shared: &Shared<E>, settings: &'a NodeSettings) -> BatchState<'a> {
-    BatchState {
-        settings,
-        view: None,
-        now: shared.env.now(),
-        status: Status::default(),
-        beside_bytes: 0,
-        watched: 0,
-        report_ticks: u64::MAX,
-        large_bytes: usize::MAX,
-        is_tracked: shared.tracking.is_on(),
-        users_epoch: 0,
-        term: 0,
-        slots_left: 0,
-    }
-}
-
-/// A unit that is applied together with others.
-struct Planned<'a> {
-    unit: Unit<'a>,
-    /// `None`: it is a transaction, or not known.
-    spec: Option<&'static Spec>,
-    /// Where arguments and keys are among those of all.
-    args: Range<usize>,
-    keys: Range<usize>,
 }
 
 /// Commands that two nodes exchange and that are no part of the data.
@@ -463,63 +232,4 @@ fn is_link_command(name: &[u8]) -> bool {
 pub(super) fn selected(args: &[&[u8]], databases: u16) -> Option<u16> {
     let number = engine::text::number::parse_i64(args.get(1)?)?;
     u16::try_from(number).ok().filter(|db| *db < databases)
-}
-
-/// The host of a stream: of the commands that the node runs itself, it has those that a stream may hold.
-struct StreamHost<'a, E: Env> {
-    shared: &'a Shared<E>,
-}
-
-impl<E: Env> Host for StreamHost<'_, E> {
-    fn run(
-        &mut self,
-        spec: &'static Spec,
-        args: Args,
-        session: &mut Session,
-        out: &mut Reply,
-    ) -> Result<HostOutcome, Error> {
-        assert!(matches!(spec.command.run, Handler::Host));
-        match (spec.full_name.as_str(), args) {
-            ("select", _) => {
-                let databases = self.shared.engine.keyspace.databases();
-                session.db =
-                    selected(args, databases).ok_or_else(|| Error::err("DB index is out of range"))?;
-                out.ok();
-            }
-            ("publish", [_, channel, message]) => {
-                out.int(self.shared.publish(Space::Channel, channel, message) as i64);
-            }
-            ("spublish", [_, channel, message]) => {
-                out.int(self.shared.publish(Space::Sharded, channel, message) as i64);
-            }
-            // REPLCONF GETACK: a question of the primary, which stands in its stream.
-            ("ping" | "replconf", _) => out.simple("PONG"),
-            (name, _) => {
-                return Err(Error::err(&format!("'{name}' does not belong into a stream of writes")));
-            }
-        }
-        Ok(HostOutcome::Done)
-    }
-    fn invalidate(&mut self, changed: &[engine::ChangedKey]) {
-        crate::shared::invalidate::invalidate(self.shared, None, changed);
-    }
-    fn invalidate_all(&mut self) {
-        crate::shared::invalidate::invalidate_all(self.shared);
-    }
-    fn dispose(&mut self, garbage: Vec<Box<dyn Any + Send>>) {
-        self.shared.dispose(garbage);
-    }
-    fn publish(&mut self, channel: &[u8], message: &[u8]) {
-        // The router's clients hear of it from the primary, which has carried it out.
-        let is_cluster = self.shared.settings().is_cluster;
-        self.shared.publish_to(|door| door != Door::Router || !is_cluster, Space::Channel, channel, message);
-    }
-}
-
-/// No client waits behind a stream.
-struct Nobody;
-
-impl Mailbox for Nobody {
-    fn deliver(&self, _session: u64, _reply: Vec<u8>, _written: u64) {}
-    fn retry(&self, _session: u64) {}
 }

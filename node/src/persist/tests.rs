@@ -103,6 +103,46 @@ fn a_stream_in_pieces_of_any_length_is_applied_in_whole_units() {
 }
 
 #[test]
+fn long_commands_of_a_stream_run_beside_it_with_the_same_result() {
+    let members: String = (0..700).map(|i| format!(" {i} m{i}")).collect();
+    let mut lines = Vec::new();
+    for key in ["a", "b", "{a}c"] {
+        lines.push(format!("ZADD {key}{members}"));
+        // Each changes what the long command before it reads or writes.
+        for round in 0..3 {
+            lines.push(format!("ZUNIONSTORE {key}:sum 2 {key} {key}:sum"));
+            lines.push(format!("SET {{{key}}}beside {round}"));
+            lines.push(format!("ZINCRBY {key} 1 m1"));
+            lines.push(format!("ZRANGESTORE {key} {key}:sum 1 -1"));
+        }
+    }
+    lines.extend(
+        ["SWAPDB 0 1", "SELECT 1", "COPY a d", "MULTI", "DEL a", "COPY d e", "EXEC"].map(String::from),
+    );
+    let bytes = stream(&lines.iter().map(String::as_str).collect::<Vec<_>>());
+    let [in_line, beside] = [false, true].map(|is_link| {
+        let (shared, mut relayed) = (node(), Vec::new());
+        let mut applier = match is_link {
+            true => Applier::of_link(shared.clone(), shared.replication.link_number()),
+            false => Applier::new(shared.clone()),
+        };
+        applier.push(&bytes, &mut |unit| relayed.extend_from_slice(unit.raw)).unwrap();
+        assert!(relayed == bytes && applier.errors() == 0);
+        assert_eq!(
+            shared.stats.last().unwrap().dirty.get() < shared.dirty(),
+            is_link,
+            "other threads have written"
+        );
+        let keyspace = &shared.engine.keyspace;
+        ["a:sum", "b", "b:sum", "{a}c", "{a}c:sum", "{b}beside", "d", "e"].map(str::as_bytes).map(|key| {
+            let guard = keyspace.lock_wait(Slot::of_key(key));
+            storage::rdb::dump(guard.db(1).get(key, keyspace.hash(key)).unwrap().value(), &Default::default())
+        })
+    });
+    assert!(in_line == beside);
+}
+
+#[test]
 fn what_a_stream_must_not_hold_stops_it() {
     let try_stream = |bytes: &[u8]| Applier::new(node()).push(bytes, &mut |_| {});
     assert!(matches!(try_stream(b"*1\r\nx"), Err(ApplyError::Protocol(_))));

@@ -54,8 +54,8 @@ pub struct Shared<E: Env> {
     /// Clients per worker, for who hands out connections.
     pub load: Vec<AtomicUsize>,
     pub active_workers: crate::worker::active_workers::ActiveWorkers,
-    /// Counters of each worker, then of each worker's side thread, then of the debugger's, then of the control thread, which
-    /// applies a primary's stream. Each is added to by its thread alone.
+    /// Counters of each worker, then of each worker's side thread, then of as many side threads of a primary's stream, then of the
+    /// debugger's, then of the thread that applies a primary's stream. Each is added to by its thread alone.
     pub stats: Vec<Arc<CachePadded<Stats>>>,
     pub counters: Counters,
     pub started: Now,

@@ -1,0 +1,119 @@
+//! What surrounds commands that are carried out again: no client, no limits, and few of the node's own commands.
+
+use super::{ERRORS_LOGGED_MAX, selected};
+use crate::client::pubsub::Space;
+use crate::client::registry::Door;
+use crate::config::NodeSettings;
+use crate::env::Env;
+use crate::shared::Shared;
+use crate::shared::batch_state::BatchState;
+use engine::keys::waiters::Mailbox;
+use engine::spec::Handler;
+use engine::{Args, Error, Host, HostOutcome, Local, Session, Spec, Status};
+use proto::resp::Reply;
+use std::any::Any;
+use std::sync::Arc;
+
+pub(super) fn local<E: Env>(shared: &Shared<E>) -> Local {
+    Local::new(shared.env.rand(), Arc::new(Nobody))
+}
+
+/// What holds for commands that were carried out before: they run whatever state the node is in.
+pub(super) fn batch_state<'a, E: Env>(shared: &Shared<E>, settings: &'a NodeSettings) -> BatchState<'a> {
+    BatchState {
+        settings,
+        view: None,
+        now: shared.env.now(),
+        status: Status::default(),
+        beside_bytes: 0,
+        watched: 0,
+        report_ticks: u64::MAX,
+        large_bytes: usize::MAX,
+        is_tracked: shared.tracking.is_on(),
+        users_epoch: 0,
+        term: 0,
+        slots_left: 0,
+    }
+}
+
+/// Counts a command that failed, and logs it if it is one of the first.
+pub(super) fn report(errors: &mut u64, spec: &Spec, out: &Reply) {
+    *errors += 1;
+    if *errors <= ERRORS_LOGGED_MAX {
+        let reply = String::from_utf8_lossy(&out.as_bytes()[..out.len().min(200)]).into_owned();
+        tracing::warn!(
+            "'{}' failed although it succeeded where it came from: {}",
+            spec.full_name,
+            reply.trim_end()
+        );
+    }
+}
+
+/// The host of a stream: of the commands that the node runs itself, it has those that a stream may hold.
+pub(super) struct StreamHost<'a, E: Env> {
+    pub shared: &'a Shared<E>,
+    pub on_reserved: &'a dyn Fn(),
+}
+
+impl<'a, E: Env> StreamHost<'a, E> {
+    pub fn new(shared: &'a Shared<E>) -> Self {
+        StreamHost { shared, on_reserved: &|| {} }
+    }
+}
+
+impl<E: Env> Host for StreamHost<'_, E> {
+    fn run(
+        &mut self,
+        spec: &'static Spec,
+        args: Args,
+        session: &mut Session,
+        out: &mut Reply,
+    ) -> Result<HostOutcome, Error> {
+        assert!(matches!(spec.command.run, Handler::Host));
+        match (spec.full_name.as_str(), args) {
+            ("select", _) => {
+                let databases = self.shared.engine.keyspace.databases();
+                session.db =
+                    selected(args, databases).ok_or_else(|| Error::err("DB index is out of range"))?;
+                out.ok();
+            }
+            ("publish", [_, channel, message]) => {
+                out.int(self.shared.publish(Space::Channel, channel, message) as i64);
+            }
+            ("spublish", [_, channel, message]) => {
+                out.int(self.shared.publish(Space::Sharded, channel, message) as i64);
+            }
+            // REPLCONF GETACK: a question of the primary, which stands in its stream.
+            ("ping" | "replconf", _) => out.simple("PONG"),
+            (name, _) => {
+                return Err(Error::err(&format!("'{name}' does not belong into a stream of writes")));
+            }
+        }
+        Ok(HostOutcome::Done)
+    }
+    fn has_reserved(&mut self) {
+        (self.on_reserved)();
+    }
+    fn invalidate(&mut self, changed: &[engine::ChangedKey]) {
+        crate::shared::invalidate::invalidate(self.shared, None, changed);
+    }
+    fn invalidate_all(&mut self) {
+        crate::shared::invalidate::invalidate_all(self.shared);
+    }
+    fn dispose(&mut self, garbage: Vec<Box<dyn Any + Send>>) {
+        self.shared.dispose(garbage);
+    }
+    fn publish(&mut self, channel: &[u8], message: &[u8]) {
+        // The router's clients hear of it from the primary, which has carried it out.
+        let is_cluster = self.shared.settings().is_cluster;
+        self.shared.publish_to(|door| door != Door::Router || !is_cluster, Space::Channel, channel, message);
+    }
+}
+
+/// No client waits behind a stream.
+struct Nobody;
+
+impl Mailbox for Nobody {
+    fn deliver(&self, _session: u64, _reply: Vec<u8>, _written: u64) {}
+    fn retry(&self, _session: u64) {}
+}

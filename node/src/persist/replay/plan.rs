@@ -1,0 +1,130 @@
+//! Units of a stream or a log that are ready to run: their commands are looked up, and their keys hashed.
+
+use super::{ApplyError, selected};
+use engine::execute::session::Multi;
+use engine::{Args, Engine, Error, Spec};
+use proto::Slot;
+use std::ops::Range;
+use storage::KeyAhead;
+
+/// Units in their order.
+#[derive(Default)]
+pub(super) struct Plan<'a> {
+    pub units: Vec<Unit<'a>>,
+    args: Vec<&'a [u8]>,
+    /// The commands of transactions, and where their arguments are.
+    queued: Vec<(&'static Spec, Range<usize>)>,
+    keys: Vec<KeyAhead>,
+}
+
+pub(super) struct Unit<'a> {
+    /// Its bytes as they came.
+    pub raw: &'a [u8],
+    /// Its command, or EXEC. `None`: it is not carried out.
+    pub spec: Option<&'static Spec>,
+    /// The slot of all its keys; `None`: of several, or none.
+    pub slot: Option<Slot>,
+    args: Range<usize>,
+    /// `None`: it is no transaction.
+    queued: Option<Range<usize>>,
+    keys: Range<usize>,
+}
+
+impl<'a> Plan<'a> {
+    /// Adds one command. `Err`: no unit was added.
+    pub fn push(
+        &mut self,
+        engine: &Engine,
+        args: impl Iterator<Item = &'a [u8]>,
+        raw: &'a [u8],
+    ) -> Result<(), ApplyError> {
+        let ((spec, args), first) = (self.resolve(engine, args)?, self.keys.len());
+        let own = &self.args[args.clone()];
+        spec.keys_ahead(own.len()).each(|at| self.keys.push(engine.keyspace.key_ahead(own[at])));
+        let slot = match spec.is_single_key {
+            true => Some(self.keys[first].slot),
+            false => common(spec.slots(own).into_iter().flatten()),
+        };
+        self.units.push(Unit {
+            raw,
+            spec: Some(spec),
+            slot,
+            args,
+            queued: None,
+            keys: first..self.keys.len(),
+        });
+        Ok(())
+    }
+
+    /// As [`Plan::push`], the commands between MULTI and EXEC.
+    pub fn push_transaction(
+        &mut self,
+        engine: &Engine,
+        commands: impl Iterator<Item = impl Iterator<Item = &'a [u8]>>,
+        raw: &'a [u8],
+    ) -> Result<(), ApplyError> {
+        let first = self.queued.len();
+        for args in commands {
+            let command = self.resolve(engine, args)?;
+            self.queued.push(command);
+        }
+        self.push(engine, [b"EXEC".as_slice()].into_iter(), raw)?;
+        let slots =
+            self.queued[first..].iter().filter_map(|(spec, args)| spec.slots(&self.args[args.clone()]));
+        let unit = self.units.last_mut().expect("just added");
+        (unit.slot, unit.queued) = (common(slots.flatten()), Some(first..self.queued.len()));
+        Ok(())
+    }
+
+    /// Adds bytes that are only passed on.
+    pub fn push_passed(&mut self, args: impl Iterator<Item = &'a [u8]>, raw: &'a [u8]) {
+        let (args, keys) = (self.add_args(args), self.keys.len()..self.keys.len());
+        self.units.push(Unit { raw, spec: None, slot: None, args, queued: None, keys });
+    }
+
+    fn add_args(&mut self, args: impl Iterator<Item = &'a [u8]>) -> Range<usize> {
+        let first = self.args.len();
+        self.args.extend(args);
+        first..self.args.len()
+    }
+
+    fn resolve(
+        &mut self,
+        engine: &Engine,
+        args: impl Iterator<Item = &'a [u8]>,
+    ) -> Result<(&'static Spec, Range<usize>), ApplyError> {
+        let range = self.add_args(args);
+        let args = &self.args[range.clone()];
+        let spec = match args {
+            [] => Err(Error::text("ERR an empty command")),
+            args => engine.table.resolve_replayed(args),
+        };
+        let spec = spec.map_err(|e| ApplyError::Unknown(e.to_string()))?;
+        // Data that would go into another database than it came from is worse than none.
+        if spec.full_name == "select" && selected(args, engine.keyspace.databases()).is_none() {
+            let db = String::from_utf8_lossy(args[1]);
+            return Err(ApplyError::Command(format!("database {db} is out of range: raise 'databases'")));
+        }
+        Ok((spec, range))
+    }
+
+    pub fn args(&self, unit: &Unit) -> Args<'_> {
+        &self.args[unit.args.clone()]
+    }
+
+    /// The first keys of units that follow one another.
+    pub fn keys(&self, units: Range<usize>) -> &[KeyAhead] {
+        &self.keys[self.units[units.start].keys.start..self.units[units.end - 1].keys.end]
+    }
+
+    /// What a client's session would hold before this unit's command.
+    pub fn transaction(&self, unit: &Unit) -> Option<Box<Multi>> {
+        let (queued, mut multi) = (&self.queued[unit.queued.clone()?], Box::<Multi>::default());
+        queued.iter().for_each(|(spec, args)| multi.push(spec, &self.args[args.clone()]));
+        Some(multi)
+    }
+}
+
+fn common(mut slots: impl Iterator<Item = Slot>) -> Option<Slot> {
+    slots.next().filter(|first| slots.all(|slot| slot == *first))
+}

@@ -1,0 +1,162 @@
+//! Runs the units of a plan in order: short commands by the fast path, long ones on side threads, a few under the exclusive global lock.
+
+use super::host::{StreamHost, batch_state, report};
+use super::plan::Plan;
+use super::side_threads::{Job, PAUSE};
+use super::{Applied, Applier, ApplyError};
+use crate::env::Env;
+use crate::shared::Shared;
+use engine::stats::Stats;
+use engine::{FastPath, Outcome, execute};
+
+/// Units whose memory is asked for together. As in a worker.
+const PREFETCHED: usize = 32;
+
+/// How far a plan has come.
+struct Progress<'a> {
+    plan: &'a Plan<'a>,
+    /// The database before each unit that has begun, and behind the last of them.
+    dbs: Vec<u16>,
+    /// Units that `each` has got.
+    told: usize,
+    each: &'a mut dyn FnMut(&Applied<'_>),
+}
+
+impl Progress<'_> {
+    /// The first unit that has not begun.
+    fn next(&self) -> usize {
+        self.dbs.len() - 1
+    }
+
+    /// Tells of all units before the one that is still `running`.
+    fn tell(&mut self, running: Option<usize>) {
+        for at in self.told..running.unwrap_or(self.next()) {
+            let unit = &self.plan.units[at];
+            let link_command =
+                Some(self.plan.args(unit)).filter(|args| unit.spec.is_none() && !args.is_empty());
+            let (db, db_after) = (self.dbs[at], self.dbs[at + 1]);
+            (self.each)(&Applied { raw: unit.raw, slot: unit.slot, db, db_after, link_command });
+            self.told += 1;
+        }
+    }
+}
+
+impl<E: Env> Applier<E> {
+    /// `each` is called for each unit in order, under the global lock.
+    pub(super) fn run(
+        &mut self,
+        plan: &Plan<'_>,
+        each: &mut dyn FnMut(&Applied<'_>),
+    ) -> Result<(), ApplyError> {
+        let mut progress = Progress { plan, dbs: Vec::with_capacity(plan.units.len() + 1), told: 0, each };
+        progress.dbs.push(self.session.db);
+        while progress.next() < plan.units.len() {
+            match self.run_shared(&mut progress)? {
+                Outcome::NeedsGate => self.run_exclusive(&mut progress)?,
+                // Another command holds the slot. It ends soon, or is ended.
+                Outcome::Busy(_) => {
+                    self.shared.end_slow_scripts();
+                    std::thread::yield_now();
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs units under one hold of the global lock, until one cannot run or another thread wants the lock. Returns what became of the
+    /// last.
+    fn run_shared(&mut self, progress: &mut Progress<'_>) -> Result<Outcome, ApplyError> {
+        let Applier { shared, gate, local, session, out, errors, side_threads, link, .. } = self;
+        let (plan, keyspace) = (progress.plan, &shared.engine.keyspace);
+        let _inside = gate.enter_wait();
+        look_at_link(shared, *link)?;
+        let (settings, stats) = (shared.settings(), stream_stats(shared));
+        let (batch_state, mut host) = (batch_state(shared, &settings), StreamHost::new(shared));
+        local.ticked = (shared.env.ticks())();
+        let mut context = batch_state.exec_context(shared, stats, local, &mut host, None);
+        let has_side_threads = link.is_some() && shared.env.has_side_threads();
+        let (mut fast_path, mut outcome) = (None, Outcome::Done);
+        while let Some(unit) = plan.units.get(progress.next()) {
+            let at = progress.next();
+            if at.is_multiple_of(PREFETCHED) {
+                keyspace.prefetch(session.db, plan.keys(at..plan.units.len().min(at + PREFETCHED)));
+            }
+            if let Some(spec) = unit.spec {
+                let (args, failed) = (plan.args(unit), stats.errors.get());
+                out.clear();
+                context.may_move = has_side_threads && spec.names_its_keys();
+                let plain = spec.names_its_keys().then(|| {
+                    let fast_path =
+                        fast_path.get_or_insert_with(|| FastPath::open_replay(&mut context, session));
+                    fast_path.run(&mut context, session, spec, plan.keys(at..at + 1), args, unit.raw, out)
+                });
+                outcome = plain.flatten().unwrap_or_else(|| {
+                    fast_path.take().into_iter().for_each(|fast_path| fast_path.close(&mut context));
+                    // A transaction that had to wait is still there.
+                    session.multi = session.multi.take().or_else(|| plan.transaction(unit));
+                    execute(&mut context, session, &Ok(spec), args, None, out)
+                });
+                match outcome {
+                    Outcome::Elsewhere => {
+                        side_threads.begin(
+                            shared,
+                            Job { unit: at, spec, raw: unit.raw.to_vec(), db: session.db },
+                            errors,
+                        );
+                        context.local.ticked = (shared.env.ticks())();
+                    }
+                    Outcome::Busy(_) if side_threads.oldest(errors).is_some() => {
+                        shared.env.stall(PAUSE);
+                        continue;
+                    }
+                    Outcome::Busy(_) | Outcome::NeedsGate => break,
+                    _ if stats.errors.get() != failed => report(errors, spec, out),
+                    _ => {}
+                }
+            }
+            progress.dbs.push(session.db);
+            progress.tell(side_threads.oldest(errors));
+            if keyspace.gate().is_closed() {
+                break;
+            }
+        }
+        fast_path.into_iter().for_each(|fast_path| fast_path.close(&mut context));
+        side_threads.join(errors);
+        progress.tell(None);
+        Ok(outcome)
+    }
+
+    /// Runs the next unit under the exclusive global lock, if that is to be had.
+    fn run_exclusive(&mut self, progress: &mut Progress<'_>) -> Result<(), ApplyError> {
+        let (shared, unit) = (&*self.shared, &progress.plan.units[progress.next()]);
+        let Some(closed) = shared.engine.keyspace.gate().try_close() else {
+            shared.end_slow_scripts();
+            return Ok(());
+        };
+        look_at_link(shared, self.link)?;
+        let (settings, stats) = (shared.settings(), stream_stats(shared));
+        let (batch_state, mut host) = (batch_state(shared, &settings), StreamHost::new(shared));
+        let mut context = batch_state.exec_context(shared, stats, &mut self.local, &mut host, Some(&closed));
+        let (spec, failed) = (unit.spec.expect("it has asked for the lock"), stats.errors.get());
+        execute(&mut context, &mut self.session, &Ok(spec), progress.plan.args(unit), None, &mut self.out);
+        if stats.errors.get() != failed {
+            report(&mut self.errors, spec, &self.out);
+        }
+        progress.dbs.push(self.session.db);
+        progress.tell(None);
+        Ok(())
+    }
+}
+
+/// Under the global lock: nothing is carried out for a link that has ended.
+fn look_at_link<E: Env>(shared: &Shared<E>, link: Option<u64>) -> Result<(), ApplyError> {
+    match link {
+        Some(link) if link != shared.replication.link_number() => Err(ApplyError::Ended),
+        _ => Ok(()),
+    }
+}
+
+fn stream_stats<E: Env>(shared: &Shared<E>) -> &Stats {
+    shared.stats.last().expect("one is for what is carried out again")
+}
