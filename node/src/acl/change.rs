@@ -237,6 +237,7 @@ fn read_line(rules: &Rules, line: &[u8], known: &[User]) -> Result<User, LineErr
 /// ACL SAVE: writes all users to the file, whole or not at all.
 pub fn save_file<E: Env>(shared: &Shared<E>) -> std::io::Result<()> {
     let path = shared.config().get("aclfile").to_string();
+    let _file = shared.users.file.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
     let mut text = Vec::new();
     for user in shared.users.all() {
         text.extend_from_slice(&user.line(&shared.engine.table));

@@ -10,6 +10,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 pub struct Users {
     pub(super) table: Mutex<Table>,
     pub(super) epoch: AtomicU64,
+    /// Held while the ACL file is written, so that the later of two saves stays.
+    pub(super) file: Mutex<()>,
     pub log: super::log::AclLog,
 }
 
@@ -48,7 +50,12 @@ impl Users {
     pub fn new(table: &engine::Table) -> Users {
         let mut users = Table { by_name: BTreeMap::new(), last_id: 0 };
         users.put(Rules { table, has_all_channels: true }.default_user());
-        Users { table: Mutex::new(users), epoch: AtomicU64::new(1), log: Default::default() }
+        Users {
+            table: Mutex::new(users),
+            epoch: AtomicU64::new(1),
+            log: Default::default(),
+            file: Mutex::default(),
+        }
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Table> {

@@ -20,6 +20,8 @@ const SUB: Command = Command {
     ..Command::BASE
 };
 const ADMIN: Command = Command { flags: SUB.flags | flag::ADMIN, ..SUB };
+/// With thousands of users these take milliseconds.
+const OF_ALL_USERS: Command = Command { flags: ADMIN.flags | flag::LONG, ..ADMIN };
 const USERNAME: Arg = Arg::string("username");
 
 pub static COMMANDS: &[Command] = &[Command {
@@ -86,7 +88,12 @@ pub static COMMANDS: &[Command] = &[Command {
             arity: 2,
             ..SUB
         },
-        Command { name: "list", summary: "Dumps the effective rules in ACL file format.", arity: 2, ..ADMIN },
+        Command {
+            name: "list",
+            summary: "Dumps the effective rules in ACL file format.",
+            arity: 2,
+            ..OF_ALL_USERS
+        },
         Command {
             name: "load",
             summary: "Reloads the rules from the configured ACL file.",
@@ -109,7 +116,7 @@ pub static COMMANDS: &[Command] = &[Command {
             summary: "Saves the effective ACL rules in the configured ACL file.",
             arity: 2,
             tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
-            ..ADMIN
+            ..OF_ALL_USERS
         },
         Command {
             name: "setuser",

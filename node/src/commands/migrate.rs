@@ -4,15 +4,15 @@
 
 use super::migrate_connections::{self as links, Target};
 use crate::client::pubsub::Space;
+use crate::cluster::slot_delete::forget;
 use crate::env::Env;
 use crate::shared::Shared;
 use crate::shared::connect::connect;
-use crate::shared::invalidate::invalidate;
 use crate::worker::host::{Functions, HostCx};
 use engine::keys::{publish_event, slot_delete};
 use engine::settings::notify;
 use engine::spec::{Arg, Command, Group, Handler, KeySpec, acl, flag, key};
-use engine::{Args, ChangedKey, Error, HostOutcome};
+use engine::{Args, Error, HostOutcome};
 use proto::Slot;
 use proto::resp::{Value, encode_command};
 use std::collections::BTreeMap;
@@ -159,7 +159,7 @@ fn parse<E: Env>(cx: &HostCx<E>) -> Result<Request, Error> {
 }
 
 fn migrate<E: Env>(cx: &mut HostCx<E>) -> Outcome {
-    let request = parse(cx)?;
+    let request = Arc::new(parse(cx)?);
     let shared = cx.shared().clone();
     if let Some(view) = cx.host.batch_state.view {
         let slots: std::collections::BTreeSet<Slot> = request.keys.iter().map(|k| Slot::of_key(k)).collect();
@@ -220,7 +220,36 @@ impl<E: Env> Drop for Pause<E> {
 
 /// Sends the keys and deletes what arrived. Returns how many there were. `Err`: the text for the client; keys that the
 /// target did not confirm are still here.
-async fn send<E: Env>(shared: &Arc<Shared<E>>, request: &Request) -> Result<usize, String> {
+async fn send<E: Env>(shared: &Arc<Shared<E>>, request: &Arc<Request>) -> Result<usize, String> {
+    // Values may be large, or on flash: the worker serves its other clients meanwhile.
+    let (theirs, wanted) = (shared.clone(), request.clone());
+    let (commands, sent) = shared.env.blocking(move || restore_commands(&theirs, &wanted)).await?;
+    if sent.is_empty() {
+        return Ok(0);
+    }
+    let (commands, count) = (Arc::new(commands), sent.len());
+    let ask = links::Request { db: request.target_db, commands, count, timeout: request.timeout };
+    let (target, is_tls) = (&request.target, shared.settings().is_cluster_tls);
+    let connect = connect(shared, "", &target.host, target.port, is_tls);
+    let answer = links::ask(&shared.migrate_links, target, ask, connect).await;
+    if !request.is_copy {
+        let has_arrived = |(_, reply): &(&Vec<u8>, &Value)| !reply.is_error();
+        let arrived: Vec<Vec<u8>> =
+            sent.iter().zip(&answer.replies).filter(has_arrived).map(|(key, _)| key.clone()).collect();
+        delete(shared, request.db, &arrived);
+    }
+    // Redis: what the target says goes before what became of the connection.
+    match answer.replies.iter().find_map(links::failure).or(answer.error) {
+        Some(text) => Err(text),
+        None => Ok(sent.len()),
+    }
+}
+
+/// The commands that make the keys at the target, and which of the keys there are.
+fn restore_commands<E: Env>(
+    shared: &Shared<E>,
+    request: &Request,
+) -> Result<(Vec<u8>, Vec<Vec<u8>>), String> {
     let now_ms = shared.env.now().wall.0;
     let format = Format { version: shared.settings().rdb_version as u16, ..Format::default() };
     let (mut commands, mut sent) = (Vec::new(), Vec::new());
@@ -243,25 +272,7 @@ async fn send<E: Env>(shared: &Arc<Shared<E>>, request: &Request) -> Result<usiz
         encode_command(&words, &mut commands);
         sent.push(name.clone());
     }
-    if sent.is_empty() {
-        return Ok(0);
-    }
-    let (commands, count) = (Arc::new(commands), sent.len());
-    let ask = links::Request { db: request.target_db, commands, count, timeout: request.timeout };
-    let (target, is_tls) = (&request.target, shared.settings().is_cluster_tls);
-    let connect = connect(shared, "", &target.host, target.port, is_tls);
-    let answer = links::ask(&shared.migrate_links, target, ask, connect).await;
-    if !request.is_copy {
-        let has_arrived = |(_, reply): &(&Vec<u8>, &Value)| !reply.is_error();
-        let arrived: Vec<Vec<u8>> =
-            sent.iter().zip(&answer.replies).filter(has_arrived).map(|(key, _)| key.clone()).collect();
-        delete(shared, request.db, &arrived);
-    }
-    // Redis: what the target says goes before what became of the connection.
-    match answer.replies.iter().find_map(links::failure).or(answer.error) {
-        Some(text) => Err(text),
-        None => Ok(sent.len()),
-    }
+    Ok((commands, sent))
 }
 
 fn delete<E: Env>(shared: &Shared<E>, db: u16, keys: &[Vec<u8>]) {
@@ -269,13 +280,12 @@ fn delete<E: Env>(shared: &Shared<E>, db: u16, keys: &[Vec<u8>]) {
     keys.iter().for_each(|k| by_slot.entry(Slot::of_key(k)).or_default().push(k));
     let mut gate = shared.engine.keyspace.gate().register();
     let inside = gate.enter_wait();
-    let mut gone = Vec::new();
-    let mut told = |key: &[u8]| gone.push(ChangedKey { key: key.to_vec(), is_own: false });
+    let (engine, mut taken) = (&shared.engine, Vec::new());
     for (slot, keys) in by_slot {
-        slot_delete::delete_telling(&shared.engine, slot, db, &keys, &mut told);
+        taken.extend(slot_delete::take(engine, &mut engine.keyspace.lock_wait(slot), db, &keys));
     }
     drop(inside);
-    invalidate(shared, None, &gone);
+    let gone = forget(shared, taken);
     let set = shared.settings().engine.notify_keyspace_events;
     if set & notify::GENERIC != 0 {
         let mut publish = |channel: &[u8], message: &[u8]| {
