@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Shoal beside its peers: cost, tails, memory, scaling. See README.md in this folder.
 
-usage: run.py [throughput|tail|large|memory|scaling|persistence|all] [--rounds N] [--only SUBSTRING] [--json FILE] [--strict]
+usage: run.py [throughput|tail|large|copies|memory|scaling|persistence|all] [--rounds N] [--only SUBSTRING] [--json FILE] [--strict]
 """
 
 import argparse
@@ -11,6 +11,7 @@ import sys
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 
+import copies
 import large
 import memory
 import persistence
@@ -21,7 +22,7 @@ import tail
 import throughput
 
 PARTS = {"throughput": throughput.run, "tail": tail.run, "large": large.run, "memory": memory.run, "scaling": scaling.run,
-         "persistence": persistence.run}
+         "copies": copies.run, "persistence": persistence.run}
 
 
 def main():
