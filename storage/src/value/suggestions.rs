@@ -16,7 +16,10 @@ pub struct Suggestion {
 
 /// See the module's head.
 #[derive(Clone, Default)]
-pub struct Suggestions {
+pub struct Suggestions(Box<Parts>);
+
+#[derive(Clone, Default)]
+struct Parts {
     /// None is empty.
     leaves: Vec<Arc<Vec<Suggestion>>>,
     len: u64,
@@ -61,25 +64,25 @@ impl Suggestion {
 
 impl Suggestions {
     pub fn items(&self) -> u64 {
-        self.len
+        self.0.len
     }
     /// Memory behind the value itself.
     pub fn heap_bytes(&self) -> usize {
-        self.bytes + self.leaves.capacity() * size_of::<usize>()
+        size_of::<Parts>() + self.0.bytes + self.0.leaves.capacity() * size_of::<usize>()
     }
     pub fn iter(&self) -> impl Iterator<Item = &Suggestion> {
-        self.leaves.iter().flat_map(|leaf| leaf.iter())
+        self.0.leaves.iter().flat_map(|leaf| leaf.iter())
     }
     /// Its leaves, each of which may be read later.
     pub fn leaves(&self) -> Vec<Arc<Vec<Suggestion>>> {
-        self.leaves.clone()
+        self.0.leaves.clone()
     }
 
     /// The leaf and the place of a text, or where it would be.
     fn find(&self, folded: &[u8], text: &[u8]) -> (usize, Result<usize, usize>) {
         let behind = |leaf: &Arc<Vec<Suggestion>>| leaf[0].compare(folded, text).is_le();
-        let leaf = self.leaves.partition_point(behind).saturating_sub(1);
-        let place = match self.leaves.get(leaf) {
+        let leaf = self.0.leaves.partition_point(behind).saturating_sub(1);
+        let place = match self.0.leaves.get(leaf) {
             Some(leaf) => leaf.binary_search_by(|other| other.compare(folded, text)),
             None => Err(0),
         };
@@ -90,28 +93,28 @@ impl Suggestions {
     pub fn add(&mut self, text: &[u8], score: f32, is_more: bool, payload: Option<&[u8]>) {
         let folded = fold(text);
         let (leaf, place) = self.find(&folded, text);
-        if self.leaves.is_empty() {
-            self.leaves.push(Arc::default());
+        if self.0.leaves.is_empty() {
+            self.0.leaves.push(Arc::default());
         }
-        let suggestions = Arc::make_mut(&mut self.leaves[leaf]);
+        let suggestions = Arc::make_mut(&mut self.0.leaves[leaf]);
         match place {
             Ok(place) => {
                 let suggestion = &mut suggestions[place];
-                self.bytes -= suggestion.bytes();
+                self.0.bytes -= suggestion.bytes();
                 suggestion.score = if is_more { suggestion.score + score } else { score };
                 if let Some(payload) = payload {
                     suggestion.payload = Some(payload.into());
                 }
-                self.bytes += suggestion.bytes();
+                self.0.bytes += suggestion.bytes();
             }
             Err(place) => {
                 let suggestion = Suggestion::new(text, &folded, score, payload);
-                self.bytes += suggestion.bytes();
-                self.len += 1;
+                self.0.bytes += suggestion.bytes();
+                self.0.len += 1;
                 suggestions.insert(place, suggestion);
                 if suggestions.len() > LEAF_MAX {
                     let second = suggestions.split_off(LEAF_MAX / 2);
-                    self.leaves.insert(leaf + 1, Arc::new(second));
+                    self.0.leaves.insert(leaf + 1, Arc::new(second));
                 }
             }
         }
@@ -120,11 +123,11 @@ impl Suggestions {
     /// False: it was not there.
     pub fn remove(&mut self, text: &[u8]) -> bool {
         let (leaf, Ok(place)) = self.find(&fold(text), text) else { return false };
-        let suggestions = Arc::make_mut(&mut self.leaves[leaf]);
-        self.bytes -= suggestions.remove(place).bytes();
-        self.len -= 1;
+        let suggestions = Arc::make_mut(&mut self.0.leaves[leaf]);
+        self.0.bytes -= suggestions.remove(place).bytes();
+        self.0.len -= 1;
         if suggestions.is_empty() {
-            self.leaves.remove(leaf);
+            self.0.leaves.remove(leaf);
         }
         true
     }
@@ -133,13 +136,13 @@ impl Suggestions {
     fn from<'a>(&'a self, folded: &[u8]) -> impl Iterator<Item = &'a Suggestion> + use<'a> {
         let (leaf, place) = self.find(folded, b"");
         let place = place.unwrap_or_else(|place| place);
-        self.leaves.iter().skip(leaf).flat_map(|leaf| leaf.iter()).skip(place)
+        self.0.leaves.iter().skip(leaf).flat_map(|leaf| leaf.iter()).skip(place)
     }
 
     /// How many begin like that, about.
     pub fn count(&self, prefix: &[u8]) -> usize {
         let folded = fold(prefix);
-        let leaf = |text: &[u8]| self.leaves.partition_point(|leaf| leaf[0].folded() < text);
+        let leaf = |text: &[u8]| self.0.leaves.partition_point(|leaf| leaf[0].folded() < text);
         (leaf(&after(&folded)) - leaf(&folded) + 1) * LEAF_MAX
     }
 
@@ -259,6 +262,6 @@ mod tests {
             assert_eq!(offered(&all, prefix, true).len(), plain.keys().filter(is_near).count(), "{prefix}");
         }
         plain.keys().for_each(|text| assert!(all.remove(text.as_bytes())));
-        assert_eq!((all.items(), all.bytes, copy.items()), (0, 0, copy.iter().count() as u64));
+        assert_eq!((all.items(), all.0.bytes, copy.items()), (0, 0, copy.iter().count() as u64));
     }
 }

@@ -10,7 +10,10 @@ use crate::value::pages::{self, Pages};
 
 /// See the module's head.
 #[derive(Clone)]
-pub struct Bloom {
+pub struct Bloom(Box<Parts>);
+
+#[derive(Clone)]
+struct Parts {
     items: u64,
     /// Set of [`option`]s.
     options: u32,
@@ -156,7 +159,7 @@ impl Bloom {
         let (fixed, tightening) = if is_fixed { (option::FIXED, 1.0) } else { (0, TIGHTENING) };
         let first = Filter::new(capacity, error_rate * tightening, bytes_max.min(SKETCH_BYTES_MAX))?;
         let options = option::EXACT_SIZE | option::HASH_64 | fixed;
-        Some(Bloom { items: 0, options, growth, filters: vec![first] })
+        Some(Bloom(Box::new(Parts { items: 0, options, growth, filters: vec![first] })))
     }
 
     /// A filter of parts that came from elsewhere. `None`: they do not fit together.
@@ -164,41 +167,43 @@ impl Bloom {
         let is_sound = options & !option::ALL == 0
             && (1..=FILTERS_MAX).contains(&filters.len())
             && filters.iter().all(Filter::is_sound);
-        is_sound.then_some(Bloom { items, options, growth, filters })
+        is_sound.then_some(Bloom(Box::new(Parts { items, options, growth, filters })))
     }
 
     /// How often an item was new when it was added.
     pub fn items(&self) -> u64 {
-        self.items
+        self.0.items
     }
     pub fn options(&self) -> u32 {
-        self.options
+        self.0.options
     }
     pub fn growth(&self) -> u32 {
-        self.growth
+        self.0.growth
     }
     pub fn is_fixed(&self) -> bool {
-        self.options & option::FIXED != 0
+        self.0.options & option::FIXED != 0
     }
     pub fn filters(&self) -> &[Filter] {
-        &self.filters
+        &self.0.filters
     }
     /// For how many items there is room so far.
     pub fn capacity(&self) -> u64 {
-        self.filters.iter().fold(0, |sum, filter| sum.saturating_add(filter.capacity))
+        self.0.filters.iter().fold(0, |sum, filter| sum.saturating_add(filter.capacity))
     }
     /// Bytes of the bits of all filters.
     pub fn byte_len(&self) -> u64 {
-        self.filters.iter().map(|filter| filter.bytes.len()).sum()
+        self.0.filters.iter().map(|filter| filter.bytes.len()).sum()
     }
     /// Memory behind the value itself.
     pub fn heap_bytes(&self) -> usize {
-        let list = class_size(self.filters.capacity() * size_of::<Filter>());
-        list + self.filters.iter().map(|filter| filter.bytes.heap_bytes()).sum::<usize>()
+        let list = class_size(self.0.filters.capacity() * size_of::<Filter>());
+        size_of::<Parts>()
+            + list
+            + self.0.filters.iter().map(|filter| filter.bytes.heap_bytes()).sum::<usize>()
     }
 
     fn hash(&self, item: &[u8]) -> ItemHash {
-        if self.options & option::HASH_64 != 0 {
+        if self.0.options & option::HASH_64 != 0 {
             let first = hash64(item, 0xc6a4_a793_5bd1_e995);
             return ItemHash { first, step: hash64(item, first) };
         }
@@ -206,7 +211,7 @@ impl Bloom {
         ItemHash { first: first.into(), step: hash32(item, first).into() }
     }
     fn has(&self, item: ItemHash) -> bool {
-        self.filters.iter().rev().any(|filter| filter.has(item))
+        self.0.filters.iter().rev().any(|filter| filter.has(item))
     }
 
     /// Whether an item was added, or others that set the same bits.
@@ -220,39 +225,40 @@ impl Bloom {
         if self.has(item) {
             return Added::Known;
         }
-        let last = self.filters.last().expect("there is one");
+        let last = self.0.filters.last().expect("there is one");
         if last.items >= last.capacity {
             if self.is_fixed() {
                 return Added::Full;
             }
-            let capacity = last.capacity.saturating_mul(self.growth.into());
+            let capacity = last.capacity.saturating_mul(self.0.growth.into());
             let next = Filter::new(capacity, last.error_rate * TIGHTENING, room().min(SKETCH_BYTES_MAX));
-            let Some(next) = next.filter(|next| next.capacity > 0 && self.filters.len() < FILTERS_MAX) else {
+            let Some(next) = next.filter(|next| next.capacity > 0 && self.0.filters.len() < FILTERS_MAX)
+            else {
                 return Added::TooLarge;
             };
-            self.filters.push(next);
+            self.0.filters.push(next);
         }
-        self.filters.last_mut().expect("there is one").add(item);
-        self.items += 1;
+        self.0.filters.last_mut().expect("there is one").add(item);
+        self.0.items += 1;
         Added::New
     }
 
     /// The filter that has a byte of the chain, and where in it the byte is.
     fn filter_at(&self, at: u64) -> Option<(usize, u64)> {
-        pages::locate(self.filters.iter().map(|filter| &filter.bytes), at)
+        pages::locate(self.0.filters.iter().map(|filter| &filter.bytes), at)
     }
     /// The bits from a byte of the chain on, at most `max` bytes and no more than to the end of a filter. `None`: it ends before.
     pub fn chunk(&self, at: u64, max: u64) -> Option<(u64, impl Iterator<Item = &[u8]>)> {
         let (number, from) = self.filter_at(at)?;
-        let bytes = &self.filters[number].bytes;
+        let bytes = &self.0.filters[number].bytes;
         let len = max.min(bytes.len() - from);
         Some((len, bytes.pieces(from..from + len)))
     }
     /// Replaces bits, from a byte of the chain on. False: they are not all of one filter, and nothing was changed.
     pub fn load_chunk(&mut self, at: u64, bits: &[u8]) -> bool {
         match self.filter_at(at) {
-            Some((number, from)) if bits.len() as u64 <= self.filters[number].bytes.len() - from => {
-                self.filters[number].bytes.write(from, bits);
+            Some((number, from)) if bits.len() as u64 <= self.0.filters[number].bytes.len() - from => {
+                self.0.filters[number].bytes.write(from, bits);
                 true
             }
             _ => false,

@@ -8,7 +8,10 @@ use crate::value::pages::Pages;
 
 /// See the module's head.
 #[derive(Clone)]
-pub struct CountMin {
+pub struct CountMin(Box<Parts>);
+
+#[derive(Clone)]
+struct Parts {
     /// Counters in a row, and rows.
     width: u64,
     depth: u64,
@@ -25,7 +28,7 @@ impl CountMin {
         assert!(width > 0 && depth > 0);
         let bytes =
             width.checked_mul(depth)?.checked_mul(COUNTER_BYTES).filter(|bytes| *bytes <= bytes_max)?;
-        Some(CountMin { width, depth, total: 0, counters: Pages::zeroed(bytes) })
+        Some(CountMin(Box::new(Parts { width, depth, total: 0, counters: Pages::zeroed(bytes) })))
     }
 
     /// Width and depth for which the count of an item is too high by more than the part `error` of all counts with the
@@ -39,62 +42,67 @@ impl CountMin {
     /// A sketch of parts that came from elsewhere. `None`: they do not fit together.
     pub fn from_parts(width: u64, depth: u64, total: u64, counters: Pages) -> Option<CountMin> {
         let bytes = width.checked_mul(depth)?.checked_mul(COUNTER_BYTES)?;
-        (bytes > 0 && bytes == counters.len()).then_some(CountMin { width, depth, total, counters })
+        (bytes > 0 && bytes == counters.len()).then_some(CountMin(Box::new(Parts {
+            width,
+            depth,
+            total,
+            counters,
+        })))
     }
 
     pub fn width(&self) -> u64 {
-        self.width
+        self.0.width
     }
     pub fn depth(&self) -> u64 {
-        self.depth
+        self.0.depth
     }
     pub fn total(&self) -> u64 {
-        self.total
+        self.0.total
     }
     pub fn counters(&self) -> &Pages {
-        &self.counters
+        &self.0.counters
     }
     pub fn items(&self) -> u64 {
-        self.total
+        self.0.total
     }
     pub fn heap_bytes(&self) -> usize {
-        self.counters.heap_bytes()
+        size_of::<Parts>() + self.0.counters.heap_bytes()
     }
 
     /// Where the counter of an item is in a row.
     fn place(&self, item: &[u8], row: u64) -> u64 {
-        (row * self.width + u64::from(hash32(item, row as u32)) % self.width) * COUNTER_BYTES
+        (row * self.0.width + u64::from(hash32(item, row as u32)) % self.0.width) * COUNTER_BYTES
     }
     fn counter(&self, place: u64) -> u32 {
-        u32::from_le_bytes(self.counters.array(place))
+        u32::from_le_bytes(self.0.counters.array(place))
     }
 
     /// Adds to the count of an item, and returns it. Counters stop at the highest number, which then stands for "too many".
     pub fn add(&mut self, item: &[u8], increment: u64) -> u32 {
         let capped = u32::try_from(increment).unwrap_or(u32::MAX);
         let mut count = u32::MAX;
-        for row in 0..self.depth {
+        for row in 0..self.0.depth {
             let place = self.place(item, row);
             let counter = self.counter(place).saturating_add(capped);
-            self.counters.set_array(place, counter.to_le_bytes());
+            self.0.counters.set_array(place, counter.to_le_bytes());
             count = count.min(counter);
         }
-        self.total = self.total.wrapping_add(increment);
+        self.0.total = self.0.total.wrapping_add(increment);
         count
     }
 
     /// The count of an item.
     pub fn count(&self, item: &[u8]) -> u32 {
-        (0..self.depth).map(|row| self.counter(self.place(item, row))).min().unwrap_or(0)
+        (0..self.0.depth).map(|row| self.counter(self.place(item, row))).min().unwrap_or(0)
     }
 
     /// Makes this the sum of sketches of the same size, each multiplied by its weight. False: a sum is no count, and nothing was
     /// changed.
     #[must_use]
     pub fn set_sum(&mut self, sources: &[(CountMin, i64)]) -> bool {
-        let totals = sources.iter().map(|(source, weight)| (source.total, *weight));
+        let totals = sources.iter().map(|(source, weight)| (source.0.total, *weight));
         let Some(total) = weighted_sum(totals) else { return false };
-        let mut counters = Pages::zeroed(self.counters.len());
+        let mut counters = Pages::zeroed(self.0.counters.len());
         for place in (0..counters.len()).step_by(COUNTER_BYTES as usize) {
             let row = sources.iter().map(|(source, weight)| (source.counter(place).into(), *weight));
             match weighted_sum(row).map(u32::try_from) {
@@ -103,7 +111,7 @@ impl CountMin {
                 _ => return false,
             }
         }
-        (self.total, self.counters) = (total, counters);
+        (self.0.total, self.0.counters) = (total, counters);
         true
     }
 }

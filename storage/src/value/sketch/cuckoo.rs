@@ -9,7 +9,10 @@ use crate::value::pages::{self, Pages};
 
 /// See the module's head.
 #[derive(Clone)]
-pub struct Cuckoo {
+pub struct Cuckoo(Box<Parts>);
+
+#[derive(Clone)]
+struct Parts {
     params: CuckooParams,
     items: u64,
     /// Since items were last moved to older tables.
@@ -133,7 +136,7 @@ impl Cuckoo {
     pub fn with(params: &CuckooParams, bytes_max: u64) -> Option<Cuckoo> {
         assert!(params.is_sound());
         let first = Table::new(params.buckets, params.bucket_len, bytes_max)?;
-        Some(Cuckoo { params: *params, items: 0, deletes: 0, tables: vec![first] })
+        Some(Cuckoo(Box::new(Parts { params: *params, items: 0, deletes: 0, tables: vec![first] })))
     }
 
     /// A filter of parts that came from elsewhere. `None`: they do not fit together.
@@ -146,7 +149,7 @@ impl Cuckoo {
             let is_sound = buckets.checked_mul(params.bucket_len.into()) == Some(bytes.len());
             is_sound.then_some(Table { buckets, bytes })
         });
-        Some(Cuckoo { params, items, deletes, tables: tables.collect::<Option<_>>()? })
+        Some(Cuckoo(Box::new(Parts { params, items, deletes, tables: tables.collect::<Option<_>>()? })))
     }
 
     /// Lengths of the tables of a filter with so many. `None`: there is no such filter.
@@ -157,16 +160,16 @@ impl Cuckoo {
     }
 
     pub fn params(&self) -> &CuckooParams {
-        &self.params
+        &self.0.params
     }
     pub fn items(&self) -> u64 {
-        self.items
+        self.0.items
     }
     pub fn deletes(&self) -> u64 {
-        self.deletes
+        self.0.deletes
     }
     pub fn tables(&self) -> impl ExactSizeIterator<Item = &Pages> {
-        self.tables.iter().map(|table| &table.bytes)
+        self.0.tables.iter().map(|table| &table.bytes)
     }
     /// Bytes of all tables.
     pub fn byte_len(&self) -> u64 {
@@ -174,8 +177,8 @@ impl Cuckoo {
     }
     /// Memory behind the value itself.
     pub fn heap_bytes(&self) -> usize {
-        let list = class_size(self.tables.capacity() * size_of::<Table>());
-        list + self.tables().map(Pages::heap_bytes).sum::<usize>()
+        let list = class_size(self.0.tables.capacity() * size_of::<Table>());
+        size_of::<Parts>() + list + self.tables().map(Pages::heap_bytes).sum::<usize>()
     }
 
     /// Whether an item was added, or one with the same fingerprint.
@@ -187,28 +190,29 @@ impl Cuckoo {
         self.found(item).count() as u64
     }
     fn found(&self, item: &[u8]) -> impl Iterator<Item = u64> + use<'_> {
-        let (places, len) = (Places::of(item), self.params.bucket_len);
-        self.tables.iter().flat_map(move |table| table.find(places, len, places.fingerprint))
+        let (places, len) = (Places::of(item), self.0.params.bucket_len);
+        self.0.tables.iter().flat_map(move |table| table.find(places, len, places.fingerprint))
     }
 
     /// Adds an item, also if it is there. If the filter has to grow, `room` says how many bytes the next table may take.
     pub fn insert(&mut self, item: &[u8], room: impl FnOnce() -> u64) -> Insertion {
-        let (places, len) = (Places::of(item), self.params.bucket_len);
+        let (places, len) = (Places::of(item), self.0.params.bucket_len);
         let is_inserted =
-            self.tables.iter_mut().rev().any(|table| table.replace(places, len, FREE, places.fingerprint))
+            self.0.tables.iter_mut().rev().any(|table| table.replace(places, len, FREE, places.fingerprint))
                 || self.insert_by_moves(places);
         if !is_inserted {
-            if self.params.growth == 0 {
+            if self.0.params.growth == 0 {
                 return Insertion::Full;
             }
-            let next = self.params.buckets_of(self.tables.len()).filter(|_| self.tables.len() < TABLES_MAX);
+            let next =
+                self.0.params.buckets_of(self.0.tables.len()).filter(|_| self.0.tables.len() < TABLES_MAX);
             let Some(mut next) = next.and_then(|buckets| Table::new(buckets, len, room())) else {
                 return Insertion::TooLarge;
             };
             next.replace(places, len, FREE, places.fingerprint);
-            self.tables.push(next);
+            self.0.tables.push(next);
         }
-        self.items += 1;
+        self.0.items += 1;
         Insertion::Inserted
     }
     /// As [`Cuckoo::insert`], unless the item is there.
@@ -219,8 +223,8 @@ impl Cuckoo {
     /// Puts a fingerprint into the full bucket of the newest table. The one that was there goes to its other bucket, and so on.
     /// False: there were too many moves, and all are undone.
     fn insert_by_moves(&mut self, places: Places) -> bool {
-        let (len, moves_max) = (self.params.bucket_len, self.params.moves_max);
-        let table = self.tables.last_mut().expect("there is one");
+        let (len, moves_max) = (self.0.params.bucket_len, self.0.params.moves_max);
+        let table = self.0.tables.last_mut().expect("there is one");
         let mut moved = places.fingerprint;
         let mut bucket = places.hashes[0] % table.buckets;
         let mut swapped = Vec::new();
@@ -243,12 +247,12 @@ impl Cuckoo {
 
     /// Takes one item out, or one with the same fingerprint. False: there is none.
     pub fn delete(&mut self, item: &[u8]) -> bool {
-        let (places, len) = (Places::of(item), self.params.bucket_len);
-        if !self.tables.iter_mut().rev().any(|table| table.replace(places, len, places.fingerprint, FREE)) {
+        let (places, len) = (Places::of(item), self.0.params.bucket_len);
+        if !self.0.tables.iter_mut().rev().any(|table| table.replace(places, len, places.fingerprint, FREE)) {
             return false;
         }
-        self.items = self.items.saturating_sub(1);
-        self.deletes += 1;
+        self.0.items = self.0.items.saturating_sub(1);
+        self.0.deletes += 1;
         if self.has_many_deletes(0) {
             self.compact(false);
         }
@@ -256,27 +260,27 @@ impl Cuckoo {
     }
     /// Whether after so many more the items are moved to older tables, which looks at all of them.
     pub fn has_many_deletes(&self, more: u64) -> bool {
-        let items = self.items.saturating_sub(more);
-        self.tables.len() > 1 && (self.deletes + more) as f64 > items as f64 * DELETES_PART
+        let items = self.0.items.saturating_sub(more);
+        self.0.tables.len() > 1 && (self.0.deletes + more) as f64 > items as f64 * DELETES_PART
     }
 
     /// Moves items to older tables, from the newest on, and lets go of the newest ones that are empty then. Unless `is_full`, it
     /// ends at the first table of which something is left.
     pub fn compact(&mut self, is_full: bool) {
-        for number in (1..self.tables.len()).rev() {
+        for number in (1..self.0.tables.len()).rev() {
             let is_empty = self.compact_table(number);
-            if is_empty && number == self.tables.len() - 1 {
-                self.tables.pop();
+            if is_empty && number == self.0.tables.len() - 1 {
+                self.0.tables.pop();
             }
             if !is_empty && !is_full {
                 break;
             }
         }
-        self.deletes = 0;
+        self.0.deletes = 0;
     }
     fn compact_table(&mut self, number: usize) -> bool {
-        let len = self.params.bucket_len;
-        let (older, table) = self.tables.split_at_mut(number);
+        let len = self.0.params.bucket_len;
+        let (older, table) = self.0.tables.split_at_mut(number);
         let table = &mut table[0];
         let mut is_empty = true;
         for at in 0..table.bytes.len() {
@@ -297,15 +301,15 @@ impl Cuckoo {
     /// The bytes from a place on, at most `max` and no more than to the end of a table. `None`: the last table ends before.
     pub fn chunk(&self, at: u64, max: u64) -> Option<(u64, impl Iterator<Item = &[u8]>)> {
         let (number, from) = pages::locate(self.tables(), at)?;
-        let bytes = &self.tables[number].bytes;
+        let bytes = &self.0.tables[number].bytes;
         let len = max.min(bytes.len() - from);
         Some((len, bytes.pieces(from..from + len)))
     }
     /// Replaces bytes from a place on. False: they are not all of one table, and nothing was changed.
     pub fn load_chunk(&mut self, at: u64, bytes: &[u8]) -> bool {
         match pages::locate(self.tables(), at) {
-            Some((number, from)) if bytes.len() as u64 <= self.tables[number].bytes.len() - from => {
-                self.tables[number].bytes.write(from, bytes);
+            Some((number, from)) if bytes.len() as u64 <= self.0.tables[number].bytes.len() - from => {
+                self.0.tables[number].bytes.write(from, bytes);
                 true
             }
             _ => false,

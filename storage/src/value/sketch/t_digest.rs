@@ -9,7 +9,10 @@ use crate::slab::class_size;
 
 /// See the module's head.
 #[derive(Clone)]
-pub struct TDigest {
+pub struct TDigest(Box<Parts>);
+
+#[derive(Clone)]
+struct Parts {
     /// How many nodes are left about when they are merged. 1 and up.
     compression: u64,
     min: f64,
@@ -40,51 +43,56 @@ impl TDigest {
         let bytes = compression.checked_mul(6 * size_of::<Node>() as u64);
         bytes.filter(|bytes| *bytes <= bytes_max)?;
         let (min, max) = (f64::MAX, f64::MIN);
-        Some(TDigest { compression, min, max, nodes: Vec::new(), weight: 0, merges: 0 })
+        Some(TDigest(Box::new(Parts { compression, min, max, nodes: Vec::new(), weight: 0, merges: 0 })))
     }
 
     /// A digest of nodes that came from elsewhere. `None`: they do not fit together.
     pub fn from_parts(compression: u64, ends: [f64; 2], nodes: Vec<Node>, merges: u64) -> Option<TDigest> {
         let mut digest = TDigest::with(Some(compression).filter(|number| *number > 0)?, u64::MAX)?;
         let mut weights = nodes.iter().map(|node| Some(node.weight).filter(|weight| *weight > 0));
-        digest.weight = weights.try_fold(0i64, |sum, weight| sum.checked_add(weight?))?;
+        digest.0.weight = weights.try_fold(0i64, |sum, weight| sum.checked_add(weight?))?;
         let is_sound = nodes.is_sorted_by(|a, b| a.mean <= b.mean)
             && nodes.iter().all(|node| node.mean.is_finite())
             && nodes.len() <= digest.capacity()
             && ends.iter().all(|end| end.is_finite());
-        ([digest.min, digest.max], digest.nodes, digest.merges) = (ends, nodes, merges);
+        ([digest.0.min, digest.0.max], digest.0.nodes, digest.0.merges) = (ends, nodes, merges);
         is_sound.then_some(digest)
     }
 
     pub fn compression(&self) -> u64 {
-        self.compression
+        self.0.compression
     }
     /// The lowest observation and the highest.
     pub fn ends(&self) -> [f64; 2] {
-        [self.min, self.max]
+        [self.0.min, self.0.max]
     }
     pub fn nodes(&self) -> &[Node] {
-        &self.nodes
+        &self.0.nodes
     }
     pub fn merges(&self) -> u64 {
-        self.merges
+        self.0.merges
     }
     /// Most nodes.
     pub fn capacity(&self) -> usize {
-        6 * self.compression as usize + 10
+        6 * self.0.compression as usize + 10
     }
     /// Number of observations.
     pub fn items(&self) -> u64 {
-        self.weight as u64
+        self.0.weight as u64
     }
     /// Memory behind the value itself.
     pub fn heap_bytes(&self) -> usize {
-        if self.nodes.capacity() == 0 { 0 } else { class_size(self.nodes.capacity() * size_of::<Node>()) }
+        size_of::<Parts>()
+            + if self.0.nodes.capacity() == 0 {
+                0
+            } else {
+                class_size(self.0.nodes.capacity() * size_of::<Node>())
+            }
     }
 
     /// Forgets all observations.
     pub fn reset(&mut self) {
-        *self = TDigest::with(self.compression, u64::MAX).expect("there is one");
+        *self = TDigest::with(self.0.compression, u64::MAX).expect("there is one");
     }
 
     /// Adds observations, which are finite numbers. `Err`: some of them were added.
@@ -94,48 +102,48 @@ impl TDigest {
         added
     }
     fn add_node(&mut self, node: Node) -> Result<(), Overflow> {
-        if self.nodes.len() >= self.capacity() - 1 {
+        if self.0.nodes.len() >= self.capacity() - 1 {
             self.merge_nodes();
         }
-        self.weight = self.weight.checked_add(node.weight).ok_or(Overflow)?;
-        self.min = self.min.min(node.mean);
-        self.max = self.max.max(node.mean);
-        let at = self.nodes.partition_point(|other| other.mean <= node.mean);
-        self.nodes.insert(at, node);
+        self.0.weight = self.0.weight.checked_add(node.weight).ok_or(Overflow)?;
+        self.0.min = self.0.min.min(node.mean);
+        self.0.max = self.0.max.max(node.mean);
+        let at = self.0.nodes.partition_point(|other| other.mean <= node.mean);
+        self.0.nodes.insert(at, node);
         Ok(())
     }
     /// Adds the observations of another digest. `Err`: some of them were added.
     pub fn add_all(&mut self, other: &TDigest) -> Result<(), Overflow> {
-        let added = other.nodes.iter().try_for_each(|node| self.add_node(*node));
+        let added = other.0.nodes.iter().try_for_each(|node| self.add_node(*node));
         self.merge_nodes();
         added
     }
 
     /// Merges neighbours as long as a node stands for no more than it may where it is.
     fn merge_nodes(&mut self) {
-        if self.weight <= 1 {
+        if self.0.weight <= 1 {
             return;
         }
-        let total = self.weight as f64;
-        let normalizer = self.compression as f64 / (2.0 * std::f64::consts::PI * total * total.ln());
+        let total = self.0.weight as f64;
+        let normalizer = self.0.compression as f64 / (2.0 * std::f64::consts::PI * total * total.ln());
         let (mut last, mut weight_before) = (0, 0.0);
-        for i in 1..self.nodes.len() {
-            let (node, next) = (self.nodes[last], self.nodes[i]);
+        for i in 1..self.0.nodes.len() {
+            let (node, next) = (self.0.nodes[last], self.0.nodes[i]);
             let weight = node.weight as f64 + next.weight as f64;
             let size = weight * normalizer;
             let (from, to) = (weight_before / total, (weight_before + weight) / total);
             if size <= from * (1.0 - from) && size <= to * (1.0 - to) {
                 let weight = node.weight + next.weight;
                 let shift = (next.mean - node.mean) * next.weight as f64 / weight as f64;
-                self.nodes[last] = Node { mean: node.mean + shift, weight };
+                self.0.nodes[last] = Node { mean: node.mean + shift, weight };
             } else {
                 weight_before += node.weight as f64;
                 last += 1;
-                self.nodes[last] = next;
+                self.0.nodes[last] = next;
             }
         }
-        self.nodes.truncate(last + 1);
-        self.merges += 1;
+        self.0.nodes.truncate(last + 1);
+        self.0.merges += 1;
     }
 }
 
@@ -143,9 +151,9 @@ impl TDigest {
 impl TDigest {
     /// The part of the observations that are below a value, with half of those that are equal to it.
     pub fn part_below(&self, value: f64) -> f64 {
-        let ([min, max], total) = (self.ends(), self.weight as f64);
-        let [first, .., last] = self.nodes[..] else {
-            return match self.nodes.len() {
+        let ([min, max], total) = (self.ends(), self.0.weight as f64);
+        let [first, .., last] = self.0.nodes[..] else {
+            return match self.0.nodes.len() {
                 0 => f64::NAN,
                 _ if value < min => 0.0,
                 _ if value > max => 1.0,
@@ -172,12 +180,12 @@ impl TDigest {
 
     /// As [`TDigest::part_below`], for a value between the means of the first node and the last.
     fn part_between(&self, value: f64) -> f64 {
-        let (total, mut before) = (self.weight as f64, 0.0);
-        for (i, pair) in self.nodes.windows(2).enumerate() {
+        let (total, mut before) = (self.0.weight as f64, 0.0);
+        for (i, pair) in self.0.nodes.windows(2).enumerate() {
             let [node, next] = [pair[0], pair[1]];
             let weight = node.weight as f64;
             if node.mean == value {
-                let equal = self.nodes[i..].iter().take_while(|node| node.mean == value);
+                let equal = self.0.nodes[i..].iter().take_while(|node| node.mean == value);
                 return (before + equal.map(|node| node.weight as f64).sum::<f64>() / 2.0) / total;
             }
             if node.mean < value && value < next.mean {
@@ -198,10 +206,10 @@ impl TDigest {
 
     /// The value below which a part of the observations is, from 0 to 1.
     pub fn quantile(&self, part: f64) -> f64 {
-        let [first, .., last] = self.nodes[..] else {
-            return self.nodes.first().map_or(f64::NAN, |node| node.mean);
+        let [first, .., last] = self.0.nodes[..] else {
+            return self.0.nodes.first().map_or(f64::NAN, |node| node.mean);
         };
-        let ([min, max], total) = (self.ends(), self.weight as f64);
+        let ([min, max], total) = (self.ends(), self.0.weight as f64);
         let index = part * total;
         let [first_half, last_half] = [first, last].map(|node| node.weight as f64 / 2.0);
         if index < 1.0 {
@@ -219,8 +227,8 @@ impl TDigest {
 
     /// The value that would have this place among all, if it is between the means of the first node and the last.
     fn value_between(&self, index: f64) -> Option<f64> {
-        let mut before = self.nodes.first()?.weight as f64 / 2.0;
-        for pair in self.nodes.windows(2) {
+        let mut before = self.0.nodes.first()?.weight as f64 / 2.0;
+        for pair in self.0.nodes.windows(2) {
             let [node, next] = [pair[0], pair[1]];
             let step = (node.weight as f64 + next.weight as f64) / 2.0;
             if before + step <= index {
@@ -244,13 +252,13 @@ impl TDigest {
 
     /// The mean of the observations between two parts, from 0 to 1.
     pub fn trimmed_mean(&self, from: f64, to: f64) -> f64 {
-        if let [node] = self.nodes[..] {
+        if let [node] = self.0.nodes[..] {
             return node.mean;
         }
-        let total = self.weight as f64;
+        let total = self.0.weight as f64;
         let (from, to) = ((total * from).floor(), (total * to).ceil());
         let (mut before, mut sum, mut count) = (0.0, 0.0, 0.0);
-        for node in &self.nodes {
+        for node in &self.0.nodes {
             let weight = node.weight as f64;
             let behind = weight - (from - before).max(0.0).min(weight);
             let inside = (to - before).max(0.0).min(behind);

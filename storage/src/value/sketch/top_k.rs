@@ -11,7 +11,10 @@ use crate::value::pages::Pages;
 
 /// See the module's head.
 #[derive(Clone)]
-pub struct TopK {
+pub struct TopK(Box<Parts>);
+
+#[derive(Clone)]
+struct Parts {
     params: TopKParams,
     /// Fingerprint and count, row by row.
     cells: Pages,
@@ -74,7 +77,13 @@ impl TopK {
         let heap = u64::from(params.k) * size_of::<Place>() as u64;
         cells.checked_add(heap).filter(|bytes| *bytes <= bytes_max)?;
         let heap = vec![Place::default(); params.k as usize];
-        Some(TopK { params: *params, cells: Pages::zeroed(cells), heap, item_bytes: 0, random: 0 })
+        Some(TopK(Box::new(Parts {
+            params: *params,
+            cells: Pages::zeroed(cells),
+            heap,
+            item_bytes: 0,
+            random: 0,
+        })))
     }
 
     /// A value of parts that came from elsewhere. `None`: they do not fit together.
@@ -82,48 +91,51 @@ impl TopK {
         let is_sound =
             params.is_sound() && params.cell_bytes() == Some(cells.len()) && heap.len() == params.k as usize;
         let item_bytes = heap.iter().map(Place::item_bytes).sum();
-        is_sound.then_some(TopK { params, cells, heap, item_bytes, random })
+        is_sound.then_some(TopK(Box::new(Parts { params, cells, heap, item_bytes, random })))
     }
 
     pub fn params(&self) -> &TopKParams {
-        &self.params
+        &self.0.params
     }
     pub fn cells(&self) -> &Pages {
-        &self.cells
+        &self.0.cells
     }
     pub fn heap(&self) -> &[Place] {
-        &self.heap
+        &self.0.heap
     }
     pub fn random(&self) -> u64 {
-        self.random
+        self.0.random
     }
     pub fn items(&self) -> u64 {
-        self.heap.iter().filter(|place| place.item.is_some()).count() as u64
+        self.0.heap.iter().filter(|place| place.item.is_some()).count() as u64
     }
     /// Memory behind the value itself.
     pub fn heap_bytes(&self) -> usize {
-        class_size(self.heap.capacity() * size_of::<Place>()) + self.item_bytes + self.cells.heap_bytes()
+        size_of::<Parts>()
+            + class_size(self.0.heap.capacity() * size_of::<Place>())
+            + self.0.item_bytes
+            + self.0.cells.heap_bytes()
     }
 
     fn cell(&self, item: &[u8], row: u32) -> u64 {
-        let column = hash32(item, row) % self.params.width;
-        (u64::from(row) * u64::from(self.params.width) + u64::from(column)) * CELL_BYTES
+        let column = hash32(item, row) % self.0.params.width;
+        (u64::from(row) * u64::from(self.0.params.width) + u64::from(column)) * CELL_BYTES
     }
     /// Fingerprint and count.
     fn read(&self, cell: u64) -> [u32; 2] {
-        let cell = u64::from_le_bytes(self.cells.array(cell));
+        let cell = u64::from_le_bytes(self.0.cells.array(cell));
         [cell as u32, (cell >> 32) as u32]
     }
 
     /// Whether a counter of so many is lowered.
     fn decays(&mut self, count: u32) -> bool {
         // SplitMix64, which takes any state.
-        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut bits = self.random;
+        self.0.random = self.0.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mut bits = self.0.random;
         bits = (bits ^ bits >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         bits = (bits ^ bits >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
         let chance = ((bits ^ bits >> 31) >> 11) as f64 / (1u64 << 53) as f64;
-        chance < power(self.params.decay, count)
+        chance < power(self.0.params.decay, count)
     }
 
     /// The counter of a cell after so many of an item have come to it; `None`: it counts another.
@@ -142,37 +154,38 @@ impl TopK {
         };
         let cell_after = own.map_or([owner, count], |count| [fingerprint, count]);
         let bytes = u64::from(cell_after[0]) | u64::from(cell_after[1]) << 32;
-        self.cells.set_array(cell, bytes.to_le_bytes());
+        self.0.cells.set_array(cell, bytes.to_le_bytes());
         own
     }
 
     /// Counts an item. Returns the one that it has pushed out of the list.
     pub fn add(&mut self, item: &[u8], increment: u32) -> Option<Box<[u8]>> {
         let fingerprint = hash32(item, FINGERPRINT);
-        let counts = (0..self.params.depth).filter_map(|row| {
+        let counts = (0..self.0.params.depth).filter_map(|row| {
             let cell = self.cell(item, row);
             self.count_in(cell, fingerprint, increment)
         });
         let count = counts.max().unwrap_or(0);
-        if count < self.heap[0].count {
+        if count < self.0.heap[0].count {
             return None;
         }
         let (at, pushed_out) = match self.position(item, fingerprint) {
             Some(at) => (at, None),
             None => {
                 let place = Place { fingerprint, count, item: Some(item.into()) };
-                self.item_bytes += place.item_bytes();
-                self.item_bytes -= self.heap[0].item_bytes();
-                (0, std::mem::replace(&mut self.heap[0], place).item)
+                self.0.item_bytes += place.item_bytes();
+                self.0.item_bytes -= self.0.heap[0].item_bytes();
+                (0, std::mem::replace(&mut self.0.heap[0], place).item)
             }
         };
-        self.heap[at].count = count;
+        self.0.heap[at].count = count;
         self.sift_down(at);
         pushed_out
     }
 
     fn position(&self, item: &[u8], fingerprint: u32) -> Option<usize> {
-        self.heap
+        self.0
+            .heap
             .iter()
             .position(|place| place.fingerprint == fingerprint && place.item.as_deref() == Some(item))
     }
@@ -181,13 +194,13 @@ impl TopK {
     fn sift_down(&mut self, start: usize) {
         let mut at = start;
         loop {
-            let children = (2 * at + 1..2 * at + 3).filter(|child| *child < self.heap.len());
-            let Some(lowest) = children.min_by_key(|child| self.heap[*child].count) else { return };
-            let (own, below) = (self.heap[at].count, self.heap[lowest].count);
+            let children = (2 * at + 1..2 * at + 3).filter(|child| *child < self.0.heap.len());
+            let Some(lowest) = children.min_by_key(|child| self.0.heap[*child].count) else { return };
+            let (own, below) = (self.0.heap[at].count, self.0.heap[lowest].count);
             if below > own || below == own && at != start {
                 return;
             }
-            self.heap.swap(at, lowest);
+            self.0.heap.swap(at, lowest);
             at = lowest;
         }
     }
@@ -200,15 +213,15 @@ impl TopK {
     /// The count of an item, which may be much too low.
     pub fn count(&self, item: &[u8]) -> u32 {
         let fingerprint = hash32(item, FINGERPRINT);
-        let lowest = if self.position(item, fingerprint).is_some() { self.heap[0].count } else { 0 };
-        let cells = (0..self.params.depth).map(|row| self.read(self.cell(item, row)));
+        let lowest = if self.position(item, fingerprint).is_some() { self.0.heap[0].count } else { 0 };
+        let cells = (0..self.0.params.depth).map(|row| self.read(self.cell(item, row)));
         let own = cells.filter(|[owner, count]| *owner == fingerprint && *count >= lowest);
         own.map(|[_, count]| count).max().unwrap_or(0)
     }
 
     /// The items with their counts, the most frequent first.
     pub fn list(&self) -> Vec<(&[u8], u32)> {
-        let counted = self.heap.iter().filter(|place| place.count > 0);
+        let counted = self.0.heap.iter().filter(|place| place.count > 0);
         let mut list: Vec<_> =
             counted.filter_map(|place| Some((place.item.as_deref()?, place.count))).collect();
         list.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
@@ -230,7 +243,7 @@ fn power(mut base: f64, mut exponent: u32) -> f64 {
 impl Drop for TopK {
     /// Some thousand items are a matter of milliseconds.
     fn drop(&mut self) {
-        for place in self.heap.drain(..) {
+        for place in self.0.heap.drain(..) {
             free_in_steps::freed(1);
             drop(place);
         }
