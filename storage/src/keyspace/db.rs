@@ -271,8 +271,8 @@ impl<'a> DbMut<'a> {
     }
 
     /// Sets a key to a value. Returns a collection that was there. Panics on an empty collection.
-    pub fn insert(&mut self, key: &[u8], hash: u64, value: Value, expire: Option<i64>) -> Option<Value> {
-        assert!(!value.is_empty_collection(), "no key holds an empty collection");
+    pub fn insert(&mut self, key: &[u8], hash: u64, mut value: Value, expire: Option<i64>) -> Option<Value> {
+        self.adopt(&mut value);
         if let Some(mut entry) = self.get_mut(key, hash) {
             return entry.replace(value, expire);
         }
@@ -286,13 +286,14 @@ impl<'a> DbMut<'a> {
         &mut self,
         key: &[u8],
         hash: u64,
-        content: Content<'_>,
+        mut content: Content<'_>,
         expire: Option<i64>,
         may_replace: bool,
     ) -> Option<Entry<'_>> {
         if self.root().find(hash, key).is_none() {
-            let is_empty = matches!(&content, Content::Owned(value) if value.is_empty_collection());
-            assert!(!is_empty, "no key holds an empty collection");
+            if let Content::Owned(value) = &mut content {
+                self.adopt(value);
+            }
             return Some(Entry::new(self.add(key, hash, content, expire)));
         }
         if !may_replace {
@@ -304,6 +305,16 @@ impl<'a> DbMut<'a> {
         };
         self.insert(key, hash, value, expire);
         self.get(key, hash)
+    }
+
+    /// Gets a value from elsewhere ready for a key.
+    fn adopt(&self, value: &mut Value) {
+        assert!(!value.is_empty_collection(), "no key holds an empty collection");
+        if let Value::Model(model) = value
+            && let crate::Model::Json(json) = &mut **model
+        {
+            json.share_names(self.keyspace.json_names());
+        }
     }
 
     fn add(&mut self, key: &[u8], hash: u64, content: Content<'_>, expire: Option<i64>) -> RawEntry {

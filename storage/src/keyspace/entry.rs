@@ -851,6 +851,7 @@ impl RawEntry {
                 Some(ValueMut::Hash(v)) => v.leave_span(),
                 Some(ValueMut::ZSet(v)) => v.leave_span(),
                 Some(ValueMut::Array(v)) => v.leave_spans(),
+                Some(ValueMut::Model(Model::Json(v))) => v.leave_span(),
                 Some(ValueMut::Str(_) | ValueMut::Stream(_) | ValueMut::Model(_)) | None => {}
             }
             let size = self.size();

@@ -25,6 +25,7 @@ pub(crate) mod tier;
 #[cfg(test)]
 mod tier_test;
 
+use crate::value::json::Names;
 use counters::Counters;
 use directory::Root;
 use gate::{Gate, GateClosed};
@@ -51,6 +52,7 @@ pub struct Keyspace {
     /// Access clock of entries that are made now.
     pub(crate) clock: AtomicU32,
     gate: Gate,
+    json_names: OnceLock<Arc<Names>>,
     reserved: reservation::Reserved,
 }
 
@@ -115,6 +117,7 @@ impl Keyspace {
             snapshot: Mutex::default(),
             clock: AtomicU32::new(0),
             gate: Gate::default(),
+            json_names: OnceLock::new(),
             reserved: Default::default(),
         };
         keyspace.counters.add_bytes(keyspace.own_bytes() as isize);
@@ -150,6 +153,10 @@ impl Keyspace {
     #[inline]
     pub fn tier(&self) -> Option<&Tier> {
         self.counters.tier.get().map(|tier| &**tier)
+    }
+    /// The names of members that its JSON documents have in common.
+    pub fn json_names(&self) -> &Arc<Names> {
+        self.json_names.get_or_init(Arc::default)
     }
     /// The gate that commands pass and operations on everything close.
     pub fn gate(&self) -> &Gate {

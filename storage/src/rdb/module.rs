@@ -37,7 +37,7 @@ pub(super) mod tag {
 /// Bits of a type's id that are the version of its layout; the name is above them.
 const VERSION_BITS: u32 = 10;
 
-/// The version in which a type is written, and the newest that is read.
+/// The version in which a type is written.
 fn version_of(kind: Kind) -> u64 {
     match kind {
         Kind::Bloom | Kind::Cuckoo => 4,
@@ -46,6 +46,11 @@ fn version_of(kind: Kind) -> u64 {
         Kind::Json => 3,
         _ => unreachable!("no module has it"),
     }
+}
+
+/// The newest version that is read.
+fn newest_version_of(kind: Kind) -> u64 {
+    if kind == Kind::Json { super::json::CBOR } else { version_of(kind) }
 }
 
 /// The fields of a model in the order of its layout. They stay the same while the model changes.
@@ -133,7 +138,7 @@ pub(super) fn read_model(input: &mut Input<'_>) -> Result<Model, Stop> {
     let Some(kind) = Kind::MODELS.iter().copied().find(|kind| kind.name() == name) else {
         return Err(Stop::Unsupported(format!("a value of module '{name}', which is not supported")));
     };
-    if version > version_of(kind) {
+    if version > newest_version_of(kind) {
         let what = format!("a value of module '{name}' in its layout {version}, which is not supported");
         return Err(Stop::Unsupported(what));
     }

@@ -73,3 +73,6 @@ macro_rules! models {
     };
 }
 models!(Bloom, Cuckoo, CountMin, TopK, TDigest, Json, VectorSet, Suggestions);
+
+// Each type is one pointer: every small document pays for the largest.
+const _: () = assert!(size_of::<Model>() == 2 * size_of::<usize>());

@@ -9,7 +9,8 @@
 //! 6             the same as digits (zigzag) and the power of ten that divides them: 19.99 takes 4 bytes
 //! 7             a string: length, bytes
 //! 8, 9          an array, an object: bytes of the content, number of members, content; a member of an object begins with its name,
-//!               which is a length and bytes
+//!               which is twice its length and its bytes, or twice its number among the [`Names`] and one
+//! 10            a number that 32 bits hold exactly, as those of embeddings: 4 bytes
 //! 0x20 to 0x5F  a string of 0 to 63 bytes
 //! 0x60 to 0xFF  an integer from -32 to 127
 //! ```
@@ -17,22 +18,50 @@
 //! Invariant: these bytes are made here alone, so reading them does not fail; and no document is deeper than [`DEPTH_MAX`], so that
 //! what is written as text can be read again.
 
+mod buffer;
 mod edit;
+mod names;
 mod parse;
+mod patch;
+mod scan;
 #[cfg(test)]
 mod tests;
 mod text;
 mod write;
 
-pub use edit::{Change, edit};
+pub use edit::{Change, Splice, edit, try_edit};
+pub use names::Names;
+pub use patch::Patch;
 pub use text::{Style, write_string};
 pub use write::Writer;
 
-use crate::slab::class_size;
+use buffer::Buffer;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Arrays and objects within each other. As in RedisJSON.
 pub const DEPTH_MAX: usize = 127;
+/// A document does not grow beyond this. Choice: twice the default of `proto-max-bulk-len`.
+pub const BYTES_MAX: usize = 1 << 30;
+
+/// The limit that a change would pass.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Limit {
+    /// [`DEPTH_MAX`].
+    Depth,
+    /// [`BYTES_MAX`].
+    Bytes,
+}
+
+impl Limit {
+    fn check(depth: usize, bytes_before: usize, bytes: usize) -> Result<(), Limit> {
+        match () {
+            _ if depth > DEPTH_MAX => Err(Limit::Depth),
+            _ if bytes > BYTES_MAX.max(bytes_before) => Err(Limit::Bytes),
+            _ => Ok(()),
+        }
+    }
+}
 
 mod tag {
     pub const NULL: u8 = 0;
@@ -45,6 +74,7 @@ mod tag {
     pub const STRING: u8 = 7;
     pub const ARRAY: u8 = 8;
     pub const OBJECT: u8 = 9;
+    pub const SINGLE: u8 = 10;
     pub const SHORT_STRING: u8 = 0x20;
     pub const SMALL_INT: u8 = 0x60;
 }
@@ -54,19 +84,32 @@ const SMALL_INT_MAX: i64 = SMALL_INT_MIN + (u8::MAX - tag::SMALL_INT) as i64;
 
 /// A document. A copy shares its bytes.
 #[derive(Clone)]
-pub struct Json(Arc<[u8]>);
+pub struct Json(Buffer);
 
 impl Json {
     /// `bytes`: one value, as a [`Writer`] has written it.
     pub fn from_bytes(bytes: &[u8]) -> Json {
-        Json(bytes.into())
+        Json(Buffer::new(&[bytes], None))
     }
     /// The value at the root.
+    #[inline]
     pub fn root(&self) -> Item<'_> {
-        Item { bytes: &self.0, at: 0 }
+        Item { bytes: self.0.bytes(), at: 0, names: self.0.names().map(|names| &**names) }
     }
     pub fn bytes(&self) -> usize {
-        self.0.len()
+        self.0.bytes().len()
+    }
+
+    /// Puts numbers in the place of its names, unless it has such.
+    pub(crate) fn share_names(&mut self, names: &Arc<Names>) {
+        if self.0.names().is_none() {
+            let mut writer = Writer { out: Vec::with_capacity(self.bytes()) };
+            writer.item_among(self.root(), names);
+            self.0 = Buffer::new(&[&writer.out], Some(names.clone()));
+        }
+    }
+    pub(crate) fn leave_span(&mut self) {
+        self.0.leave_span();
     }
 
     pub fn to_text(&self) -> Vec<u8> {
@@ -78,8 +121,7 @@ impl Json {
         1
     }
     pub fn heap_bytes(&self) -> usize {
-        const COUNTS: usize = 2 * size_of::<usize>();
-        class_size(COUNTS + self.0.len())
+        self.0.heap_bytes()
     }
 }
 
@@ -88,6 +130,7 @@ impl Json {
 pub struct Item<'a> {
     bytes: &'a [u8],
     at: usize,
+    names: Option<&'a Names>,
 }
 
 /// What a value is.
@@ -109,11 +152,12 @@ impl<'a> Item<'a> {
     pub fn at(self) -> usize {
         self.at
     }
-    /// Its bytes, which are a document of their own.
+    /// Its bytes, which may stand anywhere in its document. In any other, too, if that of its own has no [`Names`].
     pub fn as_bytes(self) -> &'a [u8] {
         &self.bytes[self.at..self.end()]
     }
 
+    #[inline]
     pub fn view(self) -> View<'a> {
         let mut at = self.at + 1;
         match self.bytes[self.at] {
@@ -121,8 +165,9 @@ impl<'a> Item<'a> {
             tag::FALSE => View::Bool(false),
             tag::TRUE => View::Bool(true),
             tag::INT => View::Int(unzigzag(number(self.bytes, &mut at))),
-            tag::UINT => View::Uint(u64::from_le_bytes(self.eight(at))),
-            tag::FLOAT => View::Float(f64::from_le_bytes(self.eight(at))),
+            tag::UINT => View::Uint(u64::from_le_bytes(self.fixed(at))),
+            tag::FLOAT => View::Float(f64::from_le_bytes(self.fixed(at))),
+            tag::SINGLE => View::Float(f32::from_le_bytes(self.fixed(at)).into()),
             tag::DECIMAL => {
                 let digits = unzigzag(number(self.bytes, &mut at));
                 View::Float(decimal(digits, self.bytes[at]))
@@ -131,8 +176,13 @@ impl<'a> Item<'a> {
             kind @ (tag::ARRAY | tag::OBJECT) => {
                 let (len, count) =
                     (number(self.bytes, &mut at) as usize, number(self.bytes, &mut at) as usize);
-                let members =
-                    Members { bytes: &self.bytes[..at + len], at, count, is_object: kind == tag::OBJECT };
+                let members = Members {
+                    bytes: &self.bytes[..at + len],
+                    at,
+                    count,
+                    is_object: kind == tag::OBJECT,
+                    names: self.names,
+                };
                 if members.is_object { View::Object(members) } else { View::Array(members) }
             }
             short @ tag::SHORT_STRING..tag::SMALL_INT => {
@@ -142,16 +192,18 @@ impl<'a> Item<'a> {
             other => unreachable!("no value begins with {other}"),
         }
     }
-    fn eight(self, at: usize) -> [u8; 8] {
-        *self.bytes[at..].first_chunk().expect("a number of eight bytes")
+    fn fixed<const N: usize>(self, at: usize) -> [u8; N] {
+        *self.bytes[at..].first_chunk().expect("a number of so many bytes")
     }
 
     /// Where it ends in its document.
+    #[inline]
     fn end(self) -> usize {
         let mut at = self.at + 1;
         match self.bytes[self.at] {
             tag::INT => _ = number(self.bytes, &mut at),
             tag::UINT | tag::FLOAT => at += 8,
+            tag::SINGLE => at += 4,
             tag::DECIMAL => {
                 number(self.bytes, &mut at);
                 at += 1;
@@ -172,9 +224,23 @@ impl<'a> Item<'a> {
     pub fn depth(self) -> usize {
         match self.view() {
             View::Array(members) | View::Object(members) => {
-                1 + members.map(|(_, item)| item.depth()).max().unwrap_or(0)
+                1 + members.items().map(Item::depth).max().unwrap_or(0)
             }
             _ => 0,
+        }
+    }
+}
+
+/// Members of objects may have any order. An integer is no number with a fraction.
+impl PartialEq for Item<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        match (self.view(), other.view()) {
+            (View::Array(a), View::Array(b)) => a.len() == b.len() && a.items().eq(b.items()),
+            (View::Object(a), View::Object(b)) => {
+                a.len() == b.len() && a.collect::<BTreeMap<_, _>>() == b.collect::<BTreeMap<_, _>>()
+            }
+            (View::Float(a), View::Float(b)) => a == b,
+            _ => self.as_bytes() == other.as_bytes(),
         }
     }
 }
@@ -186,26 +252,49 @@ pub struct Members<'a> {
     at: usize,
     count: usize,
     is_object: bool,
+    names: Option<&'a Names>,
 }
 
 impl<'a> Members<'a> {
     pub fn get(mut self, name: &[u8]) -> Option<Item<'a>> {
         self.find(|(known, _)| *known == name).map(|(_, item)| item)
     }
-    pub fn items(self) -> impl Iterator<Item = Item<'a>> {
-        self.map(|(_, item)| item)
+    pub fn items(mut self) -> impl Iterator<Item = Item<'a>> {
+        std::iter::from_fn(move || self.next_item())
     }
+
+    #[inline]
+    fn next_item(&mut self) -> Option<Item<'a>> {
+        self.next_member().map(|(_, item)| item)
+    }
+    #[inline(always)] // what is not used of it costs nothing then
+    fn next_member(&mut self) -> Option<(Name<'a>, Item<'a>)> {
+        self.count = self.count.checked_sub(1)?;
+        let word = if self.is_object { number(self.bytes, &mut self.at) as usize } else { 0 };
+        let name = match word & 1 {
+            0 => Name::Own(take(self.bytes, &mut self.at, word >> 1)),
+            _ => Name::Shared(word >> 1),
+        };
+        let item = Item { bytes: self.bytes, at: self.at, names: self.names };
+        self.at = item.end();
+        Some((name, item))
+    }
+}
+
+enum Name<'a> {
+    Own(&'a [u8]),
+    Shared(usize),
 }
 
 impl<'a> Iterator for Members<'a> {
     type Item = (&'a [u8], Item<'a>);
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
-        self.count = self.count.checked_sub(1)?;
-        let name = if self.is_object { string(self.bytes, &mut self.at) } else { &[] };
-        let item = Item { bytes: self.bytes, at: self.at };
-        self.at = item.end();
-        Some((name, item))
+        Some(match self.next_member()? {
+            (Name::Own(name), item) => (name, item),
+            (Name::Shared(number), item) => (self.names.expect("its document has them").get(number), item),
+        })
     }
     fn size_hint(&self) -> (usize, Option<usize>) {
         (self.count, Some(self.count))
@@ -213,6 +302,7 @@ impl<'a> Iterator for Members<'a> {
 }
 impl ExactSizeIterator for Members<'_> {}
 
+#[inline]
 fn number(bytes: &[u8], at: &mut usize) -> u64 {
     let (mut value, mut shift) = (0, 0);
     loop {
@@ -227,6 +317,10 @@ fn number(bytes: &[u8], at: &mut usize) -> u64 {
 }
 fn string<'a>(bytes: &'a [u8], at: &mut usize) -> &'a [u8] {
     let len = number(bytes, at) as usize;
+    take(bytes, at, len)
+}
+#[inline]
+fn take<'a>(bytes: &'a [u8], at: &mut usize, len: usize) -> &'a [u8] {
     let start = std::mem::replace(at, *at + len);
     &bytes[start..start + len]
 }

@@ -1,19 +1,33 @@
-//! Text to document. Read by serde_json, whose errors RedisJSON passes on, and written at once, without a tree in between.
+//! Text to document. What [`scan`] does not take is read by serde_json, whose errors RedisJSON passes on.
 
+use super::scan::scan;
 use super::write::Mark;
-use super::{Json, View, Writer};
+use super::{Buffer, Json, Names, View, Writer};
 use serde_core::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use std::fmt;
+use std::sync::Arc;
 
 impl Json {
     /// Reads a document. `Err`: what is wrong with the text, and where.
     pub fn parse(text: &[u8]) -> Result<Json, String> {
-        let mut writer = Writer { out: Vec::with_capacity(text.len()) };
-        let mut reader = serde_json::Deserializer::from_slice(text);
-        let result = Value(&mut writer).deserialize(&mut reader).and_then(|()| reader.end());
-        result.map_err(|error| error.to_string())?;
-        Ok(Json::from_bytes(writer.as_bytes()))
+        Json::parse_among(text, None)
     }
+
+    /// As [`Json::parse`], for a key of the keyspace that has these names.
+    pub fn parse_among(text: &[u8], names: Option<&Arc<Names>>) -> Result<Json, String> {
+        let writer = scan(text, names.map(|names| &**names)).map_or_else(|| parse(text), Ok)?;
+        if u32::try_from(writer.out.len()).is_err() {
+            return Err("the document is larger than 4 GiB".into());
+        }
+        Ok(Json(Buffer::new(&[&writer.out], names.cloned())))
+    }
+}
+
+pub(super) fn parse(text: &[u8]) -> Result<Writer, String> {
+    let mut writer = Writer { out: Vec::with_capacity(text.len()) };
+    let mut reader = serde_json::Deserializer::from_slice(text);
+    let result = Value(&mut writer).deserialize(&mut reader).and_then(|()| reader.end());
+    result.map(|()| writer).map_err(|error| error.to_string())
 }
 
 struct Value<'w>(&'w mut Writer);
@@ -99,8 +113,8 @@ impl Visitor<'_> for Name<'_> {
 
 impl Writer {
     /// Of members of the object at `mark` with the same name the last value takes the place of the first.
-    fn keep_last(&mut self, mark: Mark) {
-        let View::Object(members) = self.item_at(mark).view() else { unreachable!("an object was written") };
+    pub(crate) fn keep_last(&mut self, mark: Mark) {
+        let View::Object(members) = self.item_at(mark).view() else { return };
         let mut names: Vec<(&[u8], usize)> = members.enumerate().map(|(i, (name, _))| (name, i)).collect();
         // The names of most objects are few and differ in their first bytes.
         names.sort_unstable();

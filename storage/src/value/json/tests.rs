@@ -131,7 +131,82 @@ fn any_value() -> impl Strategy<Value = serde_json::Value> {
     })
 }
 
+/// All values of a document.
+fn all(item: Item<'_>) -> Vec<Item<'_>> {
+    match item.view() {
+        View::Array(members) | View::Object(members) => members.items().flat_map(all).chain([item]).collect(),
+        _ => vec![item],
+    }
+}
+
+#[test]
+fn names_that_are_no_data_take_one_byte() {
+    let names = Arc::default();
+    let saved = |given: &str| {
+        json(given).bytes() - Json::parse_among(given.as_bytes(), Some(&names)).unwrap().bytes()
+    };
+    assert_eq!(saved(r#"{"price":1,"more":[{"price":2}]}"#), 14);
+    assert_eq!(saved(r#"{"user:1234":1}"#), 0);
+    // More than the table holds.
+    let name = |i: u32| i.to_string().bytes().map(|digit| char::from(digit + 49)).collect::<String>();
+    let given = format!("[{}0]", (0..5000).map(|i| format!(r#"{{"{}":{i}}},"#, name(i))).collect::<String>());
+    assert_eq!(text(&Json::parse_among(given.as_bytes(), Some(&names)).unwrap()), given);
+}
+
+#[test]
+fn a_document_that_grows_at_its_end_is_seldom_copied() {
+    let (mut doc, element, mut copied) = (json(r#"{"list":[]}"#), json(r#""some twenty letters""#), 0);
+    for count in 0..5000 {
+        let View::Object(members) = doc.root().view() else { panic!() };
+        let list = members.get(b"list").unwrap();
+        let View::Array(elements) = list.view() else { panic!() };
+        let patch =
+            doc.patch(list.at(), elements.splice(count..count, [(&b""[..], element.root())].into_iter()));
+        let before = doc.0.bytes().as_ptr();
+        doc.apply(patch.unwrap());
+        copied += if doc.0.bytes().as_ptr() == before { 0 } else { doc.bytes() };
+    }
+    assert!(copied < 10 * doc.bytes(), "{copied}");
+    assert_eq!(all(doc.root()).len(), 5002);
+}
+
 proptest! {
+    #[test]
+    fn a_patch_does_what_an_edit_does(value in any_value(), new in any_value(), [place, from, to, kind] in any::<[usize; 4]>()) {
+        let (mut doc, new) = (json(&value.to_string()), json(&new.to_string()));
+        let before = text(&doc);
+        doc.share_names(&Arc::default());
+        let change = |item: Item<'_>| match (kind % 3, item.view()) {
+            (0, _) => Change::Remove,
+            (1, View::Array(members) | View::Object(members)) => {
+                let to = to % (members.len() + 1);
+                members.splice(from % (to + 1)..to, [(&b"a name that is not drawn"[..], new.root())].into_iter())
+            }
+            _ => Change::Replace(new.root().as_bytes().to_vec()),
+        };
+        let items = all(doc.root());
+        let item = items[place % items.len()];
+        let edited = edit(&doc, &[item.at()], |_, item| change(item)).unwrap();
+        let (patch, other_owner) = (doc.patch(item.at(), change(item)).unwrap(), (kind % 2 == 0).then(|| doc.clone()));
+        doc.apply(patch);
+        prop_assert_eq!(doc.0.bytes(), edited.0.bytes());
+        prop_assert!(doc.root() == json(&text(&doc)).root());
+        prop_assert!(other_owner.is_none_or(|doc| text(&doc) == before));
+    }
+
+    #[test]
+    fn both_readers_write_the_same(value in any_value(), number in r"-?(0|[1-9][0-9]{0,20})(\.0{0,7}[0-9]{1,8})?([eE][-+]?[0-9]{1,2})?") {
+        let given = format!("[{value:#}, {number}]");
+        prop_assert_eq!(scan::scan(given.as_bytes(), None).unwrap().out, parse::parse(given.as_bytes()).unwrap().out);
+    }
+
+    #[test]
+    fn a_decimal_has_the_text_of_its_number(digits in prop_oneof![-200..200i32, any::<i32>()], power in 0..8u8) {
+        let (value, mut writer) = (decimal(digits.into(), power), Writer::default());
+        writer.float(value);
+        prop_assert_eq!(writer.root().to_text(), ryu::Buffer::new().format(value).as_bytes().to_vec());
+    }
+
     #[test]
     fn any_document_comes_back(value in any_value()) {
         let found = text(&json(&value.to_string()));

@@ -1,6 +1,6 @@
 //! Document to text.
 
-use super::{Item, Members, View};
+use super::{Item, Members, View, number, tag, unzigzag};
 
 /// What stands between the parts of a text. By default nothing does.
 #[derive(Clone, Copy, Default)]
@@ -16,13 +16,21 @@ pub struct Style<'a> {
 impl Item<'_> {
     /// The value as text, in its shortest form.
     pub fn to_text(self) -> Vec<u8> {
-        let mut text = Vec::new();
+        let mut text = Vec::with_capacity(self.text_len_guess());
         self.write_text(&Style::default(), 0, &mut text);
         text
     }
 
+    /// Room in which most texts fit.
+    pub fn text_len_guess(self) -> usize {
+        2 * self.as_bytes().len() + 32
+    }
+
     /// Appends the value as text. `depth`: of arrays and objects that the caller has begun.
     pub fn write_text(self, style: &Style<'_>, depth: usize, out: &mut Vec<u8>) {
+        if self.bytes[self.at] == tag::DECIMAL && write_decimal(&self.bytes[self.at + 1..], out) {
+            return;
+        }
         match self.view() {
             View::Null => out.extend_from_slice(b"null"),
             View::Bool(value) => out.extend_from_slice(if value { b"true" } else { b"false" }),
@@ -37,6 +45,25 @@ impl Item<'_> {
     }
 }
 
+/// Writes the digits of a decimal as they are kept. False: it is so small that it is written with an exponent.
+fn write_decimal(bytes: &[u8], out: &mut Vec<u8>) -> bool {
+    const ZEROS: &[u8] = b"0.0000";
+    let (mut at, mut buffer) = (0, itoa::Buffer::new());
+    let (value, power) = (unzigzag(number(bytes, &mut at)), usize::from(bytes[at]));
+    let digits = buffer.format(value.unsigned_abs()).as_bytes();
+    let pieces = match digits.len().checked_sub(power) {
+        _ if power == 0 => [digits, b".", b"0"],
+        Some(whole @ 1..) => [&digits[..whole], b".", &digits[whole..]],
+        _ => match ZEROS.get(..2 + power - digits.len()) {
+            Some(zeros) => [zeros, b"", digits],
+            None => return false,
+        },
+    };
+    out.extend((value < 0).then_some(b'-'));
+    pieces.into_iter().flatten().for_each(|byte| out.push(*byte));
+    true
+}
+
 fn write_members(members: Members<'_>, is_object: bool, style: &Style<'_>, depth: usize, out: &mut Vec<u8>) {
     let (begin, end) = if is_object { (b'{', b'}') } else { (b'[', b']') };
     out.push(begin);
@@ -49,7 +76,9 @@ fn write_members(members: Members<'_>, is_object: bool, style: &Style<'_>, depth
         if is_object {
             write_string(name, out);
             out.push(b':');
-            out.extend_from_slice(style.space);
+            if !style.space.is_empty() {
+                out.extend_from_slice(style.space);
+            }
         }
         item.write_text(style, depth + 1, out);
     }
@@ -60,17 +89,38 @@ fn write_members(members: Members<'_>, is_object: bool, style: &Style<'_>, depth
 }
 
 impl Style<'_> {
+    #[inline]
     pub fn begin_line(&self, depth: usize, out: &mut Vec<u8>) {
+        if self.newline.is_empty() && self.indent.is_empty() {
+            return;
+        }
         out.extend_from_slice(self.newline);
         (0..depth).for_each(|_| out.extend_from_slice(self.indent));
     }
+}
+
+/// Bytes before the first quote, backslash or control character. It looks at eight at a time.
+#[inline]
+pub(super) fn plain_len(bytes: &[u8]) -> usize {
+    const EACH: u64 = u64::MAX / 0xFF;
+    // The lowest byte that is below a number gets its top bit set; those above it may.
+    let below = |word: u64, bound: u8| word.wrapping_sub(EACH * u64::from(bound)) & !word & (EACH << 7);
+    let equal = |word: u64, byte: u8| below(word ^ (EACH * u64::from(byte)), 1);
+    let (words, rest) = bytes.as_chunks::<8>();
+    for (i, word) in words.iter().map(|word| u64::from_le_bytes(*word)).enumerate() {
+        let found = below(word, 0x20) | equal(word, b'"') | equal(word, b'\\');
+        if found != 0 {
+            return 8 * i + found.trailing_zeros() as usize / 8;
+        }
+    }
+    8 * words.len() + rest.iter().take_while(|byte| !matches!(byte, b'"' | b'\\' | 0..0x20)).count()
 }
 
 /// Only what must be is escaped.
 pub fn write_string(value: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
     let mut rest = value;
-    while let Some(at) = rest.iter().position(|byte| matches!(byte, b'"' | b'\\' | 0..0x20)) {
+    while let Some(at) = Some(plain_len(rest)).filter(|at| *at < rest.len()) {
         out.extend_from_slice(&rest[..at]);
         let letter = match rest[at] {
             b'\n' => b'n',

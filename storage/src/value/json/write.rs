@@ -1,6 +1,8 @@
 //! Makes documents, value by value.
 
-use super::{Item, POWERS, SHORT_STRING_MAX, SMALL_INT_MAX, SMALL_INT_MIN, decimal, tag};
+use super::names::{self, MEMBERS_MAX};
+use super::{Item, Names, POWERS, SHORT_STRING_MAX, SMALL_INT_MAX, SMALL_INT_MIN, View, decimal, tag};
+use arrayvec::ArrayVec;
 
 /// Appends values. Whoever begins an array or object ends it.
 #[derive(Default)]
@@ -12,9 +14,10 @@ pub struct Writer {
 #[derive(Clone, Copy)]
 pub struct Mark(usize);
 
-/// Bytes left free for the length of a content, and for all before it.
-const LENGTH_BYTES: usize = 2;
-const HEAD_BYTES: usize = 1 + LENGTH_BYTES + 1;
+/// Bytes left free for the head of an array or object.
+const HEAD_BYTES: usize = 4;
+/// Digits of a decimal are below this: five bytes.
+pub(super) const DIGITS_MAX: i64 = 1 << 34;
 
 impl Writer {
     pub fn as_bytes(&self) -> &[u8] {
@@ -22,6 +25,11 @@ impl Writer {
     }
     pub fn into_bytes(self) -> Vec<u8> {
         self.out
+    }
+
+    /// The first value that was written.
+    pub fn root(&self) -> Item<'_> {
+        self.item_at(Mark(0))
     }
 
     pub fn null(&mut self) {
@@ -51,29 +59,60 @@ impl Writer {
     /// Not infinite, and a number.
     pub fn float(&mut self, value: f64) {
         if let Some((digits, power)) = as_decimal(value) {
-            self.out.push(tag::DECIMAL);
-            self.number(zigzag(digits));
-            return self.out.push(power);
+            self.decimal(digits, power);
+        } else if f64::from(value as f32) == value {
+            self.out.push(tag::SINGLE);
+            self.out.extend_from_slice(&(value as f32).to_le_bytes());
+        } else {
+            self.out.push(tag::FLOAT);
+            self.out.extend_from_slice(&value.to_le_bytes());
         }
-        self.out.push(tag::FLOAT);
-        self.out.extend_from_slice(&value.to_le_bytes());
+    }
+    pub(super) fn decimal(&mut self, mut digits: i64, mut power: u8) {
+        while power > 0 && digits % 10 == 0 {
+            (digits, power) = (digits / 10, power - 1);
+        }
+        self.out.push(tag::DECIMAL);
+        self.number(zigzag(digits));
+        self.out.push(power);
     }
     /// UTF-8.
+    #[inline]
     pub fn string(&mut self, value: &[u8]) {
         if value.len() <= SHORT_STRING_MAX {
             self.out.push(tag::SHORT_STRING + value.len() as u8);
-            self.out.extend_from_slice(value);
         } else {
             self.out.push(tag::STRING);
-            self.name(value);
+            self.number(value.len() as u64);
         }
+        self.out.extend_from_slice(value);
     }
     /// Of the member whose value follows.
     pub fn name(&mut self, name: &[u8]) {
-        self.number(name.len() as u64);
+        self.number(2 * name.len() as u64);
         self.out.extend_from_slice(name);
     }
-    /// A value from elsewhere.
+    /// As [`Writer::name`], by its number if it gets one.
+    #[inline]
+    pub(super) fn name_among(&mut self, name: &[u8], hash: u64, names: Option<&Names>) {
+        match names.and_then(|names| names.number(name, hash)) {
+            Some(number) => self.number(2 * number as u64 + 1),
+            None => self.name(name),
+        }
+    }
+    /// As [`Writer::item`], with numbers for its names.
+    pub(super) fn item_among(&mut self, item: Item<'_>, names: &Names) {
+        let (View::Array(members) | View::Object(members)) = item.view() else { return self.item(item) };
+        let mark = self.begin();
+        for (i, (name, item)) in members.enumerate() {
+            if members.is_object {
+                self.name_among(name, names::hash(name), Some(names).filter(|_| i < MEMBERS_MAX));
+            }
+            self.item_among(item, names);
+        }
+        self.end(mark, members.is_object, members.len());
+    }
+    /// A value from elsewhere; see [`Item::as_bytes`].
     pub fn item(&mut self, item: Item<'_>) {
         self.out.extend_from_slice(item.as_bytes());
     }
@@ -99,24 +138,18 @@ impl Writer {
         self.out.extend_from_slice(&[0; HEAD_BYTES]);
         mark
     }
-    pub fn end(&mut self, mark: Mark, is_object: bool, count: usize) {
-        let Mark(start) = mark;
-        let len = self.out.len() - start - HEAD_BYTES;
-        let kind = if is_object { tag::OBJECT } else { tag::ARRAY };
-        if len < 1 << (7 * LENGTH_BYTES) && count < 1 << 7 {
-            let head = [kind, len as u8 | 0x80, (len >> 7) as u8, count as u8];
-            self.out[start..start + HEAD_BYTES].copy_from_slice(&head);
-            return;
+    #[inline]
+    pub fn end(&mut self, Mark(start): Mark, is_object: bool, count: usize) {
+        let head = head(is_object, self.out.len() - start - HEAD_BYTES, count);
+        match head.len() {
+            HEAD_BYTES => self.out[start..start + HEAD_BYTES].copy_from_slice(&head[..HEAD_BYTES]),
+            _ => drop(self.out.splice(start..start + HEAD_BYTES, head)),
         }
-        let mut head = Writer { out: vec![kind] };
-        head.number(len as u64);
-        head.number(count as u64);
-        self.out.splice(start..start + HEAD_BYTES, head.out);
     }
 
     /// The array or object that was written there.
     pub(super) fn item_at(&self, mark: Mark) -> Item<'_> {
-        Item { bytes: &self.out, at: mark.0 }
+        Item { bytes: &self.out, at: mark.0, names: None }
     }
     /// Puts another value in the place of the last one.
     pub(super) fn replace(&mut self, mark: Mark, bytes: &[u8]) {
@@ -124,13 +157,30 @@ impl Writer {
         self.out.extend_from_slice(bytes);
     }
 
-    fn number(&mut self, mut value: u64) {
-        while value >= 0x80 {
-            self.out.push(value as u8 | 0x80);
-            value >>= 7;
-        }
-        self.out.push(value as u8);
+    #[inline]
+    fn number(&mut self, value: u64) {
+        put_number(value, |byte| self.out.push(byte));
     }
+}
+
+/// What stands before `len` bytes of `count` members.
+#[inline]
+pub(super) fn head(is_object: bool, len: usize, count: usize) -> ArrayVec<u8, 24> {
+    let mut head = ArrayVec::new();
+    // The length has two bytes at least, so that most heads fit the room that was left for them.
+    head.extend([if is_object { tag::OBJECT } else { tag::ARRAY }, len as u8 | 0x80]);
+    put_number(len as u64 >> 7, |byte| head.push(byte));
+    put_number(count as u64, |byte| head.push(byte));
+    head
+}
+
+#[inline]
+fn put_number(mut value: u64, mut put: impl FnMut(u8)) {
+    while value >= 0x80 {
+        put(value as u8 | 0x80);
+        value >>= 7;
+    }
+    put(value as u8);
 }
 
 fn zigzag(value: i64) -> u64 {
@@ -139,14 +189,10 @@ fn zigzag(value: i64) -> u64 {
 
 /// Digits and the power of ten that divides them, where that is shorter than eight bytes.
 fn as_decimal(value: f64) -> Option<(i64, u8)> {
-    const DIGITS_MAX: f64 = (1u64 << 34) as f64; // five bytes
-    if value == 0.0 && value.is_sign_negative() {
-        return None;
-    }
-    (0..POWERS.len() as u8).find_map(|power| {
-        let digits = (value * POWERS[usize::from(power)]).round();
-        let is_exact =
-            digits.abs() < DIGITS_MAX && decimal(digits as i64, power).to_bits() == value.to_bits();
-        is_exact.then_some((digits as i64, power))
-    })
+    const POWER: u8 = POWERS.len() as u8 - 1;
+    // The most places with which the digits fit: if any gives the number, these do.
+    let scaled = |power: u8| value * POWERS[usize::from(power)];
+    let power = (0..=POWER).rev().find(|power| scaled(*power).abs() < DIGITS_MAX as f64)?;
+    let digits = scaled(power).round() as i64;
+    (decimal(digits, power).to_bits() == value.to_bits()).then_some((digits, power))
 }

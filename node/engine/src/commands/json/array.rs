@@ -1,13 +1,16 @@
 //! Arrays of a document: JSON.ARRAPPEND, JSON.ARRINSERT, JSON.ARRPOP, JSON.ARRTRIM, JSON.ARRINDEX and JSON.ARRLEN.
 
+use super::change::change_all;
+use super::format::Format;
 use super::{
-    BASE, CHANGE, KEY, NO_KEY, PATH, VALUE, change_all, described, document, error, find, first, needed,
+    BASE, CHANGE, KEY, NO_KEY, PATH, VALUE, check_texts, described, document, error, find, first, needed,
     no_path, path, reply_each, reply_lens, type_name, wrong_value,
 };
 use crate::Error;
 use crate::execute::command_context::Cx;
 use crate::spec::{Arg, Command, Handler};
 use crate::text::number::parse_i64;
+use proto::resp::Reply;
 use storage::value::json::{Change, Item, Json, Members, View, Writer};
 
 const NOT_AN_ARRAY: &str = " or not an array";
@@ -20,6 +23,13 @@ fn array<'a>(items: impl Iterator<Item = Item<'a>>) -> Change {
     writer.array(items);
     Change::Replace(writer.into_bytes())
 }
+/// The change that inserts values into an array, and its new length.
+fn insert(members: Members<'_>, at: usize, values: &[Json]) -> (Change, usize) {
+    (
+        members.splice(at..at, values.iter().map(|value| (&b""[..], value.root()))),
+        members.len() + values.len(),
+    )
+}
 fn place(cx: &Cx, at: usize) -> Result<i64, Error> {
     parse_i64(cx.args[at]).ok_or(Error::text("Couldn't parse as integer"))
 }
@@ -28,6 +38,7 @@ fn from_end(place: i64, count: i64) -> i64 {
     if place < 0 { place.saturating_add(count) } else { place }
 }
 fn values(cx: &Cx, from: usize) -> Result<Vec<Json>, Error> {
+    check_texts(cx)?;
     cx.args[from..].iter().map(|text| Json::parse(text).map_err(error)).collect()
 }
 
@@ -42,10 +53,8 @@ pub const JSON_ARRAPPEND: Command = Command {
 fn arrappend(cx: &mut Cx) -> Result<(), Error> {
     let (path, values) = (path(cx, 2)?, values(cx, 3)?);
     let json = needed(cx)?;
-    let results = change_all(cx, &json, &path, "json.arrappend", |item| {
-        let Some(members) = elements(item) else { return Ok(None) };
-        let all = members.items().chain(values.iter().map(Json::root));
-        Ok(Some((array(all), members.len() + values.len())))
+    let results = change_all(cx, json, &path, "json.arrappend", |item| {
+        Ok(elements(item).map(|members| insert(members, members.len(), &values)))
     })?;
     reply_lens(cx, &path, results, || no_path(path.text(), NOT_AN_ARRAY))
 }
@@ -61,16 +70,14 @@ pub const JSON_ARRINSERT: Command = Command {
 fn arrinsert(cx: &mut Cx) -> Result<(), Error> {
     let (path, index, values) = (path(cx, 2)?, place(cx, 3)?, values(cx, 4)?);
     let json = needed(cx)?;
-    let results = change_all(cx, &json, &path, "json.arrinsert", |item| {
+    let results = change_all(cx, json, &path, "json.arrinsert", |item| {
         let Some(members) = elements(item) else { return Ok(None) };
         let count = members.len() as i64;
         let at = from_end(index, count);
         if !(0..=count).contains(&at) {
             return Err(Error::text("ERR index out of bounds"));
         }
-        let (before, after) = (members.items().take(at as usize), members.items().skip(at as usize));
-        let all = before.chain(values.iter().map(Json::root)).chain(after);
-        Ok(Some((array(all), members.len() + values.len())))
+        Ok(Some(insert(members, at as usize, &values)))
     })?;
     reply_lens(cx, &path, results, || no_path(&path.full_text(), NOT_AN_ARRAY))
 }
@@ -84,19 +91,27 @@ pub const JSON_ARRPOP: Command = Command {
     ..CHANGE
 };
 fn arrpop(cx: &mut Cx) -> Result<(), Error> {
-    let path = path(cx, 2)?;
-    let index = cx.args.get(3).and_then(|text| parse_i64(text)).unwrap_or(-1);
+    let (format, at) = match cx.args.get(3).filter(|_| cx.is_word(2, "FORMAT")) {
+        Some(word) => (Format::parse(word, "STRINGS", cx.out)?, 4),
+        None => (Format::Text, 2),
+    };
+    let path = path(cx, at)?;
+    if path.is_legacy() && format != Format::Text {
+        return Err(Error::text("Legacy paths are supported only with FORMAT STRINGS"));
+    }
+    let index = cx.args.get(at + 1).and_then(|text| parse_i64(text)).unwrap_or(-1);
     let json = needed(cx)?;
-    let results = change_all(cx, &json, &path, "json.arrpop", |item| {
+    let results = change_all(cx, json, &path, "json.arrpop", |item| {
         let Some(members) = elements(item) else { return Ok(None) };
         let Some(last) = members.len().checked_sub(1) else { return Ok(Some((Change::Keep, None))) };
         let at = from_end(index, members.len() as i64).clamp(0, last as i64) as usize;
-        let popped = members.items().nth(at).map(Item::to_text);
-        Ok(Some((array(members.items().take(at).chain(members.items().skip(at + 1))), popped)))
+        let mut popped = Reply::new(true);
+        format.write(members.items().nth(at).expect("it is within"), &mut popped);
+        Ok(Some((members.splice(at..at + 1, std::iter::empty()), Some(popped))))
     })?;
     let missing = || no_path(&path.full_text(), NOT_AN_ARRAY);
     reply_each(cx, &path, results, missing, |out, popped| match popped {
-        Some(text) => out.bulk(&text),
+        Some(popped) => out.raw(popped.as_bytes()),
         None => out.null(),
     })
 }
@@ -112,7 +127,7 @@ pub const JSON_ARRTRIM: Command = Command {
 fn arrtrim(cx: &mut Cx) -> Result<(), Error> {
     let (path, start, stop) = (path(cx, 2)?, place(cx, 3)?, place(cx, 4)?);
     let json = needed(cx)?;
-    let results = change_all(cx, &json, &path, "json.arrtrim", |item| {
+    let results = change_all(cx, json, &path, "json.arrtrim", |item| {
         let Some(members) = elements(item) else { return Ok(None) };
         let count = members.len() as i64;
         let (start, last) = (from_end(start, count).clamp(0, count), from_end(stop, count).max(0));
@@ -146,7 +161,7 @@ fn arrindex(cx: &mut Cx) -> Result<(), Error> {
             if stop == 0 { count } else { from_end(stop, count).max(0) },
         );
         let mut range = members.items().enumerate().take(stop as usize).skip(start as usize);
-        range.find(|(_, item)| item.as_bytes() == value.root().as_bytes()).map_or(-1, |(at, _)| at as i64)
+        range.find(|(_, item)| *item == value.root()).map_or(-1, |(at, _)| at as i64)
     };
     if path.is_legacy() {
         let item = first(&path, &json)?.ok_or_else(|| no_path(&path.full_text(), ""))?;

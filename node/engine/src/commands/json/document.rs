@@ -1,6 +1,7 @@
 //! What makes, merges and deletes documents and their members: JSON.SET, JSON.MSET, JSON.MERGE, JSON.DEL and JSON.CLEAR.
 
-use super::{BASE, CHANGE, KEY, PATH, TOO_DEEP, VALUE, document, error, find, needed, path, places, replace};
+use super::change::Update;
+use super::{BASE, CHANGE, KEY, PATH, VALUE, check_texts, document, error, find, needed, path};
 use crate::Error;
 use crate::commands::collection::wrong_arity;
 use crate::execute::command_context::Cx;
@@ -8,8 +9,7 @@ use crate::settings::notify;
 use crate::spec::{Arg, Command, Handler, KeySpec, flag, key};
 use crate::text::json_path::{New, Path};
 use std::collections::BTreeMap;
-use storage::Collection;
-use storage::value::json::{Change, Item, Json, View, Writer, edit};
+use storage::value::json::{Change, Item, Json, View, Writer};
 
 const NOT_STATIC: Error = Error::text("Err wrong static path");
 const NOT_AT_ROOT: Error = Error::text("ERR new objects must be created at the root");
@@ -34,40 +34,50 @@ pub const JSON_SET: Command = Command {
     ..CHANGE
 };
 fn set(cx: &mut Cx) -> Result<(), Error> {
-    let only = match &cx.args[4..] {
-        [] => None,
-        [word] if word.eq_ignore_ascii_case(b"NX") => Some(Only::New),
-        [word] if word.eq_ignore_ascii_case(b"XX") => Some(Only::Old),
-        _ => return Err(Error::Syntax),
-    };
-    write(cx, "json.set", |old, path, value| set_in(old, path, value, only))
-}
-
-/// Writes the value of the command's arguments with `put`, whose answer is the new document, or that there is none.
-fn write(
-    cx: &mut Cx,
-    event: &'static str,
-    put: impl Fn(Option<&Json>, &Path<'_>, &Json) -> Result<Option<Json>, Error>,
-) -> Result<(), Error> {
-    let (key, path) = (cx.args[1], path(cx, 2)?);
-    let old = document(cx, key)?;
-    cx.keys.size_limit.check_bytes(cx.args[3].len())?;
-    let value = Json::parse(cx.args[3]).map_err(error)?;
-    let Some(new) = put(old.as_ref(), &path, &value)? else {
-        cx.out.null();
-        return Ok(());
-    };
-    store(cx, key, old.is_some(), new, event);
-    cx.out.ok();
-    Ok(())
-}
-
-fn store(cx: &mut Cx, key: &[u8], is_there: bool, new: Json, event: &'static str) {
-    if is_there {
-        return replace(cx, key, new, event);
+    let (mut only, mut words) = (None, cx.args[4..].iter().map(|word| word.to_ascii_uppercase()));
+    while let Some(word) = words.next() {
+        let mut is_next_among = |known: &[&str]| {
+            let word = words.next().ok_or_else(|| wrong_arity(cx))?;
+            Ok::<_, Error>(known.iter().any(|known| known.as_bytes() == word))
+        };
+        match word.as_slice() {
+            b"NX" if only.is_none() => only = Some(Only::New),
+            b"XX" if only.is_none() => only = Some(Only::Old),
+            b"FORMAT" if is_next_among(&["JSON", "STRING"])? => {}
+            b"FORMAT" => return Err(Error::text("ERR wrong format")),
+            // Redis 8.8 rounds arrays of numbers to this type. Here they keep their digits.
+            b"FPHA" if is_next_among(&["BF16", "FP16", "FP32", "FP64"])? => {}
+            b"FPHA" => return Err(Error::text("ERR invalid FPHA type")),
+            _ => return Err(Error::Syntax),
+        }
     }
-    cx.keys.store(key, new.into_value(), None);
-    cx.keys.changed(key, notify::MODULE, event);
+    check_texts(cx)?;
+    let path = path(cx, 2)?;
+    let old = document(cx, cx.args[1])?;
+    let update = set_in(old.as_ref(), &path, &value_for(cx, &path, cx.args[3])?, only)?;
+    conclude(cx, old, update, "json.set")
+}
+
+/// Reads a value that is set at a path.
+fn value_for(cx: &Cx, path: &Path<'_>, text: &[u8]) -> Result<Json, Error> {
+    Json::parse_among(text, path.is_root().then(|| cx.keys.engine.keyspace.json_names())).map_err(error)
+}
+
+/// Stores what a command has made of its document, if anything, and answers.
+fn conclude(
+    cx: &mut Cx,
+    old: Option<Json>,
+    update: Option<Update>,
+    event: &'static str,
+) -> Result<(), Error> {
+    match update {
+        Some(update) => {
+            update.store(cx, cx.args[1], old, event);
+            cx.out.ok();
+        }
+        None => cx.out.null(),
+    }
+    Ok(())
 }
 
 /// The document with the value at a path. `None`: nothing is to be set.
@@ -76,43 +86,38 @@ fn set_in(
     path: &Path<'_>,
     value: &Json,
     only: Option<Only>,
-) -> Result<Option<Json>, Error> {
+) -> Result<Option<Update>, Error> {
     let Some(old) = old else {
         return match path.is_root() {
             _ if only == Some(Only::Old) => Ok(None),
-            true => Ok(Some(value.clone())),
+            true => Ok(Some(Update::Whole(value.clone()))),
             false => Err(NOT_AT_ROOT),
         };
     };
-    let places = places(path, old)?;
-    match (places.is_empty(), only) {
+    if path.is_root() {
+        return Ok((only != Some(Only::New)).then(|| Update::Whole(value.clone())));
+    }
+    let items = find(path, old)?;
+    match (items.is_empty(), only) {
         // It could have made nothing, whatever is there.
-        (false, Some(Only::New)) if path.parent(old.root()).is_none() && !path.is_root() => Err(NOT_STATIC),
+        (false, Some(Only::New)) if path.parent(old.root()).is_none() => Err(NOT_STATIC),
         (false, Some(Only::New)) | (true, Some(Only::Old)) => Ok(None),
         (true, _) => add_to(old, path, value),
-        (false, _) if path.is_root() => Ok(Some(value.clone())),
         (false, _) => {
-            let bytes = value.root().as_bytes();
-            edit(old, &places, |_, _| Change::Replace(bytes.to_vec())).ok_or(TOO_DEEP).map(Some)
+            Update::of(old, &items, |_, _| Change::Replace(value.root().as_bytes().to_vec())).map(Some)
         }
     }
 }
 
 /// The document with a new member where the path ends.
-fn add_to(old: &Json, path: &Path<'_>, value: &Json) -> Result<Option<Json>, Error> {
-    let (parent, new) = path.parent(old.root()).ok_or(NOT_STATIC)?;
-    let (name, parent) = match (new, parent) {
-        (New::Member(name), Some(parent)) if matches!(parent.view(), View::Object(_)) => (name, parent),
-        (New::Member(_), _) => return Ok(None),
-        (New::Element, _) => return Err(Error::text("ERR array index out of range")),
+fn add_to(old: &Json, path: &Path<'_>, value: &Json) -> Result<Option<Update>, Error> {
+    let (parent, New::Member(name)) = path.parent(old.root()).ok_or(NOT_STATIC)? else {
+        return Err(Error::text("ERR array index out of range"));
     };
-    let add = |_: usize, parent: Item<'_>| {
-        let View::Object(members) = parent.view() else { unreachable!("just seen") };
-        let mut writer = Writer::default();
-        writer.object(members.chain([(name, value.root())]));
-        Change::Replace(writer.into_bytes())
-    };
-    edit(old, &[parent.at()], add).ok_or(TOO_DEEP).map(Some)
+    let Some(View::Object(members)) = parent.map(Item::view) else { return Ok(None) };
+    let end = members.len();
+    Update::of(old, parent.as_slice(), |_, _| members.splice(end..end, [(name, value.root())].into_iter()))
+        .map(Some)
 }
 
 pub const JSON_MERGE: Command = Command {
@@ -120,18 +125,25 @@ pub const JSON_MERGE: Command = Command {
     summary: "Merges a value into values of a document. Members with null are deleted.",
     arity: 4,
     args: &[KEY, PATH, VALUE],
-    run: Handler::Keys(|cx| write(cx, "json.merge", merge_in)),
+    run: Handler::Keys(merge_at),
     ..CHANGE
 };
-fn merge_in(old: Option<&Json>, path: &Path<'_>, value: &Json) -> Result<Option<Json>, Error> {
-    let places = old.map_or(Ok(Vec::new()), |old| places(path, old))?;
-    let Some(old) = old.filter(|_| !places.is_empty()) else { return set_in(old, path, value, None) };
-    let merged = edit(old, &places, |_, item| {
+fn merge_at(cx: &mut Cx) -> Result<(), Error> {
+    check_texts(cx)?;
+    let path = path(cx, 2)?;
+    let old = document(cx, cx.args[1])?;
+    let update = merge_in(old.as_ref(), &path, &Json::parse(cx.args[3]).map_err(error)?)?;
+    conclude(cx, old, update, "json.merge")
+}
+fn merge_in(old: Option<&Json>, path: &Path<'_>, value: &Json) -> Result<Option<Update>, Error> {
+    let items = old.map_or(Ok(Vec::new()), |old| find(path, old))?;
+    let Some(old) = old.filter(|_| !items.is_empty()) else { return set_in(old, path, value, None) };
+    let merged = Update::of(old, &items, |_, item| {
         let mut writer = Writer::default();
         merge(Some(item), value.root(), &mut writer);
         Change::Replace(writer.into_bytes())
     });
-    merged.ok_or(TOO_DEEP).map(Some)
+    merged.map(Some)
 }
 
 /// Follows RFC 7396.
@@ -178,24 +190,28 @@ fn mset(cx: &mut Cx) -> Result<(), Error> {
     if !rest.is_empty() {
         return Err(wrong_arity(cx));
     }
+    check_texts(cx)?;
     // All or nothing: what is wrong shows before anything is stored.
-    let mut documents: BTreeMap<&[u8], (bool, Option<Json>)> = BTreeMap::new();
+    let mut documents: BTreeMap<&[u8], (Option<Json>, Option<Json>)> = BTreeMap::new();
     for [key, path, text] in triplets {
-        let (path, value) = (Path::parse(path).map_err(error)?, Json::parse(text).map_err(error)?);
+        let path = Path::parse(path).map_err(error)?;
+        let value = value_for(cx, &path, text)?;
         if !documents.contains_key(key) {
             let json = document(cx, key)?;
-            documents.insert(key, (json.is_some(), json));
+            documents.insert(key, (json.clone(), json));
         }
-        let (is_there, json) = documents.get_mut(key).expect("just put there");
-        if !*is_there && !path.is_root() {
+        let (old, json) = documents.get_mut(key).expect("just put there");
+        if old.is_none() && !path.is_root() {
             return Err(NOT_AT_ROOT);
         }
-        if let Some(new) = set_in(json.as_ref(), &path, &value, None)? {
-            *json = Some(new);
+        match (set_in(json.as_ref(), &path, &value, None)?, json) {
+            (None, _) => {}
+            (Some(update), Some(json)) => update.apply(json),
+            (Some(update), none) => *none = Some(update.into_new()),
         }
     }
-    for (key, (is_there, json)) in documents {
-        store(cx, key, is_there, json.expect("it was there or set"), "json.mset");
+    for (key, (old, json)) in documents {
+        Update::Whole(json.expect("it was there or set")).store(cx, key, old, "json.mset");
     }
     cx.out.ok();
     Ok(())
@@ -218,20 +234,19 @@ fn del(cx: &mut Cx) -> Result<(), Error> {
         cx.out.int(0);
         return Ok(());
     };
-    let places = outermost(find(&path, &json)?);
+    let items = outermost(find(&path, &json)?);
+    cx.out.int(items.len() as i64);
     if path.is_root() {
         cx.keys.delete_quietly(key);
         cx.keys.changed(key, notify::MODULE, "json.del");
-    } else if !places.is_empty() {
-        let new = edit(&json, &places, |_, _| Change::Remove).expect("nothing is deeper");
-        replace(cx, key, new, "json.del");
+    } else if !items.is_empty() {
+        Update::of(&json, &items, |_, _| Change::Remove)?.store(cx, key, Some(json), "json.del");
     }
-    cx.out.int(places.len() as i64);
     Ok(())
 }
 
-/// Where values begin, each once, without those that are within others.
-fn outermost(mut items: Vec<Item<'_>>) -> Vec<usize> {
+/// The values, each once, without those that are within others.
+fn outermost(mut items: Vec<Item<'_>>) -> Vec<Item<'_>> {
     items.sort_unstable_by_key(|item| item.at());
     let mut end = 0;
     items.retain(|item| {
@@ -239,7 +254,7 @@ fn outermost(mut items: Vec<Item<'_>>) -> Vec<usize> {
         end = end.max(item.at() + item.as_bytes().len());
         is_outside
     });
-    items.iter().map(|item| item.at()).collect()
+    items
 }
 
 pub const JSON_CLEAR: Command = Command {
@@ -255,7 +270,7 @@ fn clear(cx: &mut Cx) -> Result<(), Error> {
     let (key, path) = (cx.args[1], path(cx, 2)?);
     let json = needed(cx)?;
     let mut count = 0;
-    let new = edit(&json, &outermost(find(&path, &json)?), |_, item| {
+    let update = Update::of(&json, &outermost(find(&path, &json)?), |_, item| {
         let mut writer = Writer::default();
         match item.view() {
             View::Array(members) if members.len() > 0 => writer.array([].into_iter()),
@@ -268,7 +283,7 @@ fn clear(cx: &mut Cx) -> Result<(), Error> {
         Change::Replace(writer.into_bytes())
     });
     if count > 0 {
-        replace(cx, key, new.expect("nothing is deeper"), "json.clear");
+        update?.store(cx, key, Some(json), "json.clear");
     }
     cx.out.int(count);
     Ok(())

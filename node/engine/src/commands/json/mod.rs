@@ -4,7 +4,9 @@
 //! A path that begins with `$` means a list of values, and its replies are lists; an older path means one value.
 
 pub mod array;
+mod change;
 pub mod document;
+mod format;
 pub mod number;
 pub mod object;
 pub mod read;
@@ -12,13 +14,12 @@ pub mod string;
 
 use crate::Error;
 use crate::execute::command_context::Cx;
-use crate::settings::notify;
 use crate::spec::{Arg, Command, Group, KeySpec, flag, key};
 use crate::text::json_path::Path;
 use proto::resp::Reply;
 use std::borrow::Cow;
 use storage::Collection;
-use storage::value::json::{Change, Item, Json, View, edit};
+use storage::value::json::{Item, Json, View};
 
 const BASE: Command = Command {
     group: Group::Json,
@@ -36,7 +37,9 @@ const VALUE: Arg = Arg::string("value");
 
 const NO_KEY: Error = Error::text("ERR could not perform this operation on a key that doesn't exist");
 const WRONG_KEY: Error = Error::text("Existing key has wrong Redis type");
-const TOO_DEEP: Error = Error::text("ERR recursion limit exceeded");
+/// Bytes of a document that are written or searched, and of a text that are read, in the time that an element of a collection takes.
+const DOCUMENT_BYTES: usize = 64;
+const TEXT_BYTES: usize = 32;
 
 fn error(text: String) -> Error {
     Error::Text(Cow::Owned(text))
@@ -56,8 +59,12 @@ fn document(cx: &mut Cx, key: &[u8]) -> Result<Option<Json>, Error> {
         None => return Ok(None),
         Some(value) => Json::of(value).ok_or(WRONG_KEY)?.clone(),
     };
-    cx.keys.size_limit.check_bytes(json.bytes())?;
+    cx.keys.size_limit.check(json.bytes() / DOCUMENT_BYTES)?;
     Ok(Some(json))
+}
+/// `Err`: others would wait while the command's arguments are read.
+fn check_texts(cx: &Cx) -> Result<(), Error> {
+    cx.keys.size_limit.check(cx.args.iter().map(|arg| arg.len()).sum::<usize>() / TEXT_BYTES)
 }
 /// The document that a command needs.
 fn needed(cx: &mut Cx) -> Result<Json, Error> {
@@ -82,10 +89,6 @@ fn path<'a>(cx: &Cx<'a, '_>, at: usize) -> Result<Path<'a>, Error> {
 fn find<'a>(path: &Path<'_>, json: &'a Json) -> Result<Vec<Item<'a>>, Error> {
     path.find(json.root()).ok_or(Error::text("ERR the path leads to too many values"))
 }
-/// Where the values begin that a path leads to.
-fn places(path: &Path<'_>, json: &Json) -> Result<Vec<usize>, Error> {
-    Ok(find(path, json)?.iter().map(|item| item.at()).collect())
-}
 fn first<'a>(path: &Path<'_>, json: &'a Json) -> Result<Option<Item<'a>>, Error> {
     Ok(find(path, json)?.first().copied())
 }
@@ -100,45 +103,6 @@ fn type_name(item: Item<'_>) -> &'static str {
         View::Array(_) => "array",
         View::Object(_) => "object",
     }
-}
-
-/// Changes each value that a path leads to, and tells what came of it; `None` for those of another type. `Err`: nothing is changed.
-fn change_all<R>(
-    cx: &mut Cx,
-    json: &Json,
-    path: &Path<'_>,
-    event: &'static str,
-    mut change: impl FnMut(Item<'_>) -> Result<Option<(Change, R)>, Error>,
-) -> Result<Vec<Option<R>>, Error> {
-    let (key, places) = (cx.args[1], places(path, json)?);
-    let mut results: Vec<Option<R>> = places.iter().map(|_| None).collect();
-    let (mut is_changed, mut failure) = (false, None);
-    let new = edit(json, &places, |number, item| match change(item) {
-        Ok(Some((change, result))) => {
-            is_changed |= !matches!(change, Change::Keep);
-            results[number] = Some(result);
-            change
-        }
-        Ok(None) => Change::Keep,
-        Err(error) => {
-            failure.get_or_insert(error);
-            Change::Keep
-        }
-    });
-    match (failure, new) {
-        (Some(error), _) => return Err(error),
-        (None, None) => return Err(TOO_DEEP),
-        (None, Some(new)) if is_changed => replace(cx, key, new, event),
-        _ => {}
-    }
-    Ok(results)
-}
-
-/// Puts another document in the place of one.
-fn replace(cx: &mut Cx, key: &[u8], new: Json, event: &'static str) {
-    let is_there = cx.keys.update(key, |json: &mut Json| *json = new);
-    assert!(matches!(is_there, Ok(Some(()))), "it was just read");
-    cx.keys.changed(key, notify::MODULE, event);
 }
 
 /// Answers with a list, or for an older path with the last result. `none`: there is none.

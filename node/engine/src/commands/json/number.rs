@@ -1,6 +1,7 @@
 //! Arithmetic on the numbers of a document: JSON.NUMINCRBY, JSON.NUMMULTBY and JSON.NUMPOWBY.
 
-use super::{CHANGE, KEY, PATH, VALUE, change_all, needed, no_path, path};
+use super::change::change_all;
+use super::{CHANGE, KEY, PATH, VALUE, needed, no_path, path};
 use crate::Error;
 use crate::execute::command_context::Cx;
 use crate::spec::{Command, Handler};
@@ -27,13 +28,16 @@ impl Number {
             Number::Float(value) => value,
         }
     }
-    fn to_json(self) -> Json {
+    fn written(self) -> Writer {
         let mut writer = Writer::default();
+        self.write(&mut writer);
+        writer
+    }
+    fn write(self, writer: &mut Writer) {
         match self {
             Number::Int(value) => writer.int(value),
             Number::Float(value) => writer.float(value),
         }
-        Json::from_bytes(writer.as_bytes())
     }
 }
 
@@ -89,10 +93,10 @@ fn calculate(cx: &mut Cx, operation: &Operation) -> Result<(), Error> {
     let json = needed(cx)?;
     let operand = Json::parse(cx.args[3]).map_err(|error| Error::err(&error))?;
     let operand = Number::of(operand.root().view()).ok_or(Error::text("bad input number"))?;
-    let results = change_all(cx, &json, &path, operation.event, |item| {
+    let results = change_all(cx, json, &path, operation.event, |item| {
         let Some(number) = Number::of(item.view()) else { return Ok(None) };
         let result = operation.apply(number, operand)?;
-        Ok(Some((Change::Replace(result.to_json().root().as_bytes().to_vec()), result)))
+        Ok(Some((Change::Replace(result.written().into_bytes()), result)))
     })?;
     if cx.out.is_resp3() {
         cx.out.array(results.len());
@@ -105,16 +109,22 @@ fn calculate(cx: &mut Cx, operation: &Operation) -> Result<(), Error> {
         }
         return Ok(());
     }
-    let text = |result: Number| result.to_json().to_text();
     if path.is_legacy() {
         let last = results.into_iter().flatten().next_back();
         let missing = || no_path(&path.full_text(), " or does not contains a number");
-        cx.out.bulk(&text(last.ok_or_else(missing)?));
+        cx.out.bulk(&last.ok_or_else(missing)?.written().root().to_text());
         return Ok(());
     }
-    let texts = results.into_iter().map(|result| result.map_or(b"null".to_vec(), text));
-    let texts = texts.collect::<Vec<_>>().join(&b","[..]);
-    cx.out.bulk(&[b"[", &texts[..], b"]"].concat());
+    let mut list = Writer::default();
+    let mark = list.begin();
+    for result in &results {
+        match result {
+            Some(number) => number.write(&mut list),
+            None => list.null(),
+        }
+    }
+    list.end(mark, false, results.len());
+    cx.out.bulk(&list.root().to_text());
     Ok(())
 }
 

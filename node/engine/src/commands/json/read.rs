@@ -1,6 +1,7 @@
 //! What reads documents: JSON.GET, JSON.MGET, JSON.TYPE, JSON.RESP and JSON.DEBUG.
 
-use super::{BASE, KEY, PATH, document, find, first, no_path, path, type_name};
+use super::format::Format;
+use super::{BASE, DOCUMENT_BYTES, KEY, PATH, document, find, first, no_path, path, type_name};
 use crate::Error;
 use crate::commands::collection::wrong_arity;
 use crate::execute::command_context::Cx;
@@ -26,12 +27,16 @@ pub const JSON_GET: Command = Command {
     ..BASE
 };
 fn get(cx: &mut Cx) -> Result<(), Error> {
-    let (style, paths) = get_options(cx)?;
+    let (style, format, paths) = get_options(cx)?;
     let Some(json) = document(cx, cx.args[1])? else {
         cx.out.null();
         return Ok(());
     };
-    let mut out = Vec::new();
+    if format != Format::Text {
+        return write_typed(&json, &paths, format, cx.out);
+    }
+    const ROOM_MAX: usize = 1024; // a choice: a path may lead to little of a large document
+    let mut out = Vec::with_capacity(json.root().text_len_guess().min(ROOM_MAX));
     match &paths[..] {
         [] => json.root().write_text(&style, 0, &mut out),
         [path] if path.is_legacy() => {
@@ -45,16 +50,24 @@ fn get(cx: &mut Cx) -> Result<(), Error> {
     Ok(())
 }
 
-fn get_options<'a>(cx: &Cx<'a, '_>) -> Result<(Style<'a>, SmallVec<[Path<'a>; 2]>), Error> {
-    let (mut style, mut paths) = (Style::default(), SmallVec::new());
+fn get_options<'a>(cx: &Cx<'a, '_>) -> Result<(Style<'a>, Format, SmallVec<[Path<'a>; 2]>), Error> {
+    let (mut style, mut format, mut paths) = (Style::default(), Format::Text, SmallVec::new());
     let mut args = cx.args[2..].iter();
     while let Some(arg) = args.next() {
-        let option = match arg.to_ascii_uppercase().as_slice() {
-            b"INDENT" => &mut style.indent,
-            b"NEWLINE" => &mut style.newline,
-            b"SPACE" => &mut style.space,
+        let is = |word: &str| arg.eq_ignore_ascii_case(word.as_bytes());
+        let option = match () {
+            _ if is("INDENT") => &mut style.indent,
+            _ if is("NEWLINE") => &mut style.newline,
+            _ if is("SPACE") => &mut style.space,
             // From when more was escaped than has to be.
-            b"NOESCAPE" => continue,
+            _ if is("NOESCAPE") => continue,
+            // By itself it is the path of a member.
+            _ if is("FORMAT")
+                && let Some(word) = args.next() =>
+            {
+                format = Format::parse(word, "STRING", cx.out)?;
+                continue;
+            }
             _ => {
                 paths.push(Path::parse(arg).map_err(super::error)?);
                 continue;
@@ -62,7 +75,20 @@ fn get_options<'a>(cx: &Cx<'a, '_>) -> Result<(Style<'a>, SmallVec<[Path<'a>; 2]
         };
         *option = args.next().ok_or_else(|| wrong_arity(cx))?;
     }
-    Ok((style, paths))
+    Ok((style, format, paths))
+}
+
+/// A list of values for each path.
+fn write_typed(json: &Json, paths: &[Path<'_>], format: Format, out: &mut Reply) -> Result<(), Error> {
+    let root = [Path::root()];
+    let paths = if paths.is_empty() { &root } else { paths };
+    out.array(paths.len());
+    for path in paths {
+        let items = find(path, json)?;
+        out.array(items.len());
+        items.into_iter().for_each(|item| format.write(item, out));
+    }
+    Ok(())
 }
 
 fn write_list(items: &[Item<'_>], style: &Style<'_>, depth: usize, out: &mut Vec<u8>) {
@@ -116,7 +142,7 @@ fn mget(cx: &mut Cx) -> Result<(), Error> {
     let documents =
         keys.iter().map(|key| cx.keys.look(key).and_then(|entry| Json::of(entry.value()).cloned()));
     let documents: Vec<Option<Json>> = documents.collect();
-    cx.keys.size_limit.check_bytes(documents.iter().flatten().map(Json::bytes).sum())?;
+    cx.keys.size_limit.check(documents.iter().flatten().map(Json::bytes).sum::<usize>() / DOCUMENT_BYTES)?;
     cx.out.array(keys.len());
     for json in documents {
         let found = json.as_ref().map(|json| find(&path, json)).transpose()?;

@@ -1,8 +1,9 @@
 //! Strings and booleans of a document: JSON.STRAPPEND, JSON.STRLEN and JSON.TOGGLE.
 
+use super::change::change_all;
 use super::{
-    BASE, CHANGE, KEY, NO_KEY, PATH, VALUE, change_all, described, find, first, needed, no_path, path,
-    reply_each, reply_lens, type_name, wrong_value,
+    BASE, CHANGE, KEY, NO_KEY, PATH, VALUE, described, find, first, needed, no_path, path, reply_each,
+    reply_lens, type_name, wrong_value,
 };
 use crate::Error;
 use crate::execute::command_context::Cx;
@@ -25,7 +26,7 @@ fn strappend(cx: &mut Cx) -> Result<(), Error> {
     let View::String(tail) = value.root().view() else {
         return Err(wrong_value("string", &String::from_utf8_lossy(&value.to_text())));
     };
-    let results = change_all(cx, &json, &path, "json.strappend", |item| {
+    let results = change_all(cx, json, &path, "json.strappend", |item| {
         let View::String(string) = item.view() else { return Ok(None) };
         let mut writer = Writer::default();
         writer.string(&[string, tail].concat());
@@ -68,7 +69,7 @@ pub const JSON_TOGGLE: Command = Command {
 fn toggle(cx: &mut Cx) -> Result<(), Error> {
     let path = path(cx, 2)?;
     let json = needed(cx)?;
-    let results = change_all(cx, &json, &path, "json.toggle", |item| {
+    let results = change_all(cx, json, &path, "json.toggle", |item| {
         let View::Bool(value) = item.view() else { return Ok(None) };
         let mut writer = Writer::default();
         writer.bool(!value);

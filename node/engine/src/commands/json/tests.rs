@@ -177,3 +177,32 @@ fn expiry_events_and_replicas() {
     r.all(&["JSON.NUMINCRBY k $.a 1", "JSON.NUMINCRBY k $.none 1", "JSON.GET k"]);
     assert_eq!(r.replayed(), ["JSON.NUMINCRBY k $.a 1"]);
 }
+
+#[test]
+fn format_gives_the_types_of_resp3() {
+    let mut r = Runner::default();
+    r.run(r#"JSON.SET k $ '{"format":[1.5,{"a":true}]}' FPHA FP32"#);
+    assert_eq!(r.run("JSON.GET k FORMAT EXPAND $"), "-ERR FORMAT argument is not supported on RESP2\r\n");
+    r.session.is_resp3 = true;
+    for (line, reply) in [
+        ("JSON.GET k format", r#"$16 [1.5,{"a":true}] "#),
+        ("JSON.GET k FORMAT EXPAND $.format $.x", "*2 *1 *2 ,1.5 %1 $1 a #t *0 "),
+        ("JSON.GET k FORMAT EXPAND1 $.format[*]", r#"*1 *2 ,1.5 $10 {"a":true} "#),
+        ("JSON.GET k FORMAT STRINGS $", "-ERR wrong reply format "),
+        ("JSON.ARRPOP k FORMAT EXPAND $.format", "*1 %1 $1 a #t "),
+        ("JSON.SET k $ 1 FPHA FP8", "-ERR invalid FPHA type "),
+    ] {
+        assert_eq!(r.run(line).replace("\r\n", " "), reply, "{line}");
+    }
+}
+
+#[test]
+fn a_copy_stays_as_it_was_and_a_restored_document_is_as_small() {
+    let mut r = Runner::default();
+    r.all(&[r#"JSON.SET k $ '[{"first":1,"second":2}]'"#, "COPY k copy", "JSON.NUMINCRBY k $[0].first 1"]);
+    assert_eq!(r.run(r#"JSON.ARRINDEX copy . '{"second":2,"first":1}'"#), ":0\r\n");
+    assert_eq!(r.run("JSON.GET k [0].first"), "$1\r\n2\r\n");
+    let payload = r.dump("k");
+    r.run_args(&[b"RESTORE", b"again", b"0", &payload]);
+    assert_eq!([r.run("JSON.DEBUG MEMORY k"), r.run("JSON.DEBUG MEMORY again")], [":12\r\n"; 2]);
+}

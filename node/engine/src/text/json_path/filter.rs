@@ -3,6 +3,7 @@
 use super::{Search, Step};
 use regex::bytes::Regex;
 use std::cmp::Ordering;
+use std::sync::OnceLock;
 use storage::value::json::{Item, Json, View, Writer};
 
 #[derive(Debug, PartialEq)]
@@ -30,8 +31,8 @@ pub enum Term {
     /// From the value that is judged.
     Here(Vec<Step>),
     Root(Vec<Step>),
-    /// With itself as a pattern, if it is one.
-    Value(Json, Option<Regex>),
+    /// With itself as a pattern, once that is needed.
+    Value(Json, OnceLock<Option<Regex>>),
 }
 
 impl std::fmt::Debug for Term {
@@ -53,10 +54,10 @@ impl Term {
     pub fn text(text: &[u8]) -> Term {
         let mut writer = Writer::default();
         writer.string(text);
-        Term::Value(Json::from_bytes(writer.as_bytes()), pattern(text))
+        Term::value(Json::from_bytes(writer.as_bytes()))
     }
     pub fn value(value: Json) -> Term {
-        Term::Value(value, None)
+        Term::Value(value, OnceLock::new())
     }
 
     /// The first value that it leads to.
@@ -107,7 +108,9 @@ fn matches<'a>(search: &Search<'a>, here: Item<'a>, left: &'a Term, right: &'a T
     let (Some(left), Some(by)) = (left.find(search, here), right.find(search, here)) else { return false };
     let (View::String(text), View::String(by)) = (left.view(), by.view()) else { return false };
     match right {
-        Term::Value(_, known) => known.as_ref().is_some_and(|known| known.is_match(text)),
+        Term::Value(_, known) => {
+            known.get_or_init(|| pattern(by)).as_ref().is_some_and(|known| known.is_match(text))
+        }
         _ => pattern(by).is_some_and(|pattern| pattern.is_match(text)),
     }
 }
@@ -123,7 +126,7 @@ fn compare(left: Item<'_>, right: Item<'_>) -> Option<Ordering> {
         (View::Bool(a), View::Bool(b)) => Some(a.cmp(&b)),
         (a, b) => match (number(a), number(b)) {
             (Some(a), Some(b)) => a.partial_cmp(&b),
-            _ => (left.as_bytes() == right.as_bytes()).then_some(Ordering::Equal),
+            _ => (left == right).then_some(Ordering::Equal),
         },
     }
 }

@@ -4,6 +4,8 @@ mod filter;
 mod parse;
 
 use filter::Filter;
+use smallvec::SmallVec;
+use std::borrow::Cow;
 use std::cell::Cell;
 use storage::value::json::{Item, View};
 
@@ -24,7 +26,7 @@ enum Step {
 
 #[derive(Debug, PartialEq)]
 enum Selector {
-    Names(Vec<Vec<u8>>),
+    Names(SmallVec<[SmallVec<[u8; 16]>; 1]>),
     Places(Vec<i64>),
     Range { from: Option<i64>, to: Option<i64>, by: usize },
     All,
@@ -64,7 +66,7 @@ impl<'t> Path<'t> {
     }
     /// With the `$` that older paths leave out.
     pub fn full_text(&self) -> Vec<u8> {
-        full_text(self.text, self.is_legacy)
+        full_text(self.text, self.is_legacy).into_owned()
     }
 
     /// The values that it leads to, in the order of their steps. Some may be there twice. `None`: there are too many ways.
@@ -97,12 +99,12 @@ impl<'t> Path<'t> {
     }
 }
 
-fn full_text(text: &[u8], is_legacy: bool) -> Vec<u8> {
+fn full_text(text: &[u8], is_legacy: bool) -> Cow<'_, [u8]> {
     match text {
-        _ if !is_legacy => text.to_vec(),
-        [b'.'] => b"$".to_vec(),
-        [b'.', ..] => [b"$", text].concat(),
-        _ => [b"$.", text].concat(),
+        _ if !is_legacy => text.into(),
+        [b'.'] => b"$".into(),
+        [b'.', ..] => [b"$", text].concat().into(),
+        _ => [b"$.", text].concat().into(),
     }
 }
 

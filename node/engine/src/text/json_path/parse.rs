@@ -2,6 +2,7 @@
 
 use super::filter::{Comparison, Filter, Term};
 use super::{Selector, Step};
+use smallvec::SmallVec;
 use storage::value::json::Json;
 
 /// Filters within each other.
@@ -95,7 +96,9 @@ impl<'t> Reader<'t> {
                 self.takes("*");
                 Ok(Selector::All)
             }
-            Some(byte) if is_literal(byte) => Ok(Selector::Names(vec![self.while_next(is_literal).to_vec()])),
+            Some(byte) if is_literal(byte) => {
+                Ok(Selector::Names([SmallVec::from_slice(self.while_next(is_literal))].into()))
+            }
             _ => Err(self.error(EXPECTED)),
         }
     }
@@ -111,9 +114,9 @@ impl<'t> Reader<'t> {
                 Ok(Selector::Filter(self.filter()?))
             }
             Some(b'"' | b'\'') => {
-                let mut names = vec![self.string()?];
+                let mut names = SmallVec::from([self.string()?.into()]);
                 while self.takes(",") {
-                    names.push(self.string()?);
+                    names.push(self.string()?.into());
                 }
                 Ok(Selector::Names(names))
             }

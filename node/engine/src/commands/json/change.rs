@@ -1,0 +1,90 @@
+//! How commands change a document: all is worked out first, so that an error leaves it as it was.
+
+use super::find;
+use crate::Error;
+use crate::execute::command_context::Cx;
+use crate::settings::notify;
+use crate::text::json_path::Path;
+use storage::Collection;
+use storage::value::json::{Change, Item, Json, Limit, Patch, try_edit};
+
+/// What becomes of a document.
+pub enum Update {
+    Whole(Json),
+    Patch(Patch),
+}
+
+impl Update {
+    /// Changes these values of a document. `change` gets the number of each among them.
+    pub fn of(
+        json: &Json,
+        items: &[Item<'_>],
+        mut change: impl FnMut(usize, Item<'_>) -> Change,
+    ) -> Result<Update, Error> {
+        let update = match items {
+            [] => Ok(Update::Whole(json.clone())),
+            [item] => json.patch(item.at(), change(0, *item)).map(Update::Patch),
+            _ => try_edit(json, &items.iter().map(|item| item.at()).collect::<Vec<_>>(), change)
+                .map(Update::Whole),
+        };
+        update.map_err(|limit| match limit {
+            Limit::Depth => Error::text("ERR recursion limit exceeded"),
+            Limit::Bytes => Error::text("ERR the document would be larger than 1 GiB"),
+        })
+    }
+
+    pub fn apply(self, json: &mut Json) {
+        match self {
+            Update::Whole(new) => *json = new,
+            Update::Patch(patch) => json.apply(patch),
+        }
+    }
+
+    /// The document of a key that had none.
+    pub fn into_new(self) -> Json {
+        let Update::Whole(json) = self else { unreachable!("a patch is made of a document") };
+        json
+    }
+
+    /// Carries it out at a key. `old`: what was read there. It goes first, or the document would have to be copied.
+    pub fn store(self, cx: &mut Cx, key: &[u8], old: Option<Json>, event: &'static str) {
+        if let Some(old) = old {
+            drop(old);
+            let is_there = cx.keys.update(key, |json| self.apply(json));
+            assert!(matches!(is_there, Ok(Some(()))), "it was just read");
+        } else {
+            cx.keys.store(key, self.into_new().into_value(), None);
+        }
+        cx.keys.changed(key, notify::MODULE, event);
+    }
+}
+
+/// Changes each value that a path leads to, and tells what came of it; `None` for those of another type. `Err`: nothing is changed.
+pub fn change_all<R>(
+    cx: &mut Cx,
+    json: Json,
+    path: &Path<'_>,
+    event: &'static str,
+    mut change: impl FnMut(Item<'_>) -> Result<Option<(Change, R)>, Error>,
+) -> Result<Vec<Option<R>>, Error> {
+    let items = find(path, &json)?;
+    let mut results: Vec<Option<R>> = items.iter().map(|_| None).collect();
+    let (mut is_changed, mut failure) = (false, None);
+    let update = Update::of(&json, &items, |number, item| match change(item) {
+        Ok(Some((change, result))) => {
+            is_changed |= !matches!(change, Change::Keep);
+            results[number] = Some(result);
+            change
+        }
+        Ok(None) => Change::Keep,
+        Err(error) => {
+            failure.get_or_insert(error);
+            Change::Keep
+        }
+    });
+    let update = failure.map_or(update, Err)?;
+    if is_changed {
+        update.store(cx, cx.args[1], Some(json), event);
+    }
+    Ok(results)
+}

@@ -1,0 +1,82 @@
+//! Names of members, which the documents of a keyspace have in common: a document holds their numbers. They are a third of its bytes
+//! otherwise.
+//!
+//! Names are only added. What does not fit, or looks like data, stays in its document.
+
+use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::{Mutex, OnceLock, PoisonError};
+
+/// Choice: the fields of some hundred kinds of documents, in less than 250 KiB.
+const NAMES_MAX: usize = 4096;
+const NAME_BYTES_MAX: usize = 32;
+/// With more it is an id or a date, and would fill the table.
+const DIGITS_MAX: usize = 2;
+/// An object with more is a collection, whose names are data. Those behind so many are not added.
+pub(super) const MEMBERS_MAX: usize = 64;
+const PLACES: usize = 2 * NAMES_MAX;
+/// Places that are tried for a name. So names that collide on purpose cost no time.
+const TRIES_MAX: usize = 8;
+
+/// See the module's head. It is read without a lock.
+pub struct Names {
+    by_number: Box<[OnceLock<Box<[u8]>>]>,
+    /// By hash: one more than the number of a name; 0: free.
+    numbers: Box<[AtomicU16]>,
+    len: Mutex<usize>,
+}
+
+impl Default for Names {
+    fn default() -> Names {
+        Names {
+            by_number: (0..NAMES_MAX).map(|_| OnceLock::new()).collect(),
+            numbers: (0..PLACES).map(|_| AtomicU16::new(0)).collect(),
+            len: Mutex::new(0),
+        }
+    }
+}
+
+impl Names {
+    #[inline]
+    pub(super) fn get(&self, number: usize) -> &[u8] {
+        self.by_number[number].get().expect("a number that was given out")
+    }
+
+    /// The number of a name, which is added if it is new. `hash`: its [`hash`].
+    #[inline]
+    pub(super) fn number(&self, name: &[u8], hash: u64) -> Option<usize> {
+        for place in (0..TRIES_MAX).map(|tried| &self.numbers[(hash as usize % PLACES + tried) % PLACES]) {
+            match usize::from(place.load(Ordering::Acquire)).checked_sub(1) {
+                None => return self.add(name, place),
+                Some(number) if crate::is_same_key(self.get(number), name) => return Some(number),
+                Some(_) => {}
+            }
+        }
+        None
+    }
+
+    #[cold]
+    fn add(&self, name: &[u8], place: &AtomicU16) -> Option<usize> {
+        let is_full = self.by_number[NAMES_MAX - 1].get().is_some();
+        if is_full
+            || name.len() > NAME_BYTES_MAX
+            || name.iter().filter(|c| c.is_ascii_digit()).count() > DIGITS_MAX
+        {
+            return None;
+        }
+        let mut len = self.len.lock().unwrap_or_else(PoisonError::into_inner);
+        if place.load(Ordering::Relaxed) != 0 {
+            // Another thread was quicker.
+            return None;
+        }
+        self.by_number.get(*len)?.get_or_init(|| name.into());
+        *len += 1;
+        place.store(*len as u16, Ordering::Release);
+        Some(*len - 1)
+    }
+}
+
+/// Quick for short names, and without a key.
+#[inline]
+pub(super) fn hash(name: &[u8]) -> u64 {
+    xxhash_rust::xxh3::xxh3_64(name)
+}
