@@ -461,7 +461,7 @@ fn check_group(cx: &mut Cx, key: &[u8], group: &[u8]) -> Result<(), Error> {
     let is_resumed = cx.is_resumed;
     let has_group = match cx.keys.read_as::<Stream>(key) {
         Ok(stream) => stream.map(|s| s.group(group).is_some()),
-        Err(_) if is_resumed => None,
+        Err(Error::WrongType) if is_resumed => None,
         Err(error) => return Err(error),
     };
     match (has_group, is_resumed) {

@@ -393,7 +393,8 @@ fn mget(cx: &mut Cx) -> Result<(), Error> {
     for key in &cx.args[1..] {
         match cx.keys.read_str(key) {
             Ok(Some(value)) => cx.out.bulk(value),
-            _ => cx.out.null(),
+            Ok(None) | Err(Error::WrongType) => cx.out.null(),
+            Err(error) => return Err(error),
         }
     }
     Ok(())
