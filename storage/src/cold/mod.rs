@@ -20,6 +20,7 @@ pub use log::Log;
 pub use record::{Place, Record};
 pub use sled::Sled;
 
+use crate::disk::Extent;
 use std::io;
 
 /// Where values stand that are not in memory.
@@ -29,6 +30,13 @@ pub trait ColdStore: Send + Sync {
     fn write(&self, records: &[Record<'_>], places: &mut Vec<Place>) -> io::Result<()>;
     /// Reads a record into `buffer`, and checks it. Waits for the disk.
     fn read<'b>(&self, place: Place, buffer: &'b mut Vec<u8>) -> Result<Record<'b>, ReadError>;
+    /// Where a record's bytes are, for a caller that reads them itself and checks them with [`Record::read`]. Never waits for the
+    /// disk. `None`: only [`ColdStore::read`] finds them.
+    fn locate(&self, _place: Place) -> Option<Extent> {
+        None
+    }
+    /// Tells the store how many bytes of the disk it may take, so that it gives room back in small enough steps.
+    fn fit_into(&self, _room: u64) {}
     /// Nobody wants this record any more. Never waits for the disk.
     fn release(&self, place: Place);
     /// What is there now can be read until the result is dropped.

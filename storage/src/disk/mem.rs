@@ -47,6 +47,7 @@ struct State {
     /// Raised by each crash; handles of an earlier life fail.
     life: u64,
     syncs: u64,
+    cached_bytes: u64,
 }
 
 #[derive(Default)]
@@ -181,6 +182,10 @@ impl MemDisk {
     /// Changes the faults that the next calls meet.
     pub fn set_faults(&self, change: impl FnOnce(&mut Faults)) {
         change(&mut self.state().faults);
+    }
+    /// From now on so many bytes at the end of each file count as being in the page cache. At first none do.
+    pub fn set_cached_bytes(&self, bytes: u64) {
+        self.state().cached_bytes = bytes;
     }
     /// Bytes that all files have together.
     pub fn used(&self) -> u64 {
@@ -423,6 +428,10 @@ impl ReadAt for MemFile {
             *byte ^= 1;
         }
         Ok(count)
+    }
+    fn read_cached(&self, offset: u64, into: &mut [u8]) -> bool {
+        let cached = self.disk.state().cached_bytes;
+        offset >= self.len().saturating_sub(cached) && self.read_at(offset, into).ok() == Some(into.len())
     }
 }
 

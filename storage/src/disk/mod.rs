@@ -7,11 +7,15 @@
 
 mod mem;
 mod real;
+mod ring;
 
 pub use mem::{Faults, MemDisk};
 pub use real::{RealDisk, sync_folder};
+pub use ring::Ring;
 
 use std::io::{self, Read};
+use std::os::fd::BorrowedFd;
+use std::sync::Arc;
 
 /// A folder of files. Object-safe; all errors are `io::Error`, and an `Err` leaves the file system as a crash at
 /// that point might.
@@ -60,6 +64,21 @@ pub trait ReadAt: Send + Sync {
     fn read_again(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
         self.read_at(offset, into)
     }
+    /// Fills `into` from the page cache, and never waits for the disk. False: not all of the bytes are there.
+    fn read_cached(&self, _offset: u64, _into: &mut [u8]) -> bool {
+        false
+    }
+    /// For a [`Ring`]. `None`: the kernel does not know this file.
+    fn fd(&self) -> Option<BorrowedFd<'_>> {
+        None
+    }
+}
+
+/// A range of bytes in a file, which it keeps open.
+pub struct Extent {
+    pub file: Arc<dyn ReadAt>,
+    pub offset: u64,
+    pub len: usize,
 }
 
 /// A file that grows at its end.

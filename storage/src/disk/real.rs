@@ -2,8 +2,10 @@
 
 use super::{Disk, DiskFile, ReadAt, check_path, poisoned};
 use rustix::fs::Advice;
+use rustix::io::{ReadWriteFlags, preadv2};
 use std::fs::{File, OpenOptions};
-use std::io::{self, Read, Write};
+use std::io::{self, IoSliceMut, Read, Write};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -129,9 +131,18 @@ impl ReadAt for RealReader {
         read_at(&self.0, offset, into)
     }
     fn read_again(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
-        let len = std::num::NonZeroU64::new(into.len() as u64);
-        rustix::fs::fadvise(&self.0, offset, len, Advice::DontNeed)?;
+        /// The kernel drops only pages that lie in the range as a whole. This is the size of the largest.
+        const PAGE: u64 = 2 << 20;
+        let (from, to) = (offset / PAGE * PAGE, (offset + into.len() as u64).next_multiple_of(PAGE));
+        rustix::fs::fadvise(&self.0, from, std::num::NonZeroU64::new(to - from), Advice::DontNeed)?;
         read_at(&self.0, offset, into)
+    }
+    fn read_cached(&self, offset: u64, into: &mut [u8]) -> bool {
+        let len = into.len();
+        preadv2(&self.0, &mut [IoSliceMut::new(into)], offset, ReadWriteFlags::NOWAIT) == Ok(len)
+    }
+    fn fd(&self) -> Option<BorrowedFd<'_>> {
+        Some(self.0.as_fd())
     }
 }
 

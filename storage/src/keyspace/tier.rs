@@ -126,6 +126,9 @@ impl Tier {
         buffer: &'b mut Vec<u8>,
     ) -> Result<&'b [u8], Unreadable> {
         let record = self.store.read(place, buffer).map_err(|error| self.failed(key, error))?;
+        self.value_in(record, key)
+    }
+    fn value_in<'b>(&self, record: cold::Record<'b>, key: &[u8]) -> Result<&'b [u8], Unreadable> {
         match record.key == key && record.slot == Slot::of_key(key) {
             true => Ok(record.value),
             false => Err(self.failed(key, ReadError::Damaged)),
@@ -136,7 +139,8 @@ impl Tier {
             .map_err(|_| self.failed(key, ReadError::Damaged))
     }
     fn failed(&self, key: &[u8], error: ReadError) -> Unreadable {
-        self.errors.fetch_add(1, Ordering::Relaxed);
+        // A value that was moved or deleted while it was asked for says nothing about the disk.
+        self.errors.fetch_add(u64::from(!matches!(error, ReadError::Gone)), Ordering::Relaxed);
         Unreadable { key: key.into(), error }
     }
 
@@ -153,19 +157,26 @@ impl Tier {
         buffer: &mut Vec<u8>,
         count: impl FnOnce() -> usize,
     ) -> Result<Vec<Fetched>, Unreadable> {
-        let Wanted { key, cold, is_raw, .. } = wanted;
-        let bytes = self.read_bytes(key, cold.place, buffer);
+        let bytes = self.read_bytes(&wanted.key, wanted.place(), buffer);
         // However that went.
         let count = count();
         let bytes = bytes?;
-        let one = |_| {
-            let raw = RawEntry::create(key, Content::Owned(self.decode(key, *cold, bytes)?), None, 0);
-            if *is_raw {
-                raw.mark_raw();
-            }
-            Ok(Fetched { raw, place: cold.place })
-        };
-        (0..count).map(one).collect()
+        (0..count).map(|_| self.fetched(wanted, bytes)).collect()
+    }
+
+    /// The value in bytes that the caller has read where [`ColdStore::locate`] said. `None`: they are not what was written.
+    pub fn fetch_from(&self, wanted: &Wanted, bytes: &[u8]) -> Option<Fetched> {
+        let record = cold::Record::read(wanted.place().number(), bytes)?;
+        self.fetched(wanted, self.value_in(record, &wanted.key).ok()?).ok()
+    }
+
+    fn fetched(&self, wanted: &Wanted, value: &[u8]) -> Result<Fetched, Unreadable> {
+        let Wanted { key, cold, is_raw, .. } = wanted;
+        let raw = RawEntry::create(key, Content::Owned(self.decode(key, *cold, value)?), None, 0);
+        if *is_raw {
+            raw.mark_raw();
+        }
+        Ok(Fetched { raw, place: cold.place })
     }
 }
 
@@ -184,6 +195,10 @@ pub struct Wanted {
 impl Wanted {
     pub fn place(&self) -> Place {
         self.cold.place
+    }
+    /// Whether it is checked and decoded so quickly, in some tens of microseconds, that a thread may do it which serves clients.
+    pub fn is_small(&self) -> bool {
+        self.bytes() <= 32 << 10 && (self.cold.kind() == Kind::Str || self.cold.elements <= 256)
     }
     /// About what it will take of memory.
     pub fn bytes(&self) -> u64 {

@@ -43,6 +43,11 @@ impl Log {
     }
 
     fn most_wasteful(&self, from: Waste) -> Option<Cursor> {
+        // While emptied files have to stay, to empty another only takes more room.
+        let is_over = self.usage().disk >= self.room.load(Ordering::Relaxed) / 100 * 98;
+        if is_over && self.files().iter().any(|file| file.is_empty()) {
+            return None;
+        }
         let files = self.files().into_iter().filter_map(|file| Some((file.waste()?, file)));
         let worth = files.filter(|(waste, _)| *waste >= u64::from(from.0));
         worth.max_by_key(|(waste, _)| *waste).map(|(_, file)| Cursor { file, offset: 0 })

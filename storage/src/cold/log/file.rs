@@ -3,7 +3,7 @@
 use super::super::hold::Moment;
 use super::super::record::{HEAD, STEP, length};
 use super::super::{Place, Record};
-use crate::disk::{Disk, DiskFile, ReadAt};
+use crate::disk::{Disk, DiskFile, Extent, ReadAt};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -16,7 +16,7 @@ const ENDING: &str = ".cold";
 /// See the module's head.
 pub struct File {
     number: u32,
-    reader: Box<dyn ReadAt>,
+    reader: Arc<dyn ReadAt>,
     len: AtomicU64,
     /// Bytes of records that are not released.
     live: AtomicU64,
@@ -84,6 +84,11 @@ impl File {
     pub fn was_gone_through(&self, is_damaged: bool) {
         self.left.store(self.live(), Ordering::Relaxed);
         self.is_damaged.store(is_damaged, Ordering::Relaxed);
+    }
+
+    /// `None`: the place does not tell the record's length.
+    pub fn extent(&self, place: Place) -> Option<Extent> {
+        Some(Extent { file: self.reader.clone(), offset: offset_of(place), len: place.bytes()? })
     }
 
     /// Reads so much of a record as there is. `past_cache`: from the disk itself.
@@ -155,7 +160,7 @@ impl Writer {
         let out = disk.create(&name)?;
         let file = File {
             number,
-            reader: disk.open_at(&name)?,
+            reader: disk.open_at(&name)?.into(),
             len: AtomicU64::new(0),
             live: AtomicU64::new(0),
             is_closed: AtomicBool::new(false),

@@ -9,7 +9,7 @@ use super::folder::claim;
 use super::hold::Holds;
 use super::ledger::Ledger;
 use super::{ColdStore, Hold, Owner, Place, ReadError, Record, Usage, Waste};
-use crate::disk::Disk;
+use crate::disk::{Disk, Extent};
 use collect::Cursor;
 pub(super) use file::is_name as is_log_file;
 use file::{File, Writer, number_of_file};
@@ -20,13 +20,18 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 /// Bytes after which a file is closed. Its last record may reach beyond.
 const FILE_BYTES: u64 = 64 << 20;
+/// Where room is scarce, files are so small that this many fit, but no smaller than a page.
+const FILES_MIN: u64 = 64;
+const FILE_BYTES_MIN: u64 = 4 << 10;
 
 /// See the module's head.
 pub struct Log {
     disk: Arc<dyn Disk>,
     /// Keeps other processes out of the folder.
     _lock: Box<dyn Send + Sync>,
-    file_bytes: u64,
+    file_bytes: AtomicU64,
+    /// See [`ColdStore::fit_into`].
+    room: AtomicU64,
     files: RwLock<BTreeMap<u32, Arc<File>>>,
     /// Number of the newest file.
     newest: Mutex<u32>,
@@ -56,7 +61,8 @@ impl Log {
         Ok(Log {
             disk,
             _lock: lock,
-            file_bytes,
+            file_bytes: AtomicU64::new(file_bytes),
+            room: AtomicU64::new(u64::MAX),
             files: RwLock::default(),
             newest: Mutex::new(0),
             fresh: Mutex::default(),
@@ -101,7 +107,7 @@ impl Log {
         places: &mut Vec<Place>,
     ) -> io::Result<()> {
         for record in records {
-            if let Some(full) = writer.as_mut().filter(|writer| writer.end() >= self.file_bytes) {
+            if let Some(full) = writer.as_mut().filter(|writer| self.is_full(writer)) {
                 full.flush()?;
                 *writer = None;
             }
@@ -115,6 +121,10 @@ impl Log {
             places.push(place);
         }
         writer.as_mut().map_or(Ok(()), Writer::flush)
+    }
+
+    fn is_full(&self, writer: &Writer) -> bool {
+        writer.end() >= self.file_bytes.load(Ordering::Relaxed)
     }
 
     fn begin_file(&self) -> io::Result<Writer> {
@@ -146,6 +156,20 @@ impl ColdStore for Log {
             }
         }
         Record::split(buffer).ok_or(ReadError::Damaged)
+    }
+
+    fn locate(&self, place: Place) -> Option<Extent> {
+        self.file_of(place)?.extent(place)
+    }
+
+    fn fit_into(&self, room: u64) {
+        let file_bytes = room.max(self.ledger.live()) / FILES_MIN;
+        self.file_bytes.store(file_bytes.clamp(FILE_BYTES_MIN, FILE_BYTES), Ordering::Relaxed);
+        self.room.store(room, Ordering::Relaxed);
+        // Only closed files are collected, and a full store gets no write that would close them.
+        for writer in [&self.fresh, &self.again] {
+            lock(writer).take_if(|writer| self.is_full(writer));
+        }
     }
 
     fn release(&self, place: Place) {

@@ -1,0 +1,74 @@
+//! Reads that the kernel carries out while their thread goes on: io_uring.
+//!
+//! Invariant: the buffer and the file of a read live until the kernel has reported its end.
+
+use super::Extent;
+use io_uring::{IoUring, opcode, types};
+use std::io;
+use std::os::fd::{AsRawFd, RawFd};
+
+/// Reads in progress at a time. Choice: flash is at its best with fewer.
+const DEPTH: u32 = 256;
+
+/// Reads of one thread, each with a `T` that says what it is for. Its descriptor is readable when a read has ended.
+pub struct Ring<T> {
+    ring: IoUring,
+    /// By the number that the kernel gives back.
+    reads: Vec<Option<Read<T>>>,
+    free: Vec<usize>,
+}
+
+struct Read<T> {
+    purpose: T,
+    extent: Extent,
+    buffer: Vec<u8>,
+}
+
+impl<T> Ring<T> {
+    /// `Err`: the kernel is older than 5.19, or forbids io_uring.
+    pub fn new() -> io::Result<Ring<T>> {
+        // A read that ends does not interrupt the thread, which makes system calls often enough.
+        let ring = IoUring::builder().setup_coop_taskrun().build(DEPTH)?;
+        Ok(Ring { ring, reads: (0..DEPTH).map(|_| None).collect(), free: (0..DEPTH as usize).collect() })
+    }
+
+    /// Adds a read, which begins with [`Ring::submit`]. `Err`: the ring is full, or cannot read that file.
+    pub fn push(&mut self, extent: Extent, purpose: T) -> Result<(), T> {
+        let (Some(fd), Ok(len)) = (extent.file.fd(), u32::try_from(extent.len)) else { return Err(purpose) };
+        let Some(number) = self.free.pop() else { return Err(purpose) };
+        let mut buffer = vec![0; extent.len];
+        let read = opcode::Read::new(types::Fd(fd.as_raw_fd()), buffer.as_mut_ptr(), len);
+        let entry = read.offset(extent.offset).build().user_data(number as u64);
+        self.reads[number] = Some(Read { purpose, extent, buffer });
+        // SAFETY: buffer and file stay in `reads`, untouched, until `pop` has seen the end of this read. `drop` leaks them.
+        unsafe { self.ring.submission().push(&entry) }.expect("there is an entry for each number");
+        Ok(())
+    }
+
+    /// Begins the reads that were added, with one system call. False: the kernel has not taken all, so call again later.
+    pub fn submit(&mut self) -> bool {
+        self.ring.submission().is_empty() || self.ring.submit().is_ok() && self.ring.submission().is_empty()
+    }
+
+    /// A read that has ended, with its bytes unless it has failed or was short.
+    pub fn pop(&mut self) -> Option<(T, Option<Vec<u8>>)> {
+        let ended = self.ring.completion().next()?;
+        let number = ended.user_data() as usize;
+        let Read { purpose, extent, buffer } = self.reads[number].take().expect("a read ends once");
+        self.free.push(number);
+        Some((purpose, (usize::try_from(ended.result()) == Ok(extent.len)).then_some(buffer)))
+    }
+}
+
+impl<T> AsRawFd for Ring<T> {
+    fn as_raw_fd(&self) -> RawFd {
+        self.ring.as_raw_fd()
+    }
+}
+
+impl<T> Drop for Ring<T> {
+    fn drop(&mut self) {
+        // The kernel may still write there, and a disk that hangs must not keep the thread from ending.
+        self.reads.drain(..).flatten().for_each(|read| std::mem::forget(read.buffer));
+    }
+}
