@@ -94,6 +94,8 @@ pub struct Runner {
     pub may_move: bool,
     /// Before each command all values leave memory. Set by [`Runner::cold`].
     is_cold: bool,
+    /// How often commands have given up to wait for values.
+    pub trips: usize,
     /// The cluster that the node is part of.
     pub cluster: Option<Arc<proto::ClusterView>>,
     pub session: Session,
@@ -135,6 +137,7 @@ impl Runner {
             now_ms: 1_700_000_000_000,
             may_move: false,
             is_cold: false,
+            trips: 0,
             cluster: None,
             session: Session::new(1),
             letters,
@@ -151,8 +154,12 @@ impl Runner {
     }
     /// An engine whose values may leave memory.
     pub fn with_store() -> Runner {
+        Runner::with_store_on(&MemDisk::new())
+    }
+    /// As [`Runner::with_store`], on an empty disk that the test keeps.
+    pub fn with_store_on(disk: &MemDisk) -> Runner {
         let runner = Runner::hot();
-        let log = Log::open(Arc::new(MemDisk::new())).expect("an empty disk");
+        let log = Log::open(Arc::new(disk.clone())).expect("an empty disk");
         let seed = runner.settings.thresholds.hash_seed;
         runner.engine.keyspace.set_tier(Arc::new(Tier::new(Arc::new(log), seed)));
         runner
@@ -345,6 +352,10 @@ impl Runner {
     pub fn make_room(&mut self) -> Result<(), crate::Error> {
         crate::keys::evict::make_room(&mut self.exec_context(None))
     }
+    /// Evicts as a node does whose `cold-dir` is full.
+    pub fn make_room_on_flash(&mut self, bytes: u64) -> bool {
+        crate::keys::evict::make_room_on_flash(&mut self.exec_context(None), bytes)
+    }
 
     fn attempt(
         &mut self,
@@ -364,6 +375,7 @@ impl Runner {
                 Outcome::Cold => self.local.rng = rng,
                 outcome => break outcome,
             }
+            self.trips += 1;
             self.fetch(&mut places);
         };
         let guests = &mut self.local.effects.guests;

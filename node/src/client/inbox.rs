@@ -27,6 +27,8 @@ pub enum WorkerMessage<S> {
     Value(Box<Arrived>),
     /// This client needs the values no more that were read for it: those of the trip with this number.
     ValuesUsed(u64, u64),
+    /// Keys are to be evicted for so many bytes on flash. The answer says whether any could be.
+    FlashFull(u64, tokio::sync::oneshot::Sender<bool>),
     /// Users have changed: a client that waits for what it may not any more is told so.
     UsersChanged,
     /// Large values that were removed, to be freed between batches.

@@ -4,6 +4,7 @@
 //! walked in order, and what is beyond the line goes to the disk, a megabyte at a time.
 
 use super::line::{self, Line};
+use super::space;
 use super::state::Condition;
 use crate::env::Env;
 use crate::shared::Shared;
@@ -12,26 +13,20 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use storage::cold::Waste;
 use storage::{ChillBatch, Keyspace, Walk};
 
 /// Per cent of `maxmemory` below `cold-from` at which it is enough: otherwise each new key would begin a walk.
 const STEP_PERCENT: u64 = 2;
 /// Bytes that are written together.
-const BATCH_BYTES: usize = 1 << 20;
+const BATCH_BYTES: u64 = 1 << 20;
 /// How long a line holds.
 const LINE: Duration = Duration::from_millis(250);
 /// Between looks at how much is used.
 const REST: Duration = Duration::from_millis(10);
-/// After a round in vain.
+/// After a round in vain, and between looks at the room on the disk while nothing happens.
 const PAUSE: Duration = Duration::from_millis(250);
 /// The longest pause after errors of the disk, in seconds.
 const RETRY_MAX_S: u64 = 60;
-/// Share of a file in per cent that must be free before the rest of it is written again, while half of the room on the disk is free and
-/// when none is. Choice: at half of it each byte is written once more.
-const WASTE: (u64, u64) = (50, 25);
-/// Bytes that are written again at a time, where none leave memory.
-const MOVED_BYTES: u64 = 1 << 20;
 
 /// See the module's head. Where it stands between its rounds.
 #[derive(Default)]
@@ -39,6 +34,8 @@ pub struct Cooler {
     walk: Walk,
     batch: ChillBatch,
     line: Option<(Mono, Line)>,
+    /// The batch has the last keys of the walk.
+    is_at_end: bool,
     /// Times that the walk came to the end since a value went, and lines that were of no use since then.
     ends: u32,
     vain: u32,
@@ -58,24 +55,28 @@ pub enum Round {
 impl Cooler {
     /// Lets values of this keyspace go, a megabyte or so. Waits for the disk. `Err`: all of them are still in memory.
     pub fn round<E: Env>(&mut self, shared: &Shared<E>, keyspace: &Keyspace) -> io::Result<Round> {
-        let Some(excess) = excess(shared, keyspace) else { return Ok(Round::Idle) };
-        if shared.cold.has_no_room(keyspace.tier().expect("it has a store"), shared.settings().cold.size) {
-            return Ok(Round::Nothing);
-        }
+        self.gather(shared, keyspace).map_or_else(|| self.write(shared, keyspace), Ok)
+    }
+
+    /// Copies values into the batch. `Some`: the round ends without one.
+    fn gather<E: Env>(&mut self, shared: &Shared<E>, keyspace: &Keyspace) -> Option<Round> {
+        let (tier, now) = (keyspace.tier().expect("it has a store"), shared.env.now());
+        let Some(excess) = excess(shared, keyspace) else { return Some(Round::Idle) };
         let settings = shared.settings();
-        let now = shared.env.now();
+        let room = shared.cold.room(tier, settings.cold.size);
+        if room.is_full() {
+            return Some(Round::Nothing);
+        }
         let line = match self.line {
             Some((found, line)) if now.mono.since(found) < LINE => line,
-            _ => match line::find(shared, keyspace, excess) {
-                Some(line) => {
-                    keyspace.tier().expect("it has a store").set_line(line.age);
-                    self.line.insert((now.mono, line)).1
-                }
-                None => return Ok(Round::Nothing),
-            },
+            _ => {
+                let Some(line) = line::find(shared, keyspace, excess) else { return Some(Round::Nothing) };
+                tier.set_line(line.age);
+                self.line.insert((now.mono, line)).1
+            }
         };
         let (mut gain, Cooler { walk, batch, .. }) = (0, &mut *self);
-        let is_more = loop {
+        self.is_at_end = loop {
             let is_more = walk.step(keyspace, &mut |slot, db, entry| {
                 entry.forget_look(now.wall.0);
                 if line.is_beyond(entry.clock(), now.wall.0) && settings.cold.may_leave(&entry) {
@@ -83,17 +84,21 @@ impl Cooler {
                     batch.add(keyspace, slot, db, entry);
                 }
             });
-            if !is_more || gain >= excess || batch.len() >= BATCH_BYTES {
-                break is_more;
+            if !is_more || gain >= excess || batch.len() as u64 >= BATCH_BYTES.min(room.step()) {
+                break !is_more;
             }
         };
-        let chilled = batch.write(keyspace)?;
+        None
+    }
+
+    fn write<E: Env>(&mut self, shared: &Shared<E>, keyspace: &Keyspace) -> io::Result<Round> {
+        let chilled = self.batch.write(keyspace)?;
         shared.cold.demoted.fetch_add(chilled.keys, Ordering::Relaxed);
         if chilled.keys > 0 {
             (self.ends, self.vain) = (0, 0);
             return Ok(Round::Freed(chilled.freed));
         }
-        self.ends += u32::from(!is_more);
+        self.ends += u32::from(self.is_at_end);
         // Once round at least: the walk began anywhere.
         if self.ends > 1 {
             (self.ends, self.vain, self.line) = (0, self.vain + 1, None);
@@ -114,58 +119,64 @@ impl Cooler {
 
 /// Lets values go whenever too much is used, and gives room on the disk back, until the node ends. On a thread of its own.
 pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
-    let (mut cooler, mut failures, mut next) = (Cooler::default(), 0, shared.env.now().mono);
+    let (shared, keyspace) = (&*shared, &*shared.engine.keyspace);
+    let (mut cooler, mut failures, mut aged) = (Cooler::default(), 0, shared.env.now().mono);
     shared.env.step_back();
     while !shared.cold.is_stopped() {
-        let now = shared.env.now().mono;
         // Who loads data makes room for them.
-        if now < next || shared.state.is_loading.load(Ordering::Relaxed) {
-            tokio::time::sleep(REST).await;
+        if shared.state.is_loading.load(Ordering::Relaxed) {
+            rest(shared, Condition::Ok, REST, || false).await;
             continue;
         }
-        let round = cooler.round(&shared, &shared.engine.keyspace);
-        let (condition, pause) = match &round {
-            Ok(Round::Idle) => (Condition::Ok, REST),
-            Ok(Round::Freed(_)) if is_over(&shared) => (Condition::Behind, Duration::ZERO),
-            Ok(Round::Freed(_)) => (Condition::Ok, Duration::ZERO),
-            Ok(Round::Nothing) => (Condition::Full, PAUSE),
-            Err(error) => {
-                shared.cold.write_errors.fetch_add(1, Ordering::Relaxed);
-                if failures == 0 {
-                    tracing::warn!("cold-dir cannot be written, so that values stay in memory: {error}");
-                }
-                (Condition::Failing, Duration::from_secs((1 << failures.min(6)).min(RETRY_MAX_S)))
+        let round = match cooler.gather(shared, keyspace) {
+            Some(round) => Ok(round),
+            None => {
+                shared.env.flash_delay().await;
+                cooler.write(shared, keyspace)
             }
         };
-        failures = if round.is_err() { failures + 1 } else { 0 };
-        shared.cold.set(condition, shared.env.now().mono);
         let gone = if let Ok(Round::Freed(bytes)) = round { bytes } else { 0 };
-        collect(&shared, gone);
-        next = Mono(now.0 + pause.as_micros() as u64);
-        // In simulation the others have their turn.
-        shared.env.end_piece().await;
-        tokio::task::yield_now().await;
+        let lacks_room = matches!(round, Ok(Round::Nothing)) && space::room(shared).is_full();
+        let gives_back = space::give_back(shared, gone).await;
+        aged = line::grow(shared, aged, matches!(round, Ok(Round::Idle)));
+        failures = if round.is_err() { failures + 1 } else { 0 };
+        let pause = if gives_back { REST } else { PAUSE };
+        match round {
+            Ok(Round::Idle) => {
+                rest(shared, Condition::Ok, pause, || excess(shared, keyspace).is_some()).await
+            }
+            Ok(Round::Nothing) if !(lacks_room && gives_back) => {
+                // What is written from now on may be able to leave.
+                let grown = keyspace.used_bytes() + shared.settings().engine.maxmemory / 100;
+                rest(shared, Condition::Full, pause, || keyspace.used_bytes() > grown).await;
+            }
+            Ok(_) => {
+                let condition = if is_over(shared) { Condition::Behind } else { Condition::Ok };
+                shared.cold.set(condition, shared.env.now().mono);
+                tokio::task::yield_now().await;
+            }
+            Err(error) => {
+                shared.cold.write_errors.fetch_add(1, Ordering::Relaxed);
+                if failures == 1 {
+                    tracing::warn!("cold-dir cannot be written, so that values stay in memory: {error}");
+                }
+                let pause = Duration::from_secs((1 << (failures - 1).min(6)).min(RETRY_MAX_S));
+                rest(shared, Condition::Failing, pause, || false).await;
+            }
+        }
     }
 }
 
-/// Writes the rest of files again that are mostly free, about twice as much as has `gone` to the disk.
-fn collect<E: Env>(shared: &Shared<E>, gone: u64) {
-    let (keyspace, bytes) = (&*shared.engine.keyspace, (2 * gone).max(MOVED_BYTES));
-    let (mut owner, store) = (keyspace, keyspace.tier().expect("it has a store").store());
-    let room = shared.cold.limit(shared.settings().cold.size);
-    let waste = waste_at(store.usage().disk, room);
-    if let Err(error) = store.reclaim(bytes, waste, &mut owner) {
-        tracing::debug!("cold-dir: {error}");
+/// Says how the tier is, and waits for so long, or until there is work.
+async fn rest<E: Env>(shared: &Shared<E>, condition: Condition, time: Duration, has_work: impl Fn() -> bool) {
+    let begun = shared.env.now().mono;
+    shared.cold.set(condition, begun);
+    loop {
+        tokio::time::sleep(REST).await;
+        if shared.cold.is_stopped() || has_work() || shared.env.now().mono.since(begun) >= time {
+            return;
+        }
     }
-}
-
-/// From which share on the free parts of files are given back, where so many bytes are used of so many. Flash is cheap, and writing
-/// wears it: as late as the room allows.
-fn waste_at(used: u64, room: Option<u64>) -> Waste {
-    let Some(room) = room.filter(|room| *room > 0) else { return Waste(WASTE.0 as u8) };
-    let half = room.div_ceil(2);
-    let beyond = used.saturating_sub(half).min(half);
-    Waste((WASTE.0 - (WASTE.0 - WASTE.1) * beyond / half) as u8)
 }
 
 /// More is used than `maxmemory`.
@@ -292,15 +303,6 @@ mod tests {
     }
 
     #[test]
-    fn files_are_emptied_the_later_the_more_room_there_is() {
-        let waste = |used, room| waste_at(used, room).0;
-        assert_eq!(
-            [waste(9, None), waste(50, Some(100)), waste(75, Some(100)), waste(200, Some(100))],
-            [50, 50, 38, 25]
-        );
-    }
-
-    #[test]
     fn memory_stays_below_the_limit_while_loading() {
         const KEYS: u32 = 10_000;
         let (format, mut records, mut file) = (Format::default(), Vec::new(), Vec::new());
@@ -325,5 +327,23 @@ mod tests {
             });
             assert!(shared.engine.keyspace.used_bytes() + beside < shared.settings().engine.maxmemory);
         }
+    }
+
+    #[test]
+    fn the_line_grows_while_nothing_has_to_leave() {
+        let shared = node(1_000_000);
+        let (keyspace, key) = (&shared.engine.keyspace, key(0));
+        keyspace.lock_wait(Slot::of_key(&key)).db_mut(0).set_str(
+            &key,
+            keyspace.hash(&key),
+            &VALUE,
+            Expiry::None,
+        );
+        keyspace.chill_all().unwrap();
+        let since = Mono(shared.env.now().mono.0 - 1_000_000);
+        line::grow(&shared, since, false);
+        assert_eq!(keyspace.tier().unwrap().line(), 0);
+        line::grow(&shared, since, true);
+        assert!(keyspace.tier().unwrap().line() >= 1);
     }
 }

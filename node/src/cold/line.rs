@@ -2,12 +2,18 @@
 
 use crate::env::Env;
 use crate::shared::Shared;
+use engine::Rng;
 use engine::keys::lru::{Lfu, idle_s};
-use proto::Slot;
-use storage::Keyspace;
+use proto::{Mono, Slot};
+use storage::{Entry, Keyspace};
 
 /// Keys that are looked at. Choice: the line is then right to a few percent of the values, within a millisecond.
 const SAMPLE: usize = 1000;
+/// At least one in so many bytes that may leave memory lies beyond the line. Otherwise the walk looks at hundreds of keys for each
+/// that goes.
+const BEYOND_MIN: u64 = 10;
+/// Under an LFU policy the line grows no further: one read of an unused key does not bring it back.
+const LFU_AGE_MAX: u32 = 254;
 
 /// See the module's head.
 #[derive(Clone, Copy, Debug)]
@@ -24,8 +30,14 @@ impl Line {
     }
 }
 
-fn age(lfu: Option<Lfu>, clock: u32, now_ms: i64) -> u32 {
-    lfu.map_or_else(|| idle_s(clock, now_ms), |lfu| 255 - lfu.decayed(clock, now_ms).min(255))
+/// See [`Line::age`]. A key may have been used after `now_ms` was read, and its clock must not count as one that has gone round.
+pub fn age(lfu: Option<Lfu>, clock: u32, now_ms: i64) -> u32 {
+    const SLACK_S: u32 = 60;
+    let later_ms = now_ms + i64::from(SLACK_S) * 1000;
+    match lfu {
+        None => idle_s(clock, later_ms).saturating_sub(SLACK_S),
+        Some(lfu) => 255 - lfu.decayed(clock, now_ms).max(lfu.decayed(clock, later_ms)).min(255),
+    }
 }
 
 /// The highest age beyond which `excess` bytes lie, by a sample of the keys whose values may leave memory. `None`: there are no such
@@ -35,33 +47,79 @@ pub fn find<E: Env>(shared: &Shared<E>, keyspace: &Keyspace, excess: u64) -> Opt
     let settings = &all_settings.engine;
     let lfu = settings.maxmemory_policy.is_lfu().then_some(settings.lfu);
     let now_ms = shared.env.now().wall.0;
-    let keys: Vec<u64> = (0..keyspace.databases()).map(|db| keyspace.len(db)).collect();
-    let total: u64 = keys.iter().sum();
-    let (mut seen, mut found) = (0, Vec::new());
-    for _ in 0..SAMPLE.min(4 * total as usize) {
-        let mut number = shared.env.rand() % total;
-        let db = keys.iter().position(|keys| {
-            let is_here = number < *keys;
-            number = number.saturating_sub(*keys);
-            is_here
-        });
-        let (db, random) = (db.expect("below the sum") as u16, shared.env.rand());
-        let from = Slot::new((random % Slot::COUNT as u64) as u16).expect("below the count");
-        let next = |from| keyspace.next_occupied(db, from);
-        let Some(slot) = next(from).or_else(|| next(Slot::default())) else { continue };
-        let Some(guard) = keyspace.try_lock(slot) else { continue };
-        let Some(entry) = guard.db(db).sample(random.rotate_left(32)) else { continue };
-        seen += 1;
+    let mut found = Vec::new();
+    let weight = sample(shared, keyspace, SAMPLE, |entry| {
         if all_settings.cold.may_leave(&entry) {
             found.push((age(lfu, entry.clock(), now_ms), entry.gain() as u64));
         }
-    }
+    });
     found.sort_unstable_by_key(|(age, _)| std::cmp::Reverse(*age));
-    let (wanted, mut sum) = ((excess as u128 * seen / u128::from(total.max(1))) as u64, 0);
+    let all: u64 = found.iter().map(|(_, gain)| gain).sum();
+    let (wanted, mut sum) = (((excess as f64 / weight) as u64).max(all / BEYOND_MIN), 0);
     let beyond = found.iter().find(|(_, gain)| {
         sum += gain;
         sum >= wanted
     });
     let (age, _) = beyond.or(found.last())?;
     Some(Line { age: *age, lfu })
+}
+
+/// While nothing has to leave memory, what stays there gets older, and so does the line. Otherwise the line of a bulk load, a second
+/// or two, would keep reads from ever bringing a value back. `since`: what the last call has returned.
+pub fn grow<E: Env>(shared: &Shared<E>, since: Mono, is_idle: bool) -> Mono {
+    let (tier, now) = (shared.engine.keyspace.tier().expect("there is a store"), shared.env.now().mono);
+    if !is_idle || tier.keys() == 0 {
+        return now;
+    }
+    let seconds = now.since(since).as_secs();
+    let age_max = if shared.settings().engine.maxmemory_policy.is_lfu() { LFU_AGE_MAX } else { u32::MAX };
+    tier.set_line(tier.line().saturating_add(seconds as u32).min(age_max));
+    Mono(since.0 + seconds * 1_000_000)
+}
+
+/// Calls `each` for about `count` random keys. Returns how many keys each of them stands for.
+pub fn sample<E: Env>(
+    shared: &Shared<E>,
+    keyspace: &Keyspace,
+    count: usize,
+    mut each: impl FnMut(Entry<'_>),
+) -> f64 {
+    let keys: Vec<u64> = (0..keyspace.databases()).map(|db| keyspace.len(db)).collect();
+    let (total, mut seen, mut rng) = (keys.iter().sum::<u64>(), 0, Rng::new(shared.env.rand()));
+    // A node of a cluster has few of the slots: the next one after a random place would nearly always be its first.
+    let slots: Vec<Vec<Slot>> = (0..keyspace.databases()).map(|db| occupied(keyspace, db)).collect();
+    for _ in 0..count.min(4 * total as usize) {
+        let mut number = rng.below(total);
+        let db = keys.iter().position(|keys| {
+            let is_here = number < *keys;
+            number = number.saturating_sub(*keys);
+            is_here
+        });
+        let db = db.expect("below the sum");
+        let slot = slots[db].get(rng.below(slots[db].len().max(1) as u64) as usize);
+        let Some(guard) = slot.and_then(|slot| keyspace.try_lock(*slot)) else { continue };
+        let Some(entry) = guard.db(db as u16).sample(rng.next_u64()) else { continue };
+        seen += 1;
+        each(entry);
+    }
+    total as f64 / f64::from(seen.max(1))
+}
+
+fn occupied(keyspace: &Keyspace, db: u16) -> Vec<Slot> {
+    let next = |slot: &Slot| keyspace.next_occupied(db, Slot::new(slot.number() + 1)?);
+    std::iter::successors(keyspace.next_occupied(db, Slot::default()), next).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use engine::keys::lru::fresh;
+
+    #[test]
+    fn a_key_that_is_used_during_a_walk_is_young() {
+        let ages = |lfu: Option<Lfu>| {
+            [60_000, 179_999, 180_000].map(|used_ms| age(lfu, fresh(used_ms, lfu.is_some()), 179_999))
+        };
+        assert_eq!((ages(None), ages(Some(Lfu::default()))), ([119, 0, 0], [251, 250, 250]));
+    }
 }

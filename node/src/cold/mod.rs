@@ -5,12 +5,16 @@
 //! Invariant: all that the folder holds is in the log, the last snapshot or a replica as well. Its loss is a restart.
 
 pub mod cooler;
+pub mod doctor;
 mod line;
 mod reader;
 pub mod reads;
+pub mod room;
+mod space;
 pub mod state;
 #[cfg(test)]
 mod waiting_test;
+mod watch;
 
 use crate::config::bytes::to_path;
 use crate::env::Env;
@@ -45,6 +49,8 @@ pub fn open<E: Env>(shared: &Arc<Shared<E>>) -> Result<(), String> {
     shared.cold.set(Condition::Ok, shared.env.now().mono);
     let cooled = shared.clone();
     shared.env.spawn_thread("cooler", Box::new(move || Box::pin(cooler::run(cooled))));
+    let watched = shared.clone();
+    shared.env.spawn_thread("cold-watch", Box::new(move || Box::pin(watch::run(watched))));
     start_readers(shared);
     Ok(())
 }
@@ -60,7 +66,16 @@ fn open_store(disk: &Arc<dyn Disk>, path: Option<&Path>, is_sled: bool) -> io::R
     Ok(Arc::new(log))
 }
 
+/// Whether workers read small values through io_uring.
+pub fn uses_io_uring<E: Env>(shared: &Shared<E>) -> bool {
+    shared.settings().cold.may_use_io_uring && shared.env.has_io_uring()
+}
+
 fn start_readers<E: Env>(shared: &Arc<Shared<E>>) {
+    // To find that out may take a fork, which is cheap while there are no data.
+    if !shared.env.has_io_uring() {
+        tracing::info!("io_uring is not available, so threads read cold-dir");
+    }
     for number in 0..reader::THREADS {
         let shared_ = shared.clone();
         shared

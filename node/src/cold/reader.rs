@@ -26,11 +26,10 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
             continue;
         };
         let begun = shared.env.now().mono;
+        shared.env.flash_delay().await;
         readers.read(tier, &wanted, &mut buffer);
         readers.note(begun, shared.env.now().mono);
         buffer.clear();
         buffer.shrink_to(BUFFER_BYTES);
-        // In simulation the others have their turn.
-        shared.env.end_piece().await;
     }
 }

@@ -56,6 +56,8 @@ pub struct Readers {
     pub held_bytes: AtomicU64,
     /// Clients that wait for values.
     pub waiting: AtomicU64,
+    /// Reads that commands have waited for, and how long the recent ones took.
+    pub ended: AtomicU64,
     times: Times,
     is_failing: AtomicBool,
 }
@@ -161,11 +163,18 @@ impl Readers {
     }
 
     /// Notes how long a read took.
-    pub(super) fn note(&self, from: Mono, to: Mono) {
+    pub(crate) fn note(&self, from: Mono, to: Mono) {
         let time = to.since(from).as_micros() as u64;
         self.times.0[histogram::bucket(time * PARTS)].fetch_add(1, Ordering::Relaxed);
+        self.ended.fetch_add(1, Ordering::Relaxed);
     }
-    /// The time in microseconds that so many percent of the reads did not exceed, since the start; 0: there was none.
+    /// The times noted so far count half as much from now on.
+    pub(super) fn fade(&self) {
+        for count in &self.times.0 {
+            count.fetch_sub(count.load(Ordering::Relaxed).div_ceil(2), Ordering::Relaxed);
+        }
+    }
+    /// The time in microseconds that so many percent of the recent reads did not exceed; 0: there was none.
     pub fn percentile_us(&self, percent: f64) -> u64 {
         let counts = self.times.0.each_ref().map(|count| count.load(Ordering::Relaxed));
         histogram::percentile(&counts, percent).unwrap_or(0) / PARTS

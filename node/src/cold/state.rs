@@ -1,6 +1,7 @@
 //! What all threads see of the cold tier.
 
 use super::reads::Readers;
+use super::room::Room;
 use proto::Mono;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -15,10 +16,16 @@ pub struct ColdState {
     said: AtomicU64,
     /// Where `cold-dir` is.
     pub disk: OnceLock<Arc<dyn Disk>>,
+    /// Bytes that its disk has for it; 0: that is not known.
+    disk_room: AtomicU64,
     is_stopped: AtomicBool,
     /// Values that left memory by themselves.
     pub demoted: AtomicU64,
     pub write_errors: AtomicU64,
+    /// Reads have failed lately, or none has ended for long.
+    pub are_reads_failing: AtomicBool,
+    /// Values that were read from flash for a million commands, in about the last minute.
+    pub reads_ppm: AtomicU64,
     pub readers: Readers,
 }
 
@@ -32,7 +39,7 @@ pub enum Condition {
     Behind = 2,
     /// Nothing more can leave memory, or the disk has no room.
     Full = 3,
-    /// The disk refuses what is written.
+    /// The disk gives errors, or does not answer.
     Failing = 4,
 }
 
@@ -47,6 +54,9 @@ impl Condition {
 
 impl ColdState {
     pub fn condition(&self, now: Mono) -> Condition {
+        if self.are_reads_failing.load(Ordering::Relaxed) { Condition::Failing } else { self.of_cooler(now) }
+    }
+    fn of_cooler(&self, now: Mono) -> Condition {
         /// A disk that takes longer for a megabyte is as good as none.
         const SILENCE_MAX: Duration = Duration::from_secs(10);
         let condition = Condition::ALL[self.condition.load(Ordering::Relaxed) as usize];
@@ -64,18 +74,26 @@ impl ColdState {
         self.condition.load(Ordering::Relaxed) != Condition::Off as u8 && self.is_getting_on(now)
     }
     fn is_getting_on(&self, now: Mono) -> bool {
-        matches!(self.condition(now), Condition::Ok | Condition::Behind)
+        matches!(self.of_cooler(now), Condition::Ok | Condition::Behind)
     }
-    /// Bytes that the folder may have; `None`: that is not known. `size`: what the configuration says.
+    /// Bytes that the folder may have, by the last [`ColdState::room`]; `None`: that is not known. `size`: what the configuration says.
     pub fn limit(&self, size: u64) -> Option<u64> {
-        let total = || self.disk.get()?.space().map(|(_, total)| total - total / 10);
-        if size > 0 { Some(size) } else { total() }
+        [size, self.disk_room.load(Ordering::Relaxed)].into_iter().filter(|bytes| *bytes > 0).min()
     }
-    /// The folder has as much as it may, or nine tenths of the disk are used.
+    /// Asks the disk how much room it has, and tells the store. A tenth of the disk stays free.
+    pub fn room(&self, tier: &Tier, size: u64) -> Room {
+        let usage = tier.store().usage();
+        let space = self.disk.get().and_then(|disk| disk.space());
+        let disk_room =
+            space.map_or(0, |(free, total)| (usage.disk + free).saturating_sub(total / 10).max(1));
+        self.disk_room.store(disk_room, Ordering::Relaxed);
+        let limit = self.limit(size).unwrap_or(u64::MAX);
+        tier.store().fit_into(limit);
+        Room { live: usage.live, disk: usage.disk, limit, size }
+    }
+    /// No more values may go to the folder.
     pub fn has_no_room(&self, tier: &Tier, size: u64) -> bool {
-        let is_disk_full =
-            self.disk.get().and_then(|disk| disk.space()).is_some_and(|(free, total)| free < total / 10);
-        is_disk_full || size > 0 && tier.store().usage().disk >= size
+        self.room(tier, size).is_full()
     }
     /// Ends the threads of the tier.
     pub fn stop(&self) {

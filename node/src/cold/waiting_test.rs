@@ -343,3 +343,33 @@ fn a_stream_has_its_values_read_side_by_side() {
     assert_eq!(server.blocking_reads(), 0);
     assert_eq!(server.shared.cold.readers.held_bytes.load(Ordering::Relaxed), 0);
 }
+
+#[test]
+fn exec_sees_one_instant() {
+    let (server, mut other) = Server::with(&["MSET a old b old"]);
+    let mut waiting = server.connect();
+    waiting.send(&["MULTI", "INCR runs", "GET a", "GET b", "EXEC"]);
+    server.store.until_begun(2);
+    other.runs("EXISTS runs", &[":0"]);
+    other.runs("MSET a new b new", &["+OK"]);
+    // They are on flash again, at other places, when the old values arrive.
+    assert_eq!(server.chill(), 2);
+    server.store.allow(usize::MAX);
+    waiting.gets(&["+OK", "+QUEUED", "+QUEUED", "+QUEUED", "*3", ":1", "$3", "new", "$3", "new"]);
+    assert_eq!(server.blocking_reads(), 0);
+}
+
+#[test]
+fn blpop_of_a_cold_list() {
+    let (server, mut other) = Server::with(&["RPUSH kept x y", "RPUSH deleted x"]);
+    let (mut first, mut second) = (server.connect(), server.connect());
+    first.send(&["BLPOP none kept 0"]);
+    second.send(&["BLPOP deleted 0"]);
+    server.store.until_begun(2);
+    other.runs("DEL deleted", &[":1"]);
+    server.store.allow(usize::MAX);
+    first.gets(&["*2", "$4", "kept", "$1", "x"]);
+    other.runs("RPUSH deleted z", &[":1"]);
+    second.gets(&["*2", "$7", "deleted", "$1", "z"]);
+    other.runs("LRANGE kept 0 -1", &["*1", "$1", "y"]);
+}

@@ -4,7 +4,7 @@ pub use crate::config::REDIS_VERSION;
 
 use crate::client::registry::{Client, Door};
 use crate::env::Env;
-use crate::memory::usage::{self, Overhead};
+use crate::memory::usage::{self, Overhead, human};
 use crate::observe::one_line;
 use crate::shared::Shared;
 use engine::Spec;
@@ -263,7 +263,6 @@ fn memory_section<E: Env>(i: &mut Info<'_, E>) {
     i.line("lazyfreed_objects", i.shared.disposal.total.load(Ordering::Relaxed));
 }
 
-/// Interpreters, texts of scripts and libraries. Interpreters are counted after each run of a script.
 /// Values that are not in memory.
 fn cold<E: Env>(i: &mut Info<'_, E>) {
     let state = &i.shared.cold;
@@ -280,6 +279,8 @@ fn cold<E: Env>(i: &mut Info<'_, E>) {
     i.line("cold_disk_limit", state.limit(i.shared.settings().cold.size).unwrap_or(0));
     i.line("cold_line_seconds", tier.line());
     i.line("cold_hits", reads);
+    i.line("cold_waited_reads", load(&readers.ended));
+    i.line("cold_io_uring", u8::from(crate::cold::uses_io_uring(i.shared)));
     i.line("cold_read_usec_p50", readers.percentile_us(50.0));
     i.line("cold_read_usec_p99", readers.percentile_us(99.0));
     i.line("cold_waiting_clients", load(&readers.waiting));
@@ -296,6 +297,7 @@ fn cold<E: Env>(i: &mut Info<'_, E>) {
     );
 }
 
+/// Interpreters, texts of scripts and libraries. Interpreters are counted after each run of a script.
 fn scripts<E: Env>(i: &mut Info<'_, E>) {
     let scripts = &i.shared.engine.scripts;
     let (eval_vm, function_vm) = (scripts.eval_vm_bytes(), scripts.function_vm_bytes());
@@ -327,21 +329,6 @@ pub fn resident_bytes() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find(|l| l.starts_with("VmRSS:"))?;
     line.split_whitespace().nth(1)?.parse::<u64>().ok().map(|kb| kb * 1024)
-}
-
-/// `1.50M`, as Redis writes sizes for people.
-fn human(bytes: u64) -> String {
-    const UNITS: [&str; 5] = ["K", "M", "G", "T", "P"];
-    if bytes < 1024 {
-        return format!("{bytes}B");
-    }
-    let mut value = bytes as f64 / 1024.0;
-    let mut unit = 0;
-    while value >= 1024.0 && unit + 1 < UNITS.len() {
-        value /= 1024.0;
-        unit += 1;
-    }
-    format!("{value:.2}{}", UNITS[unit])
 }
 
 /// How far loading is, in the fields of Redis.

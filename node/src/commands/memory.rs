@@ -1,5 +1,6 @@
 //! MEMORY, as far as it is about the server and not about a key.
 
+use crate::cold::doctor::Facts;
 use crate::env::Env;
 use crate::memory::usage::{self, Overhead};
 use crate::worker::host::{Functions, HostCx};
@@ -55,7 +56,7 @@ fn stats<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let keyspace = &cx.host.shared.engine.keyspace;
     let dbs: Vec<u16> = (0..keyspace.databases()).filter(|db| keyspace.len(*db) > 0).collect();
     let out = &mut *cx.out;
-    out.map(27 + dbs.len());
+    out.map(27 + dbs.len() + keyspace.tier().map_or(0, |_| 2));
     let mut int = |name: &str, value: u64| {
         out.bulk(name.as_bytes());
         out.int(value as i64);
@@ -89,6 +90,10 @@ fn stats<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     int("keys.count", f.keys as i64);
     int("keys.bytes-per-key", f.dataset.checked_div(f.keys).unwrap_or(0) as i64);
     int("dataset.bytes", f.dataset as i64);
+    if let Some(tier) = keyspace.tier() {
+        int("cold.keys", tier.keys() as i64);
+        int("cold.bytes", tier.store().usage().live as i64);
+    }
     let double = |out: &mut proto::resp::Reply, name: &str, value: f64| {
         out.bulk(name.as_bytes());
         out.double(value);
@@ -121,7 +126,7 @@ fn doctor<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     const SMALL: u64 = 5 << 20;
     const MUCH: u64 = 10 << 20;
     let f = figures(cx);
-    let text = if f.total < SMALL {
+    let text = if f.total < SMALL && cx.shared().engine.keyspace.tier().is_none() {
         "This instance is empty or uses very little memory: there is nothing to examine.\n".to_string()
     } else {
         let mut found = String::new();
@@ -141,9 +146,16 @@ fn doctor<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         if cx.shared().engine.scripts.cache.len() > 1000 {
             found += " * Many scripts: more than 1000 are cached; parametrize them instead.\n\n";
         }
-        match found.is_empty() {
+        let facts = Facts::of(cx.shared());
+        found.extend(facts.troubles().iter().map(|(_, text)| format!(" * {text}\n\n")));
+        let issues = match found.is_empty() {
             true => "No memory issue was found.\n".to_string(),
             false => format!("These memory issues were found:\n\n{found}"),
+        };
+        let uptime_s = cx.shared().env.now().mono.since(cx.shared().started.mono).as_secs();
+        match facts.remarks(uptime_s).join("\n\n * ") {
+            remarks if remarks.is_empty() => issues,
+            remarks => format!("{}\n\nMemory and flash:\n\n * {remarks}\n", issues.trim_end()),
         }
     };
     cx.out.verbatim("txt", text.as_bytes());

@@ -758,6 +758,13 @@ pub static DIRECTIVES: &[Directive] = &[
         "Per cent of maxmemory from which on values leave memory for cold-dir.",
     ),
     d(
+        "cold-io-uring",
+        Bool,
+        "yes",
+        Any,
+        "Whether cold-dir is read with io_uring where the kernel allows it; no: by threads.",
+    ),
+    d(
         "cold-size",
         Memory(0, 1 << 62),
         "0",

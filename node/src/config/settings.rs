@@ -29,6 +29,7 @@ pub struct ColdSettings {
     pub size: u64,
     /// Bytes of memory that a value has to free.
     pub value_min: usize,
+    pub may_use_io_uring: bool,
     /// Values of these types and keys stay.
     pub kinds_kept: Vec<Kind>,
     pub patterns_kept: Vec<Vec<u8>>,
@@ -46,6 +47,7 @@ impl ColdSettings {
             from: num("cold-from"),
             size: num("cold-size"),
             value_min: num("cold-value-min") as usize,
+            may_use_io_uring: config.get("cold-io-uring") == "yes",
             kinds_kept: words().filter_map(kind_of).collect(),
             patterns_kept: words().filter(|word| kind_of(word).is_none()).map(to_bytes).collect(),
         }

@@ -158,6 +158,14 @@ pub trait Env: Clone + Send + Sync + 'static {
     fn disk_of(&self, _folder: &str) -> Arc<dyn Disk> {
         self.disk()
     }
+    /// Comes before a read or a write of `cold-dir`. In simulation this is the time that the disk takes.
+    fn flash_delay(&self) -> impl Future<Output = ()> {
+        std::future::ready(())
+    }
+    /// Whether a [`storage::disk::Ring`] can be made.
+    fn has_io_uring(&self) -> bool {
+        false
+    }
     /// Runs what may block (the disk) where it holds up no client.
     fn blocking<T: Send + 'static>(
         &self,
@@ -498,6 +506,14 @@ impl Env for Real {
 
     fn disk_of(&self, folder: &str) -> Arc<dyn Disk> {
         Arc::new(RealDisk::new(to_path(folder)))
+    }
+
+    fn has_io_uring(&self) -> bool {
+        static IS_THERE: OnceLock<bool> = OnceLock::new();
+        // SAFETY: the kernel refuses a ring without parameters.
+        let probe = || _ = unsafe { libc::syscall(libc::SYS_io_uring_setup, 0, 0usize) };
+        *IS_THERE
+            .get_or_init(|| (!is_filtered() || outlives(probe)) && storage::disk::Ring::<()>::new().is_ok())
     }
 
     async fn blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {

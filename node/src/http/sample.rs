@@ -54,6 +54,8 @@ fn totals<E: Env>(shared: &Shared<E>, ends: &mut StreamEnds) -> Totals {
         [report.same, report.different]
     };
     let lag_s = ends.lag_s(shared.feed.end().0, lacks);
+    let tier = keyspace.tier();
+    let flash = tier.map(|tier| tier.store().usage()).unwrap_or_default();
     Totals {
         counters: [
             calls[0],
@@ -70,6 +72,9 @@ fn totals<E: Env>(shared: &Shared<E>, ends: &mut StreamEnds) -> Totals {
             shared.env.all_busy_us(),
             mirrored[0],
             mirrored[1],
+            tier.map_or(0, |tier| tier.reads().0),
+            load(&shared.cold.demoted),
+            tier.map_or(0, |tier| tier.promoted()),
         ],
         gauges: [
             usage::used_bytes(shared, &beside) as f32,
@@ -79,6 +84,9 @@ fn totals<E: Env>(shared: &Shared<E>, ends: &mut StreamEnds) -> Totals {
             all.iter().filter(|client| !client.has(state::REPLICA)).count() as f32,
             shared.counters.blocked.load(Ordering::Relaxed) as f32,
             lag_s as f32,
+            flash.live as f32,
+            flash.disk as f32,
+            shared.cold.readers.percentile_us(99.0) as f32,
         ],
         times,
         ticks_per_us: load(&shared.counters.ticks_per_us),

@@ -105,3 +105,18 @@ pub fn replica_buffer_bytes<E: Env>(shared: &Shared<E>, beside: &Overhead) -> u6
         |c: &std::sync::Arc<crate::client::registry::Client>| c.has(state::REPLICA) && !c.is_killed();
     if shared.clients.all().iter().any(is_replica) { beside.replicas } else { 0 }
 }
+
+/// `1.50M`, as Redis writes sizes for people.
+pub fn human(bytes: u64) -> String {
+    const UNITS: [&str; 5] = ["K", "M", "G", "T", "P"];
+    if bytes < 1024 {
+        return format!("{bytes}B");
+    }
+    let mut value = bytes as f64 / 1024.0;
+    let mut unit = 0;
+    while value >= 1024.0 && unit + 1 < UNITS.len() {
+        value /= 1024.0;
+        unit += 1;
+    }
+    format!("{value:.2}{}", UNITS[unit])
+}

@@ -21,7 +21,7 @@ pub enum Join {
 }
 
 /// What a point consists of. The first [`COUNTERS`] are differences of counters, and the last two are made from a histogram.
-pub const METRICS: [(&str, Join); 23] = [
+pub const METRICS: [(&str, Join); 29] = [
     ("reads", Join::Sum),
     ("writes", Join::Sum),
     ("others", Join::Sum),
@@ -36,6 +36,9 @@ pub const METRICS: [(&str, Join); 23] = [
     ("cpu_us", Join::Sum),
     ("mirror_same", Join::Sum),
     ("mirror_different", Join::Sum),
+    ("cold_hits", Join::Sum),
+    ("cold_demoted", Join::Sum),
+    ("cold_promoted", Join::Sum),
     ("memory", Join::Sum),
     ("memory_max", Join::Sum),
     ("rss", Join::Sum),
@@ -43,10 +46,13 @@ pub const METRICS: [(&str, Join); 23] = [
     ("clients", Join::Sum),
     ("blocked", Join::Sum),
     ("lag_s", Join::Highest),
+    ("cold_bytes", Join::Sum),
+    ("cold_disk_bytes", Join::Sum),
+    ("cold_p99_us", Join::Highest),
     ("median_us", Join::Mean),
     ("p99_us", Join::Highest),
 ];
-pub const COUNTERS: usize = 14;
+pub const COUNTERS: usize = 17;
 const GAUGES: usize = METRICS.len() - COUNTERS - 2;
 
 /// Values in the order of [`METRICS`]. NaN is a gap.
@@ -337,7 +343,7 @@ mod tests {
         let joined = join(&all).expect("some");
         assert_eq!((joined.from_s, joined.points.len()), (2, 10));
         let last = joined.points[9];
-        assert_eq!((last[0], last[20], last[21]), (8.0, 1.0, 5.0));
+        assert_eq!((last[0], last[METRICS.len() - 1], last[METRICS.len() - 2]), (8.0, 1.0, 5.0));
         assert!(joined.points[3][0].is_nan());
     }
 

@@ -72,6 +72,9 @@ const FIELDS: &[(&str, &str, Kind)] = &[
     ("cold_disk_limit", "shoal_cold_disk_limit_bytes", G),
     ("cold_line_seconds", "shoal_cold_line_seconds", G),
     ("cold_hits", "shoal_cold_hits_total", C),
+    ("cold_waited_reads", "shoal_cold_waited_reads_total", C),
+    ("cold_io_uring", "shoal_cold_io_uring", G),
+    ("cold_values_in_memory_perc", "shoal_cold_values_in_memory_perc", G),
     ("cold_read_usec_p50", "shoal_cold_read_usec_p50", G),
     ("cold_read_usec_p99", "shoal_cold_read_usec_p99", G),
     ("cold_waiting_clients", "shoal_cold_waiting_clients", G),
@@ -329,6 +332,9 @@ impl Metrics {
                     *errors.entry(code).or_default() += part(value, "count").parse().unwrap_or(0);
                 }
                 "Keyspace" => {}
+                "Cold" if *name == "cold_state" => {
+                    self.add("shoal_cold_state", G, "INFO cold_state", &[("state", value)], 1)
+                }
                 "Replication" if self.add_link(name, value, [get("master_host"), get("master_port")]) => {}
                 _ => self.add_field(name, value),
             }

@@ -1,19 +1,23 @@
-//! Commands that need values which are not in memory. Their connections wait until readers have brought these
-//! ([`crate::cold::reads`]), and the others of the worker go on.
+//! Commands that need values which are not in memory. Their connections wait until the worker's ring ([`super::cold_ring`]) or
+//! reader threads ([`crate::cold::reads`]) have brought these, and the others of the worker go on.
 //!
 //! What waits behind such a command in its connection's input is looked through as well, so that a pipeline waits once and not for
 //! each of its commands.
 
 use super::Worker;
 use super::batch::{Batch, Group};
+use super::cold_ring::ColdRing;
 use super::connection::{Connection, Phase};
 use crate::client::inbox::WorkerMessage;
 use crate::cold::reads::{Arrived, HeldValues, bytes_of};
 use crate::env::Env;
+use crate::shared::batch_state::BatchState;
 use engine::ExecContext;
-use engine::keys::cold_ahead;
+use engine::keys::guests::Guests;
+use engine::keys::{cold_ahead, evict};
 use engine::spec::Handler;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use storage::Wanted;
 use storage::cold::Place;
@@ -33,6 +37,7 @@ pub(super) struct Trips {
     next: u64,
     /// Values on their way here, and the clients that wait for each.
     awaited: BTreeMap<Place, Vec<u64>>,
+    ring: ColdRing,
 }
 
 /// Values that were asked for at a time, for one connection.
@@ -51,7 +56,7 @@ impl<E: Env> Worker<E> {
     /// run no other since it waited last. False: the command was given up too often.
     #[cold]
     pub(super) fn fetch_values(
-        &self,
+        self: &Rc<Self>,
         context: &mut ExecContext,
         batch: &Batch<E>,
         group: &Group<E>,
@@ -100,7 +105,7 @@ impl<E: Env> Worker<E> {
             let clients = trips.awaited.entry(place).or_default();
             clients.push(connection.id);
             if clients.len() == 1 {
-                readers.ask(one, self.inbox.clone());
+                self.read_value(&mut trips.ring, guests, one);
             }
         }
         readers.release(guests, before.values);
@@ -109,6 +114,29 @@ impl<E: Env> Worker<E> {
         assert!(trip.missing > 0, "a command gives up for values that are there");
         trips.by_client.insert(connection.id, trip);
         true
+    }
+
+    /// Has a value read in the cheapest way there is. It comes to [`Worker::take_value`], after this batch.
+    fn read_value(self: &Rc<Self>, ring: &mut ColdRing, guests: &mut Guests, wanted: Wanted) {
+        let Err(wanted) = ring.read(self, wanted) else { return };
+        let tier = self.shared.engine.keyspace.tier().expect("the value is there");
+        match guests.fetch_cached(tier, &wanted) {
+            None => self.shared.cold.readers.ask(wanted, self.inbox.clone()),
+            value => self.inbox.post(WorkerMessage::Value(Box::new(Arrived { wanted, value }))),
+        }
+    }
+
+    /// See [`evict::make_room_on_flash`].
+    pub(super) fn evict_from_flash(&self, bytes: u64) -> bool {
+        BatchState::with(&self.shared, |batch_state| {
+            let mut gate = self.gate.borrow_mut();
+            // Whoever has the global lock lets go of it soon: that is no reason to call the tier full.
+            let Some(_inside) = gate.enter_soon() else { return true };
+            batch_state.is_outdated(&self.shared.state)
+                || !batch_state.settings.engine.is_importing
+                    && self
+                        .with_exec_context(batch_state, |context| evict::make_room_on_flash(context, bytes))
+        })
     }
 
     /// A value has come. Who has all that it waits for goes on.

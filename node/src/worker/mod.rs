@@ -8,6 +8,7 @@
 
 pub mod active_workers;
 mod batch;
+mod cold_ring;
 mod cold_values;
 pub mod connection;
 mod cron;
@@ -350,6 +351,7 @@ impl<E: Env> Worker<E> {
             WorkerMessage::LongCommand(done) => self.finish_long_command(*done),
             WorkerMessage::Value(arrived) => self.take_value(*arrived),
             WorkerMessage::ValuesUsed(client, trip) => self.end_trip(client, trip),
+            WorkerMessage::FlashFull(bytes, answer) => _ = answer.send(self.evict_from_flash(bytes)),
             WorkerMessage::UsersChanged => self.recheck_waiting(),
             WorkerMessage::Garbage(garbage) => self.freeing.borrow_mut().take(garbage),
             WorkerMessage::Cron => {

@@ -14,7 +14,7 @@ use crate::settings::{EvictionPolicy, notify};
 use crate::{Error, ExecContext, Settings, Status};
 use proto::Slot;
 use smallvec::SmallVec;
-use storage::Keyspace;
+use storage::{Entry, Keyspace};
 
 /// Keys removed before a command goes on although more room is wanted. Bounds the pause of one command.
 const EVICTIONS_PER_COMMAND_MAX: usize = 64;
@@ -40,14 +40,31 @@ pub fn make_room(context: &mut ExecContext) -> Result<(), Error> {
     }
     let dbs = dbs_with_victims(context);
     for _ in 0..EVICTIONS_PER_COMMAND_MAX {
-        if !evict_one(context, &dbs) {
-            return Err(Error::Oom);
-        }
+        let victim = best_of_sample(context, &dbs).ok_or(Error::Oom)?;
+        evict(context, &victim);
         if !is_over(context) {
             break;
         }
     }
     Ok(())
+}
+
+/// Evicts keys whose values are on flash, as the policy chooses among them, until about `bytes` are free there or clients should have
+/// their turn. False: none may go.
+pub fn make_room_on_flash(context: &mut ExecContext, bytes: u64) -> bool {
+    if context.settings.maxmemory_policy == EvictionPolicy::NoEviction || !may_evict(context) {
+        return false;
+    }
+    let (dbs, mut freed) = (dbs_with_victims(context), 0);
+    for _ in 0..EVICTIONS_PER_COMMAND_MAX {
+        let Some(victim) = best_on_flash(context, &dbs) else { break };
+        evict(context, &victim);
+        freed += victim.flash_bytes;
+        if freed >= bytes {
+            break;
+        }
+    }
+    freed > 0
 }
 
 /// Whether the data are this node's to remove: a replica keeps what its primary keeps, as does a primary that may have
@@ -61,7 +78,9 @@ struct Candidate {
     db: u16,
     slot: Slot,
     key: Vec<u8>,
-    frees_much: bool,
+    /// See [`goes_last`].
+    is_last: bool,
+    flash_bytes: u64,
     /// The higher, the sooner it goes.
     score: u64,
 }
@@ -76,10 +95,9 @@ fn dbs_with_victims(context: &ExecContext) -> SmallVec<[u16; 16]> {
     (0..keyspace.databases()).filter(has_any).collect()
 }
 
-fn evict_one(context: &mut ExecContext, dbs: &[u16]) -> bool {
-    let Some(victim) = best_of_sample(context, dbs) else { return false };
+fn evict(context: &mut ExecContext, victim: &Candidate) {
     // Another command uses the slot: it may free memory as well.
-    let Ok(locks) = Locks::take_for(context, &[victim.slot]) else { return true };
+    let Ok(locks) = Locks::take_for(context, &[victim.slot]) else { return };
     let mut keys = Keys::new(context, locks, victim.db);
     keys.sees_expired = true;
     if keys.delete_quietly(&victim.key) {
@@ -89,7 +107,26 @@ fn evict_one(context: &mut ExecContext, dbs: &[u16]) -> bool {
         context.engine.feed.append(Some(victim.slot), &keys.unit);
     }
     keys.give_back(context);
-    true
+}
+
+fn best_on_flash(context: &mut ExecContext, dbs: &[u16]) -> Option<Candidate> {
+    let keyspace = &*context.engine.keyspace;
+    let is_volatile = context.settings.maxmemory_policy.is_volatile();
+    let mut sample = Sample { dbs, is_for_flash: true, best: None, seen: 0 };
+    let first = sample.next(keyspace, 0, is_volatile)?;
+    for round in 0..2 * SLOTS_PER_SAMPLE_MAX {
+        let mut slot =
+            Slot::new(context.local.rng.below(Slot::COUNT as u64) as u16).expect("below the count");
+        // Where few slots have keys: the next that has some.
+        if round >= SLOTS_PER_SAMPLE_MAX {
+            slot = sample.next(keyspace, slot.index(), is_volatile).unwrap_or(first);
+        }
+        sample.look(context, slot, TRIES_PER_SLOT);
+        if sample.seen >= context.settings.maxmemory_samples {
+            break;
+        }
+    }
+    sample.best
 }
 
 fn best_of_sample(context: &mut ExecContext, dbs: &[u16]) -> Option<Candidate> {
@@ -98,7 +135,7 @@ fn best_of_sample(context: &mut ExecContext, dbs: &[u16]) -> Option<Candidate> {
     if dbs.is_empty() {
         return None;
     }
-    let mut sample = Sample { dbs, best: None, seen: 0 };
+    let mut sample = Sample { dbs, is_for_flash: false, best: None, seen: 0 };
     for _ in 0..SLOTS_PER_SAMPLE_MAX {
         if sample.seen >= context.settings.maxmemory_samples {
             break;
@@ -124,6 +161,8 @@ fn best_of_sample(context: &mut ExecContext, dbs: &[u16]) -> Option<Candidate> {
 /// What was seen of the keyspace.
 struct Sample<'a> {
     dbs: &'a [u16],
+    /// Only keys count whose values are on flash.
+    is_for_flash: bool,
     best: Option<Candidate>,
     seen: u32,
 }
@@ -147,10 +186,11 @@ impl Sample<'_> {
             for _ in 0..tries {
                 let Some(entry) = guard.db(db).sample(context.local.rng.next_u64()) else { break };
                 let expire = entry.expire_ms();
-                if policy.is_volatile() && expire.is_none() {
+                if policy.is_volatile() && expire.is_none() || self.is_for_flash && entry.cold().is_none() {
                     continue;
                 }
-                self.seen += 1;
+                let is_last = !self.is_for_flash && goes_last(context, entry);
+                self.seen += u32::from(!is_last);
                 let score = score(
                     context.settings,
                     entry.clock(),
@@ -158,15 +198,22 @@ impl Sample<'_> {
                     context.now.wall.0,
                     &mut context.local.rng,
                 );
-                // A key whose value is on the disk frees little.
-                let (frees_much, key) = (entry.cold().is_none(), entry.key());
-                if self.best.as_ref().is_none_or(|b| (frees_much, score) > (b.frees_much, b.score)) {
-                    self.best = Some(Candidate { db, slot, key: key.to_vec(), frees_much, score });
+                if self.best.as_ref().is_none_or(|b| (!is_last, score) > (!b.is_last, b.score)) {
+                    let flash_bytes = entry.wanted(db, None).map_or(0, |value| value.bytes());
+                    self.best =
+                        Some(Candidate { db, slot, key: entry.key().to_vec(), is_last, flash_bytes, score });
                 }
                 break;
             }
         }
     }
+}
+
+/// A key whose value is on flash frees little memory, so others go before it. That ends when such keys take a third of the memory
+/// themselves: they would push out all that is in use.
+fn goes_last(context: &ExecContext, entry: Entry<'_>) -> bool {
+    let tier = entry.cold().and_then(|_| context.engine.keyspace.tier());
+    tier.is_some_and(|tier| tier.keys() * (entry.bytes() as u64) < context.settings.maxmemory / 3)
 }
 
 fn score(settings: &Settings, clock: u32, expire: Option<i64>, now_ms: i64, rng: &mut crate::Rng) -> u64 {
@@ -265,5 +312,54 @@ mod tests {
         }
         let counter = clock & 0xFF;
         assert!((10..100).contains(&counter), "{counter}");
+    }
+
+    /// Adds keys `prefix:0` and so on, a minute after those before. Returns the command that counts them.
+    fn add_keys(r: &mut crate::testing::Runner, prefix: &str, count: usize, value_bytes: usize) -> String {
+        r.now_ms += 60_000;
+        r.engine.keyspace.set_clock(fresh(r.now_ms, false));
+        let (value, keys): (_, Vec<String>) =
+            ("v".repeat(value_bytes), (0..count).map(|i| format!("{prefix}:{i}")).collect());
+        keys.iter().for_each(|key| _ = r.run_args(&[b"SET", key.as_bytes(), value.as_bytes()]));
+        format!("EXISTS {}", keys.join(" "))
+    }
+
+    #[test]
+    fn a_full_flash_loses_its_coldest_keys_if_the_policy_allows_it() {
+        let mut r = crate::testing::Runner::with_store();
+        let [old, new] = ["old", "new"].map(|prefix| add_keys(&mut r, prefix, 200, 990));
+        r.engine.keyspace.chill_all().unwrap();
+        r.now_ms -= 600_000;
+        let oldest_in_memory = add_keys(&mut r, "kept", 200, 990);
+        r.now_ms += 600_000;
+        r.settings.maxmemory_samples = 20;
+        for policy in [EvictionPolicy::NoEviction, EvictionPolicy::VolatileLru] {
+            r.settings.maxmemory_policy = policy;
+            assert!(!r.make_room_on_flash(1));
+        }
+        r.settings.maxmemory_policy = EvictionPolicy::AllKeysLru;
+        r.status.is_replica = true;
+        assert!(!r.make_room_on_flash(1));
+        r.status.is_replica = false;
+        assert!(r.make_room_on_flash(10_000));
+        assert_eq!(r.replayed().iter().filter(|unit| unit.contains("DEL old:")).count(), 10);
+        assert_eq!(
+            [old, new, oldest_in_memory].map(|count| r.run(&count)),
+            [":190\r\n", ":200\r\n", ":200\r\n"]
+        );
+    }
+
+    #[test]
+    fn cold_keys_go_last_unless_they_fill_the_memory() {
+        for (value_bytes, do_go) in [(3000, false), (1, true)] {
+            let mut r = crate::testing::Runner::with_store();
+            let cold = add_keys(&mut r, &"c".repeat(500), 6000, 1);
+            r.engine.keyspace.chill_all().unwrap();
+            add_keys(&mut r, "hot", 3000, value_bytes);
+            r.settings.maxmemory = r.engine.keyspace.used_bytes() - 30_000;
+            r.settings.maxmemory_policy = EvictionPolicy::AllKeysLru;
+            assert_eq!(r.make_room(), Ok(()));
+            assert_eq!(r.run(&cold) != ":6000\r\n", do_go, "beside values of {value_bytes} bytes");
+        }
     }
 }

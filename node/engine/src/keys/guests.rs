@@ -1,17 +1,18 @@
 //! Values that were read from the store. They serve commands where they are, and go when those have ended: that a key is looked at
 //! once is no reason to have its value in memory. One that is looked at again sooner than values leave memory stays there.
 //!
-//! A command that meets a value which is neither in memory nor here gives up, since its thread waits for no disk: see
-//! [`crate::Outcome::Cold`]. Whoever runs it has the value read, and runs it again.
+//! A command that meets a value which is neither in memory, nor here, nor in the page cache gives up, since its thread waits for no
+//! disk: see [`crate::Outcome::Cold`]. Whoever runs it has the value read, and runs it again.
 //!
 //! Invariant: a guest counts only while the entry of its key names the place where it was read.
 
+use super::page_cache::PageCache;
 use crate::{Error, Settings};
 use proto::Slot;
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry::{Occupied, Vacant};
+use std::collections::btree_map::Entry::Occupied;
 use storage::cold::Place;
-use storage::{Entry, Fetched, Keyspace, Wanted};
+use storage::{Entry, Fetched, Keyspace, Tier, Wanted};
 
 /// See the module's head. Nearly always there are none.
 #[derive(Default)]
@@ -21,6 +22,7 @@ pub struct Guests {
     /// Those that the present command has looked at.
     used: Vec<Place>,
     wanted: Vec<Wanted>,
+    page_cache: Option<Box<PageCache>>,
     /// Commands give up where they would have to wait for the disk.
     pub gives_up: bool,
     /// One has waited for it.
@@ -51,18 +53,17 @@ impl Guests {
         let Some(cold) = entry.cold() else { return Ok(entry) };
         let tier = keyspace.tier().expect("the value is there");
         let is_here = self.here.contains_key(&cold.place);
-        if self.gives_up && !is_here {
-            return Err(self.want(entry, db, is_touched.then(|| entry.clock())));
+        if !is_here {
+            let value = self.read_now(keyspace, db, entry, is_touched.then(|| entry.clock()))?;
+            self.here.insert(cold.place, Guest::new(db, Some(value), 0, None));
         }
-        let guest = match self.here.entry(cold.place) {
-            Vacant(free) => free.insert(Guest::new(db, Some(read(keyspace, entry)?), 0, None)),
-            Occupied(guest) => guest.into_mut(),
-        };
+        let guest = self.here.get_mut(&cold.place).expect("it is here by now");
         if !guest.is_used {
             guest.is_used = true;
             self.used.push(cold.place);
-            tier.note_read(!is_here);
-            self.has_waited |= !is_here;
+            if is_here {
+                tier.note_read(false);
+            }
         }
         if is_touched && let Some(clock) = guest.clock.take() {
             // This look was counted when the command gave up.
@@ -74,26 +75,47 @@ impl Guests {
     /// As [`Guests::fetched`], to be put into memory.
     pub(super) fn take(&mut self, keyspace: &Keyspace, db: u16, entry: Entry<'_>) -> Result<Fetched, Error> {
         let cold = entry.cold().expect("the caller has looked");
-        let guest = self.here.remove(&cold.place);
-        if guest.is_none() && self.gives_up {
-            return Err(self.want(entry, db, None));
+        let Some(guest) = self.here.remove(&cold.place) else {
+            return self.read_now(keyspace, db, entry, None);
+        };
+        keyspace.tier().expect("the value is there").note_read(false);
+        guest.value.ok_or(Error::Unreadable)
+    }
+
+    /// A value that is not here: from the page cache, or from the disk if the command cannot give up. `clock`: see [`Wanted::clock`].
+    fn read_now(
+        &mut self,
+        keyspace: &Keyspace,
+        db: u16,
+        entry: Entry<'_>,
+        clock: Option<u32>,
+    ) -> Result<Fetched, Error> {
+        let tier = keyspace.tier().expect("the value is there");
+        let wanted = entry.wanted(db, clock).expect("the caller has looked");
+        if let Some(value) = self.fetch_cached(tier, &wanted) {
+            tier.note_read(false);
+            return Ok(value);
         }
-        keyspace.tier().expect("the value is there").note_read(guest.is_none());
-        self.has_waited |= guest.is_none();
-        guest.map_or_else(|| read(keyspace, entry), |guest| guest.value.ok_or(Error::Unreadable))
+        if self.gives_up {
+            self.wanted.push(wanted);
+            return Err(Error::Cold);
+        }
+        tier.note_read(true);
+        self.has_waited = true;
+        read(keyspace, entry)
+    }
+    /// Reads a value if the kernel has it in memory.
+    pub fn fetch_cached(&mut self, tier: &Tier, wanted: &Wanted) -> Option<Fetched> {
+        self.page_cache.get_or_insert_default().fetch(tier, wanted)
     }
 
     /// Notes a value that has to be read, if it is neither in memory nor here. False: it need not be.
     pub(super) fn lacks(&mut self, entry: Entry<'_>, db: u16) -> bool {
         let is_lacking = entry.cold().is_some_and(|cold| !self.here.contains_key(&cold.place));
         if is_lacking {
-            self.want(entry, db, None);
+            self.wanted.extend(entry.wanted(db, None));
         }
         is_lacking
-    }
-    fn want(&mut self, entry: Entry<'_>, db: u16, clock: Option<u32>) -> Error {
-        self.wanted.extend(entry.wanted(db, clock));
-        Error::Cold
     }
     /// Values that were wanted and are not here, some of them maybe twice, since this was last called.
     pub fn take_wanted(&mut self) -> Vec<Wanted> {
@@ -217,6 +239,7 @@ mod tests {
     use crate::Outcome;
     use crate::settings::EvictionPolicy;
     use crate::testing::Runner;
+    use storage::MemDisk;
 
     /// Where a value is after it was read twice, so many seconds apart.
     fn tier_after(r: &mut Runner, pause_s: i64) -> String {
@@ -258,5 +281,73 @@ mod tests {
         assert_eq!(r.run("DEL k"), ":1\r\n");
         r.status.is_room_coming = false;
         assert!(r.run("SET other v").starts_with("-OOM"));
+    }
+
+    #[test]
+    fn scan_of_everything_promotes_nothing() {
+        let mut r = Runner::with_store();
+        (0..100).for_each(|i| _ = r.run(&format!("SET key:{i} v")));
+        r.engine.keyspace.chill_all().unwrap();
+        r.engine.keyspace.tier().unwrap().set_line(100);
+        let scanned = r.run("SCAN 0 COUNT 100000");
+        for key in scanned.lines().filter(|line| line.starts_with("key:")) {
+            assert_eq!(r.all(&[&format!("TYPE {key}"), &format!("GET {key}")]), "$1\r\nv\r\n");
+        }
+        let tier = r.engine.keyspace.tier().unwrap();
+        assert_eq!((tier.reads().0, tier.keys()), (100, 100));
+    }
+
+    #[test]
+    fn hscan_goes_on_after_the_hash_was_cold() {
+        let mut r = Runner::with_store();
+        (0..2000).for_each(|i| _ = r.run(&format!("HSET h field{i} v")));
+        // What comes back from flash has a smaller table.
+        (600..2000).for_each(|i| _ = r.run(&format!("HDEL h field{i}")));
+        let (mut cursor, mut fields) = ("0".to_string(), std::collections::BTreeSet::new());
+        for round in 0.. {
+            let reply = r.run(&format!("HSCAN h {cursor} COUNT 50"));
+            fields.extend(reply.lines().filter(|line| line.starts_with("field")).map(String::from));
+            cursor = reply.lines().nth(2).unwrap().into();
+            if cursor == "0" {
+                break;
+            }
+            match round % 2 {
+                0 => assert_eq!(r.engine.keyspace.chill_all().unwrap().keys, 1),
+                _ => assert_eq!(r.engine.keyspace.warm_all().unwrap(), 1),
+            }
+        }
+        assert_eq!(fields.len(), 600);
+        assert!(r.engine.keyspace.tier().unwrap().reads().0 > 1);
+    }
+
+    #[test]
+    fn set_heals_a_bad_record() {
+        let disk = MemDisk::new();
+        let mut r = Runner::with_store_on(&disk);
+        r.all(&["SET a old", "RPUSH b old"]);
+        r.engine.keyspace.chill_all().unwrap();
+        disk.set_faults(|faults| faults.flipped_reads = u32::MAX);
+        for line in ["GET a", "MGET a c", "APPEND a x", "SET a new GET", "LPOP b", "RENAME b c"] {
+            assert!(r.run(line).starts_with("-IOERR "), "{line}");
+        }
+        assert_eq!(r.run("EXISTS a b"), ":2\r\n");
+        assert_eq!(r.all(&["SET a new", "GET a"]), "$3\r\nnew\r\n");
+        assert_eq!(r.run("DEL b"), ":1\r\n");
+        assert_eq!(r.engine.keyspace.tier().unwrap().store().usage().live, 0);
+    }
+
+    #[test]
+    fn a_small_value_in_the_page_cache_is_not_waited_for() {
+        let disk = MemDisk::new();
+        let mut r = Runner::with_store_on(&disk);
+        r.all(&["SET a v", "SET b v", &format!("SET large {}", "v".repeat(100_000))]);
+        r.engine.keyspace.chill_all().unwrap();
+        disk.set_cached_bytes(u64::MAX);
+        assert_eq!((r.all(&["GET a", "APPEND b w", "GET b"]), r.trips), ("$2\r\nvw\r\n".into(), 0));
+        assert_eq!((r.run("GETRANGE large 0 0"), r.trips), ("$1\r\nv\r\n".into(), 1));
+        disk.set_faults(|faults| faults.flipped_reads = 1);
+        assert_eq!((r.run("GET a"), r.trips), ("$1\r\nv\r\n".into(), 2), "the disk has it right");
+        let tier = r.engine.keyspace.tier().unwrap();
+        assert_eq!((tier.reads(), tier.blocking_reads()), ((4, 0), 0));
     }
 }

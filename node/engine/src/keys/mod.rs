@@ -11,6 +11,7 @@ pub mod expire;
 pub mod guests;
 pub mod indexing;
 pub mod lru;
+mod page_cache;
 pub mod replace;
 pub mod size_limit;
 pub mod slot_delete;
