@@ -108,7 +108,7 @@ async fn ask_once<E: Env>(shared: &Arc<Shared<E>>, question: &Question) -> Resul
     // All have answered: the next question may have these connections.
     shared.search_links.put(links);
     let (slots, parts): (Vec<_>, Vec<_>) = parts.into_iter().unzip();
-    match is_each_there_once(&view, &slots) {
+    match is_each_there_once(&view, &slots) || shared.env.lacks_rule("Q1") {
         true => Ok(parts),
         false => Err(Failure::ForNow("TRYAGAIN Slots are on their way to other nodes".into())),
     }
@@ -140,6 +140,7 @@ async fn ask_node<E: Env>(
     let request = Request { db: 0, commands, count: 2, timeout: SILENCE_MAX };
     let connect = connect(&shared, "", &target.host, target.port, is_tls);
     let answer = tokio::select! {
+        biased;
         answer = ask(&links, &target, request, connect) => answer,
         () = is_gone(&shared, id) => {
             return Err(Failure::ForNow(format!("CLUSTERDOWN {}:{} does not answer", target.host, target.port)));

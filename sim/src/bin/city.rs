@@ -1,7 +1,7 @@
 //! `cargo run -p sim --profile sim --bin city -- [--seeds N] [--seed S] [--mutation F2] [--trace] [--tell]`
 //!
 //! Runs seeds S, S+1, ... and prints what each did; for a failure the line that repeats it. `--trace` prints the trace
-//! alone, for comparing two processes; `--mutation` takes a rule of the router out; `--tell` prints what happens as it happens, the nodes' logs included.
+//! alone, for comparing two processes; `--mutation` takes a rule of the router or of search out; `--tell` prints what happens as it happens, the nodes' logs included.
 
 use sim::city::{Plan, run};
 use sim::seeds::Seeds;
@@ -29,6 +29,9 @@ fn main() {
             report.moves,
             report.sim_ms as f64 / 1000.0
         );
+        if plan.flash.is_some() || plan.has_searches {
+            println!("  {:?}", report.coverage);
+        }
         if !report.failures.is_empty() {
             failed += 1;
             report.failures.iter().for_each(|f| println!("  FAILED: {f}"));

@@ -3,6 +3,7 @@
 use super::client::{Answer, Client, PORT};
 use super::plan::Fault;
 use super::run::{NODE_TIMEOUT_MS, Stage};
+use proto::resp::Value;
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::Duration;
@@ -23,6 +24,10 @@ pub(super) async fn administer(ips: Vec<IpAddr>, shards: usize, stage: Rc<Stage>
         }
         if stage.is_over.get() && stage.is_formed.get() {
             judge(&mut client, &stage).await;
+            super::searches::judge_all(&mut client, &ips, &stage).await;
+            if stage.has_flash {
+                count_cold(&mut client, &ips, &stage).await;
+            }
             stage.is_judged.set(true);
             return;
         }
@@ -109,10 +114,28 @@ async fn is_whole(client: &mut Client, ips: &[IpAddr], shards: usize, stage: &St
 
 /// What INFO says of a primary: it has replicas, all follow, and the in-sync set, if there is one, has them all.
 fn has_whole_replicas(role: &str) -> bool {
-    let field = |name: &str| role.lines().find_map(|l| l.strip_prefix(name)?.strip_prefix(':')?.parse().ok());
-    let count: usize = field("connected_slaves").unwrap_or(0);
-    let online = role.matches("state=online").count();
-    count > 0 && online == count && field("in_sync_copies").is_none_or(|copies: usize| copies == count + 1)
+    let count = field(role, "connected_slaves").unwrap_or(0);
+    let online = role.matches("state=online").count() as u64;
+    count > 0 && online == count && field(role, "in_sync_copies").is_none_or(|copies| copies == count + 1)
+}
+
+/// A number in INFO.
+fn field(info: &str, name: &str) -> Option<u64> {
+    info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')?.parse().ok())
+}
+
+/// Notes how much the nodes have used their cold tiers.
+async fn count_cold(client: &mut Client, ips: &[IpAddr], stage: &Stage) {
+    for ip in ips {
+        let replies = client.pipeline(*ip, &[&["DBSIZE"], &["INFO", "cold"]]).await;
+        let Some([Value::Int(keys), info]) = replies.as_deref() else { continue };
+        let field = |name| field(info.as_text().unwrap_or_default(), name).unwrap_or(0);
+        let coverage = &mut *stage.coverage.borrow_mut();
+        coverage.keys += *keys as u64;
+        coverage.cold_keys += field("cold_keys");
+        coverage.cold_hits += field("cold_hits");
+        coverage.cold_moved_bytes += field("cold_moved_bytes");
+    }
 }
 
 async fn carry_out(client: &mut Client, ips: &[IpAddr], shards: usize, stage: &Stage, order: Fault) {

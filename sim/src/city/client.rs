@@ -36,34 +36,33 @@ impl Client {
 
     /// Sends a command to one node.
     pub async fn ask(&mut self, node: IpAddr, words: &[&str]) -> Answer {
-        let asked = tokio::time::timeout(PATIENCE, self.exchange(node, words)).await;
-        match asked {
-            Ok(Ok(value)) => Answer::Reply(value),
-            _ => {
-                self.links.remove(&node);
-                Answer::Unknown
-            }
-        }
+        self.pipeline(node, &[words])
+            .await
+            .and_then(|mut all| all.pop())
+            .map_or(Answer::Unknown, Answer::Reply)
     }
 
-    async fn exchange(&mut self, node: IpAddr, words: &[&str]) -> std::io::Result<Value> {
+    /// Sends commands to one node, all at once. `None`: each may have been carried out or not.
+    pub async fn pipeline(&mut self, node: IpAddr, commands: &[&[&str]]) -> Option<Vec<Value>> {
+        let replies =
+            tokio::time::timeout(PATIENCE, self.exchange(node, commands)).await.ok().and_then(Result::ok);
+        if replies.is_none() {
+            self.links.remove(&node);
+        }
+        replies
+    }
+
+    async fn exchange(&mut self, node: IpAddr, commands: &[&[&str]]) -> std::io::Result<Vec<Value>> {
         let stream = match self.links.entry(node) {
             Entry::Occupied(link) => link.into_mut(),
             Entry::Vacant(place) => place.insert(TcpStream::connect((node, PORT)).await?),
         };
         let mut request = Vec::new();
-        encode_command(words, &mut request);
+        commands.iter().for_each(|words| encode_command(words, &mut request));
         stream.write_all(&request).await?;
-        let (mut reply, mut chunk) = (Vec::new(), [0u8; 4096]);
-        loop {
-            if let Ok(Some((value, _))) = decode(&reply) {
-                return Ok(value);
-            }
-            match stream.read(&mut chunk).await? {
-                0 => return Err(std::io::ErrorKind::UnexpectedEof.into()),
-                n => reply.extend_from_slice(&chunk[..n]),
-            }
-        }
+        let mut replies = Vec::new();
+        read_replies(stream, commands.len(), &mut replies).await?;
+        Ok(replies)
     }
 
     /// Sends a command about `key` to whoever owns it; gives the answer and who gave it.
@@ -95,4 +94,26 @@ impl Client {
         }
         (Answer::Unknown, node)
     }
+}
+
+/// Reads until there are `count` replies. Those that came before an error are kept.
+pub async fn read_replies(
+    stream: &mut TcpStream,
+    count: usize,
+    replies: &mut Vec<Value>,
+) -> std::io::Result<()> {
+    let (mut input, mut chunk) = (Vec::new(), [0u8; 4096]);
+    while replies.len() < count {
+        match decode(&input) {
+            Ok(Some((value, len))) => {
+                replies.push(value);
+                input.drain(..len);
+            }
+            _ => match stream.read(&mut chunk).await? {
+                0 => return Err(std::io::ErrorKind::UnexpectedEof.into()),
+                n => input.extend_from_slice(&chunk[..n]),
+            },
+        }
+    }
+    Ok(())
 }

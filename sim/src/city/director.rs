@@ -1,6 +1,7 @@
 //! Lets the faults of a plan happen, one after the other: each begins when the cluster is whole again.
 
 use super::env::SimEnv;
+use super::flash::FlashFault;
 use super::plan::{Fault, Plan};
 use super::run::{NODE_TIMEOUT_MS, Stage, name};
 use gossip::rng::Rng;
@@ -27,10 +28,12 @@ impl Director<'_, '_> {
     pub fn direct(&mut self) {
         self.until(|stage| stage.is_formed.get(), "the cluster forms");
         let plan = self.plan;
-        for (gap_ms, fault) in &plan.faults {
+        for (number, (gap_ms, fault)) in plan.faults.iter().enumerate() {
+            self.strike_flash(number);
             self.wait(*gap_ms);
             self.stage.note(&format!("{fault:?}"));
             self.strike(*fault);
+            self.envs.iter().for_each(FlashFault::end);
             // A shard of two copies stands the next fault only when both are whole again.
             self.stage.is_formed.set(false);
             self.until(|stage| stage.is_formed.get(), "the cluster heals");
@@ -38,6 +41,17 @@ impl Director<'_, '_> {
         self.wait(500);
         self.stage.is_over.set(true);
         self.until(|stage| stage.is_judged.get(), "the end is judged");
+    }
+
+    /// Begins what happens to `cold-dir` beside the fault with this number.
+    fn strike_flash(&self, number: usize) {
+        let Some((fault, hosts)) = self.plan.flash.as_ref().and_then(|flash| flash.faults[number]) else {
+            return;
+        };
+        for (i, env) in self.envs.iter().enumerate().filter(|(i, _)| hosts >> i & 1 == 1) {
+            self.stage.note(&format!("node-{i}: {fault:?}"));
+            fault.begin(env);
+        }
     }
 
     fn strike(&mut self, fault: Fault) {
@@ -107,6 +121,7 @@ impl Director<'_, '_> {
         for i in 0..self.plan.nodes() {
             self.sim.crash(name(i));
             self.envs[i].mem_disk().crash(self.stage.trace.get() ^ i as u64);
+            self.envs[i].flash_disk().crash(self.stage.trace.get() ^ i as u64);
         }
         self.wait(down_ms);
         (0..self.plan.nodes()).for_each(|i| self.sim.bounce(name(i)));

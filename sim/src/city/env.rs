@@ -19,6 +19,9 @@ pub struct SimEnv {
 
 struct Inner {
     disk: MemDisk,
+    /// That of `cold-dir`, and the longest time of a read or a write there, in ms.
+    flash: MemDisk,
+    flash_ms_max: AtomicU64,
     entropy: Mutex<u64>,
     /// How much faster the monotonic clock runs than the simulation's, in millionths.
     drift_ppm: i64,
@@ -45,6 +48,8 @@ impl SimEnv {
     pub fn new(seed: u64, drift_ppm: i64, skew_ms: i64) -> SimEnv {
         let inner = Inner {
             disk: MemDisk::new(),
+            flash: MemDisk::new(),
+            flash_ms_max: AtomicU64::new(1),
             entropy: Mutex::new(seed | 1),
             drift_ppm,
             skew_ms,
@@ -59,6 +64,13 @@ impl SimEnv {
     }
     pub fn mem_disk(&self) -> &MemDisk {
         &self.inner.disk
+    }
+    pub fn flash_disk(&self) -> &MemDisk {
+        &self.inner.flash
+    }
+    /// From now on a read or a write of `cold-dir` takes 1 to `ms` milliseconds.
+    pub fn set_flash_ms_max(&self, ms: u64) {
+        self.inner.flash_ms_max.store(ms, Ordering::Relaxed);
     }
     /// The code that the node ended with since the last look.
     pub fn take_exit(&self) -> Option<i32> {
@@ -150,6 +162,13 @@ impl Env for SimEnv {
     }
     fn disk(&self) -> Arc<dyn Disk> {
         Arc::new(self.inner.disk.clone())
+    }
+    fn disk_of(&self, folder: &str) -> Arc<dyn Disk> {
+        if folder == super::flash::FOLDER { Arc::new(self.inner.flash.clone()) } else { self.disk() }
+    }
+    async fn flash_delay(&self) {
+        let ms = 1 + self.rand() % self.inner.flash_ms_max.load(Ordering::Relaxed);
+        tokio::time::sleep(Duration::from_millis(ms)).await;
     }
     async fn blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
         // A disk takes its time; others go on meanwhile. What it has begun it finishes, though nobody may wait any more.

@@ -4,15 +4,19 @@
 //! Invariant: a run is decided by its seed: same seed, same trace.
 
 mod admin;
+mod archive;
 pub(crate) mod client;
 mod director;
 pub(crate) mod env;
+mod flash;
 mod oracle;
 mod plan;
 mod routed;
 mod run;
+mod searches;
 mod workload;
 
+pub use flash::{Flash, FlashFault};
 pub use oracle::Oracle;
 pub use plan::{Durability, Fault, Plan};
-pub use run::{Report, run};
+pub use run::{Coverage, Report, run};

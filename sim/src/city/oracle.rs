@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The promises made so far.
-#[derive(Default, Debug)]
+#[derive(Clone, Default, Debug)]
 pub struct Oracle {
     keys: BTreeMap<String, Promise>,
     pub acknowledged: u64,
@@ -12,7 +12,7 @@ pub struct Oracle {
     pub refused: u64,
 }
 
-#[derive(Default, Debug)]
+#[derive(Clone, Default, Debug)]
 struct Promise {
     /// The last value that was acknowledged as replicated or durable.
     acknowledged: u64,
@@ -48,13 +48,23 @@ impl Oracle {
         promise.acknowledged = value;
         Ok(())
     }
+    /// Judges a read that began when `before` was promised, and beside which writes went on.
+    pub fn judge_since(&self, before: &Oracle, key: &str, value: Option<u64>) -> Result<(), String> {
+        let acknowledged = |oracle: &Oracle| oracle.keys.get(key).map_or(0, |promise| promise.acknowledged);
+        if (acknowledged(before)..=acknowledged(self)).contains(&value.unwrap_or(0)) {
+            return Ok(());
+        }
+        self.judge(key, value)
+    }
     pub fn keys(&self) -> Vec<String> {
         self.keys.keys().cloned().collect()
     }
 
-    /// Judges what a read at the end has shown. `Err`: a promise was broken.
+    /// Judges what a read has shown while no write of its key was answered. `Err`: a promise was broken.
     pub fn judge(&self, key: &str, value: Option<u64>) -> Result<(), String> {
-        let Some(promise) = self.keys.get(key) else { return Err(format!("{key} was never written")) };
+        let Some(promise) = self.keys.get(key) else {
+            return value.map_or(Ok(()), |_| Err(format!("{key} was never written")));
+        };
         let shown = value.unwrap_or(0);
         if shown == promise.acknowledged || promise.in_doubt.contains(&shown) {
             return Ok(());

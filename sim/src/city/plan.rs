@@ -1,5 +1,6 @@
 //! What happens in a run: drawn from its seed, printed at its start.
 
+use super::flash::Flash;
 use gossip::rng::Rng;
 
 /// A fault, and how long it lasts in ms.
@@ -71,6 +72,9 @@ pub struct Plan {
     pub busy_ms_max: u64,
     /// Faults in order; each begins so many ms after the one before has healed.
     pub faults: Vec<(u64, Fault)>,
+    pub flash: Option<Flash>,
+    /// One of the clients writes documents, and others search for them.
+    pub has_searches: bool,
 }
 
 impl Plan {
@@ -118,6 +122,8 @@ impl Plan {
             drift_ppm: (0..nodes).map(|_| below(20_000) as i64 - 10_000).collect(),
             durability,
             busy_ms_max: [0, 0, 20, 300, 1000][Rng::new(seed ^ 0xB05F).draw() as usize % 5],
+            flash: Flash::from_seed(seed, faults.len() + operators.len()),
+            has_searches: Rng::new(seed ^ 0x5EC6).below(3) == 0,
             faults: faults.into_iter().chain(operators).collect(),
         }
     }

@@ -2,16 +2,16 @@
 //!
 //! Each write also asks for the value before it. So it shows at once if a write ran twice, or after one that was sent behind it.
 
-use super::client::PATIENCE;
+use super::client::{PATIENCE, read_replies};
 use super::plan::Durability;
 use super::run::{ROUTER_PORT, Stage};
 use gossip::rng::Rng;
-use proto::resp::{Value, decode, encode_command};
+use proto::resp::{Value, encode_command};
 use std::io;
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncWriteExt;
 use turmoil::net::TcpStream;
 
 /// Keys of a client, most of them of different shards.
@@ -51,7 +51,7 @@ pub(super) async fn write(me: usize, ips: Vec<IpAddr>, stage: Rc<Stage>, seed: u
             stage.note(&format!("routed-{me} goes to {node}"));
         }
         let mut answers = Vec::new();
-        let talk = exchange(&mut link, node, commands(&writes, durability), gap, &mut answers);
+        let talk = exchange(&mut link, node, commands(&stage, &writes, durability), gap, &mut answers);
         if !matches!(tokio::time::timeout(PATIENCE, talk).await, Ok(Ok(()))) {
             link = None;
         }
@@ -61,13 +61,13 @@ pub(super) async fn write(me: usize, ips: Vec<IpAddr>, stage: Rc<Stage>, seed: u
 }
 
 /// The writes, in the weakest class with a WAIT behind them.
-fn commands(writes: &[Write], durability: Durability) -> Vec<Vec<u8>> {
+fn commands(stage: &Stage, writes: &[Write], durability: Durability) -> Vec<Vec<u8>> {
     let encoded = |words: &[&str]| {
         let mut bytes = Vec::new();
         encode_command(words, &mut bytes);
         bytes
     };
-    let sets = writes.iter().map(|write| encoded(&["SET", &write.key, &write.value.to_string(), "GET"]));
+    let sets = writes.iter().map(|write| encoded(&["SET", &write.key, &stage.text_of(write.value), "GET"]));
     let wait = (durability == Durability::Async).then(|| encoded(&["WAIT", "1", "800"]));
     sets.chain(wait).collect()
 }
@@ -88,20 +88,7 @@ async fn exchange(
         stream.write_all(command).await?;
         tokio::time::sleep(Duration::from_millis(gap_ms)).await;
     }
-    let (mut input, mut chunk) = (Vec::new(), [0u8; 4096]);
-    while answers.len() < commands.len() {
-        match decode(&input) {
-            Ok(Some((value, len))) => {
-                answers.push(value);
-                input.drain(..len);
-            }
-            _ => match stream.read(&mut chunk).await? {
-                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-                n => input.extend_from_slice(&chunk[..n]),
-            },
-        }
-    }
-    Ok(())
+    read_replies(stream, commands.len(), answers).await
 }
 
 fn judge(stage: &Stage, writes: &[Write], answers: &[Value], durability: Durability) {

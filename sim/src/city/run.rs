@@ -5,10 +5,11 @@ use super::admin::administer;
 use super::client::PORT;
 use super::director::Director;
 use super::env::SimEnv;
+use super::flash::Flash;
 use super::oracle::Oracle;
 use super::plan::{Durability, Fault, Plan};
-use super::routed;
 use super::workload::write;
+use super::{archive, routed, searches};
 use node::load_config::load_args;
 use std::cell::{Cell, RefCell};
 use std::net::IpAddr;
@@ -28,14 +29,31 @@ pub struct Report {
     pub faults: usize,
     /// Connections that went from one worker to another.
     pub moves: u64,
+    pub coverage: Coverage,
     /// Broken promises, and what did not come back; empty: all is well.
     pub failures: Vec<String>,
+}
+
+/// How much of the cold tier and of search a run has used.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct Coverage {
+    /// At the end, over all nodes: keys, those whose values are on flash, reads from there, and bytes that were collected.
+    pub keys: u64,
+    pub cold_keys: u64,
+    pub cold_hits: u64,
+    pub cold_moved_bytes: u64,
+    /// Searches whose results were judged.
+    pub searches: u64,
 }
 
 /// What clients and the director of faults share.
 #[derive(Default)]
 pub(super) struct Stage {
     pub oracle: RefCell<Oracle>,
+    /// What was promised of documents.
+    pub documents: RefCell<Oracle>,
+    pub coverage: RefCell<Coverage>,
+    pub has_flash: bool,
     pub is_formed: Cell<bool>,
     pub is_over: Cell<bool>,
     pub is_judged: Cell<bool>,
@@ -65,7 +83,12 @@ impl Stage {
         }
         self.trace.set(hash.rotate_left(5));
     }
+    /// A number as clients write it. With a cold tier it is long enough to leave memory.
+    pub fn text_of(&self, number: u64) -> String {
+        if self.has_flash { format!("{number:048}") } else { number.to_string() }
+    }
     pub fn fail(&self, what: String) {
+        self.note(&format!("FAILED: {what}"));
         self.failures.borrow_mut().push(what);
     }
 }
@@ -75,7 +98,7 @@ pub(super) const ROUTER_PORT: u16 = 7379;
 
 /// Runs a plan to its end.
 pub fn run(plan: &Plan) -> Report {
-    let stage = Rc::new(Stage::default());
+    let stage = Rc::new(Stage { has_flash: plan.flash.is_some(), ..Stage::default() });
     stage.is_told.set(plan.is_told);
     stage.has_spare.set(plan.has_spare());
     let mut sim = turmoil::Builder::new()
@@ -95,13 +118,20 @@ pub fn run(plan: &Plan) -> Report {
         .collect();
     envs.iter().for_each(|env| env.set_busy_ms_max(plan.busy_ms_max));
     for (i, env) in envs.iter().enumerate() {
-        host(&mut sim, i, env.clone(), plan.workers, plan.durability);
+        env.flash_disk().set_cached_bytes(plan.flash.as_ref().map_or(0, |flash| flash.cached_bytes));
+        host(&mut sim, i, env.clone(), plan);
     }
     let ips: Vec<IpAddr> = (0..plan.nodes()).map(|i| sim.lookup(name(i))).collect();
     for c in 0..plan.clients {
         let (stage, ips, seed, durability) = (stage.clone(), ips.clone(), plan.seed, plan.durability);
+        let has_searches = plan.has_searches;
         sim.client(format!("client-{c}"), async move {
-            write(c, ips, stage, seed, durability).await;
+            // In the place of plain clients, so that a run costs no more.
+            match c {
+                0 if stage.has_flash => archive::work(ips, &stage, seed, durability).await,
+                1 if has_searches => searches::work(ips, &stage, seed, durability).await,
+                _ => write(c, ips, stage, seed, durability).await,
+            }
             Ok(())
         });
     }
@@ -129,6 +159,7 @@ pub fn run(plan: &Plan) -> Report {
         sim_ms: sim.elapsed().as_millis() as u64,
         faults: plan.faults.len(),
         moves: envs.iter().map(SimEnv::moves).sum(),
+        coverage: *stage.coverage.borrow(),
         failures: stage.failures.borrow().clone(),
     }
 }
@@ -137,9 +168,11 @@ pub(super) fn name(i: usize) -> String {
     format!("node-{i}")
 }
 
-fn host(sim: &mut Sim<'_>, i: usize, env: SimEnv, workers: usize, durability: Durability) {
+fn host(sim: &mut Sim<'_>, i: usize, env: SimEnv, plan: &Plan) {
+    let (workers, durability) = (plan.workers, plan.durability);
+    let flash = plan.flash.as_ref().map(Flash::directives).unwrap_or_default();
     sim.host(name(i), move || {
-        let env = env.clone();
+        let (env, flash) = (env.clone(), flash.clone());
         async move {
             env.begin();
             let (port, timeout, workers) =
@@ -164,6 +197,7 @@ fn host(sim: &mut Sim<'_>, i: usize, env: SimEnv, workers: usize, durability: Du
             .iter()
             .flatten()
             .map(|w| w.to_string())
+            .chain(flash)
             .collect();
             let config =
                 load_args(&args, &|_| Err(std::io::ErrorKind::NotFound.into()), &mut || Ok(String::new()));

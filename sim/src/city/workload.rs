@@ -25,22 +25,15 @@ pub(super) async fn write(me: usize, ips: Vec<IpAddr>, stage: Rc<Stage>, seed: u
         dice ^= dice >> 7;
         dice ^= dice << 17;
         let key = format!("client-{me}:{}", dice % KEYS);
-        let value = serial.to_string();
+        let value = stage.text_of(serial);
         stage.oracle.borrow_mut().sent(&key, serial);
-        stage.note(&format!("{key}={value}?"));
+        stage.note(&format!("{key}={serial}?"));
         let (answer, node) = client.keyed(&key, &["SET", &key, &value], dice >> 8).await;
         match answer {
-            Answer::Reply(Value::Simple(ok))
-                if ok == "OK" && (durability != Durability::Async || stage.lone.get() == Some(node)) =>
-            {
-                stage.oracle.borrow_mut().acknowledged(&key, serial);
-                stage.note(&format!("{key}={value}"));
-            }
             Answer::Reply(Value::Simple(ok)) if ok == "OK" => {
-                let waited = client.ask(node, &["WAIT", "1", "800"]).await;
-                if matches!(waited, Answer::Reply(Value::Int(n)) if n >= 1) {
+                if is_promised(&mut client, node, &stage, durability).await {
                     stage.oracle.borrow_mut().acknowledged(&key, serial);
-                    stage.note(&format!("{key}={value} at {node}"));
+                    stage.note(&format!("{key}={serial} at {node}"));
                 } else {
                     stage.oracle.borrow_mut().unknown += 1;
                 }
@@ -66,4 +59,16 @@ async fn look(client: &mut Client, key: &str, pick: u64, stage: &Stage) {
     if let Err(broken) = stage.oracle.borrow_mut().shown(key, shown) {
         stage.fail(broken);
     }
+}
+
+/// Whether the write that `node` has just answered is a promise.
+pub(super) async fn is_promised(
+    client: &mut Client,
+    node: IpAddr,
+    stage: &Stage,
+    durability: Durability,
+) -> bool {
+    durability != Durability::Async
+        || stage.lone.get() == Some(node)
+        || matches!(client.ask(node, &["WAIT", "1", "800"]).await, Answer::Reply(Value::Int(1..)))
 }
