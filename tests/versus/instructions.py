@@ -40,14 +40,14 @@ COMMANDS = {
 class Counted:
     """A server under callgrind, with one worker."""
 
-    def __init__(self, binary):
+    def __init__(self, binary, options=()):
         self.dir = tempfile.mkdtemp(prefix="versus-callgrind-")
         self.port = s.free_port()
         command = ["valgrind", "--tool=callgrind", f"--callgrind-out-file={self.dir}/out.%p", binary,
                    "--port", self.port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--dir", self.dir,
                    "--workers", 1, "--databases", 1, "--loglevel", "warning",
                    # It is background work by the clock, too.
-                   "--key-census", "no"]
+                   "--key-census", "no", *options]
         self.log = open(os.path.join(self.dir, "log"), "wb")
         self.process = subprocess.Popen(list(map(str, command)), stdout=self.log, stderr=self.log)
         deadline = time.monotonic() + s.PATIENCE_S
@@ -109,9 +109,9 @@ def total(functions):
     return sum(n for name, n in functions.items() if not name.startswith(TIMED))
 
 
-def count(binary, name, times):
+def count(binary, name, times, options=()):
     """Instructions by function of a server that starts, gets its keys and `times` commands, and ends."""
-    server = Counted(binary)
+    server = Counted(binary, options)
     server.run(COMMANDS["SET"], KEYS)
     server.run(COMMANDS[name], WARM + times)
     functions = by_function(server.end())

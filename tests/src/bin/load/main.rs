@@ -1,4 +1,4 @@
-//! Load for the measure in `tests/versus`: fills servers, rewrites keys, and sends commands at a fixed rate.
+//! Load for the measure in `tests/versus`: fills servers, rewrites keys, and sends commands at a fixed rate or in a closed loop.
 //!
 //! At a fixed rate the loop is open: each command has a time at which it is sent, whatever has been answered by then, so that
 //! a server that stalls is charged for everything that is sent meanwhile (no coordinated omission). Latency counts from the
@@ -11,6 +11,7 @@
 //! number permuted below N, `{m:K}` the number modulo K, `{r:N}` a random number below N (12 digits), `{x:L}` L bytes,
 //! `{v:MIN:MAX}` between MIN and MAX bytes. Random numbers are seeded. Prints one line of JSON.
 
+mod closed;
 mod disturber;
 mod fill;
 mod link;
@@ -26,6 +27,7 @@ use template::{Rng, Template};
 const USAGE: &str = "usage:
   load fill PORT COUNT TEMPLATE [--seed S]
   load churn PORT KEYS ROUNDS MIN MAX [--seed S]
+  load closed PORT MILLISECONDS CONNECTIONS PIPELINE TEMPLATE... [--seed S]
   load rate PORT PER_SECOND SECONDS CONNECTIONS TEMPLATE... [--seed S] [--watch CPU]
        [--disturb PAUSE_MS COMMAND [| COMMAND]...]";
 
@@ -66,6 +68,7 @@ fn run(args: &[String]) -> io::Result<()> {
     }
     let rng = Rng(seed | 1);
     let arg = |i: usize| plain.get(i).copied();
+    let templates = || plain[5..].iter().map(|t| Template::new(t)).collect::<io::Result<Vec<_>>>();
     match arg(0).map(String::as_str) {
         Some("fill") => {
             let template = Template::new(arg(3).ok_or_else(usage)?)?;
@@ -75,8 +78,16 @@ fn run(args: &[String]) -> io::Result<()> {
             let (min, max) = (number(arg(4))?, number(arg(5))?);
             fill::churn(number(arg(1))? as u16, number(arg(2))?, number(arg(3))?, min, max, rng)
         }
+        Some("closed") if plain.len() > 5 => {
+            let plan = closed::Plan {
+                port: number(arg(1))? as u16,
+                time: Duration::from_millis(number(arg(2))?),
+                connections: number(arg(3))? as usize,
+                pipeline: number(arg(4))? as usize,
+            };
+            closed::closed(&plan, &templates()?, rng)
+        }
         Some("rate") if plain.len() > 5 => {
-            let templates = plain[5..].iter().map(|t| Template::new(t)).collect::<io::Result<Vec<_>>>()?;
             let plan = Plan {
                 port: number(arg(1))? as u16,
                 per_second: number(arg(2))?,
@@ -84,7 +95,7 @@ fn run(args: &[String]) -> io::Result<()> {
                 connections: number(arg(4))? as usize,
                 watched,
             };
-            rate::rate(&plan, &templates, disturbers, rng)
+            rate::rate(&plan, &templates()?, disturbers, rng)
         }
         _ => Err(usage()),
     }

@@ -76,7 +76,7 @@ pub fn rate(
         }
     }
     clocks.check()?;
-    run.report(&others);
+    run.report(templates.len(), &others);
     Ok(())
 }
 
@@ -84,8 +84,8 @@ pub fn rate(
 struct Client {
     link: Link,
     input: Vec<u8>,
-    /// When each unanswered command was meant to be sent, and was sent, in ns since the start.
-    intended: VecDeque<(u64, u64)>,
+    /// When each unanswered command was meant to be sent, and was sent, in ns since the start; and its template.
+    intended: VecDeque<(u64, u64, usize)>,
 }
 
 impl Client {
@@ -117,9 +117,9 @@ impl Schedule<'_> {
                 return Ok(now);
             }
             let client = &mut clients[(self.sent % clients.len() as u64) as usize];
-            let template = &self.templates[(self.sent % self.templates.len() as u64) as usize];
-            template.encode(self.sent, rng, &mut self.scratch, &mut client.link.out);
-            client.intended.push_back((due, now));
+            let template = (self.sent % self.templates.len() as u64) as usize;
+            self.templates[template].encode(self.sent, rng, &mut self.scratch, &mut client.link.out);
+            client.intended.push_back((due, now, template));
             client.link.write()?;
             self.sent += 1;
             // Exponential gaps: arrivals of clients that know nothing of each other.
@@ -144,12 +144,13 @@ struct Answer {
     due: u64,
     sent_after: u64,
     answered_after: u64,
+    template: usize,
 }
 
 impl Run {
     /// Room for `expected` answers is touched ahead: a first touch of a page may take a millisecond.
     fn new(expected: usize, clocks: Clocks, judge: Judge) -> Run {
-        let mut answers = vec![Answer { due: 1, sent_after: 1, answered_after: 1 }; expected];
+        let mut answers = vec![Answer { due: 1, sent_after: 1, answered_after: 1, template: 1 }; expected];
         answers.clear();
         Run { answers, answered: 0, errors: 0, judge, clocks }
     }
@@ -167,25 +168,27 @@ impl Run {
         while let Some(len) = reply_len(&client.input[at..]) {
             self.errors += (client.input[at] == b'-') as u64;
             at += len;
-            let (due, sent) =
+            let (due, sent, template) =
                 client.intended.pop_front().ok_or_else(|| io::Error::other("a reply to nothing"))?;
             self.answered += 1;
             if due >= WARM_UP_NS {
                 let (sent_after, answered_after) = (sent - due, came_at.saturating_sub(sent));
-                self.answers.push(Answer { due, sent_after, answered_after });
+                self.answers.push(Answer { due, sent_after, answered_after, template });
             }
         }
         client.input.drain(..at);
         Ok(())
     }
 
-    fn report(self, others: &[Disturber]) {
+    fn report(self, templates: usize, others: &[Disturber]) {
         let left_out = self.judge.end();
         let (mut all, mut counted, mut late) = (histogram(), histogram(), histogram());
+        let mut by_template = vec![histogram(); templates];
         for answer in &self.answers {
             all.saturating_record(answer.answered_after.max(1));
             if !robbed::holds(&left_out, answer.due) {
                 counted.saturating_record(answer.answered_after.max(1));
+                by_template[answer.template].saturating_record(answer.answered_after.max(1));
                 late.saturating_record(answer.sent_after.max(1));
             }
         }
@@ -208,7 +211,8 @@ impl Run {
             let ms = o.longest.as_secs_f64() * 1e3;
             print!("{comma}{{\"done\": {}, \"errors\": {}, \"longest_ms\": {ms:.1}}}", o.done, o.errors);
         }
-        println!("]}}");
+        let p99: Vec<f64> = by_template.iter().map(|times| us(times, 0.99)).collect();
+        println!("], \"p99_us_by_template\": {p99:.1?}}}");
     }
 }
 
