@@ -133,8 +133,15 @@ async fn serve<E: Env>(
     control_inbox: crate::cluster::state::ControlInbox,
 ) -> Result<(), String> {
     let Some(persist) = Persist::start(shared.clone(), persist_inbox).await? else { return Ok(()) };
+    if let Some(error) = shared.persist.lacking.get() {
+        if !starts_as_replica(shared).await? {
+            return Err(error.clone());
+        }
+        tracing::warn!("This replica starts without data, and gets them from its primary");
+    }
     shared.apply_config();
     tokio::task::spawn_local(crate::memory::defrag::run(shared.clone()));
+    tokio::task::spawn_local(crate::cold::checkup::run(shared.clone()));
     crate::replica::start(shared);
     tokio::task::spawn_local(crate::replica::run(shared.clone()));
     tokio::task::spawn_local(crate::sentinel::follow::run(shared.clone()));
@@ -152,6 +159,13 @@ async fn serve<E: Env>(
     tracing::info!("Ready to accept connections");
     persist.run().await;
     Ok(())
+}
+
+async fn starts_as_replica<E: Env>(shared: &Shared<E>) -> Result<bool, String> {
+    if shared.settings().is_cluster {
+        return crate::cluster::was_replica(shared).await;
+    }
+    Ok(!shared.config().get("replicaof").is_empty())
 }
 
 /// Redis obeys a signal in its cron, until which SHUTDOWN ABORT takes it back. Here it is obeyed at once, but

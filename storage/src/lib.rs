@@ -19,6 +19,7 @@ pub use keyspace::db::{Db, DbMut, Due, EntryMut, LookAhead, Table};
 pub use keyspace::entry::{Content, Entry, Expiry};
 pub use keyspace::gate::{Gate, GateClosed, GateInside, GateReader};
 pub use keyspace::keyhash::KeyHasher;
+pub use keyspace::repair::Loss;
 pub use keyspace::reservation::{KeySet, Reservation};
 pub use keyspace::segment::is_same_key;
 pub use keyspace::slot::{Ownership, SlotGuard, SlotState};

@@ -14,10 +14,14 @@ pub struct ClusterNode {
 impl ClusterNode {
     /// An empty password: clients need none.
     pub fn start(password: &'static str) -> ClusterNode {
+        ClusterNode::start_with(password, &[])
+    }
+    /// As [`ClusterNode::start`], with `more` arguments.
+    pub fn start_with(password: &'static str, more: &[&str]) -> ClusterNode {
         let bus_port = free_port();
         let bus = bus_port.to_string();
         let cluster = ["--cluster-enabled", "yes", "--cluster-node-timeout", "1000", "--cluster-port", &bus];
-        let args = [&cluster[..], &["--save", "", "--workers", "1"]].concat();
+        let args = [&cluster[..], &["--save", "", "--workers", "1"], more].concat();
         let server = Server::start(&args);
         let mut client = server.client();
         if !password.is_empty() {
@@ -31,6 +35,10 @@ impl ClusterNode {
     /// Kills the process and starts it again as it was.
     pub fn restart(&mut self) {
         self.server.kill();
+        self.start_again();
+    }
+    /// Starts the process as it was, after it has ended.
+    pub fn start_again(&mut self) {
         let args: Vec<&str> = self.args.iter().map(String::as_str).collect();
         self.server.restart(&args);
     }

@@ -107,6 +107,9 @@ impl Server {
             // SAFETY: between fork and exec it makes one system call, and allocates nothing.
             unsafe { command.pre_exec(set) };
         }
+        if let Some([_, folder]) = args.array_windows().find(|[name, _]| *name == "--cold-dir") {
+            fs::create_dir_all(self.dir.join(folder)).expect("the folder is ours");
+        }
         let child = command
             .args(file)
             .args(["--port", &port, "--dir", self.dir.to_str().expect("a path of ASCII")])

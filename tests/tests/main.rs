@@ -16,6 +16,7 @@ mod debugger;
 mod durability;
 mod errands;
 mod failover;
+mod flash;
 mod flash_disk;
 mod full_sync;
 mod hand_over;

@@ -18,11 +18,14 @@ impl Vitals {
     pub const DISK_SLOW: Vitals = Vitals(1 << 2);
     /// The host gives the processor to others.
     pub const CPU_TAKEN: Vitals = Vitals(1 << 3);
-    const WORDS: [(Vitals, &'static str); 4] = [
+    /// The disk of the cold tier gives errors, hangs or has lost files.
+    pub const FLASH_FAILS: Vitals = Vitals(1 << 4);
+    const WORDS: [(Vitals, &'static str); 5] = [
         (Vitals::LOG_FAILS, "its append-only file cannot be written"),
         (Vitals::DISK_FULL, "its disk is full or will be soon"),
         (Vitals::DISK_SLOW, "its disk has become slow"),
         (Vitals::CPU_TAKEN, "its host gives the processor to others"),
+        (Vitals::FLASH_FAILS, "the disk of its cold-dir fails (replace the node)"),
     ];
 
     pub fn is_well(self) -> bool {
@@ -47,6 +50,8 @@ impl Vitals {
 pub struct Sample {
     /// Writes get errors because the append-only file cannot be written.
     pub is_log_failing: bool,
+    /// See [`Vitals::FLASH_FAILS`].
+    pub is_flash_failing: bool,
     /// Free bytes and size of the data folder's disk, if known.
     pub disk: Option<(u64, u64)>,
     /// The longest time that a sync of the append-only file has taken.
@@ -63,6 +68,7 @@ pub struct Pulse {
     disk: Count,
     slow: Count,
     taken: Count,
+    flash: Count,
     /// The usual time of a sync, in us: follows slowly.
     usual_sync_us: f64,
     free: Option<u64>,
@@ -131,6 +137,9 @@ impl Pulse {
         }
         let percent = sample.taken_percent;
         let taken = self.taken.judge(taken, (percent >= 30, percent <= 10), (15, WELL_S));
+        let looks = (sample.is_flash_failing, !sample.is_flash_failing);
+        let flash = self.flash.judge(self.vitals.contains(Vitals::FLASH_FAILS), looks, (FULL_S, WELL_S));
+        self.vitals.set(Vitals::FLASH_FAILS, flash);
         self.vitals.set(Vitals::LOG_FAILS, log);
         self.vitals.set(Vitals::DISK_FULL, disk);
         self.vitals.set(Vitals::DISK_SLOW, slow);

@@ -29,4 +29,5 @@ pub fn removed_text(topology: &gossip::Topology) -> String {
 }
 
 pub use control_loop::run;
+pub(crate) use recovery::was_replica;
 pub use state::{Answer, ControlHandle, ControlInbox, ControlRequest, ControlStatus, LinkInfo};

@@ -41,6 +41,13 @@ pub(super) async fn read_record<E: Env>(
     }
 }
 
+/// Whether another node was the primary of this node's shard when it ended.
+pub async fn was_replica<E: Env>(shared: &Shared<E>) -> Result<bool, String> {
+    let (disk, file) = cluster_file(&shared.env, &shared.settings().cluster_config_file);
+    let record = read_record(shared, &disk, &file, &Arc::new(Mutex::new(RecordFiles::new(&file)))).await?;
+    Ok(record.is_some_and(|r| r.topology.shard_of(r.node).is_some_and(|shard| shard.primary.node != r.node)))
+}
+
 fn unreadable(file: &str, error: RecordError) -> String {
     match error {
         RecordError::Version(format) => format!(

@@ -39,6 +39,7 @@ impl Watch {
         let has_files = settings.appendonly || !settings.save.is_empty();
         let sample = Sample {
             is_log_failing: shared.state.is_log_failing.load(Ordering::Relaxed),
+            is_flash_failing: crate::cold::checkup::is_failing(shared),
             disk: self.disk.get().filter(|_| has_files),
             sync: Duration::from_micros(shared.persist.longest_sync_us.swap(0, Ordering::Relaxed)),
             taken_percent: if is_first { 0 } else { (taken * 100 / PERIOD.as_micros() as u64) as u32 },

@@ -123,11 +123,6 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
     let (mut cooler, mut failures, mut aged) = (Cooler::default(), 0, shared.env.now().mono);
     shared.env.step_back();
     while !shared.cold.is_stopped() {
-        // Who loads data makes room for them.
-        if shared.state.is_loading.load(Ordering::Relaxed) {
-            rest(shared, Condition::Ok, REST, || false).await;
-            continue;
-        }
         let round = match cooler.gather(shared, keyspace) {
             Some(round) => Ok(round),
             None => {
@@ -189,7 +184,11 @@ fn is_over<E: Env>(shared: &Shared<E>) -> bool {
 fn excess<E: Env>(shared: &Shared<E>, keyspace: &Keyspace) -> Option<u64> {
     let max = shared.settings().engine.maxmemory;
     let served = &*shared.engine.keyspace;
-    let beside = if std::ptr::eq(served, keyspace) { 0 } else { keyspace.used_bytes() };
+    let beside = if std::ptr::eq(served, keyspace) {
+        shared.cold.beside_bytes.load(Ordering::Relaxed)
+    } else {
+        keyspace.used_bytes()
+    };
     let held = shared.cold.readers.held_bytes.load(Ordering::Relaxed);
     let used = served.used_bytes() + beside + held + crate::memory::usage::counted(shared);
     let from = shared.settings().cold.from;

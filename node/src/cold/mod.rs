@@ -2,11 +2,16 @@
 //! it; the store itself is `storage::cold`, and what an entry says of such a value is in `storage::Tier`.
 //!
 //! Invariant: without `cold-dir` there is no store, no file and no thread.
-//! Invariant: all that the folder holds is in the log, the last snapshot or a replica as well. Its loss is a restart.
+//! Invariant: all that the folder holds is in the log, the last snapshot or a replica as well. Its loss is a restart. Only
+//! `cold-base thin` makes it a part of the log ([`crate::persist::thin_base`]).
 
+pub mod checkup;
 pub mod cooler;
 pub mod doctor;
+pub mod health;
+pub mod in_use;
 mod line;
+pub mod loading;
 mod reader;
 pub mod reads;
 pub mod room;

@@ -56,6 +56,7 @@ pub struct Readers {
     pub held_bytes: AtomicU64,
     /// Clients that wait for values.
     pub waiting: AtomicU64,
+    pub copies: super::health::AwaitedCopies,
     /// Reads that commands have waited for, and how long the recent ones took.
     pub ended: AtomicU64,
     times: Times,
@@ -156,6 +157,9 @@ impl Readers {
             tracing::warn!("{unreadable}");
         }
         self.is_failing.store(has_failed, Ordering::Relaxed);
+        if has_failed {
+            self.copies.hold(tier, wanted, &mut takers);
+        }
         let mut values = fetched.unwrap_or_default().into_iter();
         for taker in takers {
             taker.take(Box::new(Arrived { wanted: wanted.clone(), value: values.next() }));

@@ -27,6 +27,9 @@ pub struct ColdState {
     /// Values that were read from flash for a million commands, in about the last minute.
     pub reads_ppm: AtomicU64,
     pub readers: Readers,
+    pub health: super::health::Health,
+    /// Bytes of a keyspace that a full sync fills beside the one in use.
+    pub beside_bytes: AtomicU64,
 }
 
 /// How the tier gets on.
@@ -61,7 +64,11 @@ impl ColdState {
         const SILENCE_MAX: Duration = Duration::from_secs(10);
         let condition = Condition::ALL[self.condition.load(Ordering::Relaxed) as usize];
         let is_silent = now.since(Mono(self.said.load(Ordering::Relaxed))) > SILENCE_MAX;
-        if is_silent && condition != Condition::Off { Condition::Failing } else { condition }
+        if (is_silent || self.health.is_folder_lost()) && condition != Condition::Off {
+            Condition::Failing
+        } else {
+            condition
+        }
     }
     pub fn set(&self, condition: Condition, now: Mono) {
         self.said.store(now.0, Ordering::Relaxed);

@@ -276,6 +276,7 @@ fn cold<E: Env>(i: &mut Info<'_, E>) {
     i.line("cold_keys", tier.keys());
     i.line("cold_bytes", usage.live);
     i.line("cold_disk_bytes", usage.disk);
+    i.line("cold_base_bytes", crate::persist::thin_base::kept(i.shared).map_or(0, |kept| kept.all));
     i.line("cold_disk_limit", state.limit(i.shared.settings().cold.size).unwrap_or(0));
     i.line("cold_line_seconds", tier.line());
     i.line("cold_hits", reads);

@@ -25,6 +25,7 @@ pub mod script;
 mod search;
 pub mod sentinel;
 pub mod server;
+mod side_link;
 pub mod slowlog;
 
 use crate::env::Env;

@@ -118,7 +118,10 @@ const REPLCONF: Command = Command {
     ..BASE
 };
 fn replconf<E: Env>(cx: &mut HostCx<E>) -> Outcome {
-    // `shoal-node` alone has several values.
+    // These two alone have several values.
+    if cx.args.len() > 3 && cx.is_word(1, "shoal-side") {
+        return super::side_link::answer(cx);
+    }
     if cx.args.len() == 5 && cx.is_word(1, "shoal-node") {
         return replconf_node(cx);
     }
@@ -156,6 +159,10 @@ fn replconf<E: Env>(cx: &mut HostCx<E>) -> Outcome {
             }
             // Those that we do not know are no reason to refuse.
             "capa" => {}
+            "shoal-token" => {
+                let token = ReplId::from_hex(value).ok_or(Error::Syntax)?;
+                shared.replication.greet(id, |g| g.token = Some(token));
+            }
             "version" => {
                 let version = PeerVersion::parse(&cx.text(i + 1))
                     .ok_or_else(|| Error::err(&format!("Unrecognized version format: {}", cx.text(i + 1))))?;

@@ -737,6 +737,13 @@ pub static DIRECTIVES: &[Directive] = &[
         "Shared secret that authenticates packets of the bus; empty: none.",
     ),
     d(
+        "cold-base",
+        Enum(&["whole", "thin"]),
+        "whole",
+        Any,
+        "thin: the base of the append-only file names the values in cold-dir instead of holding them, and needs that folder.",
+    ),
+    d(
         "cold-dir",
         Text,
         "",

@@ -33,6 +33,8 @@ pub struct ColdSettings {
     /// Values of these types and keys stay.
     pub kinds_kept: Vec<Kind>,
     pub patterns_kept: Vec<Vec<u8>>,
+    /// `cold-base thin`.
+    pub is_base_thin: bool,
 }
 
 impl ColdSettings {
@@ -48,6 +50,7 @@ impl ColdSettings {
             size: num("cold-size"),
             value_min: num("cold-value-min") as usize,
             may_use_io_uring: config.get("cold-io-uring") == "yes",
+            is_base_thin: config.get("cold-base") == "thin",
             kinds_kept: words().filter_map(kind_of).collect(),
             patterns_kept: words().filter(|word| kind_of(word).is_none()).map(to_bytes).collect(),
         }

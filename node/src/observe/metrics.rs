@@ -69,6 +69,7 @@ const FIELDS: &[(&str, &str, Kind)] = &[
     ("cold_keys", "shoal_cold_keys", G),
     ("cold_bytes", "shoal_cold_bytes", G),
     ("cold_disk_bytes", "shoal_cold_disk_bytes", G),
+    ("cold_base_bytes", "shoal_cold_base_bytes", G),
     ("cold_disk_limit", "shoal_cold_disk_limit_bytes", G),
     ("cold_line_seconds", "shoal_cold_line_seconds", G),
     ("cold_hits", "shoal_cold_hits_total", C),

@@ -121,8 +121,11 @@ impl LogFiles {
 
     /// Puts the base that stands, synced, at [`LogFiles::temporary_base`] in the place of the old one and of the
     /// increments before `first_kept`, and deletes those.
-    pub fn install_base(&mut self, disk: &dyn Disk, first_kept: u64) -> io::Result<()> {
-        let name = self.manifest.next_base_name(&self.prefix, true);
+    pub fn install_base(&mut self, disk: &dyn Disk, first_kept: u64, is_thin: bool) -> io::Result<()> {
+        let name = match is_thin {
+            true => self.manifest.next_thin_base_name(&self.prefix),
+            false => self.manifest.next_base_name(&self.prefix, true),
+        };
         disk.rename(&self.temporary_base(), &self.path(&name))?;
         disk.sync_dir(&self.dir)?;
         let mut next = self.clone();

@@ -5,9 +5,9 @@
 use super::aof_files::{Found, LogFiles};
 use super::aof_tail;
 use super::aof_writer::{self, Begin, LogEnd, LogHandle, Order};
-use super::file_claim::Claim;
 use super::rdb_save::{FileSink, save_exclusive};
-use super::snapshot::{SnapshotDone, SnapshotRequest, SnapshotStart, snapshot};
+use super::snapshot::{SnapshotDone, SnapshotRequest, SnapshotStart, snapshot_naming};
+use super::thin_base::{Draft, NewBase};
 use crate::env::Env;
 use crate::shared::Shared;
 use replication::feed::Keep;
@@ -15,6 +15,7 @@ use std::cell::RefCell;
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
+use storage::Disk;
 
 /// The log of a node, if it runs.
 pub type LogPlace = Rc<RefCell<Option<Rc<LogHandle>>>>;
@@ -31,21 +32,16 @@ pub async fn rewrite<E: Env>(
 ) -> io::Result<SnapshotDone> {
     let mut files = find(shared).await?;
     let Some(log) = log else {
-        let (done, claim) = write_base(shared, &files, |_| begin()).await?;
+        let (done, base) = write_base(shared, &files, |_| begin()).await?;
         let disk = shared.env.disk();
-        let work = move || {
-            let installed = files.install_base(&*disk, u64::MAX);
-            drop(claim);
-            installed
-        };
-        shared.env.blocking(work).await?;
+        shared.env.blocking(move || base.install(&mut files, &*disk, u64::MAX)).await?;
         return Ok(done);
     };
     // So that little is left to sync at the snapshot's instant, when replies wait for the next increment.
     let at = shared.feed.end().0;
     log.ask(|done| Order::Sync { at, done }).await?;
     let (switched, answer) = tokio::sync::oneshot::channel();
-    let (done, claim) = write_base(shared, &files, |start| {
+    let (done, base) = write_base(shared, &files, |start| {
         let (at, stream_db) = (start.offset.0, start.stream_db);
         shared.persist.tail.end_at(at);
         log.order(Order::Switch { at, stream_db, done: switched });
@@ -53,7 +49,7 @@ pub async fn rewrite<E: Env>(
     })
     .await?;
     answer.await.unwrap_or_else(|_| Err(io::Error::other("the log has ended")))?;
-    log.ask(|done| Order::InstallBase { claim, done }).await?;
+    log.ask(|done| Order::InstallBase { base, done }).await?;
     Ok(done)
 }
 
@@ -74,7 +70,7 @@ pub async fn begin<E: Env>(
     .await;
     let Some(log) = place.borrow().clone() else { return done.map(|(done, _)| done) };
     let result = match done {
-        Ok((done, claim)) => log.ask(|done| Order::InstallBase { claim, done }).await.map(|()| done),
+        Ok((done, base)) => log.ask(|done| Order::InstallBase { base, done }).await.map(|()| done),
         Err(error) => Err(error),
     };
     if result.is_err() {
@@ -100,7 +96,7 @@ pub async fn resume<E: Env>(
             let closed = shared.engine.keyspace.gate().close();
             save_exclusive(shared, &request(), &claim, claim.path(), &closed, &turn)?;
             drop(closed);
-            files.install_base(&*disk, u64::MAX)?;
+            files.install_base(&*disk, u64::MAX, false)?;
             files
         }
     };
@@ -125,15 +121,20 @@ async fn find<E: Env>(shared: &Arc<Shared<E>>) -> io::Result<LogFiles> {
     shared.env.blocking(work).await
 }
 
-/// Writes a snapshot to where a base stands before it is one. `begin` is called at its instant. The claim is to that file.
+/// Writes a snapshot to where a base stands before it is one. `begin` is called at its instant.
 async fn write_base<E: Env>(
     shared: &Arc<Shared<E>>,
     files: &LogFiles,
     begin: impl FnOnce(&SnapshotStart),
-) -> io::Result<(SnapshotDone, Claim)> {
+) -> io::Result<(SnapshotDone, NewBase)> {
     let claim = shared.persist.claims.claim(&files.temporary_base()).await;
     let mut sink = FileSink::claimed(&shared.env, claim, begin);
-    let done = snapshot(shared, &request(), &mut sink).await.map_err(|error| error.0);
-    let (done, claim) = sink.conclude(&shared.persist.claims, done, |_| Ok(())).await;
-    Ok((done?, claim))
+    let mut draft = Draft::begin(shared);
+    let done =
+        snapshot_naming(shared, &request(), &mut sink, draft.as_mut().map(|draft| &mut draft.named)).await;
+    let named = draft.as_ref().map(|draft| draft.named.clone()).unwrap_or_default();
+    let keyspace = shared.engine.keyspace.clone();
+    let keep = move |_: &dyn Disk| draft.map_or(Ok(()), |draft| draft.keep(&keyspace));
+    let (done, claim) = sink.conclude(&shared.persist.claims, done.map_err(|error| error.0), keep).await;
+    Ok((done?, NewBase { claim, named, keyspace: shared.engine.keyspace.clone() }))
 }

@@ -9,7 +9,7 @@
 
 use super::aof_files::LogFiles;
 use super::aof_tail::{LogTail, Trouble};
-use super::file_claim::Claim;
+use super::thin_base::NewBase;
 use crate::config::Fsync;
 use crate::env::Env;
 use crate::shared::{Shared, throttle};
@@ -41,7 +41,7 @@ pub enum Order {
     /// A new increment begins; `stream_db`: the database that is selected there in a relayed stream.
     Switch { at: u64, stream_db: Option<u16>, done: oneshot::Sender<io::Result<()>> },
     /// The temporary base, to which `claim` is, is complete: it holds everything before the present increment.
-    InstallBase { claim: Claim, done: oneshot::Sender<io::Result<()>> },
+    InstallBase { base: NewBase, done: oneshot::Sender<io::Result<()>> },
     /// Everything up to `at` is written and synced before the answer.
     Sync { at: u64, done: oneshot::Sender<io::Result<()>> },
     /// As `Sync`; then the log ends.
@@ -454,8 +454,8 @@ impl<E: Env> Log<E> {
                     let result = self.switch(stream_db).await;
                     let _ = done.send(result);
                 }
-                Order::InstallBase { claim, done } => {
-                    let result = self.install(claim).await;
+                Order::InstallBase { base, done } => {
+                    let result = self.install(base).await;
                     let _ = done.send(result);
                 }
             }
@@ -504,16 +504,15 @@ impl<E: Env> Log<E> {
         Ok(file)
     }
 
-    async fn install(&mut self, claim: Claim) -> io::Result<()> {
+    async fn install(&mut self, base: NewBase) -> io::Result<()> {
         // The increment must be whole before the set says that it is.
         self.sync().await?;
         self.shared.persist.tail.set_direct(self.may_workers_write());
         let (disk, mut files) = (self.shared.env.disk(), self.files.clone());
         let work = move || -> io::Result<_> {
             let current = files.manifest.increments.last().expect("a log that runs has an increment").seq;
-            files.install_base(&*disk, current)?;
+            base.install(&mut files, &*disk, current)?;
             let total = files.total_bytes(&*disk);
-            drop(claim);
             Ok((files, total))
         };
         let (files, total) = self.blocking(work).await?;

@@ -12,36 +12,54 @@ use proto::Slot;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
-use storage::{Disk, MemDisk};
+use storage::cold::Log;
+use storage::{Disk, MemDisk, Tier};
 
 /// A node whose persistence runs, and what stands for its only client.
-struct Life {
-    shared: Arc<Shared<Real>>,
+pub(super) struct Life {
+    pub shared: Arc<Shared<Real>>,
     applier: Applier<Real>,
 }
 
 impl Life {
     async fn begin(disk: &MemDisk, fsync: &str) -> Life {
+        Life::with(disk, None, &[("appendfsync", fsync)]).await.unwrap()
+    }
+
+    /// `flash`: the disk of its cold tier. `Err`: why it does not start.
+    pub async fn with(
+        disk: &MemDisk,
+        flash: Option<&MemDisk>,
+        directives: &[(&str, &str)],
+    ) -> Result<Life, String> {
         let mut config = Config::default();
         config.clear("save");
-        for (name, value) in [("appendonly", "yes"), ("appendfsync", fsync)] {
+        for (name, value) in [&[("appendonly", "yes")], directives].concat() {
             config.set(name, &[value.into()], true).unwrap();
         }
         let settings = NodeSettings::from(&config);
         let (shared, inbox, ..) = crate::node::build(Real::new(Arc::new(disk.clone())), config, settings, 1);
+        if let Some(flash) = flash {
+            let store = Log::open(Arc::new(flash.clone())).map_err(|error| error.to_string())?;
+            shared.engine.keyspace.set_tier(Arc::new(Tier::new(Arc::new(store), 0)));
+        }
         shared.state.is_loading.store(true, Ordering::Relaxed);
-        let persist = Persist::start(shared.clone(), inbox).await.unwrap().expect("nobody ends it");
+        let persist = Persist::start(shared.clone(), inbox).await?.expect("nobody ends it");
+        shared.persist.lacking.get().cloned().map_or(Ok(()), Err)?;
         shared.state.is_loading.store(false, Ordering::Relaxed);
         tokio::task::spawn_local(persist.run());
-        Life { applier: Applier::new(shared.clone()), shared }
+        Ok(Life { applier: Applier::new(shared.clone()), shared })
+    }
+
+    fn write(&mut self, number: usize) -> u64 {
+        self.command(&format!("SET key:{number} value"))
     }
 
     /// Does a command and hands it to the feed, as a worker does. Returns where it ends.
-    fn write(&mut self, number: usize) -> u64 {
+    pub fn command(&mut self, line: &str) -> u64 {
         let (shared, mut end) = (self.shared.clone(), 0);
-        let line = format!("SET key:{number} value");
         self.applier
-            .push(&stream(&[&line]), &mut |unit| {
+            .push(&stream(&[line]), &mut |unit| {
                 end = shared.feed.append(unit.slot, &[(unit.db, unit.raw)][..]).0;
             })
             .unwrap();
@@ -53,7 +71,7 @@ impl Life {
         keyspace.lock_wait(Slot::of_key(&key)).db(0).get(&key, keyspace.hash(&key)).is_some()
     }
 
-    fn rewrite(&self) {
+    pub fn rewrite(&self) {
         let pending_reply = PendingReply::new(self.shared.inboxes[0].clone(), 0, false);
         self.shared.persist.request(PersistRequest::RewriteLog(pending_reply));
     }
@@ -63,7 +81,7 @@ impl Life {
     }
 }
 
-async fn wait_for(what: &str, mut is_so: impl FnMut() -> bool) {
+pub(super) async fn wait_for(what: &str, mut is_so: impl FnMut() -> bool) {
     let started = Instant::now();
     while !is_so() {
         assert!(started.elapsed() < Duration::from_secs(20), "waited in vain for {what}");

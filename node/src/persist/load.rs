@@ -4,7 +4,8 @@
 
 use super::aof_files::{Found, LogFiles};
 use super::replay::{Applier, ApplyError};
-use crate::cold::cooler::Cooler;
+use super::thin_base;
+use crate::cold::loading::RoomMaker;
 use crate::env::Env;
 use crate::shared::Shared;
 use arrayvec::ArrayVec;
@@ -15,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::aof::{AofError, AofOptions, Part, load_parts};
-use storage::rdb::{Decoder, Event, LoadOptions, Packed, RdbError, Record, StrRecord};
+use storage::rdb::{Decoder, Event, LoadOptions, Packed, RdbError, Record, StrRecord, ThinRecord, ThinValue};
 use storage::{Content, GateReader, KeyAhead, Keyspace};
 
 /// Bytes read from a file at a time.
@@ -47,6 +48,8 @@ pub enum LoadError {
     Duplicate(Vec<u8>),
     /// A function library does not load.
     Library(String),
+    /// `cold-dir` lacks values that a thin base names.
+    Thin(String),
     /// The node ends.
     Ended,
 }
@@ -60,6 +63,7 @@ impl fmt::Display for LoadError {
             LoadError::Database(db) => {
                 write!(f, "the file has keys in database {db}: raise 'databases'")
             }
+            LoadError::Thin(what) => write!(f, "its base is thin and needs cold-dir, but {what}"),
             LoadError::Ended => write!(f, "the node ends"),
             LoadError::Library(error) => write!(f, "a function library does not load: {error}"),
             LoadError::Duplicate(key) => {
@@ -172,8 +176,8 @@ struct KeyLoader<E: Env> {
     /// `None`: the global lock is held exclusively by the caller, or no other thread sees what is loaded.
     gate: Option<GateReader>,
     pub(super) into: Into,
-    /// Lets values go to the disk while more is loaded than memory holds.
-    cooler: Option<Cooler>,
+    /// `None`: there is no cold tier.
+    room: Option<RoomMaker<E>>,
 }
 
 /// Where events go, and what they have brought.
@@ -182,6 +186,8 @@ struct Into {
     rule: LoadRule,
     now_ms: i64,
     loaded: Loaded,
+    /// The head of the file names the store of this node.
+    is_of_own_store: bool,
     /// Keys whose places in memory are asked for together, before the first of them is put there.
     ready: Vec<(Ready, KeyAhead)>,
     /// Short strings of `ready` with their keys, one behind the other.
@@ -192,6 +198,13 @@ struct Into {
 enum Ready {
     Packed(StrRecord),
     Alone(Box<Record>),
+    Thin(Box<ThinRecord>),
+}
+
+/// Where the value of a key is.
+enum Source<'a> {
+    File(Content<'a>),
+    Flash(ThinValue),
 }
 
 /// Keys that are put in together: what a worker looks up at a time.
@@ -208,7 +221,7 @@ impl<E: Env> KeyLoader<E> {
         shared.engine.keyspace.set_clock(fresh_clock(&shared));
         let gate = (!rule.is_exclusive).then(|| shared.engine.keyspace.gate().register());
         KeyLoader {
-            cooler: shared.engine.keyspace.tier().map(|_| Cooler::default()),
+            room: RoomMaker::new(&shared),
             shared,
             gate,
             into: Into {
@@ -216,6 +229,7 @@ impl<E: Env> KeyLoader<E> {
                 rule,
                 now_ms,
                 loaded: Loaded::default(),
+                is_of_own_store: false,
                 ready: Vec::new(),
                 bytes: Vec::new(),
             },
@@ -248,8 +262,8 @@ impl<E: Env> KeyLoader<E> {
         Ok(())
     }
     fn make_room(&mut self) {
-        if let Some(cooler) = &mut self.cooler {
-            cooler.make_room(&self.shared, self.into.keyspace(&self.shared));
+        if let Some(room) = &mut self.room {
+            room.make(self.into.keyspace(&self.shared));
         }
     }
 }
@@ -267,6 +281,10 @@ impl Into {
                 let ahead = self.keyspace(shared).key_ahead(&record.key);
                 (Ready::Alone(record), ahead)
             }
+            Packed::Event(Event::Thin(record)) => {
+                let ahead = self.keyspace(shared).key_ahead(&record.key);
+                (Ready::Thin(record), ahead)
+            }
             Packed::Event(other) => return Some(other),
         };
         self.ready.push((ready, ahead));
@@ -283,6 +301,10 @@ impl Into {
                 Some(beside) => beside.indexes.push(value),
                 None => load_index(shared, &value),
             },
+            Event::Aux(name, value) if name == thin_base::IDENTITY_AUX => {
+                self.is_of_own_store =
+                    thin_base::identity(shared).is_some_and(|own| own.to_string().as_bytes() == value);
+            }
             Event::Aux(name, value) => take_aux(&mut self.loaded, &name, &value),
             Event::EmptyKey(key) => {
                 tracing::info!("rdbLoadObject skipping empty key: {}", String::from_utf8_lossy(&key));
@@ -296,7 +318,7 @@ impl Into {
                 None => load_library(shared, self.rule, &text)?,
             },
             Event::ModuleAux(name) => tracing::warn!("Data of the module '{name}' were left out"),
-            Event::Key(_) | Event::Header { .. } | Event::Sizes { .. } | Event::End => {}
+            Event::Key(_) | Event::Thin(_) | Event::Header { .. } | Event::Sizes { .. } | Event::End => {}
         }
         Ok(())
     }
@@ -307,6 +329,7 @@ impl Into {
         let first_db = ready.first().map(|(ready, _)| match ready {
             Ready::Packed(record) => record.db,
             Ready::Alone(record) => record.db,
+            Ready::Thin(record) => record.db,
         });
         if let Some(db) = first_db.and_then(|db| u16::try_from(db).ok())
             && db < self.keyspace(shared).databases()
@@ -323,12 +346,22 @@ impl Into {
                     at += record.key_len + record.value_len;
                     let StrRecord { db, expire_ms, idle_s, frequency, .. } = record;
                     let about = About { db, expire_ms, idle_s, frequency };
-                    self.insert(shared, key, ahead, Content::Str(&rest[..record.value_len]), about, is_lfu)?;
+                    let source = Source::File(Content::Str(&rest[..record.value_len]));
+                    self.insert(shared, key, ahead, source, about, is_lfu)?;
                 }
                 Ready::Alone(record) => {
-                    let Record { db, key, value, expire_ms, idle_s, frequency } = *record;
-                    let about = About { db, expire_ms, idle_s, frequency };
-                    self.insert(shared, &key, ahead, Content::Owned(value), about, is_lfu)?;
+                    let (about, source) = (About::of(&record), Source::File(Content::Owned(record.value)));
+                    self.insert(shared, &record.key, ahead, source, about, is_lfu)?;
+                }
+                Ready::Thin(record) => {
+                    self.insert(
+                        shared,
+                        &record.key,
+                        ahead,
+                        Source::Flash(record.value),
+                        About::of(&record),
+                        is_lfu,
+                    )?;
                 }
             }
             if is_delayed {
@@ -345,14 +378,14 @@ impl Into {
         shared: &Shared<E>,
         key: &[u8],
         KeyAhead { slot, hash }: KeyAhead,
-        content: Content<'_>,
+        source: Source<'_>,
         about: About,
         is_lfu: bool,
     ) -> Result<(), LoadError> {
         let keyspace = self.beside.as_ref().map_or(&*shared.engine.keyspace, |beside| &beside.keyspace);
         let db = u16::try_from(about.db).ok().filter(|db| *db < keyspace.databases());
         let db = db.ok_or(LoadError::Database(about.db))?;
-        let Into { rule, now_ms, loaded, .. } = self;
+        let Into { rule, now_ms, loaded, is_of_own_store, .. } = self;
         // Who shares the file's history hears of what expires by DEL, and may have heard meanwhile that it lives on.
         let is_shared = loaded.replid.is_some() && loaded.offset.is_some();
         if rule.skips_expired && !is_shared && about.expire_ms.is_some_and(|at| at < *now_ms) {
@@ -361,9 +394,18 @@ impl Into {
         }
         let mut guard = keyspace.lock_wait(slot);
         let mut home = guard.db_mut(db);
-        let Some(entry) = home.load(key, hash, content, about.expire_ms, rule.may_replace) else {
-            return Err(LoadError::Duplicate(key.to_vec()));
+        let lacking = |what: &str| LoadError::Thin(what.into());
+        let entry = match source {
+            Source::File(content) => home.load(key, hash, content, about.expire_ms, rule.may_replace),
+            Source::Flash(_) if keyspace.tier().is_none() => return Err(lacking("none is set")),
+            Source::Flash(_) if !*is_of_own_store => {
+                return Err(lacking("the file thin-base there is missing or belongs to another base"));
+            }
+            Source::Flash(value) => home
+                .load_thin(key, hash, value, about.expire_ms)
+                .map_err(|error| lacking(&error.to_string()))?,
         };
+        let entry = entry.ok_or_else(|| LoadError::Duplicate(key.to_vec()))?;
         loaded.keys += 1;
         match (about.idle_s, about.frequency) {
             (Some(idle_s), _) if !is_lfu => {
@@ -385,6 +427,13 @@ struct About {
     expire_ms: Option<i64>,
     idle_s: Option<u64>,
     frequency: Option<u8>,
+}
+
+impl About {
+    fn of<V>(record: &Record<V>) -> About {
+        let Record { db, expire_ms, idle_s, frequency, .. } = *record;
+        About { db, expire_ms, idle_s, frequency }
+    }
 }
 
 /// `key-load-delay`, for tests of what happens meanwhile.
@@ -469,13 +518,20 @@ pub fn load<E: Env>(shared: &Arc<Shared<E>>) -> Result<Option<Found>, String> {
     if shared.settings().appendonly {
         let files = LogFiles::find(&*shared.env.disk(), &shared.settings()).map_err(|e| fatal(&e.into()))?;
         if let Found::Set(files) = &files {
-            let loaded = load_log(shared, files).map_err(|e| fatal(&e))?;
+            let loaded = match load_log(shared, files) {
+                Err(error @ (LoadError::Thin(_) | LoadError::Apply(ApplyError::Unreadable))) => {
+                    do_without_log(shared, &error);
+                    return Ok(None);
+                }
+                loaded => loaded.map_err(|e| fatal(&e))?,
+            };
             recover_offset(shared, files, loaded.offset);
             tracing::info!("DB loaded from append only file: {:.3} seconds", seconds());
         }
         found = Some(files);
     }
     if !matches!(found, Some(Found::Set(_))) {
+        thin_base::check_unclaimed(shared)?;
         let rule = LoadRule { skips_expired: true, may_replace: false, is_exclusive: false };
         if let Some(loaded) = load_rdb(shared, rule).map_err(|e| fatal(&e))? {
             note(shared, &loaded);
@@ -490,6 +546,18 @@ pub fn load<E: Env>(shared: &Arc<Shared<E>>) -> Result<Option<Found>, String> {
         }
     }
     Ok(found)
+}
+
+/// Drops what was loaded of a log for which `cold-dir` lacks values. The node is then as after a full sync that was cut off.
+fn do_without_log<E: Env>(shared: &Shared<E>, error: &LoadError) {
+    let text = format!("The append only file cannot be loaded: {error}");
+    tracing::warn!("{text}");
+    let closed = shared.close_gate();
+    clear(shared);
+    drop(closed);
+    shared.state.is_partial.store(true, Ordering::Release);
+    let advice = "Put the folder back. If another node or a backup has the data, remove the append only file and empty cold-dir.";
+    _ = shared.persist.lacking.set(format!("{text}. {advice}"));
 }
 
 /// Shows in INFO what was loaded.
@@ -540,7 +608,10 @@ fn load_log<E: Env>(shared: &Arc<Shared<E>>, files: &LogFiles) -> Result<Loaded,
             return Err(LoadError::Ended);
         }
         match part {
-            Part::Rdb(mut rdb) => keys.take_all(|bytes| Ok(rdb.next_packed(bytes)?))?,
+            Part::Rdb(mut rdb) => {
+                rdb.allow_thin();
+                keys.take_all(|bytes| Ok(rdb.next_packed(bytes)?))?;
+            }
             Part::Units(units) => {
                 units.iter().for_each(|_| delay(shared));
                 applier.apply_units(units)?;

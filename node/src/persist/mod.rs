@@ -21,6 +21,9 @@ pub mod state;
 mod task;
 #[cfg(test)]
 pub(crate) mod tests;
+pub mod thin_base;
+#[cfg(test)]
+mod thin_base_tests;
 mod values_ahead;
 
 pub use aof_tail::LogTail;

@@ -15,6 +15,7 @@ mod side_threads;
 use crate::env::Env;
 use crate::shared::Shared;
 use engine::{Local, Session};
+use host::Failures;
 use plan::Plan;
 use proto::Slot;
 use proto::resp::{Limits, Partial, Reply, Request, Span, parse_request};
@@ -40,6 +41,8 @@ pub enum ApplyError {
     Command(String),
     /// A unit above [`UNIT_BYTES_MAX`].
     TooLong,
+    /// A command needs a value that cannot be read from `cold-dir`. Without the command that value would be stale.
+    Unreadable,
     /// The link that the stream came from has ended.
     Ended,
 }
@@ -50,6 +53,7 @@ impl fmt::Display for ApplyError {
             ApplyError::Protocol(what) => write!(f, "protocol error: {what}"),
             ApplyError::Unknown(what) | ApplyError::Command(what) => write!(f, "{what}"),
             ApplyError::TooLong => write!(f, "a transaction above {UNIT_BYTES_MAX} bytes"),
+            ApplyError::Unreadable => write!(f, "a command needs a value that cannot be read from cold-dir"),
             ApplyError::Ended => write!(f, "the link to the primary has ended"),
         }
     }
@@ -83,7 +87,7 @@ pub struct Applier<E: Env> {
     partial: Option<Box<Partial>>,
     /// Commands since an open MULTI.
     open: Option<Vec<Vec<Span>>>,
-    errors: u64,
+    errors: Failures,
     /// The link whose stream this is. Nothing is carried out once that has ended.
     link: Option<u64>,
     side_threads: SideThreads,
@@ -100,7 +104,7 @@ impl<E: Env> Applier<E> {
             at: 0,
             partial: None,
             open: None,
-            errors: 0,
+            errors: Failures::default(),
             link: None,
             side_threads: SideThreads::new(),
             shared,
@@ -125,7 +129,7 @@ impl<E: Env> Applier<E> {
     }
     /// Commands that were answered with an error: this node and the one that carried them out first differ.
     pub fn errors(&self) -> u64 {
-        self.errors
+        self.errors.count
     }
     /// Bytes that came and belong to no whole unit yet.
     pub fn pending_bytes(&self) -> usize {
@@ -188,7 +192,7 @@ impl<E: Env> Applier<E> {
             match pushed {
                 // A stream goes on behind commands of a later release, as in Redis.
                 Err(ApplyError::Unknown(why)) => {
-                    report_unknown(&mut self.errors, &why);
+                    report_unknown(&mut self.errors.count, &why);
                     plan.push_passed(std::iter::empty(), raw);
                 }
                 pushed => pushed?,

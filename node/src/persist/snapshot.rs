@@ -9,7 +9,7 @@
 //! wait before they take locks.
 
 use crate::env::Env;
-use crate::persist::load;
+use crate::persist::{load, thin_base};
 use crate::shared::{Shared, throttle};
 use bytes::Bytes;
 use engine::script::library::LibrarySet;
@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::{fmt, io};
+use storage::cold::Named;
 use storage::rdb::{Access, Format, RdbWriter};
 use storage::{Block, ColdPart, GateClosed, Snapshot, SnapshotOptions, SnapshotPart, Unreadable};
 
@@ -122,6 +123,16 @@ pub async fn snapshot<E: Env>(
     request: &SnapshotRequest,
     sink: &mut impl SnapshotSink,
 ) -> Result<SnapshotDone, SnapshotError> {
+    snapshot_naming(shared, request, sink, None).await
+}
+
+/// As [`snapshot`]. With `named` it is a thin base: values on flash are not read, and their places are noted there.
+pub(super) async fn snapshot_naming<E: Env>(
+    shared: &Arc<Shared<E>>,
+    request: &SnapshotRequest,
+    sink: &mut impl SnapshotSink,
+    mut named: Option<&mut Named>,
+) -> Result<SnapshotDone, SnapshotError> {
     let _turn = shared.persist.snapshots.lock().await;
     let (active, start) = {
         let closed = closed_gate(shared).await;
@@ -135,7 +146,10 @@ pub async fn snapshot<E: Env>(
     loop {
         let keys = file.keys;
         let is_last = file.fill(&active);
-        if file.lacks_values(is_last) {
+        if let Some(named) = &mut named {
+            let blocks = std::mem::take(&mut file.cold).into_iter().map(|part| part.name(named));
+            file.add_all(blocks.collect::<Result<_, _>>()?);
+        } else if file.lacks_values(is_last) {
             let parts = std::mem::take(&mut file.cold);
             let read = async { Ok(read_cold(shared, parts).await) };
             file.add_all(active.watch(read).await.map_err(SnapshotError)??);
@@ -235,7 +249,8 @@ fn begin<E: Env>(
 ) -> (Active<E>, SnapshotStart) {
     let settings = shared.settings();
     let format = format(shared, request);
-    let access = access_of(&settings.engine, shared.env.now().wall.0);
+    let access =
+        access_of(&settings.engine, shared.engine.keyspace.tier().is_some(), shared.env.now().wall.0);
     let options = SnapshotOptions { format, slots: request.slots.clone(), access };
     let snapshot = shared
         .engine
@@ -282,18 +297,25 @@ pub fn snapshot_empty<E: Env>(shared: &Shared<E>, _closed: &GateClosed<'_>) -> (
     (file.out, start)
 }
 
-/// What an entry's clock means, as the file says it.
-fn access_of(settings: &engine::Settings, now_ms: i64) -> Arc<dyn Fn(u32) -> Access + Send + Sync> {
-    let lfu = settings.lfu;
-    match settings.maxmemory_policy {
-        EvictionPolicy::AllKeysLru | EvictionPolicy::VolatileLru => {
-            Arc::new(move |clock| Access::IdleSeconds(engine::keys::lru::idle_s(clock, now_ms) as u64))
-        }
-        policy if policy.is_lfu() => {
-            Arc::new(move |clock| Access::Frequency(lfu.decayed(clock, now_ms) as u8))
-        }
-        _ => Arc::new(|_| Access::None),
+/// What an entry's clock means, as the file says it. With a cold tier it counts under any policy: who loads the file keeps in
+/// memory what was in use.
+fn access_of(
+    settings: &engine::Settings,
+    has_tier: bool,
+    now_ms: i64,
+) -> Arc<dyn Fn(u32) -> Access + Send + Sync> {
+    let policy = settings.maxmemory_policy;
+    let lfu = policy.is_lfu().then_some(settings.lfu);
+    if !has_tier
+        && lfu.is_none()
+        && !matches!(policy, EvictionPolicy::AllKeysLru | EvictionPolicy::VolatileLru)
+    {
+        return Arc::new(|_| Access::None);
     }
+    Arc::new(move |clock| match engine::keys::lru::use_at(lfu, clock, now_ms) {
+        (_, Some(frequency)) => Access::Frequency(frequency),
+        (idle_s, None) => Access::IdleSeconds(idle_s.into()),
+    })
 }
 
 /// A snapshot in progress. Whatever becomes of it, it ends.
@@ -381,6 +403,11 @@ impl File {
             aux.push((b"repl-offset", text(start.offset.0)));
         }
         aux.push((b"aof-base", text(request.is_log_base as u64)));
+        if request.is_log_base
+            && let Some(identity) = thin_base::identity(shared)
+        {
+            aux.push((thin_base::IDENTITY_AUX, text(identity)));
+        }
         // A field of this kind is passed over by who does not know it: Redis loads the file without its module for searches.
         let indexes = indexes.iter().filter(|_| request.slots.is_none());
         aux.extend(indexes.map(|definition| (load::INDEX_AUX, definition.clone())));

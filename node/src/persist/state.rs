@@ -5,7 +5,7 @@ use super::file_claim::Claims;
 use crate::client::inbox::PendingReply;
 use proto::Mono;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use storage::{Keyspace, Snapshot};
 use tokio::sync::{Notify, mpsc, oneshot};
 
@@ -134,6 +134,8 @@ pub struct PersistHandle<S> {
     pub tail: LogTail,
     /// The longest time that a sync of the append-only file has taken since somebody last looked, in us.
     pub longest_sync_us: AtomicU64,
+    /// Why nothing was loaded at the start: `cold-dir` lacks values of the append-only file. Only a replica may go on.
+    pub lacking: OnceLock<String>,
     /// Held by the snapshot in progress.
     pub(super) snapshots: tokio::sync::Mutex<()>,
     active: Mutex<Option<Arc<Snapshot>>>,
@@ -162,6 +164,7 @@ impl<S> PersistHandle<S> {
                 claims: Claims::default(),
                 tail: LogTail::default(),
                 longest_sync_us: AtomicU64::new(0),
+                lacking: OnceLock::new(),
                 snapshots: Default::default(),
                 active: Mutex::default(),
             },

@@ -10,6 +10,7 @@ use super::job::{GIVEN_UP, Job, Start};
 use super::load::{LoadRule, clear, load, load_rdb, note, reload_log};
 use super::rdb_save::{TEMPORARY, save, save_rdb_exclusive};
 use super::snapshot::SnapshotDone;
+use super::thin_base;
 use crate::shared::Shared;
 
 use super::state::{HowToEnd, NO_SAVE, PersistInbox, PersistRequest, ReloadSource};
@@ -58,6 +59,7 @@ pub struct Persist<E: Env> {
     is_rewrite_scheduled: bool,
     save_failed_at: Option<Mono>,
     rewrite_failed_at: Option<Mono>,
+    rewritten_for_tier_at: Option<Mono>,
     /// The log does not run although it is configured: its data are being replaced.
     is_log_held: bool,
     log_failed_at: Option<Mono>,
@@ -75,6 +77,8 @@ impl<E: Env> Persist<E> {
         let Some(found) = load_beside(&shared, &mut inbox, &mut early).await? else { return Ok(None) };
         shared.persist.status().last_save_s = shared.env.now().wall.0 / 1000;
         let (tell, told) = mpsc::unbounded_channel();
+        // The log that could not be loaded stands until a primary has sent its data.
+        let is_log_held = shared.persist.lacking.get().is_some();
         let persist = Persist {
             shared,
             inbox,
@@ -88,7 +92,8 @@ impl<E: Env> Persist<E> {
             is_rewrite_scheduled: false,
             save_failed_at: None,
             rewrite_failed_at: None,
-            is_log_held: false,
+            rewritten_for_tier_at: None,
+            is_log_held,
             log_failed_at: None,
             relief_told: String::new(),
         };
@@ -426,13 +431,20 @@ impl<E: Env> Persist<E> {
         let (percentage, least) = (settings.aof_rewrite_percentage, settings.aof_rewrite_min_bytes);
         drop(settings);
         let is_possible = self.log.borrow().as_ref().is_some_and(|log| log.is_complete.get());
-        if percentage == 0 || !is_possible || !self.is_past(self.rewrite_failed_at, RETRY) {
+        if !is_possible || !self.is_past(self.rewrite_failed_at, RETRY) {
             return;
+        }
+        if self.is_past(self.rewritten_for_tier_at, RETRY)
+            && let Some(reason) = thin_base::reason_to_rewrite(&self.shared)
+        {
+            tracing::info!("Starting automatic rewriting of AOF: {reason}");
+            self.rewritten_for_tier_at = Some(self.now());
+            return self.start_rewrite();
         }
         let status = self.shared.persist.status().clone();
         let base = status.log_base_bytes.max(1);
         let growth = (status.log_bytes as u128 * 100 / base as u128).saturating_sub(100);
-        if status.log_bytes > least && growth >= percentage as u128 {
+        if percentage > 0 && status.log_bytes > least && growth >= percentage as u128 {
             tracing::info!("Starting automatic rewriting of AOF on {growth}% growth");
             self.start_rewrite();
         }

@@ -4,8 +4,9 @@
 use super::Applier;
 use crate::cold::reads::HeldValues;
 use crate::env::Env;
-use engine::Args;
 use engine::keys::cold_ahead;
+use engine::keys::guests::Guests;
+use engine::{Args, Engine};
 use proto::resp::{Limits, Request, Span, parse_request};
 use smallvec::SmallVec;
 
@@ -22,30 +23,41 @@ impl<E: Env> Applier<E> {
             return held;
         }
         let input = [begun, bytes].concat();
-        self.note_all(&input);
+        note_all(&self.shared.engine, &mut self.local.effects.guests, self.session.db, &input);
         self.shared.cold.readers.fetch_wanted(&mut self.local.effects.guests, &mut held).await;
         held
-    }
-
-    fn note_all(&mut self, input: &[u8]) {
-        let (engine, mut db, mut at) = (&self.shared.engine, self.session.db, 0);
-        let (limits, mut spans) = (Limits::authenticated(usize::MAX), Vec::<Span>::new());
-        while let Ok(Request::Command { end }) = parse_request(input, at, &limits, &mut spans, &mut None) {
-            let args: SmallVec<[&[u8]; 8]> = spans.drain(..).map(|span| span.of(input)).collect();
-            let args: Args = &args;
-            at = end;
-            match engine.table.resolve_replayed(args) {
-                Ok(spec) if spec.full_name == "select" => {
-                    db = super::replay::selected(args, engine.keyspace.databases()).unwrap_or(db);
-                }
-                Ok(spec) => cold_ahead::note_for(engine, &mut self.local.effects.guests, db, spec, args),
-                Err(_) => {}
-            }
-        }
     }
 
     /// The commands have run for which these values were read.
     pub fn let_go(&mut self, held: HeldValues) {
         self.shared.cold.readers.release(&mut self.local.effects.guests, held);
+    }
+}
+
+/// Whether the commands of a unit need a value that could not be read.
+#[cold]
+pub(super) fn needs_lost_value(engine: &Engine, db: u16, unit: &[u8]) -> bool {
+    let mut guests = Guests::default();
+    note_all(engine, &mut guests, db, unit);
+    engine
+        .keyspace
+        .tier()
+        .is_some_and(|tier| guests.take_wanted().iter().any(|value| tier.is_lost(value.place())))
+}
+
+fn note_all(engine: &Engine, guests: &mut Guests, mut db: u16, input: &[u8]) {
+    let mut at = 0;
+    let (limits, mut spans) = (Limits::authenticated(usize::MAX), Vec::<Span>::new());
+    while let Ok(Request::Command { end }) = parse_request(input, at, &limits, &mut spans, &mut None) {
+        let args: SmallVec<[&[u8]; 8]> = spans.drain(..).map(|span| span.of(input)).collect();
+        let args: Args = &args;
+        at = end;
+        match engine.table.resolve_replayed(args) {
+            Ok(spec) if spec.full_name == "select" => {
+                db = super::replay::selected(args, engine.keyspace.databases()).unwrap_or(db);
+            }
+            Ok(spec) => cold_ahead::note_for(engine, guests, db, spec, args),
+            Err(_) => {}
+        }
     }
 }

@@ -5,11 +5,11 @@
 
 use super::arrivals::Watched;
 use super::peer_version::PeerVersion;
-use super::state::{LinkStage, Target};
+use super::state::{LinkStage, Target, new_replid};
 use super::stream_queue::{Order, Told};
 use super::stream_thread::StreamThread;
 use super::wire::{LinkEnd, Wire};
-use super::{failover, load};
+use super::{failover, load, side_link};
 use crate::config::Durability;
 use crate::config::bytes::to_bytes;
 use crate::env::Env;
@@ -110,20 +110,13 @@ fn set_stage<E: Env>(shared: &Shared<E>, stage: LinkStage) {
 
 /// One link from its begin to its end.
 async fn follow_once<E: Env>(shared: &Arc<Shared<E>>, number: u64, target: &Target) -> Result<(), LinkEnd> {
-    let timeout = Duration::from_secs(shared.settings().repl_timeout_s);
     set_stage(shared, LinkStage::Connecting);
     tracing::info!("Connecting to MASTER {}:{}", target.host, target.port);
-    let own = shared.config().get("bind-source-addr").to_string();
-    let is_tls = shared.settings().is_replication_tls;
-    let connect = crate::shared::connect::connect(shared, &own, &target.host, target.port, is_tls);
-    let stream = match tokio::time::timeout(timeout, connect).await {
-        Err(_) => return Err(LinkEnd::TimedOut),
-        Ok(result) => result.map_err(LinkEnd::Io)?,
-    };
+    let mut wire = connect(shared, target).await?;
     tracing::info!("MASTER <-> REPLICA sync started");
-    let mut wire = Wire::new(stream, timeout);
     set_stage(shared, LinkStage::Handshake);
     introduce(shared, target, &mut wire).await?;
+    let token = announce_side_link(shared, &mut wire).await?;
     sync(shared, target, &mut wire).await?;
     let db = shared.state.stream_db.load(Ordering::Relaxed) as u16;
     shared.replication.stream.add(Order::Begin { link: number, db });
@@ -135,7 +128,48 @@ async fn follow_once<E: Env>(shared: &Arc<Shared<E>>, number: u64, target: &Targ
     }
     shared.replication.acknowledged.notify_one();
     shared.env.step_forward();
-    stream_from(shared, &mut wire).await
+    tokio::select! {
+        biased;
+        end = stream_from(shared, &mut wire) => end,
+        never = side_link::run(shared, target, token) => match never {},
+    }
+}
+
+pub(super) async fn connect<E: Env>(shared: &Shared<E>, target: &Target) -> Result<Wire<E::Stream>, LinkEnd> {
+    let timeout = Duration::from_secs(shared.settings().repl_timeout_s);
+    let own = shared.config().get("bind-source-addr").to_string();
+    let is_tls = shared.settings().is_replication_tls;
+    let connect = crate::shared::connect::connect(shared, &own, &target.host, target.port, is_tls);
+    let stream = match tokio::time::timeout(timeout, connect).await {
+        Err(_) => return Err(LinkEnd::TimedOut),
+        Ok(result) => result.map_err(LinkEnd::Io)?,
+    };
+    Ok(Wire::new(stream, timeout))
+}
+
+pub(super) async fn log_in<E: Env>(shared: &Shared<E>, wire: &mut Wire<E::Stream>) -> Result<(), LinkEnd> {
+    let settings = shared.settings.load_full();
+    if !settings.masterauth.is_empty() {
+        let password = to_bytes(&settings.masterauth);
+        match to_bytes(&settings.masteruser).as_slice() {
+            b"" => wire.command(&[b"AUTH", &password]).await?,
+            user => wire.command(&[b"AUTH", user, &password]).await?,
+        }
+        let answer = wire.line().await?;
+        if answer.starts_with('-') {
+            return Err(LinkEnd::Refused(format!("Unable to AUTH to MASTER: {answer}")));
+        }
+    }
+    Ok(())
+}
+
+/// Announces a second connection if this node has a cold tier. Returns its token if the primary knows of such connections.
+async fn announce_side_link<E: Env>(
+    shared: &Shared<E>,
+    wire: &mut Wire<E::Stream>,
+) -> Result<Option<ReplId>, LinkEnd> {
+    let Some(token) = shared.engine.keyspace.tier().map(|_| new_replid(&shared.env)) else { return Ok(None) };
+    Ok(replconf(wire, &[b"REPLCONF", b"shoal-token", token.to_string().as_bytes()]).await?.then_some(token))
 }
 
 async fn introduce<E: Env>(
@@ -151,17 +185,7 @@ async fn introduce<E: Env>(
     if !TOLERATED.iter().any(|t| answer.starts_with(t)) {
         return Err(LinkEnd::Refused(answer));
     }
-    if !settings.masterauth.is_empty() {
-        let password = to_bytes(&settings.masterauth);
-        match to_bytes(&settings.masteruser).as_slice() {
-            b"" => wire.command(&[b"AUTH", &password]).await?,
-            user => wire.command(&[b"AUTH", user, &password]).await?,
-        }
-        let answer = wire.line().await?;
-        if answer.starts_with('-') {
-            return Err(LinkEnd::Refused(format!("Unable to AUTH to MASTER: {answer}")));
-        }
-    }
+    log_in(shared, wire).await?;
     let own_port = match settings.is_replication_tls && settings.tls_port != 0 {
         true => settings.tls_port,
         false => settings.port,
@@ -191,8 +215,8 @@ async fn introduce<E: Env>(
     Ok(())
 }
 
-/// What a primary does not understand of this it can do without.
-async fn replconf<S>(wire: &mut Wire<S>, args: &[&[u8]]) -> Result<(), LinkEnd>
+/// What a primary does not understand of this it can do without. Returns whether it does.
+async fn replconf<S>(wire: &mut Wire<S>, args: &[&[u8]]) -> Result<bool, LinkEnd>
 where
     S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin,
 {
@@ -204,7 +228,7 @@ where
             String::from_utf8_lossy(args[1])
         );
     }
-    Ok(())
+    Ok(!answer.starts_with('-'))
 }
 
 /// Asks for the stream; on return it follows in `wire`, and the data here is that of the feed's end.
@@ -213,12 +237,18 @@ async fn sync<E: Env>(
     target: &Target,
     wire: &mut Wire<E::Stream>,
 ) -> Result<(), LinkEnd> {
-    let (has_history, replid) = {
+    let (has_history, is_stuck, replid) = {
         let state = shared.replication.state();
         let is_given_up = target.node.is_some() && state.may_discard == Some(target.generation);
-        (state.has_history && !is_given_up, state.history.replid())
+        (state.has_history && !is_given_up, state.is_stuck, state.history.replid())
     };
     let end = shared.feed.end();
+    if is_stuck && has_history && target.node.is_some() && end > Offset(0) {
+        // D10, as below.
+        refuse(shared, target);
+        return Err(LinkEnd::Io(std::io::Error::other("this copy lacks a value, and is given up first")));
+    }
+    let has_history = has_history && !is_stuck;
     let is_hand_over = failover::is_in_progress(shared);
     let (replid, place) = match has_history {
         true => (replid.to_string(), (end.0 + 1).to_string()),

@@ -13,6 +13,7 @@
 use super::temporary_file::TemporaryFile;
 use super::transfer::{EndMark, Length, MARK_BYTES, Progress, store};
 use super::wire::{LinkEnd, Wire};
+use crate::cold::loading::wait_for_room;
 use crate::config::DisklessLoad;
 use crate::env::Env;
 use crate::persist::{self, Beside, LoadError, LoadRule, RdbLoader};
@@ -132,6 +133,7 @@ async fn load_file<E: Env>(
         push(&mut loader, &piece, at == len)?;
         progress.loaded.store(at, Ordering::Relaxed);
         said.say(wire).await?;
+        wait_for_room(shared, || false).await;
         tokio::task::yield_now().await;
     }
     Ok(loader)
@@ -207,7 +209,6 @@ impl<'a, E: Env> Loading<'a, E> {
         begin_history(self.shared, history);
         // A replica that asked while we loaded got nothing, but may hold a place in the bytes before.
         self.shared.replication.next_turn();
-        self.shared.state.is_partial.store(false, Ordering::Release);
         self.is_done = true;
         Ok(loader.loaded().keys)
     }
@@ -327,6 +328,8 @@ fn begin_history<E: Env>(shared: &Shared<E>, (replid, offset): (ReplId, Offset))
     state.has_history = true;
     state.is_history_loaded = false;
     state.may_discard = None;
+    state.is_stuck = false;
+    shared.state.is_partial.store(false, Ordering::Release);
     shared.feed.restart(offset);
     shared.restart_release(offset.0);
     // Redis: save points count it.
@@ -379,6 +382,7 @@ async fn load<E: Env>(
             break;
         }
         progress.say(wire).await?;
+        wait_for_room(shared, || false).await;
         // Others on this thread have had to wait for that.
         tokio::task::yield_now().await;
     }

@@ -15,6 +15,7 @@ pub mod outlets;
 pub mod peer_version;
 mod primary;
 mod role;
+mod side_link;
 pub mod state;
 mod stream_queue;
 mod stream_thread;

@@ -379,6 +379,13 @@ impl<E: Env> Link<'_, E> {
 
     async fn full_sync(&self) -> Result<Reader, End> {
         tracing::info!("Full resync requested by replica {}", self.name);
+        let has_cold_values = self.shared.engine.keyspace.tier().is_some_and(|tier| tier.keys() > 0);
+        if has_cold_values && self.request.is_psync && self.greeting.token.is_none() {
+            tracing::warn!(
+                "Replica {} announces no cold-dir: it may need memory for all data, those on flash here included",
+                self.name
+            );
+        }
         let (mut payload, reader, replid) = self.begin().await?;
         self.shared.replication.state().info.full_syncs += 1;
         self.position.set(Some(reader.position().0));

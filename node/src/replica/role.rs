@@ -92,6 +92,7 @@ pub fn lead_closed<E: Env>(shared: &Shared<E>) {
     state.has_history = true;
     state.is_history_loaded = false;
     state.is_following = false;
+    state.is_stuck = false;
     state.target = None;
     shared.replication.end_link(&mut state);
     state.link = LinkState { stage: LinkStage::Connect, ..LinkState::default() };

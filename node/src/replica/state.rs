@@ -60,6 +60,8 @@ pub struct State {
     pub(super) is_refused: Option<u64>,
     /// The generation that has begun so that the copy may be thrown away; nothing was acknowledged in it.
     pub(super) may_discard: Option<u64>,
+    /// The next command of the stream needs a value that cannot be read: only a full sync gets past it.
+    pub(super) is_stuck: bool,
     pub(super) target: Option<Target>,
     pub(super) failover: Option<Failover>,
     pub(super) is_following: bool,
@@ -89,6 +91,10 @@ pub struct Greeting {
     pub node: Option<(NodeId, u64)>,
     /// In a cluster: the term that it follows.
     pub tenure: Option<Epoch>,
+    /// It has a cold tier, and opens a second connection with this secret.
+    pub token: Option<ReplId>,
+    /// Of such a second connection: how far it has asked for keys in use.
+    pub walk: storage::Walk,
 }
 
 #[derive(Clone, Debug)]
@@ -149,6 +155,7 @@ impl ReplicationState {
             may_discard: None,
             replicas: BTreeMap::new(),
             greetings: BTreeMap::new(),
+            is_stuck: false,
             target: None,
             failover: None,
             is_following: false,
@@ -207,6 +214,11 @@ impl ReplicationState {
     /// Changes what a client says of itself as a replica.
     pub fn greet(&self, client: u64, change: impl FnOnce(&mut Greeting)) {
         change(self.state().greetings.entry(client).or_default());
+    }
+
+    /// Whether a replica has announced a second connection with such a token.
+    pub fn has_side_link(&self, is_meant: impl Fn(ReplId) -> bool) -> bool {
+        self.state().replicas.values().filter_map(|replica| replica.greeting.token).any(is_meant)
     }
 
     /// Says in which term this node leads; 0: in none.

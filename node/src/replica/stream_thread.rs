@@ -6,6 +6,7 @@
 //! Invariant: a link begins where the stream before it has ended: it waits for this thread first.
 
 use super::stream_queue::{Order, StreamQueue, Told};
+use crate::cold::loading::wait_for_room;
 use crate::config::Durability;
 use crate::env::{Env, ThreadMain};
 use crate::persist::{Applied, Applier, ApplyError};
@@ -77,6 +78,7 @@ async fn carry_out<E: Env>(shared: &Arc<Shared<E>>, applier: &mut Option<Applier
     let queue = &shared.replication.stream;
     let mut told = Told::default();
     for piece in bytes.chunks(APPLY_BYTES) {
+        wait_for_room(shared, || queue.is_end_awaited()).await;
         if hold(shared).await {
             *applier = None;
         }
@@ -88,6 +90,7 @@ async fn carry_out<E: Env>(shared: &Arc<Shared<E>>, applier: &mut Option<Applier
                 Ok(()) => {}
                 Err(ApplyError::Ended) => *applier = None,
                 Err(error) => {
+                    shared.replication.state().is_stuck |= error == ApplyError::Unreadable;
                     told.error = Some(error.to_string());
                     *applier = None;
                 }

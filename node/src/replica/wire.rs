@@ -1,5 +1,6 @@
 //! Lines and bytes from a primary, each with a deadline.
 
+use proto::resp::{Value, decode};
 use std::fmt;
 use std::io;
 use std::time::Duration;
@@ -42,6 +43,8 @@ pub struct Wire<S> {
 
 /// Longest line of a handshake.
 const LINE_BYTES_MAX: usize = 16 * 1024;
+/// Room for a key of the greatest length.
+const REPLY_BYTES_MAX: usize = 1 << 30;
 const READ_BYTES: usize = 64 * 1024;
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
@@ -85,6 +88,23 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
     pub fn give_back(&mut self, bytes: &[u8]) {
         assert!(self.buf.is_empty(), "bytes are given back in order");
         self.buf.extend_from_slice(bytes);
+    }
+
+    /// The next reply, unless it is an error.
+    pub async fn reply(&mut self) -> Result<Value, LinkEnd> {
+        loop {
+            match decode(&self.buf).map_err(|error| LinkEnd::Protocol(error.0.into()))? {
+                Some((Value::Error(text), _)) => return Err(LinkEnd::Refused(text)),
+                Some((value, len)) => {
+                    self.buf.drain(..len);
+                    return Ok(value);
+                }
+                None if self.buf.len() > REPLY_BYTES_MAX => {
+                    return Err(LinkEnd::Protocol("a reply without end".into()));
+                }
+                None => _ = self.fill().await?,
+            }
+        }
     }
 
     /// The next line that is not empty: a primary sends empty ones while it prepares.

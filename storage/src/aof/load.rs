@@ -45,6 +45,10 @@ pub struct RdbPart<'a> {
 }
 
 impl RdbPart<'_> {
+    /// As [`Decoder::allow_thin`].
+    pub fn allow_thin(&mut self) {
+        self.decoder.allow_thin();
+    }
     /// As [`Decoder::next_packed`].
     pub fn next_packed(&mut self, bytes: &mut Vec<u8>) -> Result<Option<Packed>, AofError> {
         if self.is_last {

@@ -109,6 +109,11 @@ impl Manifest {
         format!("{prefix}.{}.base.{}", self.base_seq + 1, if is_rdb { "rdb" } else { "aof" })
     }
 
+    /// As [`Manifest::next_base_name`] for a thin base, which nobody should take for an RDB file.
+    pub fn next_thin_base_name(&self, prefix: &str) -> String {
+        format!("{prefix}.{}.base.thin", self.base_seq + 1)
+    }
+
     /// Puts a rewritten base in force: it holds all that the old base and the increments before `first_kept` (a
     /// sequence number) held; those become history.
     pub fn set_base(&mut self, name: String, first_kept: u64) {

@@ -1,7 +1,7 @@
 //! The cold tier's store: it takes values, and gives them back by their place.
 //!
-//! An entry of the keyspace names the place of its value, so a store has no index of its own. Nor does it keep anything over a
-//! restart: what it has is in the log, the last snapshot or a replica as well.
+//! An entry of the keyspace names the place of its value, so a store has no index of its own. What it has is in the log, the
+//! last snapshot or a replica as well. Over a restart it keeps only what a thin base names ([`Keeper`]).
 //!
 //! Invariant: a place gives back what was written there, or an error, until it is released, and for as long as a [`Hold`] lasts
 //! that began before.
@@ -10,12 +10,14 @@
 mod contract;
 mod folder;
 mod hold;
+mod keeper;
 mod ledger;
 mod log;
 mod record;
 mod sled;
 
 pub use hold::Hold;
+pub use keeper::{Keeper, Kept, Named};
 pub use log::Log;
 pub use record::{Place, Record};
 pub use sled::Sled;
@@ -45,6 +47,14 @@ pub trait ColdStore: Send + Sync {
     /// little more. Returns how many these were.
     fn reclaim(&self, bytes: u64, from: Waste, owner: &mut dyn Owner) -> io::Result<u64>;
     fn usage(&self) -> Usage;
+    /// Looks whether its files are still in the folder: open ones can be read after they were removed. Waits for the disk.
+    fn check(&self) -> io::Result<()> {
+        Ok(())
+    }
+    /// `None`: it keeps nothing over a restart.
+    fn keeper(&self) -> Option<&dyn Keeper> {
+        None
+    }
 }
 
 /// Who knows which records are wanted.

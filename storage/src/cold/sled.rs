@@ -11,7 +11,7 @@ use super::{ColdStore, Hold, Owner, Place, ReadError, Record, Usage, Waste};
 use crate::disk::Disk;
 use std::collections::VecDeque;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -25,6 +25,7 @@ pub struct Sled {
     db: sled::Db,
     /// Keeps other processes out of the folder.
     _lock: Box<dyn Send + Sync>,
+    folder: PathBuf,
     next: AtomicU64,
     ledger: Ledger,
     holds: Holds,
@@ -37,12 +38,15 @@ impl Sled {
     /// An empty store in this folder, which belongs to the tier alone: what it left there earlier is removed. Errors as those of
     /// [`super::Log::open`].
     pub fn open(disk: &dyn Disk, folder: &Path) -> io::Result<Sled> {
-        let lock = claim(disk)?;
+        let (lock, None) = claim(disk)? else {
+            return Err(io::Error::other("it holds the values of a thin base, which needs cold-store log"));
+        };
         Sled::remove(folder)?;
         let db = sled::Config::new().path(folder.join(FOLDER)).cache_capacity(CACHE_BYTES).open()?;
         Ok(Sled {
             db,
             _lock: lock,
+            folder: folder.join(FOLDER),
             next: AtomicU64::new(0),
             ledger: Ledger::default(),
             holds: Holds::default(),
@@ -110,6 +114,10 @@ impl ColdStore for Sled {
 
     fn reclaim(&self, _bytes: u64, _from: Waste, _owner: &mut dyn Owner) -> io::Result<u64> {
         self.apply(sled::Batch::default()).map(|()| 0)
+    }
+
+    fn check(&self) -> io::Result<()> {
+        std::fs::metadata(&self.folder).map(drop)
     }
 
     fn usage(&self) -> Usage {

@@ -66,7 +66,7 @@ impl Keyspace {
 
 /// Goes through all keys, slot by slot, so that what belongs to a slot stands together on the disk. What a script holds for long is
 /// passed over.
-#[derive(Clone, Copy, Default, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Walk {
     slot: u16,
     db: u16,

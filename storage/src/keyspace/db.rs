@@ -12,8 +12,10 @@ use super::segment::Seg;
 use super::table::Env;
 use super::tier::{Fetched, Tier};
 use crate::cold::Place;
+use crate::rdb::ThinValue;
 use crate::value::{Collection, Kind, Value, ValueMut, ValueRef};
 use proto::{SharedBytes, Slot};
+use std::io;
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -317,12 +319,39 @@ impl<'a> DbMut<'a> {
         }
     }
 
+    /// As [`DbMut::load`], of a key whose value the store has kept. `Err`: it does not have it.
+    pub fn load_thin(
+        &mut self,
+        key: &[u8],
+        hash: u64,
+        value: ThinValue,
+        expire: Option<i64>,
+    ) -> io::Result<Option<Entry<'_>>> {
+        if self.root().find(hash, key).is_some() {
+            return Ok(None);
+        }
+        let tier = self.keyspace.tier().ok_or(io::ErrorKind::Unsupported)?;
+        tier.store().keeper().ok_or(io::ErrorKind::Unsupported)?.adopt(value.cold.place)?;
+        tier.take();
+        let create = |clock| RawEntry::create_cold(key, value.cold, expire, clock, value.is_raw);
+        Ok(Some(Entry::new(self.add_entry(hash, expire, create))))
+    }
+
     fn add(&mut self, key: &[u8], hash: u64, content: Content<'_>, expire: Option<i64>) -> RawEntry {
+        self.add_entry(hash, expire, |clock| RawEntry::create(key, content, expire, clock))
+    }
+    #[inline(always)] // SET of a new key pays for no call
+    fn add_entry(
+        &mut self,
+        hash: u64,
+        expire: Option<i64>,
+        create: impl FnOnce(u32) -> RawEntry,
+    ) -> RawEntry {
         if let Some(seg) = self.root().locate(hash) {
             self.before_write(seg);
         }
         let mut env = self.env();
-        let entry = RawEntry::create(key, content, expire, self.keyspace.clock.load(Ordering::Relaxed));
+        let entry = create(self.keyspace.clock.load(Ordering::Relaxed));
         let root = self.root_mut();
         root.insert(hash, entry, &mut env);
         let first = root.count == 1;

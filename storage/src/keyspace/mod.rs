@@ -15,6 +15,7 @@ pub(crate) mod lock;
 #[cfg(test)]
 pub(crate) mod model_test;
 pub(crate) mod prefetch;
+pub(crate) mod repair;
 pub(crate) mod reservation;
 pub(crate) mod segment;
 pub(crate) mod slot;
@@ -258,6 +259,7 @@ impl Keyspace {
 
     /// Exchanges two databases. The closed gate proves that no command is in progress.
     pub fn swap_dbs(&self, a: u16, b: u16, _closed: &GateClosed<'_>) {
+        self.tier().into_iter().for_each(|tier| tier.losses.note_swap());
         let (x, y) = (self.place(a), self.place(b));
         self.places[a as usize].store(y, Ordering::Release);
         self.places[b as usize].store(x, Ordering::Release);

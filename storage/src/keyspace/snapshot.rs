@@ -27,8 +27,8 @@ use super::gate::GateClosed;
 use super::large_value::{LargeValue, Underway};
 use super::segment::Seg;
 use super::tier::{ColdValue, Tier, Unreadable};
-use crate::cold::Hold;
-use crate::rdb::{Access, Format, Pieces, PlainRecords, shared_record};
+use crate::cold::{Hold, Named, ReadError};
+use crate::rdb::{Access, Format, Pieces, PlainRecords, ThinValue, shared_record};
 use proto::{Slot, SlotRange};
 use smallvec::SmallVec;
 use std::collections::VecDeque;
@@ -132,10 +132,23 @@ impl ColdPart {
     pub fn bytes(&self) -> usize {
         self.records.iter().map(|record| record.value.place.bytes().unwrap_or(COLD_BYTES)).sum()
     }
+    /// Records that name the places of the values, for a thin base. `Err`: one of them is known to be lost.
+    pub fn name(self, named: &mut Named) -> Result<Block, Unreadable> {
+        let (tier, mut records) = (&self.tier.0, Vec::new());
+        let has_losses = tier.has_losses();
+        for ColdRecord { key, value, is_raw, expire_ms, access } in &self.records {
+            if has_losses && tier.is_lost(value.place) {
+                return Err(Unreadable { key: key.clone(), error: ReadError::Damaged });
+            }
+            named.add(value.place);
+            ThinValue { cold: *value, is_raw: *is_raw }.write(&mut records, key, *expire_ms, *access);
+        }
+        Ok(Block { slot: self.slot, db: self.db, records, keys: self.records.len() as u32 })
+    }
     /// Reads the values. Waits for the disk. `Err`: one of them cannot be read, so that the snapshot is not whole.
     pub fn read(self) -> Result<Block, Unreadable> {
         let mut records = PlainRecords::default();
-        for ColdRecord { key, value, expire_ms, access } in &self.records {
+        for ColdRecord { key, value, expire_ms, access, .. } in &self.records {
             let value = self.tier.0.read(key, *value)?;
             records.write(&self.format, key, value.as_ref(), *expire_ms, *access);
         }
@@ -148,6 +161,7 @@ impl ColdPart {
 struct ColdRecord {
     key: Box<[u8]>,
     value: ColdValue,
+    is_raw: bool,
     expire_ms: Option<i64>,
     access: Access,
 }
@@ -573,7 +587,13 @@ impl Snapshot {
         for entry in (0..seg.len()).map(|i| seg.entry(i)) {
             if let Some(value) = entry.cold() {
                 let (key, expire_ms) = (entry.key().into(), entry.expire_ms());
-                cold.push(ColdRecord { key, value, expire_ms, access: access(entry) });
+                cold.push(ColdRecord {
+                    key,
+                    value,
+                    is_raw: entry.is_raw(),
+                    expire_ms,
+                    access: access(entry),
+                });
                 continue;
             }
             let begun = match shared_record(format, &Entry::new(entry), || access(entry)) {

@@ -5,6 +5,7 @@
 
 use super::Keyspace;
 use super::entry::{Content, Entry, RawEntry};
+use super::repair::Losses;
 use crate::cold::{ColdStore, Hold, Place, ReadError};
 use crate::rdb::{self, Format};
 use crate::value::{Kind, Value, ValueRef};
@@ -26,6 +27,7 @@ pub struct Tier {
     /// Values that came back since they were used again.
     promoted: AtomicU64,
     line: AtomicU32,
+    pub(super) losses: Losses,
 }
 
 /// A value could not be read from the store. The entry of its key is as it was.
@@ -50,7 +52,17 @@ impl Tier {
     /// `hash_seed`: as that of the thresholds with which values are made.
     pub fn new(store: Arc<dyn ColdStore>, hash_seed: u64) -> Tier {
         let [keys, reads, blocking_reads, errors, promoted] = [const { AtomicU64::new(0) }; 5];
-        Tier { store, hash_seed, keys, reads, blocking_reads, errors, promoted, line: AtomicU32::new(0) }
+        Tier {
+            store,
+            hash_seed,
+            keys,
+            reads,
+            blocking_reads,
+            errors,
+            promoted,
+            line: AtomicU32::new(0),
+            losses: Losses::default(),
+        }
     }
     pub fn store(&self) -> &dyn ColdStore {
         &*self.store
@@ -119,28 +131,39 @@ impl Tier {
         self.decode(key, cold, self.read_bytes(key, cold.place, &mut buffer)?)
     }
     /// Reads what [`Tier::write_value`] has written. Waits for the disk.
-    fn read_bytes<'b>(
+    pub(super) fn read_bytes<'b>(
         &self,
         key: &[u8],
         place: Place,
         buffer: &'b mut Vec<u8>,
     ) -> Result<&'b [u8], Unreadable> {
-        let record = self.store.read(place, buffer).map_err(|error| self.failed(key, error))?;
-        self.value_in(record, key)
+        let record = self.store.read(place, buffer).map_err(|error| self.failed(key, place, error))?;
+        self.value_in(record, key, place)
     }
-    fn value_in<'b>(&self, record: cold::Record<'b>, key: &[u8]) -> Result<&'b [u8], Unreadable> {
+    fn value_in<'b>(
+        &self,
+        record: cold::Record<'b>,
+        key: &[u8],
+        place: Place,
+    ) -> Result<&'b [u8], Unreadable> {
         match record.key == key && record.slot == Slot::of_key(key) {
             true => Ok(record.value),
-            false => Err(self.failed(key, ReadError::Damaged)),
+            false => Err(self.failed(key, place, ReadError::Damaged)),
         }
     }
     fn decode(&self, key: &[u8], cold: ColdValue, bytes: &[u8]) -> Result<Value, Unreadable> {
-        rdb::read_value(bytes, &cold.thresholds(self.hash_seed))
-            .map_err(|_| self.failed(key, ReadError::Damaged))
+        let is_as_said = |value: &Value| {
+            value.kind() == cold.kind() && value.as_ref().elements() == u64::from(cold.elements)
+        };
+        let value = rdb::read_value(bytes, &cold.thresholds(self.hash_seed)).ok().filter(is_as_said);
+        value.ok_or_else(|| self.failed(key, cold.place, ReadError::Damaged))
     }
-    fn failed(&self, key: &[u8], error: ReadError) -> Unreadable {
+    fn failed(&self, key: &[u8], place: Place, error: ReadError) -> Unreadable {
         // A value that was moved or deleted while it was asked for says nothing about the disk.
-        self.errors.fetch_add(u64::from(!matches!(error, ReadError::Gone)), Ordering::Relaxed);
+        if !matches!(error, ReadError::Gone) {
+            self.losses.note(key, place);
+            self.errors.fetch_add(1, Ordering::Relaxed);
+        }
         Unreadable { key: key.into(), error }
     }
 
@@ -167,10 +190,10 @@ impl Tier {
     /// The value in bytes that the caller has read where [`ColdStore::locate`] said. `None`: they are not what was written.
     pub fn fetch_from(&self, wanted: &Wanted, bytes: &[u8]) -> Option<Fetched> {
         let record = cold::Record::read(wanted.place().number(), bytes)?;
-        self.fetched(wanted, self.value_in(record, &wanted.key).ok()?).ok()
+        self.fetched(wanted, self.value_in(record, &wanted.key, wanted.place()).ok()?).ok()
     }
 
-    fn fetched(&self, wanted: &Wanted, value: &[u8]) -> Result<Fetched, Unreadable> {
+    pub(super) fn fetched(&self, wanted: &Wanted, value: &[u8]) -> Result<Fetched, Unreadable> {
         let Wanted { key, cold, is_raw, .. } = wanted;
         let raw = RawEntry::create(key, Content::Owned(self.decode(key, *cold, value)?), None, 0);
         if *is_raw {
@@ -193,6 +216,9 @@ pub struct Wanted {
 }
 
 impl Wanted {
+    pub fn key(&self) -> &[u8] {
+        &self.key
+    }
     pub fn place(&self) -> Place {
         self.cold.place
     }
@@ -326,7 +352,7 @@ const KIND_BITS: u32 = 3;
 const LOOK_SHIFT: u32 = 7;
 const _: () = assert!(ENCODINGS.len() <= 1 << (LOOK_SHIFT - KIND_BITS));
 const _: () = assert!((Kind::Stream as u8) < 1 << KIND_BITS);
-/// By their numbers, which are in memory only.
+/// By their numbers, which thin bases store.
 const ENCODINGS: [&str; 9] =
     ["raw", "int", "embstr", "quicklist", "listpack", "intset", "hashtable", "skiplist", "stream"];
 
@@ -343,6 +369,16 @@ impl ColdValue {
     }
     pub(super) fn form(self) -> u16 {
         self.form
+    }
+    /// Kind and encoding in seven bits, for a file.
+    pub(crate) fn stored_form(self) -> u8 {
+        self.looked_at(None) as u8
+    }
+    /// From [`ColdValue::stored_form`]. `None`: no value in a store has that form.
+    pub(crate) fn from_stored(form: u8, elements: u32, place: Place) -> Option<ColdValue> {
+        let is_known =
+            form % (1 << KIND_BITS) <= Kind::Stream as u8 && usize::from(form >> KIND_BITS) < ENCODINGS.len();
+        is_known.then_some(ColdValue { form: form.into(), elements, place })
     }
     pub(super) fn kind_of(form: u16) -> Kind {
         Kind::ALL[form as usize & ((1 << KIND_BITS) - 1)]

@@ -250,3 +250,42 @@ fn what_is_written_again_is_found_at_its_new_place() {
     assert!(node.tier().store().usage().disk < disk / 2 && node.is_balanced());
     assert!((0..100).step_by(3).map(|i| node.value(&format!("key {i}"))).eq(before));
 }
+
+#[test]
+fn a_copy_replaces_a_lost_value_only_if_the_key_has_had_no_other() {
+    let node = Node::new();
+    let lose = |value: &[u8]| {
+        node.set("k", Value::str(value), Some(5000));
+        let copy = node.value("k").unwrap();
+        node.keyspace.chill_all().unwrap();
+        node.disk.set_faults(|faults| faults.failing_reads = 2);
+        assert_eq!(node.value("k"), None);
+        copy
+    };
+    let loss = || node.keyspace.losses().pop().unwrap();
+    let (old, first) = (lose(b"old"), loss());
+    let new = lose(b"new");
+    assert!(!node.keyspace.repair(&first, &old), "it was set since");
+    let second = loss();
+    (0..2).for_each(|_| node.keyspace.swap_dbs(0, 1, &node.keyspace.gate().close()));
+    assert!(!node.keyspace.repair(&second, &old), "a replica may have looked between the swaps");
+    assert!(!node.keyspace.repair(&loss(), b"\x00\x04long") && !node.keyspace.repair(&loss(), b"\xff"));
+    assert!(node.keyspace.repair(&loss(), &new));
+    assert_eq!((node.value("k"), node.head("k").3, node.tier().has_losses()), (Some(new), Some(5000), false));
+}
+
+#[test]
+fn the_collector_leaves_the_values_of_a_keyspace_beside() {
+    let node = Node::new();
+    let beside = Node { keyspace: node.keyspace.beside(), disk: node.disk.clone() };
+    for (one, value) in [(&node, b"old"), (&beside, b"new")] {
+        ["k", "gone"].iter().for_each(|key| one.set(key, Value::str(value), None));
+        one.keyspace.chill_all().unwrap();
+        one.delete("gone");
+    }
+    let new = beside.value("k");
+    node.reclaim();
+    drop(node.keyspace.adopt(beside.keyspace, &node.keyspace.gate().close()));
+    node.reclaim();
+    assert!(new.is_some() && node.value("k") == new && node.is_balanced());
+}

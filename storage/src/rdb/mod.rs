@@ -21,6 +21,7 @@ mod stream;
 mod suggestions;
 #[cfg(test)]
 mod tests;
+mod thin;
 mod unread;
 mod vectors;
 mod write;
@@ -30,8 +31,9 @@ pub use dump::{dump, dump_functions, put_footer, restore, restore_functions};
 pub(crate) use dump::{read_value, write_value};
 pub(crate) use large_record::LargeRecord;
 pub use module::{Field, fields};
-pub use read::{Decoder, Event, LoadOptions, Packed, Record, StrRecord, load};
+pub use read::{Decoder, Event, LoadOptions, Packed, Record, StrRecord, ThinRecord, load};
 pub(crate) use shared_record::{Pieces, shared_record};
+pub use thin::ThinValue;
 pub use write::{Access, Format, PlainRecords, RdbWriter, write_record};
 
 use std::fmt;
@@ -122,6 +124,8 @@ mod kind {
     pub const STREAM_5: u8 = 27;
     /// Redis 8.8. Valkey has no arrays and no such number yet.
     pub const ARRAY: u8 = 28;
+    /// Shoal's own, far from the numbers that others give to types and marks.
+    pub const THIN: u8 = 200;
 }
 
 /// Marks between records, by their number in the file.

@@ -5,7 +5,7 @@
 
 use super::crc64::crc64;
 use super::object::{Build, Input, Stop, module_name, read_value, skip_module_data};
-use super::{RdbError, VALKEY_VERSIONS, VERSION_MAX, kind, op, skip, unread};
+use super::{RdbError, ThinValue, VALKEY_VERSIONS, VERSION_MAX, kind, op, skip, unread};
 use crate::Thresholds;
 use crate::value::Value;
 use std::io::Read;
@@ -27,10 +27,10 @@ impl Default for LoadOptions {
 }
 
 /// A key with all that the file says about it.
-pub struct Record {
+pub struct Record<V = Value> {
     pub db: u32,
     pub key: Vec<u8>,
-    pub value: Value,
+    pub value: V,
     /// Milliseconds since 1970. The key may have expired since: the caller has a clock and decides.
     pub expire_ms: Option<i64>,
     /// LRU: seconds since the last access when the file was written.
@@ -38,6 +38,9 @@ pub struct Record {
     /// LFU: the logarithmic counter.
     pub frequency: Option<u8>,
 }
+
+/// A key of a thin base whose value is in `cold-dir`.
+pub type ThinRecord = Record<ThinValue>;
 
 /// A key that holds a string, whose bytes stand elsewhere: the key's, then the value's.
 #[derive(Clone, Copy, Debug)]
@@ -73,6 +76,8 @@ pub enum Event {
         expires: u64,
     },
     Key(Box<Record>),
+    /// Only after [`Decoder::allow_thin`].
+    Thin(Box<ThinRecord>),
     /// A function library's code.
     Function(Vec<u8>),
     /// A collection without elements, which some old versions wrote; it is skipped.
@@ -103,6 +108,7 @@ pub struct Decoder {
     summed: usize,
     version: u16,
     is_valkey: bool,
+    is_thin_allowed: bool,
     started: bool,
     ended: bool,
     db: u32,
@@ -130,6 +136,7 @@ impl Decoder {
             summed: 0,
             version: 0,
             is_valkey: false,
+            is_thin_allowed: false,
             started: false,
             ended: false,
             db: 0,
@@ -138,6 +145,11 @@ impl Decoder {
             frequency: None,
             templates: skip::Templates::new(),
         }
+    }
+
+    /// The caller can find the values that a thin base names. Without this such a file is an error.
+    pub fn allow_thin(&mut self) {
+        self.is_thin_allowed = true;
     }
 
     /// Hands in the next bytes of the file.
@@ -281,6 +293,7 @@ impl Decoder {
             op::EOF if self.version >= 5 => return Ok(Step::End(input.u64_le()?)),
             op::EOF => return Ok(Step::End(0)),
             kind::STRING if let Some(bytes) = bytes => return self.str_record(input, bytes),
+            kind::THIN => return Ok(self.thin_record(input)?.into()),
             number => return Ok(self.record(number, input)?.into()),
         }
         Ok(Step::Mark)
@@ -331,6 +344,18 @@ impl Decoder {
             }
             None => Event::EmptyKey(key),
         })
+    }
+
+    fn thin_record(&mut self, input: &mut Input<'_>) -> Result<Event, Stop> {
+        if !self.is_thin_allowed {
+            return Err(Stop::Unsupported(
+                "a thin base of an append-only file, whose values are in cold-dir".into(),
+            ));
+        }
+        let (key, value) = (input.string()?.into_owned(), ThinValue::read(input)?);
+        let (expire_ms, idle_s, frequency) =
+            (self.expire_ms.take(), self.idle_s.take(), self.frequency.take());
+        Ok(Event::Thin(Box::new(Record { db: self.db, key, value, expire_ms, idle_s, frequency })))
     }
 
     /// As [`Decoder::record`], of a string; a short one is appended to `bytes`.

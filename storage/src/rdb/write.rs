@@ -154,6 +154,15 @@ pub(super) fn put_head(
     expire_ms: Option<i64>,
     access: Access,
 ) -> u8 {
+    put_marks(out, expire_ms, access);
+    let kind = type_of(value, format);
+    out.push(kind);
+    put_string(out, key, format);
+    kind
+}
+
+/// What stands before the type byte.
+pub(super) fn put_marks(out: &mut Vec<u8>, expire_ms: Option<i64>, access: Access) {
     if let Some(at) = expire_ms {
         out.push(op::EXPIRE_MS);
         out.extend_from_slice(&at.to_le_bytes());
@@ -166,10 +175,6 @@ pub(super) fn put_head(
         }
         Access::Frequency(count) => out.extend_from_slice(&[op::FREQ, count]),
     }
-    let kind = type_of(value, format);
-    out.push(kind);
-    put_string(out, key, format);
-    kind
 }
 
 /// The type byte of a value.

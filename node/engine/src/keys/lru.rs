@@ -60,6 +60,18 @@ pub fn idle_s(clock: u32, now_ms: i64) -> u32 {
     ((now_ms / 1000) as u32 & CLOCK_MAX).wrapping_sub(clock) & CLOCK_MAX
 }
 
+/// Seconds for which an entry was unused at least, and its counter under an LFU policy. For who walks keys while they are used: up
+/// to a day after `now_ms` counts as then.
+pub fn use_at(lfu: Option<Lfu>, clock: u32, now_ms: i64) -> (u32, Option<u8>) {
+    const DAY_S: u32 = 24 * 3600;
+    let later_ms = now_ms + i64::from(DAY_S) * 1000;
+    let Some(lfu) = lfu else { return (idle_s(clock, later_ms).saturating_sub(DAY_S), None) };
+    match (lfu_minutes(later_ms).wrapping_sub(clock >> 8) & 0xFFFF).saturating_sub(DAY_S / 60) {
+        0 => (0, Some(clock as u8)),
+        minutes => ((minutes - 1) * 60, Some(lfu.decayed(clock, now_ms) as u8)),
+    }
+}
+
 /// How often an entry was used, with Redis's defaults.
 pub fn lfu_decayed(clock: u32, now_ms: i64) -> u32 {
     Lfu::default().decayed(clock, now_ms)
@@ -67,4 +79,18 @@ pub fn lfu_decayed(clock: u32, now_ms: i64) -> u32 {
 
 fn lfu_minutes(now_ms: i64) -> u32 {
     (now_ms / 60_000) as u32 & 0xFFFF
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_that_is_used_during_a_walk_is_not_taken_for_the_oldest() {
+        let (now_ms, lfu) = (1_800_000_000_000, Some(Lfu::default()));
+        assert_eq!(use_at(None, fresh(now_ms + 5000, false), now_ms), (0, None));
+        assert_eq!(use_at(None, fresh(now_ms - 5000, false), now_ms), (5, None));
+        assert_eq!(use_at(lfu, fresh(now_ms + 120_000, true), now_ms), (0, Some(5)));
+        assert_eq!(use_at(lfu, fresh(now_ms - 120_000, true), now_ms), (60, Some(3)));
+    }
 }

@@ -36,10 +36,21 @@ pub(super) fn batch_state<'a, E: Env>(shared: &Shared<E>, settings: &'a NodeSett
     }
 }
 
+/// Commands that were answered with an error.
+#[derive(Default)]
+pub(super) struct Failures {
+    pub count: u64,
+    /// One needed a value that cannot be read from flash. No unit counts as carried out from then on.
+    pub lacks_value: bool,
+}
+
 /// Counts a command that failed, and logs it if it is one of the first.
-pub(super) fn report(errors: &mut u64, spec: &Spec, out: &Reply) {
-    *errors += 1;
-    if *errors <= ERRORS_LOGGED_MAX {
+pub(super) fn report(errors: &mut Failures, spec: &Spec, out: &Reply) {
+    errors.count += 1;
+    let unreadable = format!("-{}", Error::Unreadable);
+    errors.lacks_value |=
+        out.as_bytes().split(|byte| *byte == b'\n').any(|line| line.starts_with(unreadable.as_bytes()));
+    if errors.count <= ERRORS_LOGGED_MAX {
         let reply = String::from_utf8_lossy(&out.as_bytes()[..out.len().min(200)]).into_owned();
         tracing::warn!(
             "'{}' failed although it succeeded where it came from: {}",

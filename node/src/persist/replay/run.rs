@@ -1,10 +1,11 @@
 //! Runs the units of a plan in order: short commands by the fast path, long ones on side threads, a few under the exclusive global lock.
 
-use super::host::{StreamHost, batch_state, report};
+use super::host::{Failures, StreamHost, batch_state, report};
 use super::plan::Plan;
 use super::side_threads::{Job, PAUSE};
 use super::{Applied, Applier, ApplyError};
 use crate::env::Env;
+use crate::persist::values_ahead::needs_lost_value;
 use crate::shared::Shared;
 use engine::stats::Stats;
 use engine::{FastPath, Outcome, execute};
@@ -29,7 +30,10 @@ impl Progress<'_> {
     }
 
     /// Tells of all units before the one that is still `running`.
-    fn tell(&mut self, running: Option<usize>) {
+    fn tell(&mut self, running: Option<usize>, errors: &Failures) {
+        if errors.lacks_value {
+            return;
+        }
         for at in self.told..running.unwrap_or(self.next()) {
             let unit = &self.plan.units[at];
             let link_command =
@@ -60,6 +64,9 @@ impl<E: Env> Applier<E> {
                 }
                 _ => {}
             }
+            if self.errors.lacks_value {
+                return Err(ApplyError::Unreadable);
+            }
         }
         Ok(())
     }
@@ -77,10 +84,18 @@ impl<E: Env> Applier<E> {
         let mut context = batch_state.exec_context(shared, stats, local, &mut host, None);
         let has_side_threads = link.is_some() && shared.env.has_side_threads();
         let (mut fast_path, mut outcome) = (None, Outcome::Done);
+        let has_losses = keyspace.tier().is_some_and(|tier| tier.has_losses());
         while let Some(unit) = plan.units.get(progress.next()) {
             let at = progress.next();
             if at.is_multiple_of(PREFETCHED) {
                 keyspace.prefetch(session.db, plan.keys(at..plan.units.len().min(at + PREFETCHED)));
+            }
+            // So that no half of a transaction runs, and nothing overtakes a long command that fails.
+            if has_losses && needs_lost_value(&shared.engine, session.db, unit.raw) {
+                side_threads.join(errors);
+                progress.tell(None, errors);
+                errors.lacks_value = true;
+                break;
             }
             if let Some(spec) = unit.spec {
                 let (args, failed) = (plan.args(unit), stats.errors.get());
@@ -116,14 +131,14 @@ impl<E: Env> Applier<E> {
                 }
             }
             progress.dbs.push(session.db);
-            progress.tell(side_threads.oldest(errors));
-            if keyspace.gate().is_closed() {
+            progress.tell(side_threads.oldest(errors), errors);
+            if keyspace.gate().is_closed() || errors.lacks_value {
                 break;
             }
         }
         fast_path.into_iter().for_each(|fast_path| fast_path.close(&mut context));
         side_threads.join(errors);
-        progress.tell(None);
+        progress.tell(None, errors);
         Ok(outcome)
     }
 
@@ -144,7 +159,7 @@ impl<E: Env> Applier<E> {
             report(&mut self.errors, spec, &self.out);
         }
         progress.dbs.push(self.session.db);
-        progress.tell(None);
+        progress.tell(None, &self.errors);
         Ok(())
     }
 }

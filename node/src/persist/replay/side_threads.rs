@@ -4,7 +4,7 @@
 //! client: the result, and all that clients can read meanwhile, is that of one command after the other.
 //! Invariant: the stream's thread holds the global lock shared while one of these threads works.
 
-use super::host::{StreamHost, batch_state, local, report};
+use super::host::{Failures, StreamHost, batch_state, local, report};
 use crate::env::Env;
 use crate::shared::Shared;
 use crossbeam::channel::{Receiver, Sender, unbounded};
@@ -48,7 +48,7 @@ impl SideThreads {
     }
 
     /// Returns when the command has its keys. `errors` counts commands that fail, here and below.
-    pub fn begin<E: Env>(&mut self, shared: &Arc<Shared<E>>, job: Job, errors: &mut u64) {
+    pub fn begin<E: Env>(&mut self, shared: &Arc<Shared<E>>, job: Job, errors: &mut Failures) {
         while self.running.len() == shared.inboxes.len() {
             self.next_event(errors);
         }
@@ -63,7 +63,7 @@ impl SideThreads {
 
     /// The first unit that has not ended.
     #[inline]
-    pub fn oldest(&mut self, errors: &mut u64) -> Option<usize> {
+    pub fn oldest(&mut self, errors: &mut Failures) -> Option<usize> {
         while !self.running.is_empty() && !self.events.1.is_empty() {
             self.next_event(errors);
         }
@@ -71,14 +71,14 @@ impl SideThreads {
     }
 
     /// Waits until all commands have ended.
-    pub fn join(&mut self, errors: &mut u64) {
+    pub fn join(&mut self, errors: &mut Failures) {
         while !self.running.is_empty() {
             self.next_event(errors);
         }
     }
 
     /// True: the last command has reserved its keys.
-    fn next_event(&mut self, errors: &mut u64) -> bool {
+    fn next_event(&mut self, errors: &mut Failures) -> bool {
         let Event::Done { unit, failure } = self.events.1.recv().expect("there is a sender here") else {
             return true;
         };

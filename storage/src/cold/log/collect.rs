@@ -72,9 +72,11 @@ impl Log {
     }
 
     fn remove_empty(&self) -> io::Result<()> {
-        let now = self.holds.now();
         for file in self.files().iter().filter(|file| file.is_empty()) {
-            if !self.holds.have_passed(file.empty_since(now)) {
+            // In this order: a snapshot has its files kept before it ends its hold.
+            if !self.holds.have_passed(file.empty_since(self.holds.now()))
+                || lock(&self.kept).has(file.number())
+            {
                 continue;
             }
             match self.disk.remove(&file.name()) {

@@ -3,10 +3,11 @@
 use super::super::hold::Moment;
 use super::super::record::{HEAD, STEP, length};
 use super::super::{Place, Record};
+use super::lock;
 use crate::disk::{Disk, DiskFile, Extent, ReadAt};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex};
 
 /// Steps within a file have 22 bits, and files have the other 24 of a place.
 const OFFSET_BITS: u32 = 22;
@@ -22,19 +23,24 @@ pub struct File {
     live: AtomicU64,
     is_closed: AtomicBool,
     /// When it was first seen without any.
-    empty_since: OnceLock<Moment>,
+    empty_since: Mutex<Option<Moment>>,
     /// What was live after its records were last gone through.
     left: AtomicU64,
     /// Its records can be found by their places alone.
     is_damaged: AtomicBool,
+    /// A sync has failed: what reads back may not be on the disk.
+    is_poisoned: AtomicBool,
 }
 
 fn name_of(number: u32) -> String {
     format!("{number:08}{ENDING}")
 }
-pub fn is_name(name: &str) -> bool {
-    name.strip_suffix(ENDING)
-        .is_some_and(|number| number.len() == 8 && number.bytes().all(|c| c.is_ascii_digit()))
+/// `None`: it is not the name of a file of the log.
+pub fn number_in_name(name: &str) -> Option<u32> {
+    name.strip_suffix(ENDING)?.parse().ok().filter(|number| name_of(*number) == name)
+}
+pub fn missing(number: u32) -> io::Error {
+    io::Error::new(io::ErrorKind::NotFound, format!("the file {} is missing or too short", name_of(number)))
 }
 
 fn place_number(file: u32, offset: u64) -> u64 {
@@ -48,6 +54,25 @@ fn offset_of(place: Place) -> u64 {
 }
 
 impl File {
+    fn open(disk: &dyn Disk, number: u32) -> io::Result<File> {
+        Ok(File {
+            number,
+            reader: disk.open_at(&name_of(number))?.into(),
+            len: AtomicU64::new(0),
+            live: AtomicU64::new(0),
+            is_closed: AtomicBool::new(false),
+            empty_since: Mutex::default(),
+            left: AtomicU64::new(u64::MAX),
+            is_damaged: AtomicBool::new(false),
+            is_poisoned: AtomicBool::new(false),
+        })
+    }
+    /// A file of an earlier process, of which `durable` bytes were synced. What follows may be torn, and is never read.
+    pub fn reopen(disk: &dyn Disk, number: u32, durable: u64) -> io::Result<File> {
+        let len = disk.len(&name_of(number))?.min(durable);
+        Ok(File { len: len.into(), is_closed: true.into(), left: 0.into(), ..File::open(disk, number)? })
+    }
+
     pub fn number(&self) -> u32 {
         self.number
     }
@@ -69,7 +94,37 @@ impl File {
     }
     /// `now`: for the first time that this is asked.
     pub fn empty_since(&self, now: Moment) -> Moment {
-        *self.empty_since.get_or_init(|| now)
+        *lock(&self.empty_since).get_or_insert(now)
+    }
+
+    /// A record that was released, or is of an earlier process, is wanted again. Returns its length, padding included.
+    pub fn adopt(&self, place: Place) -> io::Result<usize> {
+        let bytes = self.bytes_at(place, &mut Vec::new(), false)?.next_multiple_of(STEP as u64);
+        if bytes == 0 || offset_of(place) + bytes > self.len() {
+            return Err(missing(self.number));
+        }
+        // What is not adopted yet is no waste: the collector comes when something was released.
+        self.left.store(self.live.fetch_add(bytes, Ordering::AcqRel) + bytes, Ordering::Relaxed);
+        *lock(&self.empty_since) = None;
+        Ok(bytes as usize)
+    }
+    /// Looks whether all of it is in the folder.
+    pub fn check(&self, disk: &dyn Disk) -> io::Result<()> {
+        let len = self.len();
+        if disk.len(&self.name()).is_ok_and(|there| there >= len) {
+            Ok(())
+        } else {
+            Err(missing(self.number))
+        }
+    }
+    /// Makes it durable. After one failure that never succeeds.
+    pub fn sync(&self, disk: &dyn Disk) -> io::Result<()> {
+        if self.is_poisoned.load(Ordering::Relaxed) {
+            return Err(io::Error::other(format!("an earlier sync of {} has failed", self.name())));
+        }
+        disk.open_append(&self.name())?
+            .sync()
+            .inspect_err(|_| self.is_poisoned.store(true, Ordering::Relaxed))
     }
 
     /// Percent of it that is released, if going through its records may give that back.
@@ -77,7 +132,7 @@ impl File {
         let (live, len) = (self.live(), self.len());
         let is_worth_it = self.is_closed.load(Ordering::Acquire)
             && !self.is_damaged.load(Ordering::Relaxed)
-            && live < self.left.load(Ordering::Relaxed);
+            && (1..self.left.load(Ordering::Relaxed)).contains(&live);
         is_worth_it.then(|| 100 - (live * 100).div_ceil(len.max(1)).min(100))
     }
     /// All its records were gone through. `is_damaged`: as far as they could be found.
@@ -93,15 +148,16 @@ impl File {
 
     /// Reads so much of a record as there is. `past_cache`: from the disk itself.
     pub fn fill(&self, place: Place, buffer: &mut Vec<u8>, past_cache: bool) -> io::Result<()> {
-        let offset = offset_of(place);
-        let bytes = match place.bytes() {
-            Some(bytes) => bytes as u64,
-            None => {
-                self.read(offset, HEAD as u64, buffer, past_cache)?;
-                length(buffer).map_or(0, |len| len as u64)
-            }
-        };
-        self.read(offset, bytes, buffer, past_cache)
+        let bytes = self.bytes_at(place, buffer, past_cache)?;
+        self.read(offset_of(place), bytes, buffer, past_cache)
+    }
+    /// The length of a record, by its place or else by its head.
+    fn bytes_at(&self, place: Place, buffer: &mut Vec<u8>, past_cache: bool) -> io::Result<u64> {
+        if let Some(bytes) = place.bytes() {
+            return Ok(bytes as u64);
+        }
+        self.read(offset_of(place), HEAD as u64, buffer, past_cache)?;
+        Ok(length(buffer).map_or(0, |len| len as u64))
     }
 
     /// Reads `bytes`, or less at the end.
@@ -156,18 +212,8 @@ impl Drop for Writer {
 
 impl Writer {
     pub fn begin(disk: &dyn Disk, number: u32) -> io::Result<Writer> {
-        let name = name_of(number);
-        let out = disk.create(&name)?;
-        let file = File {
-            number,
-            reader: disk.open_at(&name)?.into(),
-            len: AtomicU64::new(0),
-            live: AtomicU64::new(0),
-            is_closed: AtomicBool::new(false),
-            empty_since: OnceLock::new(),
-            left: AtomicU64::new(u64::MAX),
-            is_damaged: AtomicBool::new(false),
-        };
+        let out = disk.create(&name_of(number))?;
+        let file = File::open(disk, number)?;
         Ok(Writer { file: Arc::new(file), out, buffer: Vec::new() })
     }
     pub fn file(&self) -> &Arc<File> {

@@ -1,22 +1,24 @@
 //! The log of values: files that only grow. A place is a file and an offset.
 //!
-//! Invariant: a file is removed when no place in it is wanted any more, and all holds from before then have ended.
+//! Invariant: a file is removed when no place in it is wanted any more, no thin base names it, and all holds from before then have ended.
 
 mod collect;
 mod file;
+mod kept;
 
 use super::folder::claim;
 use super::hold::Holds;
 use super::ledger::Ledger;
-use super::{ColdStore, Hold, Owner, Place, ReadError, Record, Usage, Waste};
+use super::{ColdStore, Hold, Keeper, Owner, Place, ReadError, Record, Usage, Waste};
 use crate::disk::{Disk, Extent};
 use collect::Cursor;
-pub(super) use file::is_name as is_log_file;
-use file::{File, Writer, number_of_file};
+use file::{File, Writer};
+pub(super) use file::{number_in_name, number_of_file};
+pub(super) use kept::{LIST, List};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
 /// Bytes after which a file is closed. Its last record may reach beyond.
 const FILE_BYTES: u64 = 64 << 20;
@@ -38,6 +40,8 @@ pub struct Log {
     fresh: Mutex<Option<Writer>>,
     /// What is written again has files of its own: it changes less often than what is new.
     again: Mutex<Option<Writer>>,
+    kept: Mutex<List>,
+    identity: OnceLock<u64>,
     ledger: Ledger,
     holds: Holds,
     collecting: Mutex<Option<Cursor>>,
@@ -50,21 +54,26 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Log {
-    /// An empty log in this folder, which is its own: files that it left there earlier are removed. `WouldBlock`: another process
-    /// has it. `AlreadyExists`: there are other files.
+    /// A log in this folder, which is its own: files that it left there earlier are removed, unless they were kept. `WouldBlock`:
+    /// another process has it. `AlreadyExists`: there are other files.
     pub fn open(disk: Arc<dyn Disk>) -> io::Result<Log> {
         Log::with_files_of(disk, FILE_BYTES)
     }
 
     pub(super) fn with_files_of(disk: Arc<dyn Disk>, file_bytes: u64) -> io::Result<Log> {
-        let lock = claim(&*disk)?;
+        let (lock, list) = claim(&*disk)?;
+        let identity = list.as_ref().map_or_else(OnceLock::new, |list| list.identity.into());
+        let list = list.unwrap_or_default();
+        let files = list.open_files(&*disk)?;
         Ok(Log {
             disk,
             _lock: lock,
             file_bytes: AtomicU64::new(file_bytes),
             room: AtomicU64::new(u64::MAX),
-            files: RwLock::default(),
-            newest: Mutex::new(0),
+            files: RwLock::new(files),
+            newest: Mutex::new(list.newest),
+            kept: Mutex::new(list),
+            identity,
             fresh: Mutex::default(),
             again: Mutex::default(),
             ledger: Ledger::default(),
@@ -79,8 +88,10 @@ impl Log {
         self.files.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
     }
     fn file_of(&self, place: Place) -> Option<Arc<File>> {
-        let files = self.files.read().unwrap_or_else(PoisonError::into_inner);
-        files.get(&number_of_file(place)).cloned()
+        self.file(number_of_file(place))
+    }
+    fn file(&self, number: u32) -> Option<Arc<File>> {
+        self.files.read().unwrap_or_else(PoisonError::into_inner).get(&number).cloned()
     }
 
     /// Writes all records or, as far as anybody can tell, none.
@@ -183,6 +194,18 @@ impl ColdStore for Log {
 
     fn reclaim(&self, bytes: u64, from: Waste, owner: &mut dyn Owner) -> io::Result<u64> {
         self.collect(bytes, from, owner)
+    }
+
+    fn check(&self) -> io::Result<()> {
+        let files = self.files();
+        let names = self.disk.list("")?;
+        // One that was removed in between is empty.
+        let lost = files.iter().find(|file| names.binary_search(&file.name()).is_err() && !file.is_empty());
+        lost.map_or(Ok(()), |file| Err(file::missing(file.number())))
+    }
+
+    fn keeper(&self) -> Option<&dyn Keeper> {
+        Some(self)
     }
 
     fn usage(&self) -> Usage {
