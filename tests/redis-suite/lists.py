@@ -57,12 +57,17 @@ class Passing:
     def __init__(self, path):
         self.path = path
         self.known = {(unit, name) for unit, name in rows(path)}
+        self.excused = set()
+
+    def excuse(self, path):
+        """The tests of this file need not pass in this run."""
+        self.excused = {(unit, name) for unit, name, _reason in rows(path)}
 
     def missing(self, results):
         """What is listed for the units that ran, and did not pass."""
         ran = {r.unit for r in results}
         passed = {(r.unit, name) for r in results for name in r.passed}
-        return sorted(entry for entry in self.known - passed if entry[0] in ran)
+        return sorted(entry for entry in self.known - self.excused - passed if entry[0] in ran)
 
     def add(self, results):
         """Writes what passes and is not listed yet; never takes anything away. Returns how many."""

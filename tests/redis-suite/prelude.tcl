@@ -4,12 +4,16 @@
 # - With --durable an error between tests is reported, and then the suite stumbles over the server that it has taken off
 #   its list already, and ends. Here the rest of the unit is run.
 # - With SUITE_RESP3 in the environment each client asks for RESP3.
+# - With SUITE_COLD, the path of cold.tcl, all values are on flash before each command.
 # - What ACL says of rights has other words since Redis 7.2. Clients hear those of 7.0.
+
+if {[info exists ::env(SUITE_COLD)]} {source $::env(SUITE_COLD)}
 
 rename source suite_source
 proc source {path} {
     uplevel 1 [list suite_source $path]
     if {[string match */support/server.tcl $path] && [info commands suite_kill_server] eq {}} {
+        if {[info exists ::env(SUITE_COLD)]} suite_cold_servers
         rename ::kill_server ::suite_kill_server
         proc ::kill_server {config} {
             if {[dict exists $config pid]} {suite_kill_server $config}
@@ -20,6 +24,7 @@ proc source {path} {
         }
     }
     if {[string match */support/redis.tcl $path] && [info commands ::redis::suite_bulk_read] eq {}} {
+        if {[info exists ::env(SUITE_COLD)]} suite_cold_clients
         foreach {read wrapped} {redis_bulk_read suite_bulk_read redis_read_line suite_read_line} {
             rename ::redis::$read ::redis::$wrapped
             proc ::redis::$read {fd} "suite_in_old_words \[$wrapped \$fd\]"

@@ -14,8 +14,9 @@ use tests::differential::judge::{agree, contents};
 use tests::differential::peer::{Peer, Reply};
 use tests::differential::shrink::shrink;
 
-const USAGE: &str = "usage: differential SHOAL-SERVER REDIS-SERVER [--seed N] [--cases N] [--steps N] [--seconds N] [--only COMMAND]... [--newer-than VERSION]";
+const USAGE: &str = "usage: differential SHOAL-SERVER REDIS-SERVER [--seed N] [--cases N] [--steps N] [--seconds N] [--only COMMAND]... [--newer-than VERSION] [--cold]";
 const ARGS: &[&str] = &["--save", "", "--proto-max-bulk-len", "1mb"];
+const COLD_ARGS: &[&str] = &["--maxmemory", "100gb", "--cold-dir", "flash"];
 const DATABASES: &[&str] = &["0", "1", "15"];
 
 struct Options {
@@ -27,6 +28,8 @@ struct Options {
     only: BTreeSet<String>,
     /// Commands that came later are drawn, and a few that make values for them.
     newer_than: Option<String>,
+    /// Before each command all values of Shoal go to flash.
+    is_cold: bool,
 }
 
 /// What makes and changes the values that later commands work on.
@@ -54,6 +57,7 @@ fn options() -> Result<Options, String> {
         limit: Duration::from_secs(30),
         only: BTreeSet::new(),
         newer_than: None,
+        is_cold: false,
     };
     let mut args = std::env::args().skip(1);
     while let Some(arg) = args.next() {
@@ -64,6 +68,7 @@ fn options() -> Result<Options, String> {
             "--steps" => options.steps = number()? as usize,
             "--seconds" => options.limit = Duration::from_secs(number()?),
             "--newer-than" => options.newer_than = Some(args.next().ok_or("--newer-than takes a version")?),
+            "--cold" => options.is_cold = true,
             "--only" => _ = options.only.insert(args.next().ok_or("--only takes a command")?),
             _ => options.binaries.push(arg.into()),
         }
@@ -78,6 +83,11 @@ fn options() -> Result<Options, String> {
 struct Pair {
     servers: [RefCell<Server>; 2],
     grammars: BTreeMap<String, Grammar>,
+    is_cold: bool,
+}
+
+fn server_args(is_cold: bool) -> Vec<&'static str> {
+    [ARGS, if is_cold { COLD_ARGS } else { &[] }].concat()
 }
 
 /// Where two servers first differ: the command's number and what each answered, or the contents of a key.
@@ -88,9 +98,8 @@ struct Difference {
 }
 
 fn run(options: &Options) -> io::Result<usize> {
-    let start =
-        |binary: &PathBuf| Server::start_binary(binary, &["--save", "", "--proto-max-bulk-len", "1mb"]);
-    let servers = [start(&options.binaries[0]), start(&options.binaries[1])];
+    let start = |binary: &PathBuf, is_cold| Server::start_binary(binary, &server_args(is_cold));
+    let servers = [start(&options.binaries[0], options.is_cold), start(&options.binaries[1], false)];
     let mut grammars = grammar::read(&mut servers[0].client());
     let known = grammar::read(&mut servers[1].client());
     grammars.retain(|name, _| {
@@ -101,7 +110,7 @@ fn run(options: &Options) -> io::Result<usize> {
     }
     let version = servers[1].client().info("redis_version");
     grammars.values_mut().for_each(|g| grammar::drop_newer(&mut g.args, &version));
-    let pair = Pair { servers: servers.map(RefCell::new), grammars };
+    let pair = Pair { servers: servers.map(RefCell::new), grammars, is_cold: options.is_cold };
     println!("{} commands", Draw::new(&pair.grammars, 0).names().count());
     let (began, mut sent, mut cases) = (Instant::now(), 0, 0);
     let mut seen = BTreeMap::<String, (usize, String)>::new();
@@ -134,6 +143,9 @@ fn run(options: &Options) -> io::Result<usize> {
         seen.len(),
     );
     seen.iter().for_each(|(kind, (times, _))| println!("{times:>5} {kind}"));
+    if options.is_cold {
+        println!("{} values were read from flash", pair.servers[0].borrow().client().info("cold_hits"));
+    }
     Ok(seen.len())
 }
 
@@ -172,23 +184,23 @@ impl Pair {
     /// The first difference that these commands show on empty servers.
     fn compare(&self, commands: &[Args], protocol: &str) -> Option<Difference> {
         let begin = [vec![b"FLUSHALL".to_vec()], vec![b"HELLO".to_vec(), protocol.into()]];
-        let run = |server: &RefCell<Server>| -> Result<(Peer, Vec<Reply>), String> {
+        let run = |server: &RefCell<Server>, is_cold: bool| -> Result<(Peer, Vec<Reply>), String> {
             let attempt = || {
                 let mut peer = Peer::connect(server.borrow().port)?;
                 peer.run(&begin)?;
-                let replies = peer.run(commands)?;
+                let replies = if is_cold { peer.run_cold(commands)? } else { peer.run(commands)? };
                 Ok((peer, replies))
             };
             attempt().map_err(|error: io::Error| {
                 let log = server.borrow().log();
                 // A fresh one for what comes next.
                 server.borrow_mut().kill();
-                server.borrow_mut().restart(ARGS);
+                server.borrow_mut().restart(&server_args(is_cold));
                 let last: Vec<&str> = log.lines().rev().take(6).collect();
                 format!("{error}; its log ends, last line first:\n    {}", last.join("\n    "))
             })
         };
-        let (ours, theirs) = (run(&self.servers[0]), run(&self.servers[1]));
+        let (ours, theirs) = (run(&self.servers[0], self.is_cold), run(&self.servers[1], false));
         let lost =
             |ours: String, theirs: String| Some(Difference { command: "connection".into(), ours, theirs });
         let ((mut our_peer, ours), (mut their_peer, theirs)) = match (ours, theirs) {

@@ -29,6 +29,23 @@ impl Peer {
         Ok(Peer { stream })
     }
 
+    /// As [`Peer::run`], with `DEBUG COLD *` before each command or transaction.
+    pub fn run_cold(&mut self, commands: &[Args]) -> io::Result<Vec<Reply>> {
+        let chill: Args = ["DEBUG", "COLD", "*"].map(Vec::from).into();
+        let (mut all, mut is_queued) = (Vec::new(), false);
+        for args in commands {
+            all.extend((!is_queued).then(|| chill.clone()));
+            all.push(args.clone());
+            is_queued = args[0] == b"MULTI" || is_queued && args[0] != b"EXEC";
+        }
+        let (chilled, replies): (Vec<_>, Vec<_>) =
+            self.run(&all)?.into_iter().zip(&all).partition(|(_, args)| **args == chill);
+        match chilled.iter().find(|(reply, _)| reply.value.as_int().is_none()) {
+            Some((reply, _)) => Err(io::Error::other(format!("DEBUG COLD: {:?}", reply.value))),
+            None => Ok(replies.into_iter().map(|(reply, _)| reply).collect()),
+        }
+    }
+
     /// Sends all commands and reads as many replies.
     pub fn run(&mut self, commands: &[Args]) -> io::Result<Vec<Reply>> {
         let mut out = Vec::new();
