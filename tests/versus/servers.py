@@ -85,13 +85,18 @@ class Server:
         command = [path, "--port", self.port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no",
                    "--dir", self.dir, "--loglevel", "warning", *options]
         pinned = ["taskset", "-c", cpus] if cpus else []
+        self.command = [*pinned, *map(str, command)]
+        self.start()
+
+    def start(self, *more, patience_s=PATIENCE_S):
+        """Starts the process on the files that are there, and waits until it has loaded them."""
         with open(os.path.join(self.dir, "log"), "wb") as log:
-            self.process = subprocess.Popen([*pinned, *map(str, command)], stdout=log, stderr=log)
-        deadline = time.monotonic() + PATIENCE_S
+            self.process = subprocess.Popen([*self.command, *more], stdout=log, stderr=log)
+        deadline = time.monotonic() + patience_s
         while not self._answers():
             if time.monotonic() > deadline or self.process.poll() is not None:
                 with open(os.path.join(self.dir, "log"), errors="replace") as log:
-                    raise SystemExit(f"{name} did not start: {log.read()[-1000:]}")
+                    raise SystemExit(f"{self.name} did not start: {log.read()[-1000:]}")
             time.sleep(0.02)
 
     def _answers(self):
