@@ -1,7 +1,21 @@
-//! How vectors are kept, and how far they are from each other: one minus the cosine of their angle, from 0 to 2.
+//! How vectors are kept, and how far they are from each other.
 //!
-//! A vector is scaled to length 1 and then kept as it is, or with 8 bits or one bit for each dimension. Distances are those of what is
-//! kept, as in Redis 8, and the same on every CPU: which links a graph has follows from them, and replicas must have the same.
+//! A vector is kept as floats, or with 8 bits or one bit for each dimension. Distances are those of what is kept, as in Redis 8, and
+//! the same on every CPU: which links a graph has follows from them, and replicas must have the same.
+
+pub use super::sums::dot_f32;
+use super::sums::{self, floats};
+
+/// What a distance is. Codes of one bit know angles only.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Metric {
+    /// One minus the cosine, from 0 to 2. For codes of [`encode`].
+    Angle,
+    /// The square of the Euclidean distance. For codes of [`encode_unscaled`].
+    Squares,
+    /// One minus the inner product. For codes of [`encode_unscaled`].
+    Product,
+}
 
 /// See the module's head.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,6 +49,7 @@ impl Quant {
 pub struct Code<'a>(&'a [u8]);
 
 impl<'a> Code<'a> {
+    #[inline]
     pub fn of(bytes: &'a [u8]) -> Code<'a> {
         Code(bytes)
     }
@@ -42,18 +57,22 @@ impl<'a> Code<'a> {
     pub fn as_bytes(self) -> &'a [u8] {
         self.0
     }
+    #[inline]
     fn number(self, at: usize) -> f32 {
         f32::from_le_bytes(self.0[at..at + 4].try_into().expect("four bytes"))
     }
     /// The length that the vector had.
+    #[inline]
     pub fn norm(self) -> f32 {
         self.number(0)
     }
     /// The largest component, for which 127 stands with 8 bits.
+    #[inline]
     pub fn range(self) -> f32 {
         self.number(4)
     }
     /// The bytes of the dimensions.
+    #[inline]
     pub fn dims(self) -> &'a [u8] {
         &self.0[HEAD..]
     }
@@ -71,7 +90,7 @@ impl<'a> Code<'a> {
     }
 }
 
-/// Writes a vector as [`Code`] reads it. Follows Redis 8 to the last digit.
+/// Scales a vector to length 1, and writes it as [`Code`] reads it. Follows Redis 8 to the last digit.
 pub fn encode(vector: &[f32], quant: Quant) -> Vec<u8> {
     let mut sum = 0.0;
     let (fours, rest) = vector.as_chunks::<4>();
@@ -99,79 +118,106 @@ pub fn encode(vector: &[f32], quant: Quant) -> Vec<u8> {
     code
 }
 
+/// Writes a vector with the length that it has: as floats if `is_exact`, else with 8 bits. [`Code::norm`] is that of the 8 bits.
+pub fn encode_unscaled(vector: &[f32], is_exact: bool) -> Vec<u8> {
+    if is_exact {
+        let mut code = vec![0; HEAD + size_of_val(vector)];
+        code[HEAD..].as_chunks_mut().0.iter_mut().zip(vector).for_each(|(bytes, a)| *bytes = a.to_le_bytes());
+        return code;
+    }
+    let range = vector.iter().fold(0.0, |range, a| a.abs().max(range));
+    let scale = if range == 0.0 { 0.0 } else { 127.0 / range };
+    let dims: Vec<u8> = vector.iter().map(|a| (a * scale + 0.5f32.copysign(*a)) as i8 as u8).collect();
+    from_parts((sums::dot_q8(&dims, &dims) as f32).sqrt() * (range / 127.0), range, &dims)
+}
+
 /// A code of its parts, as a file has them.
 pub fn from_parts(norm: f32, range: f32, dims: &[u8]) -> Vec<u8> {
     [&norm.to_le_bytes(), &range.to_le_bytes(), dims].concat()
-}
-
-fn floats(bytes: &[u8]) -> &[[u8; 4]] {
-    bytes.as_chunks().0
 }
 
 /// Measures the distance of two codes, in the way that is quickest on this CPU.
 #[derive(Clone, Copy)]
 pub struct Distance {
     dim: u32,
-    measure: fn(u32, Code<'_>, Code<'_>) -> f32,
+    measure: Measure,
 }
+type Measure = fn(u32, Code<'_>, Code<'_>) -> f32;
 
+/// Declares a function that returns the measures for a set of instructions. They inherit its `target_feature`.
 macro_rules! measures {
-    ($($(#[$attribute:meta])* $module:ident;)*) => {
-        $(mod $module {
-            use super::*;
-            $(#[$attribute])*
-            pub fn f32(_: u32, a: Code<'_>, b: Code<'_>) -> f32 {
-                of_cosine(super::dot_f32(a.dims(), b.dims()))
-            }
-            $(#[$attribute])*
-            pub fn q8(_: u32, a: Code<'_>, b: Code<'_>) -> f32 {
-                let scale = (a.range() / 127.0) * (b.range() / 127.0);
-                of_cosine(super::dot_q8(a.dims(), b.dims()) as f32 * scale)
-            }
-            $(#[$attribute])*
-            pub fn bin(dim: u32, a: Code<'_>, b: Code<'_>) -> f32 {
-                super::opposite(a.dims(), b.dims()) as f32 * 2.0 / dim as f32
+    ($($(#[$attribute:meta])* $name:ident: $dot_q8:path;)*) => {
+        $($(#[$attribute])*
+        fn $name(quant: Quant, metric: Metric) -> Measure {
+            match (quant, metric) {
+                (Quant::Bin, _) => |dim, a, b| sums::opposite(a.dims(), b.dims()) as f32 * 2.0 / dim as f32,
+                (Quant::F32, Metric::Angle) => |_, a, b| of_cosine(dot_f32(a.dims(), b.dims())),
+                (Quant::F32, Metric::Squares) => |_, a, b| or_far(sums::squares_f32(a.dims(), b.dims())),
+                (Quant::F32, Metric::Product) => |_, a, b| or_far(1.0 - dot_f32(a.dims(), b.dims())),
+                (Quant::Q8, Metric::Angle) => |_, a, b| of_cosine(scaled($dot_q8(a.dims(), b.dims()), a, b)),
+                (Quant::Q8, Metric::Product) => |_, a, b| or_far(1.0 - scaled($dot_q8(a.dims(), b.dims()), a, b)),
+                (Quant::Q8, Metric::Squares) => |_, a, b| {
+                    let product = scaled($dot_q8(a.dims(), b.dims()), a, b);
+                    or_far(a.norm() * a.norm() + b.norm() * b.norm() - 2.0 * product)
+                },
             }
         })*
     };
 }
 measures! {
-    portable;
-}
-#[cfg(all(target_arch = "x86_64", not(miri)))]
-measures! {
-    // The same functions, for which the compiler may use more of the CPU.
+    // With SSE2 or NEON, which every CPU of their kinds has.
+    plain: sums::dot_q8;
+    #[cfg(all(target_arch = "x86_64", not(miri)))]
     #[target_feature(enable = "avx2,popcnt")]
-    avx2;
+    avx2: sums::x86::dot_q8_avx2;
+    #[cfg(all(target_arch = "x86_64", not(miri)))]
+    #[target_feature(enable = "avx512bw,popcnt")]
+    avx512: sums::x86::dot_q8_avx512;
+    #[cfg(all(target_arch = "aarch64", not(miri)))]
+    #[target_feature(enable = "neon,dotprod")]
+    neon_dot: sums::dot_q8;
 }
 
 impl Distance {
+    /// Of angles.
     pub fn new(quant: Quant, dim: u32) -> Distance {
-        #[cfg(all(target_arch = "x86_64", not(miri)))]
-        if std::arch::is_x86_feature_detected!("avx2") && std::arch::is_x86_feature_detected!("popcnt") {
-            // SAFETY: the CPU has the instructions.
-            let measure: fn(u32, Code<'_>, Code<'_>) -> f32 = match quant {
-                Quant::F32 => |dim, a, b| unsafe { avx2::f32(dim, a, b) },
-                Quant::Q8 => |dim, a, b| unsafe { avx2::q8(dim, a, b) },
-                Quant::Bin => |dim, a, b| unsafe { avx2::bin(dim, a, b) },
-            };
-            return Distance { dim, measure };
-        }
-        Distance::portable(quant, dim)
+        Distance::of(quant, dim, Metric::Angle)
     }
-    pub(super) fn portable(quant: Quant, dim: u32) -> Distance {
-        let measure = match quant {
-            Quant::F32 => portable::f32,
-            Quant::Q8 => portable::q8,
-            Quant::Bin => portable::bin,
-        };
-        Distance { dim, measure }
+    pub fn of(quant: Quant, dim: u32, metric: Metric) -> Distance {
+        Distance::all(quant, dim, metric).last().expect("the plain one")
+    }
+    /// One for each set of instructions that this CPU has, from the plain one to the quickest.
+    pub(super) fn all(quant: Quant, dim: u32, metric: Metric) -> impl Iterator<Item = Distance> {
+        #[cfg(all(target_arch = "x86_64", not(miri)))]
+        use std::arch::is_x86_feature_detected as has;
+        // SAFETY: each function is called only if the CPU has its instructions.
+        let measures = [
+            Some(plain(quant, metric)),
+            #[cfg(all(target_arch = "x86_64", not(miri)))]
+            (has!("avx2") && has!("popcnt")).then(|| unsafe { avx2(quant, metric) }),
+            #[cfg(all(target_arch = "x86_64", not(miri)))]
+            (has!("avx512bw") && has!("popcnt")).then(|| unsafe { avx512(quant, metric) }),
+            #[cfg(all(target_arch = "aarch64", not(miri)))]
+            std::arch::is_aarch64_feature_detected!("dotprod").then(|| unsafe { neon_dot(quant, metric) }),
+        ];
+        measures.into_iter().flatten().map(move |measure| Distance { dim, measure })
     }
 
     #[inline]
     pub fn between(&self, a: Code<'_>, b: Code<'_>) -> f32 {
         (self.measure)(self.dim, a, b)
     }
+}
+
+/// The product of two codes of 8 bits, from that of their bytes.
+#[inline(always)]
+fn scaled(product: i32, a: Code<'_>, b: Code<'_>) -> f32 {
+    product as f32 * ((a.range() / 127.0) * (b.range() / 127.0))
+}
+
+#[inline(always)]
+fn or_far(distance: f32) -> f32 {
+    if distance.is_nan() { f32::INFINITY } else { distance }
 }
 
 /// What is no number is as far as can be.
@@ -185,38 +231,4 @@ fn of_cosine(cosine: f32) -> f32 {
     } else {
         2.0
     }
-}
-
-/// The product of two runs of floats, in lanes that are added in the same order everywhere, since the last digit depends on it.
-#[inline(always)]
-pub fn dot_f32(a: &[u8], b: &[u8]) -> f32 {
-    const LANES: usize = 16;
-    let ((a, a_rest), (b, b_rest)) = (floats(a).as_chunks::<LANES>(), floats(b).as_chunks::<LANES>());
-    let mut sums = [0.0f32; LANES];
-    for (a, b) in a.iter().zip(b) {
-        for lane in 0..LANES {
-            sums[lane] += f32::from_le_bytes(a[lane]) * f32::from_le_bytes(b[lane]);
-        }
-    }
-    for (lane, (a, b)) in a_rest.iter().zip(b_rest).enumerate() {
-        sums[lane] += f32::from_le_bytes(*a) * f32::from_le_bytes(*b);
-    }
-    for half in [8, 4, 2, 1] {
-        for lane in 0..half {
-            sums[lane] += sums[lane + half];
-        }
-    }
-    sums[0]
-}
-
-#[inline(always)]
-fn dot_q8(a: &[u8], b: &[u8]) -> i32 {
-    a.iter().zip(b).map(|(a, b)| i32::from(*a as i8) * i32::from(*b as i8)).sum()
-}
-
-/// Number of bits that differ.
-#[inline(always)]
-fn opposite(a: &[u8], b: &[u8]) -> u32 {
-    let words = a.as_chunks::<8>().0.iter().zip(b.as_chunks::<8>().0);
-    words.map(|(a, b)| (u64::from_le_bytes(*a) ^ u64::from_le_bytes(*b)).count_ones()).sum()
 }

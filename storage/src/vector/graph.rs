@@ -1,6 +1,6 @@
 //! The graph's memory: codes of vectors, and their links on each level.
 
-use super::distance::{Code, Distance, HEAD, Quant};
+use super::distance::{Code, Distance, HEAD, Metric, Quant};
 use super::rows::Rows;
 
 /// Most links on the levels above the lowest. From Redis 8, as the others.
@@ -41,13 +41,17 @@ impl Graph {
     pub fn fits(dim: u32, m: u32) -> bool {
         (1..=DIM_MAX).contains(&dim) && (M_MIN..=M_MAX).contains(&m)
     }
+    /// A graph of angles.
     pub fn new(quant: Quant, dim: u32, m: u32) -> Graph {
+        Graph::of(quant, dim, m, Metric::Angle)
+    }
+    pub fn of(quant: Quant, dim: u32, m: u32, metric: Metric) -> Graph {
         assert!(Graph::fits(dim, m));
         Graph {
             quant,
             dim,
             m,
-            distance: Distance::new(quant, dim),
+            distance: Distance::of(quant, dim, metric),
             codes: Rows::new(HEAD + quant.bytes(dim)),
             base: Rows::new(BASE_HEAD + 2 * m as usize),
             upper: Rows::new(UPPER_HEAD + m as usize),
@@ -94,13 +98,19 @@ impl Graph {
     pub fn code(&self, node: u32) -> Code<'_> {
         Code::of(self.codes.row(node))
     }
+    /// Asks the CPU for the start of a code, and returns it.
     #[inline]
-    pub(super) fn prefetch(&self, node: u32) {
-        let code = self.codes.row(node).as_ptr();
-        for line in (0..self.codes.row(node).len().min(256)).step_by(64) {
-            crate::value::cpu_prefetch::prefetch(code.wrapping_add(line));
-        }
+    pub(super) fn code_ahead(&self, node: u32) -> Code<'_> {
+        let code = self.codes.row(node);
+        prefetch_start(code);
+        Code::of(code)
     }
+    /// Asks the CPU for the links on the lowest level.
+    #[inline]
+    pub(super) fn prefetch_links(&self, node: u32) {
+        prefetch_start(self.base.row(node));
+    }
+    #[inline]
     pub(super) fn between(&self, a: u32, b: u32) -> f32 {
         self.distance.between(self.code(a), self.code(b))
     }
@@ -314,5 +324,13 @@ impl Graph {
         let tops = (0..self.upper.len()).map(|row| self.upper.row(row)).filter(|row| row[1] == 0);
         let best = tops.map(|row| row[0] - 1).map(|node| (self.level(node), std::cmp::Reverse(node))).max();
         (self.top, self.entry) = best.map_or((0, 0), |(level, node)| (level, node.0));
+    }
+}
+
+/// The CPU fetches what follows the first lines by itself.
+#[inline]
+fn prefetch_start<T>(row: &[T]) {
+    for at in [0, 64, 128] {
+        crate::value::cpu_prefetch::prefetch(row.as_ptr().cast::<u8>().wrapping_add(at));
     }
 }

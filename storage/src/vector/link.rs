@@ -7,20 +7,41 @@
 
 use super::distance::Code;
 use super::graph::Graph;
-use super::search::{EFFORT_MAX, Near, Seen};
+use super::search::{EFFORT_MAX, Near};
+
+/// The nearest to a vector that is about to be added, on each of its levels from the highest on.
+pub struct Neighbours {
+    levels: Vec<Vec<Near>>,
+    /// [`Graph::added`] and [`Graph::len`] when they were found.
+    state: (u64, u32),
+}
 
 impl Graph {
     /// Adds a vector, and returns its place, which is the last. `effort`: as of [`super::Search`].
     pub fn add(&mut self, code: &[u8], effort: usize) -> u32 {
-        let effort = effort.min(EFFORT_MAX);
-        let (level, top, is_first) = (self.next_level(), self.top, self.is_empty());
-        let from = (!is_first).then(|| self.descend(Code::of(code), level.min(top)));
-        let node = self.push(code, level);
-        let Some(from) = from else { return node };
-        let (mut near, mut seen) = (vec![from], Seen::new());
-        for level in (0..=level.min(top)).rev() {
-            near = self.search_level(Code::of(code), &near, effort, level, &mut seen);
-            self.connect(node, &near, level);
+        self.add_beside(code, self.neighbours(code, effort))
+    }
+
+    /// The first half of [`Graph::add`], which takes most of its time and changes nothing.
+    pub fn neighbours(&self, code: &[u8], effort: usize) -> Neighbours {
+        let (code, top) = (Code::of(code), self.next_level().min(self.top));
+        let mut levels: Vec<Vec<Near>> = Vec::new();
+        if !self.is_empty() {
+            let entry = [self.descend(code, top)];
+            for level in (0..=top).rev() {
+                let from = levels.last().map_or(&entry[..], Vec::as_slice);
+                levels.push(self.search_level(code, from, effort.min(EFFORT_MAX), level));
+            }
+        }
+        Neighbours { levels, state: (self.added(), self.len()) }
+    }
+
+    /// The second half. The graph has not changed since the first.
+    pub fn add_beside(&mut self, code: &[u8], neighbours: Neighbours) -> u32 {
+        assert_eq!(neighbours.state, (self.added(), self.len()));
+        let node = self.push(code, self.next_level());
+        for (level, near) in neighbours.levels.iter().rev().enumerate() {
+            self.connect(node, near, level as u8);
         }
         node
     }

@@ -15,9 +15,12 @@ mod link;
 mod remove;
 pub mod rows;
 pub mod search;
+mod seen;
+mod sums;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub use distance::{Code, Quant};
+pub use distance::{Code, Metric, Quant};
 pub use graph::Graph;
+pub use link::Neighbours;
 pub use search::{Found, Search};

@@ -2,7 +2,7 @@
 
 use super::distance::Code;
 use super::graph::Graph;
-use super::search::{Near, Seen};
+use super::search::Near;
 
 /// Of [`super::Search`], where a vector has lost too many links.
 const EFFORT: usize = 64;
@@ -92,7 +92,7 @@ impl Graph {
     pub(super) fn find_links(&mut self, node: u32, level: u8) {
         let code = self.code(node).as_bytes().to_vec();
         let from = self.descend(Code::of(&code), level);
-        let mut near = self.search_level(Code::of(&code), &[from], EFFORT, level, &mut Seen::new());
+        let mut near = self.search_level(Code::of(&code), &[from], EFFORT, level);
         near.retain(|near| near.node() != node && !self.is_linked(node, near.node(), level));
         if !near.is_empty() {
             self.connect(node, &near, level);

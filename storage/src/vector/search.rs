@@ -2,7 +2,7 @@
 
 use super::distance::Code;
 use super::graph::Graph;
-use smallvec::SmallVec;
+use super::seen::Seen;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
@@ -34,17 +34,22 @@ const ONE_BY_ONE: usize = 16;
 pub(super) struct Near(u64);
 
 impl Near {
+    const FARTHEST: Near = Near(u64::MAX);
+
     #[inline]
     pub fn new(distance: f32, node: u32) -> Near {
-        // The bits of floats that are not below zero have their order.
-        Near(u64::from(distance.to_bits()) << 32 | u64::from(node) << 1)
+        // With the sign flipped, and all bits of negative numbers, floats have the order of integers.
+        let bits = distance.to_bits();
+        let ordered = bits ^ ((bits as i32 >> 31) as u32 | 1 << 31);
+        Near(u64::from(ordered) << 32 | u64::from(node) << 1)
     }
     #[inline]
     pub fn node(self) -> u32 {
         self.0 as u32 >> 1
     }
     pub fn distance(self) -> f32 {
-        f32::from_bits((self.0 >> 32) as u32)
+        let ordered = (self.0 >> 32) as u32;
+        f32::from_bits(ordered ^ ((!ordered as i32 >> 31) as u32 | 1 << 31))
     }
     fn is_followed(self) -> bool {
         self.0 & 1 != 0
@@ -54,45 +59,45 @@ impl Near {
     }
 }
 
-/// Vectors that a search has seen: a table with free places, which are 0.
-pub(super) struct Seen {
-    places: Vec<u32>,
-    count: usize,
+/// A walk along the links of one level, which measures each vector once.
+struct Walk<'a> {
+    graph: &'a Graph,
+    query: Code<'a>,
+    level: u8,
+    seen: Seen,
+    /// Vectors that were measured.
+    measured: usize,
+    /// Room for the links of one vector.
+    nodes: Vec<u32>,
+    codes: Vec<Code<'a>>,
+    near: Vec<Near>,
 }
 
-impl Seen {
-    pub fn new() -> Seen {
-        Seen { places: vec![0; 1024], count: 0 }
+impl<'a> Walk<'a> {
+    fn new(graph: &'a Graph, query: Code<'a>, level: u8, from: &[Near]) -> Walk<'a> {
+        let links = graph.links_max(level);
+        let (mut seen, mut nodes) = (Seen::new(graph.len()), vec![0; links.max(from.len())]);
+        let measured = seen.news(from.iter().map(|near| near.node()), &mut nodes).len();
+        let (codes, near) = (Vec::with_capacity(links), vec![Near::FARTHEST; links]);
+        Walk { graph, query, level, seen, measured, nodes, codes, near }
     }
-    pub fn clear(&mut self) {
-        self.places.fill(0);
-        self.count = 0;
-    }
-    /// False: it was seen before.
+
+    /// The new vectors that one is linked with and that are nearer than `bound`.
     #[inline]
-    pub fn insert(&mut self, node: u32) -> bool {
-        if 2 * self.count >= self.places.len() {
-            self.grow();
+    fn follow(&mut self, node: u32, bound: Near) -> &[Near] {
+        let graph = self.graph;
+        let nodes = self.seen.news(graph.links(node, self.level), &mut self.nodes);
+        self.measured += nodes.len();
+        self.codes.clear();
+        self.codes.extend(nodes.iter().map(|node| graph.code_ahead(*node)));
+        // No branch depends on a distance, so the CPU computes several at a time.
+        let mut count = 0;
+        for (node, code) in nodes.iter().zip(&self.codes) {
+            let near = Near::new(graph.distance.between(self.query, *code), *node);
+            self.near[count] = near;
+            count += usize::from(near < bound);
         }
-        let mask = self.places.len() - 1;
-        let mut at = node.wrapping_mul(0x9E37_79B1) as usize >> 7 & mask;
-        loop {
-            match self.places[at] {
-                0 => break,
-                seen if seen == node + 1 => return false,
-                _ => at = (at + 1) & mask,
-            }
-        }
-        self.places[at] = node + 1;
-        self.count += 1;
-        true
-    }
-    #[cold]
-    fn grow(&mut self) {
-        let places = vec![0; 4 * self.places.len()];
-        let old = std::mem::replace(&mut self.places, places);
-        self.count = 0;
-        old.into_iter().filter(|node| *node != 0).for_each(|node| _ = self.insert(node - 1));
+        &self.near[..count]
     }
 }
 
@@ -136,10 +141,9 @@ impl Graph {
         let near = if self.is_one_by_one(search, accept.is_some()) {
             self.one_by_one(query, search.effort, accept)
         } else {
-            let mut seen = Seen::new();
             let from = self.descend(query, 0);
             match accept {
-                None => self.search_level(query, &[from], search.effort, 0, &mut seen),
+                None => self.search_level(query, &[from], search.effort, 0),
                 Some(accept) => self.search_some(query, from, search, accept),
             }
         };
@@ -160,7 +164,7 @@ impl Graph {
         let mut nearest: Vec<Near> = Vec::new();
         // Twice as many as are wanted, before the farther half goes.
         let full = count.saturating_mul(2).max(1024);
-        let mut worst = Near(u64::MAX);
+        let mut worst = Near::FARTHEST;
         for node in 0..self.len() {
             let near = self.near(query, node);
             if near < worst && accept.as_mut().is_none_or(|accept| accept(node)) {
@@ -181,6 +185,7 @@ impl Graph {
         let mut nearest = self.near(query, self.entry);
         for level in (level + 1..=self.top).rev() {
             loop {
+                self.links(nearest.node(), level).for_each(|link| _ = self.code_ahead(link));
                 let best = self.links(nearest.node(), level).map(|link| self.near(query, link)).min();
                 match best.filter(|best| *best < nearest) {
                     Some(best) => nearest = best,
@@ -192,20 +197,11 @@ impl Graph {
     }
 
     /// The nearest on a level, at most `effort` of them, found by links from those that are known.
-    pub(super) fn search_level(
-        &self,
-        query: Code<'_>,
-        from: &[Near],
-        effort: usize,
-        level: u8,
-        seen: &mut Seen,
-    ) -> Vec<Near> {
-        seen.clear();
+    pub(super) fn search_level(&self, query: Code<'_>, from: &[Near], effort: usize, level: u8) -> Vec<Near> {
         let mut nearest = Vec::with_capacity(effort + 1);
         nearest.extend(from.iter().map(|near| Near(near.0 & !1)));
         nearest.sort_unstable();
-        from.iter().for_each(|near| _ = seen.insert(near.node()));
-        let (mut next, mut ahead) = (0, SmallVec::<[u32; 64]>::new());
+        let (mut walk, mut next) = (Walk::new(self, query, level, from), 0);
         while next < nearest.len() {
             let near: &mut Near = &mut nearest[next];
             if near.is_followed() {
@@ -214,16 +210,10 @@ impl Graph {
             }
             near.follow();
             let node = near.node();
-            ahead.clear();
-            for link in self.links(node, level) {
-                if seen.insert(link) {
-                    self.prefetch(link);
-                    ahead.push(link);
-                }
-            }
             next += 1;
-            for link in &ahead {
-                let near = self.near(query, *link);
+            let bound = if nearest.len() < effort { Near::FARTHEST } else { nearest[nearest.len() - 1] };
+            for &near in walk.follow(node, bound) {
+                self.prefetch_links(near.node());
                 if nearest.len() >= effort {
                     if nearest.last().is_some_and(|last| *last < near) {
                         continue;
@@ -246,35 +236,25 @@ impl Graph {
         search: &Search,
         accept: &mut dyn FnMut(u32) -> bool,
     ) -> Vec<Near> {
-        let mut seen = Seen::new();
+        let mut walk = Walk::new(self, query, 0, &[from]);
         let (mut ways, mut nearest) = (BinaryHeap::new(), BinaryHeap::new());
-        let mut judged = 1;
-        let mut look_at = |near: Near, ways: &mut BinaryHeap<Reverse<Near>>| {
-            let is_full = nearest.len() == search.effort;
-            if is_full && nearest.peek().is_some_and(|worst| *worst < near) {
-                return;
+        let (mut found, mut bound) = (&[from][..], Near::FARTHEST);
+        loop {
+            for &near in found {
+                ways.push(Reverse(near));
+                if near < bound && accept(near.node()) {
+                    nearest.push(near);
+                    if nearest.len() > search.effort {
+                        bound = nearest.pop().expect("one too many");
+                    }
+                }
             }
-            ways.push(Reverse(near));
-            if accept(near.node()) {
-                if is_full {
-                    nearest.pop();
+            match ways.pop() {
+                Some(Reverse(way)) if way <= bound && walk.measured < search.judged_max => {
+                    found = walk.follow(way.node(), bound);
                 }
-                nearest.push(near);
-            }
-        };
-        seen.insert(from.node());
-        look_at(from, &mut ways);
-        while let Some(Reverse(near)) = ways.pop() {
-            for link in self.links(near.node(), 0) {
-                if judged >= search.judged_max {
-                    return nearest.into_sorted_vec();
-                }
-                if seen.insert(link) {
-                    judged += 1;
-                    look_at(self.near(query, link), &mut ways);
-                }
+                _ => return nearest.into_sorted_vec(),
             }
         }
-        nearest.into_sorted_vec()
     }
 }

@@ -191,8 +191,11 @@ fn distances_are_the_same_on_every_cpu() {
             let [a, b] = [0; 2].map(|_| encode(&draws.vector(dim), quant));
             let (a, b) = (Code::of(&a), Code::of(&b));
             let measured = Distance::new(quant, dim as u32).between(a, b);
-            let portable = Distance::portable(quant, dim as u32).between(a, b);
-            assert_eq!(measured.to_bits(), portable.to_bits(), "{quant:?} {dim}");
+            for metric in [Metric::Angle, Metric::Squares, Metric::Product] {
+                let all = Distance::all(quant, dim as u32, metric);
+                let bits: Vec<u32> = all.map(|distance| distance.between(a, b).to_bits()).collect();
+                assert!(bits.iter().all(|of| *of == bits[0]), "{quant:?} {metric:?} {dim}: {bits:?}");
+            }
             assert!((0.0..=2.0).contains(&measured));
             assert!(Distance::new(quant, dim as u32).between(a, a) < 0.02);
         }
