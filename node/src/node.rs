@@ -225,6 +225,7 @@ pub(crate) fn build<E: Env>(env: E, config: Config, mut settings: NodeSettings, 
     // One for each worker, one for each one's side thread, one for the Lua debugger, and one for what is carried out again: a
     // primary's stream and the append-only file.
     let stats = (0..3 * workers + 2).map(|_| Arc::new(Stats::new(table.len()).into())).collect();
+    let clock = env.clone();
     let shared = Shared {
         engine: Engine {
             keyspace,
@@ -232,7 +233,7 @@ pub(crate) fn build<E: Env>(env: E, config: Config, mut settings: NodeSettings, 
             feed: Arc::new(EngineFeed(feed.clone(), mirror.clone())),
             mirror: mirror.clone(),
             scripts: Default::default(),
-            search: Default::default(),
+            search: Arc::new(::search::Catalogue::with_clock(move || clock.now().mono)),
             rdb_version: (settings.rdb_version as u16).into(),
         },
         feed,

@@ -24,13 +24,17 @@ fn ask(client: &mut Client, line: &str) -> String {
 fn fill(cluster: &Cluster) {
     let mut client = cluster.client();
     for number in 0..DOCUMENTS {
-        client.ok(&format!("HSET doc:{number} title word{} tag t{} n {number}", number % 3, number % 5));
+        client.ok(&format!(
+            "HSET doc:{number} title word{} tag t{} n {number} v {number:03}",
+            number % 3,
+            number % 5
+        ));
     }
 }
 
 /// Creates the index at one node, and waits until the others have it.
 fn create(cluster: &Cluster) {
-    let fields = "title TEXT SORTABLE tag TAG SORTABLE n NUMERIC SORTABLE";
+    let fields = "title TEXT SORTABLE tag TAG SORTABLE n NUMERIC SORTABLE v VECTOR FLAT 6 TYPE UINT8 DIM 3 DISTANCE_METRIC L2";
     cluster.nodes[1].client().ok(&format!("FT.CREATE docs PREFIX 1 doc: SCHEMA {fields}"));
     for node in &cluster.nodes {
         wait_for("the index", || (node.client().ok("FT._LIST").as_list()?.len() == 1).then_some(()));
@@ -57,6 +61,16 @@ fn any_node_answers_for_all_documents() {
             "FT.AGGREGATE docs @n:[0_99] GROUPBY 1 @tag REDUCE COUNT 0 AS c REDUCE AVG 1 @n AS a SORTBY 2 @tag ASC LIMIT 1 2",
         );
         assert_eq!(groups, "5 tag t1 c 20 a 48.5 tag t2 c 20 a 49.5");
+        let fused = ask(
+            client,
+            "FT.HYBRID docs SEARCH @n:[20_29] VSIM @v $v KNN 2 K 1 COMBINE RRF 4 CONSTANT 0 WINDOW 2 PARAMS 2 v 021",
+        );
+        assert!(
+            fused.starts_with(
+                "total_results 2 results __key doc:21 __score 1.5 __key doc:20 __score 1 warnings"
+            ),
+            "{fused}"
+        );
         assert_eq!(ask(client, "FT.TAGVALS docs tag"), "t0 t1 t2 t3 t4");
         let info = ask(client, "FT.INFO docs");
         assert!(info.contains(&format!("num_docs {DOCUMENTS} ")), "{info}");

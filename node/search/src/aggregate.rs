@@ -3,15 +3,17 @@
 use crate::args::{Args, bad, integer, unknown};
 use crate::error::{Error, Result, shown};
 use crate::expression::Expression;
-use crate::index::Index;
-use crate::options::{Defaults, Matches, Options};
+use crate::index::{Generation, Index};
+use crate::options::{Defaults, Documents, Matches, Options};
 use crate::reduce::{Function, Reducer};
 use crate::search::read_limit;
+use crate::work::Work;
+use std::sync::Arc;
 
 #[derive(Clone, Debug)]
 pub struct Aggregate {
     text: Vec<u8>,
-    options: Options,
+    pub(crate) options: Arc<Options>,
     pub steps: Vec<Step>,
     pub has_scores: bool,
     pub cursor: Option<CursorOptions>,
@@ -60,24 +62,19 @@ fn property<'a>(name: &'a [u8], of: &str) -> Result<&'a [u8]> {
 }
 
 impl Aggregate {
+    pub(crate) fn new(text: Vec<u8>, options: Options) -> Aggregate {
+        Aggregate { text, options: Arc::new(options), steps: Vec::new(), has_scores: false, cursor: None }
+    }
+
     /// Reads the arguments behind the name of the index.
     pub fn parse(args: &[&[u8]], defaults: Defaults) -> Result<Aggregate> {
         let mut args = Args::new(args);
         let text = args.next().ok_or(Error::text("No query string provided"))?.to_vec();
-        let mut aggregate = Aggregate {
-            text,
-            options: Options::new(defaults),
-            steps: Vec::new(),
-            has_scores: false,
-            cursor: None,
-        };
+        let mut aggregate = Aggregate::new(text, Options::new(defaults));
         while !args.is_empty() {
             let place = args.place();
             if !aggregate.option(&mut args)? {
                 return Err(unknown(args.peek().unwrap_or_default(), place));
-            }
-            if aggregate.steps.len() > STEPS_MAX {
-                return Err(Error::new(format!("More than {STEPS_MAX} steps")));
             }
         }
         aggregate.limit_sorted();
@@ -87,15 +84,19 @@ impl Aggregate {
     /// RediSearch: of what is sorted come ten rows, unless something else is said.
     fn limit_sorted(&mut self) {
         for place in 0..self.steps.len() {
-            let is_limited = matches!(self.steps.get(place + 1), Some(Step::Limit(..)));
+            let limit = match self.steps.get(place + 1) {
+                Some(Step::Limit(offset, count)) => offset + count,
+                _ => 10,
+            };
             if let Step::Sort { most, .. } = &mut self.steps[place] {
-                *most = most.or((!is_limited).then_some(10));
+                most.get_or_insert(limit);
             }
         }
     }
 
-    fn option(&mut self, args: &mut Args<'_>) -> Result<bool> {
-        if self.options.read(args)? {
+    /// Reads an option or a step. False: the next argument begins none.
+    pub(crate) fn option(&mut self, args: &mut Args<'_>) -> Result<bool> {
+        if Arc::make_mut(&mut self.options).read(args)? {
             return Ok(true);
         }
         let step = if args.word("LOAD") {
@@ -136,16 +137,28 @@ impl Aggregate {
         if matches!((&step, self.steps.last()), (Step::Limit(..), Some(Step::Limit(..)))) {
             self.steps.pop();
         }
+        if self.steps.len() == STEPS_MAX {
+            return Err(Error::new(format!("More than {STEPS_MAX} steps")));
+        }
         self.steps.push(step);
         Ok(true)
     }
 
-    /// Documents that [`Self::begin`] may look at, about.
-    pub fn size_ahead(&self, index: &Index) -> usize {
-        Options::size_ahead(index, &self.text)
+    /// 0: none.
+    pub fn timeout_ms(&self) -> u64 {
+        self.options.timeout_ms
     }
+    /// As [`Self::begin_with`], without limits and for vectors that the index has exactly.
     pub fn begin(&self, index: &Index, now_ms: i64) -> Result<Matches> {
-        self.options.run(index, &self.text, now_ms)
+        self.options.run(index, index.current(), &self.text, now_ms, &Work::default())
+    }
+    /// Finds the lists of the query.
+    pub fn begin_with(&self, index: &Index, now_ms: i64, documents: &mut dyn Documents) -> Result<Matches> {
+        self.options.run(index, index.current(), &self.text, now_ms, &Work::new(documents))
+    }
+    /// The query over no documents, which is all that [`Self::join`] needs.
+    pub fn outline(&self, index: &Index) -> Result<Matches> {
+        self.options.run(index, Arc::new(Generation::apart(index.schema())), &self.text, 0, &Work::default())
     }
     pub fn dialect(&self) -> u8 {
         self.options.dialect

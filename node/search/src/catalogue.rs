@@ -10,9 +10,10 @@ use crate::options::Defaults;
 use crate::parts::leaving::Leaving;
 use crate::rows::{Row, Rows};
 use crate::schema::Schema;
+use proto::Mono;
 use proto::resp::Reply;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 /// Indexes of a node.
@@ -27,8 +28,9 @@ pub struct Catalogue {
     is_on: AtomicBool,
     names: RwLock<Names>,
     cursors: Mutex<Cursors>,
-    dialect: AtomicU8,
-    timeout_ms: AtomicU64,
+    defaults: RwLock<Defaults>,
+    /// For timeouts. Without one time stands still.
+    clock: Option<Box<dyn Fn() -> Mono + Send + Sync>>,
     /// Of slots, in a cluster.
     pub leaving: Leaving,
 }
@@ -64,6 +66,13 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Catalogue {
+    pub fn with_clock(clock: impl Fn() -> Mono + Send + Sync + 'static) -> Catalogue {
+        Catalogue { clock: Some(Box::new(clock)), ..Catalogue::default() }
+    }
+    pub fn now(&self) -> Mono {
+        self.clock.as_ref().map_or(Mono(0), |clock| clock())
+    }
+
     /// Whether there is an index.
     #[inline]
     pub fn is_on(&self) -> bool {
@@ -231,34 +240,40 @@ impl Catalogue {
     // Settings.
 
     pub fn defaults(&self) -> Defaults {
-        let dialect = self.dialect.load(Ordering::Relaxed).max(1);
-        Defaults { dialect, ..Defaults::default() }
+        *self.defaults.read().unwrap_or_else(PoisonError::into_inner)
     }
     /// Settings of FT.CONFIG.
     pub fn settings(&self) -> Vec<(&'static str, String)> {
-        let number = |n: usize| n.to_string();
+        let (number, defaults) = (|n: usize| n.to_string(), self.defaults());
         vec![
             ("CURSOR_MAX_IDLE", CURSOR_IDLE_MS.to_string()),
-            ("DEFAULT_DIALECT", self.defaults().dialect.to_string()),
+            ("DEFAULT_DIALECT", defaults.dialect.to_string()),
             ("MAXAGGREGATERESULTS", "unlimited".into()),
-            ("MAXEXPANSIONS", number(200)),
-            ("MAXPREFIXEXPANSIONS", number(200)),
+            ("MAXEXPANSIONS", number(defaults.expansions_max)),
+            ("MAXPREFIXEXPANSIONS", number(defaults.expansions_max)),
             ("MAXSEARCHRESULTS", number(crate::options::RESULTS_MAX)),
             ("MINPREFIX", number(2)),
             ("MINSTEMLEN", number(4)),
             ("ON_TIMEOUT", "fail".into()),
-            ("TIMEOUT", self.timeout_ms.load(Ordering::Relaxed).to_string()),
+            ("TIMEOUT", defaults.timeout_ms.to_string()),
         ]
     }
     pub fn set(&self, name: &[u8], value: &[u8]) -> Result<()> {
         let number = crate::args::integer(value).and_then(|n| u64::try_from(n).ok());
         let wrong = Error::text("Could not convert argument to expected type");
+        let defaults = || self.defaults.write().unwrap_or_else(PoisonError::into_inner);
         match name.to_ascii_uppercase().as_slice() {
             b"DEFAULT_DIALECT" => {
-                let dialect = number.filter(|dialect| (1..=4).contains(dialect)).ok_or(wrong)?;
-                self.dialect.store(dialect as u8, Ordering::Relaxed);
+                defaults().dialect = number.filter(|of| (1..=4).contains(of)).ok_or(wrong)? as u8
             }
-            b"TIMEOUT" => self.timeout_ms.store(number.ok_or(wrong)?, Ordering::Relaxed),
+            b"TIMEOUT" => defaults().timeout_ms = number.ok_or(wrong)?,
+            b"MAXEXPANSIONS" | b"MAXPREFIXEXPANSIONS" => {
+                defaults().expansions_max = number.filter(|most| *most > 0).ok_or(wrong)? as usize;
+            }
+            b"ON_TIMEOUT" if value.eq_ignore_ascii_case(b"FAIL") => {}
+            b"ON_TIMEOUT" => {
+                return Err(Error::text("ON_TIMEOUT is always FAIL: no query returns a part of its results"));
+            }
             name if self.settings().iter().any(|(known, _)| known.as_bytes() == name) => {
                 return Err(Error::text("Not modifiable at runtime"));
             }

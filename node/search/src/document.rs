@@ -2,14 +2,15 @@
 
 use crate::args::float;
 use crate::geo::Point;
+use crate::index::Generation;
 use crate::language::Language;
-use crate::postings::{FieldSet, Posting};
-use crate::schema::{Field, Kind, Schema};
-use crate::value::Value;
-use crate::words::{lower, split};
+use crate::schema::{Field, Kind};
+use crate::shape::Shape;
+use crate::text::Words;
+use crate::words::lower;
 use smallvec::SmallVec;
-use std::sync::atomic::{AtomicI64, Ordering};
-use xxhash_rust::xxh3::Xxh3;
+use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Time of expiry of what does not expire.
 pub const NEVER: i64 = i64::MAX;
@@ -46,67 +47,57 @@ pub enum Json<'a> {
 #[derive(Debug)]
 pub struct Misfit;
 
-/// What the index keeps of a document by its number.
-#[derive(Debug)]
+/// A key, and the state in which the index has it.
+#[derive(Default, Debug)]
 pub struct Record {
     pub key: Box<[u8]>,
     pub digest: u64,
-    /// Its place among all documents, in the order in which they were indexed.
-    pub order: u64,
-    pub expire_ms: AtomicI64,
-    pub score: f32,
-    /// Words, each as often as its field weighs.
-    pub len: u32,
-    /// Of the most frequent word.
-    pub frequency_max: u32,
-    /// By the field's place among those of vectors.
-    pub vectors: Box<[(u16, Box<[f32]>)]>,
-    pub extra: Option<Box<Extra>>,
 }
 
 /// What few documents have.
 #[derive(Default, Debug)]
 pub struct Extra {
     pub payload: Option<Box<[u8]>>,
-    /// What it is sorted by, for fields by their number in the schema.
-    pub sortables: Vec<(u16, Value)>,
-    /// Of fields with several values, all by the field's place among its kind.
-    pub numbers: Vec<(u16, f64)>,
-    pub points: Vec<(u16, Point)>,
+    /// Values of sortable fields that have no label, by the field's number in the schema.
+    pub sortables: Vec<(usize, Arc<[u8]>)>,
+    /// By the field's place among its kind.
+    pub shapes: Vec<(usize, Shape)>,
 }
 
-impl Record {
-    pub fn is_expired(&self, now_ms: i64) -> bool {
-        self.expire_ms.load(Ordering::Relaxed) <= now_ms
-    }
-    pub fn vector(&self, place: u16) -> Option<&[f32]> {
-        self.vectors.iter().find(|(of, _)| *of == place).map(|(_, vector)| &**vector)
-    }
-    pub fn sortable(&self, field: u16) -> Option<&Value> {
-        let sortables = &self.extra.as_ref()?.sortables;
-        sortables.iter().find(|(of, _)| *of == field).map(|(_, value)| value)
+impl Extra {
+    /// 0: it is empty.
+    pub fn bytes(&self) -> usize {
+        let texts = self.payload.as_deref().into_iter().chain(self.sortables.iter().map(|(_, text)| &**text));
+        let parts = texts.map(<[u8]>::len).chain(self.shapes.iter().map(|(_, shape)| shape.bytes()));
+        parts.map(|bytes| size_of::<Extra>() + bytes).sum()
     }
 }
 
 /// A document ready to be put into the index. Fields are named by their place among their kind.
+#[derive(Default)]
 pub struct Entry {
     pub record: Record,
-    bytes: Vec<u8>,
-    occurrences: Vec<Occurrence>,
+    pub expire_ms: i64,
+    pub score: f32,
+    pub words: Words,
     pub tags: Vec<(usize, Vec<u8>)>,
     pub numbers: Vec<(usize, SmallVec<[f64; 1]>)>,
-    pub points: Vec<(usize, SmallVec<[Point; 1]>)>,
+    pub points: Vec<(usize, Point)>,
+    /// Their codes.
+    pub vectors: Vec<(usize, Vec<u8>)>,
+    pub labelled: Vec<Labelled>,
     /// Fields without a value, by their number in the schema.
     pub missing: Vec<usize>,
+    pub extra: Extra,
 }
 
-/// A word at a place. Stems begin with `+`, which no word does.
-struct Occurrence {
-    start: u32,
-    len: u32,
-    position: u32,
-    field: u8,
-    weight: u32,
+/// What a document is sorted and grouped by in a field that has [`crate::table::Labels`].
+pub struct Labelled {
+    /// Its number in the schema.
+    pub field: usize,
+    /// `None`: it is no text, and has to be read from the document.
+    pub value: Option<Vec<u8>>,
+    pub is_sortable: bool,
 }
 
 /// Letters from which on words are reduced to their stems.
@@ -130,161 +121,96 @@ impl Stems {
 impl Document<'_> {
     /// Equal for two states of a key that are the same to the index.
     pub fn digest(&self, seed: u64) -> u64 {
-        let mut hasher = Xxh3::with_seed(seed);
-        for field in &self.fields {
-            match field {
-                Input::Missing => hasher.update(&[0]),
-                Input::Bytes(bytes) => digest_bytes(&mut hasher, 1, bytes),
-                Input::Json(values) => digest_json(&mut hasher, values),
-            }
-        }
-        digest_bytes(&mut hasher, 2, self.language.unwrap_or_default());
-        digest_bytes(&mut hasher, 2, self.payload.unwrap_or_default());
-        hasher.update(&self.score.unwrap_or(f64::NAN).to_le_bytes());
-        hasher.digest()
+        let of_fields = self.fields.iter().fold(seed, |digest, field| match field {
+            Input::Missing => digest_bytes(digest, 0, &[]),
+            Input::Bytes(bytes) => digest_bytes(digest, 1, bytes),
+            Input::Json(values) => digest_json(digest, values),
+        });
+        let score = self.score.unwrap_or(f64::NAN).to_le_bytes();
+        let others = [self.language.unwrap_or_default(), self.payload.unwrap_or_default(), &score];
+        others.iter().fold(of_fields, |digest, bytes| digest_bytes(digest, 2, bytes))
     }
 }
 
-fn digest_bytes(hasher: &mut Xxh3, kind: u8, bytes: &[u8]) {
-    hasher.update(&[kind]);
-    hasher.update(&(bytes.len() as u64).to_le_bytes());
-    hasher.update(bytes);
+/// The digest so far is the seed of the next.
+fn digest_bytes(digest: u64, kind: u64, bytes: &[u8]) -> u64 {
+    xxh3_64_with_seed(bytes, xxh3_64_with_seed(&kind.to_le_bytes(), digest))
 }
-fn digest_json(hasher: &mut Xxh3, values: &[Json<'_>]) {
-    digest_bytes(hasher, 3, &(values.len() as u64).to_le_bytes());
-    for value in values {
-        match value {
-            Json::Null => hasher.update(&[4]),
-            Json::Bool(value) => hasher.update(&[5 + *value as u8]),
-            Json::Number(number) => digest_bytes(hasher, 7, &number.to_le_bytes()),
-            Json::Text(text) => digest_bytes(hasher, 8, text),
-            Json::Array(values) => digest_json(hasher, values),
-            Json::Object => hasher.update(&[9]),
-        }
+fn digest_json(digest: u64, values: &[Json<'_>]) -> u64 {
+    values.iter().fold(digest_bytes(digest, 3, &values.len().to_le_bytes()), |digest, value| match value {
+        Json::Null => digest_bytes(digest, 4, &[]),
+        Json::Bool(value) => digest_bytes(digest, 5, &[*value as u8]),
+        Json::Number(number) => digest_bytes(digest, 6, &number.to_le_bytes()),
+        Json::Text(text) => digest_bytes(digest, 7, text),
+        Json::Array(values) => digest_json(digest, values),
+        Json::Object => digest_bytes(digest, 8, &[]),
+    })
+}
+
+impl Input<'_> {
+    /// The vector that it is to a field, if it is one.
+    pub fn vector(&self, field: &Field) -> Option<Box<[f32]>> {
+        Texts::of(field, self).ok()?.vector(field)
     }
 }
 
 impl Entry {
     /// Reads a document. `Err`: it is to be left out.
-    pub fn of(schema: &Schema, document: &Document<'_>, digest: u64) -> Result<Entry, Misfit> {
-        let language = document.language.and_then(Language::named).unwrap_or(schema.language);
-        let record = Record {
-            key: document.key.into(),
-            digest,
-            order: 0,
-            expire_ms: document.expire_ms.into(),
-            score: document.score.unwrap_or(schema.score) as f32,
-            len: 0,
-            frequency_max: 0,
-            vectors: Box::default(),
-            extra: None,
-        };
+    pub fn of(generation: &Generation, document: &Document<'_>, digest: u64) -> Result<Entry, Misfit> {
+        let schema = &generation.schema;
         let mut entry = Entry {
-            record,
-            bytes: Vec::new(),
-            occurrences: Vec::new(),
-            tags: Vec::new(),
-            numbers: Vec::new(),
-            points: Vec::new(),
-            missing: Vec::new(),
+            record: Record { key: document.key.into(), digest },
+            expire_ms: document.expire_ms,
+            score: document.score.unwrap_or(schema.score) as f32,
+            extra: Extra { payload: document.payload.map(Into::into), ..Extra::default() },
+            ..Entry::default()
         };
-        let mut extra = Extra { payload: document.payload.map(Into::into), ..Extra::default() };
-        let (mut stems, mut position, mut vectors) = (None, 0, Vec::new());
+        let mut all_texts = SmallVec::<[_; 4]>::new();
         for (number, (field, input)) in schema.fields.iter().zip(&document.fields).enumerate() {
-            let texts = match input {
-                Input::Json(values) => Texts::of_json(field, values)?,
-                Input::Bytes(bytes) => Texts::One(bytes),
-                Input::Missing => Texts::None,
-            };
-            if matches!(texts, Texts::None) {
-                entry.missing.push(number);
-                continue;
-            }
-            if field.is_sortable && !matches!(field.kind, Kind::Numeric) {
-                extra.sortables.extend(texts.sortable(field).map(|value| (number as u16, value)));
-            }
+            let texts = Texts::of(field, input)?;
+            entry.add_labelled(number, field, input, &texts);
             match &field.kind {
-                Kind::Text { weight, is_stemmed, .. } if field.is_indexed => {
-                    let stems = is_stemmed.then(|| &*stems.get_or_insert_with(|| Stems::of(language)));
-                    texts
-                        .each(&mut |text| entry.add_text(schema, field, text, *weight, stems, &mut position));
+                _ if matches!(texts, Texts::None) => {
+                    entry.missing.extend(field.indexes_missing.then_some(number))
                 }
-                Kind::Tag { .. } if field.is_indexed => entry.add_tags(field, &texts),
-                Kind::Numeric => entry.add_numbers(field, &texts, &mut extra)?,
-                Kind::Geo => entry.add_points(field, &texts, &mut extra)?,
-                Kind::Vector(kind) => {
-                    let vector = match &texts {
-                        Texts::One(blob) => kind.of_blob(blob),
-                        Texts::Numbers(numbers) if numbers.len() == kind.dimensions => {
-                            Some(kind.prepared(numbers.iter().map(|n| *n as f32).collect()))
-                        }
-                        _ => None,
-                    };
-                    vectors.push((field.place as u16, vector.ok_or(Misfit)?));
+                Kind::Text { .. } | Kind::Tag { .. } if !field.is_indexed => {}
+                Kind::Text { .. } => all_texts.extend(texts.all().iter().map(|text| (field, *text))),
+                Kind::Tag { .. } => entry.add_tags(field, &texts),
+                Kind::Numeric => entry.numbers.push((field.place, texts.numbers().ok_or(Misfit)?)),
+                Kind::Geo => {
+                    for text in texts.all() {
+                        entry.points.push((field.place, Point::parse(text).ok_or(Misfit)?));
+                    }
                 }
-                _ => {}
+                Kind::Shape { is_flat } => {
+                    let Texts::One(text) = texts else { return Err(Misfit) };
+                    entry.extra.shapes.push((field.place, Shape::parse(text, *is_flat).ok_or(Misfit)?));
+                }
+                Kind::Vector(_) => {
+                    let vector = texts.vector(field).ok_or(Misfit)?;
+                    entry.vectors.push((field.place, generation.coding(field.place).encode(&vector)));
+                }
             }
         }
-        entry.sort_words();
-        entry.record.vectors = vectors.into();
-        let has_extra = extra.payload.is_some()
-            || !(extra.sortables.is_empty() && extra.numbers.is_empty() && extra.points.is_empty());
-        entry.record.extra = has_extra.then(|| Box::new(extra));
+        entry.tags.sort_unstable();
+        entry.tags.dedup();
+        let language = document.language.and_then(Language::named).unwrap_or(schema.language);
+        entry.words = Words::of(generation, language, &all_texts);
         Ok(entry)
     }
 
-    fn add_text(
-        &mut self,
-        schema: &Schema,
-        field: &Field,
-        text: &[u8],
-        weight: f64,
-        stems: Option<&Stems>,
-        position: &mut u32,
-    ) {
-        let weight = (weight as u32).max(1);
-        if text.is_empty() && field.indexes_empty {
-            self.add_word(b"", 0, field, weight);
-        }
-        split(text, &mut |word| {
-            if schema.stop_words.contains(&word.text) {
-                return;
+    /// A sortable field has its text without regard to case, unless the schema says otherwise. Other tags have it as it stands.
+    fn add_labelled(&mut self, number: usize, field: &Field, input: &Input<'_>, texts: &Texts<'_>) {
+        let value = match (input, texts.all().first()) {
+            (_, Some(text)) if field.is_sortable && field.kind != Kind::Numeric => {
+                Some(if field.is_unnormalised { text.to_vec() } else { lower(text) })
             }
-            *position += 1;
-            self.record.len = self.record.len.saturating_add(weight);
-            self.add_word(&word.text, *position, field, weight);
-            if let Some(mut stem) = stems.and_then(|stems| stems.stem(&word.text)) {
-                stem.insert(0, b'+');
-                self.add_word(&stem, *position, field, 1);
-            }
-        });
-    }
-    fn add_word(&mut self, word: &[u8], position: u32, field: &Field, weight: u32) {
-        let (start, len) = (self.bytes.len() as u32, word.len() as u32);
-        self.bytes.extend_from_slice(word);
-        self.occurrences.push(Occurrence { start, len, position, field: field.place as u8, weight });
-    }
-    fn sort_words(&mut self) {
-        let Entry { bytes, occurrences, .. } = self;
-        let word = |o: &Occurrence| &bytes[o.start as usize..(o.start + o.len) as usize];
-        occurrences.sort_unstable_by(|a, b| word(a).cmp(word(b)).then(a.position.cmp(&b.position)));
-        let mut frequency_max = 0;
-        self.each_word(&mut |_, posting| frequency_max = frequency_max.max(posting.frequency));
-        self.record.frequency_max = frequency_max;
-    }
-
-    /// Calls `each` for all words in order, each once.
-    pub fn each_word(&self, each: &mut dyn FnMut(&[u8], Posting<'_>)) {
-        let word = |o: &Occurrence| &self.bytes[o.start as usize..(o.start + o.len) as usize];
-        let mut positions: SmallVec<[u32; 8]> = SmallVec::new();
-        for group in self.occurrences.chunk_by(|a, b| word(a) == word(b)) {
-            positions.clear();
-            positions.extend(group.iter().map(|o| o.position));
-            positions.dedup();
-            let frequency = group.iter().fold(0u32, |sum, o| sum.saturating_add(o.weight));
-            let fields = group.iter().fold(0, |set: FieldSet, o| set | 1 << o.field);
-            each(word(&group[0]), Posting { frequency, fields, positions: &positions });
-        }
+            _ if field.is_sortable || !matches!(field.kind, Kind::Tag { .. }) => return,
+            (Input::Missing, _) => return,
+            (Input::Json(values), _) if !matches!(values.first(), Some(Json::Text(_))) => None,
+            (_, text) => text.map(|text| text.to_vec()),
+        };
+        self.labelled.push(Labelled { field: number, value, is_sortable: field.is_sortable });
     }
 
     fn add_tags(&mut self, field: &Field, texts: &Texts<'_>) {
@@ -299,42 +225,8 @@ impl Entry {
             (Texts::One(text), Some(separator)) => {
                 text.split(|byte| *byte == separator).for_each(|tag| add(tag.trim_ascii()));
             }
-            _ => texts.each(&mut add),
+            _ => texts.all().iter().for_each(|tag| add(tag)),
         }
-        tags.sort_unstable();
-        tags.dedup();
-    }
-
-    fn add_numbers(&mut self, field: &Field, texts: &Texts<'_>, extra: &mut Extra) -> Result<(), Misfit> {
-        let numbers: SmallVec<[f64; 1]> = match texts {
-            Texts::One(text) => {
-                let number = float(text).filter(|number| !number.is_nan());
-                SmallVec::from_slice(&[number.ok_or(Misfit)?])
-            }
-            Texts::Numbers(numbers) => numbers.iter().copied().collect(),
-            _ => return Err(Misfit),
-        };
-        if numbers.len() > 1 {
-            extra.numbers.extend(numbers.iter().map(|number| (field.place as u16, *number)));
-        }
-        self.numbers.push((field.place, numbers));
-        Ok(())
-    }
-
-    fn add_points(&mut self, field: &Field, texts: &Texts<'_>, extra: &mut Extra) -> Result<(), Misfit> {
-        let (mut points, mut is_right) = (SmallVec::<[Point; 1]>::new(), true);
-        texts.each(&mut |text| match Point::parse(text) {
-            Some(point) => points.push(point),
-            None => is_right = false,
-        });
-        if !is_right || points.is_empty() {
-            return Err(Misfit);
-        }
-        if points.len() > 1 {
-            extra.points.extend(points.iter().map(|point| (field.place as u16, *point)));
-        }
-        self.points.push((field.place, points));
-        Ok(())
     }
 }
 
@@ -347,6 +239,14 @@ enum Texts<'a> {
 }
 
 impl<'a> Texts<'a> {
+    fn of(field: &Field, input: &'a Input<'a>) -> Result<Texts<'a>, Misfit> {
+        match input {
+            Input::Json(values) => Texts::of_json(field, values),
+            Input::Bytes(bytes) => Ok(Texts::One(bytes)),
+            Input::Missing => Ok(Texts::None),
+        }
+    }
+
     fn of_json(field: &Field, values: &'a [Json<'a>]) -> Result<Texts<'a>, Misfit> {
         let (values, is_array) = match values {
             [Json::Array(values)] => (values.as_slice(), true),
@@ -388,68 +288,70 @@ impl<'a> Texts<'a> {
         }
     }
 
-    fn each(&self, each: &mut dyn FnMut(&[u8])) {
+    fn all(&self) -> &[&'a [u8]] {
         match self {
-            Texts::None | Texts::Numbers(_) => {}
-            Texts::One(text) => each(text),
-            Texts::Many(texts) => texts.iter().for_each(|text| each(text)),
+            Texts::None | Texts::Numbers(_) => &[],
+            Texts::One(text) => std::slice::from_ref(text),
+            Texts::Many(texts) => texts,
         }
     }
 
-    /// What the field is sorted by: text without regard to case, unless the schema says otherwise.
-    fn sortable(&self, field: &Field) -> Option<Value> {
-        let text = match self {
-            Texts::One(text) => text,
-            Texts::Many(texts) => texts.first()?,
-            _ => return None,
-        };
-        Some(Value::text(if field.is_unnormalised { text.to_vec() } else { lower(text) }))
+    fn numbers(self) -> Option<SmallVec<[f64; 1]>> {
+        match self {
+            Texts::One(text) => float(text).filter(|number| !number.is_nan()).map(|number| [number].into()),
+            Texts::Numbers(numbers) => Some(numbers.into()),
+            _ => None,
+        }
+    }
+
+    fn vector(&self, field: &Field) -> Option<Box<[f32]>> {
+        let Kind::Vector(kind) = &field.kind else { return None };
+        match self {
+            Texts::One(blob) => kind.of_blob(blob),
+            Texts::Numbers(numbers) if numbers.len() == kind.dimensions => {
+                Some(kind.prepared(numbers.iter().map(|n| *n as f32).collect()))
+            }
+            _ => None,
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::postings::Posting;
+    use crate::schema::Schema;
 
-    fn entry(schema: &str, fields: Vec<Input<'_>>) -> Result<Entry, Misfit> {
+    fn entry(schema: &str, fields: Vec<Input<'_>>) -> Result<(Arc<Generation>, Entry), Misfit> {
         let args: Vec<&[u8]> = schema.split(' ').map(str::as_bytes).collect();
-        let schema = Schema::parse(&args).expect("right");
+        let generation = crate::Index::new(b"i", Schema::parse(&args).expect("right"), 1).current();
         let document =
             Document { key: b"k", fields, language: None, score: None, payload: None, expire_ms: NEVER };
-        Entry::of(&schema, &document, 0)
+        Entry::of(&generation, &document, 0).map(|entry| (generation, entry))
     }
 
     #[test]
     fn words_count_as_often_as_their_field_weighs_and_stems_once() {
-        let entry = entry(
-            "SCHEMA t TEXT b TEXT WEIGHT 2",
-            vec![Input::Bytes(b"Hello the World"), Input::Bytes(b"running dogs run")],
-        );
-        let entry = entry.expect("fits");
-        let mut words = Vec::new();
-        entry.each_word(&mut |word, posting| {
-            words.push((
-                String::from_utf8(word.to_vec()).unwrap(),
-                posting.frequency,
-                posting.fields,
-                posting.positions.to_vec(),
-            ))
-        });
-        let word =
-            |word: &str, frequency, fields, position| (word.to_string(), frequency, fields, vec![position]);
+        let fields = vec![Input::Bytes(b"Hello the World"), Input::Bytes(b"running dogs run")];
+        let (generation, Entry { words, .. }) = entry("SCHEMA t TEXT b TEXT WEIGHT 2", fields).expect("fits");
+        let word = |word: &str, frequency, fields, position| {
+            let mut posting = Vec::new();
+            Posting { frequency, fields, positions: &[position] }.write(&mut posting);
+            (generation.shelf().words.number(word.as_bytes()).expect(word), posting)
+        };
         assert_eq!(
-            words,
+            words.postings().map(|(word, posting)| (word, posting.to_vec())).collect::<Vec<_>>(),
             [
-                word("+dog", 1, 2, 4),
+                word("hello", 1, 1, 1),
+                word("world", 1, 1, 2),
+                word("running", 2, 2, 3),
                 word("+run", 1, 2, 3),
                 word("dogs", 2, 2, 4),
-                word("hello", 1, 1, 1),
+                word("+dog", 1, 2, 4),
                 word("run", 2, 2, 5),
-                word("running", 2, 2, 3),
-                word("world", 1, 1, 2),
             ]
         );
-        assert_eq!((entry.record.len, entry.record.frequency_max), (8, 2));
+        assert_eq!((words.len, words.frequency_max), (8, 2));
     }
 
     #[test]

@@ -15,9 +15,6 @@ const EARTH_RADIUS: f64 = 6_372_797.560856;
 const LATITUDE_MAX: f64 = 85.05112878;
 
 impl Point {
-    /// Where there is none.
-    pub const NONE: Point = Point { longitude: f64::NAN, latitude: f64::NAN };
-
     pub fn new(longitude: f64, latitude: f64) -> Option<Point> {
         let is_there = (-180.0..=180.0).contains(&longitude) && latitude.abs() <= LATITUDE_MAX;
         is_there.then_some(Point { longitude, latitude })

@@ -1,29 +1,28 @@
-//! An index: its schema, and its documents in a few shelves, each with a lock of its own.
+//! An index: its schema, and its documents on a [`Shelf`] under one lock.
 //!
-//! A change of several keys locks all their shelves at once, and so does a query for a moment: it copies which documents live, and
-//! reads the rest in pieces. So it sees one instant, whatever is written meanwhile.
+//! A writer prepares its documents first, and holds the lock exclusively only to append them, all of a command at once. A query holds
+//! it shared for moments: to take the table of its instant, and each of its lists.
 //!
-//! Nothing is cleaned in place. When more documents have ended than live, a new generation of shelves is filled from the keys beside
-//! the old one, as after a change of the schema. Filling is walking over the keys: there is one way in.
+//! Nothing is cleaned in place. When more documents have ended than live, a new generation is filled from the keys beside the old one,
+//! as after a change of the schema. Filling is walking over the keys: there is one way in.
 //!
-//! Invariant: a lock of a shelf is taken last, after those of slots, several of them in ascending order.
+//! Invariant: the lock of a shelf is taken last, after those of slots, and never twice.
 
-use crate::document::{Document, Entry};
+use crate::document::{Document, Entry, Record};
 use crate::linked::{GRAPH_MIN, Linked};
+use crate::postings::Reader;
 use crate::schema::{Kind, Schema};
-use crate::shelf::{Records, Shelf};
+use crate::shelf::Shelf;
+use crate::table::Table;
+use crate::vectors::Coding;
 use proto::Slot;
-use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-/// Shelves of an index: more than threads that write at the same time on most machines.
-const SHELVES: usize = 8;
 /// Ended documents for which it is not worth to begin anew.
 const ENDED_MIN: usize = 10_000;
-/// Numbers that a shelf gives before it is renewed in any case.
+/// Numbers that a generation gives before it is renewed in any case.
 const NUMBERS_MAX: usize = 1 << 31;
 
 #[derive(Debug)]
@@ -59,15 +58,17 @@ pub struct Failures {
     pub last_key: Mutex<Vec<u8>>,
 }
 
-/// Shelves of one schema.
-#[derive(Debug)]
+/// The documents of one schema.
 pub struct Generation {
     pub schema: Arc<Schema>,
-    shelves: Vec<Mutex<Shelf>>,
+    shelf: RwLock<Shelf>,
     /// By the place of a field among those of vectors.
-    graphs: Vec<Option<Linked>>,
-    order: AtomicU64,
+    vectors: Vec<(Coding, Option<Linked>)>,
+    /// Held by the thread that links vectors.
+    linking: Mutex<()>,
+    /// Of the shelf, and of the graphs.
     bytes: AtomicUsize,
+    graph_bytes: AtomicUsize,
     /// Slots before this one are in the index.
     filled: AtomicUsize,
     is_filled: AtomicBool,
@@ -76,14 +77,10 @@ pub struct Generation {
 }
 
 /// A change of one key, ready to be made.
-pub struct Change {
-    pub slot: Slot,
-    hash: u64,
-    kind: ChangeKind,
-}
-enum ChangeKind {
+enum Change {
     Remove(Box<[u8]>),
-    Insert(Box<Entry>),
+    Insert(Slot, Box<Entry>),
+    Expire(u32, i64),
 }
 
 /// Keys that are brought up to date together: a query sees all of them as they were before, or as they are.
@@ -109,11 +106,11 @@ impl Update<'_> {
         }
     }
     /// The key is no document of the index.
-    pub fn remove(&mut self, slot: Slot, key: &[u8]) {
-        let Update { index, state, changes, next_changes } = self;
-        changes.extend(state.current.removal(slot, index.seed, key));
+    pub fn remove(&mut self, _: Slot, key: &[u8]) {
+        let Update { state, changes, next_changes, .. } = self;
+        changes.extend(state.current.removal(key));
         if let Some(next) = &state.next {
-            next_changes.extend(next.removal(slot, index.seed, key));
+            next_changes.extend(next.removal(key));
         }
     }
     pub fn finish(self) {
@@ -126,113 +123,140 @@ impl Update<'_> {
     }
 }
 
-/// Living documents of all shelves at one instant.
-pub type Instant = Vec<Records>;
-
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+impl std::fmt::Debug for Generation {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Generation").field("schema", &self.schema).finish_non_exhaustive()
+    }
+}
+
 impl Generation {
-    fn new(schema: Arc<Schema>, shelves: usize) -> Generation {
+    fn new(schema: Arc<Schema>, seed: u64) -> Generation {
+        let vectors = schema.fields.iter().filter_map(|field| {
+            let Kind::Vector(kind) = &field.kind else { return None };
+            let coding = Coding::of(kind, false);
+            Some((coding, Linked::new(kind, &coding)))
+        });
+        Generation::with_vectors(schema.clone(), seed, vectors.collect())
+    }
+    /// One that belongs to no index. It has no keys to read vectors from, so it keeps them exactly.
+    pub(crate) fn apart(schema: Arc<Schema>) -> Generation {
+        let vectors = schema.fields.iter().filter_map(|field| match &field.kind {
+            Kind::Vector(kind) => Some((Coding::of(kind, true), None)),
+            _ => None,
+        });
+        Generation::with_vectors(schema.clone(), 0, vectors.collect())
+    }
+    fn with_vectors(schema: Arc<Schema>, seed: u64, vectors: Vec<(Coding, Option<Linked>)>) -> Generation {
         Generation {
-            shelves: (0..shelves).map(|_| Mutex::new(Shelf::new(&schema))).collect(),
-            graphs: Linked::of(&schema, shelves),
+            shelf: RwLock::new(Shelf::new(&schema, seed)),
+            vectors,
             schema,
-            order: AtomicU64::new(0),
+            linking: Mutex::default(),
             bytes: AtomicUsize::new(0),
+            graph_bytes: AtomicUsize::new(0),
             filled: AtomicUsize::new(0),
             is_filled: AtomicBool::new(false),
             stopped: Mutex::default(),
         }
     }
 
-    pub fn shelves(&self) -> usize {
-        self.shelves.len()
+    pub(crate) fn shelf(&self) -> RwLockReadGuard<'_, Shelf> {
+        self.shelf.read().unwrap_or_else(PoisonError::into_inner)
     }
-    pub fn shelf(&self, number: usize) -> MutexGuard<'_, Shelf> {
-        lock(&self.shelves[number])
+    pub(crate) fn shelf_mut(&self) -> RwLockWriteGuard<'_, Shelf> {
+        self.shelf.write().unwrap_or_else(PoisonError::into_inner)
     }
-    fn shelf_of(&self, slot: Slot) -> usize {
-        slot.index() % self.shelves.len()
-    }
-
-    pub fn instant(&self) -> Instant {
-        let shelves: Vec<_> = self.shelves.iter().map(lock).collect();
-        shelves.iter().map(|shelf| shelf.records.clone()).collect()
+    /// The documents at this instant.
+    pub(crate) fn table(&self) -> Arc<Table> {
+        self.shelf().table.clone()
     }
 
     /// Bytes that it takes, about.
     pub fn bytes(&self) -> usize {
-        self.bytes.load(Ordering::Relaxed) + self.graphs.iter().flatten().map(Linked::bytes).sum::<usize>()
+        self.bytes.load(Ordering::Relaxed) + self.graph_bytes.load(Ordering::Relaxed)
     }
 
+    pub(crate) fn coding(&self, place: usize) -> &Coding {
+        &self.vectors[place].0
+    }
     pub fn graph(&self, place: usize) -> Option<&Linked> {
-        self.graphs.get(place)?.as_ref()
+        self.vectors.get(place)?.1.as_ref()
     }
-    /// How far the graph of a field has got, by shelf; empty: it has none.
-    pub fn linked(&self, name: &[u8]) -> Vec<u32> {
-        let field = self.schema.field(name).filter(|field| matches!(field.kind, Kind::Vector(_)));
-        field.and_then(|field| self.graph(field.place)).map_or(Vec::new(), Linked::until)
+    /// The graphs for which vectors wait, with their places and the number of these vectors.
+    fn waiting(&self) -> impl Iterator<Item = (usize, &Linked, usize)> {
+        (0..self.vectors.len()).filter_map(|place| {
+            let (graph, unlinked) = (self.graph(place)?, &self.shelf().table.unlinked[place]);
+            (unlinked.len() >= if unlinked.from > 0 { 1 } else { GRAPH_MIN }).then_some((
+                place,
+                graph,
+                unlinked.len(),
+            ))
+        })
     }
-    /// Links up to `most` vectors. False: there is nothing to do.
-    fn link_some(&self, most: usize) -> bool {
-        let mut left = most;
-        if self.graphs.iter().all(Option::is_none) || self.documents() < GRAPH_MIN {
-            return false;
+    /// Vectors that wait to be linked.
+    pub fn unlinked(&self) -> usize {
+        self.waiting().map(|(_, _, count)| count).sum()
+    }
+    /// Links one vector. False: there is nothing to do.
+    fn link_next(&self) -> bool {
+        let _linking = lock(&self.linking);
+        let Some((place, graph, _)) = self.waiting().max_by_key(|(_, _, count)| *count) else { return false };
+        let shelf = self.shelf();
+        let next =
+            shelf.table.unlinked[place].first().filter(|(document, _)| shelf.table.is_living(*document));
+        let next = next.map(|(document, code)| (document, code.as_bytes().to_vec()));
+        drop(shelf);
+        if let Some((document, code)) = next {
+            let before = graph.bytes();
+            graph.add(document, &code);
+            self.graph_bytes.fetch_add(graph.bytes() - before, Ordering::Relaxed);
         }
-        for (place, graph) in self.graphs.iter().enumerate() {
-            for shelf in (0..self.shelves.len()).filter(|_| graph.is_some()) {
-                let records = self.shelf(shelf).records.clone();
-                while left > 0
-                    && graph.as_ref().is_some_and(|graph| graph.link_next(shelf, &records, place as u16))
-                {
-                    left -= 1;
-                }
-                if left == 0 {
-                    return true;
-                }
-            }
-        }
-        left < most
+        let mut shelf = self.shelf_mut();
+        shelf.table_mut().unlinked[place].pop();
+        self.bytes.store(shelf.bytes(), Ordering::Relaxed);
+        true
     }
+
     /// Documents that live.
     pub fn documents(&self) -> usize {
-        (0..self.shelves.len()).map(|number| self.shelf(number).living()).sum()
+        self.shelf().table.living
     }
     /// Numbers that were given to documents.
     pub fn given(&self) -> usize {
-        (0..self.shelves.len()).map(|number| self.shelf(number).given()).sum()
+        self.shelf().table.given as usize
     }
     /// Keys of all documents.
     pub fn keys(&self) -> Vec<Vec<u8>> {
-        let mut keys = Vec::new();
-        for records in self.instant() {
-            let records = (0..records.len()).filter_map(|number| records.get(number)?.as_ref().cloned());
-            keys.extend(records.map(|record| record.key.to_vec()));
-        }
-        keys
+        let table = self.table();
+        (0..table.given)
+            .filter(|of| table.is_living(*of))
+            .map(|document| table.key(document).to_vec())
+            .collect()
     }
     /// Tags of the field at this place among those of tags, without those that no document has any more.
     pub fn tags(&self, place: usize) -> Vec<Vec<u8>> {
-        /// Tags that are looked at under one lock.
-        const AT_ONCE: usize = 512;
-        let mut tags = BTreeSet::new();
-        for shelf in &self.shelves {
-            let mut from = Bound::Unbounded;
+        let table = self.table();
+        let living = |number: usize| {
+            let shelf = self.shelf();
+            let list = shelf.tags[place].list(number as u32);
+            let (tag, mut reader, mut page) = (list.word().to_vec(), Reader::new(list, None)?, 0);
+            drop(shelf);
             loop {
-                let shelf = lock(shelf);
-                let rest =
-                    shelf.tags[place].range::<[u8], _>((from.as_ref().map(Vec::as_slice), Bound::Unbounded));
-                let some: Vec<_> = rest.take(AT_ONCE).collect();
-                let Some((last, _)) = some.last() else { break };
-                let last = last.to_vec();
-                let living = some.into_iter().filter(|(_, list)| shelf.has_living(list));
-                tags.extend(living.map(|(tag, _)| tag.to_vec()));
-                from = Bound::Excluded(last);
+                page = reader.next_page()?.max(page);
+                if !reader.read(page, &table.pages.get(page)?.life.living).is_empty() {
+                    return Some(tag);
+                }
+                page += 1;
             }
-        }
-        tags.into_iter().collect()
+        };
+        let count = self.shelf().tags[place].len();
+        let mut tags: Vec<Vec<u8>> = (0..count).filter_map(living).collect();
+        tags.sort_unstable();
+        tags
     }
 
     /// Whether all keys that were there are in the index.
@@ -267,75 +291,49 @@ impl Generation {
 
     /// What is to be changed so that a key is in the index as it stands. `None`: nothing.
     fn change(&self, slot: Slot, seed: u64, document: &Document<'_>, failures: &Failures) -> Option<Change> {
-        let (hash, digest) = (hash(seed, document.key), document.digest(seed));
-        let shelf = self.shelf(self.shelf_of(slot));
-        let before = shelf.record(hash, document.key).map(|record| record.digest);
-        if before == Some(digest) {
-            shelf.set_expiry(hash, document.key, document.expire_ms);
-            return None;
+        let (digest, shelf) = (document.digest(seed), self.shelf());
+        let before = shelf.document(document.key);
+        if let Some(same) = before.filter(|before| shelf.table.digest(*before) == digest) {
+            let (page, place) = shelf.table.page(same);
+            return (page.life.expire_ms(place) != document.expire_ms)
+                .then_some(Change::Expire(same, document.expire_ms));
         }
         drop(shelf);
-        match Entry::of(&self.schema, document, digest) {
-            Ok(entry) => Some(Change { slot, hash, kind: ChangeKind::Insert(Box::new(entry)) }),
+        match Entry::of(self, document, digest) {
+            Ok(entry) => Some(Change::Insert(slot, Box::new(entry))),
             Err(_) => {
                 failures.count.fetch_add(1, Ordering::Relaxed);
                 *lock(&failures.last_key) = document.key.to_vec();
-                before.map(|_| Change { slot, hash, kind: ChangeKind::Remove(document.key.into()) })
+                before.map(|_| Change::Remove(document.key.into()))
             }
         }
     }
-    fn removal(&self, slot: Slot, seed: u64, key: &[u8]) -> Option<Change> {
-        let hash = hash(seed, key);
-        let is_there = self.shelf(self.shelf_of(slot)).record(hash, key).is_some();
-        is_there.then(|| Change { slot, hash, kind: ChangeKind::Remove(key.into()) })
+    fn removal(&self, key: &[u8]) -> Option<Change> {
+        self.shelf().document(key).map(|_| Change::Remove(key.into()))
     }
 
     /// Makes changes so that a query sees all of them or none.
     fn apply(&self, changes: Vec<Change>) {
-        let mut numbers: SmallVec<[usize; 8]> = changes.iter().map(|c| self.shelf_of(c.slot)).collect();
-        numbers.sort_unstable();
-        numbers.dedup();
-        let mut shelves: SmallVec<[_; 8]> = numbers.iter().map(|number| self.shelf(*number)).collect();
-        let bytes = |shelves: &[MutexGuard<'_, Shelf>]| -> usize {
-            shelves.iter().map(|shelf| shelf.bytes + shelf.list_bytes).sum()
-        };
-        let before = bytes(&shelves);
-        for Change { slot, hash, kind } in changes {
-            let number = self.shelf_of(slot);
-            let place = numbers.binary_search(&number).expect("its shelf is locked");
-            match kind {
-                ChangeKind::Remove(key) => drop(shelves[place].remove(hash, &key)),
-                ChangeKind::Insert(mut entry) => {
-                    entry.record.order = self.order.fetch_add(1, Ordering::Relaxed);
-                    shelves[place].insert(hash, *entry);
-                }
+        let mut shelf = self.shelf_mut();
+        for change in changes {
+            match change {
+                Change::Remove(key) => shelf.remove(&key),
+                Change::Insert(slot, entry) => shelf.insert(slot, *entry),
+                Change::Expire(document, expire_ms) => shelf.table_mut().set_expiry(document, expire_ms),
             }
         }
-        // It may have become less: the sum wraps to what is right.
-        self.bytes.fetch_add(bytes(&shelves).wrapping_sub(before), Ordering::Relaxed);
+        self.bytes.store(shelf.bytes(), Ordering::Relaxed);
     }
 
     fn is_worn(&self) -> bool {
-        let (mut living, mut given) = (0, 0);
-        for number in 0..self.shelves.len() {
-            let shelf = self.shelf(number);
-            (living, given) = (living + shelf.living(), given + shelf.given());
-            if shelf.given() > NUMBERS_MAX {
-                return true;
-            }
-        }
-        given > 2 * living + ENDED_MIN
+        self.given() > (2 * self.documents() + ENDED_MIN).min(NUMBERS_MAX)
     }
-}
-
-fn hash(seed: u64, key: &[u8]) -> u64 {
-    xxhash_rust::xxh3::xxh3_64_with_seed(key, seed)
 }
 
 impl Index {
     pub fn new(name: &[u8], schema: Schema, seed: u64) -> Index {
         let skips = schema.skips_initial_scan;
-        let current = Arc::new(Generation::new(Arc::new(schema), SHELVES));
+        let current = Arc::new(Generation::new(Arc::new(schema), seed));
         if skips {
             current.set_all_filled();
         }
@@ -352,25 +350,25 @@ impl Index {
     pub(crate) fn definition(&self) -> MutexGuard<'_, Vec<Vec<Vec<u8>>>> {
         lock(&self.definition)
     }
-    fn state(&self) -> State {
-        self.state.read().unwrap_or_else(PoisonError::into_inner).clone()
+    fn state(&self) -> RwLockReadGuard<'_, State> {
+        self.state.read().unwrap_or_else(PoisonError::into_inner)
     }
     fn set(&self, change: impl FnOnce(&mut State)) {
         change(&mut self.state.write().unwrap_or_else(PoisonError::into_inner));
     }
     pub fn current(&self) -> Arc<Generation> {
-        self.state().current
+        self.state().current.clone()
     }
     pub fn schema(&self) -> Arc<Schema> {
         self.state().current.schema.clone()
     }
     /// Bytes that it takes, about.
     pub fn bytes(&self) -> usize {
-        let State { current, next, .. } = self.state();
-        current.bytes() + next.map_or(0, |next| next.bytes())
+        let State { current, next, .. } = &*self.state();
+        current.bytes() + next.as_ref().map_or(0, |next| next.bytes())
     }
     pub fn synonyms(&self) -> Arc<Synonyms> {
-        self.state().synonyms
+        self.state().synonyms.clone()
     }
     pub fn set_synonyms(&self, synonyms: Synonyms) {
         self.set(|state| state.synonyms = Arc::new(synonyms));
@@ -378,23 +376,25 @@ impl Index {
 
     /// Begins to bring keys up to date, whose slots are locked until it is finished.
     pub fn begin_update(&self) -> Update<'_> {
-        Update { index: self, state: self.state(), changes: Vec::new(), next_changes: Vec::new() }
+        Update { index: self, state: self.state().clone(), changes: Vec::new(), next_changes: Vec::new() }
     }
 
     /// Whether this is what a key holds now. Its slot is locked.
-    pub fn is_current(&self, slot: Slot, record: &Arc<crate::document::Record>) -> bool {
-        let generation = self.current();
-        let shelf = generation.shelf(generation.shelf_of(slot));
-        shelf.record(hash(self.seed, &record.key), &record.key).is_some_and(|now| now.digest == record.digest)
+    pub fn is_current(&self, _: Slot, record: &Arc<Record>) -> bool {
+        let state = self.state();
+        let shelf = state.current.shelf();
+        shelf.document(&record.key).is_some_and(|now| shelf.table.digest(now) == record.digest)
     }
 
     /// The generation that is to be filled next, if there is one. Begins a new one where more has ended than lives.
     pub fn unfilled(&self) -> Option<Arc<Generation>> {
-        let state = self.state();
+        let state = self.state().clone();
         if !state.current.is_filled() {
             return Some(state.current);
         }
         match state.next {
+            // Queries stay with the old graphs until the new ones are as far.
+            Some(next) if next.is_filled() && next.unlinked() > state.current.unlinked() => None,
             Some(next) if next.is_filled() => {
                 self.set(|state| {
                     if let Some(next) = state.next.take() {
@@ -405,7 +405,7 @@ impl Index {
             }
             Some(next) => Some(next),
             None if state.current.is_worn() => {
-                let next = Arc::new(Generation::new(state.current.schema.clone(), SHELVES));
+                let next = Arc::new(Generation::new(state.current.schema.clone(), self.seed));
                 self.set(|state| state.next = Some(next.clone()));
                 Some(next)
             }
@@ -415,19 +415,21 @@ impl Index {
 
     /// Goes on linking vectors, `most` at a time. False: there is nothing to do.
     pub fn link_some(&self, most: usize) -> bool {
-        self.current().link_some(most)
+        let State { current, next, .. } = self.state().clone();
+        let generation = next.unwrap_or(current);
+        (0..most).take_while(|_| generation.link_next()).count() > 0
     }
 
     /// Begins anew, with another schema or since keys have changed as a whole.
     pub fn reset(&self, schema: Option<Schema>) {
         let schema = schema.map_or_else(|| self.schema(), Arc::new);
-        let current = Arc::new(Generation::new(schema, SHELVES));
+        let current = Arc::new(Generation::new(schema, self.seed));
         self.set(|state| (state.current, state.next) = (current, None));
     }
 
     /// An index of one document alone, to look whether a query finds it.
     pub fn of_one(schema: &Arc<Schema>, document: &Document<'_>) -> Option<Arc<Generation>> {
-        let generation = Generation::new(schema.clone(), 1);
+        let generation = Generation::apart(schema.clone());
         let slot = Slot::of_key(document.key);
         generation.apply(vec![generation.change(slot, 0, document, &Failures::default())?]);
         generation.set_all_filled();

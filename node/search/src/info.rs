@@ -29,23 +29,19 @@ impl Sums {
     pub fn of(index: &Index) -> Sums {
         let generation = index.current();
         let last_key = index.failures.last_key.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let mut sums = Sums {
-            bytes: index.bytes() as u64,
+        let (bytes, shelf) = (index.bytes() as u64, generation.shelf());
+        Sums {
+            living: shelf.table.living as u64,
+            given: shelf.table.given.into(),
+            words: (shelf.words.len() - generation.schema.stop_words.len()) as u64,
+            postings: shelf.postings,
+            list_bytes: shelf.list_bytes() as u64,
+            record_bytes: shelf.record_bytes() as u64,
+            bytes,
             failures: index.failures.count.load(Ordering::Relaxed),
             last_key,
             progress: if generation.is_filled() { 1.0 } else { generation.progress() },
-            ..Sums::default()
-        };
-        for number in 0..generation.shelves() {
-            let shelf = generation.shelf(number);
-            sums.living += shelf.living() as u64;
-            sums.given += shelf.given() as u64;
-            sums.words += shelf.words.len() as u64;
-            sums.postings += shelf.postings;
-            sums.list_bytes += shelf.list_bytes as u64;
-            sums.record_bytes += shelf.bytes as u64;
         }
-        sums
     }
 
     fn numbers(&mut self) -> [&mut u64; 8] {
@@ -222,13 +218,19 @@ fn attribute(field: &Field, out: &mut Reply) {
             flags.extend(is_case_sensitive.then_some("CASESENSITIVE"));
         }
         Kind::Numeric | Kind::Geo => {}
+        Kind::Shape { is_flat } => {
+            pairs.push(("coord_system", Content::Text(if *is_flat { "FLAT" } else { "SPHERICAL" }.into())))
+        }
         Kind::Vector(kind) => {
             pairs.push(("algorithm", Content::Text(kind.algorithm.into())));
             pairs.push(("data_type", Content::Text(kind.element.name().into())));
             pairs.push(("dim", Content::Int(kind.dimensions as i64)));
             pairs.push(("distance_metric", Content::Text(kind.metric.name().into())));
-            let others = kind.others.iter().filter(|(name, _)| !name.is_empty());
-            pairs.extend(others.map(|(name, number)| (*name, Content::Int(*number))));
+            let of_graph = [("M", kind.links()), ("ef_construction", kind.effort_to_link())]
+                .into_iter()
+                .filter(|_| kind.has_graph());
+            let asked = kind.other("ef_runtime").map(|effort| ("ef_runtime", effort));
+            pairs.extend(of_graph.chain(asked).map(|(name, number)| (name, Content::Int(number as i64))));
         }
     }
     flags.extend(field.is_sortable.then_some("SORTABLE"));

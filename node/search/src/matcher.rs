@@ -1,11 +1,15 @@
-//! Which documents of a shelf match a query, one after the other. Each part of the query is a [`Matcher`] that goes forward.
+//! Which documents of a page match a query. Each part of the query is a [`Matcher`]. It is given the documents that are still in
+//! question, and keeps what it has found for scores and positions.
 
-use crate::document::Record;
+use crate::bits::Bits;
+use crate::error::Result;
 use crate::geo::Point;
-use crate::pages::Pages;
-use crate::postings::{END, FieldSet, Reader};
+use crate::nearest::Distances;
+use crate::postings::Reader;
 use crate::query::Bound;
-use crate::shelf::{Records, is_many};
+use crate::shape::{Relation, Shape};
+use crate::table::Page;
+use crate::work::Work;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
@@ -16,10 +20,13 @@ pub type Positions = SmallVec<[u32; 8]>;
 pub struct Matcher {
     pub kind: MatcherKind,
     pub weight: f64,
-    /// A document that matches. Behind the one that was asked for last there is none before it.
-    at: Option<u32>,
+    /// Documents that it matches at most.
+    pub size: usize,
+    /// What it has found in the last page. It holds for the documents that all matchers above it have found as well.
+    pub bits: Bits,
 }
 
+/// Fields are named by their place among their kind.
 #[derive(Debug)]
 pub enum MatcherKind {
     Empty,
@@ -27,25 +34,26 @@ pub enum MatcherKind {
     /// A word or a tag.
     Word {
         reader: Reader,
-        /// Text fields that count.
-        fields: FieldSet,
         text: Arc<[u8]>,
         rarity: Rarity,
     },
     Range {
-        column: Pages<f64>,
-        place: u16,
+        field: usize,
         low: Bound,
         high: Bound,
     },
     Near {
-        column: Pages<Point>,
-        place: u16,
+        field: usize,
         point: Point,
         radius: f64,
     },
-    /// Documents whose distances are known, ascending; and which of the query's distances these are.
-    Distances(Vec<(u32, f32)>, usize),
+    Shape {
+        field: usize,
+        relation: Relation,
+        shape: Shape,
+    },
+    /// With which of the query's distances these are.
+    Distances(Distances, usize),
     And {
         parts: Vec<Matcher>,
         /// The parts from the rarest on.
@@ -74,219 +82,178 @@ impl Rarity {
     }
 }
 
-impl Matcher {
-    pub fn new(kind: MatcherKind, weight: f64) -> Matcher {
-        Matcher { kind, weight, at: None }
-    }
-    pub fn and(parts: Vec<Matcher>, records: &Records, slop: Option<u32>, in_order: bool) -> MatcherKind {
+impl MatcherKind {
+    pub fn and(parts: Vec<Matcher>, slop: Option<u32>, in_order: bool) -> MatcherKind {
         let mut order: Vec<usize> = (0..parts.len()).collect();
-        order.sort_by_key(|part| parts[*part].size(records));
+        order.sort_by_key(|part| parts[*part].size);
         MatcherKind::And { parts, order, slop, in_order }
     }
+}
 
-    /// Documents that it looks at, about.
-    pub fn size(&self, records: &Records) -> usize {
-        match &self.kind {
+impl Matcher {
+    /// `documents`: how many the index has.
+    pub fn new(kind: MatcherKind, weight: f64, documents: usize) -> Matcher {
+        let size = match &kind {
             MatcherKind::Empty => 0,
             MatcherKind::Word { reader, .. } => reader.len(),
-            MatcherKind::Distances(documents, _) => documents.len(),
-            MatcherKind::And { parts, order, .. } => parts[order[0]].size(records),
-            MatcherKind::Or(parts) => parts.iter().map(|part| part.size(records)).sum(),
-            _ => records.len(),
-        }
-    }
-
-    /// Whether the document matched when it was found last.
-    pub fn is_at(&self, document: u32) -> bool {
-        self.at == Some(document)
-    }
-
-    /// The first matching document from `target` on; [`END`] if there is none. Goes only forward.
-    pub fn seek(&mut self, target: u32, records: &Records) -> u32 {
-        if let Some(at) = self.at.filter(|at| *at >= target) {
-            return at;
-        }
-        let found = self.find(target, records);
-        self.at = Some(found);
-        found
-    }
-
-    /// Whether a document matches, which is not before any that was asked for.
-    fn matches(&mut self, document: u32, records: &Records) -> bool {
-        if let Some(at) = self.at.filter(|at| *at >= document) {
-            return at == document;
-        }
-        let is_match = match &mut self.kind {
-            MatcherKind::Empty => false,
-            MatcherKind::All => true,
-            MatcherKind::Range { column, place, low, high } => {
-                is_in_range(column, *place, *low, *high, document, records)
-            }
-            MatcherKind::Near { column, place, point, radius } => {
-                is_near(column, *place, *point, *radius, document, records)
-            }
-            MatcherKind::Not(part) => !part.matches(document, records),
-            MatcherKind::Maybe(part) => {
-                part.matches(document, records);
-                true
-            }
-            _ => return self.seek(document, records) == document,
+            MatcherKind::Distances(distances, _) => distances.len(),
+            MatcherKind::And { parts, order, .. } => parts[order[0]].size,
+            MatcherKind::Or(parts) => parts.iter().map(|part| part.size).sum(),
+            _ => documents,
         };
-        if is_match {
-            self.at = Some(document);
-        }
-        is_match
+        Matcher { kind, weight, size: size.min(documents), bits: Bits::NONE }
     }
 
-    fn find(&mut self, target: u32, records: &Records) -> u32 {
+    pub fn parts(&self) -> &[Matcher] {
+        match &self.kind {
+            MatcherKind::And { parts, .. } | MatcherKind::Or(parts) => parts,
+            MatcherKind::Not(part) | MatcherKind::Maybe(part) => std::slice::from_ref(part),
+            _ => &[],
+        }
+    }
+
+    /// Goes back to the first page.
+    pub fn rewind(&mut self) {
         match &mut self.kind {
-            MatcherKind::Empty => END,
-            MatcherKind::Word { reader, fields, .. } => {
-                let mut found = reader.seek(target);
-                while found != END && *fields != FieldSet::MAX && reader.fields & *fields == 0 {
-                    found = reader.seek(found + 1);
+            MatcherKind::Word { reader, .. } => reader.rewind(),
+            MatcherKind::And { parts, .. } | MatcherKind::Or(parts) => {
+                parts.iter_mut().for_each(Matcher::rewind)
+            }
+            MatcherKind::Not(part) | MatcherKind::Maybe(part) => part.rewind(),
+            _ => {}
+        }
+    }
+
+    /// The first page from `from` on that may have a match.
+    pub fn next_page(&self, from: usize) -> Option<usize> {
+        match &self.kind {
+            MatcherKind::Empty => None,
+            MatcherKind::Word { reader, .. } => Some(reader.next_page()?.max(from)),
+            MatcherKind::Distances(distances, _) => distances.next_page(from),
+            MatcherKind::And { parts, .. } => parts.iter().try_fold(from, |from, part| part.next_page(from)),
+            MatcherKind::Or(parts) => parts.iter().filter_map(|part| part.next_page(from)).min(),
+            _ => Some(from),
+        }
+    }
+
+    /// Which of the `wanted` documents of a page match. Pages are read in ascending order.
+    pub(crate) fn read(
+        &mut self,
+        number: usize,
+        page: &Page,
+        wanted: &Bits,
+        work: &Work<'_>,
+    ) -> Result<Bits> {
+        let mut cost_ns = 30;
+        self.bits = match &mut self.kind {
+            MatcherKind::Empty => Bits::NONE,
+            MatcherKind::All => *wanted,
+            MatcherKind::Word { reader, .. } => {
+                let bits = reader.read(number, wanted);
+                cost_ns += reader.cost_ns();
+                bits
+            }
+            MatcherKind::Range { field, low, high } => {
+                cost_ns += 400;
+                page.columns
+                    .numbers
+                    .get(*field)
+                    .map_or(Bits::NONE, |numbers| numbers.within(*low, *high, wanted))
+            }
+            MatcherKind::Near { field, point, radius } => {
+                let points = page.columns.points.get(*field).map_or(&[][..], Vec::as_slice);
+                cost_ns += 10 * points.len();
+                let points = points.iter().map(|(place, point)| (usize::from(*place), *point));
+                points
+                    .filter(|(place, to)| wanted.has(*place) && is_near(*point, *to, *radius))
+                    .map(|(place, _)| place)
+                    .collect()
+            }
+            MatcherKind::Shape { field, relation, shape } => {
+                let mut bits = Bits::NONE;
+                for place in wanted.iter() {
+                    let mut shapes = page.life.extra(place).into_iter().flat_map(|extra| &extra.shapes);
+                    let Some((_, own)) = shapes.find(|(of, _)| of == field) else { continue };
+                    work.spend(own.cost_ns(shape))?;
+                    bits.add_if(place, own.is(*relation, shape));
                 }
-                found
+                bits
             }
-            MatcherKind::Distances(documents, _) => {
-                let next = documents.partition_point(|(document, _)| *document < target);
-                documents.get(next).map_or(END, |(document, _)| *document)
-            }
+            MatcherKind::Distances(distances, _) => distances.bits(number) & *wanted,
             MatcherKind::And { parts, order, slop, in_order } => {
-                let mut target = target;
-                loop {
-                    let document = parts[order[0]].seek(target, records);
-                    if document == END {
-                        return END;
+                let mut bits = *wanted;
+                for part in order {
+                    if !bits.is_empty() {
+                        bits = parts[*part].read(number, page, &bits, work)?;
                     }
-                    let has_all = order[1..].iter().all(|part| parts[*part].matches(document, records));
-                    if has_all && are_close(parts, document, *slop, *in_order) {
-                        return document;
-                    }
-                    target = document + 1;
                 }
+                if slop.is_some() || *in_order {
+                    cost_ns += 20 * parts.len() * bits.len();
+                    bits = close(parts, &bits, *slop, *in_order);
+                }
+                bits
             }
             MatcherKind::Or(parts) => {
-                parts.iter_mut().map(|part| part.seek(target, records)).min().unwrap_or(END)
+                let mut bits = Bits::NONE;
+                for part in parts {
+                    bits = bits | part.read(number, page, wanted, work)?;
+                }
+                bits
             }
-            _ => {
-                let is_living = |document: &u32| records.get(*document as usize).is_some_and(Option::is_some);
-                let mut rest = (target..records.len() as u32).filter(is_living);
-                rest.find(|document| self.matches(*document, records)).unwrap_or(END)
-            }
-        }
+            MatcherKind::Not(part) => *wanted & !part.read(number, page, wanted, work)?,
+            MatcherKind::Maybe(part) => part.read(number, page, wanted, work).map(|_| *wanted)?,
+        };
+        work.spend(cost_ns)?;
+        Ok(self.bits)
     }
 
-    /// Places of its words in a document that matches.
-    pub fn positions(&self, document: u32) -> Positions {
+    /// Adds the places of its words in a document, in their order.
+    pub fn add_positions(&self, place: usize, out: &mut Positions) {
         match &self.kind {
-            _ if !self.is_at(document) => Positions::new(),
-            MatcherKind::Word { reader, .. } => reader.positions.iter().copied().collect(),
+            _ if !self.bits.has(place) => {}
+            MatcherKind::Word { reader, .. } => reader.each_position(place, |position| out.push(position)),
             MatcherKind::Or(parts) => {
-                let mut all: Positions = parts.iter().flat_map(|part| part.positions(document)).collect();
-                all.sort_unstable();
-                all
+                parts.iter().for_each(|part| part.add_positions(place, out));
+                out.sort_unstable();
             }
-            MatcherKind::And { parts, .. } => {
-                parts.first().map(|p| p.positions(document)).unwrap_or_default()
-            }
-            _ => Positions::new(),
-        }
-    }
-
-    /// Calls `each` for its words that a document has.
-    pub fn each_word(&self, document: u32, each: &mut dyn FnMut(&Arc<[u8]>)) {
-        match &self.kind {
-            _ if !self.is_at(document) => {}
-            MatcherKind::Word { text, .. } => each(text),
-            MatcherKind::And { parts, .. } | MatcherKind::Or(parts) => {
-                parts.iter().for_each(|part| part.each_word(document, each));
-            }
-            MatcherKind::Maybe(part) => part.each_word(document, each),
+            MatcherKind::And { parts, .. } => parts[0].add_positions(place, out),
             _ => {}
         }
     }
 
-    /// Fills in the distances of a document that matches.
-    pub fn distances(&self, document: u32, out: &mut [f32]) {
-        match &self.kind {
-            _ if !self.is_at(document) => {}
-            MatcherKind::Distances(documents, number) => {
-                let place = documents.partition_point(|(of, _)| *of < document);
-                if let Some(distance) = out.get_mut(*number) {
-                    *distance = documents[place].1;
-                }
-            }
-            MatcherKind::And { parts, .. } | MatcherKind::Or(parts) => {
-                parts.iter().for_each(|part| part.distances(document, out));
-            }
-            MatcherKind::Maybe(part) => part.distances(document, out),
-            _ => {}
+    /// Calls `each` for the matchers without parts that have found a document, or that may find any.
+    pub fn each_leaf(&self, place: Option<usize>, each: &mut dyn FnMut(&Matcher)) {
+        match self.parts() {
+            _ if matches!(self.kind, MatcherKind::Not(_))
+                || place.is_some_and(|place| !self.bits.has(place)) => {}
+            [] => each(self),
+            parts => parts.iter().for_each(|part| part.each_leaf(place, each)),
         }
     }
 }
 
-fn is_in_range(
-    column: &Pages<f64>,
-    place: u16,
-    low: Bound,
-    high: Bound,
-    document: u32,
-    records: &Records,
-) -> bool {
-    let is_in = |number: f64| {
-        (number > low.number || low.is_inclusive && number == low.number)
-            && (number < high.number || high.is_inclusive && number == high.number)
-    };
-    match column.get(document as usize) {
-        Some(number) if is_many(*number) => {
-            let extra = record(records, document).and_then(|record| record.extra.as_ref());
-            extra.is_some_and(|extra| extra.numbers.iter().any(|(of, number)| *of == place && is_in(*number)))
-        }
-        Some(number) => is_in(*number),
-        None => false,
-    }
-}
-
-fn is_near(
-    column: &Pages<Point>,
-    place: u16,
-    centre: Point,
-    radius: f64,
-    document: u32,
-    records: &Records,
-) -> bool {
+fn is_near(centre: Point, point: Point, radius: f64) -> bool {
     const METRES_PER_DEGREE: f64 = 111_000.0; // a little less than of latitude
-    let is_in = |point: Point| {
-        (point.latitude - centre.latitude).abs() * METRES_PER_DEGREE <= radius
-            && centre.distance(point) <= radius
-    };
-    match column.get(document as usize) {
-        Some(point) if is_many(point.longitude) => {
-            let extra = record(records, document).and_then(|record| record.extra.as_ref());
-            extra.is_some_and(|extra| extra.points.iter().any(|(of, point)| *of == place && is_in(*point)))
+    (point.latitude - centre.latitude).abs() * METRES_PER_DEGREE <= radius && centre.distance(point) <= radius
+}
+
+/// The documents in which words of all parts stand so close, in their order if that counts. Parts without words stand anywhere.
+fn close(parts: &[Matcher], documents: &Bits, slop: Option<u32>, in_order: bool) -> Bits {
+    let mut lists: SmallVec<[Positions; 4]> = parts.iter().map(|_| Positions::new()).collect();
+    let lists = &mut lists[..];
+    documents.filter(|place| {
+        let mut count = 0;
+        for part in parts {
+            lists[count].clear();
+            part.add_positions(place, &mut lists[count]);
+            count += usize::from(!lists[count].is_empty());
         }
-        Some(point) => is_in(*point),
-        None => false,
-    }
-}
-
-fn record(records: &Records, document: u32) -> Option<&Arc<Record>> {
-    records.get(document as usize)?.as_ref()
-}
-
-/// Whether words of all parts stand so close, in their order if that counts. Parts without words stand anywhere.
-fn are_close(parts: &[Matcher], document: u32, slop: Option<u32>, in_order: bool) -> bool {
-    if slop.is_none() && !in_order {
-        return true;
-    }
-    let lists: SmallVec<[Positions; 4]> =
-        parts.iter().map(|part| part.positions(document)).filter(|positions| !positions.is_empty()).collect();
-    if lists.len() < 2 {
-        return true;
-    }
-    let span_max = slop.map_or(u32::MAX, |slop| slop.saturating_add(lists.len() as u32 - 1));
-    if in_order { in_order_within(&lists, span_max) } else { within(&lists, span_max) }
+        if count < 2 {
+            return true;
+        }
+        let span_max = slop.map_or(u32::MAX, |slop| slop.saturating_add(count as u32 - 1));
+        if in_order { in_order_within(&lists[..count], span_max) } else { within(&lists[..count], span_max) }
+    })
 }
 
 /// For each place of the first word the next of the others are the closest.

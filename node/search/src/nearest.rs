@@ -1,129 +1,287 @@
-//! KNN: the documents whose vectors are nearest to one. Of few all are compared. Where there are many, a graph leads to them
-//! ([`crate::linked`]), and what it finds is ranked by the vectors themselves.
+//! KNN and VECTOR_RANGE. Candidates come from the graph of a field ([`crate::linked`]) or from comparing all codes. Where codes have
+//! 8 bits a dimension, the candidates that may be among the results are measured again with the vectors in their keys.
 
-use crate::error::Result;
-use crate::linked::GRAPH_MIN;
-use crate::matcher::{Matcher, MatcherKind};
-use crate::options::{Documents, Hit, Matches, STEP};
-use crate::plan::Measure;
-use crate::query::Nearest;
-use smallvec::SmallVec;
+use crate::bits::{Bits, PAGE, locate};
+use crate::error::{Error, Result};
+use crate::index::Generation;
+use crate::linked::{Linked, Unlinked};
+use crate::query::{Nearest, Parameter};
+use crate::schema::{Field, Kind};
+use crate::table::Table;
+use crate::vectors::Coding;
+use crate::work::{Work, check_memory};
+use std::cmp::{Ordering, Reverse};
+use std::collections::BinaryHeap;
+use storage::vector::Code;
 
-/// More are found by comparing all.
-const COUNT_MAX: usize = 1000;
-/// A graph is quicker where the square of what matches is more than so many times all documents.
-const FEW: usize = 750;
+/// A graph is quicker where the square of what matches is more than so many times all documents and the effort. A search measures
+/// about this many vectors for each that it keeps.
+const FEW: usize = 20;
+/// Efforts with which a graph is searched for a range, until its results reach beyond it.
+const RANGE_EFFORTS: [usize; 3] = [128, 512, 2048];
 
-/// The nearest so far, with their distances and the order of their documents.
-struct Ranking {
-    count: usize,
-    found: Vec<(f32, u64, Hit)>,
+/// Documents in ascending order, with their distances.
+#[derive(Default, Debug)]
+pub struct Distances(Vec<Near>);
+
+#[derive(Clone, Copy, PartialEq, Debug)]
+struct Near {
+    distance: f32,
+    document: u32,
 }
 
-impl Ranking {
-    fn add(&mut self, distance: f32, mut hit: Hit) {
-        if let Some(last) = hit.distances.last_mut() {
-            *last = distance;
-        }
-        self.found.push((distance, hit.order, hit));
-        if self.found.len() > 2 * self.count + STEP {
-            self.keep_nearest();
-        }
+impl Eq for Near {}
+impl Ord for Near {
+    fn cmp(&self, other: &Near) -> Ordering {
+        self.distance.total_cmp(&other.distance).then(self.document.cmp(&other.document))
     }
-    fn keep_nearest(&mut self) {
-        self.found.sort_unstable_by(|a, b| a.0.total_cmp(&b.0).then(a.1.cmp(&b.1)));
-        self.found.truncate(self.count);
+}
+impl PartialOrd for Near {
+    fn partial_cmp(&self, other: &Near) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 
-impl Matches {
-    /// Calls `each` for the nearest of what matches, from the nearest on.
-    pub(crate) fn each_nearest(
-        &mut self,
-        nearest: &Nearest,
-        documents: &mut dyn Documents,
-        each: &mut dyn FnMut(Hit, &Matcher),
-    ) -> Result<()> {
-        let Some(measure) = Measure::new(&self.generation, &nearest.field, &nearest.vector)? else {
-            return Ok(());
-        };
-        let mut ranking = Ranking { count: nearest.count, found: Vec::new() };
-        if !self.follow_links(&measure, documents, &mut ranking)? {
-            ranking.found.clear();
-            let instant = self.instant.clone();
-            self.each_match(documents, false, &mut |hit, _| {
-                let record = instant[hit.shelf as usize].get(hit.document as usize);
-                let record = record.and_then(Option::as_ref).expect("a hit lives");
-                if let Some(distance) = measure.of(record) {
-                    ranking.add(distance, hit);
+impl Distances {
+    fn new(mut all: Vec<Near>) -> Distances {
+        all.sort_unstable_by_key(|near| near.document);
+        Distances(all)
+    }
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+    fn onwards(&self, document: usize) -> &[Near] {
+        &self.0[self.0.partition_point(|near| (near.document as usize) < document)..]
+    }
+    pub fn next_page(&self, from: usize) -> Option<usize> {
+        self.onwards(from * PAGE).first().map(|near| locate(near.document).0)
+    }
+    pub fn bits(&self, page: usize) -> Bits {
+        let places = self.onwards(page * PAGE).iter().map(|near| locate(near.document));
+        places.take_while(|(of, _)| *of == page).map(|(_, place)| place).collect()
+    }
+    /// The distance of one of them.
+    pub fn of(&self, document: u32) -> f32 {
+        self.onwards(document as usize)[0].distance
+    }
+}
+
+type IsWanted<'a> = &'a dyn Fn(u32) -> bool;
+
+/// Distances of the vectors of a field from one.
+pub struct Measure<'a> {
+    table: &'a Table,
+    field: &'a Field,
+    coding: &'a Coding,
+    unlinked: &'a Unlinked,
+    /// `None`: no document of the table is in a graph.
+    graph: Option<&'a Linked>,
+    /// The vector as floats, and as the field keeps vectors.
+    exact: Vec<u8>,
+    code: Vec<u8>,
+}
+
+impl<'a> Measure<'a> {
+    /// `None`: there is no such field.
+    pub fn new(
+        generation: &'a Generation,
+        table: &'a Table,
+        name: &[u8],
+        vector: &Parameter,
+    ) -> Result<Option<Measure<'a>>> {
+        let Some(field) = generation.schema.field(name) else { return Ok(None) };
+        let Kind::Vector(kind) = &field.kind else { return Ok(None) };
+        let from = kind.of_blob(&vector.value).ok_or_else(|| {
+            Error::new(format!(
+                "Error parsing vector similarity query: query vector blob size ({}) does not match index's expected size ({}).",
+                vector.value.len(),
+                kind.blob_bytes()
+            ))
+        })?;
+        let (coding, unlinked) = (generation.coding(field.place), &table.unlinked[field.place]);
+        let graph = generation.graph(field.place).filter(|_| unlinked.from > 0);
+        Ok(Some(Measure {
+            table,
+            field,
+            coding,
+            unlinked,
+            graph,
+            exact: Coding::exact(&from),
+            code: coding.encode(&from),
+        }))
+    }
+
+    /// The nearest of the wanted documents. `filter`: all of these, by page, if the query has one.
+    pub fn nearest(
+        &self,
+        asked: &Nearest,
+        filter: Option<&[Bits]>,
+        is_wanted: IsWanted<'_>,
+        work: &Work<'_>,
+    ) -> Result<Distances> {
+        let matching = filter.map_or(self.table.living, |pages| pages.iter().map(Bits::len).sum());
+        if let Some(graph) = self.graph.filter(|_| !asked.compares_all) {
+            let effort = graph.effort(asked);
+            if matching.saturating_pow(2) >= (FEW * effort).saturating_mul(self.table.given as usize) {
+                let mut candidates = self.follow_links(graph, effort, matching, is_wanted, work)?;
+                if candidates.len() >= asked.count {
+                    let is_blurred = candidates.iter().all(|near| self.coding.is_blurred(near.distance));
+                    self.compare_unlinked(filter, is_wanted, &mut |near| candidates.push(near), work)?;
+                    let found = self.rank(candidates, asked.count, 0, work)?;
+                    // Codes that cannot tell the candidates apart have not led the search, unless the vectors are the same.
+                    if found.len() == asked.count
+                        && !(is_blurred && found.iter().any(|near| near.distance > 1e-6))
+                    {
+                        return Ok(Distances::new(found));
+                    }
                 }
-            })?;
+            }
         }
-        ranking.keep_nearest();
-        for (_, _, hit) in ranking.found {
-            each(hit, &Matcher::new(MatcherKind::All, 0.0));
+        /// Candidates beyond the wanted ones that are measured again in any case: small indexes are expected to be exact.
+        const SPARE: usize = 16;
+        let mut candidates = Vec::new();
+        check_memory(matching * size_of::<Near>())?;
+        self.compare_linked(filter, is_wanted, &mut |near| candidates.push(near), work)?;
+        self.compare_unlinked(filter, is_wanted, &mut |near| candidates.push(near), work)?;
+        self.rank(candidates, asked.count, asked.count + SPARE, work).map(Distances::new)
+    }
+
+    /// The living documents that are not farther than `radius`.
+    pub fn within(&self, radius: f64, work: &Work<'_>) -> Result<Distances> {
+        let (is_in, is_living) =
+            (|near: &Near| f64::from(near.distance) <= radius, |of| self.table.is_living(of));
+        let mut linked = None;
+        for effort in RANGE_EFFORTS {
+            if let Some(graph) = self.graph.filter(|_| linked.is_none()) {
+                let found = self.follow_links(graph, effort, self.table.living, &is_living, work)?;
+                linked = Some(found)
+                    .filter(|found| 2 * found.iter().filter(|near| is_in(near)).count() < found.len());
+            }
+        }
+        let (mut candidates, mut found) = (Vec::new(), Vec::new());
+        let mut add = |near: Near| candidates.extend(Some(near).filter(is_in));
+        match linked {
+            Some(linked) => linked.into_iter().for_each(&mut add),
+            None => self.compare_linked(None, &is_living, &mut add, work)?,
+        }
+        self.compare_unlinked(None, &is_living, &mut add, work)?;
+        for candidate in candidates {
+            found.extend(self.exactly(candidate, work)?.filter(is_in));
+        }
+        Ok(Distances::new(found))
+    }
+
+    /// A candidate, with the least distance that its code allows.
+    #[inline]
+    fn candidate(&self, document: u32, code: Code<'_>) -> Near {
+        Near { distance: self.coding.distance_min(Code::of(&self.code), code), document }
+    }
+
+    fn follow_links(
+        &self,
+        graph: &Linked,
+        effort: usize,
+        matching: usize,
+        is_wanted: IsWanted<'_>,
+        work: &Work<'_>,
+    ) -> Result<Vec<Near>> {
+        let thinning = self.table.given as usize / matching.max(1);
+        let cost_ns = (10 * effort * thinning).min(self.table.given as usize) * self.coding.cost_ns();
+        work.spend(cost_ns)?;
+        // Those that were linked since the query began are among its unlinked ones.
+        let is_wanted = |document| document < self.unlinked.from && is_wanted(document);
+        let (mut found, is_filtered) =
+            (Vec::with_capacity(effort), matching < self.table.given as usize / 16 * 15);
+        graph.nearest(&self.code, effort, is_filtered, cost_ns, &is_wanted, &mut |document, code| {
+            found.push(self.candidate(document, code));
+        });
+        Ok(found)
+    }
+
+    fn compare_linked(
+        &self,
+        filter: Option<&[Bits]>,
+        is_wanted: IsWanted<'_>,
+        each: &mut impl FnMut(Near),
+        work: &Work<'_>,
+    ) -> Result<()> {
+        let Some(state) = self.graph.map(Linked::shared) else { return Ok(()) };
+        let len = state.documents.partition_point(|document| *document < self.unlinked.from);
+        self.compare(
+            &state.documents[..len],
+            |node| state.graph.code(node as u32),
+            filter,
+            is_wanted,
+            each,
+            work,
+        )
+    }
+    fn compare_unlinked(
+        &self,
+        filter: Option<&[Bits]>,
+        is_wanted: IsWanted<'_>,
+        each: &mut impl FnMut(Near),
+        work: &Work<'_>,
+    ) -> Result<()> {
+        let is_wanted = |document| document >= self.unlinked.from && is_wanted(document);
+        let mut chunks = self.unlinked.chunks();
+        chunks.try_for_each(|chunk| {
+            self.compare(&chunk.documents, |at| chunk.code(at), filter, &is_wanted, each, work)
+        })
+    }
+    fn compare<'c>(
+        &self,
+        documents: &[u32],
+        code: impl Fn(usize) -> Code<'c>,
+        filter: Option<&[Bits]>,
+        is_wanted: IsWanted<'_>,
+        each: &mut impl FnMut(Near),
+        work: &Work<'_>,
+    ) -> Result<()> {
+        let mut at = 0;
+        while let Some(&document) = documents.get(at) {
+            let (page, place) = locate(document);
+            let gap = filter.map_or(0, |pages| pages[page].next(place).unwrap_or(PAGE) - place);
+            if gap > 0 {
+                let skipped = &documents[at..documents.len().min(at + gap)];
+                at += skipped.partition_point(|other| *other < document + gap as u32);
+                continue;
+            }
+            if is_wanted(document) {
+                each(self.candidate(document, code(at)));
+                work.spend(self.coding.cost_ns())?;
+            }
+            at += 1;
         }
         Ok(())
     }
 
-    /// Looks for the nearest in the graph, and among what it lacks yet. False: all that match are to be compared.
-    fn follow_links(
-        &mut self,
-        measure: &Measure,
-        documents: &mut dyn Documents,
-        ranking: &mut Ranking,
-    ) -> Result<bool> {
-        let (size, linked) = (self.size(), self.linked.iter().map(|until| *until as usize).sum::<usize>());
-        let is_few =
-            size.saturating_mul(size) < FEW * self.instant.iter().map(|shelf| shelf.len()).sum::<usize>();
-        // Another distance of the query belongs to a document, and is known only where all are gone through.
-        let has_others = self.plan.distances.len() > 1;
-        if linked < GRAPH_MIN || is_few || has_others || ranking.count > COUNT_MAX {
-            return Ok(false);
-        }
-        let has_filter = !self.plan.matchers.iter().all(|matcher| matches!(matcher.kind, MatcherKind::All));
-        let mut matching: Vec<Vec<u32>> = vec![Vec::new(); self.instant.len()];
-        if has_filter {
-            self.each_match(documents, false, &mut |hit, _| matching[hit.shelf as usize].push(hit.document))?;
-        }
-        let is_match = |shelf: usize, document: u32| {
-            let record = self.instant[shelf].get(document as usize).and_then(Option::as_ref);
-            let record = record.filter(|record| self.is_asked_for(record))?;
-            (!has_filter || matching[shelf].binary_search(&document).is_ok()).then_some(record)
-        };
-        let hit = |shelf: usize, document: u32, order: u64| Hit {
-            shelf: shelf as u32,
-            document,
-            order,
-            score: 0.0,
-            distances: SmallVec::from_elem(f32::NAN, self.plan.distances.len()),
-        };
-        let Some(graph) = self.generation.graph(measure.place()) else { return Ok(false) };
-        let found = graph.nearest(measure.vector(), ranking.count, has_filter, &mut |shelf, document| {
-            document < self.linked[shelf] && is_match(shelf, document).is_some()
-        });
-        if found.len() < ranking.count {
-            return Ok(false);
-        }
-        for (shelf, document) in found {
-            let record = is_match(shelf, document).expect("it was accepted");
-            ranking.add(measure.of(record).unwrap_or(f32::MAX), hit(shelf, document, record.order));
-        }
-        let mut seen = 0;
-        for (shelf, until) in self.linked.iter().enumerate() {
-            for document in *until..self.instant[shelf].len() as u32 {
-                seen += 1;
-                if seen % STEP == 0 && !documents.go_on() {
-                    return Err(crate::Error::text("Timeout limit was reached"));
-                }
-                let record = is_match(shelf, document);
-                if let Some((record, distance)) =
-                    record.and_then(|record| Some((record, measure.of(record)?)))
-                {
-                    ranking.add(distance, hit(shelf, document, record.order));
-                }
+    /// The nearest `count` candidates. They are measured again, `least` of them in any case, until no other can be nearer.
+    fn rank(&self, candidates: Vec<Near>, count: usize, least: usize, work: &Work<'_>) -> Result<Vec<Near>> {
+        let mut candidates: BinaryHeap<_> = candidates.into_iter().map(Reverse).collect();
+        let (mut nearest, mut measured) = (BinaryHeap::with_capacity(count.min(candidates.len()) + 1), 0);
+        while let Some(Reverse(candidate)) = candidates.pop() {
+            if measured >= least
+                && nearest.len() == count
+                && nearest.peek().is_none_or(|last| *last < candidate)
+            {
+                break;
+            }
+            measured += 1;
+            nearest.extend(self.exactly(candidate, work)?);
+            if nearest.len() > count {
+                nearest.pop();
             }
         }
-        Ok(true)
+        Ok(nearest.into_vec())
+    }
+
+    /// `None`: its key has no vector any more.
+    fn exactly(&self, candidate: Near, work: &Work<'_>) -> Result<Option<Near>> {
+        if self.coding.is_exact {
+            return work.spend(50).map(|()| Some(candidate));
+        }
+        let vector = work.vector(self.table.key(candidate.document), self.field)?;
+        Ok(vector.map(|vector| Near { distance: self.coding.distance(&self.exact, &vector), ..candidate }))
     }
 }

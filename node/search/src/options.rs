@@ -3,36 +3,35 @@
 use crate::args::{Args, bad, float, integer};
 use crate::document::{Document, Record, Stems};
 use crate::error::{Error, Result};
-use crate::index::{Generation, Index, Instant};
+use crate::index::{Generation, Index};
 use crate::language::Language;
-use crate::matcher::Matcher;
-use crate::parts::Slots;
-use crate::plan::{Plan, Planner};
-use crate::postings::END;
+pub use crate::matches::{Hit, Matches};
 use crate::query::parse::parse;
 use crate::query::{Bound, Node, NodeKind, Parameters, Query, expand, explain};
-use crate::score::{Scorer, Statistics};
+use crate::schema::{Field, Schema};
+use crate::score::Scorer;
 use crate::value::Value;
-use proto::Slot;
-use smallvec::SmallVec;
+use crate::work::Work;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Results that one command may ask for.
 pub const RESULTS_MAX: usize = 1_000_000;
-/// Documents that are looked at before others may have their turn.
-pub const STEP: usize = 1024;
 
 /// What the node has for options that a command leaves out.
 #[derive(Clone, Copy, Debug)]
 pub struct Defaults {
     pub dialect: u8,
     pub scorer: Scorer,
+    /// 0: none.
+    pub timeout_ms: u64,
+    /// Words or tags that a pattern may mean. More are left out, as in RediSearch.
+    pub expansions_max: usize,
 }
 
 impl Default for Defaults {
     fn default() -> Defaults {
-        Defaults { dialect: 1, scorer: Scorer::default() }
+        Defaults { dialect: 1, scorer: Scorer::default(), timeout_ms: 0, expansions_max: 200 }
     }
 }
 
@@ -40,7 +39,11 @@ impl Default for Defaults {
 pub trait Documents {
     /// Reads fields of a document as it stands. `None`: it is gone, or it has changed and `judge` says that it is no result any more.
     fn read(&mut self, record: &Arc<Record>, wanted: &Wanted, judge: Judge<'_>) -> Option<Read>;
-    /// Called between two pieces of work. False: nobody waits for the answer any more.
+    /// The vector that a key holds now. Only fields that the index keeps with 8 bits a dimension are asked for.
+    fn vector(&mut self, _key: &[u8], _field: &Field) -> Option<Box<[f32]>> {
+        None
+    }
+    /// Called after each [`crate::work::SLICE_NS`] of work. False: the query is to fail.
     fn go_on(&mut self) -> bool;
 }
 pub type Judge<'a> = &'a dyn Fn(&Document<'_>) -> bool;
@@ -68,18 +71,29 @@ pub struct Read {
     pub all: Vec<(Vec<u8>, Value)>,
 }
 
+impl Read {
+    pub(crate) fn bytes(&self) -> usize {
+        self.values.iter().flatten().map(Value::bytes).sum::<usize>() + Value::bytes_of(&self.all)
+    }
+}
+
 #[derive(Clone, Debug)]
 pub struct Options {
+    /// 0: none.
+    pub timeout_ms: u64,
+    pub(crate) expansions_max: usize,
+    /// For FT.HYBRID: tags add nothing to scores, and lengths count more in BM25STD.
+    pub(crate) scores_as_redis_8: bool,
     pub dialect: u8,
-    parameters: Parameters,
-    scorer: Scorer,
+    pub(crate) parameters: Parameters,
+    pub(crate) scorer: Scorer,
     is_verbatim: bool,
     keeps_stop_words: bool,
-    slop: Option<u32>,
-    in_order: bool,
+    pub(crate) slop: Option<u32>,
+    pub(crate) in_order: bool,
     language: Option<Language>,
-    payload: Option<Vec<u8>>,
-    keys: Option<BTreeSet<Vec<u8>>>,
+    pub(crate) payload: Option<Vec<u8>>,
+    pub(crate) keys: Option<BTreeSet<Vec<u8>>>,
     fields: Option<Vec<Vec<u8>>>,
     /// FILTER and GEOFILTER.
     filters: Vec<Node>,
@@ -88,6 +102,9 @@ pub struct Options {
 impl Options {
     pub fn new(defaults: Defaults) -> Options {
         Options {
+            timeout_ms: defaults.timeout_ms,
+            expansions_max: defaults.expansions_max,
+            scores_as_redis_8: false,
             dialect: defaults.dialect,
             parameters: BTreeMap::new(),
             scorer: defaults.scorer,
@@ -143,9 +160,8 @@ impl Options {
             // There is one.
             args.next().ok_or_else(|| bad("EXPANDER", "Expected an argument, but none provided"))?;
         } else if args.word("TIMEOUT") {
-            // Queries end; what is long runs where nobody else waits for it.
             let time = integer(args.next().unwrap_or_default()).filter(|time| *time >= 0);
-            time.ok_or(Error::text("TIMEOUT requires a non negative integer"))?;
+            self.timeout_ms = time.ok_or(Error::text("TIMEOUT requires a non negative integer"))? as u64;
         } else {
             return Ok(false);
         }
@@ -189,15 +205,8 @@ impl Options {
         Ok(true)
     }
 
-    /// Documents that may have to be looked at before it is known how many match, about: patterns and distances.
-    pub fn size_ahead(index: &Index, text: &[u8]) -> usize {
-        let has = |part: &[u8]| text.windows(part.len()).any(|window| window.eq_ignore_ascii_case(part));
-        let is_broad = has(b"*") || has(b"%") || has(b"w'") || has(b"VECTOR_RANGE");
-        if is_broad { index.current().documents() } else { 0 }
-    }
-
-    fn query(&self, index: &Index, generation: &Generation, text: &[u8]) -> Result<Query> {
-        let (schema, none) = (&generation.schema, BTreeSet::new());
+    pub(crate) fn query(&self, index: &Index, schema: &Schema, text: &[u8]) -> Result<Query> {
+        let none = BTreeSet::new();
         let stop_words = if self.keeps_stop_words { &none } else { &schema.stop_words };
         let options =
             crate::query::parse::Options { dialect: self.dialect, parameters: &self.parameters, stop_words };
@@ -218,194 +227,20 @@ impl Options {
     }
 
     pub fn explain(&self, index: &Index, text: &[u8]) -> Result<String> {
-        let generation = index.current();
-        Ok(explain::explain(&self.query(index, &generation, text)?, &generation.schema))
+        let schema = index.schema();
+        Ok(explain::explain(&self.query(index, &schema, text)?, &schema))
     }
 
-    /// What matches the query now.
-    pub fn run(&self, index: &Index, text: &[u8], now_ms: i64) -> Result<Matches> {
-        let generation = index.current();
-        let query = self.query(index, &generation, text)?;
-        let matches = Matches::new(generation, query, self)?;
-        Ok(Matches { now_ms, ..matches })
-    }
-}
-
-/// What matches a query at one instant.
-pub struct Matches {
-    pub generation: Arc<Generation>,
-    pub instant: Instant,
-    pub plan: Plan,
-    pub statistics: Statistics,
-    pub scorer: Scorer,
-    /// Documents before these are in the graph of the query's vectors, by shelf.
-    pub(crate) linked: Vec<u32>,
-    query: Query,
-    options: Options,
-    now_ms: i64,
-    /// Other nodes have the documents of other slots.
-    slots: Option<Slots>,
-}
-
-/// A document that matches.
-#[derive(Clone, Debug)]
-pub struct Hit {
-    pub shelf: u32,
-    pub document: u32,
-    /// That of its record.
-    pub order: u64,
-    pub score: f64,
-    /// In the order of [`Plan::distances`]; that of KNN is the last.
-    pub distances: SmallVec<[f32; 1]>,
-}
-
-impl Matches {
-    fn new(generation: Arc<Generation>, query: Query, options: &Options) -> Result<Matches> {
-        // Before it is known which documents live: so those that are linked by now, and live then, are in the graph.
-        let linked =
-            query.nearest.as_ref().map(|nearest| generation.linked(&nearest.field)).unwrap_or_default();
-        let instant = generation.instant();
-        let mut plan = Planner::plan(&generation, &instant, &query, options.slop, options.in_order)?;
-        let (mut len, mut documents) = (0, 0);
-        for number in 0..generation.shelves() {
-            let shelf = generation.shelf(number);
-            (len, documents) = (len + shelf.len_sum, documents + shelf.living());
-        }
-        let len_mean = if documents == 0 { 0.0 } else { len as f64 / documents as f64 };
-        plan.distances.extend(query.nearest.iter().map(|nearest| nearest.distance_as.clone()));
-        Ok(Matches {
-            generation,
-            instant,
-            plan,
-            statistics: Statistics { len_mean, payload: options.payload.clone() },
-            scorer: options.scorer,
-            linked,
-            query,
-            options: options.clone(),
-            now_ms: i64::MIN,
-            slots: None,
-        })
-    }
-
-    /// This node answers for these slots alone.
-    pub fn set_slots(&mut self, slots: Slots) {
-        self.slots = Some(slots);
-    }
-    pub fn is_part(&self) -> bool {
-        self.slots.is_some()
-    }
-    /// How many of the nearest vectors are asked for: they come first, and not shelf by shelf. `None`: it is no such query.
-    pub fn nearest(&self) -> Option<usize> {
-        self.query.nearest.as_ref().map(|nearest| nearest.count)
-    }
-    /// Documents that have to be looked at, about.
-    pub fn size(&self) -> usize {
-        self.plan.matchers.iter().zip(&self.instant).map(|(matcher, records)| matcher.size(records)).sum()
-    }
-    pub fn record(&self, hit: &Hit) -> &Arc<Record> {
-        let record = self.instant[hit.shelf as usize].get(hit.document as usize);
-        record.and_then(Option::as_ref).expect("a hit lives")
-    }
-
-    /// Calls `each` for all that match, with what found them.
-    pub fn each(
-        &mut self,
-        documents: &mut dyn Documents,
-        has_scores: bool,
-        each: &mut dyn FnMut(Hit, &Matcher),
-    ) -> Result<()> {
-        match self.query.nearest.clone() {
-            None => self.each_match(documents, has_scores, each),
-            Some(nearest) => self.each_nearest(&nearest, documents, each),
-        }
-    }
-
-    /// Whether a document is one of those that the command is about.
-    pub(crate) fn is_asked_for(&self, record: &Record) -> bool {
-        is_asked_for(&self.options, self.slots.as_ref(), self.now_ms, record)
-    }
-
-    pub(crate) fn each_match(
-        &mut self,
-        documents: &mut dyn Documents,
-        has_scores: bool,
-        each: &mut dyn FnMut(Hit, &Matcher),
-    ) -> Result<()> {
-        let distances = SmallVec::from_elem(f32::NAN, self.plan.distances.len());
-        let mut seen = 0;
-        for (shelf, (matcher, records)) in self.plan.matchers.iter_mut().zip(&self.instant).enumerate() {
-            let mut target = 0;
-            loop {
-                let document = matcher.seek(target, records);
-                if document == END || document as usize >= records.len() {
-                    break;
-                }
-                target = document + 1;
-                seen += 1;
-                if seen % STEP == 0 && !documents.go_on() {
-                    return Err(Error::text("Timeout limit was reached"));
-                }
-                let Some(Some(record)) = records.get(document as usize) else { continue };
-                if !is_asked_for(&self.options, self.slots.as_ref(), self.now_ms, record) {
-                    continue;
-                }
-                let mut hit = Hit {
-                    shelf: shelf as u32,
-                    document,
-                    order: record.order,
-                    score: 0.0,
-                    distances: distances.clone(),
-                };
-                if has_scores {
-                    hit.score = self.scorer.score(matcher, document, record, &self.statistics);
-                }
-                matcher.distances(document, &mut hit.distances);
-                each(hit, matcher);
-            }
-        }
-        Ok(())
-    }
-
-    /// Whether a document that has changed since still matches.
-    pub fn judge(&self, document: &Document<'_>) -> bool {
-        let Some(generation) = Index::of_one(&self.generation.schema, document) else { return false };
-        let Ok(mut alone) = Matches::new(generation, self.query.clone(), &self.options) else { return false };
-        let mut is_match = false;
-        let found = alone.each_match(&mut NoDocuments, false, &mut |_, _| is_match = true);
-        found.is_ok() && is_match
-    }
-
-    /// All words that the query may find, for highlighting.
-    pub fn words(&self) -> BTreeSet<Vec<u8>> {
-        fn add(matcher: &Matcher, words: &mut BTreeSet<Vec<u8>>) {
-            use crate::matcher::MatcherKind::{And, Maybe, Or, Word};
-            match &matcher.kind {
-                Word { text, .. } => drop(words.insert(text.to_vec())),
-                And { parts, .. } | Or(parts) => parts.iter().for_each(|part| add(part, words)),
-                Maybe(part) => add(part, words),
-                _ => {}
-            }
-        }
-        let mut words = BTreeSet::new();
-        self.plan.matchers.iter().for_each(|matcher| add(matcher, &mut words));
-        words
-    }
-}
-
-fn is_asked_for(options: &Options, slots: Option<&Slots>, now_ms: i64, record: &Record) -> bool {
-    let is_named = options.keys.as_ref().is_none_or(|keys| keys.contains(&*record.key));
-    let is_here = || slots.is_none_or(|slots| slots.contains(Slot::of_key(&record.key)));
-    is_named && !record.is_expired(now_ms) && is_here()
-}
-
-/// Where no document is read.
-struct NoDocuments;
-
-impl Documents for NoDocuments {
-    fn read(&mut self, _: &Arc<Record>, _: &Wanted, _: Judge<'_>) -> Option<Read> {
-        None
-    }
-    fn go_on(&mut self) -> bool {
-        true
+    /// What matches the query now, in a generation of the index.
+    pub(crate) fn run(
+        self: &Arc<Self>,
+        index: &Index,
+        generation: Arc<Generation>,
+        text: &[u8],
+        now_ms: i64,
+        work: &Work<'_>,
+    ) -> Result<Matches> {
+        let (query, table) = (self.query(index, &generation.schema, text)?, generation.table());
+        Matches::new(generation, table, query, self.clone(), now_ms, work)
     }
 }

@@ -1,50 +1,47 @@
 //! Which words of a dictionary a pattern means. It is gone through in pieces, so that nobody waits for long for its lock.
 
+use crate::error::Result;
+use crate::index::Generation;
+use crate::postings::List;
 use crate::query::Pattern;
-use std::collections::BTreeSet;
+use crate::work::Work;
 
-pub struct Search<'a> {
-    pattern: &'a Pattern,
-    /// Where to go on in the dictionary.
-    pub next: Option<Vec<u8>>,
-    /// What all words begin with that are meant.
-    prefix: Vec<u8>,
-}
+/// Words that are looked at under one lock.
+const AT_ONCE: usize = 256;
 
-impl<'a> Search<'a> {
-    pub fn new(pattern: &'a Pattern) -> Search<'a> {
-        let prefix = match pattern {
-            Pattern::Prefix(word) | Pattern::Exact(word) => word.clone(),
-            Pattern::Wildcard(pattern) => {
-                pattern.iter().take_while(|byte| !b"?*\\".contains(byte)).copied().collect()
-            }
-            _ => Vec::new(),
-        };
-        Search { pattern, next: (!prefix.is_empty()).then(|| prefix.clone()), prefix }
-    }
-
-    /// Looks at up to `count` words, which come in order from `next` on. False: there are no more.
-    pub fn go_on<'w>(
-        &mut self,
-        words: impl Iterator<Item = &'w [u8]>,
-        count: usize,
-        found: &mut BTreeSet<Vec<u8>>,
-    ) -> bool {
-        for (seen, word) in words.enumerate() {
-            if seen == count {
-                self.next = Some(word.to_vec());
-                return true;
-            }
-            if !word.starts_with(&self.prefix) {
-                return false;
-            }
-            // Stems are no words.
-            if word.first() != Some(&b'+') && matches(self.pattern, word) {
-                found.insert(word.to_vec());
-            }
+/// The first `most` words that a pattern means, or tags of the field at place `tags`. What comes into a dictionary meanwhile belongs to
+/// later documents.
+pub fn expand(
+    generation: &Generation,
+    tags: Option<usize>,
+    pattern: &Pattern,
+    most: usize,
+    work: &Work<'_>,
+) -> Result<Vec<Vec<u8>>> {
+    let (prefix, cost_ns) = match pattern {
+        Pattern::Prefix(word) | Pattern::Exact(word) => (&word[..], 30),
+        Pattern::Wildcard(text) => {
+            (text.split(|byte| b"?*\\".contains(byte)).next().unwrap_or_default(), 30 + text.len())
         }
-        false
+        Pattern::Fuzzy(word, _) => (&[][..], 150 + word.len()),
+        Pattern::Suffix(_) | Pattern::Infix(_) => (&[][..], 30),
+    };
+    // Stems and sounds are no words.
+    let is_meant =
+        |word: &&[u8]| (tags.is_some() || !matches!(word, [b'+' | b'<', ..])) && matches(pattern, word);
+    let (mut found, mut next) = (Vec::new(), Some(prefix.to_vec()));
+    while let Some(from) = next.filter(|_| found.len() < most) {
+        next = {
+            let shelf = generation.shelf();
+            let lists = tags.map_or(&shelf.words, |place| &shelf.tags[place]).lists_from(&from);
+            let mut words = lists.map(List::word).take_while(|word| word.starts_with(prefix));
+            found.extend(words.by_ref().take(AT_ONCE).filter(is_meant).map(<[u8]>::to_vec));
+            words.next().map(<[u8]>::to_vec)
+        };
+        work.spend(AT_ONCE * cost_ns)?;
     }
+    found.truncate(most);
+    Ok(found)
 }
 
 pub fn matches(pattern: &Pattern, word: &[u8]) -> bool {
@@ -86,8 +83,14 @@ fn is_wildcard(pattern: &[u8], word: &[u8]) -> bool {
 
 /// How many letters have to be added, left out or changed to make one word of the other. `None`: more than `most`.
 pub fn distance_within(a: &[u8], b: &[u8], most: usize) -> Option<usize> {
-    let (a, b) = (String::from_utf8_lossy(a), String::from_utf8_lossy(b));
-    let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
+    if a.is_ascii() && b.is_ascii() {
+        return edits(a, b, most);
+    }
+    let [a, b]: [Vec<char>; 2] = [a, b].map(|word| String::from_utf8_lossy(word).chars().collect());
+    edits(&a, &b, most)
+}
+
+fn edits<T: PartialEq>(a: &[T], b: &[T], most: usize) -> Option<usize> {
     if a.len().abs_diff(b.len()) > most {
         return None;
     }

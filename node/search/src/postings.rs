@@ -1,13 +1,15 @@
-//! Which documents have a word or a tag, and where. Documents have ascending numbers. They stand in blocks of bytes that are never changed
-//! once they are full, so that a query copies the pointers and reads without a lock.
+//! Which documents have a word or a tag, and where. A list is bytes in blocks. Full blocks never change, so a query shares them,
+//! copies the last one, and reads without a lock.
+//!
+//! Each document stands as its distance from the one before, in a varint. In the list of a word a [`Posting`] follows.
 
-use smallvec::SmallVec;
+use crate::bits::{Bits, PAGE};
+use std::cell::Cell;
 use std::sync::Arc;
 
-/// Documents of a block.
-const BLOCK: u32 = 128;
-/// No further document.
-pub const END: u32 = u32::MAX;
+/// With the counts of its reference a block takes 512 bytes.
+const BLOCK_BYTES: usize = 496;
+const VARINT_BYTES_MAX: usize = 5;
 
 /// Set of text fields, by their numbers.
 pub type FieldSet = u128;
@@ -21,20 +23,41 @@ pub struct Posting<'a> {
     pub positions: &'a [u32],
 }
 
-#[derive(Clone, Default, Debug)]
-struct Block {
-    first: u32,
-    last: u32,
-    len: u32,
-    bytes: Vec<u8>,
+impl Posting<'_> {
+    /// Writes the frequency, the fields and the length of the positions, then the gaps between the positions. The three numbers
+    /// share a byte if they are small. Else they are varints behind a zero.
+    pub fn write(&self, out: &mut Vec<u8>) {
+        let gaps = || {
+            self.positions
+                .iter()
+                .scan(0, |last, position| Some(position - std::mem::replace(last, *position)))
+        };
+        let len: u32 = gaps().map(|gap| (gap | 1).ilog2() / 7 + 1).sum();
+        if let (1..8, ..8, 1..=4) = (self.frequency, self.fields, len) {
+            out.push((self.frequency << 5 | (self.fields as u32) << 2 | (len - 1)) as u8);
+        } else {
+            [0, self.frequency.into(), self.fields, len.into()]
+                .into_iter()
+                .for_each(|number| write(number, out));
+        }
+        gaps().for_each(|gap| write(gap.into(), out));
+    }
 }
 
-#[derive(Clone, Default, Debug)]
-pub struct List {
-    blocks: SmallVec<[Arc<Block>; 1]>,
-    len: u32,
+/// The frequency, the fields and the length of the positions of the posting at `at`, and where the positions begin.
+#[inline(always)]
+fn read_head(bytes: &[u8], at: usize) -> (u32, FieldSet, usize, usize) {
+    let head = bytes[at];
+    if head != 0 {
+        return ((head >> 5).into(), (head >> 2 & 7).into(), usize::from(head & 3) + 1, at + 1);
+    }
+    let (frequency, at) = read(bytes, at + 1);
+    let (fields, at) = read(bytes, at);
+    let (len, at) = read(bytes, at);
+    (frequency as u32, fields, len as usize, at)
 }
 
+#[inline]
 fn write(mut number: u128, out: &mut Vec<u8>) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);
@@ -43,20 +66,62 @@ fn write(mut number: u128, out: &mut Vec<u8>) {
     out.push(number as u8);
 }
 
-fn read(bytes: &[u8], at: &mut usize) -> u128 {
+/// The varint at `at`, and where it ends.
+#[inline(always)]
+fn read(bytes: &[u8], mut at: usize) -> (u128, usize) {
+    if bytes[at] < 0x80 {
+        return (bytes[at].into(), at + 1);
+    }
     let (mut number, mut shift) = (0, 0);
     loop {
-        let byte = bytes[*at];
-        *at += 1;
-        number |= ((byte & 0x7f) as u128) << shift;
-        if byte < 0x80 {
-            return number;
+        number |= u128::from(bytes[at] & 0x7f) << shift;
+        if bytes[at] < 0x80 {
+            return (number, at + 1);
         }
-        shift += 7;
+        (at, shift) = (at + 1, shift + 7);
     }
 }
 
+/// What the allocator gives for so many bytes: jemalloc has four sizes between two powers of two.
+fn class_size(bytes: usize) -> usize {
+    bytes.next_multiple_of((bytes.next_power_of_two() / 8).max(16))
+}
+
+#[derive(Clone, Debug)]
+struct Block {
+    last: u32,
+    bytes: Arc<[u8]>,
+}
+
+/// A word or a tag with its documents.
+#[derive(Default, Debug)]
+pub struct List {
+    full: Option<Arc<Vec<Block>>>,
+    /// The word, then the last block: most words are rare, and need this one allocation.
+    bytes: Vec<u8>,
+    word_len: u32,
+    last: u32,
+    len: u32,
+    /// The number of the word's stem in its dictionary, plus one.
+    stem: u32,
+}
+
 impl List {
+    pub fn of(word: &[u8]) -> List {
+        let mut bytes = Vec::with_capacity(class_size(word.len() + 8));
+        bytes.extend_from_slice(word);
+        List { bytes, word_len: word.len() as u32, ..List::default() }
+    }
+    #[inline]
+    pub fn word(&self) -> &[u8] {
+        &self.bytes[..self.word_len as usize]
+    }
+    pub fn stem(&self) -> Option<u32> {
+        self.stem.checked_sub(1)
+    }
+    pub fn set_stem(&mut self, stem: u32) {
+        self.stem = stem + 1;
+    }
     /// Documents in the list, with those that have ended.
     pub fn len(&self) -> usize {
         self.len as usize
@@ -64,111 +129,192 @@ impl List {
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
+    fn last_block(&self) -> Block {
+        Block { last: self.last, bytes: self.bytes[self.word_len as usize..].into() }
+    }
 
-    /// Adds a document behind all others. A list has postings for all of its documents, or for none.
-    pub fn push(&mut self, document: u32, posting: Option<Posting<'_>>) {
-        if self.blocks.last().is_none_or(|block| block.len == BLOCK) {
-            self.blocks.push(Arc::new(Block { first: document, last: document, ..Block::default() }));
+    /// Adds a document behind all others, with its written posting; a tag has none. Returns the bytes that were allocated.
+    #[inline]
+    pub fn push(&mut self, document: u32, posting: &[u8]) -> usize {
+        let (needed, capacity) = (VARINT_BYTES_MAX + posting.len(), self.bytes.capacity());
+        let (used, mut allocated) = (self.bytes.len() - self.word_len as usize, 0);
+        if used > 0 && used + needed > BLOCK_BYTES {
+            let block = self.last_block();
+            Arc::make_mut(self.full.get_or_insert_default()).push(block);
+            self.bytes.truncate(self.word_len as usize);
+            allocated = used + 2 * size_of::<Block>();
         }
-        let block = Arc::make_mut(self.blocks.last_mut().expect("just made"));
-        write((document - block.last) as u128, &mut block.bytes);
-        if let Some(posting) = posting {
-            write(posting.frequency as u128, &mut block.bytes);
-            write(posting.fields, &mut block.bytes);
-            write(posting.positions.len() as u128, &mut block.bytes);
-            let mut last = 0;
-            for position in posting.positions {
-                write((position - last) as u128, &mut block.bytes);
-                last = *position;
-            }
+        let len = self.bytes.len();
+        if len + needed > capacity {
+            // To the allocator's next size: doubling would leave a quarter of the index unused.
+            self.bytes.reserve_exact(class_size(len + needed) - len);
         }
-        block.last = document;
-        block.len += 1;
-        self.len += 1;
+        write((document - self.last).into(), &mut self.bytes);
+        self.bytes.extend_from_slice(posting);
+        (self.last, self.len) = (document, self.len + 1);
+        allocated + self.bytes.capacity() - capacity
     }
 }
 
-/// Goes through a list as it was when this was made.
-#[derive(Clone, Debug)]
+/// Goes through a list as it was when this was made, page by page.
+#[derive(Debug)]
 pub struct Reader {
-    list: List,
-    has_postings: bool,
+    blocks: Blocks,
+    len: usize,
+    /// The text fields that count; `None` for a tag.
+    fields: Option<FieldSet>,
+    next: Cursor,
+    /// The first `count` are what the last page had.
+    found: Vec<Found>,
+    count: usize,
+    /// Which of them was asked for its positions last.
+    asked: Cell<usize>,
+}
+
+#[derive(Debug)]
+struct Blocks {
+    full: Option<Arc<Vec<Block>>>,
+    last: Block,
+}
+
+impl Blocks {
+    #[inline]
+    fn get(&self, number: usize) -> Option<&Block> {
+        let full = self.full.as_deref().map_or(&[][..], Vec::as_slice);
+        full.get(number).or((number == full.len()).then_some(&self.last))
+    }
+}
+
+#[derive(Clone, Copy, Default, Debug)]
+struct Cursor {
     block: usize,
     at: usize,
-    left: u32,
-    document: u32,
-    is_begun: bool,
+    /// The one before.
+    document: usize,
+}
+
+#[derive(Clone, Copy, Default, Debug)]
+pub struct Found {
+    /// Of the document in its page.
+    pub place: u16,
     pub frequency: u32,
-    pub fields: FieldSet,
-    pub positions: SmallVec<[u32; 4]>,
+    /// Where its posting begins.
+    block: u32,
+    at: u16,
 }
 
 impl Reader {
-    pub fn new(list: List, has_postings: bool) -> Reader {
-        Reader {
-            list,
-            has_postings,
-            block: 0,
-            at: 0,
-            left: 0,
-            document: 0,
-            is_begun: false,
-            frequency: 1,
-            fields: 0,
-            positions: SmallVec::new(),
-        }
+    /// `None`: the list is empty.
+    pub fn new(list: &List, fields: Option<FieldSet>) -> Option<Reader> {
+        (!list.is_empty()).then(|| Reader {
+            blocks: Blocks { full: list.full.clone(), last: list.last_block() },
+            len: list.len(),
+            fields,
+            next: Cursor::default(),
+            found: Vec::new(),
+            count: 0,
+            asked: Cell::new(0),
+        })
     }
     pub fn len(&self) -> usize {
-        self.list.len()
+        self.len
     }
-
-    /// The document that was found last.
-    pub fn document(&self) -> u32 {
-        self.document
+    pub fn is_tag(&self) -> bool {
+        self.fields.is_none()
     }
-    /// The first document from `target` on; [`END`] if there is none. Goes only forward.
-    pub fn seek(&mut self, target: u32) -> u32 {
-        if self.is_begun && self.document >= target {
-            return self.document;
-        }
-        let blocks = &self.list.blocks;
-        let is_in_next = self.left == 0 || blocks[self.block].last < target;
-        if is_in_next {
-            let from = if self.is_begun { self.block + 1 } else { 0 };
-            let skipped = blocks[from.min(blocks.len())..].partition_point(|block| block.last < target);
-            self.block = from + skipped;
-            self.is_begun = true;
-            let Some(block) = blocks.get(self.block) else {
-                (self.document, self.left) = (END, 0);
-                self.block = blocks.len();
-                return END;
-            };
-            (self.at, self.left, self.document) = (0, block.len, block.first);
-        }
-        while self.left > 0 {
-            self.read_next();
-            if self.document >= target {
-                return self.document;
-            }
-        }
-        unreachable!("the last document of the block is not before the target")
+    /// Memory that it takes at most.
+    pub fn bytes(&self) -> usize {
+        self.blocks.last.bytes.len() + self.len.min(PAGE) * size_of::<Found>()
     }
-
+    /// What it takes to read a page, about.
     #[inline]
-    fn read_next(&mut self) {
-        let bytes = &self.list.blocks[self.block].bytes;
-        self.left -= 1;
-        self.document += read(bytes, &mut self.at) as u32;
-        if self.has_postings {
-            self.frequency = read(bytes, &mut self.at) as u32;
-            self.fields = read(bytes, &mut self.at);
-            let count = read(bytes, &mut self.at);
-            self.positions.clear();
-            let mut position = 0;
-            for _ in 0..count {
-                position += read(bytes, &mut self.at) as u32;
-                self.positions.push(position);
+    pub fn cost_ns(&self) -> usize {
+        3 * self.len / (self.blocks.last.last as usize / PAGE + 1)
+    }
+    pub fn rewind(&mut self) {
+        self.next = Cursor::default();
+    }
+    /// The page of the first document that was not read yet.
+    #[inline]
+    pub fn next_page(&self) -> Option<usize> {
+        let block = self.blocks.get(self.next.block)?;
+        Some((self.next.document + read(&block.bytes, self.next.at).0 as usize) / PAGE)
+    }
+
+    /// Which of the `wanted` documents of a page it has. Pages are read in ascending order.
+    pub fn read(&mut self, page: usize, wanted: &Bits) -> Bits {
+        self.found.resize(self.len.min(PAGE), Found::default());
+        self.asked.set(0);
+        let of_word = |bytes: &[u8], at| {
+            let (frequency, fields, len, at) = read_head(bytes, at);
+            (frequency, fields, at + len)
+        };
+        match self.fields {
+            None => self.read_with(page, wanted, |_, at| (1, 0, at), |_| true),
+            Some(FieldSet::MAX) => self.read_with(page, wanted, of_word, |_| true),
+            Some(asked) => self.read_with(page, wanted, of_word, |fields| fields & asked != 0),
+        }
+    }
+
+    /// `posting`: its frequency, its fields, and where it ends.
+    #[inline(never)]
+    fn read_with(
+        &mut self,
+        page: usize,
+        wanted: &Bits,
+        posting: impl Fn(&[u8], usize) -> (u32, FieldSet, usize),
+        counts: impl Fn(FieldSet) -> bool,
+    ) -> Bits {
+        let (start, found, mut count, mut bits) = (page * PAGE, &mut self.found[..], 0, Bits::NONE);
+        let Cursor { mut block, mut at, mut document } = self.next;
+        'page: while let Some(Block { last, bytes }) = self.blocks.get(block)
+            && let Some(first) = wanted.next(document.saturating_sub(start))
+        {
+            // A block without a wanted document is skipped.
+            let bytes = if (*last as usize) < start + first { &[] } else { &bytes[..] };
+            while at < bytes.len() {
+                let (gap, head) = read(bytes, at);
+                if document + gap as usize >= start + PAGE {
+                    break 'page;
+                }
+                let (frequency, fields, end) = posting(bytes, head);
+                (document, at) = (document + gap as usize, end);
+                let place = document % PAGE;
+                let is_found = (document >= start) & wanted.has(place) & counts(fields);
+                found[count] = Found { place: place as u16, frequency, block: block as u32, at: head as u16 };
+                count += usize::from(is_found);
+                bits.add_if(place, is_found);
             }
+            (block, at, document) = (block + 1, 0, *last as usize);
+        }
+        (self.next, self.count) = (Cursor { block, at, document }, count);
+        bits
+    }
+
+    /// The documents that [`Reader::read`] has returned last.
+    #[inline]
+    pub fn found(&self) -> &[Found] {
+        &self.found[..self.count]
+    }
+    /// Calls `each` with the places of the word in one of them.
+    #[inline]
+    pub fn each_position(&self, place: usize, mut each: impl FnMut(u32)) {
+        if self.is_tag() {
+            return;
+        }
+        // Mostly it is one of the next.
+        let from =
+            if usize::from(self.found[self.asked.get()].place) <= place { self.asked.get() } else { 0 };
+        let further = self.found()[from..].iter().position(|found| usize::from(found.place) == place);
+        self.asked.set(from + further.expect("it was found"));
+        let found = self.found[self.asked.get()];
+        let bytes = &self.blocks.get(found.block as usize).expect("it was read").bytes;
+        let (_, _, len, mut at) = read_head(bytes, found.at.into());
+        let (end, mut position) = (at + len, 0);
+        while at < end {
+            let (gap, next) = read(bytes, at);
+            (position, at) = (position + gap as u32, next);
+            each(position);
         }
     }
 }
@@ -179,34 +325,36 @@ mod tests {
 
     #[test]
     fn a_reader_finds_what_was_there_when_it_was_made() {
-        let mut list = List::default();
-        for n in 0..1000 {
-            let positions = [n, n + 3];
-            list.push(n * 3, Some(Posting { frequency: n + 1, fields: 1 << 100, positions: &positions }));
+        let mut list = List::of(b"word");
+        let push = |list: &mut List, n: u32| {
+            let (mut bytes, fields) = (Vec::new(), if n.is_multiple_of(2) { 1 } else { 1 << 100 });
+            Posting { frequency: n % 9 + 1, fields, positions: &[n, n + 3] }.write(&mut bytes);
+            list.push(n * 3, &bytes);
+        };
+        (0..1000).for_each(|n| push(&mut list, n));
+        let readers =
+            [(FieldSet::MAX, 3), (1, 6)].map(|(fields, step)| (Reader::new(&list, Some(fields)), step));
+        (1000..2000).for_each(|n| push(&mut list, n));
+        for (reader, step) in readers {
+            let mut reader = reader.unwrap();
+            for (page, wanted) in [(0, !Bits::NONE), (2, (500..PAGE).collect())] {
+                let has = |document: usize| document.is_multiple_of(step) && document < 3000;
+                assert_eq!(reader.read(page, &wanted), wanted.filter(|place| has(page * PAGE + place)));
+                for found in reader.found().iter().rev() {
+                    let (n, mut positions) =
+                        (((page * PAGE) as u32 + u32::from(found.place)) / 3, Vec::new());
+                    reader.each_position(found.place.into(), |position| positions.push(position));
+                    assert_eq!((found.frequency, positions), (n % 9 + 1, vec![n, n + 3]));
+                }
+            }
+            assert_eq!(reader.next_page(), None);
         }
-        let mut reader = Reader::new(list.clone(), true);
-        list.push(3000, Some(Posting { frequency: 1, fields: 1, positions: &[] }));
-        for target in [0, 1, 2, 3, 500, 500, 1499, 2996] {
-            let found = reader.seek(target);
-            assert_eq!(found, target.div_ceil(3) * 3);
-            assert_eq!((reader.frequency, reader.fields), (found / 3 + 1, 1 << 100));
-            assert_eq!(&reader.positions[..], [found / 3, found / 3 + 3]);
-        }
-        assert_eq!(reader.seek(2998), END);
-        assert_eq!(reader.seek(2999), END);
-        assert_eq!(Reader::new(list, true).seek(2998), 3000);
+        assert_eq!(list.word(), b"word");
     }
 
     #[test]
-    fn tags_take_a_byte_or_two_for_a_document() {
+    fn tags_take_little_more_than_a_byte_for_a_document() {
         let mut list = List::default();
-        (0..1000).for_each(|n| list.push(n * 5, None));
-        assert!(list.blocks.iter().map(|block| block.bytes.len()).sum::<usize>() < 1010);
-        let mut reader = Reader::new(list, false);
-        let all: Vec<u32> =
-            std::iter::successors(Some(reader.seek(0)), |n| Some(reader.seek(n + 1)).filter(|n| *n != END))
-                .collect();
-        assert_eq!(all, (0..1000).map(|n| n * 5).collect::<Vec<_>>());
-        assert_eq!(Reader::new(List::default(), false).seek(0), END);
+        assert!((0..10_000).map(|n| list.push(n * 5, &[])).sum::<usize>() < 12_000);
     }
 }

@@ -5,7 +5,7 @@ use crate::matcher::{Matcher, MatcherKind};
 use crate::options::Matches;
 use proto::resp::Reply;
 
-/// A part of a query over all shelves.
+/// A part of a query.
 pub struct Part {
     kind: &'static str,
     term: Option<String>,
@@ -18,38 +18,29 @@ const SHOWN_MAX: usize = 50;
 
 impl Part {
     pub fn of(matches: &Matches) -> Part {
-        let parts: Vec<&Matcher> = matches.plan.matchers.iter().collect();
-        let part = Part::join(matches, &parts);
+        let part = Part::of_matcher(&matches.plan.matcher);
         match matches.nearest().is_some() {
             true => Part { kind: "VECTOR", term: None, size: part.size, parts: vec![part] },
             false => part,
         }
     }
 
-    /// Shelves that lack a word have nothing in its place.
-    fn join(matches: &Matches, shelves: &[&Matcher]) -> Part {
-        let size = shelves.iter().zip(&matches.instant).map(|(matcher, records)| matcher.size(records)).sum();
-        let known = shelves.iter().find(|matcher| !matches!(matcher.kind, MatcherKind::Empty));
-        let Some(known) = known else { return Part { kind: "EMPTY", term: None, size, parts: Vec::new() } };
-        let (kind, term) = match &known.kind {
+    fn of_matcher(matcher: &Matcher) -> Part {
+        let (kind, term) = match &matcher.kind {
             MatcherKind::Empty => ("EMPTY", None),
             MatcherKind::All => ("WILDCARD", None),
             MatcherKind::Word { text, .. } => ("TEXT", Some(shown(text).into_owned())),
             MatcherKind::Range { .. } => ("NUMERIC", None),
             MatcherKind::Near { .. } => ("GEO", None),
+            MatcherKind::Shape { .. } => ("GEOSHAPE", None),
             MatcherKind::Distances(..) => ("VECTOR", None),
             MatcherKind::And { .. } => ("INTERSECT", None),
             MatcherKind::Or(_) => ("UNION", None),
             MatcherKind::Not(_) => ("NOT", None),
             MatcherKind::Maybe(_) => ("OPTIONAL", None),
         };
-        let count = parts_of(known).len();
-        let of_each = |place: usize| {
-            let own: Vec<&Matcher> =
-                shelves.iter().filter_map(|matcher| parts_of(matcher).get(place).copied()).collect();
-            Part::join(matches, &own)
-        };
-        Part { kind, term, size, parts: (0..count.min(SHOWN_MAX)).map(of_each).collect() }
+        let parts = matcher.parts().iter().take(SHOWN_MAX).map(Part::of_matcher).collect();
+        Part { kind, term, size: matcher.size, parts }
     }
 
     fn write(&self, is_limited: bool, out: &mut Reply) {
@@ -94,13 +85,5 @@ impl Part {
         }
         out.bulk(b"Iterators profile");
         self.write(is_limited, out);
-    }
-}
-
-fn parts_of(matcher: &Matcher) -> Vec<&Matcher> {
-    match &matcher.kind {
-        MatcherKind::And { parts, .. } | MatcherKind::Or(parts) => parts.iter().collect(),
-        MatcherKind::Not(part) | MatcherKind::Maybe(part) => vec![part],
-        _ => Vec::new(),
     }
 }

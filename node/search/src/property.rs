@@ -1,12 +1,9 @@
 //! Properties of results: what the index knows of a document by itself, and what has to be read.
 
-use crate::document::Record;
 use crate::options::{Hit, Matches, Stored};
-use crate::pages::Pages;
 use crate::schema::{Field, Kind};
-use crate::shelf::is_many;
+use crate::table::Table;
 use crate::value::Value;
-use std::sync::Arc;
 
 /// Where a property comes from.
 #[derive(Clone, Debug)]
@@ -14,10 +11,10 @@ pub enum Source {
     Key,
     Score,
     Distance(usize),
-    /// A field of numbers, by shelf, and its place among them.
-    Number(Vec<Pages<f64>>, u16),
-    /// What a field is sorted by, by its number in the schema.
-    Sortable(u16),
+    /// A field of numbers, by its place among them.
+    Number(usize),
+    /// A field with [`crate::table::Labels`], by its number in the schema.
+    Labelled(usize),
     /// The document.
     Stored(Stored),
 }
@@ -37,12 +34,11 @@ impl Source {
         let number = schema.fields.iter().position(|field| field.name == name)?;
         let field = &schema.fields[number];
         Some(match field.kind {
-            Kind::Numeric => {
-                let generation = &matches.generation;
-                let column = |shelf| generation.shelf(shelf).numbers[field.place].clone();
-                Source::Number((0..generation.shelves()).map(column).collect(), field.place as u16)
+            Kind::Numeric => Source::Number(field.place),
+            _ if field.is_sortable => Source::Labelled(number),
+            Kind::Tag { .. } if !matches.table.labels[number].is_partial && !matches.reads_lists() => {
+                Source::Labelled(number)
             }
-            _ if field.is_sortable => Source::Sortable(number as u16),
             _ => Source::Stored(Source::stored(field)),
         })
     }
@@ -51,22 +47,18 @@ impl Source {
     }
 
     /// The value, as far as the index has it.
-    pub fn value(&self, hit: &Hit, record: &Arc<Record>) -> Option<Value> {
+    pub fn value(&self, table: &Table, hit: &Hit) -> Option<Value> {
         match self {
-            Source::Key => Some(Value::text(&*record.key)),
+            Source::Key => Some(Value::text(table.key(hit.document))),
             Source::Score => Some(Value::Number(hit.score)),
             Source::Distance(number) => {
                 hit.distances.get(*number).filter(|d| !d.is_nan()).map(|d| Value::Number(*d as f64))
             }
-            Source::Number(columns, place) => {
-                let number = *columns[hit.shelf as usize].get(hit.document as usize)?;
-                if is_many(number) {
-                    let numbers = &record.extra.as_ref()?.numbers;
-                    return numbers.iter().find(|(of, _)| of == place).map(|(_, n)| Value::Number(*n));
-                }
-                (!number.is_nan()).then_some(Value::Number(number))
+            Source::Number(field) => {
+                let (page, place) = table.page(hit.document);
+                page.columns.numbers.get(*field)?.get(place).map(Value::Number)
             }
-            Source::Sortable(number) => record.sortable(*number).cloned(),
+            Source::Labelled(field) => table.labelled(*field, hit.document),
             Source::Stored(_) => None,
         }
     }

@@ -254,10 +254,25 @@ impl State {
         Ok(state)
     }
 
+    /// As [`State::add`], for a function of one number or of none.
+    #[inline]
+    pub fn add_plain(&mut self, number: Option<f64>) -> usize {
+        match self.kind {
+            Kind::Count => self.count += 1,
+            Kind::CountDistinct | Kind::ToList | Kind::First { .. } | Kind::Sample(_) => {
+                return self.add(&[number.map(Value::Number)]);
+            }
+            _ => return number.map_or(0, |number| self.add_number(number)),
+        }
+        0
+    }
+
+    #[inline]
     fn add_number(&mut self, number: f64) -> usize {
         self.count += 1;
         self.sum += number;
         match self.kind {
+            Kind::Sum => {}
             Kind::Min if self.count > 1 => self.mean = self.mean.min(number),
             Kind::Max if self.count > 1 => self.mean = self.mean.max(number),
             Kind::Min | Kind::Max => self.mean = number,

@@ -2,21 +2,21 @@
 //! sorted, or in groups.
 
 use crate::aggregate::{Aggregate, Step};
+use crate::bits::Bits;
 use crate::error::{Error, Result, shown};
 use crate::expression::{Expression, Subject};
-use crate::options::{Documents, Hit, Matches, STEP, Stored, Wanted};
+use crate::groups::Groups;
+use crate::options::{Documents, Hit, Matches, Stored, Wanted};
 use crate::property::Source;
-use crate::reduce::{Reducer, State};
+use crate::ranking::by_value;
+use crate::reduce::Reducer;
 use crate::search::{reply_fields, reply_head};
 use crate::value::Value;
-use hashbrown::HashTable;
+use crate::work::{Work, check_memory};
 use proto::resp::Reply;
 
-/// Bytes of rows and groups that wait at the same time.
-pub(crate) const BYTES_MAX: usize = 256 << 20;
-pub(crate) const TOO_LARGE: Error =
-    Error::text("SEARCH_OOM Query needs more than 256 MiB: use LIMIT, or a filter");
-const GROUPS_MAX: usize = 1_000_000;
+/// To make a row, or to take it through a step.
+const ROW_NS: usize = 100;
 
 /// Names and values, as they are answered.
 pub type Row = Vec<(Vec<u8>, Value)>;
@@ -59,21 +59,26 @@ pub(crate) struct Item {
     pub values: Vec<Option<Value>>,
     /// What LOAD * has brought besides.
     pub others: Vec<(Vec<u8>, Value)>,
+    /// The words of the query that its document has, if a step needs them.
+    pub words: Vec<Value>,
 }
 
 impl Item {
-    fn get(&self, name: usize) -> Option<Value> {
+    fn value(&self, name: usize) -> &Value {
+        self.values.get(name).and_then(Option::as_ref).unwrap_or(&Value::Null)
+    }
+    pub fn get(&self, name: usize) -> Option<Value> {
         self.values.get(name).cloned().flatten()
     }
-    fn set(&mut self, name: usize, value: Value) {
+    pub fn set(&mut self, name: usize, value: Value) {
         if self.values.len() <= name {
             self.values.resize(name + 1, None);
         }
         self.values[name] = Some(value);
     }
-    fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         let values = self.values.iter().flatten().map(Value::bytes).sum::<usize>();
-        64 + values + self.others.iter().map(|(name, value)| name.len() + value.bytes()).sum::<usize>()
+        64 + values + Value::bytes_of(&self.others)
     }
 }
 
@@ -111,12 +116,17 @@ impl Scope {
 
     fn load(&mut self, matches: &Matches, path: &[u8], name: &[u8]) {
         let number = self.number(name);
-        match Source::find(matches, path) {
-            Some(known @ (Source::Key | Source::Score | Source::Distance(_))) => {
-                self.sources.push((number, known))
-            }
-            _ => {
-                let field = matches.generation.schema.field(path);
+        let field = matches.generation.schema.field(path);
+        // Whether the index has the value as it stands in the document.
+        let is_as_stored = |source: &Source| match source {
+            Source::Key | Source::Score | Source::Distance(_) => true,
+            Source::Number(_) => !matches.generation.schema.is_json,
+            Source::Labelled(_) => field.is_some_and(|field| !field.is_sortable),
+            Source::Stored(_) => false,
+        };
+        match Source::find(matches, path).filter(is_as_stored) {
+            Some(known) => self.sources.push((number, known)),
+            None => {
                 let raw = || Stored { path: path.to_vec(), is_number: false };
                 self.wanted.fields.push(field.map_or_else(raw, Source::stored));
                 self.loaded.push(number);
@@ -219,20 +229,83 @@ impl Prepared {
     pub fn rows(&self, items: Vec<Item>) -> Vec<Row> {
         items.into_iter().map(|item| shape(&self.scope.names, item)).collect()
     }
+
+    /// What is known of a document when its row begins. `None`: it is gone.
+    pub fn item(&self, matches: &Matches, hit: &Hit, work: &Work<'_>) -> Result<Option<Item>> {
+        let Some(read) = matches.read(hit, &self.scope.wanted, work)? else { return Ok(None) };
+        let mut item = Item { others: read.all, ..Item::default() };
+        let known = self.scope.sources.iter().map(|(name, source)| (name, source.value(&matches.table, hit)));
+        for (name, value) in known.chain(self.scope.loaded.iter().zip(read.values)) {
+            value.into_iter().for_each(|value| item.set(*name, value));
+        }
+        Ok(Some(item))
+    }
+
+    /// The rows of all that match, one at a time, with their distances.
+    fn items(
+        &self,
+        mut matches: Matches,
+        work: &Work<'_>,
+    ) -> Result<impl Iterator<Item = Result<(f32, Item)>>> {
+        matches.start(self.scope.sources.iter().any(|(_, source)| matches!(source, Source::Score)), work)?;
+        let (needs_words, mut bits, mut from) = (self.steps.iter().any(Ready::needs_words), Bits::NONE, 0);
+        let mut next = move || loop {
+            let Some(place) = bits.next(from) else {
+                let Some(page) = matches.next_page(work)? else { return Ok(None) };
+                (bits, from) = (page, 0);
+                continue;
+            };
+            from = place + 1;
+            let hit = matches.hit(place);
+            if let Some(mut item) = self.item(&matches, &hit, work)? {
+                if needs_words {
+                    item.words = matches.words_at(Some(place)).into_iter().map(Value::Text).collect();
+                }
+                return Ok(Some((hit.distance(), item)));
+            }
+        };
+        Ok(std::iter::from_fn(move || next().transpose()))
+    }
+
+    /// The rows of a query with KNN, the nearest first.
+    pub fn nearest(&self, matches: Matches, work: &Work<'_>) -> Result<Vec<(f32, Item)>> {
+        let (mut rows, mut bytes) = (Vec::new(), 0);
+        for row in self.items(matches, work)? {
+            bytes += rows.push_mut(row?).1.bytes();
+            check_memory(bytes)?;
+        }
+        rows.sort_by(|a, b| a.0.total_cmp(&b.0));
+        Ok(rows)
+    }
+
+    /// Lets all that match come as far as the first barrier.
+    pub fn gather<'a>(&self, mut matches: Matches, run: &mut Run<'a, '_>) -> Result<Gathered<'a>> {
+        let work = run.work;
+        if matches.nearest().is_some() {
+            return run.gather(&mut self.nearest(matches, work)?.into_iter().map(|(_, item)| Ok(item)), 0);
+        }
+        if let Some(Ready::Group { by, reducers, .. }) = run.steps.first()
+            && self.scope.loaded.is_empty()
+            && let Some(groups) = Groups::of_columns(by, reducers, &self.scope.sources, &mut matches, work)?
+        {
+            return Ok(Gathered::Groups(groups));
+        }
+        run.gather(&mut self.items(matches, work)?.map(|row| Ok(row?.1)), 0)
+    }
 }
 
 impl Aggregate {
     pub fn run(&self, matches: Matches, documents: &mut dyn Documents) -> Result<Rows> {
-        let prepared = self.prepare(&matches)?;
-        let mut run = Run { steps: &prepared.steps, total: 0 };
-        let items = arriving(&prepared, matches, documents, |items| {
-            run.go(&mut items.map(|(item, words, _)| (item, words)), 0)
-        })?;
+        let (prepared, work) = (self.prepare(&matches, &[])?, Work::new(documents));
+        let mut run = Run::new(&prepared.steps, &work);
+        let gathered = prepared.gather(matches, &mut run)?;
+        let items = run.go_on(gathered, run.barrier(0))?;
         Ok(Rows { total: run.total, rows: prepared.rows(items) })
     }
 
-    pub(crate) fn prepare(&self, matches: &Matches) -> Result<Prepared> {
-        let mut scope = Scope::default();
+    /// `given`: names whose values the caller sets. They get the first numbers.
+    pub(crate) fn prepare(&self, matches: &Matches, given: &[Vec<u8>]) -> Result<Prepared> {
+        let mut scope = Scope { names: given.to_vec(), ..Scope::default() };
         scope.wanted.as_lists = self.dialect() >= 3;
         for (number, name) in matches.plan.distances.iter().enumerate().filter(|(_, name)| !name.is_empty()) {
             scope.names.push(name.clone());
@@ -248,58 +321,6 @@ impl Aggregate {
         }
         Ok(Prepared { scope, steps })
     }
-}
-
-/// Makes the rows of all that match, one at a time, with their distances, and hands them to `take`.
-pub(crate) fn arriving<R>(
-    prepared: &Prepared,
-    mut matches: Matches,
-    documents: &mut dyn Documents,
-    take: impl FnOnce(&mut dyn Iterator<Item = (Option<Item>, Option<Vec<Value>>, f32)>) -> Result<R>,
-) -> Result<R> {
-    let Prepared { scope, steps } = prepared;
-    let asks_score = scope.sources.iter().any(|(_, source)| matches!(source, Source::Score));
-    let (mut hits, is_ordered) = (Vec::new(), matches.nearest().is_some());
-    let needs_words = steps.iter().any(Ready::needs_words);
-    matches.each(documents, asks_score, &mut |hit, matcher| {
-        let words = needs_words.then(|| {
-            let mut found = Vec::new();
-            matcher.each_word(hit.document, &mut |word| found.push(Value::Text(word.clone())));
-            found
-        });
-        hits.push((hit, words));
-    })?;
-    if !is_ordered {
-        // Those of each shelf ascend: the sort only joins them.
-        hits.sort_by_key(|(hit, _)| hit.order);
-    }
-    let (mut seen, mut is_over) = (0, false);
-    take(&mut hits.into_iter().map(|(hit, words)| {
-        seen += 1;
-        is_over |= seen % STEP == 0 && !documents.go_on();
-        let item = if is_over { None } else { make(scope, &matches, &hit, documents) };
-        (item, words, hit.distances.last().copied().unwrap_or(0.0))
-    }))
-}
-
-/// What is known of a document when its row begins. `None`: it is gone.
-fn make(scope: &Scope, matches: &Matches, hit: &Hit, documents: &mut dyn Documents) -> Option<Item> {
-    let (record, mut item) = (matches.record(hit), Item::default());
-    for (name, source) in &scope.sources {
-        if let Some(value) = source.value(hit, record) {
-            item.set(*name, value);
-        }
-    }
-    if !scope.wanted.fields.is_empty() || scope.wanted.has_all {
-        let read = documents.read(record, &scope.wanted, &|document| matches.judge(document))?;
-        for (name, value) in scope.loaded.iter().zip(read.values) {
-            if let Some(value) = value {
-                item.set(*name, value);
-            }
-        }
-        item.others = read.all;
-    }
-    Some(item)
 }
 
 fn shape(names: &[Vec<u8>], item: Item) -> Row {
@@ -321,11 +342,9 @@ impl Ready {
     }
 }
 
-/// A row on its way, with the words of the query that its document has. `None`: the document is gone.
-pub(crate) type Arriving = (Option<Item>, Option<Vec<Value>>);
-
-pub(crate) struct Run<'a> {
-    pub steps: &'a [Ready],
+pub(crate) struct Run<'a, 'w> {
+    steps: &'a [Ready],
+    work: &'a Work<'w>,
     pub total: usize,
 }
 
@@ -335,12 +354,15 @@ pub(crate) enum Gathered<'a> {
     Groups(Groups<'a>),
 }
 
-impl<'a> Run<'a> {
+impl<'a, 'w> Run<'a, 'w> {
+    pub fn new(steps: &'a [Ready], work: &'a Work<'w>) -> Run<'a, 'w> {
+        Run { steps, work, total: 0 }
+    }
+
     /// Lets rows go through the steps from number `from` on.
-    pub fn go(&mut self, items: &mut dyn Iterator<Item = Arriving>, from: usize) -> Result<Vec<Item>> {
-        let barrier = self.barrier(from);
-        let gathered = self.gather(items, from, barrier)?;
-        self.go_on(gathered, barrier)
+    pub fn go(&mut self, items: Vec<Item>, from: usize) -> Result<Vec<Item>> {
+        let gathered = self.gather(&mut items.into_iter().map(Ok), from)?;
+        self.go_on(gathered, self.barrier(from))
     }
 
     /// The next step that needs all rows; behind the last one if there is none.
@@ -349,70 +371,63 @@ impl<'a> Run<'a> {
         self.steps[from..].iter().position(is_barrier).map_or(self.steps.len(), |place| from + place)
     }
 
-    /// Lets rows come as far as a barrier.
-    pub fn gather(
-        &mut self,
-        items: &mut dyn Iterator<Item = Arriving>,
-        from: usize,
-        barrier: usize,
-    ) -> Result<Gathered<'a>> {
+    /// Lets rows come as far as the next barrier. If that sorts them, they are sorted, and only those are kept that go on.
+    fn gather(&mut self, items: &mut dyn Iterator<Item = Result<Item>>, from: usize) -> Result<Gathered<'a>> {
+        let barrier = self.barrier(from);
         let through = &self.steps[from..barrier];
-        let is_first = from == 0 && barrier == self.steps.len();
         let mut passed: Vec<usize> = vec![0; through.len()];
-        let (mut out, mut bytes, mut seen) = (Vec::new(), 0, 0);
-        let mut groups = match self.steps.get(barrier) {
-            Some(Ready::Group { by, reducers, .. }) => Some(Groups::new(by, reducers)),
-            _ => None,
+        let (mut groups, order) = match &self.steps[barrier..] {
+            [Ready::Group { by, reducers, .. }, ..] => (Some(Groups::new(by, reducers)), None),
+            [Ready::Sort { by, most }, ..] => (None, Some((by, most.unwrap_or(usize::MAX)))),
+            _ => (None, None),
         };
-        'items: for (item, words) in items {
-            let Some(mut item) = item else { continue };
-            seen += 1;
+        let (mut out, mut bytes, mut until_first, mut arrived) = (Vec::new(), 0, 0, 0);
+        'items: for item in items {
+            let mut item = item?;
+            self.work.spend(ROW_NS * (1 + through.len()))?;
+            until_first += usize::from(arrived == 0);
             for (step, passed) in through.iter().zip(&mut passed) {
-                match pass(step, &mut item, &words, passed)? {
+                match pass(step, &mut item, passed)? {
                     Passage::On => {}
                     Passage::Out => continue 'items,
                     Passage::End => break 'items,
                 }
             }
-            match &mut groups {
-                Some(groups) => bytes += groups.add(&item)?,
-                None => {
-                    if out.is_empty() && is_first {
-                        self.total = seen;
-                    }
-                    bytes += item.bytes();
-                    out.push(item);
-                }
+            arrived += 1;
+            bytes += match &mut groups {
+                Some(groups) => groups.add(&item)?,
+                None => out.push_mut(item).bytes(),
+            };
+            if let Some((by, most)) = order.filter(|(_, most)| out.len() / 2 > *most) {
+                keep_first(&mut out, by, most);
+                bytes = out.iter().map(Item::bytes).sum();
             }
-            if bytes > BYTES_MAX {
-                return Err(TOO_LARGE);
-            }
+            check_memory(bytes)?;
         }
-        if out.is_empty() && is_first {
-            self.total = seen;
+        if let Some((by, most)) = order {
+            keep_first(&mut out, by, most);
+            self.total = arrived;
+        } else if from == 0 {
+            self.total = until_first;
         }
         Ok(groups.map_or(Gathered::Rows(out), Gathered::Groups))
     }
 
     /// Lets gathered rows go on behind their barrier.
-    pub fn go_on(&mut self, gathered: Gathered<'_>, barrier: usize) -> Result<Vec<Item>> {
-        let items = match (self.steps.get(barrier), gathered) {
-            (None, Gathered::Rows(rows)) => return Ok(rows),
-            (Some(Ready::Group { names, .. }), Gathered::Groups(groups)) => {
-                let items = groups.finish(names);
-                self.total = items.len();
-                items
-            }
-            (Some(Ready::Sort { by, most }), Gathered::Rows(mut rows)) => {
-                sort(&mut rows, by);
-                self.total = rows.len();
-                rows.truncate(most.unwrap_or(usize::MAX));
-                rows
-            }
-            _ => unreachable!("rows are gathered as their barrier needs them"),
-        };
-        let mut items = items.into_iter().map(|item| (Some(item), None));
-        self.go(&mut items, barrier + 1)
+    pub fn go_on(&mut self, mut gathered: Gathered<'a>, mut barrier: usize) -> Result<Vec<Item>> {
+        loop {
+            let items = match (self.steps.get(barrier), gathered) {
+                (None, Gathered::Rows(rows)) => return Ok(rows),
+                (Some(_), Gathered::Rows(rows)) => rows,
+                (Some(Ready::Group { names, .. }), Gathered::Groups(groups)) => {
+                    self.total = groups.groups.len();
+                    groups.finish(names)
+                }
+                _ => unreachable!("rows are gathered as their barrier needs them"),
+            };
+            gathered = self.gather(&mut items.into_iter().map(Ok), barrier + 1)?;
+            barrier = self.barrier(barrier + 1);
+        }
     }
 }
 
@@ -423,11 +438,11 @@ enum Passage {
     End,
 }
 
-fn pass(step: &Ready, item: &mut Item, words: &Option<Vec<Value>>, passed: &mut usize) -> Result<Passage> {
+fn pass(step: &Ready, item: &mut Item, passed: &mut usize) -> Result<Passage> {
     let evaluate = |expression: &Expression, names: &[usize], item: &Item| {
         expression.evaluate(&Subject {
             property: &|number| item.get(names[number]),
-            matched: &|| words.clone().unwrap_or_default(),
+            matched: &|| item.words.clone(),
         })
     };
     match step {
@@ -455,97 +470,11 @@ fn pass(step: &Ready, item: &mut Item, words: &Option<Vec<Value>>, passed: &mut 
 }
 
 /// Rows without a value come last, whatever the direction. Equal ones stay in their order.
-pub(crate) fn sort(items: &mut [Item], by: &[(usize, bool)]) {
+fn keep_first(items: &mut Vec<Item>, by: &[(usize, bool)], most: usize) {
     items.sort_by(|a, b| {
-        let compare = |(name, is_descending): &(usize, bool)| {
-            let known = |item: &Item| item.get(*name).filter(|value| !value.is_null());
-            match (known(a), known(b)) {
-                (Some(a), Some(b)) if *is_descending => b.compare(&a),
-                (Some(a), Some(b)) => a.compare(&b),
-                (a, b) => a.is_none().cmp(&b.is_none()),
-            }
-        };
-        by.iter().map(compare).find(|order| order.is_ne()).unwrap_or(std::cmp::Ordering::Equal)
+        let mut orders =
+            by.iter().map(|(name, is_descending)| by_value(a.value(*name), b.value(*name), *is_descending));
+        orders.find(|order| order.is_ne()).unwrap_or(std::cmp::Ordering::Equal)
     });
-}
-
-/// Groups in the order in which they were met.
-pub(crate) struct Groups<'a> {
-    by: &'a [usize],
-    reducers: &'a [(Vec<usize>, Reducer)],
-    places: HashTable<usize>,
-    pub groups: Vec<Group>,
-    key: Vec<u8>,
-}
-pub(crate) struct Group {
-    pub key: Vec<u8>,
-    pub values: Vec<Value>,
-    pub states: Vec<State>,
-}
-
-fn hash(key: &[u8]) -> u64 {
-    xxhash_rust::xxh3::xxh3_64(key)
-}
-
-impl<'a> Groups<'a> {
-    pub fn new(by: &'a [usize], reducers: &'a [(Vec<usize>, Reducer)]) -> Groups<'a> {
-        Groups { by, reducers, places: HashTable::new(), groups: Vec::new(), key: Vec::new() }
-    }
-
-    /// Returns the bytes that it has taken.
-    fn add(&mut self, item: &Item) -> Result<usize> {
-        let (by, reducers, before) = (self.by, self.reducers, self.groups.len());
-        let value = |name: &usize| item.get(*name).unwrap_or_default();
-        let mut key = std::mem::take(&mut self.key);
-        key.clear();
-        by.iter().for_each(|name| value(name).write_key(&mut key));
-        let place = self.place(&key, || by.iter().map(value).collect())?;
-        let mut bytes = match place == before {
-            true => size_of::<Group>() + 2 * key.len() + reducers.len() * size_of::<State>(),
-            false => 0,
-        };
-        self.key = key;
-        for ((names, _), state) in reducers.iter().zip(&mut self.groups[place].states) {
-            let values: smallvec::SmallVec<[Option<Value>; 2]> =
-                names.iter().map(|name| item.get(*name)).collect();
-            bytes += state.add(&values);
-        }
-        Ok(bytes)
-    }
-
-    /// Adds a group as another node has it.
-    pub fn merge(&mut self, other: Group) -> Result<()> {
-        let place = self.place(&other.key, || other.values)?;
-        for (state, others) in self.groups[place].states.iter_mut().zip(other.states) {
-            state.merge(others);
-        }
-        Ok(())
-    }
-
-    /// Where the group of a key is, which begins with these `values` if it is new.
-    fn place(&mut self, key: &[u8], values: impl FnOnce() -> Vec<Value>) -> Result<usize> {
-        let Groups { reducers, places, groups, .. } = self;
-        let of_key = hash(key);
-        if let Some(place) = places.find(of_key, |place| groups[*place].key == *key) {
-            return Ok(*place);
-        }
-        if groups.len() == GROUPS_MAX {
-            return Err(Error::new(format!("SEARCH_OOM More than {GROUPS_MAX} groups")));
-        }
-        let states = reducers.iter().map(|(_, reducer)| reducer.function.begin()).collect();
-        groups.push(Group { key: key.to_vec(), values: values(), states });
-        places.insert_unique(of_key, groups.len() - 1, |place| hash(&groups[*place].key));
-        Ok(groups.len() - 1)
-    }
-
-    fn finish(self, names: &[usize]) -> Vec<Item> {
-        let finish = |group: Group| {
-            let mut item = Item { values: group.values.into_iter().map(Some).collect(), others: Vec::new() };
-            for (name, state) in names.iter().zip(group.states) {
-                item.set(*name, state.finish());
-            }
-            item
-        };
-        self.groups.into_iter().map(finish).collect()
-    }
+    items.truncate(most);
 }

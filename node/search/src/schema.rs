@@ -56,6 +56,8 @@ pub struct Field {
     pub indexes_empty: bool,
     pub indexes_missing: bool,
     pub has_suffixes: bool,
+    /// Its words are also found by their sound.
+    pub is_phonetic: bool,
 }
 
 #[derive(Clone, PartialEq, Debug)]
@@ -71,6 +73,10 @@ pub enum Kind {
     },
     Numeric,
     Geo,
+    /// In the plane, or on the earth.
+    Shape {
+        is_flat: bool,
+    },
     Vector(Box<VectorKind>),
 }
 
@@ -81,6 +87,7 @@ impl Kind {
             Kind::Tag { .. } => "TAG",
             Kind::Numeric => "NUMERIC",
             Kind::Geo => "GEO",
+            Kind::Shape { .. } => "GEOSHAPE",
             Kind::Vector(_) => "VECTOR",
         }
     }
@@ -254,12 +261,14 @@ impl Field {
             indexes_empty: false,
             indexes_missing: false,
             has_suffixes: false,
+            is_phonetic: false,
         };
         match kind.to_ascii_uppercase().as_slice() {
             b"TEXT" => field.text(args)?,
             b"TAG" => field.tag(args, is_json)?,
             b"NUMERIC" => {}
             b"GEO" => field.kind = Kind::Geo,
+            b"GEOSHAPE" => field.kind = Kind::Shape { is_flat: !args.word("SPHERICAL") && args.word("FLAT") },
             b"VECTOR" => field.kind = Kind::Vector(Box::new(VectorKind::parse(args)?)),
             _ => {
                 let name = shown(&field.name);
@@ -296,12 +305,19 @@ impl Field {
             } else if args.word("NOSTEM") {
                 is_stemmed = false;
             } else if args.word("PHONETIC") {
-                return Err(Error::text("PHONETIC is not available: words are not compared by their sound"));
+                // One algorithm serves all four languages, as in RediSearch.
+                self.is_phonetic =
+                    ["dm:en", "dm:fr", "dm:pt", "dm:es"].iter().any(|matcher| args.word(matcher));
+                if !self.is_phonetic {
+                    return Err(bad("PHONETIC", "the matcher is dm:en, dm:fr, dm:pt or dm:es"));
+                }
             } else if args.word("WITHSUFFIXTRIE") {
                 self.has_suffixes = true;
             } else {
                 self.kind = Kind::Text { weight, is_stemmed };
-                return Ok(());
+                if !self.flag(args) {
+                    return Ok(());
+                }
             }
         }
     }
@@ -324,7 +340,9 @@ impl Field {
                 self.has_suffixes = true;
             } else {
                 self.kind = Kind::Tag { separator, is_case_sensitive };
-                return Ok(());
+                if !self.flag(args) {
+                    return Ok(());
+                }
             }
         }
     }

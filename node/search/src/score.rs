@@ -1,7 +1,9 @@
 //! How well a document matches: the scorers of RediSearch 2.10, with its numbers.
 
-use crate::document::Record;
-use crate::matcher::{Matcher, MatcherKind, Rarity};
+use crate::bits::{Bits, PAGE};
+use crate::matcher::{Matcher, MatcherKind, Positions, Rarity};
+use crate::options::Options;
+use crate::table::{Page, Table};
 use std::fmt::Write;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -11,16 +13,21 @@ pub enum Scorer {
     TfIdfDocNorm,
     Bm25,
     Bm25Std,
+    /// Divided by the best score.
+    Bm25StdNorm,
+    Bm25StdTanh,
     DisMax,
     DocScore,
     Hamming,
 }
 
-const SCORERS: [(&str, Scorer); 7] = [
+const SCORERS: [(&str, Scorer); 9] = [
     ("TFIDF", Scorer::TfIdf),
     ("TFIDF.DOCNORM", Scorer::TfIdfDocNorm),
     ("BM25", Scorer::Bm25),
     ("BM25STD", Scorer::Bm25Std),
+    ("BM25STD.NORM", Scorer::Bm25StdNorm),
+    ("BM25STD.TANH", Scorer::Bm25StdTanh),
     ("DISMAX", Scorer::DisMax),
     ("DOCSCORE", Scorer::DocScore),
     ("HAMMING", Scorer::Hamming),
@@ -30,15 +37,8 @@ const SCORERS: [(&str, Scorer); 7] = [
 const K1: f64 = 1.2f32 as f64;
 const K1_STD: f64 = 1.2;
 const B: f64 = 0.5;
-
-/// What scores depend on besides the document.
-#[derive(Clone, Debug, Default)]
-pub struct Statistics {
-    /// Mean length of all documents.
-    pub len_mean: f64,
-    /// PAYLOAD of the query.
-    pub payload: Option<Vec<u8>>,
-}
+const B_REDIS_8: f64 = 0.75;
+const TANH_STRETCH: f64 = 4.0;
 
 impl Scorer {
     pub fn named(name: &[u8]) -> Option<Scorer> {
@@ -48,109 +48,215 @@ impl Scorer {
             .map(|(_, scorer)| *scorer)
     }
 
-    /// The score of a document that matches.
-    pub fn score(self, matcher: &Matcher, document: u32, record: &Record, statistics: &Statistics) -> f64 {
-        let of_document = record.score as f64;
-        let leaf = |frequency: f64, weight: f64, rarity: Option<Rarity>| match self {
-            Scorer::TfIdf | Scorer::TfIdfDocNorm => weight * frequency * rarity.map_or(1.0, |r| r.tf_idf),
-            Scorer::Bm25 => {
-                let norm = frequency + K1 * (1.0 - B + B * statistics.len_mean);
-                rarity.map_or(weight, |r| r.tf_idf) * frequency / norm
-            }
-            Scorer::Bm25Std => {
-                let len = record.len as f64 / statistics.len_mean.max(f64::MIN_POSITIVE);
-                let norm = frequency + K1_STD * (1.0 - B + B * len);
-                weight * rarity.map_or(0.0, |r| r.bm25) * frequency * (K1_STD + 1.0) / norm
-            }
-            _ => weight * frequency,
-        };
-        match self {
-            Scorer::DocScore => of_document,
-            Scorer::Hamming => hamming(record, statistics),
-            Scorer::DisMax => sum(matcher, document, &leaf, true),
-            Scorer::Bm25Std => of_document * sum(matcher, document, &leaf, false),
-            Scorer::Bm25 => of_document * sum(matcher, document, &leaf, false) / distance(matcher, document),
+    /// Whether scores are divided by how far apart the words stand.
+    fn has_distance(self) -> bool {
+        matches!(self, Scorer::TfIdf | Scorer::TfIdfDocNorm | Scorer::Bm25)
+    }
+}
+
+/// The scores of the matches of one page. They are computed word by word, without the positions of words. These can only lower a
+/// score, and are read for the few documents that may be among the best.
+pub struct Scores {
+    scorer: Scorer,
+    /// Mean length of all documents.
+    len_mean: f64,
+    b: f64,
+    /// What BM25STD.NORM divides by.
+    best: f64,
+    /// PAYLOAD of the query.
+    payload: Option<Vec<u8>>,
+    /// By place; empty until the first page. Between two pages all `sums` are 0.
+    sums: Vec<f64>,
+    scores: Vec<f64>,
+    page_max: f64,
+}
+
+impl Scores {
+    pub fn new(options: &Options, table: &Table) -> Scores {
+        Scores {
+            scorer: options.scorer,
+            len_mean: table.len_sum as f64 / table.living.max(1) as f64,
+            b: if options.scores_as_redis_8 { B_REDIS_8 } else { B },
+            best: 1.0,
+            payload: options.payload.clone(),
+            sums: Vec::new(),
+            scores: Vec::new(),
+            page_max: 0.0,
+        }
+    }
+    pub fn set_best(&mut self, best: f64) {
+        self.best = best.max(f64::MIN_POSITIVE);
+    }
+
+    /// Scores the matches of a page. Returns their number.
+    pub fn compute(&mut self, matcher: &Matcher, page: &Page, bits: &Bits) -> usize {
+        self.sums.resize(PAGE, 0.0);
+        self.scores.resize(PAGE, 0.0);
+        let (columns, sums, len_mean, b, best) =
+            (&*page.columns, &mut self.sums[..], self.len_mean, self.b, self.best);
+        let (lens, of_documents) = (&columns.lens[..], &columns.scores[..]);
+        let of_document = |place| of_document(of_documents, place);
+        match self.scorer {
             Scorer::TfIdf | Scorer::TfIdfDocNorm => {
-                let norm = if self == Scorer::TfIdf { record.frequency_max } else { record.len };
-                let norm = norm.max(1) as f64;
-                of_document * sum(matcher, document, &leaf, false) / norm / distance(matcher, document)
+                add(matcher, bits, 1.0, false, sums, &|_, frequency, weight, rarity| {
+                    weight * frequency * rarity.map_or(1.0, |r| r.tf_idf)
+                });
+                let norms = if self.scorer == Scorer::TfIdf { &columns.frequencies_max[..] } else { lens };
+                self.finish(bits, |place, sum| {
+                    of_document(place) * sum / f64::from(count(norms, place).max(1))
+                })
+            }
+            Scorer::Bm25 => {
+                add(matcher, bits, 1.0, false, sums, &|_, frequency, weight, rarity| {
+                    rarity.map_or(weight, |r| r.tf_idf) * frequency
+                        / (frequency + K1 * (1.0 - B + B * len_mean))
+                });
+                self.finish(bits, |place, sum| of_document(place) * sum)
+            }
+            Scorer::Bm25Std | Scorer::Bm25StdNorm | Scorer::Bm25StdTanh => {
+                add(matcher, bits, 1.0, false, sums, &|place, frequency, weight, rarity| {
+                    let len = f64::from(count(lens, place)) / len_mean.max(f64::MIN_POSITIVE);
+                    let norm = frequency + K1_STD * (1.0 - b + b * len);
+                    weight * rarity.map_or(0.0, |r| r.bm25) * frequency * (K1_STD + 1.0) / norm
+                });
+                match self.scorer {
+                    Scorer::Bm25StdTanh => {
+                        self.finish(bits, |place, sum| (of_document(place) * sum / TANH_STRETCH).tanh())
+                    }
+                    _ => self.finish(bits, |place, sum| of_document(place) * sum / best),
+                }
+            }
+            Scorer::DisMax => {
+                add(matcher, bits, 1.0, true, sums, &|_, frequency, weight, _| weight * frequency);
+                self.finish(bits, |_, sum| sum)
+            }
+            Scorer::DocScore => self.finish(bits, |place, _| of_document(place)),
+            Scorer::Hamming => {
+                let asked = self.payload.clone();
+                let payload = |place| page.life.extra(place)?.payload.as_deref();
+                self.finish(bits, |place, _| hamming(payload(place), asked.as_deref()))
             }
         }
     }
 
-    /// The lines of EXPLAINSCORE.
-    pub fn explain(
-        self,
-        matcher: &Matcher,
-        document: u32,
-        record: &Record,
-        statistics: &Statistics,
-    ) -> String {
-        let name = SCORERS.iter().find(|(_, scorer)| *scorer == self).expect("all are there").0;
-        let score = self.score(matcher, document, record, statistics);
-        let mut text = format!("Final {name} : {score:.2} = document score {:.2}", record.score);
-        match self {
-            Scorer::TfIdf => drop(write!(text, " / norm {}", record.frequency_max)),
-            Scorer::TfIdfDocNorm => drop(write!(text, " / norm {}", record.len)),
-            Scorer::Bm25Std => {
-                let _ =
-                    write!(text, " / Doc Len {} / Average Doc Len {:.2}", record.len, statistics.len_mean);
-            }
+    fn finish(&mut self, bits: &Bits, score: impl Fn(usize, f64) -> f64) -> usize {
+        let (sums, scores, mut most, mut count) = (&mut self.sums[..PAGE], &mut self.scores[..PAGE], 0.0, 0);
+        for place in bits.iter() {
+            let score = score(place, std::mem::take(&mut sums[place]));
+            (scores[place], most, count) = (score, if score > most { score } else { most }, count + 1);
+        }
+        self.page_max = most;
+        count
+    }
+
+    /// No match of the page has a higher score.
+    pub fn page_max(&self) -> f64 {
+        self.page_max
+    }
+    /// A score below zero rises when it is divided.
+    #[inline]
+    pub fn at_most(&self, place: usize) -> f64 {
+        self.scores[place].max(0.0)
+    }
+    pub fn exact(&self, matcher: &Matcher, place: usize) -> f64 {
+        self.scores[place] / if self.scorer.has_distance() { distance(matcher, place) } else { 1.0 }
+    }
+
+    /// The line of EXPLAINSCORE.
+    pub fn explain(&self, score: f64, matcher: &Matcher, page: &Page, place: usize) -> String {
+        let name = SCORERS.iter().find(|(_, scorer)| *scorer == self.scorer).expect("all are there").0;
+        let (columns, len) = (&page.columns, count(&page.columns.lens, place));
+        let mut text =
+            format!("Final {name} : {score:.2} = document score {:.2}", of_document(&columns.scores, place));
+        match self.scorer {
+            Scorer::TfIdf => drop(write!(text, " / norm {}", count(&columns.frequencies_max, place))),
+            Scorer::TfIdfDocNorm => drop(write!(text, " / norm {len}")),
+            Scorer::Bm25Std => drop(write!(text, " / Doc Len {len} / Average Doc Len {:.2}", self.len_mean)),
             _ => {}
         }
-        if matches!(self, Scorer::TfIdf | Scorer::TfIdfDocNorm | Scorer::Bm25) {
-            let _ = write!(text, " / slop {}", distance(matcher, document) as u64);
+        if self.scorer.has_distance() {
+            let _ = write!(text, " / slop {}", distance(matcher, place) as u64);
         }
         text
     }
 }
 
-/// Adds what parts of the query say, each by its weight. `takes_best`: of alternatives only the best one counts.
-fn sum(
+#[inline]
+fn count(column: &[u32], place: usize) -> u32 {
+    column.get(place).copied().unwrap_or(0)
+}
+#[inline]
+fn of_document(scores: &[f32], place: usize) -> f64 {
+    scores.get(place).map_or(1.0, |score| f64::from(*score))
+}
+
+/// Adds to the `sums` of some documents what a part of the query says, times `factor`. `takes_best`: of alternatives only the best one
+/// counts. `leaf` gets a place, a frequency, a weight and a rarity.
+fn add(
     matcher: &Matcher,
-    document: u32,
-    leaf: &dyn Fn(f64, f64, Option<Rarity>) -> f64,
+    of: &Bits,
+    factor: f64,
     takes_best: bool,
-) -> f64 {
-    if !matcher.is_at(document) {
-        return 0.0;
-    }
-    let part = |part: &Matcher| sum(part, document, leaf, takes_best);
+    sums: &mut [f64],
+    leaf: &impl Fn(usize, f64, f64, Option<Rarity>) -> f64,
+) {
+    let (bits, weight) = (*of & matcher.bits, matcher.weight);
     match &matcher.kind {
-        MatcherKind::Word { reader, rarity, .. } => {
-            leaf(reader.frequency as f64, matcher.weight, Some(*rarity))
+        _ if bits.is_empty() => {}
+        MatcherKind::Not(_) => {}
+        &MatcherKind::Word { ref reader, rarity, .. } => {
+            for found in reader.found() {
+                let place = usize::from(found.place);
+                if bits.has(place) {
+                    sums[place] += factor * leaf(place, found.frequency.into(), weight, Some(rarity));
+                }
+            }
         }
-        MatcherKind::All => leaf(1.0, matcher.weight, Some(Rarity { tf_idf: 1.0, bm25: 1.0 })),
-        MatcherKind::Or(parts) if takes_best => matcher.weight * parts.iter().map(part).fold(0.0, f64::max),
-        MatcherKind::And { parts, .. } | MatcherKind::Or(parts) => {
-            matcher.weight * parts.iter().map(part).sum::<f64>()
+        MatcherKind::Or(parts) if takes_best => {
+            let (mut best, mut own) = (vec![0.0; PAGE], vec![0.0f64; PAGE]);
+            for part in parts {
+                add(part, &bits, 1.0, true, &mut own, leaf);
+                part.bits
+                    .iter()
+                    .for_each(|place| best[place] = std::mem::take(&mut own[place]).max(best[place]));
+            }
+            bits.iter().for_each(|place| sums[place] += factor * weight * best[place]);
         }
-        MatcherKind::Maybe(of) => matcher.weight * part(of),
-        MatcherKind::Not(_) | MatcherKind::Empty => 0.0,
-        _ => leaf(1.0, matcher.weight, None),
+        MatcherKind::And { .. } | MatcherKind::Or(_) | MatcherKind::Maybe(_) => {
+            matcher.parts().iter().for_each(|part| add(part, &bits, factor * weight, takes_best, sums, leaf));
+        }
+        kind => {
+            let rarity = matches!(kind, MatcherKind::All).then_some(Rarity { tf_idf: 1.0, bm25: 1.0 });
+            bits.iter().for_each(|place| sums[place] += factor * leaf(place, 1.0, weight, rarity));
+        }
     }
 }
 
 /// How far apart the words of neighbouring parts stand: RediSearch's `IndexResult_MinOffsetDelta`.
-fn distance(matcher: &Matcher, document: u32) -> f64 {
-    let (MatcherKind::And { parts, .. } | MatcherKind::Or(parts)) = &matcher.kind else { return 1.0 };
-    let parts: Vec<&Matcher> = parts.iter().filter(|part| counts(part, document)).collect();
-    if parts.len() <= 1 {
+fn distance(matcher: &Matcher, place: usize) -> f64 {
+    let parts = matcher.parts().iter().filter(|part| counts(part, place));
+    let count = parts.clone().count();
+    if count <= 1 {
         return 1.0;
     }
-    let words: Vec<_> = parts.iter().map(|part| part.positions(document)).filter(|p| !p.is_empty()).collect();
-    let squares: u64 = words.windows(2).map(|pair| closest(&pair[0], &pair[1]).pow(2)).sum();
-    match squares {
-        0 => (parts.len() - 1) as f64,
-        _ => (squares as f64).sqrt().floor().max(1.0),
+    let (mut before, mut squares) = (Positions::new(), 0u64);
+    for part in parts {
+        let mut own = Positions::new();
+        part.add_positions(place, &mut own);
+        if !own.is_empty() {
+            squares =
+                squares.saturating_add(if before.is_empty() { 0 } else { closest(&before, &own).pow(2) });
+            before = own;
+        }
     }
+    if squares == 0 { (count - 1) as f64 } else { squares.isqrt() as f64 }
 }
 
 /// Optional parts that a document lacks have no place in it.
-fn counts(matcher: &Matcher, document: u32) -> bool {
+fn counts(matcher: &Matcher, place: usize) -> bool {
     match &matcher.kind {
-        MatcherKind::Maybe(part) => part.is_at(document),
-        _ => matcher.is_at(document),
+        MatcherKind::Maybe(part) => part.bits.has(place),
+        _ => matcher.bits.has(place),
     }
 }
 
@@ -164,9 +270,8 @@ fn closest(a: &[u32], b: &[u32]) -> u64 {
 }
 
 /// The fewer bits of the payloads differ, the better.
-fn hamming(record: &Record, statistics: &Statistics) -> f64 {
-    let payload = record.extra.as_ref().and_then(|extra| extra.payload.as_ref());
-    let (Some(a), Some(b)) = (payload, &statistics.payload) else { return 0.0 };
+fn hamming(a: Option<&[u8]>, b: Option<&[u8]>) -> f64 {
+    let (Some(a), Some(b)) = (a, b) else { return 0.0 };
     if a.len() != b.len() {
         return 0.0;
     }

@@ -3,17 +3,19 @@
 use crate::args::{Args, bad, integer, unknown};
 use crate::error::{Error, Result, shown};
 use crate::highlight::{Highlight, Marks, Summary};
-use crate::index::{Index, Instant};
+use crate::index::Index;
 use crate::options::{Defaults, Documents, Hit, Matches, Options, RESULTS_MAX, Stored, Wanted};
 use crate::property::Source;
+use crate::ranking::{Order, Ranked, Ranking};
 use crate::value::{Value, number_text};
+use crate::work::{Work, check_memory};
 use proto::resp::Reply;
-use std::cmp::Ordering;
+use std::sync::Arc;
 
 #[derive(Clone, Debug)]
 pub struct Search {
     text: Vec<u8>,
-    options: Options,
+    options: Arc<Options>,
     has_content: bool,
     has_scores: bool,
     explains_scores: bool,
@@ -69,7 +71,7 @@ impl Search {
         let text = args.next().ok_or(Error::text("No query string provided"))?.to_vec();
         let mut search = Search {
             text,
-            options: Options::new(defaults),
+            options: Arc::new(Options::new(defaults)),
             has_content: true,
             has_scores: false,
             explains_scores: false,
@@ -90,7 +92,8 @@ impl Search {
     }
 
     fn option(&mut self, args: &mut Args<'_>) -> Result<bool> {
-        if self.options.read(args)? || self.options.read_filter(args)? {
+        let options = Arc::make_mut(&mut self.options);
+        if options.read(args)? || options.read_filter(args)? {
             return Ok(true);
         }
         if args.word("NOCONTENT") {
@@ -128,22 +131,27 @@ impl Search {
         Ok(true)
     }
 
-    /// Documents that [`Self::begin`] may look at, about.
-    pub fn size_ahead(&self, index: &Index) -> usize {
-        Options::size_ahead(index, &self.text)
+    /// 0: none.
+    pub fn timeout_ms(&self) -> u64 {
+        self.options.timeout_ms
+    }
+    /// As [`Self::begin_with`], without limits and for vectors that the index has exactly.
+    pub fn begin(&self, index: &Index, now_ms: i64) -> Result<Matches> {
+        self.options.run(index, index.current(), &self.text, now_ms, &Work::default())
     }
     /// Finds the lists of the query.
-    pub fn begin(&self, index: &Index, now_ms: i64) -> Result<Matches> {
-        const NO_PLACES: Error =
-            Error::text("Cannot use highlight/summarize because NOOFSETS was specified at index level");
-        if self.highlight.is_on() && !index.schema().has_highlighting {
-            return Err(NO_PLACES);
-        }
-        self.options.run(index, &self.text, now_ms)
+    pub fn begin_with(&self, index: &Index, now_ms: i64, documents: &mut dyn Documents) -> Result<Matches> {
+        self.options.run(index, index.current(), &self.text, now_ms, &Work::new(documents))
     }
 
     pub fn run(&self, mut matches: Matches, documents: &mut dyn Documents) -> Result<Found> {
+        if self.highlight.is_on() && !matches.generation.schema.has_highlighting {
+            return Err(Error::text(
+                "Cannot use highlight/summarize because NOOFSETS was specified at index level",
+            ));
+        }
         let by = match &self.sorted_by {
+            None if matches.nearest().is_some() => Order::Distance,
             None => Order::Score,
             Some((name, is_descending)) => {
                 let unknown = || Error::new(format!("Property `{}` not loaded nor in schema", shown(name)));
@@ -151,52 +159,26 @@ impl Search {
             }
         };
         let (offset, count) = self.limit_of(&matches);
-        let wanted = offset + count;
-        let mut ranking = Ranking { by, wanted, instant: matches.instant.clone(), total: 0 };
-        let has_scores = ranking.needs_scores() || self.has_scores;
-        let mut explanations = Vec::new();
-        let (scorer, statistics) = (matches.scorer, matches.statistics.clone());
-        let instant = matches.instant.clone();
-        let mut all = Vec::new();
-        matches.each(documents, has_scores, &mut |hit, matcher| {
-            ranking.total += 1;
-            let record = instant[hit.shelf as usize].get(hit.document as usize);
-            let record = record.and_then(Option::as_ref).expect("a hit lives");
-            if self.explains_scores {
-                let text = scorer.explain(matcher, hit.document, record, &statistics);
-                explanations.push(((hit.shelf, hit.document), text));
-            }
-            if ranking.wanted > 0 {
-                let key = ranking.key(&hit, record);
-                all.push(Ranked { key, order: record.order, hit });
-                if all.len() > 2 * ranking.wanted + 1024 && !ranking.is_stored() {
-                    ranking.keep_best(&mut all);
-                }
-            }
-        })?;
-        if let Order::Property(Source::Stored(stored), _) = &ranking.by {
-            let wanted = Wanted { fields: vec![stored.clone()], ..Wanted::default() };
-            for ranked in &mut all {
-                let read = documents.read(matches.record(&ranked.hit), &wanted, &|_| true);
-                ranked.key =
-                    read.and_then(|read| read.values.into_iter().next().flatten()).unwrap_or_default();
-            }
-        }
-        ranking.keep_best(&mut all);
-        explanations.sort_unstable();
-        let mut found = Found { total: ranking.total, nearest: matches.nearest(), results: Vec::new() };
-        let shown = all.into_iter().skip(offset).take(count);
-        let reader = Reader::new(self, &matches);
-        for Ranked { key, hit, .. } in shown {
-            let Some(mut result) = reader.read(&matches, &hit, documents) else {
+        let (mut ranking, work) = (Ranking::new(by, offset + count), Work::new(documents));
+        ranking.has_scores |= self.has_scores;
+        ranking.explains_scores = self.explains_scores;
+        let (total, best) = ranking.run(&mut matches, &work)?;
+        let mut found =
+            Found { total, nearest: matches.nearest(), results: Vec::with_capacity(best.len().min(count)) };
+        let (reader, mut bytes) = (Reader::new(self, &matches), 0);
+        for Ranked { hit, value, explanation } in best.into_iter().skip(offset) {
+            let Some(result) = reader.read(&matches, &hit, &work)? else {
                 // It went, or was changed, while the others were looked at.
                 found.total -= 1;
                 continue;
             };
-            result.sort_key = key;
-            let place = explanations.binary_search_by_key(&(hit.shelf, hit.document), |(of, _)| *of);
-            result.explanation = place.ok().map(|place| explanations[place].1.clone());
-            found.results.push(result);
+            bytes += result.key.len() + Value::bytes_of(&result.fields);
+            check_memory(bytes)?;
+            found.results.push(FoundDocument {
+                sort_key: value,
+                explanation: explanation.map(Into::into),
+                ..result
+            });
         }
         Ok(found)
     }
@@ -349,77 +331,6 @@ fn read_returned(args: &mut Args<'_>) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
     Ok(returned)
 }
 
-/// What results are ordered by. Equal ones stand as they were indexed, or by key.
-enum Order {
-    Score,
-    Property(Source, bool),
-}
-
-struct Ranked {
-    key: Value,
-    order: u64,
-    hit: Hit,
-}
-
-struct Ranking {
-    by: Order,
-    wanted: usize,
-    instant: Instant,
-    total: usize,
-}
-
-impl Ranking {
-    fn needs_scores(&self) -> bool {
-        matches!(self.by, Order::Score | Order::Property(Source::Score, _))
-    }
-    fn is_stored(&self) -> bool {
-        matches!(self.by, Order::Property(Source::Stored(_), _))
-    }
-    fn key(&self, hit: &Hit, record: &std::sync::Arc<crate::document::Record>) -> Value {
-        match &self.by {
-            Order::Score => Value::Null,
-            Order::Property(source, _) => source.value(hit, record).unwrap_or_default(),
-        }
-    }
-
-    fn document_key(&self, ranked: &Ranked) -> Option<&[u8]> {
-        let record = self.instant[ranked.hit.shelf as usize].get(ranked.hit.document as usize)?;
-        record.as_ref().map(|record| &*record.key)
-    }
-
-    fn compare(&self, a: &Ranked, b: &Ranked) -> Ordering {
-        let order = match &self.by {
-            Order::Score => {
-                // Of vectors the nearest are the best.
-                let distance = |ranked: &Ranked| ranked.hit.distances.last().copied().unwrap_or(0.0);
-                b.hit.score.total_cmp(&a.hit.score).then(distance(a).total_cmp(&distance(b)))
-            }
-            Order::Property(_, is_descending) => by_value(&a.key, &b.key, *is_descending),
-        };
-        match self.by {
-            Order::Score => order.then(a.order.cmp(&b.order)),
-            Order::Property(..) => order.then_with(|| self.document_key(a).cmp(&self.document_key(b))),
-        }
-    }
-
-    fn keep_best(&self, all: &mut Vec<Ranked>) {
-        if all.len() > self.wanted && self.wanted > 0 {
-            all.select_nth_unstable_by(self.wanted - 1, |a, b| self.compare(a, b));
-        }
-        all.truncate(self.wanted);
-        all.sort_unstable_by(|a, b| self.compare(a, b));
-    }
-}
-
-/// What has no value comes last, whatever the direction.
-pub(crate) fn by_value(a: &Value, b: &Value, is_descending: bool) -> Ordering {
-    match (a.is_null(), b.is_null()) {
-        (false, false) if is_descending => b.compare(a),
-        (false, false) => a.compare(b),
-        (a, b) => a.cmp(&b),
-    }
-}
-
 /// Reads what is answered of each result.
 struct Reader<'a> {
     search: &'a Search,
@@ -479,30 +390,29 @@ impl<'a> Reader<'a> {
     }
 
     /// `None`: it is no result any more.
-    fn read(&self, matches: &Matches, hit: &Hit, documents: &mut dyn Documents) -> Option<FoundDocument> {
-        let record = matches.record(hit);
+    fn read(&self, matches: &Matches, hit: &Hit, work: &Work<'_>) -> Result<Option<FoundDocument>> {
+        let (page, place) = matches.table.page(hit.document);
         let mut result = FoundDocument {
-            key: record.key.to_vec(),
+            key: page.columns.key(place).to_vec(),
             score: hit.score,
-            distance: hit.distances.last().copied().unwrap_or(0.0),
-            payload: record.extra.as_ref().and_then(|extra| extra.payload.as_ref()).map(|p| p.to_vec()),
+            distance: hit.distance(),
+            payload: page.life.extra(place).and_then(|extra| extra.payload.as_deref()).map(<[u8]>::to_vec),
             ..FoundDocument::default()
         };
-        if !self.search.has_fields() {
-            return Some(result);
-        }
-        let read = documents.read(record, &self.wanted, &|document| matches.judge(document))?;
+        work.spend(100)?;
+        let Some(mut read) = matches.read(hit, &self.wanted, work)? else { return Ok(None) };
         for (name, place) in &self.fields {
             let value = match place {
-                Place::Known(source) => source.value(hit, record),
+                Place::Known(source) => source.value(&matches.table, hit),
                 Place::Read(number) => read.values.get(*number).cloned().flatten(),
             };
             result.fields.extend(value.map(|value| (name.clone(), value)));
         }
-        result.fields.extend(read.all);
+        read.all.splice(..0, result.fields);
+        result.fields = read.all;
         if let Some(words) = &self.words {
             self.search.highlight.apply(words, &matches.generation.schema, &mut result.fields);
         }
-        Some(result)
+        Ok(Some(result))
     }
 }

@@ -6,15 +6,12 @@ use crate::error::{Error, Result, shown};
 use crate::index::Index;
 use crate::options::Defaults;
 use crate::parts::codec::{Reader, put_bytes, put_float, put_len};
-use crate::patterns::{Search, distance_within};
+use crate::patterns::{distance_within, expand};
 use crate::query::Pattern;
 use crate::words::split;
+use crate::work::Work;
 use proto::resp::Reply;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
-
-/// Words of a dictionary that are looked at under one lock.
-const AT_ONCE: usize = 512;
 
 struct Options {
     distance: usize,
@@ -169,30 +166,15 @@ fn by_score(scores: BTreeMap<Vec<u8>, f64>) -> Vec<(f64, Vec<u8>)> {
 }
 
 fn count(index: &Index, word: &[u8]) -> usize {
-    let generation = index.current();
-    (0..generation.shelves())
-        .map(|number| generation.shelf(number).words.get(word).map_or(0, |list| list.len()))
-        .sum()
+    index.current().shelf().words.get(word).map_or(0, |list| list.len())
 }
 
 /// The best first: what most documents have.
 fn suggestions(index: &Index, word: &[u8], options: &Options) -> Vec<(f64, Vec<u8>)> {
     let generation = index.current();
     let pattern = Pattern::Fuzzy(word.to_vec(), options.distance);
-    let (mut found, mut documents) = (BTreeSet::new(), 0);
-    for number in 0..generation.shelves() {
-        documents += generation.shelf(number).living();
-        let mut search = Search::new(&pattern);
-        loop {
-            let shelf = generation.shelf(number);
-            let from = search.next.clone().unwrap_or_default();
-            let from = (Bound::Included(from.as_slice()), Bound::Unbounded);
-            let words = shelf.words.range::<[u8], _>(from).map(|(word, _)| &**word);
-            if !search.go_on(words, AT_ONCE, &mut found) {
-                break;
-            }
-        }
-    }
+    let found = expand(&generation, None, &pattern, usize::MAX, &Work::default()).expect("it has no limit");
+    let documents = generation.documents();
     let mut scores: BTreeMap<Vec<u8>, f64> = BTreeMap::new();
     for word in found {
         let score = count(index, &word) as f64 / documents.max(1) as f64;

@@ -109,6 +109,10 @@ impl Value {
         }
     }
 
+    /// Bytes that names with their values take, about.
+    pub fn bytes_of(fields: &[(Vec<u8>, Value)]) -> usize {
+        fields.iter().map(|(name, value)| size_of_val(name) + name.len() + value.bytes()).sum()
+    }
     /// Bytes that it takes, about.
     pub fn bytes(&self) -> usize {
         size_of::<Value>()

@@ -2,10 +2,12 @@
 
 use crate::args::{Args, integer};
 use crate::error::{Error, Result};
+use storage::vector::distance::{Distance, encode_unscaled};
+use storage::vector::{self, Code, Graph, Quant};
 
 #[derive(Clone, PartialEq, Debug)]
 pub struct VectorKind {
-    /// As the schema names it. All are answered exactly, by looking at every vector.
+    /// As the schema names it.
     pub algorithm: &'static str,
     pub element: Element,
     pub dimensions: usize,
@@ -20,6 +22,8 @@ pub enum Element {
     Float64,
     Float16,
     BFloat16,
+    Int8,
+    Uint8,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -29,11 +33,13 @@ pub enum Metric {
     Cosine,
 }
 
-const ELEMENTS: [(&str, Element, usize); 4] = [
+const ELEMENTS: [(&str, Element, usize); 6] = [
     ("FLOAT32", Element::Float32, 4),
     ("FLOAT64", Element::Float64, 8),
     ("FLOAT16", Element::Float16, 2),
     ("BFLOAT16", Element::BFloat16, 2),
+    ("INT8", Element::Int8, 1),
+    ("UINT8", Element::Uint8, 1),
 ];
 const METRICS: [(&str, Metric); 3] =
     [("L2", Metric::L2), ("IP", Metric::InnerProduct), ("COSINE", Metric::Cosine)];
@@ -106,7 +112,7 @@ impl VectorKind {
                     let number = crate::args::float(value).filter(|epsilon| *epsilon > 0.0);
                     number.ok_or_else(|| unknown("epsilon"))?;
                 }
-                other => others.push(Self::other(algorithm, other, value)?),
+                other => others.push(Self::read_other(algorithm, other, value)?),
             }
         }
         let missing = |name: &str| {
@@ -124,7 +130,7 @@ impl VectorKind {
     }
 
     /// Parameters that say how an algorithm goes about it.
-    fn other(algorithm: &str, name: &[u8], value: &[u8]) -> Result<(&'static str, i64)> {
+    fn read_other(algorithm: &str, name: &[u8], value: &[u8]) -> Result<(&'static str, i64)> {
         const KNOWN: [(&str, &str, &str); 6] = [
             ("M", "M", "HNSW"),
             ("EF_CONSTRUCTION", "ef_construction", "HNSW"),
@@ -143,6 +149,23 @@ impl VectorKind {
         Ok((shown, number))
     }
 
+    pub fn has_graph(&self) -> bool {
+        self.algorithm != "FLAT"
+    }
+    /// A parameter by its name in INFO. 0 stands for the default.
+    pub fn other(&self, name: &str) -> Option<usize> {
+        let found = self.others.iter().find(|(of, value)| *of == name && *value > 0);
+        found.map(|(_, value)| (*value as usize).min(crate::options::RESULTS_MAX))
+    }
+    /// M, with RediSearch's default.
+    pub fn links(&self) -> usize {
+        self.other("M").unwrap_or(16)
+    }
+    /// EF_CONSTRUCTION, likewise.
+    pub fn effort_to_link(&self) -> usize {
+        self.other("ef_construction").unwrap_or(200)
+    }
+
     /// Bytes of a vector as clients send it.
     pub fn blob_bytes(&self) -> usize {
         self.dimensions * self.element.bytes()
@@ -153,47 +176,105 @@ impl VectorKind {
         if blob.len() != self.blob_bytes() {
             return None;
         }
-        let numbers = blob.chunks_exact(self.element.bytes()).map(|bytes| match self.element {
-            Element::Float32 => f32::from_le_bytes(bytes.try_into().expect("four bytes")),
-            Element::Float64 => f64::from_le_bytes(bytes.try_into().expect("eight bytes")) as f32,
-            Element::BFloat16 => f32::from_bits((u16::from_le_bytes([bytes[0], bytes[1]]) as u32) << 16),
-            Element::Float16 => half(u16::from_le_bytes([bytes[0], bytes[1]])),
-        });
-        Some(self.prepared(numbers.collect()))
+        fn each<const BYTES: usize>(blob: &[u8], number: impl Fn([u8; BYTES]) -> f32) -> Vec<f32> {
+            blob.as_chunks().0.iter().map(|bytes| number(*bytes)).collect()
+        }
+        Some(self.prepared(match self.element {
+            Element::Float32 => each(blob, f32::from_le_bytes),
+            Element::Float64 => each(blob, |bytes| f64::from_le_bytes(bytes) as f32),
+            Element::BFloat16 => each(blob, |[low, high]| f32::from_le_bytes([0, 0, low, high])),
+            Element::Float16 => each(blob, |bytes| half(u16::from_le_bytes(bytes))),
+            Element::Int8 => each(blob, |[byte]| (byte as i8).into()),
+            Element::Uint8 => each(blob, |[byte]| byte.into()),
+        }))
     }
 
     /// As it is kept: for angles all have the length 1.
     pub fn prepared(&self, mut vector: Vec<f32>) -> Box<[f32]> {
         if self.metric == Metric::Cosine {
-            let length = vector.iter().map(|x| x * x).sum::<f32>().sqrt();
+            // Eight sums side by side, which the compiler makes one instruction of.
+            let (eights, rest) = vector.as_chunks::<8>();
+            let sums =
+                eights.iter().fold([0.0f32; 8], |sums, x| std::array::from_fn(|i| sums[i] + x[i] * x[i]));
+            let length = rest.iter().map(|x| x * x).chain(sums).sum::<f32>().sqrt();
             if length > 0.0 {
                 vector.iter_mut().for_each(|x| *x /= length);
             }
         }
         vector.into()
     }
-
-    pub fn distance(&self, a: &[f32], b: &[f32]) -> f32 {
-        match self.metric {
-            Metric::L2 => sum(a, b, |a, b| (a - b) * (a - b)),
-            Metric::InnerProduct | Metric::Cosine => 1.0 - sum(a, b, |a, b| a * b),
-        }
-    }
 }
 
-/// Eight sums side by side, which the compiler makes one instruction of.
-#[inline(always)]
-fn sum(a: &[f32], b: &[f32], f: impl Fn(f32, f32) -> f32) -> f32 {
-    const SIDE_BY_SIDE: usize = 8;
-    let (a_chunks, b_chunks) = (a.chunks_exact(SIDE_BY_SIDE), b.chunks_exact(SIDE_BY_SIDE));
-    let rest: f32 = a_chunks.remainder().iter().zip(b_chunks.remainder()).map(|(a, b)| f(*a, *b)).sum();
-    let mut sums = [0.0; SIDE_BY_SIDE];
-    for (a, b) in a_chunks.zip(b_chunks) {
-        for i in 0..SIDE_BY_SIDE {
-            sums[i] += f(a[i], b[i]);
-        }
+/// How the index keeps the vectors of a field: as floats, or with 8 bits a dimension.
+#[derive(Clone, Copy)]
+pub struct Coding {
+    pub is_exact: bool,
+    metric: Metric,
+    dimensions: u32,
+    of_codes: Distance,
+    of_floats: Distance,
+}
+
+impl Coding {
+    /// FLAT keeps floats, since it promises exact results. So do short vectors, which lose most by 8 bits and gain least.
+    pub fn of(kind: &VectorKind, must_be_exact: bool) -> Coding {
+        const SHORT: usize = 32;
+        let is_exact = must_be_exact || !kind.has_graph() || kind.dimensions <= SHORT;
+        let (metric, dimensions) = (kind.metric, kind.dimensions as u32);
+        let [of_codes, of_floats] = [is_exact, true].map(|is_exact| {
+            let (quant, metric) = Coding::measure(metric, is_exact);
+            Distance::of(quant, dimensions, metric)
+        });
+        Coding { is_exact, metric, dimensions, of_codes, of_floats }
     }
-    sums.iter().sum::<f32>() + rest
+    /// Between vectors of length 1 the cosine distance is half the squared one, in which near vectors suffer less from rounding.
+    fn measure(metric: Metric, is_exact: bool) -> (Quant, vector::Metric) {
+        let is_product = metric == Metric::InnerProduct || metric == Metric::Cosine && is_exact;
+        let quant = if is_exact { Quant::F32 } else { Quant::Q8 };
+        (quant, if is_product { vector::Metric::Product } else { vector::Metric::Squares })
+    }
+
+    pub fn graph(&self, links: u32) -> Graph {
+        let (quant, metric) = Coding::measure(self.metric, self.is_exact);
+        Graph::of(quant, self.dimensions, links, metric)
+    }
+    pub fn encode(&self, vector: &[f32]) -> Vec<u8> {
+        encode_unscaled(vector, self.is_exact)
+    }
+    pub fn exact(vector: &[f32]) -> Vec<u8> {
+        encode_unscaled(vector, true)
+    }
+    /// What it takes to compare two codes, about.
+    #[inline]
+    pub fn cost_ns(&self) -> usize {
+        20 + self.dimensions as usize / if self.is_exact { 4 } else { 16 }
+    }
+
+    /// The distance of a vector from one that [`Coding::exact`] has written.
+    pub fn distance(&self, from: &[u8], to: &[f32]) -> f32 {
+        self.of_floats.between(Code::of(from), Code::of(&Coding::exact(to)))
+    }
+
+    /// The least distance of two vectors with these codes. Rounding moves a vector in any one direction with a standard deviation of
+    /// 0.29 steps: two steps are seven times that.
+    #[inline]
+    pub fn distance_min(&self, a: Code<'_>, b: Code<'_>) -> f32 {
+        let distance = self.of_codes.between(a, b);
+        if self.is_exact || distance.is_infinite() {
+            return distance;
+        }
+        let (step_a, step_b) = (a.range() / 127.0, b.range() / 127.0);
+        if self.metric == Metric::InnerProduct {
+            return distance - 2.0 * (step_a * b.norm() + step_b * a.norm());
+        }
+        let steps = step_a * step_a + step_b * step_b;
+        let least = distance - 4.0 * (distance.abs() * steps).sqrt() - self.dimensions as f32 * steps / 6.0;
+        if self.metric == Metric::Cosine { least / 2.0 } else { least }
+    }
+    /// Whether a result of [`Coding::distance_min`] says that the codes differ by no more than rounding.
+    pub fn is_blurred(&self, distance_min: f32) -> bool {
+        !self.is_exact && self.metric != Metric::InnerProduct && distance_min <= 0.0
+    }
 }
 
 /// IEEE 754 of 16 bits.
@@ -224,7 +305,10 @@ mod tests {
         for (metric, distance) in [("L2", 2.0), ("IP", -3.0), ("COSINE", 0.2)] {
             let kind = kind(&format!("HNSW 8 TYPE FLOAT32 DIM 2 DISTANCE_METRIC {metric} M 16"));
             let (a, b) = (kind.of_blob(&blob(a)).unwrap(), kind.of_blob(&blob(b)).unwrap());
-            assert!((kind.distance(&a, &b) - distance).abs() < 1e-6, "{metric}");
+            assert!(
+                (Coding::of(&kind, false).distance(&Coding::exact(&a), &b) - distance).abs() < 1e-6,
+                "{metric}"
+            );
         }
     }
 

@@ -1,8 +1,8 @@
 //! What indexes know of keys. A command notes the keys that it changes; before their slots are unlocked the indexes have them as they
 //! stand. So nobody sees a change that a search does not find.
 
-use super::Keys;
 use super::guests::in_memory;
+use super::{Keys, SizeLimit};
 use crate::execute::locks::Locks;
 use crate::text::json_path::Path;
 use crate::{Error, ExecContext};
@@ -62,60 +62,38 @@ impl Keys<'_> {
 
     /// Puts all keys into an index that it lacks yet. `Err`: it takes long and is to be done elsewhere, or a slot is held for long.
     pub fn fill(&mut self, index: &Index) -> Result<(), Error> {
+        while self.fill_next(index)? && self.yield_point.is_none_or(|yield_point| (yield_point.0)()) {}
+        Ok(())
+    }
+    /// One step of [`Keys::fill`]. False: the index is complete.
+    pub fn fill_next(&mut self, index: &Index) -> Result<bool, Error> {
         let generation = index.current();
         if generation.is_filled() {
-            return Ok(());
+            return Ok(false);
         }
-        self.size_limit.check(self.engine.keyspace.len(DB) as usize)?;
-        while let Some(slot) = next_slot(&self.engine.keyspace, &generation) {
-            let mut place = 0;
-            loop {
-                let (keyspace, now_ms) = (&self.engine.keyspace, self.now_ms);
-                place = self.locks.visit(slot, |guard| {
-                    let scan = &mut |place, each: &mut dyn FnMut(Entry<'_>)| guard.db(DB).scan(place, each);
-                    put_some(keyspace, index, slot, place, now_ms, scan)
-                })?;
-                if place == 0 {
-                    break;
-                }
-            }
-            generation.set_filled(slot);
-            if self.yield_point.is_some_and(|yield_point| !(yield_point.0)()) {
-                break;
-            }
-        }
-        Ok(())
+        self.size_limit.check(self.engine.keyspace.len(DB) as usize * INDEXED)?;
+        fill_segment(&mut self.locks, &self.engine.keyspace, index, &generation, self.now_ms).map(|_| true)
     }
 }
 
-/// Goes on filling indexes, a few hundred keys at a time. True: there is more to do. Called in the background, under the global lock.
+/// What it costs to index a document, in elements of [`SizeLimit`].
+const INDEXED: usize = 32;
+
+/// Goes on filling indexes and linking vectors, for some hundred microseconds. True: there is more to do. Called in the background,
+/// under the global lock.
 pub fn fill_some(context: &mut ExecContext) -> bool {
-    const SEGMENTS_MAX: usize = 4; // of 62 keys: some hundred microseconds to a millisecond
+    const KEYS_MIN: usize = 32;
     const VECTORS_MAX: usize = 2;
-    let engine = context.engine;
-    for index in engine.search.all().iter() {
-        let Some(generation) = index.unfilled() else {
-            if index.link_some(VECTORS_MAX) {
-                return true;
-            }
-            continue;
-        };
-        let Some(slot) = next_slot(&engine.keyspace, &generation) else { return true };
-        let Ok(mut locks) = Locks::take(&engine.keyspace, &[slot]) else { return true };
-        let mut place = generation.place_in(slot);
-        for _ in 0..SEGMENTS_MAX {
-            let db = locks.guard(slot).db(DB);
-            let scan = &mut |place, each: &mut dyn FnMut(Entry<'_>)| db.scan(place, each);
-            place = put_some(&engine.keyspace, index, slot, place, context.now.wall.0, scan);
-            if place == 0 {
-                generation.set_filled(slot);
-                return true;
-            }
+    let (keyspace, now_ms) = (&context.engine.keyspace, context.now.wall.0);
+    context.engine.search.all().iter().any(|index| {
+        let Some(generation) = index.unfilled() else { return index.link_some(VECTORS_MAX) };
+        let Ok(mut locks) = Locks::take(keyspace, &[]) else { return true };
+        let mut keys = 0;
+        while keys < KEYS_MIN && !generation.is_filled() {
+            keys += fill_segment(&mut locks, keyspace, index, &generation, now_ms).unwrap_or(KEYS_MIN).max(1);
         }
-        generation.stop_in(slot, place);
-        return true;
-    }
-    false
+        true
+    })
 }
 
 /// The next slot with keys that a generation lacks.
@@ -132,25 +110,80 @@ fn next_slot(keyspace: &Keyspace, generation: &Generation) -> Option<Slot> {
     next
 }
 
-type Scan<'a> = dyn FnMut(u64, &mut dyn FnMut(Entry<'_>)) -> u64 + 'a;
-
-/// Puts the keys of one segment in. Returns where to go on; 0: nowhere.
-fn put_some(
+/// Puts the keys of the next segment of a table in, up to 62. Returns what that has cost, in keys that are in memory.
+fn fill_segment(
+    locks: &mut Locks<'_>,
     keyspace: &Keyspace,
     index: &Index,
-    slot: Slot,
-    place: u64,
+    generation: &Generation,
     now_ms: i64,
-    scan: &mut Scan<'_>,
-) -> u64 {
-    let mut update = index.begin_update();
-    let next = scan(place, &mut |entry| {
-        if update.schema().covers(entry.key()) {
-            put(keyspace, &mut update, slot, entry.key(), Some(entry), now_ms);
+) -> Result<usize, Error> {
+    const ON_FLASH: usize = 16;
+    let Some(slot) = next_slot(keyspace, generation) else { return Ok(0) };
+    let (mut count, mut on_flash) = (0, Vec::new());
+    let next = locks.visit(slot, |guard| {
+        let mut update = index.begin_update();
+        let next = guard.db(DB).scan(generation.place_in(slot), &mut |entry| {
+            count += 1;
+            match update.schema() {
+                schema if !schema.covers(entry.key()) => {}
+                schema if is_on_flash(schema, &entry) => on_flash.push(entry.key().to_vec()),
+                _ => put(keyspace, &mut update, slot, entry.key(), Some(entry), now_ms),
+            }
+        });
+        update.finish();
+        next
+    })?;
+    for key in &on_flash {
+        let done = with_entry(locks, keyspace, SizeLimit::NONE, key, |entry| {
+            let mut update = index.begin_update();
+            put(keyspace, &mut update, slot, key, Some(entry), now_ms);
+            update.finish();
+        });
+        if !matches!(done, Err(Error::Unreadable)) {
+            done?;
         }
-    });
-    update.finish();
-    next
+    }
+    if next == 0 {
+        generation.set_filled(slot)
+    } else {
+        generation.stop_in(slot, next)
+    }
+    Ok(count + ON_FLASH * on_flash.len())
+}
+
+/// Whether a value has to be read before it is indexed. Of a store only hashes are read.
+fn is_on_flash(schema: &Schema, entry: &Entry<'_>) -> bool {
+    entry.cold().is_some() && !schema.is_json && entry.kind() == Kind::Hash
+}
+
+/// What `look` makes of a key with its value, under the lock of its slot. A value on flash is read before, without that lock, and
+/// only where there is no `limit`. `None`: there is no such key.
+pub(crate) fn with_entry<R>(
+    locks: &mut Locks<'_>,
+    keyspace: &Keyspace,
+    limit: SizeLimit,
+    key: &[u8],
+    look: impl Fn(Entry<'_>) -> R,
+) -> Result<Option<R>, Error> {
+    let (slot, hash) = (Slot::of_key(key), keyspace.hash(key));
+    let look_here = |entry: Entry<'_>| entry.wanted(DB, None).map_or_else(|| Ok(look(entry)), Err);
+    let wanted = match locks.visit(slot, |guard| guard.db(DB).get(key, hash).map(look_here))?.transpose() {
+        Ok(seen) => return Ok(seen),
+        Err(wanted) => wanted,
+    };
+    limit.check(usize::MAX)?;
+    let tier = keyspace.tier().expect("the value is there");
+    let fetched = tier.fetch_wanted(&wanted, &mut Vec::new(), || 1).ok().and_then(|mut all| all.pop());
+    tier.note_read(false);
+    locks.visit(slot, |guard| {
+        let Some(entry) = guard.db(DB).get(key, hash) else { return Ok(None) };
+        match fetched.filter(|value| entry.cold().is_some_and(|cold| cold.place == value.place())) {
+            Some(mut value) => Ok(Some(look(value.beside(entry)))),
+            // It has changed or moved meanwhile.
+            None => Ok(Some(look(in_memory(keyspace, entry, &mut None)?))),
+        }
+    })?
 }
 
 fn put(
@@ -162,8 +195,7 @@ fn put(
     now_ms: i64,
 ) {
     let (schema, mut fetched) = (update.schema_shared(), None);
-    // Of a store only hashes are read.
-    let entry = entry.filter(|entry| entry.cold().is_none() || !schema.is_json && entry.kind() == Kind::Hash);
+    let entry = entry.filter(|entry| entry.cold().is_none() || is_on_flash(&schema, entry));
     let Ok(entry) = entry.map(|entry| in_memory(keyspace, entry, &mut fetched)).transpose() else {
         // What was in the index stays: the value is the same, and may be read later.
         return;
@@ -194,7 +226,7 @@ impl<'a> Content<'a> {
         }
     }
 
-    fn input(self, path: &[u8]) -> Input<'a> {
+    pub fn input(self, path: &[u8]) -> Input<'a> {
         match self {
             Content::Hash(hash, now_ms) => hash.live(now_ms).get(path).map_or(Input::Missing, Input::Bytes),
             Content::Json(json) => {

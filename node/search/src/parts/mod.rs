@@ -4,6 +4,7 @@
 //! about. Whoever joins makes sure that each slot is there once.
 
 pub mod codec;
+mod hybrid;
 pub mod leaving;
 mod rows;
 mod search;

@@ -4,11 +4,11 @@
 use super::codec::{BROKEN, Reader, put_bytes, put_fields, put_float, put_len, put_option, put_value};
 use crate::aggregate::Aggregate;
 use crate::error::{Error, Result};
+use crate::groups::{Group, Groups};
 use crate::options::{Documents, Matches};
 use crate::reduce::State;
-use crate::rows::{
-    BYTES_MAX, Gathered, Group, Groups, Item, Prepared, Ready, Rows, Run, TOO_LARGE, arriving, sort,
-};
+use crate::rows::{Gathered, Item, Prepared, Ready, Rows, Run};
+use crate::work::{Work, check_memory};
 
 impl Prepared {
     /// The first step that one node cannot do alone; behind the last if it can do all.
@@ -30,40 +30,22 @@ impl Aggregate {
         documents: &mut dyn Documents,
         out: &mut Vec<u8>,
     ) -> Result<()> {
-        let mut prepared = self.prepare(&matches)?;
+        let (mut prepared, work) = (self.prepare(&matches, &[])?, Work::new(documents));
         put_len(prepared.names().len(), out);
         prepared.names().iter().for_each(|name| put_bytes(name, out));
         if matches.nearest().is_some() {
-            let rows = arriving(&prepared, matches, documents, |items| {
-                Ok(items.filter_map(|(item, _, distance)| Some((item?, distance))).collect::<Vec<_>>())
-            })?;
-            put_rows(rows.len(), rows.iter().map(|(item, distance)| (*distance, item)), out);
+            let rows = prepared.nearest(matches, &work)?;
+            put_rows(rows.len(), rows.iter().map(|(distance, item)| (*distance, item)), out);
             return Ok(());
         }
         let cut = prepared.cut(&matches);
-        // Of what is sorted only the first are of use, and of what is limited as well.
-        let first = match prepared.steps.get(cut + 1) {
-            Some(Ready::Limit(offset, count)) => offset + count,
-            _ => usize::MAX,
-        };
         prepared.steps.truncate(cut + 1);
         if let Some(Ready::Limit(offset, count)) = prepared.steps.last_mut() {
             *count += if *count > 0 { std::mem::take(offset) } else { 0 };
         }
-        let mut run = Run { steps: &prepared.steps, total: 0 };
-        let gathered = arriving(&prepared, matches, documents, |items| {
-            let barrier = run.barrier(0);
-            run.gather(&mut items.map(|(item, words, _)| (item, words)), 0, barrier)
-        })?;
-        match gathered {
-            Gathered::Rows(mut rows) => {
-                if let Some(Ready::Sort { by, most }) = prepared.steps.last() {
-                    run.total = rows.len();
-                    sort(&mut rows, by);
-                    rows.truncate(most.unwrap_or(first));
-                }
-                put_rows(run.total, rows.iter().map(|item| (0.0, item)), out);
-            }
+        let mut run = Run::new(&prepared.steps, &work);
+        match prepared.gather(matches, &mut run)? {
+            Gathered::Rows(rows) => put_rows(run.total, rows.iter().map(|item| (0.0, item)), out),
             Gathered::Groups(groups) => {
                 put_len(groups.groups.len(), out);
                 put_len(groups.groups.len(), out);
@@ -80,12 +62,10 @@ impl Aggregate {
 
     /// One answer of those that several nodes have given. `matches`: what the query finds here, whatever that is.
     pub fn join(&self, matches: &Matches, parts: &[&[u8]]) -> Result<Rows> {
-        if parts.iter().map(|part| part.len()).sum::<usize>() > BYTES_MAX {
-            return Err(TOO_LARGE);
-        }
-        let prepared = self.prepare(matches)?;
+        check_memory(parts.iter().map(|part| part.len()).sum())?;
+        let (prepared, work) = (self.prepare(matches, &[])?, Work::default());
         let cut = prepared.cut(matches);
-        let mut run = Run { steps: &prepared.steps, total: 0 };
+        let mut run = Run::new(&prepared.steps, &work);
         if let Some(Ready::Group { by, reducers, .. }) =
             prepared.steps.get(cut).filter(|_| matches.nearest().is_none())
         {
@@ -112,7 +92,7 @@ impl Aggregate {
             rows.sort_by(|a, b| a.0.total_cmp(&b.0));
             rows.truncate(nearest);
         }
-        let items = run.go(&mut rows.into_iter().map(|(_, item)| (Some(item), None)), cut)?;
+        let items = run.go(rows.into_iter().map(|(_, item)| item).collect(), cut)?;
         let is_last =
             run.barrier(cut) == prepared.steps.len() || run.barrier(cut + 1) == prepared.steps.len();
         if matches.nearest().is_none() && is_last {
@@ -141,12 +121,15 @@ fn put_rows<'a>(total: usize, rows: impl ExactSizeIterator<Item = (f32, &'a Item
     put_len(rows.len(), out);
     for (distance, item) in rows {
         put_float(distance.into(), out);
-        put_len(item.values.len(), out);
-        item.values.iter().for_each(|value| put_option(value.as_ref(), out, put_value));
-        put_fields(&item.others, out);
+        put_item(item, out);
     }
 }
-fn read_item(reader: &mut Reader<'_>) -> Result<Item> {
+pub(super) fn put_item(item: &Item, out: &mut Vec<u8>) {
+    put_len(item.values.len(), out);
+    item.values.iter().for_each(|value| put_option(value.as_ref(), out, put_value));
+    put_fields(&item.others, out);
+}
+pub(super) fn read_item(reader: &mut Reader<'_>) -> Result<Item> {
     let values = reader.list(|reader| reader.option(Reader::value))?;
-    Ok(Item { values, others: reader.fields()? })
+    Ok(Item { values, others: reader.fields()?, words: Vec::new() })
 }

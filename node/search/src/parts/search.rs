@@ -2,7 +2,8 @@
 
 use super::codec::{Reader, put_bytes, put_fields, put_float, put_len, put_option, put_value};
 use crate::error::Result;
-use crate::search::{Found, FoundDocument, Search, by_value};
+use crate::ranking::by_value;
+use crate::search::{Found, FoundDocument, Search};
 use std::cmp::Ordering;
 
 impl Found {
@@ -54,7 +55,9 @@ impl Search {
             results.sort_by(|a, b| a.distance.total_cmp(&b.distance).then_with(|| a.key.cmp(&b.key)));
             results.truncate(count);
         }
-        results.sort_by(|a, b| self.compare(a, b));
+        if nearest.is_none() || self.sorted_by.is_some() {
+            results.sort_by(|a, b| self.compare(a, b));
+        }
         let (offset, count) = self.limit;
         let results = results.into_iter().skip(offset).take(count).collect();
         Found { total: nearest.map_or(total, |most| total.min(most)), nearest, results }

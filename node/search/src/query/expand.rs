@@ -1,4 +1,4 @@
-//! What is searched for as well: the stems of words, and their synonyms.
+//! What is searched for as well: the stems of words, their sounds and their synonyms.
 
 use super::{Node, NodeKind};
 use crate::document::Stems;
@@ -13,6 +13,11 @@ pub fn expand(node: &mut Node, schema: &Schema, stems: &Stems, synonyms: &Synony
                 let others = synonyms.iter().filter(|(other, of)| *other != word && !of.is_disjoint(groups));
                 expansions.extend(others.map(|(other, _)| other.clone()));
             }
+            let is_meant = |name: &Vec<u8>| node.fields.as_ref().is_none_or(|fields| fields.contains(name));
+            let has_sounds = schema.fields.iter().any(|field| field.is_phonetic && is_meant(&field.name));
+            if has_sounds && node.attributes.is_phonetic != Some(false) {
+                expansions.extend(crate::sound::sound(word));
+            }
             if is_stemmed(schema, node.fields.as_deref()) {
                 let stem = stems.stem(word);
                 expansions.push([b"+", stem.as_deref().unwrap_or(word)].concat());
@@ -20,7 +25,10 @@ pub fn expand(node: &mut Node, schema: &Schema, stems: &Stems, synonyms: &Synony
             }
         }
         NodeKind::And(nodes) | NodeKind::Or(nodes) => {
-            nodes.iter_mut().for_each(|node| expand(node, schema, stems, synonyms));
+            for part in nodes {
+                part.attributes.is_phonetic = part.attributes.is_phonetic.or(node.attributes.is_phonetic);
+                expand(part, schema, stems, synonyms);
+            }
         }
         _ => {}
     }

@@ -115,6 +115,9 @@ impl Text<'_> {
                     shown(unit)
                 ));
             }
+            NodeKind::Shape { relation, shape, .. } => {
+                self.line(&format!("GEOSHAPE{{{relation:?} {}}}", shown(&shape.value)).to_uppercase());
+            }
             NodeKind::Missing { field } => self.line(&format!("ISMISSING{{{}}}", shown(field))),
             NodeKind::WithinDistance { field, distance, vector } => self.line(&format!(
                 "VECTOR {{Vectors that are within {} distance radius from `${}` in vector index associated with field @{}}}",

@@ -5,6 +5,7 @@ pub mod explain;
 pub mod parse;
 
 use crate::geo::Point;
+use crate::shape::Relation;
 use std::collections::BTreeMap;
 
 /// Values for `$name` in a query.
@@ -17,17 +18,21 @@ pub struct Query {
     pub nearest: Option<Nearest>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Default, Debug)]
 pub struct Nearest {
     pub count: usize,
     pub field: Vec<u8>,
     pub vector: Parameter,
     /// Name of the property that the distance becomes.
     pub distance_as: Vec<u8>,
+    /// EF_RUNTIME.
+    pub effort: Option<usize>,
+    /// HYBRID_POLICY ADHOC_BF: no graph is used.
+    pub compares_all: bool,
 }
 
 /// A value that came by its name.
-#[derive(Clone, Debug)]
+#[derive(Clone, Default, Debug)]
 pub struct Parameter {
     pub name: Vec<u8>,
     pub value: Vec<u8>,
@@ -47,7 +52,11 @@ pub struct Attributes {
     /// Words that may stand between those of the node.
     pub slop: Option<u32>,
     pub in_order: Option<bool>,
+    pub is_phonetic: Option<bool>,
+    /// See [`Nearest`].
     pub distance_as: Option<Vec<u8>>,
+    pub effort: Option<usize>,
+    pub compares_all: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -82,6 +91,11 @@ pub enum NodeKind {
         point: Point,
         radius: f64,
         unit: Vec<u8>,
+    },
+    Shape {
+        field: Vec<u8>,
+        relation: Relation,
+        shape: Parameter,
     },
     Missing {
         field: Vec<u8>,

@@ -5,6 +5,7 @@ use super::{Attributes, Bound, Nearest, Node, NodeKind, Parameter, Parameters, P
 use crate::args::{float, integer};
 use crate::error::{Error, Result, shown};
 use crate::geo::{Point, unit};
+use crate::shape::Relation;
 use crate::words::{is_separator, lower};
 use std::collections::BTreeSet;
 
@@ -155,7 +156,7 @@ impl<'a> Parser<'a> {
         let mut part = self.bare_item()?;
         self.depth -= 1;
         if self.arrow(b'{') {
-            let attributes = self.attributes()?;
+            let attributes = self.attributes(Attributes::default())?;
             if let Some(node) = &mut part {
                 node.attributes = attributes;
             }
@@ -501,16 +502,16 @@ impl<'a> Parser<'a> {
             [longitude, latitude, radius, name] => {
                 let point = Point::new(self.number(longitude)?, self.number(latitude)?);
                 let point = point.ok_or(Error::text("Invalid GeoFilter lat/lon"))?;
-                let name = match name.strip_prefix(b"$") {
-                    Some(_) => self.parameter_named(name)?.value,
-                    None => name.to_vec(),
-                };
+                let name = self.value(name)?;
                 let metres = unit(&name).ok_or(Error::text("Invalid GeoFilter unit"))?;
                 let radius = self.number(radius)?;
                 if radius <= 0.0 {
                     return Err(Error::text("Invalid GeoFilter radius"));
                 }
                 NodeKind::Near { field, point, radius: radius * metres, unit: name }
+            }
+            [name, shape] if let Some(relation) = Relation::named(name).filter(|_| self.has_later()) => {
+                NodeKind::Shape { field, relation, shape: self.parameter_named(shape)? }
             }
             [one] => {
                 let bound = self.bound(one)?;
@@ -550,33 +551,30 @@ impl<'a> Parser<'a> {
         let Some(field) = field.strip_prefix(b"@").filter(|_| kind.eq_ignore_ascii_case(b"KNN")) else {
             return Err(self.wrong_word(kind));
         };
-        let count = match count.strip_prefix(b"$") {
-            Some(_) => integer(&self.parameter_named(count)?.value),
-            None => integer(count),
-        };
-        let count = count.filter(|count| (0..=NEAREST_MAX).contains(count));
+        let count = integer(&self.value(count)?).filter(|count| (0..=NEAREST_MAX).contains(count));
         let count = count.ok_or(Error::text("Error parsing vector similarity query: invalid K"))? as usize;
         let vector = self.parameter_named(vector)?;
-        let mut distance_as = [b"__", field, b"_score"].concat();
+        let mut attributes = Attributes::default();
         for option in options.chunks(2) {
             let [name, value] = option else { return Err(self.wrong_word(option[0])) };
-            // The others say how a graph is searched.
-            if name.eq_ignore_ascii_case(b"AS") {
-                distance_as = match value.strip_prefix(b"$") {
-                    Some(_) => self.parameter_named(value)?.value,
-                    None => value.to_vec(),
-                };
-            }
+            let name = if name.eq_ignore_ascii_case(b"AS") { b"yield_distance_as" } else { *name };
+            attributes.set(name, &self.value(value)?)?;
         }
         if self.arrow(b'{') {
-            distance_as = self.attributes()?.distance_as.unwrap_or(distance_as);
+            attributes = self.attributes(attributes)?;
         }
-        Ok(Nearest { count, field: field.to_vec(), vector, distance_as })
+        let Attributes { distance_as, effort, compares_all, .. } = attributes;
+        let distance_as = distance_as.unwrap_or_else(|| [b"__", field, b"_score"].concat());
+        Ok(Nearest { count, field: field.to_vec(), vector, distance_as, effort, compares_all })
     }
 
-    /// `$weight: 2; $slop: 1}`.
-    fn attributes(&mut self) -> Result<Attributes> {
-        let mut attributes = Attributes::default();
+    /// A word, or the parameter that it names.
+    fn value(&mut self, word: &[u8]) -> Result<Vec<u8>> {
+        Ok(if word.starts_with(b"$") { self.parameter_named(word)?.value } else { word.to_vec() })
+    }
+
+    /// Adds `$weight: 2; $slop: 1}` to attributes.
+    fn attributes(&mut self, mut attributes: Attributes) -> Result<Attributes> {
         while !self.next_is(b"}") {
             if !self.take(b"$") {
                 return Err(self.wrong());
@@ -591,11 +589,7 @@ impl<'a> Parser<'a> {
             let text = rest[..len].trim_ascii();
             self.at += len;
             self.take(b";");
-            let value = match text.strip_prefix(b"$") {
-                Some(_) => self.parameter_named(text)?.value,
-                None => text.to_vec(),
-            };
-            attributes.set(&name, &value)?;
+            attributes.set(&name, &self.value(text)?)?;
         }
         Ok(attributes)
     }
@@ -627,10 +621,21 @@ impl Attributes {
                 self.slop = u32::try_from(slop).ok();
             }
             b"inorder" => self.in_order = Some(flag()?),
-            b"phonetic" => drop(flag()?),
+            b"phonetic" => self.is_phonetic = Some(flag()?),
             b"yield_distance_as" => self.distance_as = Some(value.to_vec()),
-            // They say how a graph is searched.
-            b"epsilon" | b"ef_runtime" | b"hybrid_policy" | b"batch_size" => {}
+            b"ef_runtime" => {
+                self.effort =
+                    Some(integer(value).filter(|effort| *effort > 0).ok_or_else(wrong)?.min(NEAREST_MAX)
+                        as usize);
+            }
+            b"hybrid_policy" => self.compares_all = value.eq_ignore_ascii_case(b"ADHOC_BF"),
+            // They tune ways of searching that are not used here.
+            b"epsilon"
+            | b"batch_size"
+            | b"shard_k_ratio"
+            | b"search_window_size"
+            | b"use_search_history"
+            | b"search_buffer_capacity" => {}
             _ => return Err(Error::new(format!("Invalid attribute {}", shown(&name)))),
         }
         Ok(())

@@ -9,16 +9,19 @@ use crate::env::Env;
 use crate::search::ask;
 use crate::worker::host::{Functions, HostCx};
 use ::search::aggregate::Aggregate;
+use ::search::hybrid::{Candidate, Hybrid};
 use ::search::info::{self, Sums};
 use ::search::parts::join_lists;
 use ::search::rows::Rows;
 use ::search::search::{Found, Search};
 use ::search::spelling::Checked;
+use ::search::work::TIMED_OUT;
 use ::search::{Index, Result as SearchResult};
 use engine::commands::search::{UNKNOWN, UNKNOWN_INDEX, error, no_such_index};
 use engine::{Error, HostOutcome};
 use proto::resp::Reply;
 use std::sync::Arc;
+use std::time::Duration;
 
 type Outcome = Result<HostOutcome, Error>;
 
@@ -28,15 +31,23 @@ fn find<E: Env>(cx: &HostCx<E>, missing: impl FnOnce() -> Error) -> Result<Arc<I
     cx.shared().engine.search.find(cx.args[1], now_ms).ok_or_else(missing)
 }
 
-/// Has all primaries carry out the client's command, and answers with what `join` makes of their parts.
+/// Has all primaries carry out the client's command, and answers with what `join` makes of their parts. `timeout_ms`: for their
+/// answers; 0: none.
 fn scatter<E: Env>(
     cx: &HostCx<E>,
+    timeout_ms: u64,
     join: impl FnOnce(&[&[u8]], &mut Reply) -> SearchResult<()> + 'static,
 ) -> Outcome {
     let question = ask::Question::of(cx);
     let (shared, reply) = (cx.shared().clone(), cx.pending_reply());
     tokio::task::spawn_local(async move {
-        let parts = ask::ask_all(&shared, &question).await;
+        let asked = ask::ask_all(&shared, &question);
+        let parts = match timeout_ms {
+            0 => asked.await,
+            _ => tokio::time::timeout(Duration::from_millis(timeout_ms), asked)
+                .await
+                .unwrap_or_else(|_| Err(TIMED_OUT.to_string())),
+        };
         reply.answer(|out| {
             let joined = parts.and_then(|parts| {
                 let parts: Vec<&[u8]> = parts.iter().map(Vec::as_slice).collect();
@@ -53,7 +64,7 @@ fn scatter<E: Env>(
 fn run_search<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let search = Search::parse(&cx.args[2..], cx.shared().engine.search.defaults()).map_err(error)?;
     find(cx, || no_such_index(cx.args[1]))?;
-    scatter(cx, move |parts, out| {
+    scatter(cx, search.timeout_ms(), move |parts, out| {
         let found = parts.iter().map(|part| Found::read(part)).collect::<SearchResult<_>>()?;
         search.reply(&search.join(found), out);
         Ok(())
@@ -63,9 +74,9 @@ fn run_search<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 fn aggregate<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let aggregate = Aggregate::parse(&cx.args[2..], cx.shared().engine.search.defaults()).map_err(error)?;
     let (index, shared) = (find(cx, || no_such_index(cx.args[1]))?, cx.shared().clone());
-    scatter(cx, move |parts, out| {
+    scatter(cx, aggregate.timeout_ms(), move |parts, out| {
         let now_ms = shared.env.now().wall.0;
-        let rows = aggregate.join(&aggregate.begin(&index, now_ms)?, parts)?;
+        let rows = aggregate.join(&aggregate.outline(&index)?, parts)?;
         match aggregate.cursor {
             Some(cursor) => shared.engine.search.open_cursor(&index, rows, cursor, now_ms, out)?,
             None => Rows::reply(&rows.rows, rows.total, out),
@@ -74,9 +85,20 @@ fn aggregate<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     })
 }
 
+fn hybrid<E: Env>(cx: &mut HostCx<E>) -> Outcome {
+    let catalogue = cx.shared().engine.search.clone();
+    let hybrid = Hybrid::parse(&cx.args[2..], catalogue.defaults()).map_err(error)?;
+    let (index, begun) = (find(cx, || no_such_index(cx.args[1]))?, catalogue.now());
+    scatter(cx, hybrid.timeout_ms(), move |parts, out| {
+        let rows = hybrid.fuse(&index, Candidate::join(parts)?, None)?;
+        Hybrid::reply(&rows, catalogue.now().since(begun), out);
+        Ok(())
+    })
+}
+
 fn tag_values<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     find(cx, || UNKNOWN_INDEX)?;
-    scatter(cx, |parts, out| {
+    scatter(cx, 0, |parts, out| {
         let tags = join_lists(parts)?;
         out.set(tags.len());
         tags.iter().for_each(|tag| out.bulk(tag));
@@ -86,7 +108,7 @@ fn tag_values<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 
 fn check_spelling<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     find(cx, || UNKNOWN_INDEX)?;
-    scatter(cx, |parts, out| {
+    scatter(cx, 0, |parts, out| {
         Checked::join(parts)?.reply(out);
         Ok(())
     })
@@ -95,7 +117,7 @@ fn check_spelling<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 fn describe<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let index = find(cx, || UNKNOWN)?;
     let shared = cx.shared().clone();
-    scatter(cx, move |parts, out| {
+    scatter(cx, 0, move |parts, out| {
         info::reply(&shared.engine.search, &index, &Sums::join(parts)?, out);
         Ok(())
     })
@@ -105,6 +127,7 @@ pub fn functions<E: Env>() -> Functions<E> {
     &[
         ("ft.search", run_search::<E>),
         ("ft.aggregate", aggregate::<E>),
+        ("ft.hybrid", hybrid::<E>),
         ("ft.tagvals", tag_values::<E>),
         ("ft.spellcheck", check_spelling::<E>),
         ("ft.info", describe::<E>),

@@ -1,70 +1,108 @@
-//! Documents as a search reads them: one slot at a time, and no other lock.
+//! Documents as a search reads them: one slot at a time, and no other lock. Here a search also learns that its time is over, or that
+//! it takes too long for a worker.
 
+use super::error;
 use crate::Error;
 use crate::keys::Keys;
-use crate::keys::guests::in_memory;
-use crate::keys::indexing::{Content, DB, document};
+use crate::keys::indexing::{Content, document, with_entry};
 use crate::text::json_path::Path;
-use proto::Slot;
+use proto::{Mono, Slot};
 use search::Index;
 use search::document::Record;
 use search::options::{Documents, Judge, Read, Stored, Wanted};
+use search::schema::{Field, Schema};
 use search::value::Value;
+use search::work::{TIMED_OUT, check_memory};
 use std::sync::Arc;
+use std::time::Duration;
+use storage::Entry;
 use storage::value::json::{Item, Json, View};
+
+/// What a slice of a search counts for [`crate::keys::SizeLimit`]: a worker does eight, which is 400 microseconds.
+const SLICE_ELEMENTS: usize = 512;
 
 pub struct KeyDocuments<'k, 'g> {
     keys: &'k mut Keys<'g>,
     index: Arc<Index>,
-    /// A slot was held for long: the command runs again.
+    schema: Arc<Schema>,
+    /// When it began, and how long it may take.
+    timeout: Option<(Mono, Duration)>,
+    /// Why the command fails, or runs again.
     failure: Option<Error>,
-    read: usize,
+    slices: usize,
 }
 
 impl<'k, 'g> KeyDocuments<'k, 'g> {
     pub fn new(keys: &'k mut Keys<'g>, index: Arc<Index>) -> KeyDocuments<'k, 'g> {
-        KeyDocuments { keys, index, failure: None, read: 0 }
+        KeyDocuments { keys, schema: index.schema(), index, timeout: None, failure: None, slices: 0 }
     }
     /// Why what was read is of no use.
     pub fn finish(self) -> Result<(), Error> {
         self.failure.map_or(Ok(()), Err)
     }
+
+    /// Runs a query when the index is complete. `timeout_ms` holds for both; 0: there is none.
+    pub fn run<R>(
+        mut self,
+        timeout_ms: u64,
+        query: impl FnOnce(&mut Self) -> search::Result<R>,
+    ) -> Result<R, Error> {
+        self.timeout =
+            (timeout_ms > 0).then(|| (self.keys.engine.search.now(), Duration::from_millis(timeout_ms)));
+        while self.keys.fill_next(&self.index)? {
+            if !self.has_time() {
+                return Err(error(TIMED_OUT));
+            }
+        }
+        let result = query(&mut self);
+        self.finish()?;
+        result.map_err(error)
+    }
+
+    /// The query is about to go through so many matches. If that takes too long for a worker, it moves now and not halfway.
+    pub fn expect(&mut self, matches: usize) {
+        const IN_AN_ELEMENT: usize = 8;
+        self.failure = self.failure.take().or(self.keys.size_limit.check(matches / IN_AN_ELEMENT).err());
+    }
+
+    fn has_time(&self) -> bool {
+        self.timeout.is_none_or(|(begun, limit)| self.keys.engine.search.now().since(begun) < limit)
+            && self.keys.yield_point.is_none_or(|yield_point| (yield_point.0)())
+    }
+
+    /// What `look` makes of a key, under the lock of its slot.
+    fn look<R>(&mut self, key: &[u8], look: impl Fn(&Index, &Schema, &Entry<'_>) -> Option<R>) -> Option<R> {
+        if self.failure.is_some() {
+            return None;
+        }
+        let (keys, look) = (&mut *self.keys, |entry: Entry<'_>| look(&self.index, &self.schema, &entry));
+        let seen = with_entry(&mut keys.locks, &keys.engine.keyspace, keys.size_limit, key, look);
+        seen.map_err(|error| self.failure = Some(error)).ok()??
+    }
 }
 
 impl Documents for KeyDocuments<'_, '_> {
     fn read(&mut self, record: &Arc<Record>, wanted: &Wanted, judge: Judge<'_>) -> Option<Read> {
-        /// Documents between two looks at who waits for the exclusive global lock: some hundred microseconds.
-        const AT_ONCE: usize = 256;
-        self.read += 1;
-        if self.read.is_multiple_of(AT_ONCE) && !self.go_on() {
-            return None;
-        }
-        let (slot, hash) = (Slot::of_key(&record.key), self.keys.engine.keyspace.hash(&record.key));
-        let (now_ms, schema, index) = (self.keys.now_ms, self.index.schema(), &self.index);
-        let (keyspace, mut unreadable) = (&self.keys.engine.keyspace, None);
-        let read = self.keys.locks.visit(slot, |guard| {
-            let (entry, mut fetched) = (guard.db(DB).get(&record.key, hash)?, None);
-            let entry =
-                in_memory(keyspace, entry, &mut fetched).map_err(|error| unreadable = Some(error)).ok()?;
-            let content = Content::of(schema.is_json, &entry, now_ms)?;
-            let is_same = index.is_current(slot, record);
-            let is_result = || document(&schema, &record.key, &entry, now_ms).is_some_and(|now| judge(&now));
-            (is_same || is_result()).then(|| read(content, wanted))
-        });
-        match read {
-            Ok(read) => {
-                self.failure = unreadable;
-                read
-            }
-            Err(error) => {
-                self.failure = Some(error);
-                None
-            }
-        }
+        let now_ms = self.keys.now_ms;
+        self.look(&record.key, |index, schema, entry| {
+            let content = Content::of(schema.is_json, entry, now_ms)?;
+            let is_result = || document(schema, &record.key, entry, now_ms).is_some_and(|now| judge(&now));
+            (index.is_current(Slot::of_key(&record.key), record) || is_result())
+                .then(|| read(content, wanted))
+        })
+    }
+
+    fn vector(&mut self, key: &[u8], field: &Field) -> Option<Box<[f32]>> {
+        let now_ms = self.keys.now_ms;
+        self.look(key, |_, schema, entry| {
+            Content::of(schema.is_json, entry, now_ms)?.input(&field.path).vector(field)
+        })
     }
 
     fn go_on(&mut self) -> bool {
-        self.failure.is_none() && self.keys.yield_point.is_none_or(|yield_point| (yield_point.0)())
+        self.slices += 1;
+        self.failure = self.failure.take().or(self.keys.size_limit.check(self.slices * SLICE_ELEMENTS).err());
+        self.failure.is_none() && self.has_time()
     }
 }
 
@@ -78,14 +116,14 @@ fn read(content: Content<'_>, wanted: &Wanted) -> Read {
                 let number = value.number().filter(|_| field.is_number);
                 Some(number.map_or(value, Value::Number))
             };
-            read.values = wanted.fields.iter().map(value).collect();
+            read.values = values(wanted, value);
             if wanted.has_all {
                 read.all = live.iter().map(|(name, value)| (name.to_vec(), Value::text(value))).collect();
             }
         }
         Content::Json(json) => {
             let value = |field: &Stored| at(json, &field.path, wanted.as_lists);
-            read.values = wanted.fields.iter().map(value).collect();
+            read.values = values(wanted, value);
             if wanted.has_all {
                 let text = json.to_text();
                 let text = if wanted.as_lists { [b"[", text.as_slice(), b"]"].concat() } else { text };
@@ -94,6 +132,15 @@ fn read(content: Content<'_>, wanted: &Wanted) -> Read {
         }
     }
     read
+}
+
+/// The wanted fields, until they take more memory than a query may have: it fails then.
+fn values(wanted: &Wanted, value: impl Fn(&Stored) -> Option<Value>) -> Vec<Option<Value>> {
+    let next = |bytes: &mut usize, field| {
+        check_memory(*bytes).ok()?;
+        Some(value(field).inspect(|value| *bytes += value.bytes()))
+    };
+    wanted.fields.iter().scan(0, next).collect()
 }
 
 /// What a path leads to: the first value, or a list of all.

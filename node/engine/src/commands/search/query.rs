@@ -1,4 +1,4 @@
-//! What asks an index: FT.SEARCH, FT.AGGREGATE, FT.PROFILE, FT.CURSOR, FT.EXPLAIN, FT.EXPLAINCLI and FT.TAGVALS.
+//! What asks an index: FT.SEARCH, FT.AGGREGATE, FT.HYBRID, FT.PROFILE, FT.CURSOR, FT.EXPLAIN, FT.EXPLAINCLI and FT.TAGVALS.
 
 use super::documents::KeyDocuments;
 use super::part::Part;
@@ -10,6 +10,8 @@ use crate::{Args, Error};
 use proto::resp::Reply;
 use search::Index;
 use search::aggregate::Aggregate;
+use search::hybrid::{Candidate, Hybrid};
+use search::options::Matches;
 use search::profile::Part as Profile;
 use search::rows::Rows;
 use search::schema::Kind;
@@ -38,21 +40,23 @@ fn answer_search(cx: &mut Cx, index: &Arc<Index>, args: Args, profile: Option<bo
     // In a cluster a profile shows the part of this node.
     let part = if profile.is_none() { Part::begin(cx)? } else { None };
     let search = Search::parse(args, cx.keys.engine.search.defaults()).map_err(error)?;
-    cx.keys.fill(index)?;
-    cx.keys.size_limit.check(search.size_ahead(index))?;
-    let mut matches = search.begin(index, cx.keys.now_ms).map_err(error)?;
-    part.iter().for_each(|part| matches.set_slots(part.slots.clone()));
-    cx.keys.size_limit.check(matches.size())?;
-    let profile = profile.map(|is_limited| (Profile::of(&matches), is_limited));
-    let mut documents = KeyDocuments::new(cx.keys, index.clone());
-    let found = search.run(matches, &mut documents);
-    documents.finish()?;
-    let found = found.map_err(error)?;
+    let now_ms = cx.keys.now_ms;
+    let (profile, found) =
+        KeyDocuments::new(cx.keys, index.clone()).run(search.timeout_ms(), |documents| {
+            let mut matches = search.begin_with(index, now_ms, documents)?;
+            Ok((prepare(&mut matches, part.as_ref(), profile), search.run(matches, documents)?))
+        })?;
     if let Some(part) = part {
         return part.answer(cx, |out| found.write(out));
     }
     answer(cx, profile, |out| search.reply(&found, out));
     Ok(())
+}
+
+/// Limits the matches to the part of this node, and returns their profile if one is wanted.
+fn prepare(matches: &mut Matches, part: Option<&Part>, profile: Option<bool>) -> Option<(Profile, bool)> {
+    part.iter().for_each(|part| matches.set_slots(part.slots.clone()));
+    profile.map(|is_limited| (Profile::of(matches), is_limited))
 }
 
 fn answer(cx: &mut Cx, profile: Option<(Profile, bool)>, write: impl FnOnce(&mut Reply)) {
@@ -112,24 +116,22 @@ fn answer_aggregate(cx: &mut Cx, index: &Arc<Index>, args: Args, profile: Option
     let part = if profile.is_none() { Part::begin(cx)? } else { None };
     let catalogue = &cx.keys.engine.search;
     let aggregate = Aggregate::parse(args, catalogue.defaults()).map_err(error)?;
-    cx.keys.fill(index)?;
-    cx.keys.size_limit.check(aggregate.size_ahead(index))?;
-    let mut matches = aggregate.begin(index, cx.keys.now_ms).map_err(error)?;
-    part.iter().for_each(|part| matches.set_slots(part.slots.clone()));
-    cx.keys.size_limit.check(matches.size())?;
-    let profile = profile.map(|is_limited| (Profile::of(&matches), is_limited));
-    let now_ms = cx.keys.now_ms;
-    let mut documents = KeyDocuments::new(cx.keys, index.clone());
+    let (now_ms, mut written) = (cx.keys.now_ms, Vec::new());
+    let (profile, rows) =
+        KeyDocuments::new(cx.keys, index.clone()).run(aggregate.timeout_ms(), |documents| {
+            let mut matches = aggregate.begin_with(index, now_ms, documents)?;
+            let profile = prepare(&mut matches, part.as_ref(), profile);
+            documents.expect(matches.size());
+            match part {
+                Some(_) => {
+                    aggregate.write_part(matches, documents, &mut written).map(|()| (None, Rows::default()))
+                }
+                None => Ok((profile, aggregate.run(matches, documents)?)),
+            }
+        })?;
     if let Some(part) = part {
-        let mut rows = Vec::new();
-        let written = aggregate.write_part(matches, &mut documents, &mut rows);
-        documents.finish()?;
-        written.map_err(error)?;
-        return part.answer(cx, |out| out.extend_from_slice(&rows));
+        return part.answer(cx, |out| out.extend_from_slice(&written));
     }
-    let rows = aggregate.run(matches, &mut documents);
-    documents.finish()?;
-    let rows = rows.map_err(error)?;
     match aggregate.cursor {
         Some(cursor) if profile.is_none() => {
             catalogue.open_cursor(index, rows, cursor, now_ms, cx.out).map_err(error)
@@ -139,6 +141,33 @@ fn answer_aggregate(cx: &mut Cx, index: &Arc<Index>, args: Args, profile: Option
             Ok(())
         }
     }
+}
+
+pub const HYBRID: Command = Command {
+    name: "ft.hybrid",
+    summary: "Searches by text and by a vector, and ranks the results of both together.",
+    complexity: "As the two searches.",
+    arity: -7,
+    args: &[INDEX, QUERY.token("SEARCH"), Arg::string("field").token("VSIM"), Arg::string("vector"), OPTIONS],
+    run: Handler::Keys(hybrid),
+    ..SCATTERED
+};
+fn hybrid(cx: &mut Cx) -> Result<(), Error> {
+    let (name, catalogue, now_ms) = (cx.args[1], &cx.keys.engine.search, cx.keys.now_ms);
+    let (index, part) = (find(cx, name, || no_such_index(name))?, Part::begin(cx)?);
+    let (begun, hybrid) =
+        (catalogue.now(), Hybrid::parse(&cx.args[2..], catalogue.defaults()).map_err(error)?);
+    let documents = KeyDocuments::new(cx.keys, index.clone());
+    if let Some(part) = part {
+        let found =
+            documents.run(hybrid.timeout_ms(), |of| hybrid.find(&index, Some(&part.slots), now_ms, of))?;
+        return part.answer(cx, |out| Candidate::write(&found, out));
+    }
+    let rows = documents.run(hybrid.timeout_ms(), |of| {
+        hybrid.fuse(&index, hybrid.find(&index, None, now_ms, of)?, Some(of))
+    })?;
+    Hybrid::reply(&rows, catalogue.now().since(begun), cx.out);
+    Ok(())
 }
 
 pub const CURSOR: Command = Command {
@@ -240,6 +269,7 @@ fn tagvals(cx: &mut Cx) -> Result<(), Error> {
         return Err(Error::text("Not a tag field"));
     }
     cx.keys.fill(&index)?;
+    cx.keys.size_limit.check(index.current().given())?;
     let tags = index.current().tags(field.place);
     if let Some(part) = part {
         return part.answer(cx, |out| search::parts::write_list(&tags, out));
@@ -249,4 +279,4 @@ fn tagvals(cx: &mut Cx) -> Result<(), Error> {
     Ok(())
 }
 
-pub static COMMANDS: &[Command] = &[SEARCH, AGGREGATE, PROFILE, CURSOR, EXPLAIN, EXPLAINCLI, TAGVALS];
+pub static COMMANDS: &[Command] = &[SEARCH, AGGREGATE, HYBRID, PROFILE, CURSOR, EXPLAIN, EXPLAINCLI, TAGVALS];

@@ -1,6 +1,11 @@
 //! Commands as a client sees them. What queries mean is tested in the crate `search`.
 
+use crate::Outcome;
 use crate::testing::Runner;
+use proto::Mono;
+use search::Catalogue;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 const SCHEMA: &str = "FT.CREATE i PREFIX 1 d: SCHEMA t TEXT SORTABLE g TAG n NUMERIC";
 
@@ -207,4 +212,118 @@ fn a_field_that_is_named_twice_is_answered_once() {
     let mut r = runner();
     let once = "*3\r\n:1\r\n$3\r\nd:1\r\n*4\r\n$1\r\nn\r\n$1\r\n1\r\n$1\r\nu\r\n$1\r\n1\r\n";
     assert_eq!(r.run("FT.SEARCH i world RETURN 5 n n AS u n"), once);
+}
+
+/// All that a reply says, in one line.
+fn flat(reply: &str) -> String {
+    reply.lines().filter(|line| !line.starts_with(['*', '$'])).collect::<Vec<_>>().join(" ")
+}
+
+const VECTOR: &str = "v VECTOR FLAT 6 TYPE UINT8 DIM 1 DISTANCE_METRIC L2";
+
+#[test]
+fn a_query_that_takes_long_fails_at_its_timeout_and_leaves_the_worker() {
+    const TIMED_OUT: &str = "-Timeout limit was reached\r\n";
+    let (mut r, looks) = (Runner::default(), AtomicU64::new(0));
+    // Each look at the clock takes a millisecond.
+    r.engine.search =
+        Arc::new(Catalogue::with_clock(move || Mono::from_ms(looks.fetch_add(1, Ordering::Relaxed))));
+    (0..3000).for_each(|i| drop(r.run(&format!("HSET k{i} t word{i} v a"))));
+    r.run(&format!("FT.CREATE i SCHEMA t TEXT {VECTOR}"));
+    assert_eq!(r.run("FT.SEARCH i word1 TIMEOUT 2"), TIMED_OUT, "while the index is filled");
+    r.run("FT.CONFIG SET TIMEOUT 2");
+    for line in [
+        "FT.SEARCH i * SORTBY t",
+        "FT.SEARCH i %ward%",
+        "FT.SEARCH i '*=>[KNN 3000 @v $v]' LIMIT 0 3000 PARAMS 2 v a DIALECT 2",
+        "FT.AGGREGATE i * LOAD 1 t",
+        "FT.HYBRID i SEARCH %ward% VSIM @v $v PARAMS 2 v a",
+    ] {
+        let unlimited = format!("{line} TIMEOUT 0");
+        assert!(r.run(&unlimited).starts_with('*'), "{line}");
+        assert_eq!(r.run(line), TIMED_OUT, "{line}");
+    }
+    r.may_move = true;
+    assert_eq!(flat(&r.run("FT.SEARCH i word7 NOCONTENT")), ":1 k7");
+    assert!(matches!(
+        r.first_attempt(&[b"FT.SEARCH", b"i", b"%ward%", b"TIMEOUT", b"0"]),
+        Outcome::Elsewhere
+    ));
+}
+
+#[test]
+fn each_limit_has_its_error() {
+    let mut r = runner();
+    let many =
+        |count: usize, each: &str| (0..count).map(|n| each.replace('#', &n.to_string())).collect::<String>();
+    r.run(&format!("HSET d:3 t big x {}", "x".repeat(1 << 20)));
+    for (line, error) in [
+        (format!("FT.CREATE j SCHEMA {}", many(1025, "f# TAG ")), "limited to 1024 fields"),
+        (format!("FT.CREATE j SCHEMA {}", many(129, "f# TEXT ")), "limited to 128 TEXT fields"),
+        (format!("FT.CREATE j SCHEMA {}", VECTOR.replace("DIM 1", "DIM 32769")), "outside acceptable bounds"),
+        (format!("FT.SEARCH i {}", "x".repeat(65_537)), "longer than 65536 bytes"),
+        ("FT.SEARCH i * LIMIT 0 1000001".into(), "LIMIT exceeds maximum of 1000000"),
+        ("FT.SEARCH i '*=>[KNN 1000001 @v $v]' DIALECT 2".into(), "invalid K"),
+        (format!("FT.AGGREGATE i * {}", many(1025, "FILTER 1 ")), "More than 1024 steps"),
+        (format!("FT.AGGREGATE i big LOAD 1 x {}", many(300, "APPLY @x AS x# ")), "SEARCH_OOM"),
+        (format!("FT.SEARCH i big RETURN 900 {}", many(300, "x AS x# ")), "SEARCH_OOM"),
+    ] {
+        let reply = r.run(&line);
+        assert!(reply.starts_with('-') && reply.contains(error), "{line:.60}: {reply:.100}");
+    }
+    (0..300).for_each(|i| drop(r.run(&format!("HSET d:{i} t word{i}"))));
+    assert_eq!(found_count(&mut r), ":200");
+    r.run("FT.CONFIG SET MAXEXPANSIONS 250");
+    assert_eq!(found_count(&mut r), ":250");
+    fn found_count(r: &mut Runner) -> String {
+        flat(&r.run("FT.SEARCH i word* LIMIT 0 0"))
+    }
+}
+
+#[test]
+fn text_and_vectors_are_ranked_together() {
+    let mut r = Runner::default();
+    r.run(&format!("FT.CREATE i SCHEMA t TEXT g TAG {VECTOR}"));
+    r.all(&["HSET a t blue g x v a", "HSET b t red g y v b", "HSET c t 'red red' g y v c"]);
+    for (options, reply) in [
+        (
+            "KNN 2 K 2 COMBINE RRF 2 CONSTANT 0",
+            ":3 results __key a __score 1 __key b __score 1 __key c __score 1",
+        ),
+        ("COMBINE RRF 2 WINDOW 1 LIMIT 1 1", ":2 results __key c __score 0.016393442623"),
+        (
+            "COMBINE LINEAR 6 ALPHA 1 BETA 10 YIELD_SCORE_AS s LOAD 1 @g",
+            ":3 results s 10 g x s 6 g y s 4 g y",
+        ),
+        (
+            "RANGE 2 RADIUS 1 FILTER @g:{y} YIELD_SCORE_AS near LOAD 3 @__key AS k",
+            ":2 results near 0.5 k b k c",
+        ),
+        ("LIMIT 0 1 GROUPBY 1 @g REDUCE COUNT 0 AS n SORTBY 2 @n ASC", ":2 results g x n 1"),
+        ("KNN 2 K 0", "-Invalid K value"),
+        ("KNN 2 RADIUS 1", "-Unknown argument `RADIUS` in KNN"),
+        ("COMBINE LINEAR 2 ALPHA 1", "-Missing value for BETA"),
+        ("FILTER '*=>[KNN 1 @v $v]'", "-Vector expressions are not allowed in FT.HYBRID VSIM FILTER"),
+    ] {
+        let whole = if reply.starts_with('-') {
+            reply.into()
+        } else {
+            format!("total_results {reply} warnings execution_time 0")
+        };
+        assert_eq!(
+            flat(&r.run(&format!("FT.HYBRID i SEARCH red SCORER DISMAX VSIM @v $v {options} PARAMS 2 v a"))),
+            whole,
+            "{options}"
+        );
+    }
+}
+
+#[test]
+fn hashes_on_flash_are_indexed_and_returned_without_holding_their_slots() {
+    let mut r = Runner::with_store();
+    r.run("HSET k t hello");
+    r.engine.keyspace.chill_all().unwrap();
+    assert_eq!(flat(&r.all(&["FT.CREATE i SCHEMA t TEXT", "FT.SEARCH i hello"])), ":1 k t hello");
+    let tier = r.engine.keyspace.tier().unwrap();
+    assert_eq!((tier.reads().0, tier.blocking_reads()), (2, 0));
 }

@@ -109,6 +109,7 @@ pub const SPELLCHECK: Command = Command {
         let name = cx.args[1];
         let index = find(cx, name, || UNKNOWN_INDEX)?;
         cx.keys.fill(&index)?;
+        cx.keys.size_limit.check(index.current().given() * cx.args[2].len())?;
         let checked = Checked::of(&cx.keys.engine.search, &index, &cx.args[2..]).map_err(error)?;
         if let Some(part) = part {
             return part.answer(cx, |out| checked.write(out));

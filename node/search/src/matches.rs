@@ -1,0 +1,242 @@
+//! What matches a query at one instant, page by page, in the order in which the documents were indexed.
+
+use crate::bits::{Bits, PAGE};
+use crate::document::Document;
+use crate::error::Result;
+use crate::index::{Generation, Index};
+use crate::matcher::{Matcher, MatcherKind};
+use crate::nearest::{Distances, Measure};
+use crate::options::{Options, Read, Wanted};
+use crate::parts::Slots;
+use crate::plan::{Plan, Planner};
+use crate::query::Query;
+use crate::score::{Scorer, Scores};
+use crate::table::{Page, Table};
+use crate::work::Work;
+use smallvec::SmallVec;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+pub struct Matches {
+    pub generation: Arc<Generation>,
+    pub(crate) table: Arc<Table>,
+    pub plan: Plan,
+    pub(crate) scores: Scores,
+    query: Query,
+    options: Arc<Options>,
+    now_ms: i64,
+    is_part: bool,
+    /// The slots that this node answers for, if the index has documents of others.
+    slots: Option<Slots>,
+    /// What KNN has found.
+    nearest: Option<Distances>,
+    has_scores: bool,
+    /// The page behind the one that was returned last.
+    next: usize,
+}
+
+/// A document that matches.
+#[derive(Clone, Debug)]
+pub struct Hit {
+    pub document: u32,
+    pub score: f64,
+    /// In the order of [`Plan::distances`]; that of KNN is the last.
+    pub distances: SmallVec<[f32; 1]>,
+}
+
+impl Hit {
+    /// 0 where the query has no vector.
+    pub fn distance(&self) -> f32 {
+        self.distances.last().copied().unwrap_or(0.0)
+    }
+}
+
+impl Matches {
+    pub(crate) fn new(
+        generation: Arc<Generation>,
+        table: Arc<Table>,
+        query: Query,
+        options: Arc<Options>,
+        now_ms: i64,
+        work: &Work<'_>,
+    ) -> Result<Matches> {
+        let mut plan = Planner::plan(&generation, &table, &query, &options, work)?;
+        plan.distances.extend(query.nearest.iter().map(|nearest| nearest.distance_as.clone()));
+        let scores = Scores::new(&options, &table);
+        let (slots, nearest) = (None, None);
+        Ok(Matches {
+            generation,
+            table,
+            plan,
+            scores,
+            query,
+            options,
+            now_ms,
+            is_part: false,
+            slots,
+            nearest,
+            has_scores: false,
+            next: 0,
+        })
+    }
+
+    /// This node answers for these slots alone.
+    pub fn set_slots(&mut self, slots: Slots) {
+        self.is_part = true;
+        self.slots = Some(slots).filter(|slots| !self.table.is_within(slots));
+    }
+    pub fn is_part(&self) -> bool {
+        self.is_part
+    }
+    /// How many of the nearest vectors are asked for. `None`: it is no such query.
+    pub fn nearest(&self) -> Option<usize> {
+        self.query.nearest.as_ref().map(|nearest| nearest.count)
+    }
+    /// Whether values of documents are lists of all that their paths lead to.
+    pub(crate) fn reads_lists(&self) -> bool {
+        self.generation.schema.is_json && self.options.dialect >= 3
+    }
+    /// Documents that match at most.
+    pub fn size(&self) -> usize {
+        self.plan.matcher.size.min(self.nearest().unwrap_or(usize::MAX))
+    }
+
+    /// Does what has to precede the first page. `has_scores`: hits are to have scores.
+    pub(crate) fn start(&mut self, has_scores: bool, work: &Work<'_>) -> Result<()> {
+        let is_all = matches!(self.plan.matcher.kind, MatcherKind::All);
+        if self.query.nearest.is_some() {
+            self.nearest = Some(self.find_nearest(is_all, work)?);
+        }
+        self.has_scores = has_scores && !(is_all && self.nearest.is_some());
+        if self.has_scores && self.options.scorer == Scorer::Bm25StdNorm {
+            let mut best = 0.0;
+            while let Some(bits) = self.next_page(work)? {
+                best = bits.iter().map(|place| self.score_max(place)).fold(best, f64::max);
+            }
+            self.scores.set_best(best);
+            self.rewind();
+        }
+        Ok(())
+    }
+
+    fn find_nearest(&mut self, is_all: bool, work: &Work<'_>) -> Result<Distances> {
+        let mut filter = None;
+        if !is_all || self.options.keys.is_some() {
+            let pages = filter.insert(vec![Bits::NONE; self.table.pages.len()]);
+            while let Some(bits) = self.next_page(work)? {
+                pages[self.next - 1] = bits;
+            }
+            self.rewind();
+        }
+        let nearest = self.query.nearest.as_ref().expect("the caller has looked");
+        let Some(measure) = Measure::new(&self.generation, &self.table, &nearest.field, &nearest.vector)?
+        else {
+            return Ok(Distances::default());
+        };
+        let is_wanted = |document| {
+            let (page, place) = self.table.page(document);
+            match &filter {
+                Some(pages) => pages[document as usize / PAGE].has(place),
+                None => page.life.living.has(place) && self.is_asked_for(page, place),
+            }
+        };
+        measure.nearest(nearest, filter.as_deref(), &is_wanted, work)
+    }
+
+    fn rewind(&mut self) {
+        self.next = 0;
+        self.plan.matcher.rewind();
+    }
+
+    /// The matches of the next page that has some.
+    pub(crate) fn next_page(&mut self, work: &Work<'_>) -> Result<Option<Bits>> {
+        loop {
+            let from = self.nearest.as_ref().map_or(Some(self.next), |nearest| nearest.next_page(self.next));
+            let Some(number) = from.and_then(|from| self.plan.matcher.next_page(from)) else {
+                return Ok(None);
+            };
+            let Some(page) = self.table.pages.get(number) else { return Ok(None) };
+            self.next = number + 1;
+            let wanted = self.nearest.as_ref().map_or(page.life.living, |nearest| nearest.bits(number));
+            let mut bits = self.plan.matcher.read(number, page, &wanted, work)?;
+            let has_expired = page.life.soonest_ms.is_some_and(|soonest_ms| soonest_ms <= self.now_ms);
+            if has_expired || self.slots.is_some() || self.options.keys.is_some() {
+                work.spend(5 * bits.len())?;
+                bits = bits.filter(|place| self.is_asked_for(page, place));
+            }
+            if !bits.is_empty() {
+                if self.has_scores {
+                    work.spend(3 * self.scores.compute(&self.plan.matcher, page, &bits))?;
+                }
+                return Ok(Some(bits));
+            }
+        }
+    }
+
+    #[inline]
+    fn is_asked_for(&self, page: &Page, place: usize) -> bool {
+        page.life.expire_ms(place) > self.now_ms
+            && self.slots.as_ref().is_none_or(|slots| slots.contains(page.columns.slots[place]))
+            && self.options.keys.as_ref().is_none_or(|keys| keys.contains(page.columns.key(place)))
+    }
+
+    /// The page that was returned last. The following functions take places in it.
+    #[inline]
+    pub(crate) fn page(&self) -> &Page {
+        &self.table.pages[self.next - 1]
+    }
+    /// The score of a match is not higher. This takes much less time than [`Matches::hit`].
+    #[inline]
+    pub(crate) fn score_max(&self, place: usize) -> f64 {
+        if self.has_scores { self.scores.at_most(place) } else { 0.0 }
+    }
+    pub(crate) fn hit(&self, place: usize) -> Hit {
+        let (document, matcher) = (((self.next - 1) * PAGE + place) as u32, &self.plan.matcher);
+        let score = if self.has_scores { self.scores.exact(matcher, place) } else { 0.0 };
+        let mut distances = SmallVec::new();
+        if !self.plan.distances.is_empty() {
+            distances.resize(self.plan.distances.len(), f32::NAN);
+            matcher.each_leaf(Some(place), &mut |leaf| {
+                if let MatcherKind::Distances(all, number) = &leaf.kind {
+                    distances[*number] = all.of(document);
+                }
+            });
+            if let Some(nearest) = &self.nearest {
+                distances[self.plan.distances.len() - 1] = nearest.of(document);
+            }
+        }
+        Hit { document, score, distances }
+    }
+
+    /// Reads a document as it stands. `None`: it is gone, or matches no more.
+    pub(crate) fn read(&self, hit: &Hit, wanted: &Wanted, work: &Work<'_>) -> Result<Option<Read>> {
+        if wanted.fields.is_empty() && !wanted.has_all {
+            return Ok(Some(Read::default()));
+        }
+        work.read(&self.table.record(hit.document), wanted, &|document| self.judge(document))
+    }
+
+    /// Whether a document that has changed since still matches.
+    pub fn judge(&self, document: &Document<'_>) -> bool {
+        let Some(generation) = Index::of_one(&self.generation.schema, document) else { return false };
+        let (table, work) = (generation.table(), Work::default());
+        let alone =
+            Matches::new(generation, table, self.query.clone(), self.options.clone(), i64::MIN, &work);
+        alone.and_then(|mut alone| alone.next_page(&work)).is_ok_and(|page| page.is_some())
+    }
+
+    /// All words that the query may find, for highlighting.
+    pub fn words(&self) -> BTreeSet<Vec<u8>> {
+        self.words_at(None).iter().map(|word| word.to_vec()).collect()
+    }
+    /// The words of the query that a match has.
+    pub(crate) fn words_at(&self, place: Option<usize>) -> Vec<Arc<[u8]>> {
+        let mut words = Vec::new();
+        self.plan.matcher.each_leaf(place, &mut |leaf: &Matcher| {
+            if let MatcherKind::Word { text, .. } = &leaf.kind {
+                words.push(text.clone());
+            }
+        });
+        words
+    }
+}

@@ -1,0 +1,147 @@
+//! The first of all matches, by score or by a property. Once enough are known, the last of them is a bar that most others fail at
+//! before a [`Hit`] is made of them.
+
+use crate::bits::Bits;
+use crate::error::Result;
+use crate::matches::{Hit, Matches};
+use crate::options::Wanted;
+use crate::property::Source;
+use crate::table::Table;
+use crate::value::Value;
+use crate::work::{Work, check_memory};
+use std::cmp::Ordering;
+
+/// What results are ordered by.
+pub enum Order {
+    /// Equal ones stand by their distances, and then as they were indexed.
+    Score,
+    /// Equal ones stand as they were indexed.
+    Distance,
+    /// With whether the highest comes first. Equal ones stand by their keys.
+    Property(Source, bool),
+}
+
+pub struct Ranked {
+    pub hit: Hit,
+    /// Of the property.
+    pub value: Value,
+    pub explanation: Option<Box<str>>,
+}
+
+pub struct Ranking {
+    by: Order,
+    wanted: usize,
+    pub has_scores: bool,
+    pub explains_scores: bool,
+    /// With a bar the first `wanted` are the best of an earlier time, and the bar is the last of them.
+    best: Vec<Ranked>,
+    has_bar: bool,
+    bytes: usize,
+}
+
+impl Ranking {
+    pub fn new(by: Order, wanted: usize) -> Ranking {
+        let has_scores = matches!(by, Order::Score | Order::Property(Source::Score, _));
+        let best = Vec::with_capacity((2 * wanted).min(64));
+        Ranking { by, wanted, has_scores, explains_scores: false, best, has_bar: false, bytes: 0 }
+    }
+
+    /// The number of all matches, and the first in their order.
+    pub fn run(mut self, matches: &mut Matches, work: &Work<'_>) -> Result<(usize, Vec<Ranked>)> {
+        matches.start((self.has_scores || self.explains_scores) && self.wanted > 0, work)?;
+        let mut total = 0;
+        while let Some(bits) = matches.next_page(work)? {
+            total += bits.len();
+            if self.wanted > 0 {
+                self.add_page(matches, bits, work)?;
+            }
+        }
+        self.best.sort_unstable_by(|a, b| self.by.compare(&matches.table, a, b));
+        self.best.truncate(self.wanted);
+        Ok((total, self.best))
+    }
+
+    fn bar(&self) -> Option<&Ranked> {
+        self.has_bar.then(|| &self.best[self.wanted - 1])
+    }
+
+    fn add_page(&mut self, matches: &Matches, mut bits: Bits, work: &Work<'_>) -> Result<()> {
+        let is_by_score = matches!(self.by, Order::Score) && matches.plan.distances.is_empty();
+        let score_min = |ranking: &Ranking| ranking.bar().filter(|_| is_by_score).map(|bar| bar.hit.score);
+        if score_min(self).is_some_and(|least| matches.scores.page_max() <= least) {
+            return Ok(());
+        }
+        if let Order::Property(Source::Number(field), is_descending) = self.by
+            && let Some(numbers) = matches.page().columns.numbers.get(field)
+        {
+            bits = numbers.foremost(
+                &bits,
+                self.wanted,
+                is_descending,
+                self.bar().and_then(|bar| bar.value.number()),
+            );
+        }
+        let mut least = score_min(self);
+        for place in bits.iter() {
+            if least.is_none_or(|least| matches.score_max(place) > least) {
+                self.add(matches, place, work)?;
+                least = score_min(self);
+            }
+        }
+        Ok(())
+    }
+
+    #[inline(never)]
+    fn add(&mut self, matches: &Matches, place: usize, work: &Work<'_>) -> Result<()> {
+        work.spend(50)?;
+        let (hit, table) = (matches.hit(place), &matches.table);
+        let value = match &self.by {
+            Order::Score | Order::Distance => None,
+            Order::Property(Source::Stored(stored), _) => {
+                let wanted = Wanted { fields: vec![stored.clone()], ..Wanted::default() };
+                work.read(&table.record(hit.document), &wanted, &|_| true)?
+                    .and_then(|mut read| read.values.pop()?)
+            }
+            Order::Property(source, _) => source.value(table, &hit),
+        };
+        let mut ranked = Ranked { hit, value: value.unwrap_or_default(), explanation: None };
+        if self.bar().is_some_and(|bar| self.by.compare(table, &ranked, bar).is_gt()) {
+            return Ok(());
+        }
+        if self.explains_scores {
+            let text = matches.scores.explain(ranked.hit.score, &matches.plan.matcher, matches.page(), place);
+            ranked.explanation = Some(text.into());
+        }
+        self.bytes += ranked.value.bytes();
+        self.best.push(ranked);
+        if self.best.len() == 2 * self.wanted {
+            self.best.select_nth_unstable_by(self.wanted - 1, |a, b| self.by.compare(table, a, b));
+            self.bytes -= self.best.drain(self.wanted..).map(|ranked| ranked.value.bytes()).sum::<usize>();
+            self.has_bar = true;
+        }
+        check_memory(self.bytes)
+    }
+}
+
+impl Order {
+    #[inline]
+    fn compare(&self, table: &Table, a: &Ranked, b: &Ranked) -> Ordering {
+        let by_distance =
+            || a.hit.distance().total_cmp(&b.hit.distance()).then(a.hit.document.cmp(&b.hit.document));
+        match self {
+            Order::Score => b.hit.score.total_cmp(&a.hit.score).then_with(by_distance),
+            Order::Distance => by_distance(),
+            Order::Property(_, is_descending) => by_value(&a.value, &b.value, *is_descending)
+                .then_with(|| table.key(a.hit.document).cmp(table.key(b.hit.document))),
+        }
+    }
+}
+
+/// What has no value comes last, whatever the direction.
+pub fn by_value(a: &Value, b: &Value, is_descending: bool) -> Ordering {
+    match (a.is_null(), b.is_null()) {
+        (false, false) if is_descending => b.compare(a),
+        (false, false) => a.compare(b),
+        (a, b) => a.cmp(&b),
+    }
+}

@@ -1,0 +1,272 @@
+//! Queries over several pages of documents, beside what a plain look at each document finds.
+
+use crate::aggregate::Aggregate;
+use crate::document::{Document, Input, NEVER, Record};
+use crate::options::{Defaults, Documents, Judge, Read, Wanted};
+use crate::schema::Field;
+use crate::search::{Found, Search};
+use crate::value::Value;
+use crate::{Catalogue, Index};
+use proto::Slot;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// An index with its documents. An empty field is a missing one.
+pub struct Store {
+    pub catalogue: Catalogue,
+    index: Arc<Index>,
+    documents: BTreeMap<Vec<u8>, Vec<Vec<u8>>>,
+}
+
+impl Store {
+    fn new(fields: &str) -> Store {
+        let (catalogue, command) = (Catalogue::default(), format!("i SCHEMA {fields}"));
+        let index = catalogue
+            .create(&command.split(' ').map(str::as_bytes).collect::<Vec<_>>(), 1, 0, false)
+            .unwrap();
+        Store { catalogue, index, documents: BTreeMap::new() }
+    }
+    pub fn of_vectors(algorithm: &str, metric: &str, vectors: &[Vec<u8>]) -> Store {
+        let (options, dimensions) =
+            (if algorithm == "HNSW" { "8 EF_CONSTRUCTION 40" } else { "6" }, vectors[0].len() / 4);
+        let mut store = Store::new(&format!(
+            "n NUMERIC v VECTOR {algorithm} {options} TYPE FLOAT32 DIM {dimensions} DISTANCE_METRIC {metric}"
+        ));
+        vectors
+            .iter()
+            .enumerate()
+            .for_each(|(n, vector)| store.put(n, vec![(n % 100).to_string().into(), vector.clone()]));
+        store
+    }
+
+    fn put(&mut self, number: usize, values: Vec<Vec<u8>>) {
+        let (key, mut update) = (key(number), self.index.begin_update());
+        let fields = values
+            .iter()
+            .map(|value| if value.is_empty() { Input::Missing } else { Input::Bytes(value) })
+            .collect();
+        update.put(
+            Slot::of_key(&key),
+            &Document { key: &key, fields, language: None, score: None, payload: None, expire_ms: NEVER },
+        );
+        update.finish();
+        self.documents.insert(key, values);
+    }
+    /// Returns the steps that it has taken.
+    pub fn link(&mut self, most: usize) -> usize {
+        (0..most).take_while(|_| self.index.link_some(1)).count()
+    }
+
+    fn search(&mut self, query: &str, options: &str, blob: &[u8]) -> Found {
+        self.search_beside(query, options, blob, |_| ())
+    }
+    /// `change` runs when the query has begun.
+    fn search_beside(
+        &mut self,
+        query: &str,
+        options: &str,
+        blob: &[u8],
+        change: impl FnOnce(&mut Store),
+    ) -> Found {
+        let options = format!("{options} NOCONTENT DIALECT 2 PARAMS 2 b");
+        let args: Vec<&[u8]> =
+            [query].into_iter().chain(options.split_whitespace()).map(str::as_bytes).chain([blob]).collect();
+        let search = Search::parse(&args, Defaults::default()).unwrap();
+        let matches = search.begin_with(&self.index.clone(), 0, self).unwrap();
+        change(self);
+        search.run(matches, self).unwrap()
+    }
+    /// The share of the results of another index that this one has, with the same distances.
+    pub fn recall(&mut self, exact: &mut Store, query: &str, blobs: &[Vec<u8>]) -> f64 {
+        let (mut same, mut all) = (0, 0);
+        for blob in blobs {
+            let [found, wanted] =
+                [&mut *self, exact].map(|store| store.search(query, "LIMIT 0 9999", blob).results);
+            assert!(found.len() <= wanted.len());
+            same += wanted
+                .iter()
+                .filter(|a| found.iter().any(|b| a.distance == b.distance && a.key == b.key))
+                .count();
+            all += wanted.len();
+        }
+        same as f64 / all as f64
+    }
+
+    fn field(&self, key: &[u8], path: &[u8]) -> Option<&[u8]> {
+        let place = self.index.schema().fields.iter().position(|field| field.path == path)?;
+        Some(&self.documents[key][place][..]).filter(|value| !value.is_empty())
+    }
+}
+
+impl Documents for Store {
+    fn read(&mut self, record: &Arc<Record>, wanted: &Wanted, _: Judge<'_>) -> Option<Read> {
+        let values = wanted.fields.iter().map(|field| self.field(&record.key, &field.path).map(Value::text));
+        Some(Read { values: values.collect(), all: Vec::new() })
+    }
+    fn vector(&mut self, key: &[u8], field: &Field) -> Option<Box<[f32]>> {
+        Input::Bytes(self.field(key, &field.path)?).vector(field)
+    }
+    fn go_on(&mut self) -> bool {
+        true
+    }
+}
+
+fn key(number: usize) -> Vec<u8> {
+    format!("d{number:05}").into_bytes()
+}
+fn keys(found: &Found) -> Vec<Vec<u8>> {
+    found.results.iter().map(|result| result.key.clone()).collect()
+}
+fn draw(seed: usize, of: usize, bound: u64) -> u64 {
+    xxhash_rust::xxh3::xxh3_64(format!("{seed} {of}").as_bytes()) % bound
+}
+
+/// Vectors that differ in eight ways, however long they are.
+pub fn vectors(count: usize, dimensions: usize) -> Vec<Vec<u8>> {
+    let number = |n, at: usize| (draw(n, at % 8, 2000) as f32 / 1000.0 - 1.0) * (1.0 + at as f32 / 50.0);
+    (0..count).map(|n| (0..dimensions).flat_map(|at| number(n, at).to_le_bytes()).collect()).collect()
+}
+
+struct Plain {
+    words: Vec<u64>,
+    tag: u64,
+    number: Option<u64>,
+}
+
+impl Plain {
+    fn of(seed: usize) -> Plain {
+        let words = (0..1 + draw(seed, 0, 12) as usize)
+            .map(|at| draw(seed, 10 + at, 1 << draw(seed, 30 + at, 9)))
+            .collect();
+        Plain {
+            words,
+            tag: draw(seed, 1, 7),
+            number: Some(draw(seed, 2, 500)).filter(|number| *number < 450),
+        }
+    }
+    fn fields(&self) -> Vec<Vec<u8>> {
+        let text: Vec<String> = self.words.iter().map(|word| format!("w{word}")).collect();
+        let number = self.number.map(|number| number.to_string()).unwrap_or_default();
+        vec![text.join(" ").into(), format!("G{}", self.tag).into(), number.into()]
+    }
+    fn has(&self, word: u64) -> bool {
+        self.words.contains(&word)
+    }
+}
+
+/// Some documents have changed.
+fn texts() -> (Store, BTreeMap<usize, Plain>) {
+    let (mut store, mut all) = (Store::new("t TEXT g TAG n NUMERIC INDEXMISSING"), BTreeMap::new());
+    for seed in 0..4500 {
+        let number = draw(seed, 3, 6000) as usize;
+        store.put(number, Plain::of(seed).fields());
+        all.insert(number, Plain::of(seed));
+    }
+    (store, all)
+}
+
+const QUERIES: [(&str, fn(&Plain) -> bool); 12] = [
+    ("*", |_| true),
+    ("w0", |of| of.has(0)),
+    ("w100 w0", |of| of.has(100) && of.has(0)),
+    ("w1 (w2|w70) ~w3", |of| of.has(1) && (of.has(2) || of.has(70))),
+    ("-w0 -@g:{g1|g2}", |of| !of.has(0) && !matches!(of.tag, 1 | 2)),
+    ("\"w1 w0\" | w90", |of| of.words.windows(2).any(|two| two == [1, 0]) || of.has(90)),
+    ("w12*", |of| of.words.iter().any(|word| matches!(word, 12 | 120..130))),
+    ("@n:[(100 200]", |of| matches!(of.number, Some(101..=200))),
+    ("@n:[0 0] | @n>=449 | @n:[9 1]", |of| matches!(of.number, Some(0 | 449))),
+    ("@g:{g3} @n<300", |of| of.tag == 3 && matches!(of.number, Some(..300))),
+    ("w60 @n>100", |of| of.has(60) && of.number > Some(100)),
+    ("ismissing(@n)", |of| of.number.is_none()),
+];
+
+#[test]
+fn matches_are_counted_and_sorted() {
+    let (mut store, all) = texts();
+    for (query, is_match) in QUERIES {
+        for (direction, sign, count) in [("ASC", 1, 7), ("DESC", -1, 30), ("DESC", -1, 9999)] {
+            let mut wanted: Vec<_> = all.iter().filter(|(_, of)| is_match(of)).collect();
+            wanted.sort_by_key(|(_, of)| of.number.map_or(i64::MAX, |number| sign * number as i64));
+            let found = store.search(query, &format!("SORTBY n {direction} LIMIT 0 {count}"), b"");
+            assert!(found.total == wanted.len() && found.total > 0, "{query}: {}", found.total);
+            assert!(
+                keys(&found).into_iter().eq(wanted.iter().take(count).map(|(n, _)| key(**n))),
+                "{query} {count}"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_best_few_are_the_first_of_all() {
+    let (mut store, _) = texts();
+    for (query, _) in QUERIES {
+        for scorer in ["TFIDF", "BM25STD.NORM", "DISMAX"] {
+            let [few, all] =
+                [3, 9999].map(|count| store.search(query, &format!("SCORER {scorer} LIMIT 0 {count}"), b""));
+            assert_eq!(keys(&few), keys(&all)[..3], "{query} {scorer}");
+        }
+    }
+}
+
+#[test]
+fn a_query_sees_the_instant_at_which_it_began() {
+    let (mut store, _) = texts();
+    let (query, options) = ("w0 @n<300", "SORTBY g LIMIT 0 9999");
+    let before = keys(&store.search(query, options, b""));
+    let change = |store: &mut Store| (0..2000).for_each(|n| store.put(n, Plain::of(n).fields()));
+    assert!(keys(&store.search_beside(query, options, b"", change)) == before);
+    assert!(keys(&store.search(query, options, b"")) != before);
+}
+
+#[test]
+fn groups_of_columns_are_those_of_documents() {
+    let (mut store, _) = texts();
+    let groups = |store: &mut Store| {
+        let args =
+            "w0 GROUPBY 1 @g REDUCE COUNT 0 REDUCE AVG 1 @n REDUCE TOLIST 1 @n".split(' ').map(str::as_bytes);
+        let aggregate = Aggregate::parse(&args.collect::<Vec<_>>(), Defaults::default()).unwrap();
+        aggregate.run(aggregate.begin(&store.index, 0).unwrap(), store).unwrap().rows
+    };
+    store.put(9000, vec![b"w0".to_vec(), Vec::new(), Vec::new()]);
+    let of_columns = groups(&mut store);
+    // Too long for a label: from now on the documents are read.
+    store.put(9001, vec![b"w0".to_vec(), vec![b'x'; 200], Vec::new()]);
+    let of_documents = groups(&mut store);
+    assert_eq!((&of_documents[..8], &of_documents[8][0].1), (&of_columns[..], &Value::text([b'x'; 200])));
+}
+
+#[test]
+fn a_graph_finds_what_comparing_all_finds() {
+    let all = vectors(2630, 40);
+    for (metric, radius) in [("L2", 12.0), ("COSINE", 0.2), ("IP", 0.0)] {
+        let [mut linked, mut exact] =
+            ["HNSW", "FLAT"].map(|algorithm| Store::of_vectors(algorithm, metric, &all[..2500]));
+        // Some are not linked yet, and some have changed.
+        assert_eq!(linked.link(2400), 2400);
+        for store in [&mut linked, &mut exact] {
+            (0..100).for_each(|n| store.put(n, vec![b"1".to_vec(), all[2500 + n].clone()]));
+        }
+        let mut recall = |query: &str, blobs: usize| linked.recall(&mut exact, query, &all[2630 - blobs..]);
+        let [low, high] = [1, 60].map(|effort| recall(&format!("*=>[KNN 1 @v $b EF_RUNTIME {effort}]"), 30));
+        assert!(low < 0.95 && high > 0.95, "{metric}: {low} {high}");
+        assert!(recall("@n<60=>[KNN 10 @v $b]=>{$EF_RUNTIME: 30}", 10) > 0.95, "{metric}");
+        assert_eq!(recall("@n:[7 9]=>[KNN 10 @v $b]", 10), 1.0, "{metric}");
+        assert!(recall(&format!("@v:[VECTOR_RANGE {radius} $b]"), 3) > 0.98, "{metric}");
+        let query = "*=>[KNN 10 @v $b]";
+        let meanwhile = linked.search_beside(query, "", &all[2550], |store| _ = store.link(usize::MAX));
+        assert_eq!(keys(&meanwhile), keys(&exact.search(query, "", &all[2550])), "{metric}");
+    }
+}
+
+#[test]
+fn vectors_that_differ_by_less_than_8_bits_show_are_told_apart() {
+    let far = |blob: &Vec<u8>| {
+        blob.as_chunks().0.iter().flat_map(|x| (f32::from_le_bytes(*x) + 1000.0).to_le_bytes()).collect()
+    };
+    let all: Vec<Vec<u8>> = vectors(2003, 40).iter().map(far).collect();
+    let [mut linked, mut exact] =
+        ["HNSW", "FLAT"].map(|algorithm| Store::of_vectors(algorithm, "L2", &all[3..]));
+    linked.link(1000);
+    assert_eq!(linked.recall(&mut exact, "*=>[KNN 10 @v $b EF_RUNTIME 20]", &all[..3]), 1.0);
+}

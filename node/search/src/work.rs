@@ -1,0 +1,68 @@
+//! The limits of a query. It counts what it does, in estimated nanoseconds, and asks after each slice whether it may go on. So the
+//! caller can end it at its timeout, or move it to another thread, and nothing here reads a clock.
+//!
+//! Invariant: a query that may not go on fails. It never answers with a part of its results.
+
+use crate::document::Record;
+use crate::error::{Error, Result};
+use crate::options::{Documents, Judge, Read, Wanted};
+use crate::schema::Field;
+use std::cell::{Cell, RefCell};
+use std::sync::Arc;
+
+pub const TIMED_OUT: Error = Error::text("Timeout limit was reached");
+/// Work between two calls of [`Documents::go_on`].
+pub const SLICE_NS: usize = 50_000;
+/// To find a key and read a small document.
+const READ_NS: usize = 500;
+
+/// Memory for the lists of a query, and for results, rows and groups that wait at the same time.
+const BYTES_MAX: usize = 256 << 20;
+
+pub fn check_memory(bytes: usize) -> Result<()> {
+    const TOO_LARGE: Error = Error::text("SEARCH_OOM Query needs more than 256 MiB: use LIMIT, or a filter");
+    if bytes > BYTES_MAX { Err(TOO_LARGE) } else { Ok(()) }
+}
+
+/// By default there are no documents and no limit.
+#[derive(Default)]
+pub(crate) struct Work<'a> {
+    documents: Option<RefCell<&'a mut dyn Documents>>,
+    spent_ns: Cell<usize>,
+}
+
+impl<'a> Work<'a> {
+    pub fn new(documents: &'a mut dyn Documents) -> Work<'a> {
+        Work { documents: Some(RefCell::new(documents)), spent_ns: Cell::new(0) }
+    }
+
+    /// The caller holds no lock of the index.
+    #[inline]
+    pub fn spend(&self, ns: usize) -> Result<()> {
+        self.spent_ns.set(self.spent_ns.get() + ns);
+        if self.spent_ns.get() < SLICE_NS { Ok(()) } else { self.ask() }
+    }
+    #[cold]
+    fn ask(&self) -> Result<()> {
+        let slices = self.spent_ns.replace(self.spent_ns.get() % SLICE_NS) / SLICE_NS;
+        let go_on =
+            |documents: &RefCell<&mut dyn Documents>| (0..slices).all(|_| documents.borrow_mut().go_on());
+        if self.documents.as_ref().is_none_or(go_on) { Ok(()) } else { Err(TIMED_OUT) }
+    }
+
+    /// See [`Documents::read`].
+    pub fn read(&self, record: &Arc<Record>, wanted: &Wanted, judge: Judge<'_>) -> Result<Option<Read>> {
+        let read =
+            self.documents.as_ref().and_then(|documents| documents.borrow_mut().read(record, wanted, judge));
+        let bytes = read.as_ref().map_or(0, Read::bytes);
+        check_memory(bytes)?;
+        self.spend(READ_NS + bytes / 4)?;
+        Ok(read)
+    }
+    /// See [`Documents::vector`].
+    pub fn vector(&self, key: &[u8], field: &Field) -> Result<Option<Box<[f32]>>> {
+        let vector = self.documents.as_ref().and_then(|documents| documents.borrow_mut().vector(key, field));
+        self.spend(READ_NS + vector.as_ref().map_or(0, |vector| 2 * vector.len()))?;
+        Ok(vector)
+    }
+}
