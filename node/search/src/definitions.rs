@@ -52,8 +52,13 @@ impl Catalogue {
         all.into_values().collect()
     }
 
-    /// Makes again what [`Catalogue::definitions`] has given. Documents are put in later.
+    /// Makes again what [`Catalogue::definitions`] has given, or takes one of the [`crate::files::Pieces`] that follow.
+    /// Documents are put in later.
     pub fn load(&self, text: &[u8], seed: u64, now_ms: i64) -> Result<()> {
+        if let Some(piece) = text.strip_prefix(crate::files::graphs::MARK) {
+            // Vectors whose links cannot be read are linked anew.
+            return self.load_graph(piece).or(Ok(()));
+        }
         self.replay(text, seed, now_ms)?;
         // Also what skipped the documents that were there at first has them all by now.
         self.reset();

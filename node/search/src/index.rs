@@ -205,18 +205,20 @@ impl Generation {
     fn link_next(&self) -> bool {
         let _linking = lock(&self.linking);
         let Some((place, graph, _)) = self.waiting().max_by_key(|(_, _, count)| *count) else { return false };
-        let shelf = self.shelf();
-        let next =
-            shelf.table.unlinked[place].first().filter(|(document, _)| shelf.table.is_living(*document));
-        let next = next.map(|(document, code)| (document, code.as_bytes().to_vec()));
-        drop(shelf);
-        if let Some((document, code)) = next {
-            let before = graph.bytes();
-            graph.add(document, &code);
-            self.graph_bytes.fetch_add(graph.bytes() - before, Ordering::Relaxed);
-        }
+        let (before, table) = (graph.bytes(), self.table());
+        let until = if graph.restoring().is_some() {
+            graph.restore_some(table, place)
+        } else {
+            let (document, code) = table.unlinked[place].first().expect("it waits");
+            let code = table.is_living(document).then(|| code.as_bytes().to_vec());
+            // Writers would have to copy it.
+            drop(table);
+            code.iter().for_each(|code| graph.add(document, code));
+            document + 1
+        };
+        self.graph_bytes.fetch_add(graph.bytes().wrapping_sub(before), Ordering::Relaxed);
         let mut shelf = self.shelf_mut();
-        shelf.table_mut().unlinked[place].pop();
+        shelf.table_mut().unlinked[place].forget(until);
         self.bytes.store(shelf.bytes(), Ordering::Relaxed);
         true
     }

@@ -18,6 +18,7 @@ mod dictionary;
 pub mod document;
 mod error;
 pub mod expression;
+pub mod files;
 mod geo;
 mod groups;
 mod highlight;

@@ -4,17 +4,17 @@
 //!
 //! Invariant: a vector is in the graph before it leaves the unlinked ones. So a query finds it in one of the two.
 
+use crate::files::graphs::Restoring;
 use crate::query::Nearest;
+use crate::table::Table;
 use crate::vectors::{Coding, VectorKind};
 use crate::work::SLICE_NS;
 use std::collections::VecDeque;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 use storage::vector::{Code, Graph, Search};
 
 /// With fewer vectors it is as quick to compare all.
 pub const GRAPH_MIN: usize = 2000;
-/// EF_RUNTIME where neither the schema nor the query has one. RediSearch takes 10, which misses one of six neighbours.
-const EFFORT: usize = 100;
 /// What a writer copies if a query shares it.
 const CHUNK_BYTES: usize = 64 << 10;
 
@@ -70,11 +70,15 @@ impl Unlinked {
         let at = chunk.documents.partition_point(|document| *document < self.from);
         Some((*chunk.documents.get(at)?, chunk.code(at)))
     }
-    pub(crate) fn pop(&mut self) {
-        let (document, _) = self.first().expect("the caller has seen it");
-        (self.from, self.len) = (document + 1, self.len - 1);
-        if self.first().is_none() && Arc::make_mut(&mut self.full).pop_front().is_none() {
-            self.last = Arc::default();
+    /// Forgets the vectors of documents before this one.
+    pub(crate) fn forget(&mut self, until: u32) {
+        while self.first().is_some_and(|(document, _)| document < until) {
+            let documents = &self.full.front().unwrap_or(&self.last).documents;
+            let [start, end] = [self.from, until].map(|bound| documents.partition_point(|of| *of < bound));
+            (self.from, self.len) = (documents[end - 1] + 1, self.len - (end - start));
+            if end == documents.len() && Arc::make_mut(&mut self.full).pop_front().is_none() {
+                self.last = Arc::default();
+            }
         }
     }
     /// In pieces.
@@ -92,6 +96,7 @@ pub struct Linked {
     state: RwLock<Arc<State>>,
     effort_to_link: usize,
     effort: usize,
+    restoring: Mutex<Option<Restoring>>,
 }
 
 #[derive(Clone)]
@@ -108,7 +113,8 @@ impl Linked {
         kind.has_graph().then(|| Linked {
             state: RwLock::new(Arc::new(State { graph: graph(), documents: Vec::new() })),
             effort_to_link: kind.effort_to_link(),
-            effort: kind.other("ef_runtime").unwrap_or(EFFORT),
+            effort: kind.effort(),
+            restoring: Mutex::default(),
         })
     }
 
@@ -125,6 +131,23 @@ impl Linked {
     /// Vectors that a search keeps on its way.
     pub(crate) fn effort(&self, asked: &Nearest) -> usize {
         asked.effort.unwrap_or(self.effort).max(asked.count)
+    }
+
+    /// The links of a file, until the graph is made of them.
+    pub(crate) fn restoring(&self) -> MutexGuard<'_, Option<Restoring>> {
+        self.restoring.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+    /// Goes on with that. Returns the first document that is still unlinked.
+    pub(crate) fn restore_some(&self, table: Arc<Table>, place: usize) -> u32 {
+        let mut restoring = self.restoring();
+        let Some((state, until)) =
+            restoring.as_mut().and_then(|of| of.go_on(table, place, self.effort_to_link))
+        else {
+            return 0;
+        };
+        *self.state.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(state);
+        *restoring = None;
+        until
     }
 
     pub(crate) fn add(&self, document: u32, code: &[u8]) {

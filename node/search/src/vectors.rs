@@ -166,6 +166,11 @@ impl VectorKind {
         self.other("ef_construction").unwrap_or(200)
     }
 
+    /// EF_RUNTIME. The default is that of VSIM: RediSearch's 10 misses many neighbours.
+    pub fn effort(&self) -> usize {
+        self.other("ef_runtime").unwrap_or(100)
+    }
+
     /// Bytes of a vector as clients send it.
     pub fn blob_bytes(&self) -> usize {
         self.dimensions * self.element.bytes()

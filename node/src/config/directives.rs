@@ -507,6 +507,13 @@ pub static DIRECTIVES: &[Directive] = &[
         "Rest after each key that is saved, in microseconds: for tests.",
     )),
     idle("rdb-save-incremental-fsync", Bool, "yes", Any, "New files are synced when they are complete."),
+    d(
+        "rdb-redisearch",
+        Bool,
+        "no",
+        Any,
+        "Save indexes so that Redis Stack and Redis 8 load them. Redis without the search module refuses such a snapshot.",
+    ),
     d("rdbchecksum", Bool, "yes", AtStart, "Put a checksum at the end of snapshots."),
     d("rdbcompression", Bool, "yes", Any, "Compress long strings in snapshots."),
     aliased(

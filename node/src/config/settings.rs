@@ -110,6 +110,7 @@ pub struct NodeSettings {
     pub stop_writes_on_save_error: bool,
     pub is_rdb_compressed: bool,
     pub is_rdb_checked: bool,
+    pub is_rdb_for_redisearch: bool,
     pub rdb_version: u32,
     /// `rdb-skip-unknown`.
     pub is_unknown_skipped: bool,
@@ -341,6 +342,7 @@ impl NodeSettings {
             stop_writes_on_save_error: flag("stop-writes-on-bgsave-error"),
             is_rdb_compressed: flag("rdbcompression"),
             is_rdb_checked: flag("rdbchecksum"),
+            is_rdb_for_redisearch: flag("rdb-redisearch"),
             rdb_version: int("rdb-version") as u32,
             is_unknown_skipped: flag("rdb-skip-unknown"),
             appendonly: flag("appendonly"),

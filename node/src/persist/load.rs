@@ -183,6 +183,8 @@ struct KeyLoader<E: Env> {
 /// Where events go, and what they have brought.
 struct Into {
     beside: Option<Beside>,
+    /// The file has had indexes in Shoal's form. Those in the form of RediSearch are the same.
+    has_own_indexes: bool,
     rule: LoadRule,
     now_ms: i64,
     loaded: Loaded,
@@ -226,6 +228,7 @@ impl<E: Env> KeyLoader<E> {
             gate,
             into: Into {
                 beside: None,
+                has_own_indexes: false,
                 rule,
                 now_ms,
                 loaded: Loaded::default(),
@@ -295,11 +298,28 @@ impl Into {
         self.beside.as_ref().map_or(&*shared.engine.keyspace, |beside| &beside.keyspace)
     }
 
+    fn take_index<E: Env>(&mut self, shared: &Shared<E>, definition: Vec<u8>) {
+        match &mut self.beside {
+            Some(beside) => beside.indexes.push(definition),
+            None => load_index(shared, &definition),
+        }
+    }
+
     fn take_other<E: Env>(&mut self, shared: &Shared<E>, event: Event) -> Result<(), LoadError> {
         match event {
-            Event::Aux(name, value) if name == INDEX_AUX => match &mut self.beside {
-                Some(beside) => beside.indexes.push(value),
-                None => load_index(shared, &value),
+            Event::Aux(name, value) if name == INDEX_AUX || name == search::files::GRAPH_AUX => {
+                self.has_own_indexes = true;
+                self.take_index(shared, value);
+            }
+            Event::Search(_) if self.has_own_indexes => {}
+            Event::Search(data) => match search::files::definitions_of(&data) {
+                Ok(all) if !all.is_empty() && shared.settings().is_cluster => {
+                    tracing::warn!("A cluster takes no indexes or dictionaries from a file: make them again");
+                }
+                Ok(all) => all.into_iter().for_each(|definition| self.take_index(shared, definition)),
+                Err(error) => {
+                    tracing::error!("Indexes are left out, make them again with FT.CREATE: {error}")
+                }
             },
             Event::Aux(name, value) if name == thin_base::IDENTITY_AUX => {
                 self.is_of_own_store =
@@ -458,7 +478,7 @@ pub const INDEX_AUX: &[u8] = b"shoal-search";
 
 /// Makes the index of a definition. Its documents are put in later. Data without one of their indexes are better than none.
 pub fn load_index<E: Env>(shared: &Shared<E>, definition: &[u8]) {
-    if shared.settings().is_cluster {
+    if shared.settings().is_cluster && !definition.starts_with(search::files::GRAPH_MARK) {
         // The topology says which there are.
         return;
     }

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use engine::script::library::LibrarySet;
 use engine::settings::EvictionPolicy;
 use proto::{Offset, SlotRange};
+use search::files::{GRAPH_AUX, Pieces, Saved};
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -262,8 +263,16 @@ fn begin<E: Env>(
     shared.persist.set_active(Some(snapshot.clone()));
     let start = instant(shared);
     let libraries = shared.engine.scripts.libraries.set();
-    let indexes = shared.engine.search.definitions();
+    let indexes = indexes(shared, request);
     (Active { shared: shared.clone(), snapshot, libraries, indexes }, start)
+}
+
+/// A part of the slots goes to a node that has indexes of its own.
+fn indexes<E: Env>(shared: &Shared<E>, request: &SnapshotRequest) -> Saved {
+    match request.slots {
+        None => shared.engine.search.saved(shared.settings().is_rdb_for_redisearch),
+        Some(_) => Saved::default(),
+    }
 }
 
 fn format<E: Env>(shared: &Shared<E>, request: &SnapshotRequest) -> Format {
@@ -291,7 +300,7 @@ pub fn snapshot_empty<E: Env>(shared: &Shared<E>, _closed: &GateClosed<'_>) -> (
     assert!(shared.engine.keyspace.is_empty(), "there are no keys to walk");
     let (start, request) = (instant(shared), SnapshotRequest::default());
     let libraries = shared.engine.scripts.libraries.set();
-    let indexes = shared.engine.search.definitions();
+    let indexes = indexes(shared, &request);
     let mut file = File::new(shared, format(shared, &request), &libraries, &indexes, &request, &start);
     file.writer.take().expect("just made").finish(&mut file.out);
     (file.out, start)
@@ -324,8 +333,8 @@ struct Active<E: Env> {
     snapshot: Arc<Snapshot>,
     /// As they were at the instant.
     libraries: Arc<LibrarySet>,
-    /// Definitions of the indexes, likewise.
-    indexes: Vec<Vec<u8>>,
+    /// Likewise.
+    indexes: Saved,
 }
 
 impl<E: Env> Active<E> {
@@ -368,6 +377,8 @@ impl<E: Env> Drop for Active<E> {
 /// The RDB file as far as it is made.
 struct File {
     writer: Option<RdbWriter>,
+    /// They follow the keys.
+    graphs: Pieces,
     out: Vec<u8>,
     /// What is to be read before it can be added.
     cold: Vec<ColdPart>,
@@ -380,7 +391,7 @@ impl File {
         shared: &Shared<E>,
         format: Format,
         libraries: &LibrarySet,
-        indexes: &[Vec<u8>],
+        indexes: &Saved,
         request: &SnapshotRequest,
         start: &SnapshotStart,
     ) -> File {
@@ -409,15 +420,22 @@ impl File {
             aux.push((thin_base::IDENTITY_AUX, text(identity)));
         }
         // A field of this kind is passed over by who does not know it: Redis loads the file without its module for searches.
-        let indexes = indexes.iter().filter(|_| request.slots.is_none());
-        aux.extend(indexes.map(|definition| (load::INDEX_AUX, definition.clone())));
+        aux.extend(indexes.definitions.iter().map(|definition| (load::INDEX_AUX, definition.clone())));
         let aux: Vec<(&[u8], &[u8])> = aux.iter().map(|(n, v)| (*n, v.as_slice())).collect();
         writer.header(&aux, &mut out);
+        indexes.for_redisearch.iter().for_each(|data| writer.module_data(data, &mut out));
         // A part of the slots goes to a node that has libraries of its own.
         for library in libraries.libraries.values().filter(|_| request.slots.is_none()) {
             writer.function(&library.text, &mut out);
         }
-        File { writer: Some(writer), out, cold: Vec::new(), keys: 0, bytes: 0 }
+        File {
+            writer: Some(writer),
+            graphs: indexes.graphs.clone(),
+            out,
+            cold: Vec::new(),
+            keys: 0,
+            bytes: 0,
+        }
     }
 
     /// Takes the memory of a chunk that was written for the next one. A sink may have kept it, or it was a large one.
@@ -445,7 +463,10 @@ impl File {
                         break;
                     }
                 }
-                None if is_walked => return true,
+                None if is_walked => match (self.graphs.next(), &mut self.writer) {
+                    (Some(piece), Some(writer)) => writer.aux(GRAPH_AUX, &piece, &mut self.out),
+                    _ => return true,
+                },
                 None => {
                     snapshot.walk_next(&active.shared.engine.keyspace);
                     walks += 1;

@@ -35,7 +35,7 @@ pub(super) mod tag {
 }
 
 /// Bits of a type's id that are the version of its layout; the name is above them.
-const VERSION_BITS: u32 = 10;
+pub(super) const VERSION_BITS: u32 = 10;
 
 /// The version in which a type is written.
 fn version_of(kind: Kind) -> u64 {
@@ -85,8 +85,11 @@ fn read_fields(kind: Kind, version: u64, fields: &mut Fields<'_, '_>) -> Result<
     }
 }
 
-/// Six bits for each character of the name, as [`module_name`] reads them.
 fn id_of(kind: Kind) -> u64 {
+    id_named(kind.name(), version_of(kind))
+}
+/// Six bits for each character of the name, as [`module_name`] reads them.
+pub(super) fn id_named(name: &str, version: u64) -> u64 {
     let bits = |c: u8| match c {
         b'A'..=b'Z' => c - b'A',
         b'a'..=b'z' => c - b'a' + 26,
@@ -94,8 +97,8 @@ fn id_of(kind: Kind) -> u64 {
         b'-' => 62,
         _ => 63,
     };
-    let name = kind.name().bytes().fold(0, |id, c| id << 6 | u64::from(bits(c)));
-    name << VERSION_BITS | version_of(kind)
+    let name = name.bytes().fold(0, |id, c| id << 6 | u64::from(bits(c)));
+    name << VERSION_BITS | version
 }
 
 fn put_field(out: &mut Vec<u8>, field: &Field, format: &Encoding<'_>) {

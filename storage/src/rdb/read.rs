@@ -4,8 +4,8 @@
 //! came. For values above 64 KiB that happens only after the buffer grew by a quarter, so the work stays linear.
 
 use super::crc64::crc64;
-use super::object::{Build, Input, Stop, module_name, read_value, skip_module_data};
 use super::{RdbError, ThinValue, VALKEY_VERSIONS, VERSION_MAX, kind, op, skip, unread};
+use super::object::{Build, Input, Stop, read_value};
 use crate::Thresholds;
 use crate::value::Value;
 use std::io::Read;
@@ -89,6 +89,8 @@ pub enum Event {
     },
     /// Data of a module beside keys; it is skipped. Holds the module's name.
     ModuleAux(String),
+    /// The indexes or the dictionaries of RediSearch.
+    Search(super::ModuleData),
     /// The end mark, after the checksum was checked.
     End,
 }
@@ -271,11 +273,7 @@ impl Decoder {
             op::FUNCTION_EARLY => {
                 return Err(Stop::Unsupported("a function of a Redis 7.0 release candidate".into()));
             }
-            op::MODULE_AUX => {
-                let name = module_name(input.len()?);
-                skip_module_data(input)?;
-                return Ok(Event::ModuleAux(name).into());
-            }
+            op::MODULE_AUX => return Ok(super::ModuleData::read(input)?.into()),
             op::SLOT_INFO => {
                 // Slot, its keys and expiries: hints for a cluster's tables.
                 for _ in 0..3 {

@@ -438,12 +438,21 @@ impl RdbWriter {
                 false => format!("REDIS{:04}", format.version),
             };
             out.extend_from_slice(magic.as_bytes());
-            for (name, value) in aux {
-                out.push(op::AUX);
-                put_string(out, name, &format.into());
-                put_string(out, value, &format.into());
-            }
         });
+        aux.iter().for_each(|(name, value)| self.aux(name, value, out));
+    }
+
+    /// An AUX field, which may also stand between keys.
+    pub fn aux(&mut self, name: &[u8], value: &[u8], out: &mut Vec<u8>) {
+        self.append(out, |out, format| {
+            out.push(op::AUX);
+            put_string(out, name, &format.into());
+            put_string(out, value, &format.into());
+        });
+    }
+
+    pub fn module_data(&mut self, data: &super::ModuleData, out: &mut Vec<u8>) {
+        self.append(out, |out, format| data.write(out, format));
     }
 
     /// A function library's code. Nothing in versions before 10, which have no functions.

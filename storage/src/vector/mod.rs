@@ -13,6 +13,7 @@ pub mod distance;
 pub mod graph;
 mod link;
 mod remove;
+mod restore;
 pub mod rows;
 pub mod search;
 mod seen;

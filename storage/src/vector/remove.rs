@@ -90,9 +90,12 @@ impl Graph {
 
     /// Looks for near vectors that one is not linked with, and links it with some.
     pub(super) fn find_links(&mut self, node: u32, level: u8) {
+        self.find_links_with(node, level, EFFORT);
+    }
+    pub(super) fn find_links_with(&mut self, node: u32, level: u8, effort: usize) {
         let code = self.code(node).as_bytes().to_vec();
         let from = self.descend(Code::of(&code), level);
-        let mut near = self.search_level(Code::of(&code), &[from], EFFORT, level);
+        let mut near = self.search_level(Code::of(&code), &[from], effort, level);
         near.retain(|near| near.node() != node && !self.is_linked(node, near.node(), level));
         if !near.is_empty() {
             self.connect(node, &near, level);

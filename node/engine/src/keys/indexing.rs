@@ -90,7 +90,12 @@ pub fn fill_some(context: &mut ExecContext) -> bool {
         let Ok(mut locks) = Locks::take(keyspace, &[]) else { return true };
         let mut keys = 0;
         while keys < KEYS_MIN && !generation.is_filled() {
-            keys += fill_segment(&mut locks, keyspace, index, &generation, now_ms).unwrap_or(KEYS_MIN).max(1);
+            match fill_segment(&mut locks, keyspace, index, &generation, now_ms) {
+                Ok(count) => keys += count.max(1),
+                // It is tried again at the next tick. Searches fail until the value is read or its key is deleted.
+                Err(Error::Unreadable) => return false,
+                Err(_) => break,
+            }
         }
         true
     })
@@ -111,6 +116,7 @@ fn next_slot(keyspace: &Keyspace, generation: &Generation) -> Option<Slot> {
 }
 
 /// Puts the keys of the next segment of a table in, up to 62. Returns what that has cost, in keys that are in memory.
+/// `Err`: the segment is still to be done.
 fn fill_segment(
     locks: &mut Locks<'_>,
     keyspace: &Keyspace,
@@ -135,14 +141,11 @@ fn fill_segment(
         next
     })?;
     for key in &on_flash {
-        let done = with_entry(locks, keyspace, SizeLimit::NONE, key, |entry| {
+        with_entry(locks, keyspace, SizeLimit::NONE, key, |entry| {
             let mut update = index.begin_update();
             put(keyspace, &mut update, slot, key, Some(entry), now_ms);
             update.finish();
-        });
-        if !matches!(done, Err(Error::Unreadable)) {
-            done?;
-        }
+        })?;
     }
     if next == 0 {
         generation.set_filled(slot)
