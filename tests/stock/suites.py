@@ -6,12 +6,14 @@ Both are fetched by the name of their package: redis-py's source distribution fr
 a test fails, it runs against redis-server as well; what fails there too does not count, nor does what DIFFERS names. Of the tests for
 modules, those for sketches and documents run, and all have to pass. Tests for TLS and clusters are left out.
 
+`search` runs the tests for indexes and vector sets in both protocols. Those that ask for Redis 8 run too, although Shoal says 7.4.
+
 Some tests look for servers at addresses of their own. So all of this runs in a network of its own, where only our servers are: the
 script needs the right to make one (root, or user namespaces).
 
 A suite that cannot be fetched is left out, and that is said.
 
-usage: suites.py [redis-py] [modules] [hiredis] [router]     (all by default)
+usage: suites.py [redis-py] [modules] [hiredis] [router] [search]     (all but search by default)
 Needs redis-server, a C compiler and make.
 """
 
@@ -39,6 +41,8 @@ DIFFERS = {
     "test_acl_getuser_setuser": "ACL GETUSER leaves out rules that change nothing, as Redis 7.0 does, and not as 7.2",
     "test_xgroup_create_entriesread": "the lag of a group that has read more than there was is negative, as in Redis 7.0",
 }
+SEARCH_DIFFERS = {
+}
 # What a cluster of three shards cannot do behind the router, by what the client is told or by the test's name: docs/router.md.
 APART = re.compile("CrossSlot|same slot|no shard channels|SORT denied in cluster|non local key|REPLICAOF not allowed|has no user"
                    "|test_slowlog_get|test_exec_error_raised|after_ssubscribe")
@@ -57,11 +61,12 @@ def run(*command, **options):
 
 # What needs the network.
 
-def fetch_redis_py(folder):
+def fetch_redis_py(folder, *more):
     """The unpacked source; the packages that its tests need stand in `lib` beside it."""
     pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet"]
     run(*pip, "download", "--no-binary", "redis", "--no-deps", "--dest", folder, f"redis=={REDIS_PY}")
-    run(*pip, "install", "--target", f"{folder}/lib", "pytest", "pytest-asyncio", "pytest-timeout", "packaging", "async-timeout", "ujson")
+    run(*pip, "install", "--target", f"{folder}/lib", "pytest", "pytest-asyncio", "pytest-timeout", "packaging", "async-timeout", "ujson",
+        *more)
     return unpack(folder, "redis-*.tar.gz")
 
 
@@ -169,6 +174,17 @@ def check_modules(source):
     return {f"{test}: {why}" for test, why in failed.items()}
 
 
+def check_search(source):
+    with open(f"{source}/tests/conftest.py", "a") as file:
+        file.write("\ndef skip_if_server_version_lt(version):\n    return pytest.mark.skipif(Version(version) > Version('8.4.0'), reason='later')\n")
+    unknown = set()
+    for name, protocol in (("search", "2"), ("search", "3"), ("vsets", "2"), ("vsets", "3")):
+        failed, summary = redis_py(source, SERVER, ["--protocol", protocol, f"tests/test_{name}.py"], marks="not onlycluster")
+        print(f"redis-py {REDIS_PY}, {name}, RESP{protocol}: {summary}", flush=True)
+        unknown |= {f"{test}, RESP{protocol}: {why}" for test, why in failed.items() if test.split("::")[-1] not in SEARCH_DIFFERS}
+    return unknown
+
+
 def check_router(source):
     failed, summary = redis_py(source, SERVER, [f"tests/test_{name}.py" for name in ROUTER_FILES], Router)
     unknown = {test for test, why in failed.items() if not APART.search(f"{test} {why}")}
@@ -196,6 +212,7 @@ def check_hiredis(source):
 SUITES = {
     "redis-py": (fetch_redis_py, check_redis_py),
     "modules": (fetch_redis_py, check_modules),
+    "search": (lambda folder: fetch_redis_py(folder, "numpy"), check_search),
     "router": (fetch_redis_py, check_router),
     "hiredis": (fetch_hiredis, check_hiredis),
 }
@@ -215,7 +232,7 @@ def main():
     begun = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="shoal-suites-") as folder:
         sources = []
-        for name in sys.argv[1:] or SUITES:
+        for name in sys.argv[1:] or [name for name in SUITES if name != "search"]:
             os.makedirs(f"{folder}/{name}")
             try:
                 sources += [name, SUITES[name][0](f"{folder}/{name}")]

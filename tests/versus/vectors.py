@@ -2,10 +2,11 @@
 """Vector sets of Shoal and of Redis 8 in one run: CPU time of the server for VADD and VSIM, the part of the ten nearest that is found,
 and memory. The vectors lie around centres, as those of texts and pictures do.
 
-Each round measures both servers in turn, with 16 VADD in a pipeline and one VSIM at a time. The smallest cost of all rounds is shown.
+Each round measures both servers in turn, with 16 VADD in a pipeline and 16 VSIM. The smallest cost of all rounds is shown.
+The library usearch runs beside them on one thread, with 8 bits a dimension and as many links. It has no network and no names to pay for.
 
 usage: vectors.py [VECTORS] [DIMENSIONS] [ROUNDS]     (20000 128 3 by default)
-Needs PyPI's numpy. REDIS8 names the other server.
+Needs PyPI's numpy and usearch. REDIS8 names the other server.
 """
 
 import os
@@ -31,10 +32,11 @@ def vectors(count, dim):
     return all_vectors[:count], all_vectors[count:]
 
 
-def nearest(added, queries):
+def nearest(added, queries, metric="COSINE"):
     """Names of those that are nearest to each."""
-    directions = added / numpy.linalg.norm(added, axis=1, keepdims=True)
-    return [{b"item:%d" % i for i in numpy.argpartition(-directions @ query, WANTED)[:WANTED]} for query in queries]
+    products, lengths = queries @ added.T, numpy.linalg.norm(added, axis=1)
+    distances = -products / lengths if metric == "COSINE" else lengths**2 - 2 * products if metric == "L2" else -products
+    return [{b"item:%d" % i for i in numpy.argpartition(row, WANTED)[:WANTED]} for row in distances]
 
 
 def cpu_us(process):
@@ -44,7 +46,7 @@ def cpu_us(process):
 
 def pipeline(client, commands):
     """Sends them all before it reads a reply."""
-    words = [[word if isinstance(word, bytes) else word.encode() for word in command] for command in commands]
+    words = [[word if isinstance(word, bytes) else str(word).encode() for word in command] for command in commands]
     client.socket.sendall(b"".join(b"*%d\r\n" % len(ws) + b"".join(b"$%d\r\n%s\r\n" % (len(w), w) for w in ws) for ws in words))
     return [client.reply() for _ in commands]
 
@@ -65,22 +67,37 @@ def measure(path, added, queries, wanted):
         costs = {"VADD, us": (cpu_us(process) - before) / len(added), "bytes an element": (used_memory(client) - memory) / len(added)}
         for effort in EFFORTS:
             before, found = cpu_us(process), 0
-            for query, names in zip(queries, wanted):
-                found += len(names.intersection(client.call("VSIM", "k", "FP32", query.tobytes(), "EF", effort)))
+            for start in range(0, len(queries), BATCH):
+                replies = pipeline(client, [("VSIM", "k", "FP32", query.tobytes(), "EF", effort) for query in queries[start:start + BATCH]])
+                found += sum(len(names.intersection(reply)) for names, reply in zip(wanted[start:], replies))
             costs[f"VSIM EF {effort}, us"] = (cpu_us(process) - before) / len(queries)
             costs[f"VSIM EF {effort}, found"] = found / WANTED / len(queries)
         return costs
+
+
+def measure_usearch(added, queries, wanted):
+    """As `measure`."""
+    from usearch.index import Index
+    index, before = Index(ndim=added.shape[1], metric="cos", dtype="i8", connectivity=16, expansion_add=200), time.thread_time()
+    index.add(numpy.arange(len(added)), added, threads=1)
+    costs = {"VADD, us": (time.thread_time() - before) * 1e6 / len(added), "bytes an element": index.serialized_length / len(added)}
+    for effort in EFFORTS:
+        index.expansion_search, before = effort, time.thread_time()
+        keys = index.search(queries, WANTED, threads=1).keys
+        costs[f"VSIM EF {effort}, us"] = (time.thread_time() - before) * 1e6 / len(queries)
+        costs[f"VSIM EF {effort}, found"] = numpy.mean([b"item:%d" % key in names for names, row in zip(wanted, keys) for key in row])
+    return costs
 
 
 def main():
     count, dim, rounds = (int(word) for word in (sys.argv[1:] + ["20000", "128", "3"][len(sys.argv) - 1:]))
     added, queries = vectors(count, dim)
     wanted = nearest(added, queries)
-    servers = {"Shoal": SERVER, "Redis 8": os.environ.get("REDIS8", "redis-server")}
+    servers = {"Shoal": SERVER, "Redis 8": os.environ.get("REDIS8", "redis-server"), "usearch": None}
     costs = {name: [] for name in servers}
     for _ in range(rounds):
         for name, path in servers.items():
-            costs[name].append(measure(path, added, queries, wanted))
+            costs[name].append(measure(path, added, queries, wanted) if path else measure_usearch(added, queries, wanted))
     print(f"{'':24}" + "".join(f"{name:>12}" for name in servers))
     for what in costs["Shoal"][0]:
         best = [min(cost[what] for cost in costs[name]) for name in servers]
