@@ -10,7 +10,7 @@ pub struct Lookup {
     seed: u64,
     /// Entries are a hash and a number. Without entries there are no parts.
     parts: Vec<HashTable<(u32, u32)>>,
-    bytes: usize,
+    len: usize,
 }
 
 fn spread(hash: u32) -> u64 {
@@ -19,10 +19,11 @@ fn spread(hash: u32) -> u64 {
 
 impl Lookup {
     pub fn new(seed: u64) -> Lookup {
-        Lookup { seed, parts: Vec::new(), bytes: 0 }
+        Lookup { seed, parts: Vec::new(), len: 0 }
     }
     pub fn bytes(&self) -> usize {
-        self.bytes + size_of_val(&self.parts[..])
+        const ENTRY: usize = 14; // nine bytes, in a table that is two thirds full
+        self.len * ENTRY + size_of_val(&self.parts[..])
     }
     #[inline]
     fn part_and_hash(&self, text: &[u8]) -> (usize, u32) {
@@ -42,14 +43,13 @@ impl Lookup {
     pub fn insert(&mut self, text: &[u8], number: u32) {
         let (part, hash) = self.part_and_hash(text);
         self.parts.resize_with(PARTS, HashTable::new);
-        let part = &mut self.parts[part];
-        self.bytes -= part.allocation_size();
-        part.insert_unique(spread(hash), (hash, number), |(hash, _)| spread(*hash));
-        self.bytes += part.allocation_size();
+        self.parts[part].insert_unique(spread(hash), (hash, number), |(hash, _)| spread(*hash));
+        self.len += 1;
     }
     /// Removes bytes that are there.
     pub fn remove(&mut self, text: &[u8], number: u32) {
         let (part, hash) = self.part_and_hash(text);
         self.parts[part].find_entry(spread(hash), |(_, of)| *of == number).expect("they are there").remove();
+        self.len -= 1;
     }
 }

@@ -4,6 +4,7 @@ use crate::args::float;
 use proto::resp::{Reply, percent_g};
 use std::borrow::Cow;
 use std::cmp::Ordering;
+use std::fmt::Write;
 use std::sync::Arc;
 
 #[derive(Clone, Default, Debug, PartialEq)]
@@ -139,12 +140,40 @@ pub fn number_text(number: f64) -> String {
         return if number > 0.0 { "inf".into() } else { "-inf".into() };
     }
     let whole = number as i64;
-    if whole as f64 == number && whole != i64::MAX { whole.to_string() } else { percent_g(number, 12) }
+    if whole as f64 == number && whole != i64::MAX {
+        whole.to_string()
+    } else {
+        twelve_digits(number).unwrap_or_else(|| percent_g(number, 12))
+    }
+}
+
+/// What `%.12g` writes, by way of an integer. `None`: it needs an exponent, or the number is too close to a tie for that.
+fn twelve_digits(number: f64) -> Option<String> {
+    let decimals = (1..=15).find(|decimals| number.abs() * 10u64.pow(*decimals) as f64 >= 1e11)?;
+    let (unit, sign) = (10u64.pow(decimals), if number < 0.0 { "-" } else { "" });
+    let scaled = number.abs() * unit as f64;
+    let digits = (scaled + 0.5) as u64;
+    (scaled < 1e12 && (digits as f64 - scaled).abs() < 0.499).then(|| {
+        let mut text = String::with_capacity(20);
+        let _ = write!(text, "{sign}{}.{:02$}", digits / unit, digits % unit, decimals as usize);
+        text.truncate(text.trim_end_matches('0').trim_end_matches('.').len());
+        text
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_quick_way_writes_the_same_digits() {
+        for n in 1..2000 {
+            for number in [f64::from(n).sin(), f64::from(n) / 4096.0, 1.0 - f64::from(n) * 1e-15] {
+                let number = number * 10f64.powi(n % 18 - 6);
+                assert_eq!(number_text(number), percent_g(number, 12));
+            }
+        }
+    }
 
     #[test]
     fn numbers_are_written_as_integers_or_with_twelve_digits() {

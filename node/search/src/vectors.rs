@@ -43,6 +43,8 @@ const ELEMENTS: [(&str, Element, usize); 6] = [
 ];
 const METRICS: [(&str, Metric); 3] =
     [("L2", Metric::L2), ("IP", Metric::InnerProduct), ("COSINE", Metric::Cosine)];
+/// The second kind of graph of Redis 8.2. It is answered with ours.
+const VAMANA: &str = "SVS-VAMANA";
 /// As in RediSearch.
 const DIMENSIONS_MAX: i64 = 32_768;
 
@@ -65,7 +67,8 @@ impl VectorKind {
     pub fn parse(args: &mut Args<'_>) -> Result<VectorKind> {
         const UNKNOWN: Error = Error::text("Bad arguments for vector similarity algorithm: Unknown argument");
         let algorithm = args.next().unwrap_or_default();
-        let algorithm = ["FLAT", "HNSW"].into_iter().find(|a| algorithm.eq_ignore_ascii_case(a.as_bytes()));
+        let algorithm =
+            ["FLAT", "HNSW", VAMANA].into_iter().find(|a| algorithm.eq_ignore_ascii_case(a.as_bytes()));
         let algorithm = algorithm.ok_or(UNKNOWN)?;
         let count = args.count("vector similarity number of parameters")?;
         if count % 2 == 1 {
@@ -112,6 +115,7 @@ impl VectorKind {
                     let number = crate::args::float(value).filter(|epsilon| *epsilon > 0.0);
                     number.ok_or_else(|| unknown("epsilon"))?;
                 }
+                b"COMPRESSION" if algorithm == VAMANA => {}
                 other => others.push(Self::read_other(algorithm, other, value)?),
             }
         }
@@ -131,10 +135,15 @@ impl VectorKind {
 
     /// Parameters that say how an algorithm goes about it.
     fn read_other(algorithm: &str, name: &[u8], value: &[u8]) -> Result<(&'static str, i64)> {
-        const KNOWN: [(&str, &str, &str); 6] = [
+        const KNOWN: [(&str, &str, &str); 11] = [
             ("M", "M", "HNSW"),
             ("EF_CONSTRUCTION", "ef_construction", "HNSW"),
             ("EF_RUNTIME", "ef_runtime", "HNSW"),
+            ("GRAPH_MAX_DEGREE", "graph_max_degree", VAMANA),
+            ("CONSTRUCTION_WINDOW_SIZE", "ef_construction", VAMANA),
+            ("SEARCH_WINDOW_SIZE", "ef_runtime", VAMANA),
+            ("TRAINING_THRESHOLD", "", VAMANA),
+            ("REDUCE", "", VAMANA),
             ("INITIAL_CAP", "", ""),
             ("BLOCK_SIZE", "", "FLAT"),
             ("THREADS", "", ""),
@@ -159,7 +168,7 @@ impl VectorKind {
     }
     /// M, with RediSearch's default.
     pub fn links(&self) -> usize {
-        self.other("M").unwrap_or(16)
+        self.other("M").or(self.other("graph_max_degree").map(|degree| degree.div_ceil(2))).unwrap_or(16)
     }
     /// EF_CONSTRUCTION, likewise.
     pub fn effort_to_link(&self) -> usize {

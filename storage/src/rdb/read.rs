@@ -4,8 +4,8 @@
 //! came. For values above 64 KiB that happens only after the buffer grew by a quarter, so the work stays linear.
 
 use super::crc64::crc64;
-use super::{RdbError, ThinValue, VALKEY_VERSIONS, VERSION_MAX, kind, op, skip, unread};
 use super::object::{Build, Input, Stop, read_value};
+use super::{RdbError, ThinValue, VALKEY_VERSIONS, VERSION_MAX, kind, op, skip, unread};
 use crate::Thresholds;
 use crate::value::Value;
 use std::io::Read;

@@ -87,8 +87,7 @@ pub fn fill_some(context: &mut ExecContext) -> bool {
     let (keyspace, now_ms) = (&context.engine.keyspace, context.now.wall.0);
     context.engine.search.all().iter().any(|index| {
         let Some(generation) = index.unfilled() else { return index.link_some(VECTORS_MAX) };
-        let Ok(mut locks) = Locks::take(keyspace, &[]) else { return true };
-        let mut keys = 0;
+        let (mut locks, mut keys) = (Locks::none(keyspace), 0);
         while keys < KEYS_MIN && !generation.is_filled() {
             match fill_segment(&mut locks, keyspace, index, &generation, now_ms) {
                 Ok(count) => keys += count.max(1),

@@ -623,7 +623,7 @@ impl Attributes {
             b"inorder" => self.in_order = Some(flag()?),
             b"phonetic" => self.is_phonetic = Some(flag()?),
             b"yield_distance_as" => self.distance_as = Some(value.to_vec()),
-            b"ef_runtime" => {
+            b"ef_runtime" | b"search_window_size" => {
                 self.effort =
                     Some(integer(value).filter(|effort| *effort > 0).ok_or_else(wrong)?.min(NEAREST_MAX)
                         as usize);
@@ -633,7 +633,6 @@ impl Attributes {
             b"epsilon"
             | b"batch_size"
             | b"shard_k_ratio"
-            | b"search_window_size"
             | b"use_search_history"
             | b"search_buffer_capacity" => {}
             _ => return Err(Error::new(format!("Invalid attribute {}", shown(&name)))),
