@@ -8,7 +8,7 @@ use gossip::rng::Rng;
 use storage::disk::Faults;
 
 /// `cold-dir`, which is a disk of its own.
-pub(super) const FOLDER: &str = "flash";
+pub(crate) const FOLDER: &str = "flash";
 
 /// See the module's head.
 #[derive(Clone, Debug)]

@@ -8,7 +8,7 @@ mod archive;
 pub(crate) mod client;
 mod director;
 pub(crate) mod env;
-mod flash;
+pub(crate) mod flash;
 mod oracle;
 mod plan;
 mod routed;

@@ -49,6 +49,8 @@ pub struct Life {
 pub struct Plan {
     pub seed: u64,
     pub files: Files,
+    /// `cold-base`, if the node has a cold tier, to which all values go that may.
+    pub cold_base: Option<&'static str>,
     pub workers: usize,
     pub lives: Vec<Life>,
     /// Says what happens as it happens.
@@ -81,7 +83,9 @@ impl Plan {
                 disk_ms_max: [1, 5, 20, 20, 2000][below(5) as usize],
             })
             .collect();
-        Plan { seed, files, workers: 1 + below(2) as usize, lives, is_told: false }
+        let workers = 1 + below(2) as usize;
+        let cold_base = ["thin", "thin", "whole"].get(below(6) as usize).copied();
+        Plan { seed, files, cold_base, workers, lives, is_told: false }
     }
 }
 

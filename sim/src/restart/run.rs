@@ -4,6 +4,7 @@ use super::plan::{End, Files, Job, Life, Plan};
 use super::promise::{Loss, Promises};
 use crate::city::client::{Answer, Client, PORT};
 use crate::city::env::SimEnv;
+use crate::city::flash::FOLDER;
 use node::load_config::load_args;
 use proto::resp::Value;
 use std::cell::{Cell, RefCell};
@@ -30,6 +31,10 @@ const FILLING_BYTES: usize = 4000;
 const KEYS: u64 = 6;
 /// Longest time for a start, or for an end that was asked for.
 const PATIENCE: Duration = Duration::from_secs(120);
+
+fn filling(number: usize) -> String {
+    format!("filling:{number}{}", "x".repeat(FILLING_BYTES))
+}
 
 /// What the clients and the director share.
 #[derive(Default)]
@@ -111,6 +116,7 @@ pub fn run(plan: &Plan) -> Report {
 
 fn start(sim: &mut Sim<'_>, env: &SimEnv, plan: &Plan) {
     let (env, files, workers) = (env.clone(), plan.files, plan.workers.to_string());
+    let cold_base = plan.cold_base;
     sim.host("node", move || {
         let (env, workers) = (env.clone(), workers.clone());
         async move {
@@ -125,6 +131,11 @@ fn start(sim: &mut Sim<'_>, env: &SimEnv, plan: &Plan) {
                 Files::Log(fsync) => {
                     args.extend(["--save", "", "--appendonly", "yes", "--appendfsync", fsync])
                 }
+            }
+            if let Some(base) = cold_base {
+                // Files are a small part of that size, so that some are removed within a life.
+                args.extend(["--cold-dir", FOLDER, "--cold-base", base, "--cold-size", "8mb"]);
+                args.extend(["--maxmemory", "16mb", "--cold-from", "1"]);
             }
             let args: Vec<String> = args.into_iter().map(String::from).collect();
             let config =
@@ -157,6 +168,7 @@ fn direct(sim: &mut Sim<'_>, env: &SimEnv, stage: &Stage) {
         sim.crash("node");
         if order == Some(End::Power) {
             env.mem_disk().crash(stage.trace.get());
+            env.flash_disk().crash(!stage.trace.get());
         }
         for _ in 0..20 {
             if let Err(error) = sim.step() {
@@ -205,16 +217,21 @@ async fn administer(ip: IpAddr, plan: &Plan, env: &SimEnv, stage: &Rc<Stage>) {
         return;
     }
     for i in 0..FILLING {
-        client.ask(ip, &["SET", &format!("filling:{i}"), &"x".repeat(FILLING_BYTES)]).await;
+        client.ask(ip, &["SET", &format!("filling:{i}"), &filling(i)]).await;
     }
     stage.filled.set(FILLING);
     stage.filled_at_ms.set(Stage::now_ms());
     if plan.files == Files::Snapshots {
         client.ask(ip, &["SAVE"]).await;
+    } else if plan.cold_base.is_some() {
+        client.ask(ip, &["BGREWRITEAOF"]).await;
     }
     for (number, life) in plan.lives.iter().enumerate() {
         env.set_disk_ms_max(life.disk_ms_max);
         stage.is_writing.set(true);
+        if plan.cold_base.is_some() {
+            change_filling(ip, &mut client, number).await;
+        }
         live(ip, &mut client, life, stage).await;
         let may_lose = stage.promises.borrow().may_lose(plan.files, life, Stage::now_ms());
         if !end(ip, &mut client, life.end, number, stage).await {
@@ -231,6 +248,18 @@ async fn administer(ip: IpAddr, plan: &Plan, env: &SimEnv, stage: &Rc<Stage>) {
         compare(ip, &mut client, may_lose, life.end, stage).await;
     }
     stage.is_over.set(true);
+}
+
+/// Changes a third of the filling keys to what they are. Their files on flash are then needed only to replay that.
+async fn change_filling(ip: IpAddr, client: &mut Client, life: usize) {
+    const SCRIPT: &str = "for _, key in ipairs(KEYS) do \
+        if redis.call('EXISTS', key) == 1 then redis.call('SETRANGE', key, 100, 'x') end end";
+    let keys: Vec<String> =
+        (0..FILLING / 3).map(|i| format!("filling:{}", life % 3 * FILLING / 3 + i)).collect();
+    let count = keys.len().to_string();
+    let words: Vec<&str> =
+        ["EVAL", SCRIPT, &count].into_iter().chain(keys.iter().map(String::as_str)).collect();
+    client.ask(ip, &words).await;
 }
 
 async fn live(ip: IpAddr, client: &mut Client, life: &Life, stage: &Rc<Stage>) {
@@ -324,9 +353,11 @@ async fn compare(ip: IpAddr, client: &mut Client, may_lose: Loss, end: End, stag
     if left != right {
         stage.fail(format!("after {end:?}: half a transaction is there: {left} and {right}"));
     }
-    let filled = match client.ask(ip, &["EVAL", "return #redis.call('KEYS', 'filling:*')", "0"]).await {
+    const COUNT: &str = "local keys, rest = redis.call('KEYS', 'filling:*'), string.rep('x', ARGV[1]) \
+        for _, key in ipairs(keys) do assert(redis.call('GET', key) == key .. rest, key) end return #keys";
+    let filled = match client.ask(ip, &["EVAL", COUNT, "0", &FILLING_BYTES.to_string()]).await {
         Answer::Reply(Value::Int(n)) => n as usize,
-        _ => 0,
+        answer => return stage.fail(format!("after {end:?}: a key lacks its value: {answer:?}")),
     };
     // They were saved at the start, so that only a log can lose any.
     let may_miss = matches!(may_lose, Loss::After(at_ms) if at_ms < stage.filled_at_ms.get());
