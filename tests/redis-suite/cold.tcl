@@ -18,7 +18,7 @@ proc suite_cold_servers {} {
 proc suite_cold_clients {} {
     rename ::redis::__dispatch__ ::redis::suite_dispatch
     proc ::redis::__dispatch__ {id method args} {
-        if {[info commands ::redis::__method__$method] eq {} && [string tolower $method] ni $::suite_without_values} {
+        if {[info commands ::redis::__method__$method] eq {} && [string tolower $method] ni $::suite_without_values && [suite_is_due]} {
             set address $::redis::addr($id)
             # The server may have ended, or closed the connection.
             if {[catch {suite_chill $address}]} {
@@ -32,6 +32,13 @@ proc suite_cold_clients {} {
 
 # Commands that meet no value, and with which tests look at what the server has just done.
 set suite_without_values {acl auth client cluster command config hello info latency monitor ping script shutdown slowlog}
+
+# Each time costs as much as there are keys and elements, and some tests add 100,000 of them one by one. So after a test's first
+# thousand commands it is done for one in 101, which is in step with no loop.
+proc suite_is_due {} {
+    set count [incr ::suite_commands($::num_tests)]
+    expr {$count <= 1000 || $count % 101 == 0}
+}
 
 # A server that is paused, stopped or busy with a script does not answer. It is asked again when it has.
 proc suite_chill {address} {
