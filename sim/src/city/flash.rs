@@ -48,9 +48,13 @@ impl Flash {
 
     pub(super) fn directives(&self) -> Vec<String> {
         let Flash { size, backlog_bytes, .. } = self;
+        // A node that cannot read what its thin base names does not start.
+        let is_bad =
+            self.faults.iter().flatten().any(|(fault, _)| matches!(fault, FlashFault::ColdBad { .. }));
+        let base = if is_bad { "whole" } else { "thin" };
         let words = format!(
             "--cold-dir {FOLDER} --cold-size {size} --maxmemory 3mb --cold-from 1 --cold-value-min 16 \
-             --repl-backlog-size {backlog_bytes} --auto-aof-rewrite-min-size 128kb"
+             --repl-backlog-size {backlog_bytes} --auto-aof-rewrite-min-size 128kb --cold-base {base}"
         );
         words.split(' ').map(String::from).collect()
     }
