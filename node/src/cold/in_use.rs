@@ -82,6 +82,7 @@ fn promote<E: Env>(shared: &Shared<E>, mut cold: Vec<Wanted>) {
         let stays = |(line, clock): (Line, u32)| !line.is_beyond(clock, now_ms);
         cold.retain(|wanted| line.zip(wanted.clock).is_some_and(stays));
     }
+    storage::cold::read_ahead(tier.store(), cold.iter().map(Wanted::place));
     let (mut gate, mut buffer) = (keyspace.gate().register(), Vec::new());
     // The stream would have to wait for the cooler otherwise.
     for wanted in cold.iter().take_while(|_| !is_above(shared, 1)) {

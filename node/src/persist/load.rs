@@ -634,6 +634,7 @@ fn load_log<E: Env>(shared: &Arc<Shared<E>>, files: &LogFiles) -> Result<Loaded,
             }
             Part::Units(units) => {
                 units.iter().for_each(|_| delay(shared));
+                applier.read_ahead(units);
                 applier.apply_units(units)?;
                 keys.make_room();
             }

@@ -208,8 +208,8 @@ pub fn snapshot_exclusive<E: Env>(
         File::new(shared, *active.snapshot.format(), &active.libraries, &active.indexes, request, &start);
     loop {
         let is_last = file.fill(&active);
-        let blocks = std::mem::take(&mut file.cold).into_iter().map(ColdPart::read);
-        file.add_all(blocks.collect::<Result<_, _>>()?);
+        let blocks = ColdPart::read_all(std::mem::take(&mut file.cold))?;
+        file.add_all(blocks);
         if is_last {
             file.finish();
         }
@@ -234,7 +234,7 @@ async fn read_cold<E: Env>(shared: &Shared<E>, mut parts: Vec<ColdPart>) -> Resu
     let (quarter, mut blocks) = (parts.len().div_ceil(4), Vec::with_capacity(parts.len()));
     let mut some = || {
         let some = parts.split_off(parts.len().saturating_sub(quarter));
-        shared.env.blocking(move || some.into_iter().map(ColdPart::read).collect::<Result<Vec<_>, _>>())
+        shared.env.blocking(move || ColdPart::read_all(some))
     };
     let (a, b, c, d) = futures_util::future::join4(some(), some(), some(), some()).await;
     for read in [a, b, c, d] {
@@ -453,13 +453,14 @@ impl File {
         let snapshot = &active.snapshot;
         let is_walked = snapshot.is_walked();
         let begun = active.shared.env.now().mono;
-        let mut walks = 0;
+        let (mut walks, mut cold_bytes) = (0, bytes_of(&self.cold));
         while self.out.len() < CHUNK_BYTES {
             match snapshot.next_part() {
                 Some(SnapshotPart::Block(block)) => self.add(&block),
                 Some(SnapshotPart::Cold(part)) => {
+                    cold_bytes += part.bytes();
                     self.cold.push(part);
-                    if bytes_of(&self.cold) >= COLD_BYTES {
+                    if cold_bytes >= COLD_BYTES {
                         break;
                     }
                 }

@@ -9,6 +9,8 @@ use engine::keys::guests::Guests;
 use engine::{Args, Engine};
 use proto::resp::{Limits, Request, Span, parse_request};
 use smallvec::SmallVec;
+use storage::Wanted;
+use storage::aof::Units;
 
 /// Begun commands above this are not looked at again with each piece that comes.
 const BEGUN_MAX: usize = 64 * 1024;
@@ -26,6 +28,17 @@ impl<E: Env> Applier<E> {
         note_all(&self.shared.engine, &mut self.local.effects.guests, self.session.db, &input);
         self.shared.cold.readers.fetch_wanted(&mut self.local.effects.guests, &mut held).await;
         held
+    }
+
+    /// As [`Applier::fetch_ahead`] for the append-only file, whose commands read their values themselves.
+    pub(super) fn read_ahead(&self, units: &Units<'_>) {
+        let (engine, mut guests) = (&self.shared.engine, Guests::default());
+        let Some(tier) = engine.keyspace.tier().filter(|tier| tier.keys() > 0) else { return };
+        units
+            .iter()
+            .filter(|unit| unit.len() == 1)
+            .for_each(|unit| note_all(engine, &mut guests, self.session.db, unit.raw()));
+        storage::cold::read_ahead(tier.store(), guests.take_wanted().iter().map(Wanted::place));
     }
 
     /// The commands have run for which these values were read.

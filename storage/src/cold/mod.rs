@@ -13,12 +13,14 @@ mod hold;
 mod keeper;
 mod ledger;
 mod log;
+mod read_ahead;
 mod record;
 mod sled;
 
 pub use hold::Hold;
 pub use keeper::{Keeper, Kept, Named};
 pub use log::Log;
+pub use read_ahead::read_ahead;
 pub use record::{Place, Record};
 pub use sled::Sled;
 

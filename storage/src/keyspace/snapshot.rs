@@ -27,7 +27,7 @@ use super::gate::GateClosed;
 use super::large_value::{LargeValue, Underway};
 use super::segment::Seg;
 use super::tier::{ColdValue, Tier, Unreadable};
-use crate::cold::{Hold, Named, ReadError};
+use crate::cold::{Hold, Named, ReadError, read_ahead};
 use crate::rdb::{Access, Format, Pieces, PlainRecords, ThinValue, shared_record};
 use proto::{Slot, SlotRange};
 use smallvec::SmallVec;
@@ -131,6 +131,16 @@ impl ColdPart {
     /// Bytes on the disk, about.
     pub fn bytes(&self) -> usize {
         self.records.iter().map(|record| record.value.place.bytes().unwrap_or(COLD_BYTES)).sum()
+    }
+    /// As [`ColdPart::read`] for each, with fewer requests to the disk.
+    pub fn read_all(parts: Vec<ColdPart>) -> Result<Vec<Block>, Unreadable> {
+        if let Some(first) = parts.first() {
+            read_ahead(
+                first.tier.0.store(),
+                parts.iter().flat_map(|part| &part.records).map(|record| record.value.place),
+            );
+        }
+        parts.into_iter().map(ColdPart::read).collect()
     }
     /// Records that name the places of the values, for a thin base. `Err`: one of them is known to be lost.
     pub fn name(self, named: &mut Named) -> Result<Block, Unreadable> {
