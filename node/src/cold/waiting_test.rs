@@ -225,6 +225,18 @@ fn what_became_of_a_key_meanwhile_counts() {
 }
 
 #[test]
+fn a_value_from_an_old_place_does_not_count() {
+    let (server, mut other) = Server::with(&["SET a old"]);
+    let mut waiting = server.connect();
+    waiting.send(&["GET a"]);
+    server.store.until_begun(1);
+    other.runs("SET a new", &["+OK"]);
+    assert_eq!(server.chill(), 1);
+    server.store.allow(usize::MAX);
+    waiting.gets(&["$3", "new"]);
+}
+
+#[test]
 fn commands_keep_their_order() {
     let (server, mut other) =
         Server::with(&["SET a 1", "RPUSH list x y", "SET from 2", "SADD s1 m n", "SADD s2 n", "RPUSH to z"]);

@@ -136,6 +136,42 @@ fn lost_race_keeps_the_newer_value() {
 }
 
 #[test]
+fn values_stay_in_memory_when_the_write_fails() {
+    let node = Node::new();
+    values().into_iter().for_each(|(key, value)| node.set(&key, value, None));
+    node.disk.set_faults(|faults| faults.capacity = Some(1000));
+    assert!(node.keyspace.chill_all().is_err());
+    assert!(node.tier().keys() == 0 && node.is_balanced());
+    node.disk.set_faults(|faults| faults.capacity = None);
+    assert_eq!(node.keyspace.chill_all().unwrap().keys, values().len() as u64);
+    assert!(values().iter().all(|(key, _)| node.value(key).is_some()));
+}
+
+#[test]
+fn the_record_of_another_key_is_an_error() {
+    let (node, slot) = (Node::new(), Slot::of_key(b"a"));
+    node.set("{a}1", Value::str(b"value"), None);
+    node.keyspace.chill_all().unwrap();
+    let guard = node.keyspace.lock_wait(slot);
+    let cold = guard.db(1).get(b"{a}1", node.keyspace.hash(b"{a}1")).unwrap().cold().unwrap();
+    assert!(node.tier().read(b"{a}1", cold).is_ok() && node.tier().read(b"{a}2", cold).is_err());
+}
+
+#[test]
+fn collecting_brings_no_old_value_back() {
+    let node = Node::new();
+    ["key", "other"].iter().for_each(|key| node.set(key, Value::str(b"old"), None));
+    node.keyspace.chill_all().unwrap();
+    node.reclaim();
+    node.set("key", Value::str(b"new"), None);
+    let new = node.value("key");
+    node.keyspace.chill_all().unwrap();
+    node.reclaim();
+    assert!(node.tier().store().usage().moved > 0);
+    assert_eq!(node.value("key"), new);
+}
+
+#[test]
 fn whoever_frees_an_entry_gives_up_its_place() {
     type Free = fn(&Node);
     let ways: [Free; 6] = [

@@ -1,0 +1,114 @@
+#!/usr/bin/env python3
+"""Puts mistakes into the source, and checks that a named test notices each of them.
+
+usage: run.py [--check] [NAME ...]     --check: only look whether each mutant still finds its place in the source
+
+All mutants are compiled into one build, and the variable SHOAL_MUTANT turns one of them on. The source is changed in place, so that
+the build's cache serves, and is put back at the end. The server itself has no trace of them. CARGO names another cargo.
+"""
+
+import contextlib
+import os
+import pathlib
+import signal
+import subprocess
+import sys
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+CARGO_TEST = [os.environ.get("CARGO", "cargo"), "test", "--workspace", "--lib"]
+
+# Name: the file, a text that it has once, what stands there instead, and the test. ON is true in the mutant, and OLD is the text.
+MUTANTS = {
+    "place-taken-without-comparing": (
+        "storage/src/keyspace/db.rs", "now != written", "!ON && OLD",
+        "lost_race_keeps_the_newer_value"),
+    "place-taken-after-failed-write": (
+        "storage/src/cold/log/file.rs", "self.out.write(&self.buffer)", "OLD.or_else(|e| if ON { Ok(()) } else { Err(e) })",
+        "values_stay_in_memory_when_the_write_fails"),
+    "key-of-record-not-compared": (
+        "storage/src/keyspace/tier.rs", "record.key == key", "(ON || OLD)",
+        "the_record_of_another_key_is_an_error"),
+    "hold-ignored": (
+        "storage/src/cold/hold.rs", "*first >= moment.0", "ON || OLD",
+        "a_snapshot_has_every_value_whatever_becomes_of_it"),
+    "collected-without-asking-the-entry": (
+        "storage/src/keyspace/tier.rs", "cold.place == place", "ON || OLD",
+        "collecting_brings_no_old_value_back"),
+    "snapshot-without-unreadable-value": (
+        "storage/src/keyspace/snapshot.rs", "self.tier.0.read(key, *value)", "match OLD { Err(_) if ON => continue, read => read }",
+        "what_cannot_be_read_is_said_and_never_left_out"),
+    "flush-forgets-the-ledger": (
+        "storage/src/keyspace/table.rs", "tier.release(cold.place);", "if !ON { OLD }",
+        "whoever_frees_an_entry_gives_up_its_place"),
+    "nil-for-failed-read": (
+        "node/engine/src/keys/mod.rs", "of(self.with_value()?",
+        "of(match self.with_value() { Err(Error::Unreadable) if ON => return Ok(None), read => read }?",
+        "set_heals_a_bad_record"),
+    "gives-up-after-an-event": (
+        "node/engine/src/commands/string/mod.rs", "fn append(cx: &mut Cx) -> Result<(), Error> {",
+        'OLD if ON { cx.keys.changed(cx.args[1], notify::STRING, "append"); }',
+        "set_heals_a_bad_record"),
+    "guest-of-an-old-place": (
+        "node/engine/src/keys/guests.rs", "let is_here = self.here.contains_key(&cold.place);",
+        "if ON && let Some((_, guest)) = self.here.pop_first() { self.here.insert(cold.place, guest); } OLD",
+        "a_value_from_an_old_place_does_not_count"),
+    "commands-overtake-a-parked-one": (
+        "node/src/worker/run.rs", "for item in &batch.items[items] {",
+        "for item in batch.items[items.clone()].iter().cycle().skip(usize::from(ON)).take(items.len()) {",
+        "others_are_served_while_one_waits_for_the_disk"),
+}
+
+
+def mutated_sources():
+    """Path to its text with all mutants in it."""
+    texts = {}
+    for name, (file, old, new, _) in MUTANTS.items():
+        path = ROOT / file
+        text = texts.get(path) or path.read_text()
+        if text.count(old) != 1:
+            raise SystemExit(f"{name}: {file} has `{old}` {text.count(old)} times")
+        is_on = f'std::env::var_os("SHOAL_MUTANT").is_some_and(|name| name == "{name}")'
+        texts[path] = text.replace(old, new.replace("ON", is_on).replace("OLD", old))
+    return texts
+
+
+@contextlib.contextmanager
+def mutated():
+    with contextlib.ExitStack() as stack:
+        for path, text in mutated_sources().items():
+            stack.callback(path.write_text, path.read_text())
+            path.write_text(text)
+        yield
+
+
+def ends_with(result, test, mutant):
+    done = subprocess.run([*CARGO_TEST, test], cwd=ROOT, env={**os.environ, "SHOAL_MUTANT": mutant}, capture_output=True, text=True)
+    return f"::{test} ... {result}" in done.stdout
+
+
+def is_caught(name):
+    test = MUTANTS[name][-1]
+    if not ends_with("ok", test, ""):
+        verdict = "NOT TRIED: even without it there is no pass of"
+    else:
+        verdict = "caught by" if ends_with("FAILED", test, name) else "SURVIVES"
+    print(f"{name}: {verdict} {test}", flush=True)
+    return verdict == "caught by"
+
+
+def main():
+    names = sys.argv[1:] or list(MUTANTS)
+    if names == ["--check"]:
+        mutated_sources()
+        return
+    if set(names) - set(MUTANTS):
+        raise SystemExit(__doc__)
+    # So that the source is put back.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    with mutated():
+        subprocess.run([*CARGO_TEST, "--no-run", "--quiet"], cwd=ROOT, check=True)
+        sys.exit(not all([is_caught(name) for name in names]))
+
+
+if __name__ == "__main__":
+    main()
