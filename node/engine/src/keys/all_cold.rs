@@ -63,7 +63,8 @@ fn no_command_passes_over_a_value_that_cannot_be_read() {
         if !is_right {
             wrong.insert(spec.full_name.clone(), format!("{}: {got:?}", args.join(&b' ').escape_ascii()));
         }
-        got.0 && is_right
+        // One that has failed may have drawn random numbers.
+        got.0 && is_right && !(has_failed && spec.command.tips.contains(&"nondeterministic_output"))
     });
     assert!(wrong.is_empty(), "{wrong:#?}");
     assert!(failed > 100, "commands met no bad value");

@@ -78,7 +78,9 @@ impl Guests {
         let Some(guest) = self.here.remove(&cold.place) else {
             return self.read_now(keyspace, db, entry, None);
         };
-        keyspace.tier().expect("the value is there").note_read(false);
+        if !guest.is_used {
+            keyspace.tier().expect("the value is there").note_read(false);
+        }
         guest.value.ok_or(Error::Unreadable)
     }
 
