@@ -3,7 +3,7 @@
 use crate::env::Env;
 use crate::shared::Shared;
 use engine::Rng;
-use engine::keys::lru::{Lfu, idle_s};
+use engine::keys::lru::{Lfu, use_at};
 use proto::{Mono, Slot};
 use storage::{Entry, Keyspace};
 
@@ -30,14 +30,10 @@ impl Line {
     }
 }
 
-/// See [`Line::age`]. A key may have been used after `now_ms` was read, and its clock must not count as one that has gone round.
+/// See [`Line::age`].
 pub fn age(lfu: Option<Lfu>, clock: u32, now_ms: i64) -> u32 {
-    const SLACK_S: u32 = 60;
-    let later_ms = now_ms + i64::from(SLACK_S) * 1000;
-    match lfu {
-        None => idle_s(clock, later_ms).saturating_sub(SLACK_S),
-        Some(lfu) => 255 - lfu.decayed(clock, now_ms).max(lfu.decayed(clock, later_ms)).min(255),
-    }
+    let (idle_s, counter) = use_at(lfu, clock, now_ms);
+    counter.map_or(idle_s, |counter| 255 - u32::from(counter))
 }
 
 /// The highest age beyond which `excess` bytes lie, by a sample of the keys whose values may leave memory. `None`: there are no such
@@ -108,18 +104,4 @@ pub fn sample<E: Env>(
 fn occupied(keyspace: &Keyspace, db: u16) -> Vec<Slot> {
     let next = |slot: &Slot| keyspace.next_occupied(db, Slot::new(slot.number() + 1)?);
     std::iter::successors(keyspace.next_occupied(db, Slot::default()), next).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use engine::keys::lru::fresh;
-
-    #[test]
-    fn a_key_that_is_used_during_a_walk_is_young() {
-        let ages = |lfu: Option<Lfu>| {
-            [60_000, 179_999, 180_000].map(|used_ms| age(lfu, fresh(used_ms, lfu.is_some()), 179_999))
-        };
-        assert_eq!((ages(None), ages(Some(Lfu::default()))), ([119, 0, 0], [251, 250, 250]));
-    }
 }
