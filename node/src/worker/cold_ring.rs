@@ -80,9 +80,7 @@ impl Drop for ColdRing {
 impl Reads {
     fn poll<E: Env>(&mut self, worker: &Worker<E>, cx: &mut Context<'_>) -> Poll<()> {
         self.task.get_or_insert_with(|| cx.waker().clone());
-        if !self.ring.get_mut().submit() {
-            cx.waker().wake_by_ref();
-        }
+        self.ring.get_mut().submit();
         // What ends from here on wakes this task again.
         while let Poll::Ready(Ok(mut ready)) = self.ring.poll_read_ready(cx) {
             ready.clear_ready();
@@ -95,6 +93,9 @@ impl Reads {
                 None => shared.cold.readers.ask(wanted, worker.inbox.clone()),
                 value => worker.take_value(Arrived { wanted, value }),
             }
+        }
+        if self.ring.get_mut().has_unsubmitted() {
+            cx.waker().wake_by_ref();
         }
         Poll::Pending
     }

@@ -87,6 +87,8 @@ pub trait DiskFile: Send {
     fn write(&mut self, bytes: &[u8]) -> io::Result<()>;
     /// Makes what was written durable (fdatasync). An `Err` poisons the file.
     fn sync(&mut self) -> io::Result<()>;
+    /// Has the disk begin with what was written, and does not wait for it. Promises nothing.
+    fn begin_writeback(&mut self) {}
     /// Cuts the file to `len` bytes, to take a torn write back. Not synced.
     fn truncate(&mut self, len: u64) -> io::Result<()>;
     /// A second handle of the same file, so that it can be synced while this one writes. `Unsupported`: there is none.

@@ -5,7 +5,7 @@ use rustix::fs::Advice;
 use rustix::io::{ReadWriteFlags, preadv2};
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSliceMut, Read, Write};
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -185,6 +185,10 @@ impl DiskFile for RealFile {
         self.file.set_len(len)?;
         self.len = len;
         Ok(())
+    }
+    fn begin_writeback(&mut self) {
+        // SAFETY: no pointers, and the descriptor is open.
+        unsafe { libc::sync_file_range(self.file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE) };
     }
     fn another(&self) -> io::Result<Box<dyn DiskFile>> {
         let file = self.file.try_clone()?;

@@ -4,11 +4,14 @@
 
 use super::Extent;
 use io_uring::{IoUring, opcode, types};
+use std::collections::VecDeque;
 use std::io;
 use std::os::fd::{AsRawFd, RawFd};
 
-/// Reads in progress at a time. Choice: flash is at its best with fewer.
-const DEPTH: u32 = 256;
+/// Reads in progress at a time. Choice: flash is at its best with fewer, and a disk's queue has room for these.
+const DEPTH: u32 = 128;
+/// Reads that wait for their turn behind those. More are refused.
+const WAITING_MAX: usize = 4096;
 
 /// Reads of one thread, each with a `T` that says what it is for. Its descriptor is readable when a read has ended.
 pub struct Ring<T> {
@@ -16,6 +19,7 @@ pub struct Ring<T> {
     /// By the number that the kernel gives back.
     reads: Vec<Option<Read<T>>>,
     free: Vec<usize>,
+    waiting: VecDeque<(Extent, T)>,
 }
 
 struct Read<T> {
@@ -29,33 +33,57 @@ impl<T> Ring<T> {
     pub fn new() -> io::Result<Ring<T>> {
         // A read that ends does not interrupt the thread, which makes system calls often enough.
         let ring = IoUring::builder().setup_coop_taskrun().build(DEPTH)?;
-        Ok(Ring { ring, reads: (0..DEPTH).map(|_| None).collect(), free: (0..DEPTH as usize).collect() })
+        Ok(Ring {
+            ring,
+            reads: (0..DEPTH).map(|_| None).collect(),
+            free: (0..DEPTH as usize).collect(),
+            waiting: VecDeque::new(),
+        })
     }
 
     /// Adds a read, which begins with [`Ring::submit`]. `Err`: the ring is full, or cannot read that file.
     pub fn push(&mut self, extent: Extent, purpose: T) -> Result<(), T> {
-        let (Some(fd), Ok(len)) = (extent.file.fd(), u32::try_from(extent.len)) else { return Err(purpose) };
-        let Some(number) = self.free.pop() else { return Err(purpose) };
+        if extent.file.fd().is_none() || self.waiting.len() >= WAITING_MAX {
+            return Err(purpose);
+        }
+        match self.free.pop() {
+            Some(number) => self.prepare(number, extent, purpose),
+            None => self.waiting.push_back((extent, purpose)),
+        }
+        Ok(())
+    }
+
+    fn prepare(&mut self, number: usize, extent: Extent, purpose: T) {
+        let (fd, len) =
+            (extent.file.fd().expect("push has looked"), u32::try_from(extent.len).unwrap_or(u32::MAX));
         let mut buffer = vec![0; extent.len];
         let read = opcode::Read::new(types::Fd(fd.as_raw_fd()), buffer.as_mut_ptr(), len);
         let entry = read.offset(extent.offset).build().user_data(number as u64);
         self.reads[number] = Some(Read { purpose, extent, buffer });
         // SAFETY: buffer and file stay in `reads`, untouched, until `pop` has seen the end of this read. `drop` leaks them.
         unsafe { self.ring.submission().push(&entry) }.expect("there is an entry for each number");
-        Ok(())
     }
 
-    /// Begins the reads that were added, with one system call. False: the kernel has not taken all, so call again later.
-    pub fn submit(&mut self) -> bool {
-        self.ring.submission().is_empty() || self.ring.submit().is_ok() && self.ring.submission().is_empty()
+    /// Whether there are reads for [`Ring::submit`].
+    pub fn has_unsubmitted(&mut self) -> bool {
+        !self.ring.submission().is_empty()
+    }
+    /// Begins the reads that were added, with one system call. Those that the kernel does not take now stay for the next call.
+    pub fn submit(&mut self) {
+        if self.has_unsubmitted() {
+            let _ = self.ring.submit();
+        }
     }
 
-    /// A read that has ended, with its bytes unless it has failed or was short.
+    /// A read that has ended, with its bytes unless it has failed or was short. One that has waited takes its place.
     pub fn pop(&mut self) -> Option<(T, Option<Vec<u8>>)> {
         let ended = self.ring.completion().next()?;
         let number = ended.user_data() as usize;
         let Read { purpose, extent, buffer } = self.reads[number].take().expect("a read ends once");
-        self.free.push(number);
+        match self.waiting.pop_front() {
+            Some((extent, purpose)) => self.prepare(number, extent, purpose),
+            None => self.free.push(number),
+        }
         Some((purpose, (usize::try_from(ended.result()) == Ok(extent.len)).then_some(buffer)))
     }
 }

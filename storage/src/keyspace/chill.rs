@@ -136,7 +136,17 @@ impl ChillBatch {
     /// Writes what was copied, and lets those values go that are still the same. Waits for the disk. `Err`: all of them are in
     /// memory. The batch is empty afterwards.
     pub fn write(&mut self, keyspace: &Keyspace) -> io::Result<Chilled> {
-        let ChillBatch { values, bytes } = std::mem::take(self);
+        /// Room that stays for the next batch.
+        const KEPT_BYTES: usize = 2 << 20;
+        let chilled = self.chill(keyspace);
+        self.values.clear();
+        self.bytes.clear();
+        self.bytes.shrink_to(KEPT_BYTES);
+        chilled
+    }
+
+    fn chill(&self, keyspace: &Keyspace) -> io::Result<Chilled> {
+        let ChillBatch { values, bytes } = self;
         let tier = keyspace.tier().expect("there is a store");
         let record = |copied: &Copied| Record {
             slot: copied.slot,

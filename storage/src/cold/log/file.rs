@@ -12,6 +12,8 @@ use std::sync::{Arc, Mutex};
 /// Steps within a file have 22 bits, and files have the other 24 of a place.
 const OFFSET_BITS: u32 = 22;
 pub const COUNT_MAX: u32 = 1 << 24;
+/// Bytes that go to the disk at a time. Left to itself the kernel writes gigabytes at once, and reads wait behind them.
+const WRITEBACK_BYTES: u64 = 4 << 20;
 const ENDING: &str = ".cold";
 
 /// See the module's head.
@@ -232,7 +234,10 @@ impl Writer {
     }
     pub fn flush(&mut self) -> io::Result<()> {
         self.out.write(&self.buffer)?;
-        self.file.len.fetch_add(self.buffer.len() as u64, Ordering::AcqRel);
+        let before = self.file.len.fetch_add(self.buffer.len() as u64, Ordering::AcqRel);
+        if before / WRITEBACK_BYTES < self.file.len() / WRITEBACK_BYTES {
+            self.out.begin_writeback();
+        }
         self.buffer.clear();
         Ok(())
     }
