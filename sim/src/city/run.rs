@@ -62,6 +62,7 @@ pub(super) struct Stage {
     pub failures: RefCell<Vec<String>>,
     /// Requests of the director that an administrator carries out.
     pub orders: RefCell<Vec<Fault>>,
+    pub migration_begins: tokio::sync::Notify,
     /// Who is primary of each shard's slots, as last seen: index of the host.
     pub primaries: RefCell<Vec<usize>>,
     /// A primary that is the only whole copy of its shard. It comes back whatever happens to it, so that what it has

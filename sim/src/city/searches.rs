@@ -11,25 +11,29 @@ use gossip::rng::Rng;
 use proto::resp::Value;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::rc::Rc;
 use std::time::Duration;
+use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 /// Choice: each third of a shard's slots has one or two.
 const DOCUMENTS: u64 = 16;
 const CREATE: [&str; 8] = ["FT.CREATE", "docs", "PREFIX", "1", "doc:", "SCHEMA", "n", "NUMERIC"];
 const SEARCH: [&str; 9] = ["FT.SEARCH", "docs", "@n:[1 +inf]", "RETURN", "1", "n", "LIMIT", "0", "100"];
-/// Between two searches. While slots move or a primary hands over there is no pause.
-const PAUSE_MS: u64 = 150;
+const PAUSE: Duration = Duration::from_millis(80);
+/// Clients that search without a pause while slots move. Source and target disagree about them for a few milliseconds only.
+const CROWD: usize = 12;
 
-pub(super) async fn work(ips: Vec<IpAddr>, stage: &Stage, seed: u64, durability: Durability) {
+pub(super) async fn work(ips: Vec<IpAddr>, stage: &Rc<Stage>, seed: u64, durability: Durability) {
     while !stage.is_formed.get() {
         sleep(Duration::from_millis(5)).await;
     }
-    tokio::join!(
-        write(&ips, stage, Rng::new(seed ^ 0xD0C5), durability),
-        search_often(&ips, stage, Rng::new(seed ^ 0xF12D)),
-        search_often(&ips, stage, Rng::new(seed ^ 0xF22D)),
-    );
+    let mut searchers = JoinSet::new();
+    searchers.spawn_local(search_often(ips.clone(), stage.clone(), Rng::new(seed ^ 0xF12D)));
+    for node in ips.iter().cycle().take(CROWD) {
+        searchers.spawn_local(search_while_slots_move(*node, stage.clone()));
+    }
+    write(&ips, stage, Rng::new(seed ^ 0xD0C5), durability).await;
 }
 
 async fn write(ips: &[IpAddr], stage: &Stage, mut rng: Rng, durability: Durability) {
@@ -62,12 +66,22 @@ async fn create(client: &mut Client, node: IpAddr) -> bool {
     }
 }
 
-async fn search_often(ips: &[IpAddr], stage: &Stage, mut rng: Rng) {
-    let mut client = Client::new(ips.to_vec());
-    while !stage.is_over.get() {
-        search(&mut client, ips[rng.below(ips.len() as u64) as usize], stage).await;
-        for _ in (0..PAUSE_MS / 10).take_while(|_| stage.orders.borrow().is_empty()) {
-            sleep(Duration::from_millis(10)).await;
+async fn search_often(ips: Vec<IpAddr>, stage: Rc<Stage>, mut rng: Rng) {
+    let mut client = Client::new(ips.clone());
+    loop {
+        search(&mut client, ips[rng.below(ips.len() as u64) as usize], &stage).await;
+        sleep(PAUSE).await;
+    }
+}
+
+async fn search_while_slots_move(node: IpAddr, stage: Rc<Stage>) {
+    /// A migration that takes longer is stuck, and not worth the cost.
+    const SEARCHES_MAX: usize = 20;
+    loop {
+        stage.migration_begins.notified().await;
+        let mut client = Client::new(vec![node]);
+        for _ in (0..SEARCHES_MAX).take_while(|_| !stage.orders.borrow().is_empty()) {
+            search(&mut client, node, &stage).await;
         }
     }
 }
