@@ -51,7 +51,7 @@ def redisvl_queries(url):
             (q.FilterQuery(Geo("shop") == GeoRadius(13.4, 52.5, 10, "km"), sort_by=("price", "DESC"), **named), "Mule Wren"),
             (q.TextQuery("light racer", "about", **by_text), "Swift Wren"),
             (q.AggregateHybridQuery("carbon racer", "about", near, "v", **{**by_text, "num_results": 4}), "Swift Ibex"),
-            (q.HybridQuery("racer", "about", near, "v", combination_method="RRF", **by_text), "Swift Ibex"),
+            (q.HybridQuery("trails carbon", "about", near, "v", combination_method="RRF", **by_text), "Ibex Swift"),
             (q.HybridQuery("racer", "about", near, "v", combination_method="LINEAR", linear_alpha=0.15, **by_text), "Ibex Swift"),
         ]:
             expect([row["name"] for row in index.query(query)][:2], wanted.split())
@@ -118,7 +118,7 @@ def redis_om(_):
         about: str = Field(index=True, full_text_search=True)
         price: int = Field(index=True, sortable=True)
 
-    class Use(EmbeddedJsonModel):
+    class Use(EmbeddedJsonModel, index=True):
         kind: str = Field(index=True)
 
     class Bike(JsonModel, index=True):

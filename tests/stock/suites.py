@@ -41,7 +41,17 @@ DIFFERS = {
     "test_acl_getuser_setuser": "ACL GETUSER leaves out rules that change nothing, as Redis 7.0 does, and not as 7.2",
     "test_xgroup_create_entriesread": "the lag of a group that has read more than there was is negative, as in Redis 7.0",
 }
+# The same for `search`, by patterns of names.
 SEARCH_DIFFERS = {
+    "test_client$|test_get$": "FT.DEL and FT.MGET are of RediSearch 1",
+    "test_expire$|test_search_query_with_timeout": "they need FT.DEBUG",
+    "new_default_scorer|invalid_zero_limit|exposes_search_info|profile_with_coordinator": "they expect Redis 8, not RediSearch 2.10",
+    "test_profile_limited|test_profile_query_params": "FT.PROFILE has no times and counters",
+    "test_synupdate": "synonyms hold for documents that were there before, too",
+    "hybrid_search_query_with_cursor": "FT.HYBRID has no cursor",
+    "hybrid_search_query_with_timeout": "a timeout is an error, not a part of the results with a warning",
+    "chinese": "Chinese text is not split into words",
+    r"\[default|profile_field_encodings.*None-True": "they want no protocol to be named, and fail with Redis too where one is",
 }
 # What a cluster of three shards cannot do behind the router, by what the client is told or by the test's name: docs/router.md.
 APART = re.compile("CrossSlot|same slot|no shard channels|SORT denied in cluster|non local key|REPLICAOF not allowed|has no user"
@@ -181,7 +191,7 @@ def check_search(source):
     for name, protocol in (("search", "2"), ("search", "3"), ("vsets", "2"), ("vsets", "3")):
         failed, summary = redis_py(source, SERVER, ["--protocol", protocol, f"tests/test_{name}.py"], marks="not onlycluster")
         print(f"redis-py {REDIS_PY}, {name}, RESP{protocol}: {summary}", flush=True)
-        unknown |= {f"{test}, RESP{protocol}: {why}" for test, why in failed.items() if test.split("::")[-1] not in SEARCH_DIFFERS}
+        unknown |= {f"{test}, RESP{protocol}: {why}" for test, why in failed.items() if not re.search("|".join(SEARCH_DIFFERS), test)}
     return unknown
 
 

@@ -128,6 +128,7 @@ def measure_text(table, servers):
         table.ratio(f"{label} ({sum(ours) // BATCH})", least(servers, lambda _: commands), at_most, digits=1)
     waits = {name: get_p99_ms(server, (*GROUPED, "AVG", 1, "@price")) for name, server in servers.items()}
     table.absolute("GET p99 beside GROUPBY, ms", waits, 2, digits=2)
+    table.absolute("  beside PING", {name: get_p99_ms(server, ["PING"]) for name, server in servers.items()}, None, digits=2)
 
 
 def measure_vectors(table, servers, metric):

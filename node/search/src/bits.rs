@@ -54,25 +54,43 @@ impl Bits {
     /// The places in ascending order.
     #[inline]
     pub fn iter(&self) -> impl Iterator<Item = usize> + '_ {
-        // Which words have any: so empty ones cost no branch.
-        let mut words = self.0.iter().rev().fold(0u32, |words, word| words << 1 | u32::from(*word != 0));
-        let (mut at, mut word) = (0, 0u64);
-        std::iter::from_fn(move || {
-            if word == 0 {
-                at = words.trailing_zeros() as usize;
-                word = *self.0.get(at)?;
-                words &= words - 1;
-            }
-            let place = at * 64 + word.trailing_zeros() as usize;
-            word &= word - 1;
-            Some(place)
-        })
+        let words = self.0.iter().rev().fold(0u32, |words, word| words << 1 | u32::from(*word != 0));
+        Places { bits: self, words, at: 0, word: 0 }
     }
     #[inline]
     pub fn filter(&self, mut keep: impl FnMut(usize) -> bool) -> Bits {
         let mut kept = Bits::NONE;
-        self.iter().for_each(|place| kept.add_if(place, keep(place)));
+        for place in self.iter() {
+            kept.add_if(place, keep(place));
+        }
         kept
+    }
+}
+
+struct Places<'a> {
+    bits: &'a Bits,
+    /// A bit for each word to come that is not empty, so that empty ones cost no branch.
+    words: u32,
+    at: usize,
+    /// What is left of the word `at`.
+    word: u64,
+}
+
+impl Iterator for Places<'_> {
+    type Item = usize;
+
+    #[inline(always)]
+    fn next(&mut self) -> Option<usize> {
+        // Without a branch at the end of a word: the CPU could not predict it.
+        let (is_used_up, next) = (self.word == 0, self.words.trailing_zeros() as usize % WORDS);
+        if self.word | u64::from(self.words) == 0 {
+            return None;
+        }
+        self.at = std::hint::select_unpredictable(is_used_up, next, self.at);
+        let word = std::hint::select_unpredictable(is_used_up, self.bits.0[next], self.word);
+        self.words &= self.words.wrapping_sub(is_used_up.into());
+        self.word = word & (word - 1);
+        Some(self.at * 64 + word.trailing_zeros() as usize)
     }
 }
 

@@ -50,6 +50,13 @@ impl Dictionary {
         self.number(word).map(|number| self.list(number))
     }
 
+    /// Brings the lists of words and of their stems into the CPU's cache. One by one each would wait for memory three times.
+    pub fn touch(&self, words: &[&[u8]]) {
+        let numbers = self.numbers.guess(words);
+        numbers.iter().for_each(|number| self.list(*number).touch());
+        numbers.iter().for_each(|number| self.list(self.list(*number).stem().unwrap_or(*number)).touch());
+    }
+
     /// The number of a word, which is added if it is new.
     pub fn add(&mut self, word: &[u8]) -> u32 {
         const BESIDE: usize = 20; // its place in the order, and the room behind the word

@@ -34,6 +34,7 @@ pub struct Index {
     /// The commands that make it, for files and replicas.
     pub definition: Mutex<Vec<Vec<Vec<u8>>>>,
     pub failures: Failures,
+    changes: AtomicU64,
     /// When it was last used, for one that is temporary.
     pub used_ms: AtomicU64,
 }
@@ -116,6 +117,7 @@ impl Update<'_> {
     pub fn finish(self) {
         if !self.changes.is_empty() {
             self.state.current.apply(self.changes);
+            self.index.changes.fetch_add(1, Ordering::Release);
         }
         if let Some(next) = self.state.next.filter(|_| !self.next_changes.is_empty()) {
             next.apply(self.next_changes);
@@ -345,6 +347,7 @@ impl Index {
             state: RwLock::new(State { current, next: None, synonyms: Arc::default() }),
             definition: Mutex::default(),
             failures: Failures::default(),
+            changes: AtomicU64::new(0),
             used_ms: AtomicU64::new(0),
         }
     }
@@ -357,6 +360,7 @@ impl Index {
     }
     fn set(&self, change: impl FnOnce(&mut State)) {
         change(&mut self.state.write().unwrap_or_else(PoisonError::into_inner));
+        self.changes.fetch_add(1, Ordering::Release);
     }
     pub fn current(&self) -> Arc<Generation> {
         self.state().current.clone()
@@ -381,6 +385,11 @@ impl Index {
         Update { index: self, state: self.state().clone(), changes: Vec::new(), next_changes: Vec::new() }
     }
 
+    /// Grows after each change, before the slots of its keys are unlocked. While it is what it was before a query began, all records of
+    /// that query are current.
+    pub fn changes(&self) -> u64 {
+        self.changes.load(Ordering::Acquire)
+    }
     /// Whether this is what a key holds now. Its slot is locked.
     pub fn is_current(&self, _: Slot, record: &Arc<Record>) -> bool {
         let state = self.state();

@@ -1,6 +1,7 @@
 //! A hash table from bytes to their number. The bytes are kept elsewhere, under that number.
 
 use hashbrown::HashTable;
+use smallvec::SmallVec;
 
 /// Each part grows by itself, so no insertion moves more than this share of the entries.
 const PARTS: usize = 64;
@@ -38,6 +39,13 @@ impl Lookup {
         let found =
             self.parts.get(part)?.find(spread(hash), |(of, number)| *of == hash && text_of(*number) == text);
         found.map(|(_, number)| *number)
+    }
+    /// The numbers that some texts have by their hashes alone. The reads of all overlap.
+    pub fn guess(&self, texts: &[&[u8]]) -> SmallVec<[u32; 32]> {
+        let hashes: SmallVec<[_; 32]> = texts.iter().map(|text| self.part_and_hash(text)).collect();
+        let guess =
+            |(part, hash): &(usize, u32)| Some(self.parts.get(*part)?.iter_hash(spread(*hash)).next()?.1);
+        hashes.iter().filter_map(guess).collect()
     }
     /// Adds bytes that are not there yet.
     pub fn insert(&mut self, text: &[u8], number: u32) {

@@ -207,6 +207,11 @@ impl Matcher {
         Ok(self.bits)
     }
 
+    /// See [`Reader::position_bits`]. `None` also where it is no word.
+    #[inline]
+    pub fn position_bits(&self, place: usize) -> Option<u64> {
+        if let MatcherKind::Word { reader, .. } = &self.kind { reader.position_bits(place) } else { None }
+    }
     /// Adds the places of its words in a document, in their order.
     pub fn add_positions(&self, place: usize, out: &mut Positions) {
         match &self.kind {
@@ -241,7 +246,12 @@ fn is_near(centre: Point, point: Point, radius: f64) -> bool {
 fn close(parts: &[Matcher], documents: &Bits, slop: Option<u32>, in_order: bool) -> Bits {
     let mut lists: SmallVec<[Positions; 4]> = parts.iter().map(|_| Positions::new()).collect();
     let lists = &mut lists[..];
+    let is_phrase = in_order && slop == Some(0);
     documents.filter(|place| {
+        let follow = |next: u64, part: &Matcher| Some((next & part.position_bits(place)?) << 1);
+        if is_phrase && let Some(next) = parts.iter().try_fold(u64::MAX, follow) {
+            return next != 0;
+        }
         let mut count = 0;
         for part in parts {
             lists[count].clear();

@@ -185,14 +185,16 @@ impl Matches {
     pub(crate) fn page(&self) -> &Page {
         &self.table.pages[self.next - 1]
     }
-    /// The score of a match is not higher. This takes much less time than [`Matches::hit`].
+    /// The score of a match is not higher. This takes much less time than [`Matches::score`].
     #[inline]
     pub(crate) fn score_max(&self, place: usize) -> f64 {
         if self.has_scores { self.scores.at_most(place) } else { 0.0 }
     }
+    pub(crate) fn score(&self, place: usize) -> f64 {
+        if self.has_scores { self.scores.exact(&self.plan.matcher, place) } else { 0.0 }
+    }
     pub(crate) fn hit(&self, place: usize) -> Hit {
         let (document, matcher) = (((self.next - 1) * PAGE + place) as u32, &self.plan.matcher);
-        let score = if self.has_scores { self.scores.exact(matcher, place) } else { 0.0 };
         let mut distances = SmallVec::new();
         if !self.plan.distances.is_empty() {
             distances.resize(self.plan.distances.len(), f32::NAN);
@@ -205,7 +207,7 @@ impl Matches {
                 distances[self.plan.distances.len() - 1] = nearest.of(document);
             }
         }
-        Hit { document, score, distances }
+        Hit { document, score: self.score(place), distances }
     }
 
     /// Reads a document as it stands. `None`: it is gone, or matches no more.

@@ -9,7 +9,7 @@ use crate::query::{Nearest, Parameter};
 use crate::schema::{Field, Kind};
 use crate::table::Table;
 use crate::vectors::Coding;
-use crate::work::{Work, check_memory};
+use crate::work::{AHEAD, Work, check_memory};
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 use storage::vector::Code;
@@ -259,15 +259,24 @@ impl<'a> Measure<'a> {
     /// The nearest `count` candidates. They are measured again, `least` of them in any case, until no other can be nearer.
     fn rank(&self, candidates: Vec<Near>, count: usize, least: usize, work: &Work<'_>) -> Result<Vec<Near>> {
         let mut candidates: BinaryHeap<_> = candidates.into_iter().map(Reverse).collect();
-        let (mut nearest, mut measured) = (BinaryHeap::with_capacity(count.min(candidates.len()) + 1), 0);
-        while let Some(Reverse(candidate)) = candidates.pop() {
+        let mut nearest = BinaryHeap::with_capacity(count.min(candidates.len()) + 1);
+        // A few more than are wanted are nearly always measured.
+        let mut ascending = std::iter::from_fn(|| Some(candidates.pop()?.0));
+        let first: Vec<Near> = ascending.by_ref().take(count + 2).collect();
+        for (measured, candidate) in first.iter().copied().chain(ascending).enumerate() {
             if measured >= least
                 && nearest.len() == count
                 && nearest.peek().is_none_or(|last| *last < candidate)
             {
                 break;
             }
-            measured += 1;
+            if !self.coding.is_exact && measured % AHEAD == 0 {
+                work.prefetch(
+                    self.table,
+                    first.iter().skip(measured).map(|near| near.document),
+                    &[&self.field.path],
+                );
+            }
             nearest.extend(self.exactly(candidate, work)?);
             if nearest.len() > count {
                 nearest.pop();

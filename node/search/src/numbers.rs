@@ -48,11 +48,12 @@ impl Numbers {
     /// Which of the `wanted` documents have a number in a range.
     pub fn within(&self, low: Bound, high: Bound, wanted: &Bits) -> Bits {
         /// So many are looked at sooner than the ends of the range are found.
-        const FEW: usize = 32;
+        const FEW: usize = 100;
         let is_from = |number: f64| (number > low.number) | low.is_inclusive & (number == low.number);
         let is_to = |number: f64| (number < high.number) | high.is_inclusive & (number == high.number);
         let mut bits = if self.ordered.is_empty() || wanted.len() <= FEW {
-            wanted.filter(|place| self.get(place).is_some_and(|number| is_from(number) & is_to(number)))
+            wanted
+                .filter(|place| self.first.get(place).is_some_and(|number| is_from(*number) & is_to(*number)))
         } else {
             let range = self.count_while(|number| !is_from(number))..self.count_while(is_to);
             self.ordered.get(range).unwrap_or_default().iter().map(|place| usize::from(*place)).collect()

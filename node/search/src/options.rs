@@ -39,6 +39,8 @@ impl Default for Defaults {
 pub trait Documents {
     /// Reads fields of a document as it stands. `None`: it is gone, or it has changed and `judge` says that it is no result any more.
     fn read(&mut self, record: &Arc<Record>, wanted: &Wanted, judge: Judge<'_>) -> Option<Read>;
+    /// A hint: these fields of these keys are read next.
+    fn prefetch(&mut self, _keys: &[&[u8]], _fields: &[&[u8]]) {}
     /// The vector that a key holds now. Only fields that the index keeps with 8 bits a dimension are asked for.
     fn vector(&mut self, _key: &[u8], _field: &Field) -> Option<Box<[f32]>> {
         None

@@ -4,7 +4,6 @@
 //! Each document stands as its distance from the one before, in a varint. In the list of a word a [`Posting`] follows.
 
 use crate::bits::{Bits, PAGE};
-use std::cell::Cell;
 use std::sync::Arc;
 
 /// With the counts of its reference a block takes 512 bytes.
@@ -51,6 +50,7 @@ fn read_head(bytes: &[u8], at: usize) -> (u32, FieldSet, usize, usize) {
     if head != 0 {
         return ((head >> 5).into(), (head >> 2 & 7).into(), usize::from(head & 3) + 1, at + 1);
     }
+    std::hint::cold_path();
     let (frequency, at) = read(bytes, at + 1);
     let (fields, at) = read(bytes, at);
     let (len, at) = read(bytes, at);
@@ -71,6 +71,10 @@ fn write(mut number: u128, out: &mut Vec<u8>) {
 fn read(bytes: &[u8], mut at: usize) -> (u128, usize) {
     if bytes[at] < 0x80 {
         return (bytes[at].into(), at + 1);
+    }
+    std::hint::cold_path();
+    if bytes[at + 1] < 0x80 {
+        return ((u32::from(bytes[at] & 0x7f) | u32::from(bytes[at + 1]) << 7).into(), at + 2);
     }
     let (mut number, mut shift) = (0, 0);
     loop {
@@ -129,6 +133,11 @@ impl List {
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
+    /// Reads the memory that [`List::word`] and [`List::push`] will need.
+    #[inline]
+    pub fn touch(&self) {
+        std::hint::black_box((self.bytes.first().copied(), self.bytes.last().copied()));
+    }
     fn last_block(&self) -> Block {
         Block { last: self.last, bytes: self.bytes[self.word_len as usize..].into() }
     }
@@ -164,11 +173,9 @@ pub struct Reader {
     /// The text fields that count; `None` for a tag.
     fields: Option<FieldSet>,
     next: Cursor,
-    /// The first `count` are what the last page had.
+    /// The postings of the last page, and by the place of a document which of them it has. Empty for a tag.
     found: Vec<Found>,
-    count: usize,
-    /// Which of them was asked for its positions last.
-    asked: Cell<usize>,
+    numbers: Vec<u16>,
 }
 
 #[derive(Debug)]
@@ -194,13 +201,11 @@ struct Cursor {
 }
 
 #[derive(Clone, Copy, Default, Debug)]
-pub struct Found {
-    /// Of the document in its page.
-    pub place: u16,
-    pub frequency: u32,
+struct Found {
+    frequency: u32,
     /// Where its posting begins.
     block: u32,
-    at: u16,
+    at: u32,
 }
 
 impl Reader {
@@ -211,9 +216,8 @@ impl Reader {
             len: list.len(),
             fields,
             next: Cursor::default(),
-            found: Vec::new(),
-            count: 0,
-            asked: Cell::new(0),
+            found: fields.map_or(Vec::new(), |_| vec![Found::default(); list.len().min(PAGE)]),
+            numbers: fields.map_or(Vec::new(), |_| vec![0; PAGE]),
         })
     }
     pub fn len(&self) -> usize {
@@ -222,9 +226,9 @@ impl Reader {
     pub fn is_tag(&self) -> bool {
         self.fields.is_none()
     }
-    /// Memory that it takes at most.
+    /// Memory that it takes.
     pub fn bytes(&self) -> usize {
-        self.blocks.last.bytes.len() + self.len.min(PAGE) * size_of::<Found>()
+        self.blocks.last.bytes.len() + size_of_val(&self.found[..]) + size_of_val(&self.numbers[..])
     }
     /// What it takes to read a page, about.
     #[inline]
@@ -243,79 +247,110 @@ impl Reader {
 
     /// Which of the `wanted` documents of a page it has. Pages are read in ascending order.
     pub fn read(&mut self, page: usize, wanted: &Bits) -> Bits {
-        self.found.resize(self.len.min(PAGE), Found::default());
-        self.asked.set(0);
-        let of_word = |bytes: &[u8], at| {
-            let (frequency, fields, len, at) = read_head(bytes, at);
-            (frequency, fields, at + len)
-        };
-        match self.fields {
-            None => self.read_with(page, wanted, |_, at| (1, 0, at), |_| true),
-            Some(FieldSet::MAX) => self.read_with(page, wanted, of_word, |_| true),
-            Some(asked) => self.read_with(page, wanted, of_word, |fields| fields & asked != 0),
-        }
-    }
-
-    /// `posting`: its frequency, its fields, and where it ends.
-    #[inline(never)]
-    fn read_with(
-        &mut self,
-        page: usize,
-        wanted: &Bits,
-        posting: impl Fn(&[u8], usize) -> (u32, FieldSet, usize),
-        counts: impl Fn(FieldSet) -> bool,
-    ) -> Bits {
-        let (start, found, mut count, mut bits) = (page * PAGE, &mut self.found[..], 0, Bits::NONE);
-        let Cursor { mut block, mut at, mut document } = self.next;
-        'page: while let Some(Block { last, bytes }) = self.blocks.get(block)
-            && let Some(first) = wanted.next(document.saturating_sub(start))
+        let (start, mut count, mut bits) = (page * PAGE, 0, Bits::NONE);
+        while let Some(Block { last, bytes }) = self.blocks.get(self.next.block)
+            && let Some(first) = wanted.next(self.next.document.saturating_sub(start))
         {
             // A block without a wanted document is skipped.
-            let bytes = if (*last as usize) < start + first { &[] } else { &bytes[..] };
-            while at < bytes.len() {
-                let (gap, head) = read(bytes, at);
-                if document + gap as usize >= start + PAGE {
-                    break 'page;
+            if *last as usize >= start + first {
+                let (next, found, numbers) = (&mut self.next, &mut self.found[..], &mut self.numbers[..]);
+                match self.fields {
+                    None => next.read_tags(bytes, start, &mut bits),
+                    Some(FieldSet::MAX) => {
+                        next.read_words(bytes, start, |_| true, &mut bits, found, numbers, &mut count)
+                    }
+                    Some(asked) => next.read_words(
+                        bytes,
+                        start,
+                        |of| of & asked != 0,
+                        &mut bits,
+                        found,
+                        numbers,
+                        &mut count,
+                    ),
                 }
-                let (frequency, fields, end) = posting(bytes, head);
-                (document, at) = (document + gap as usize, end);
-                let place = document % PAGE;
-                let is_found = (document >= start) & wanted.has(place) & counts(fields);
-                found[count] = Found { place: place as u16, frequency, block: block as u32, at: head as u16 };
-                count += usize::from(is_found);
-                bits.add_if(place, is_found);
+                if next.at < bytes.len() {
+                    break;
+                }
             }
-            (block, at, document) = (block + 1, 0, *last as usize);
+            self.next = Cursor { block: self.next.block + 1, at: 0, document: *last as usize };
         }
-        (self.next, self.count) = (Cursor { block, at, document }, count);
-        bits
+        bits & *wanted
     }
 
-    /// The documents that [`Reader::read`] has returned last.
     #[inline]
-    pub fn found(&self) -> &[Found] {
-        &self.found[..self.count]
+    fn found(&self, place: usize) -> Option<&Found> {
+        self.found.get(usize::from(*self.numbers.get(place)?))
     }
-    /// Calls `each` with the places of the word in one of them.
+    /// Of the word in a document that [`Reader::read`] has returned last.
+    #[inline]
+    pub fn frequency(&self, place: usize) -> u32 {
+        self.found(place).map_or(1, |found| found.frequency)
+    }
+    /// The places of the word in such a document as bits, if all are below 63, as in most titles and descriptions.
+    #[inline]
+    pub fn position_bits(&self, place: usize) -> Option<u64> {
+        let (mut bits, mut last) = (0u64, 0);
+        self.each_position(place, |position| (bits, last) = (bits | 1u64.wrapping_shl(position), position));
+        (last < 63 && bits != 0).then_some(bits)
+    }
+    /// Calls `each` with the places of the word in such a document.
     #[inline]
     pub fn each_position(&self, place: usize, mut each: impl FnMut(u32)) {
-        if self.is_tag() {
-            return;
-        }
-        // Mostly it is one of the next.
-        let from =
-            if usize::from(self.found[self.asked.get()].place) <= place { self.asked.get() } else { 0 };
-        let further = self.found()[from..].iter().position(|found| usize::from(found.place) == place);
-        self.asked.set(from + further.expect("it was found"));
-        let found = self.found[self.asked.get()];
+        let Some(found) = self.found(place) else { return };
         let bytes = &self.blocks.get(found.block as usize).expect("it was read").bytes;
-        let (_, _, len, mut at) = read_head(bytes, found.at.into());
+        let (_, _, len, mut at) = read_head(bytes, found.at as usize);
         let (end, mut position) = (at + len, 0);
         while at < end {
             let (gap, next) = read(bytes, at);
             (position, at) = (position + gap as u32, next);
             each(position);
         }
+    }
+}
+
+/// These read a block to its end, or to the end of the page that begins at document `start`. They are the hottest loops of a query.
+impl Cursor {
+    #[inline(never)]
+    fn read_tags(&mut self, bytes: &[u8], start: usize, bits: &mut Bits) {
+        let Cursor { block, mut at, mut document } = *self;
+        while at < bytes.len()
+            && let (gap, end) = read(bytes, at)
+            && document + (gap as usize) < start + PAGE
+        {
+            (document, at) = (document + gap as usize, end);
+            bits.add_if(document % PAGE, document >= start);
+        }
+        *self = Cursor { block, at, document };
+    }
+
+    #[inline(never)]
+    fn read_words(
+        &mut self,
+        bytes: &[u8],
+        start: usize,
+        counts: impl Fn(FieldSet) -> bool,
+        bits: &mut Bits,
+        found: &mut [Found],
+        numbers: &mut [u16],
+        count: &mut usize,
+    ) {
+        let (Cursor { block, mut at, mut document }, numbers, mut next) =
+            (*self, &mut numbers[..PAGE], *count);
+        while at < bytes.len()
+            && let (gap, head) = read(bytes, at)
+            && document + (gap as usize) < start + PAGE
+        {
+            let (frequency, fields, len, positions) = read_head(bytes, head);
+            (document, at) = (document + gap as usize, positions + len);
+            if document >= start {
+                found[next] = Found { frequency, block: block as u32, at: head as u32 };
+                numbers[document % PAGE] = next as u16;
+                next += 1;
+                bits.add_if(document % PAGE, counts(fields));
+            }
+        }
+        (*self, *count) = (Cursor { block, at, document }, next);
     }
 }
 
@@ -339,12 +374,12 @@ mod tests {
             let mut reader = reader.unwrap();
             for (page, wanted) in [(0, !Bits::NONE), (2, (500..PAGE).collect())] {
                 let has = |document: usize| document.is_multiple_of(step) && document < 3000;
-                assert_eq!(reader.read(page, &wanted), wanted.filter(|place| has(page * PAGE + place)));
-                for found in reader.found().iter().rev() {
-                    let (n, mut positions) =
-                        (((page * PAGE) as u32 + u32::from(found.place)) / 3, Vec::new());
-                    reader.each_position(found.place.into(), |position| positions.push(position));
-                    assert_eq!((found.frequency, positions), (n % 9 + 1, vec![n, n + 3]));
+                let found = reader.read(page, &wanted);
+                assert_eq!(found, wanted.filter(|place| has(page * PAGE + place)));
+                for place in found.iter() {
+                    let (n, mut positions) = ((page * PAGE + place) as u32 / 3, Vec::new());
+                    reader.each_position(place, |position| positions.push(position));
+                    assert_eq!((reader.frequency(place), positions), (n % 9 + 1, vec![n, n + 3]));
                 }
             }
             assert_eq!(reader.next_page(), None);

@@ -83,7 +83,7 @@ impl Ranking {
         }
         let mut least = score_min(self);
         for place in bits.iter() {
-            if least.is_none_or(|least| matches.score_max(place) > least) {
+            if least.is_none_or(|least| matches.score_max(place) > least && matches.score(place) > least) {
                 self.add(matches, place, work)?;
                 least = score_min(self);
             }

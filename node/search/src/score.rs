@@ -205,11 +205,8 @@ fn add(
         _ if bits.is_empty() => {}
         MatcherKind::Not(_) => {}
         &MatcherKind::Word { ref reader, rarity, .. } => {
-            for found in reader.found() {
-                let place = usize::from(found.place);
-                if bits.has(place) {
-                    sums[place] += factor * leaf(place, found.frequency.into(), weight, Some(rarity));
-                }
+            for place in bits.iter() {
+                sums[place] += factor * leaf(place, reader.frequency(place).into(), weight, Some(rarity));
             }
         }
         MatcherKind::Or(parts) if takes_best => {
@@ -234,6 +231,11 @@ fn add(
 
 /// How far apart the words of neighbouring parts stand: RediSearch's `IndexResult_MinOffsetDelta`.
 fn distance(matcher: &Matcher, place: usize) -> f64 {
+    if let (MatcherKind::And { .. }, [a, b]) = (&matcher.kind, matcher.parts())
+        && let (Some(a), Some(b)) = (a.position_bits(place), b.position_bits(place))
+    {
+        return closest_bits(a, b).max(1).into();
+    }
     let parts = matcher.parts().iter().filter(|part| counts(part, place));
     let count = parts.clone().count();
     if count <= 1 {
@@ -258,6 +260,17 @@ fn counts(matcher: &Matcher, place: usize) -> bool {
         MatcherKind::Maybe(part) => part.bits.has(place),
         _ => matcher.bits.has(place),
     }
+}
+
+/// As [`closest`], for places as bits.
+fn closest_bits(mut a: u64, b: u64) -> u32 {
+    let mut least = u32::MAX;
+    while a != 0 {
+        let at = a.trailing_zeros();
+        least = least.min((b >> at).trailing_zeros()).min((b << (63 - at)).leading_zeros());
+        a &= a - 1;
+    }
+    least
 }
 
 fn closest(a: &[u32], b: &[u32]) -> u64 {

@@ -8,7 +8,7 @@ use crate::options::{Defaults, Documents, Hit, Matches, Options, RESULTS_MAX, St
 use crate::property::Source;
 use crate::ranking::{Order, Ranked, Ranking};
 use crate::value::{Value, number_text};
-use crate::work::{Work, check_memory};
+use crate::work::{AHEAD, Work, check_memory};
 use proto::resp::Reply;
 use std::sync::Arc;
 
@@ -162,11 +162,20 @@ impl Search {
         let (mut ranking, work) = (Ranking::new(by, offset + count), Work::new(documents));
         ranking.has_scores |= self.has_scores;
         ranking.explains_scores = self.explains_scores;
-        let (total, best) = ranking.run(&mut matches, &work)?;
+        let (total, mut best) = ranking.run(&mut matches, &work)?;
         let mut found =
             Found { total, nearest: matches.nearest(), results: Vec::with_capacity(best.len().min(count)) };
         let (reader, mut bytes) = (Reader::new(self, &matches), 0);
-        for Ranked { hit, value, explanation } in best.into_iter().skip(offset) {
+        let (paths, mut rest) = (reader.paths(&matches), best.drain(offset.min(best.len())..));
+        for at in 0.. {
+            if at % AHEAD == 0 {
+                work.prefetch(
+                    &matches.table,
+                    rest.as_slice().iter().map(|ranked| ranked.hit.document),
+                    &paths,
+                );
+            }
+            let Some(Ranked { hit, value, explanation }) = rest.next() else { break };
             let Some(result) = reader.read(&matches, &hit, &work)? else {
                 // It went, or was changed, while the others were looked at.
                 found.total -= 1;
@@ -389,6 +398,18 @@ impl<'a> Reader<'a> {
         Reader { search, wanted, fields, words }
     }
 
+    /// The first fields that it reads. Whole documents are likely to have those of the schema.
+    fn paths(&'a self, matches: &'a Matches) -> Vec<&'a [u8]> {
+        let of_schema = matches
+            .generation
+            .schema
+            .fields
+            .iter()
+            .take_while(|_| self.wanted.has_all)
+            .map(|field| &field.path[..]);
+        self.wanted.fields.iter().map(|field| &field.path[..]).chain(of_schema).take(8).collect()
+    }
+
     /// `None`: it is no result any more.
     fn read(&self, matches: &Matches, hit: &Hit, work: &Work<'_>) -> Result<Option<FoundDocument>> {
         let (page, place) = matches.table.page(hit.document);
@@ -400,7 +421,7 @@ impl<'a> Reader<'a> {
             ..FoundDocument::default()
         };
         work.spend(100)?;
-        let Some(mut read) = matches.read(hit, &self.wanted, work)? else { return Ok(None) };
+        let Some(read) = matches.read(hit, &self.wanted, work)? else { return Ok(None) };
         for (name, place) in &self.fields {
             let value = match place {
                 Place::Known(source) => source.value(&matches.table, hit),
@@ -408,8 +429,10 @@ impl<'a> Reader<'a> {
             };
             result.fields.extend(value.map(|value| (name.clone(), value)));
         }
-        read.all.splice(..0, result.fields);
-        result.fields = read.all;
+        match result.fields.is_empty() {
+            true => result.fields = read.all,
+            false => result.fields.extend(read.all),
+        }
         if let Some(words) = &self.words {
             self.search.highlight.apply(words, &matches.generation.schema, &mut result.fields);
         }

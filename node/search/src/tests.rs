@@ -210,6 +210,22 @@ fn the_best_few_are_the_first_of_all() {
 }
 
 #[test]
+fn words_are_as_close_late_in_a_text_as_early() {
+    let mut store = Store::new("t TEXT");
+    for n in 0..70 {
+        let before: String = (0..n).map(|word| format!("w{word} ")).collect();
+        store.put(n, vec![format!("{before} red x y z bike bell x red").into()]);
+    }
+    for (query, total, score) in
+        [("red bike", 70, 0.5), ("\"bike bell\"", 70, 1.0), ("\"bell bike\"", 0, 0.0)]
+    {
+        let scores: Vec<f64> =
+            store.search(query, "LIMIT 0 99", b"").results.iter().map(|of| of.score).collect();
+        assert_eq!(scores, vec![score; total], "{query}");
+    }
+}
+
+#[test]
 fn a_query_sees_the_instant_at_which_it_began() {
     let (mut store, _) = texts();
     let (query, options) = ("w0 @n<300", "SORTBY g LIMIT 0 9999");

@@ -11,7 +11,7 @@ use crate::words::Splitter;
 use smallvec::SmallVec;
 
 /// Words that are looked up under one lock.
-const AT_ONCE: usize = 256;
+const AT_ONCE: usize = 32;
 
 /// The words of a document, ready to be appended to their lists.
 #[derive(Default)]
@@ -80,13 +80,33 @@ impl Reader<'_> {
             let word = generation.shelf_mut().words.add(b"");
             self.occurrences.push(Occurrence { word, position: 0, weight, field: place });
         }
+        let (mut splitter, mut bytes) = (Splitter::new(text), Vec::with_capacity(8 * AT_ONCE));
+        loop {
+            let mut ends = SmallVec::<[usize; AT_ONCE]>::new();
+            while ends.len() < AT_ONCE
+                && let Some((word, _)) = splitter.next_word()
+            {
+                bytes.extend_from_slice(word);
+                ends.push(bytes.len());
+            }
+            let words = ends.iter().scan(0, |start, end| Some(&bytes[std::mem::replace(start, *end)..*end]));
+            self.add(field, weight, is_stemmed, &words.collect::<SmallVec<[_; AT_ONCE]>>());
+            if ends.len() < AT_ONCE {
+                return;
+            }
+            bytes.clear();
+        }
+    }
+
+    fn add(&mut self, field: &Field, weight: u32, is_stemmed: bool, texts: &[&[u8]]) {
+        let (generation, place) = (self.generation, field.place as u8);
         let is_usual = self.language == generation.schema.language;
-        let (mut splitter, mut shelf, mut count) = (Splitter::new(text), None, 0);
-        while let Some((text, _)) = splitter.next_word() {
+        let mut shelf = Some(generation.shelf()).inspect(|shelf| shelf.words.touch(texts));
+        for text in texts {
             let words = &shelf.get_or_insert_with(|| generation.shelf()).words;
             let known = words.number(text).map(|word| (word, words.list(word).stem()));
-            count += 1;
-            if known.is_none() || !is_usual || field.is_phonetic || count % AT_ONCE == 0 {
+            if known.is_none() || !is_usual || field.is_phonetic {
+                // The dictionary is about to be changed.
                 shelf = None;
             }
             let (word, stem) = known.unwrap_or_else(|| self.learn(text));

@@ -7,12 +7,16 @@ use crate::document::Record;
 use crate::error::{Error, Result};
 use crate::options::{Documents, Judge, Read, Wanted};
 use crate::schema::Field;
+use crate::table::Table;
+use smallvec::SmallVec;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 pub const TIMED_OUT: Error = Error::text("Timeout limit was reached");
 /// Work between two calls of [`Documents::go_on`].
 pub const SLICE_NS: usize = 50_000;
+/// Documents whose memory is asked for at a time.
+pub const AHEAD: usize = 16;
 /// To find a key and read a small document.
 const READ_NS: usize = 500;
 
@@ -50,6 +54,15 @@ impl<'a> Work<'a> {
         if self.documents.as_ref().is_none_or(go_on) { Ok(()) } else { Err(TIMED_OUT) }
     }
 
+    /// See [`Documents::prefetch`]. It takes the first [`AHEAD`] documents.
+    pub fn prefetch(&self, table: &Table, next: impl Iterator<Item = u32>, fields: &[&[u8]]) {
+        if let Some(documents) = self.documents.as_ref().filter(|_| !fields.is_empty()) {
+            let keys: SmallVec<[&[u8]; AHEAD]> =
+                next.take(AHEAD).map(|document| table.key(document)).collect();
+            keys.iter().for_each(|key| _ = std::hint::black_box(key.first().copied()));
+            documents.borrow_mut().prefetch(&keys, fields);
+        }
+    }
     /// See [`Documents::read`].
     pub fn read(&self, record: &Arc<Record>, wanted: &Wanted, judge: Judge<'_>) -> Result<Option<Read>> {
         let read =

@@ -158,6 +158,9 @@ impl Hybrid {
                 () => return Err(unknown(word, "FT.HYBRID")),
             }
         }
+        if self.aggregate.steps.iter().any(|step| matches!(step, Step::Limit(1.., 0))) {
+            return Err(bad("LIMIT", "the offset must be 0 when the count is 0"));
+        }
         match is_unsorted && self.aggregate.steps.iter().any(|step| matches!(step, Step::Sort { .. })) {
             true => Err(Error::text("NOSORT is not allowed with SORTBY")),
             false => Ok(()),
@@ -178,7 +181,10 @@ impl Hybrid {
             }
         }
         let is_hidden = has_load && !steps.iter().any(|step| matches!(step, Step::Group { .. }));
-        for (own, what) in [(&b"__key"[..], Yield::Key), (b"__score", Yield::Fused)] {
+        let is_renamed = self.yielded.iter().any(|yielded| matches!(yielded.what, Yield::Fused));
+        for (own, what, is_hidden) in
+            [(&b"__key"[..], Yield::Key, is_hidden), (b"__score", Yield::Fused, is_hidden || is_renamed)]
+        {
             let names = loaded.iter().filter(|(path, _)| path == own).map(|(_, name)| (&name[..], false));
             for (name, is_hidden) in names.chain([(own, is_hidden)]) {
                 if self.yielded.iter().all(|yielded| yielded.name != name) {

@@ -4,7 +4,7 @@
 use super::error;
 use crate::Error;
 use crate::keys::Keys;
-use crate::keys::indexing::{Content, document, with_entry};
+use crate::keys::indexing::{Content, DB, document, with_entry};
 use crate::text::json_path::Path;
 use proto::{Mono, Slot};
 use search::Index;
@@ -15,8 +15,8 @@ use search::value::Value;
 use search::work::{TIMED_OUT, check_memory};
 use std::sync::Arc;
 use std::time::Duration;
-use storage::Entry;
 use storage::value::json::{Item, Json, View};
+use storage::{ElementAhead, Entry};
 
 /// What a slice of a search counts for [`crate::keys::SizeLimit`]: a worker does eight, which is 400 microseconds.
 const SLICE_ELEMENTS: usize = 512;
@@ -30,11 +30,21 @@ pub struct KeyDocuments<'k, 'g> {
     /// Why the command fails, or runs again.
     failure: Option<Error>,
     slices: usize,
+    /// [`Index::changes`] before the query began.
+    changes: Option<u64>,
 }
 
 impl<'k, 'g> KeyDocuments<'k, 'g> {
     pub fn new(keys: &'k mut Keys<'g>, index: Arc<Index>) -> KeyDocuments<'k, 'g> {
-        KeyDocuments { keys, schema: index.schema(), index, timeout: None, failure: None, slices: 0 }
+        KeyDocuments {
+            keys,
+            schema: index.schema(),
+            index,
+            timeout: None,
+            failure: None,
+            slices: 0,
+            changes: None,
+        }
     }
     /// Why what was read is of no use.
     pub fn finish(self) -> Result<(), Error> {
@@ -54,6 +64,7 @@ impl<'k, 'g> KeyDocuments<'k, 'g> {
                 return Err(error(TIMED_OUT));
             }
         }
+        self.changes = Some(self.index.changes());
         let result = query(&mut self);
         self.finish()?;
         result.map_err(error)
@@ -83,13 +94,32 @@ impl<'k, 'g> KeyDocuments<'k, 'g> {
 
 impl Documents for KeyDocuments<'_, '_> {
     fn read(&mut self, record: &Arc<Record>, wanted: &Wanted, judge: Judge<'_>) -> Option<Read> {
-        let now_ms = self.keys.now_ms;
+        let (now_ms, changes) = (self.keys.now_ms, self.changes);
         self.look(&record.key, |index, schema, entry| {
             let content = Content::of(schema.is_json, entry, now_ms)?;
             let is_result = || document(schema, &record.key, entry, now_ms).is_some_and(|now| judge(&now));
-            (index.is_current(Slot::of_key(&record.key), record) || is_result())
-                .then(|| read(content, wanted))
+            (changes == Some(index.changes())
+                || index.is_current(Slot::of_key(&record.key), record)
+                || is_result())
+            .then(|| read(content, wanted))
         })
+    }
+
+    fn prefetch(&mut self, keys: &[&[u8]], fields: &[&[u8]]) {
+        let keyspace = &self.keys.engine.keyspace;
+        let keys: Vec<_> = keys.iter().map(|key| keyspace.key_ahead(key)).collect();
+        keyspace.prefetch(DB, &keys);
+        if self.schema.is_json {
+            return;
+        }
+        // The first field of all keys brings their tables in side by side.
+        let mut elements = Vec::with_capacity(keys.len() * fields.len());
+        for fields in <[_; 2]>::from(fields.split_at(1)) {
+            elements.clear();
+            keys.iter()
+                .for_each(|key| elements.extend(fields.iter().map(|field| ElementAhead::new(*key, field))));
+            keyspace.prefetch_elements(DB, &mut elements);
+        }
     }
 
     fn vector(&mut self, key: &[u8], field: &Field) -> Option<Box<[f32]>> {
@@ -118,7 +148,8 @@ fn read(content: Content<'_>, wanted: &Wanted) -> Read {
             };
             read.values = values(wanted, value);
             if wanted.has_all {
-                read.all = live.iter().map(|(name, value)| (name.to_vec(), Value::text(value))).collect();
+                read.all.reserve_exact(hash.len());
+                read.all.extend(live.iter().map(|(name, value)| (name.to_vec(), Value::text(value))));
             }
         }
         Content::Json(json) => {
