@@ -22,6 +22,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, Rw
 
 /// Ended documents for which it is not worth to begin anew.
 const ENDED_MIN: usize = 10_000;
+/// Unless they take so many bytes, as long vectors do.
+const ENDED_BYTES_MIN: usize = 8 << 20;
 /// Numbers that a generation gives before it is renewed in any case.
 const NUMBERS_MAX: usize = 1 << 31;
 
@@ -330,7 +332,9 @@ impl Generation {
     }
 
     fn is_worn(&self) -> bool {
-        self.given() > (2 * self.documents() + ENDED_MIN).min(NUMBERS_MAX)
+        let given = self.given();
+        let spare = ENDED_MIN.min(ENDED_BYTES_MIN * given / self.bytes().max(1));
+        given > (2 * self.documents() + spare).min(NUMBERS_MAX)
     }
 }
 
