@@ -43,7 +43,7 @@ def rows(texts):
         "JSON.GET $.price": ([["JSON.GET", key, "$.price"] for key in keys], 0.33),
         "JSON.NUMINCRBY": ([["JSON.NUMINCRBY", key, "$.stock", 1] for key in keys], 0.3),
         "JSON.SET $.brand": ([["JSON.SET", key, "$.brand", '"other"'] for key in keys], 0.34),
-        "JSON.ARRAPPEND to 100,000": ([["JSON.SET", "list", "$", "[]"], *(["JSON.ARRAPPEND", "list", "$", i] for i in range(COUNT))], 1),
+        "JSON.ARRAPPEND up to 1,000": ([["JSON.ARRAPPEND", "list", "$", i] if i % 1000 else ["JSON.SET", "list", "$", "[]"] for i in range(COUNT)], 1),
     }
 
 

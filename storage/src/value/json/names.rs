@@ -19,10 +19,24 @@ const TRIES_MAX: usize = 8;
 
 /// See the module's head. It is read without a lock.
 pub struct Names {
-    by_number: Box<[OnceLock<Box<[u8]>>]>,
+    by_number: Box<[OnceLock<Quoted>]>,
     /// By hash: one more than the number of a name; 0: free.
     numbers: Box<[AtomicU16]>,
     len: Mutex<usize>,
+}
+
+/// `"name":`, in which nothing is escaped.
+struct Quoted {
+    text: [u8; NAME_BYTES_MAX + 3],
+    len: u8,
+}
+
+impl Quoted {
+    fn new(name: &[u8]) -> Quoted {
+        let (quoted, mut text) = ([b"\"", name, b"\":"].concat(), [0; NAME_BYTES_MAX + 3]);
+        text[..quoted.len()].copy_from_slice(&quoted);
+        Quoted { text, len: quoted.len() as u8 }
+    }
 }
 
 impl Default for Names {
@@ -38,6 +52,19 @@ impl Default for Names {
 impl Names {
     #[inline]
     pub(super) fn get(&self, number: usize) -> &[u8] {
+        let Quoted { text, len } = self.quoted(number);
+        &text[1..usize::from(*len) - 2]
+    }
+    /// Appends a name as a text has it, with its colon.
+    #[inline]
+    pub(super) fn write(&self, number: usize, out: &mut Vec<u8>) {
+        let (Quoted { text, len }, before) = (self.quoted(number), out.len());
+        // A copy of a fixed length needs no call.
+        out.extend_from_slice(text);
+        out.truncate(before + usize::from(*len));
+    }
+    #[inline]
+    fn quoted(&self, number: usize) -> &Quoted {
         self.by_number[number].get().expect("a number that was given out")
     }
 
@@ -58,7 +85,7 @@ impl Names {
     fn add(&self, name: &[u8], place: &AtomicU16) -> Option<usize> {
         let is_full = self.by_number[NAMES_MAX - 1].get().is_some();
         if is_full
-            || name.len() > NAME_BYTES_MAX
+            || name.len() > NAME_BYTES_MAX.min(super::text::plain_len(name))
             || name.iter().filter(|c| c.is_ascii_digit()).count() > DIGITS_MAX
         {
             return None;
@@ -68,7 +95,7 @@ impl Names {
             // Another thread was quicker.
             return None;
         }
-        self.by_number.get(*len)?.get_or_init(|| name.into());
+        self.by_number.get(*len)?.get_or_init(|| Quoted::new(name));
         *len += 1;
         place.store(*len as u16, Ordering::Release);
         Some(*len - 1)

@@ -1,5 +1,5 @@
 //! Text to document in one pass, for text without mistakes and without a name that an object has twice. Any other is left to
-//! [`super::parse`], which takes three times as long.
+//! [`super::parse`], which is slower.
 
 use super::names::{self, MEMBERS_MAX};
 use super::text::plain_len;
@@ -85,6 +85,9 @@ impl<'a> Scanner<'a> {
             scanner.take(b':')?;
             scanner.value(depth)
         })?;
+        if !hashes.spilled() {
+            return (1..hashes.len()).all(|i| !hashes[..i].contains(&hashes[i])).then_some(());
+        }
         hashes.sort_unstable();
         hashes.windows(2).all(|pair| pair[0] != pair[1]).then_some(())
     }

@@ -1,6 +1,6 @@
 //! Document to text.
 
-use super::{Item, Members, View, number, tag, unzigzag};
+use super::{Item, Members, Name, View, number, tag, unzigzag};
 
 /// What stands between the parts of a text. By default nothing does.
 #[derive(Clone, Copy, Default)]
@@ -27,6 +27,7 @@ impl Item<'_> {
     }
 
     /// Appends the value as text. `depth`: of arrays and objects that the caller has begun.
+    #[inline(always)] // members are many and short
     pub fn write_text(self, style: &Style<'_>, depth: usize, out: &mut Vec<u8>) {
         if self.bytes[self.at] == tag::DECIMAL && write_decimal(&self.bytes[self.at + 1..], out) {
             return;
@@ -64,18 +65,29 @@ fn write_decimal(bytes: &[u8], out: &mut Vec<u8>) -> bool {
     true
 }
 
-fn write_members(members: Members<'_>, is_object: bool, style: &Style<'_>, depth: usize, out: &mut Vec<u8>) {
+fn write_members(
+    mut members: Members<'_>,
+    is_object: bool,
+    style: &Style<'_>,
+    depth: usize,
+    out: &mut Vec<u8>,
+) {
     let (begin, end) = if is_object { (b'{', b'}') } else { (b'[', b']') };
     out.push(begin);
     let is_empty = members.len() == 0;
-    for (i, (name, item)) in members.enumerate() {
+    for (i, (name, item)) in std::iter::from_fn(|| members.next_member()).enumerate() {
         if i > 0 {
             out.push(b',');
         }
         style.begin_line(depth + 1, out);
         if is_object {
-            write_string(name, out);
-            out.push(b':');
+            match name {
+                Name::Shared(number) => item.names.expect("its document has them").write(number, out),
+                Name::Own(name) => {
+                    write_string(name, out);
+                    out.push(b':');
+                }
+            }
             if !style.space.is_empty() {
                 out.extend_from_slice(style.space);
             }
@@ -106,12 +118,16 @@ pub(super) fn plain_len(bytes: &[u8]) -> usize {
     // The lowest byte that is below a number gets its top bit set; those above it may.
     let below = |word: u64, bound: u8| word.wrapping_sub(EACH * u64::from(bound)) & !word & (EACH << 7);
     let equal = |word: u64, byte: u8| below(word ^ (EACH * u64::from(byte)), 1);
+    let special = |word: u64| below(word, 0x20) | equal(word, b'"') | equal(word, b'\\');
     let (words, rest) = bytes.as_chunks::<8>();
     for (i, word) in words.iter().map(|word| u64::from_le_bytes(*word)).enumerate() {
-        let found = below(word, 0x20) | equal(word, b'"') | equal(word, b'\\');
+        let found = special(word);
         if found != 0 {
             return 8 * i + found.trailing_zeros() as usize / 8;
         }
+    }
+    if bytes.last_chunk().is_some_and(|word| special(u64::from_le_bytes(*word)) == 0) {
+        return bytes.len();
     }
     8 * words.len() + rest.iter().take_while(|byte| !matches!(byte, b'"' | b'\\' | 0..0x20)).count()
 }

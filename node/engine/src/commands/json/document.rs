@@ -204,7 +204,10 @@ fn mset(cx: &mut Cx) -> Result<(), Error> {
         if old.is_none() && !path.is_root() {
             return Err(NOT_AT_ROOT);
         }
-        match (set_in(json.as_ref(), &path, &value, None)?, json) {
+        // RedisJSON: a path that was right until an earlier one changed the document is passed over.
+        let update = set_in(json.as_ref(), &path, &value, None)
+            .or_else(|_| set_in(old.as_ref(), &path, &value, None).map(|_| None))?;
+        match (update, json) {
             (None, _) => {}
             (Some(update), Some(json)) => update.apply(json),
             (Some(update), none) => *none = Some(update.into_new()),

@@ -16,12 +16,13 @@ pub enum Format {
 impl Format {
     /// `text`: what the command calls [`Format::Text`].
     pub fn parse(word: &[u8], text: &str, out: &Reply) -> Result<Format, Error> {
+        let words = [(text, Format::Text), ("EXPAND1", Format::Scalars), ("EXPAND", Format::All)];
+        let found = words.into_iter().find(|(known, _)| word.eq_ignore_ascii_case(known.as_bytes()));
+        let (_, format) = found.ok_or(Error::text("ERR wrong reply format"))?;
         if !out.is_resp3() {
             return Err(Error::text("ERR FORMAT argument is not supported on RESP2"));
         }
-        let words = [(text, Format::Text), ("EXPAND1", Format::Scalars), ("EXPAND", Format::All)];
-        let found = words.into_iter().find(|(known, _)| word.eq_ignore_ascii_case(known.as_bytes()));
-        found.map(|(_, format)| format).ok_or(Error::text("ERR wrong reply format"))
+        Ok(format)
     }
 
     pub fn write(self, item: Item<'_>, out: &mut Reply) {

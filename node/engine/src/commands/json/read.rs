@@ -65,7 +65,10 @@ fn get_options<'a>(cx: &Cx<'a, '_>) -> Result<(Style<'a>, Format, SmallVec<[Path
             _ if is("FORMAT")
                 && let Some(word) = args.next() =>
             {
-                format = Format::parse(word, "STRING", cx.out)?;
+                // RedisJSON passes over it behind a path in RESP2.
+                if paths.is_empty() || cx.out.is_resp3() {
+                    format = Format::parse(word, "STRING", cx.out)?;
+                }
                 continue;
             }
             _ => {
@@ -108,7 +111,8 @@ fn write_list(items: &[Item<'_>], style: &Style<'_>, depth: usize, out: &mut Vec
 fn write_by_path(json: &Json, paths: &[Path<'_>], style: &Style<'_>, out: &mut Vec<u8>) -> Result<(), Error> {
     let is_legacy = paths.iter().all(Path::is_legacy);
     out.push(b'{');
-    for (i, path) in paths.iter().enumerate() {
+    let mut seen = std::collections::BTreeSet::new();
+    for (i, path) in paths.iter().filter(|path| seen.insert(path.text())).enumerate() {
         out.extend_from_slice(if i > 0 { b"," } else { b"" });
         style.begin_line(1, out);
         write_string(path.text(), out);

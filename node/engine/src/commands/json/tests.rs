@@ -206,3 +206,12 @@ fn a_copy_stays_as_it_was_and_a_restored_document_is_as_small() {
     r.run_args(&[b"RESTORE", b"again", b"0", &payload]);
     assert_eq!([r.run("JSON.DEBUG MEMORY k"), r.run("JSON.DEBUG MEMORY again")], [":12\r\n"; 2]);
 }
+
+#[test]
+fn paths_that_come_twice_or_too_late() {
+    let mut r = Runner::default();
+    r.run(r#"JSON.SET k $ '{"a":[1],"b":1}'"#);
+    assert_eq!(r.run("JSON.MSET k $.a[1] 2 k $.b 2"), "-ERR array index out of range\r\n");
+    assert_eq!(r.run("JSON.MSET k $.a [] k $.a[0] 2 k $.b 3"), "+OK\r\n");
+    assert_eq!(r.run("JSON.GET k a b a"), "$14\r\n{\"a\":[],\"b\":3}\r\n");
+}
