@@ -56,6 +56,20 @@ impl Keyspace {
         }
     }
 
+    /// As [`Keyspace::prefetch`], for what [`Db::sample`] will choose in these slots by these random numbers.
+    pub fn prefetch_samples(&self, db: u16, draws: &[(Slot, u64)]) {
+        const TOGETHER: usize = 16;
+        for draws in draws.chunks(TOGETHER) {
+            draws.iter().for_each(|(slot, _)| prefetch(std::ptr::from_ref(self.line(*slot)).cast::<u8>()));
+            let held: ArrayVec<_, TOGETHER> =
+                draws.iter().filter_map(|(slot, rand)| Some((self.try_lock(*slot)?, *rand))).collect();
+            held.iter().for_each(|(guard, rand)| _ = guard.db(db).look_ahead(*rand));
+            held.iter()
+                .filter_map(|(guard, rand)| guard.db(db).sample(*rand))
+                .for_each(|entry| prefetch(entry.address()));
+        }
+    }
+
     /// Stages behind those: asks for what look-ups of elements in collections will read. Leaves out what is in locked slots.
     /// The order of `elements` is lost.
     pub fn prefetch_elements(&self, db: u16, elements: &mut [ElementAhead<'_>]) {

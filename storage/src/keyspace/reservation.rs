@@ -14,6 +14,8 @@ use hashbrown::HashTable;
 use proto::Slot;
 use std::sync::{Arc, PoisonError, RwLock};
 
+const MANY_SLOTS: usize = 1024;
+
 /// Keys by their [`Keyspace::hash`], in whichever database.
 pub struct KeySet(HashTable<u64>);
 
@@ -131,13 +133,17 @@ impl<'a> Reservation<'a> {
         self.guard(slot);
         // The entry outlives the lock by the module's invariant. The holder changes it through `self` alone, which is borrowed.
         let entry = Db::new(self.keyspace, slot, db).get(key, hash);
-        // A read of a value on flash is noted in its entry.
-        let needs_lock =
-            |entry: Entry<'_>| self.is_saving || entry.cold().is_some() || !self.keys.contains(hash);
-        if !entry.inspect(|entry| touch(*entry)).is_some_and(needs_lock) {
+        if !entry.inspect(|entry| touch(*entry)).is_some_and(|entry| self.stays_locked(entry, hash)) {
             self.unlock();
         }
         entry
+    }
+
+    fn stays_locked(&self, entry: Entry<'_>, hash: u64) -> bool {
+        // Among so many slots the next one is locked in a moment, and a look at `keys` would miss the cache.
+        let is_brief = self.slots.len() > MANY_SLOTS && entry.bytes() <= crate::slab::SMALL_MAX;
+        // A read of a value on flash is noted in its entry.
+        is_brief || self.is_saving || entry.cold().is_some() || !self.keys.contains(hash)
     }
 
     /// Ends it, and keeps all slots locked, in the order in which they were handed over.

@@ -37,10 +37,16 @@ impl Writer {
         Writer { out: vec![0; HEADER], count: 0 }
     }
     /// Appends an entry, as an integer if its text is one.
+    #[inline]
     pub(super) fn push(&mut self, bytes: &[u8]) {
         match parse_int(bytes) {
             Some(value) => self.push_int(value),
-            None => self.push_bytes(bytes),
+            None if bytes.len() < 64 => {
+                self.tagged(0x80 | bytes.len() as u8, bytes);
+                self.out.push(1 + bytes.len() as u8);
+                self.count += 1;
+            }
+            None => self.push_long(bytes),
         }
     }
     pub(super) fn push_int(&mut self, value: i64) {
@@ -59,16 +65,16 @@ impl Writer {
         }
         self.end_entry(from);
     }
-    fn push_bytes(&mut self, bytes: &[u8]) {
+    fn push_long(&mut self, bytes: &[u8]) {
         let from = self.out.len();
         match bytes.len() {
-            n @ 0..=63 => self.out.push(0x80 | n as u8),
-            n @ 64..=4095 => self.out.extend_from_slice(&[0xE0 | (n >> 8) as u8, n as u8]),
+            n @ ..=4095 => self.out.extend_from_slice(&[0xE0 | (n >> 8) as u8, n as u8]),
             n => self.tagged(0xF0, &(n as u32).to_le_bytes()),
         }
         self.out.extend_from_slice(bytes);
         self.end_entry(from);
     }
+    #[inline]
     fn tagged(&mut self, tag: u8, bytes: &[u8]) {
         self.out.push(tag);
         self.out.extend_from_slice(bytes);

@@ -15,61 +15,77 @@ pub fn compress(input: &[u8]) -> Option<Vec<u8>> {
     // The table of positions is cleared for each string, so short ones get a small one.
     match input.len() {
         0..=8 => None,
-        9..=256 => compress_with::<8>(input),
-        257..=4096 => compress_with::<11>(input),
-        _ if input.len() < u32::MAX as usize => compress_with::<13>(input),
+        9..=256 => compress_with::<256>(input),
+        257..=4096 => compress_with::<2048>(input),
+        _ if input.len() < u32::MAX as usize => compress_with::<8192>(input),
         _ => None,
     }
 }
 
-fn compress_with<const HASH_BITS: u32>(input: &[u8]) -> Option<Vec<u8>> {
+fn compress_with<const PLACES: usize>(input: &[u8]) -> Option<Vec<u8>> {
     let limit = input.len() - 4;
-    let mut out = Vec::with_capacity(input.len());
-    let mut table = [0u32; 1 << 13];
-    let table = &mut table[..1 << HASH_BITS];
+    let mut out = Vec::with_capacity(input.len() + LITERALS_MAX);
+    let mut table = [0u32; PLACES];
+    let three = |at: usize| input.get(at..at + 3).map(|b| u32::from_le_bytes([b[0], b[1], b[2], 0]));
     let (mut at, mut literals) = (0, 0);
-    while at + 2 < input.len() {
-        let three = u32::from_le_bytes([input[at], input[at + 1], input[at + 2], 0]);
-        let hash = (three.wrapping_mul(0x9E37_79B1) >> (32 - HASH_BITS)) as usize;
-        // Positions are stored plus one; zero is none.
-        let candidate = std::mem::replace(&mut table[hash], at as u32 + 1) as usize;
-        if candidate > 0 {
-            let from = candidate - 1;
-            if at - from <= OFFSET_MAX && input[from..from + 3] == input[at..at + 3] {
-                let most = MATCH_MAX.min(input.len() - at);
-                let len = (3..most).find(|&i| input[from + i] != input[at + i]).unwrap_or(most);
-                put_literals(&mut out, &input[literals..at]);
-                put_match(&mut out, at - from - 1, len);
-                if out.len() > limit {
-                    return None;
-                }
-                at += len;
-                literals = at;
-                continue;
-            }
+    while let Some(here) = three(at) {
+        let hash = (here.wrapping_mul(0x9E37_79B1) >> (32 - PLACES.ilog2())) as usize;
+        let from = std::mem::replace(&mut table[hash], at as u32) as usize;
+        if !(1..=OFFSET_MAX).contains(&(at - from)) || three(from) != Some(here) {
+            at += 1;
+            continue;
         }
-        at += 1;
+        let len = common_len(&input[from..], &input[at..input.len().min(at + MATCH_MAX)]);
+        put_literals(&mut out, &input[literals..], at - literals);
+        put_match(&mut out, at - from - 1, len);
+        if out.len() > limit {
+            return None;
+        }
+        at += len;
+        literals = at;
     }
-    put_literals(&mut out, &input[literals..]);
+    put_literals(&mut out, &input[literals..], input.len() - literals);
     (out.len() <= limit).then_some(out)
 }
 
-fn put_literals(out: &mut Vec<u8>, bytes: &[u8]) {
-    for run in bytes.chunks(LITERALS_MAX) {
-        out.push(run.len() as u8 - 1);
-        out.extend_from_slice(run);
+/// Bytes with which both begin.
+#[inline(always)] // as the next three: most matches are a few bytes long
+fn common_len(a: &[u8], b: &[u8]) -> usize {
+    let mut len = 0;
+    for (a, b) in a.as_chunks().0.iter().zip(b.as_chunks().0) {
+        match u64::from_le_bytes(*a) ^ u64::from_le_bytes(*b) {
+            0 => len += 8,
+            different => return len + different.trailing_zeros() as usize / 8,
+        }
+    }
+    len + a[len..].iter().zip(&b[len..]).take_while(|(a, b)| a == b).count()
+}
+
+/// Appends the first `len` of the bytes, at most [`LITERALS_MAX`]. A copy of a fixed length needs no call.
+#[inline(always)]
+fn put_short(out: &mut Vec<u8>, bytes: &[u8], len: usize) {
+    let Some(more) = bytes.first_chunk::<LITERALS_MAX>() else { return out.extend_from_slice(&bytes[..len]) };
+    out.extend_from_slice(more);
+    out.truncate(out.len() - LITERALS_MAX + len);
+}
+
+/// The first `len` of the bytes.
+#[inline(always)]
+fn put_literals(out: &mut Vec<u8>, mut bytes: &[u8], mut len: usize) {
+    while len > 0 {
+        let run = len.min(LITERALS_MAX);
+        out.push(run as u8 - 1);
+        put_short(out, bytes, run);
+        (bytes, len) = (&bytes[run..], len - run);
     }
 }
 
+#[inline(always)]
 fn put_match(out: &mut Vec<u8>, offset: usize, len: usize) {
-    let len = len - 2;
-    if len < 7 {
-        out.push((len << 5 | offset >> 8) as u8);
-    } else {
-        out.push((7 << 5 | offset >> 8) as u8);
-        out.push((len - 7) as u8);
+    match len - 2 {
+        len @ ..7 => out.extend_from_slice(&[(len << 5 | offset >> 8) as u8, offset as u8]),
+        len => out.extend_from_slice(&[(7 << 5 | offset >> 8) as u8, (len - 7) as u8, offset as u8]),
     }
-    out.push(offset as u8);
 }
 
 /// Decompresses to exactly `len` bytes; `None` for anything else. Never reserves more than the input can expand to.
@@ -85,7 +101,7 @@ pub fn decompress_to(out: &mut Vec<u8>, input: &[u8], len: usize) -> bool {
         return false;
     }
     let start = out.len();
-    out.reserve(len);
+    out.reserve(len + LITERALS_MAX);
     let is_whole = expand(input, out, start, start + len).is_some();
     if !is_whole {
         out.truncate(start);
@@ -104,7 +120,7 @@ fn expand(input: &[u8], out: &mut Vec<u8>, start: usize, end: usize) -> Option<(
             if run.len() > end - out.len() {
                 return None;
             }
-            out.extend_from_slice(run);
+            put_short(out, &input[at..], run.len());
             at += run.len();
         } else {
             let mut count = (control >> 5) + 2;
@@ -118,6 +134,12 @@ fn expand(input: &[u8], out: &mut Vec<u8>, start: usize, end: usize) -> Option<(
                 return None;
             }
             let from = out.len() - back;
+            if count <= LITERALS_MAX
+                && let Some(&more) = out[from..].first_chunk::<LITERALS_MAX>()
+            {
+                put_short(out, &more, count);
+                continue;
+            }
             if back == 1 {
                 out.resize(out.len() + count, out[from]);
                 continue;

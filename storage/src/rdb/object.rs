@@ -184,19 +184,7 @@ pub(super) fn read_value(
             }
             Value::Set(set)
         }
-        kind::ZSET | kind::ZSET_2 => {
-            let mut zset = ZSet::new();
-            for _ in 0..input.len()? {
-                let member = input.string()?;
-                let score = if number == kind::ZSET {
-                    input.ascii_double()?
-                } else {
-                    f64::from_bits(input.u64_le()?)
-                };
-                add_scored(&mut zset, &member, score, t)?;
-            }
-            Value::ZSet(zset)
-        }
+        kind::ZSET | kind::ZSET_2 => read_zset(input, number, t)?,
         kind::HASH => {
             let mut hash = Hash::new();
             for _ in 0..input.len()? {
@@ -283,6 +271,21 @@ pub(super) fn read_value(
         _ => return Err(Stop::Unsupported(unread::value(number, build.is_valkey))),
     };
     Ok((!value.is_empty_collection()).then_some(value))
+}
+
+fn read_zset(input: &mut Input<'_>, number: u8, t: &Thresholds) -> Result<Value, Stop> {
+    let (mut zset, mut read) = (ZSet::new(), arrayvec::ArrayVec::<_, { ZSet::PREFETCHED }>::new());
+    for left in (0..input.len()?).rev() {
+        let member = input.string()?;
+        let score =
+            if number == kind::ZSET { input.ascii_double()? } else { f64::from_bits(input.u64_le()?) };
+        read.push((member, score));
+        if read.is_full() || left == 0 {
+            zset.prefetch_new(read.iter().map(|(member, _)| &**member));
+            read.drain(..).try_for_each(|(member, score)| add_scored(&mut zset, &member, score, t))?;
+        }
+    }
+    Ok(Value::ZSet(zset))
 }
 
 fn add_scored(zset: &mut ZSet, member: &[u8], score: f64, t: &Thresholds) -> Result<(), Stop> {

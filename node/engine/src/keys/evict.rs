@@ -115,13 +115,12 @@ fn best_on_flash(context: &mut ExecContext, dbs: &[u16]) -> Option<Candidate> {
     let mut sample = Sample { dbs, is_for_flash: true, best: None, seen: 0 };
     let first = sample.next(keyspace, 0, is_volatile)?;
     for round in 0..2 * SLOTS_PER_SAMPLE_MAX {
-        let mut slot =
-            Slot::new(context.local.rng.below(Slot::COUNT as u64) as u16).expect("below the count");
+        let mut slot = any_slot(&mut context.local.rng);
         // Where few slots have keys: the next that has some.
         if round >= SLOTS_PER_SAMPLE_MAX {
             slot = sample.next(keyspace, slot.index(), is_volatile).unwrap_or(first);
         }
-        sample.look(context, slot, TRIES_PER_SLOT);
+        sample.look(context, slot);
         if sample.seen >= context.settings.maxmemory_samples {
             break;
         }
@@ -136,12 +135,14 @@ fn best_of_sample(context: &mut ExecContext, dbs: &[u16]) -> Option<Candidate> {
         return None;
     }
     let mut sample = Sample { dbs, is_for_flash: false, best: None, seen: 0 };
-    for _ in 0..SLOTS_PER_SAMPLE_MAX {
-        if sample.seen >= context.settings.maxmemory_samples {
-            break;
-        }
-        let slot = Slot::new(context.local.rng.below(Slot::COUNT as u64) as u16).expect("below the count");
-        sample.look(context, slot, 1);
+    let mut left = SLOTS_PER_SAMPLE_MAX;
+    while let count @ 1.. = left.min(context.settings.maxmemory_samples.saturating_sub(sample.seen) as usize)
+    {
+        let rng = &mut context.local.rng;
+        let draws: SmallVec<[_; 8]> = (0..count).map(|_| (any_slot(rng), rng.next_u64())).collect();
+        keyspace.prefetch_samples(dbs[0], &draws);
+        draws.into_iter().for_each(|(slot, rand)| sample.look_at(context, slot, &[rand]));
+        left -= count;
     }
     // In a keyspace with few keys: the next slot in order that has some.
     let start = context.local.rng.below(Slot::COUNT as u64) as usize;
@@ -151,11 +152,15 @@ fn best_of_sample(context: &mut ExecContext, dbs: &[u16]) -> Option<Candidate> {
             && let Some(slot) =
                 sample.next(keyspace, from, is_volatile).filter(|s| range.contains(&s.index()))
         {
-            sample.look(context, slot, TRIES_PER_SLOT);
+            sample.look(context, slot);
             from = slot.index() + 1;
         }
     }
     sample.best
+}
+
+fn any_slot(rng: &mut crate::Rng) -> Slot {
+    Slot::new(rng.below(Slot::COUNT as u64) as u16).expect("below the count")
 }
 
 /// What was seen of the keyspace.
@@ -178,13 +183,19 @@ impl Sample<'_> {
         self.dbs.iter().filter_map(next).min()
     }
 
-    /// Looks at up to `tries` keys of each database of a slot.
-    fn look(&mut self, context: &mut ExecContext, slot: Slot, tries: usize) {
+    /// Looks for a key that may go in each database of a slot.
+    fn look(&mut self, context: &mut ExecContext, slot: Slot) {
+        let rands: [u64; TRIES_PER_SLOT] = std::array::from_fn(|_| context.local.rng.next_u64());
+        self.look_at(context, slot, &rands);
+    }
+
+    /// As [`Sample::look`], among those that these random numbers choose.
+    fn look_at(&mut self, context: &mut ExecContext, slot: Slot, rands: &[u64]) {
         let policy = context.settings.maxmemory_policy;
         let Some(guard) = context.engine.keyspace.try_lock(slot) else { return };
         for &db in self.dbs {
-            for _ in 0..tries {
-                let Some(entry) = guard.db(db).sample(context.local.rng.next_u64()) else { break };
+            for rand in rands {
+                let Some(entry) = guard.db(db).sample(*rand) else { break };
                 let expire = entry.expire_ms();
                 if policy.is_volatile() && expire.is_none() || self.is_for_flash && entry.cold().is_none() {
                     continue;

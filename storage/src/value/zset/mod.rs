@@ -80,6 +80,18 @@ impl ZSet {
         self.update(member, thresholds, |_| Some(score)).0
     }
 
+    /// Members whose memory is asked for together: about as many as a core reads lines at a time.
+    pub(crate) const PREFETCHED: usize = 16;
+
+    /// Asks the CPU for what it will read when these members are added, at most [`ZSet::PREFETCHED`].
+    pub(crate) fn prefetch_new<'a>(&self, members: impl Iterator<Item = &'a [u8]>) {
+        let View::Big(tree) = self.word.view() else { return };
+        let hashes: arrayvec::ArrayVec<u64, { ZSet::PREFETCHED }> =
+            members.map(|member| tree.hash(member)).collect();
+        hashes.iter().for_each(|hash| tree.index.prefetch_segment(*hash));
+        hashes.iter().for_each(|hash| _ = tree.index.prefetch_item(*hash));
+    }
+
     /// Gives a member the score that `choose` makes of its present one (`None`: the member is new), unless it chooses none.
     /// Returns both. Panics on NaN. -0 is stored as 0.
     pub fn update(
