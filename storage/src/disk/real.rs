@@ -57,7 +57,9 @@ impl Disk for RealDisk {
     }
     fn space(&self) -> Option<(u64, u64)> {
         let stat = rustix::fs::statvfs(&self.root).ok()?;
-        Some((stat.f_bavail * stat.f_frsize, stat.f_blocks * stat.f_frsize))
+        // As df counts: blocks that are reserved for others are neither free nor used.
+        let blocks = stat.f_blocks.saturating_sub(stat.f_bfree) + stat.f_bavail;
+        Some((stat.f_bavail * stat.f_frsize, blocks * stat.f_frsize))
     }
     fn truncate(&self, path: &str, len: u64) -> io::Result<()> {
         let file = OpenOptions::new().write(true).open(self.path(path)?)?;
