@@ -6,7 +6,7 @@ usage: flash.py [--keys N] [--rounds N] [PART ...]     parts: throughput reads l
 Values have 1,000 bytes. TMPDIR chooses the disk. `reads` needs g++ and librocksdb-dev, `instructions` needs valgrind.
 
 A machine with free memory keeps the files in its page cache, and then no read reaches the disk. So reads are measured both ways:
-"cached", and "disk", where the files are dropped from the page cache five times a second. Those rows say how much the disk really read.
+"cached", and "disk", where the files are dropped from the page cache before each round of 0.4 s. Those rows say how much the disk really read.
 """
 
 import argparse
@@ -21,7 +21,6 @@ import statistics
 import subprocess
 import sys
 import tempfile
-import threading
 import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -30,7 +29,7 @@ sys.path.insert(0, HERE)
 import instructions as counting  # noqa: E402
 import servers as s  # noqa: E402
 
-VALUE, MB, ROUND_MS, CLIENTS = 1000, 1 << 20, 1000, 50
+VALUE, MB, ROUND_MS, CLIENTS = 1000, 1 << 20, 400, 50
 # How values are read: whether the files are in the page cache, and `cold-io-uring`.
 WAYS = {"cached": (True, "yes"), "disk, io_uring": (False, "yes"), "disk, threads": (False, "no")}
 SEEDS = itertools.count(3, 2)
@@ -65,23 +64,8 @@ def uncache(folder):
     each_file(folder, lambda file: (os.fsync(file.fileno()), drop(file)))
 
 
-@contextlib.contextmanager
-def page_cache(folder, is_cached):
-    """Has the files of a folder in the page cache, or keeps them out of it."""
-    is_over = threading.Event()
-
-    def keep_out():
-        while not is_cached and not is_over.wait(0.2):
-            each_file(folder, drop)
-
-    each_file(folder, read_through) if is_cached else uncache(folder)
-    thread = threading.Thread(target=keep_out)
-    thread.start()
-    try:
-        yield
-    finally:
-        is_over.set()
-        thread.join()
+def cache(folder):
+    each_file(folder, read_through)
 
 
 def disk_bytes_read(process):
@@ -94,6 +78,7 @@ class Shoal(s.Server):
 
     def __init__(self, memory=None, *options):
         self.folder = tempfile.mkdtemp(prefix="versus-flash-")
+        self.is_cached = True
         tier = ["--maxmemory", memory, "--cold-dir", self.folder] if memory else []
         super().__init__(s.OURS, s.found()[s.OURS], [*tier, "--enable-debug-command", "yes", "--rdbcompression", "no", *options])
 
@@ -104,12 +89,13 @@ class Shoal(s.Server):
     def number(self, field):
         return int(self.info(field) or 0)
 
-    def reading(self, way):
-        is_cached, io_uring = WAYS[way]
+    def read_by(self, way):
+        self.is_cached, io_uring = WAYS[way]
         self.call("CONFIG", "SET", "cold-io-uring", io_uring)
         if io_uring == "yes" and not self.number("cold_io_uring"):
             print("  io_uring is not available: threads read")
-        return page_cache(self.folder, is_cached)
+        if self.is_cached:
+            cache(self.folder)
 
     def checked(self, *args):
         result = self.load(*args, "--seed", next(SEEDS))
@@ -120,6 +106,8 @@ class Shoal(s.Server):
     def closed(self, templates, pipeline, ms=ROUND_MS):
         """A closed loop: commands a second, and for each the CPU time, the values from flash and the KB from the disk."""
         counts = lambda: (self.cpu_ns() / 1e3, self.number("cold_hits"), disk_bytes_read(self.process) / 1024)  # noqa: E731
+        if not self.is_cached:
+            uncache(self.folder)
         before = counts()
         result = self.checked("closed", ms, CLIENTS, pipeline, *templates)
         us, cold, kb = [(after - earlier) / result["sent"] for after, earlier in zip(counts(), before)]
@@ -144,11 +132,11 @@ class RocksDB:
             return int(stat.read().split()[0]) / 1e3, disk_bytes_read(self.process) / 1024
 
     def read(self, hot_percent, is_cached, ms=ROUND_MS):
-        with page_cache(self.folder, is_cached):
-            before = self.counts()
-            print(ms, hot_percent, file=self.process.stdin, flush=True)
-            reads = int(self.process.stdout.readline())
-            return {name: (after - earlier) / reads for name, after, earlier in zip(["us", "kb"], self.counts(), before)}
+        (cache if is_cached else uncache)(self.folder)
+        before = self.counts()
+        print(ms, hot_percent, file=self.process.stdin, flush=True)
+        reads = int(self.process.stdout.readline())
+        return {name: (after - earlier) / reads for name, after, earlier in zip(["us", "kb"], self.counts(), before)}
 
 
 class Run:
@@ -170,8 +158,8 @@ class Run:
         return self.filled(Shoal(self.memory_bytes))
 
     def warm_up(self):
-        with self.tiered.reading("cached"):
-            seconds = next((i for i in range(30) if self.tiered.closed(self.mix, 16)["cold"] < 0.105), "more than 30")
+        self.tiered.read_by("cached")
+        seconds = next((i for i in range(30) if self.tiered.closed(self.mix, 16, 1000)["cold"] < 0.1), "more than 30")
         print(f"  the hot keys are in memory after {seconds} s")
 
     def throughput(self):
@@ -179,26 +167,28 @@ class Run:
         whole = self.filled(Shoal())
         self.warm_up()
         for way, targets in zip(WAYS, [(0.88, 0.5), (0.88, 0.5), (0.75, 0.28)]):
-            with self.tiered.reading(way):
-                for pipeline, target in zip([1, 16], targets):
-                    pairs = [[server.closed(self.mix, pipeline) for server in (whole, self.tiered)] for _ in self.rounds]
-                    bar, ours = map(medians, zip(*pairs))
-                    note = (f"{ours['per_s']:.0f} and {bar['per_s']:.0f} a second, {ours['us']:.2f} and {bar['us']:.2f} us of CPU; "
-                            f"{ours['cold']:.1%} cold, {ours['kb'] / ours['cold']:.1f} KB from the disk for each")
-                    row(f"{way}, pipelines of {pipeline}", statistics.median(b["per_s"] / a["per_s"] for a, b in pairs), target, note=note)
+            self.tiered.read_by(way)
+            for pipeline, target in zip([1, 16], targets):
+                pairs = [[server.closed(self.mix, pipeline) for server in (whole, self.tiered)] for _ in self.rounds]
+                bar, ours = map(medians, zip(*pairs))
+                note = (f"{ours['per_s']:.0f} and {bar['per_s']:.0f} a second, {ours['us']:.2f} and {bar['us']:.2f} us of CPU; "
+                        f"{ours['cold']:.1%} cold, {ours['kb'] / ours['cold']:.1f} KB from the disk for each")
+                row(f"{way}, pipelines of {pipeline}", statistics.median(b["per_s"] / a["per_s"] for a, b in pairs), target, note=note)
 
     def reads(self):
         """GETs for a second of CPU, in pipelines of 16 and with the network, beside RocksDB's Get with a cache as large as maxmemory"""
         with contextlib.closing(RocksDB(self.keys, self.memory_bytes)) as peer:
             self.warm_up()
             for name, hot_percent, templates, targets in [("nine in ten hot", 90, self.mix, [None] * 3), ("none hot", 0, [self.rest], [None, 2, 1])]:
-                peer.read(hot_percent, True, 3 * ROUND_MS)
+                peer.read(hot_percent, True, 3000)
                 bars = {is_cached: medians([peer.read(hot_percent, is_cached) for _ in self.rounds]) for is_cached in (True, False)}
                 for way, target in zip(WAYS, targets):
-                    with self.tiered.reading(way):
-                        ours, bar = medians([self.tiered.closed(templates, 16) for _ in self.rounds]), bars[WAYS[way][0]]
+                    self.tiered.read_by(way)
+                    ours, bar = medians([self.tiered.closed(templates, 16) for _ in self.rounds]), bars[WAYS[way][0]]
                     note = f"{ours['us']:.1f} and {bar['us']:.1f} us, {ours['kb']:.1f} and {bar['kb']:.1f} KB from the disk; {ours['cold']:.0%} cold"
                     row(f"{name}, {way}", bar["us"] / ours["us"], target, note=note)
+        uncache(self.tiered.folder)
+        row("us of CPU for a bare pread from the disk", pread_us(self.tiered.folder, 10_000)[2])
 
     def latency(self):
         """Open loops: cold GETs at 2,000 a second beside pread; hot GETs at 18,000 with those and without"""
@@ -210,19 +200,19 @@ class Run:
             return statistics.median(rate(20_000, templates)["p99_us_by_template"][:9])
 
         def one_round(is_cached):
-            # So few reads need no dropping meanwhile, which would hold up the load.
             results = []
             for measure in [lambda: pread_us(self.tiered.folder, 2000), lambda: rate(2000, [self.rest]),
                             lambda: hot_p99([few] * 9 + [self.rest]), lambda: hot_p99([few] * 10)]:
-                is_cached or uncache(self.tiered.folder)
+                if not is_cached:
+                    uncache(self.tiered.folder)
                 results.append(measure())
-            (bare_50, bare_99), cold, beside, alone = results
+            (bare_50, bare_99, _), cold, beside, alone = results
             return dict(bare_50=bare_50, bare_99=bare_99, cold_50=cold["p50_us"], cold_99=cold["p99_us"], beside=beside, alone=alone)
 
         few = "GET hot:{r:5000}"
         for way, (is_cached, _) in WAYS.items():
-            with self.tiered.reading(way):
-                self.tiered.fill(5000, f"SET hot:{{i}} {{x:{VALUE}}}")
+            self.tiered.read_by(way)
+            self.tiered.fill(5000, f"SET hot:{{i}} {{x:{VALUE}}}")
             with s.cleared():
                 got = medians([one_round(is_cached) for _ in self.rounds])
             limit = None if is_cached else 2
@@ -304,12 +294,12 @@ class Run:
 
 
 def pread_us(folder, per_s):
-    """Median and p99 of a second of bare reads at random places, on the server's CPU."""
+    """Median, p99 and median CPU time of a second of bare reads at random places, on the server's CPU."""
     files = [(os.open(path, os.O_RDONLY), os.path.getsize(path)) for path in glob.glob(f"{folder}/*.cold")]
     for file, _ in files:
         os.posix_fadvise(file, 0, 0, os.POSIX_FADV_RANDOM)
     os.sched_setaffinity(0, {int(s.SERVER_CPU)})
-    times, due = [], time.monotonic()
+    times, costs, due = [], [], time.monotonic()
     with contextlib.ExitStack() as stack:
         # CPUs do not halt, as while the load runs.
         with contextlib.suppress(OSError):
@@ -317,13 +307,14 @@ def pread_us(folder, per_s):
         for file, size in random.choices(files, [size for _, size in files], k=per_s):
             due += random.expovariate(per_s)
             time.sleep(max(0, due - time.monotonic()))
-            offset, begun = random.randrange(size), time.perf_counter()
+            offset, cpu, begun = random.randrange(size), time.thread_time(), time.perf_counter()
             os.pread(file, VALUE + 40, offset)
             times.append((time.perf_counter() - begun) * 1e6)
+            costs.append((time.thread_time() - cpu) * 1e6)
     os.sched_setaffinity(0, {int(s.LOAD_CPU)})
     for file, _ in files:
         os.close(file)
-    return statistics.median(times), statistics.quantiles(times, n=100)[98]
+    return statistics.median(times), statistics.quantiles(times, n=100)[98], statistics.median(costs)
 
 
 def disk_speeds(size):
@@ -346,7 +337,7 @@ def main():
     parts = {part.__name__: part for part in parts}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--keys", type=int, default=1_000_000)
-    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("parts", nargs="*", default=list(parts))
     args = parser.parse_args()
     if set(args.parts) - set(parts):
