@@ -151,7 +151,7 @@ async fn carry_out(client: &mut Client, ips: &[IpAddr], shards: usize, stage: &S
         }
         Fault::MoveSlots { from } => {
             let Some(source) = primaries.get(from) else { return };
-            stage.migration_begins.notify_waiters();
+            super::searches::call_crowd(stage).await;
             let target = primaries[(from + 1) % primaries.len()];
             let Answer::Reply(nodes) = client.ask(ips[*source], &["CLUSTER", "NODES"]).await else { return };
             let nodes = nodes.as_text().unwrap_or_default().to_string();

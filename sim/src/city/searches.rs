@@ -74,6 +74,14 @@ async fn search_often(ips: Vec<IpAddr>, stage: Rc<Stage>, mut rng: Rng) {
     }
 }
 
+/// Slots are about to move. In a run with documents the crowd gets time to connect, which takes longer than a migration.
+pub(super) async fn call_crowd(stage: &Stage) {
+    if stage.documents.borrow().acknowledged > 0 {
+        stage.migration_begins.notify_waiters();
+        sleep(PAUSE).await;
+    }
+}
+
 async fn search_while_slots_move(node: IpAddr, stage: Rc<Stage>) {
     /// A migration that takes longer is stuck, and not worth the cost.
     const SEARCHES_MAX: usize = 20;
