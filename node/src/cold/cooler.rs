@@ -19,6 +19,10 @@ use storage::{ChillBatch, Keyspace, Walk};
 const STEP_PERCENT: u64 = 2;
 /// Bytes that are written together.
 const BATCH_BYTES: u64 = 1 << 20;
+/// Keys that are looked at for one batch. Choice: a millisecond, so that a line that is used up costs no walk through all keys.
+const KEYS_MAX: usize = 16_384;
+/// With less from so many keys, writers that wait are not helped.
+const POOR_BYTES: usize = 32 << 10;
 /// How long a line holds.
 const LINE: Duration = Duration::from_millis(250);
 /// Between looks at how much is used.
@@ -34,6 +38,8 @@ pub struct Cooler {
     walk: Walk,
     batch: ChillBatch,
     line: Option<(Mono, Line)>,
+    /// Poor batches in a row while writers wait. Each doubles what the next line has beyond it.
+    poor: u32,
     /// The batch has the last keys of the walk.
     is_at_end: bool,
     /// Times that the walk came to the end since a value went, and lines that were of no use since then.
@@ -70,24 +76,35 @@ impl Cooler {
         let line = match self.line {
             Some((found, line)) if now.mono.since(found) < LINE => line,
             _ => {
-                let Some(line) = line::find(shared, keyspace, excess) else { return Some(Round::Nothing) };
+                let Some(line) = line::find(shared, keyspace, excess.saturating_mul(1 << self.poor)) else {
+                    return Some(Round::Nothing);
+                };
                 tier.set_line(line.age);
                 self.line.insert((now.mono, line)).1
             }
         };
-        let (mut gain, Cooler { walk, batch, .. }) = (0, &mut *self);
+        let (mut gain, mut seen, Cooler { walk, batch, .. }) = (0, 0, &mut *self);
         self.is_at_end = loop {
             let is_more = walk.step(keyspace, &mut |slot, db, entry| {
+                seen += 1;
                 entry.forget_look(now.wall.0);
                 if line.is_beyond(entry.clock(), now.wall.0) && settings.cold.may_leave(&entry) {
                     gain += entry.gain() as u64;
                     batch.add(keyspace, slot, db, entry);
                 }
             });
-            if !is_more || gain >= excess || batch.len() as u64 >= BATCH_BYTES.min(room.step()) {
+            if !is_more
+                || gain >= excess
+                || seen >= KEYS_MAX
+                || batch.len() as u64 >= BATCH_BYTES.min(room.step())
+            {
                 break !is_more;
             }
         };
+        match seen >= KEYS_MAX && self.batch.len() < POOR_BYTES && is_over(shared) {
+            true => (self.line, self.poor) = (None, (self.poor + 1).min(8)),
+            false => self.poor = 0,
+        }
         None
     }
 

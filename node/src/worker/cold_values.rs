@@ -205,7 +205,13 @@ fn look_ahead<E: Env>(
             // What follows may be for another database.
             break;
         };
-        cold_ahead::note_for(context.engine, guests, db, spec, &batch.args(item));
+        let args = batch.args(item);
+        if let ([at], Some(key), true) = (batch.keys(item), args.get(1), spec.is_single_key)
+            && cold_ahead::is_in_memory(context.engine, db, key, *at)
+        {
+            continue;
+        }
+        cold_ahead::note_for(context.engine, guests, db, spec, &args);
         let ahead = guests.take_wanted();
         bytes += bytes_of(&ahead);
         if bytes > AHEAD_BYTES_MAX {

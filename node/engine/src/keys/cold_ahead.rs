@@ -7,6 +7,7 @@ use crate::spec::table::Spec;
 use crate::spec::{Group, key};
 use crate::{Args, Engine, Error};
 use proto::Slot;
+use storage::KeyAhead;
 
 /// Values that a command notes which finds out only by and by what it needs. Choice: as many as are read in some milliseconds.
 const NOTED_MAX: usize = 1024;
@@ -63,4 +64,10 @@ pub fn note_for(engine: &Engine, guests: &mut Guests, db: u16, spec: &Spec, args
             guests.lacks(entry, db);
         }
     }
+}
+
+/// A quick look before [`note_for`], where a key was hashed already: most keys of a pipeline have their values in memory.
+pub fn is_in_memory(engine: &Engine, db: u16, key: &[u8], at: KeyAhead) -> bool {
+    let Some(guard) = engine.keyspace.try_lock(at.slot) else { return false };
+    guard.db(db).get(key, at.hash).is_some_and(|entry| entry.cold().is_none())
 }
