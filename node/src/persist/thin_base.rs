@@ -19,8 +19,9 @@ use storage::{Disk, Keyspace};
 
 /// Name of the field in the head of a base that says which store it belongs to.
 pub(super) const IDENTITY_AUX: &[u8] = b"shoal-cold";
-/// T4: one part in so many; and when the tier has no room, so that values stay in memory for the sake of such files.
-const UNUSED_PARTS: (u64, u64) = (5, 20);
+/// T4: one part in so many; and in a folder that is nearly full, where the collector can empty only some per cent before it needs
+/// their room.
+const UNUSED_PARTS: (u64, u64) = (5, 40);
 
 fn keeper(keyspace: &Keyspace) -> Option<&dyn Keeper> {
     keyspace.tier()?.store().keeper()
@@ -95,9 +96,10 @@ pub(super) fn reason_to_rewrite<E: Env>(shared: &Shared<E>) -> Option<&'static s
     if kept.unused == 0 || settings.aof_rewrite_percentage == 0 {
         return None;
     }
-    let is_full = shared.cold.condition(shared.env.now().mono) == Condition::Full;
-    let parts = if is_full { UNUSED_PARTS.1 } else { UNUSED_PARTS.0 };
-    (kept.unused > tier.store().usage().disk / parts).then_some("its base keeps unused files in cold-dir")
+    let disk = tier.store().usage().disk;
+    let is_nearly_full = shared.cold.limit(settings.cold.size).is_some_and(|limit| disk > limit / 10 * 9);
+    let parts = if is_nearly_full { UNUSED_PARTS.1 } else { UNUSED_PARTS.0 };
+    (kept.unused > disk / parts).then_some("its base keeps unused files in cold-dir")
 }
 
 /// At a start without an append-only file. `Err`: one has values in `cold-dir`, which a new one would have removed; `dir` may be wrong.

@@ -204,6 +204,18 @@ fn t4_the_log_is_rewritten_for_files_that_only_its_base_needs() {
 }
 
 #[test]
+fn t4_in_a_folder_that_is_nearly_full_less_is_enough() {
+    for (size, is_due) in [("0", false), ("1100", true)] {
+        let life = async |node: &mut Life| {
+            node.command(&format!("SET k {}", "x".repeat(1000)));
+            node.shared.engine.keyspace.chill_all().unwrap();
+            thin_base::reason_to_rewrite(&node.shared).is_some()
+        };
+        assert_eq!(Machine::with_base(0, "one").live(&[("cold-size", size)], life), Ok(is_due));
+    }
+}
+
+#[test]
 fn t5_a_file_that_is_short_or_missing_is_named() {
     let machine = Machine::with_base(0, "one");
     machine.flash.truncate(FIRST, 16).unwrap();
