@@ -56,6 +56,27 @@ MUTANTS = {
         "node/src/worker/run.rs", "for item in &batch.items[items] {",
         "for item in batch.items[items.clone()].iter().cycle().skip(usize::from(ON)).take(items.len()) {",
         "others_are_served_while_one_waits_for_the_disk"),
+    "t1-base-before-the-sync": (
+        "storage/src/cold/log/kept.rs", "file.sync(&*self.disk)?;", "if !ON { OLD }",
+        "t1_what_a_base_names_survives_a_power_failure"),
+    "t2-named-file-removed": (
+        "storage/src/cold/log/collect.rs", "lock(&self.kept).has(file.number())", "!ON && OLD",
+        "t2_files_stay_for_the_base_in_force"),
+    "t3-base-of-another-store": (
+        "node/src/persist/load.rs", "!*is_of_own_store", "!ON && OLD",
+        "t3_a_base_takes_no_values_from_another_store"),
+    "t3-file-number-used-again": (
+        "storage/src/cold/log/mod.rs", "list.newest", "if ON { 0 } else { OLD }",
+        "t3_an_outdated_base_finds_no_later_value_at_its_place"),
+    "t4-no-rewrite": (
+        "node/src/persist/thin_base.rs", "kept.unused == 0", "ON || OLD",
+        "t4_the_log_is_rewritten_for_files_that_only_its_base_needs"),
+    "t5-short-file-accepted": (
+        "storage/src/cold/log/file.rs", "offset_of(place) + bytes > self.len()", "!ON && OLD",
+        "t5_a_file_that_is_short_or_missing_is_named"),
+    "copy-from-between-two-swaps": (
+        "storage/src/keyspace/repair.rs", "tier.losses.swaps.load(Ordering::SeqCst) != *swaps", "!ON && OLD",
+        "a_copy_replaces_a_lost_value_only_if_the_key_has_had_no_other"),
 }
 
 

@@ -4,7 +4,7 @@
 usage: flash_life.py [--megabytes MAXMEMORY] [--serve SECONDS] [PART ...]     parts: restart cluster
 
 Each row has the time, the CPU time and the peak of resident memory of the node that gets or writes the data. Values have 1,000
-bytes, and files are not compressed. TMPDIR chooses the disk, which needs room for 30 times the memory.
+bytes, and files are not compressed. TMPDIR chooses the disk, which needs room for 20 times the memory.
 """
 
 import argparse
