@@ -18,20 +18,20 @@ proc suite_cold_servers {} {
 proc suite_cold_clients {} {
     rename ::redis::__dispatch__ ::redis::suite_dispatch
     proc ::redis::__dispatch__ {id method args} {
-        if {[info commands ::redis::__method__$method] eq {} && [string tolower $method] ni $::suite_without_values && [suite_is_due]} {
-            set address $::redis::addr($id)
+        set name [string tolower $method]
+        if {$name in {client info}} {
+            # Tests count the connections.
+            suite_hang_up $::redis::addr($id)
+        } elseif {[info commands ::redis::__method__$method] eq {} && $name ni $::suite_without_values && [suite_is_due]} {
             # The server may have ended, or closed the connection.
-            if {[catch {suite_chill $address}]} {
-                catch {close $::suite_link($address)}
-                unset -nocomplain ::suite_link($address) ::suite_is_asked($address)
-            }
+            if {[catch {suite_ask $::redis::addr($id) "DEBUG COLD *"}]} {suite_hang_up $::redis::addr($id)}
         }
         tailcall suite_dispatch $id $method {*}$args
     }
 }
 
 # Commands that meet no value, and with which tests look at what the server has just done.
-set suite_without_values {acl auth client cluster command config hello info latency monitor ping script shutdown slowlog}
+set suite_without_values {acl auth cluster command config hello latency monitor ping script shutdown slowlog}
 
 # Each time costs as much as there are keys and elements, and some tests add 100,000 of them one by one. So after a test's first
 # thousand commands it is done for one in 101, which is in step with no loop.
@@ -41,7 +41,7 @@ proc suite_is_due {} {
 }
 
 # A server that is paused, stopped or busy with a script does not answer. It is asked again when it has.
-proc suite_chill {address} {
+proc suite_ask {address command} {
     upvar #0 suite_link($address) link suite_is_asked($address) is_asked
     if {![info exists link]} {
         set link [socket {*}$address]
@@ -52,11 +52,19 @@ proc suite_chill {address} {
         if {[eof $link]} {error closed}
         return
     }
-    puts $link "DEBUG COLD *"
+    puts $link $command
     set is_asked 1
     set timer [after 200 {set ::suite_has_waited 1}]
     fileevent $link readable {set ::suite_has_waited 1}
     vwait ::suite_has_waited
     fileevent $link readable {}
     after cancel $timer
+}
+
+proc suite_hang_up {address} {
+    if {[info exists ::suite_link($address)]} {
+        catch {suite_ask $address QUIT}
+        catch {close $::suite_link($address)}
+        unset ::suite_link($address)
+    }
 }

@@ -28,6 +28,7 @@ def main():
     passing = lists.Passing(os.path.join(HERE, name))
     if options.cold:
         passing.excuse(os.path.join(HERE, "cold-differs.txt"))
+        wanted = [unit for unit in wanted if (unit, "*") not in passing.excused]
     certificates = source.certificates(suite, options.cache) if options.tls else None
 
     # Ended from outside, it ends what it started as well.
