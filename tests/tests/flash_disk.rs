@@ -1,5 +1,6 @@
 //! A real server with values on a real disk: each way to read them, a folder that is full, and files that are damaged.
 
+use proto::resp::encode_command;
 use std::path::{Path, PathBuf};
 use tests::{Client, Server, Value, wait_for};
 
@@ -22,6 +23,30 @@ fn value(number: usize) -> String {
 fn set(client: &mut Client, number: usize) -> Value {
     client.call(&format!("SET key:{number} {}", value(number)))
 }
+/// The replies to a line for each number, sent some at a time.
+fn each(
+    client: &mut Client,
+    numbers: impl Iterator<Item = usize>,
+    line: fn(usize) -> String,
+) -> Vec<(usize, Value)> {
+    let mut replies = Vec::new();
+    for some in numbers.collect::<Vec<_>>().chunks(16) {
+        let mut bytes = Vec::new();
+        some.iter().for_each(|i| encode_command(&line(*i).splitn(3, ' ').collect::<Vec<_>>(), &mut bytes));
+        client.send_raw(&bytes).unwrap();
+        replies.extend(some.iter().map(|i| (*i, client.receive().unwrap())));
+    }
+    replies
+}
+fn fill(client: &mut Client, count: usize) {
+    let replies = each(client, 0..count, |i| format!("SET key:{i} {}", value(i)));
+    assert_eq!(replies.iter().find(|(_, reply)| reply.is_error()), None);
+}
+/// How many of these keys have their values.
+fn kept(client: &mut Client, numbers: impl Iterator<Item = usize>) -> usize {
+    let replies = each(client, numbers, |i| format!("GET key:{i}"));
+    replies.iter().filter(|(i, reply)| reply.as_text() == Some(&value(*i))).count()
+}
 fn number(client: &mut Client, field: &str) -> usize {
     client.info(field).parse().unwrap()
 }
@@ -37,7 +62,7 @@ fn each_way_to_read_gives_the_value_or_an_error() {
     for io_uring in ["yes", "no"] {
         let (_server, mut client, folder) = start(&format!("--cold-io-uring {io_uring}"));
         client.ok("CLIENT NO-TOUCH on");
-        (0..KEYS).for_each(|i| assert!(!set(&mut client, i).is_error()));
+        fill(&mut client, KEYS);
         client.ok("DEBUG COLD *");
         let all = client.ok(&(0..KEYS).fold("MGET".to_string(), |line, i| format!("{line} key:{i}")));
         assert!(all.as_list().unwrap().iter().map(|one| one.as_text().unwrap()).eq((0..KEYS).map(value)));
@@ -75,22 +100,21 @@ fn full_disk_is_as_no_tier() {
     let stats = client.ok("MEMORY STATS");
     let mut stats = stats.as_list().unwrap().iter().skip_while(|word| word.as_text() != Some("cold.keys"));
     assert_eq!(stats.nth(1).and_then(Value::as_int), Some(number(&mut client, "cold_keys") as i64));
-    (0..count).for_each(|i| assert!(client.text(&format!("GET key:{i}")) == value(i)));
+    assert_eq!(kept(&mut client, 0..count), count);
     // The room of what is deleted is used again.
-    (0..count).step_by(2).for_each(|i| _ = client.ok(&format!("DEL key:{i}")));
+    each(&mut client, (0..count).step_by(2), |i| format!("DEL key:{i}"));
     for i in count..count + count / 3 {
         wait_for("room", || (!set(&mut client, i).is_error()).then_some(()));
     }
-    (1..count).step_by(2).for_each(|i| assert!(client.text(&format!("GET key:{i}")) == value(i)));
+    assert_eq!(kept(&mut client, (1..count).step_by(2)), count / 2);
 }
 
 #[test]
 fn memory_and_flash_are_one_cache() {
     const KEYS: usize = 3000;
     let (_server, mut client, _) = start("--cold-size 8mb --maxmemory-policy allkeys-lru");
-    (0..KEYS).for_each(|i| assert!(!set(&mut client, i).is_error()));
+    fill(&mut client, KEYS);
     assert!(number(&mut client, "cold_demoted") > KEYS / 2, "values went on going to flash");
     assert!(number(&mut client, "cold_disk_bytes") <= 8 << 20);
-    let is_kept = |i: &usize| client.ok(&format!("GET key:{i}")).as_text() == Some(&value(*i));
-    assert!((0..KEYS).filter(is_kept).count() > 800);
+    assert!(kept(&mut client, 0..KEYS) > 800);
 }
