@@ -31,6 +31,8 @@ pub struct Catalogue {
     defaults: RwLock<Defaults>,
     /// For timeouts. Without one time stands still.
     clock: Option<Box<dyn Fn() -> Mono + Send + Sync>>,
+    /// Saved links that came before their index: a node of a cluster loads its file before it has the topology.
+    pub(crate) early_graphs: Mutex<Vec<Vec<u8>>>,
     /// Of slots, in a cluster.
     pub leaving: Leaving,
 }
@@ -61,7 +63,7 @@ struct Cursor {
 pub(crate) const NO_INDEX: Error = Error::text("Unknown index name");
 const NO_CURSOR: Error = Error::text("Cursor not found");
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -222,6 +224,7 @@ impl Catalogue {
     /// All keys are gone. As in RediSearch the indexes go as well, but those of a cluster stay: all its nodes have the same, whatever
     /// their keys. Returns what [`Catalogue::clear`] does.
     pub fn on_emptied(&self, is_cluster: bool) -> Arc<[Arc<Index>]> {
+        lock(&self.early_graphs).clear();
         if !is_cluster {
             return self.clear();
         }

@@ -137,6 +137,7 @@ impl Catalogue {
             let known = left.get(defined).map_or(0, Vec::len);
             errors.extend(self.replay(&text[known..], seed, now_ms).err());
         }
+        self.load_early_graphs();
         (gone, errors)
     }
 }

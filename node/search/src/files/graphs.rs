@@ -7,7 +7,7 @@
 //! writes them. Each vector follows with its hash, a byte for its highest level, and for each level 2 bytes for the number of links and
 //! 4 for each link. All numbers are little-endian.
 
-use crate::catalogue::Catalogue;
+use crate::catalogue::{Catalogue, lock};
 use crate::error::Result;
 use crate::index::Index;
 use crate::linked::{Linked, State, Unlinked};
@@ -74,11 +74,19 @@ impl Iterator for Pieces {
 }
 
 impl Catalogue {
+    /// Gives new indexes the pieces that came before them, and forgets the others.
+    pub(crate) fn load_early_graphs(&self) {
+        let pieces = std::mem::take(&mut *lock(&self.early_graphs));
+        pieces.into_iter().for_each(|piece| _ = self.load_graph(&piece));
+        lock(&self.early_graphs).clear();
+    }
+
     /// Keeps a piece, without its mark, until its index is filled. One that fits no graph is left out.
     pub(crate) fn load_graph(&self, piece: &[u8]) -> Result<()> {
         let mut reader = Reader::new(piece);
         let (name, place, first) = (reader.bytes()?, reader.number()? as usize, reader.number()?);
         let Some(generation) = self.names().indexes.get(name).map(|index| index.current()) else {
+            lock(&self.early_graphs).push(piece.to_vec());
             return Ok(());
         };
         let Some(graph) = generation.graph(place) else { return Ok(()) };

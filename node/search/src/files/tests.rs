@@ -66,6 +66,13 @@ fn saved_links_spare_the_search_for_neighbours() {
     let mut before = Store::of_vectors("HNSW", "L2", &all[..2200]);
     assert_eq!(before.link(usize::MAX), 2200);
     let pieces: Vec<Vec<u8>> = before.catalogue.saved(false).graphs.collect();
+    let in_cluster = Catalogue::default();
+    pieces.iter().for_each(|piece| in_cluster.load(piece, 1, 0).unwrap());
+    in_cluster.become_defined(&before.catalogue.defined(), 1, 0);
+    assert!(
+        in_cluster.all()[0].current().graph(0).unwrap().restoring().is_some(),
+        "they wait for their index"
+    );
     let mut damaged = pieces.clone();
     damaged[1].iter_mut().skip(100).step_by(50).for_each(|byte| *byte ^= 0x55);
     // Some vectors are gone, some are new, and all come in another order.
