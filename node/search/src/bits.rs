@@ -81,16 +81,14 @@ impl Iterator for Places<'_> {
 
     #[inline(always)]
     fn next(&mut self) -> Option<usize> {
-        // Without a branch at the end of a word: the CPU could not predict it.
-        let (is_used_up, next) = (self.word == 0, self.words.trailing_zeros() as usize % WORDS);
-        if self.word | u64::from(self.words) == 0 {
-            return None;
+        if self.word == 0 {
+            self.at = self.words.trailing_zeros() as usize;
+            self.word = *self.bits.0.get(self.at)?;
+            self.words &= self.words - 1;
         }
-        self.at = std::hint::select_unpredictable(is_used_up, next, self.at);
-        let word = std::hint::select_unpredictable(is_used_up, self.bits.0[next], self.word);
-        self.words &= self.words.wrapping_sub(is_used_up.into());
-        self.word = word & (word - 1);
-        Some(self.at * 64 + word.trailing_zeros() as usize)
+        let place = self.at * 64 + self.word.trailing_zeros() as usize;
+        self.word &= self.word - 1;
+        Some(place)
     }
 }
 
