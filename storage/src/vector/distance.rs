@@ -15,6 +15,8 @@ pub enum Metric {
     Squares,
     /// One minus the inner product. For codes of [`encode_unscaled`].
     Product,
+    /// `Squares` after each vector is divided by the square of its length. Links by it lead to the largest inner products.
+    Inverted,
 }
 
 /// See the module's head.
@@ -118,11 +120,13 @@ pub fn encode(vector: &[f32], quant: Quant) -> Vec<u8> {
     code
 }
 
-/// Writes a vector with the length that it has: as floats if `is_exact`, else with 8 bits. [`Code::norm`] is that of the 8 bits.
+/// Writes a vector with the length that it has: as floats if `is_exact`, else with 8 bits. [`Code::norm`] is that of what is kept.
 pub fn encode_unscaled(vector: &[f32], is_exact: bool) -> Vec<u8> {
     if is_exact {
         let mut code = vec![0; HEAD + size_of_val(vector)];
         code[HEAD..].as_chunks_mut().0.iter_mut().zip(vector).for_each(|(bytes, a)| *bytes = a.to_le_bytes());
+        let norm = dot_f32(&code[HEAD..], &code[HEAD..]).sqrt();
+        code[..4].copy_from_slice(&norm.to_le_bytes());
         return code;
     }
     let range = vector.iter().fold(0.0, |range, a| a.abs().max(range));
@@ -156,10 +160,9 @@ macro_rules! measures {
                 (Quant::F32, Metric::Product) => |_, a, b| or_far(1.0 - dot_f32(a.dims(), b.dims())),
                 (Quant::Q8, Metric::Angle) => |_, a, b| of_cosine(scaled($dot_q8(a.dims(), b.dims()), a, b)),
                 (Quant::Q8, Metric::Product) => |_, a, b| or_far(1.0 - scaled($dot_q8(a.dims(), b.dims()), a, b)),
-                (Quant::Q8, Metric::Squares) => |_, a, b| {
-                    let product = scaled($dot_q8(a.dims(), b.dims()), a, b);
-                    or_far(a.norm() * a.norm() + b.norm() * b.norm() - 2.0 * product)
-                },
+                (Quant::Q8, Metric::Squares) => |_, a, b| or_far(squares($dot_q8(a.dims(), b.dims()), a, b)),
+                (Quant::Q8, Metric::Inverted) => |_, a, b| inverted(squares($dot_q8(a.dims(), b.dims()), a, b), a, b),
+                (Quant::F32, Metric::Inverted) => |_, a, b| inverted(sums::squares_f32(a.dims(), b.dims()), a, b),
             }
         })*
     };
@@ -213,6 +216,18 @@ impl Distance {
 #[inline(always)]
 fn scaled(product: i32, a: Code<'_>, b: Code<'_>) -> f32 {
     product as f32 * ((a.range() / 127.0) * (b.range() / 127.0))
+}
+
+/// Likewise the square of their distance.
+#[inline(always)]
+fn squares(product: i32, a: Code<'_>, b: Code<'_>) -> f32 {
+    a.norm() * a.norm() + b.norm() * b.norm() - 2.0 * scaled(product, a, b)
+}
+
+#[inline(always)]
+fn inverted(squares: f32, a: Code<'_>, b: Code<'_>) -> f32 {
+    let norms = a.norm() * b.norm();
+    or_far(squares / (norms * norms))
 }
 
 #[inline(always)]

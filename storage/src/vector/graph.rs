@@ -18,7 +18,9 @@ pub struct Graph {
     pub(super) quant: Quant,
     pub(super) dim: u32,
     pub(super) m: u32,
+    /// What links are chosen by, and what searches rank by.
     pub(super) distance: Distance,
+    pub(super) query_distance: Distance,
     codes: Rows<u8>,
     /// Of each vector: its row in `upper`, then the links of the lowest level. All places are one higher, and 0 is none.
     base: Rows<u32>,
@@ -51,7 +53,13 @@ impl Graph {
             quant,
             dim,
             m,
-            distance: Distance::of(quant, dim, metric),
+            // By products all vectors would be nearest to the few longest, whose lists have no room for them.
+            distance: Distance::of(
+                quant,
+                dim,
+                if metric == Metric::Product { Metric::Inverted } else { metric },
+            ),
+            query_distance: Distance::of(quant, dim, metric),
             codes: Rows::new(HEAD + quant.bytes(dim)),
             base: Rows::new(BASE_HEAD + 2 * m as usize),
             upper: Rows::new(UPPER_HEAD + m as usize),

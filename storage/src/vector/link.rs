@@ -7,7 +7,7 @@
 
 use super::distance::Code;
 use super::graph::Graph;
-use super::search::{EFFORT_MAX, Near};
+use super::search::{EFFORT_MAX, Near, Query};
 
 /// The nearest to a vector that is about to be added, on each of its levels from the highest on.
 pub struct Neighbours {
@@ -24,7 +24,7 @@ impl Graph {
 
     /// The first half of [`Graph::add`], which takes most of its time and changes nothing.
     pub fn neighbours(&self, code: &[u8], effort: usize) -> Neighbours {
-        let (code, top) = (Code::of(code), self.next_level().min(self.top));
+        let (code, top) = (Query(Code::of(code), self.distance), self.next_level().min(self.top));
         let mut levels: Vec<Vec<Near>> = Vec::new();
         if !self.is_empty() {
             let entry = [self.descend(code, top)];

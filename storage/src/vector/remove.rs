@@ -2,7 +2,7 @@
 
 use super::distance::Code;
 use super::graph::Graph;
-use super::search::Near;
+use super::search::{Near, Query};
 
 /// Of [`super::Search`], where a vector has lost too many links.
 const EFFORT: usize = 64;
@@ -94,8 +94,9 @@ impl Graph {
     }
     pub(super) fn find_links_with(&mut self, node: u32, level: u8, effort: usize) {
         let code = self.code(node).as_bytes().to_vec();
-        let from = self.descend(Code::of(&code), level);
-        let mut near = self.search_level(Code::of(&code), &[from], effort, level);
+        let query = Query(Code::of(&code), self.distance);
+        let from = self.descend(query, level);
+        let mut near = self.search_level(query, &[from], effort, level);
         near.retain(|near| near.node() != node && !self.is_linked(node, near.node(), level));
         if !near.is_empty() {
             self.connect(node, &near, level);

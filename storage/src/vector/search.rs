@@ -1,6 +1,6 @@
 //! Searching: from the entry down to the lowest level, there from the nearest known on, until nothing nearer shows.
 
-use super::distance::Code;
+use super::distance::{Code, Distance};
 use super::graph::Graph;
 use super::seen::Seen;
 use std::cmp::Reverse;
@@ -59,10 +59,14 @@ impl Near {
     }
 }
 
+/// A vector that is looked for, and how others are measured against it.
+#[derive(Clone, Copy)]
+pub(super) struct Query<'a>(pub Code<'a>, pub Distance);
+
 /// A walk along the links of one level, which measures each vector once.
 struct Walk<'a> {
     graph: &'a Graph,
-    query: Code<'a>,
+    query: Query<'a>,
     level: u8,
     seen: Seen,
     /// Vectors that were measured.
@@ -74,7 +78,7 @@ struct Walk<'a> {
 }
 
 impl<'a> Walk<'a> {
-    fn new(graph: &'a Graph, query: Code<'a>, level: u8, from: &[Near]) -> Walk<'a> {
+    fn new(graph: &'a Graph, query: Query<'a>, level: u8, from: &[Near]) -> Walk<'a> {
         let links = graph.links_max(level);
         let (mut seen, mut nodes) = (Seen::new(graph.len()), vec![0; links.max(from.len())]);
         let measured = seen.news(from.iter().map(|near| near.node()), &mut nodes).len();
@@ -93,7 +97,7 @@ impl<'a> Walk<'a> {
         // No branch depends on a distance, so the CPU computes several at a time.
         let mut count = 0;
         for (node, code) in nodes.iter().zip(&self.codes) {
-            let near = Near::new(graph.distance.between(self.query, *code), *node);
+            let near = Near::new(self.query.1.between(self.query.0, *code), *node);
             self.near[count] = near;
             count += usize::from(near < bound);
         }
@@ -134,7 +138,7 @@ impl Graph {
         search: &Search,
         accept: Option<&mut dyn FnMut(u32) -> bool>,
     ) -> Vec<Found> {
-        let query = Code::of(query);
+        let query = Query(Code::of(query), self.query_distance);
         if self.is_empty() || search.effort == 0 {
             return Vec::new();
         }
@@ -151,13 +155,13 @@ impl Graph {
     }
 
     #[inline]
-    pub(super) fn near(&self, query: Code<'_>, node: u32) -> Near {
-        Near::new(self.distance.between(query, self.code(node)), node)
+    pub(super) fn near(&self, query: Query<'_>, node: u32) -> Near {
+        Near::new(query.1.between(query.0, self.code(node)), node)
     }
 
     fn one_by_one(
         &self,
-        query: Code<'_>,
+        query: Query<'_>,
         count: usize,
         mut accept: Option<&mut dyn FnMut(u32) -> bool>,
     ) -> Vec<Near> {
@@ -181,7 +185,7 @@ impl Graph {
     }
 
     /// The nearest that following links downhill finds, on the way from the entry to the level above `level`.
-    pub(super) fn descend(&self, query: Code<'_>, level: u8) -> Near {
+    pub(super) fn descend(&self, query: Query<'_>, level: u8) -> Near {
         let mut nearest = self.near(query, self.entry);
         for level in (level + 1..=self.top).rev() {
             loop {
@@ -197,7 +201,13 @@ impl Graph {
     }
 
     /// The nearest on a level, at most `effort` of them, found by links from those that are known.
-    pub(super) fn search_level(&self, query: Code<'_>, from: &[Near], effort: usize, level: u8) -> Vec<Near> {
+    pub(super) fn search_level(
+        &self,
+        query: Query<'_>,
+        from: &[Near],
+        effort: usize,
+        level: u8,
+    ) -> Vec<Near> {
         let mut nearest = Vec::with_capacity(effort + 1);
         nearest.extend(from.iter().map(|near| Near(near.0 & !1)));
         nearest.sort_unstable();
@@ -231,7 +241,7 @@ impl Graph {
     /// As [`Graph::search_level`] on the lowest level, of those that `accept` wants. The others show the way as well.
     fn search_some(
         &self,
-        query: Code<'_>,
+        query: Query<'_>,
         from: Near,
         search: &Search,
         accept: &mut dyn FnMut(u32) -> bool,

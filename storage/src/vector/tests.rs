@@ -191,7 +191,7 @@ fn distances_are_the_same_on_every_cpu() {
             let [a, b] = [0; 2].map(|_| encode(&draws.vector(dim), quant));
             let (a, b) = (Code::of(&a), Code::of(&b));
             let measured = Distance::new(quant, dim as u32).between(a, b);
-            for metric in [Metric::Angle, Metric::Squares, Metric::Product] {
+            for metric in [Metric::Angle, Metric::Squares, Metric::Product, Metric::Inverted] {
                 let all = Distance::all(quant, dim as u32, metric);
                 let bits: Vec<u32> = all.map(|distance| distance.between(a, b).to_bits()).collect();
                 assert!(bits.iter().all(|of| *of == bits[0]), "{quant:?} {metric:?} {dim}: {bits:?}");
