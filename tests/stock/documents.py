@@ -82,6 +82,15 @@ def compare(seed, count, ours, theirs):
         check(same(*replies), f"seed {seed}, command {number}: {' '.join(map(str, command))}\n{replies[0]}\n{replies[1]}")
 
 
+def patterns(us, them):
+    """Classes and case need Unicode tables, which unit tests get from other crates even if the release lacks them."""
+    for client in (us, them):
+        client.call("JSON.SET", "words", "$", '["ab", "AB", "É", "12"]')
+    for pattern in ("(?i)ab", "(?i)é", r"\\d"):
+        replies = [client.call("JSON.GET", "words", f'$[?(@=~"{pattern}")]') for client in (us, them)]
+        check(replies[0] == replies[1] != b"[]", f"{pattern}: {replies}")
+
+
 def exchange(us, them):
     """Each gets the other's documents as payloads."""
     keys = us.call("KEYS", "*")
@@ -102,6 +111,7 @@ def main():
         os.chmod(module, 0o755)
         with Server(SERVER) as ours, Server("redis-server", "--loadmodule", module) as theirs:
             compare(seed, count, ours, theirs)
+            patterns(ours.client(), theirs.client())
             keys = exchange(ours.client(), theirs.client())
     print(f"{count} commands have the same replies, {keys} documents go both ways")
 
