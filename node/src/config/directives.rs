@@ -748,7 +748,7 @@ pub static DIRECTIVES: &[Directive] = &[
         Enum(&["whole", "thin"]),
         "whole",
         Any,
-        "thin: the base of the append-only file names the values in cold-dir instead of holding them, and needs that folder.",
+        "With thin, the base of the append-only file names the values in cold-dir instead of holding them, and needs that folder.",
     ),
     d(
         "cold-dir",
