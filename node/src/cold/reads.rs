@@ -104,7 +104,10 @@ impl Readers {
 
     /// Has the values read that commands have noted as wanted, waits for them, and adds them to `held`.
     pub async fn fetch_wanted(&self, guests: &mut Guests, held: &mut HeldValues) {
-        let wanted = guests.take_wanted();
+        self.fetch_these(guests.take_wanted(), guests, held).await;
+    }
+    /// The same for values that the caller has taken from `guests`.
+    pub async fn fetch_these(&self, wanted: Vec<Wanted>, guests: &mut Guests, held: &mut HeldValues) {
         let bytes = bytes_of(&wanted);
         self.held_bytes.fetch_add(bytes, Ordering::Relaxed);
         held.bytes += bytes;

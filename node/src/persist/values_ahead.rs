@@ -2,7 +2,7 @@
 //! for values that are not in memory, and has them read side by side as well.
 
 use super::Applier;
-use crate::cold::reads::HeldValues;
+use crate::cold::reads::{HeldValues, bytes_of};
 use crate::env::Env;
 use engine::keys::cold_ahead;
 use engine::keys::guests::Guests;
@@ -14,20 +14,29 @@ use storage::aof::Units;
 
 /// Begun commands above this are not looked at again with each piece that comes.
 const BEGUN_MAX: usize = 64 * 1024;
+/// Bytes of values from which on no further command is looked at. Writes keep their values in memory, so a replica may be this far
+/// above its limit before it waits for room.
+const VALUE_BYTES_MAX: u64 = 512 * 1024;
 
 impl<E: Env> Applier<E> {
     /// Has the values read that the commands need which end in `bytes`, the next ones of the stream. They are there until
-    /// [`Applier::let_go`].
-    pub async fn fetch_ahead(&mut self, bytes: &[u8]) -> HeldValues {
+    /// [`Applier::let_go`]. Returns also how many of the bytes may be pushed now: at least one.
+    pub async fn fetch_ahead(&mut self, bytes: &[u8]) -> (HeldValues, usize) {
         let is_any = self.shared.engine.keyspace.tier().is_some_and(|tier| tier.keys() > 0);
         let (begun, mut held) = (&self.buffer[self.at..], HeldValues::default());
         if !is_any || begun.len() > BEGUN_MAX {
-            return held;
+            return (held, bytes.len());
         }
         let input = [begun, bytes].concat();
-        note_all(&self.shared.engine, &mut self.local.effects.guests, self.session.db, &input);
-        self.shared.cold.readers.fetch_wanted(&mut self.local.effects.guests, &mut held).await;
-        held
+        let (guests, mut wanted, mut value_bytes) = (&mut self.local.effects.guests, Vec::new(), 0);
+        let end = note_until(&self.shared.engine, guests, self.session.db, &input, |guests| {
+            let more = guests.take_wanted();
+            value_bytes += bytes_of(&more);
+            wanted.extend(more);
+            value_bytes >= VALUE_BYTES_MAX
+        });
+        self.shared.cold.readers.fetch_these(wanted, guests, &mut held).await;
+        (held, end.saturating_sub(begun.len()).max(1))
     }
 
     /// As [`Applier::fetch_ahead`] for the append-only file, whose commands read their values themselves.
@@ -58,7 +67,18 @@ pub(super) fn needs_lost_value(engine: &Engine, db: u16, unit: &[u8]) -> bool {
         .is_some_and(|tier| guests.take_wanted().iter().any(|value| tier.is_lost(value.place())))
 }
 
-fn note_all(engine: &Engine, guests: &mut Guests, mut db: u16, input: &[u8]) {
+fn note_all(engine: &Engine, guests: &mut Guests, db: u16, input: &[u8]) {
+    note_until(engine, guests, db, input, |_| false);
+}
+
+/// Notes the values of one command after the other, until that `is_enough`. Returns how much of the input it has gone through.
+fn note_until(
+    engine: &Engine,
+    guests: &mut Guests,
+    mut db: u16,
+    input: &[u8],
+    mut is_enough: impl FnMut(&mut Guests) -> bool,
+) -> usize {
     let mut at = 0;
     let (limits, mut spans) = (Limits::authenticated(usize::MAX), Vec::<Span>::new());
     while let Ok(Request::Command { end }) = parse_request(input, at, &limits, &mut spans, &mut None) {
@@ -72,5 +92,9 @@ fn note_all(engine: &Engine, guests: &mut Guests, mut db: u16, input: &[u8]) {
             Ok(spec) => cold_ahead::note_for(engine, guests, db, spec, args),
             Err(_) => {}
         }
+        if is_enough(guests) {
+            return at;
+        }
     }
+    input.len()
 }

@@ -77,13 +77,15 @@ async fn run<E: Env>(shared: Arc<Shared<E>>) {
 async fn carry_out<E: Env>(shared: &Arc<Shared<E>>, applier: &mut Option<Applier<E>>, bytes: &[u8]) {
     let queue = &shared.replication.stream;
     let mut told = Told::default();
-    for piece in bytes.chunks(APPLY_BYTES) {
+    let mut rest = bytes;
+    while let Some(mut piece) = rest.chunks(APPLY_BYTES).next() {
         wait_for_room(shared, || queue.is_end_awaited()).await;
         if hold(shared).await {
             *applier = None;
         }
         if let Some(current) = applier {
-            let ahead = current.fetch_ahead(piece).await;
+            let (ahead, len) = current.fetch_ahead(piece).await;
+            piece = &piece[..len];
             let pushed = current.push(piece, &mut |unit| told.is_asked |= relay(shared, unit));
             current.let_go(ahead);
             match pushed {
@@ -96,6 +98,7 @@ async fn carry_out<E: Env>(shared: &Arc<Shared<E>>, applier: &mut Option<Applier
                 }
             }
         }
+        rest = &rest[piece.len()..];
         queue.are_done(piece.len());
         shared.env.end_piece().await;
     }
