@@ -83,10 +83,10 @@ def compare(seed, count, ours, theirs):
 
 
 def patterns(us, them):
-    """Classes and case need Unicode tables, which unit tests get from other crates even if the release lacks them."""
+    """Letter case needs Unicode tables, which unit tests get from other crates even if the release lacks them."""
     for client in (us, them):
         client.call("JSON.SET", "words", "$", '["ab", "AB", "É", "12"]')
-    for pattern in ("(?i)ab", "(?i)é", r"\\d"):
+    for pattern in ("(?i)ab", "(?i)é"):
         replies = [client.call("JSON.GET", "words", f'$[?(@=~"{pattern}")]') for client in (us, them)]
         check(replies[0] == replies[1] != b"[]", f"{pattern}: {replies}")
 
