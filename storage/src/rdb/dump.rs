@@ -13,9 +13,11 @@ const FOOTER: usize = 10;
 
 /// The payload of a value, in the format's version.
 pub fn dump(value: ValueRef<'_>, format: &Format) -> Vec<u8> {
-    let mut out = Vec::new();
+    // A payload is seldom longer than the value in memory. A buffer that grows is copied each time.
+    let mut out = Vec::with_capacity(value.outside_bytes());
     write_value(&mut out, value, format);
     put_footer(&mut out, format);
+    out.shrink_to_fit();
     out
 }
 

@@ -3,7 +3,7 @@
 use super::kind;
 use super::listpack;
 use super::write::{
-    Access, Encoding, Format, NODE_BYTES, NODE_PACKED, PlainRecords, put_head, put_len, put_string,
+    Access, Encoding, Format, NODE_BYTES, PlainRecords, put_head, put_len, put_node, put_string,
 };
 use crate::value::ValueRef;
 use crate::value::saving::Element;
@@ -82,13 +82,12 @@ impl LargeRecord {
             }
             Element::Entry(entry) if self.node_len_max == 0 => put_string(out, entry, &encoding),
             Element::Entry(entry) => {
-                self.node.get_or_insert_with(listpack::Writer::new).push(entry);
+                let node = self.node.get_or_insert_with(listpack::Writer::new);
+                node.push(entry);
                 self.node_len += 1;
                 if self.node_len == self.node_len_max || self.left == 0 {
-                    let node = self.node.take().expect("just filled").finish();
                     self.node_len = 0;
-                    put_len(out, NODE_PACKED);
-                    put_string(out, &node, &encoding);
+                    put_node(out, node, &encoding);
                 }
             }
         }

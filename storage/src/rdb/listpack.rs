@@ -4,6 +4,7 @@
 //! total u32 | count u16 | entries, each: encoding, data, length of both backwards | 0xFF
 //! ```
 
+use crate::value::packed::copy_short;
 use crate::value::set::{IntText, parse_int};
 
 /// One entry of a packed encoding.
@@ -15,11 +16,16 @@ pub(super) enum Item<'a> {
 
 impl Item<'_> {
     /// Calls `f` with the entry's bytes; an integer's are its decimal text.
+    #[inline(always)]
     pub(super) fn with<R>(self, f: impl FnOnce(&[u8]) -> R) -> R {
-        match self {
-            Item::Int(value) => f(&IntText::new(value)),
-            Item::Bytes(bytes) => f(bytes),
-        }
+        let text;
+        f(match self {
+            Item::Int(value) => {
+                text = IntText::new(value);
+                &text
+            }
+            Item::Bytes(bytes) => bytes,
+        })
     }
 }
 
@@ -28,78 +34,96 @@ const END: u8 = 0xFF;
 
 /// A listpack under construction.
 pub(super) struct Writer {
+    /// In use up to `end`.
     out: Vec<u8>,
+    end: usize,
     count: usize,
 }
 
 impl Writer {
     pub(super) fn new() -> Writer {
-        Writer { out: vec![0; HEADER], count: 0 }
+        Writer { out: vec![0; 128], end: HEADER, count: 0 }
     }
     /// Appends an entry, as an integer if its text is one.
-    #[inline]
+    #[inline(always)] // most entries are a few bytes long
     pub(super) fn push(&mut self, bytes: &[u8]) {
-        match parse_int(bytes) {
-            Some(value) => self.push_int(value),
-            None if bytes.len() < 64 => {
-                self.tagged(0x80 | bytes.len() as u8, bytes);
-                self.out.push(1 + bytes.len() as u8);
+        match (parse_int(bytes), bytes.len()) {
+            (Some(value), _) => self.push_int(value),
+            (None, len @ ..64) => {
+                let [head, place @ .., back] = self.room(len + 2) else { unreachable!("it has two bytes") };
+                (*head, *back) = (0x80 | len as u8, 1 + len as u8);
+                copy_short(place, bytes);
                 self.count += 1;
             }
-            None => self.push_long(bytes),
+            (None, len @ ..4096) => self.entry(&[0xE0 | (len >> 8) as u8, len as u8], bytes),
+            (None, len) => {
+                let [a, b, c, d] = (len as u32).to_le_bytes();
+                self.entry(&[0xF0, a, b, c, d], bytes);
+            }
         }
     }
     pub(super) fn push_int(&mut self, value: i64) {
-        let from = self.out.len();
         let le = value.to_le_bytes();
         match value {
-            0..=127 => self.out.push(value as u8),
-            -4096..=4095 => {
-                let bits = (value & 0x1FFF) as u16;
-                self.out.extend_from_slice(&[0xC0 | (bits >> 8) as u8, bits as u8]);
-            }
-            -32768..=32767 => self.tagged(0xF1, &le[..2]),
-            -8_388_608..=8_388_607 => self.tagged(0xF2, &le[..3]),
-            -2_147_483_648..=2_147_483_647 => self.tagged(0xF3, &le[..4]),
-            _ => self.tagged(0xF4, &le),
+            0..=127 => self.entry(&le[..1], &[]),
+            -4096..=4095 => self.entry(&[0xC0 | le[1] & 0x1F], &le[..1]),
+            -32768..=32767 => self.entry(&[0xF1], &le[..2]),
+            -8_388_608..=8_388_607 => self.entry(&[0xF2], &le[..3]),
+            -2_147_483_648..=2_147_483_647 => self.entry(&[0xF3], &le[..4]),
+            _ => self.entry(&[0xF4], &le),
         }
-        self.end_entry(from);
     }
-    fn push_long(&mut self, bytes: &[u8]) {
-        let from = self.out.len();
-        match bytes.len() {
-            n @ ..=4095 => self.out.extend_from_slice(&[0xE0 | (n >> 8) as u8, n as u8]),
-            n => self.tagged(0xF0, &(n as u32).to_le_bytes()),
+    #[inline(always)] // nearly all lengths are constants then
+    fn entry(&mut self, encoding: &[u8], data: &[u8]) {
+        let len = encoding.len() + data.len();
+        let (front, back) = self.room(len + back_len(len)).split_at_mut(len);
+        front[..encoding.len()].copy_from_slice(encoding);
+        front[encoding.len()..].copy_from_slice(data);
+        for (i, byte) in back.iter_mut().rev().enumerate() {
+            *byte = (len >> (7 * i)) as u8 | 128;
         }
-        self.out.extend_from_slice(bytes);
-        self.end_entry(from);
-    }
-    #[inline]
-    fn tagged(&mut self, tag: u8, bytes: &[u8]) {
-        self.out.push(tag);
-        self.out.extend_from_slice(bytes);
-    }
-    fn end_entry(&mut self, from: usize) {
-        let len = self.out.len() - from;
-        let n = back_len(len);
-        for i in (0..n).rev() {
-            let bits = (len >> (7 * i)) as u8 & 127;
-            self.out.push(if i == n - 1 { bits } else { bits | 128 });
-        }
+        back[0] &= 127;
         self.count += 1;
     }
+    /// The next `len` bytes, to be written.
+    #[inline(always)]
+    fn room(&mut self, len: usize) -> &mut [u8] {
+        let (start, end) = (self.end, self.end + len);
+        if end > self.out.len() {
+            self.grow(end);
+        }
+        self.end = end;
+        &mut self.out[start..end]
+    }
+    #[cold]
+    fn grow(&mut self, least: usize) {
+        self.out.resize(least + least.min(4096), 0);
+    }
+    pub(super) fn is_empty(&self) -> bool {
+        self.count == 0
+    }
     pub(super) fn finish(mut self) -> Vec<u8> {
-        self.out.push(END);
-        let total = self.out.len() as u32;
-        self.out[..4].copy_from_slice(&total.to_le_bytes());
+        self.close();
+        self.out.truncate(self.end);
+        self.out
+    }
+    /// Shows the finished listpack, and begins another in its memory.
+    pub(super) fn drain(&mut self, show: impl FnOnce(&[u8])) {
+        self.close();
+        show(&self.out[..self.end]);
+        (self.end, self.count) = (HEADER, 0);
+    }
+    fn close(&mut self) {
+        self.room(1)[0] = END;
+        self.out[..4].copy_from_slice(&(self.end as u32).to_le_bytes());
         // A count that does not fit is "unknown".
         let count = self.count.min(u16::MAX as usize) as u16;
         self.out[4..6].copy_from_slice(&count.to_le_bytes());
-        self.out
     }
 }
 
 /// Bytes an entry's backward length takes.
+#[inline]
 fn back_len(len: usize) -> usize {
     match len {
         0..=127 => 1,
@@ -111,6 +135,7 @@ fn back_len(len: usize) -> usize {
 }
 
 /// Bytes a string entry of `len` bytes takes at most.
+#[inline]
 pub(super) fn entry_bytes(len: usize) -> usize {
     let head = match len {
         0..=63 => 1,
@@ -137,6 +162,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The next entry; `Ok(None)` at the end.
+    #[inline(always)] // as `next`: most entries are a few bytes long
     fn step(&mut self) -> Option<Option<Item<'a>>> {
         let from = self.at;
         let tag = *self.bytes.get(from)?;
@@ -187,6 +213,7 @@ pub(super) fn int(bytes: &[u8]) -> i64 {
 impl<'a> Iterator for Reader<'a> {
     /// `None` inside: the bytes are not a listpack.
     type Item = Option<Item<'a>>;
+    #[inline(always)]
     fn next(&mut self) -> Option<Option<Item<'a>>> {
         if self.done {
             return None;

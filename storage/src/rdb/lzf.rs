@@ -24,10 +24,11 @@ pub fn compress(input: &[u8]) -> Option<Vec<u8>> {
 
 fn compress_with<const PLACES: usize>(input: &[u8]) -> Option<Vec<u8>> {
     let limit = input.len() - 4;
-    let mut out = Vec::with_capacity(input.len() + LITERALS_MAX);
+    // No more than this: all are literals, and the last of them are written with what follows.
+    let mut out = vec![0; input.len() + input.len() / LITERALS_MAX + 2 * LITERALS_MAX];
     let mut table = [0u32; PLACES];
-    let three = |at: usize| input.get(at..at + 3).map(|b| u32::from_le_bytes([b[0], b[1], b[2], 0]));
-    let (mut at, mut literals) = (0, 0);
+    let three = |at: usize| input.get(at..)?.first_chunk().map(|four| u32::from_le_bytes(*four) << 8);
+    let (mut at, mut literals, mut end) = (0, 0, 0);
     while let Some(here) = three(at) {
         let hash = (here.wrapping_mul(0x9E37_79B1) >> (32 - PLACES.ilog2())) as usize;
         let from = std::mem::replace(&mut table[hash], at as u32) as usize;
@@ -36,16 +37,14 @@ fn compress_with<const PLACES: usize>(input: &[u8]) -> Option<Vec<u8>> {
             continue;
         }
         let len = common_len(&input[from..], &input[at..input.len().min(at + MATCH_MAX)]);
-        put_literals(&mut out, &input[literals..], at - literals);
-        put_match(&mut out, at - from - 1, len);
-        if out.len() > limit {
-            return None;
-        }
+        end = put_literals(&mut out, end, &input[literals..], at - literals);
+        end += put_match(&mut out[end..], at - from - 1, len);
         at += len;
         literals = at;
     }
-    put_literals(&mut out, &input[literals..], input.len() - literals);
-    (out.len() <= limit).then_some(out)
+    end = put_literals(&mut out, end, &input[literals..], input.len() - literals);
+    out.truncate(end);
+    (end <= limit).then_some(out)
 }
 
 /// Bytes with which both begin.
@@ -61,31 +60,36 @@ fn common_len(a: &[u8], b: &[u8]) -> usize {
     len + a[len..].iter().zip(&b[len..]).take_while(|(a, b)| a == b).count()
 }
 
-/// Appends the first `len` of the bytes, at most [`LITERALS_MAX`]. A copy of a fixed length needs no call.
+/// Copies the first `len` of the bytes, at most [`LITERALS_MAX`], and maybe what follows them: a fixed length needs no call.
 #[inline(always)]
-fn put_short(out: &mut Vec<u8>, bytes: &[u8], len: usize) {
-    let Some(more) = bytes.first_chunk::<LITERALS_MAX>() else { return out.extend_from_slice(&bytes[..len]) };
-    out.extend_from_slice(more);
-    out.truncate(out.len() - LITERALS_MAX + len);
+fn put_short(to: &mut [u8], bytes: &[u8], len: usize) {
+    match (to.first_chunk_mut::<LITERALS_MAX>(), bytes.first_chunk()) {
+        (Some(to), Some(more)) => *to = *more,
+        _ => to[..len].copy_from_slice(&bytes[..len]),
+    }
 }
 
-/// The first `len` of the bytes.
+/// Writes the first `len` of the bytes at `end`, and returns the new end.
 #[inline(always)]
-fn put_literals(out: &mut Vec<u8>, mut bytes: &[u8], mut len: usize) {
+fn put_literals(out: &mut [u8], mut end: usize, mut bytes: &[u8], mut len: usize) -> usize {
     while len > 0 {
         let run = len.min(LITERALS_MAX);
-        out.push(run as u8 - 1);
-        put_short(out, bytes, run);
-        (bytes, len) = (&bytes[run..], len - run);
+        out[end] = run as u8 - 1;
+        put_short(&mut out[end + 1..], bytes, run);
+        (end, bytes, len) = (end + 1 + run, &bytes[run..], len - run);
     }
+    end
 }
 
+/// Returns how many bytes it takes.
 #[inline(always)]
-fn put_match(out: &mut Vec<u8>, offset: usize, len: usize) {
-    match len - 2 {
-        len @ ..7 => out.extend_from_slice(&[(len << 5 | offset >> 8) as u8, offset as u8]),
-        len => out.extend_from_slice(&[(7 << 5 | offset >> 8) as u8, (len - 7) as u8, offset as u8]),
-    }
+fn put_match(to: &mut [u8], offset: usize, len: usize) -> usize {
+    let (bytes, used) = match len - 2 {
+        len @ ..7 => ([(len << 5 | offset >> 8) as u8, offset as u8, 0], 2),
+        len => ([(7 << 5 | offset >> 8) as u8, (len - 7) as u8, offset as u8], 3),
+    };
+    to[..3].copy_from_slice(&bytes);
+    used
 }
 
 /// Decompresses to exactly `len` bytes; `None` for anything else. Never reserves more than the input can expand to.
@@ -101,58 +105,59 @@ pub fn decompress_to(out: &mut Vec<u8>, input: &[u8], len: usize) -> bool {
         return false;
     }
     let start = out.len();
-    out.reserve(len + LITERALS_MAX);
-    let is_whole = expand(input, out, start, start + len).is_some();
-    if !is_whole {
-        out.truncate(start);
-    }
+    // Short copies write beyond their end.
+    out.resize(start + len + LITERALS_MAX, 0);
+    let is_whole = expand(input, &mut out[start..]) == Some(len);
+    out.truncate(if is_whole { start + len } else { start });
     is_whole
 }
 
-/// Appends what `input` expands to, from `start` to `end`. `None`: it is something else.
-fn expand(input: &[u8], out: &mut Vec<u8>, start: usize, end: usize) -> Option<()> {
-    let mut at = 0;
-    while at < input.len() {
-        let control = input[at] as usize;
-        at += 1;
+/// Writes what `input` expands to, and returns its length. `None`: the input is broken, or `out` too short.
+fn expand(mut input: &[u8], out: &mut [u8]) -> Option<usize> {
+    let mut end = 0;
+    while let Some(control) = input.split_off_first().map(|byte| *byte as usize) {
         if control < LITERALS_MAX {
-            let run = input.get(at..at + control + 1)?;
-            if run.len() > end - out.len() {
-                return None;
-            }
-            put_short(out, &input[at..], run.len());
-            at += run.len();
-        } else {
-            let mut count = (control >> 5) + 2;
-            if count == 9 {
-                count += *input.get(at)? as usize;
-                at += 1;
-            }
-            let back = ((control & 31) << 8 | *input.get(at)? as usize) + 1;
-            at += 1;
-            if back > out.len() - start || count > end - out.len() {
-                return None;
-            }
-            let from = out.len() - back;
-            if count <= LITERALS_MAX
-                && let Some(&more) = out[from..].first_chunk::<LITERALS_MAX>()
-            {
-                put_short(out, &more, count);
-                continue;
-            }
-            if back == 1 {
-                out.resize(out.len() + count, out[from]);
-                continue;
-            }
-            // A copy that overlaps what it writes repeats itself: each step doubles what there is to copy from.
-            while count > 0 {
-                let step = count.min(out.len() - from);
-                out.extend_from_within(from..from + step);
-                count -= step;
-            }
+            let len = control + 1;
+            let rest = input.get(len..).filter(|_| len <= out.len() - end)?;
+            put_short(&mut out[end..], input, len);
+            (input, end) = (rest, end + len);
+            continue;
+        }
+        let mut len = (control >> 5) + 2;
+        if len == 9 {
+            len += *input.split_off_first()? as usize;
+        }
+        let back = ((control & 31) << 8 | *input.split_off_first()? as usize) + 1;
+        if back > end || len > out.len() - end {
+            return None;
+        }
+        repeat(&mut out[end - back..], back, len);
+        end += len;
+    }
+    Some(end)
+}
+
+/// Makes `len` bytes behind the first `back` equal to those that stand so far before them, and maybe some more.
+#[inline(always)]
+fn repeat(bytes: &mut [u8], back: usize, len: usize) {
+    const WORD: usize = 8;
+    if back >= WORD && len <= 2 * WORD && back + 2 * WORD <= bytes.len() {
+        bytes.copy_within(..WORD, back);
+        if len > WORD {
+            bytes.copy_within(WORD..2 * WORD, back + WORD);
+        }
+    } else if back == 1 {
+        let byte = bytes[0];
+        bytes[1..=len].fill(byte);
+    } else {
+        // A copy that overlaps what it writes repeats itself: each step doubles what there is to copy from.
+        let mut end = back;
+        while end < back + len {
+            let step = end.min(back + len - end);
+            bytes.copy_within(..step, end);
+            end += step;
         }
     }
-    (out.len() == end).then_some(())
 }
 
 #[cfg(test)]
@@ -169,6 +174,23 @@ mod tests {
         let noise: Vec<u8> = (0..100u32).map(|i| (i.wrapping_mul(2654435761) >> 24) as u8).collect();
         assert_eq!(compress(&noise), None);
         assert_eq!(decompress(&small, usize::MAX), None);
+    }
+
+    #[test]
+    fn copies_of_every_length_from_every_distance() {
+        for (back, len) in (1..=40usize).flat_map(|back| (3..=60).map(move |len| (back, len))) {
+            let first: Vec<u8> = (0..back as u8).collect();
+            let mut small = vec![0; 128];
+            let mut end = put_literals(&mut small, 0, &first, back);
+            end += put_match(&mut small[end..], back - 1, len);
+            let expected: Vec<u8> = first.iter().copied().cycle().take(back + len).collect();
+            assert_eq!(decompress(&small[..end], back + len), Some(expected), "{back} {len}");
+            assert!(
+                [back + len - 1, back + len + 1]
+                    .iter()
+                    .all(|wrong| decompress(&small[..end], *wrong).is_none())
+            );
+        }
     }
 
     proptest! {

@@ -8,8 +8,9 @@ use super::ziplist::{intset, ziplist, zipmap};
 use super::{enc, kind, lzf, unread};
 use crate::keyspace::entry::LENGTH_MAX;
 use crate::value::Value;
+use crate::value::list::ListBuilder;
 use crate::value::set::IntText;
-use crate::{FIELD_EXPIRY_MAX, Hash, List, Set, Thresholds, ZSet};
+use crate::{FIELD_EXPIRY_MAX, Hash, Set, Thresholds, ZSet};
 use std::borrow::Cow;
 
 /// Why reading stopped.
@@ -36,6 +37,11 @@ impl<'a> Input<'a> {
     pub(super) fn at(&self) -> usize {
         self.at
     }
+    /// Bytes that are there and not yet read.
+    fn left(&self) -> usize {
+        self.bytes.len() - self.at
+    }
+    #[inline]
     pub(super) fn take(&mut self, n: usize) -> Result<&'a [u8], Stop> {
         let end = self.at.checked_add(n).ok_or(Stop::Corrupt("a length beyond all memory"))?;
         let bytes = self.bytes.get(self.at..end).ok_or(Stop::More(end))?;
@@ -59,6 +65,7 @@ impl<'a> Input<'a> {
     }
 
     /// A length, or the number of a special encoding.
+    #[inline]
     fn len_or_encoding(&mut self) -> Result<Result<u64, u8>, Stop> {
         let first = self.u8()?;
         Ok(Ok(match first >> 6 {
@@ -89,9 +96,22 @@ impl<'a> Input<'a> {
                 let (small, len) = (self.byte_len()?, self.byte_len()?);
                 return lzf::decompress(self.take(small)?, len).map(Cow::Owned).ok_or(NOT_EXPANDING);
             }
-            Err(_) => return Err(Stop::Corrupt("an unknown encoding of a string")),
+            Err(_) => return Err(UNKNOWN_ENCODING),
         };
         Ok(Cow::Owned(IntText::new(int).to_vec()))
+    }
+
+    /// Moves behind a string without expanding it.
+    pub(super) fn skip_string(&mut self) -> Result<(), Stop> {
+        let len = match self.len_or_encoding()? {
+            Ok(len) => check_len(len)?,
+            Err(enc::INT8) => 1,
+            Err(enc::INT16) => 2,
+            Err(enc::INT32) => 4,
+            Err(enc::LZF) => (self.byte_len()?, self.byte_len()?).0,
+            Err(_) => return Err(UNKNOWN_ENCODING),
+        };
+        self.take(len).map(drop)
     }
 
     /// Appends a string to `out` and returns its length. `None`: it is longer than `max`; nothing was appended.
@@ -156,6 +176,7 @@ pub(super) struct Build<'a> {
     pub keeps_blocks: bool,
 }
 
+const UNKNOWN_ENCODING: Stop = Stop::Corrupt("an unknown encoding of a string");
 const NOT_EXPANDING: Stop = Stop::Corrupt("a compressed string that does not expand");
 pub(super) const DUPLICATE: Stop = Stop::Corrupt("an element that occurs twice");
 
@@ -169,11 +190,11 @@ pub(super) fn read_value(
     let value = match number {
         kind::STRING => Value::str(&input.string()?),
         kind::LIST => {
-            let mut list = List::new();
+            let mut list = ListBuilder::new(t);
             for _ in 0..input.len()? {
-                list.push_back(&input.string()?, t);
+                list.push(&input.string()?);
             }
-            Value::List(list)
+            Value::List(list.finish())
         }
         kind::SET => {
             let mut set = Set::new();
@@ -274,25 +295,25 @@ pub(super) fn read_value(
 }
 
 fn read_zset(input: &mut Input<'_>, number: u8, t: &Thresholds) -> Result<Value, Stop> {
-    let (mut zset, mut read) = (ZSet::new(), arrayvec::ArrayVec::<_, { ZSet::PREFETCHED }>::new());
-    for left in (0..input.len()?).rev() {
+    /// The least that a member takes with its score.
+    const BYTES_MIN: usize = 9;
+    let len = input.len()?;
+    let mut members = Vec::with_capacity((len as usize).min(input.left() / BYTES_MIN));
+    for _ in 0..len {
         let member = input.string()?;
         let score =
             if number == kind::ZSET { input.ascii_double()? } else { f64::from_bits(input.u64_le()?) };
-        read.push((member, score));
-        if read.is_full() || left == 0 {
-            zset.prefetch_new(read.iter().map(|(member, _)| &**member));
-            read.drain(..).try_for_each(|(member, score)| add_scored(&mut zset, &member, score, t))?;
-        }
+        members.push((member, check_score(score)?));
     }
-    Ok(Value::ZSet(zset))
+    ZSet::of_unsorted(&mut members, t).map(Value::ZSet).ok_or(DUPLICATE)
 }
 
 fn add_scored(zset: &mut ZSet, member: &[u8], score: f64, t: &Thresholds) -> Result<(), Stop> {
-    if score.is_nan() {
-        return Err(Stop::Corrupt("a score that is not a number"));
-    }
-    if zset.insert(member, score, t).is_some() { Err(DUPLICATE) } else { Ok(()) }
+    if zset.insert(member, check_score(score)?, t).is_some() { Err(DUPLICATE) } else { Ok(()) }
+}
+
+fn check_score(score: f64) -> Result<f64, Stop> {
+    if score.is_nan() { Err(Stop::Corrupt("a score that is not a number")) } else { Ok(score) }
 }
 
 fn add_field(hash: &mut Hash, field: &[u8], value: &[u8], t: &Thresholds) -> Result<(), Stop> {
@@ -315,7 +336,7 @@ fn add_expiring(
 }
 
 fn read_list(input: &mut Input<'_>, number: u8, t: &Thresholds) -> Result<Value, Stop> {
-    let mut list = List::new();
+    let mut list = ListBuilder::new(t);
     let nodes = if number == kind::LIST_ZIPLIST { 1 } else { input.len()? };
     for _ in 0..nodes {
         let plain = match number {
@@ -328,15 +349,15 @@ fn read_list(input: &mut Input<'_>, number: u8, t: &Thresholds) -> Result<Value,
         };
         let blob = input.string()?;
         if plain {
-            list.push_back(&blob, t);
+            list.push(&blob);
         } else {
             for_items(&blob, number == kind::LIST_QUICKLIST_2, &mut |item| {
-                item.with(|bytes| list.push_back(bytes, t));
+                item.with(|bytes| list.push(bytes));
                 Ok(())
             })?;
         }
     }
-    Ok(Value::List(list))
+    Ok(Value::List(list.finish()))
 }
 
 fn read_set(input: &mut Input<'_>, number: u8, t: &Thresholds) -> Result<Value, Stop> {
@@ -357,7 +378,7 @@ fn read_set(input: &mut Input<'_>, number: u8, t: &Thresholds) -> Result<Value, 
 fn for_items<'a>(
     blob: &'a [u8],
     is_listpack: bool,
-    each: &mut dyn FnMut(Item<'a>) -> Result<(), Stop>,
+    each: &mut impl FnMut(Item<'a>) -> Result<(), Stop>,
 ) -> Result<(), Stop> {
     if is_listpack {
         for item in Reader::new(blob).ok_or(Stop::Corrupt("a broken listpack"))? {
@@ -435,9 +456,7 @@ pub(super) fn skip_module_data(input: &mut Input<'_>) -> Result<(), Stop> {
             4 => {
                 input.take(8)?;
             }
-            5 => {
-                input.string()?;
-            }
+            5 => input.skip_string()?,
             _ => return Err(Stop::Corrupt("unknown module data")),
         }
     }

@@ -320,6 +320,13 @@ impl Decoder {
         let build =
             Build { thresholds: &self.options.thresholds, is_valkey: self.is_valkey, keeps_blocks: false };
         let start = input.at();
+        // It was not whole before. A large value would be built and thrown away again and again.
+        if self.need > 0 {
+            if let Err(more @ Stop::More(_)) = skip::elements(input, number, self.is_valkey) {
+                return Err(more);
+            }
+            input.go_back(start);
+        }
         let value = match read_value(input, number, &build) {
             Err(Stop::Unsupported(what)) => {
                 let can_skip = skip::is_known(number, self.is_valkey);

@@ -1,6 +1,6 @@
-//! Passing over values that cannot be held here (`rdb-skip-unknown`), where their layout is known.
+//! Passing over values: those that cannot be held here (`rdb-skip-unknown`), and those that may not be there whole.
 //!
-//! The layouts are those that RedisShake reads (`internal/rdb/types`).
+//! The layouts of the first are those that RedisShake reads (`internal/rdb/types`).
 
 use super::kind;
 use super::object::{Input, Stop, skip_module_data};
@@ -60,6 +60,27 @@ pub(super) fn value(
     }
 }
 
+/// Moves behind the elements of a collection, which is much quicker than to build it. Other values are left alone.
+pub(super) fn elements(input: &mut Input<'_>, number: u8, is_valkey: bool) -> Result<(), Stop> {
+    let and_word =
+        |input: &mut Input<'_>, count| strings(input, count).and_then(|()| input.u64_le().map(drop));
+    let after_len = |input: &mut Input<'_>, count| input.len().and_then(|_| strings(input, count));
+    match number {
+        kind::LIST | kind::SET | kind::LIST_QUICKLIST => each(input, |input| strings(input, 1)),
+        kind::HASH | kind::STREAM | kind::STREAM_2 | kind::STREAM_3 => each(input, |input| strings(input, 2)),
+        kind::STREAM_4 | kind::STREAM_5 if !is_valkey => each(input, |input| strings(input, 2)),
+        kind::ZSET_2 => each(input, |input| and_word(input, 1)),
+        kind::LIST_QUICKLIST_2 => each(input, |input| after_len(input, 1)),
+        kind::VALKEY_HASH_2 if is_valkey => each(input, |input| and_word(input, 2)),
+        kind::HASH_METADATA if !is_valkey => {
+            input.u64_le()?;
+            each(input, |input| after_len(input, 2))
+        }
+        kind::MODULE_2 => value(input, number, is_valkey, &Templates::new()),
+        _ => Ok(()),
+    }
+}
+
 /// The number of a template and of its fields, whose names follow.
 pub(super) fn template(input: &mut Input<'_>) -> Result<(u64, u64), Stop> {
     let (number, fields) = (input.len()?, input.len()?);
@@ -69,7 +90,7 @@ pub(super) fn template(input: &mut Input<'_>) -> Result<(u64, u64), Stop> {
 
 fn strings(input: &mut Input<'_>, count: u64) -> Result<(), Stop> {
     for _ in 0..count {
-        input.string()?;
+        input.skip_string()?;
     }
     Ok(())
 }

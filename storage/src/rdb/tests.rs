@@ -322,6 +322,27 @@ fn pieces_of_any_size_give_the_same() {
     }
 }
 
+/// Who builds this set finds that a member is there twice.
+#[test]
+fn a_value_that_comes_in_pieces_is_built_when_it_is_whole() {
+    let mut members = numbered(1000, 10);
+    members[500] = members[0].clone();
+    let mut bytes = b"REDIS0010\x02\x01k".to_vec();
+    write::put_len(&mut bytes, members.len() as u64);
+    members.iter().for_each(|member| write::put_string(&mut bytes, member, &(&Format::default()).into()));
+    let mut decoder = Decoder::new(LoadOptions::default());
+    let (early, last) = bytes.split_at(bytes.len() - 1);
+    for piece in early.chunks(100) {
+        decoder.push(piece);
+        while decoder.next().expect("it is not built yet").is_some() {}
+    }
+    decoder.push(last);
+    assert!(matches!(
+        decoder.next_at_end(),
+        Err(RdbError::Corrupt { what: "an element that occurs twice", .. })
+    ));
+}
+
 #[test]
 fn packed_strings_are_the_same_as_others() {
     let mut records: Keys = Vec::new();
@@ -392,6 +413,15 @@ fn bytes_behind_the_end_are_left() {
     })
     .unwrap();
     assert_eq!((keys, decoder.rest()), (3, &b"*1\r\n$4\r\nPING\r\n"[..]));
+}
+
+#[test]
+fn the_number_of_a_lists_nodes_is_right_in_every_width() {
+    for (count, len) in [(63, 3000), (64, 1), (1000, 3000), (16_383, 5), (16_384, 5)] {
+        let list = Plain::List(numbered(count, len));
+        let payload = dump(build(&list).as_ref(), &Format::default());
+        assert!(plain(restore(&payload, &Thresholds::default()).unwrap().as_ref()) == list, "{count}");
+    }
 }
 
 #[test]

@@ -228,43 +228,34 @@ fn unread() -> ! {
 
 /// Bytes of a list node's listpack, as `list-max-listpack-size -2`.
 pub(super) const NODE_BYTES: usize = 8192;
-pub(super) const NODE_PACKED: u64 = 2;
+const NODE_PACKED: u64 = 2;
 
 fn put_quicklist(out: &mut Vec<u8>, list: &List, format: &Encoding<'_>) {
-    // Nodes are counted before they are written, by the same rule.
-    let mut breaks = NodeBreaks::default();
-    let nodes = list.iter().filter(|element| breaks.before(element.len())).count();
-    put_len(out, nodes as u64);
-    let mut breaks = NodeBreaks::default();
-    let mut node: Option<listpack::Writer> = None;
-    let mut flush = |node: Option<listpack::Writer>| {
-        if let Some(node) = node {
-            put_len(out, NODE_PACKED);
-            put_string(out, &node.finish(), format);
+    // The number of nodes stands before them. It gets the room of the number of elements, which is no less.
+    let start = out.len();
+    put_len(out, list.len() as u64);
+    let place = start..out.len();
+    let (mut node, mut nodes) = (listpack::Writer::new(), 0);
+    list.iter().fold(NODE_BYTES, |bytes, element| {
+        let need = listpack::entry_bytes(element.len());
+        let is_new = bytes + need > NODE_BYTES;
+        if is_new {
+            put_node(out, &mut node, format);
+            nodes += 1;
         }
-    };
-    for element in list.iter() {
-        if breaks.before(element.len()) {
-            flush(node.take());
-        }
-        node.get_or_insert_with(listpack::Writer::new).push(element);
-    }
-    flush(node);
+        node.push(element);
+        if is_new { need } else { bytes + need }
+    });
+    put_node(out, &mut node, format);
+    lower_len(&mut out[place], nodes);
 }
 
-/// Where one node ends and the next begins.
-#[derive(Default)]
-struct NodeBreaks {
-    bytes: usize,
-}
-
-impl NodeBreaks {
-    /// Whether a new node begins before an element of `len` bytes.
-    fn before(&mut self, len: usize) -> bool {
-        let bytes = listpack::entry_bytes(len);
-        let new = self.bytes == 0 || self.bytes + bytes > NODE_BYTES;
-        self.bytes = if new { bytes } else { self.bytes + bytes };
-        new
+/// Writes a node of a list, if it has elements, and empties it.
+#[inline(never)]
+pub(super) fn put_node(out: &mut Vec<u8>, node: &mut listpack::Writer, format: &Encoding<'_>) {
+    if !node.is_empty() {
+        put_len(out, NODE_PACKED);
+        node.drain(|bytes| put_string(out, bytes, format));
     }
 }
 
@@ -347,6 +338,7 @@ fn score_text(score: f64) -> String {
     if score.abs() < 1e17 && score.abs() > 1e-5 { format!("{score}") } else { format!("{score:e}") }
 }
 
+#[inline]
 pub(super) fn put_len(out: &mut Vec<u8>, len: u64) {
     match len {
         0..=0x3F => out.push(len as u8),
@@ -359,6 +351,16 @@ pub(super) fn put_len(out: &mut Vec<u8>, len: u64) {
             out.push(0x81);
             out.extend_from_slice(&len.to_be_bytes());
         }
+    }
+}
+
+/// Overwrites what [`put_len`] wrote with a length that is no larger, in as many bytes.
+fn lower_len(written: &mut [u8], len: u64) {
+    match written {
+        [only] => *only = len as u8,
+        [high, low] => (*high, *low) = (0x40 | (len >> 8) as u8, len as u8),
+        [_, number @ ..] => number.copy_from_slice(&len.to_be_bytes()[8 - number.len()..]),
+        [] => unreachable!("a length has bytes"),
     }
 }
 

@@ -190,6 +190,23 @@ pub(crate) fn write_entry(to: &mut [u8], bytes: &[u8]) {
     body.copy_from_slice(bytes);
 }
 
+/// Copies bytes that are mostly few. From four to sixteen take two moves that overlap, and no call.
+#[inline(always)]
+pub(crate) fn copy_short(to: &mut [u8], from: &[u8]) {
+    #[inline(always)]
+    fn ends<const N: usize>(to: &mut [u8], from: &[u8]) {
+        let last = from.len() - N;
+        to[..N].copy_from_slice(&from[..N]);
+        to[last..].copy_from_slice(&from[last..]);
+    }
+    assert!(to.len() == from.len());
+    match from.len() {
+        4..8 => ends::<4>(to, from),
+        8..=16 => ends::<8>(to, from),
+        _ => to.copy_from_slice(from),
+    }
+}
+
 /// Reads a length and its width; the bytes were written by [`write_len`].
 #[inline(never)] // inlined it takes registers from the loops around it
 pub(crate) fn read_len<'a>(bytes: impl Iterator<Item = &'a u8>) -> (usize, usize) {

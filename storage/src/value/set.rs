@@ -80,6 +80,7 @@ fn int_member<'a>(value: i64) -> Member<'a> {
 }
 
 /// The integer whose shortest decimal text these bytes are.
+#[inline]
 pub fn parse_int(text: &[u8]) -> Option<i64> {
     let (is_negative, digits) = match text {
         [b'-', rest @ ..] => (true, rest),

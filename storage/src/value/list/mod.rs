@@ -1,6 +1,7 @@
 //! Lists: one node while that is enough, then nodes in blocks.
 
 mod block;
+mod build;
 mod node;
 mod nodes;
 mod row;
@@ -10,6 +11,7 @@ use super::saving::{ElementSink, piece_len};
 use super::thresholds::Thresholds;
 use crate::slab::class_size;
 use block::Limit;
+pub(crate) use build::ListBuilder;
 use node::{Node, entry_bytes};
 use nodes::Nodes;
 use std::sync::Arc;

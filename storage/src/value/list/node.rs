@@ -77,6 +77,20 @@ impl Node {
         node
     }
 
+    /// A sealed node of `count` entries, which are written as such a node has them.
+    pub fn sealed(entries: &[u8], count: usize) -> Node {
+        let mut node = Node::of_size(entries.len(), count | SEALED);
+        node.span(0, entries.len()).copy_from_slice(entries);
+        node
+    }
+
+    /// A node without spare room, whose entries of `used` bytes are yet to be written.
+    fn of_size(used: usize, count: usize) -> Node {
+        let mut node = Node(Bytes::zeroed(block_size(OVERHEAD + used) - 4));
+        node.set(0, used, count);
+        node
+    }
+
     #[inline]
     fn header(&self) -> Header {
         self.0.get().first_chunk().map(Header::read).unwrap_or_default()
@@ -328,9 +342,8 @@ impl Node {
         write: impl Fn(&mut [u8], &[u8]),
     ) {
         let used = self.fold(0, |used, entry| used + entry_bytes(entry.len()));
-        let mut to = Node(Bytes::zeroed(block_size(OVERHEAD + used) - 4));
-        to.set(0, used, self.len() | mark);
-        let place = &mut to.0.get_mut()[HEADER..HEADER + used];
+        let mut to = Node::of_size(used, self.len() | mark);
+        let place = to.span(0, used);
         let end = self.fold(0, |at, entry| {
             let end = at + entry_bytes(entry.len());
             write(&mut place[at..end], entry);

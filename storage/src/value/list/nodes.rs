@@ -95,6 +95,18 @@ impl Nodes {
         self.insert(self.len, value, limit);
     }
 
+    /// Adds a node behind the last. It is not empty.
+    pub fn push_node(&mut self, node: Node) {
+        if self.blocks.back().is_none_or(|block| block.nodes.len() == block::BLOCK_NODES_MAX) {
+            self.blocks.push_back(Block::default());
+        }
+        let block = self.blocks.back_mut().expect("there is one by now");
+        block.len += node.len();
+        self.len += node.len();
+        self.bytes += node.heap_bytes();
+        block.nodes.push_back(node);
+    }
+
     /// Adds an entry before the first.
     pub fn push_front(&mut self, value: &[u8], limit: Limit) {
         let need = entry_bytes(value.len());

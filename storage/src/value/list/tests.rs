@@ -25,6 +25,31 @@ fn nodes_hold_what_the_directive_says() {
 }
 
 #[test]
+fn a_list_that_is_made_at_once_is_as_one_that_has_grown() {
+    let len = |i: usize| if i % 400 == 399 { 9000 } else { i * 7 % 140 };
+    for (size, count) in
+        [-2, 3].into_iter().flat_map(|size| [0, 1, 9, 399, 400, 1000].map(|count| (size, count)))
+    {
+        let t = thresholds(size);
+        let (mut builder, mut grown) = (ListBuilder::new(&t), List::new());
+        for entry in (0..count).map(|i| (0..len(i)).map(|at| (i + at) as u8).collect::<Vec<_>>()) {
+            builder.push(&entry);
+            grown.push_back(&entry, &t);
+        }
+        let mut made = builder.finish();
+        made.check();
+        assert_eq!(made.nodes(), grown.nodes(), "{size} {count}");
+        for list in [&mut made, &mut grown] {
+            list.push_back(b"last", &t);
+            list.insert(count / 2, b"middle", &t);
+            list.remove_range(0, 1);
+            list.check();
+        }
+        assert!(made.iter().eq(grown.iter()) && made.iter().rev().eq(grown.iter().rev()));
+    }
+}
+
+#[test]
 fn a_long_queue_keeps_its_order_and_gives_memory_back() {
     let t = thresholds(1);
     let mut list = List::new();

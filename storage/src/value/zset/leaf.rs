@@ -25,7 +25,30 @@ const LONG: u8 = 255;
 #[repr(transparent)]
 pub struct Leaf(Bytes);
 
+/// What a leaf is made of.
+pub struct NewElement<'a> {
+    /// Encoded.
+    pub score: u64,
+    pub hash: u64,
+    pub member: &'a [u8],
+}
+
 impl Leaf {
+    /// A leaf without neighbours, of elements that are in order.
+    pub fn of(elements: &[NewElement<'_>]) -> Leaf {
+        let n = elements.len();
+        let mut leaf = Leaf::with_bytes(elements.iter().map(|e| element_bytes(e.member.len())).sum(), n);
+        let (tags, rest) = leaf.0.get_mut()[HEADER..].split_at_mut(n);
+        let (lens, rest) = rest.split_at_mut(n);
+        let (scores, mut members) = rest.split_at_mut(8 * n);
+        for (i, (element, score)) in elements.iter().zip(scores.as_chunks_mut().0).enumerate() {
+            (tags[i], lens[i]) = (element.hash as u8, short_len(element.member));
+            *score = element.score.to_le_bytes();
+            members = write_member(members, element.member);
+        }
+        leaf
+    }
+
     fn with_bytes(bytes: usize, n: usize) -> Leaf {
         let mut leaf = Leaf(Bytes::zeroed(HEADER + bytes));
         leaf.set_number(0, n as u32);
@@ -148,6 +171,14 @@ impl Leaf {
         self.parts().member_at(i, offset)
     }
 
+    /// The member of element `i` whose bytes end at `end`, and their offset.
+    #[inline]
+    pub fn member_before(&self, i: usize, end: usize) -> (&[u8], usize) {
+        let parts = self.parts();
+        let offset = if parts.lens[i] == LONG { parts.offset(i) } else { end - parts.lens[i] as usize };
+        (parts.member_at(i, offset).0, offset)
+    }
+
     /// Where the bytes of element `i` start.
     pub fn offset(&self, i: usize) -> usize {
         self.parts().offset(i)
@@ -156,7 +187,7 @@ impl Leaf {
     /// The number of the element `member` and its encoded score, if it is here.
     #[inline]
     pub fn find(&self, tag: u8, member: &[u8]) -> Option<(usize, u64)> {
-        let len = member.len().min(LONG as usize) as u8;
+        let len = short_len(member);
         let parts = self.parts();
         let is_it = |i: &usize| parts.lens[*i] == len && parts.member_at(*i, parts.offset(*i)).0 == member;
         let i = memchr::memchr_iter(tag, parts.tags).find(is_it)?;
@@ -212,16 +243,10 @@ impl Leaf {
         buf.copy_within(n + i..2 * n + 8 * i, n + i + 2);
         buf.copy_within(i..n + i, i + 1);
         buf[i] = tag;
-        buf[n + 1 + i] = member.len().min(LONG as usize) as u8;
+        buf[n + 1 + i] = short_len(member);
         let score_at = 2 * (n + 1) + 8 * i;
         buf[score_at..score_at + 8].copy_from_slice(&score.to_le_bytes());
-        let mut to = at + FIXED;
-        if member.len() >= LONG as usize {
-            let len = u32::try_from(member.len()).expect("members are below 4 GiB");
-            buf[to..to + 4].copy_from_slice(&len.to_le_bytes());
-            to += 4;
-        }
-        buf[to..to + member.len()].copy_from_slice(member);
+        write_member(&mut buf[at + FIXED..], member);
     }
 
     /// Removes element `i`.
@@ -358,6 +383,30 @@ impl<'a> Parts<'a> {
         let bytes = self.body[offset..].first_chunk().expect("a long member has its length");
         u32::from_le_bytes(*bytes) as usize
     }
+}
+
+/// Bytes that an element takes in a leaf, by the length of its member.
+pub fn element_bytes(len: usize) -> usize {
+    FIXED + member_bytes(len)
+}
+
+/// What stands for a member among the lengths.
+#[inline]
+fn short_len(member: &[u8]) -> u8 {
+    member.len().min(LONG as usize) as u8
+}
+
+/// Returns what is behind it.
+#[inline]
+fn write_member<'a>(mut to: &'a mut [u8], member: &[u8]) -> &'a mut [u8] {
+    if member.len() >= LONG as usize {
+        let len = u32::try_from(member.len()).expect("members are below 4 GiB");
+        to[..4].copy_from_slice(&len.to_le_bytes());
+        to = &mut to[4..];
+    }
+    let (place, behind) = to.split_at_mut(member.len());
+    place.copy_from_slice(member);
+    behind
 }
 
 fn member_bytes(len: usize) -> usize {

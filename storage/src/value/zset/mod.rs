@@ -5,6 +5,7 @@
 
 mod arena;
 mod balance;
+mod build;
 mod inner;
 mod key;
 mod leaf;
@@ -78,18 +79,6 @@ impl ZSet {
     /// Sets the score of a member and returns its old one; `None`: the member is new. Panics on NaN. -0 is stored as 0.
     pub fn insert(&mut self, member: &[u8], score: f64, thresholds: &Thresholds) -> Option<f64> {
         self.update(member, thresholds, |_| Some(score)).0
-    }
-
-    /// Members whose memory is asked for together: about as many as a core reads lines at a time.
-    pub(crate) const PREFETCHED: usize = 16;
-
-    /// Asks the CPU for what it will read when these members are added, at most [`ZSet::PREFETCHED`].
-    pub(crate) fn prefetch_new<'a>(&self, members: impl Iterator<Item = &'a [u8]>) {
-        let View::Big(tree) = self.word.view() else { return };
-        let hashes: arrayvec::ArrayVec<u64, { ZSet::PREFETCHED }> =
-            members.map(|member| tree.hash(member)).collect();
-        hashes.iter().for_each(|hash| tree.index.prefetch_segment(*hash));
-        hashes.iter().for_each(|hash| _ = tree.index.prefetch_item(*hash));
     }
 
     /// Gives a member the score that `choose` makes of its present one (`None`: the member is new), unless it chooses none.

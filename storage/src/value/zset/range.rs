@@ -34,11 +34,12 @@ struct Front {
     offset: usize,
 }
 
-/// The next element from the back: leaf, number in the leaf plus one.
+/// The next element from the back: leaf, number in the leaf plus one, end of the member's bytes.
 #[derive(Clone, Copy)]
 struct Back {
     leaf: u32,
     i: usize,
+    end: usize,
 }
 
 impl<'a> Range<'a> {
@@ -50,12 +51,12 @@ impl<'a> Range<'a> {
     pub(super) fn tree(tree: &'a Tree, start: usize, end: usize) -> Range<'a> {
         let left = end - start;
         let (mut front, mut back) =
-            (Front { leaf: tree.root, i: 0, offset: 0 }, Back { leaf: tree.root, i: 0 });
+            (Front { leaf: tree.root, i: 0, offset: 0 }, Back { leaf: tree.root, i: 0, end: 0 });
         if left > 0 {
             let (leaf, i) = tree.at(start);
             front = Front { leaf, i, offset: tree.leaves.get(leaf).offset(i) };
             let (leaf, i) = tree.at(end - 1);
-            back = Back { leaf, i: i + 1 };
+            back = Back { leaf, i: i + 1, end: tree.leaves.get(leaf).offset(i + 1) };
         }
         Range { body: Body::Tree { tree, front, back }, left }
     }
@@ -103,11 +104,14 @@ impl DoubleEndedIterator for Range<'_> {
             Body::Tree { tree, back, .. } => {
                 if back.i == 0 {
                     back.leaf = tree.neighbours(back.leaf).0?;
-                    back.i = tree.leaves.get(back.leaf).len();
+                    let leaf = tree.leaves.get(back.leaf);
+                    (back.i, back.end) = (leaf.len(), leaf.bytes());
                 }
                 back.i -= 1;
                 let leaf = tree.leaves.get(back.leaf);
-                Some((leaf.member(back.i), decode(leaf.score(back.i))))
+                let member;
+                (member, back.end) = leaf.member_before(back.i, back.end);
+                Some((member, decode(leaf.score(back.i))))
             }
         }
     }

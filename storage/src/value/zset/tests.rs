@@ -91,6 +91,40 @@ fn leaves_the_packed_form_past_either_threshold() {
 }
 
 #[test]
+fn a_set_that_is_made_at_once_is_as_one_that_has_grown() {
+    let t = thresholds(4);
+    // One leaf, two, one inner node, one child more than that has, three levels.
+    for n in [0, 4, 5, 60, 2_000, 2_600, 2_700, 120_000] {
+        let member = |i: u64| format!("{i}").repeat(if i % 5000 == 7 { 1500 } else { 1 }).into_bytes();
+        let mut members: Vec<_> = (0..n).map(|i| (member(i), (mix(i) % 300) as f64 - 9.0)).collect();
+        let mut grown = ZSet::new();
+        members.iter().for_each(|(member, score)| _ = grown.insert(member, *score, &t));
+        let mut made = ZSet::of_unsorted(&mut members, &t).expect("each is there once");
+        assert!(made.iter().eq(grown.iter()) && made.iter().rev().eq(grown.iter().rev()), "{n}");
+        assert_eq!(made.encoding(), grown.encoding());
+        for part in members.chunks(members.len() / 3 + 1).filter(|_| n > 4) {
+            tree(&made).check();
+            assert!(part.iter().all(|(member, score)| made.remove(member) == Some(*score)));
+        }
+    }
+}
+
+#[test]
+fn a_member_that_is_there_twice_makes_no_set() {
+    for (mask, entries) in [(u64::MAX, 0), (0xc000_0000_0000_0003, 0), (0, 0), (u64::MAX, 1000)] {
+        HASH_MASK.set(mask);
+        let members: Vec<_> = (0..300).map(|i| (format!("m{i}"), f64::from(i))).collect();
+        assert!(ZSet::of_unsorted(&mut members.clone(), &thresholds(entries)).is_some());
+        // In its own leaf, and in others.
+        for score in [100.0, 100.5, -1.0, 299.5] {
+            let mut twice = [&members[..], &[("m100".into(), score)]].concat();
+            assert!(ZSet::of_unsorted(&mut twice, &thresholds(entries)).is_none(), "{mask:x} {score}");
+        }
+    }
+    HASH_MASK.set(u64::MAX);
+}
+
+#[test]
 fn a_tree_of_many_levels_keeps_its_invariants_and_comes_back() {
     let t = thresholds(0);
     let mut set = ZSet::new();

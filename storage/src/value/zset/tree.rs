@@ -52,7 +52,7 @@ pub struct Found {
 pub struct Place(u64);
 
 impl Place {
-    fn new(hash: u64, leaf: u32) -> Place {
+    pub(super) fn new(hash: u64, leaf: u32) -> Place {
         Place(hash >> 32 << 32 | u64::from(leaf))
     }
 
