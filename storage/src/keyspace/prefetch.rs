@@ -23,6 +23,19 @@ fn take_steps(mut left: usize, mut step: impl FnMut(u32, usize) -> usize) {
     }
 }
 
+impl ValueRef<'_> {
+    /// Asks for what look-ups of these elements will read. Some hundred stay in the cache until they are used.
+    pub fn prefetch_elements<'a>(self, elements: impl Iterator<Item = &'a [u8]>) {
+        /// A choice: about twice as many as a core reads lines at a time.
+        const TOGETHER: usize = 32;
+        let mut elements = elements.map(|element| ElementAhead::new(KeyAhead::default(), element)).peekable();
+        while elements.peek().is_some() {
+            let mut some: ArrayVec<_, TOGETHER> = elements.by_ref().take(TOGETHER).collect();
+            take_steps(some.len(), |number, left| ElementAhead::step(self, number, &mut some[..left]));
+        }
+    }
+}
+
 impl Keyspace {
     /// Where a key is, whose slot's line is asked for: the first stage of looking it up.
     #[inline(never)] // of all that a key is hashed for one copy is enough

@@ -38,6 +38,17 @@ impl<'k> View<'k> {
         }
     }
 
+    /// Asks for the memory that look-ups of these members read, unless the set is small enough for the CPU's caches.
+    fn prefetch(self, members: &[(Vec<u8>, f64)]) {
+        const CACHED_MAX: usize = 16_384;
+        let value = match self {
+            _ if self.len() <= CACHED_MAX => return,
+            View::Set(set) => ValueRef::Set(set),
+            View::ZSet(set) => ValueRef::ZSet(set),
+        };
+        value.prefetch_elements(members.iter().map(|(member, _)| &member[..]));
+    }
+
     /// Yields about `count` members from a cursor on; the next cursor is 0 at the end. Nothing may change in between.
     pub fn scan(self, cursor: u64, count: usize, f: &mut dyn FnMut(&[u8], f64)) -> u64 {
         match self {
@@ -104,8 +115,8 @@ pub fn view<'k>(keys: &'k mut Keys<'_>, key: &[u8]) -> Option<View<'k>> {
     View::of(keys.peek_value(key).ok()??.value(), Allowed::Both).ok()
 }
 
-/// Members taken at once: a choice, some tens of kilobytes.
-const CHUNK: usize = 1024;
+/// Members taken at once: a choice, so that what their look-ups read fits a second-level cache.
+const CHUNK: usize = 512;
 
 /// Members of the source `first` that every step of `pass` keeps, in chunks; `each` returns false when it has enough.
 fn filtered(
@@ -170,6 +181,7 @@ pub fn intersect(
     let mut pass = |keys: &mut Keys<'_>, chunk: &mut Vec<(Vec<u8>, f64)>| {
         for other in others {
             let Some(view) = view(keys, other.key) else { return chunk.clear() };
+            view.prefetch(chunk);
             chunk.retain_mut(|(member, score)| match view.score(member) {
                 None => false,
                 Some(found) => {
@@ -200,6 +212,7 @@ pub fn subtract_until(
     let mut pass = |keys: &mut Keys<'_>, chunk: &mut Vec<(Vec<u8>, f64)>| {
         for other in others {
             if let Some(view) = view(keys, other.key) {
+                view.prefetch(chunk);
                 chunk.retain(|(member, _)| view.score(member).is_none());
             }
         }

@@ -12,7 +12,6 @@ use crate::keys::size_limit::BUILT;
 use crate::settings::notify;
 use crate::spec::{Arg, Command, Handler, KeySpec, flag, key};
 use crate::text::number::parse_f64;
-use std::cmp::Ordering;
 use storage::ZSet;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -107,10 +106,7 @@ impl<'a> Request<'a> {
                 true
             }),
         }
-        // Scores are numbers, and -0 equals 0.
-        result.sort_unstable_by(|a, b| {
-            a.1.partial_cmp(&b.1).unwrap_or(Ordering::Equal).then_with(|| a.0.cmp(&b.0))
-        });
+        ZSet::sort(&mut result);
         result
     }
 
@@ -271,17 +267,17 @@ fn store(cx: &mut Cx, op: Op, event: &'static str) -> Result<(), Error> {
     let target = cx.args[1];
     let request = Request::parse(cx, 2, op, Use::Store)?;
     let result = request.compute(cx, op);
+    let members = || result.iter().map(|(member, score)| (&member[..], *score));
     if result.is_empty() {
         cx.keys.delete(target);
     } else {
-        let mut set = ZSet::new();
-        result.iter().for_each(|(member, score)| _ = set.insert(member, *score, &cx.settings.thresholds));
+        let set = ZSet::of_sorted(members(), &cx.settings.thresholds).expect("a result has each member once");
         cx.keys.store(target, set.into_value(), None);
         cx.keys.changed(target, notify::ZSET, event);
     }
     // AGGREGATE COUNT
     if request.sources.iter().any(|source| source.is_counted) {
-        super::replay_whole(cx, target, result.iter().map(|(member, score)| (&member[..], *score)));
+        super::replay_whole(cx, target, members());
     }
     cx.out.int(result.len() as i64);
     Ok(())

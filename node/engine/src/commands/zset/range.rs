@@ -386,7 +386,7 @@ fn zrangestore(cx: &mut Cx) -> Result<(), Error> {
     if let Some(set) = cx.keys.read_as::<ZSet>(request.key)? {
         let (start, end) = request.ranks(set);
         limit.check((end - start) * BUILT)?;
-        set.range(start, end).for_each(|(member, score)| _ = result.insert(member, score, thresholds));
+        result = ZSet::of_sorted(set.range(start, end), thresholds).expect("they are of one set");
     }
     let len = result.len();
     if len == 0 {
@@ -478,7 +478,7 @@ fn keep_rest(cx: &mut Cx, key: &[u8], start: usize, end: usize) -> Result<(), Er
     let mut rest = ZSet::new();
     if let Some(set) = held::<ZSet>(cx.keys, key)? {
         let members = set.range(0, start).chain(set.range(end, set.len()));
-        members.for_each(|(member, score)| _ = rest.insert(member, score, thresholds));
+        rest = ZSet::of_sorted(members, thresholds).expect("they are of one set");
     }
     cx.keys.store(key, rest.into_value(), expire);
     Ok(())
