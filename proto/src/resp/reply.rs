@@ -180,14 +180,27 @@ impl Reply {
         self.buf.extend_from_slice(if self.is_resp3 { b"_\r\n" } else { b"*-1\r\n" });
     }
     pub fn array(&mut self, len: usize) {
+        self.expect(len);
         self.header(b'*', len as i64);
     }
     /// `pairs` keys with their values follow; a flat array of twice the length in RESP2.
     pub fn map(&mut self, pairs: usize) {
+        self.expect(pairs * 2);
         if self.is_resp3 { self.header(b'%', pairs as i64) } else { self.header(b'*', pairs as i64 * 2) }
     }
     pub fn set(&mut self, len: usize) {
+        self.expect(len);
         self.header(if self.is_resp3 { b'~' } else { b'*' }, len as i64);
+    }
+    /// Makes room for very many short elements at once. A buffer that grows is copied each time, into pages that the kernel clears.
+    #[inline]
+    fn expect(&mut self, elements: usize) {
+        const MANY: usize = 4096;
+        const ELEMENT_BYTES: usize = 16;
+        const BYTES_MAX: usize = 256 << 20;
+        if elements > MANY {
+            self.buf.reserve(elements.saturating_mul(ELEMENT_BYTES).min(BYTES_MAX));
+        }
     }
     /// An out-of-band message; an array in RESP2.
     pub fn push(&mut self, len: usize) {
