@@ -429,7 +429,7 @@ impl From<Place> for Places {
 /// Slots of the keys, ascending and each once.
 pub(crate) type Slots = SmallVec<[Slot; 16]>;
 
-/// Slots that are sorted. Of more it is quicker to mark each among all.
+/// Up to so many slots are sorted. For more it is quicker to mark them in a table of all 16384.
 const SORTED_MAX: usize = 2048;
 
 /// These slots, ascending and each once.

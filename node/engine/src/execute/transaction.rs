@@ -25,14 +25,18 @@ pub fn watch(session: &mut Session, keys: &mut Keys<'_>, args: Args) {
     let watches = session.watches.get_or_insert_with(|| {
         Box::new(Watches { bytes: 0, keys: BTreeMap::new(), flag: Arc::new(AtomicBool::new(false)) })
     });
+    let mut marks = SmallVec::<[_; 4]>::with_capacity(args.len() - 1);
     for key in &args[1..] {
         let Entry::Vacant(place) = watches.keys.entry((session.db, key.to_vec())) else { continue };
         let watched = Watched::new(&watches.flag, keys.presence(key) == Presence::Expired);
-        keys.side(Slot::of_key(key)).watch(session.db, key, &watched);
+        marks.push((Slot::of_key(key), key, watched.clone()));
         const BESIDE: usize = 128; // places in two tables
         watches.bytes += key.len() + BESIDE;
         place.insert(watched);
     }
+    // Slot by slot: the table of each is fetched from memory once.
+    marks.sort_unstable_by_key(|(slot, ..)| *slot);
+    marks.iter().for_each(|(slot, key, watched)| keys.side(*slot).watch(session.db, key, watched));
 }
 
 /// Forgets all watched keys. Does not wait: marks in slots that are held, maybe by a script without end, go when keys
@@ -41,19 +45,24 @@ pub fn unwatch(session: &mut Session, engine: &Engine) {
     let Some(watches) = session.watches.take() else { return };
     let left = || engine.scripts.left.lock().unwrap_or_else(PoisonError::into_inner);
     let before = std::mem::take(&mut *left());
-    let mut held: Vec<_> =
-        before.into_iter().chain(watches.keys).filter(|key| !remove_mark(engine, key)).collect();
-    if !held.is_empty() {
-        left().append(&mut held);
+    let all = before.iter().map(|(name, watched)| (name, watched)).chain(&watches.keys);
+    let mut marks: SmallVec<[Mark<'_>; 4]> =
+        all.map(|(name, watched)| (Slot::of_key(&name.1), name, watched)).collect();
+    marks.sort_unstable_by_key(|(slot, ..)| *slot);
+    for held in marks.chunk_by(|a, b| a.0 == b.0).filter(|of_slot| !remove_marks(engine, of_slot)) {
+        left().extend(held.iter().map(|&(_, name, watched)| (name.clone(), watched.clone())));
     }
 }
 
-/// False: the slot is held.
-fn remove_mark(engine: &Engine, ((db, key), watched): &WatchedKey) -> bool {
-    let Some(mut guard) = engine.keyspace.lock(Slot::of_key(key)) else { return false };
+/// A [`WatchedKey`] and its slot.
+type Mark<'a> = (Slot, &'a (u16, Vec<u8>), &'a Arc<Watched>);
+
+/// The marks are of one slot. False: it is held.
+fn remove_marks(engine: &Engine, marks: &[Mark<'_>]) -> bool {
+    let Some(mut guard) = engine.keyspace.lock(marks[0].0) else { return false };
     let state = guard.state_mut();
     if let Some(side) = state.side.as_mut().and_then(|s| s.downcast_mut::<SlotWaiters>()) {
-        side.unwatch(*db, key, watched);
+        marks.iter().for_each(|(_, (db, key), watched)| side.unwatch(*db, key, watched));
         if side.is_empty() {
             state.side = None;
         }

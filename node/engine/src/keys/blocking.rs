@@ -20,8 +20,6 @@ use smallvec::SmallVec;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU8;
 
-pub(super) type Key = (u16, Vec<u8>);
-
 /// Puts a client into the queues of the keys it waits for. Their slots are locked.
 pub fn enqueue(
     keys: &mut Keys<'_>,

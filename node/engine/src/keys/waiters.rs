@@ -2,7 +2,6 @@
 
 pub use super::watched::{Presence, Watched};
 
-use super::blocking::Key;
 use crate::Session;
 use crate::spec::table::Spec;
 use proto::Slot;
@@ -154,8 +153,15 @@ impl Queue {
 /// What stands beside a slot: clients that wait for its keys or watch them. Only where there are any.
 #[derive(Default)]
 pub struct SlotWaiters {
-    waiters: BTreeMap<Key, Queue>,
-    watchers: BTreeMap<Key, Vec<Arc<Watched>>>,
+    waiters: BTreeMap<Name, Queue>,
+    watchers: BTreeMap<Name, SmallVec<[Arc<Watched>; 1]>>,
+}
+
+/// Database and key. Most are short enough to be looked up without an allocation, and compared without following a pointer.
+type Name = (u16, SmallVec<[u8; 32]>);
+
+fn name(db: u16, key: &[u8]) -> Name {
+    (db, SmallVec::from_slice(key))
 }
 
 impl SlotWaiters {
@@ -163,47 +169,46 @@ impl SlotWaiters {
         self.waiters.is_empty() && self.watchers.is_empty()
     }
     pub fn watch(&mut self, db: u16, key: &[u8], watched: &Arc<Watched>) {
-        self.watchers.entry((db, key.to_vec())).or_default().push(watched.clone());
+        self.watchers.entry(name(db, key)).or_default().push(watched.clone());
     }
     pub fn unwatch(&mut self, db: u16, key: &[u8], watched: &Arc<Watched>) {
-        let key = (db, key.to_vec());
-        if let Some(all) = self.watchers.get_mut(&key) {
-            all.retain(|w| !Arc::ptr_eq(w, watched));
-            if all.is_empty() {
-                self.watchers.remove(&key);
+        if let btree_map::Entry::Occupied(mut all) = self.watchers.entry(name(db, key)) {
+            all.get_mut().retain(|w| !Arc::ptr_eq(w, watched));
+            if all.get().is_empty() {
+                all.remove();
             }
         }
     }
     pub fn is_watched(&self, db: u16, key: &[u8]) -> bool {
-        !self.watchers.is_empty() && self.watchers.contains_key(&(db, key.to_vec()))
+        !self.watchers.is_empty() && self.watchers.contains_key(&name(db, key))
     }
     /// A key changed, so that it is as `now`.
     pub fn mark_watchers(&self, db: u16, key: &[u8], before: Presence, now: Presence) {
-        for watched in self.watchers.get(&(db, key.to_vec())).into_iter().flatten() {
+        for watched in self.watchers.get(&name(db, key)).into_iter().flatten() {
             watched.mark(before, now);
         }
     }
     /// The keys that are watched, each once.
     pub fn watched_keys(&self) -> Vec<(u16, Vec<u8>)> {
-        self.watchers.keys().cloned().collect()
+        self.watchers.keys().map(|(db, key)| (*db, key.to_vec())).collect()
     }
     pub fn has_waiters(&self, db: u16, key: &[u8]) -> bool {
-        !self.waiters.is_empty() && self.waiters.contains_key(&(db, key.to_vec()))
+        !self.waiters.is_empty() && self.waiters.contains_key(&name(db, key))
     }
     pub fn waiters(&self) -> impl Iterator<Item = &Arc<Waiter>> {
         self.waiters.values().flat_map(|queue| &queue.waiters)
     }
     /// Keys of these databases that clients wait for.
     pub fn waited_keys(&self, dbs: &[u16]) -> Vec<(u16, Vec<u8>)> {
-        self.waiters.keys().filter(|(db, _)| dbs.contains(db)).cloned().collect()
+        self.waiters.keys().filter(|(db, _)| dbs.contains(db)).map(|(db, key)| (*db, key.to_vec())).collect()
     }
     pub(super) fn queue(&mut self, db: u16, key: &[u8], waiter: &Arc<Waiter>) {
-        self.waiters.entry((db, key.to_vec())).or_default().push(waiter);
+        self.waiters.entry(name(db, key)).or_default().push(waiter);
     }
     /// Takes a waiter out of the queues of this slot.
     pub fn forget(&mut self, waiter: &Arc<Waiter>) {
         for key in &waiter.keys {
-            if let btree_map::Entry::Occupied(mut queue) = self.waiters.entry((waiter.db, key.clone())) {
+            if let btree_map::Entry::Occupied(mut queue) = self.waiters.entry(name(waiter.db, key)) {
                 queue.get_mut().remove(waiter);
                 if queue.get().waiters.is_empty() {
                     queue.remove();
@@ -213,7 +218,7 @@ impl SlotWaiters {
     }
     /// Who is number `place` among those that wait for a key and that can be answered, if the key is there or not.
     pub(super) fn nth(&self, db: u16, key: &[u8], place: usize, is_there: bool) -> Option<Arc<Waiter>> {
-        let queue = self.waiters.get(&(db, key.to_vec()))?;
+        let queue = self.waiters.get(&name(db, key))?;
         (is_there || queue.told > 0).then(|| queue.waiters.get(place).cloned())?
     }
 }
