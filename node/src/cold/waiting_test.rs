@@ -345,7 +345,7 @@ fn a_stream_has_its_values_read_side_by_side() {
     let mut applier = Applier::new(server.shared.clone());
     crate::persist::tests::run(async {
         let bytes = crate::persist::tests::stream(&LINES);
-        let (ahead, _) = applier.fetch_ahead(&bytes).await;
+        let ahead = applier.fetch_ahead(&bytes).await;
         applier.push(&bytes, &mut |_| {}).unwrap();
         applier.let_go(ahead);
     });

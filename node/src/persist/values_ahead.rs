@@ -9,31 +9,35 @@ use engine::keys::guests::Guests;
 use engine::{Args, Engine};
 use proto::resp::{Limits, Request, Span, parse_request};
 use smallvec::SmallVec;
+use std::borrow::Cow;
 use storage::Wanted;
 use storage::aof::Units;
 
 /// Begun commands above this are not looked at again with each piece that comes.
 const BEGUN_MAX: usize = 64 * 1024;
-/// Bytes of values from which on no further command is looked at. Writes keep their values in memory, so a replica may be this far
-/// above its limit before it waits for room.
-const VALUE_BYTES_MAX: u64 = 512 * 1024;
 
 impl<E: Env> Applier<E> {
     /// Has the values read that the commands need which end in `bytes`, the next ones of the stream. They are there until
-    /// [`Applier::let_go`]. Returns also how many of the bytes may be pushed now: at least one.
-    pub async fn fetch_ahead(&mut self, bytes: &[u8]) -> (HeldValues, usize) {
+    /// [`Applier::let_go`].
+    pub async fn fetch_ahead(&mut self, bytes: &[u8]) -> HeldValues {
+        self.fetch_ahead_up_to(bytes, u64::MAX).await.0
+    }
+
+    /// As [`Applier::fetch_ahead`], but no further command is looked at once the values take `value_bytes_max`. Returns also how many of
+    /// the bytes may be pushed now: at least one.
+    pub async fn fetch_ahead_up_to(&mut self, bytes: &[u8], value_bytes_max: u64) -> (HeldValues, usize) {
         let is_any = self.shared.engine.keyspace.tier().is_some_and(|tier| tier.keys() > 0);
         let (begun, mut held) = (&self.buffer[self.at..], HeldValues::default());
         if !is_any || begun.len() > BEGUN_MAX {
             return (held, bytes.len());
         }
-        let input = [begun, bytes].concat();
+        let input = if begun.is_empty() { Cow::Borrowed(bytes) } else { Cow::Owned([begun, bytes].concat()) };
         let (guests, mut wanted, mut value_bytes) = (&mut self.local.effects.guests, Vec::new(), 0);
         let end = note_until(&self.shared.engine, guests, self.session.db, &input, |guests| {
             let more = guests.take_wanted();
             value_bytes += bytes_of(&more);
             wanted.extend(more);
-            value_bytes >= VALUE_BYTES_MAX
+            value_bytes >= value_bytes_max
         });
         self.shared.cold.readers.fetch_these(wanted, guests, &mut held).await;
         (held, end.saturating_sub(begun.len()).max(1))

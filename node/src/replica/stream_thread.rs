@@ -18,6 +18,9 @@ use tokio::sync::oneshot;
 
 /// Bytes of the stream that are carried out at a time. Choice: less than a millisecond of short commands.
 const APPLY_BYTES: usize = 16 * 1024;
+/// Bytes of values on flash at which a piece ends early. Writes keep their values in memory, so a replica may be this far above its
+/// limit before it waits for room.
+const VALUE_BYTES_MAX: u64 = 512 * 1024;
 /// How often is looked whether a pause is over.
 const HELD_LOOK: Duration = Duration::from_millis(50);
 
@@ -84,7 +87,7 @@ async fn carry_out<E: Env>(shared: &Arc<Shared<E>>, applier: &mut Option<Applier
             *applier = None;
         }
         if let Some(current) = applier {
-            let (ahead, len) = current.fetch_ahead(piece).await;
+            let (ahead, len) = current.fetch_ahead_up_to(piece, VALUE_BYTES_MAX).await;
             piece = &piece[..len];
             let pushed = current.push(piece, &mut |unit| told.is_asked |= relay(shared, unit));
             current.let_go(ahead);
