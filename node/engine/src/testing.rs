@@ -103,7 +103,7 @@ pub struct Runner {
     feed: Arc<Recorder>,
     host: NoHost,
     stats: Stats,
-    local: Local,
+    pub(crate) local: Local,
 }
 
 impl Default for Runner {

@@ -220,6 +220,9 @@ fn run_resolved(
         }
     }
     if spec.has(flag::EXCLUSIVE) && context.exclusive.is_none() {
+        if let Some(prepare) = spec.command.prepare {
+            prepare(context, args);
+        }
         return Ok(Outcome::NeedsGate);
     }
     // Scripts say themselves whether they write.

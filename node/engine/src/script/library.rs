@@ -79,9 +79,12 @@ impl LibrarySet {
     }
 
     fn unlink(&mut self, name: &str) -> bool {
-        let is_there = self.libraries.remove(name).is_some();
-        self.functions.retain(|_, (library, _)| library.name != name);
-        is_there
+        let Some(library) = self.libraries.remove(name) else { return false };
+        library
+            .functions
+            .iter()
+            .for_each(|function| _ = self.functions.remove(&function.name.to_ascii_lowercase()));
+        true
     }
 
     /// Adds a library. `Err`: one of its functions is there already; nothing was changed.
@@ -98,31 +101,49 @@ impl LibrarySet {
         Ok(())
     }
 
-    /// Adds a library that is loaded. Nothing is changed on an error.
-    fn load(&mut self, library: Library, is_replace: bool) -> Result<(), Error> {
-        if self.libraries.contains_key(&library.name) && !is_replace {
-            return Err(Error::err(&format!("Library '{}' already exists", library.name)));
+    /// These libraries and that of a text, and its name.
+    pub(crate) fn with_loaded(&self, text: &[u8], is_replace: bool) -> Result<(LibrarySet, String), Error> {
+        let header = Header::parse(text)?;
+        // Before the code runs, as Redis does.
+        if !is_replace {
+            self.check_new(&header.name)?;
         }
-        let mut next = self.clone();
-        next.unlink(&library.name);
-        next.link(Arc::new(library))?;
-        *self = next;
-        Ok(())
+        let (mut next, name) = (self.clone(), header.name.clone());
+        next.unlink(&name);
+        next.link(Arc::new(header.run(text)?))?;
+        Ok((next, name))
     }
 
-    /// Takes over all of `others`. Nothing is changed on an error.
-    fn join(&mut self, others: &LibrarySet, is_replace: bool) -> Result<(), Error> {
+    /// These libraries and those of several texts.
+    pub(crate) fn with_restored(
+        &self,
+        texts: &[Vec<u8>],
+        policy: RestorePolicy,
+    ) -> Result<LibrarySet, Error> {
+        let mut restored = LibrarySet::default();
+        for text in texts {
+            let library = Header::parse(text)?.run(text)?;
+            restored.check_new(&library.name)?;
+            restored.link(Arc::new(library))?;
+        }
+        if policy == RestorePolicy::Flush {
+            return Ok(restored);
+        }
         let mut next = self.clone();
-        for library in others.libraries.values() {
-            if next.unlink(&library.name) && !is_replace {
+        for library in restored.libraries.values() {
+            if next.unlink(&library.name) && policy != RestorePolicy::Replace {
                 return Err(Error::err(&format!("Library {} already exists", library.name)));
             }
         }
-        for library in others.libraries.values() {
-            next.link(library.clone())?;
+        restored.libraries.into_values().try_for_each(|library| next.link(library))?;
+        Ok(next)
+    }
+
+    fn check_new(&self, name: &str) -> Result<(), Error> {
+        match self.libraries.contains_key(name) {
+            true => Err(Error::err(&format!("Library '{name}' already exists"))),
+            false => Ok(()),
         }
-        *self = next;
-        Ok(())
     }
 }
 
@@ -149,22 +170,14 @@ impl Libraries {
     pub fn changes(&self) -> u64 {
         self.changes.load(Ordering::Acquire)
     }
-    fn replace(&self, set: LibrarySet) {
+    pub(super) fn replace(&self, set: LibrarySet) {
         *self.set.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(set);
         self.changes.fetch_add(1, Ordering::AcqRel);
     }
 
     /// Loads a library's text; returns its name. Nothing is changed on an error.
     pub fn load(&self, text: &[u8], is_replace: bool) -> Result<String, Error> {
-        let mut set = (*self.set()).clone();
-        let header = Header::parse(text)?;
-        // Before the code runs, as Redis does.
-        if set.libraries.contains_key(&header.name) && !is_replace {
-            return Err(Error::err(&format!("Library '{}' already exists", header.name)));
-        }
-        let library = header.run(text)?;
-        let name = library.name.clone();
-        set.load(library, is_replace)?;
+        let (set, name) = self.set().with_loaded(text, is_replace)?;
         self.replace(set);
         Ok(name)
     }
@@ -184,16 +197,7 @@ impl Libraries {
 
     /// Loads the texts of several libraries: all or none.
     pub fn restore(&self, texts: &[Vec<u8>], policy: RestorePolicy) -> Result<(), Error> {
-        let mut restored = LibrarySet::default();
-        for text in texts {
-            restored.load(Header::parse(text)?.run(text)?, false)?;
-        }
-        if policy != RestorePolicy::Flush {
-            let mut set = (*self.set()).clone();
-            set.join(&restored, policy == RestorePolicy::Replace)?;
-            restored = set;
-        }
-        self.replace(restored);
+        self.replace(self.set().with_restored(texts, policy)?);
         Ok(())
     }
 }

@@ -29,6 +29,7 @@ pub mod limits;
 mod native;
 mod pack;
 mod pattern;
+pub(crate) mod prepared;
 pub mod run;
 mod sandbox;
 mod search;
@@ -74,6 +75,7 @@ pub struct LocalScripts {
     rng: crate::Rng,
     eval: Slot,
     function: Slot,
+    prepared: Option<prepared::Prepared>,
     /// What the last script did.
     pub last: LastRun,
     /// Debugs the scripts of this thread, which runs no others.
@@ -106,6 +108,7 @@ impl LocalScripts {
             rng: crate::Rng::new(seed),
             eval: Slot::default(),
             function: Slot::default(),
+            prepared: None,
             last: LastRun::default(),
             debugger: None,
         }

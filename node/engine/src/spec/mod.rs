@@ -47,6 +47,8 @@ pub struct Command {
     pub history: &'static [(&'static str, &'static str)],
     pub deprecated: Option<Deprecated>,
     pub subcommands: &'static [Command],
+    /// Of a command with [`flag::EXCLUSIVE`]: does ahead what takes long, while others still run. It changes nothing that they see.
+    pub prepare: Option<fn(&mut crate::ExecContext<'_>, crate::Args<'_>)>,
     pub run: Handler,
 }
 
@@ -80,6 +82,7 @@ impl Command {
         history: &[],
         deprecated: None,
         subcommands: &[],
+        prepare: None,
         run: Handler::Container,
     };
 

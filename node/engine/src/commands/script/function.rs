@@ -1,12 +1,13 @@
 //! Functions: FCALL and FUNCTION.
 
 use super::scripting::{FLUSH_MODE, RUN, RUN_RO, SUB, help, is_flush_mode, kill};
-use crate::Error;
 use crate::execute::command_context::EngineCx;
 use crate::script::control::{Control, busy_error};
-use crate::script::library::{LibraryFunction, RestorePolicy};
+use crate::script::library::{LibraryFunction, LibrarySet, RestorePolicy};
+use crate::script::prepared::{self, Change, Changed};
 use crate::spec::{Arg, Command, Handler, ScriptCommand, flag};
 use crate::text::glob;
+use crate::{Args, Error};
 use storage::rdb::{dump_functions, restore_functions};
 
 const CALL_ARGS: &[Arg] = &[
@@ -38,6 +39,7 @@ pub const FCALL_RO: Command = Command {
 const FUNCTION_SUB: Command = Command { since: "7.0.0", ..SUB };
 /// Changes the libraries: under the exclusive global lock, so that they have an order with all else that is replicated.
 const CHANGE: u64 = flag::NOSCRIPT | flag::WRITE | flag::EXCLUSIVE;
+const COMPILE: u64 = CHANGE | flag::DENYOOM | flag::LONG;
 const ON_SHARDS: &[&str] = &["request_policy:all_shards", "response_policy:all_succeeded"];
 
 pub const FUNCTION: Command = Command {
@@ -108,10 +110,11 @@ pub const FUNCTION: Command = Command {
             summary: "Creates a library.",
             complexity: "O(1) (considering compilation time is redundant)",
             arity: -3,
-            flags: CHANGE | flag::DENYOOM,
+            flags: COMPILE,
             args: &[Arg::word("replace", "REPLACE").optional(), Arg::string("function-code")],
             tips: ON_SHARDS,
-            run: Handler::Engine(load),
+            prepare: Some(|context, args| prepared::prepare(context, args, load)),
+            run: Handler::Engine(|cx| change(cx, load)),
             ..FUNCTION_SUB
         },
         Command {
@@ -119,7 +122,7 @@ pub const FUNCTION: Command = Command {
             summary: "Restores all libraries from a payload.",
             complexity: "O(N) where N is the number of functions on the payload",
             arity: -3,
-            flags: CHANGE | flag::DENYOOM,
+            flags: COMPILE,
             args: &[
                 Arg::string("serialized-value"),
                 Arg::one_of(
@@ -133,7 +136,8 @@ pub const FUNCTION: Command = Command {
                 .optional(),
             ],
             tips: ON_SHARDS,
-            run: Handler::Engine(restore),
+            prepare: Some(|context, args| prepared::prepare(context, args, restore)),
+            run: Handler::Engine(|cx| change(cx, restore)),
             ..FUNCTION_SUB
         },
         Command {
@@ -150,23 +154,29 @@ pub const FUNCTION: Command = Command {
 };
 
 /// Redis checks these counts in the function, and says so otherwise than by the arity.
-fn wrong_count(args: crate::Args) -> Error {
+fn wrong_count(args: Args) -> Error {
     let name = String::from_utf8_lossy(args[1]).into_owned();
     Error::err(&format!("unknown subcommand or wrong number of arguments for '{name}'. Try FUNCTION HELP."))
 }
 
-fn load(cx: &mut EngineCx<'_, '_>) -> Result<(), Error> {
-    let (code, options) = cx.args[2..].split_last().expect("the arity demands it");
+fn change(cx: &mut EngineCx<'_, '_>, change: Change) -> Result<(), Error> {
+    match prepared::apply(cx.context, cx.args, change)? {
+        Some(name) => cx.out.bulk(name.as_bytes()),
+        None => cx.out.ok(),
+    }
+    cx.has_changed = true;
+    Ok(())
+}
+
+fn load(libraries: &LibrarySet, args: Args) -> Changed {
+    let (code, options) = args[2..].split_last().expect("the arity demands it");
     for option in options {
         if !option.eq_ignore_ascii_case(b"replace") {
             let option = String::from_utf8_lossy(option);
             return Err(Error::err(&format!("Unknown option given: {option}")));
         }
     }
-    let name = cx.context.engine.scripts.libraries.load(code, !options.is_empty())?;
-    cx.has_changed = true;
-    cx.out.bulk(name.as_bytes());
-    Ok(())
+    libraries.with_loaded(code, !options.is_empty()).map(|(libraries, name)| (libraries, Some(name)))
 }
 
 fn delete(cx: &mut EngineCx<'_, '_>) -> Result<(), Error> {
@@ -196,29 +206,24 @@ fn dump(cx: &mut EngineCx<'_, '_>) -> Result<(), Error> {
     Ok(())
 }
 
-fn restore(cx: &mut EngineCx<'_, '_>) -> Result<(), Error> {
-    let policy = match cx.args.len() {
+fn restore(libraries: &LibrarySet, args: Args) -> Changed {
+    let policy = match args.len() {
         3 => RestorePolicy::Append,
-        4 if cx.is_word(3, "APPEND") => RestorePolicy::Append,
-        4 if cx.is_word(3, "REPLACE") => RestorePolicy::Replace,
-        4 if cx.is_word(3, "FLUSH") => RestorePolicy::Flush,
+        4 if args[3].eq_ignore_ascii_case(b"APPEND") => RestorePolicy::Append,
+        4 if args[3].eq_ignore_ascii_case(b"REPLACE") => RestorePolicy::Replace,
+        4 if args[3].eq_ignore_ascii_case(b"FLUSH") => RestorePolicy::Flush,
         4 => {
             return Err(Error::text(
                 "ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.",
             ));
         }
-        _ => {
-            return Err(wrong_count(cx.args));
-        }
+        _ => return Err(wrong_count(args)),
     };
-    let texts = restore_functions(cx.args[2]).map_err(|error| match error {
+    let texts = restore_functions(args[2]).map_err(|error| match error {
         storage::rdb::RdbError::Corrupt { what, .. } => Error::err(what),
         _ => Error::text("ERR DUMP payload version or checksum are wrong"),
     })?;
-    cx.context.engine.scripts.libraries.restore(&texts, policy)?;
-    cx.has_changed = true;
-    cx.out.ok();
-    Ok(())
+    Ok((libraries.with_restored(&texts, policy)?, None))
 }
 
 fn list(cx: &mut EngineCx<'_, '_>) -> Result<(), Error> {
