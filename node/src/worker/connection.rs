@@ -29,7 +29,7 @@ use std::task::{Context, Poll, Waker};
 
 /// Bytes read at one wake: what a connection may do per pass, so that one pipelining client cannot starve the rest.
 pub const READ_BYTES: usize = 16 * 1024;
-/// The same for a connection of which a long command is on its way: nothing is executed for it, only copied.
+/// The same for a connection of which a long command is on its way, or that waits for a reply: nothing is executed for it, only copied.
 const OWN_READ_BYTES: usize = 256 * 1024;
 /// Bytes that wait behind a command which waits, in parts of so many: each is parsed again after every command in it that waits.
 const ASIDE_BYTES: usize = 16 * 1024;
@@ -290,7 +290,7 @@ impl<E: Env> Connection<E> {
             return Poll::Pending;
         }
         let cx = &mut Context::from_waker(&self.waker);
-        let mut budget = READ_BYTES;
+        let (mut budget, mut copied) = (READ_BYTES, 0);
         loop {
             if self.has_output() {
                 self.flush_some(worker);
@@ -303,6 +303,11 @@ impl<E: Env> Connection<E> {
                     self.is_listening.set(false);
                     return Poll::Pending;
                 }
+                _ if copied >= OWN_READ_BYTES => {
+                    // A client may send hundreds of megabytes behind a command that waits: others have their turn between the parts.
+                    cx.waker().wake_by_ref();
+                    return Poll::Pending;
+                }
                 Phase::Ready if self.has_deferred.get() => {
                     // The socket may have woken it for this look, which does not read: it will not do so again.
                     self.is_listening.set(false);
@@ -310,7 +315,7 @@ impl<E: Env> Connection<E> {
                     if worker.resume(self) {
                         return Poll::Pending;
                     }
-                    self.take_aside();
+                    copied += self.take_aside();
                 }
                 Phase::Ready if budget == 0 => {
                     // A part of a long command: others have their turn before the next part.
@@ -339,7 +344,7 @@ impl<E: Env> Connection<E> {
                         continue;
                     }
                     // Read on, to see the client leave; what it sends waits.
-                    match self.read_aside(cx, worker) {
+                    match self.read_aside(cx, worker, &mut copied) {
                         Poll::Pending => return Poll::Pending,
                         Poll::Ready(true) => {}
                         // Who will send no more still gets its reply, and those of the commands that wait.
@@ -448,27 +453,28 @@ impl<E: Env> Connection<E> {
         /// For what stands behind the argument.
         const REST_BYTES: usize = 8 * 1024;
         let mut input = self.input.borrow_mut();
-        let long = self.partial.borrow().as_ref().map(|partial| (partial.begun(), partial.end()));
-        match long.filter(|(begun, end)| end - begun >= OWN_READ_BYTES) {
-            Some((_, end)) if self.session.borrow().is_authenticated() && end > input.len() => {
-                let missing = end - input.len();
-                if input.capacity() - input.len() < missing {
-                    input.reserve_exact(missing + REST_BYTES);
-                }
-            }
+        match self.long_argument_end() {
+            Some(end) if end > input.len() => reserve_until(&mut input, end, REST_BYTES),
             _ => input.reserve(OWN_READ_BYTES),
         }
         (input.capacity() - input.len()).min(OWN_READ_BYTES)
     }
+    /// Where in `input` the long argument ends that is on its way, if the client may be believed.
+    fn long_argument_end(&self) -> Option<usize> {
+        let partial = self.partial.borrow();
+        let long = partial.as_ref().filter(|partial| partial.end() - partial.begun() >= OWN_READ_BYTES)?;
+        self.session.borrow().is_authenticated().then(|| long.end())
+    }
 
-    /// Reads into the connection's own buffer without looking at it.
-    fn read_aside(&self, cx: &mut Context<'_>, worker: &Rc<Worker<E>>) -> Poll<bool> {
+    /// Reads into the connection's own buffer without looking at it, and adds the bytes to `copied`.
+    fn read_aside(&self, cx: &mut Context<'_>, worker: &Rc<Worker<E>>, copied: &mut usize) -> Poll<bool> {
         let max = match self.session.borrow().is_authenticated() {
             true => worker.shared.settings().query_bytes_max,
             false => limits::QUERY_BYTES_MAX_UNAUTHENTICATED,
         };
         // Clients write on while they wait, and some read nothing before they have written all.
-        if self.input_bytes() > max {
+        // A long command ends without them, and what follows it is copied less often if it is read afterwards.
+        if self.input_bytes() > max || self.is_long_command.get() && self.input_bytes() >= OWN_READ_BYTES {
             return Poll::Pending;
         }
         let is_first = self.aside_bytes.get() == 0 && self.input.borrow().len() < ASIDE_BYTES;
@@ -487,6 +493,7 @@ impl<E: Env> Connection<E> {
             Poll::Ready(Ok(n)) if n > 0 => {
                 worker.stats().net_in.add(n as u64);
                 worker.stats().reads.add(1);
+                *copied += n;
                 self.has_deferred.set(true);
                 if !is_first {
                     self.aside_bytes.set(self.aside_bytes.get() + n);
@@ -501,18 +508,15 @@ impl<E: Env> Connection<E> {
         }
     }
 
-    /// The next part of what came while it waited, where what came before holds no complete command: at least as much again, so that
-    /// a long command is not parsed for each part.
-    fn take_aside(&self) {
-        let mut input = self.input.borrow_mut();
-        let len = input.len() + input.len().clamp(1, JOINED_BYTES_MAX);
-        while input.len() < len
-            && let Some(part) = self.aside.borrow_mut().pop_front()
-        {
-            self.aside_bytes.set(self.aside_bytes.get() - part.len());
-            input.extend_from_slice(&part);
+    /// The next part of what came while it waited, where what came before holds no complete command. Returns its bytes.
+    fn take_aside(&self) -> usize {
+        let (mut input, mut aside) = (self.input.borrow_mut(), self.aside.borrow_mut());
+        let joined = join(&mut input, &mut aside, self.long_argument_end());
+        if joined > 0 {
+            self.aside_bytes.set(self.aside_bytes.get() - joined);
             self.has_deferred.set(true);
         }
+        joined
     }
     /// Bytes that were read and belong to no command that runs.
     pub fn input_bytes(&self) -> usize {
@@ -706,5 +710,50 @@ impl<E: Env> Connection<E> {
             self.soft_since_ms.set(now_ms.max(1));
         }
         now_ms.saturating_sub(self.soft_since_ms.get()) > limit.soft_s * 1000
+    }
+}
+
+/// Makes room for `end` bytes. If there was none, for `rest` more.
+fn reserve_until(input: &mut Vec<u8>, end: usize, rest: usize) {
+    if input.capacity() < end {
+        input.reserve_exact(end + rest - input.len());
+    }
+}
+
+/// Moves parts to the end of `input`, and returns their bytes: at least as many again as it has, so that a long command is not parsed
+/// for each part. `argument_end`: of a long argument, for which room is made once, and of which as much is moved as would be read.
+fn join(input: &mut Vec<u8>, parts: &mut VecDeque<Vec<u8>>, argument_end: Option<usize>) -> usize {
+    const PART_BYTES_MAX: usize = ASIDE_BYTES + READ_BYTES;
+    let before = input.len();
+    let mut len = before + before.clamp(1, JOINED_BYTES_MAX);
+    if let Some(end) = argument_end.filter(|end| *end > before && !parts.is_empty()) {
+        reserve_until(input, end + PART_BYTES_MAX, 0);
+        len = len.min(end).min(before + OWN_READ_BYTES);
+    }
+    while input.len() < len
+        && let Some(part) = parts.pop_front()
+    {
+        input.extend_from_slice(&part);
+    }
+    input.len() - before
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_argument_that_has_waited_is_joined_in_pieces_and_never_moved() {
+        const END: usize = 9_000_000;
+        let mut input = vec![0; 100];
+        let mut parts: VecDeque<_> = (0..1000).map(|_| vec![1; ASIDE_BYTES + 1000]).collect();
+        join(&mut input, &mut parts, Some(END));
+        let room = input.capacity();
+        while input.len() < END {
+            let joined = join(&mut input, &mut parts, Some(END));
+            assert!((1..OWN_READ_BYTES + 2 * ASIDE_BYTES).contains(&joined), "{joined}");
+        }
+        assert_eq!(input.capacity(), room);
+        assert!(room < END + END / 100, "it may become the value");
     }
 }
