@@ -29,13 +29,14 @@ pub struct Names {
 struct Quoted {
     text: [u8; NAME_BYTES_MAX + 3],
     len: u8,
+    hash: u64,
 }
 
 impl Quoted {
     fn new(name: &[u8]) -> Quoted {
         let (quoted, mut text) = ([b"\"", name, b"\":"].concat(), [0; NAME_BYTES_MAX + 3]);
         text[..quoted.len()].copy_from_slice(&quoted);
-        Quoted { text, len: quoted.len() as u8 }
+        Quoted { text, len: quoted.len() as u8, hash: hash(name) }
     }
 }
 
@@ -52,16 +53,29 @@ impl Default for Names {
 impl Names {
     #[inline]
     pub(super) fn get(&self, number: usize) -> &[u8] {
-        let Quoted { text, len } = self.quoted(number);
+        let Quoted { text, len, .. } = self.quoted(number);
         &text[1..usize::from(*len) - 2]
     }
     /// Appends a name as a text has it, with its colon.
     #[inline]
     pub(super) fn write(&self, number: usize, out: &mut Vec<u8>) {
-        let (Quoted { text, len }, before) = (self.quoted(number), out.len());
+        let (Quoted { text, len, .. }, before) = (self.quoted(number), out.len());
         // A copy of a fixed length needs no call.
         out.extend_from_slice(text);
         out.truncate(before + usize::from(*len));
+    }
+    /// If a text begins with this name as [`Names::write`] writes it: the name's [`hash`], and the text behind the colon.
+    #[inline(always)] // called, it takes as long as looking the name up
+    pub(super) fn strip<'t>(&self, number: usize, text: &'t [u8]) -> Option<(u64, &'t [u8])> {
+        let quoted = self.by_number.get(number)?.get()?;
+        let len = usize::from(quoted.len);
+        let is_there = match (text.first_chunk(), quoted.text.first_chunk()) {
+            (Some(a), Some(b)) if len <= 16 => {
+                (u128::from_le_bytes(*a) ^ u128::from_le_bytes(*b)).trailing_zeros() as usize >= 8 * len
+            }
+            _ => text.starts_with(&quoted.text[..len]),
+        };
+        is_there.then(|| (quoted.hash, &text[len..]))
     }
     #[inline]
     fn quoted(&self, number: usize) -> &Quoted {

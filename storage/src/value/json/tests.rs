@@ -154,6 +154,22 @@ fn names_that_are_no_data_take_one_byte() {
 }
 
 #[test]
+fn names_in_any_order_and_twice_are_read_as_without_numbers() {
+    const MEMBERS: [&str; 6] =
+        [r#""a":1"#, r#""ab":{"a":2}"#, r#""b" :3"#, r#""b":4"#, r#""\u0061":5"#, r#""c":6"#];
+    let names = Arc::default();
+    for order in 0..MEMBERS.len().pow(4) {
+        let members = [0, 1, 2, 3].map(|at| MEMBERS[order / MEMBERS.len().pow(at) % MEMBERS.len()]);
+        let given = format!("{{{}}}", members.join(","));
+        let expected = parse::parse(given.as_bytes()).unwrap().root().to_text();
+        assert_eq!(Json::parse_among(given.as_bytes(), Some(&names)).unwrap().to_text(), expected, "{given}");
+    }
+    let many: String = (0..100).map(|i| format!(r#""m{i}":0,"#)).collect();
+    let twice = Json::parse_among(format!(r#"{{{many}"m1":1}}"#).as_bytes(), Some(&names)).unwrap();
+    assert_eq!(text(&twice), format!("{{{}}}", many.replace(r#""m1":0"#, r#""m1":1"#).trim_end_matches(',')));
+}
+
+#[test]
 fn a_document_that_grows_at_its_end_is_seldom_copied() {
     let (mut doc, element, mut copied) = (json(r#"{"list":[]}"#), json(r#""some twenty letters""#), 0);
     for count in 0..5000 {

@@ -20,6 +20,12 @@ const HEAD_BYTES: usize = 4;
 pub(super) const DIGITS_MAX: i64 = 1 << 34;
 
 impl Writer {
+    /// With room for any one number.
+    #[inline]
+    pub fn for_number() -> Writer {
+        Writer { out: Vec::with_capacity(16) }
+    }
+
     pub fn as_bytes(&self) -> &[u8] {
         &self.out
     }
@@ -38,6 +44,7 @@ impl Writer {
     pub fn bool(&mut self, value: bool) {
         self.out.push(if value { tag::TRUE } else { tag::FALSE });
     }
+    #[inline]
     pub fn int(&mut self, value: i64) {
         match value {
             SMALL_INT_MIN..=SMALL_INT_MAX => self.out.push((value - SMALL_INT_MIN) as u8 + tag::SMALL_INT),
@@ -68,6 +75,7 @@ impl Writer {
             self.out.extend_from_slice(&value.to_le_bytes());
         }
     }
+    #[inline]
     pub(super) fn decimal(&mut self, mut digits: i64, mut power: u8) {
         while power > 0 && digits % 10 == 0 {
             (digits, power) = (digits / 10, power - 1);
@@ -87,18 +95,37 @@ impl Writer {
         }
         self.out.extend_from_slice(value);
     }
+    /// As [`Writer::string`], of the first `len` bytes of a text.
+    #[inline(always)]
+    pub(super) fn string_at_start(&mut self, text: &[u8], len: usize) {
+        let Some(more) = text.first_chunk::<{ SHORT_STRING_MAX + 1 }>().filter(|_| len <= SHORT_STRING_MAX)
+        else {
+            return self.string(&text[..len]);
+        };
+        self.out.push(tag::SHORT_STRING + len as u8);
+        let end = self.out.len() + len;
+        // A copy of a fixed length needs no call, and no branch that depends on the length.
+        self.out.extend_from_slice(more);
+        self.out.truncate(end);
+    }
     /// Of the member whose value follows.
     pub fn name(&mut self, name: &[u8]) {
         self.number(2 * name.len() as u64);
         self.out.extend_from_slice(name);
     }
-    /// As [`Writer::name`], by its number if it gets one.
+    /// As [`Writer::name`], by its number if it gets one, which is returned.
     #[inline]
-    pub(super) fn name_among(&mut self, name: &[u8], hash: u64, names: Option<&Names>) {
-        match names.and_then(|names| names.number(name, hash)) {
-            Some(number) => self.number(2 * number as u64 + 1),
+    pub(super) fn name_among(&mut self, name: &[u8], hash: u64, names: Option<&Names>) -> Option<usize> {
+        let number = names.and_then(|names| names.number(name, hash));
+        match number {
+            Some(number) => self.shared_name(number),
             None => self.name(name),
         }
+        number
+    }
+    #[inline]
+    pub(super) fn shared_name(&mut self, number: usize) {
+        self.number(2 * number as u64 + 1);
     }
     /// As [`Writer::item`], with numbers for its names.
     pub(super) fn item_among(&mut self, item: Item<'_>, names: &Names) {
@@ -133,6 +160,7 @@ impl Writer {
         self.end(mark, true, count);
     }
 
+    #[inline]
     pub fn begin(&mut self) -> Mark {
         let mark = Mark(self.out.len());
         self.out.extend_from_slice(&[0; HEAD_BYTES]);
@@ -140,10 +168,10 @@ impl Writer {
     }
     #[inline]
     pub fn end(&mut self, Mark(start): Mark, is_object: bool, count: usize) {
-        let head = head(is_object, self.out.len() - start - HEAD_BYTES, count);
-        match head.len() {
-            HEAD_BYTES => self.out[start..start + HEAD_BYTES].copy_from_slice(&head[..HEAD_BYTES]),
-            _ => drop(self.out.splice(start..start + HEAD_BYTES, head)),
+        let len = self.out.len() - start - HEAD_BYTES;
+        match short_head(is_object, len, count) {
+            Some(head) => self.out[start..start + HEAD_BYTES].copy_from_slice(&head),
+            None => drop(self.out.splice(start..start + HEAD_BYTES, head(is_object, len, count))),
         }
     }
 
@@ -157,7 +185,7 @@ impl Writer {
         self.out.extend_from_slice(bytes);
     }
 
-    #[inline]
+    #[inline(always)]
     fn number(&mut self, value: u64) {
         put_number(value, |byte| self.out.push(byte));
     }
@@ -174,7 +202,14 @@ pub(super) fn head(is_object: bool, len: usize, count: usize) -> ArrayVec<u8, 24
     head
 }
 
+/// The same, if it fits the room that was left for it.
 #[inline]
+fn short_head(is_object: bool, len: usize, count: usize) -> Option<[u8; HEAD_BYTES]> {
+    let tag = if is_object { tag::OBJECT } else { tag::ARRAY };
+    (len < 1 << 14 && count < 1 << 7).then_some([tag, len as u8 | 0x80, (len >> 7) as u8, count as u8])
+}
+
+#[inline(always)]
 fn put_number(mut value: u64, mut put: impl FnMut(u8)) {
     while value >= 0x80 {
         put(value as u8 | 0x80);
