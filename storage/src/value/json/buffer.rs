@@ -66,12 +66,18 @@ impl Buffer {
         self.head().owners.load(Ordering::Acquire) > 1
     }
 
+    /// Whether it has to be copied to become `len` bytes long, or to change at all.
+    #[inline]
+    pub fn is_copied_for(&self, len: usize) -> bool {
+        self.is_shared() || len != self.bytes().len() && size_for(len) != self.heap_bytes()
+    }
+
     /// Puts `new` in the place of a range. Only what stands behind it moves, unless the buffer is shared or changes its size class.
     pub fn splice(&mut self, range: Range<usize>, new: &[u8]) {
         assert!(range.start <= range.end);
         let (before, behind) = (&self.bytes()[..range.start], &self.bytes()[range.end..]);
         let (len, moved) = (before.len() + new.len() + behind.len(), behind.len());
-        if self.is_shared() || size_for(len) != self.heap_bytes() {
+        if self.is_copied_for(len) {
             *self = Buffer::new(&[before, new, behind], self.names().cloned());
             return;
         }

@@ -86,6 +86,13 @@ const SMALL_INT_MAX: i64 = SMALL_INT_MIN + (u8::MAX - tag::SMALL_INT) as i64;
 #[derive(Clone)]
 pub struct Json(Buffer);
 
+/// `null`.
+impl Default for Json {
+    fn default() -> Json {
+        Json::from_bytes(&[tag::NULL])
+    }
+}
+
 impl Json {
     /// `bytes`: one value, as a [`Writer`] has written it.
     pub fn from_bytes(bytes: &[u8]) -> Json {
@@ -157,7 +164,7 @@ impl<'a> Item<'a> {
         &self.bytes[self.at..self.end()]
     }
 
-    #[inline]
+    #[inline(always)] // most callers want one kind, and the others cost nothing then
     pub fn view(self) -> View<'a> {
         let mut at = self.at + 1;
         match self.bytes[self.at] {
@@ -197,7 +204,7 @@ impl<'a> Item<'a> {
     }
 
     /// Where it ends in its document.
-    #[inline]
+    #[inline(always)] // a path steps over members with it: called, a step costs twice as much
     fn end(self) -> usize {
         let mut at = self.at + 1;
         match self.bytes[self.at] {
@@ -257,7 +264,8 @@ pub struct Members<'a> {
 
 impl<'a> Members<'a> {
     pub fn get(mut self, name: &[u8]) -> Option<Item<'a>> {
-        self.find(|(known, _)| *known == name).map(|(_, item)| item)
+        // The first letters save most calls of `memcmp`.
+        self.find(|(known, _)| known.first() == name.first() && *known == name).map(|(_, item)| item)
     }
     pub fn items(mut self) -> impl Iterator<Item = Item<'a>> {
         std::iter::from_fn(move || self.next_item())
@@ -289,7 +297,7 @@ enum Name<'a> {
 impl<'a> Iterator for Members<'a> {
     type Item = (&'a [u8], Item<'a>);
 
-    #[inline]
+    #[inline(always)] // returned through memory a member costs twice as much
     fn next(&mut self) -> Option<Self::Item> {
         Some(match self.next_member()? {
             (Name::Own(name), item) => (name, item),
@@ -302,7 +310,7 @@ impl<'a> Iterator for Members<'a> {
 }
 impl ExactSizeIterator for Members<'_> {}
 
-#[inline]
+#[inline(always)] // nearly all are one byte
 fn number(bytes: &[u8], at: &mut usize) -> u64 {
     let (mut value, mut shift) = (0, 0);
     loop {

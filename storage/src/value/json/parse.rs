@@ -15,11 +15,23 @@ impl Json {
 
     /// As [`Json::parse`], for a key of the keyspace that has these names.
     pub fn parse_among(text: &[u8], names: Option<&Arc<Names>>) -> Result<Json, String> {
-        let writer = scan(text, names.map(|names| &**names)).map_or_else(|| parse(text), Ok)?;
+        let writer = Writer::parse_among(text, names.map(|names| &**names))?;
+        Ok(Json(Buffer::new(&[&writer.out], names.cloned())))
+    }
+}
+
+impl Writer {
+    /// As [`Json::parse`], of a value that becomes a part of a document.
+    pub fn parse(text: &[u8]) -> Result<Writer, String> {
+        Writer::parse_among(text, None)
+    }
+
+    fn parse_among(text: &[u8], names: Option<&Names>) -> Result<Writer, String> {
+        let writer = scan(text, names).map_or_else(|| parse(text), Ok)?;
         if u32::try_from(writer.out.len()).is_err() {
             return Err("the document is larger than 4 GiB".into());
         }
-        Ok(Json(Buffer::new(&[&writer.out], names.cloned())))
+        Ok(writer)
     }
 }
 

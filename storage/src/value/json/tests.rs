@@ -170,6 +170,21 @@ fn names_in_any_order_and_twice_are_read_as_without_numbers() {
 }
 
 #[test]
+fn a_change_is_slow_if_it_copies_or_moves_much() {
+    let is_quick = |doc: &Json, at: usize, new: &str| {
+        let View::Array(elements) = doc.root().view() else { panic!() };
+        let change = Change::Replace(json(new).root().as_bytes().to_vec());
+        doc.is_quick(&doc.patch(elements.items().nth(at).unwrap().at(), change).unwrap())
+    };
+    let string = |len: usize| format!(r#""{}""#, "x".repeat(len));
+    let [small, large] = [1000, 900_000].map(|len| json(&format!("[1,{},1]", string(len))));
+    assert!(is_quick(&large, 0, "2") && is_quick(&large, 2, "2000") && is_quick(&small, 0, "2000"));
+    assert!(!is_quick(&large, 0, "2000"), "all moves");
+    assert!(!is_quick(&large, 2, &string(200_000)), "it outgrows its memory");
+    assert_eq!([small.clone(), large.clone()].map(|shared| is_quick(&shared, 0, "2")), [true, false]);
+}
+
+#[test]
 fn a_document_that_grows_at_its_end_is_seldom_copied() {
     let (mut doc, element, mut copied) = (json(r#"{"list":[]}"#), json(r#""some twenty letters""#), 0);
     for count in 0..5000 {

@@ -11,7 +11,8 @@ use crate::execute::command_context::Cx;
 use crate::spec::{Arg, Command, Handler};
 use crate::text::number::parse_i64;
 use proto::resp::Reply;
-use storage::value::json::{Change, Item, Json, Members, View, Writer};
+use smallvec::SmallVec;
+use storage::value::json::{Change, Item, Members, View, Writer};
 
 const NOT_AN_ARRAY: &str = " or not an array";
 
@@ -24,7 +25,7 @@ fn array<'a>(items: impl Iterator<Item = Item<'a>>) -> Change {
     Change::Replace(writer.into_bytes())
 }
 /// The change that inserts values into an array, and its new length.
-fn insert(members: Members<'_>, at: usize, values: &[Json]) -> (Change, usize) {
+fn insert(members: Members<'_>, at: usize, values: &[Writer]) -> (Change, usize) {
     (
         members.splice(at..at, values.iter().map(|value| (&b""[..], value.root()))),
         members.len() + values.len(),
@@ -37,9 +38,9 @@ fn place(cx: &Cx, at: usize) -> Result<i64, Error> {
 fn from_end(place: i64, count: i64) -> i64 {
     if place < 0 { place.saturating_add(count) } else { place }
 }
-fn values(cx: &Cx, from: usize) -> Result<Vec<Json>, Error> {
+fn values(cx: &Cx, from: usize) -> Result<SmallVec<[Writer; 1]>, Error> {
     check_texts(cx)?;
-    cx.args[from..].iter().map(|text| Json::parse(text).map_err(error)).collect()
+    cx.args[from..].iter().map(|text| Writer::parse(text).map_err(error)).collect()
 }
 
 pub const JSON_ARRAPPEND: Command = Command {
@@ -149,7 +150,7 @@ pub const JSON_ARRINDEX: Command = Command {
 };
 fn arrindex(cx: &mut Cx) -> Result<(), Error> {
     let path = path(cx, 2)?;
-    let value = Json::parse(cx.args[3]).map_err(|error| Error::err(&error))?;
+    let value = Writer::parse(cx.args[3]).map_err(|error| Error::err(&error))?;
     let bound = |at| if cx.args.len() > at { place(cx, at) } else { Ok(0) };
     let (start, stop) = (bound(4)?, bound(5)?);
     let json = document(cx, cx.args[1])?.ok_or_else(|| no_path(path.text(), ""))?;

@@ -1,6 +1,6 @@
 //! How commands change a document: all is worked out first, so that an error leaves it as it was.
 
-use super::find;
+use super::{Results, find};
 use crate::Error;
 use crate::execute::command_context::Cx;
 use crate::settings::notify;
@@ -48,15 +48,43 @@ impl Update {
 
     /// Carries it out at a key. `old`: what was read there. It goes first, or the document would have to be copied.
     pub fn store(self, cx: &mut Cx, key: &[u8], old: Option<Json>, event: &'static str) {
-        if let Some(old) = old {
-            drop(old);
-            let is_there = cx.keys.update(key, |json| self.apply(json));
-            assert!(matches!(is_there, Ok(Some(()))), "it was just read");
-        } else {
-            cx.keys.store(key, self.into_new().into_value(), None);
+        let is_new = old.is_none();
+        drop(old);
+        match self {
+            update if is_new => cx.keys.store(key, update.into_new().into_value(), None),
+            Update::Whole(new) => replace(cx, key, new),
+            Update::Patch(patch) => apply(cx, key, patch),
         }
         cx.keys.changed(key, notify::MODULE, event);
     }
+}
+
+/// Changes the document at a key. If that takes long, the document leaves the key meanwhile, so that others can use the slot. Nobody
+/// sees that: the key is locked or reserved, and a snapshot has taken its reference at the first write.
+fn apply(cx: &mut Cx, key: &[u8], patch: Patch) {
+    let taken = with_document(cx, key, |json| {
+        if !json.is_quick(&patch) {
+            return Some((std::mem::take(json), patch));
+        }
+        json.apply(patch);
+        None
+    });
+    if let Some((mut json, patch)) = taken {
+        cx.keys.locks.give_way();
+        json.apply(patch);
+        replace(cx, key, json);
+    }
+}
+
+/// Puts another document in the place of that at a key. Others use the slot while the old one is freed.
+fn replace(cx: &mut Cx, key: &[u8], new: Json) {
+    let old = with_document(cx, key, |json| std::mem::replace(json, new));
+    cx.keys.locks.give_way();
+    drop(old);
+}
+
+fn with_document<R>(cx: &mut Cx, key: &[u8], change: impl FnOnce(&mut Json) -> R) -> R {
+    cx.keys.update(key, change).ok().flatten().expect("it was just read")
 }
 
 /// Changes each value that a path leads to, and tells what came of it; `None` for those of another type. `Err`: nothing is changed.
@@ -66,9 +94,12 @@ pub fn change_all<R>(
     path: &Path<'_>,
     event: &'static str,
     mut change: impl FnMut(Item<'_>) -> Result<Option<(Change, R)>, Error>,
-) -> Result<Vec<Option<R>>, Error> {
+) -> Result<Results<R>, Error> {
     let items = find(path, &json)?;
-    let mut results: Vec<Option<R>> = items.iter().map(|_| None).collect();
+    let mut results: Results<R> = match items.len() {
+        1 => [None].into(),
+        count => (0..count).map(|_| None).collect(),
+    };
     let (mut is_changed, mut failure) = (false, None);
     let update = Update::of(&json, &items, |number, item| match change(item) {
         Ok(Some((change, result))) => {
@@ -82,6 +113,7 @@ pub fn change_all<R>(
             Change::Keep
         }
     });
+    drop(items);
     let update = failure.map_or(update, Err)?;
     if is_changed {
         update.store(cx, cx.args[1], Some(json), event);

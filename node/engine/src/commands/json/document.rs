@@ -7,7 +7,7 @@ use crate::commands::collection::wrong_arity;
 use crate::execute::command_context::Cx;
 use crate::settings::notify;
 use crate::spec::{Arg, Command, Handler, KeySpec, flag, key};
-use crate::text::json_path::{New, Path};
+use crate::text::json_path::{Items, New, Path};
 use std::collections::BTreeMap;
 use storage::value::json::{Change, Item, Json, View, Writer};
 
@@ -54,7 +54,10 @@ fn set(cx: &mut Cx) -> Result<(), Error> {
     check_texts(cx)?;
     let path = path(cx, 2)?;
     let old = document(cx, cx.args[1])?;
-    let update = set_in(old.as_ref(), &path, &value_for(cx, &path, cx.args[3])?, only)?;
+    let update = match path.is_root() {
+        true => set_root(old.as_ref(), value_for(cx, &path, cx.args[3])?, only),
+        false => set_within(old.as_ref(), &path, Writer::parse(cx.args[3]).map_err(error)?.root(), only)?,
+    };
     conclude(cx, old, update, "json.set")
 }
 
@@ -81,43 +84,43 @@ fn conclude(
 }
 
 /// The document with the value at a path. `None`: nothing is to be set.
-fn set_in(
+fn set_in(old: Option<&Json>, path: &Path<'_>, value: &Json) -> Result<Option<Update>, Error> {
+    match path.is_root() {
+        true => Ok(set_root(old, value.clone(), None)),
+        false => set_within(old, path, value.root(), None),
+    }
+}
+
+fn set_root(old: Option<&Json>, value: Json, only: Option<Only>) -> Option<Update> {
+    let is = if old.is_some() { Only::Old } else { Only::New };
+    only.is_none_or(|only| only == is).then_some(Update::Whole(value))
+}
+
+fn set_within(
     old: Option<&Json>,
     path: &Path<'_>,
-    value: &Json,
+    value: Item<'_>,
     only: Option<Only>,
 ) -> Result<Option<Update>, Error> {
-    let Some(old) = old else {
-        return match path.is_root() {
-            _ if only == Some(Only::Old) => Ok(None),
-            true => Ok(Some(Update::Whole(value.clone()))),
-            false => Err(NOT_AT_ROOT),
-        };
-    };
-    if path.is_root() {
-        return Ok((only != Some(Only::New)).then(|| Update::Whole(value.clone())));
-    }
+    let Some(old) = old else { return if only == Some(Only::Old) { Ok(None) } else { Err(NOT_AT_ROOT) } };
     let items = find(path, old)?;
     match (items.is_empty(), only) {
         // It could have made nothing, whatever is there.
         (false, Some(Only::New)) if path.parent(old.root()).is_none() => Err(NOT_STATIC),
         (false, Some(Only::New)) | (true, Some(Only::Old)) => Ok(None),
         (true, _) => add_to(old, path, value),
-        (false, _) => {
-            Update::of(old, &items, |_, _| Change::Replace(value.root().as_bytes().to_vec())).map(Some)
-        }
+        (false, _) => Update::of(old, &items, |_, _| Change::Replace(value.as_bytes().to_vec())).map(Some),
     }
 }
 
 /// The document with a new member where the path ends.
-fn add_to(old: &Json, path: &Path<'_>, value: &Json) -> Result<Option<Update>, Error> {
+fn add_to(old: &Json, path: &Path<'_>, value: Item<'_>) -> Result<Option<Update>, Error> {
     let (parent, New::Member(name)) = path.parent(old.root()).ok_or(NOT_STATIC)? else {
         return Err(Error::text("ERR array index out of range"));
     };
     let Some(View::Object(members)) = parent.map(Item::view) else { return Ok(None) };
     let end = members.len();
-    Update::of(old, parent.as_slice(), |_, _| members.splice(end..end, [(name, value.root())].into_iter()))
-        .map(Some)
+    Update::of(old, parent.as_slice(), |_, _| members.splice(end..end, [(name, value)].into_iter())).map(Some)
 }
 
 pub const JSON_MERGE: Command = Command {
@@ -132,12 +135,15 @@ fn merge_at(cx: &mut Cx) -> Result<(), Error> {
     check_texts(cx)?;
     let path = path(cx, 2)?;
     let old = document(cx, cx.args[1])?;
-    let update = merge_in(old.as_ref(), &path, &Json::parse(cx.args[3]).map_err(error)?)?;
+    // A new document gets the numbers of its names here, and not under the lock of its slot.
+    let value =
+        if old.is_none() { value_for(cx, &path, cx.args[3]) } else { Json::parse(cx.args[3]).map_err(error) };
+    let update = merge_in(old.as_ref(), &path, &value?)?;
     conclude(cx, old, update, "json.merge")
 }
 fn merge_in(old: Option<&Json>, path: &Path<'_>, value: &Json) -> Result<Option<Update>, Error> {
-    let items = old.map_or(Ok(Vec::new()), |old| find(path, old))?;
-    let Some(old) = old.filter(|_| !items.is_empty()) else { return set_in(old, path, value, None) };
+    let items = old.map_or(Ok(Items::new()), |old| find(path, old))?;
+    let Some(old) = old.filter(|_| !items.is_empty()) else { return set_in(old, path, value) };
     let merged = Update::of(old, &items, |_, item| {
         let mut writer = Writer::default();
         merge(Some(item), value.root(), &mut writer);
@@ -205,8 +211,8 @@ fn mset(cx: &mut Cx) -> Result<(), Error> {
             return Err(NOT_AT_ROOT);
         }
         // RedisJSON: a path that was right until an earlier one changed the document is passed over.
-        let update = set_in(json.as_ref(), &path, &value, None)
-            .or_else(|_| set_in(old.as_ref(), &path, &value, None).map(|_| None))?;
+        let update = set_in(json.as_ref(), &path, &value)
+            .or_else(|_| set_in(old.as_ref(), &path, &value).map(|_| None))?;
         match (update, json) {
             (None, _) => {}
             (Some(update), Some(json)) => update.apply(json),
@@ -249,7 +255,7 @@ fn del(cx: &mut Cx) -> Result<(), Error> {
 }
 
 /// The values, each once, without those that are within others.
-fn outermost(mut items: Vec<Item<'_>>) -> Vec<Item<'_>> {
+fn outermost(mut items: Items<'_>) -> Vec<Item<'_>> {
     items.sort_unstable_by_key(|item| item.at());
     let mut end = 0;
     items.retain(|item| {
@@ -257,7 +263,7 @@ fn outermost(mut items: Vec<Item<'_>>) -> Vec<Item<'_>> {
         end = end.max(item.at() + item.as_bytes().len());
         is_outside
     });
-    items
+    items.into_vec()
 }
 
 pub const JSON_CLEAR: Command = Command {

@@ -15,8 +15,9 @@ pub mod string;
 use crate::Error;
 use crate::execute::command_context::Cx;
 use crate::spec::{Arg, Command, Group, KeySpec, flag, key};
-use crate::text::json_path::Path;
+use crate::text::json_path::{Items, Path};
 use proto::resp::Reply;
+use smallvec::SmallVec;
 use std::borrow::Cow;
 use storage::Collection;
 use storage::value::json::{Item, Json, View};
@@ -41,6 +42,9 @@ const WRONG_KEY: Error = Error::text("Existing key has wrong Redis type");
 const DOCUMENT_BYTES: usize = 64;
 const TEXT_BYTES: usize = 32;
 
+/// What has come of each value that a path leads to; `None` for those of another type.
+type Results<R> = SmallVec<[Option<R>; 1]>;
+
 fn error(text: String) -> Error {
     Error::Text(Cow::Owned(text))
 }
@@ -60,6 +64,8 @@ fn document(cx: &mut Cx, key: &[u8]) -> Result<Option<Json>, Error> {
         Some(value) => Json::of(value).ok_or(WRONG_KEY)?.clone(),
     };
     cx.keys.size_limit.check(json.bytes() / DOCUMENT_BYTES)?;
+    // Beside a snapshot a long command keeps the slot of what it has read. This one has a reference of its own.
+    cx.keys.locks.give_way();
     Ok(Some(json))
 }
 /// `Err`: others would wait while the command's arguments are read.
@@ -86,8 +92,8 @@ fn described(cx: &mut Cx, path: &Path<'_>, no_key: Error) -> Result<Option<Json>
 fn path<'a>(cx: &Cx<'a, '_>, at: usize) -> Result<Path<'a>, Error> {
     cx.args.get(at).map_or(Ok(Path::root()), |text| Path::parse(text).map_err(error))
 }
-fn find<'a>(path: &Path<'_>, json: &'a Json) -> Result<Vec<Item<'a>>, Error> {
-    path.find(json.root()).ok_or(Error::text("ERR the path leads to too many values"))
+fn find<'a>(path: &Path<'_>, json: &'a Json) -> Result<Items<'a>, Error> {
+    path.items(json.root()).ok_or(Error::text("ERR the path leads to too many values"))
 }
 fn first<'a>(path: &Path<'_>, json: &'a Json) -> Result<Option<Item<'a>>, Error> {
     Ok(find(path, json)?.first().copied())
@@ -109,7 +115,7 @@ fn type_name(item: Item<'_>) -> &'static str {
 fn reply_each<R>(
     cx: &mut Cx,
     path: &Path<'_>,
-    results: Vec<Option<R>>,
+    results: Results<R>,
     none: impl FnOnce() -> Error,
     write: impl Fn(&mut Reply, R),
 ) -> Result<(), Error> {
@@ -131,7 +137,7 @@ fn reply_each<R>(
 fn reply_lens(
     cx: &mut Cx,
     path: &Path<'_>,
-    lens: Vec<Option<usize>>,
+    lens: Results<usize>,
     none: impl FnOnce() -> Error,
 ) -> Result<(), Error> {
     reply_each(cx, path, lens, none, |out, len| out.int(len as i64))

@@ -5,7 +5,12 @@ use super::{CHANGE, KEY, PATH, VALUE, needed, no_path, path};
 use crate::Error;
 use crate::execute::command_context::Cx;
 use crate::spec::{Command, Handler};
-use storage::value::json::{Change, Json, View, Writer};
+use crate::text::number::parse_i64;
+use smallvec::SmallVec;
+use storage::value::json::{Change, View, Writer};
+
+/// A reply in JSON. That of one number takes no allocation.
+type Text = SmallVec<[u8; 32]>;
 
 #[derive(Clone, Copy)]
 enum Number {
@@ -14,6 +19,13 @@ enum Number {
 }
 
 impl Number {
+    fn parse(text: &[u8]) -> Result<Number, Error> {
+        if let Some(value) = parse_i64(text) {
+            return Ok(Number::Int(value));
+        }
+        let value = Writer::parse(text).map_err(|error| Error::err(&error))?;
+        Number::of(value.root().view()).ok_or(Error::text("bad input number"))
+    }
     fn of(view: View<'_>) -> Option<Number> {
         match view {
             View::Int(value) => Some(Number::Int(value)),
@@ -29,14 +41,17 @@ impl Number {
         }
     }
     fn written(self) -> Writer {
-        let mut writer = Writer::default();
-        self.write(&mut writer);
-        writer
-    }
-    fn write(self, writer: &mut Writer) {
+        let mut writer = Writer::for_number();
         match self {
             Number::Int(value) => writer.int(value),
             Number::Float(value) => writer.float(value),
+        }
+        writer
+    }
+    fn write_text(self, text: &mut Text) {
+        match self {
+            Number::Int(value) => text.extend_from_slice(itoa::Buffer::new().format(value).as_bytes()),
+            Number::Float(_) => text.extend_from_slice(&self.written().root().to_text()),
         }
     }
 }
@@ -91,8 +106,7 @@ pub const JSON_NUMPOWBY: Command = Command {
 fn calculate(cx: &mut Cx, operation: &Operation) -> Result<(), Error> {
     let path = path(cx, 2)?;
     let json = needed(cx)?;
-    let operand = Json::parse(cx.args[3]).map_err(|error| Error::err(&error))?;
-    let operand = Number::of(operand.root().view()).ok_or(Error::text("bad input number"))?;
+    let operand = Number::parse(cx.args[3])?;
     let results = change_all(cx, json, &path, operation.event, |item| {
         let Some(number) = Number::of(item.view()) else { return Ok(None) };
         let result = operation.apply(number, operand)?;
@@ -109,23 +123,29 @@ fn calculate(cx: &mut Cx, operation: &Operation) -> Result<(), Error> {
         }
         return Ok(());
     }
+    let mut text = Text::new();
     if path.is_legacy() {
-        let last = results.into_iter().flatten().next_back();
         let missing = || no_path(&path.full_text(), " or does not contains a number");
-        cx.out.bulk(&last.ok_or_else(missing)?.written().root().to_text());
-        return Ok(());
+        results.iter().flatten().next_back().ok_or_else(missing)?.write_text(&mut text);
+    } else {
+        write_list(&results, &mut text);
     }
-    let mut list = Writer::default();
-    let mark = list.begin();
-    for result in &results {
-        match result {
-            Some(number) => number.write(&mut list),
-            None => list.null(),
+    cx.out.bulk(&text);
+    Ok(())
+}
+
+fn write_list(numbers: &[Option<Number>], text: &mut Text) {
+    text.push(b'[');
+    for (i, number) in numbers.iter().enumerate() {
+        if i > 0 {
+            text.push(b',');
+        }
+        match number {
+            Some(number) => number.write_text(text),
+            None => text.extend_from_slice(b"null"),
         }
     }
-    list.end(mark, false, results.len());
-    cx.out.bulk(&list.root().to_text());
-    Ok(())
+    text.push(b']');
 }
 
 pub static COMMANDS: &[Command] = &[JSON_NUMINCRBY, JSON_NUMMULTBY, JSON_NUMPOWBY];

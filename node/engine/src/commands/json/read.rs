@@ -6,7 +6,7 @@ use crate::Error;
 use crate::commands::collection::wrong_arity;
 use crate::execute::command_context::Cx;
 use crate::spec::{Arg, Command, Handler, KeySpec, key};
-use crate::text::json_path::Path;
+use crate::text::json_path::{Items, Path};
 use proto::resp::{Reply, format_double};
 use smallvec::SmallVec;
 use storage::Collection;
@@ -147,6 +147,7 @@ fn mget(cx: &mut Cx) -> Result<(), Error> {
         keys.iter().map(|key| cx.keys.look(key).and_then(|entry| Json::of(entry.value()).cloned()));
     let documents: Vec<Option<Json>> = documents.collect();
     cx.keys.size_limit.check(documents.iter().flatten().map(Json::bytes).sum::<usize>() / DOCUMENT_BYTES)?;
+    cx.keys.locks.give_way();
     cx.out.array(keys.len());
     for json in documents {
         let found = json.as_ref().map(|json| find(&path, json)).transpose()?;
@@ -264,7 +265,7 @@ fn debug(cx: &mut Cx) -> Result<(), Error> {
 fn debug_memory(cx: &mut Cx) -> Result<(), Error> {
     let path = path(cx, 3)?;
     let json = document(cx, cx.args[2])?;
-    let items = json.as_ref().map_or(Ok(Vec::new()), |json| find(&path, json))?;
+    let items = json.as_ref().map_or(Ok(Items::new()), |json| find(&path, json))?;
     let bytes = items.iter().map(|item| item.as_bytes().len() as i64);
     if !path.is_legacy() {
         cx.out.array(items.len());

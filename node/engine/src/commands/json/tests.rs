@@ -215,3 +215,18 @@ fn paths_that_come_twice_or_too_late() {
     assert_eq!(r.run("JSON.MSET k $.a [] k $.a[0] 2 k $.b 3"), "+OK\r\n");
     assert_eq!(r.run("JSON.GET k a b a"), "$14\r\n{\"a\":[],\"b\":3}\r\n");
 }
+
+#[test]
+fn a_large_document_that_others_share_leaves_its_key_to_be_changed() {
+    let mut r = Runner::default();
+    r.run(&format!(r#"JSON.SET k $ '{{"n":1,"text":"{}","list":[]}}'"#, "x".repeat(500_000)));
+    for line in ["JSON.NUMINCRBY k n 1", "JSON.ARRAPPEND k list 7", "JSON.SET k new true"] {
+        let before = r.all(&["EXPIRE k 100", "COPY k copy REPLACE", "JSON.GET k"]);
+        r.replayed();
+        assert!(!r.run_long(line, |_| {}).starts_with('-'), "{line}");
+        assert_eq!(r.replayed(), [line]);
+        assert!(r.run("JSON.GET copy") == before, "{line}");
+    }
+    assert_eq!(r.run("JSON.GET k n list new"), "$29\r\n{\"n\":2,\"list\":[7],\"new\":true}\r\n");
+    assert_eq!(r.run("TTL k"), ":100\r\n");
+}

@@ -1,9 +1,11 @@
 //! JSONPath, and the older paths that do not begin with `$`: which values of a document are meant. Follows RedisJSON 2.8.
 
 mod filter;
+mod members;
 mod parse;
 
 use filter::Filter;
+use members::MemberPath;
 use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -12,9 +14,17 @@ use storage::value::json::{Item, View};
 /// A path that was read.
 pub struct Path<'t> {
     text: &'t [u8],
-    steps: Vec<Step>,
+    way: Way<'t>,
     is_legacy: bool,
 }
+
+enum Way<'t> {
+    Members(MemberPath<'t>),
+    Steps(Vec<Step>),
+}
+
+/// Values that a path leads to. Most lead to one, which takes no allocation.
+pub(crate) type Items<'a> = SmallVec<[Item<'a>; 1]>;
 
 /// From a value to others.
 #[derive(Debug, PartialEq)]
@@ -45,12 +55,15 @@ impl<'t> Path<'t> {
     /// `Err`: where the text is no path.
     pub fn parse(text: &'t [u8]) -> Result<Path<'t>, String> {
         let is_legacy = !matches!(text, [b'$'] | [b'$', b'.' | b'[', ..]);
-        let full = full_text(text, is_legacy);
-        Ok(Path { text, steps: parse::steps(&full)?, is_legacy })
+        let way = match MemberPath::of(text) {
+            Some(members) => Way::Members(members),
+            None => Way::Steps(parse::steps(&full_text(text, is_legacy))?),
+        };
+        Ok(Path { text, way, is_legacy })
     }
     /// The whole document, as when no path is given.
     pub fn root() -> Path<'static> {
-        Path { text: b".", steps: Vec::new(), is_legacy: true }
+        Path { text: b".", way: Way::Steps(Vec::new()), is_legacy: true }
     }
 
     /// It means one value, and not a list.
@@ -58,7 +71,7 @@ impl<'t> Path<'t> {
         self.is_legacy
     }
     pub fn is_root(&self) -> bool {
-        self.steps.is_empty()
+        matches!(&self.way, Way::Steps(steps) if steps.is_empty())
     }
     /// As the client wrote it.
     pub fn text(&self) -> &'t [u8] {
@@ -71,20 +84,30 @@ impl<'t> Path<'t> {
 
     /// The values that it leads to, in the order of their steps. Some may be there twice. `None`: there are too many ways.
     pub fn find<'a>(&self, root: Item<'a>) -> Option<Vec<Item<'a>>> {
-        let (search, mut found) = (Search::new(root), Vec::new());
-        search.follow(root, &self.steps, &mut |item| found.push(item));
-        (search.left.get() > 0).then_some(found)
+        self.items(root).map(Items::into_vec)
+    }
+    /// As [`Path::find`].
+    #[inline]
+    pub(crate) fn items<'a>(&self, root: Item<'a>) -> Option<Items<'a>> {
+        match &self.way {
+            Way::Members(members) => Some(members.find(root).map_or_else(Items::new, |item| [item].into())),
+            Way::Steps(steps) => Search::all(root, steps),
+        }
     }
 
     /// The object or array in which it could make something new, and what. `None`: it is not known which.
     pub fn parent<'a>(&self, root: Item<'a>) -> Option<(Option<Item<'a>>, New<'_>)> {
-        let (last, before) = self.steps.split_last()?;
+        let steps = match &self.way {
+            Way::Members(members) => return Some((members.parent(root), New::Member(members.last()))),
+            Way::Steps(steps) => steps,
+        };
+        let (last, before) = steps.split_last()?;
         let is_one = |step: &Step| match step {
             Step::To(Selector::Names(names)) => names.len() == 1,
             Step::To(Selector::Places(places)) => places.len() == 1,
             _ => false,
         };
-        if !self.steps.iter().all(is_one) {
+        if !steps.iter().all(is_one) {
             return None;
         }
         let mut parent = None;
@@ -122,6 +145,13 @@ impl<'a> Search<'a> {
     fn new(root: Item<'a>) -> Search<'a> {
         let visits = VISITS_MAX + root.as_bytes().len() * VISITS_OF_BYTE;
         Search { root, left: Cell::new(visits) }
+    }
+
+    /// The values to which the steps lead from the root. `None`: there are too many ways.
+    fn all(root: Item<'a>, steps: &[Step]) -> Option<Items<'a>> {
+        let (search, mut found) = (Search::new(root), Items::new());
+        search.follow(root, steps, &mut |item| found.push(item));
+        (search.left.get() > 0).then_some(found)
     }
 
     /// Calls `found` with the values to which the steps lead from `item`.

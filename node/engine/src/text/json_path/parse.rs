@@ -27,8 +27,11 @@ pub fn steps(text: &[u8]) -> Result<Vec<Step>> {
     }
 }
 
-fn is_literal(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || b"-_`~+#%$^/:".contains(&byte)
+/// Whether it may stand in a name without quotes.
+#[inline]
+pub fn is_literal(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric()
+        || matches!(byte, b'-' | b'_' | b'`' | b'~' | b'+' | b'#' | b'%' | b'$' | b'^' | b'/' | b':')
 }
 
 impl<'t> Reader<'t> {

@@ -100,3 +100,25 @@ proptest::proptest! {
         }
     }
 }
+
+#[test]
+fn names_alone_lead_where_their_steps_lead() {
+    let json = Json::parse(br#"{"a":{"a":{"a":1,"$":2},"$":[3]},"$":{"a":4},"$a":5,"aa":6,"":7}"#).unwrap();
+    let outcome = |path: &Path<'_>| {
+        let parent = path.parent(json.root()).map(|(parent, new)| {
+            (parent.map(Item::at), if let New::Member(name) = new { name.to_vec() } else { Vec::new() })
+        });
+        (path.find(json.root()).unwrap().into_iter().map(Item::at).collect::<Vec<_>>(), parent)
+    };
+    let mut of_names = 0;
+    // All texts of up to six of these letters.
+    for (len, number) in (0..=6).flat_map(|len| (0..1usize << (2 * len)).map(move |number| (len, number))) {
+        let text: Vec<u8> = (0..len).map(|at| b"$.a "[number >> (2 * at) & 3]).collect();
+        if let Ok(path @ Path { way: Way::Members(_), .. }) = Path::parse(&text) {
+            let by_steps = Path { way: Way::Steps(parse::steps(&path.full_text()).unwrap()), ..path };
+            assert_eq!(outcome(&path), outcome(&by_steps), "{}", text.escape_ascii());
+            of_names += 1;
+        }
+    }
+    assert!(of_names > 300, "{of_names}");
+}
