@@ -1,7 +1,9 @@
 //! The graph's memory: codes of vectors, and their links on each level.
 
 use super::distance::{Code, Distance, HEAD, Metric, Quant};
+use super::places::{Places, Row};
 use super::rows::Rows;
+use crate::value::cpu_prefetch::prefetch;
 
 /// Most links on the levels above the lowest. From Redis 8, as the others.
 pub const M_MAX: u32 = 4096;
@@ -23,9 +25,9 @@ pub struct Graph {
     pub(super) query_distance: Distance,
     codes: Rows<u8>,
     /// Of each vector: its row in `upper`, then the links of the lowest level. All places are one higher, and 0 is none.
-    base: Rows<u32>,
+    base: Places,
     /// Of each vector and higher level: the vector, the row of the next level, the links.
-    upper: Rows<u32>,
+    upper: Places,
     /// Where searches begin: of the vectors with the most levels the one with the lowest place.
     pub(super) entry: u32,
     pub(super) top: u8,
@@ -61,8 +63,8 @@ impl Graph {
             ),
             query_distance: Distance::of(quant, dim, metric),
             codes: Rows::new(HEAD + quant.bytes(dim)),
-            base: Rows::new(BASE_HEAD + 2 * m as usize),
-            upper: Rows::new(UPPER_HEAD + m as usize),
+            base: Places::new(BASE_HEAD + 2 * m as usize),
+            upper: Places::new(UPPER_HEAD + m as usize),
             entry: 0,
             top: 0,
             added: 0,
@@ -116,7 +118,7 @@ impl Graph {
     /// Asks the CPU for the links on the lowest level.
     #[inline]
     pub(super) fn prefetch_links(&self, node: u32) {
-        prefetch_start(self.base.row(node));
+        prefetch_start(self.base.row(node).as_bytes());
     }
     #[inline]
     pub(super) fn between(&self, a: u32, b: u32) -> f32 {
@@ -129,40 +131,41 @@ impl Graph {
 
     /// The highest level on which a vector is.
     pub fn level(&self, node: u32) -> u8 {
-        let (mut level, mut row) = (0, self.base.row(node)[0]);
+        let (mut level, mut row) = (0, self.base.row(node).get(0));
         while row != 0 {
             level += 1;
-            row = self.upper.row(row - 1)[1];
+            row = self.upper.row(row - 1).get(1);
         }
         level
     }
     /// The row of a vector on a higher level, where it is.
     fn upper_row(&self, node: u32, level: u8) -> u32 {
-        let first = self.base.row(node)[0];
-        (1..level).fold(first, |row, _| self.upper.row(row - 1)[1]) - 1
+        let first = self.base.row(node).get(0);
+        (1..level).fold(first, |row, _| self.upper.row(row - 1).get(1)) - 1
     }
 
     #[inline]
-    fn list(&self, node: u32, level: u8) -> &[u32] {
+    fn list(&self, node: u32, level: u8) -> Row<'_> {
         match level {
-            0 => &self.base.row(node)[BASE_HEAD..],
-            _ => &self.upper.row(self.upper_row(node, level))[UPPER_HEAD..],
+            0 => self.base.row(node).behind(BASE_HEAD),
+            _ => self.upper.row(self.upper_row(node, level)).behind(UPPER_HEAD),
         }
     }
-    fn list_mut(&mut self, node: u32, level: u8) -> &mut [u32] {
+    fn set_in_list(&mut self, node: u32, level: u8, at: usize, link: u32) {
         match level {
-            0 => &mut self.base.row_mut(node)[BASE_HEAD..],
-            _ => {
-                let row = self.upper_row(node, level);
-                &mut self.upper.row_mut(row)[UPPER_HEAD..]
-            }
+            0 => self.base.set(node, BASE_HEAD + at, link),
+            _ => self.upper.set(self.upper_row(node, level), UPPER_HEAD + at, link),
         }
+    }
+    /// Where a link stands in the list of the vector that it comes from.
+    fn position(&self, from: u32, to: u32, level: u8) -> usize {
+        self.links(from, level).position(|link| link == to).expect("each link has its way back")
     }
 
     /// Vectors that one is linked with on a level where it is.
     #[inline]
-    pub fn links(&self, node: u32, level: u8) -> impl Iterator<Item = u32> + '_ {
-        self.list(node, level).iter().take_while(|link| **link != 0).map(|link| link - 1)
+    pub fn links(&self, node: u32, level: u8) -> impl Iterator<Item = u32> + Clone + '_ {
+        self.list(node, level).take_while(|link| *link != 0).map(|link| link - 1)
     }
     /// Most links of a vector on a level.
     pub fn links_max(&self, level: u8) -> usize {
@@ -173,10 +176,15 @@ impl Graph {
         (self.m.min(M_DEFAULT) / 2) as usize
     }
     pub(super) fn degree(&self, node: u32, level: u8) -> usize {
-        self.list(node, level).partition_point(|link| *link != 0)
+        let (list, mut least, mut most) = (self.list(node, level), 0, self.links_max(level));
+        while least < most {
+            let middle = (least + most) / 2;
+            (least, most) = if list.get(middle) == 0 { (least, middle) } else { (middle + 1, most) };
+        }
+        least
     }
     pub(super) fn has_room(&self, node: u32, level: u8) -> bool {
-        self.list(node, level).last() == Some(&0)
+        self.list(node, level).get(self.links_max(level) - 1) == 0
     }
     pub fn is_linked(&self, a: u32, b: u32, level: u8) -> bool {
         self.links(a, level).any(|link| link == b)
@@ -188,8 +196,7 @@ impl Graph {
         self.add_link(b, a, level);
     }
     fn add_link(&mut self, from: u32, to: u32, level: u8) {
-        let at = self.degree(from, level);
-        self.list_mut(from, level)[at] = to + 1;
+        self.set_in_list(from, level, self.degree(from, level), to + 1);
     }
     pub(super) fn unlink(&mut self, a: u32, b: u32, level: u8) {
         self.drop_link(a, b, level);
@@ -197,10 +204,8 @@ impl Graph {
     }
     fn drop_link(&mut self, from: u32, to: u32, level: u8) {
         let last = self.degree(from, level) - 1;
-        let list = self.list_mut(from, level);
-        let at = list.iter().position(|link| *link == to + 1).expect("each link has its way back");
-        list.swap(at, last);
-        list[last] = 0;
+        self.set_in_list(from, level, self.position(from, to, level), self.list(from, level).get(last));
+        self.set_in_list(from, level, last, 0);
     }
 
     /// The level of the vector that is added next: one of sixteen goes up, as often as it is drawn. The draw depends on how many were
@@ -224,10 +229,10 @@ impl Graph {
         let mut below = None;
         for _ in 0..level {
             let row = self.upper.push();
-            self.upper.row_mut(row)[0] = node + 1;
+            self.upper.set(row, 0, node + 1);
             match below {
-                None => self.base.row_mut(node)[0] = row + 1,
-                Some(below) => self.upper.row_mut(below)[1] = row + 1,
+                None => self.base.set(node, 0, row + 1),
+                Some(below) => self.upper.set(below, 1, row + 1),
             }
             below = Some(row);
         }
@@ -240,12 +245,13 @@ impl Graph {
     /// Puts a vector of a file behind the others. Its links, each with its level, may lead to vectors that come later.
     pub fn load(&mut self, code: &[u8], level: u8, links: &[(u8, u32)]) {
         let node = self.push(code, level);
-        let mut lists = links.chunk_by(|a, b| a.0 == b.0);
-        lists.by_ref().for_each(|links| {
-            let list = self.list_mut(node, links[0].0);
-            list.iter_mut().zip(links).for_each(|(link, (_, to))| *link = to + 1);
-            self.has_more_links |= links.len() > list.len();
-        });
+        for links in links.chunk_by(|a, b| a.0 == b.0) {
+            let max = self.links_max(links[0].0);
+            for (at, (level, to)) in links.iter().take(max).enumerate() {
+                self.set_in_list(node, *level, at, to + 1);
+            }
+            self.has_more_links |= links.len() > max;
+        }
     }
     /// Says how many vectors were ever added. False: links have no way back, and the graph must not be used.
     pub fn end_loading(&mut self, added: u64) -> bool {
@@ -286,9 +292,7 @@ impl Graph {
             for level in 0..=moved {
                 let links: Vec<u32> = self.links(last, level).collect();
                 for link in links {
-                    let list = self.list_mut(link, level);
-                    let back = list.iter_mut().find(|link| **link == last + 1);
-                    *back.expect("each link has its way back") = node + 1;
+                    self.set_in_list(link, level, self.position(link, last, level), node + 1);
                 }
             }
         }
@@ -299,7 +303,7 @@ impl Graph {
         if node != last {
             for level in 1..=moved {
                 let row = self.upper_row(last, level);
-                self.upper.row_mut(row)[0] = node + 1;
+                self.upper.set(row, 0, node + 1);
             }
         }
         self.base.swap_remove(node);
@@ -313,32 +317,33 @@ impl Graph {
     fn take_upper_row(&mut self, row: u32) {
         let last = self.upper.len() - 1;
         if row != last {
-            let owner = self.upper.row(last)[0] - 1;
+            let owner = self.upper.row(last).get(0) - 1;
             let mut below = None;
-            let mut at = self.base.row(owner)[0];
+            let mut at = self.base.row(owner).get(0);
             while at != last + 1 {
                 below = Some(at - 1);
-                at = self.upper.row(at - 1)[1];
+                at = self.upper.row(at - 1).get(1);
             }
             match below {
-                None => self.base.row_mut(owner)[0] = row + 1,
-                Some(below) => self.upper.row_mut(below)[1] = row + 1,
+                None => self.base.set(owner, 0, row + 1),
+                Some(below) => self.upper.set(below, 1, row + 1),
             }
         }
         self.upper.swap_remove(row);
     }
 
     fn find_entry(&mut self) {
-        let tops = (0..self.upper.len()).map(|row| self.upper.row(row)).filter(|row| row[1] == 0);
-        let best = tops.map(|row| row[0] - 1).map(|node| (self.level(node), std::cmp::Reverse(node))).max();
+        let tops = (0..self.upper.len()).map(|row| self.upper.row(row)).filter(|row| row.get(1) == 0);
+        let best =
+            tops.map(|row| row.get(0) - 1).map(|node| (self.level(node), std::cmp::Reverse(node))).max();
         (self.top, self.entry) = best.map_or((0, 0), |(level, node)| (level, node.0));
     }
 }
 
 /// The CPU fetches what follows the first lines by itself.
 #[inline]
-fn prefetch_start<T>(row: &[T]) {
+fn prefetch_start(row: &[u8]) {
     for at in [0, 64, 128] {
-        crate::value::cpu_prefetch::prefetch(row.as_ptr().cast::<u8>().wrapping_add(at));
+        prefetch(row.as_ptr().wrapping_add(at.min(row.len() - 1)));
     }
 }

@@ -12,6 +12,7 @@
 pub mod distance;
 pub mod graph;
 mod link;
+mod places;
 mod remove;
 mod restore;
 pub mod rows;

@@ -11,39 +11,57 @@ const PAGE_BYTES: usize = 16 << 10;
 const PAGE_BYTES_LONG: usize = 64 << 10;
 const LONG_ROW: usize = 1 << 10;
 /// The counts of a reference stand before its page.
-const COUNTS: usize = 2 * size_of::<usize>();
+pub(super) const COUNTS: usize = 2 * size_of::<usize>();
 
 /// See the module's head. A row is `width` times a `T`; new ones hold its default.
 #[derive(Clone)]
 pub struct Rows<T> {
     pages: Vec<Arc<[T]>>,
     width: usize,
-    /// Rows of a page, and 2^64 divided by their number.
-    per_page: u32,
-    inverse: u64,
+    paging: Paging,
     len: u32,
     page_bytes: usize,
 }
 
-impl<T: Clone + Default> Rows<T> {
-    pub fn new(width: usize) -> Rows<T> {
-        let row_bytes = width * size_of::<T>();
+/// Which rows stand in which page.
+#[derive(Clone, Copy)]
+pub(super) struct Paging {
+    /// Rows of a page, and 2^64 divided by their number.
+    pub per_page: u32,
+    inverse: u64,
+}
+
+impl Paging {
+    /// `spare`: bytes of a page that are for no row.
+    pub fn new(row_bytes: usize, spare: usize) -> Paging {
         let page_bytes = if row_bytes <= LONG_ROW { PAGE_BYTES } else { PAGE_BYTES_LONG };
-        let per_page = ((page_bytes - COUNTS) / row_bytes).max(1) as u32;
-        Rows {
-            pages: Vec::new(),
-            width,
-            per_page,
-            inverse: (u64::MAX / u64::from(per_page)).wrapping_add(1),
-            len: 0,
-            page_bytes: 0,
-        }
+        let per_page = ((page_bytes - spare) / row_bytes).max(1) as u32;
+        Paging { per_page, inverse: (u64::MAX / u64::from(per_page)).wrapping_add(1) }
     }
 
-    /// Number of rows.
-    pub(super) fn len(&self) -> u32 {
-        self.len
+    /// The page of a row, and its number there.
+    #[inline]
+    pub fn locate(self, row: u32) -> (usize, usize) {
+        // Multiplying by the inverse is exact for all numbers of 32 bits (Lemire et al. 2019), and quicker than dividing.
+        let page = match self.per_page {
+            1 => row,
+            _ => ((u128::from(self.inverse) * u128::from(row)) >> 64) as u32,
+        };
+        (page as usize, (row - page * self.per_page) as usize)
     }
+
+    /// Rows of a page that is made for the row with this number in it. The first page begins small, and doubles.
+    pub fn room(self, page: usize, number: usize) -> usize {
+        if page == 0 { (2 * number + 1).min(self.per_page as usize) } else { self.per_page as usize }
+    }
+}
+
+impl<T: Clone + Default> Rows<T> {
+    pub fn new(width: usize) -> Rows<T> {
+        let paging = Paging::new(width * size_of::<T>(), COUNTS);
+        Rows { pages: Vec::new(), width, paging, len: 0, page_bytes: 0 }
+    }
+
     pub fn heap_bytes(&self) -> usize {
         self.page_bytes + class_size(self.pages.capacity() * size_of::<Arc<[T]>>())
     }
@@ -51,12 +69,8 @@ impl<T: Clone + Default> Rows<T> {
     /// The page of a row, and where the row begins in it.
     #[inline]
     fn place(&self, row: u32) -> (usize, usize) {
-        // Multiplying by the inverse is exact for all numbers of 32 bits (Lemire et al. 2019), and quicker than dividing.
-        let page = match self.per_page {
-            1 => row,
-            _ => ((u128::from(self.inverse) * u128::from(row)) >> 64) as u32,
-        };
-        (page as usize, (row - page * self.per_page) as usize * self.width)
+        let (page, number) = self.paging.locate(row);
+        (page, number * self.width)
     }
 
     #[inline]
@@ -74,18 +88,14 @@ impl<T: Clone + Default> Rows<T> {
     pub fn push(&mut self) -> u32 {
         let row = self.len;
         let (page, from) = self.place(row);
-        let end = from + self.width;
-        if self.pages.get(page).is_none_or(|page| page.len() < end) {
-            self.grow(page, end);
+        if self.pages.get(page).is_none_or(|page| page.len() < from + self.width) {
+            self.grow(page, self.paging.room(page, from / self.width) * self.width);
         }
         self.len += 1;
         row
     }
-    /// The first page begins small, and doubles.
     #[cold]
-    fn grow(&mut self, page: usize, end: usize) {
-        let whole = self.per_page as usize * self.width;
-        let len = if page == 0 { (2 * end - self.width).min(whole) } else { whole };
+    fn grow(&mut self, page: usize, len: usize) {
         let old = if page < self.pages.len() { self.pages.pop() } else { None };
         let old = old.as_deref().unwrap_or_default();
         self.page_bytes += Self::bytes_of(len) - if old.is_empty() { 0 } else { Self::bytes_of(old.len()) };
