@@ -2,7 +2,7 @@
 
 use crate::args::{Args, integer};
 use crate::error::{Error, Result};
-use storage::vector::distance::{Distance, encode_unscaled};
+use storage::vector::distance::{Distance, encode_floats, encode_unscaled};
 use storage::vector::{self, Code, Graph, Quant};
 
 #[derive(Clone, PartialEq, Debug)]
@@ -266,7 +266,7 @@ impl Coding {
 
     /// The distance of a vector from one that [`Coding::exact`] has written.
     pub fn distance(&self, from: &[u8], to: &[f32]) -> f32 {
-        self.of_floats.between(Code::of(from), Code::of(&Coding::exact(to)))
+        self.of_floats.between(Code::of(from), Code::of(&encode_floats(to)))
     }
 
     /// The least distance of two vectors with these codes. Rounding moves a vector in any one direction with a standard deviation of

@@ -123,8 +123,7 @@ pub fn encode(vector: &[f32], quant: Quant) -> Vec<u8> {
 /// Writes a vector with the length that it has: as floats if `is_exact`, else with 8 bits. [`Code::norm`] is that of what is kept.
 pub fn encode_unscaled(vector: &[f32], is_exact: bool) -> Vec<u8> {
     if is_exact {
-        let mut code = vec![0; HEAD + size_of_val(vector)];
-        code[HEAD..].as_chunks_mut().0.iter_mut().zip(vector).for_each(|(bytes, a)| *bytes = a.to_le_bytes());
+        let mut code = encode_floats(vector);
         let norm = dot_f32(&code[HEAD..], &code[HEAD..]).sqrt();
         code[..4].copy_from_slice(&norm.to_le_bytes());
         return code;
@@ -133,6 +132,14 @@ pub fn encode_unscaled(vector: &[f32], is_exact: bool) -> Vec<u8> {
     let scale = if range == 0.0 { 0.0 } else { 127.0 / range };
     let dims: Vec<u8> = vector.iter().map(|a| (a * scale + 0.5f32.copysign(*a)) as i8 as u8).collect();
     from_parts((sums::dot_q8(&dims, &dims) as f32).sqrt() * (range / 127.0), range, &dims)
+}
+
+/// Writes a vector as floats, without its [`Code::norm`]: [`Metric::Squares`] and [`Metric::Product`] need none.
+pub fn encode_floats(vector: &[f32]) -> Vec<u8> {
+    let mut words = Vec::with_capacity(HEAD / 4 + vector.len());
+    words.extend([[0; 4]; HEAD / 4]);
+    words.extend(vector.iter().map(|a| a.to_le_bytes()));
+    words.into_flattened()
 }
 
 /// A code of its parts, as a file has them.
@@ -145,40 +152,55 @@ pub fn from_parts(norm: f32, range: f32, dims: &[u8]) -> Vec<u8> {
 pub struct Distance {
     dim: u32,
     measure: Measure,
+    /// `None`: four take as long as one after the other.
+    four: Option<MeasureFour>,
 }
 type Measure = fn(u32, Code<'_>, Code<'_>) -> f32;
+type MeasureFour = fn(Code<'_>, &[Code<'_>; 4]) -> [f32; 4];
 
 /// Declares a function that returns the measures for a set of instructions. They inherit its `target_feature`.
 macro_rules! measures {
-    ($($(#[$attribute:meta])* $name:ident: $dot_q8:path;)*) => {
+    ($($(#[$attribute:meta])* $name:ident: $dot_q8:path, $dots_q8:path;)*) => {
         $($(#[$attribute])*
-        fn $name(quant: Quant, metric: Metric) -> Measure {
+        fn $name(quant: Quant, dim: u32, metric: Metric) -> Distance {
+            macro_rules! of_q8 {
+                ($of_product:ident) => {{
+                    let measure: Measure = |_, a, b| $of_product($dot_q8(a.dims(), b.dims()), a, b);
+                    let four: MeasureFour = |a, &[b, c, d, e]| {
+                        let [ab, ac, ad, ae] = $dots_q8(a.dims(), [b.dims(), c.dims(), d.dims(), e.dims()]);
+                        [$of_product(ab, a, b), $of_product(ac, a, c), $of_product(ad, a, d), $of_product(ae, a, e)]
+                    };
+                    Distance { dim, measure, four: Some(four) }
+                }};
+            }
+            let single = |measure: Measure| Distance { dim, measure, four: None };
             match (quant, metric) {
-                (Quant::Bin, _) => |dim, a, b| sums::opposite(a.dims(), b.dims()) as f32 * 2.0 / dim as f32,
-                (Quant::F32, Metric::Angle) => |_, a, b| of_cosine(dot_f32(a.dims(), b.dims())),
-                (Quant::F32, Metric::Squares) => |_, a, b| or_far(sums::squares_f32(a.dims(), b.dims())),
-                (Quant::F32, Metric::Product) => |_, a, b| or_far(1.0 - dot_f32(a.dims(), b.dims())),
-                (Quant::Q8, Metric::Angle) => |_, a, b| of_cosine(scaled($dot_q8(a.dims(), b.dims()), a, b)),
-                (Quant::Q8, Metric::Product) => |_, a, b| or_far(1.0 - scaled($dot_q8(a.dims(), b.dims()), a, b)),
-                (Quant::Q8, Metric::Squares) => |_, a, b| or_far(squares($dot_q8(a.dims(), b.dims()), a, b)),
-                (Quant::Q8, Metric::Inverted) => |_, a, b| inverted(squares($dot_q8(a.dims(), b.dims()), a, b), a, b),
-                (Quant::F32, Metric::Inverted) => |_, a, b| inverted(sums::squares_f32(a.dims(), b.dims()), a, b),
+                (Quant::Bin, _) => single(|dim, a, b| sums::opposite(a.dims(), b.dims()) as f32 * 2.0 / dim as f32),
+                (Quant::F32, Metric::Angle) => single(|_, a, b| of_cosine(dot_f32(a.dims(), b.dims()))),
+                (Quant::F32, Metric::Squares) => single(|_, a, b| or_far(sums::squares_f32(a.dims(), b.dims()))),
+                (Quant::F32, Metric::Product) => single(|_, a, b| or_far(1.0 - dot_f32(a.dims(), b.dims()))),
+                (Quant::F32, Metric::Inverted) => single(|_, a, b| inverted(sums::squares_f32(a.dims(), b.dims()), a, b)),
+                (Quant::Q8, Metric::Angle) => of_q8!(angle_q8),
+                (Quant::Q8, Metric::Squares) => of_q8!(squares_q8),
+                (Quant::Q8, Metric::Product) => of_q8!(product_q8),
+                (Quant::Q8, Metric::Inverted) => of_q8!(inverted_q8),
             }
         })*
     };
 }
 measures! {
     // With SSE2 or NEON, which every CPU of their kinds has.
-    plain: sums::dot_q8;
+    plain: sums::dot_q8, sums::dots_q8;
     #[cfg(all(target_arch = "x86_64", not(miri)))]
     #[target_feature(enable = "avx2,popcnt")]
-    avx2: sums::x86::dot_q8_avx2;
+    avx2: sums::x86::dot_q8_avx2, sums::x86::dots_q8_avx2;
     #[cfg(all(target_arch = "x86_64", not(miri)))]
     #[target_feature(enable = "avx512bw,popcnt")]
-    avx512: sums::x86::dot_q8_avx512;
+    avx512: sums::x86::dot_q8_avx512, sums::x86::dots_q8_avx512;
+    // The compiler makes `sdot` of the plain loop.
     #[cfg(all(target_arch = "aarch64", not(miri)))]
     #[target_feature(enable = "neon,dotprod")]
-    neon_dot: sums::dot_q8;
+    neon_dot: sums::dot_q8, sums::dots_q8;
 }
 
 impl Distance {
@@ -195,21 +217,54 @@ impl Distance {
         use std::arch::is_x86_feature_detected as has;
         // SAFETY: each function is called only if the CPU has its instructions.
         let measures = [
-            Some(plain(quant, metric)),
+            Some(plain(quant, dim, metric)),
             #[cfg(all(target_arch = "x86_64", not(miri)))]
-            (has!("avx2") && has!("popcnt")).then(|| unsafe { avx2(quant, metric) }),
+            (has!("avx2") && has!("popcnt")).then(|| unsafe { avx2(quant, dim, metric) }),
             #[cfg(all(target_arch = "x86_64", not(miri)))]
-            (has!("avx512bw") && has!("popcnt")).then(|| unsafe { avx512(quant, metric) }),
+            (has!("avx512bw") && has!("popcnt")).then(|| unsafe { avx512(quant, dim, metric) }),
             #[cfg(all(target_arch = "aarch64", not(miri)))]
-            std::arch::is_aarch64_feature_detected!("dotprod").then(|| unsafe { neon_dot(quant, metric) }),
+            std::arch::is_aarch64_feature_detected!("dotprod")
+                .then(|| unsafe { neon_dot(quant, dim, metric) }),
         ];
-        measures.into_iter().flatten().map(move |measure| Distance { dim, measure })
+        measures.into_iter().flatten()
     }
 
     #[inline]
     pub fn between(&self, a: Code<'_>, b: Code<'_>) -> f32 {
         (self.measure)(self.dim, a, b)
     }
+
+    /// As [`Distance::between`], of one code and many. `distances` has room for all.
+    #[inline]
+    pub(super) fn to_each(self, a: Code<'_>, others: &[Code<'_>], distances: &mut [f32]) {
+        let mut done = 0;
+        if let Some(four) = self.four {
+            for (others, distances) in others.as_chunks().0.iter().zip(distances.as_chunks_mut().0) {
+                (*distances, done) = (four(a, others), done + 4);
+            }
+        }
+        for (b, distance) in others[done..].iter().zip(&mut distances[done..]) {
+            *distance = self.between(a, *b);
+        }
+    }
+}
+
+// The distances of two codes of 8 bits, from the product of their bytes.
+#[inline(always)]
+fn angle_q8(product: i32, a: Code<'_>, b: Code<'_>) -> f32 {
+    of_cosine(scaled(product, a, b))
+}
+#[inline(always)]
+fn squares_q8(product: i32, a: Code<'_>, b: Code<'_>) -> f32 {
+    or_far(squares(product, a, b))
+}
+#[inline(always)]
+fn product_q8(product: i32, a: Code<'_>, b: Code<'_>) -> f32 {
+    or_far(1.0 - scaled(product, a, b))
+}
+#[inline(always)]
+fn inverted_q8(product: i32, a: Code<'_>, b: Code<'_>) -> f32 {
+    inverted(squares(product, a, b), a, b)
 }
 
 /// The product of two codes of 8 bits, from that of their bytes.

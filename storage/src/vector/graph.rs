@@ -120,6 +120,11 @@ impl Graph {
     pub(super) fn prefetch_links(&self, node: u32) {
         prefetch_start(self.base.row(node).as_bytes());
     }
+    /// Asks the CPU for what says where the links on higher levels are.
+    #[inline]
+    pub(super) fn prefetch_head(&self, node: u32) {
+        prefetch(self.base.row(node).as_bytes().as_ptr());
+    }
     #[inline]
     pub(super) fn between(&self, a: u32, b: u32) -> f32 {
         self.distance.between(self.code(a), self.code(b))

@@ -1,8 +1,9 @@
 //! Searching: from the entry down to the lowest level, there from the nearest known on, until nothing nearer shows.
 
 use super::distance::{Code, Distance};
-use super::graph::Graph;
+use super::graph::{Graph, M_DEFAULT};
 use super::seen::Seen;
+use smallvec::{SmallVec, smallvec};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
@@ -74,6 +75,7 @@ struct Walk<'a> {
     /// Room for the links of one vector.
     nodes: Vec<u32>,
     codes: Vec<Code<'a>>,
+    distances: Vec<f32>,
     near: Vec<Near>,
 }
 
@@ -83,7 +85,7 @@ impl<'a> Walk<'a> {
         let (mut seen, mut nodes) = (Seen::new(graph.len()), vec![0; links.max(from.len())]);
         let measured = seen.news(from.iter().map(|near| near.node()), &mut nodes).len();
         let (codes, near) = (Vec::with_capacity(links), vec![Near::FARTHEST; links]);
-        Walk { graph, query, level, seen, measured, nodes, codes, near }
+        Walk { graph, query, level, seen, measured, nodes, codes, distances: vec![0.0; links], near }
     }
 
     /// The new vectors that one is linked with and that are nearer than `bound`.
@@ -94,10 +96,11 @@ impl<'a> Walk<'a> {
         self.measured += nodes.len();
         self.codes.clear();
         self.codes.extend(nodes.iter().map(|node| graph.code_ahead(*node)));
-        // No branch depends on a distance, so the CPU computes several at a time.
+        self.query.1.to_each(self.query.0, &self.codes, &mut self.distances);
+        // No branch depends on a distance: the CPU could not predict it.
         let mut count = 0;
-        for (node, code) in nodes.iter().zip(&self.codes) {
-            let near = Near::new(self.query.1.between(self.query.0, *code), *node);
+        for (node, distance) in nodes.iter().zip(&self.distances) {
+            let near = Near::new(*distance, *node);
             self.near[count] = near;
             count += usize::from(near < bound);
         }
@@ -188,16 +191,25 @@ impl Graph {
     pub(super) fn descend(&self, query: Query<'_>, level: u8) -> Near {
         let mut nearest = self.near(query, self.entry);
         for level in (level + 1..=self.top).rev() {
-            loop {
-                self.links(nearest.node(), level).for_each(|link| _ = self.code_ahead(link));
-                let best = self.links(nearest.node(), level).map(|link| self.near(query, link)).min();
-                match best.filter(|best| *best < nearest) {
-                    Some(best) => nearest = best,
-                    None => break,
-                }
+            while let Some(nearer) =
+                self.nearest_link(query, nearest.node(), level).filter(|link| *link < nearest)
+            {
+                nearest = nearer;
             }
         }
         nearest
+    }
+
+    fn nearest_link(&self, query: Query<'_>, node: u32, level: u8) -> Option<Near> {
+        type Few<T> = SmallVec<[T; M_DEFAULT as usize]>;
+        let (links, mut codes) = (self.links(node, level), Few::new());
+        for link in links.clone() {
+            codes.push(self.code_ahead(link));
+            self.prefetch_head(link);
+        }
+        let mut distances: Few<f32> = smallvec![0.0; codes.len()];
+        query.1.to_each(query.0, &codes, &mut distances);
+        links.zip(&distances).map(|(link, distance)| Near::new(*distance, link)).min()
     }
 
     /// The nearest on a level, at most `effort` of them, found by links from those that are known.

@@ -54,38 +54,124 @@ pub fn dot_q8(a: &[u8], b: &[u8]) -> i32 {
     a.iter().zip(b).map(|(a, b)| i32::from(*a as i8) * i32::from(*b as i8)).sum()
 }
 
-/// [`dot_q8`] with registers of full width.
+/// The same of one run with four others.
+#[inline(always)]
+pub fn dots_q8(a: &[u8], [b, c, d, e]: [&[u8]; 4]) -> [i32; 4] {
+    [dot_q8(a, b), dot_q8(a, c), dot_q8(a, d), dot_q8(a, e)]
+}
+
+/// [`dot_q8`] with registers of full width, and of one run with four others: it is widened once for all, and their sums are gathered
+/// together.
 #[cfg(all(target_arch = "x86_64", not(miri)))]
 pub mod x86 {
+    use super::dot_q8;
     use std::arch::x86_64::*;
 
     #[inline]
     #[target_feature(enable = "avx2")]
     pub fn dot_q8_avx2(a: &[u8], b: &[u8]) -> i32 {
-        // SAFETY: it reads the 16 bytes of the array.
-        let widened =
-            |bytes: &[u8; 16]| _mm256_cvtepi8_epi16(unsafe { _mm_loadu_si128(bytes.as_ptr().cast()) });
-        let ((a, a_rest), (b, b_rest)) = (a.as_chunks(), b[..a.len()].as_chunks());
-        let mut sums = _mm256_setzero_si256();
-        for (a, b) in a.iter().zip(b) {
-            sums = _mm256_add_epi32(sums, _mm256_madd_epi16(widened(a), widened(b)));
-        }
-        let four = _mm_add_epi32(_mm256_castsi256_si128(sums), _mm256_extracti128_si256::<1>(sums));
+        let [sums] = lanes_avx2(a, [b]);
+        let four = halves_added(sums);
         let two = _mm_add_epi32(four, _mm_unpackhi_epi64(four, four));
-        _mm_cvtsi128_si32(two) + _mm_extract_epi32::<1>(two) + super::dot_q8(a_rest, b_rest)
+        _mm_cvtsi128_si32(two) + _mm_extract_epi32::<1>(two) + dot_of_rest::<16>(a, b)
+    }
+
+    #[inline]
+    #[target_feature(enable = "avx2")]
+    pub fn dots_q8_avx2(a: &[u8], others: [&[u8]; 4]) -> [i32; 4] {
+        with_rests::<16>(totals(lanes_avx2(a, others)), a, others)
     }
 
     #[inline]
     #[target_feature(enable = "avx512bw")]
     pub fn dot_q8_avx512(a: &[u8], b: &[u8]) -> i32 {
+        _mm512_reduce_add_epi32(lanes_avx512(a, [b])[0]) + dot_of_rest::<32>(a, b)
+    }
+
+    #[inline]
+    #[target_feature(enable = "avx512bw")]
+    pub fn dots_q8_avx512(a: &[u8], others: [&[u8]; 4]) -> [i32; 4] {
+        let half =
+            |sums| _mm256_add_epi32(_mm512_castsi512_si256(sums), _mm512_extracti64x4_epi64::<1>(sums));
+        let [b, c, d, e] = lanes_avx512(a, others);
+        with_rests::<32>(totals([half(b), half(c), half(d), half(e)]), a, others)
+    }
+
+    /// Of each product the parts that 16 bytes at a time give.
+    #[inline]
+    #[target_feature(enable = "avx2")]
+    fn lanes_avx2<const N: usize>(a: &[u8], others: [&[u8]; N]) -> [__m256i; N] {
+        // SAFETY: it reads the 16 bytes of the array.
+        let widened =
+            |bytes: &[u8; 16]| _mm256_cvtepi8_epi16(unsafe { _mm_loadu_si128(bytes.as_ptr().cast()) });
+        let ((a, others), mut sums) = (in_chunks(a, others), [_mm256_setzero_si256(); N]);
+        for (at, a) in a.iter().enumerate() {
+            for (sum, b) in sums.iter_mut().zip(&others) {
+                *sum = _mm256_add_epi32(*sum, _mm256_madd_epi16(widened(a), widened(&b[at])));
+            }
+        }
+        sums
+    }
+
+    /// Likewise 32 bytes.
+    #[inline]
+    #[target_feature(enable = "avx512bw")]
+    fn lanes_avx512<const N: usize>(a: &[u8], others: [&[u8]; N]) -> [__m512i; N] {
         // SAFETY: it reads the 32 bytes of the array.
         let widened =
             |bytes: &[u8; 32]| _mm512_cvtepi8_epi16(unsafe { _mm256_loadu_si256(bytes.as_ptr().cast()) });
-        let ((a, a_rest), (b, b_rest)) = (a.as_chunks(), b[..a.len()].as_chunks());
-        let mut sums = _mm512_setzero_si512();
-        for (a, b) in a.iter().zip(b) {
-            sums = _mm512_add_epi32(sums, _mm512_madd_epi16(widened(a), widened(b)));
+        let ((a, others), mut sums) = (in_chunks(a, others), [_mm512_setzero_si512(); N]);
+        for (at, a) in a.iter().enumerate() {
+            for (sum, b) in sums.iter_mut().zip(&others) {
+                *sum = _mm512_add_epi32(*sum, _mm512_madd_epi16(widened(a), widened(&b[at])));
+            }
         }
-        _mm512_reduce_add_epi32(sums) + super::dot_q8(a_rest, b_rest)
+        sums
+    }
+
+    /// The sum of the lanes of each.
+    #[inline]
+    #[target_feature(enable = "avx2")]
+    fn totals([a, b, c, d]: [__m256i; 4]) -> [i32; 4] {
+        let all = halves_added(_mm256_hadd_epi32(_mm256_hadd_epi32(a, b), _mm256_hadd_epi32(c, d)));
+        [
+            _mm_cvtsi128_si32(all),
+            _mm_extract_epi32::<1>(all),
+            _mm_extract_epi32::<2>(all),
+            _mm_extract_epi32::<3>(all),
+        ]
+    }
+    #[inline]
+    #[target_feature(enable = "avx2")]
+    fn halves_added(sums: __m256i) -> __m128i {
+        _mm_add_epi32(_mm256_castsi256_si128(sums), _mm256_extracti128_si256::<1>(sums))
+    }
+
+    type Chunks<'a, const BYTES: usize> = &'a [[u8; BYTES]];
+
+    /// The whole chunks of a run, and as many of each other.
+    #[inline(always)]
+    fn in_chunks<'a, const BYTES: usize, const N: usize>(
+        a: &'a [u8],
+        others: [&'a [u8]; N],
+    ) -> (Chunks<'a, BYTES>, [Chunks<'a, BYTES>; N]) {
+        let (a, mut chunks) = (a.as_chunks().0, [&[][..]; N]);
+        for (chunks, b) in chunks.iter_mut().zip(others) {
+            *chunks = &b.as_chunks().0[..a.len()];
+        }
+        (a, chunks)
+    }
+    /// The product of what fills no chunk.
+    #[inline(always)]
+    fn dot_of_rest<const BYTES: usize>(a: &[u8], b: &[u8]) -> i32 {
+        let whole = a.len() - a.len() % BYTES;
+        dot_q8(&a[whole..], &b[whole..])
+    }
+    #[inline(always)]
+    fn with_rests<const BYTES: usize>(mut sums: [i32; 4], a: &[u8], others: [&[u8]; 4]) -> [i32; 4] {
+        if !a.len().is_multiple_of(BYTES) {
+            sums.iter_mut().zip(others).for_each(|(sum, b)| *sum += dot_of_rest::<BYTES>(a, b));
+        }
+        sums
     }
 }

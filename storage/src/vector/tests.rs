@@ -203,6 +203,53 @@ fn distances_are_the_same_on_every_cpu() {
 }
 
 #[test]
+fn distances_to_many_are_those_to_each() {
+    let mut draws = Draws(17);
+    for (dim, quant) in
+        [1, 15, 16, 33, 64, 100, 128].into_iter().flat_map(|dim| [(dim, Quant::Q8), (dim, Quant::F32)])
+    {
+        let codes: Vec<Vec<u8>> = (0..12).map(|_| encode(&draws.vector(dim), quant)).collect();
+        let codes: Vec<Code<'_>> = codes.iter().map(|code| Code::of(code)).collect();
+        for metric in [Metric::Angle, Metric::Squares, Metric::Product, Metric::Inverted] {
+            for distance in Distance::all(quant, dim as u32, metric) {
+                let mut found = [0.0; 11];
+                distance.to_each(codes[0], &codes[1..], &mut found);
+                let expected = codes[1..].iter().map(|code| distance.between(codes[0], *code).to_bits());
+                assert!(expected.eq(found.map(f32::to_bits)), "{quant:?} {metric:?} {dim}");
+            }
+        }
+    }
+}
+
+/// CPUs of other kinds cannot be compared in one run. They all give this digest of codes and distances.
+#[test]
+fn distances_are_those_that_were_recorded() {
+    let (mut draws, mut digest) = (Draws(16), 0u64);
+    for dim in (1..=70).chain([127, 128, 129, 768, 1537]) {
+        for quant in [Quant::F32, Quant::Q8, Quant::Bin] {
+            let [a, mut b] = [0; 2].map(|_| encode(&draws.vector(dim), quant));
+            if quant == Quant::Q8 {
+                // Only files have it.
+                b[distance::HEAD + dim / 2] = i8::MIN as u8;
+            }
+            let unscaled = [0; 2].map(|_| distance::encode_unscaled(&draws.vector(dim), quant == Quant::F32));
+            for metric in [Metric::Angle, Metric::Squares, Metric::Product, Metric::Inverted] {
+                let [a, b] = if metric == Metric::Angle || quant == Quant::Bin {
+                    [&a, &b]
+                } else {
+                    unscaled.each_ref()
+                };
+                let all = Distance::all(quant, dim as u32, metric);
+                let bits: Vec<u32> = all.map(|of| of.between(Code::of(a), Code::of(b)).to_bits()).collect();
+                assert!(bits.iter().all(|of| *of == bits[0]), "{quant:?} {metric:?} {dim}: {bits:?}");
+                digest = digest.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ u64::from(bits[0]);
+            }
+        }
+    }
+    assert_eq!(digest, 7_678_880_649_150_181_036);
+}
+
+#[test]
 fn vectors_come_back_about_as_they_were() {
     let vector = [3.0, -4.0, 0.0, 12.0];
     let back = |quant| Code::of(&encode(&vector, quant)).vector(quant, 4);
