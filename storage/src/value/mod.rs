@@ -357,6 +357,15 @@ impl ElementAhead<'_> {
             ValueRef::Set(set) => set.prefetch(number, elements),
             ValueRef::Hash(hash) => hash.prefetch(number, elements),
             ValueRef::ZSet(zset) => zset.prefetch(number, elements),
+            // The box says which type it holds.
+            ValueRef::Model(model) if number == 0 => {
+                cpu_prefetch::prefetch(std::ptr::from_ref(model).cast());
+                elements.len()
+            }
+            ValueRef::Model(Model::Json(json)) => {
+                json.prefetch();
+                0
+            }
             _ => 0,
         }
     }

@@ -59,6 +59,12 @@ impl Buffer {
     pub fn names(&self) -> Option<&Arc<Names>> {
         self.head().names.as_ref()
     }
+    #[inline]
+    pub fn prefetch(&self) {
+        for at in [0, 64, 128, 192] {
+            crate::value::cpu_prefetch::prefetch(self.0.as_ptr().cast::<u8>().wrapping_add(at));
+        }
+    }
     pub fn heap_bytes(&self) -> usize {
         size_for(self.bytes().len())
     }

@@ -115,6 +115,11 @@ impl Json {
             self.0 = Buffer::new(&[&writer.out], Some(names.clone()));
         }
     }
+    /// Asks the CPU for its first bytes.
+    #[inline]
+    pub(crate) fn prefetch(&self) {
+        self.0.prefetch();
+    }
     pub(crate) fn leave_span(&mut self) {
         self.0.leave_span();
     }

@@ -27,6 +27,8 @@ const BASE: Command = Command {
     complexity: "O(n) where n is the size of the document",
     flags: flag::READONLY,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
+    // Whichever the argument is, the document is asked for ahead.
+    element: 1,
     ..Command::BASE
 };
 /// Of those that change a document.
