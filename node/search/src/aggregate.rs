@@ -150,11 +150,14 @@ impl Aggregate {
     }
     /// As [`Self::begin_with`], without limits and for vectors that the index has exactly.
     pub fn begin(&self, index: &Index, now_ms: i64) -> Result<Matches> {
-        self.options.run(index, index.current(), &self.text, now_ms, &Work::default())
+        self.plan(index, now_ms, &Work::default())
     }
     /// Finds the lists of the query.
     pub fn begin_with(&self, index: &Index, now_ms: i64, documents: &mut dyn Documents) -> Result<Matches> {
-        self.options.run(index, index.current(), &self.text, now_ms, &Work::new(documents))
+        self.plan(index, now_ms, &Work::new(documents))
+    }
+    pub(crate) fn plan(&self, index: &Index, now_ms: i64, work: &Work<'_>) -> Result<Matches> {
+        self.options.run(index, index.current(), &self.text, now_ms, work)
     }
     /// The query over no documents, which is all that [`Self::join`] needs.
     pub fn outline(&self, index: &Index) -> Result<Matches> {

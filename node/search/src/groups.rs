@@ -6,6 +6,7 @@ use crate::property::Source;
 use crate::reduce::{Reducer, State};
 use crate::rows::Item;
 use crate::value::Value;
+use crate::watch::Stage;
 use crate::work::{Work, check_memory};
 use hashbrown::HashTable;
 
@@ -49,6 +50,7 @@ impl<'a> Groups<'a> {
         let (mut members, mut bytes) = (Vec::new(), 0);
         matches.start(false, work)?;
         while let Some(bits) = matches.next_page(work)? {
+            work.enter(Stage::Step(0));
             let columns = &*matches.page().columns;
             members.clear();
             for place in bits.iter() {

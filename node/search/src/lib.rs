@@ -56,6 +56,7 @@ mod tests;
 mod text;
 pub mod value;
 mod vectors;
+mod watch;
 mod words;
 pub mod work;
 

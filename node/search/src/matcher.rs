@@ -9,7 +9,9 @@ use crate::postings::Reader;
 use crate::query::Bound;
 use crate::shape::{Relation, Shape};
 use crate::table::Page;
+use crate::watch::Tally;
 use crate::work::Work;
+use proto::Mono;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
@@ -24,6 +26,18 @@ pub struct Matcher {
     pub size: usize,
     /// What it has found in the last page. It holds for the documents that all matchers above it have found as well.
     pub bits: Bits,
+    /// Only in a profiled query.
+    pub(crate) trace: Option<Box<Trace>>,
+}
+
+/// What FT.PROFILE shows of a matcher.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct Trace {
+    pub tally: Tally,
+    /// Its documents were counted on an earlier way through the pages.
+    is_counted: bool,
+    /// Of a union that stands for a pattern or for tags: RediSearch's name for that.
+    pub origin: Option<String>,
 }
 
 /// Fields are named by their place among their kind.
@@ -101,7 +115,7 @@ impl Matcher {
             MatcherKind::Or(parts) => parts.iter().map(|part| part.size).sum(),
             _ => documents,
         };
-        Matcher { kind, weight, size: size.min(documents), bits: Bits::NONE }
+        Matcher { kind, weight, size: size.min(documents), bits: Bits::NONE, trace: None }
     }
 
     pub fn parts(&self) -> &[Matcher] {
@@ -114,6 +128,7 @@ impl Matcher {
 
     /// Goes back to the first page.
     pub fn rewind(&mut self) {
+        self.trace.iter_mut().for_each(|trace| trace.is_counted = true);
         match &mut self.kind {
             MatcherKind::Word { reader, .. } => reader.rewind(),
             MatcherKind::And { parts, .. } | MatcherKind::Or(parts) => {
@@ -144,7 +159,7 @@ impl Matcher {
         wanted: &Bits,
         work: &Work<'_>,
     ) -> Result<Bits> {
-        let mut cost_ns = 30;
+        let (begun, mut cost_ns) = (work.now(), 30);
         self.bits = match &mut self.kind {
             MatcherKind::Empty => Bits::NONE,
             MatcherKind::All => *wanted,
@@ -204,7 +219,16 @@ impl Matcher {
             MatcherKind::Maybe(part) => part.read(number, page, wanted, work).map(|_| *wanted)?,
         };
         work.spend(cost_ns)?;
+        begun.into_iter().for_each(|begun| self.note(begun, work));
         Ok(self.bits)
+    }
+
+    /// Adds the time since `begun` and the documents of the last page to its trace.
+    #[cold]
+    pub(crate) fn note(&mut self, begun: Mono, work: &Work<'_>) {
+        let trace = self.trace.get_or_insert_default();
+        trace.tally.time += work.now().unwrap_or(begun).since(begun);
+        trace.tally.count += if trace.is_counted { 0 } else { self.bits.len() };
     }
 
     /// See [`Reader::position_bits`]. `None` also where it is no word.

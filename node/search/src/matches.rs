@@ -12,6 +12,7 @@ use crate::plan::{Plan, Planner};
 use crate::query::Query;
 use crate::score::{Scorer, Scores};
 use crate::table::{Page, Table};
+use crate::watch::{Stage, Watch};
 use crate::work::Work;
 use smallvec::SmallVec;
 use std::collections::BTreeSet;
@@ -103,6 +104,7 @@ impl Matches {
 
     /// Does what has to precede the first page. `has_scores`: hits are to have scores.
     pub(crate) fn start(&mut self, has_scores: bool, work: &Work<'_>) -> Result<()> {
+        work.enter(Stage::Index);
         let is_all = matches!(self.plan.matcher.kind, MatcherKind::All);
         if self.query.nearest.is_some() {
             self.nearest = Some(self.find_nearest(is_all, work)?);
@@ -114,8 +116,9 @@ impl Matches {
                 best = bits.iter().map(|place| self.score_max(place)).fold(best, f64::max);
             }
             self.scores.set_best(best);
-            self.rewind();
+            self.rewind(work);
         }
+        self.count(&Bits::NONE, work);
         Ok(())
     }
 
@@ -126,7 +129,7 @@ impl Matches {
             while let Some(bits) = self.next_page(work)? {
                 pages[self.next - 1] = bits;
             }
-            self.rewind();
+            self.rewind(work);
         }
         let nearest = self.query.nearest.as_ref().expect("the caller has looked");
         let Some(measure) = Measure::new(&self.generation, &self.table, &nearest.field, &nearest.vector)?
@@ -143,13 +146,15 @@ impl Matches {
         measure.nearest(nearest, filter.as_deref(), &is_wanted, work)
     }
 
-    fn rewind(&mut self) {
+    fn rewind(&mut self, work: &Work<'_>) {
+        work.watch(Watch::forget_counts);
         self.next = 0;
         self.plan.matcher.rewind();
     }
 
     /// The matches of the next page that has some.
     pub(crate) fn next_page(&mut self, work: &Work<'_>) -> Result<Option<Bits>> {
+        work.enter(Stage::Index);
         loop {
             let from = self.nearest.as_ref().map_or(Some(self.next), |nearest| nearest.next_page(self.next));
             let Some(number) = from.and_then(|from| self.plan.matcher.next_page(from)) else {
@@ -165,12 +170,25 @@ impl Matches {
                 bits = bits.filter(|place| self.is_asked_for(page, place));
             }
             if !bits.is_empty() {
+                self.count(&bits, work);
                 if self.has_scores {
+                    work.enter(Stage::Scorer);
                     work.spend(3 * self.scores.compute(&self.plan.matcher, page, &bits))?;
                 }
                 return Ok(Some(bits));
             }
         }
+    }
+
+    /// Counts matches in the stages of a profile that all of them pass.
+    #[inline]
+    fn count(&self, bits: &Bits, work: &Work<'_>) {
+        work.watch(|watch| {
+            let distances =
+                self.plan.distances.iter().any(|name| !name.is_empty()).then_some(Stage::Distances);
+            let stages = [Some(Stage::Index), distances, self.has_scores.then_some(Stage::Scorer)];
+            stages.into_iter().flatten().for_each(|stage| watch.count(stage, bits.len()));
+        });
     }
 
     #[inline]

@@ -11,6 +11,7 @@ use crate::query::{Bound, Node, NodeKind, Parameters, Query, expand, explain};
 use crate::schema::{Field, Schema};
 use crate::score::Scorer;
 use crate::value::Value;
+use crate::watch::Stage;
 use crate::work::Work;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -243,6 +244,7 @@ impl Options {
         work: &Work<'_>,
     ) -> Result<Matches> {
         let (query, table) = (self.query(index, &generation.schema, text)?, generation.table());
+        work.enter(Stage::Planning);
         Matches::new(generation, table, query, self.clone(), now_ms, work)
     }
 }

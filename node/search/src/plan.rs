@@ -12,7 +12,9 @@ use crate::schema::{Field, Kind};
 use crate::shape::Shape;
 use crate::shelf::Shelf;
 use crate::table::Table;
+use crate::watch::Stage;
 use crate::work::{Work, check_memory};
+use proto::Mono;
 use std::collections::BTreeSet;
 
 pub struct Plan {
@@ -52,6 +54,27 @@ impl<'a> Planner<'a, '_> {
     }
 
     fn node(&mut self, node: &Node) -> Result<Matcher> {
+        match self.work.now() {
+            None => self.plain_node(node),
+            Some(begun) => self.profiled_node(node, begun),
+        }
+    }
+
+    /// Vectors in a range are found here already. That counts as matching.
+    #[cold]
+    fn profiled_node(&mut self, node: &Node, begun: Mono) -> Result<Matcher> {
+        let is_matching = matches!(node.kind, NodeKind::WithinDistance { .. });
+        self.work.enter(if is_matching { Stage::Index } else { Stage::Planning });
+        let mut matcher = self.plain_node(node)?;
+        self.work.enter(Stage::Planning);
+        if is_matching {
+            matcher.note(begun, self.work);
+        }
+        matcher.trace.get_or_insert_default().origin = origin(node);
+        Ok(matcher)
+    }
+
+    fn plain_node(&mut self, node: &Node) -> Result<Matcher> {
         let (weight, attributes) = (node.weight(), &node.attributes);
         let fields = self.generation.schema.text_fields(node.fields.as_deref());
         let kind = match &node.kind {
@@ -188,6 +211,23 @@ impl<'a> Planner<'a, '_> {
 
 fn any(parts: Vec<Matcher>) -> MatcherKind {
     if parts.is_empty() { MatcherKind::Empty } else { MatcherKind::Or(parts) }
+}
+
+/// RediSearch's name for a part of a query that becomes a union of lists.
+fn origin(node: &Node) -> Option<String> {
+    let pattern = match &node.kind {
+        NodeKind::Pattern(pattern) => pattern,
+        NodeKind::Tags { tags, .. } if tags.len() == 1 => &tags[0],
+        NodeKind::Tags { .. } => return Some("TAG".into()),
+        _ => return None,
+    };
+    let (name, text) = match pattern {
+        Pattern::Exact(_) => return None,
+        Pattern::Prefix(text) | Pattern::Suffix(text) | Pattern::Infix(text) => ("PREFIX", text),
+        Pattern::Wildcard(text) => ("WILDCARD", text),
+        Pattern::Fuzzy(text, _) => ("FUZZY", text),
+    };
+    Some(format!("{name} - {}", shown(text)))
 }
 
 fn cased(pattern: &Pattern, field: &Field) -> Pattern {

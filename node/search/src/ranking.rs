@@ -4,10 +4,11 @@
 use crate::bits::Bits;
 use crate::error::Result;
 use crate::matches::{Hit, Matches};
-use crate::options::Wanted;
+use crate::options::{Stored, Wanted};
 use crate::property::Source;
 use crate::table::Table;
 use crate::value::Value;
+use crate::watch::Stage;
 use crate::work::{Work, check_memory};
 use std::cmp::Ordering;
 
@@ -49,15 +50,18 @@ impl Ranking {
     /// The number of all matches, and the first in their order.
     pub fn run(mut self, matches: &mut Matches, work: &Work<'_>) -> Result<(usize, Vec<Ranked>)> {
         matches.start((self.has_scores || self.explains_scores) && self.wanted > 0, work)?;
-        let mut total = 0;
+        let (mut total, stage) = (0, if self.wanted > 0 { Stage::Sorter } else { Stage::Counter });
         while let Some(bits) = matches.next_page(work)? {
+            work.enter(stage);
             total += bits.len();
             if self.wanted > 0 {
                 self.add_page(matches, bits, work)?;
             }
         }
+        work.enter(stage);
         self.best.sort_unstable_by(|a, b| self.by.compare(&matches.table, a, b));
         self.best.truncate(self.wanted);
+        work.count(stage, if self.wanted > 0 { self.best.len() } else { 1 });
         Ok((total, self.best))
     }
 
@@ -97,11 +101,7 @@ impl Ranking {
         let (hit, table) = (matches.hit(place), &matches.table);
         let value = match &self.by {
             Order::Score | Order::Distance => None,
-            Order::Property(Source::Stored(stored), _) => {
-                let wanted = Wanted { fields: vec![stored.clone()], ..Wanted::default() };
-                work.read(&table.record(hit.document), &wanted, &|_| true)?
-                    .and_then(|mut read| read.values.pop()?)
-            }
+            Order::Property(Source::Stored(stored), _) => load(table, hit.document, stored, work)?,
             Order::Property(source, _) => source.value(table, &hit),
         };
         let mut ranked = Ranked { hit, value: value.unwrap_or_default(), explanation: None };
@@ -121,6 +121,16 @@ impl Ranking {
         }
         check_memory(self.bytes)
     }
+}
+
+/// What a document is sorted by, where the index lacks it.
+fn load(table: &Table, document: u32, field: &Stored, work: &Work<'_>) -> Result<Option<Value>> {
+    work.enter(Stage::EarlyLoader);
+    let wanted = Wanted { fields: vec![field.clone()], ..Wanted::default() };
+    let read = work.read(&table.record(document), &wanted, &|_| true)?;
+    work.count(Stage::EarlyLoader, 1);
+    work.enter(Stage::Sorter);
+    Ok(read.and_then(|mut read| read.values.pop()?))
 }
 
 impl Order {

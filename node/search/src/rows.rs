@@ -12,6 +12,7 @@ use crate::ranking::by_value;
 use crate::reduce::Reducer;
 use crate::search::{reply_fields, reply_head};
 use crate::value::Value;
+use crate::watch::Stage;
 use crate::work::{Work, check_memory};
 use proto::resp::Reply;
 
@@ -244,11 +245,13 @@ impl Prepared {
     /// The rows of all that match, one at a time, with their distances.
     fn items(
         &self,
-        mut matches: Matches,
+        matches: &mut Matches,
         work: &Work<'_>,
     ) -> Result<impl Iterator<Item = Result<(f32, Item)>>> {
         matches.start(self.scope.sources.iter().any(|(_, source)| matches!(source, Source::Score)), work)?;
         let (needs_words, mut bits, mut from) = (self.steps.iter().any(Ready::needs_words), Bits::NONE, 0);
+        let is_loaded = self.scope.wanted.has_all || !self.scope.loaded.is_empty();
+        let stage = if is_loaded { Stage::EarlyLoader } else { Stage::Index };
         let mut next = move || loop {
             let Some(place) = bits.next(from) else {
                 let Some(page) = matches.next_page(work)? else { return Ok(None) };
@@ -256,8 +259,10 @@ impl Prepared {
                 continue;
             };
             from = place + 1;
+            work.enter(stage);
             let hit = matches.hit(place);
-            if let Some(mut item) = self.item(&matches, &hit, work)? {
+            if let Some(mut item) = self.item(matches, &hit, work)? {
+                work.count(stage, usize::from(is_loaded));
                 if needs_words {
                     item.words = matches.words_at(Some(place)).into_iter().map(Value::Text).collect();
                 }
@@ -268,7 +273,7 @@ impl Prepared {
     }
 
     /// The rows of a query with KNN, the nearest first.
-    pub fn nearest(&self, matches: Matches, work: &Work<'_>) -> Result<Vec<(f32, Item)>> {
+    pub fn nearest(&self, matches: &mut Matches, work: &Work<'_>) -> Result<Vec<(f32, Item)>> {
         let (mut rows, mut bytes) = (Vec::new(), 0);
         for row in self.items(matches, work)? {
             bytes += rows.push_mut(row?).1.bytes();
@@ -278,15 +283,24 @@ impl Prepared {
         Ok(rows)
     }
 
+    /// Lets all that match go through all steps.
+    pub fn run(&self, matches: &mut Matches, work: &Work<'_>) -> Result<Rows> {
+        work.watch(|watch| (0..self.steps.len()).for_each(|step| watch.count(Stage::Step(step), 0)));
+        let mut run = Run::new(&self.steps, work);
+        let gathered = self.gather(matches, &mut run)?;
+        let items = run.go_on(gathered, run.barrier(0))?;
+        Ok(Rows { total: run.total, rows: self.rows(items) })
+    }
+
     /// Lets all that match come as far as the first barrier.
-    pub fn gather<'a>(&self, mut matches: Matches, run: &mut Run<'a, '_>) -> Result<Gathered<'a>> {
+    pub fn gather<'a>(&self, matches: &mut Matches, run: &mut Run<'a, '_>) -> Result<Gathered<'a>> {
         let work = run.work;
         if matches.nearest().is_some() {
             return run.gather(&mut self.nearest(matches, work)?.into_iter().map(|(_, item)| Ok(item)), 0);
         }
         if let Some(Ready::Group { by, reducers, .. }) = run.steps.first()
             && self.scope.loaded.is_empty()
-            && let Some(groups) = Groups::of_columns(by, reducers, &self.scope.sources, &mut matches, work)?
+            && let Some(groups) = Groups::of_columns(by, reducers, &self.scope.sources, matches, work)?
         {
             return Ok(Gathered::Groups(groups));
         }
@@ -295,12 +309,8 @@ impl Prepared {
 }
 
 impl Aggregate {
-    pub fn run(&self, matches: Matches, documents: &mut dyn Documents) -> Result<Rows> {
-        let (prepared, work) = (self.prepare(&matches, &[])?, Work::new(documents));
-        let mut run = Run::new(&prepared.steps, &work);
-        let gathered = prepared.gather(matches, &mut run)?;
-        let items = run.go_on(gathered, run.barrier(0))?;
-        Ok(Rows { total: run.total, rows: prepared.rows(items) })
+    pub fn run(&self, mut matches: Matches, documents: &mut dyn Documents) -> Result<Rows> {
+        self.prepare(&matches, &[])?.run(&mut matches, &Work::new(documents))
     }
 
     /// `given`: names whose values the caller sets. They get the first numbers.
@@ -386,14 +396,16 @@ impl<'a, 'w> Run<'a, 'w> {
             let mut item = item?;
             self.work.spend(ROW_NS * (1 + through.len()))?;
             until_first += usize::from(arrived == 0);
-            for (step, passed) in through.iter().zip(&mut passed) {
+            for ((number, step), passed) in (from..).zip(through).zip(&mut passed) {
+                self.work.enter(Stage::Step(number));
                 match pass(step, &mut item, passed)? {
-                    Passage::On => {}
+                    Passage::On => self.work.count(Stage::Step(number), 1),
                     Passage::Out => continue 'items,
                     Passage::End => break 'items,
                 }
             }
             arrived += 1;
+            self.enter(barrier);
             bytes += match &mut groups {
                 Some(groups) => groups.add(&item)?,
                 None => out.push_mut(item).bytes(),
@@ -404,13 +416,22 @@ impl<'a, 'w> Run<'a, 'w> {
             }
             check_memory(bytes)?;
         }
+        self.enter(barrier);
         if let Some((by, most)) = order {
             keep_first(&mut out, by, most);
+            self.work.count(Stage::Step(barrier), out.len());
             self.total = arrived;
         } else if from == 0 {
             self.total = until_first;
         }
         Ok(groups.map_or(Gathered::Rows(out), Gathered::Groups))
+    }
+
+    /// For a profile. The end of the steps is none.
+    fn enter(&self, barrier: usize) {
+        if barrier < self.steps.len() {
+            self.work.enter(Stage::Step(barrier));
+        }
     }
 
     /// Lets gathered rows go on behind their barrier.
@@ -421,6 +442,8 @@ impl<'a, 'w> Run<'a, 'w> {
                 (Some(_), Gathered::Rows(rows)) => rows,
                 (Some(Ready::Group { names, .. }), Gathered::Groups(groups)) => {
                     self.total = groups.groups.len();
+                    self.enter(barrier);
+                    self.work.count(Stage::Step(barrier), self.total);
                     groups.finish(names)
                 }
                 _ => unreachable!("rows are gathered as their barrier needs them"),

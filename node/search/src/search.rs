@@ -4,10 +4,11 @@ use crate::args::{Args, bad, integer, unknown};
 use crate::error::{Error, Result, shown};
 use crate::highlight::{Highlight, Marks, Summary};
 use crate::index::Index;
-use crate::options::{Defaults, Documents, Hit, Matches, Options, RESULTS_MAX, Stored, Wanted};
+use crate::options::{Defaults, Documents, Matches, Options, RESULTS_MAX, Stored, Wanted};
 use crate::property::Source;
 use crate::ranking::{Order, Ranked, Ranking};
 use crate::value::{Value, number_text};
+use crate::watch::Stage;
 use crate::work::{AHEAD, Work, check_memory};
 use proto::resp::Reply;
 use std::sync::Arc;
@@ -137,59 +138,50 @@ impl Search {
     }
     /// As [`Self::begin_with`], without limits and for vectors that the index has exactly.
     pub fn begin(&self, index: &Index, now_ms: i64) -> Result<Matches> {
-        self.options.run(index, index.current(), &self.text, now_ms, &Work::default())
+        self.plan(index, now_ms, &Work::default())
     }
     /// Finds the lists of the query.
     pub fn begin_with(&self, index: &Index, now_ms: i64, documents: &mut dyn Documents) -> Result<Matches> {
-        self.options.run(index, index.current(), &self.text, now_ms, &Work::new(documents))
+        self.plan(index, now_ms, &Work::new(documents))
+    }
+    pub(crate) fn plan(&self, index: &Index, now_ms: i64, work: &Work<'_>) -> Result<Matches> {
+        self.options.run(index, index.current(), &self.text, now_ms, work)
     }
 
     pub fn run(&self, mut matches: Matches, documents: &mut dyn Documents) -> Result<Found> {
+        self.find(&mut matches, &Work::new(documents))
+    }
+
+    pub(crate) fn find(&self, matches: &mut Matches, work: &Work<'_>) -> Result<Found> {
         if self.highlight.is_on() && !matches.generation.schema.has_highlighting {
             return Err(Error::text(
                 "Cannot use highlight/summarize because NOOFSETS was specified at index level",
             ));
         }
-        let by = match &self.sorted_by {
+        let (offset, count) = self.limit_of(matches);
+        let mut ranking = Ranking::new(self.order(matches)?, offset + count);
+        ranking.has_scores |= self.has_scores;
+        ranking.explains_scores = self.explains_scores;
+        let (total, mut best) = ranking.run(matches, work)?;
+        if offset > 0 {
+            best.drain(..offset.min(best.len()));
+            work.count(Stage::Pager, best.len());
+        }
+        let asked = best.len();
+        let results = if count > 0 { Reader::new(self, matches).results(best, work)? } else { Vec::new() };
+        // The others went, or were changed, since they were found.
+        Ok(Found { total: total - (asked - results.len()), nearest: matches.nearest(), results })
+    }
+
+    fn order(&self, matches: &Matches) -> Result<Order> {
+        Ok(match &self.sorted_by {
             None if matches.nearest().is_some() => Order::Distance,
             None => Order::Score,
             Some((name, is_descending)) => {
                 let unknown = || Error::new(format!("Property `{}` not loaded nor in schema", shown(name)));
-                Order::Property(Source::find(&matches, name).ok_or_else(unknown)?, *is_descending)
+                Order::Property(Source::find(matches, name).ok_or_else(unknown)?, *is_descending)
             }
-        };
-        let (offset, count) = self.limit_of(&matches);
-        let (mut ranking, work) = (Ranking::new(by, offset + count), Work::new(documents));
-        ranking.has_scores |= self.has_scores;
-        ranking.explains_scores = self.explains_scores;
-        let (total, mut best) = ranking.run(&mut matches, &work)?;
-        let mut found =
-            Found { total, nearest: matches.nearest(), results: Vec::with_capacity(best.len().min(count)) };
-        let (reader, mut bytes) = (Reader::new(self, &matches), 0);
-        let (paths, mut rest) = (reader.paths(&matches), best.drain(offset.min(best.len())..));
-        for at in 0.. {
-            if at % AHEAD == 0 {
-                work.prefetch(
-                    &matches.table,
-                    rest.as_slice().iter().map(|ranked| ranked.hit.document),
-                    &paths,
-                );
-            }
-            let Some(Ranked { hit, value, explanation }) = rest.next() else { break };
-            let Some(result) = reader.read(&matches, &hit, &work)? else {
-                // It went, or was changed, while the others were looked at.
-                found.total -= 1;
-                continue;
-            };
-            bytes += result.key.len() + Value::bytes_of(&result.fields);
-            check_memory(bytes)?;
-            found.results.push(FoundDocument {
-                sort_key: value,
-                explanation: explanation.map(Into::into),
-                ..result
-            });
-        }
-        Ok(found)
+        })
     }
 
     /// Which results this node reads. One of several has those that may be among the first of all.
@@ -343,6 +335,7 @@ fn read_returned(args: &mut Args<'_>) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
 /// Reads what is answered of each result.
 struct Reader<'a> {
     search: &'a Search,
+    matches: &'a Matches,
     wanted: Wanted,
     /// Names of what is answered, with where it comes from: the index, or which of the wanted fields.
     fields: Vec<(Vec<u8>, Place)>,
@@ -354,7 +347,7 @@ enum Place {
 }
 
 impl<'a> Reader<'a> {
-    fn new(search: &'a Search, matches: &Matches) -> Reader<'a> {
+    fn new(search: &'a Search, matches: &'a Matches) -> Reader<'a> {
         let schema = &matches.generation.schema;
         let mut wanted = Wanted { as_lists: search.options.dialect >= 3, ..Wanted::default() };
         let mut fields = Vec::new();
@@ -395,36 +388,57 @@ impl<'a> Reader<'a> {
             }
         }
         let words = search.highlight.is_on().then(|| crate::highlight::Words::of(matches));
-        Reader { search, wanted, fields, words }
+        Reader { search, matches, wanted, fields, words }
+    }
+
+    /// The results that are still there.
+    fn results(&self, best: Vec<Ranked>, work: &Work<'_>) -> Result<Vec<FoundDocument>> {
+        let (mut results, mut bytes, paths) = (Vec::with_capacity(best.len()), 0, self.paths());
+        let stage = if paths.is_empty() { Stage::Sorter } else { Stage::Loader };
+        let mut rest = best.into_iter();
+        for at in 0.. {
+            work.enter(stage);
+            if at % AHEAD == 0 {
+                let next = rest.as_slice().iter().map(|ranked| ranked.hit.document);
+                work.prefetch(&self.matches.table, next, &paths);
+            }
+            let Some(ranked) = rest.next() else { break };
+            let Some(result) = self.read(ranked, work)? else { continue };
+            bytes += result.key.len() + Value::bytes_of(&result.fields);
+            check_memory(bytes)?;
+            results.push(result);
+        }
+        if stage == Stage::Loader {
+            work.count(stage, results.len());
+        }
+        Ok(results)
     }
 
     /// The first fields that it reads. Whole documents are likely to have those of the schema.
-    fn paths(&'a self, matches: &'a Matches) -> Vec<&'a [u8]> {
-        let of_schema = matches
-            .generation
-            .schema
-            .fields
-            .iter()
-            .take_while(|_| self.wanted.has_all)
-            .map(|field| &field.path[..]);
-        self.wanted.fields.iter().map(|field| &field.path[..]).chain(of_schema).take(8).collect()
+    fn paths(&self) -> Vec<&[u8]> {
+        let of_schema = self.matches.generation.schema.fields.iter().take_while(|_| self.wanted.has_all);
+        let wanted = self.wanted.fields.iter().map(|field| &field.path[..]);
+        wanted.chain(of_schema.map(|field| &field.path[..])).take(8).collect()
     }
 
     /// `None`: it is no result any more.
-    fn read(&self, matches: &Matches, hit: &Hit, work: &Work<'_>) -> Result<Option<FoundDocument>> {
+    fn read(&self, ranked: Ranked, work: &Work<'_>) -> Result<Option<FoundDocument>> {
+        let (Ranked { hit, value, explanation }, matches) = (ranked, self.matches);
         let (page, place) = matches.table.page(hit.document);
         let mut result = FoundDocument {
             key: page.columns.key(place).to_vec(),
             score: hit.score,
             distance: hit.distance(),
+            explanation: explanation.map(Into::into),
             payload: page.life.extra(place).and_then(|extra| extra.payload.as_deref()).map(<[u8]>::to_vec),
-            ..FoundDocument::default()
+            sort_key: value,
+            fields: Vec::new(),
         };
         work.spend(100)?;
-        let Some(read) = matches.read(hit, &self.wanted, work)? else { return Ok(None) };
+        let Some(read) = matches.read(&hit, &self.wanted, work)? else { return Ok(None) };
         for (name, place) in &self.fields {
             let value = match place {
-                Place::Known(source) => source.value(&matches.table, hit),
+                Place::Known(source) => source.value(&matches.table, &hit),
                 Place::Read(number) => read.values.get(*number).cloned().flatten(),
             };
             result.fields.extend(value.map(|value| (name.clone(), value)));
@@ -434,7 +448,9 @@ impl<'a> Reader<'a> {
             false => result.fields.extend(read.all),
         }
         if let Some(words) = &self.words {
+            work.enter(Stage::Highlighter);
             self.search.highlight.apply(words, &matches.generation.schema, &mut result.fields);
+            work.count(Stage::Highlighter, 1);
         }
         Ok(Some(result))
     }

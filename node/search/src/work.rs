@@ -1,5 +1,5 @@
 //! The limits of a query. It counts what it does, in estimated nanoseconds, and asks after each slice whether it may go on. So the
-//! caller can end it at its timeout, or move it to another thread, and nothing here reads a clock.
+//! caller can end it at its timeout, or move it to another thread, and nothing here reads a clock. Only a profiled query is given one.
 //!
 //! Invariant: a query that may not go on fails. It never answers with a part of its results.
 
@@ -8,6 +8,8 @@ use crate::error::{Error, Result};
 use crate::options::{Documents, Judge, Read, Wanted};
 use crate::schema::Field;
 use crate::table::Table;
+use crate::watch::{Stage, Watch};
+use proto::Mono;
 use smallvec::SmallVec;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -33,11 +35,39 @@ pub fn check_memory(bytes: usize) -> Result<()> {
 pub(crate) struct Work<'a> {
     documents: Option<RefCell<&'a mut dyn Documents>>,
     spent_ns: Cell<usize>,
+    watch: Option<RefCell<Watch<'a>>>,
 }
 
 impl<'a> Work<'a> {
     pub fn new(documents: &'a mut dyn Documents) -> Work<'a> {
-        Work { documents: Some(RefCell::new(documents)), spent_ns: Cell::new(0) }
+        Work { documents: Some(RefCell::new(documents)), ..Work::default() }
+    }
+    pub fn watched(documents: &'a mut dyn Documents, watch: Watch<'a>) -> Work<'a> {
+        Work { watch: Some(RefCell::new(watch)), ..Work::new(documents) }
+    }
+    pub fn into_watch(self) -> Option<Watch<'a>> {
+        self.watch.map(RefCell::into_inner)
+    }
+
+    /// Does nothing unless the query is profiled.
+    #[inline]
+    pub fn watch(&self, note: impl FnOnce(&mut Watch<'a>)) {
+        if let Some(watch) = &self.watch {
+            note(&mut watch.borrow_mut());
+        }
+    }
+    #[inline]
+    pub fn enter(&self, stage: Stage) {
+        self.watch(|watch| watch.enter(stage));
+    }
+    #[inline]
+    pub fn count(&self, stage: Stage, results: usize) {
+        self.watch(|watch| watch.count(stage, results));
+    }
+    /// `None`: the query is not profiled.
+    #[inline]
+    pub fn now(&self) -> Option<Mono> {
+        self.watch.as_ref().map(|watch| watch.borrow().now())
     }
 
     /// The caller holds no lock of the index.

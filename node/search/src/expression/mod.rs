@@ -56,6 +56,23 @@ impl Expression {
     pub fn parse(text: &[u8]) -> Result<Expression> {
         parse::parse(text)
     }
+    /// What is done last, as FT.PROFILE of RediSearch names it.
+    pub(crate) fn top(&self) -> String {
+        const SIGNS: [&str; 14] =
+            ["||", "&&", "==", "!=", "<", "<=", ">", ">=", "+", "-", "*", "/", "%", "^"];
+        match &self.root {
+            Term::Value(value) => format!("Literal {}", shown(&value.as_text())),
+            Term::Property(number) => format!("Property {}", shown(&self.properties[*number])),
+            Term::Not(_) => "Inverted".into(),
+            Term::Minus(_) => "Operator -".into(),
+            Term::Both(operator, _) => {
+                let kind =
+                    if (*operator as usize) < Operator::Add as usize { "Predicate" } else { "Operator" };
+                format!("{kind} {}", SIGNS[*operator as usize])
+            }
+            Term::Call(function, _) => format!("Function {}", function.name),
+        }
+    }
     /// Whether it asks for the words that were found.
     pub fn needs_words(&self) -> bool {
         fn asks(term: &Term) -> bool {

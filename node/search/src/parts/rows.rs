@@ -26,7 +26,7 @@ impl Aggregate {
     /// Writes what this node has.
     pub fn write_part(
         &self,
-        matches: Matches,
+        mut matches: Matches,
         documents: &mut dyn Documents,
         out: &mut Vec<u8>,
     ) -> Result<()> {
@@ -34,7 +34,7 @@ impl Aggregate {
         put_len(prepared.names().len(), out);
         prepared.names().iter().for_each(|name| put_bytes(name, out));
         if matches.nearest().is_some() {
-            let rows = prepared.nearest(matches, &work)?;
+            let rows = prepared.nearest(&mut matches, &work)?;
             put_rows(rows.len(), rows.iter().map(|(distance, item)| (*distance, item)), out);
             return Ok(());
         }
@@ -44,7 +44,7 @@ impl Aggregate {
             *count += if *count > 0 { std::mem::take(offset) } else { 0 };
         }
         let mut run = Run::new(&prepared.steps, &work);
-        match prepared.gather(matches, &mut run)? {
+        match prepared.gather(&mut matches, &mut run)? {
             Gathered::Rows(rows) => put_rows(run.total, rows.iter().map(|item| (0.0, item)), out),
             Gathered::Groups(groups) => {
                 put_len(groups.groups.len(), out);

@@ -12,7 +12,7 @@ use search::Index;
 use search::aggregate::Aggregate;
 use search::hybrid::{Candidate, Hybrid};
 use search::options::Matches;
-use search::profile::Part as Profile;
+use search::profile::Profile;
 use search::rows::Rows;
 use search::schema::Kind;
 use search::search::Search;
@@ -32,38 +32,23 @@ pub const SEARCH: Command = Command {
 fn run_search(cx: &mut Cx) -> Result<(), Error> {
     let name = cx.args[1];
     let index = find(cx, name, || no_such_index(name))?;
-    answer_search(cx, &index, &cx.args[2..], None)
-}
-
-/// Writes the answer; `profile`: with what was looked at, in short or in full.
-fn answer_search(cx: &mut Cx, index: &Arc<Index>, args: Args, profile: Option<bool>) -> Result<(), Error> {
-    // In a cluster a profile shows the part of this node.
-    let part = if profile.is_none() { Part::begin(cx)? } else { None };
-    let search = Search::parse(args, cx.keys.engine.search.defaults()).map_err(error)?;
-    let now_ms = cx.keys.now_ms;
-    let (profile, found) =
-        KeyDocuments::new(cx.keys, index.clone()).run(search.timeout_ms(), |documents| {
-            let mut matches = search.begin_with(index, now_ms, documents)?;
-            Ok((prepare(&mut matches, part.as_ref(), profile), search.run(matches, documents)?))
-        })?;
+    let (part, now_ms) = (Part::begin(cx)?, cx.keys.now_ms);
+    let search = Search::parse(&cx.args[2..], cx.keys.engine.search.defaults()).map_err(error)?;
+    let found = KeyDocuments::new(cx.keys, index.clone()).run(search.timeout_ms(), |documents| {
+        let matches = search.begin_with(&index, now_ms, documents)?;
+        search.run(within(matches, part.as_ref()), documents)
+    })?;
     if let Some(part) = part {
         return part.answer(cx, |out| found.write(out));
     }
-    answer(cx, profile, |out| search.reply(&found, out));
+    search.reply(&found, cx.out);
     Ok(())
 }
 
-/// Limits the matches to the part of this node, and returns their profile if one is wanted.
-fn prepare(matches: &mut Matches, part: Option<&Part>, profile: Option<bool>) -> Option<(Profile, bool)> {
+/// Limits the matches to the part of this node.
+fn within(mut matches: Matches, part: Option<&Part>) -> Matches {
     part.iter().for_each(|part| matches.set_slots(part.slots.clone()));
-    profile.map(|is_limited| (Profile::of(matches), is_limited))
-}
-
-fn answer(cx: &mut Cx, profile: Option<(Profile, bool)>, write: impl FnOnce(&mut Reply)) {
-    let Some((profile, is_limited)) = profile else { return write(cx.out) };
-    let mut answer = Reply::new(cx.out.is_resp3());
-    write(&mut answer);
-    profile.reply(is_limited, &answer, cx.out);
+    matches
 }
 
 pub const PROFILE: Command = Command {
@@ -81,6 +66,7 @@ pub const PROFILE: Command = Command {
     run: Handler::Keys(profile),
     ..BASE
 };
+/// In a cluster it shows the part of this node.
 fn profile(cx: &mut Cx) -> Result<(), Error> {
     let name = cx.args[1];
     let index = find(cx, name, || no_such_index(name))?;
@@ -89,12 +75,41 @@ fn profile(cx: &mut Cx) -> Result<(), Error> {
     if !cx.is_word(at, "QUERY") {
         return Err(Error::text("The QUERY keyword is expected"));
     }
-    let args = &cx.args[at + 1..];
-    match () {
-        () if cx.is_word(2, "SEARCH") => answer_search(cx, &index, args, Some(is_limited)),
-        () if cx.is_word(2, "AGGREGATE") => answer_aggregate(cx, &index, args, Some(is_limited)),
-        () => Err(Error::text("No `SEARCH` or `AGGREGATE` provided")),
-    }
+    let (args, mut answer) = (&cx.args[at + 1..], Reply::new(cx.out.is_resp3()));
+    let profile = match () {
+        () if cx.is_word(2, "SEARCH") => profile_search(cx, &index, args, &mut answer)?,
+        () if cx.is_word(2, "AGGREGATE") => profile_aggregate(cx, &index, args, &mut answer)?,
+        () => return Err(Error::text("No `SEARCH` or `AGGREGATE` provided")),
+    };
+    profile.reply(is_limited, &answer, cx.out);
+    Ok(())
+}
+
+fn profile_search(cx: &mut Cx, index: &Arc<Index>, args: Args, answer: &mut Reply) -> Result<Profile, Error> {
+    let (catalogue, now_ms) = (&cx.keys.engine.search, cx.keys.now_ms);
+    let search = Search::parse(args, catalogue.defaults()).map_err(error)?;
+    let (found, profile) = KeyDocuments::new(cx.keys, index.clone())
+        .run(search.timeout_ms(), |documents| {
+            Profile::of_search(&search, index, now_ms, documents, &|| catalogue.now())
+        })?;
+    search.reply(&found, answer);
+    Ok(profile)
+}
+
+fn profile_aggregate(
+    cx: &mut Cx,
+    index: &Arc<Index>,
+    args: Args,
+    answer: &mut Reply,
+) -> Result<Profile, Error> {
+    let (catalogue, now_ms) = (&cx.keys.engine.search, cx.keys.now_ms);
+    let aggregate = Aggregate::parse(args, catalogue.defaults()).map_err(error)?;
+    let (rows, profile) = KeyDocuments::new(cx.keys, index.clone())
+        .run(aggregate.timeout_ms(), |documents| {
+            Profile::of_aggregate(&aggregate, index, now_ms, documents, &|| catalogue.now())
+        })?;
+    Rows::reply(&rows.rows, rows.total, answer);
+    Ok(profile)
 }
 
 pub const AGGREGATE: Command = Command {
@@ -109,38 +124,25 @@ pub const AGGREGATE: Command = Command {
 fn aggregate(cx: &mut Cx) -> Result<(), Error> {
     let name = cx.args[1];
     let index = find(cx, name, || no_such_index(name))?;
-    answer_aggregate(cx, &index, &cx.args[2..], None)
-}
-
-fn answer_aggregate(cx: &mut Cx, index: &Arc<Index>, args: Args, profile: Option<bool>) -> Result<(), Error> {
-    let part = if profile.is_none() { Part::begin(cx)? } else { None };
-    let catalogue = &cx.keys.engine.search;
-    let aggregate = Aggregate::parse(args, catalogue.defaults()).map_err(error)?;
+    let (part, catalogue) = (Part::begin(cx)?, &cx.keys.engine.search);
+    let aggregate = Aggregate::parse(&cx.args[2..], catalogue.defaults()).map_err(error)?;
     let (now_ms, mut written) = (cx.keys.now_ms, Vec::new());
-    let (profile, rows) =
-        KeyDocuments::new(cx.keys, index.clone()).run(aggregate.timeout_ms(), |documents| {
-            let mut matches = aggregate.begin_with(index, now_ms, documents)?;
-            let profile = prepare(&mut matches, part.as_ref(), profile);
-            documents.expect(matches.size());
-            match part {
-                Some(_) => {
-                    aggregate.write_part(matches, documents, &mut written).map(|()| (None, Rows::default()))
-                }
-                None => Ok((profile, aggregate.run(matches, documents)?)),
-            }
-        })?;
+    let rows = KeyDocuments::new(cx.keys, index.clone()).run(aggregate.timeout_ms(), |documents| {
+        let matches = within(aggregate.begin_with(&index, now_ms, documents)?, part.as_ref());
+        documents.expect(matches.size());
+        match part {
+            Some(_) => aggregate.write_part(matches, documents, &mut written).map(|()| Rows::default()),
+            None => aggregate.run(matches, documents),
+        }
+    })?;
     if let Some(part) = part {
         return part.answer(cx, |out| out.extend_from_slice(&written));
     }
-    match aggregate.cursor {
-        Some(cursor) if profile.is_none() => {
-            catalogue.open_cursor(index, rows, cursor, now_ms, cx.out).map_err(error)
-        }
-        _ => {
-            answer(cx, profile, |out| Rows::reply(&rows.rows, rows.total, out));
-            Ok(())
-        }
+    if let Some(cursor) = aggregate.cursor {
+        return catalogue.open_cursor(&index, rows, cursor, now_ms, cx.out).map_err(error);
     }
+    Rows::reply(&rows.rows, rows.total, cx.out);
+    Ok(())
 }
 
 pub const HYBRID: Command = Command {

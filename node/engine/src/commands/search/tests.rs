@@ -187,13 +187,57 @@ fn many_changes_renew_an_index() {
     assert_eq!(found(&mut r, "w10999"), ["k2"]);
 }
 
+/// The iterators and the result processors of a profile, in which no time passes.
+fn profile(runner: &mut Runner, query: &str) -> String {
+    let reply = flat(&runner.run(&format!("FT.PROFILE i {query}")));
+    let (_, parts) = reply.split_once("+Iterators profile ").expect(&reply);
+    let noise = ["+Type ", "+Time 0 +Counter ", "+Result processors profile", "+"];
+    noise.iter().fold(parts.into(), |parts: String, word| parts.replace(word, ""))
+}
+
 #[test]
-fn a_profile_names_the_parts_of_a_query() {
+fn a_profile_counts_what_each_part_passes_on() {
     let mut r = runner();
-    let reply = r.run("FT.PROFILE i SEARCH QUERY 'hello -world' NOCONTENT VERBATIM");
-    let words: Vec<&str> = reply.split("\r\n").filter(|line| !line.starts_with(['*', '$'])).collect();
-    let expected = ":1 d:2 Iterators profile Type INTERSECT Size :2 Child iterators Type TEXT Term hello Size :2 Type NOT Size";
-    assert!(words.join(" ").starts_with(expected), "{words:?}");
+    for (query, parts) in [
+        (
+            "SEARCH QUERY 'hello -world' NOCONTENT VERBATIM",
+            "INTERSECT :1 Child iterators TEXT Term hello :2 Size :2 NOT :1 Child iterator TEXT Term world :1 Size :1  \
+             Index :1 Scorer :1 Sorter :1",
+        ),
+        (
+            "SEARCH LIMITED QUERY hel* LIMIT 0 0",
+            "UNION Query type PREFIX - hel :2 Child iterators The number of iterators in the union is 1  Index :2 Counter :1",
+        ),
+        (
+            "SEARCH QUERY * SCORER BM25STD.NORM LIMIT 1 5 HIGHLIGHT",
+            "WILDCARD :2  Index :2 Scorer :2 Sorter :2 Pager/Limiter :1 Loader :1 Highlighter :1",
+        ),
+        (
+            "AGGREGATE QUERY * LOAD 1 t FILTER @n>1 APPLY upper(@t) AS u GROUPBY 1 @u SORTBY 1 @u LIMIT 0 1",
+            "WILDCARD :2  Index :2 Loader :2 Filter - Predicate > :1 Projector - Function upper :1 Grouper :1 Sorter :1",
+        ),
+    ] {
+        assert_eq!(profile(&mut r, query), parts, "{query}");
+    }
+    assert_eq!(r.run("FT.PROFILE i AGGREGATE QUERY * WITHCURSOR"), "-FT.PROFILE does not support cursor\r\n");
+}
+
+#[test]
+fn only_a_profile_reads_the_clock_and_its_times_add_up() {
+    let (mut r, looks) = (Runner::default(), Arc::new(AtomicU64::new(0)));
+    let clock = looks.clone();
+    r.engine.search =
+        Arc::new(Catalogue::with_clock(move || Mono::from_ms(clock.fetch_add(1, Ordering::Relaxed))));
+    r.all(&[SCHEMA, "HSET d:1 t hello", "FT.SEARCH i hello", "FT.AGGREGATE i hello SORTBY 1 @t"]);
+    assert_eq!(looks.load(Ordering::Relaxed), 0);
+    let reply = r.run("FT.PROFILE i SEARCH QUERY hello");
+    let lines: Vec<&str> = reply.lines().collect();
+    let times = lines.windows(3).filter(|lines| lines[0].ends_with("ime"));
+    let times: Vec<u64> = times.map(|lines| lines[2].parse().expect("a time")).collect();
+    let [total, parsing, planning, iterator, ref processors @ ..] = times[..] else { panic!("{reply}") };
+    assert_eq!(total + 1, looks.load(Ordering::Relaxed));
+    assert_eq!(total, parsing + planning + processors.iter().sum::<u64>());
+    assert!(processors.len() == 4 && !times.contains(&0) && iterator < processors[0], "{times:?}");
 }
 
 #[test]
