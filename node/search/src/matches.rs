@@ -6,7 +6,7 @@ use crate::error::Result;
 use crate::index::{Generation, Index};
 use crate::matcher::{Matcher, MatcherKind};
 use crate::nearest::{Distances, Measure};
-use crate::options::{Options, Read, Wanted};
+use crate::options::{Documents, Options, Read, Wanted};
 use crate::parts::Slots;
 use crate::plan::{Plan, Planner};
 use crate::query::Query;
@@ -100,6 +100,27 @@ impl Matches {
     /// Documents that match at most.
     pub fn size(&self) -> usize {
         self.plan.matcher.size.min(self.nearest().unwrap_or(usize::MAX))
+    }
+
+    /// Calls `each` for all that match, with the matcher of the query. Those of KNN come from the nearest on, others as they were indexed.
+    pub fn each(
+        &mut self,
+        documents: &mut dyn Documents,
+        has_scores: bool,
+        each: &mut dyn FnMut(Hit, &Matcher),
+    ) -> Result<()> {
+        let (work, mut nearest) = (Work::new(documents), Vec::new());
+        self.start(has_scores, &work)?;
+        while let Some(bits) = self.next_page(&work)? {
+            let hits = bits.iter().map(|place| self.hit(place));
+            match self.nearest {
+                Some(_) => nearest.extend(hits),
+                None => hits.for_each(|hit| each(hit, &self.plan.matcher)),
+            }
+        }
+        nearest.sort_by(|a, b| a.distance().total_cmp(&b.distance()));
+        nearest.into_iter().for_each(|hit| each(hit, &self.plan.matcher));
+        Ok(())
     }
 
     /// Does what has to precede the first page. `has_scores`: hits are to have scores.

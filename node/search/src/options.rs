@@ -208,6 +208,13 @@ impl Options {
         Ok(true)
     }
 
+    /// Documents that may have to be looked at before it is known how many match, about: all for patterns and distances, else none.
+    pub fn size_ahead(index: &Index, text: &[u8]) -> usize {
+        let has = |part: &[u8]| text.windows(part.len()).any(|window| window.eq_ignore_ascii_case(part));
+        let is_broad = has(b"*") || has(b"%") || has(b"w'") || has(b"VECTOR_RANGE");
+        if is_broad { index.current().documents() } else { 0 }
+    }
+
     pub(crate) fn query(&self, index: &Index, schema: &Schema, text: &[u8]) -> Result<Query> {
         let none = BTreeSet::new();
         let stop_words = if self.keeps_stop_words { &none } else { &schema.stop_words };

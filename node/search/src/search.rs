@@ -136,6 +136,10 @@ impl Search {
     pub fn timeout_ms(&self) -> u64 {
         self.options.timeout_ms
     }
+    /// See [`Options::size_ahead`].
+    pub fn size_ahead(&self, index: &Index) -> usize {
+        Options::size_ahead(index, &self.text)
+    }
     /// As [`Self::begin_with`], without limits and for vectors that the index has exactly.
     pub fn begin(&self, index: &Index, now_ms: i64) -> Result<Matches> {
         self.plan(index, now_ms, &Work::default())

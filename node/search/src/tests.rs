@@ -210,6 +210,19 @@ fn the_best_few_are_the_first_of_all() {
 }
 
 #[test]
+fn each_hit_is_handed_out_and_the_nearest_comes_first() {
+    let all = [3f32, 1.0, 2.0, 9.0].map(|number| number.to_le_bytes().to_vec());
+    let mut store = Store::of_vectors("FLAT", "L2", &all);
+    for (query, size_ahead, documents) in [("@n>0", 0, [1, 2, 3]), ("*=>[KNN 3 @v $b]", 4, [1, 2, 0])] {
+        let args = [query.as_bytes(), b"DIALECT", b"2", b"PARAMS", b"2", b"b", &[0; 4]];
+        let (search, mut found) = (Search::parse(&args, Defaults::default()).unwrap(), Vec::new());
+        let mut matches = search.begin(&store.index, 0).unwrap();
+        matches.each(&mut store, false, &mut |hit, _| found.push(hit.document)).unwrap();
+        assert_eq!((search.size_ahead(&store.index), &found[..]), (size_ahead, &documents[..]));
+    }
+}
+
+#[test]
 fn words_are_as_close_late_in_a_text_as_early() {
     let mut store = Store::new("t TEXT");
     for n in 0..70 {
