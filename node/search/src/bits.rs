@@ -18,6 +18,11 @@ pub struct Bits([u64; WORDS]);
 impl Bits {
     pub const NONE: Bits = Bits([0; WORDS]);
 
+    /// The lowest bit of the first byte is the first document.
+    #[inline]
+    pub(crate) fn of_bytes(bytes: &[u8; PAGE / 8]) -> Bits {
+        Bits(std::array::from_fn(|at| u64::from_le_bytes(bytes.as_chunks().0[at])))
+    }
     #[inline]
     pub fn has(&self, place: usize) -> bool {
         self.0[place / 64] >> (place % 64) & 1 != 0

@@ -2,20 +2,34 @@
 //!
 //! Invariant: a word keeps its number. So a writer looks its words up first, and holds the exclusive lock only to append.
 
-use crate::lookup::Lookup;
+use crate::lookup::{Hash, Lookup};
 use crate::postings::List;
+use std::hint::black_box;
 
 /// Entries of one allocation, so that no insertion moves more.
 const CHUNK: usize = 512;
+/// Words that are looked up together.
+pub const AT_ONCE: usize = 32;
 
 #[derive(Debug)]
 pub struct Dictionary {
     lists: Vec<Vec<List>>,
     numbers: Lookup,
-    /// Numbers in the order of their words. No chunk is empty.
-    ordered: Vec<Vec<u32>>,
+    /// In the order of the words. No chunk is empty.
+    ordered: Vec<Vec<Ordered>>,
     len: u32,
     list_bytes: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Ordered {
+    /// The first bytes of the word, which decide most comparisons without a look at its list.
+    start: u32,
+    number: u32,
+}
+
+fn start_of(word: &[u8]) -> u32 {
+    u32::from_be_bytes(std::array::from_fn(|at| word.get(at).copied().unwrap_or(0)))
 }
 
 impl Dictionary {
@@ -50,16 +64,30 @@ impl Dictionary {
         self.number(word).map(|number| self.list(number))
     }
 
-    /// Brings the lists of words and of their stems into the CPU's cache. One by one each would wait for memory three times.
-    pub fn touch(&self, words: &[&[u8]]) {
-        let numbers = self.numbers.guess(words);
-        numbers.iter().for_each(|number| self.list(*number).touch());
-        numbers.iter().for_each(|number| self.list(self.list(*number).stem().unwrap_or(*number)).touch());
+    /// Finds the `numbers` of some words, and brings their lists and those of their stems into the CPU's cache. One by one each word
+    /// would wait for memory five times.
+    pub fn find_all(&self, words: &[&[u8]], numbers: &mut [Option<u32>; AT_ONCE]) {
+        let mut hashes = [Hash::default(); AT_ONCE];
+        let (hashes, numbers) = (&mut hashes[..words.len()], &mut numbers[..words.len()]);
+        hashes.iter_mut().zip(words).for_each(|(hash, word)| *hash = self.numbers.hash(word));
+        self.numbers.touch(hashes);
+        numbers
+            .iter_mut()
+            .zip(hashes)
+            .for_each(|(number, hash)| *number = self.numbers.find_by(*hash, |_| true));
+        let guessed = || numbers.iter().flatten().map(|number| (*number, self.list(*number)));
+        let stems = guessed().map(|(number, list)| self.list(list.stem().unwrap_or(number)));
+        black_box(guessed().fold(0, |all, (_, list)| all ^ list.touch()));
+        black_box(stems.fold(0, |all, list| all ^ list.touch()));
+        for (number, word) in numbers.iter_mut().zip(words) {
+            if number.is_some_and(|guess| self.list(guess).word() != *word) {
+                *number = self.number(word);
+            }
+        }
     }
 
     /// The number of a word, which is added if it is new.
     pub fn add(&mut self, word: &[u8]) -> u32 {
-        const BESIDE: usize = 20; // its place in the order, and the room behind the word
         if let Some(number) = self.number(word) {
             return number;
         }
@@ -70,18 +98,19 @@ impl Dictionary {
         self.lists[number as usize / CHUNK].push(List::of(word));
         self.numbers.insert(word, number);
         self.len += 1;
-        self.list_bytes += size_of::<List>() + word.len() + BESIDE;
-        let (chunk, at) = self.place_in_order(word);
-        let Some(numbers) = self.ordered.get_mut(chunk) else {
-            self.ordered.push(vec![number]);
-            return number;
-        };
-        numbers.insert(at, number);
-        if numbers.len() == CHUNK {
-            let half = numbers.split_off(CHUNK / 2);
+        self.list_bytes += size_of::<List>() + self.list(number).room() + size_of::<Ordered>() * 3 / 2;
+        self.add_to_order(word, number);
+        number
+    }
+
+    fn add_to_order(&mut self, word: &[u8], number: u32) {
+        let ((chunk, at), entry) = (self.place_in_order(word), Ordered { start: start_of(word), number });
+        let Some(entries) = self.ordered.get_mut(chunk) else { return self.ordered.push(vec![entry]) };
+        entries.insert(at, entry);
+        if entries.len() == CHUNK {
+            let half = entries.split_off(CHUNK / 2);
             self.ordered.insert(chunk + 1, half);
         }
-        number
     }
 
     /// See [`List::push`].
@@ -91,15 +120,19 @@ impl Dictionary {
     }
 
     fn place_in_order(&self, word: &[u8]) -> (usize, usize) {
-        let is_before = |number: &u32| self.list(*number).word() < word;
-        let chunk = self.ordered.partition_point(|numbers| is_before(&numbers[0])).saturating_sub(1);
-        (chunk, self.ordered.get(chunk).map_or(0, |numbers| numbers.partition_point(is_before)))
+        let start = start_of(word);
+        let is_before = |other: &Ordered| match other.start == start {
+            true => self.list(other.number).word() < word,
+            false => other.start < start,
+        };
+        let chunk = self.ordered.partition_point(|entries| is_before(&entries[0])).saturating_sub(1);
+        (chunk, self.ordered.get(chunk).map_or(0, |entries| entries.partition_point(is_before)))
     }
     /// The lists that have documents, in the order of their words, from `word` on.
     pub fn lists_from<'a>(&'a self, word: &[u8]) -> impl Iterator<Item = &'a List> + use<'a> {
         let (chunk, at) = self.place_in_order(word);
-        let numbers = self.ordered[chunk..].iter().flatten().skip(at);
-        numbers.map(|number| self.list(*number)).filter(|list| !list.is_empty())
+        let entries = self.ordered[chunk..].iter().flatten().skip(at);
+        entries.map(|entry| self.list(entry.number)).filter(|list| !list.is_empty())
     }
 }
 
@@ -117,14 +150,14 @@ mod tests {
     #[test]
     fn words_keep_their_numbers_and_come_in_order() {
         let mut dictionary = Dictionary::new(1);
-        let word = |n: u32| format!("{:04}", n * 7919 % 3000).into_bytes();
+        let word = |n: u32| format!("w{:04}", n * 7919 % 3000).into_bytes();
         for n in 0..6000 {
             assert_eq!(dictionary.add(&word(n)), n % 3000);
             dictionary.push(n % 3000, n, &[]);
         }
         for from in [0, 255, 256, 1500, 2999, 3000] {
-            let words = dictionary.lists_from(format!("{from:04}").as_bytes()).map(List::word);
-            assert!(words.eq((from..3000).map(|n| format!("{n:04}").into_bytes())), "{from}");
+            let words = dictionary.lists_from(format!("w{from:04}").as_bytes()).map(List::word);
+            assert!(words.eq((from..3000).map(|n| format!("w{n:04}").into_bytes())), "{from}");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! A hash table from bytes to their number. The bytes are kept elsewhere, under that number.
-
-use hashbrown::HashTable;
-use smallvec::SmallVec;
+//!
+//! An entry stands at the place that its hash names, or in the next free one (linear probing). So a look-up reads one line of memory
+//! nearly always, which [`Lookup::touch`] can ask for ahead.
 
 /// Each part grows by itself, so no insertion moves more than this share of the entries.
 const PARTS: usize = 64;
@@ -9,55 +9,156 @@ const PARTS: usize = 64;
 #[derive(Debug)]
 pub struct Lookup {
     seed: u64,
-    /// Entries are a hash and a number. Without entries there are no parts.
-    parts: Vec<HashTable<(u32, u32)>>,
+    /// Without entries there are no parts.
+    parts: Vec<Part>,
+    places: usize,
+}
+
+#[derive(Clone, Copy, Default)]
+pub struct Hash(u64);
+
+/// At least a quarter of its entries is free.
+#[derive(Default, Debug)]
+struct Part {
+    entries: Box<[Entry]>,
     len: usize,
 }
 
-fn spread(hash: u32) -> u64 {
-    u64::from(hash) << 32 | u64::from(hash)
+#[derive(Clone, Copy, Debug)]
+struct Entry {
+    hash: u32,
+    number: u32,
+}
+
+const FREE: u32 = u32::MAX;
+
+impl Hash {
+    fn part(self) -> usize {
+        (self.0 >> 32) as usize % PARTS
+    }
 }
 
 impl Lookup {
     pub fn new(seed: u64) -> Lookup {
-        Lookup { seed, parts: Vec::new(), len: 0 }
+        Lookup { seed, parts: Vec::new(), places: 0 }
     }
     pub fn bytes(&self) -> usize {
-        const ENTRY: usize = 14; // nine bytes, in a table that is two thirds full
-        self.len * ENTRY + size_of_val(&self.parts[..])
+        self.places * size_of::<Entry>() + size_of_val(&self.parts[..])
     }
     #[inline]
-    fn part_and_hash(&self, text: &[u8]) -> (usize, u32) {
-        let hash = xxhash_rust::xxh3::xxh3_64_with_seed(text, self.seed);
-        ((hash >> 32) as usize % PARTS, hash as u32)
+    pub fn hash(&self, text: &[u8]) -> Hash {
+        Hash(xxhash_rust::xxh3::xxh3_64_with_seed(text, self.seed))
     }
 
     /// `text_of`: the bytes of a number.
     #[inline]
     pub fn find<'a>(&self, text: &[u8], text_of: impl Fn(u32) -> &'a [u8]) -> Option<u32> {
-        let (part, hash) = self.part_and_hash(text);
-        let found =
-            self.parts.get(part)?.find(spread(hash), |(of, number)| *of == hash && text_of(*number) == text);
-        found.map(|(_, number)| *number)
+        self.find_by(self.hash(text), |number| text_of(number) == text)
     }
-    /// The numbers that some texts have by their hashes alone. The reads of all overlap.
-    pub fn guess(&self, texts: &[&[u8]]) -> SmallVec<[u32; 32]> {
-        let hashes: SmallVec<[_; 32]> = texts.iter().map(|text| self.part_and_hash(text)).collect();
-        let guess =
-            |(part, hash): &(usize, u32)| Some(self.parts.get(*part)?.iter_hash(spread(*hash)).next()?.1);
-        hashes.iter().filter_map(guess).collect()
+    /// The first number with this hash that `is_it` accepts.
+    #[inline]
+    pub fn find_by(&self, hash: Hash, is_it: impl Fn(u32) -> bool) -> Option<u32> {
+        let part = self.parts.get(hash.part())?;
+        Some(part.entries[part.place_of(hash.0 as u32, is_it)?].number)
     }
+    /// Reads the memory that the look-ups of some hashes will need, side by side.
+    #[inline]
+    pub fn touch(&self, hashes: &[Hash]) {
+        let entry = |hash: &Hash| {
+            let part = self.parts.get(hash.part())?;
+            part.entries.get(part.home(hash.0 as u32))
+        };
+        std::hint::black_box(hashes.iter().filter_map(entry).fold(0, |all, entry| all ^ entry.number));
+    }
+
     /// Adds bytes that are not there yet.
     pub fn insert(&mut self, text: &[u8], number: u32) {
-        let (part, hash) = self.part_and_hash(text);
-        self.parts.resize_with(PARTS, HashTable::new);
-        self.parts[part].insert_unique(spread(hash), (hash, number), |(hash, _)| spread(*hash));
-        self.len += 1;
+        assert!(number != FREE);
+        let hash = self.hash(text);
+        self.parts.resize_with(PARTS, Part::default);
+        let part = &mut self.parts[hash.part()];
+        if 4 * (part.len + 1) > 3 * part.entries.len() {
+            self.places += part.grow();
+        }
+        part.put(Entry { hash: hash.0 as u32, number });
+        part.len += 1;
     }
     /// Removes bytes that are there.
     pub fn remove(&mut self, text: &[u8], number: u32) {
-        let (part, hash) = self.part_and_hash(text);
-        self.parts[part].find_entry(spread(hash), |(_, of)| *of == number).expect("they are there").remove();
+        let hash = self.hash(text);
+        let part = &mut self.parts[hash.part()];
+        part.free(part.place_of(hash.0 as u32, |of| of == number).expect("they are there"));
+    }
+}
+
+impl Part {
+    #[inline]
+    fn home(&self, hash: u32) -> usize {
+        ((u64::from(hash) * self.entries.len() as u64) >> 32) as usize
+    }
+    #[inline]
+    fn behind(&self, place: usize) -> usize {
+        if place + 1 < self.entries.len() { place + 1 } else { 0 }
+    }
+
+    #[inline]
+    fn place_of(&self, hash: u32, is_it: impl Fn(u32) -> bool) -> Option<usize> {
+        let mut place = self.home(hash);
+        loop {
+            let entry = self.entries.get(place).filter(|entry| entry.number != FREE)?;
+            if entry.hash == hash && is_it(entry.number) {
+                return Some(place);
+            }
+            place = self.behind(place);
+        }
+    }
+
+    fn put(&mut self, entry: Entry) {
+        let mut place = self.home(entry.hash);
+        while self.entries[place].number != FREE {
+            place = self.behind(place);
+        }
+        self.entries[place] = entry;
+    }
+
+    /// Those behind the place may have been pushed past it, so they are put in again.
+    fn free(&mut self, mut place: usize) {
+        self.entries[place].number = FREE;
         self.len -= 1;
+        loop {
+            place = self.behind(place);
+            let entry = self.entries[place];
+            if entry.number == FREE {
+                return;
+            }
+            self.entries[place].number = FREE;
+            self.put(entry);
+        }
+    }
+
+    /// Grows by a half or a third, to sizes that the allocator has. Returns the places that it has added.
+    #[cold]
+    fn grow(&mut self) -> usize {
+        let before = self.entries.len();
+        let len = if before.is_power_of_two() { before / 2 * 3 } else { before.next_power_of_two().max(4) };
+        let old = std::mem::replace(&mut self.entries, vec![Entry { hash: 0, number: FREE }; len].into());
+        old.iter().filter(|entry| entry.number != FREE).for_each(|entry| self.put(*entry));
+        len - before
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_removed_hides_nothing_else() {
+        let texts: Vec<String> = (0..3000).map(|n| n.to_string()).collect();
+        let (mut lookup, text) = (Lookup::new(1), |number: u32| texts[number as usize].as_bytes());
+        (0..3000).for_each(|number| lookup.insert(text(number), number));
+        (0..3000).step_by(3).for_each(|number| lookup.remove(text(number), number));
+        for number in 0..3000 {
+            assert_eq!(lookup.find(text(number), text), Some(number).filter(|number| number % 3 != 0));
+        }
     }
 }

@@ -219,6 +219,11 @@ impl Matches {
             && self.options.keys.as_ref().is_none_or(|keys| keys.contains(page.columns.key(place)))
     }
 
+    /// The pages that follow are only counted.
+    pub(crate) fn stop_scoring(&mut self) {
+        self.has_scores = false;
+    }
+
     /// The page that was returned last. The following functions take places in it.
     #[inline]
     pub(crate) fn page(&self) -> &Page {

@@ -3,6 +3,7 @@
 use crate::bits::Bits;
 use crate::query::Bound;
 use crate::table::put;
+use std::ops::Range;
 
 /// Every so many of the ordered numbers stand side by side once more, so that a search in them misses the cache less often.
 const STRIDE: usize = 32;
@@ -48,15 +49,21 @@ impl Numbers {
     /// Which of the `wanted` documents have a number in a range.
     pub fn within(&self, low: Bound, high: Bound, wanted: &Bits) -> Bits {
         /// So many are looked at sooner than the ends of the range are found.
-        const FEW: usize = 100;
+        const FEW: usize = 16;
+        /// Of so many few are at the ends of the range.
+        const SOME: usize = 200;
         let is_from = |number: f64| (number > low.number) | low.is_inclusive & (number == low.number);
         let is_to = |number: f64| (number < high.number) | high.is_inclusive & (number == high.number);
-        let mut bits = if self.ordered.is_empty() || wanted.len() <= FEW {
-            wanted
-                .filter(|place| self.first.get(place).is_some_and(|number| is_from(*number) & is_to(*number)))
+        let is_in = |place: usize| self.first.get(place).is_some_and(|n| is_from(*n) & is_to(*n));
+        let count = wanted.len();
+        let mut bits = if self.ordered.is_empty() || count <= FEW {
+            wanted.filter(is_in)
+        } else if count <= SOME {
+            let [from, to] = [self.stride(|number| !is_from(number)), self.stride(is_to)];
+            let at_ends = (self.places(from.clone()) | self.places(to.clone())) & *wanted;
+            self.places(from.end..to.start) | at_ends.filter(is_in)
         } else {
-            let range = self.count_while(|number| !is_from(number))..self.count_while(is_to);
-            self.ordered.get(range).unwrap_or_default().iter().map(|place| usize::from(*place)).collect()
+            self.places(self.count_while(|number| !is_from(number))..self.count_while(is_to))
         };
         for (place, number) in &self.further {
             bits.add_if((*place).into(), is_from(*number) && is_to(*number));
@@ -64,14 +71,27 @@ impl Numbers {
         bits & *wanted
     }
 
+    /// The documents at some ranks.
+    #[inline]
+    fn places(&self, ranks: Range<usize>) -> Bits {
+        self.ordered.get(ranks).unwrap_or_default().iter().map(|place| usize::from(*place)).collect()
+    }
+
+    /// Something holds for the ordered numbers before these ranks, and for none behind them.
+    #[inline]
+    fn stride(&self, holds: impl Fn(f64) -> bool) -> Range<usize> {
+        let len = self.ordered.len();
+        if holds(self.most) || !holds(self.least) {
+            return if holds(self.most) { len..len } else { 0..0 };
+        }
+        let from = (self.marks.iter().filter(|number| holds(**number)).count() - 1) * STRIDE;
+        from..len.min(from + STRIDE)
+    }
+
     /// For how many of the ordered numbers, from the least on, something holds.
     fn count_while(&self, holds: impl Fn(f64) -> bool) -> usize {
-        if holds(self.most) || !holds(self.least) {
-            return if holds(self.most) { self.ordered.len() } else { 0 };
-        }
-        let from = (self.marks.partition_point(|number| holds(*number)) - 1) * STRIDE;
-        let places = &self.ordered[from..self.ordered.len().min(from + STRIDE)];
-        from + places.partition_point(|place| holds(self.first[usize::from(*place)]))
+        let ranks = self.stride(&holds);
+        ranks.start + self.ordered[ranks].partition_point(|place| holds(self.first[usize::from(*place)]))
     }
 
     /// Which of some documents may be among the first `count` in the order of their numbers. `bar`: so many others have this number

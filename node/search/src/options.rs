@@ -6,6 +6,7 @@ use crate::error::{Error, Result};
 use crate::index::{Generation, Index};
 use crate::language::Language;
 pub use crate::matches::{Hit, Matches};
+pub use crate::pairs::Pairs;
 use crate::query::parse::parse;
 use crate::query::{Bound, Node, NodeKind, Parameters, Query, expand, explain};
 use crate::schema::{Field, Schema};
@@ -42,6 +43,12 @@ pub trait Documents {
     fn read(&mut self, record: &Arc<Record>, wanted: &Wanted, judge: Judge<'_>) -> Option<Read>;
     /// A hint: these fields of these keys are read next.
     fn prefetch(&mut self, _keys: &[&[u8]], _fields: &[&[u8]]) {}
+    /// A quicker way to all fields of a hash that has not changed. `None`: ask [`Documents::read`].
+    fn read_hash(&mut self, _key: &[u8], _record: &dyn Fn() -> Arc<Record>) -> Option<Pairs> {
+        None
+    }
+    /// A hint: all of these documents is read next.
+    fn prefetch_whole(&mut self, _keys: &[&[u8]]) {}
     /// The vector that a key holds now. Only fields that the index keeps with 8 bits a dimension are asked for.
     fn vector(&mut self, _key: &[u8], _field: &Field) -> Option<Box<[f32]>> {
         None

@@ -37,6 +37,9 @@ pub struct Ranking {
     /// With a bar the first `wanted` are the best of an earlier time, and the bar is the last of them.
     best: Vec<Ranked>,
     has_bar: bool,
+    /// The highest score that there can be, and how many have it. No later match comes before these.
+    ceiling: Option<f64>,
+    at_ceiling: usize,
     bytes: usize,
 }
 
@@ -44,18 +47,35 @@ impl Ranking {
     pub fn new(by: Order, wanted: usize) -> Ranking {
         let has_scores = matches!(by, Order::Score | Order::Property(Source::Score, _));
         let best = Vec::with_capacity((2 * wanted).min(64));
-        Ranking { by, wanted, has_scores, explains_scores: false, best, has_bar: false, bytes: 0 }
+        Ranking {
+            by,
+            wanted,
+            has_scores,
+            explains_scores: false,
+            best,
+            has_bar: false,
+            ceiling: None,
+            at_ceiling: 0,
+            bytes: 0,
+        }
     }
 
     /// The number of all matches, and the first in their order.
     pub fn run(mut self, matches: &mut Matches, work: &Work<'_>) -> Result<(usize, Vec<Ranked>)> {
         matches.start((self.has_scores || self.explains_scores) && self.wanted > 0, work)?;
+        self.ceiling = matches
+            .scores
+            .ceiling(&matches.plan.matcher, &matches.table)
+            .filter(|_| self.is_by_score(matches));
         let (mut total, stage) = (0, if self.wanted > 0 { Stage::Sorter } else { Stage::Counter });
         while let Some(bits) = matches.next_page(work)? {
             work.enter(stage);
             total += bits.len();
-            if self.wanted > 0 {
+            if !self.is_complete() {
                 self.add_page(matches, bits, work)?;
+            }
+            if self.is_complete() {
+                matches.stop_scoring();
             }
         }
         work.enter(stage);
@@ -65,12 +85,18 @@ impl Ranking {
         Ok((total, self.best))
     }
 
+    fn is_by_score(&self, matches: &Matches) -> bool {
+        matches!(self.by, Order::Score) && matches.plan.distances.is_empty()
+    }
+    fn is_complete(&self) -> bool {
+        self.at_ceiling >= self.wanted
+    }
     fn bar(&self) -> Option<&Ranked> {
         self.has_bar.then(|| &self.best[self.wanted - 1])
     }
 
     fn add_page(&mut self, matches: &Matches, mut bits: Bits, work: &Work<'_>) -> Result<()> {
-        let is_by_score = matches!(self.by, Order::Score) && matches.plan.distances.is_empty();
+        let is_by_score = self.is_by_score(matches);
         let score_min = |ranking: &Ranking| ranking.bar().filter(|_| is_by_score).map(|bar| bar.hit.score);
         if score_min(self).is_some_and(|least| matches.scores.page_max() <= least) {
             return Ok(());
@@ -90,6 +116,9 @@ impl Ranking {
             if least.is_none_or(|least| matches.score_max(place) > least && matches.score(place) > least) {
                 self.add(matches, place, work)?;
                 least = score_min(self);
+                if self.is_complete() {
+                    break;
+                }
             }
         }
         Ok(())
@@ -112,6 +141,7 @@ impl Ranking {
             let text = matches.scores.explain(ranked.hit.score, &matches.plan.matcher, matches.page(), place);
             ranked.explanation = Some(text.into());
         }
+        self.at_ceiling += usize::from(Some(ranked.hit.score) == self.ceiling);
         self.bytes += ranked.value.bytes();
         self.best.push(ranked);
         if self.best.len() == 2 * self.wanted {

@@ -1,6 +1,7 @@
 //! How well a document matches: the scorers of RediSearch 2.10, with its numbers.
 
 use crate::bits::{Bits, PAGE};
+use crate::counts::Counts;
 use crate::matcher::{Matcher, MatcherKind, Positions, Rarity};
 use crate::options::Options;
 use crate::table::{Page, Table};
@@ -94,14 +95,14 @@ impl Scores {
         self.scores.resize(PAGE, 0.0);
         let (columns, sums, len_mean, b, best) =
             (&*page.columns, &mut self.sums[..], self.len_mean, self.b, self.best);
-        let (lens, of_documents) = (&columns.lens[..], &columns.scores[..]);
+        let (lens, of_documents) = (&columns.lens, &columns.scores[..]);
         let of_document = |place| of_document(of_documents, place);
         match self.scorer {
             Scorer::TfIdf | Scorer::TfIdfDocNorm => {
                 add(matcher, bits, 1.0, false, sums, &|_, frequency, weight, rarity| {
                     weight * frequency * rarity.map_or(1.0, |r| r.tf_idf)
                 });
-                let norms = if self.scorer == Scorer::TfIdf { &columns.frequencies_max[..] } else { lens };
+                let norms = if self.scorer == Scorer::TfIdf { &columns.frequencies_max } else { lens };
                 self.finish(bits, |place, sum| {
                     of_document(place) * sum / f64::from(count(norms, place).max(1))
                 })
@@ -149,6 +150,10 @@ impl Scores {
         count
     }
 
+    /// No document has a higher score. `None`: that is not known.
+    pub fn ceiling(&self, matcher: &Matcher, table: &Table) -> Option<f64> {
+        ceiling(matcher).filter(|_| self.scorer == Scorer::TfIdf && !table.has_scores)
+    }
     /// No match of the page has a higher score.
     pub fn page_max(&self) -> f64 {
         self.page_max
@@ -182,8 +187,8 @@ impl Scores {
 }
 
 #[inline]
-fn count(column: &[u32], place: usize) -> u32 {
-    column.get(place).copied().unwrap_or(0)
+fn count(column: &Counts, place: usize) -> u32 {
+    column.get(place) as u32
 }
 #[inline]
 fn of_document(scores: &[f32], place: usize) -> f64 {
@@ -205,9 +210,9 @@ fn add(
         _ if bits.is_empty() => {}
         MatcherKind::Not(_) => {}
         &MatcherKind::Word { ref reader, rarity, .. } => {
-            for place in bits.iter() {
-                sums[place] += factor * leaf(place, reader.frequency(place).into(), weight, Some(rarity));
-            }
+            reader.each_frequency(&bits, |place, frequency| {
+                sums[place] += factor * leaf(place, frequency.into(), weight, Some(rarity));
+            });
         }
         MatcherKind::Or(parts) if takes_best => {
             let (mut best, mut own) = (vec![0.0; PAGE], vec![0.0f64; PAGE]);
@@ -226,6 +231,19 @@ fn add(
             let rarity = matches!(kind, MatcherKind::All).then_some(Rarity { tf_idf: 1.0, bm25: 1.0 });
             bits.iter().for_each(|place| sums[place] += factor * leaf(place, 1.0, weight, rarity));
         }
+    }
+}
+
+/// Of TFIDF, which divides frequencies by the highest of the document. Without weights it adds whole numbers, so nothing is rounded up.
+fn ceiling(matcher: &Matcher) -> Option<f64> {
+    match &matcher.kind {
+        _ if matcher.weight != 1.0 => None,
+        MatcherKind::Empty | MatcherKind::Not(_) => Some(0.0),
+        MatcherKind::Word { rarity, .. } => Some(rarity.tf_idf),
+        MatcherKind::And { .. } | MatcherKind::Or(_) | MatcherKind::Maybe(_) => {
+            matcher.parts().iter().map(ceiling).sum()
+        }
+        _ => Some(1.0),
     }
 }
 

@@ -4,13 +4,14 @@ use crate::args::{Args, bad, integer, unknown};
 use crate::error::{Error, Result, shown};
 use crate::highlight::{Highlight, Marks, Summary};
 use crate::index::Index;
-use crate::options::{Defaults, Documents, Matches, Options, RESULTS_MAX, Stored, Wanted};
+use crate::options::{Defaults, Documents, Matches, Options, Pairs, RESULTS_MAX, Read, Stored, Wanted};
 use crate::property::Source;
 use crate::ranking::{Order, Ranked, Ranking};
 use crate::value::{Value, number_text};
 use crate::watch::Stage;
 use crate::work::{AHEAD, Work, check_memory};
 use proto::resp::Reply;
+use std::borrow::Cow;
 use std::sync::Arc;
 
 #[derive(Clone, Debug)]
@@ -47,6 +48,23 @@ pub(crate) struct FoundDocument {
     pub payload: Option<Vec<u8>>,
     pub sort_key: Value,
     pub fields: Vec<(Vec<u8>, Value)>,
+    /// Further fields.
+    pub hash: Pairs,
+}
+
+impl FoundDocument {
+    pub fn all_fields(&self) -> Cow<'_, [(Vec<u8>, Value)]> {
+        match self.hash.len() {
+            0 => Cow::Borrowed(&self.fields),
+            _ => self.fields.iter().cloned().chain(self.hash.to_fields()).collect(),
+        }
+    }
+    /// As a map, which in RESP2 is an array.
+    fn reply_fields(&self, out: &mut Reply) {
+        out.map(self.fields.len() + self.hash.len());
+        reply_fields(&self.fields, out);
+        out.bulks(self.hash.texts());
+    }
 }
 
 /// Reads LIMIT's two numbers.
@@ -228,8 +246,7 @@ impl Search {
                 reply_sort_key(&result.sort_key, out);
             }
             if has_fields {
-                out.array(result.fields.len() * 2);
-                reply_fields(&result.fields, out);
+                result.reply_fields(out);
             }
         }
     }
@@ -256,8 +273,7 @@ impl Search {
             }
             if has_fields {
                 out.bulk(b"extra_attributes");
-                out.map(result.fields.len());
-                reply_fields(&result.fields, out);
+                result.reply_fields(out);
             }
             out.bulk(b"values");
             out.array(0);
@@ -397,38 +413,48 @@ impl<'a> Reader<'a> {
 
     /// The results that are still there.
     fn results(&self, best: Vec<Ranked>, work: &Work<'_>) -> Result<Vec<FoundDocument>> {
-        let (mut results, mut bytes, paths) = (Vec::with_capacity(best.len()), 0, self.paths());
-        let stage = if paths.is_empty() { Stage::Sorter } else { Stage::Loader };
-        let mut rest = best.into_iter();
-        for at in 0.. {
+        let (mut results, mut bytes) = (Vec::with_capacity(best.len()), 0);
+        let is_loaded = self.wanted.has_all || !self.wanted.fields.is_empty();
+        let (stage, mut rest) = (if is_loaded { Stage::Loader } else { Stage::Sorter }, best.into_iter());
+        for at in 0..rest.len() {
             work.enter(stage);
             if at % AHEAD == 0 {
-                let next = rest.as_slice().iter().map(|ranked| ranked.hit.document);
-                work.prefetch(&self.matches.table, next, &paths);
+                self.prefetch(rest.as_slice(), work);
             }
-            let Some(ranked) = rest.next() else { break };
-            let Some(result) = self.read(ranked, work)? else { continue };
-            bytes += result.key.len() + Value::bytes_of(&result.fields);
+            let Some(result) = self.read(rest.next().expect("one for each"), work)? else { continue };
+            bytes += result.key.len() + Value::bytes_of(&result.fields) + result.hash.bytes();
             check_memory(bytes)?;
             results.push(result);
         }
-        if stage == Stage::Loader {
+        if is_loaded {
             work.count(stage, results.len());
         }
         Ok(results)
     }
 
-    /// The first fields that it reads. Whole documents are likely to have those of the schema.
-    fn paths(&self) -> Vec<&[u8]> {
-        let of_schema = self.matches.generation.schema.fields.iter().take_while(|_| self.wanted.has_all);
-        let wanted = self.wanted.fields.iter().map(|field| &field.path[..]);
-        wanted.chain(of_schema.map(|field| &field.path[..])).take(8).collect()
+    fn prefetch(&self, next: &[Ranked], work: &Work<'_>) {
+        const FIELDS_MAX: usize = 8;
+        let (table, next) = (&self.matches.table, next.iter().map(|ranked| ranked.hit.document));
+        if self.wanted.has_all {
+            return work.prefetch_whole(table, next);
+        }
+        let paths = self.wanted.fields.iter().take(FIELDS_MAX).map(|field| &field.path[..]);
+        work.prefetch(table, next, &paths.collect::<Vec<_>>());
+    }
+
+    /// Whether results are whole hashes, as they stand.
+    fn copies_hashes(&self) -> bool {
+        self.wanted.has_all && self.words.is_none() && !self.matches.generation.schema.is_json
     }
 
     /// `None`: it is no result any more.
     fn read(&self, ranked: Ranked, work: &Work<'_>) -> Result<Option<FoundDocument>> {
         let (Ranked { hit, value, explanation }, matches) = (ranked, self.matches);
-        let (page, place) = matches.table.page(hit.document);
+        work.spend(100)?;
+        let hash = if self.copies_hashes() { work.read_hash(&matches.table, hit.document)? } else { None };
+        let read =
+            if hash.is_some() { Some(Read::default()) } else { matches.read(&hit, &self.wanted, work)? };
+        let (Some(read), (page, place)) = (read, matches.table.page(hit.document)) else { return Ok(None) };
         let mut result = FoundDocument {
             key: page.columns.key(place).to_vec(),
             score: hit.score,
@@ -437,9 +463,8 @@ impl<'a> Reader<'a> {
             payload: page.life.extra(place).and_then(|extra| extra.payload.as_deref()).map(<[u8]>::to_vec),
             sort_key: value,
             fields: Vec::new(),
+            hash: hash.unwrap_or_default(),
         };
-        work.spend(100)?;
-        let Some(read) = matches.read(&hit, &self.wanted, work)? else { return Ok(None) };
         for (name, place) in &self.fields {
             let value = match place {
                 Place::Known(source) => source.value(&matches.table, &hit),

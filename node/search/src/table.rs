@@ -4,6 +4,7 @@
 //! A column ends with the last document that has a value in it, so an index pays only for what it uses.
 
 use crate::bits::{Bits, PAGE, locate};
+use crate::counts::Counts;
 use crate::document::{Entry, Extra, NEVER, Record};
 use crate::geo::Point;
 use crate::linked::Unlinked;
@@ -21,6 +22,8 @@ pub struct Table {
     pub living: usize,
     /// Sum of the lengths of living documents.
     pub len_sum: u64,
+    /// Some document has had a score other than 1.
+    pub has_scores: bool,
     /// By the field's number in the schema.
     pub labels: Vec<Labels>,
     /// By the field's place among those of vectors.
@@ -51,12 +54,12 @@ pub struct Life {
 #[derive(Clone, Default, Debug)]
 pub struct Columns {
     keys: Vec<u8>,
-    key_ends: Vec<usize>,
+    key_ends: Counts,
     digests: Vec<u64>,
     pub slots: Vec<Slot>,
     /// See [`Entry`].
-    pub lens: Vec<u32>,
-    pub frequencies_max: Vec<u32>,
+    pub lens: Counts,
+    pub frequencies_max: Counts,
     pub scores: Vec<f32>,
     /// By the field's place among its kind.
     pub numbers: Vec<Numbers>,
@@ -107,7 +110,8 @@ impl Life {
 impl Columns {
     #[inline]
     pub fn key(&self, place: usize) -> &[u8] {
-        &self.keys[place.checked_sub(1).map_or(0, |before| self.key_ends[before])..self.key_ends[place]]
+        &self.keys
+            [place.checked_sub(1).map_or(0, |before| self.key_ends.get(before))..self.key_ends.get(place)]
     }
     /// 0: the document has none.
     #[inline]
@@ -119,14 +123,13 @@ impl Columns {
     fn push(&mut self, slot: Slot, entry: &Entry, labels: &[(usize, u16)]) -> usize {
         let place = self.slots.len();
         self.keys.extend_from_slice(&entry.record.key);
-        self.key_ends.push(self.keys.len());
         self.digests.push(entry.record.digest);
         self.slots.push(slot);
-        let mut bytes = entry.record.key.len() + size_of::<usize>() + size_of::<u64>() + size_of::<Slot>();
+        let mut bytes = entry.record.key.len() + size_of::<u64>() + size_of::<Slot>();
+        bytes += self.key_ends.push(place, self.keys.len());
         if entry.words.frequency_max > 0 {
-            put(&mut self.lens, place, entry.words.len, 0);
-            put(&mut self.frequencies_max, place, entry.words.frequency_max, 0);
-            bytes += 2 * size_of::<u32>();
+            bytes += self.lens.push(place, entry.words.len as usize);
+            bytes += self.frequencies_max.push(place, entry.words.frequency_max as usize);
         }
         if entry.score != 1.0 {
             put(&mut self.scores, place, entry.score, 1.0);
@@ -216,6 +219,7 @@ impl Table {
         entry.vectors.iter().for_each(|(field, code)| self.unlinked[*field].push(self.given, code));
         self.slots[slot.index() / PAGE].add(slot.index() % PAGE);
         self.len_sum += u64::from(entry.words.len);
+        self.has_scores |= entry.score != 1.0;
         self.living += 1;
         self.given = self.given.checked_add(1).expect("an index is renewed long before");
     }
@@ -226,7 +230,7 @@ impl Table {
         let life = Arc::make_mut(&mut page.life);
         life.living.remove(place);
         self.bytes -= life.extras.get_mut(place).and_then(Option::take).map_or(0, |extra| extra.bytes());
-        self.len_sum -= page.columns.lens.get(place).map_or(0, |len| u64::from(*len));
+        self.len_sum -= page.columns.lens.get(place) as u64;
         self.living -= 1;
     }
 

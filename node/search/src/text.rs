@@ -1,6 +1,7 @@
 //! From the texts of a document to its postings. Words are looked up under the shared lock of the index, so writers do that side by
 //! side. The dictionary knows the stem of each word: a word is stemmed once, not once for each document.
 
+use crate::dictionary::AT_ONCE;
 use crate::document::Stems;
 use crate::index::Generation;
 use crate::language::Language;
@@ -8,10 +9,6 @@ use crate::postings::{FieldSet, Posting};
 use crate::schema::{Field, Kind};
 use crate::sound::sound;
 use crate::words::Splitter;
-use smallvec::SmallVec;
-
-/// Words that are looked up under one lock.
-const AT_ONCE: usize = 32;
 
 /// The words of a document, ready to be appended to their lists.
 #[derive(Default)]
@@ -26,6 +23,7 @@ pub struct Words {
 }
 
 /// A word at a place.
+#[derive(Clone, Copy)]
 struct Occurrence {
     word: u32,
     position: u32,
@@ -35,25 +33,38 @@ struct Occurrence {
 
 impl Words {
     pub fn of(generation: &Generation, language: Language, texts: &[(&Field, &[u8])]) -> Words {
+        if texts.is_empty() {
+            return Words::default();
+        }
         let occurrences =
             Vec::with_capacity(texts.iter().map(|(_, text)| text.len() / 4).sum::<usize>().min(4096));
         let mut reader = Reader { generation, language, occurrences, position: 0, len: 0 };
-        texts.iter().for_each(|(field, text)| reader.read(field, text));
+        reader.read(texts);
         let Reader { mut occurrences, len, .. } = reader;
         occurrences.sort_unstable_by_key(|o| u64::from(o.word) << 32 | u64::from(o.position));
         let (ends, bytes) =
             (Vec::with_capacity(occurrences.len()), Vec::with_capacity(3 * occurrences.len()));
         let (mut words, mut positions) = (Words { len, frequency_max: 0, ends, bytes }, Vec::new());
         for group in occurrences.chunk_by(|a, b| a.word == b.word) {
+            if let [only] = group {
+                let positions = &[only.position];
+                words.push(only.word, Posting { frequency: only.weight, fields: 1 << only.field, positions });
+                continue;
+            }
             positions.clear();
             positions.extend(group.iter().map(|o| o.position));
             let frequency = group.iter().fold(0u32, |sum, o| sum.saturating_add(o.weight));
             let fields = group.iter().fold(0, |set: FieldSet, o| set | 1 << o.field);
-            Posting { frequency, fields, positions: &positions }.write(&mut words.bytes);
-            words.ends.push((group[0].word, words.bytes.len()));
-            words.frequency_max = words.frequency_max.max(frequency);
+            words.push(group[0].word, Posting { frequency, fields, positions: &positions });
         }
         words
+    }
+
+    #[inline]
+    fn push(&mut self, word: u32, posting: Posting<'_>) {
+        posting.write(&mut self.bytes);
+        self.ends.push((word, self.bytes.len()));
+        self.frequency_max = self.frequency_max.max(posting.frequency);
     }
 
     /// The number of each word, with its posting.
@@ -72,61 +83,79 @@ struct Reader<'a> {
     len: u32,
 }
 
+/// Up to [`AT_ONCE`] words that wait to be looked up.
+struct Batch<'a> {
+    bytes: Vec<u8>,
+    /// Where each ends, and its field.
+    words: Vec<(usize, &'a Field)>,
+}
+
+impl Occurrence {
+    /// Without its position.
+    fn of(word: u32, field: &Field) -> Occurrence {
+        let Kind::Text { weight, .. } = field.kind else { unreachable!("it is of text") };
+        Occurrence { word, position: 0, weight: (weight as u32).max(1), field: field.place as u8 }
+    }
+}
+
 impl Reader<'_> {
-    fn read(&mut self, field: &Field, text: &[u8]) {
-        let Kind::Text { weight, is_stemmed } = field.kind else { unreachable!("it is of text") };
-        let (generation, weight, place) = (self.generation, (weight as u32).max(1), field.place as u8);
-        if text.is_empty() && field.indexes_empty {
-            let word = generation.shelf_mut().words.add(b"");
-            self.occurrences.push(Occurrence { word, position: 0, weight, field: place });
-        }
-        let (mut splitter, mut bytes) = (Splitter::new(text), Vec::with_capacity(8 * AT_ONCE));
-        loop {
-            let mut ends = SmallVec::<[usize; AT_ONCE]>::new();
-            while ends.len() < AT_ONCE
-                && let Some((word, _)) = splitter.next_word()
-            {
-                bytes.extend_from_slice(word);
-                ends.push(bytes.len());
+    fn read(&mut self, texts: &[(&Field, &[u8])]) {
+        let mut batch = Batch { bytes: Vec::with_capacity(12 * AT_ONCE), words: Vec::with_capacity(AT_ONCE) };
+        for (field, text) in texts {
+            if text.is_empty() && field.indexes_empty {
+                self.occurrences.push(Occurrence::of(self.generation.shelf_mut().words.add(b""), field));
             }
-            let words = ends.iter().scan(0, |start, end| Some(&bytes[std::mem::replace(start, *end)..*end]));
-            self.add(field, weight, is_stemmed, &words.collect::<SmallVec<[_; AT_ONCE]>>());
-            if ends.len() < AT_ONCE {
-                return;
+            let mut splitter = Splitter::new(text);
+            while let Some((word, _)) = splitter.next_word() {
+                batch.bytes.extend_from_slice(word);
+                batch.words.push((batch.bytes.len(), field));
+                if batch.words.len() == AT_ONCE {
+                    self.add_all(&mut batch);
+                }
             }
-            bytes.clear();
         }
+        self.add_all(&mut batch);
     }
 
-    fn add(&mut self, field: &Field, weight: u32, is_stemmed: bool, texts: &[&[u8]]) {
-        let (generation, place) = (self.generation, field.place as u8);
-        let is_usual = self.language == generation.schema.language;
-        let mut shelf = Some(generation.shelf()).inspect(|shelf| shelf.words.touch(texts));
-        for text in texts {
-            let words = &shelf.get_or_insert_with(|| generation.shelf()).words;
-            let known = words.number(text).map(|word| (word, words.list(word).stem()));
-            if known.is_none() || !is_usual || field.is_phonetic {
-                // The dictionary is about to be changed.
-                shelf = None;
+    /// Empties the batch.
+    fn add_all(&mut self, batch: &mut Batch<'_>) {
+        let (mut texts, mut start) = ([&[][..]; AT_ONCE], 0);
+        for (text, (end, _)) in texts.iter_mut().zip(&batch.words) {
+            *text = &batch.bytes[std::mem::replace(&mut start, *end)..*end];
+        }
+        let known = self.look_up(&texts[..batch.words.len()]);
+        for (at, (_, field)) in batch.words.drain(..).enumerate() {
+            let (word, stem) = known[at].unwrap_or_else(|| self.learn(texts[at]));
+            if word as usize >= self.generation.schema.stop_words.len() {
+                self.add(field, texts[at], word, stem);
             }
-            let (word, stem) = known.unwrap_or_else(|| self.learn(text));
-            if (word as usize) < generation.schema.stop_words.len() {
-                continue;
-            }
-            let add = |text: Vec<u8>| generation.shelf_mut().words.add(&text);
-            let mut forms = SmallVec::<[u32; 2]>::new();
-            if is_stemmed
-                && let Some(stem) = if is_usual { stem } else { stem_of(self.language, text).map(add) }
-            {
-                forms.push(stem);
-            }
-            if field.is_phonetic {
-                forms.extend(sound(text).map(add));
-            }
-            (self.position, self.len) = (self.position + 1, self.len.saturating_add(weight));
-            let at = |word, weight| Occurrence { word, position: self.position, weight, field: place };
-            self.occurrences.push(at(word, weight));
-            forms.iter().for_each(|form| self.occurrences.push(at(*form, 1)));
+        }
+        batch.bytes.clear();
+    }
+
+    /// The numbers of the words that the dictionary has, and of their stems.
+    fn look_up(&self, texts: &[&[u8]]) -> [Option<(u32, Option<u32>)>; AT_ONCE] {
+        let (shelf, mut numbers) = (self.generation.shelf(), [None; AT_ONCE]);
+        shelf.words.find_all(texts, &mut numbers);
+        numbers.map(|word| word.map(|word| (word, shelf.words.list(word).stem())))
+    }
+
+    /// Adds a word at the next position, with its other forms. `stem`: in the language of the index.
+    #[inline]
+    fn add(&mut self, field: &Field, text: &[u8], word: u32, stem: Option<u32>) {
+        let (generation, position) = (self.generation, self.position + 1);
+        let own = Occurrence { position, ..Occurrence::of(word, field) };
+        let add = |form: Vec<u8>| generation.shelf_mut().words.add(&form);
+        let stem = match field.kind {
+            Kind::Text { is_stemmed: false, .. } => None,
+            _ if self.language == generation.schema.language => stem,
+            _ => stem_of(self.language, text).map(add),
+        };
+        let sound = if field.is_phonetic { sound(text).map(add) } else { None };
+        (self.position, self.len) = (position, self.len.saturating_add(own.weight));
+        self.occurrences.push(own);
+        for word in [stem, sound].into_iter().flatten() {
+            self.occurrences.push(Occurrence { word, weight: 1, ..own });
         }
     }
 

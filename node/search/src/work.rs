@@ -5,7 +5,7 @@
 
 use crate::document::Record;
 use crate::error::{Error, Result};
-use crate::options::{Documents, Judge, Read, Wanted};
+use crate::options::{Documents, Judge, Pairs, Read, Wanted};
 use crate::schema::Field;
 use crate::table::Table;
 use crate::watch::{Stage, Watch};
@@ -87,11 +87,21 @@ impl<'a> Work<'a> {
     /// See [`Documents::prefetch`]. It takes the first [`AHEAD`] documents.
     pub fn prefetch(&self, table: &Table, next: impl Iterator<Item = u32>, fields: &[&[u8]]) {
         if let Some(documents) = self.documents.as_ref().filter(|_| !fields.is_empty()) {
-            let keys: SmallVec<[&[u8]; AHEAD]> =
-                next.take(AHEAD).map(|document| table.key(document)).collect();
-            keys.iter().for_each(|key| _ = std::hint::black_box(key.first().copied()));
-            documents.borrow_mut().prefetch(&keys, fields);
+            documents.borrow_mut().prefetch(&keys_ahead(table, next), fields);
         }
+    }
+    /// The same for [`Documents::prefetch_whole`].
+    pub fn prefetch_whole(&self, table: &Table, next: impl Iterator<Item = u32>) {
+        if let Some(documents) = &self.documents {
+            documents.borrow_mut().prefetch_whole(&keys_ahead(table, next));
+        }
+    }
+    /// See [`Documents::read_hash`].
+    pub fn read_hash(&self, table: &Table, document: u32) -> Result<Option<Pairs>> {
+        let Some(documents) = &self.documents else { return Ok(None) };
+        let pairs = documents.borrow_mut().read_hash(table.key(document), &|| table.record(document));
+        self.spend(pairs.as_ref().map_or(0, |pairs| READ_NS + pairs.bytes() / 4))?;
+        Ok(pairs)
     }
     /// See [`Documents::read`].
     pub fn read(&self, record: &Arc<Record>, wanted: &Wanted, judge: Judge<'_>) -> Result<Option<Read>> {
@@ -108,4 +118,11 @@ impl<'a> Work<'a> {
         self.spend(READ_NS + vector.as_ref().map_or(0, |vector| 2 * vector.len()))?;
         Ok(vector)
     }
+}
+
+/// The keys of the first [`AHEAD`] documents, which are read side by side.
+fn keys_ahead(table: &Table, next: impl Iterator<Item = u32>) -> SmallVec<[&[u8]; AHEAD]> {
+    let keys: SmallVec<[&[u8]; AHEAD]> = next.take(AHEAD).map(|document| table.key(document)).collect();
+    std::hint::black_box(keys.iter().fold(0, |all, key| all ^ key.first().unwrap_or(&0)));
+    keys
 }

@@ -2,6 +2,7 @@
 
 use super::codec::{Reader, put_bytes, put_fields, put_float, put_len, put_option, put_value};
 use crate::error::Result;
+use crate::pairs::Pairs;
 use crate::ranking::by_value;
 use crate::search::{Found, FoundDocument, Search};
 use std::cmp::Ordering;
@@ -19,7 +20,7 @@ impl Found {
             put_option(result.explanation.as_deref(), out, |text, out| put_bytes(text.as_bytes(), out));
             put_option(result.payload.as_deref(), out, put_bytes);
             put_value(&result.sort_key, out);
-            put_fields(&result.fields, out);
+            put_fields(&result.all_fields(), out);
         }
     }
 
@@ -38,6 +39,7 @@ impl Found {
                 payload: reader.option(Reader::bytes)?.map(<[u8]>::to_vec),
                 sort_key: reader.value()?,
                 fields: reader.fields()?,
+                hash: Pairs::default(),
             })
         })?;
         Ok(Found { total, nearest, results })

@@ -1,22 +1,22 @@
 //! Documents as a search reads them: one slot at a time, and no other lock. Here a search also learns that its time is over, or that
 //! it takes too long for a worker.
 
-use super::error;
+use super::{error, prefetch};
 use crate::Error;
 use crate::keys::Keys;
-use crate::keys::indexing::{Content, DB, document, with_entry};
+use crate::keys::indexing::{Content, document, with_entry};
 use crate::text::json_path::Path;
 use proto::{Mono, Slot};
 use search::Index;
 use search::document::Record;
-use search::options::{Documents, Judge, Read, Stored, Wanted};
+use search::options::{Documents, Judge, Pairs, Read, Stored, Wanted};
 use search::schema::{Field, Schema};
 use search::value::Value;
 use search::work::{TIMED_OUT, check_memory};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::value::json::{Item, Json, View};
-use storage::{ElementAhead, Entry};
+use storage::{Entry, Hash};
 
 /// What a slice of a search counts for [`crate::keys::SizeLimit`]: a worker does eight, which is 400 microseconds.
 const SLICE_ELEMENTS: usize = 512;
@@ -105,21 +105,21 @@ impl Documents for KeyDocuments<'_, '_> {
         })
     }
 
+    fn read_hash(&mut self, key: &[u8], record: &dyn Fn() -> Arc<Record>) -> Option<Pairs> {
+        let (now_ms, changes) = (self.keys.now_ms, self.changes);
+        self.look(key, |index, schema, entry| {
+            let Content::Hash(hash, _) = Content::of(schema.is_json, entry, now_ms)? else { return None };
+            (changes == Some(index.changes()) || index.is_current(Slot::of_key(key), &record()))
+                .then(|| copy(hash, now_ms))
+        })
+    }
+
     fn prefetch(&mut self, keys: &[&[u8]], fields: &[&[u8]]) {
-        let keyspace = &self.keys.engine.keyspace;
-        let keys: Vec<_> = keys.iter().map(|key| keyspace.key_ahead(key)).collect();
-        keyspace.prefetch(DB, &keys);
-        if self.schema.is_json {
-            return;
-        }
-        // The first field of all keys brings their tables in side by side.
-        let mut elements = Vec::with_capacity(keys.len() * fields.len());
-        for fields in <[_; 2]>::from(fields.split_at(1)) {
-            elements.clear();
-            keys.iter()
-                .for_each(|key| elements.extend(fields.iter().map(|field| ElementAhead::new(*key, field))));
-            keyspace.prefetch_elements(DB, &mut elements);
-        }
+        prefetch::fields(&self.keys.engine.keyspace, keys, if self.schema.is_json { &[] } else { fields });
+    }
+
+    fn prefetch_whole(&mut self, keys: &[&[u8]]) {
+        prefetch::whole(&self.keys.engine.keyspace, keys);
     }
 
     fn vector(&mut self, key: &[u8], field: &Field) -> Option<Box<[f32]>> {
@@ -134,6 +134,14 @@ impl Documents for KeyDocuments<'_, '_> {
         self.failure = self.failure.take().or(self.keys.size_limit.check(self.slices * SLICE_ELEMENTS).err());
         self.failure.is_none() && self.has_time()
     }
+}
+
+fn copy(hash: &Hash, now_ms: i64) -> Pairs {
+    /// Room at first. A choice: most documents fit.
+    const BYTES: usize = 1024;
+    let mut pairs = Pairs::with_capacity(BYTES.min(128 * hash.len()));
+    hash.live(now_ms).iter().for_each(|(name, value)| pairs.push(name, value));
+    pairs
 }
 
 fn read(content: Content<'_>, wanted: &Wanted) -> Read {

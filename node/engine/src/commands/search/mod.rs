@@ -6,6 +6,7 @@
 pub mod definition;
 pub mod documents;
 pub mod part;
+mod prefetch;
 pub mod query;
 pub mod suggest;
 pub mod words;
