@@ -5,9 +5,12 @@
 use crate::lookup::{Hash, Lookup};
 use crate::postings::List;
 use std::hint::black_box;
+use storage::is_same_key;
 
 /// Entries of one allocation, so that no insertion moves more.
 const CHUNK: usize = 512;
+/// The same for the order, in which each insertion moves half a chunk.
+const ORDERED_CHUNK: usize = 128;
 /// Words that are looked up together.
 pub const AT_ONCE: usize = 32;
 
@@ -24,12 +27,12 @@ pub struct Dictionary {
 #[derive(Clone, Copy, Debug)]
 struct Ordered {
     /// The first bytes of the word, which decide most comparisons without a look at its list.
-    start: u32,
+    start: [u8; 8],
     number: u32,
 }
 
-fn start_of(word: &[u8]) -> u32 {
-    u32::from_be_bytes(std::array::from_fn(|at| word.get(at).copied().unwrap_or(0)))
+fn start_of(word: &[u8]) -> [u8; 8] {
+    std::array::from_fn(|at| word.get(at).copied().unwrap_or(0))
 }
 
 impl Dictionary {
@@ -76,21 +79,32 @@ impl Dictionary {
             .zip(hashes)
             .for_each(|(number, hash)| *number = self.numbers.find_by(*hash, |_| true));
         let guessed = || numbers.iter().flatten().map(|number| (*number, self.list(*number)));
-        let stems = guessed().map(|(number, list)| self.list(list.stem().unwrap_or(number)));
-        black_box(guessed().fold(0, |all, (_, list)| all ^ list.touch()));
-        black_box(stems.fold(0, |all, list| all ^ list.touch()));
+        let stems = || guessed().map(|(number, list)| self.list(list.stem().unwrap_or(number)));
+        black_box(stems().fold(0, |all, list| all ^ list.room() ^ list.len()));
+        let lists = guessed().map(|(_, list)| list).zip(stems());
+        black_box(lists.fold(0, |all, (list, stem)| all ^ list.touch() ^ stem.touch()));
         for (number, word) in numbers.iter_mut().zip(words) {
-            if number.is_some_and(|guess| self.list(guess).word() != *word) {
+            if number.is_some_and(|guess| !is_same_key(self.list(guess).word(), word)) {
                 *number = self.number(word);
             }
         }
     }
 
     /// The number of a word, which is added if it is new.
+    #[inline]
     pub fn add(&mut self, word: &[u8]) -> u32 {
-        if let Some(number) = self.number(word) {
-            return number;
-        }
+        self.number(word).unwrap_or_else(|| {
+            let number = self.add_new(word);
+            self.add_to_order(word, number);
+            number
+        })
+    }
+    /// The same for a stem or a sound. No pattern means these, so they have no place in the order.
+    pub fn add_form(&mut self, form: &[u8]) -> u32 {
+        self.number(form).unwrap_or_else(|| self.add_new(form))
+    }
+
+    fn add_new(&mut self, word: &[u8]) -> u32 {
         let number = self.len;
         if self.len().is_multiple_of(CHUNK) {
             self.lists.push(Vec::new());
@@ -98,17 +112,17 @@ impl Dictionary {
         self.lists[number as usize / CHUNK].push(List::of(word));
         self.numbers.insert(word, number);
         self.len += 1;
-        self.list_bytes += size_of::<List>() + self.list(number).room() + size_of::<Ordered>() * 3 / 2;
-        self.add_to_order(word, number);
+        self.list_bytes += size_of::<List>() + self.list(number).room();
         number
     }
 
     fn add_to_order(&mut self, word: &[u8], number: u32) {
+        self.list_bytes += size_of::<Ordered>() * 3 / 2;
         let ((chunk, at), entry) = (self.place_in_order(word), Ordered { start: start_of(word), number });
         let Some(entries) = self.ordered.get_mut(chunk) else { return self.ordered.push(vec![entry]) };
         entries.insert(at, entry);
-        if entries.len() == CHUNK {
-            let half = entries.split_off(CHUNK / 2);
+        if entries.len() == ORDERED_CHUNK {
+            let half = entries.split_off(ORDERED_CHUNK / 2);
             self.ordered.insert(chunk + 1, half);
         }
     }
@@ -123,7 +137,7 @@ impl Dictionary {
         let start = start_of(word);
         let is_before = |other: &Ordered| match other.start == start {
             true => self.list(other.number).word() < word,
-            false => other.start < start,
+            false => u64::from_be_bytes(other.start) < u64::from_be_bytes(start),
         };
         let chunk = self.ordered.partition_point(|entries| is_before(&entries[0])).saturating_sub(1);
         (chunk, self.ordered.get(chunk).map_or(0, |entries| entries.partition_point(is_before)))
@@ -150,14 +164,14 @@ mod tests {
     #[test]
     fn words_keep_their_numbers_and_come_in_order() {
         let mut dictionary = Dictionary::new(1);
-        let word = |n: u32| format!("w{:04}", n * 7919 % 3000).into_bytes();
+        let word = |n: u32| format!("common{:04}", n * 7919 % 3000).into_bytes();
         for n in 0..6000 {
             assert_eq!(dictionary.add(&word(n)), n % 3000);
             dictionary.push(n % 3000, n, &[]);
         }
         for from in [0, 255, 256, 1500, 2999, 3000] {
-            let words = dictionary.lists_from(format!("w{from:04}").as_bytes()).map(List::word);
-            assert!(words.eq((from..3000).map(|n| format!("w{n:04}").into_bytes())), "{from}");
+            let words = dictionary.lists_from(format!("common{from:04}").as_bytes()).map(List::word);
+            assert!(words.eq((from..3000).map(|n| format!("common{n:04}").into_bytes())), "{from}");
         }
     }
 }

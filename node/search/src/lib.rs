@@ -10,6 +10,7 @@
 #![forbid(unsafe_code)]
 
 pub mod aggregate;
+mod ahead;
 mod args;
 mod bits;
 pub mod catalogue;

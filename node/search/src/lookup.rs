@@ -3,19 +3,23 @@
 //! An entry stands at the place that its hash names, or in the next free one (linear probing). So a look-up reads one line of memory
 //! nearly always, which [`Lookup::touch`] can ask for ahead.
 
+use storage::is_same_key;
+
 /// Each part grows by itself, so no insertion moves more than this share of the entries.
 const PARTS: usize = 64;
+/// Up to so many entries stand in one part. A choice: the tags of a field are in a few lines of memory then.
+const FEW: usize = 384;
 
 #[derive(Debug)]
 pub struct Lookup {
     seed: u64,
-    /// Without entries there are no parts.
+    /// None, one, or [`PARTS`].
     parts: Vec<Part>,
     places: usize,
 }
 
 #[derive(Clone, Copy, Default)]
-pub struct Hash(u64);
+pub struct Hash(u32);
 
 /// At least a quarter of its entries is free.
 #[derive(Default, Debug)]
@@ -32,12 +36,6 @@ struct Entry {
 
 const FREE: u32 = u32::MAX;
 
-impl Hash {
-    fn part(self) -> usize {
-        (self.0 >> 32) as usize % PARTS
-    }
-}
-
 impl Lookup {
     pub fn new(seed: u64) -> Lookup {
         Lookup { seed, parts: Vec::new(), places: 0 }
@@ -47,26 +45,31 @@ impl Lookup {
     }
     #[inline]
     pub fn hash(&self, text: &[u8]) -> Hash {
-        Hash(xxhash_rust::xxh3::xxh3_64_with_seed(text, self.seed))
+        Hash(xxhash_rust::xxh3::xxh3_64_with_seed(text, self.seed) as u32)
+    }
+    /// The low bits of a hash choose the part, and the high ones the place.
+    #[inline]
+    fn part_of(&self, hash: u32) -> usize {
+        hash as usize & self.parts.len().wrapping_sub(1)
     }
 
     /// `text_of`: the bytes of a number.
     #[inline]
     pub fn find<'a>(&self, text: &[u8], text_of: impl Fn(u32) -> &'a [u8]) -> Option<u32> {
-        self.find_by(self.hash(text), |number| text_of(number) == text)
+        self.find_by(self.hash(text), |number| is_same_key(text_of(number), text))
     }
     /// The first number with this hash that `is_it` accepts.
     #[inline]
     pub fn find_by(&self, hash: Hash, is_it: impl Fn(u32) -> bool) -> Option<u32> {
-        let part = self.parts.get(hash.part())?;
-        Some(part.entries[part.place_of(hash.0 as u32, is_it)?].number)
+        let part = self.parts.get(self.part_of(hash.0))?;
+        Some(part.entries[part.place_of(hash.0, is_it)?].number)
     }
     /// Reads the memory that the look-ups of some hashes will need, side by side.
     #[inline]
     pub fn touch(&self, hashes: &[Hash]) {
         let entry = |hash: &Hash| {
-            let part = self.parts.get(hash.part())?;
-            part.entries.get(part.home(hash.0 as u32))
+            let part = self.parts.get(self.part_of(hash.0))?;
+            part.entries.get(part.home(hash.0))
         };
         std::hint::black_box(hashes.iter().filter_map(entry).fold(0, |all, entry| all ^ entry.number));
     }
@@ -74,20 +77,36 @@ impl Lookup {
     /// Adds bytes that are not there yet.
     pub fn insert(&mut self, text: &[u8], number: u32) {
         assert!(number != FREE);
-        let hash = self.hash(text);
+        match &self.parts[..] {
+            [] => self.parts.push(Part::default()),
+            [only] if only.len == FEW => self.split(),
+            _ => {}
+        }
+        self.add(Entry { hash: self.hash(text).0, number });
+    }
+    #[cold]
+    fn split(&mut self) {
+        let only = self.parts.remove(0);
         self.parts.resize_with(PARTS, Part::default);
-        let part = &mut self.parts[hash.part()];
+        self.places = 0;
+        only.entries.iter().filter(|entry| entry.number != FREE).for_each(|entry| self.add(*entry));
+    }
+    fn add(&mut self, entry: Entry) {
+        let number = self.part_of(entry.hash);
+        let part = &mut self.parts[number];
         if 4 * (part.len + 1) > 3 * part.entries.len() {
             self.places += part.grow();
         }
-        part.put(Entry { hash: hash.0 as u32, number });
+        part.put(entry);
         part.len += 1;
     }
+
     /// Removes bytes that are there.
     pub fn remove(&mut self, text: &[u8], number: u32) {
         let hash = self.hash(text);
-        let part = &mut self.parts[hash.part()];
-        part.free(part.place_of(hash.0 as u32, |of| of == number).expect("they are there"));
+        let part = self.part_of(hash.0);
+        let part = &mut self.parts[part];
+        part.free(part.place_of(hash.0, |of| of == number).expect("they are there"));
     }
 }
 

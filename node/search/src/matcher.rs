@@ -236,6 +236,13 @@ impl Matcher {
     pub fn position_bits(&self, place: usize) -> Option<u64> {
         if let MatcherKind::Word { reader, .. } = &self.kind { reader.position_bits(place) } else { None }
     }
+    /// The same for a word with its other forms, or any alternatives of words.
+    #[inline]
+    pub(crate) fn position_bits_of_any(&self, place: usize) -> Option<u64> {
+        let MatcherKind::Or(parts) = &self.kind else { return self.position_bits(place) };
+        let mut found = parts.iter().filter(|part| part.bits.has(place));
+        found.try_fold(0, |all, part| Some(all | part.position_bits(place)?))
+    }
     /// Adds the places of its words in a document, in their order.
     pub fn add_positions(&self, place: usize, out: &mut Positions) {
         match &self.kind {
@@ -268,26 +275,48 @@ fn is_near(centre: Point, point: Point, radius: f64) -> bool {
 
 /// The documents in which words of all parts stand so close, in their order if that counts. Parts without words stand anywhere.
 fn close(parts: &[Matcher], documents: &Bits, slop: Option<u32>, in_order: bool) -> Bits {
+    let (phrases, undecided) = match in_order && slop == Some(0) {
+        true => phrases(parts, documents),
+        false => (Bits::NONE, *documents),
+    };
     let mut lists: SmallVec<[Positions; 4]> = parts.iter().map(|_| Positions::new()).collect();
     let lists = &mut lists[..];
-    let is_phrase = in_order && slop == Some(0);
-    documents.filter(|place| {
-        let follow = |next: u64, part: &Matcher| Some((next & part.position_bits(place)?) << 1);
-        if is_phrase && let Some(next) = parts.iter().try_fold(u64::MAX, follow) {
-            return next != 0;
-        }
-        let mut count = 0;
-        for part in parts {
-            lists[count].clear();
-            part.add_positions(place, &mut lists[count]);
-            count += usize::from(!lists[count].is_empty());
-        }
-        if count < 2 {
-            return true;
-        }
-        let span_max = slop.map_or(u32::MAX, |slop| slop.saturating_add(count as u32 - 1));
-        if in_order { in_order_within(&lists[..count], span_max) } else { within(&lists[..count], span_max) }
-    })
+    phrases
+        | undecided.filter(|place| {
+            let mut count = 0;
+            for part in parts {
+                lists[count].clear();
+                part.add_positions(place, &mut lists[count]);
+                count += usize::from(!lists[count].is_empty());
+            }
+            if count < 2 {
+                return true;
+            }
+            let span_max = slop.map_or(u32::MAX, |slop| slop.saturating_add(count as u32 - 1));
+            if in_order {
+                in_order_within(&lists[..count], span_max)
+            } else {
+                within(&lists[..count], span_max)
+            }
+        })
+}
+
+/// The documents in which the words stand one behind the other, and those of which [`Reader::position_bits`] cannot tell that.
+fn phrases(parts: &[Matcher], documents: &Bits) -> (Bits, Bits) {
+    // Each document with the positions at which its next word may stand.
+    let mut all: SmallVec<[(usize, Option<u64>); 64]> =
+        documents.iter().map(|place| (place, Some(u64::MAX))).collect();
+    for part in parts {
+        let MatcherKind::Word { reader, .. } = &part.kind else { return (Bits::NONE, *documents) };
+        reader.each_position_bits(&mut all, |next, own| {
+            *next = next.zip(own).map(|(next, own)| (next & own) << 1)
+        });
+    }
+    let (mut phrases, mut undecided) = (Bits::NONE, Bits::NONE);
+    for (place, next) in all.iter().filter(|(_, next)| *next != Some(0)) {
+        if next.is_some() { phrases.add(*place) } else { undecided.add(*place) }
+    }
+    (phrases, undecided)
 }
 
 /// For each place of the first word the next of the others are the closest.

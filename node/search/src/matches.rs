@@ -1,5 +1,6 @@
 //! What matches a query at one instant, page by page, in the order in which the documents were indexed.
 
+use crate::ahead;
 use crate::bits::{Bits, PAGE};
 use crate::document::Document;
 use crate::error::Result;
@@ -34,6 +35,8 @@ pub struct Matches {
     has_scores: bool,
     /// The page behind the one that was returned last.
     next: usize,
+    /// See [`ahead::touch`].
+    touched: usize,
 }
 
 /// A document that matches.
@@ -78,6 +81,7 @@ impl Matches {
             nearest,
             has_scores: false,
             next: 0,
+            touched: 0,
         })
     }
 
@@ -183,6 +187,9 @@ impl Matches {
             };
             let Some(page) = self.table.pages.get(number) else { return Ok(None) };
             self.next = number + 1;
+            if number >= self.touched && self.nearest.is_none() {
+                self.touched = ahead::touch(&self.plan.matcher, &self.table, number);
+            }
             let wanted = self.nearest.as_ref().map_or(page.life.living, |nearest| nearest.bits(number));
             let mut bits = self.plan.matcher.read(number, page, &wanted, work)?;
             let has_expired = page.life.soonest_ms.is_some_and(|soonest_ms| soonest_ms <= self.now_ms);
@@ -217,6 +224,21 @@ impl Matches {
         page.life.expire_ms(place) > self.now_ms
             && self.slots.as_ref().is_none_or(|slots| slots.contains(page.columns.slots[place]))
             && self.options.keys.as_ref().is_none_or(|keys| keys.contains(page.columns.key(place)))
+    }
+
+    /// For `*`: a number that `count` matches have or come before, by a look at the first of each page. `count` is at least 1.
+    pub(crate) fn bar_of_all(&self, field: usize, is_descending: bool, count: usize) -> Option<f64> {
+        if !matches!(self.plan.matcher.kind, MatcherKind::All) || self.nearest.is_some() {
+            return None;
+        }
+        let front = |page: &Page| {
+            let (place, number) = page.columns.numbers.get(field)?.front(is_descending)?;
+            (page.life.living.has(place) && self.is_asked_for(page, place)).then_some(number)
+        };
+        let mut fronts: Vec<f64> = self.table.pages.iter().filter_map(front).collect();
+        let behind = fronts.len().checked_sub(count)?;
+        let rank = if is_descending { behind } else { count - 1 };
+        Some(*fronts.select_nth_unstable_by(rank, f64::total_cmp).1)
     }
 
     /// The pages that follow are only counted.

@@ -40,6 +40,8 @@ pub struct Ranking {
     /// The highest score that there can be, and how many have it. No later match comes before these.
     ceiling: Option<f64>,
     at_ceiling: usize,
+    /// Of a field of numbers: a bar that is known before the first page.
+    number_bar: Option<f64>,
     bytes: usize,
 }
 
@@ -56,6 +58,7 @@ impl Ranking {
             has_bar: false,
             ceiling: None,
             at_ceiling: 0,
+            number_bar: None,
             bytes: 0,
         }
     }
@@ -67,6 +70,9 @@ impl Ranking {
             .scores
             .ceiling(&matches.plan.matcher, &matches.table)
             .filter(|_| self.is_by_score(matches));
+        if let (Order::Property(Source::Number(field), is_descending), 1..) = (&self.by, self.wanted) {
+            self.number_bar = matches.bar_of_all(*field, *is_descending, self.wanted);
+        }
         let (mut total, stage) = (0, if self.wanted > 0 { Stage::Sorter } else { Stage::Counter });
         while let Some(bits) = matches.next_page(work)? {
             work.enter(stage);
@@ -104,12 +110,9 @@ impl Ranking {
         if let Order::Property(Source::Number(field), is_descending) = self.by
             && let Some(numbers) = matches.page().columns.numbers.get(field)
         {
-            bits = numbers.foremost(
-                &bits,
-                self.wanted,
-                is_descending,
-                self.bar().and_then(|bar| bar.value.number()),
-            );
+            let bars = self.bar().and_then(|bar| bar.value.number()).into_iter().chain(self.number_bar);
+            let bar = bars.reduce(if is_descending { f64::max } else { f64::min });
+            bits = numbers.foremost(&bits, self.wanted, is_descending, bar);
         }
         let mut least = score_min(self);
         for place in bits.iter() {

@@ -66,8 +66,7 @@ pub struct Scores {
     best: f64,
     /// PAYLOAD of the query.
     payload: Option<Vec<u8>>,
-    /// By place; empty until the first page. Between two pages all `sums` are 0.
-    sums: Vec<f64>,
+    /// By place; empty until the first page.
     scores: Vec<f64>,
     page_max: f64,
 }
@@ -80,7 +79,6 @@ impl Scores {
             b: if options.scores_as_redis_8 { B_REDIS_8 } else { B },
             best: 1.0,
             payload: options.payload.clone(),
-            sums: Vec::new(),
             scores: Vec::new(),
             page_max: 0.0,
         }
@@ -91,10 +89,10 @@ impl Scores {
 
     /// Scores the matches of a page. Returns their number.
     pub fn compute(&mut self, matcher: &Matcher, page: &Page, bits: &Bits) -> usize {
-        self.sums.resize(PAGE, 0.0);
         self.scores.resize(PAGE, 0.0);
+        bits.iter().for_each(|place| self.scores[place] = 0.0);
         let (columns, sums, len_mean, b, best) =
-            (&*page.columns, &mut self.sums[..], self.len_mean, self.b, self.best);
+            (&*page.columns, &mut self.scores[..], self.len_mean, self.b, self.best);
         let (lens, of_documents) = (&columns.lens, &columns.scores[..]);
         let of_document = |place| of_document(of_documents, place);
         match self.scorer {
@@ -140,10 +138,11 @@ impl Scores {
         }
     }
 
+    /// Makes scores of the sums.
     fn finish(&mut self, bits: &Bits, score: impl Fn(usize, f64) -> f64) -> usize {
-        let (sums, scores, mut most, mut count) = (&mut self.sums[..PAGE], &mut self.scores[..PAGE], 0.0, 0);
+        let (scores, mut most, mut count) = (&mut self.scores[..PAGE], 0.0, 0);
         for place in bits.iter() {
-            let score = score(place, std::mem::take(&mut sums[place]));
+            let score = score(place, scores[place]);
             (scores[place], most, count) = (score, if score > most { score } else { most }, count + 1);
         }
         self.page_max = most;
@@ -250,7 +249,7 @@ fn ceiling(matcher: &Matcher) -> Option<f64> {
 /// How far apart the words of neighbouring parts stand: RediSearch's `IndexResult_MinOffsetDelta`.
 fn distance(matcher: &Matcher, place: usize) -> f64 {
     if let (MatcherKind::And { .. }, [a, b]) = (&matcher.kind, matcher.parts())
-        && let (Some(a), Some(b)) = (a.position_bits(place), b.position_bits(place))
+        && let (Some(a), Some(b)) = (a.position_bits_of_any(place), b.position_bits_of_any(place))
     {
         return closest_bits(a, b).max(1).into();
     }

@@ -91,6 +91,17 @@ fn column_of<T: Default>(columns: &mut Vec<T>, field: usize) -> &mut T {
     &mut columns[field]
 }
 
+impl Page {
+    /// Some bits of the memory that is needed to match and score a document, which is read for that.
+    #[inline]
+    pub fn touch(&self, place: usize) -> usize {
+        let Page { life, columns } = self;
+        let living = [0, PAGE / 2, PAGE - 1].map(|place| life.living.has(place));
+        let of_life = living[0] ^ living[1] ^ living[2] ^ life.soonest_ms.is_some();
+        usize::from(of_life) ^ columns.frequencies_max.get(place) ^ columns.scores.len()
+    }
+}
+
 impl Life {
     #[inline]
     pub fn expire_ms(&self, place: usize) -> i64 {

@@ -165,7 +165,7 @@ fn texts() -> (Store, BTreeMap<usize, Plain>) {
     (store, all)
 }
 
-const QUERIES: [(&str, fn(&Plain) -> bool); 12] = [
+const QUERIES: [(&str, fn(&Plain) -> bool); 13] = [
     ("*", |_| true),
     ("w0", |of| of.has(0)),
     ("w100 w0", |of| of.has(100) && of.has(0)),
@@ -177,6 +177,7 @@ const QUERIES: [(&str, fn(&Plain) -> bool); 12] = [
     ("@n:[0 0] | @n>=449 | @n:[9 1]", |of| matches!(of.number, Some(0 | 449))),
     ("@g:{g3} @n<300", |of| of.tag == 3 && matches!(of.number, Some(..300))),
     ("w60 @n>100", |of| of.has(60) && of.number > Some(100)),
+    ("@g:{g3} @n:[(100 140]", |of| of.tag == 3 && matches!(of.number, Some(101..=140))),
     ("ismissing(@n)", |of| of.number.is_none()),
 ];
 
@@ -184,7 +185,9 @@ const QUERIES: [(&str, fn(&Plain) -> bool); 12] = [
 fn matches_are_counted_and_sorted() {
     let (mut store, all) = texts();
     for (query, is_match) in QUERIES {
-        for (direction, sign, count) in [("ASC", 1, 7), ("DESC", -1, 30), ("DESC", -1, 9999)] {
+        for (direction, sign, count) in
+            [("ASC", 1, 3), ("DESC", -1, 2), ("ASC", 1, 7), ("DESC", -1, 30), ("DESC", -1, 9999)]
+        {
             let mut wanted: Vec<_> = all.iter().filter(|(_, of)| is_match(of)).collect();
             wanted.sort_by_key(|(_, of)| of.number.map_or(i64::MAX, |number| sign * number as i64));
             let found = store.search(query, &format!("SORTBY n {direction} LIMIT 0 {count}"), b"");
@@ -206,6 +209,35 @@ fn the_best_few_are_the_first_of_all() {
                 [3, 9999].map(|count| store.search(query, &format!("SCORER {scorer} LIMIT 0 {count}"), b""));
             assert_eq!(keys(&few), keys(&all)[..3], "{query} {scorer}");
         }
+    }
+}
+
+#[test]
+fn a_late_document_is_the_best_if_its_score_or_a_weight_says_so() {
+    let mut store = Store::new("t TEXT");
+    (0..1500).for_each(|n| store.put(n, vec![if n == 1400 { "red bike" } else { "red" }.into()]));
+    assert_eq!(keys(&store.search("red | bike=>{$weight: 0.01}", "LIMIT 0 1", b"")), [key(1400)]);
+    let (key, mut update) = (key(1500), store.index.begin_update());
+    let (fields, score) = (vec![Input::Bytes(b"red")], Some(2.0));
+    update.put(
+        Slot::of_key(&key),
+        &Document { key: &key, fields, language: None, score, payload: None, expire_ms: NEVER },
+    );
+    update.finish();
+    assert_eq!(keys(&store.search("red", "LIMIT 0 1", b"")), [key]);
+}
+
+#[test]
+fn the_first_of_a_page_is_no_bar_once_it_has_changed() {
+    let mut store = Store::new("n NUMERIC");
+    (0..3100).for_each(|n| store.put(n, vec![n.to_string().into()]));
+    [0, 1024, 3071].into_iter().chain(3072..3100).for_each(|n| store.put(n, vec![b"1500.5".to_vec()]));
+    (1..1024).for_each(|n| store.put(n, vec![Vec::new()]));
+    for (order, first) in
+        [("ASC LIMIT 0 1", &[1025][..]), ("DESC LIMIT 0 1", &[3070]), ("DESC LIMIT 0 2", &[3070, 3069])]
+    {
+        let found = store.search("*", &format!("SORTBY n {order}"), b"");
+        assert!(keys(&found).into_iter().eq(first.iter().map(|n| key(*n))), "{order}");
     }
 }
 

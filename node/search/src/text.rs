@@ -9,6 +9,7 @@ use crate::postings::{FieldSet, Posting};
 use crate::schema::{Field, Kind};
 use crate::sound::sound;
 use crate::words::Splitter;
+use std::borrow::Cow;
 
 /// The words of a document, ready to be appended to their lists.
 #[derive(Default)]
@@ -83,12 +84,8 @@ struct Reader<'a> {
     len: u32,
 }
 
-/// Up to [`AT_ONCE`] words that wait to be looked up.
-struct Batch<'a> {
-    bytes: Vec<u8>,
-    /// Where each ends, and its field.
-    words: Vec<(usize, &'a Field)>,
-}
+/// Up to [`AT_ONCE`] words that wait to be looked up, with their fields.
+type Batch<'a> = Vec<(Cow<'a, [u8]>, &'a Field)>;
 
 impl Occurrence {
     /// Without its position.
@@ -100,16 +97,15 @@ impl Occurrence {
 
 impl Reader<'_> {
     fn read(&mut self, texts: &[(&Field, &[u8])]) {
-        let mut batch = Batch { bytes: Vec::with_capacity(12 * AT_ONCE), words: Vec::with_capacity(AT_ONCE) };
+        let mut batch = Batch::with_capacity(AT_ONCE);
         for (field, text) in texts {
             if text.is_empty() && field.indexes_empty {
                 self.occurrences.push(Occurrence::of(self.generation.shelf_mut().words.add(b""), field));
             }
             let mut splitter = Splitter::new(text);
             while let Some((word, _)) = splitter.next_word() {
-                batch.bytes.extend_from_slice(word);
-                batch.words.push((batch.bytes.len(), field));
-                if batch.words.len() == AT_ONCE {
+                batch.push((word, field));
+                if batch.len() == AT_ONCE {
                     self.add_all(&mut batch);
                 }
             }
@@ -119,18 +115,16 @@ impl Reader<'_> {
 
     /// Empties the batch.
     fn add_all(&mut self, batch: &mut Batch<'_>) {
-        let (mut texts, mut start) = ([&[][..]; AT_ONCE], 0);
-        for (text, (end, _)) in texts.iter_mut().zip(&batch.words) {
-            *text = &batch.bytes[std::mem::replace(&mut start, *end)..*end];
-        }
-        let known = self.look_up(&texts[..batch.words.len()]);
-        for (at, (_, field)) in batch.words.drain(..).enumerate() {
-            let (word, stem) = known[at].unwrap_or_else(|| self.learn(texts[at]));
+        let mut texts = [&[][..]; AT_ONCE];
+        texts.iter_mut().zip(&*batch).for_each(|(text, (word, _))| *text = word);
+        let known = self.look_up(&texts[..batch.len()]);
+        for ((text, field), known) in batch.iter().zip(known) {
+            let (word, stem) = known.unwrap_or_else(|| self.learn(text));
             if word as usize >= self.generation.schema.stop_words.len() {
-                self.add(field, texts[at], word, stem);
+                self.add(field, text, word, stem);
             }
         }
-        batch.bytes.clear();
+        batch.clear();
     }
 
     /// The numbers of the words that the dictionary has, and of their stems.
@@ -145,7 +139,7 @@ impl Reader<'_> {
     fn add(&mut self, field: &Field, text: &[u8], word: u32, stem: Option<u32>) {
         let (generation, position) = (self.generation, self.position + 1);
         let own = Occurrence { position, ..Occurrence::of(word, field) };
-        let add = |form: Vec<u8>| generation.shelf_mut().words.add(&form);
+        let add = |form: Vec<u8>| generation.shelf_mut().words.add_form(&form);
         let stem = match field.kind {
             Kind::Text { is_stemmed: false, .. } => None,
             _ if self.language == generation.schema.language => stem,
@@ -160,13 +154,14 @@ impl Reader<'_> {
     }
 
     /// Adds a word to the dictionary, with its stem in the language of the index. Returns their numbers.
+    #[cold]
     fn learn(&self, text: &[u8]) -> (u32, Option<u32>) {
         let schema = &self.generation.schema;
         let has_stems =
             schema.fields.iter().any(|field| matches!(field.kind, Kind::Text { is_stemmed: true, .. }));
         let stem = has_stems.then(|| stem_of(schema.language, text)).flatten();
         let words = &mut self.generation.shelf_mut().words;
-        let (word, stem) = (words.add(text), stem.map(|stem| words.add(&stem)));
+        let (word, stem) = (words.add(text), stem.map(|stem| words.add_form(&stem)));
         stem.into_iter().for_each(|stem| words.list_mut(word).set_stem(stem));
         (word, stem)
     }

@@ -61,6 +61,7 @@ impl Value {
     /// The order of SORTBY: numbers by size, also where one of the two is text that says one; else by bytes.
     pub fn compare(&self, other: &Value) -> Ordering {
         match (self, other) {
+            (Value::Number(a), Value::Number(b)) => a.total_cmp(b),
             (Value::Null, Value::Null) => Ordering::Equal,
             (Value::Null, _) => Ordering::Less,
             (_, Value::Null) => Ordering::Greater,

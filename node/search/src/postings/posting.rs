@@ -99,6 +99,13 @@ impl<'a> Written<'a> {
         Written { head, frequency: frequency as u32, fields, bytes, positions: at, end: at + len as usize }
     }
 
+    /// `None`: some position is 63 or more.
+    #[inline(always)]
+    pub fn position_bits(&self) -> Option<u64> {
+        let (mut bits, mut last) = (0u64, 0);
+        self.each_position(|position| (bits, last) = (bits | 1u64.wrapping_shl(position), position));
+        (last < 63 && bits != 0).then_some(bits)
+    }
     #[inline(always)]
     pub fn each_position(&self, mut each: impl FnMut(u32)) {
         if Written::is_only(self.head) {

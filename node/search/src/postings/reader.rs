@@ -4,6 +4,7 @@ use super::dense::Dense;
 use super::posting::{FieldSet, Written, read_varint};
 use super::{Block, List};
 use crate::bits::{Bits, PAGE};
+use std::ops::Range;
 use std::sync::Arc;
 
 /// Goes through a list as it was when this was made, page by page.
@@ -128,6 +129,28 @@ impl Reader {
         bits & *wanted
     }
 
+    /// Brings the first lines of the full blocks that end in some pages into the CPU's cache.
+    pub(crate) fn touch(&self, pages: Range<usize>) {
+        const LINES: [usize; 5] = [0, 64, 128, 192, 256];
+        let full = self.blocks.full.as_deref().map_or(&[][..], Vec::as_slice);
+        let before = |page: usize| full.partition_point(|block| (block.last as usize) < page * PAGE);
+        let blocks = full[before(pages.start)..before(pages.end)].iter().take(pages.len());
+        let touch = |bytes: &[u8]| LINES.iter().fold(0, |all, at| all ^ bytes[(bytes.len() - 1).min(*at)]);
+        std::hint::black_box(blocks.fold(0, |all, block| all ^ touch(&block.bytes)));
+    }
+    /// Calls `each` with the documents of the last block, which of a short list are all.
+    pub(crate) fn each_of_last_block(&self, each: &mut impl FnMut(u32)) {
+        let before = self.blocks.full.as_ref().and_then(|full| full.last());
+        let (bytes, mut document, mut at) =
+            (&self.blocks.last.bytes, before.map_or(0, |block| block.last), 0);
+        while at < bytes.len() {
+            let (gap, head) = read_varint(bytes, at);
+            document += gap as u32;
+            at = if self.is_tag() { head } else { Written::read(bytes[head], bytes, head + 1).end };
+            each(document);
+        }
+    }
+
     #[inline]
     fn bytes_of(&self, block: usize) -> &[u8] {
         &self.blocks.get(block).expect("it was read").bytes
@@ -157,22 +180,37 @@ impl Reader {
             None => of.iter().for_each(|at| each(at, self.found(at).map_or(1, |found| found.frequency))),
         }
     }
+    /// Calls `each` for some of these documents, with what is kept beside their places and their [`Reader::position_bits`].
+    #[inline]
+    pub(crate) fn each_position_bits<T>(&self, of: &mut [(usize, T)], each: impl Fn(&mut T, Option<u64>)) {
+        let of = of.iter_mut();
+        match self.dense() {
+            Some(dense) => {
+                of.for_each(|(place, kept)| each(kept, dense.posting(*place, true).position_bits()))
+            }
+            None => of.for_each(|(place, kept)| each(kept, self.position_bits(*place))),
+        }
+    }
     /// The places of the word in such a document as bits, if all are below 63, as in most titles and descriptions.
     #[inline]
     pub fn position_bits(&self, place: usize) -> Option<u64> {
-        let (mut bits, mut last) = (0u64, 0);
-        self.each_position(place, |position| (bits, last) = (bits | 1u64.wrapping_shl(position), position));
-        (last < 63 && bits != 0).then_some(bits)
+        self.posting(place)?.position_bits()
     }
     /// Calls `each` with the places of the word in such a document.
     #[inline]
     pub fn each_position(&self, place: usize, each: impl FnMut(u32)) {
-        if let Some(dense) = self.dense() {
-            dense.posting(place, true).each_position(each);
-        } else if let Some(found) = self.found(place) {
-            let (bytes, at) = (self.bytes_of(found.block as usize), found.at as usize);
-            Written::read(bytes[at], bytes, at + 1).each_position(each);
+        if let Some(posting) = self.posting(place) {
+            posting.each_position(each);
         }
+    }
+    #[inline(always)]
+    fn posting(&self, place: usize) -> Option<Written<'_>> {
+        if let Some(dense) = self.dense() {
+            return Some(dense.posting(place, true));
+        }
+        let found = self.found(place)?;
+        let (bytes, at) = (self.bytes_of(found.block as usize), found.at as usize);
+        Some(Written::read(bytes[at], bytes, at + 1))
     }
 }
 

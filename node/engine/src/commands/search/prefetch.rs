@@ -27,7 +27,7 @@ pub fn fields(keyspace: &Keyspace, keys: &[&[u8]], fields: &[&[u8]]) {
     if fields.is_empty() {
         return;
     }
-    with_hashes(keyspace, keys, &ahead, |hashes| hashes.iter().for_each(|hash| _ = black_box(hash.iter())));
+    with_hashes(keyspace, keys, &ahead, |_| ());
     let of_key = |key: &KeyAhead| {
         let key = *key;
         fields.iter().map(move |field| ElementAhead::new(key, field))
@@ -51,6 +51,8 @@ fn with_hashes(keyspace: &Keyspace, keys: &[&[u8]], ahead: &[KeyAhead], look: im
         if let ValueRef::Hash(hash) = entry.value() { Some(hash) } else { None }
     });
     let hashes: Few<&Hash> = hashes.collect();
-    black_box(hashes.iter().map(|hash| hash.len()).sum::<usize>());
+    black_box(hashes.iter().map(|hash| hash.len() + hash.heap_bytes()).sum::<usize>());
+    // To look behind the last field reads the heads of all segments, in few instructions.
+    hashes.iter().filter(|hash| hash.len() <= FIELDS_MAX).for_each(|hash| _ = black_box(hash.at(FIELDS_MAX)));
     look(&hashes);
 }

@@ -252,6 +252,20 @@ fn an_index_that_was_made_while_a_client_waited_has_what_it_writes() {
 }
 
 #[test]
+fn a_whole_hash_comes_without_its_expired_fields_and_behind_its_distance() {
+    let mut r = Runner::default();
+    r.all(&[
+        &format!("FT.CREATE i SCHEMA {VECTOR}"),
+        "HSET k v b empty '' brief x",
+        "HPEXPIRE k 5 FIELDS 1 brief",
+    ]);
+    r.now_ms += 10;
+    let reply = r.run("FT.SEARCH i '*=>[KNN 1 @v $v AS d]' PARAMS 2 v a DIALECT 2");
+    assert_eq!(flat(&reply), ":1 k d 1 v b empty ");
+    assert!(reply.contains("\r\n*6\r\n"), "{reply}");
+}
+
+#[test]
 fn a_field_that_is_named_twice_is_answered_once() {
     let mut r = runner();
     let once = "*3\r\n:1\r\n$3\r\nd:1\r\n*4\r\n$1\r\nn\r\n$1\r\n1\r\n$1\r\nu\r\n$1\r\n1\r\n";
