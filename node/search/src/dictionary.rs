@@ -24,6 +24,13 @@ pub struct Dictionary {
     list_bytes: usize,
 }
 
+/// The numbers of a word and of its stem.
+#[derive(Clone, Copy)]
+pub struct Known {
+    pub word: u32,
+    pub stem: Option<u32>,
+}
+
 #[derive(Clone, Copy, Debug)]
 struct Ordered {
     /// The first bytes of the word, which decide most comparisons without a look at its list.
@@ -67,27 +74,34 @@ impl Dictionary {
         self.number(word).map(|number| self.list(number))
     }
 
-    /// Finds the `numbers` of some words, and brings their lists and those of their stems into the CPU's cache. One by one each word
-    /// would wait for memory five times.
-    pub fn find_all(&self, words: &[&[u8]], numbers: &mut [Option<u32>; AT_ONCE]) {
-        let mut hashes = [Hash::default(); AT_ONCE];
-        let (hashes, numbers) = (&mut hashes[..words.len()], &mut numbers[..words.len()]);
+    /// Finds up to [`AT_ONCE`] words, and brings their lists and those of their stems into the CPU's cache. One by one each word would
+    /// wait for memory five times.
+    pub fn find_all(&self, words: &[&[u8]]) -> [Option<Known>; AT_ONCE] {
+        let (mut hashes, none, len) = ([Hash::default(); AT_ONCE], List::default(), words.len());
         hashes.iter_mut().zip(words).for_each(|(hash, word)| *hash = self.numbers.hash(word));
-        self.numbers.touch(hashes);
-        numbers
-            .iter_mut()
-            .zip(hashes)
-            .for_each(|(number, hash)| *number = self.numbers.find_by(*hash, |_| true));
-        let guessed = || numbers.iter().flatten().map(|number| (*number, self.list(*number)));
-        let stems = || guessed().map(|(number, list)| self.list(list.stem().unwrap_or(number)));
-        black_box(stems().fold(0, |all, list| all ^ list.room() ^ list.len()));
-        let lists = guessed().map(|(_, list)| list).zip(stems());
-        black_box(lists.fold(0, |all, (list, stem)| all ^ list.touch() ^ stem.touch()));
-        for (number, word) in numbers.iter_mut().zip(words) {
-            if number.is_some_and(|guess| !is_same_key(self.list(guess).word(), word)) {
-                *number = self.number(word);
+        self.numbers.touch(&hashes[..len]);
+        let (mut known, mut lists) = ([None; AT_ONCE], [(&none, &none); AT_ONCE]);
+        for ((known, lists), hash) in known.iter_mut().zip(&mut lists).zip(&hashes[..len]) {
+            if let Some(guess) = self.numbers.find_by(*hash, |_| true) {
+                (*known, lists.0) = (Some(Known { word: guess, stem: None }), self.list(guess));
             }
         }
+        self.touch(&mut lists[..len]);
+        for ((known, (list, _)), word) in known.iter_mut().zip(lists).zip(words) {
+            *known = match *known {
+                Some(guess) if is_same_key(list.word(), word) => Some(Known { stem: list.stem(), ..guess }),
+                Some(_) => self.number(word).map(|word| Known { word, stem: self.list(word).stem() }),
+                None => None,
+            };
+        }
+        known
+    }
+
+    /// Puts the list of its stem beside each list, and reads what is needed of both.
+    fn touch<'a>(&'a self, lists: &mut [(&'a List, &'a List)]) {
+        black_box(lists.iter().fold(0, |all, (list, _)| all ^ list.room() ^ list.len()));
+        lists.iter_mut().for_each(|(list, stem)| *stem = list.stem().map_or(*list, |stem| self.list(stem)));
+        black_box(lists.iter().fold(0, |all, (list, stem)| all ^ list.touch() ^ stem.touch()));
     }
 
     /// The number of a word, which is added if it is new.

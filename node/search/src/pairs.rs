@@ -1,24 +1,26 @@
 //! The fields of a hash on their way into a reply, all in one allocation.
 
+use crate::args::integer;
 use crate::value::Value;
+use proto::resp::Reply;
 
-/// Names and values in turn, each behind its length.
-#[derive(Clone, Default, Debug)]
+/// Names and values in turn, as the bulk strings of a reply.
+#[derive(Default)]
 pub struct Pairs {
-    bytes: Vec<u8>,
+    bulks: Reply,
     len: usize,
 }
 
 impl Pairs {
     pub fn with_capacity(bytes: usize) -> Pairs {
-        Pairs { bytes: Vec::with_capacity(bytes), len: 0 }
+        let mut pairs = Pairs::default();
+        pairs.bulks.reserve(bytes);
+        pairs
     }
     #[inline]
     pub fn push(&mut self, name: &[u8], value: &[u8]) {
-        for text in [name, value] {
-            self.bytes.extend_from_slice(&text.len().to_le_bytes());
-            self.bytes.extend_from_slice(text);
-        }
+        self.bulks.bulk(name);
+        self.bulks.bulk(value);
         self.len += 1;
     }
 
@@ -26,21 +28,33 @@ impl Pairs {
         self.len
     }
     pub(crate) fn bytes(&self) -> usize {
-        self.bytes.len()
+        self.bulks.len()
     }
-    /// Names and values in turn.
-    #[inline]
-    pub(crate) fn texts(&self) -> impl Iterator<Item = &[u8]> {
-        let mut rest = &self.bytes[..];
-        (0..2 * self.len).map(move |_| {
-            let (len, behind) = rest.split_first_chunk().expect("it was pushed");
-            let text;
-            (text, rest) = behind.split_at(usize::from_le_bytes(*len));
-            text
-        })
+    pub(crate) fn reply(&self, out: &mut Reply) {
+        out.raw(self.bulks.as_bytes());
     }
     pub(crate) fn to_fields(&self) -> impl Iterator<Item = (Vec<u8>, Value)> {
-        let mut texts = self.texts();
-        std::iter::from_fn(move || Some((texts.next()?.to_vec(), Value::text(texts.next()?))))
+        let mut rest = self.bulks.as_bytes();
+        std::iter::from_fn(move || Some((take(&mut rest)?.to_vec(), Value::text(take(&mut rest)?))))
+    }
+}
+
+/// The next bulk string.
+fn take<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let line = rest.iter().position(|byte| *byte == b'\r')?;
+    let (text, behind) = rest[line + 2..].split_at(integer(&rest[1..line])? as usize);
+    *rest = &behind[2..];
+    Some(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fields_come_back_whatever_their_bytes() {
+        let (mut pairs, all) = (Pairs::default(), [(&b""[..], &b"$1\r\n"[..]), (b"\r", &[7; 300])]);
+        all.iter().for_each(|(name, value)| pairs.push(name, value));
+        assert!(pairs.to_fields().eq(all.map(|(name, value)| (name.to_vec(), Value::text(value)))));
     }
 }

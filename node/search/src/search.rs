@@ -63,7 +63,7 @@ impl FoundDocument {
     fn reply_fields(&self, out: &mut Reply) {
         out.map(self.fields.len() + self.hash.len());
         reply_fields(&self.fields, out);
-        out.bulks(self.hash.texts());
+        self.hash.reply(out);
     }
 }
 

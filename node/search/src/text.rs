@@ -1,7 +1,7 @@
 //! From the texts of a document to its postings. Words are looked up under the shared lock of the index, so writers do that side by
 //! side. The dictionary knows the stem of each word: a word is stemmed once, not once for each document.
 
-use crate::dictionary::AT_ONCE;
+use crate::dictionary::{AT_ONCE, Known};
 use crate::document::Stems;
 use crate::index::Generation;
 use crate::language::Language;
@@ -23,10 +23,9 @@ pub struct Words {
     bytes: Vec<u8>,
 }
 
-/// A word at a place.
+/// Where a word stands, and what it counts there.
 #[derive(Clone, Copy)]
 struct Occurrence {
-    word: u32,
     position: u32,
     weight: u32,
     field: u8,
@@ -37,26 +36,31 @@ impl Words {
         if texts.is_empty() {
             return Words::default();
         }
-        let occurrences =
-            Vec::with_capacity(texts.iter().map(|(_, text)| text.len() / 4).sum::<usize>().min(4096));
-        let mut reader = Reader { generation, language, occurrences, position: 0, len: 0 };
+        let count = texts.iter().map(|(_, text)| text.len() / 4).sum::<usize>().min(4096);
+        let (occurrences, order) = (Vec::with_capacity(count), Vec::with_capacity(count));
+        let mut reader = Reader { generation, language, occurrences, order, position: 0, len: 0 };
         reader.read(texts);
-        let Reader { mut occurrences, len, .. } = reader;
-        occurrences.sort_unstable_by_key(|o| u64::from(o.word) << 32 | u64::from(o.position));
-        let (ends, bytes) =
-            (Vec::with_capacity(occurrences.len()), Vec::with_capacity(3 * occurrences.len()));
-        let (mut words, mut positions) = (Words { len, frequency_max: 0, ends, bytes }, Vec::new());
-        for group in occurrences.chunk_by(|a, b| a.word == b.word) {
+        reader.order.sort_unstable();
+        Words::of_sorted(&reader)
+    }
+
+    fn of_sorted(Reader { occurrences, order, len, .. }: &Reader<'_>) -> Words {
+        let (ends, bytes) = (Vec::with_capacity(order.len()), Vec::with_capacity(3 * order.len()));
+        let (mut words, mut positions) = (Words { len: *len, frequency_max: 0, ends, bytes }, Vec::new());
+        let occurrence = |entry: &u64| occurrences[*entry as u32 as usize];
+        for group in order.chunk_by(|a, b| a >> 32 == b >> 32) {
+            let word = (group[0] >> 32) as u32;
             if let [only] = group {
-                let positions = &[only.position];
-                words.push(only.word, Posting { frequency: only.weight, fields: 1 << only.field, positions });
+                let Occurrence { position, weight, field } = occurrence(only);
+                words.push(word, Posting { frequency: weight, fields: 1 << field, positions: &[position] });
                 continue;
             }
+            let group = group.iter().map(occurrence);
             positions.clear();
-            positions.extend(group.iter().map(|o| o.position));
-            let frequency = group.iter().fold(0u32, |sum, o| sum.saturating_add(o.weight));
-            let fields = group.iter().fold(0, |set: FieldSet, o| set | 1 << o.field);
-            words.push(group[0].word, Posting { frequency, fields, positions: &positions });
+            positions.extend(group.clone().map(|o| o.position));
+            let frequency = group.clone().fold(0u32, |sum, o| sum.saturating_add(o.weight));
+            let fields = group.fold(0, |set: FieldSet, o| set | 1 << o.field);
+            words.push(word, Posting { frequency, fields, positions: &positions });
         }
         words
     }
@@ -80,31 +84,47 @@ struct Reader<'a> {
     generation: &'a Generation,
     language: Language,
     occurrences: Vec<Occurrence>,
+    /// For each of these the number of its word in the high half, and its own in the low half.
+    order: Vec<u64>,
     position: u32,
     len: u32,
 }
 
-/// Up to [`AT_ONCE`] words that wait to be looked up, with their fields.
-type Batch<'a> = Vec<(Cow<'a, [u8]>, &'a Field)>;
+/// How the words of a field are indexed.
+#[derive(Clone, Copy)]
+struct Rules {
+    weight: u32,
+    field: u8,
+    is_stemmed: bool,
+    is_phonetic: bool,
+}
 
-impl Occurrence {
-    /// Without its position.
-    fn of(word: u32, field: &Field) -> Occurrence {
-        let Kind::Text { weight, .. } = field.kind else { unreachable!("it is of text") };
-        Occurrence { word, position: 0, weight: (weight as u32).max(1), field: field.place as u8 }
+impl Rules {
+    fn of(field: &Field) -> Rules {
+        let Kind::Text { weight, is_stemmed } = field.kind else { unreachable!("it is of text") };
+        Rules {
+            weight: (weight as u32).max(1),
+            field: field.place as u8,
+            is_stemmed,
+            is_phonetic: field.is_phonetic,
+        }
     }
 }
+
+/// Up to [`AT_ONCE`] words that wait to be looked up.
+type Batch<'a> = Vec<(Cow<'a, [u8]>, Rules)>;
 
 impl Reader<'_> {
     fn read(&mut self, texts: &[(&Field, &[u8])]) {
         let mut batch = Batch::with_capacity(AT_ONCE);
         for (field, text) in texts {
+            let (rules, mut splitter) = (Rules::of(field), Splitter::new(text));
             if text.is_empty() && field.indexes_empty {
-                self.occurrences.push(Occurrence::of(self.generation.shelf_mut().words.add(b""), field));
+                let word = self.generation.shelf_mut().words.add(b"");
+                self.push(word, Occurrence { position: 0, weight: rules.weight, field: rules.field });
             }
-            let mut splitter = Splitter::new(text);
             while let Some((word, _)) = splitter.next_word() {
-                batch.push((word, field));
+                batch.push((word, rules));
                 if batch.len() == AT_ONCE {
                     self.add_all(&mut batch);
                 }
@@ -115,47 +135,48 @@ impl Reader<'_> {
 
     /// Empties the batch.
     fn add_all(&mut self, batch: &mut Batch<'_>) {
-        let mut texts = [&[][..]; AT_ONCE];
+        let (mut texts, schema) = ([&[][..]; AT_ONCE], &self.generation.schema);
         texts.iter_mut().zip(&*batch).for_each(|(text, (word, _))| *text = word);
-        let known = self.look_up(&texts[..batch.len()]);
-        for ((text, field), known) in batch.iter().zip(known) {
-            let (word, stem) = known.unwrap_or_else(|| self.learn(text));
-            if word as usize >= self.generation.schema.stop_words.len() {
-                self.add(field, text, word, stem);
+        let all = self.generation.shelf().words.find_all(&texts[..batch.len()]);
+        let (stop_words, is_usual) = (schema.stop_words.len(), self.language == schema.language);
+        for ((text, rules), known) in batch.iter().zip(&all) {
+            let Known { word, stem } = known.unwrap_or_else(|| self.learn(text));
+            if (word as usize) < stop_words {
+                continue;
+            }
+            (self.position, self.len) = (self.position + 1, self.len.saturating_add(rules.weight));
+            let own = Occurrence { position: self.position, weight: rules.weight, field: rules.field };
+            self.push(word, own);
+            if let Some(stem) = stem.filter(|_| rules.is_stemmed && is_usual) {
+                self.push(stem, Occurrence { weight: 1, ..own });
+            }
+            if rules.is_phonetic || !is_usual {
+                self.add_forms(text, rules.is_stemmed && !is_usual, rules.is_phonetic, own);
             }
         }
         batch.clear();
     }
 
-    /// The numbers of the words that the dictionary has, and of their stems.
-    fn look_up(&self, texts: &[&[u8]]) -> [Option<(u32, Option<u32>)>; AT_ONCE] {
-        let (shelf, mut numbers) = (self.generation.shelf(), [None; AT_ONCE]);
-        shelf.words.find_all(texts, &mut numbers);
-        numbers.map(|word| word.map(|word| (word, shelf.words.list(word).stem())))
+    #[inline]
+    fn push(&mut self, word: u32, occurrence: Occurrence) {
+        let number = u32::try_from(self.occurrences.len()).expect("no document has so many words");
+        self.order.push(u64::from(word) << 32 | u64::from(number));
+        self.occurrences.push(occurrence);
     }
 
-    /// Adds a word at the next position, with its other forms. `stem`: in the language of the index.
-    #[inline]
-    fn add(&mut self, field: &Field, text: &[u8], word: u32, stem: Option<u32>) {
-        let (generation, position) = (self.generation, self.position + 1);
-        let own = Occurrence { position, ..Occurrence::of(word, field) };
-        let add = |form: Vec<u8>| generation.shelf_mut().words.add_form(&form);
-        let stem = match field.kind {
-            Kind::Text { is_stemmed: false, .. } => None,
-            _ if self.language == generation.schema.language => stem,
-            _ => stem_of(self.language, text).map(add),
-        };
-        let sound = if field.is_phonetic { sound(text).map(add) } else { None };
-        (self.position, self.len) = (position, self.len.saturating_add(own.weight));
-        self.occurrences.push(own);
-        for word in [stem, sound].into_iter().flatten() {
-            self.occurrences.push(Occurrence { word, weight: 1, ..own });
+    /// Adds what the dictionary does not know of a word: its stem in another language than that of the index, and its sound.
+    #[cold]
+    fn add_forms(&mut self, text: &[u8], has_stem: bool, has_sound: bool, own: Occurrence) {
+        let forms = [has_stem.then(|| stem_of(self.language, text)), has_sound.then(|| sound(text))];
+        for form in forms.into_iter().flatten().flatten() {
+            let word = self.generation.shelf_mut().words.add_form(&form);
+            self.push(word, Occurrence { weight: 1, ..own });
         }
     }
 
-    /// Adds a word to the dictionary, with its stem in the language of the index. Returns their numbers.
+    /// Adds a word to the dictionary, with its stem in the language of the index.
     #[cold]
-    fn learn(&self, text: &[u8]) -> (u32, Option<u32>) {
+    fn learn(&self, text: &[u8]) -> Known {
         let schema = &self.generation.schema;
         let has_stems =
             schema.fields.iter().any(|field| matches!(field.kind, Kind::Text { is_stemmed: true, .. }));
@@ -163,7 +184,7 @@ impl Reader<'_> {
         let words = &mut self.generation.shelf_mut().words;
         let (word, stem) = (words.add(text), stem.map(|stem| words.add_form(&stem)));
         stem.into_iter().for_each(|stem| words.list_mut(word).set_stem(stem));
-        (word, stem)
+        Known { word, stem }
     }
 }
 
