@@ -46,7 +46,6 @@ SEARCH_DIFFERS = {
     "test_client$|test_get$": "FT.DEL and FT.MGET are of RediSearch 1",
     "test_expire$|test_search_query_with_timeout": "they need FT.DEBUG",
     "new_default_scorer|invalid_zero_limit|exposes_search_info|profile_with_coordinator": "they expect Redis 8, not RediSearch 2.10",
-    "test_profile_limited|test_profile_query_params": "FT.PROFILE has no times and counters",
     "test_synupdate": "synonyms hold for documents that were there before, too",
     "hybrid_search_query_with_cursor": "FT.HYBRID has no cursor",
     "hybrid_search_query_with_timeout": "a timeout is an error, not a part of the results with a warning",
