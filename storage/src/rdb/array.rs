@@ -91,6 +91,19 @@ pub(super) fn read_array(input: &mut Input<'_>) -> Result<Array, Stop> {
     Ok(array)
 }
 
+/// Moves behind an array without building it.
+pub(super) fn skip_array(input: &mut Input<'_>) -> Result<(), Stop> {
+    let count = input.len()?;
+    if input.len()? == 1 {
+        input.len()?;
+    }
+    (0..count).try_for_each(|_| match (input.len()?, input.len()?).1 {
+        tag::STRING | tag::SHORT_STRING => input.skip_string(),
+        tag::INT | tag::DOUBLE => input.u64_le().map(drop),
+        _ => Err(Stop::Corrupt("an unknown element of an array")),
+    })
+}
+
 fn read_index(input: &mut Input<'_>) -> Result<u64, Stop> {
     match input.len()? {
         index if index <= Array::INDEX_MAX => Ok(index),

@@ -137,7 +137,7 @@ fn expand(mut input: &[u8], out: &mut [u8]) -> Option<usize> {
     Some(end)
 }
 
-/// Makes `len` bytes behind the first `back` equal to those that stand so far before them, and maybe some more.
+/// Copies `len` bytes from the start of `bytes` to the position `back`. It may overwrite some bytes behind these.
 #[inline(always)]
 fn repeat(bytes: &mut [u8], back: usize, len: usize) {
     const WORD: usize = 8;

@@ -148,7 +148,7 @@ impl<'a> Input<'a> {
     }
 
     /// The double of the oldest sorted sets: a length byte and text, or a mark.
-    fn ascii_double(&mut self) -> Result<f64, Stop> {
+    pub(super) fn ascii_double(&mut self) -> Result<f64, Stop> {
         match self.u8()? {
             253 => Ok(f64::NAN),
             254 => Ok(f64::INFINITY),
@@ -295,7 +295,7 @@ pub(super) fn read_value(
 }
 
 fn read_zset(input: &mut Input<'_>, number: u8, t: &Thresholds) -> Result<Value, Stop> {
-    /// The least that a member takes with its score.
+    /// The least that a member takes with a binary score. Where scores are text, the list may have to grow.
     const BYTES_MIN: usize = 9;
     let len = input.len()?;
     let mut members = Vec::with_capacity((len as usize).min(input.left() / BYTES_MIN));
@@ -444,6 +444,12 @@ pub(super) fn module_name(id: u64) -> String {
 
 /// Skips the annotated data of a module up to its end mark.
 pub(super) fn skip_module_data(input: &mut Input<'_>) -> Result<(), Stop> {
+    skip_module_items(input, |input| input.string().map(drop))
+}
+pub(super) fn skip_module_items<'a>(
+    input: &mut Input<'a>,
+    skip_string: impl Fn(&mut Input<'a>) -> Result<(), Stop>,
+) -> Result<(), Stop> {
     loop {
         match input.len()? {
             0 => return Ok(()),
@@ -456,7 +462,7 @@ pub(super) fn skip_module_data(input: &mut Input<'_>) -> Result<(), Stop> {
             4 => {
                 input.take(8)?;
             }
-            5 => input.skip_string()?,
+            5 => skip_string(input)?,
             _ => return Err(Stop::Corrupt("unknown module data")),
         }
     }

@@ -2,8 +2,9 @@
 //!
 //! The layouts of the first are those that RedisShake reads (`internal/rdb/types`).
 
+use super::array::skip_array;
 use super::kind;
-use super::object::{Input, Stop, skip_module_data};
+use super::object::{Input, Stop, skip_module_data, skip_module_items};
 use std::collections::BTreeMap;
 
 /// By their number: how many fields a template has that hashes share.
@@ -60,8 +61,10 @@ pub(super) fn value(
     }
 }
 
-/// Moves behind the elements of a collection, which is much quicker than to build it. Other values are left alone.
+/// Moves behind the elements of a collection, which is much quicker than to build it. Compressed strings are not checked. Other values
+/// are left alone.
 pub(super) fn elements(input: &mut Input<'_>, number: u8, is_valkey: bool) -> Result<(), Stop> {
+    let strings = |input: &mut Input<'_>, count: u64| (0..count).try_for_each(|_| input.skip_string());
     let and_word =
         |input: &mut Input<'_>, count| strings(input, count).and_then(|()| input.u64_le().map(drop));
     let after_len = |input: &mut Input<'_>, count| input.len().and_then(|_| strings(input, count));
@@ -69,6 +72,7 @@ pub(super) fn elements(input: &mut Input<'_>, number: u8, is_valkey: bool) -> Re
         kind::LIST | kind::SET | kind::LIST_QUICKLIST => each(input, |input| strings(input, 1)),
         kind::HASH | kind::STREAM | kind::STREAM_2 | kind::STREAM_3 => each(input, |input| strings(input, 2)),
         kind::STREAM_4 | kind::STREAM_5 if !is_valkey => each(input, |input| strings(input, 2)),
+        kind::ZSET => each(input, |input| strings(input, 1).and_then(|()| input.ascii_double().map(drop))),
         kind::ZSET_2 => each(input, |input| and_word(input, 1)),
         kind::LIST_QUICKLIST_2 => each(input, |input| after_len(input, 1)),
         kind::VALKEY_HASH_2 if is_valkey => each(input, |input| and_word(input, 2)),
@@ -76,7 +80,8 @@ pub(super) fn elements(input: &mut Input<'_>, number: u8, is_valkey: bool) -> Re
             input.u64_le()?;
             each(input, |input| after_len(input, 2))
         }
-        kind::MODULE_2 => value(input, number, is_valkey, &Templates::new()),
+        kind::ARRAY => skip_array(input),
+        kind::MODULE_2 => input.len().and_then(|_| skip_module_items(input, Input::skip_string)),
         _ => Ok(()),
     }
 }
@@ -88,11 +93,9 @@ pub(super) fn template(input: &mut Input<'_>) -> Result<(u64, u64), Stop> {
     Ok((number, fields))
 }
 
+/// They are expanded, so that damage is noticed in a file without a checksum too.
 fn strings(input: &mut Input<'_>, count: u64) -> Result<(), Stop> {
-    for _ in 0..count {
-        input.skip_string()?;
-    }
-    Ok(())
+    (0..count).try_for_each(|_| input.string().map(drop))
 }
 
 /// As many as the length says that comes first.

@@ -327,20 +327,34 @@ fn pieces_of_any_size_give_the_same() {
 fn a_value_that_comes_in_pieces_is_built_when_it_is_whole() {
     let mut members = numbered(1000, 10);
     members[500] = members[0].clone();
-    let mut bytes = b"REDIS0010\x02\x01k".to_vec();
-    write::put_len(&mut bytes, members.len() as u64);
-    members.iter().for_each(|member| write::put_string(&mut bytes, member, &(&Format::default()).into()));
-    let mut decoder = Decoder::new(LoadOptions::default());
-    let (early, last) = bytes.split_at(bytes.len() - 1);
-    for piece in early.chunks(100) {
-        decoder.push(piece);
-        while decoder.next().expect("it is not built yet").is_some() {}
+    // A set, a sorted set with scores as text, and an array with the same index for all.
+    for (number, head, before, behind) in [
+        (kind::SET, &b""[..], &b""[..], &b""[..]),
+        (kind::ZSET, b"", b"", b"\x011"),
+        (kind::ARRAY, b"\x01\x07", b"\x05\x00", b""),
+    ] {
+        let mut bytes = [&b"REDIS0014"[..], &[number], b"\x01k"].concat();
+        write::put_len(&mut bytes, members.len() as u64);
+        bytes.extend_from_slice(head);
+        for member in &members {
+            bytes.extend_from_slice(before);
+            write::put_string(&mut bytes, member, &(&Format::default()).into());
+            bytes.extend_from_slice(behind);
+        }
+        let mut decoder = Decoder::new(LoadOptions::default());
+        let (first, rest) = bytes.split_at(20);
+        let (early, last) = rest.split_at(rest.len() - 1);
+        for piece in [first].into_iter().chain(early.chunks(100)) {
+            decoder.push(piece);
+            while decoder.next().expect("it is not built yet").is_some() {}
+        }
+        decoder.push(last);
+        let end = decoder.next_at_end();
+        assert!(
+            matches!(end, Err(RdbError::Corrupt { what: "an element that occurs twice", .. })),
+            "{number}"
+        );
     }
-    decoder.push(last);
-    assert!(matches!(
-        decoder.next_at_end(),
-        Err(RdbError::Corrupt { what: "an element that occurs twice", .. })
-    ));
 }
 
 #[test]
@@ -806,6 +820,13 @@ fn values_that_cannot_be_held_are_passed_over() {
                 "{refusal}"
             );
         }
+    }
+    // A compressed string that is shorter than it says.
+    for head in [&b"\x1e\x01a"[..], b"\x07\x01a\x81\x01\x02\x03\x04\x05\x06\x07\x08\x05"] {
+        let bytes = [b"REDIS0017", head, b"\xc3\x02\x09\x00x\x00\x01k\x01v\xff", &[0; 8]].concat();
+        assert!(
+            matches!(load_skipping(&bytes, 99), Err(RdbError::Corrupt { what, .. }) if what.contains("expand"))
+        );
     }
     // Of these the layout is not known.
     for value in [&b"REDIS0017\x25\x01a\x01"[..], b"VALKEY082\x18\x01a\x01"] {

@@ -8,7 +8,7 @@ use crate::value::collection_ptr::Word;
 use crate::value::packed;
 use crate::value::thresholds::Thresholds;
 
-/// Makes the nodes that [`List::push_back`] would, in a fraction of the time.
+/// Makes the nodes that [`List::push_back`] would.
 pub(crate) struct ListBuilder {
     limit: Limit,
     nodes: Nodes,
