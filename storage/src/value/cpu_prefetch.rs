@@ -10,8 +10,22 @@ pub(crate) fn prefetch(p: *const u8) {
     unsafe {
         std::arch::x86_64::_mm_prefetch::<{ std::arch::x86_64::_MM_HINT_T0 }>(p.cast())
     }
-    #[cfg(not(all(target_arch = "x86_64", not(miri))))]
+    #[cfg(all(target_arch = "aarch64", not(miri)))]
+    // SAFETY: likewise.
+    unsafe {
+        std::arch::asm!("prfm pldl1keep, [{}]", in(reg) p, options(nostack, readonly, preserves_flags));
+    }
     let _ = p;
+}
+
+/// Asks the CPU for some bytes. It fetches by itself what follows the first thousand.
+#[inline]
+pub(crate) fn prefetch_bytes(bytes: &[u8]) {
+    const LINE: usize = 64;
+    let (start, before) = (bytes.as_ptr(), bytes.as_ptr().addr() % LINE);
+    (0..before + bytes.len().min(16 * LINE))
+        .step_by(LINE)
+        .for_each(|at| prefetch(start.wrapping_add(at).wrapping_sub(before)));
 }
 
 /// A key that a command will look up.

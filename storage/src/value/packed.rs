@@ -1,6 +1,6 @@
 //! A sequence of byte strings in one allocation behind a thin pointer: small hashes and small sorted sets.
 //!
-//! `[count u32]`, then entries of `[length][bytes]` with 7-bit variable lengths. Walks go forward. Nothing is spare: the
+//! `[count u32]`, whose top bit is a mark of the owner, then entries of `[length][bytes]` with 7-bit variable lengths. Walks go forward. Nothing is spare: the
 //! allocation is of the class of what it holds.
 //! Invariant: the bytes behind the count are exactly `count` well-formed entries.
 
@@ -10,6 +10,7 @@ use super::collection_ptr::{Bytes, Small};
 pub(crate) const PACKED_BYTES_MAX: usize = 1 << 30;
 
 const HEADER: usize = 4;
+const MARK: u32 = 1 << 31;
 
 /// Byte strings in a row, each addressed by its position: the byte offset of its entry.
 #[derive(Default, Clone)]
@@ -30,7 +31,20 @@ impl Packed {
     /// Number of entries.
     #[inline]
     pub(crate) fn len(&self) -> usize {
-        self.0.get().first_chunk().map_or(0, |n| u32::from_le_bytes(*n) as usize)
+        (self.header() & !MARK) as usize
+    }
+    #[inline]
+    fn header(&self) -> u32 {
+        self.0.get().first_chunk().map_or(0, |n| u32::from_le_bytes(*n))
+    }
+
+    #[inline]
+    pub(crate) fn is_marked(&self) -> bool {
+        self.header() & MARK != 0
+    }
+    /// The mark stays for as long as there are entries.
+    pub(crate) fn mark(&mut self) {
+        self.set_header(self.header() | MARK);
     }
 
     /// Bytes of all entries with their lengths.
@@ -46,12 +60,15 @@ impl Packed {
     }
 
     #[inline]
-    fn body(&self) -> &[u8] {
+    pub(crate) fn body(&self) -> &[u8] {
         self.0.get().get(HEADER..).unwrap_or(&[])
     }
 
     fn set_len(&mut self, count: usize) {
-        self.0.get_mut()[..HEADER].copy_from_slice(&(count as u32).to_le_bytes());
+        self.set_header(self.header() & MARK | count as u32);
+    }
+    fn set_header(&mut self, header: u32) {
+        self.0.get_mut()[..HEADER].copy_from_slice(&header.to_le_bytes());
     }
 
     /// All entries in order.

@@ -1,4 +1,7 @@
 //! Hashes: fields with values, packed while small, then a table of one-allocation elements.
+//!
+//! Redis makes a table of a hash as soon as one value is long. Here a hash of few fields stays packed then: that saves about 400 bytes,
+//! and three of the four reads of memory that lead to a field. It is marked, and shows the encoding that it has in Redis.
 
 pub(crate) mod element;
 mod expiring;
@@ -7,7 +10,7 @@ mod segment;
 pub(crate) mod table;
 
 use super::collection_ptr::{Small, View, ViewMut, Word};
-use super::cpu_prefetch::ElementAhead;
+use super::cpu_prefetch::{ElementAhead, prefetch_bytes};
 use super::packed::{self, PACKED_BYTES_MAX, Packed};
 use super::saving::{self, ElementSink, piece_len};
 use super::thresholds::Thresholds;
@@ -15,6 +18,7 @@ use crate::slab::class_size;
 use element::Element;
 use expiring::Expiring;
 pub use expiring::{FIELD_EXPIRY_MAX, Live, Numbered};
+use std::hint::black_box;
 use std::sync::Arc;
 use table::Table;
 
@@ -36,6 +40,11 @@ enum Big {
 
 type Fields = Table<Element<true>>;
 
+/// Up to so many fields and bytes a hash stays packed, whatever the thresholds say. A choice: a change copies no more than the largest
+/// object of the slab.
+const FEW_FIELDS: usize = 32;
+const FEW_BYTES: usize = crate::slab::SMALL_MAX - 16;
+
 impl Hash {
     /// An empty hash; allocates nothing.
     pub fn new() -> Hash {
@@ -45,10 +54,9 @@ impl Hash {
     /// The name OBJECT ENCODING gives: `listpack`, `listpackex` (of which some fields expire) or `hashtable`.
     pub fn encoding(&self) -> &'static str {
         match self.word.view() {
-            View::Small(_) => "listpack",
-            View::Big(Big::Table(_)) => "hashtable",
-            View::Big(Big::Expiring(e)) if e.fields.word.is_big() => "hashtable",
-            View::Big(Big::Expiring(_)) => "listpackex",
+            View::Small(packed) if !packed.is_marked() => "listpack",
+            View::Big(Big::Expiring(e)) if e.fields.encoding() == "listpack" => "listpackex",
+            _ => "hashtable",
         }
     }
 
@@ -100,17 +108,8 @@ impl Hash {
 
     fn put(&mut self, field: &[u8], value: &[u8], thresholds: &Thresholds) -> bool {
         if let ViewMut::Small(packed) = self.word.view_mut() {
-            let is_short = field.len().max(value.len()) <= thresholds.hash_max_listpack_value
-                && packed.bytes() + field.len() + value.len() <= PACKED_BYTES_MAX;
-            if is_short {
-                if let Some((at, _)) = find(packed, field) {
-                    packed.replace(at, value);
-                    return false;
-                }
-                if packed.len() / 2 < thresholds.hash_max_listpack_entries {
-                    packed.insert_pair(packed.bytes(), field, value);
-                    return true;
-                }
+            if let Some(is_new) = put_packed(packed, field, value, thresholds) {
+                return is_new;
             }
             self.convert(thresholds.hash_seed);
         }
@@ -296,6 +295,28 @@ impl Hash {
         Element::prefetch_in(table, step, fields)
     }
 
+    /// Asks the CPU for the values of these fields in several hashes; for all values, without fields. Each link of the way there is
+    /// read for all hashes before the next one, so that the waits overlap.
+    pub fn prefetch_values(hashes: &[&Hash], fields: &[&[u8]]) {
+        hashes.iter().for_each(|hash| hash.word.prefetch());
+        for hash in hashes {
+            match hash.word.view() {
+                View::Small(packed) => prefetch_bytes(packed.body()),
+                // To look behind the last field reads the heads of all segments, in few instructions.
+                View::Big(_) => _ = black_box((hash.len() <= FEW_FIELDS).then(|| hash.at(FEW_FIELDS))),
+            }
+        }
+        let tables = || hashes.iter().filter(|hash| hash.word.is_big());
+        if fields.is_empty() {
+            tables()
+                .flat_map(|hash| hash.iter().take(FEW_FIELDS))
+                .for_each(|(_, value)| prefetch_bytes(value));
+        }
+        for field in fields {
+            tables().filter_map(|hash| hash.get(field)).for_each(prefetch_bytes);
+        }
+    }
+
     /// Moves what small hashes hold out of spans that are being emptied.
     pub(crate) fn leave_span(&mut self) {
         self.word.leave_span();
@@ -349,6 +370,31 @@ impl Hash {
         }
         self.word = Word::big(Box::new(Big::Table(table)));
     }
+}
+
+/// Sets a field, and says whether it is new. `None`: the hash has to become a table first.
+#[inline]
+fn put_packed(packed: &mut Packed, field: &[u8], value: &[u8], thresholds: &Thresholds) -> Option<bool> {
+    let found = find(packed, field).map(|(at, old)| (at, old.len()));
+    let (fields, bytes) = match found {
+        Some((_, old)) => (packed.len() / 2, packed.bytes() - old + value.len()),
+        None => (packed.len() / 2 + 1, packed.bytes() + field.len() + value.len()),
+    };
+    let is_listpack = !packed.is_marked()
+        && field.len().max(value.len()) <= thresholds.hash_max_listpack_value
+        && (found.is_some() || fields <= thresholds.hash_max_listpack_entries)
+        && bytes <= PACKED_BYTES_MAX;
+    if !is_listpack && (fields > FEW_FIELDS || bytes > FEW_BYTES) {
+        return None;
+    }
+    match found {
+        Some((at, _)) => packed.replace(at, value),
+        None => packed.insert_pair(packed.bytes(), field, value),
+    }
+    if !is_listpack {
+        packed.mark();
+    }
+    Some(found.is_none())
 }
 
 /// Position and bytes of a field's value.
@@ -422,7 +468,7 @@ mod tests {
     }
 
     #[test]
-    fn leaves_the_packed_form_past_either_threshold_and_stays_out() {
+    fn is_no_listpack_past_either_threshold_and_never_again() {
         let t = small();
         let mut h = Hash::new();
         for i in 0..8 {
@@ -436,6 +482,29 @@ mod tests {
             let mut h = Hash::new();
             h.set(&vec![0; field], &vec![0; value], &t);
             assert_eq!(h.encoding(), "hashtable");
+        }
+    }
+
+    #[test]
+    fn few_fields_stay_packed_although_a_value_is_long() {
+        let (mut h, t) = (Hash::new(), Thresholds::default());
+        let form = |h: &Hash| (h.encoding(), h.word.is_big());
+        for value in [&[1; 3000][..], &[2; 3001], b"short"] {
+            h.set(b"text", value, &t);
+            assert_eq!((form(&h), h.len(), h.get(b"text")), (("hashtable", false), 1, Some(value)));
+        }
+        (1..FEW_FIELDS as u8).for_each(|n| _ = h.set(&[n], b"v", &t));
+        h.set_expiry(b"text", Some(5), &t);
+        assert_eq!(h.encoding(), "hashtable");
+        h.set_expiry(b"text", None, &t);
+        assert_eq!(form(&h.clone()), ("hashtable", false));
+        for (field, value) in [(&b"one more"[..], &b"v"[..]), (b"text", &[3; FEW_BYTES])] {
+            let mut h = h.clone();
+            h.set(field, value, &t);
+            assert_eq!(
+                (form(&h), h.get(field), h.get(&[1])),
+                (("hashtable", true), Some(value), Some(&b"v"[..]))
+            );
         }
     }
 

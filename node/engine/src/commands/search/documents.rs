@@ -115,11 +115,11 @@ impl Documents for KeyDocuments<'_, '_> {
     }
 
     fn prefetch(&mut self, keys: &[&[u8]], fields: &[&[u8]]) {
-        prefetch::fields(&self.keys.engine.keyspace, keys, if self.schema.is_json { &[] } else { fields });
+        prefetch::documents(&self.keys.engine.keyspace, keys, fields);
     }
 
     fn prefetch_whole(&mut self, keys: &[&[u8]]) {
-        prefetch::whole(&self.keys.engine.keyspace, keys);
+        prefetch::documents(&self.keys.engine.keyspace, keys, &[]);
     }
 
     fn vector(&mut self, key: &[u8], field: &Field) -> Option<Box<[f32]>> {
