@@ -105,9 +105,37 @@ fn who_may_not_read_all_keys_may_not_change_indexes() {
         "FT.DICTADD words a",
         "FT.SYNUPDATE docs group a b",
         "FT.DROPINDEX docs",
-        "FT.SEARCH docs *",
     ] {
         assert_eq!(ask(&mut client, line), REFUSED, "{line}");
+    }
+}
+
+#[test]
+fn who_may_read_all_keys_of_an_index_may_search_it() {
+    let cluster = Cluster::start();
+    create(&cluster);
+    fill(&cluster);
+    let mut client = cluster.nodes[0].client();
+    for (rules, may) in [
+        ("~doc:* +@all", true),
+        ("%R~d?c* +@all", true),
+        ("+@all (~doc:* +@search)", true),
+        ("~doc:1* +@all", false),
+        ("~doc: +@all", false),
+        ("%W~doc:* +@all", false),
+        ("~*[^1* +@all", false),
+        ("+@all (~doc:* +get)", false),
+    ] {
+        cluster
+            .nodes
+            .iter()
+            .for_each(|node| _ = node.client().ok(&format!("ACL SETUSER some reset on nopass {rules}")));
+        client.ok("AUTH some any");
+        assert_eq!(count(&mut client) == DOCUMENTS.to_string(), may, "{rules}");
+        assert_eq!(client.ok("FT._LIST").as_list().map(<[_]>::len), Some(may.into()), "{rules}");
+        for line in ["FT.SEARCH docs *", "FT.AGGREGATE docs *", "FT.INFO docs", "FT.CURSOR READ docs 1"] {
+            assert_eq!(ask(&mut client, line).starts_with("NOPERM"), !may, "{rules}: {line}");
+        }
     }
 }
 

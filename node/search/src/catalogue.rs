@@ -126,6 +126,8 @@ impl Catalogue {
             let command = std::iter::once(&b"FT.CREATE"[..]).chain(args.iter().copied());
             lock(&index.definition).push(command.map(<[u8]>::to_vec).collect());
             names.indexes.insert(name.to_vec(), index.clone());
+            // An earlier index of this name may have been for other users.
+            lock(&self.cursors).open.retain(|_, cursor| cursor.index != *name);
             Ok(index)
         })
     }

@@ -123,6 +123,12 @@ impl User {
         let mut places = None;
         self.selectors.iter().any(|s| s.check(spec, args, &mut places).is_ok() && s.allows_any_key(flags))
     }
+    /// The patterns of keys that those selectors have.
+    pub(crate) fn key_patterns(&self, spec: &Spec, args: Args, flags: u16) -> Vec<Vec<u8>> {
+        let mut places = None;
+        let selectors = self.selectors.iter().filter(|s| s.check(spec, args, &mut places).is_ok());
+        selectors.flat_map(|s| s.key_patterns(flags)).map(<[u8]>::to_vec).collect()
+    }
 }
 
 impl Selector {

@@ -140,6 +140,11 @@ impl Selector {
         let needed = needed(flags);
         self.has_all_keys || self.keys.iter().any(|k| k.access & needed == needed && k.pattern == b"*")
     }
+    /// Patterns of keys that may be used in this way.
+    pub(super) fn key_patterns(&self, flags: u16) -> impl Iterator<Item = &[u8]> {
+        let needed = needed(flags);
+        self.keys.iter().filter(move |k| k.access & needed == needed).map(|k| &k.pattern[..])
+    }
     pub(super) fn allows_channel(&self, name: &[u8], is_pattern: bool) -> bool {
         self.has_all_channels
             || self.channels.iter().any(|c| match is_pattern {

@@ -143,7 +143,7 @@ fn run_queue<'g>(
             out.error(&error.to_string());
             continue;
         }
-        keys.may_read_any = session.is_free() || session.may_read_any_key(spec, &args);
+        keys.note_rights(session, spec, &args);
         match spec.command.run {
             Handler::Keys(_) => {
                 let slot = || spec.slots(&args).and_then(|s| s.first().copied()).unwrap_or_default();

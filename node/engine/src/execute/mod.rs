@@ -440,7 +440,7 @@ fn run_placed(
     let mut keys = keys(context, session, locks);
     keys.take_places(places);
     if session.is_watched() {
-        keys.may_read_any = session.may_read_any_key(spec, args);
+        keys.note_rights(session, spec, args);
     }
     if let Some(slot) = paused(&mut keys, session, slots) {
         keys.give_back(context);

@@ -17,6 +17,8 @@ pub struct Effects {
     pub(super) changed: Vec<ChangedKey>,
     /// Keys that changed and that an index may have.
     pub(super) indexed: Vec<Vec<u8>>,
+    /// See [`super::Keys::may_read_all_with`]. It stands here so that other commands have nothing to drop.
+    pub(super) readable: Vec<Vec<u8>>,
     /// A database was emptied.
     pub(super) is_flushed: bool,
     /// All databases were emptied.

@@ -4,8 +4,10 @@
 use super::guests::in_memory;
 use super::{Keys, SizeLimit};
 use crate::execute::locks::Locks;
+use crate::spec::{Group, key};
+use crate::text::glob;
 use crate::text::json_path::Path;
-use crate::{Error, ExecContext};
+use crate::{Args, Error, ExecContext, Session, Spec};
 use proto::Slot;
 use search::document::{Document, Input, Json as Value, NEVER};
 use search::expression::Subject;
@@ -18,6 +20,29 @@ use storage::{Collection, Entry, Hash, Keyspace, Kind, ValueRef};
 pub const DB: u16 = 0;
 
 impl Keys<'_> {
+    /// Notes what the user may read beside the keys that the arguments name.
+    pub(crate) fn note_rights(&mut self, session: &Session, spec: &Spec, args: Args) {
+        self.may_read_any = session.may_read_any_key(spec, args);
+        if let Some(user) =
+            session.user().filter(|_| !self.may_read_any && spec.command.group == Group::Search)
+        {
+            self.effects.readable = user.key_patterns(spec, args, key::ACCESS);
+        }
+    }
+    /// Whether the user of a search command may read all keys that begin with a prefix.
+    pub(crate) fn may_read_all_with(&self, prefix: &[u8]) -> bool {
+        // In a class or behind a backslash a star stands for itself.
+        let is_open = |pattern: &[u8]| {
+            pattern.ends_with(b"*") && !pattern.ends_with(b"\\*") && !pattern.contains(&b'[')
+        };
+        self.may_read_any
+            || self
+                .effects
+                .readable
+                .iter()
+                .any(|pattern| is_open(pattern) && glob::matches(pattern, prefix, false))
+    }
+
     pub(super) fn note_indexed(&mut self, key: &[u8]) {
         if self.db == DB && self.engine.search.is_on() {
             self.effects.indexed.push(key.to_vec());

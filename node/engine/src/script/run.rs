@@ -693,7 +693,7 @@ impl Run<'_, '_> {
             self.keys.stats.commands[spec.id].rejected.add(u64::from(matches!(refusal, Refusal::Error(_))));
             return Err(refusal);
         }
-        self.keys.may_read_any = self.session.may_read_any_key(spec, args);
+        self.keys.note_rights(&self.session, spec, args);
         match spec.command.run {
             Handler::Keys(_) => {
                 execute::run_one(self.context, spec, args, None, &mut self.out, self.keys, Waiting::InScript);

@@ -1,7 +1,7 @@
 //! Which indexes there are: FT.CREATE, FT.ALTER, FT.DROPINDEX, FT.INFO, FT._LIST, FT.ALIAS* and FT.CONFIG.
 
-use super::part::{Part, check_alone};
-use super::{BASE, CHANGE, INDEX, SCATTERED, UNKNOWN, UNKNOWN_INDEX, check, check_change, error, find};
+use super::part::Part;
+use super::{BASE, CHANGE, INDEX, SCATTERED, UNKNOWN, UNKNOWN_INDEX, check_change, error, find, may_ask};
 use crate::Error;
 use crate::execute::command_context::Cx;
 use crate::keys::indexing::DB;
@@ -70,7 +70,7 @@ pub const DROPINDEX: Command = Command {
     ..CHANGE
 };
 fn drop_index(cx: &mut Cx) -> Result<(), Error> {
-    check_alone(cx)?;
+    check_change(cx)?;
     let part = if cx.keys.is_hop { Part::begin(cx)? } else { None };
     let name = cx.args[1];
     let index = find(cx, name, || UNKNOWN_INDEX)?;
@@ -116,10 +116,10 @@ pub const INFO: Command = Command {
 
 pub const LIST: Command = Command {
     name: "ft._list",
-    summary: "Returns the names of all indexes.",
+    summary: "Returns the names of all indexes that the user may search.",
     run: Handler::Keys(|cx| {
-        check(cx)?;
         let all = cx.keys.engine.search.all();
+        let all: Vec<_> = all.iter().filter(|index| may_ask(cx, index)).collect();
         cx.out.set(all.len());
         all.iter().for_each(|index| cx.out.bulk(&index.name));
         Ok(())

@@ -32,13 +32,14 @@ pub fn error(error: search::Error) -> Error {
     Error::Text(error.into_text())
 }
 
-/// What holds for all of these commands.
+const REFUSED: Error = Error::text("NOPERM A search needs permission to read all keys");
+
+/// What holds for commands that are about no single index.
 fn check(cx: &Cx) -> Result<(), Error> {
     check_user(cx.keys.may_read_any)
 }
-/// A search shows keys that its arguments do not name. `may_read_any`: see [`crate::Session::may_read_any_key`].
+/// Indexes show keys that no argument names. `may_read_any`: see [`crate::Session::may_read_any_key`].
 pub fn check_user(may_read_any: bool) -> Result<(), Error> {
-    const REFUSED: Error = Error::text("NOPERM A search needs permission to read all keys");
     if may_read_any { Ok(()) } else { Err(REFUSED) }
 }
 
@@ -48,10 +49,17 @@ fn check_change(cx: &Cx) -> Result<(), Error> {
     check(cx)
 }
 
+/// As in Redis 8, an index is for the users who may read all keys with its prefixes.
+fn may_ask(cx: &Cx, index: &Index) -> bool {
+    cx.keys.may_read_any || index.schema().prefixes.iter().all(|prefix| cx.keys.may_read_all_with(prefix))
+}
+
 /// An index whose name is an argument, with all that was written before.
 fn find(cx: &mut Cx, name: &[u8], missing: impl Fn() -> Error) -> Result<Arc<Index>, Error> {
-    check(cx)?;
     let index = cx.keys.engine.search.find(name, cx.keys.now_ms).ok_or_else(missing)?;
+    if !may_ask(cx, &index) {
+        return Err(REFUSED);
+    }
     cx.keys.index_changes();
     Ok(index)
 }

@@ -2,7 +2,7 @@
 
 use super::documents::KeyDocuments;
 use super::part::Part;
-use super::{BASE, INDEX, QUERY, SCATTERED, UNKNOWN_INDEX, check, error, find, no_such_index};
+use super::{BASE, INDEX, QUERY, SCATTERED, UNKNOWN_INDEX, error, find, no_such_index};
 use crate::execute::command_context::Cx;
 use crate::spec::{Arg, Command, Handler};
 use crate::text::number::{parse_u64, parse_within};
@@ -194,8 +194,8 @@ pub const CURSOR: Command = Command {
             arity: 4,
             args: &[INDEX, Arg::integer("cursor")],
             run: Handler::Keys(|cx| {
-                let number = cursor(cx)?;
-                cx.keys.engine.search.close_cursor(cx.args[2], number).map_err(error)?;
+                let (name, number) = cursor(cx, "Cursor does not exist")?;
+                cx.keys.engine.search.close_cursor(&name, number).map_err(error)?;
                 cx.out.ok();
                 Ok(())
             }),
@@ -205,19 +205,18 @@ pub const CURSOR: Command = Command {
     run: Handler::Container,
     ..BASE
 };
-fn cursor(cx: &Cx) -> Result<u64, Error> {
-    check(cx)?;
-    parse_u64(cx.args[3]).ok_or(Error::text("Bad cursor ID"))
+/// The name of its index, and its number.
+fn cursor(cx: &mut Cx, missing: &'static str) -> Result<(Vec<u8>, u64), Error> {
+    let (name, number) = (cx.args[2], parse_u64(cx.args[3]).ok_or(Error::text("Bad cursor ID"))?);
+    Ok((find(cx, name, || Error::text(missing))?.name.clone(), number))
 }
 fn read_cursor(cx: &mut Cx) -> Result<(), Error> {
-    let number = cursor(cx)?;
+    let (name, number) = cursor(cx, "Cursor not found")?;
     let count = match cx.args[4..] {
         [] => None,
         [_, count] if cx.is_word(4, "COUNT") => Some(parse_within(count, 1..=i64::MAX)? as usize),
         _ => return Err(Error::Syntax),
     };
-    let name = cx.keys.engine.search.find(cx.args[2], cx.keys.now_ms).map(|index| index.name.clone());
-    let name = name.ok_or(Error::text("Cursor not found"))?;
     cx.keys.engine.search.read_cursor(&name, number, count, cx.keys.now_ms, cx.out).map_err(error)
 }
 

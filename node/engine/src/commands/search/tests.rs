@@ -159,6 +159,11 @@ fn cursors_give_rows_in_parts() {
     let next = r.run(&format!("FT.CURSOR READ i {cursor}"));
     assert_eq!(next, "*2\r\n*2\r\n:1\r\n*2\r\n$1\r\nn\r\n$1\r\n2\r\n:0\r\n");
     assert_eq!(r.run(&format!("FT.CURSOR READ i {cursor}")), "-Cursor not found\r\n");
+
+    let reply = r.run("FT.AGGREGATE i * WITHCURSOR COUNT 1");
+    r.all(&["FT.DROPINDEX i", "FT.CREATE i PREFIX 1 other SCHEMA t TEXT"]);
+    let cursor = reply.trim_end().rsplit(':').next().unwrap();
+    assert_eq!(r.run(&format!("FT.CURSOR READ i {cursor}")), "-Cursor not found\r\n");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Words beside documents: FT.SYNUPDATE, FT.SYNDUMP, FT.DICTADD, FT.DICTDEL, FT.DICTDUMP and FT.SPELLCHECK.
 
-use super::part::{Part, check_alone};
+use super::part::Part;
 use super::{
     BASE, CHANGE, INDEX, QUERY, SCATTERED, UNKNOWN, UNKNOWN_INDEX, check, check_change, error, find,
 };
@@ -23,7 +23,7 @@ pub const SYNUPDATE: Command = Command {
         WORD,
     ],
     run: Handler::Keys(|cx| {
-        check_alone(cx)?;
+        check_change(cx)?;
         let name = cx.args[1];
         let index = find(cx, name, || UNKNOWN)?;
         let from = 3 + cx.is_word(3, "SKIPINITIALSCAN") as usize;
