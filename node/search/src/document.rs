@@ -104,16 +104,16 @@ pub struct Labelled {
 const STEMMED_MIN: usize = 4;
 
 /// Words of one query or document, with their stems.
-pub struct Stems(Option<rust_stemmers::Stemmer>);
+pub struct Stems(Language);
 
 impl Stems {
     pub fn of(language: Language) -> Stems {
-        Stems(language.stemmer())
+        Stems(language)
     }
     /// The stem, where it is another word.
     pub fn stem(&self, word: &[u8]) -> Option<Vec<u8>> {
         let text = std::str::from_utf8(word).ok().filter(|text| text.len() >= STEMMED_MIN)?;
-        let stem = self.0.as_ref()?.stem(text);
+        let stem = self.0.stem(text);
         (stem != text).then(|| stem.into_owned().into_bytes())
     }
 }

@@ -3,10 +3,10 @@
 use crate::args::Args;
 use crate::document::Stems;
 use crate::error::{Error, Result};
+use crate::language::Language;
 use crate::options::Matches;
 use crate::schema::{Kind, Schema};
 use crate::value::Value;
-use crate::words::split;
 use std::collections::BTreeSet;
 
 #[derive(Clone, Default, Debug)]
@@ -37,16 +37,16 @@ const TOGETHER: usize = 5;
 /// Words that a query finds.
 pub struct Words {
     words: BTreeSet<Vec<u8>>,
-    stems: Stems,
+    language: Language,
 }
 
 impl Words {
     pub fn of(matches: &Matches) -> Words {
-        Words { words: matches.words(), stems: Stems::of(matches.generation.schema.language) }
+        Words { words: matches.words(), language: matches.language() }
     }
     fn has(&self, word: &[u8]) -> bool {
         let has_stem = || {
-            let stem = self.stems.stem(word).unwrap_or_else(|| word.to_vec());
+            let stem = Stems::of(self.language).stem(word).unwrap_or_else(|| word.to_vec());
             self.words.contains(&[b"+", stem.as_slice()].concat())
         };
         self.words.contains(word) || has_stem()
@@ -92,7 +92,7 @@ impl Summary {
     /// The parts of a text with the most words that were found, each between two words of the text.
     fn apply(&self, words: &Words, text: &[u8]) -> Vec<u8> {
         let mut all = Vec::new();
-        split(text, &mut |word| all.push((word.start, word.end, words.has(&word.text))));
+        words.language.split(text, &mut |word| all.push((word.start, word.end, words.has(&word.text))));
         let found: Vec<usize> = (0..all.len()).filter(|at| all[*at].2).collect();
         if found.is_empty() {
             let end = all.get(self.words.min(all.len()).saturating_sub(1)).map_or(text.len(), |word| word.1);
@@ -147,7 +147,7 @@ impl Highlight {
 impl Marks {
     fn apply(&self, words: &Words, text: &[u8]) -> Vec<u8> {
         let (mut out, mut last) = (Vec::new(), 0);
-        split(text, &mut |word| {
+        words.language.split(text, &mut |word| {
             if words.has(&word.text) {
                 out.extend_from_slice(&text[last..word.start]);
                 out.extend_from_slice(&self.open);

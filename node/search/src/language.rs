@@ -1,40 +1,60 @@
-//! Languages of documents and queries: which words say nothing, and what words are reduced to.
+//! Languages of documents and queries: how text is split, which words say nothing, and what words are reduced to.
 
+use crate::words::Word;
 use rust_stemmers::{Algorithm, Stemmer};
+use std::borrow::Cow;
+use waken_snowball::{SnowballEnv, algorithms as later};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Language(u8);
 
-/// As RediSearch names them. Words of those without an algorithm stand as they are.
-const LANGUAGES: &[(&str, Option<Algorithm>)] = &[
-    ("english", Some(Algorithm::English)),
-    ("arabic", Some(Algorithm::Arabic)),
-    ("armenian", None),
-    ("basque", None),
-    ("catalan", None),
-    ("danish", Some(Algorithm::Danish)),
-    ("dutch", Some(Algorithm::Dutch)),
-    ("finnish", Some(Algorithm::Finnish)),
-    ("french", Some(Algorithm::French)),
-    ("german", Some(Algorithm::German)),
-    ("greek", Some(Algorithm::Greek)),
-    ("hindi", None),
-    ("hungarian", Some(Algorithm::Hungarian)),
-    ("indonesian", None),
-    ("irish", None),
-    ("italian", Some(Algorithm::Italian)),
-    ("lithuanian", None),
-    ("nepali", None),
-    ("norwegian", Some(Algorithm::Norwegian)),
-    ("portuguese", Some(Algorithm::Portuguese)),
-    ("romanian", Some(Algorithm::Romanian)),
-    ("russian", Some(Algorithm::Russian)),
-    ("serbian", None),
-    ("spanish", Some(Algorithm::Spanish)),
-    ("swedish", Some(Algorithm::Swedish)),
-    ("tamil", Some(Algorithm::Tamil)),
-    ("turkish", Some(Algorithm::Turkish)),
-    ("yiddish", None),
+/// All stemmers are Snowball's.
+#[derive(Clone, Copy)]
+enum Rule {
+    /// Snowball 3 has changed some of these, and would give other stems than RediSearch.
+    Early(Algorithm),
+    /// It came to Snowball after the release that `rust_stemmers` was made of.
+    Later(fn(&mut SnowballEnv<'_>) -> bool),
+    /// Words stand as they are.
+    Unstemmed,
+    /// Likewise, and there are no spaces between them: see [`crate::chinese`].
+    Chinese,
+}
+use Rule::{Chinese, Early, Later, Unstemmed};
+
+/// As RediSearch names them.
+const LANGUAGES: &[(&str, Rule)] = &[
+    ("english", Early(Algorithm::English)),
+    ("arabic", Early(Algorithm::Arabic)),
+    ("armenian", Later(later::armenian_stemmer::stem)),
+    ("basque", Later(later::basque_stemmer::stem)),
+    ("catalan", Later(later::catalan_stemmer::stem)),
+    ("chinese", Chinese),
+    ("danish", Early(Algorithm::Danish)),
+    ("dutch", Early(Algorithm::Dutch)),
+    ("finnish", Early(Algorithm::Finnish)),
+    ("french", Early(Algorithm::French)),
+    ("german", Early(Algorithm::German)),
+    ("greek", Early(Algorithm::Greek)),
+    ("hindi", Later(later::hindi_stemmer::stem)),
+    ("hungarian", Early(Algorithm::Hungarian)),
+    ("indonesian", Later(later::indonesian_stemmer::stem)),
+    ("irish", Later(later::irish_stemmer::stem)),
+    ("italian", Early(Algorithm::Italian)),
+    ("lithuanian", Later(later::lithuanian_stemmer::stem)),
+    ("malay", Later(later::indonesian_stemmer::stem)),
+    ("nepali", Later(later::nepali_stemmer::stem)),
+    ("norwegian", Early(Algorithm::Norwegian)),
+    ("portuguese", Early(Algorithm::Portuguese)),
+    ("romanian", Early(Algorithm::Romanian)),
+    ("russian", Early(Algorithm::Russian)),
+    ("serbian", Later(later::serbian_stemmer::stem)),
+    ("spanish", Early(Algorithm::Spanish)),
+    ("swedish", Early(Algorithm::Swedish)),
+    ("tagalog", Unstemmed),
+    ("tamil", Early(Algorithm::Tamil)),
+    ("turkish", Early(Algorithm::Turkish)),
+    ("yiddish", Later(later::yiddish_stemmer::stem)),
 ];
 
 impl Language {
@@ -45,8 +65,25 @@ impl Language {
     pub fn name(self) -> &'static str {
         LANGUAGES[self.0 as usize].0
     }
-    pub fn stemmer(self) -> Option<Stemmer> {
-        LANGUAGES[self.0 as usize].1.map(Stemmer::create)
+    pub fn is_chinese(self) -> bool {
+        matches!(LANGUAGES[self.0 as usize].1, Chinese)
+    }
+
+    /// Calls `each` for each word of a text, in order.
+    pub fn split(self, text: &[u8], each: &mut dyn FnMut(Word)) {
+        if self.is_chinese() { crate::chinese::split(text, each) } else { crate::words::split(text, each) }
+    }
+
+    pub fn stem(self, word: &str) -> Cow<'_, str> {
+        match LANGUAGES[self.0 as usize].1 {
+            Early(algorithm) => Stemmer::create(algorithm).stem(word),
+            Later(stem) => {
+                let mut stemmed = SnowballEnv::create(word);
+                stem(&mut stemmed);
+                stemmed.get_current()
+            }
+            Unstemmed | Chinese => Cow::Borrowed(word),
+        }
     }
 }
 
@@ -56,3 +93,47 @@ pub const STOP_WORDS: [&str; 33] = [
     "no", "not", "of", "on", "or", "such", "that", "their", "then", "there", "these", "they", "this", "to",
     "was", "will", "with",
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stems_are_those_of_redisearch() {
+        for (language, word, stem) in [
+            ("english", "running", "run"),
+            ("armenian", "աղոթարաններից", "աղոթար"),
+            ("basque", "etxeetako", "etxe"),
+            ("catalan", "cantaríem", "cant"),
+            ("hindi", "लड़कियों", "लड़क"),
+            ("indonesian", "memainkan", "pain"),
+            ("irish", "bhfuinneoga", "fuinneoga"),
+            ("lithuanian", "knygomis", "knyg"),
+            ("nepali", "किताबहरू", "किताब"),
+            ("serbian", "knjigama", "knjig"),
+            ("yiddish", "געלערנט", "לערנ"),
+        ] {
+            assert_eq!(Language::named(language.as_bytes()).unwrap().stem(word), stem);
+        }
+    }
+
+    /// Stemmers count bytes, and must not cut a letter in two.
+    #[test]
+    fn any_text_is_split_and_stemmed_in_any_language() {
+        let letters: Vec<char> = "aeiknstmjíėčћаеиնաեकािंोहरूעגטןא数据ー。Ａ\\ ιςاىلுகள்".chars().collect();
+        for seed in 0..3000u64 {
+            let draw = |at: u64| xxhash_rust::xxh3::xxh3_64(&(seed << 8 | at).to_le_bytes()) as usize;
+            let (from, few) = (draw(99), 2 + draw(98) % letters.len());
+            let text: String =
+                (0..1 + seed % 12).map(|at| letters[(from % 99 + draw(at) % few) % letters.len()]).collect();
+            for language in (0..LANGUAGES.len() as u8).map(Language) {
+                let mut end = 0;
+                language.split(text.as_bytes(), &mut |word| {
+                    assert!(end <= word.start && text.get(word.start..word.end).is_some(), "{text}");
+                    end = word.end;
+                    language.stem(std::str::from_utf8(&word.text).expect(&text));
+                });
+            }
+        }
+    }
+}

@@ -14,6 +14,7 @@ mod ahead;
 mod args;
 mod bits;
 pub mod catalogue;
+mod chinese;
 mod counts;
 pub mod definitions;
 mod dictionary;

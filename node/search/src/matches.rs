@@ -5,6 +5,7 @@ use crate::bits::{Bits, PAGE};
 use crate::document::Document;
 use crate::error::Result;
 use crate::index::{Generation, Index};
+use crate::language::Language;
 use crate::matcher::{Matcher, MatcherKind};
 use crate::nearest::{Distances, Measure};
 use crate::options::{Documents, Options, Read, Wanted};
@@ -100,6 +101,10 @@ impl Matches {
     /// Whether values of documents are lists of all that their paths lead to.
     pub(crate) fn reads_lists(&self) -> bool {
         self.generation.schema.is_json && self.options.dialect >= 3
+    }
+    /// That of the query.
+    pub(crate) fn language(&self) -> Language {
+        self.options.language(&self.generation.schema)
     }
     /// Documents that match at most.
     pub fn size(&self) -> usize {

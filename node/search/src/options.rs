@@ -222,15 +222,22 @@ impl Options {
         if is_broad { index.current().documents() } else { 0 }
     }
 
+    pub(crate) fn language(&self, schema: &Schema) -> Language {
+        self.language.unwrap_or(schema.language)
+    }
+
     pub(crate) fn query(&self, index: &Index, schema: &Schema, text: &[u8]) -> Result<Query> {
         let none = BTreeSet::new();
         let stop_words = if self.keeps_stop_words { &none } else { &schema.stop_words };
         let options =
             crate::query::parse::Options { dialect: self.dialect, parameters: &self.parameters, stop_words };
         let mut query = parse(text, &options)?;
+        let language = self.language(schema);
+        if language.is_chinese() {
+            crate::chinese::split_query(&mut query.root, stop_words)?;
+        }
         if !self.is_verbatim {
-            let stems = Stems::of(self.language.unwrap_or(schema.language));
-            expand::expand(&mut query.root, schema, &stems, &index.synonyms());
+            expand::expand(&mut query.root, schema, &Stems::of(language), &index.synonyms());
         }
         if let Some(fields) = &self.fields {
             query.root.set_fields(fields);

@@ -8,7 +8,6 @@ use crate::options::Defaults;
 use crate::parts::codec::{Reader, put_bytes, put_float, put_len};
 use crate::patterns::{distance_within, expand};
 use crate::query::Pattern;
-use crate::words::split;
 use crate::work::Work;
 use proto::resp::Reply;
 use std::collections::{BTreeMap, BTreeSet};
@@ -63,10 +62,9 @@ impl Checked {
         let options = Options::parse(catalogue, &mut args)?;
         // A query that does not parse has no words.
         crate::options::Options::new(Defaults::default()).explain(index, text)?;
-        let stop_words = &index.schema().stop_words;
-        let mut words = Vec::new();
-        split(text, &mut |word| {
-            if !stop_words.contains(&word.text) && !words.contains(&word.text) {
+        let (schema, mut words) = (index.schema(), Vec::new());
+        schema.language.split(text, &mut |word| {
+            if !schema.stop_words.contains(&word.text) && !words.contains(&word.text) {
                 words.push(word.text);
             }
         });

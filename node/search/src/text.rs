@@ -123,14 +123,23 @@ impl Reader<'_> {
                 let word = self.generation.shelf_mut().words.add(b"");
                 self.push(word, Occurrence { position: 0, weight: rules.weight, field: rules.field });
             }
+            if self.language.is_chinese() {
+                self.language.split(text, &mut |word| self.add(&mut batch, Cow::Owned(word.text), rules));
+                continue;
+            }
             while let Some((word, _)) = splitter.next_word() {
-                batch.push((word, rules));
-                if batch.len() == AT_ONCE {
-                    self.add_all(&mut batch);
-                }
+                self.add(&mut batch, word, rules);
             }
         }
         self.add_all(&mut batch);
+    }
+
+    #[inline]
+    fn add<'t>(&mut self, batch: &mut Batch<'t>, word: Cow<'t, [u8]>, rules: Rules) {
+        batch.push((word, rules));
+        if batch.len() == AT_ONCE {
+            self.add_all(batch);
+        }
     }
 
     /// Empties the batch.

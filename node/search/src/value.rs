@@ -2,9 +2,9 @@
 
 use crate::args::float;
 use proto::resp::{Reply, percent_g};
+use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::cmp::Ordering;
-use std::fmt::Write;
 use std::sync::Arc;
 
 #[derive(Clone, Default, Debug, PartialEq)]
@@ -107,6 +107,7 @@ impl Value {
                 out.array(values.len());
                 values.iter().for_each(|value| value.reply(out));
             }
+            Value::Number(number) if let Some(text) = twelve_digits(*number) => out.bulk(&text),
             _ => out.bulk(&self.as_text()),
         }
     }
@@ -144,22 +145,36 @@ pub fn number_text(number: f64) -> String {
     if whole as f64 == number && whole != i64::MAX {
         whole.to_string()
     } else {
-        twelve_digits(number).unwrap_or_else(|| percent_g(number, 12))
+        twelve_digits(number)
+            .map_or_else(|| percent_g(number, 12), |text| String::from_utf8_lossy(&text).into())
     }
 }
 
 /// What `%.12g` writes, by way of an integer. `None`: it needs an exponent, or the number is too close to a tie for that.
-fn twelve_digits(number: f64) -> Option<String> {
-    let decimals = (1..=15).find(|decimals| number.abs() * 10u64.pow(*decimals) as f64 >= 1e11)?;
-    let (unit, sign) = (10u64.pow(decimals), if number < 0.0 { "-" } else { "" });
-    let scaled = number.abs() * unit as f64;
-    let digits = (scaled + 0.5) as u64;
-    (scaled < 1e12 && (digits as f64 - scaled).abs() < 0.499).then(|| {
-        let mut text = String::with_capacity(20);
-        let _ = write!(text, "{sign}{}.{:02$}", digits / unit, digits % unit, decimals as usize);
-        text.truncate(text.trim_end_matches('0').trim_end_matches('.').len());
-        text
-    })
+fn twelve_digits(number: f64) -> Option<SmallVec<[u8; 24]>> {
+    let (mut decimals, mut unit) = (1, 10.0);
+    while decimals < 15 && number.abs() * unit < 1e11 {
+        (decimals, unit) = (decimals + 1, unit * 10.0);
+    }
+    let scaled = number.abs() * unit;
+    let mut digits = (scaled + 0.5) as u64;
+    if !((1e11..1e12).contains(&scaled) && (digits as f64 - scaled).abs() < 0.499) {
+        return None;
+    }
+    while decimals > 0 && digits.is_multiple_of(10) {
+        (digits, decimals) = (digits / 10, decimals - 1);
+    }
+    let mut buffer = itoa::Buffer::new();
+    let (digits, mut text) = (buffer.format(digits).as_bytes(), SmallVec::new());
+    let (whole, fraction) = digits.split_at(digits.len().saturating_sub(decimals));
+    text.extend((number < 0.0).then_some(b'-'));
+    text.extend_from_slice(if whole.is_empty() { b"0" } else { whole });
+    if decimals > 0 {
+        text.push(b'.');
+        text.resize(text.len() + decimals - fraction.len(), b'0');
+        text.extend_from_slice(fraction);
+    }
+    Some(text)
 }
 
 #[cfg(test)]
@@ -181,6 +196,8 @@ mod tests {
         for (number, text) in [
             (5.0, "5"),
             (-0.0, "0"),
+            (-1200.0, "-1200"),
+            (0.00125, "0.00125"),
             (1.0 / 3.0, "0.333333333333"),
             (3e16, "30000000000000000"),
             (1e20, "1e+20"),
@@ -188,7 +205,10 @@ mod tests {
             (f64::NEG_INFINITY, "-inf"),
             (0.1 + 0.2, "0.3"),
         ] {
+            let mut reply = Reply::default();
+            Value::Number(number).reply(&mut reply);
             assert_eq!(number_text(number), text);
+            assert_eq!(reply.as_bytes(), format!("${}\r\n{text}\r\n", text.len()).as_bytes());
         }
     }
 

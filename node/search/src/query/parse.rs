@@ -17,7 +17,7 @@ pub struct Options<'a> {
 }
 
 const BYTES_MAX: usize = 64 * 1024;
-const NODES_MAX: usize = 1024;
+pub(crate) const NODES_MAX: usize = 1024;
 const DEPTH_MAX: usize = 64;
 /// Vectors that one query may ask for.
 const NEAREST_MAX: i64 = 1_000_000;
