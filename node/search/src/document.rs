@@ -7,6 +7,7 @@ use crate::language::Language;
 use crate::schema::{Field, Kind};
 use crate::shape::Shape;
 use crate::text::Words;
+use crate::vectors::VectorKind;
 use crate::words::lower;
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -83,7 +84,7 @@ pub struct Entry {
     pub tags: Vec<(usize, Vec<u8>)>,
     pub numbers: Vec<(usize, SmallVec<[f64; 1]>)>,
     pub points: Vec<(usize, Point)>,
-    /// Their codes.
+    /// Their codes. A field may have several.
     pub vectors: Vec<(usize, Vec<u8>)>,
     pub labelled: Vec<Labelled>,
     /// Fields without a value, by their number in the schema.
@@ -148,10 +149,64 @@ fn digest_json(digest: u64, values: &[Json<'_>]) -> u64 {
 }
 
 impl Input<'_> {
-    /// The vector that it is to a field, if it is one.
+    /// The vector that it is to a field, if it is one. Of several it is the first.
     pub fn vector(&self, field: &Field) -> Option<Box<[f32]>> {
-        Texts::of(field, self).ok()?.vector(field)
+        let mut first = None;
+        self.each_vector(field, &mut |vector| _ = first.get_or_insert(vector)).ok()?;
+        first
     }
+    /// The least that `distance` says of its vectors. `None`: it has none.
+    pub fn nearest(&self, field: &Field, distance: &dyn Fn(&[f32]) -> f32) -> Option<f32> {
+        let mut least = None;
+        self.each_vector(field, &mut |vector| {
+            least = Some(distance(&vector).min(least.unwrap_or(f32::INFINITY)))
+        })
+        .ok()?;
+        least
+    }
+
+    /// A path that may lead to several values may lead to several vectors, or to one array of them.
+    fn each_vector(&self, field: &Field, each: &mut impl FnMut(Box<[f32]>)) -> Result<(), Misfit> {
+        let Kind::Vector(kind) = &field.kind else { return Err(Misfit) };
+        let values = match self {
+            Input::Missing => return Ok(()),
+            Input::Bytes(blob) => return kind.of_blob(blob).map(each).ok_or(Misfit),
+            Input::Json(values) => values.as_slice(),
+        };
+        let all = match values {
+            [Json::Array(all)] if matches!(all[..], [Json::Array(_), ..]) && field.has_several() => all,
+            [Json::Number(_), _, ..] => {
+                return vector_of(kind, values).map(|vector| vector.into_iter().for_each(each));
+            }
+            values => values,
+        };
+        all.iter().try_for_each(|value| match value {
+            Json::Null => Ok(()),
+            Json::Array(numbers) => {
+                vector_of(kind, numbers).map(|vector| vector.into_iter().for_each(&mut *each))
+            }
+            _ => Err(Misfit),
+        })
+    }
+}
+
+/// `None`: there are no numbers.
+fn vector_of(kind: &VectorKind, values: &[Json<'_>]) -> Result<Option<Box<[f32]>>, Misfit> {
+    match numbers_of(values)? {
+        numbers if numbers.is_empty() => Ok(None),
+        numbers if numbers.len() != kind.dimensions => Err(Misfit),
+        numbers => Ok(Some(kind.prepared(numbers.iter().map(|number| *number as f32).collect()))),
+    }
+}
+
+/// Nulls are left out.
+fn numbers_of(values: &[Json<'_>]) -> Result<Vec<f64>, Misfit> {
+    let mut numbers = Vec::with_capacity(values.len());
+    for value in values.iter().filter(|value| !matches!(value, Json::Null)) {
+        let Json::Number(number) = value else { return Err(Misfit) };
+        numbers.push(*number);
+    }
+    Ok(numbers)
 }
 
 impl Entry {
@@ -167,6 +222,10 @@ impl Entry {
         };
         let mut all_texts = SmallVec::<[_; 4]>::new();
         for (number, (field, input)) in schema.fields.iter().zip(&document.fields).enumerate() {
+            if matches!(field.kind, Kind::Vector(_)) {
+                entry.add_vectors(number, field, input, generation)?;
+                continue;
+            }
             let texts = Texts::of(field, input)?;
             entry.add_labelled(number, field, input, &texts);
             match &field.kind {
@@ -186,10 +245,7 @@ impl Entry {
                     let Texts::One(text) = texts else { return Err(Misfit) };
                     entry.extra.shapes.push((field.place, Shape::parse(text, *is_flat).ok_or(Misfit)?));
                 }
-                Kind::Vector(_) => {
-                    let vector = texts.vector(field).ok_or(Misfit)?;
-                    entry.vectors.push((field.place, generation.coding(field.place).encode(&vector)));
-                }
+                Kind::Vector(_) => unreachable!("they were added above"),
             }
         }
         entry.tags.sort_unstable();
@@ -197,6 +253,19 @@ impl Entry {
         let language = document.language.and_then(Language::named).unwrap_or(schema.language);
         entry.words = Words::of(generation, language, &all_texts);
         Ok(entry)
+    }
+
+    fn add_vectors(
+        &mut self,
+        number: usize,
+        field: &Field,
+        input: &Input<'_>,
+        generation: &Generation,
+    ) -> Result<(), Misfit> {
+        let (coding, before) = (generation.coding(field.place), self.vectors.len());
+        input.each_vector(field, &mut |vector| self.vectors.push((field.place, coding.encode(&vector))))?;
+        self.missing.extend((field.indexes_missing && self.vectors.len() == before).then_some(number));
+        Ok(())
     }
 
     /// A sortable field has its text without regard to case, unless the schema says otherwise. Other tags have it as it stands.
@@ -254,18 +323,8 @@ impl<'a> Texts<'a> {
         };
         let is_null = |value: &Json<'_>| matches!(value, Json::Null);
         match field.kind {
-            Kind::Numeric | Kind::Vector(_) => {
-                if !is_array && values.iter().all(is_null) {
-                    return Ok(Texts::None);
-                }
-                if matches!(field.kind, Kind::Vector(_)) && !is_array {
-                    return Err(Misfit);
-                }
-                let mut numbers = Vec::with_capacity(values.len());
-                for value in values.iter().filter(|value| !is_null(value)) {
-                    let Json::Number(number) = value else { return Err(Misfit) };
-                    numbers.push(*number);
-                }
+            Kind::Numeric => {
+                let numbers = numbers_of(values)?;
                 Ok(if numbers.is_empty() { Texts::None } else { Texts::Numbers(numbers) })
             }
             _ => {
@@ -300,17 +359,6 @@ impl<'a> Texts<'a> {
         match self {
             Texts::One(text) => float(text).filter(|number| !number.is_nan()).map(|number| [number].into()),
             Texts::Numbers(numbers) => Some(numbers.into()),
-            _ => None,
-        }
-    }
-
-    fn vector(&self, field: &Field) -> Option<Box<[f32]>> {
-        let Kind::Vector(kind) = &field.kind else { return None };
-        match self {
-            Texts::One(blob) => kind.of_blob(blob),
-            Texts::Numbers(numbers) if numbers.len() == kind.dimensions => {
-                Some(kind.prepared(numbers.iter().map(|n| *n as f32).collect()))
-            }
             _ => None,
         }
     }

@@ -213,12 +213,13 @@ impl Generation {
         let until = if graph.restoring().is_some() {
             graph.restore_some(table, place)
         } else {
-            let (document, code) = table.unlinked[place].first().expect("it waits");
-            let code = table.is_living(document).then(|| code.as_bytes().to_vec());
+            let (document, mut codes) = table.unlinked[place].first().expect("it waits");
+            let code = codes.nth(graph.count_of_last(document)).filter(|_| table.is_living(document));
+            let (code, has_more) = (code.map(|code| code.as_bytes().to_vec()), codes.count() > 0);
             // Writers would have to copy it.
             drop(table);
             code.iter().for_each(|code| graph.add(document, code));
-            document + 1
+            if has_more && code.is_some() { document } else { document + 1 }
         };
         self.graph_bytes.fetch_add(graph.bytes().wrapping_sub(before), Ordering::Relaxed);
         let mut shelf = self.shelf_mut();

@@ -18,7 +18,7 @@ pub const GRAPH_MIN: usize = 2000;
 /// What a writer copies if a query shares it.
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// Codes of vectors in the order of their documents. A copy shares them.
+/// Codes of vectors in the order of their documents. Those of one document are in one chunk. A copy shares them.
 #[derive(Clone, Default, Debug)]
 pub struct Unlinked {
     /// Documents before this one are in the graph, have ended, or have no vector.
@@ -55,7 +55,8 @@ impl Unlinked {
     }
 
     pub(crate) fn push(&mut self, document: u32, code: &[u8]) {
-        if !self.last.codes.is_empty() && self.last.codes.len() + code.len() > CHUNK_BYTES {
+        let is_full = self.last.codes.len() + code.len() > CHUNK_BYTES;
+        if is_full && self.last.documents.last().is_some_and(|last| *last != document) {
             Arc::make_mut(&mut self.full).push_back(std::mem::take(&mut self.last));
         }
         let Chunk { documents, codes, width } = Arc::make_mut(&mut self.last);
@@ -65,10 +66,13 @@ impl Unlinked {
         (*width, self.len) = (code.len(), self.len + 1);
     }
 
-    pub(crate) fn first(&self) -> Option<(u32, Code<'_>)> {
+    /// The first document, with its vectors.
+    pub(crate) fn first(&self) -> Option<(u32, impl ExactSizeIterator<Item = Code<'_>>)> {
         let chunk = self.chunks().next()?;
-        let at = chunk.documents.partition_point(|document| *document < self.from);
-        Some((*chunk.documents.get(at)?, chunk.code(at)))
+        let start = chunk.documents.partition_point(|document| *document < self.from);
+        let first = *chunk.documents.get(start)?;
+        let end = chunk.documents.partition_point(|document| *document <= first);
+        Some((first, (start..end).map(|at| chunk.code(at))))
     }
     /// Forgets the vectors of documents before this one.
     pub(crate) fn forget(&mut self, until: u32) {
@@ -150,6 +154,11 @@ impl Linked {
         until
     }
 
+    /// How many vectors of the document that is being linked are in the graph.
+    pub(crate) fn count_of_last(&self, document: u32) -> usize {
+        let documents = &self.state().documents;
+        documents.len() - documents.partition_point(|other| *other < document)
+    }
     pub(crate) fn add(&self, document: u32, code: &[u8]) {
         let neighbours = self.state().graph.neighbours(code, self.effort_to_link);
         let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
@@ -158,7 +167,7 @@ impl Linked {
         state.documents.push(document);
     }
 
-    /// Calls `each` for the nearest of the wanted documents, up to `effort` of them. `is_filtered`: many are not wanted.
+    /// Calls `each` for the nearest vectors of the wanted documents, up to `effort` of them. `is_filtered`: many are not wanted.
     pub(crate) fn nearest(
         &self,
         code: &[u8],

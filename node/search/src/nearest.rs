@@ -1,5 +1,6 @@
 //! KNN and VECTOR_RANGE. Candidates come from the graph of a field ([`crate::linked`]) or from comparing all codes. Where codes have
 //! 8 bits a dimension, the candidates that may be among the results are measured again with the vectors in their keys.
+//! A document with several vectors is as near as the nearest of them.
 
 use crate::bits::{Bits, PAGE, locate};
 use crate::error::{Error, Result};
@@ -10,6 +11,7 @@ use crate::schema::{Field, Kind};
 use crate::table::Table;
 use crate::vectors::Coding;
 use crate::work::{AHEAD, Work, check_memory};
+use smallvec::SmallVec;
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 use storage::vector::Code;
@@ -177,7 +179,33 @@ impl<'a> Measure<'a> {
         Near { distance: self.coding.distance_min(Code::of(&self.code), code), document }
     }
 
+    /// About `effort` documents. Vectors of one document are often near each other, so it may take more vectors than that.
     fn follow_links(
+        &self,
+        graph: &Linked,
+        effort: usize,
+        matching: usize,
+        is_wanted: IsWanted<'_>,
+        work: &Work<'_>,
+    ) -> Result<Vec<Near>> {
+        let mut vectors = effort;
+        loop {
+            let mut found = self.nearest_vectors(graph, vectors, matching, is_wanted, work)?;
+            if !self.table.has_several_vectors {
+                return Ok(found);
+            }
+            let are_all = found.len() <= vectors / 2;
+            found.sort_unstable_by_key(|near| (near.document, *near));
+            found.dedup_by_key(|near| near.document);
+            if are_all || found.len() >= effort {
+                return Ok(found);
+            }
+            vectors = 2 * vectors.max(vectors * effort / found.len() * 2 / 3);
+            check_memory(vectors * size_of::<Near>())?;
+        }
+    }
+
+    fn nearest_vectors(
         &self,
         graph: &Linked,
         effort: usize,
@@ -247,11 +275,14 @@ impl<'a> Measure<'a> {
                 at += skipped.partition_point(|other| *other < document + gap as u32);
                 continue;
             }
+            let count = documents[at..].iter().take_while(|other| **other == document).count();
             if is_wanted(document) {
-                each(self.candidate(document, code(at)));
-                work.spend(self.coding.cost_ns())?;
+                each(
+                    (at..at + count).map(|at| self.candidate(document, code(at))).min().expect("one or more"),
+                );
+                work.spend(count * self.coding.cost_ns())?;
             }
-            at += 1;
+            at += count;
         }
         Ok(())
     }
@@ -260,26 +291,32 @@ impl<'a> Measure<'a> {
     fn rank(&self, candidates: Vec<Near>, count: usize, least: usize, work: &Work<'_>) -> Result<Vec<Near>> {
         let mut candidates: BinaryHeap<_> = candidates.into_iter().map(Reverse).collect();
         let mut nearest = BinaryHeap::with_capacity(count.min(candidates.len()) + 1);
-        // A few more than are wanted are nearly always measured.
-        let mut ascending = std::iter::from_fn(|| Some(candidates.pop()?.0));
-        let first: Vec<Near> = ascending.by_ref().take(count + 2).collect();
-        for (measured, candidate) in first.iter().copied().chain(ascending).enumerate() {
-            if measured >= least
-                && nearest.len() == count
-                && nearest.peek().is_none_or(|last| *last < candidate)
+        let (mut measured, mut batch) = (0, SmallVec::<[Near; AHEAD]>::new());
+        let may_be_nearer = |nearest: &BinaryHeap<Near>, measured: usize, candidate: &Near| {
+            measured < least || nearest.len() < count || nearest.peek().is_some_and(|last| candidate < last)
+        };
+        loop {
+            // A few more than are wanted are nearly always measured.
+            let room = if nearest.len() < count { (count + 2 - nearest.len()).min(AHEAD) } else { AHEAD };
+            while batch.len() < room
+                && candidates.peek().is_some_and(|next| may_be_nearer(&nearest, measured, &next.0))
             {
+                batch.extend(candidates.pop().map(|next| next.0));
+            }
+            if batch.is_empty() {
                 break;
             }
-            if !self.coding.is_exact && measured % AHEAD == 0 {
-                work.prefetch(
-                    self.table,
-                    first.iter().skip(measured).map(|near| near.document),
-                    &[&self.field.path],
-                );
+            if !self.coding.is_exact {
+                work.prefetch(self.table, batch.iter().map(|near| near.document), &[&self.field.path]);
             }
-            nearest.extend(self.exactly(candidate, work)?);
-            if nearest.len() > count {
-                nearest.pop();
+            for candidate in batch.drain(..) {
+                if may_be_nearer(&nearest, measured, &candidate) {
+                    nearest.extend(self.exactly(candidate, work)?);
+                    measured += 1;
+                }
+                if nearest.len() > count {
+                    nearest.pop();
+                }
             }
         }
         Ok(nearest.into_vec())
@@ -290,7 +327,8 @@ impl<'a> Measure<'a> {
         if self.coding.is_exact {
             return work.spend(50).map(|()| Some(candidate));
         }
-        let vector = work.vector(self.table.key(candidate.document), self.field)?;
-        Ok(vector.map(|vector| Near { distance: self.coding.distance(&self.exact, &vector), ..candidate }))
+        let distance = |vector: &[f32]| self.coding.distance(&self.exact, vector);
+        let least = work.nearest(self.table.key(candidate.document), self.field, distance)?;
+        Ok(least.map(|distance| Near { distance, ..candidate }))
     }
 }

@@ -53,6 +53,10 @@ pub trait Documents {
     fn vector(&mut self, _key: &[u8], _field: &Field) -> Option<Box<[f32]>> {
         None
     }
+    /// As [`Documents::vector`], for keys that may hold several: the least that `distance` says of them.
+    fn nearest(&mut self, key: &[u8], field: &Field, distance: &dyn Fn(&[f32]) -> f32) -> Option<f32> {
+        self.vector(key, field).map(|vector| distance(&vector))
+    }
     /// Called after each [`crate::work::SLICE_NS`] of work. False: the query is to fail.
     fn go_on(&mut self) -> bool;
 }

@@ -245,6 +245,30 @@ impl Default for Schema {
 }
 
 impl Field {
+    /// Whether its path in a document may lead to several values.
+    pub(crate) fn has_several(&self) -> bool {
+        let (mut quote, mut is_in_brackets, mut before) = (None, false, 0);
+        self.path.iter().any(|&byte| {
+            let is_escaped = before == b'\\';
+            let is_several = match (quote, byte) {
+                (Some(mark), _) => {
+                    quote = quote.filter(|_| byte != mark || is_escaped);
+                    false
+                }
+                (None, b'"' | b'\'') if is_in_brackets => quote.replace(byte).is_some(),
+                (None, b'[' | b']') => {
+                    is_in_brackets = byte == b'[';
+                    false
+                }
+                (None, b'*' | b'?' | b',' | b':') if is_in_brackets => true,
+                (None, b'*' | b'.') => before == b'.',
+                _ => false,
+            };
+            before = if is_escaped { 0 } else { byte };
+            is_several
+        })
+    }
+
     fn parse(args: &mut Args<'_>, is_json: bool) -> Result<Field> {
         let path = args.next().expect("the caller has looked").to_vec();
         let name = if args.word("AS") { args.next().unwrap_or_default().to_vec() } else { path.clone() };
@@ -379,6 +403,18 @@ mod tests {
             ),
         ] {
             assert_eq!(parse(line).map(drop), Err(Error::new(error.into())), "{line}");
+        }
+    }
+
+    #[test]
+    fn some_paths_lead_to_several_values() {
+        let has_several =
+            |path| parse(&format!("ON JSON SCHEMA {path} TAG")).unwrap().fields[0].has_several();
+        for path in ["$.a[*]", "$.*.v", "$..v", "$.a[0,1]", "$.a[1:]", "$.a[?(@.n>1)].v", r#"$["a\\"][*]"#] {
+            assert!(has_several(path), "{path}");
+        }
+        for path in ["$.a.b", "$.a[0]", "$.a:b", r#"$["a,*..\"?"]"#, "$['a:b']"] {
+            assert!(!has_several(path), "{path}");
         }
     }
 

@@ -24,6 +24,8 @@ pub struct Table {
     pub len_sum: u64,
     /// Some document has had a score other than 1.
     pub has_scores: bool,
+    /// Some document has had several vectors in a field.
+    pub has_several_vectors: bool,
     /// By the field's number in the schema.
     pub labels: Vec<Labels>,
     /// By the field's place among those of vectors.
@@ -228,6 +230,7 @@ impl Table {
             put(&mut life.extras, place, Some(Arc::new(entry.extra)), None);
         }
         entry.vectors.iter().for_each(|(field, code)| self.unlinked[*field].push(self.given, code));
+        self.has_several_vectors |= entry.vectors.windows(2).any(|two| two[0].0 == two[1].0);
         self.slots[slot.index() / PAGE].add(slot.index() % PAGE);
         self.len_sum += u64::from(entry.words.len);
         self.has_scores |= entry.score != 1.0;

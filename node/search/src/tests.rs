@@ -1,9 +1,9 @@
 //! Queries over several pages of documents, beside what a plain look at each document finds.
 
 use crate::aggregate::Aggregate;
-use crate::document::{Document, Input, NEVER, Record};
+use crate::document::{Document, Input, Json, NEVER, Record};
 use crate::options::{Defaults, Documents, Judge, Read, Wanted};
-use crate::schema::Field;
+use crate::schema::{Field, Kind};
 use crate::search::{Found, Search};
 use crate::value::Value;
 use crate::{Catalogue, Index};
@@ -27,8 +27,10 @@ impl Store {
         Store { catalogue, index, documents: BTreeMap::new() }
     }
     pub fn of_vectors(algorithm: &str, metric: &str, vectors: &[Vec<u8>]) -> Store {
-        let (options, dimensions) =
-            (if algorithm == "HNSW" { "8 EF_CONSTRUCTION 40" } else { "6" }, vectors[0].len() / 4);
+        let (options, dimensions) = (
+            if algorithm == "HNSW" { "8 EF_CONSTRUCTION 40" } else { "6" },
+            vectors.iter().map(Vec::len).min().unwrap() / 4,
+        );
         let mut store = Store::new(&format!(
             "n NUMERIC v VECTOR {algorithm} {options} TYPE FLOAT32 DIM {dimensions} DISTANCE_METRIC {metric}"
         ));
@@ -41,10 +43,8 @@ impl Store {
 
     fn put(&mut self, number: usize, values: Vec<Vec<u8>>) {
         let (key, mut update) = (key(number), self.index.begin_update());
-        let fields = values
-            .iter()
-            .map(|value| if value.is_empty() { Input::Missing } else { Input::Bytes(value) })
-            .collect();
+        let fields =
+            values.iter().zip(&update.schema().fields).map(|(value, field)| input(value, field)).collect();
         update.put(
             Slot::of_key(&key),
             &Document { key: &key, fields, language: None, score: None, payload: None, expire_ms: NEVER },
@@ -103,11 +103,26 @@ impl Documents for Store {
         let values = wanted.fields.iter().map(|field| self.field(&record.key, &field.path).map(Value::text));
         Some(Read { values: values.collect(), all: Vec::new() })
     }
-    fn vector(&mut self, key: &[u8], field: &Field) -> Option<Box<[f32]>> {
-        Input::Bytes(self.field(key, &field.path)?).vector(field)
+    fn nearest(&mut self, key: &[u8], field: &Field, distance: &dyn Fn(&[f32]) -> f32) -> Option<f32> {
+        input(self.field(key, &field.path)?, field).nearest(field, distance)
     }
     fn go_on(&mut self) -> bool {
         true
+    }
+}
+
+/// Several vectors, one behind the other, become arrays of JSON.
+fn input<'a>(value: &'a [u8], field: &Field) -> Input<'a> {
+    let number = |bytes: &[u8; 4]| Json::Number(f32::from_le_bytes(*bytes).into());
+    match &field.kind {
+        _ if value.is_empty() => Input::Missing,
+        Kind::Vector(kind) if value.len() > kind.blob_bytes() => Input::Json(
+            value
+                .chunks(kind.blob_bytes())
+                .map(|one| Json::Array(one.as_chunks().0.iter().map(number).collect()))
+                .collect(),
+        ),
+        _ => Input::Bytes(value),
     }
 }
 
@@ -330,4 +345,25 @@ fn vectors_that_differ_by_less_than_8_bits_show_are_told_apart() {
         ["HNSW", "FLAT"].map(|algorithm| Store::of_vectors(algorithm, "L2", &all[3..]));
     linked.link(1000);
     assert_eq!(linked.recall(&mut exact, "*=>[KNN 10 @v $b EF_RUNTIME 20]", &all[..3]), 1.0);
+}
+
+#[test]
+fn a_graph_finds_each_document_with_several_vectors_once() {
+    let (all, query) = (vectors(3010, 40), "*=>[KNN 10 @v $b EF_RUNTIME 20]");
+    // One has more vectors than fit a chunk, and is the nearest to most. Others have the same vector many times.
+    let mut documents = vec![all[..1500].concat(), all[1500].clone()];
+    documents.extend(all[1501..3000].chunks(3).map(|three| three.concat()));
+    documents.extend(all[3000..3002].iter().map(|one| one.repeat(60)));
+    let [mut linked, mut exact] =
+        ["HNSW", "FLAT"].map(|algorithm| Store::of_vectors(algorithm, "L2", &documents));
+    // Each step links one vector, and may stop within a document.
+    for (most, steps) in [(700, 700), (1201, 1201), (usize::MAX, 3120 - 1901)] {
+        assert_eq!(linked.link(most), steps);
+        assert!(linked.recall(&mut exact, query, &all[3000..]) > 0.95, "{most}");
+        assert!(linked.recall(&mut exact, "@v:[VECTOR_RANGE 12 $b]", &all[3008..]) > 0.95, "{most}");
+        let mut found = keys(&linked.search(query, "", &all[3000]));
+        found.sort();
+        found.dedup();
+        assert_eq!(found.len(), 10);
+    }
 }

@@ -112,11 +112,23 @@ impl<'a> Work<'a> {
         self.spend(READ_NS + bytes / 4)?;
         Ok(read)
     }
-    /// See [`Documents::vector`].
-    pub fn vector(&self, key: &[u8], field: &Field) -> Result<Option<Box<[f32]>>> {
-        let vector = self.documents.as_ref().and_then(|documents| documents.borrow_mut().vector(key, field));
-        self.spend(READ_NS + vector.as_ref().map_or(0, |vector| 2 * vector.len()))?;
-        Ok(vector)
+    /// See [`Documents::nearest`].
+    pub fn nearest(
+        &self,
+        key: &[u8],
+        field: &Field,
+        distance: impl Fn(&[f32]) -> f32,
+    ) -> Result<Option<f32>> {
+        let cost_ns = Cell::new(READ_NS);
+        let distance = |vector: &[f32]| {
+            cost_ns.set(cost_ns.get() + 2 * vector.len());
+            distance(vector)
+        };
+        let least = self
+            .documents
+            .as_ref()
+            .and_then(|documents| documents.borrow_mut().nearest(key, field, &distance));
+        self.spend(cost_ns.get()).map(|()| least)
     }
 }
 

@@ -261,7 +261,7 @@ impl<'a> Content<'a> {
                     Path::parse(path).ok().and_then(|path| path.find(json.root())).unwrap_or_default();
                 match items.is_empty() {
                     true => Input::Missing,
-                    false => Input::Json(items.into_iter().map(|item| value(item, true)).collect()),
+                    false => Input::Json(items.into_iter().map(|item| value(item, 2)).collect()),
                 }
             }
         }
@@ -289,8 +289,8 @@ impl<'a> Content<'a> {
     }
 }
 
-/// Arrays in arrays are no values of a field.
-fn value(item: Item<'_>, has_arrays: bool) -> Value<'_> {
+/// `depth`: of arrays that count. No field has deeper values than an array of vectors.
+fn value(item: Item<'_>, depth: usize) -> Value<'_> {
     match item.view() {
         View::Null => Value::Null,
         View::Bool(value) => Value::Bool(value),
@@ -298,8 +298,8 @@ fn value(item: Item<'_>, has_arrays: bool) -> Value<'_> {
         View::Uint(number) => Value::Number(number as f64),
         View::Float(number) => Value::Number(number),
         View::String(text) => Value::Text(text),
-        View::Array(members) if has_arrays => {
-            Value::Array(members.items().map(|item| value(item, false)).collect())
+        View::Array(members) if depth > 0 => {
+            Value::Array(members.items().map(|item| value(item, depth - 1)).collect())
         }
         View::Array(_) | View::Object(_) => Value::Object,
     }

@@ -157,10 +157,13 @@ impl Restoring {
         let (table, mut left) =
             self.source.take().unwrap_or_else(|| (table.clone(), table.unlinked[place].clone()));
         for _ in 0..AT_ONCE {
-            if let Some((document, code)) = left.first() {
-                if table.is_living(document) {
-                    self.place(document, code.as_bytes());
-                }
+            let placed = left.first().map(|(document, codes)| {
+                codes
+                    .filter(|_| table.is_living(document))
+                    .for_each(|code| self.place(document, code.as_bytes()));
+                document
+            });
+            if let Some(document) = placed {
                 left.forget(document + 1);
             } else if let Some(had) = self.had.get(self.mended as usize) {
                 self.mended += 1;

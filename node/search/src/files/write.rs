@@ -54,7 +54,11 @@ impl Items {
         let (schema, synonyms, mut sortables) = (index.schema(), index.synonyms(), 0..);
         self.text(&index.name).numbers([index_flags(&schema, !synonyms.is_empty())]);
         self.list(&schema.fields, |items, field| {
-            items.field(field, field.is_sortable.then(|| sortables.next()).flatten().unwrap_or(u64::MAX))
+            items.field(
+                field,
+                schema.is_json,
+                field.is_sortable.then(|| sortables.next()).flatten().unwrap_or(u64::MAX),
+            )
         });
         self.text(if schema.is_json { b"JSON" } else { b"HASH" }).texts(&schema.prefixes);
         self.texts(schema.filter.iter().map(|(text, _)| text));
@@ -69,7 +73,7 @@ impl Items {
         self.numbers([schema.temporary_s.unwrap_or(0).saturating_mul(1000)])
     }
 
-    fn field(&mut self, of: &Field, sort_place: u64) -> &mut Items {
+    fn field(&mut self, of: &Field, is_json: bool, sort_place: u64) -> &mut Items {
         let flags = flags(&[
             (field::SORTABLE, of.is_sortable),
             (field::NO_STEM, matches!(of.kind, Kind::Text { is_stemmed: false, .. })),
@@ -88,19 +92,18 @@ impl Items {
                 self.numbers([TAG_USUAL | if *is_case_sensitive { TAG_CASE_SENSITIVE } else { 0 }]);
                 self.add(ModuleItem::Bytes(vec![separator.unwrap_or(0)]))
             }
-            Kind::Vector(kind) => self.vector(kind),
+            Kind::Vector(kind) => self.vector(kind, is_json && of.has_several()),
             Kind::Shape { is_flat } => self.numbers([u64::from(!is_flat)]),
             Kind::Numeric | Kind::Geo => self,
         }
     }
 
-    fn vector(&mut self, kind: &VectorKind) -> &mut Items {
+    fn vector(&mut self, kind: &VectorKind, has_several: bool) -> &mut Items {
         /// RediSearch's default for capacities, blocks and batches of vectors.
         const BLOCK: u64 = 1024;
         let (element, metric) =
             (number_of(ELEMENTS, kind.element.name()), number_of(METRICS, kind.metric.name()));
-        // A document has one vector.
-        let common = [element, kind.dimensions as u64, metric, 0, BLOCK];
+        let common = [element, kind.dimensions as u64, metric, has_several.into(), BLOCK];
         let graph = [kind.links(), kind.effort_to_link(), kind.effort()].map(|number| number as u64);
         self.numbers([kind.blob_bytes() as u64]);
         match kind.has_graph() {

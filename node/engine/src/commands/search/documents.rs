@@ -129,6 +129,13 @@ impl Documents for KeyDocuments<'_, '_> {
         })
     }
 
+    fn nearest(&mut self, key: &[u8], field: &Field, distance: &dyn Fn(&[f32]) -> f32) -> Option<f32> {
+        let now_ms = self.keys.now_ms;
+        self.look(key, |_, schema, entry| {
+            Content::of(schema.is_json, entry, now_ms)?.input(&field.path).nearest(field, distance)
+        })
+    }
+
     fn go_on(&mut self) -> bool {
         self.slices += 1;
         self.failure = self.failure.take().or(self.keys.size_limit.check(self.slices * SLICE_ELEMENTS).err());

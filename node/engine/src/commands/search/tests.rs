@@ -390,3 +390,52 @@ fn hashes_on_flash_are_indexed_and_returned_without_holding_their_slots() {
     let tier = r.engine.keyspace.tier().unwrap();
     assert_eq!((tier.reads().0, tier.blocking_reads()), (2, 0));
 }
+
+#[test]
+fn chinese_text_is_found_by_its_words() {
+    let mut r = Runner::default();
+    r.run("FT.CREATE i LANGUAGE chinese SCHEMA t TEXT u TEXT");
+    r.all(&["HSET a t '我们支持数据同步。Shoal很快'", "HSET b t '同步需要数据' u 北京", "HSET c t 数量"]);
+    for (query, keys) in [
+        ("数据", &["a", "b"][..]),
+        ("数据同步", &["a", "b"]),
+        ("\"数据同步\"", &["a"]),
+        ("-数据同步", &["c"]),
+        ("ＳＨＯＡＬ，同步", &["a"]),
+        ("北京数据", &["b"]),
+        ("@t:北京数据", &[]),
+        ("数*", &["a", "b", "c"]),
+    ] {
+        assert_eq!(found(&mut r, query), keys, "{query}");
+    }
+    let reply = r.run("FT.SEARCH i 支持同步 HIGHLIGHT");
+    assert!(reply.contains("我们<b>支持</b>数据<b>同步</b>。Shoal很快"), "{reply}");
+    let long = format!("{} ", "数据".repeat(50)).repeat(21);
+    assert_eq!(r.run(&format!("FT.SEARCH i '{long}'")), "-Query has more than 1024 parts\r\n");
+}
+
+#[test]
+fn a_document_is_as_near_as_the_nearest_of_its_vectors() {
+    let mut r = Runner::default();
+    for (key, v) in
+        [("two", "[[1],[7]]"), ("one", "[[3],null]"), ("flat", "[2]"), ("bad", "[[5],[5,5]]"), ("none", "[]")]
+    {
+        r.run_args(&[b"JSON.SET", key.as_bytes(), b"$", format!(r#"{{"v":{v}}}"#).as_bytes()]);
+    }
+    // Each as RediSearch answers.
+    for (path, query, wanted) in [
+        ("$.v[*]", "*=>[KNN 9 @v $b AS d]", "two 1 one 9"),
+        ("$.v[*]", "@v:[VECTOR_RANGE 50 $b]=>{$yield_distance_as:d}", "two 1 one 9"),
+        ("$..v", "*=>[KNN 9 @v $b AS d]", "two 1 one 9 flat 16"),
+        ("$.v", "*=>[KNN 9 @v $b AS d]", "flat 16"),
+    ] {
+        r.run(&format!(
+            "FT.CREATE i ON JSON SCHEMA {path} AS v VECTOR FLAT 6 TYPE UINT8 DIM 1 DISTANCE_METRIC L2"
+        ));
+        let reply = r.run(&format!("FT.SEARCH i '{query}' SORTBY d RETURN 1 d DIALECT 2 PARAMS 2 b \x06"));
+        let words =
+            reply.split("\r\n").filter(|word| word.starts_with(char::is_alphanumeric) && *word != "d");
+        assert_eq!(words.collect::<Vec<_>>().join(" "), wanted, "{path} {query}");
+        r.run("FT.DROPINDEX i");
+    }
+}
