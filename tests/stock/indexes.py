@@ -21,6 +21,8 @@ FT.ALTER a SCHEMA ADD g TAG SEPARATOR ; CASESENSITIVE n NUMERIC SORTABLE at GEO 
 FT.ALTER a SCHEMA ADD v VECTOR HNSW 12 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2 M 8 EF_CONSTRUCTION 50 EF_RUNTIME 99
 FT.CREATE b ON JSON LANGUAGE german NOFREQS SCHEMA $.t AS t TEXT NOSTEM WITHSUFFIXTRIE $.g[*] AS g TAG INDEXEMPTY
 FT.ALTER b SCHEMA ADD $.v AS v VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC IP
+FT.ALTER b SCHEMA ADD $.parts[*].v AS parts VECTOR HNSW 8 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2 EF_RUNTIME 99
+FT.CREATE c PREFIX 1 c: LANGUAGE chinese LANGUAGE_FIELD in SCHEMA t TEXT
 FT.ALIASADD other a
 FT.SYNUPDATE a colours red crimson
 FT.DICTADD words one two
@@ -44,7 +46,10 @@ def fill(client):
         shape = triangle(draw, draw.choice([5, 50])) if n % 4 else f"POINT({n / 2} {draw.uniform(0, 60)})"
         client.call("HSET", f"h:{n}", "t", text, "who", draw.choice(NAMES), "g", f"A{n % 3};a{n % 5}", "n", n, "at", f"{n / 10},1",
                     "s", shape, "earth", shape, "v", struct.pack("2f", *vector))
-        client.call("JSON.SET", f"j:{n}", "$", json.dumps({"t": text, "g": [f"a,{n % 3}", "b"], "v": vector}))
+        parts = [{"v": (draw.random(), draw.random())} for _ in range(n % 4)]
+        client.call("JSON.SET", f"j:{n}", "$", json.dumps({"t": text, "g": [f"a,{n % 3}", "b"], "v": vector, "parts": parts}))
+    for n, text in enumerate(["我们今天去北京。", "数据可以同步到北京和上海", "Shoal支持同步"]):
+        client.call("HSET", f"c:{n}", "t", text)
 
 
 def questions():
@@ -53,6 +58,8 @@ def questions():
         yield "other", query, "-"
     yield from (("b", query, "-") for query in ["*ning", "runs", "@g:{a\\,1}"])
     yield from ((index, "*=>[KNN 5 @v $p]", struct.pack("2f", 0.3, 0.6)) for index in "ab")
+    yield from (("b", query, struct.pack("2f", 0.3, 0.6)) for query in ["*=>[KNN 9 @parts $p]", "@parts:[VECTOR_RANGE 0.05 $p]"])
+    yield from (("c", query, "-") for query in ["北京", "同步", "北京同步", "shoal", "上海|今天"])
     draw = random.Random(2)
     for shape in [triangle(draw, size) for size in (2, 2, 20, 40, 60)]:
         yield from (("a", f"@{field}:[{how} $p]", shape) for field in ("s", "earth") for how in ("WITHIN", "CONTAINS", "INTERSECTS", "DISJOINT"))
@@ -60,12 +67,12 @@ def questions():
 
 def answers(server):
     client, maps, found = server.client(), server.client(3), {}
-    wait("the indexes", lambda: not any(maps.call("FT.INFO", index)[b"indexing"] for index in "ab"))
+    wait("the indexes", lambda: not any(maps.call("FT.INFO", index)[b"indexing"] for index in "abc"))
     for index, query, parameter in questions():
         reply = client.call("FT.SEARCH", index, query, "NOCONTENT", "LIMIT", 0, 200, "PARAMS", 2, "p", parameter, "DIALECT", 3)
         check(isinstance(reply, list), f"{query}: {reply}")
         found[index, query, parameter] = sorted(reply[1:])
-    for index in "ab":
+    for index in "abc":
         info = maps.call("FT.INFO", index)
         # RediSearch 2.10 does not show EF_RUNTIME.
         fields = [sorted({**field, b"flags": sorted(field[b"flags"]), b"ef_runtime": 0}.items()) for field in info[b"attributes"]]

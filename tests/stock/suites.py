@@ -49,7 +49,6 @@ SEARCH_DIFFERS = {
     "test_synupdate": "synonyms hold for documents that were there before, too",
     "hybrid_search_query_with_cursor": "FT.HYBRID has no cursor",
     "hybrid_search_query_with_timeout": "a timeout is an error, not a part of the results with a warning",
-    "chinese": "Chinese text is not split into words",
     r"\[default|profile_field_encodings.*None-True": "they want no protocol to be named, and fail with Redis too where one is",
 }
 # What a cluster of three shards cannot do behind the router, by what the client is told or by the test's name: docs/router.md.

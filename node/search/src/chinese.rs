@@ -1,18 +1,17 @@
-//! Chinese has no spaces between its words. They are found with the dictionary of ICU, which is part of the binary and is not loaded.
+//! Chinese has no spaces between its words, and a dictionary often divides a sentence at the wrong place. So each character of a
+//! document is indexed as a word, and a word of a query is searched for as the phrase of its characters: it is found wherever it stands.
+//!
+//! Only queries are divided into words, with the dictionary of ICU. That is read-only data of the binary, and is not loaded.
 
 use crate::error::{Error, Result};
 use crate::query::parse::NODES_MAX;
-use crate::query::{Node, NodeKind};
+use crate::query::{Node, NodeKind, Pattern};
 use crate::words::{self, Word};
-use icu_segmenter::{WordSegmenter, WordSegmenterBorrowed};
+use icu_segmenter::WordSegmenter;
 use std::collections::BTreeSet;
-use std::sync::LazyLock;
 
-/// Characters that are split at a time: the time for a run grows with its square. Sentences are shorter.
+/// Characters that the dictionary divides at a time: the time for that grows with their square. Sentences are shorter.
 const RUN_MAX: usize = 256;
-
-static SEGMENTER: LazyLock<WordSegmenterBorrowed<'static>> =
-    LazyLock::new(|| WordSegmenter::new_dictionary(Default::default()));
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Script {
@@ -35,40 +34,49 @@ impl Script {
     }
 }
 
-/// Calls `each` for each word of a text, in order. Bytes that are no UTF-8 separate words.
+/// Whether it is all of Chinese characters.
+pub fn is_han(word: &[u8]) -> bool {
+    std::str::from_utf8(word)
+        .is_ok_and(|text| !text.is_empty() && text.chars().all(|letter| Script::of(letter) == Script::Han))
+}
+
+/// Calls `each` for each Chinese character and each other word of a text, in order. Bytes that are no UTF-8 separate words.
 pub fn split(text: &[u8], each: &mut dyn FnMut(Word)) {
+    split_by(text, |run| run.char_indices().map(|(at, letter)| at + letter.len_utf8()).collect(), each);
+}
+
+/// `ends`: those of the words in a run of Chinese characters.
+fn split_by(text: &[u8], ends: impl Fn(&str) -> Vec<usize>, each: &mut dyn FnMut(Word)) {
     let mut at = 0;
     for chunk in text.utf8_chunks() {
         let mut rest = chunk.valid();
-        while let Some(script) = rest.chars().next().map(Script::of) {
-            let is_behind = |(count, (_, letter))| {
-                Script::of(letter) != script || script == Script::Han && count == RUN_MAX
-            };
-            let end = rest.char_indices().enumerate().find(|next| is_behind(*next));
-            let (run, behind) = rest.split_at(end.map_or(rest.len(), |(_, (end, _))| end));
-            split_run(run, script, &mut |word| {
-                each(Word { start: at + word.start, end: at + word.end, ..word })
-            });
-            (at, rest) = (at + run.len(), behind);
+        while let Some((script, run)) = first_run(rest) {
+            let mut found = |text, start, end| each(Word { text, start: at + start, end: at + end });
+            match script {
+                Script::Han => {
+                    let mut start = 0;
+                    for end in ends(run) {
+                        found(run.as_bytes()[start..end].to_vec(), start, end);
+                        start = end;
+                    }
+                }
+                Script::Spaced => {
+                    words::split(run.as_bytes(), &mut |word| found(narrow(word.text), word.start, word.end))
+                }
+                Script::Punctuation => {}
+            }
+            (at, rest) = (at + run.len(), &rest[run.len()..]);
         }
         at += chunk.invalid().len();
     }
 }
 
-fn split_run(run: &str, script: Script, each: &mut dyn FnMut(Word)) {
-    match script {
-        Script::Han => {
-            let mut start = 0;
-            for end in SEGMENTER.segment_str(run).skip(1) {
-                each(Word { text: run.as_bytes()[start..end].to_vec(), start, end });
-                start = end;
-            }
-        }
-        Script::Spaced => {
-            words::split(run.as_bytes(), &mut |word| each(Word { text: narrow(word.text), ..word }))
-        }
-        Script::Punctuation => {}
-    }
+/// The letters of one script that a text begins with.
+fn first_run(text: &str) -> Option<(Script, &str)> {
+    let script = Script::of(text.chars().next()?);
+    let most = if script == Script::Han { RUN_MAX } else { usize::MAX };
+    let letters = text.chars().take(most).take_while(|letter| Script::of(*letter) == script);
+    Some((script, &text[..letters.map(char::len_utf8).sum()]))
 }
 
 /// Chinese keyboards also write Latin letters and digits in a wide form.
@@ -84,38 +92,70 @@ fn narrow(word: Vec<u8>) -> Vec<u8> {
     }
 }
 
-/// Splits the words of a query as those of documents. A document needs all parts of a word, or the whole.
+/// Makes phrases of the Chinese words of a query, and of their synonyms.
 pub fn split_query(root: &mut Node, stop_words: &BTreeSet<Vec<u8>>) -> Result<()> {
-    let mut count = 0;
-    split_node(root, &mut |word| {
-        let mut parts = Vec::new();
-        split(word, &mut |part| parts.extend(Some(part.text).filter(|text| !stop_words.contains(text))));
-        count += parts.len();
-        parts
-    });
-    if count > NODES_MAX { Err(Error::new(format!("Query has more than {NODES_MAX} parts"))) } else { Ok(()) }
+    QuerySplitter { stop_words, count: 0 }.node(root)
 }
 
-fn split_node(node: &mut Node, parts_of: &mut dyn FnMut(&[u8]) -> Vec<Vec<u8>>) {
-    let of = |kind| Node { fields: node.fields.clone(), ..Node::new(kind) };
-    let word_node = |word| of(NodeKind::Word { word, expansions: Vec::new() });
-    match &mut node.kind {
-        NodeKind::Word { word, .. } if !word.is_ascii() => {
-            let parts = parts_of(word);
-            if !parts.is_empty() && parts != [&word[..]] {
-                let all = of(NodeKind::And(parts.into_iter().map(word_node).collect()));
-                node.kind = NodeKind::Or(vec![word_node(std::mem::take(word)), all]);
+struct QuerySplitter<'a> {
+    stop_words: &'a BTreeSet<Vec<u8>>,
+    /// Characters and other words so far.
+    count: usize,
+}
+
+impl QuerySplitter<'_> {
+    fn node(&mut self, node: &mut Node) -> Result<()> {
+        let kind = match &mut node.kind {
+            NodeKind::Word { word, expansions } => {
+                // In the dictionary stems begin with `+`, and sounds with `<`.
+                let synonyms = expansions.iter().filter(|form| !matches!(form.first(), Some(b'+' | b'<')));
+                let forms = std::iter::once(&*word).chain(synonyms).filter(|form| !form.is_ascii());
+                let mut all: Vec<Node> =
+                    forms.map(|form| self.all_words(form).map(Node::new)).collect::<Result<_>>()?;
+                if all.is_empty() {
+                    return Ok(());
+                }
+                // Documents in other languages have the whole word.
+                all.push(Node::new(node.kind.clone()));
+                NodeKind::Or(all)
             }
+            NodeKind::Pattern(Pattern::Prefix(word) | Pattern::Suffix(word) | Pattern::Infix(word))
+                if is_han(word) =>
+            {
+                self.phrase(&[word])?
+            }
+            NodeKind::Phrase(words) if !words.iter().all(|word| word.is_ascii()) => self.phrase(words)?,
+            NodeKind::And(nodes) | NodeKind::Or(nodes) => {
+                return nodes.iter_mut().try_for_each(|node| self.node(node));
+            }
+            NodeKind::Not(node) | NodeKind::Maybe(node) => return self.node(node),
+            _ => return Ok(()),
+        };
+        node.kind = kind;
+        if let Some(fields) = node.fields.clone() {
+            node.set_fields(&fields);
         }
-        NodeKind::Phrase(words) if !words.iter().all(|word| word.is_ascii()) => {
-            let parts: Vec<Vec<u8>> = words.iter().flat_map(|word| parts_of(word)).collect();
-            node.kind = if parts.is_empty() { NodeKind::Empty } else { NodeKind::Phrase(parts) };
+        Ok(())
+    }
+
+    /// A document needs all words that the dictionary finds in a text.
+    fn all_words(&mut self, text: &[u8]) -> Result<NodeKind> {
+        let (segmenter, mut words) = (WordSegmenter::new_dictionary(Default::default()), Vec::new());
+        split_by(text, |run| segmenter.segment_str(run).skip(1).collect(), &mut |word| words.push(word.text));
+        let words = words.iter().filter(|word| !self.stop_words.contains(*word));
+        let all: Vec<Node> = words.map(|word| self.phrase(&[word]).map(Node::new)).collect::<Result<_>>()?;
+        Ok(if all.is_empty() { NodeKind::Empty } else { NodeKind::And(all) })
+    }
+
+    fn phrase(&mut self, words: &[impl AsRef<[u8]>]) -> Result<NodeKind> {
+        let mut parts = Vec::new();
+        words.iter().for_each(|word| split(word.as_ref(), &mut |part| parts.push(part.text)));
+        parts.retain(|part| !self.stop_words.contains(part));
+        self.count += parts.len();
+        if self.count > NODES_MAX {
+            return Err(Error::new(format!("Query has more than {NODES_MAX} parts")));
         }
-        NodeKind::And(nodes) | NodeKind::Or(nodes) => {
-            nodes.iter_mut().for_each(|node| split_node(node, parts_of))
-        }
-        NodeKind::Not(node) | NodeKind::Maybe(node) => split_node(node, parts_of),
-        _ => {}
+        Ok(if parts.is_empty() { NodeKind::Empty } else { NodeKind::Phrase(parts) })
     }
 }
 
@@ -130,10 +170,10 @@ mod tests {
     }
 
     #[test]
-    fn words_are_found_without_spaces() {
-        assert_eq!(words("我们今天去北京，Shoal支持同步。".as_bytes()), "我们 今天 去 北京 shoal 支持 同步");
+    fn characters_are_words_and_other_text_is_split_as_usual() {
+        assert_eq!(words("去北京，Shoal支持。".as_bytes()), "去 北 京 shoal 支 持");
         assert_eq!(words("ＡＢＣ１２３（Red\\-bike）".as_bytes()), "abc123 red-bike");
-        assert_eq!(words(&["数据".as_bytes(), b"\xff", "同步".as_bytes()].concat()), "数据 同步");
-        assert_eq!(words("北京".repeat(1000).as_bytes()), ["北京"; 1000].join(" "));
+        assert_eq!(words(&["数x".as_bytes(), b"\xff", "y同".as_bytes()].concat()), "数 x y 同");
+        assert_eq!(words("北".repeat(1000).as_bytes()), ["北"; 1000].join(" "));
     }
 }

@@ -1,12 +1,14 @@
 //! HIGHLIGHT puts marks around the words that were found, SUMMARIZE leaves only what stands around them.
 
 use crate::args::Args;
+use crate::chinese::is_han;
 use crate::document::Stems;
 use crate::error::{Error, Result};
 use crate::language::Language;
 use crate::options::Matches;
 use crate::schema::{Kind, Schema};
 use crate::value::Value;
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 #[derive(Clone, Default, Debug)]
@@ -37,12 +39,39 @@ const TOGETHER: usize = 5;
 /// Words that a query finds.
 pub struct Words {
     words: BTreeSet<Vec<u8>>,
+    /// Chinese characters are found only as these phrases. The longest comes first.
+    phrases: Vec<Vec<Vec<u8>>>,
     language: Language,
 }
 
 impl Words {
     pub fn of(matches: &Matches) -> Words {
-        Words { words: matches.words(), language: matches.language() }
+        let (mut words, mut phrases, language) = (matches.words(), Vec::new(), matches.language());
+        if language.is_chinese() {
+            words.retain(|word| !is_han(word));
+            matches.query.root.each_phrase(&mut |phrase| phrases.push(phrase.to_vec()));
+            phrases.sort_by_key(|phrase| Reverse(phrase.len()));
+        }
+        Words { words, phrases, language }
+    }
+
+    /// Where each word of a text begins and ends, and whether the query finds it.
+    fn in_text(&self, text: &[u8]) -> Vec<(usize, usize, bool)> {
+        let (mut words, mut all) = (Vec::new(), Vec::new());
+        self.language.split(text, &mut |word| words.push(word));
+        let mut rest = &words[..];
+        while let Some(first) = rest.first() {
+            let is_here =
+                |phrase: &&Vec<Vec<u8>>| rest.iter().map(|word| &word.text).take(phrase.len()).eq(*phrase);
+            let (len, is_found) = self
+                .phrases
+                .iter()
+                .find(is_here)
+                .map_or_else(|| (1, self.has(&first.text)), |phrase| (phrase.len(), true));
+            all.push((first.start, rest[len - 1].end, is_found));
+            rest = &rest[len..];
+        }
+        all
     }
     fn has(&self, word: &[u8]) -> bool {
         let has_stem = || {
@@ -91,8 +120,7 @@ impl Summary {
 
     /// The parts of a text with the most words that were found, each between two words of the text.
     fn apply(&self, words: &Words, text: &[u8]) -> Vec<u8> {
-        let mut all = Vec::new();
-        words.language.split(text, &mut |word| all.push((word.start, word.end, words.has(&word.text))));
+        let all = words.in_text(text);
         let found: Vec<usize> = (0..all.len()).filter(|at| all[*at].2).collect();
         if found.is_empty() {
             let end = all.get(self.words.min(all.len()).saturating_sub(1)).map_or(text.len(), |word| word.1);
@@ -147,15 +175,12 @@ impl Highlight {
 impl Marks {
     fn apply(&self, words: &Words, text: &[u8]) -> Vec<u8> {
         let (mut out, mut last) = (Vec::new(), 0);
-        words.language.split(text, &mut |word| {
-            if words.has(&word.text) {
-                out.extend_from_slice(&text[last..word.start]);
-                out.extend_from_slice(&self.open);
-                out.extend_from_slice(&text[word.start..word.end]);
-                out.extend_from_slice(&self.close);
-                last = word.end;
-            }
-        });
+        for (start, end, _) in words.in_text(text).into_iter().filter(|(.., is_found)| *is_found) {
+            [&text[last..start], &self.open, &text[start..end], &self.close]
+                .iter()
+                .for_each(|part| out.extend_from_slice(part));
+            last = end;
+        }
         out.extend_from_slice(&text[last..]);
         out
     }

@@ -25,7 +25,7 @@ pub struct Matches {
     pub(crate) table: Arc<Table>,
     pub plan: Plan,
     pub(crate) scores: Scores,
-    query: Query,
+    pub(crate) query: Query,
     options: Arc<Options>,
     now_ms: i64,
     is_part: bool,

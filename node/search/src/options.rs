@@ -237,11 +237,11 @@ impl Options {
             crate::query::parse::Options { dialect: self.dialect, parameters: &self.parameters, stop_words };
         let mut query = parse(text, &options)?;
         let language = self.language(schema);
-        if language.is_chinese() {
-            crate::chinese::split_query(&mut query.root, stop_words)?;
-        }
         if !self.is_verbatim {
             expand::expand(&mut query.root, schema, &Stems::of(language), &index.synonyms());
+        }
+        if language.is_chinese() {
+            crate::chinese::split_query(&mut query.root, stop_words)?;
         }
         if let Some(fields) = &self.fields {
             query.root.set_fields(fields);

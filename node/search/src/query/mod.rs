@@ -146,6 +146,17 @@ impl Node {
             _ => false,
         }
     }
+    /// Calls `each` with the words of its phrases, but those that are to be missing.
+    pub(crate) fn each_phrase(&self, each: &mut impl FnMut(&[Vec<u8>])) {
+        match &self.kind {
+            NodeKind::Phrase(words) => each(words),
+            NodeKind::And(nodes) | NodeKind::Or(nodes) => {
+                nodes.iter().for_each(|node| node.each_phrase(each))
+            }
+            NodeKind::Maybe(node) => node.each_phrase(each),
+            _ => {}
+        }
+    }
     /// Makes it, and all within, about these fields only.
     pub fn set_fields(&mut self, names: &[Vec<u8>]) {
         match &mut self.fields {

@@ -395,7 +395,12 @@ fn hashes_on_flash_are_indexed_and_returned_without_holding_their_slots() {
 fn chinese_text_is_found_by_its_words() {
     let mut r = Runner::default();
     r.run("FT.CREATE i LANGUAGE chinese SCHEMA t TEXT u TEXT");
-    r.all(&["HSET a t '我们支持数据同步。Shoal很快'", "HSET b t '同步需要数据' u 北京", "HSET c t 数量"]);
+    r.all(&[
+        "HSET a t '我们支持数据同步。Shoal很快'",
+        "HSET b t '同步需要数据' u 北京",
+        "HSET c t 数量和上海",
+        "FT.SYNUPDATE i g 上海 申城",
+    ]);
     for (query, keys) in [
         ("数据", &["a", "b"][..]),
         ("数据同步", &["a", "b"]),
@@ -405,11 +410,16 @@ fn chinese_text_is_found_by_its_words() {
         ("北京数据", &["b"]),
         ("@t:北京数据", &[]),
         ("数*", &["a", "b", "c"]),
+        ("数量*", &["c"]),
+        ("\"量数\"", &[]),
+        ("上海", &["c"]),
+        ("申城", &["c"]),
+        ("。", &[]),
     ] {
         assert_eq!(found(&mut r, query), keys, "{query}");
     }
-    let reply = r.run("FT.SEARCH i 支持同步 HIGHLIGHT");
-    assert!(reply.contains("我们<b>支持</b>数据<b>同步</b>。Shoal很快"), "{reply}");
+    let reply = r.run("FT.SEARCH i '支持同步 shoal ~数量' HIGHLIGHT");
+    assert!(reply.contains("我们<b>支持</b>数据<b>同步</b>。<b>Shoal</b>很快"), "{reply}");
     let long = format!("{} ", "数据".repeat(50)).repeat(21);
     assert_eq!(r.run(&format!("FT.SEARCH i '{long}'")), "-Query has more than 1024 parts\r\n");
 }
