@@ -4,6 +4,7 @@
 
 pub mod aof;
 pub mod cold;
+mod cpu;
 pub mod disk;
 mod keyspace;
 pub mod rdb;
@@ -12,6 +13,7 @@ mod sync;
 pub mod value;
 pub mod vector;
 
+pub use cpu::with_wide_registers;
 pub use disk::{Disk, DiskFile, MemDisk, RealDisk};
 pub use keyspace::Keyspace;
 pub use keyspace::chill::{ChillBatch, Chilled, Walk};

@@ -5,6 +5,7 @@
 
 pub use super::sums::dot_f32;
 use super::sums::{self, floats};
+use crate::with_wide_registers;
 
 /// What a distance is. Codes of one bit know angles only.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -50,6 +51,13 @@ impl Quant {
 #[derive(Clone, Copy)]
 pub struct Code<'a>(&'a [u8]);
 
+/// [`Code::norm`] and [`Code::range`].
+#[derive(Clone, Copy)]
+struct Head {
+    norm: f32,
+    range: f32,
+}
+
 impl<'a> Code<'a> {
     #[inline]
     pub fn of(bytes: &'a [u8]) -> Code<'a> {
@@ -72,6 +80,10 @@ impl<'a> Code<'a> {
     #[inline]
     pub fn range(self) -> f32 {
         self.number(4)
+    }
+    #[inline(always)]
+    fn head(self) -> Head {
+        Head { norm: self.norm(), range: self.range() }
     }
     /// The bytes of the dimensions.
     #[inline]
@@ -128,7 +140,9 @@ pub fn encode_unscaled(vector: &[f32], is_exact: bool) -> Vec<u8> {
         code[..4].copy_from_slice(&norm.to_le_bytes());
         return code;
     }
-    let range = vector.iter().fold(0.0, |range, a| a.abs().max(range));
+    // The bits of positive floats have their order. What is no number counts as 0.
+    let size = |a: &f32| if a.is_nan() { 0 } else { a.abs().to_bits() as i32 };
+    let range = f32::from_bits(vector.iter().map(size).fold(0, i32::max) as u32);
     let scale = if range == 0.0 { 0.0 } else { 127.0 / range };
     let dims: Vec<u8> = vector.iter().map(|a| (a * scale + 0.5f32.copysign(*a)) as i8 as u8).collect();
     from_parts((sums::dot_q8(&dims, &dims) as f32).sqrt() * (range / 127.0), range, &dims)
@@ -142,6 +156,23 @@ pub fn encode_floats(vector: &[f32]) -> Vec<u8> {
     words.into_flattened()
 }
 
+/// What [`Metric::Squares`] says of these vectors as codes of floats.
+pub fn squares_of(a: &[f32], b: &[f32]) -> f32 {
+    or_far(with_wide_registers(
+        #[inline(always)]
+        || sums::in_lanes(a, b, |number| number, sums::square),
+    ))
+}
+/// The same for [`Metric::Product`].
+pub fn product_of(a: &[f32], b: &[f32]) -> f32 {
+    or_far(
+        1.0 - with_wide_registers(
+            #[inline(always)]
+            || sums::in_lanes(a, b, |number| number, sums::product),
+        ),
+    )
+}
+
 /// A code of its parts, as a file has them.
 pub fn from_parts(norm: f32, range: f32, dims: &[u8]) -> Vec<u8> {
     [&norm.to_le_bytes(), &range.to_le_bytes(), dims].concat()
@@ -152,11 +183,11 @@ pub fn from_parts(norm: f32, range: f32, dims: &[u8]) -> Vec<u8> {
 pub struct Distance {
     dim: u32,
     measure: Measure,
-    /// `None`: four take as long as one after the other.
-    four: Option<MeasureFour>,
+    /// `None`: several take as long as one after the other.
+    each: Option<MeasureEach>,
 }
 type Measure = fn(u32, Code<'_>, Code<'_>) -> f32;
-type MeasureFour = fn(Code<'_>, &[Code<'_>; 4]) -> [f32; 4];
+type MeasureEach = fn(Code<'_>, &[[Code<'_>; 4]], &mut [[f32; 4]]);
 
 /// Declares a function that returns the measures for a set of instructions. They inherit its `target_feature`.
 macro_rules! measures {
@@ -165,21 +196,26 @@ macro_rules! measures {
         fn $name(quant: Quant, dim: u32, metric: Metric) -> Distance {
             macro_rules! of_q8 {
                 ($of_product:ident) => {{
-                    let measure: Measure = |_, a, b| $of_product($dot_q8(a.dims(), b.dims()), a, b);
-                    let four: MeasureFour = |a, &[b, c, d, e]| {
-                        let [ab, ac, ad, ae] = $dots_q8(a.dims(), [b.dims(), c.dims(), d.dims(), e.dims()]);
-                        [$of_product(ab, a, b), $of_product(ac, a, c), $of_product(ad, a, d), $of_product(ae, a, e)]
+                    let measure: Measure = |_, a, b| $of_product($dot_q8(a.dims(), b.dims()), a.head(), b.head());
+                    let each: MeasureEach = |a, others, distances| {
+                        for (&[b, c, d, e], distances) in others.iter().zip(distances) {
+                            let products = $dots_q8(a.dims(), [b.dims(), c.dims(), d.dims(), e.dims()]);
+                            let (a, heads) = (a.head(), [b.head(), c.head(), d.head(), e.head()]);
+                            for at in 0..4 {
+                                distances[at] = $of_product(products[at], a, heads[at]);
+                            }
+                        }
                     };
-                    Distance { dim, measure, four: Some(four) }
+                    Distance { dim, measure, each: Some(each) }
                 }};
             }
-            let single = |measure: Measure| Distance { dim, measure, four: None };
+            let single = |measure: Measure| Distance { dim, measure, each: None };
             match (quant, metric) {
                 (Quant::Bin, _) => single(|dim, a, b| sums::opposite(a.dims(), b.dims()) as f32 * 2.0 / dim as f32),
                 (Quant::F32, Metric::Angle) => single(|_, a, b| of_cosine(dot_f32(a.dims(), b.dims()))),
                 (Quant::F32, Metric::Squares) => single(|_, a, b| or_far(sums::squares_f32(a.dims(), b.dims()))),
                 (Quant::F32, Metric::Product) => single(|_, a, b| or_far(1.0 - dot_f32(a.dims(), b.dims()))),
-                (Quant::F32, Metric::Inverted) => single(|_, a, b| inverted(sums::squares_f32(a.dims(), b.dims()), a, b)),
+                (Quant::F32, Metric::Inverted) => single(|_, a, b| inverted(sums::squares_f32(a.dims(), b.dims()), a.head(), b.head())),
                 (Quant::Q8, Metric::Angle) => of_q8!(angle_q8),
                 (Quant::Q8, Metric::Squares) => of_q8!(squares_q8),
                 (Quant::Q8, Metric::Product) => of_q8!(product_q8),
@@ -234,54 +270,54 @@ impl Distance {
         (self.measure)(self.dim, a, b)
     }
 
-    /// As [`Distance::between`], of one code and many. `distances` has room for all.
+    /// As [`Distance::between`], of one code and the first `count` others. Both lists go on to a multiple of four: those may be measured
+    /// as well, since a branch for the last few could not be predicted.
     #[inline]
-    pub(super) fn to_each(self, a: Code<'_>, others: &[Code<'_>], distances: &mut [f32]) {
-        let mut done = 0;
-        if let Some(four) = self.four {
-            for (others, distances) in others.as_chunks().0.iter().zip(distances.as_chunks_mut().0) {
-                (*distances, done) = (four(a, others), done + 4);
-            }
-        }
-        for (b, distance) in others[done..].iter().zip(&mut distances[done..]) {
-            *distance = self.between(a, *b);
+    pub(super) fn to_each(self, a: Code<'_>, others: &[Code<'_>], count: usize, distances: &mut [f32]) {
+        let fours = count.div_ceil(4);
+        match self.each {
+            Some(each) => each(a, &others.as_chunks().0[..fours], &mut distances.as_chunks_mut().0[..fours]),
+            None => others[..count]
+                .iter()
+                .zip(distances)
+                .for_each(|(b, distance)| *distance = self.between(a, *b)),
         }
     }
 }
 
 // The distances of two codes of 8 bits, from the product of their bytes.
 #[inline(always)]
-fn angle_q8(product: i32, a: Code<'_>, b: Code<'_>) -> f32 {
+fn angle_q8(product: i32, a: Head, b: Head) -> f32 {
     of_cosine(scaled(product, a, b))
 }
 #[inline(always)]
-fn squares_q8(product: i32, a: Code<'_>, b: Code<'_>) -> f32 {
+fn squares_q8(product: i32, a: Head, b: Head) -> f32 {
     or_far(squares(product, a, b))
 }
 #[inline(always)]
-fn product_q8(product: i32, a: Code<'_>, b: Code<'_>) -> f32 {
+fn product_q8(product: i32, a: Head, b: Head) -> f32 {
     or_far(1.0 - scaled(product, a, b))
 }
 #[inline(always)]
-fn inverted_q8(product: i32, a: Code<'_>, b: Code<'_>) -> f32 {
+fn inverted_q8(product: i32, a: Head, b: Head) -> f32 {
     inverted(squares(product, a, b), a, b)
 }
 
 /// The product of two codes of 8 bits, from that of their bytes.
 #[inline(always)]
-fn scaled(product: i32, a: Code<'_>, b: Code<'_>) -> f32 {
-    product as f32 * ((a.range() / 127.0) * (b.range() / 127.0))
+fn scaled(product: i32, a: Head, b: Head) -> f32 {
+    product as f32 * ((a.range / 127.0) * (b.range / 127.0))
 }
 
 /// Likewise the square of their distance.
 #[inline(always)]
-fn squares(product: i32, a: Code<'_>, b: Code<'_>) -> f32 {
-    a.norm() * a.norm() + b.norm() * b.norm() - 2.0 * scaled(product, a, b)
+fn squares(product: i32, a: Head, b: Head) -> f32 {
+    a.norm * a.norm + b.norm * b.norm - 2.0 * scaled(product, a, b)
 }
 
 #[inline(always)]
-fn inverted(squares: f32, a: Code<'_>, b: Code<'_>) -> f32 {
-    let norms = a.norm() * b.norm();
+fn inverted(squares: f32, a: Head, b: Head) -> f32 {
+    let norms = a.norm * b.norm;
     or_far(squares / (norms * norms))
 }
 

@@ -108,22 +108,19 @@ impl Graph {
     pub fn code(&self, node: u32) -> Code<'_> {
         Code::of(self.codes.row(node))
     }
-    /// Asks the CPU for the start of a code, and returns it.
-    #[inline]
-    pub(super) fn code_ahead(&self, node: u32) -> Code<'_> {
-        let code = self.codes.row(node);
-        prefetch_start(code);
-        Code::of(code)
+    /// Asks the CPU for the starts of some codes, and puts them into `codes`.
+    #[inline(never)] // its arguments do not overlap, so what it needs of the graph stays in registers
+    pub(super) fn codes_ahead<'a>(&'a self, nodes: &[u32], codes: &mut [Code<'a>]) {
+        for (to, node) in codes.iter_mut().zip(nodes) {
+            let code = self.codes.row(*node);
+            prefetch_start(code);
+            *to = Code::of(code);
+        }
     }
     /// Asks the CPU for the links on the lowest level.
     #[inline]
     pub(super) fn prefetch_links(&self, node: u32) {
         prefetch_start(self.base.row(node).as_bytes());
-    }
-    /// Asks the CPU for what says where the links on higher levels are.
-    #[inline]
-    pub(super) fn prefetch_head(&self, node: u32) {
-        prefetch(self.base.row(node).as_bytes().as_ptr());
     }
     #[inline]
     pub(super) fn between(&self, a: u32, b: u32) -> f32 {
@@ -149,7 +146,7 @@ impl Graph {
         (1..level).fold(first, |row, _| self.upper.row(row - 1).get(1)) - 1
     }
 
-    #[inline]
+    #[inline(always)]
     fn list(&self, node: u32, level: u8) -> Row<'_> {
         match level {
             0 => self.base.row(node).behind(BASE_HEAD),
@@ -171,6 +168,18 @@ impl Graph {
     #[inline]
     pub fn links(&self, node: u32, level: u8) -> impl Iterator<Item = u32> + Clone + '_ {
         self.list(node, level).take_while(|link| *link != 0).map(|link| link - 1)
+    }
+    /// The same with few branches. `room` has a place for each link that there may be.
+    #[inline(always)]
+    pub(super) fn links_in<'a>(
+        &self,
+        node: u32,
+        level: u8,
+        room: &'a mut [u32],
+    ) -> impl Iterator<Item = u32> + 'a {
+        self.list(node, level).copy_to(room);
+        let count = room.iter().map(|link| u32::from(*link != 0)).sum::<u32>();
+        room[..count as usize].iter().map(|link| link - 1)
     }
     /// Most links of a vector on a level.
     pub fn links_max(&self, level: u8) -> usize {

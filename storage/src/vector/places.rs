@@ -153,6 +153,17 @@ impl<'a> Row<'a> {
     pub fn behind(self, count: usize) -> Row<'a> {
         Row { bytes: &self.bytes[count * self.size..], ..self }
     }
+    /// Copies as many as `out` has room for.
+    #[inline(always)]
+    pub fn copy_to(self, out: &mut [u32]) {
+        match self.size {
+            SIZE_MIN => out
+                .iter_mut()
+                .zip(self.bytes.as_chunks().0)
+                .for_each(|(to, place)| *to = u16::from_le_bytes(*place).into()),
+            _ => out.iter_mut().zip(self).for_each(|(to, place)| *to = place),
+        }
+    }
     #[inline]
     pub fn as_bytes(self) -> &'a [u8] {
         self.bytes

@@ -3,7 +3,6 @@
 use super::distance::{Code, Distance};
 use super::graph::{Graph, M_DEFAULT};
 use super::seen::Seen;
-use smallvec::{SmallVec, smallvec};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
@@ -29,6 +28,8 @@ pub struct Search {
 pub(super) const EFFORT_MAX: usize = 4096;
 /// As many vectors for each that is kept are looked at one by one sooner than by their links. Measured at 128 dimensions of 8 bits.
 const ONE_BY_ONE: usize = 16;
+/// Vectors that the way down keeps in mind, so as not to measure them again. A choice: it meets about half as many.
+const REMEMBERED: usize = 128;
 
 /// A vector on the way, as a number: the smaller, the nearer. Distance, place, and whether its links were followed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,6 +74,7 @@ struct Walk<'a> {
     /// Vectors that were measured.
     measured: usize,
     /// Room for the links of one vector.
+    links: Vec<u32>,
     nodes: Vec<u32>,
     codes: Vec<Code<'a>>,
     distances: Vec<f32>,
@@ -81,30 +83,68 @@ struct Walk<'a> {
 
 impl<'a> Walk<'a> {
     fn new(graph: &'a Graph, query: Query<'a>, level: u8, from: &[Near]) -> Walk<'a> {
-        let links = graph.links_max(level);
-        let (mut seen, mut nodes) = (Seen::new(graph.len()), vec![0; links.max(from.len())]);
+        let most = graph.links_max(level);
+        let (mut seen, mut nodes) = (Seen::new(graph.len()), vec![0; most.max(from.len())]);
         let measured = seen.news(from.iter().map(|near| near.node()), &mut nodes).len();
-        let (codes, near) = (Vec::with_capacity(links), vec![Near::FARTHEST; links]);
-        Walk { graph, query, level, seen, measured, nodes, codes, distances: vec![0.0; links], near }
+        let (links, near, padded) = (vec![0; most], vec![Near::FARTHEST; most], most.next_multiple_of(4));
+        let (codes, distances) = (vec![query.0; padded], vec![0.0; padded]);
+        Walk { graph, query, level, seen, measured, links, nodes, codes, distances, near }
     }
 
     /// The new vectors that one is linked with and that are nearer than `bound`.
     #[inline]
     fn follow(&mut self, node: u32, bound: Near) -> &[Near] {
         let graph = self.graph;
-        let nodes = self.seen.news(graph.links(node, self.level), &mut self.nodes);
+        let nodes = self.seen.news(graph.links_in(node, self.level, &mut self.links), &mut self.nodes);
         self.measured += nodes.len();
-        self.codes.clear();
-        self.codes.extend(nodes.iter().map(|node| graph.code_ahead(*node)));
-        self.query.1.to_each(self.query.0, &self.codes, &mut self.distances);
+        graph.codes_ahead(nodes, &mut self.codes);
+        self.query.1.to_each(self.query.0, &self.codes, nodes.len(), &mut self.distances);
         // No branch depends on a distance: the CPU could not predict it.
-        let mut count = 0;
+        let (mut count, nearer) = (0, &mut self.near[..]);
         for (node, distance) in nodes.iter().zip(&self.distances) {
             let near = Near::new(*distance, *node);
-            self.near[count] = near;
+            nearer[count] = near;
             count += usize::from(near < bound);
         }
-        &self.near[..count]
+        &nearer[..count]
+    }
+}
+
+/// The nearest vectors so far, in their order.
+struct Nearest {
+    /// Up to `len_max` the free places hold [`Near::FARTHEST`]. Behind that is room for moving.
+    all: Vec<Near>,
+    len: usize,
+    len_max: usize,
+}
+
+impl Nearest {
+    /// So many are moved whether they are there or not, which takes no call and no branch.
+    const MOVED: usize = 16;
+
+    fn new(len_max: usize) -> Nearest {
+        Nearest { all: vec![Near::FARTHEST; len_max + 1 + Nearest::MOVED], len: 0, len_max }
+    }
+    /// Only what is nearer gets a place.
+    #[inline]
+    fn bound(&self) -> Near {
+        self.all[self.len_max - 1]
+    }
+    /// Returns its place. That is behind the last if it is too far.
+    #[inline]
+    fn insert(&mut self, near: Near) -> usize {
+        let at = self.all[..self.len_max].partition_point(|other| *other < near);
+        match self.len - at {
+            ..=Nearest::MOVED => self.all.copy_within(at..at + Nearest::MOVED, at + 1),
+            _ => self.all.copy_within(at..self.len, at + 1),
+        }
+        (self.all[at], self.len) = (near, self.len_max.min(self.len + 1));
+        at
+    }
+    /// The first from a place on whose links were not followed.
+    #[inline]
+    fn next_to_follow(&self, from: usize) -> Option<usize> {
+        (from..self.len).find(|at| !self.all[*at].is_followed())
     }
 }
 
@@ -189,10 +229,10 @@ impl Graph {
 
     /// The nearest that following links downhill finds, on the way from the entry to the level above `level`.
     pub(super) fn descend(&self, query: Query<'_>, level: u8) -> Near {
-        let mut nearest = self.near(query, self.entry);
+        let (mut nearest, mut measured) = (self.near(query, self.entry), [u32::MAX; REMEMBERED]);
         for level in (level + 1..=self.top).rev() {
             while let Some(nearer) =
-                self.nearest_link(query, nearest.node(), level).filter(|link| *link < nearest)
+                self.nearest_link(query, nearest.node(), level, &mut measured).filter(|link| *link < nearest)
             {
                 nearest = nearer;
             }
@@ -200,16 +240,33 @@ impl Graph {
         nearest
     }
 
-    fn nearest_link(&self, query: Query<'_>, node: u32, level: u8) -> Option<Near> {
-        type Few<T> = SmallVec<[T; M_DEFAULT as usize]>;
-        let (links, mut codes) = (self.links(node, level), Few::new());
-        for link in links.clone() {
-            codes.push(self.code_ahead(link));
-            self.prefetch_head(link);
+    /// Leaves out those that are in `measured`: none of them is nearer than `node`.
+    fn nearest_link(
+        &self,
+        query: Query<'_>,
+        node: u32,
+        level: u8,
+        measured: &mut [u32; REMEMBERED],
+    ) -> Option<Near> {
+        const FEW: usize = M_DEFAULT as usize;
+        let (mut links, mut nearest) = (self.links(node, level).peekable(), Near::FARTHEST);
+        while links.peek().is_some() {
+            let (mut nodes, mut count) = ([0; FEW], 0);
+            for link in links.by_ref().take(FEW) {
+                nodes[count] = link;
+                count +=
+                    usize::from(std::mem::replace(&mut measured[link as usize % REMEMBERED], link) != link);
+            }
+            let (mut codes, mut distances) = ([query.0; FEW], [0.0; FEW]);
+            self.codes_ahead(&nodes[..count], &mut codes);
+            query.1.to_each(query.0, &codes, count, &mut distances);
+            nearest = nodes[..count]
+                .iter()
+                .zip(distances)
+                .map(|(node, of)| Near::new(of, *node))
+                .fold(nearest, Near::min);
         }
-        let mut distances: Few<f32> = smallvec![0.0; codes.len()];
-        query.1.to_each(query.0, &codes, &mut distances);
-        links.zip(&distances).map(|(link, distance)| Near::new(*distance, link)).min()
+        Some(nearest).filter(|near| *near != Near::FARTHEST)
     }
 
     /// The nearest on a level, at most `effort` of them, found by links from those that are known.
@@ -220,34 +277,21 @@ impl Graph {
         effort: usize,
         level: u8,
     ) -> Vec<Near> {
-        let mut nearest = Vec::with_capacity(effort + 1);
-        nearest.extend(from.iter().map(|near| Near(near.0 & !1)));
-        nearest.sort_unstable();
+        let mut nearest = Nearest::new(effort.max(from.len()));
+        from.iter().for_each(|near| _ = nearest.insert(Near(near.0 & !1)));
         let (mut walk, mut next) = (Walk::new(self, query, level, from), 0);
-        while next < nearest.len() {
-            let near: &mut Near = &mut nearest[next];
-            if near.is_followed() {
-                next += 1;
-                continue;
+        while let Some(at) = nearest.next_to_follow(next) {
+            nearest.all[at].follow();
+            next = nearest.next_to_follow(at + 1).unwrap_or(nearest.len);
+            if next < nearest.len {
+                self.prefetch_links(nearest.all[next].node());
             }
-            near.follow();
-            let node = near.node();
-            next += 1;
-            let bound = if nearest.len() < effort { Near::FARTHEST } else { nearest[nearest.len() - 1] };
-            for &near in walk.follow(node, bound) {
-                self.prefetch_links(near.node());
-                if nearest.len() >= effort {
-                    if nearest.last().is_some_and(|last| *last < near) {
-                        continue;
-                    }
-                    nearest.pop();
-                }
-                let at = nearest.partition_point(|other| *other < near);
-                nearest.insert(at, near);
-                next = next.min(at);
+            for &near in walk.follow(nearest.all[at].node(), nearest.bound()) {
+                next = next.min(nearest.insert(near));
             }
         }
-        nearest
+        nearest.all.truncate(nearest.len);
+        nearest.all
     }
 
     /// As [`Graph::search_level`] on the lowest level, of those that `accept` wants. The others show the way as well.

@@ -18,7 +18,7 @@ impl Seen {
     }
 
     /// Notes vectors, and returns those that are new. `room` is large enough for all.
-    #[inline]
+    #[inline(never)] // by itself its loop keeps all in registers
     pub fn news<'a>(&mut self, nodes: impl Iterator<Item = u32>, room: &'a mut [u32]) -> &'a [u32] {
         let mut count = 0;
         // Without a branch, which the CPU could not predict.
@@ -27,11 +27,14 @@ impl Seen {
             count += usize::from(is_new);
         };
         match self {
-            Seen::Bits(words) => nodes.for_each(|node| {
-                let (word, bit) = (&mut words[node as usize / 64], 1 << (node % 64));
-                note(node, *word & bit == 0);
-                *word |= bit;
-            }),
+            Seen::Bits(words) => {
+                let words = &mut words[..];
+                for node in nodes {
+                    let (word, bit) = (&mut words[node as usize / 64], 1 << (node % 64));
+                    note(node, *word & bit == 0);
+                    *word |= bit;
+                }
+            }
             Seen::Table(table) => nodes.for_each(|node| {
                 let hash = |node: &u32| u64::from(*node).wrapping_mul(0x9e37_79b9_7f4a_7c15);
                 let before = table.len();

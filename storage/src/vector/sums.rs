@@ -6,27 +6,39 @@
 /// The product of two runs of floats.
 #[inline(always)]
 pub fn dot_f32(a: &[u8], b: &[u8]) -> f32 {
-    in_lanes(a, b, |a, b| a * b)
+    in_lanes(floats(a), floats(b), f32::from_le_bytes, product)
 }
 
 /// The square of the Euclidean distance of two runs of floats.
 #[inline(always)]
 pub fn squares_f32(a: &[u8], b: &[u8]) -> f32 {
-    in_lanes(a, b, |a, b| (a - b) * (a - b))
+    in_lanes(floats(a), floats(b), f32::from_le_bytes, square)
 }
 
 #[inline(always)]
-fn in_lanes(a: &[u8], b: &[u8], term: impl Fn(f32, f32) -> f32) -> f32 {
+pub fn product(a: f32, b: f32) -> f32 {
+    a * b
+}
+#[inline(always)]
+pub fn square(a: f32, b: f32) -> f32 {
+    (a - b) * (a - b)
+}
+
+/// The sum of the terms of two runs of numbers.
+#[inline(always)]
+pub fn in_lanes<T: Copy>(a: &[T], b: &[T], number: impl Fn(T) -> f32, term: impl Fn(f32, f32) -> f32) -> f32 {
     const LANES: usize = 16;
-    let ((a, a_rest), (b, b_rest)) = (floats(a).as_chunks::<LANES>(), floats(b).as_chunks::<LANES>());
+    let ((a, a_rest), (b, b_rest)) = (a.as_chunks::<LANES>(), b.as_chunks::<LANES>());
     let mut sums = [0.0f32; LANES];
     for (a, b) in a.iter().zip(b) {
         for lane in 0..LANES {
-            sums[lane] += term(f32::from_le_bytes(a[lane]), f32::from_le_bytes(b[lane]));
+            sums[lane] += term(number(a[lane]), number(b[lane]));
         }
     }
+    // If the compiler sees how the lanes are added up, it does not keep them in whole registers above.
+    let mut sums = std::hint::black_box(sums);
     for (lane, (a, b)) in a_rest.iter().zip(b_rest).enumerate() {
-        sums[lane] += term(f32::from_le_bytes(*a), f32::from_le_bytes(*b));
+        sums[lane] += term(number(*a), number(*b));
     }
     for half in [8, 4, 2, 1] {
         for lane in 0..half {

@@ -208,14 +208,14 @@ fn distances_to_many_are_those_to_each() {
     for (dim, quant) in
         [1, 15, 16, 33, 64, 100, 128].into_iter().flat_map(|dim| [(dim, Quant::Q8), (dim, Quant::F32)])
     {
-        let codes: Vec<Vec<u8>> = (0..12).map(|_| encode(&draws.vector(dim), quant)).collect();
+        let codes: Vec<Vec<u8>> = (0..13).map(|_| encode(&draws.vector(dim), quant)).collect();
         let codes: Vec<Code<'_>> = codes.iter().map(|code| Code::of(code)).collect();
         for metric in [Metric::Angle, Metric::Squares, Metric::Product, Metric::Inverted] {
             for distance in Distance::all(quant, dim as u32, metric) {
-                let mut found = [0.0; 11];
-                distance.to_each(codes[0], &codes[1..], &mut found);
-                let expected = codes[1..].iter().map(|code| distance.between(codes[0], *code).to_bits());
-                assert!(expected.eq(found.map(f32::to_bits)), "{quant:?} {metric:?} {dim}");
+                let mut found = [0.0; 12];
+                distance.to_each(codes[0], &codes[1..], 11, &mut found);
+                let expected = codes[1..12].iter().map(|code| distance.between(codes[0], *code).to_bits());
+                assert!(expected.eq(found[..11].iter().map(|of| of.to_bits())), "{quant:?} {metric:?} {dim}");
             }
         }
     }
