@@ -1,6 +1,7 @@
 //! A set of the documents of one page. Queries work on such sets, 64 documents with each instruction.
 
 use std::ops::{BitAnd, BitOr, Not};
+use storage::with_wide_registers;
 
 /// Documents of a page. A choice: their scores fit into the first-level cache.
 pub const PAGE: usize = 1024;
@@ -44,7 +45,10 @@ impl Bits {
     }
     #[inline]
     pub fn len(&self) -> usize {
-        self.0.iter().map(|word| word.count_ones() as usize).sum()
+        with_wide_registers(
+            #[inline(always)]
+            || self.0.iter().map(|word| word.count_ones() as usize).sum(),
+        )
     }
     /// The first place from `from` on.
     #[inline]

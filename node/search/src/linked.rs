@@ -167,7 +167,7 @@ impl Linked {
         state.documents.push(document);
     }
 
-    /// Calls `each` for the nearest vectors of the wanted documents, up to `effort` of them. `is_filtered`: many are not wanted.
+    /// Calls `each` with the nearest vectors of the wanted documents and their distances, up to `effort` of them. `is_filtered`: many are not wanted.
     pub(crate) fn nearest(
         &self,
         code: &[u8],
@@ -175,7 +175,7 @@ impl Linked {
         is_filtered: bool,
         cost_ns: usize,
         is_wanted: &dyn Fn(u32) -> bool,
-        each: &mut dyn FnMut(u32, Code<'_>),
+        each: &mut dyn FnMut(u32, Code<'_>, f32),
     ) {
         let mut search = |state: &State, is_filtered: bool| {
             let State { graph, documents } = state;
@@ -183,10 +183,14 @@ impl Linked {
             let search = Search { effort, is_exact: false, judged_max: documents.len() / 2 };
             let mut accept = |node: u32| is_wanted(documents[node as usize]);
             let mut found = graph.nearest(code, &search, if is_filtered { Some(&mut accept) } else { None });
+            // Their numbers are read side by side.
+            std::hint::black_box(found.iter().fold(0, |all, found| all ^ documents[found.node as usize]));
             found.retain(|found| accept(found.node));
             let is_done = is_filtered || found.len() >= effort - effort / 8;
             if is_done {
-                found.iter().for_each(|found| each(documents[found.node as usize], graph.code(found.node)));
+                found.iter().for_each(|found| {
+                    each(documents[found.node as usize], graph.code(found.node), found.distance)
+                });
             }
             is_done
         };

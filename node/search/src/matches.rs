@@ -176,6 +176,16 @@ impl Matches {
         measure.nearest(nearest, filter.as_deref(), &is_wanted, work)
     }
 
+    /// All matches, if KNN has found them and nothing else is to be known of them. Then no page has to be read.
+    pub(crate) fn nearest_hits(&self) -> Option<impl Iterator<Item = Hit> + use<>> {
+        let nearest = self.nearest.as_ref().filter(|_| !self.has_scores && self.plan.distances.len() == 1)?;
+        Some(nearest.ascending().map(|(document, distance)| Hit {
+            document,
+            score: 0.0,
+            distances: [distance].into(),
+        }))
+    }
+
     fn rewind(&mut self, work: &Work<'_>) {
         work.watch(Watch::forget_counts);
         self.next = 0;

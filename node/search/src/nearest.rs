@@ -11,9 +11,7 @@ use crate::schema::{Field, Kind};
 use crate::table::Table;
 use crate::vectors::Coding;
 use crate::work::{AHEAD, Work, check_memory};
-use smallvec::SmallVec;
-use std::cmp::{Ordering, Reverse};
-use std::collections::BinaryHeap;
+use std::cmp::Ordering;
 use storage::vector::Code;
 
 /// A graph is quicker where the square of what matches is more than so many times all documents and the effort. A search measures
@@ -32,10 +30,20 @@ struct Near {
     document: u32,
 }
 
+impl Near {
+    /// A number with the order of distances, and then of documents. To compare these takes no branch.
+    #[inline]
+    fn rank(self) -> i64 {
+        let bits = self.distance.to_bits() as i32;
+        i64::from(bits ^ (bits >> 31 & i32::MAX)) << 32 | i64::from(self.document)
+    }
+}
+
 impl Eq for Near {}
 impl Ord for Near {
+    #[inline]
     fn cmp(&self, other: &Near) -> Ordering {
-        self.distance.total_cmp(&other.distance).then(self.document.cmp(&other.document))
+        self.rank().cmp(&other.rank())
     }
 }
 impl PartialOrd for Near {
@@ -62,6 +70,12 @@ impl Distances {
         let places = self.onwards(page * PAGE).iter().map(|near| locate(near.document));
         places.take_while(|(of, _)| *of == page).map(|(_, place)| place).collect()
     }
+    /// The documents with their distances, from the nearest on.
+    pub fn ascending(&self) -> impl Iterator<Item = (u32, f32)> + use<> {
+        let mut all = self.0.clone();
+        all.sort_unstable();
+        all.into_iter().map(|near| (near.document, near.distance))
+    }
     /// The distance of one of them.
     pub fn of(&self, document: u32) -> f32 {
         self.onwards(document as usize)[0].distance
@@ -79,7 +93,7 @@ pub struct Measure<'a> {
     /// `None`: no document of the table is in a graph.
     graph: Option<&'a Linked>,
     /// The vector as floats, and as the field keeps vectors.
-    exact: Vec<u8>,
+    exact: Box<[f32]>,
     code: Vec<u8>,
 }
 
@@ -102,15 +116,7 @@ impl<'a> Measure<'a> {
         })?;
         let (coding, unlinked) = (generation.coding(field.place), &table.unlinked[field.place]);
         let graph = generation.graph(field.place).filter(|_| unlinked.from > 0);
-        Ok(Some(Measure {
-            table,
-            field,
-            coding,
-            unlinked,
-            graph,
-            exact: Coding::exact(&from),
-            code: coding.encode(&from),
-        }))
+        Ok(Some(Measure { table, field, coding, unlinked, graph, code: coding.encode(&from), exact: from }))
     }
 
     /// The nearest of the wanted documents. `filter`: all of these, by page, if the query has one.
@@ -167,16 +173,16 @@ impl<'a> Measure<'a> {
             None => self.compare_linked(None, &is_living, &mut add, work)?,
         }
         self.compare_unlinked(None, &is_living, &mut add, work)?;
-        for candidate in candidates {
-            found.extend(self.exactly(candidate, work)?.filter(is_in));
+        for some in candidates.chunks(AHEAD) {
+            found.extend(self.exactly(some, work)?.filter(is_in));
         }
         Ok(Distances::new(found))
     }
 
     /// A candidate, with the least distance that its code allows.
     #[inline]
-    fn candidate(&self, document: u32, code: Code<'_>) -> Near {
-        Near { distance: self.coding.distance_min(Code::of(&self.code), code), document }
+    fn candidate(&self, document: u32, code: Code<'_>, distance: f32) -> Near {
+        Near { distance: self.coding.distance_min(distance, Code::of(&self.code), code), document }
     }
 
     /// About `effort` documents. Vectors of one document are often near each other, so it may take more vectors than that.
@@ -220,9 +226,16 @@ impl<'a> Measure<'a> {
         let is_wanted = |document| document < self.unlinked.from && is_wanted(document);
         let (mut found, is_filtered) =
             (Vec::with_capacity(effort), matching < self.table.given as usize / 16 * 15);
-        graph.nearest(&self.code, effort, is_filtered, cost_ns, &is_wanted, &mut |document, code| {
-            found.push(self.candidate(document, code));
-        });
+        graph.nearest(
+            &self.code,
+            effort,
+            is_filtered,
+            cost_ns,
+            &is_wanted,
+            &mut |document, code, distance| {
+                found.push(self.candidate(document, code, distance));
+            },
+        );
         Ok(found)
     }
 
@@ -277,9 +290,9 @@ impl<'a> Measure<'a> {
             }
             let count = documents[at..].iter().take_while(|other| **other == document).count();
             if is_wanted(document) {
-                each(
-                    (at..at + count).map(|at| self.candidate(document, code(at))).min().expect("one or more"),
-                );
+                let near =
+                    |code| self.candidate(document, code, self.coding.between(Code::of(&self.code), code));
+                each((at..at + count).map(&code).map(near).min().expect("one or more"));
                 work.spend(count * self.coding.cost_ns())?;
             }
             at += count;
@@ -288,47 +301,56 @@ impl<'a> Measure<'a> {
     }
 
     /// The nearest `count` candidates. They are measured again, `least` of them in any case, until no other can be nearer.
-    fn rank(&self, candidates: Vec<Near>, count: usize, least: usize, work: &Work<'_>) -> Result<Vec<Near>> {
-        let mut candidates: BinaryHeap<_> = candidates.into_iter().map(Reverse).collect();
-        let mut nearest = BinaryHeap::with_capacity(count.min(candidates.len()) + 1);
-        let (mut measured, mut batch) = (0, SmallVec::<[Near; AHEAD]>::new());
-        let may_be_nearer = |nearest: &BinaryHeap<Near>, measured: usize, candidate: &Near| {
-            measured < least || nearest.len() < count || nearest.peek().is_some_and(|last| candidate < last)
+    fn rank(
+        &self,
+        mut candidates: Vec<Near>,
+        count: usize,
+        least: usize,
+        work: &Work<'_>,
+    ) -> Result<Vec<Near>> {
+        // A few more than are wanted are nearly always needed.
+        let first = least.max(count + 1).min(candidates.len());
+        if first < candidates.len() {
+            candidates.select_nth_unstable(first);
+        }
+        let (mut nearest, mut rest) = (Vec::with_capacity(first + AHEAD), candidates.split_off(first));
+        for some in candidates.chunks(AHEAD) {
+            nearest.extend(self.exactly(some, work)?);
+        }
+        nearest.sort_unstable();
+        nearest.truncate(count);
+        let may_be_nearer = |nearest: &[Near], near: &Near| {
+            nearest.len() < count || nearest.last().is_some_and(|last| near < last)
         };
-        loop {
-            // A few more than are wanted are nearly always measured.
-            let room = if nearest.len() < count { (count + 2 - nearest.len()).min(AHEAD) } else { AHEAD };
-            while batch.len() < room
-                && candidates.peek().is_some_and(|next| may_be_nearer(&nearest, measured, &next.0))
-            {
-                batch.extend(candidates.pop().map(|next| next.0));
-            }
-            if batch.is_empty() {
+        rest.retain(|near| may_be_nearer(&nearest, near));
+        rest.sort_unstable();
+        // As many at a time as are wanted, so that sorting takes no longer than measuring.
+        for some in rest.chunks(count.max(AHEAD)) {
+            let some = &some[..some.partition_point(|near| may_be_nearer(&nearest, near))];
+            if some.is_empty() {
                 break;
             }
-            if !self.coding.is_exact {
-                work.prefetch(self.table, batch.iter().map(|near| near.document), &[&self.field.path]);
+            for some in some.chunks(AHEAD) {
+                nearest.extend(self.exactly(some, work)?);
             }
-            for candidate in batch.drain(..) {
-                if may_be_nearer(&nearest, measured, &candidate) {
-                    nearest.extend(self.exactly(candidate, work)?);
-                    measured += 1;
-                }
-                if nearest.len() > count {
-                    nearest.pop();
-                }
-            }
+            nearest.sort_unstable();
+            nearest.truncate(count);
         }
-        Ok(nearest.into_vec())
+        Ok(nearest)
     }
 
-    /// `None`: its key has no vector any more.
-    fn exactly(&self, candidate: Near, work: &Work<'_>) -> Result<Option<Near>> {
-        if self.coding.is_exact {
-            return work.spend(50).map(|()| Some(candidate));
-        }
-        let distance = |vector: &[f32]| self.coding.distance(&self.exact, vector);
-        let least = work.nearest(self.table.key(candidate.document), self.field, distance)?;
-        Ok(least.map(|distance| Near { distance, ..candidate }))
+    /// Up to [`AHEAD`] candidates with their true distances. Those whose keys have no vector any more are left out.
+    fn exactly<'c>(&self, some: &'c [Near], work: &Work<'_>) -> Result<impl Iterator<Item = Near> + use<'c>> {
+        let distances = if self.coding.is_exact {
+            work.spend(50 * some.len())?;
+            std::array::from_fn(|at| some.get(at).map(|near| near.distance))
+        } else {
+            let distance = |vector: &[f32]| self.coding.distance(&self.exact, vector);
+            work.distances(self.table, some.iter().map(|near| near.document), self.field, distance)?
+        };
+        Ok(some
+            .iter()
+            .zip(distances)
+            .filter_map(|(near, distance)| Some(Near { distance: distance?, ..*near })))
     }
 }

@@ -53,9 +53,17 @@ pub trait Documents {
     fn vector(&mut self, _key: &[u8], _field: &Field) -> Option<Box<[f32]>> {
         None
     }
-    /// As [`Documents::vector`], for keys that may hold several: the least that `distance` says of them.
-    fn nearest(&mut self, key: &[u8], field: &Field, distance: &dyn Fn(&[f32]) -> f32) -> Option<f32> {
-        self.vector(key, field).map(|vector| distance(&vector))
+    /// For each of a few keys: the least that `distance` says of the vectors that it holds.
+    fn distances(
+        &mut self,
+        keys: &[&[u8]],
+        field: &Field,
+        distance: &dyn Fn(&[f32]) -> f32,
+        least: &mut [Option<f32>],
+    ) {
+        for (key, least) in keys.iter().zip(least) {
+            *least = self.vector(key, field).map(|vector| distance(&vector));
+        }
     }
     /// Called after each [`crate::work::SLICE_NS`] of work. False: the query is to fail.
     fn go_on(&mut self) -> bool;

@@ -1,7 +1,7 @@
 //! The first of all matches, by score or by a property. Once enough are known, the last of them is a bar that most others fail at
 //! before a [`Hit`] is made of them.
 
-use crate::bits::Bits;
+use crate::bits::{Bits, locate};
 use crate::error::Result;
 use crate::matches::{Hit, Matches};
 use crate::options::{Stored, Wanted};
@@ -73,7 +73,33 @@ impl Ranking {
         if let (Order::Property(Source::Number(field), is_descending), 1..) = (&self.by, self.wanted) {
             self.number_bar = matches.bar_of_all(*field, *is_descending, self.wanted);
         }
-        let (mut total, stage) = (0, if self.wanted > 0 { Stage::Sorter } else { Stage::Counter });
+        let stage = if self.wanted > 0 { Stage::Sorter } else { Stage::Counter };
+        // Explanations and profiles tell what the matchers have found.
+        let total = match matches.nearest_hits().filter(|_| !self.explains_scores && work.now().is_none()) {
+            Some(hits) => self.add_hits(matches, hits, work)?,
+            None => self.add_pages(matches, stage, work)?,
+        };
+        work.enter(stage);
+        self.best.sort_unstable_by(|a, b| self.by.compare(&matches.table, a, b));
+        self.best.truncate(self.wanted);
+        work.count(stage, if self.wanted > 0 { self.best.len() } else { 1 });
+        Ok((total, self.best))
+    }
+
+    /// These two return the number of matches.
+    fn add_hits(
+        &mut self,
+        matches: &Matches,
+        mut hits: impl Iterator<Item = Hit>,
+        work: &Work<'_>,
+    ) -> Result<usize> {
+        if self.wanted == 0 {
+            return Ok(hits.count());
+        }
+        hits.try_fold(0, |total, hit| self.add(matches, hit, work).map(|()| total + 1))
+    }
+    fn add_pages(&mut self, matches: &mut Matches, stage: Stage, work: &Work<'_>) -> Result<usize> {
+        let mut total = 0;
         while let Some(bits) = matches.next_page(work)? {
             work.enter(stage);
             total += bits.len();
@@ -84,11 +110,7 @@ impl Ranking {
                 matches.stop_scoring();
             }
         }
-        work.enter(stage);
-        self.best.sort_unstable_by(|a, b| self.by.compare(&matches.table, a, b));
-        self.best.truncate(self.wanted);
-        work.count(stage, if self.wanted > 0 { self.best.len() } else { 1 });
-        Ok((total, self.best))
+        Ok(total)
     }
 
     fn is_by_score(&self, matches: &Matches) -> bool {
@@ -117,7 +139,7 @@ impl Ranking {
         let mut least = score_min(self);
         for place in bits.iter() {
             if least.is_none_or(|least| matches.score_max(place) > least && matches.score(place) > least) {
-                self.add(matches, place, work)?;
+                self.add(matches, matches.hit(place), work)?;
                 least = score_min(self);
                 if self.is_complete() {
                     break;
@@ -128,9 +150,9 @@ impl Ranking {
     }
 
     #[inline(never)]
-    fn add(&mut self, matches: &Matches, place: usize, work: &Work<'_>) -> Result<()> {
+    fn add(&mut self, matches: &Matches, hit: Hit, work: &Work<'_>) -> Result<()> {
         work.spend(50)?;
-        let (hit, table) = (matches.hit(place), &matches.table);
+        let (place, table) = (locate(hit.document).1, &matches.table);
         let value = match &self.by {
             Order::Score | Order::Distance => None,
             Order::Property(Source::Stored(stored), _) => load(table, hit.document, stored, work)?,

@@ -11,6 +11,7 @@ use crate::value::{Value, number_text};
 use crate::watch::Stage;
 use crate::work::{AHEAD, Work, check_memory};
 use proto::resp::Reply;
+use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -40,14 +41,14 @@ pub struct Found {
 
 #[derive(Default)]
 pub(crate) struct FoundDocument {
-    pub key: Vec<u8>,
+    pub key: SmallVec<[u8; 32]>,
     pub score: f64,
     /// Of a vector, 0 where none was asked for.
     pub distance: f32,
     pub explanation: Option<String>,
     pub payload: Option<Vec<u8>>,
     pub sort_key: Value,
-    pub fields: Vec<(Vec<u8>, Value)>,
+    pub fields: SmallVec<[(Vec<u8>, Value); 1]>,
     /// Further fields.
     pub hash: Pairs,
 }
@@ -456,13 +457,13 @@ impl<'a> Reader<'a> {
             if hash.is_some() { Some(Read::default()) } else { matches.read(&hit, &self.wanted, work)? };
         let (Some(read), (page, place)) = (read, matches.table.page(hit.document)) else { return Ok(None) };
         let mut result = FoundDocument {
-            key: page.columns.key(place).to_vec(),
+            key: SmallVec::from_slice(page.columns.key(place)),
             score: hit.score,
             distance: hit.distance(),
             explanation: explanation.map(Into::into),
             payload: page.life.extra(place).and_then(|extra| extra.payload.as_deref()).map(<[u8]>::to_vec),
             sort_key: value,
-            fields: Vec::new(),
+            fields: SmallVec::new(),
             hash: hash.unwrap_or_default(),
         };
         for (name, place) in &self.fields {
@@ -470,11 +471,10 @@ impl<'a> Reader<'a> {
                 Place::Known(source) => source.value(&matches.table, &hit),
                 Place::Read(number) => read.values.get(*number).cloned().flatten(),
             };
-            result.fields.extend(value.map(|value| (name.clone(), value)));
+            value.into_iter().for_each(|value| result.fields.push((name.clone(), value)));
         }
-        match result.fields.is_empty() {
-            true => result.fields = read.all,
-            false => result.fields.extend(read.all),
+        if !read.all.is_empty() {
+            result.fields.extend(read.all);
         }
         if let Some(words) = &self.words {
             work.enter(Stage::Highlighter);

@@ -103,8 +103,17 @@ impl Documents for Store {
         let values = wanted.fields.iter().map(|field| self.field(&record.key, &field.path).map(Value::text));
         Some(Read { values: values.collect(), all: Vec::new() })
     }
-    fn nearest(&mut self, key: &[u8], field: &Field, distance: &dyn Fn(&[f32]) -> f32) -> Option<f32> {
-        input(self.field(key, &field.path)?, field).nearest(field, distance)
+    fn distances(
+        &mut self,
+        keys: &[&[u8]],
+        field: &Field,
+        distance: &dyn Fn(&[f32]) -> f32,
+        least: &mut [Option<f32>],
+    ) {
+        for (key, least) in keys.iter().zip(least) {
+            *least =
+                self.field(key, &field.path).and_then(|value| input(value, field).nearest(field, distance));
+        }
     }
     fn go_on(&mut self) -> bool {
         true
@@ -130,7 +139,7 @@ fn key(number: usize) -> Vec<u8> {
     format!("d{number:05}").into_bytes()
 }
 fn keys(found: &Found) -> Vec<Vec<u8>> {
-    found.results.iter().map(|result| result.key.clone()).collect()
+    found.results.iter().map(|result| result.key.to_vec()).collect()
 }
 fn draw(seed: usize, of: usize, bound: u64) -> u64 {
     xxhash_rust::xxh3::xxh3_64(format!("{seed} {of}").as_bytes()) % bound

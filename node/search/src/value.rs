@@ -2,7 +2,6 @@
 
 use crate::args::float;
 use proto::resp::{Reply, percent_g};
-use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -107,7 +106,7 @@ impl Value {
                 out.array(values.len());
                 values.iter().for_each(|value| value.reply(out));
             }
-            Value::Number(number) if let Some(text) = twelve_digits(*number) => out.bulk(&text),
+            Value::Number(number) if let Some(text) = twelve_digits(*number, &mut [0; _]) => out.bulk(text),
             _ => out.bulk(&self.as_text()),
         }
     }
@@ -145,36 +144,34 @@ pub fn number_text(number: f64) -> String {
     if whole as f64 == number && whole != i64::MAX {
         whole.to_string()
     } else {
-        twelve_digits(number)
-            .map_or_else(|| percent_g(number, 12), |text| String::from_utf8_lossy(&text).into())
+        twelve_digits(number, &mut [0; _])
+            .map_or_else(|| percent_g(number, 12), |text| String::from_utf8_lossy(text).into())
     }
 }
 
 /// What `%.12g` writes, by way of an integer. `None`: it needs an exponent, or the number is too close to a tie for that.
-fn twelve_digits(number: f64) -> Option<SmallVec<[u8; 24]>> {
-    let (mut decimals, mut unit) = (1, 10.0);
-    while decimals < 15 && number.abs() * unit < 1e11 {
-        (decimals, unit) = (decimals + 1, unit * 10.0);
-    }
-    let scaled = number.abs() * unit;
-    let mut digits = (scaled + 0.5) as u64;
-    if !((1e11..1e12).contains(&scaled) && (digits as f64 - scaled).abs() < 0.499) {
+fn twelve_digits(number: f64, room: &mut [u8; 40]) -> Option<&[u8]> {
+    const UNITS: [f64; 15] =
+        [1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15];
+    const END: usize = 18;
+    let decimals = 1 + UNITS.partition_point(|unit| number.abs() * unit < 1e11);
+    let scaled = number.abs() * UNITS.get(decimals - 1)?;
+    let digits = (scaled + 0.5) as u64;
+    if !(digits < 1_000_000_000_000 && (digits as f64 - scaled).abs() < 0.499) {
         return None;
     }
-    while decimals > 0 && digits.is_multiple_of(10) {
-        (digits, decimals) = (digits / 10, decimals - 1);
+    room.fill(b'0');
+    room[END - 12..END].copy_from_slice(itoa::Buffer::new().format(digits).as_bytes());
+    // The decimals make room for the point.
+    let point = END - decimals;
+    room.copy_within(point..point + 15, point + 1);
+    room[point] = b'.';
+    let start = (END - 12).min(point - 1) - usize::from(number < 0.0);
+    if number < 0.0 {
+        room[start] = b'-';
     }
-    let mut buffer = itoa::Buffer::new();
-    let (digits, mut text) = (buffer.format(digits).as_bytes(), SmallVec::new());
-    let (whole, fraction) = digits.split_at(digits.len().saturating_sub(decimals));
-    text.extend((number < 0.0).then_some(b'-'));
-    text.extend_from_slice(if whole.is_empty() { b"0" } else { whole });
-    if decimals > 0 {
-        text.push(b'.');
-        text.resize(text.len() + decimals - fraction.len(), b'0');
-        text.extend_from_slice(fraction);
-    }
-    Some(text)
+    let last = room[..=END].iter().rposition(|byte| *byte != b'0').expect("there is a point");
+    Some(&room[start..last + usize::from(last > point)])
 }
 
 #[cfg(test)]
@@ -184,7 +181,12 @@ mod tests {
     #[test]
     fn the_quick_way_writes_the_same_digits() {
         for n in 1..2000 {
-            for number in [f64::from(n).sin(), f64::from(n) / 4096.0, 1.0 - f64::from(n) * 1e-15] {
+            for number in [
+                f64::from(n).sin(),
+                f64::from(n).cos() / 99.0,
+                f64::from(n) / 4096.0,
+                1.0 - f64::from(n) * 1e-15,
+            ] {
                 let number = number * 10f64.powi(n % 18 - 6);
                 assert_eq!(number_text(number), percent_g(number, 12));
             }

@@ -2,8 +2,9 @@
 
 use crate::args::{Args, integer};
 use crate::error::{Error, Result};
-use storage::vector::distance::{Distance, encode_floats, encode_unscaled};
+use storage::vector::distance::{Distance, encode_unscaled, product_of, squares_of};
 use storage::vector::{self, Code, Graph, Quant};
+use storage::with_wide_registers;
 
 #[derive(Clone, PartialEq, Debug)]
 pub struct VectorKind {
@@ -206,16 +207,29 @@ impl VectorKind {
     /// As it is kept: for angles all have the length 1.
     pub fn prepared(&self, mut vector: Vec<f32>) -> Box<[f32]> {
         if self.metric == Metric::Cosine {
-            // Eight sums side by side, which the compiler makes one instruction of.
-            let (eights, rest) = vector.as_chunks::<8>();
-            let sums =
-                eights.iter().fold([0.0f32; 8], |sums, x| std::array::from_fn(|i| sums[i] + x[i] * x[i]));
-            let length = rest.iter().map(|x| x * x).chain(sums).sum::<f32>().sqrt();
-            if length > 0.0 {
-                vector.iter_mut().for_each(|x| *x /= length);
-            }
+            with_wide_registers(
+                #[inline(always)]
+                || normalise(&mut vector),
+            );
         }
         vector.into()
+    }
+}
+
+#[inline(always)]
+fn normalise(vector: &mut [f32]) {
+    // Eight sums side by side, which the compiler makes one instruction of.
+    let ((eights, rest), mut sums) = (vector.as_chunks::<8>(), [0.0f32; 8]);
+    for eight in eights {
+        for lane in 0..8 {
+            sums[lane] += eight[lane] * eight[lane];
+        }
+    }
+    let length = rest.iter().map(|x| x * x).chain(sums).sum::<f32>().sqrt();
+    if length > 0.0 {
+        for x in vector {
+            *x /= length;
+        }
     }
 }
 
@@ -226,7 +240,6 @@ pub struct Coding {
     metric: Metric,
     dimensions: u32,
     of_codes: Distance,
-    of_floats: Distance,
 }
 
 impl Coding {
@@ -235,11 +248,8 @@ impl Coding {
         const SHORT: usize = 32;
         let is_exact = must_be_exact || !kind.has_graph() || kind.dimensions <= SHORT;
         let (metric, dimensions) = (kind.metric, kind.dimensions as u32);
-        let [of_codes, of_floats] = [is_exact, true].map(|is_exact| {
-            let (quant, metric) = Coding::measure(metric, is_exact);
-            Distance::of(quant, dimensions, metric)
-        });
-        Coding { is_exact, metric, dimensions, of_codes, of_floats }
+        let (quant, of_codes) = Coding::measure(metric, is_exact);
+        Coding { is_exact, metric, dimensions, of_codes: Distance::of(quant, dimensions, of_codes) }
     }
     /// Between vectors of length 1 the cosine distance is half the squared one, in which near vectors suffer less from rounding.
     fn measure(metric: Metric, is_exact: bool) -> (Quant, vector::Metric) {
@@ -255,25 +265,26 @@ impl Coding {
     pub fn encode(&self, vector: &[f32]) -> Vec<u8> {
         encode_unscaled(vector, self.is_exact)
     }
-    pub fn exact(vector: &[f32]) -> Vec<u8> {
-        encode_unscaled(vector, true)
-    }
     /// What it takes to compare two codes, about.
     #[inline]
     pub fn cost_ns(&self) -> usize {
         20 + self.dimensions as usize / if self.is_exact { 4 } else { 16 }
     }
 
-    /// The distance of a vector from one that [`Coding::exact`] has written.
-    pub fn distance(&self, from: &[u8], to: &[f32]) -> f32 {
-        self.of_floats.between(Code::of(from), Code::of(&encode_floats(to)))
+    /// The distance of two prepared vectors.
+    pub fn distance(&self, a: &[f32], b: &[f32]) -> f32 {
+        if self.metric == Metric::L2 { squares_of(a, b) } else { product_of(a, b) }
+    }
+    /// What a graph of this coding says of two codes.
+    #[inline]
+    pub fn between(&self, a: Code<'_>, b: Code<'_>) -> f32 {
+        self.of_codes.between(a, b)
     }
 
-    /// The least distance of two vectors with these codes. Rounding moves a vector in any one direction with a standard deviation of
-    /// 0.29 steps: two steps are seven times that.
+    /// The least distance of two vectors whose codes have this one. Rounding moves a vector in any one direction with a standard
+    /// deviation of 0.29 steps: two steps are seven times that.
     #[inline]
-    pub fn distance_min(&self, a: Code<'_>, b: Code<'_>) -> f32 {
-        let distance = self.of_codes.between(a, b);
+    pub fn distance_min(&self, distance: f32, a: Code<'_>, b: Code<'_>) -> f32 {
         if self.is_exact || distance.is_infinite() {
             return distance;
         }
@@ -319,10 +330,7 @@ mod tests {
         for (metric, distance) in [("L2", 2.0), ("IP", -3.0), ("COSINE", 0.2)] {
             let kind = kind(&format!("HNSW 8 TYPE FLOAT32 DIM 2 DISTANCE_METRIC {metric} M 16"));
             let (a, b) = (kind.of_blob(&blob(a)).unwrap(), kind.of_blob(&blob(b)).unwrap());
-            assert!(
-                (Coding::of(&kind, false).distance(&Coding::exact(&a), &b) - distance).abs() < 1e-6,
-                "{metric}"
-            );
+            assert!((Coding::of(&kind, false).distance(&a, &b) - distance).abs() < 1e-6, "{metric}");
         }
     }
 

@@ -112,29 +112,31 @@ impl<'a> Work<'a> {
         self.spend(READ_NS + bytes / 4)?;
         Ok(read)
     }
-    /// See [`Documents::nearest`].
-    pub fn nearest(
+    /// See [`Documents::distances`]. It takes the first [`AHEAD`] documents.
+    pub fn distances(
         &self,
-        key: &[u8],
+        table: &Table,
+        next: impl Iterator<Item = u32>,
         field: &Field,
         distance: impl Fn(&[f32]) -> f32,
-    ) -> Result<Option<f32>> {
-        let cost_ns = Cell::new(READ_NS);
+    ) -> Result<[Option<f32>; AHEAD]> {
+        let (keys, mut least) = (keys_ahead(table, next), [None; AHEAD]);
+        let cost_ns = Cell::new(READ_NS * keys.len());
         let distance = |vector: &[f32]| {
             cost_ns.set(cost_ns.get() + 2 * vector.len());
             distance(vector)
         };
-        let least = self
-            .documents
-            .as_ref()
-            .and_then(|documents| documents.borrow_mut().nearest(key, field, &distance));
+        if let Some(documents) = &self.documents {
+            documents.borrow_mut().distances(&keys, field, &distance, &mut least[..keys.len()]);
+        }
         self.spend(cost_ns.get()).map(|()| least)
     }
 }
 
 /// The keys of the first [`AHEAD`] documents, which are read side by side.
 fn keys_ahead(table: &Table, next: impl Iterator<Item = u32>) -> SmallVec<[&[u8]; AHEAD]> {
-    let keys: SmallVec<[&[u8]; AHEAD]> = next.take(AHEAD).map(|document| table.key(document)).collect();
+    let mut keys = SmallVec::<[&[u8]; AHEAD]>::new();
+    next.take(AHEAD).for_each(|document| keys.push(table.key(document)));
     std::hint::black_box(keys.iter().fold(0, |all, key| all ^ key.first().unwrap_or(&0)));
     keys
 }

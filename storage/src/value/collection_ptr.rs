@@ -268,15 +268,6 @@ impl<S: Small, B> Word<S, B> {
         }
     }
 
-    /// Asks the CPU for the start of either form.
-    #[inline]
-    pub(crate) fn prefetch(&self) {
-        match self.view() {
-            View::Small(small) => small.prefetch(),
-            View::Big(big) => prefetch(ptr::from_ref(big).cast()),
-        }
-    }
-
     /// Moves a small form out of a span that is being emptied; a big one stays.
     pub(crate) fn leave_span(&mut self) {
         if let ViewMut::Small(small) = self.view_mut() {

@@ -21,11 +21,16 @@ pub(crate) fn prefetch(p: *const u8) {
 /// Asks the CPU for some bytes. It fetches by itself what follows the first thousand.
 #[inline]
 pub(crate) fn prefetch_bytes(bytes: &[u8]) {
+    prefetch_from(bytes.as_ptr(), bytes.len());
+}
+/// The same for so many bytes from `start` on, which need not be valid.
+#[inline]
+pub(crate) fn prefetch_from(start: *const u8, len: usize) {
     const LINE: usize = 64;
-    let (start, before) = (bytes.as_ptr(), bytes.as_ptr().addr() % LINE);
-    (0..before + bytes.len().min(16 * LINE))
+    let before = start.addr() % LINE;
+    (0..before + len.min(16 * LINE))
         .step_by(LINE)
-        .for_each(|at| prefetch(start.wrapping_add(at).wrapping_sub(before)));
+        .for_each(|at| prefetch(start.wrapping_sub(before).wrapping_add(at)));
 }
 
 /// A key that a command will look up.

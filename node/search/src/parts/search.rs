@@ -30,7 +30,7 @@ impl Found {
         let nearest = reader.option(Reader::number)?.map(|count| count as usize);
         let results = reader.list(|reader| {
             Ok(FoundDocument {
-                key: reader.bytes()?.to_vec(),
+                key: reader.bytes()?.into(),
                 score: reader.float()?,
                 distance: reader.float()? as f32,
                 explanation: reader
@@ -38,7 +38,7 @@ impl Found {
                     .map(|text| String::from_utf8_lossy(text).into_owned()),
                 payload: reader.option(Reader::bytes)?.map(<[u8]>::to_vec),
                 sort_key: reader.value()?,
-                fields: reader.fields()?,
+                fields: reader.fields()?.into(),
                 hash: Pairs::default(),
             })
         })?;

@@ -6,6 +6,7 @@ use super::{Block, List};
 use crate::bits::{Bits, PAGE};
 use std::ops::Range;
 use std::sync::Arc;
+use storage::with_wide_registers;
 
 /// Goes through a list as it was when this was made, page by page.
 #[derive(Debug)]
@@ -176,7 +177,14 @@ impl Reader {
     #[inline]
     pub(crate) fn each_frequency(&self, of: &Bits, mut each: impl FnMut(usize, u32)) {
         match self.dense() {
-            Some(dense) => of.iter().for_each(|place| each(place, dense.posting(place, false).frequency)),
+            Some(dense) => with_wide_registers(
+                #[inline(always)]
+                || {
+                    for place in of.iter() {
+                        each(place, dense.posting(place, false).frequency);
+                    }
+                },
+            ),
             None => of.iter().for_each(|at| each(at, self.found(at).map_or(1, |found| found.frequency))),
         }
     }
@@ -185,9 +193,14 @@ impl Reader {
     pub(crate) fn each_position_bits<T>(&self, of: &mut [(usize, T)], each: impl Fn(&mut T, Option<u64>)) {
         let of = of.iter_mut();
         match self.dense() {
-            Some(dense) => {
-                of.for_each(|(place, kept)| each(kept, dense.posting(*place, true).position_bits()))
-            }
+            Some(dense) => with_wide_registers(
+                #[inline(always)]
+                || {
+                    for (place, kept) in of {
+                        each(kept, dense.posting(*place, true).position_bits());
+                    }
+                },
+            ),
             None => of.for_each(|(place, kept)| each(kept, self.position_bits(*place))),
         }
     }

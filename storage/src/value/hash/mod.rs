@@ -10,7 +10,7 @@ mod segment;
 pub(crate) mod table;
 
 use super::collection_ptr::{Small, View, ViewMut, Word};
-use super::cpu_prefetch::{ElementAhead, prefetch_bytes};
+use super::cpu_prefetch::{ElementAhead, prefetch, prefetch_bytes, prefetch_from};
 use super::packed::{self, PACKED_BYTES_MAX, Packed};
 use super::saving::{self, ElementSink, piece_len};
 use super::thresholds::Thresholds;
@@ -296,12 +296,19 @@ impl Hash {
     }
 
     /// Asks the CPU for the values of these fields in several hashes; for all values, without fields. Each link of the way there is
-    /// read for all hashes before the next one, so that the waits overlap.
-    pub fn prefetch_values(hashes: &[&Hash], fields: &[&[u8]]) {
-        hashes.iter().for_each(|hash| hash.word.prefetch());
+    /// read for all hashes before the next one, so that the waits overlap. `bytes`: what a hash probably takes at least.
+    pub fn prefetch_values(hashes: &[&Hash], fields: &[&[u8]], bytes: usize) {
         for hash in hashes {
             match hash.word.view() {
-                View::Small(packed) => prefetch_bytes(packed.body()),
+                View::Small(packed) => prefetch_from(packed.start(), bytes),
+                View::Big(big) => prefetch(std::ptr::from_ref(big).cast()),
+            }
+        }
+        for hash in hashes {
+            match hash.word.view() {
+                View::Small(packed) => {
+                    prefetch_bytes(packed.body().get(bytes.saturating_sub(8)..).unwrap_or_default())
+                }
                 // To look behind the last field reads the heads of all segments, in few instructions.
                 View::Big(_) => _ = black_box((hash.len() <= FEW_FIELDS).then(|| hash.at(FEW_FIELDS))),
             }
@@ -441,6 +448,7 @@ enum IterBody<'a> {
 impl<'a> Iterator for Iter<'a> {
     type Item = (&'a [u8], &'a [u8]);
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         let pair = match &mut self.body {
             IterBody::Packed(iter) => (iter.next()?, iter.next()?),

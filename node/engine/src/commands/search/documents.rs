@@ -10,7 +10,7 @@ use proto::{Mono, Slot};
 use search::Index;
 use search::document::Record;
 use search::options::{Documents, Judge, Pairs, Read, Stored, Wanted};
-use search::schema::{Field, Schema};
+use search::schema::{Field, Kind, Schema};
 use search::value::Value;
 use search::work::{TIMED_OUT, check_memory};
 use std::sync::Arc;
@@ -115,11 +115,11 @@ impl Documents for KeyDocuments<'_, '_> {
     }
 
     fn prefetch(&mut self, keys: &[&[u8]], fields: &[&[u8]]) {
-        prefetch::documents(&self.keys.engine.keyspace, keys, fields);
+        prefetch::documents(&self.keys.engine.keyspace, keys, fields, 0, |_, _, _| ());
     }
 
     fn prefetch_whole(&mut self, keys: &[&[u8]]) {
-        prefetch::documents(&self.keys.engine.keyspace, keys, &[]);
+        prefetch::documents(&self.keys.engine.keyspace, keys, &[], 0, |_, _, _| ());
     }
 
     fn vector(&mut self, key: &[u8], field: &Field) -> Option<Box<[f32]>> {
@@ -129,11 +129,26 @@ impl Documents for KeyDocuments<'_, '_> {
         })
     }
 
-    fn nearest(&mut self, key: &[u8], field: &Field, distance: &dyn Fn(&[f32]) -> f32) -> Option<f32> {
-        let now_ms = self.keys.now_ms;
-        self.look(key, |_, schema, entry| {
-            Content::of(schema.is_json, entry, now_ms)?.input(&field.path).nearest(field, distance)
-        })
+    fn distances(
+        &mut self,
+        keys: &[&[u8]],
+        field: &Field,
+        distance: &dyn Fn(&[f32]) -> f32,
+        least: &mut [Option<f32>],
+    ) {
+        /// Of a hash that is measured while the slots of all keys are locked.
+        const BYTES_MAX: usize = 16 << 10;
+        let (now_ms, is_json) = (self.keys.now_ms, self.schema.is_json);
+        let measure = |entry: &Entry<'_>| {
+            Content::of(is_json, entry, now_ms)?.input(&field.path).nearest(field, distance)
+        };
+        let bytes = if let Kind::Vector(kind) = &field.kind { kind.blob_bytes() } else { 0 };
+        prefetch::documents(&self.keys.engine.keyspace, keys, &[&field.path], bytes, |at, entry, hash| {
+            least[at] = (hash.heap_bytes() <= BYTES_MAX).then(|| measure(entry)).flatten();
+        });
+        for (key, least) in keys.iter().zip(least).filter(|(_, least)| least.is_none()) {
+            *least = self.look(key, |_, _, entry| measure(entry));
+        }
     }
 
     fn go_on(&mut self) -> bool {
@@ -144,9 +159,9 @@ impl Documents for KeyDocuments<'_, '_> {
 }
 
 fn copy(hash: &Hash, now_ms: i64) -> Pairs {
-    /// Room at first. A choice: most documents fit.
-    const BYTES: usize = 1024;
-    let mut pairs = Pairs::with_capacity(BYTES.min(128 * hash.len()));
+    /// Room at first, at most. A choice: all packed hashes fit.
+    const BYTES: usize = 5 << 10;
+    let mut pairs = Pairs::with_capacity(BYTES.min(hash.heap_bytes() + 16 * hash.len() + 64));
     hash.live(now_ms).iter().for_each(|(name, value)| pairs.push(name, value));
     pairs
 }

@@ -2,25 +2,47 @@
 //! read for all documents before the next one, so that the waits overlap.
 
 use crate::keys::indexing::DB;
+use arrayvec::ArrayVec;
 use search::work::AHEAD;
-use smallvec::SmallVec;
-use storage::{Hash, Keyspace, LookAhead, ValueRef};
+use storage::{Entry, Hash, Keyspace, LookAhead, ValueRef};
 
-type Few<T> = SmallVec<[T; AHEAD]>;
+type Few<T> = ArrayVec<T, AHEAD>;
 
-/// Of hashes it asks for these fields, or for all without any. Keys whose slots are locked are left out. All slots are locked
-/// together, because to take a lock waits for all reads before it.
-pub fn documents(keyspace: &Keyspace, keys: &[&[u8]], fields: &[&[u8]]) {
-    let ahead: Few<_> = keys.iter().map(|key| keyspace.key_ahead(key)).collect();
-    let guards: Few<_> = ahead.iter().filter_map(|key| keyspace.try_lock(key.slot)).collect();
-    let found = keys.iter().zip(&ahead).filter_map(|(key, ahead)| {
-        Some((guards.iter().find(|guard| guard.slot() == ahead.slot)?.db(DB), *key, ahead.hash))
-    });
-    let found: Few<_> = found.collect();
-    LookAhead::go_on(&mut found.iter().filter_map(|(db, _, hash)| db.look_ahead(*hash)).collect::<Few<_>>());
-    let hashes = found.iter().filter_map(|(db, key, hash)| {
-        let entry = db.get(key, *hash).filter(|entry| entry.cold().is_none())?;
-        if let ValueRef::Hash(hash) = entry.value() { Some(hash) } else { None }
-    });
-    Hash::prefetch_values(&hashes.collect::<Few<_>>(), fields);
+/// Guesses: what a hash takes at least, and what it takes beside a value that is known to be long.
+const BYTES_MIN: usize = 192;
+const NAME_BYTES: usize = 32;
+
+/// Of hashes it asks for these fields, or for all without any. Then it calls `look` with each hash and the number of its key.
+/// `value_bytes`: of the fields, as far as that is known.
+///
+/// All slots are locked together, because to take a lock waits for all reads before it. Keys whose slots are not free are left out.
+pub fn documents(
+    keyspace: &Keyspace,
+    keys: &[&[u8]],
+    fields: &[&[u8]],
+    value_bytes: usize,
+    mut look: impl FnMut(usize, &Entry<'_>, &Hash),
+) {
+    let keys = &keys[..keys.len().min(AHEAD)];
+    let (mut ahead, mut guards) = (Few::new(), Few::new());
+    keys.iter().for_each(|key| ahead.push(keyspace.key_ahead(key)));
+    ahead.iter().for_each(|key| guards.push(keyspace.try_lock(key.slot)));
+    let db = |at: usize| {
+        let of_other_key = || guards.iter().flatten().find(|guard| guard.slot() == ahead[at].slot);
+        Some(guards[at].as_ref().or_else(of_other_key)?.db(DB))
+    };
+    let (mut begun, mut entries, mut hashes) = (Few::new(), Few::new(), Few::new());
+    (0..keys.len()).filter_map(|at| db(at)?.look_ahead(ahead[at].hash)).for_each(|one| begun.push(one));
+    LookAhead::go_on(&mut begun);
+    for (at, key) in keys.iter().enumerate() {
+        if let Some(entry) = db(at).and_then(|db| db.get(key, ahead[at].hash))
+            && entry.cold().is_none()
+            && let ValueRef::Hash(hash) = entry.value()
+        {
+            entries.push((at, entry));
+            hashes.push(hash);
+        }
+    }
+    Hash::prefetch_values(&hashes, fields, BYTES_MIN.max(value_bytes + NAME_BYTES));
+    entries.iter().zip(&hashes).for_each(|((at, entry), hash)| look(*at, entry, hash));
 }
