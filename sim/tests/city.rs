@@ -25,6 +25,16 @@ fn connections_move_between_two_workers() {
     assert!(!told.contains(" 0 moves,"), "{told}");
 }
 
+#[test]
+fn a_search_that_does_not_check_its_slots_is_noticed() {
+    let seed = ["--seed", "1303"];
+    city(&seed);
+    let output =
+        Command::new(env!("CARGO_BIN_EXE_city")).args(seed).args(["--mutation", "Q1"]).output().unwrap();
+    let told = String::from_utf8_lossy(&output.stdout);
+    assert!(told.contains("FAILED: search at"), "another seed is needed: {told}");
+}
+
 /// Seeds that once failed, with what they found.
 const REGRESSIONS: [(&str, &str); 5] = [
     ("13", "a connection whose slot was paused for a move kept its worker from ever resting"),
