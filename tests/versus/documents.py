@@ -71,7 +71,7 @@ def main():
                     with processor(server, results[label][server.name]):
                         send(server, sent)
                 for label, command in large.items():
-                    sent = encoded(None, [command] * 3)
+                    sent = encoded(None, [command] * 10)
                     with others(server, ["GET", "small"], results[label][server.name], 0.99):
                         send(server, sent)
     table = Table(f"Documents of {sum(map(len, texts)) // COUNT} bytes", list(memory), "us of processor time")

@@ -5,7 +5,8 @@ beside GROUPBY. Each row has the ratio to Stack that it is to stay under.
 text: 50,000 hashes of 24 words, 3 tags and 2 numbers. The words are drawn from 20,000 by Zipf's law. Queries return ten whole hashes.
 COSINE, L2, IP: the 20,000 vectors of 128 dimensions of vectors.py, in an HNSW field. Queries return ten keys with their distances.
 
-Commands go in pipelines of 8. Each query is measured in turn on both servers, and the least of three rounds is shown.
+Commands go in pipelines of 8. Each query is measured in turn on both servers, in 15 rounds. The table has the median times, and the
+median of the ratios of the rounds.
 
 usage: search.py [text] [COSINE] [L2] [IP]     (all by default)
 Needs PyPI's numpy.
@@ -19,29 +20,32 @@ import time
 import numpy
 
 from servers import OURS
-from table import Table
+from table import Table, medians, per_round_ratio
 from vectors import SERVER, WANTED, Server, cpu_us, nearest, pipeline, vectors
 
 import stack  # of tests/stock, which vectors has put on the path
 from harness import check
 from sketches import Error
 
-DOCUMENTS, VOCABULARY, BATCH, ROUNDS, RECALL = 50_000, 20_000, 8, 3, 0.97
+DOCUMENTS, VOCABULARY, BATCH, ROUNDS, RECALL = 50_000, 20_000, 8, 15, 0.97
 SCHEMA = "title TEXT body TEXT kind TAG brand TAG colour TAG price NUMERIC SORTABLE year NUMERIC"
 GROUPED = ("FT.AGGREGATE", "i", "*", "GROUPBY", 1, "@kind", "REDUCE")
 
 
-def run(server, commands):
+def run(server, commands, batch=BATCH):
     """The replies, and the CPU time of one command."""
     client, before = server.client(), cpu_us(server.process)
-    replies = [reply for at in range(0, len(commands), BATCH) for reply in pipeline(client, commands[at:at + BATCH])]
+    replies = [reply for at in range(0, len(commands), batch) for reply in pipeline(client, commands[at:at + batch])]
     check(not any(isinstance(reply, Error) for reply in replies), f"{commands[0][:3]}: {replies[0]}")
     return replies, (cpu_us(server.process) - before) / len(commands)
 
 
-def least(servers, commands_of):
-    rounds = [{name: run(server, commands_of(name))[1] for name, server in servers.items()} for _ in range(ROUNDS)]
-    return {name: min(costs[name] for costs in rounds) for name in servers}
+def compare(table, label, servers, commands_of, at_most):
+    costs = {name: [] for name in servers}
+    for _ in range(ROUNDS):
+        for name, server in servers.items():
+            costs[name].append(run(server, commands_of(name))[1])
+    table.ratio(label, medians(costs), at_most, per_round_ratio(costs), digits=1)
 
 
 def allocated(server):
@@ -125,7 +129,9 @@ def measure_text(table, servers):
     for label, at_most, commands in queries(words):
         ours, theirs = ([reply[0] for reply in run(server, commands[:BATCH])[0]] for server in servers.values())
         check(ours == theirs, f"{label}: the totals differ, {ours} {theirs}")
-        table.ratio(f"{label} ({sum(ours) // BATCH})", least(servers, lambda _: commands), at_most, digits=1)
+        compare(table, f"{label} ({sum(ours) // BATCH})", servers, lambda _: commands, at_most)
+    hashes = [("HGETALL", f"doc:{n * 7919 % DOCUMENTS:07}") for n in range(2000)]
+    table.ratio("ten HGETALL", {name: 10 * run(server, hashes, 10 * BATCH)[1] for name, server in servers.items()}, None, digits=1)
     waits = {name: get_p99_ms(server, (*GROUPED, "AVG", 1, "@price")) for name, server in servers.items()}
     table.absolute("GET p99 beside GROUPBY, ms", waits, 2, digits=2)
     table.absolute("  beside PING", {name: get_p99_ms(server, ["PING"]) for name, server in servers.items()}, None, digits=2)
@@ -145,7 +151,7 @@ def measure_vectors(table, servers, metric):
         return numpy.mean([len(keys & set(reply[1::2])) for keys, reply in zip(wanted, run(server, knn(effort))[0])]) / WANTED
 
     efforts = {name: next(effort for effort in itertools.count(10, 2) if recall(server, effort) >= RECALL) for name, server in servers.items()}
-    table.ratio(f"KNN at recall {RECALL}", least(servers, lambda name: knn(efforts[name])), 0.37, digits=1)
+    compare(table, f"KNN at recall {RECALL}", servers, lambda name: knn(efforts[name]), 0.37)
     table.ratio("  with EF_RUNTIME", efforts, None, digits=0)
     for effort in (10, 100):
         table.ratio(f"recall with EF_RUNTIME {effort}", {name: recall(server, effort) for name, server in servers.items()}, None, digits=3)
