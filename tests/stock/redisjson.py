@@ -16,12 +16,13 @@ from sketches import Server
 
 FILES = ["test.py", "test_multi.py", "test_resp3.py", "test_keyspace_notifications.py"]
 ORDER, DEPTH, OWN_SERVER = "members keep their order when one is deleted", "a document is at most 127 deep", "it starts a server itself"
+SMALLER = "documents take less memory"
 REASONS = {
     "testMerge": ORDER, "testDelCommand": ORDER, "testForgetCommand": ORDER,
     "testNesting": DEPTH, "testRDBUnboundedDepth": DEPTH,
     "testBackwardRDB": OWN_SERVER, "test_mset_replication_in_aof": OWN_SERVER,
     "testArrWrongChars": "what is no UTF-8 is refused in other words",
-    "testDebugCommand": "documents take less memory",
+    "testDebugCommand": SMALLER, "testResp3.test_resp_default_path": SMALLER,
     "testMergeNested": "text behind a document is an error",
     "testSetBSON": "there is no FORMAT BSON",
     "test_promote_u64_to_f64": "a sum beyond 64 bits is an error, and does not wrap",

@@ -167,7 +167,8 @@ impl Linked {
         state.documents.push(document);
     }
 
-    /// Calls `each` with the nearest vectors of the wanted documents and their distances, up to `effort` of them. `is_filtered`: many are not wanted.
+    /// Calls `each` with the nearest vectors of the wanted documents and their distances, up to `effort` of them.
+    /// `is_filtered`: many are not wanted.
     pub(crate) fn nearest(
         &self,
         code: &[u8],
