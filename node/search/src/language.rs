@@ -65,6 +65,14 @@ impl Language {
     pub fn name(self) -> &'static str {
         LANGUAGES[self.0 as usize].0
     }
+    /// `None`: `rust_stemmers` has none for it. [`Language::stem`] knows all languages.
+    pub fn stemmer(self) -> Option<Stemmer> {
+        if let Early(algorithm) = LANGUAGES[self.0 as usize].1 {
+            Some(Stemmer::create(algorithm))
+        } else {
+            None
+        }
+    }
     pub fn is_chinese(self) -> bool {
         matches!(LANGUAGES[self.0 as usize].1, Chinese)
     }
