@@ -1,10 +1,10 @@
 //! Chinese has no spaces between its words, and a dictionary often divides a sentence at the wrong place. So each character of a
 //! document is indexed as a word, and a word of a query is searched for as the phrase of its characters: it is found wherever it stands.
 //!
-//! Only queries are divided into words, with the dictionary of ICU. That is read-only data of the binary, and is not loaded.
+//! Only queries are divided into words, with the dictionary of ICU. It is part of the binary, so the first query does not wait for it.
 
-use crate::error::{Error, Result};
-use crate::query::parse::NODES_MAX;
+use crate::error::Result;
+use crate::query::parse::check_parts;
 use crate::query::{Node, NodeKind, Pattern};
 use crate::words::{self, Word};
 use icu_segmenter::WordSegmenter;
@@ -152,9 +152,7 @@ impl QuerySplitter<'_> {
         words.iter().for_each(|word| split(word.as_ref(), &mut |part| parts.push(part.text)));
         parts.retain(|part| !self.stop_words.contains(part));
         self.count += parts.len();
-        if self.count > NODES_MAX {
-            return Err(Error::new(format!("Query has more than {NODES_MAX} parts")));
-        }
+        check_parts(self.count)?;
         Ok(if parts.is_empty() { NodeKind::Empty } else { NodeKind::Phrase(parts) })
     }
 }

@@ -308,17 +308,21 @@ impl<'a> Measure<'a> {
         least: usize,
         work: &Work<'_>,
     ) -> Result<Vec<Near>> {
-        // A few more than are wanted are nearly always needed.
+        // One more than is wanted is nearly always needed.
         let first = least.max(count + 1).min(candidates.len());
         if first < candidates.len() {
             candidates.select_nth_unstable(first);
         }
         let (mut nearest, mut rest) = (Vec::with_capacity(first + AHEAD), candidates.split_off(first));
-        for some in candidates.chunks(AHEAD) {
-            nearest.extend(self.exactly(some, work)?);
-        }
-        nearest.sort_unstable();
-        nearest.truncate(count);
+        let keep_nearest = |nearest: &mut Vec<Near>, of: &[Near]| -> Result<()> {
+            for some in of.chunks(AHEAD) {
+                nearest.extend(self.exactly(some, work)?);
+            }
+            nearest.sort_unstable();
+            nearest.truncate(count);
+            Ok(())
+        };
+        keep_nearest(&mut nearest, &candidates)?;
         let may_be_nearer = |nearest: &[Near], near: &Near| {
             nearest.len() < count || nearest.last().is_some_and(|last| near < last)
         };
@@ -330,11 +334,7 @@ impl<'a> Measure<'a> {
             if some.is_empty() {
                 break;
             }
-            for some in some.chunks(AHEAD) {
-                nearest.extend(self.exactly(some, work)?);
-            }
-            nearest.sort_unstable();
-            nearest.truncate(count);
+            keep_nearest(&mut nearest, some)?;
         }
         Ok(nearest)
     }

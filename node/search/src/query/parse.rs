@@ -17,7 +17,7 @@ pub struct Options<'a> {
 }
 
 const BYTES_MAX: usize = 64 * 1024;
-pub(crate) const NODES_MAX: usize = 1024;
+const NODES_MAX: usize = 1024;
 const DEPTH_MAX: usize = 64;
 /// Vectors that one query may ask for.
 const NEAREST_MAX: i64 = 1_000_000;
@@ -35,6 +35,10 @@ pub fn parse(text: &[u8], options: &Options<'_>) -> Result<Query> {
         true => Ok(Query { root: root.unwrap_or_else(|| Node::new(NodeKind::Empty)), nearest }),
         false => Err(parser.wrong()),
     }
+}
+
+pub(crate) fn check_parts(count: usize) -> Result<()> {
+    if count > NODES_MAX { Err(Error::new(format!("Query has more than {NODES_MAX} parts"))) } else { Ok(()) }
 }
 
 struct Parser<'a> {
@@ -101,10 +105,7 @@ impl<'a> Parser<'a> {
     }
     fn node(&mut self, kind: NodeKind) -> Result<Node> {
         self.nodes += 1;
-        match self.nodes > NODES_MAX {
-            true => Err(Error::new(format!("Query has more than {NODES_MAX} parts"))),
-            false => Ok(Node::new(kind)),
-        }
+        check_parts(self.nodes).map(|()| Node::new(kind))
     }
 
     fn or(&mut self) -> Part {
