@@ -184,7 +184,7 @@ impl Linked {
             let search = Search { effort, is_exact: false, judged_max: documents.len() / 2 };
             let mut accept = |node: u32| is_wanted(documents[node as usize]);
             let mut found = graph.nearest(code, &search, if is_filtered { Some(&mut accept) } else { None });
-            // Their numbers are read side by side.
+            // Reads all their document numbers first, so that the waits for memory overlap.
             std::hint::black_box(found.iter().fold(0, |all, found| all ^ documents[found.node as usize]));
             found.retain(|found| accept(found.node));
             let is_done = is_filtered || found.len() >= effort - effort / 8;

@@ -1,7 +1,7 @@
 //! A sequence of byte strings in one allocation behind a thin pointer: small hashes and small sorted sets.
 //!
-//! `[count u32]`, whose top bit is a mark of the owner, then entries of `[length][bytes]` with 7-bit variable lengths. Walks go forward. Nothing is spare: the
-//! allocation is of the class of what it holds.
+//! `[count u32]`, then entries of `[length][bytes]` with 7-bit variable lengths. Walks go forward. Nothing is spare: the
+//! allocation is of the class of what it holds. The top bit of the count marks a hash whose encoding is `hashtable`.
 //! Invariant: the bytes behind the count are exactly `count` well-formed entries.
 
 use super::collection_ptr::{Bytes, Small};

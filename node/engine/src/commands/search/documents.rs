@@ -159,7 +159,7 @@ impl Documents for KeyDocuments<'_, '_> {
 }
 
 fn copy(hash: &Hash, now_ms: i64) -> Pairs {
-    /// Room at first, at most. A choice: all packed hashes fit.
+    /// The most that is reserved ahead. A choice: a packed hash of 4 KiB fits.
     const BYTES: usize = 5 << 10;
     let mut pairs = Pairs::with_capacity(BYTES.min(hash.heap_bytes() + 16 * hash.len() + 64));
     hash.live(now_ms).iter().for_each(|(name, value)| pairs.push(name, value));
