@@ -42,12 +42,12 @@ impl Expiring {
     }
 
     pub(super) fn time(&self, field: &[u8]) -> Option<i64> {
-        self.times.score(field).map(|at| at as i64)
+        self.times.score(field).map(time_of)
     }
 
     /// The soonest time.
     pub(super) fn soonest(&self) -> i64 {
-        self.times.at(0).map_or(i64::MAX, |(_, at)| at as i64)
+        self.times.at(0).map_or(i64::MAX, |(_, at)| time_of(at))
     }
 
     /// Number of fields whose time is not after `now_ms`.
@@ -71,13 +71,19 @@ impl Expiring {
     pub(super) fn save_some(&mut self, bytes: usize) {
         let times = &self.times;
         if let Some(table) = self.fields.table_mut() {
-            super::save_some(table, bytes, |field| times.score(field).map(|at| at as i64));
+            super::save_some(table, bytes, |field| times.score(field).map(time_of));
         }
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
         class_size(size_of::<super::Big>()) + self.fields.heap_bytes() + self.times.heap_bytes()
     }
+}
+
+/// A call of its own: otherwise the compiler converts what stands in a `None` as well, which valgrind reports although nothing uses it.
+#[inline(never)]
+fn time_of(score: f64) -> i64 {
+    score as i64
 }
 
 /// A hash as it is at a time: without the fields that have expired by then, removed or not.
