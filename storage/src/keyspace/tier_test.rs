@@ -89,6 +89,8 @@ fn values() -> Vec<(String, Value)> {
             hash.set(text.as_bytes(), b"value", thresholds);
             zset.insert(text.as_bytes(), [-0.0, 0.1, f64::INFINITY, 1e300][i % 4], thresholds);
         }
+        // A hash of few fields is a table only if it has many bytes.
+        hash.set(b"0", &vec![b'x'; if name == "big" { 5000 } else { 5 }], thresholds);
         let all =
             [Value::List(list), Value::Set(set), Value::Set(words), Value::Hash(hash), Value::ZSet(zset)];
         values.extend(all.into_iter().enumerate().map(|(i, value)| (format!("{name} {i}"), value)));

@@ -207,7 +207,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn behaves_as_a_map_with_times(ops in prop::collection::vec((0..6u8, 0..40u8, 0..100i64), 1..300)) {
+        fn behaves_as_a_map_with_times(ops in prop::collection::vec((0..6u8, 0..80u8, 0..100i64), 1..400)) {
             let t = small();
             let (mut hash, mut model) = (Hash::new(), BTreeMap::<Vec<u8>, (Vec<u8>, Option<i64>)>::new());
             for (n, (op, field, at)) in ops.into_iter().enumerate() {
