@@ -1,5 +1,6 @@
 //! `shoal-cli cluster backup` and `restore`: all keys and functions of any shards into any others, or nothing.
 
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use tests::cli::{self, text};
@@ -144,6 +145,17 @@ fn name(path: &Path) -> String {
     path.file_name().expect("a name").to_string_lossy().into_owned()
 }
 
+/// A shell starts its background jobs with SIGINT ignored, and their children inherit that.
+fn interruptible(command: &mut Command) -> &mut Command {
+    // SAFETY: `signal` may be called between fork and exec.
+    unsafe {
+        command.pre_exec(|| {
+            libc::signal(libc::SIGINT, libc::SIG_DFL);
+            Ok(())
+        })
+    }
+}
+
 #[test]
 fn a_restore_that_is_ended_leaves_no_server_behind() {
     let cluster_nodes = formed(1);
@@ -153,10 +165,8 @@ fn a_restore_that_is_ended_leaves_no_server_behind() {
     // A file that never ends, because we could still write to it.
     let _writer = std::fs::File::options().read(true).write(true).open(&pipe).expect("it is ours");
     for signal in [libc::SIGINT, libc::SIGKILL] {
-        let mut tool = cluster(&["restore", folder.text(), &cluster_nodes[0].address()])
-            .stdout(Stdio::null())
-            .spawn()
-            .expect("it runs");
+        let mut tool = cluster(&["restore", folder.text(), &cluster_nodes[0].address()]);
+        let mut tool = interruptible(&mut tool).stdout(Stdio::null()).spawn().expect("it runs");
         let id = tool.id();
         let port: u16 = wait_for("its server", || {
             let port = name(left_behind(id).first()?).rsplit('-').next()?.parse().ok()?;
@@ -164,7 +174,7 @@ fn a_restore_that_is_ended_leaves_no_server_behind() {
         });
         // SAFETY: kill has no preconditions; the child was not waited for, so the id is its own.
         assert_eq!(unsafe { libc::kill(id as libc::pid_t, signal) }, 0);
-        assert!(!tool.wait().expect("it is ours").success());
+        assert!(!wait_for("the tool to end", || tool.try_wait().expect("it is ours")).success());
         wait_for("the server to end", || tests::Client::connect(port).is_err().then_some(()));
         wait_for("its files to go", || left_behind(id).is_empty().then_some(()));
     }

@@ -55,19 +55,21 @@ fn a_shard_serves_while_its_replicas_are_busy() {
     };
     wait_for("replicas that have the sets", || (!are_behind(&mut primary)).then_some(()));
 
-    // They come to the replicas as one piece of the stream.
-    for _ in 0..COMMANDS {
-        primary.send(&["ZINTERSTORE", "{t}out", "2", "{t}a", "{t}b"]).expect("the server reads");
-    }
-    for _ in 0..COMMANDS {
-        assert_eq!(primary.receive().expect("an answer").as_int(), Some(MEMBERS as i64));
-    }
-    let mut served = 0;
-    while are_behind(&mut primary) {
-        let reply = primary.call("SET elsewhere v");
-        assert!(!reply.is_error(), "write {served} while both replicas were busy: {reply:?}");
-        served += 1;
-    }
-    assert!(served > 0, "the replicas were not busy");
+    // A replica may keep up with a primary that gets less of the processors. Then the commands are sent again.
+    wait_for("replicas that are both busy", || {
+        for _ in 0..COMMANDS {
+            primary.send(&["ZINTERSTORE", "{t}out", "2", "{t}a", "{t}b"]).expect("the server reads");
+        }
+        for _ in 0..COMMANDS {
+            assert_eq!(primary.receive().expect("an answer").as_int(), Some(MEMBERS as i64));
+        }
+        let mut served = 0;
+        while are_behind(&mut primary) {
+            let reply = primary.call("SET elsewhere v");
+            assert!(!reply.is_error(), "write {served} while both replicas were busy: {reply:?}");
+            served += 1;
+        }
+        (served > 0).then_some(())
+    });
     assert_eq!(primary.info("role").trim(), "master", "nobody took over");
 }
