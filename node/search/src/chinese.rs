@@ -97,6 +97,13 @@ pub fn split_query(root: &mut Node, stop_words: &BTreeSet<Vec<u8>>) -> Result<()
     QuerySplitter { stop_words, count: 0 }.node(root)
 }
 
+/// Whether a Chinese document has this word in another form: as several words, or with other letters.
+fn is_divided(word: &[u8]) -> bool {
+    let mut is_whole = word.is_ascii();
+    split(word, &mut |part| is_whole |= part.text == word);
+    !is_whole
+}
+
 struct QuerySplitter<'a> {
     stop_words: &'a BTreeSet<Vec<u8>>,
     /// Characters and other words so far.
@@ -109,7 +116,7 @@ impl QuerySplitter<'_> {
             NodeKind::Word { word, expansions } => {
                 // In the dictionary stems begin with `+`, and sounds with `<`.
                 let synonyms = expansions.iter().filter(|form| !matches!(form.first(), Some(b'+' | b'<')));
-                let forms = std::iter::once(&*word).chain(synonyms).filter(|form| !form.is_ascii());
+                let forms = std::iter::once(&*word).chain(synonyms).filter(|form| is_divided(form));
                 let mut all: Vec<Node> =
                     forms.map(|form| self.all_words(form).map(Node::new)).collect::<Result<_>>()?;
                 if all.is_empty() {

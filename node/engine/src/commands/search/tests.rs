@@ -425,6 +425,13 @@ fn chinese_text_is_found_by_its_words() {
 }
 
 #[test]
+fn a_chinese_word_of_one_character_counts_once() {
+    let mut r = Runner::default();
+    r.all(&["FT.CREATE i LANGUAGE chinese SCHEMA t TEXT", "HSET a t '猫 x'"]);
+    assert_eq!(r.run("FT.SEARCH i 猫 WITHSCORES NOCONTENT"), r.run("FT.SEARCH i x WITHSCORES NOCONTENT"));
+}
+
+#[test]
 fn a_document_is_as_near_as_the_nearest_of_its_vectors() {
     let mut r = Runner::default();
     for (key, v) in
