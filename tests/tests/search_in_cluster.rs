@@ -112,6 +112,7 @@ fn who_may_not_read_all_keys_may_not_change_indexes() {
 
 #[test]
 fn who_may_read_all_keys_of_an_index_may_search_it() {
+    const REFUSED: &str = "NOPERM User does not have the required permissions to query the index";
     let cluster = Cluster::start();
     create(&cluster);
     fill(&cluster);
@@ -134,7 +135,7 @@ fn who_may_read_all_keys_of_an_index_may_search_it() {
         assert_eq!(count(&mut client) == DOCUMENTS.to_string(), may, "{rules}");
         assert_eq!(client.ok("FT._LIST").as_list().map(<[_]>::len), Some(may.into()), "{rules}");
         for line in ["FT.SEARCH docs *", "FT.AGGREGATE docs *", "FT.INFO docs", "FT.CURSOR READ docs 1"] {
-            assert_eq!(ask(&mut client, line).starts_with("NOPERM"), !may, "{rules}: {line}");
+            assert_eq!(ask(&mut client, line) == REFUSED, !may, "{rules}: {line}");
         }
     }
 }

@@ -32,14 +32,13 @@ pub fn error(error: search::Error) -> Error {
     Error::Text(error.into_text())
 }
 
-const REFUSED: Error = Error::text("NOPERM A search needs permission to read all keys");
-
 /// What holds for commands that are about no single index.
 fn check(cx: &Cx) -> Result<(), Error> {
     check_user(cx.keys.may_read_any)
 }
 /// Indexes show keys that no argument names. `may_read_any`: see [`crate::Session::may_read_any_key`].
 pub fn check_user(may_read_any: bool) -> Result<(), Error> {
+    const REFUSED: Error = Error::text("NOPERM A search needs permission to read all keys");
     if may_read_any { Ok(()) } else { Err(REFUSED) }
 }
 
@@ -58,7 +57,7 @@ fn may_ask(cx: &Cx, index: &Index) -> bool {
 fn find(cx: &mut Cx, name: &[u8], missing: impl Fn() -> Error) -> Result<Arc<Index>, Error> {
     let index = cx.keys.engine.search.find(name, cx.keys.now_ms).ok_or_else(missing)?;
     if !may_ask(cx, &index) {
-        return Err(REFUSED);
+        return Err(Error::text("NOPERM User does not have the required permissions to query the index"));
     }
     cx.keys.index_changes();
     Ok(index)
