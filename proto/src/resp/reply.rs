@@ -330,9 +330,13 @@ const FRAMED_MAX: usize = 32;
 /// Bytes of a frame: header, string, line break.
 const FRAME: usize = 8 + FRAMED_MAX + 8;
 
-/// Ends the buffer at `end`, where a bulk string is pushed; room is made behind a short one. Returns where that begins.
+/// Writes a bulk string at `end`: into the room that is left, or as the new end of the buffer. Then room is made behind a short one.
+/// Returns where the room begins.
 #[inline(never)]
 fn push_and_make_room(buf: &mut Vec<u8>, end: usize, bytes: &[u8], room: usize) -> usize {
+    if let Some(to) = buf.get_mut(end..end + bytes.len() + 8).filter(|_| bytes.len() < 1000) {
+        return end + write_bulk(to, bytes);
+    }
     buf.truncate(end);
     push_bulk(buf, bytes);
     let end = buf.len();
@@ -340,6 +344,21 @@ fn push_and_make_room(buf: &mut Vec<u8>, end: usize, bytes: &[u8], room: usize) 
         buf.resize(end + room, 0);
     }
     end
+}
+
+/// Writes a bulk string of less than 1000 bytes to the begin of `to`; returns how many bytes it takes, at most eight more.
+#[inline]
+fn write_bulk(to: &mut [u8], bytes: &[u8]) -> usize {
+    let digit = |unit: usize| b'0' + (bytes.len() / unit % 10) as u8;
+    let (header, at) = match SHORT_HEADERS.get(bytes.len()) {
+        Some(header) => short_header(*header, b'$'),
+        None => ([b'$', digit(100), digit(10), digit(1), b'\r', b'\n', 0, 0], 6),
+    };
+    let end = at + bytes.len();
+    to[..8].copy_from_slice(&header);
+    to[at..end].copy_from_slice(bytes);
+    to[end..end + 2].copy_from_slice(b"\r\n");
+    end + 2
 }
 
 /// Writes a bulk string of at most [`FRAMED_MAX`] bytes to the begin of `frame`; returns how many bytes it takes. What stands
@@ -535,6 +554,18 @@ mod tests {
         many.array(lens.len());
         many.bulks(elements());
         assert!(many.as_bytes() == expected);
+    }
+
+    #[test]
+    fn a_long_bulk_goes_into_the_room_behind_a_short_one_or_beyond_it() {
+        for len in [33, 99, 100, 305, 999, 1000, 1016, 1017] {
+            let long = vec![b'x'; len];
+            let elements = [&b"a"[..], &long].into_iter().chain([&b"b"[..]; 40]);
+            let (mut many, mut each) = (Reply::new(false), Reply::new(false));
+            many.bulks(elements.clone());
+            elements.for_each(|bytes| each.bulk(bytes));
+            assert!(many.as_bytes() == each.as_bytes(), "{len}");
+        }
     }
 
     #[test]
