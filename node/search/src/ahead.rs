@@ -37,7 +37,9 @@ pub fn touch(matcher: &Matcher, table: &Table, from: usize) -> usize {
 /// The documents of the rarest lists.
 fn each_candidate(matcher: &Matcher, each: &mut impl FnMut(u32)) {
     match &matcher.kind {
-        MatcherKind::Word { reader, .. } if reader.len() <= FEW => reader.each_of_last_block(each),
+        MatcherKind::Word { reader, .. } if reader.len() <= FEW => {
+            reader.short_list().into_iter().flatten().for_each(|(document, _)| each(document))
+        }
         MatcherKind::And { parts, order, .. } => each_candidate(&parts[order[0]], each),
         MatcherKind::Or(parts) => parts.iter().take(PARTS_MAX).for_each(|part| each_candidate(part, each)),
         _ => {}

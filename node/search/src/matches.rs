@@ -4,6 +4,7 @@ use crate::ahead;
 use crate::bits::{Bits, PAGE};
 use crate::document::Document;
 use crate::error::Result;
+use crate::few::Few;
 use crate::index::{Generation, Index};
 use crate::language::Language;
 use crate::matcher::{Matcher, MatcherKind};
@@ -184,6 +185,17 @@ impl Matches {
             score: 0.0,
             distances: [distance].into(),
         }))
+    }
+
+    /// All matches, if they are those of rare words.
+    pub(crate) fn few(&self) -> Option<Few> {
+        let is_limited = self.slots.is_some() || self.options.keys.is_some();
+        let is_wanted = |page: &Page, place| {
+            page.life.living.has(place)
+                && (!is_limited && page.life.soonest_ms.is_none() || self.is_asked_for(page, place))
+        };
+        let formula = self.has_scores.then_some(&self.scores.formula);
+        self.nearest.is_none().then(|| Few::find(&self.plan.matcher, &self.table, formula, is_wanted))?
     }
 
     fn rewind(&mut self, work: &Work<'_>) {

@@ -3,6 +3,7 @@
 
 use crate::bits::{Bits, locate};
 use crate::error::Result;
+use crate::few::{Few, MATCH_NS};
 use crate::matches::{Hit, Matches};
 use crate::options::{Stored, Wanted};
 use crate::property::Source;
@@ -75,9 +76,13 @@ impl Ranking {
         }
         let stage = if self.wanted > 0 { Stage::Sorter } else { Stage::Counter };
         // Explanations and profiles tell what the matchers have found.
-        let total = match matches.nearest_hits().filter(|_| !self.explains_scores && work.now().is_none()) {
-            Some(hits) => self.add_hits(matches, hits, work)?,
-            None => self.add_pages(matches, stage, work)?,
+        let needs_pages = self.explains_scores || work.now().is_some();
+        let total = if !needs_pages && let Some(hits) = matches.nearest_hits() {
+            self.add_hits(matches, hits, work)?
+        } else if !needs_pages && let Some(few) = matches.few() {
+            self.add_few(matches, few, work)?
+        } else {
+            self.add_pages(matches, stage, work)?
         };
         work.enter(stage);
         self.best.sort_unstable_by(|a, b| self.by.compare(&matches.table, a, b));
@@ -86,7 +91,7 @@ impl Ranking {
         Ok((total, self.best))
     }
 
-    /// These two return the number of matches.
+    /// These three return the number of matches.
     fn add_hits(
         &mut self,
         matches: &Matches,
@@ -97,6 +102,14 @@ impl Ranking {
             return Ok(hits.count());
         }
         hits.try_fold(0, |total, hit| self.add(matches, hit, work).map(|()| total + 1))
+    }
+    fn add_few(&mut self, matches: &Matches, mut few: Few, work: &Work<'_>) -> Result<usize> {
+        let total = few.len();
+        work.spend(total * MATCH_NS)?;
+        if self.is_by_score(matches) {
+            few.keep_best(self.wanted);
+        }
+        self.add_hits(matches, few.hits(), work).map(|_| total)
     }
     fn add_pages(&mut self, matches: &mut Matches, stage: Stage, work: &Work<'_>) -> Result<usize> {
         let mut total = 0;

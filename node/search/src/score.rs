@@ -4,6 +4,7 @@ use crate::bits::{Bits, PAGE};
 use crate::counts::Counts;
 use crate::matcher::{Matcher, MatcherKind, Positions, Rarity};
 use crate::options::Options;
+use crate::postings::Written;
 use crate::table::{Page, Table};
 use std::fmt::Write;
 
@@ -48,16 +49,10 @@ impl Scorer {
             .find(|(known, _)| known.as_bytes().eq_ignore_ascii_case(name))
             .map(|(_, scorer)| *scorer)
     }
-
-    /// Whether scores are divided by how far apart the words stand.
-    fn has_distance(self) -> bool {
-        matches!(self, Scorer::TfIdf | Scorer::TfIdfDocNorm | Scorer::Bm25)
-    }
 }
 
-/// The scores of the matches of one page. They are computed word by word, without the positions of words. These can only lower a
-/// score, and are read for the few documents that may be among the best.
-pub struct Scores {
+/// What a scorer makes of the words of a document.
+pub struct Formula {
     scorer: Scorer,
     /// Mean length of all documents.
     len_mean: f64,
@@ -66,6 +61,106 @@ pub struct Scores {
     best: f64,
     /// PAYLOAD of the query.
     payload: Option<Vec<u8>>,
+}
+
+impl Formula {
+    /// What a part of the query without parts of its own adds to the sum of a document. Only words and `*` have a rarity.
+    #[inline(always)]
+    pub fn of_leaf(
+        &self,
+        page: &Page,
+        place: usize,
+        frequency: f64,
+        weight: f64,
+        rarity: Option<Rarity>,
+    ) -> f64 {
+        match self.scorer {
+            Scorer::TfIdf | Scorer::TfIdfDocNorm => weight * frequency * rarity.map_or(1.0, |r| r.tf_idf),
+            Scorer::Bm25 => {
+                rarity.map_or(weight, |r| r.tf_idf) * frequency
+                    / (frequency + K1 * (1.0 - B + B * self.len_mean))
+            }
+            Scorer::Bm25Std | Scorer::Bm25StdNorm | Scorer::Bm25StdTanh => {
+                let len = f64::from(count(&page.columns.lens, place)) / self.len_mean.max(f64::MIN_POSITIVE);
+                let norm = frequency + K1_STD * (1.0 - self.b + self.b * len);
+                weight * rarity.map_or(0.0, |r| r.bm25) * frequency * (K1_STD + 1.0) / norm
+            }
+            Scorer::DisMax => weight * frequency,
+            Scorer::DocScore | Scorer::Hamming => 0.0,
+        }
+    }
+
+    /// The score of a document with this sum, before it is divided by the distance of its words.
+    #[inline(always)]
+    pub fn of_sum(&self, page: &Page, place: usize, sum: f64) -> f64 {
+        let (columns, own) = (&*page.columns, of_document(&page.columns.scores, place));
+        match self.scorer {
+            Scorer::TfIdf => own * sum / f64::from(count(&columns.frequencies_max, place).max(1)),
+            Scorer::TfIdfDocNorm => own * sum / f64::from(count(&columns.lens, place).max(1)),
+            Scorer::Bm25 => own * sum,
+            Scorer::Bm25Std | Scorer::Bm25StdNorm => own * sum / self.best,
+            Scorer::Bm25StdTanh => (own * sum / TANH_STRETCH).tanh(),
+            Scorer::DisMax => sum,
+            Scorer::DocScore => own,
+            Scorer::Hamming => {
+                let payload = page.life.extra(place).and_then(|extra| extra.payload.as_deref());
+                hamming(payload, self.payload.as_deref())
+            }
+        }
+    }
+
+    /// Whether of alternatives only the best one counts.
+    pub fn takes_best(&self) -> bool {
+        self.scorer == Scorer::DisMax
+    }
+    /// Whether scores are divided by how far apart the words stand.
+    pub fn has_distance(&self) -> bool {
+        matches!(self.scorer, Scorer::TfIdf | Scorer::TfIdfDocNorm | Scorer::Bm25)
+    }
+
+    /// Adds to the `sums` of some documents of a page what a part of the query says, times `factor`.
+    fn add(&self, matcher: &Matcher, page: &Page, of: &Bits, factor: f64, sums: &mut [f64]) {
+        let (bits, weight) = (*of & matcher.bits, matcher.weight);
+        match &matcher.kind {
+            _ if bits.is_empty() => {}
+            MatcherKind::Not(_) => {}
+            &MatcherKind::Word { ref reader, rarity, .. } => {
+                reader.each_frequency(
+                    &bits,
+                    #[inline(always)]
+                    |place, frequency| {
+                        sums[place] +=
+                            factor * self.of_leaf(page, place, frequency.into(), weight, Some(rarity));
+                    },
+                );
+            }
+            MatcherKind::Or(parts) if self.takes_best() => {
+                let (mut best, mut own) = (vec![0.0; PAGE], vec![0.0f64; PAGE]);
+                for part in parts {
+                    self.add(part, page, &bits, 1.0, &mut own);
+                    part.bits
+                        .iter()
+                        .for_each(|place| best[place] = std::mem::take(&mut own[place]).max(best[place]));
+                }
+                bits.iter().for_each(|place| sums[place] += factor * weight * best[place]);
+            }
+            MatcherKind::And { .. } | MatcherKind::Or(_) | MatcherKind::Maybe(_) => {
+                matcher.parts().iter().for_each(|part| self.add(part, page, &bits, factor * weight, sums));
+            }
+            kind => {
+                let rarity = matches!(kind, MatcherKind::All).then_some(Rarity { tf_idf: 1.0, bm25: 1.0 });
+                for place in bits.iter() {
+                    sums[place] += factor * self.of_leaf(page, place, 1.0, weight, rarity);
+                }
+            }
+        }
+    }
+}
+
+/// The scores of the matches of one page. They are computed word by word, without the positions of words. These can only lower a
+/// score, and are read for the few documents that may be among the best.
+pub struct Scores {
+    pub formula: Formula,
     /// By place; empty until the first page.
     scores: Vec<f64>,
     page_max: f64,
@@ -73,76 +168,27 @@ pub struct Scores {
 
 impl Scores {
     pub fn new(options: &Options, table: &Table) -> Scores {
-        Scores {
+        let formula = Formula {
             scorer: options.scorer,
             len_mean: table.len_sum as f64 / table.living.max(1) as f64,
             b: if options.scores_as_redis_8 { B_REDIS_8 } else { B },
             best: 1.0,
             payload: options.payload.clone(),
-            scores: Vec::new(),
-            page_max: 0.0,
-        }
+        };
+        Scores { formula, scores: Vec::new(), page_max: 0.0 }
     }
     pub fn set_best(&mut self, best: f64) {
-        self.best = best.max(f64::MIN_POSITIVE);
+        self.formula.best = best.max(f64::MIN_POSITIVE);
     }
 
     /// Scores the matches of a page. Returns their number.
     pub fn compute(&mut self, matcher: &Matcher, page: &Page, bits: &Bits) -> usize {
         self.scores.resize(PAGE, 0.0);
-        bits.iter().for_each(|place| self.scores[place] = 0.0);
-        let (columns, sums, len_mean, b, best) =
-            (&*page.columns, &mut self.scores[..], self.len_mean, self.b, self.best);
-        let (lens, of_documents) = (&columns.lens, &columns.scores[..]);
-        let of_document = |place| of_document(of_documents, place);
-        match self.scorer {
-            Scorer::TfIdf | Scorer::TfIdfDocNorm => {
-                add(matcher, bits, 1.0, false, sums, &|_, frequency, weight, rarity| {
-                    weight * frequency * rarity.map_or(1.0, |r| r.tf_idf)
-                });
-                let norms = if self.scorer == Scorer::TfIdf { &columns.frequencies_max } else { lens };
-                self.finish(bits, |place, sum| {
-                    of_document(place) * sum / f64::from(count(norms, place).max(1))
-                })
-            }
-            Scorer::Bm25 => {
-                add(matcher, bits, 1.0, false, sums, &|_, frequency, weight, rarity| {
-                    rarity.map_or(weight, |r| r.tf_idf) * frequency
-                        / (frequency + K1 * (1.0 - B + B * len_mean))
-                });
-                self.finish(bits, |place, sum| of_document(place) * sum)
-            }
-            Scorer::Bm25Std | Scorer::Bm25StdNorm | Scorer::Bm25StdTanh => {
-                add(matcher, bits, 1.0, false, sums, &|place, frequency, weight, rarity| {
-                    let len = f64::from(count(lens, place)) / len_mean.max(f64::MIN_POSITIVE);
-                    let norm = frequency + K1_STD * (1.0 - b + b * len);
-                    weight * rarity.map_or(0.0, |r| r.bm25) * frequency * (K1_STD + 1.0) / norm
-                });
-                match self.scorer {
-                    Scorer::Bm25StdTanh => {
-                        self.finish(bits, |place, sum| (of_document(place) * sum / TANH_STRETCH).tanh())
-                    }
-                    _ => self.finish(bits, |place, sum| of_document(place) * sum / best),
-                }
-            }
-            Scorer::DisMax => {
-                add(matcher, bits, 1.0, true, sums, &|_, frequency, weight, _| weight * frequency);
-                self.finish(bits, |_, sum| sum)
-            }
-            Scorer::DocScore => self.finish(bits, |place, _| of_document(place)),
-            Scorer::Hamming => {
-                let asked = self.payload.clone();
-                let payload = |place| page.life.extra(place)?.payload.as_deref();
-                self.finish(bits, |place, _| hamming(payload(place), asked.as_deref()))
-            }
-        }
-    }
-
-    /// Makes scores of the sums.
-    fn finish(&mut self, bits: &Bits, score: impl Fn(usize, f64) -> f64) -> usize {
         let (scores, mut most, mut count) = (&mut self.scores[..PAGE], 0.0, 0);
+        bits.iter().for_each(|place| scores[place] = 0.0);
+        self.formula.add(matcher, page, bits, 1.0, scores);
         for place in bits.iter() {
-            let score = score(place, scores[place]);
+            let score = self.formula.of_sum(page, place, scores[place]);
             (scores[place], most, count) = (score, if score > most { score } else { most }, count + 1);
         }
         self.page_max = most;
@@ -151,7 +197,7 @@ impl Scores {
 
     /// No document has a higher score. `None`: that is not known.
     pub fn ceiling(&self, matcher: &Matcher, table: &Table) -> Option<f64> {
-        ceiling(matcher).filter(|_| self.scorer == Scorer::TfIdf && !table.has_scores)
+        ceiling(matcher).filter(|_| self.formula.scorer == Scorer::TfIdf && !table.has_scores)
     }
     /// No match of the page has a higher score.
     pub fn page_max(&self) -> f64 {
@@ -163,22 +209,25 @@ impl Scores {
         self.scores[place].max(0.0)
     }
     pub fn exact(&self, matcher: &Matcher, place: usize) -> f64 {
-        self.scores[place] / if self.scorer.has_distance() { distance(matcher, place) } else { 1.0 }
+        self.scores[place] / if self.formula.has_distance() { distance(matcher, place) } else { 1.0 }
     }
 
     /// The line of EXPLAINSCORE.
     pub fn explain(&self, score: f64, matcher: &Matcher, page: &Page, place: usize) -> String {
-        let name = SCORERS.iter().find(|(_, scorer)| *scorer == self.scorer).expect("all are there").0;
+        let name =
+            SCORERS.iter().find(|(_, scorer)| *scorer == self.formula.scorer).expect("all are there").0;
         let (columns, len) = (&page.columns, count(&page.columns.lens, place));
         let mut text =
             format!("Final {name} : {score:.2} = document score {:.2}", of_document(&columns.scores, place));
-        match self.scorer {
-            Scorer::TfIdf => drop(write!(text, " / norm {}", count(&columns.frequencies_max, place))),
-            Scorer::TfIdfDocNorm => drop(write!(text, " / norm {len}")),
-            Scorer::Bm25Std => drop(write!(text, " / Doc Len {len} / Average Doc Len {:.2}", self.len_mean)),
+        match self.formula.scorer {
+            Scorer::TfIdf => _ = write!(text, " / norm {}", count(&columns.frequencies_max, place)),
+            Scorer::TfIdfDocNorm => _ = write!(text, " / norm {len}"),
+            Scorer::Bm25Std => {
+                _ = write!(text, " / Doc Len {len} / Average Doc Len {:.2}", self.formula.len_mean)
+            }
             _ => {}
         }
-        if self.scorer.has_distance() {
+        if self.formula.has_distance() {
             let _ = write!(text, " / slop {}", distance(matcher, place) as u64);
         }
         text
@@ -192,45 +241,6 @@ fn count(column: &Counts, place: usize) -> u32 {
 #[inline]
 fn of_document(scores: &[f32], place: usize) -> f64 {
     scores.get(place).map_or(1.0, |score| f64::from(*score))
-}
-
-/// Adds to the `sums` of some documents what a part of the query says, times `factor`. `takes_best`: of alternatives only the best one
-/// counts. `leaf` gets a place, a frequency, a weight and a rarity.
-fn add(
-    matcher: &Matcher,
-    of: &Bits,
-    factor: f64,
-    takes_best: bool,
-    sums: &mut [f64],
-    leaf: &impl Fn(usize, f64, f64, Option<Rarity>) -> f64,
-) {
-    let (bits, weight) = (*of & matcher.bits, matcher.weight);
-    match &matcher.kind {
-        _ if bits.is_empty() => {}
-        MatcherKind::Not(_) => {}
-        &MatcherKind::Word { ref reader, rarity, .. } => {
-            reader.each_frequency(&bits, |place, frequency| {
-                sums[place] += factor * leaf(place, frequency.into(), weight, Some(rarity));
-            });
-        }
-        MatcherKind::Or(parts) if takes_best => {
-            let (mut best, mut own) = (vec![0.0; PAGE], vec![0.0f64; PAGE]);
-            for part in parts {
-                add(part, &bits, 1.0, true, &mut own, leaf);
-                part.bits
-                    .iter()
-                    .for_each(|place| best[place] = std::mem::take(&mut own[place]).max(best[place]));
-            }
-            bits.iter().for_each(|place| sums[place] += factor * weight * best[place]);
-        }
-        MatcherKind::And { .. } | MatcherKind::Or(_) | MatcherKind::Maybe(_) => {
-            matcher.parts().iter().for_each(|part| add(part, &bits, factor * weight, takes_best, sums, leaf));
-        }
-        kind => {
-            let rarity = matches!(kind, MatcherKind::All).then_some(Rarity { tf_idf: 1.0, bm25: 1.0 });
-            bits.iter().for_each(|place| sums[place] += factor * leaf(place, 1.0, weight, rarity));
-        }
-    }
 }
 
 /// Of TFIDF, which divides frequencies by the highest of the document. Without weights it adds whole numbers, so nothing is rounded up.
@@ -254,6 +264,23 @@ fn distance(matcher: &Matcher, place: usize) -> f64 {
         return closest_bits(a, b).max(1).into();
     }
     let parts = matcher.parts().iter().filter(|part| counts(part, place));
+    spread(parts, |part, positions| part.add_positions(place, positions))
+}
+
+/// The same for the words of one document.
+#[inline]
+pub fn distance_of(words: &[Option<Written<'_>>]) -> f64 {
+    if let [Some(a), Some(b)] = words
+        && let (Some(a), Some(b)) = (a.position_bits(), b.position_bits())
+    {
+        return closest_bits(a, b).max(1).into();
+    }
+    spread(words.iter(), |word, positions| {
+        word.iter().for_each(|word| word.each_position(|at| positions.push(at)))
+    })
+}
+
+fn spread<T>(parts: impl Iterator<Item = T> + Clone, add_positions: impl Fn(T, &mut Positions)) -> f64 {
     let count = parts.clone().count();
     if count <= 1 {
         return 1.0;
@@ -261,7 +288,7 @@ fn distance(matcher: &Matcher, place: usize) -> f64 {
     let (mut before, mut squares) = (Positions::new(), 0u64);
     for part in parts {
         let mut own = Positions::new();
-        part.add_positions(place, &mut own);
+        add_positions(part, &mut own);
         if !own.is_empty() {
             squares =
                 squares.saturating_add(if before.is_empty() { 0 } else { closest(&before, &own).pow(2) });

@@ -237,6 +237,56 @@ fn the_best_few_are_the_first_of_all() {
 }
 
 #[test]
+fn rare_words_are_found_and_scored_as_page_by_page() {
+    const WORDS: [&str; 8] = ["run", "runs", "running", "bike", "bikes", "bell", "bells", "red"];
+    let mut store = Store::new("t TEXT u TEXT WEIGHT 3 g TAG n NUMERIC");
+    for seed in 0..3000 {
+        let word = |at| WORDS.get(draw(seed, at, 900) as usize).copied().unwrap_or("x");
+        let repeated = |at| format!("{} {}{}", word(at), "y ".repeat(seed % 4), word(at + seed % 2));
+        let text = match seed % 150 {
+            0 => format!("{} runs x x run x bell x running red bikes", "x ".repeat(seed % 90)),
+            _ => repeated(0),
+        };
+        let (tag, number) = (format!("g{}", draw(seed, 5, 70)), draw(seed, 6, 50).to_string());
+        store.put(
+            draw(seed, 7, 5000) as usize,
+            vec![text.into(), repeated(2).into(), tag.into(), number.into()],
+        );
+    }
+    let queries = [
+        "red",
+        "runs",
+        "@u:bell",
+        "run*",
+        "bel*=>{$weight: 0.3}",
+        "bells=>{$weight: 2}",
+        "@g:{g1}",
+        "@g:{g1|g2}",
+    ];
+    let scorers =
+        ["TFIDF", "TFIDF.DOCNORM", "BM25", "BM25STD", "BM25STD.NORM", "BM25STD.TANH", "DISMAX", "DOCSCORE"];
+    for query in queries {
+        let args = [query.as_bytes(), b"DIALECT", b"2"];
+        let matches = Search::parse(&args, Defaults::default()).unwrap().begin(&store.index, 0).unwrap();
+        assert!(matches.few().is_some_and(|few| few.len() > 0), "{query}");
+        for (scorer, limit) in
+            scorers.iter().flat_map(|s| ["LIMIT 0 999", "LIMIT 2 3", "SORTBY n", "LIMIT 0 0"].map(|l| (s, l)))
+        {
+            // An explanation needs the way through pages.
+            let [few, pages] = ["", "EXPLAINSCORE"].map(|way| {
+                let found = store.search(query, &format!("SCORER {scorer} {limit} WITHSCORES {way}"), b"");
+                (
+                    found.total,
+                    keys(&found),
+                    found.results.iter().map(|of| of.score.to_bits()).collect::<Vec<_>>(),
+                )
+            });
+            assert_eq!(few, pages, "{query} {scorer} {limit}");
+        }
+    }
+}
+
+#[test]
 fn a_late_document_is_the_best_if_its_score_or_a_weight_says_so() {
     let mut store = Store::new("t TEXT");
     (0..1500).for_each(|n| store.put(n, vec![if n == 1400 { "red bike" } else { "red" }.into()]));

@@ -9,9 +9,11 @@
 mod dense;
 mod posting;
 mod reader;
+mod short_list;
 
-pub use posting::{FieldSet, Posting};
+pub use posting::{FieldSet, Posting, Written};
 pub use reader::Reader;
+pub use short_list::ShortList;
 
 use crate::bits::PAGE;
 use posting::write_varint;

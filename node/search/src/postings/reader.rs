@@ -2,7 +2,7 @@
 
 use super::dense::Dense;
 use super::posting::{FieldSet, Written, read_varint};
-use super::{Block, List};
+use super::{Block, List, ShortList};
 use crate::bits::{Bits, PAGE};
 use std::ops::Range;
 use std::sync::Arc;
@@ -139,17 +139,11 @@ impl Reader {
         let touch = |bytes: &[u8]| LINES.iter().fold(0, |all, at| all ^ bytes[(bytes.len() - 1).min(*at)]);
         std::hint::black_box(blocks.fold(0, |all, block| all ^ touch(&block.bytes)));
     }
-    /// Calls `each` with the documents of the last block, which of a short list are all.
-    pub(crate) fn each_of_last_block(&self, each: &mut impl FnMut(u32)) {
-        let before = self.blocks.full.as_ref().and_then(|full| full.last());
-        let (bytes, mut document, mut at) =
-            (&self.blocks.last.bytes, before.map_or(0, |block| block.last), 0);
-        while at < bytes.len() {
-            let (gap, head) = read_varint(bytes, at);
-            document += gap as u32;
-            at = if self.is_tag() { head } else { Written::read(bytes[head], bytes, head + 1).end };
-            each(document);
-        }
+    /// All of its documents, one by one. `None`: it has more than one block.
+    #[inline]
+    pub(crate) fn short_list(&self) -> Option<ShortList<'_>> {
+        let list = ShortList { bytes: &self.blocks.last.bytes, fields: self.fields, at: 0, document: 0 };
+        self.blocks.full.is_none().then_some(list)
     }
 
     #[inline]
