@@ -49,6 +49,10 @@ pub trait Documents {
     }
     /// A hint: all of these documents is read next.
     fn prefetch_whole(&mut self, _keys: &[&[u8]]) {}
+    /// [`Documents::read_hash`] for a few keys together. It may leave out any of them.
+    fn read_hashes(&mut self, keys: &[&[u8]], _hashes: &mut [Option<Pairs>]) {
+        self.prefetch_whole(keys);
+    }
     /// The vector that a key holds now. Only fields that the index keeps with 8 bits a dimension are asked for.
     fn vector(&mut self, _key: &[u8], _field: &Field) -> Option<Box<[f32]>> {
         None

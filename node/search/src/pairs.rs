@@ -23,6 +23,11 @@ impl Pairs {
         self.bulks.bulk(value);
         self.len += 1;
     }
+    /// The same for many, in less time.
+    #[inline]
+    pub fn extend<'a>(&mut self, pairs: impl Iterator<Item = (&'a [u8], &'a [u8])>) {
+        self.bulks.bulks(pairs.inspect(|_| self.len += 1).flat_map(|(name, value)| [name, value]));
+    }
 
     pub(crate) fn len(&self) -> usize {
         self.len
@@ -54,7 +59,9 @@ mod tests {
     #[test]
     fn fields_come_back_whatever_their_bytes() {
         let (mut pairs, all) = (Pairs::default(), [(&b""[..], &b"$1\r\n"[..]), (b"\r", &[7; 300])]);
-        all.iter().for_each(|(name, value)| pairs.push(name, value));
+        pairs.push(all[0].0, all[0].1);
+        pairs.extend(all[1..].iter().copied());
+        assert_eq!(pairs.len(), 2);
         assert!(pairs.to_fields().eq(all.map(|(name, value)| (name.to_vec(), Value::text(value)))));
     }
 }

@@ -417,12 +417,14 @@ impl<'a> Reader<'a> {
         let (mut results, mut bytes) = (Vec::with_capacity(best.len()), 0);
         let is_loaded = self.wanted.has_all || !self.wanted.fields.is_empty();
         let (stage, mut rest) = (if is_loaded { Stage::Loader } else { Stage::Sorter }, best.into_iter());
+        let mut hashes = Vec::new();
         for at in 0..rest.len() {
             work.enter(stage);
             if at % AHEAD == 0 {
-                self.prefetch(rest.as_slice(), work);
+                hashes = self.read_ahead(rest.as_slice(), work)?;
             }
-            let Some(result) = self.read(rest.next().expect("one for each"), work)? else { continue };
+            let (ranked, hash) = (rest.next().expect("one for each"), hashes.get_mut(at % AHEAD));
+            let Some(result) = self.read(ranked, hash.and_then(Option::take), work)? else { continue };
             bytes += result.key.len() + Value::bytes_of(&result.fields) + result.hash.bytes();
             check_memory(bytes)?;
             results.push(result);
@@ -433,14 +435,20 @@ impl<'a> Reader<'a> {
         Ok(results)
     }
 
-    fn prefetch(&self, next: &[Ranked], work: &Work<'_>) {
+    /// Asks for the memory of the next [`AHEAD`] documents. Returns those that could be copied on the way.
+    fn read_ahead(&self, next: &[Ranked], work: &Work<'_>) -> Result<Vec<Option<Pairs>>> {
         const FIELDS_MAX: usize = 8;
         let (table, next) = (&self.matches.table, next.iter().map(|ranked| ranked.hit.document));
-        if self.wanted.has_all {
-            return work.prefetch_whole(table, next);
+        if self.copies_hashes() {
+            return work.read_hashes(table, next);
         }
-        let paths = self.wanted.fields.iter().take(FIELDS_MAX).map(|field| &field.path[..]);
-        work.prefetch(table, next, &paths.collect::<Vec<_>>());
+        if self.wanted.has_all {
+            work.prefetch_whole(table, next);
+        } else {
+            let paths = self.wanted.fields.iter().take(FIELDS_MAX).map(|field| &field.path[..]);
+            work.prefetch(table, next, &paths.collect::<Vec<_>>());
+        }
+        Ok(Vec::new())
     }
 
     /// Whether results are whole hashes, as they stand.
@@ -448,11 +456,18 @@ impl<'a> Reader<'a> {
         self.wanted.has_all && self.words.is_none() && !self.matches.generation.schema.is_json
     }
 
-    /// `None`: it is no result any more.
-    fn read(&self, ranked: Ranked, work: &Work<'_>) -> Result<Option<FoundDocument>> {
+    /// `hash`: the document, if it was copied already. `None`: it is no result any more.
+    fn read(
+        &self,
+        ranked: Ranked,
+        mut hash: Option<Pairs>,
+        work: &Work<'_>,
+    ) -> Result<Option<FoundDocument>> {
         let (Ranked { hit, value, explanation }, matches) = (ranked, self.matches);
         work.spend(100)?;
-        let hash = if self.copies_hashes() { work.read_hash(&matches.table, hit.document)? } else { None };
+        if hash.is_none() && self.copies_hashes() {
+            hash = work.read_hash(&matches.table, hit.document)?;
+        }
         let read =
             if hash.is_some() { Some(Read::default()) } else { matches.read(&hit, &self.wanted, work)? };
         let (Some(read), (page, place)) = (read, matches.table.page(hit.document)) else { return Ok(None) };

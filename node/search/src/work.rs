@@ -100,8 +100,17 @@ impl<'a> Work<'a> {
     pub fn read_hash(&self, table: &Table, document: u32) -> Result<Option<Pairs>> {
         let Some(documents) = &self.documents else { return Ok(None) };
         let pairs = documents.borrow_mut().read_hash(table.key(document), &|| table.record(document));
-        self.spend(pairs.as_ref().map_or(0, |pairs| READ_NS + pairs.bytes() / 4))?;
+        self.spend(pairs.as_ref().map_or(0, copy_ns))?;
         Ok(pairs)
+    }
+    /// See [`Documents::read_hashes`]. It takes the first [`AHEAD`] documents.
+    pub fn read_hashes(&self, table: &Table, next: impl Iterator<Item = u32>) -> Result<Vec<Option<Pairs>>> {
+        let keys = keys_ahead(table, next);
+        let mut hashes: Vec<Option<Pairs>> = keys.iter().map(|_| None).collect();
+        if let Some(documents) = &self.documents {
+            documents.borrow_mut().read_hashes(&keys, &mut hashes);
+        }
+        self.spend(hashes.iter().flatten().map(copy_ns).sum()).map(|()| hashes)
     }
     /// See [`Documents::read`].
     pub fn read(&self, record: &Arc<Record>, wanted: &Wanted, judge: Judge<'_>) -> Result<Option<Read>> {
@@ -131,6 +140,10 @@ impl<'a> Work<'a> {
         }
         self.spend(cost_ns.get()).map(|()| least)
     }
+}
+
+fn copy_ns(hash: &Pairs) -> usize {
+    READ_NS + hash.bytes() / 4
 }
 
 /// The keys of the first [`AHEAD`] documents, which are read side by side.

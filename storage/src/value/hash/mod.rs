@@ -458,6 +458,17 @@ impl<'a> Iterator for Iter<'a> {
         Some(pair)
     }
 
+    /// Looks at the form once, and not for each field.
+    #[inline]
+    fn fold<B, F: FnMut(B, Self::Item) -> B>(self, first: B, f: F) -> B {
+        match self.body {
+            IterBody::Packed(mut iter) => {
+                std::iter::from_fn(|| Some((iter.next()?, iter.next()?))).fold(first, f)
+            }
+            IterBody::Table(iter) => iter.map(Element::get).fold(first, f),
+        }
+    }
+
     fn size_hint(&self) -> (usize, Option<usize>) {
         (self.left, Some(self.left))
     }

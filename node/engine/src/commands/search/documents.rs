@@ -20,6 +20,8 @@ use storage::{Entry, Hash};
 
 /// What a slice of a search counts for [`crate::keys::SizeLimit`]: a worker does eight, which is 400 microseconds.
 const SLICE_ELEMENTS: usize = 512;
+/// A larger hash is not read while the slots of other keys are locked.
+const SMALL_BYTES: usize = 16 << 10;
 
 pub struct KeyDocuments<'k, 'g> {
     keys: &'k mut Keys<'g>,
@@ -114,6 +116,15 @@ impl Documents for KeyDocuments<'_, '_> {
         })
     }
 
+    fn read_hashes(&mut self, keys: &[&[u8]], hashes: &mut [Option<Pairs>]) {
+        let now_ms = self.keys.now_ms;
+        prefetch::documents(&self.keys.engine.keyspace, keys, &[], 0, |at, entry, hash| {
+            let is_result =
+                self.changes == Some(self.index.changes()) && Content::of(false, entry, now_ms).is_some();
+            hashes[at] = (is_result && hash.heap_bytes() <= SMALL_BYTES).then(|| copy(hash, now_ms));
+        });
+    }
+
     fn prefetch(&mut self, keys: &[&[u8]], fields: &[&[u8]]) {
         prefetch::documents(&self.keys.engine.keyspace, keys, fields, 0, |_, _, _| ());
     }
@@ -136,15 +147,13 @@ impl Documents for KeyDocuments<'_, '_> {
         distance: &dyn Fn(&[f32]) -> f32,
         least: &mut [Option<f32>],
     ) {
-        /// Of a hash that is measured while the slots of all keys are locked.
-        const BYTES_MAX: usize = 16 << 10;
         let (now_ms, is_json) = (self.keys.now_ms, self.schema.is_json);
         let measure = |entry: &Entry<'_>| {
             Content::of(is_json, entry, now_ms)?.input(&field.path).nearest(field, distance)
         };
         let bytes = if let Kind::Vector(kind) = &field.kind { kind.blob_bytes() } else { 0 };
         prefetch::documents(&self.keys.engine.keyspace, keys, &[&field.path], bytes, |at, entry, hash| {
-            least[at] = (hash.heap_bytes() <= BYTES_MAX).then(|| measure(entry)).flatten();
+            least[at] = (hash.heap_bytes() <= SMALL_BYTES).then(|| measure(entry)).flatten();
         });
         for (key, least) in keys.iter().zip(least).filter(|(_, least)| least.is_none()) {
             *least = self.look(key, |_, _, entry| measure(entry));
@@ -161,8 +170,12 @@ impl Documents for KeyDocuments<'_, '_> {
 fn copy(hash: &Hash, now_ms: i64) -> Pairs {
     /// The most that is reserved ahead. A choice: a packed hash of 4 KiB fits.
     const BYTES: usize = 5 << 10;
-    let mut pairs = Pairs::with_capacity(BYTES.min(hash.heap_bytes() + 16 * hash.len() + 64));
-    hash.live(now_ms).iter().for_each(|(name, value)| pairs.push(name, value));
+    let (live, bytes) = (hash.live(now_ms), hash.heap_bytes() + 64 * hash.len() + 64);
+    let mut pairs = Pairs::with_capacity(BYTES.min(bytes));
+    match live.has_hidden() {
+        true => pairs.extend(live.iter()),
+        false => pairs.extend(hash.iter()),
+    }
     pairs
 }
 
