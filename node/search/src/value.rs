@@ -149,15 +149,21 @@ pub fn number_text(number: f64) -> String {
     }
 }
 
-/// What `%.12g` writes, by way of an integer. `None`: it needs an exponent, or the number is too close to a tie for that.
+/// What `%.12g` writes, by way of an integer. `None`: it is too large or too small for that, or no number.
 fn twelve_digits(number: f64, room: &mut [u8; 40]) -> Option<&[u8]> {
     const UNITS: [f64; 15] =
         [1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15];
     const END: usize = 18;
     let decimals = 1 + UNITS.partition_point(|unit| number.abs() * unit < 1e11);
-    let scaled = number.abs() * UNITS.get(decimals - 1)?;
-    let digits = (scaled + 0.5) as u64;
-    if !(digits < 1_000_000_000_000 && (digits as f64 - scaled).abs() < 0.499) {
+    let unit = *UNITS.get(decimals - 1)?;
+    let scaled = number.abs() * unit;
+    let mut digits = (scaled + 0.5) as u64;
+    if digits as f64 - scaled == 0.5 {
+        // A tie, as is common for distances, which have 24 bits. What the product has lost decides, or else the even digit.
+        let lost = number.abs().mul_add(unit, -scaled);
+        digits -= u64::from(lost < 0.0 || lost == 0.0 && digits % 2 == 1);
+    }
+    if !(100_000_000_000..1_000_000_000_000).contains(&digits) {
         return None;
     }
     room.fill(b'0');
@@ -189,6 +195,20 @@ mod tests {
             ] {
                 let number = number * 10f64.powi(n % 18 - 6);
                 assert_eq!(number_text(number), percent_g(number, 12));
+            }
+        }
+    }
+
+    #[test]
+    fn ties_and_their_neighbours_are_rounded_as_printf_does() {
+        for n in 1..20_000 {
+            let of_24_bits = f64::from((n as f32).sqrt() * 7.0);
+            let in_13_digits = (1e11 + f64::from(n) * 7919.0 + 0.5) / 10f64.powi(n % 15 + 1);
+            for number in
+                [of_24_bits, in_13_digits].into_iter().flat_map(|at| [at.next_down(), at, at.next_up()])
+            {
+                let text = twelve_digits(number, &mut [0; _]).map(<[u8]>::to_vec);
+                assert_eq!(text, Some(percent_g(number, 12).into_bytes()), "{number}");
             }
         }
     }
