@@ -44,27 +44,34 @@ impl<'a> Groups<'a> {
         matches: &mut Matches,
         work: &Work<'_>,
     ) -> Result<Option<Groups<'a>>> {
+        /// The place of a group that was not met yet.
+        const NONE: u32 = u32::MAX;
         let Some((labelled, reduced)) = columns(by, reducers, sources, matches) else { return Ok(None) };
         let values = labelled.map(|field| matches.table.labels[field].values.clone()).unwrap_or_default();
-        let (mut groups, mut places) = (Groups::new(by, reducers), vec![None; values.len() + 1]);
+        let (mut groups, mut places) = (Groups::new(by, reducers), vec![NONE; values.len() + 1]);
         let (mut members, mut bytes) = (Vec::new(), 0);
         matches.start(false, work)?;
         while let Some(bits) = matches.next_page(work)? {
             work.enter(Stage::Step(0));
             let columns = &*matches.page().columns;
-            members.clear();
-            for place in bits.iter() {
-                let label = labelled.map_or(0, |field| columns.label(field, place));
-                if places[label].is_none() {
+            let labels = labelled.map_or(&[][..], |field| columns.labels(field));
+            let label = |place: usize| labels.get(place).map_or(0, |label| usize::from(*label));
+            members.resize(bits.len(), (0, NONE));
+            for (member, place) in members.iter_mut().zip(bits.iter()) {
+                *member = (place as u32, places[label(place)]);
+            }
+            for (place, group) in members.iter_mut().filter(|(_, group)| *group == NONE) {
+                let label = label(*place as usize);
+                if places[label] == NONE {
                     let value =
                         label.checked_sub(1).map_or(Value::Null, |at| Value::Text(values[at].clone()));
                     let (mut key, values) = (Vec::new(), vec![value; by.len()]);
                     values.iter().for_each(|value| value.write_key(&mut key));
-                    places[label] = Some(groups.place(&key, || values)? as u32);
+                    places[label] = groups.place(&key, || values)? as u32;
                     bytes += reducers.len() * size_of::<State>();
                     check_memory(bytes)?;
                 }
-                members.push((place as u32, places[label].expect("just set")));
+                *group = places[label];
             }
             for (reducer, field) in reduced.iter().enumerate() {
                 let numbers = field.and_then(|field| columns.numbers.get(field));

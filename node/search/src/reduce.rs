@@ -280,6 +280,7 @@ impl State {
                 self.values.numbers.push(number);
                 return size_of::<f64>();
             }
+            Kind::Average => self.mean += (number - self.mean) / self.count as f64,
             _ => {
                 // Welford: no small difference of large sums.
                 let before = number - self.mean;

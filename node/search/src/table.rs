@@ -129,7 +129,12 @@ impl Columns {
     /// 0: the document has none.
     #[inline]
     pub fn label(&self, field: usize, place: usize) -> usize {
-        self.labels.get(field).and_then(|labels| labels.get(place)).map_or(0, |label| usize::from(*label))
+        self.labels(field).get(place).map_or(0, |label| usize::from(*label))
+    }
+    /// By place, up to the last document that has one.
+    #[inline]
+    pub(crate) fn labels(&self, field: usize) -> &[u16] {
+        self.labels.get(field).map_or(&[], Vec::as_slice)
     }
 
     /// Returns the bytes that it has taken.
