@@ -260,6 +260,8 @@ fn rare_words_are_found_and_scored_as_page_by_page() {
         "run*",
         "bel*=>{$weight: 0.3}",
         "bells=>{$weight: 2}",
+        "red=>{$weight: -0}",
+        "bel*=>{$weight: -0}",
         "@g:{g1}",
         "@g:{g1|g2}",
     ];

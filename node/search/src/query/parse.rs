@@ -615,7 +615,8 @@ impl Attributes {
         };
         match name.as_slice() {
             b"weight" => {
-                self.weight = Some(float(value).filter(|weight| *weight >= 0.0).ok_or_else(wrong)?);
+                // `-0` passes the check, and would make scores of `-0`.
+                self.weight = Some(float(value).filter(|weight| *weight >= 0.0).ok_or_else(wrong)?.abs());
             }
             b"slop" => {
                 let slop = integer(value).filter(|slop| *slop >= -1).ok_or_else(wrong)?;
