@@ -23,8 +23,7 @@ pub fn touch(matcher: &Matcher, table: &Table, from: usize) -> usize {
         each_candidate(matcher, &mut |document| {
             documents.extend((document < table.given).then_some(document))
         });
-        let places = documents.iter().map(|document| table.page(*document));
-        black_box(places.fold(0, |all, (page, place)| all ^ page.touch(place)));
+        touch_documents(table, documents.iter().copied());
     } else if matcher.size >= IN_PAGE_MIN * table.pages.len() {
         let pages = &table.pages[from..table.pages.len().min(from + PAGES)];
         black_box(pages.iter().fold(0, |all, page| all ^ page.touch(PAGE)));
@@ -32,6 +31,13 @@ pub fn touch(matcher: &Matcher, table: &Table, from: usize) -> usize {
         return from + PAGES;
     }
     usize::MAX
+}
+
+/// Reads what matching and scoring need of these documents.
+#[inline]
+pub fn touch_documents(table: &Table, documents: impl Iterator<Item = u32>) {
+    let places = documents.map(|document| table.page(document));
+    black_box(places.fold(0, |all, (page, place)| all ^ page.touch(place)));
 }
 
 /// The documents of the rarest lists.

@@ -99,7 +99,10 @@ pub fn split_query(root: &mut Node, stop_words: &BTreeSet<Vec<u8>>) -> Result<()
 
 /// Whether a Chinese document has this word in another form: as several words, or with other letters.
 fn is_divided(word: &[u8]) -> bool {
-    let mut is_whole = word.is_ascii();
+    if word.is_ascii() {
+        return false;
+    }
+    let mut is_whole = false;
     split(word, &mut |part| is_whole |= part.text == word);
     !is_whole
 }

@@ -1,15 +1,15 @@
 //! The matches of a rare word or tag, or of some alternatives of these, document by document. Page by page nearly each match would
 //! have a page of its own, and a page takes several times the work of a match.
 //!
-//! Invariant: matches and scores are those of the way through pages, to the bit.
+//! Invariant: it finds the same documents as [`Matcher::read`] does page by page, with exactly the same scores.
 
+use crate::ahead;
 use crate::matcher::{Matcher, MatcherKind, Rarity};
 use crate::matches::Hit;
 use crate::postings::{ShortList, Written};
 use crate::score::{Formula, distance_of};
 use crate::table::{Page, Table};
 use smallvec::SmallVec;
-use std::hint::black_box;
 
 /// Documents of all lists at most. A choice: about as many as one block of a word and one of its stem have.
 const FEW: usize = 256;
@@ -47,12 +47,7 @@ impl Few {
             MatcherKind::Or(parts) if parts.len() <= WORDS_MAX => of_any(matcher, table, formula)?,
             _ => of_one(matcher, table, formula)?,
         };
-        // In a loop of its own the documents wait for memory side by side.
-        black_box(
-            all.iter()
-                .map(|one| table.page(one.document))
-                .fold(0, |all, (page, place)| all ^ page.touch(place)),
-        );
+        ahead::touch_documents(table, all.iter().map(|one| one.document));
         all.retain(|one| {
             let (page, place) = table.page(one.document);
             is_wanted(page, place)

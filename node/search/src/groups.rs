@@ -54,8 +54,7 @@ impl<'a> Groups<'a> {
         while let Some(bits) = matches.next_page(work)? {
             work.enter(Stage::Step(0));
             let columns = &*matches.page().columns;
-            let labels = labelled.map_or(&[][..], |field| columns.labels(field));
-            let label = |place: usize| labels.get(place).map_or(0, |label| usize::from(*label));
+            let label = columns.labels(labelled);
             members.resize(bits.len(), (0, NONE));
             for (member, place) in members.iter_mut().zip(bits.iter()) {
                 *member = (place as u32, places[label(place)]);

@@ -189,10 +189,8 @@ impl Matches {
 
     /// All matches, if they are those of rare words.
     pub(crate) fn few(&self) -> Option<Few> {
-        let is_limited = self.slots.is_some() || self.options.keys.is_some();
         let is_wanted = |page: &Page, place| {
-            page.life.living.has(place)
-                && (!is_limited && page.life.soonest_ms.is_none() || self.is_asked_for(page, place))
+            page.life.living.has(place) && (self.asks_for_all(page) || self.is_asked_for(page, place))
         };
         let formula = self.has_scores.then_some(&self.scores.formula);
         self.nearest.is_none().then(|| Few::find(&self.plan.matcher, &self.table, formula, is_wanted))?
@@ -219,8 +217,7 @@ impl Matches {
             }
             let wanted = self.nearest.as_ref().map_or(page.life.living, |nearest| nearest.bits(number));
             let mut bits = self.plan.matcher.read(number, page, &wanted, work)?;
-            let has_expired = page.life.soonest_ms.is_some_and(|soonest_ms| soonest_ms <= self.now_ms);
-            if has_expired || self.slots.is_some() || self.options.keys.is_some() {
+            if !self.asks_for_all(page) {
                 work.spend(5 * bits.len())?;
                 bits = bits.filter(|place| self.is_asked_for(page, place));
             }
@@ -246,6 +243,13 @@ impl Matches {
         });
     }
 
+    /// Whether [`Matches::is_asked_for`] is known to hold for all documents of a page.
+    #[inline]
+    fn asks_for_all(&self, page: &Page) -> bool {
+        page.life.soonest_ms.is_none_or(|soonest_ms| soonest_ms > self.now_ms)
+            && self.slots.is_none()
+            && self.options.keys.is_none()
+    }
     #[inline]
     fn is_asked_for(&self, page: &Page, place: usize) -> bool {
         page.life.expire_ms(place) > self.now_ms

@@ -129,12 +129,13 @@ impl Columns {
     /// 0: the document has none.
     #[inline]
     pub fn label(&self, field: usize, place: usize) -> usize {
-        self.labels(field).get(place).map_or(0, |label| usize::from(*label))
+        self.labels(Some(field))(place)
     }
-    /// By place, up to the last document that has one.
+    /// [`Columns::label`] for many places. Without a field no document has one.
     #[inline]
-    pub(crate) fn labels(&self, field: usize) -> &[u16] {
-        self.labels.get(field).map_or(&[], Vec::as_slice)
+    pub(crate) fn labels(&self, field: Option<usize>) -> impl Fn(usize) -> usize {
+        let labels = field.and_then(|field| self.labels.get(field)).map_or(&[][..], Vec::as_slice);
+        move |place| labels.get(place).map_or(0, |label| usize::from(*label))
     }
 
     /// Returns the bytes that it has taken.
