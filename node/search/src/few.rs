@@ -15,16 +15,16 @@ use smallvec::SmallVec;
 const FEW: usize = 256;
 /// Alternatives at most. A choice: each is looked at for each match.
 const WORDS_MAX: usize = 8;
-/// What a match takes, about.
+/// Estimated time for one match.
 pub const MATCH_NS: usize = 30;
 
 pub struct Few(Vec<Match>);
 
 struct Match {
     document: u32,
-    /// At first the sum of its words.
+    /// The sum of what its words add, until [`Few::find`] makes the score of it.
     score: f64,
-    /// Of its words from each other.
+    /// How far apart its words stand. The score is divided by it.
     distance: f64,
 }
 

@@ -3,7 +3,7 @@
 //!
 //! The way of a document: [`document`] and [`text`] make words, tags and numbers of it, and [`shelf`] puts them into lists and into the
 //! columns of a [`table`]. The way of a query: [`query`] reads it, [`plan`] finds its lists, [`matcher`] goes through them a page of
-//! documents at a time, and [`score`] judges. Rare words take the shorter way of [`few`]. [`search`] and [`rows`] answer. [`work`] holds
+//! documents at a time, and [`score`] judges. [`few`] matches rare words without pages. [`search`] and [`rows`] answer. [`work`] holds
 //! the limits.
 //!
 //! Invariant: nothing here knows a slot's lock or a command, or reads a clock.

@@ -274,7 +274,7 @@ fn rare_words_are_found_and_scored_as_page_by_page() {
         for (scorer, limit) in
             scorers.iter().flat_map(|s| ["LIMIT 0 999", "LIMIT 2 3", "SORTBY n", "LIMIT 0 0"].map(|l| (s, l)))
         {
-            // An explanation needs the way through pages.
+            // With EXPLAINSCORE the query is matched page by page.
             let [few, pages] = ["", "EXPLAINSCORE"].map(|way| {
                 let found = store.search(query, &format!("SCORER {scorer} {limit} WITHSCORES {way}"), b"");
                 (

@@ -159,7 +159,7 @@ fn twelve_digits(number: f64, room: &mut [u8; 40]) -> Option<&[u8]> {
     let scaled = number.abs() * unit;
     let mut digits = (scaled + 0.5) as u64;
     if digits as f64 - scaled == 0.5 {
-        // A tie, as is common for distances, which have 24 bits. What the product has lost decides, or else the even digit.
+        // Halfway between two results, as distances often are. The rounding error of the product decides; without one, round to even.
         let lost = number.abs().mul_add(unit, -scaled);
         digits -= u64::from(lost < 0.0 || lost == 0.0 && digits % 2 == 1);
     }

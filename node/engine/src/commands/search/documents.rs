@@ -172,6 +172,7 @@ fn copy(hash: &Hash, now_ms: i64) -> Pairs {
     const BYTES: usize = 5 << 10;
     let (live, bytes) = (hash.live(now_ms), hash.heap_bytes() + 64 * hash.len() + 64);
     let mut pairs = Pairs::with_capacity(BYTES.min(bytes));
+    // Only the plain iterator knows its length, by which the reply makes room for all fields at once.
     match live.has_hidden() {
         true => pairs.extend(live.iter()),
         false => pairs.extend(hash.iter()),
