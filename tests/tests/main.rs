@@ -55,5 +55,6 @@ mod upstream;
 mod valkey_words;
 mod vectors;
 mod wait;
+mod whole_copies;
 mod workers;
 mod zones;

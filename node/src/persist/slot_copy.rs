@@ -5,7 +5,7 @@ use super::snapshot::{SnapshotSink, SnapshotStart};
 use bytes::Bytes;
 use engine::commands::sketch::piece::load_commands;
 use std::io;
-use storage::rdb::{Decoder, Event, Format, LoadOptions, Record, dump};
+use storage::rdb::{Decoder, Event, Format, LoadOptions, RdbError, Record, dump};
 use storage::{Model, Value};
 
 /// Where the commands go.
@@ -24,12 +24,28 @@ pub struct SlotCopy<'a, R> {
     /// What the other server reads.
     payload: Format,
     to: &'a mut R,
+    /// Keys that were handed to `to`.
+    keys: u64,
 }
 
 impl<'a, R: Restorer> SlotCopy<'a, R> {
     pub fn new(payload: Format, to: &'a mut R) -> SlotCopy<'a, R> {
         let options = LoadOptions { verify_checksum: false, ..LoadOptions::default() };
-        SlotCopy { decoder: Decoder::new(options), payload, to }
+        SlotCopy { decoder: Decoder::new(options), payload, to, keys: 0 }
+    }
+
+    /// Sends the keys that `next` finds in the bytes that have come.
+    async fn decode(&mut self, next: fn(&mut Decoder) -> Result<Option<Event>, RdbError>) -> io::Result<()> {
+        let broken = |error| io::Error::other(format!("own snapshot: {error}"));
+        while let Some(event) = next(&mut self.decoder).map_err(broken)? {
+            let Event::Key(record) = event else { continue };
+            match &record.value {
+                Value::Model(model) if self.load(&record, model).await? => {}
+                _ => self.restore(&record).await?,
+            }
+            self.keys += 1;
+        }
+        self.to.send(true).await
     }
 
     async fn restore(&mut self, record: &Record) -> io::Result<()> {
@@ -60,17 +76,15 @@ impl<R: Restorer> SnapshotSink for SlotCopy<'_, R> {
 
     async fn write(&mut self, bytes: Bytes) -> io::Result<()> {
         self.decoder.push(&bytes);
-        loop {
-            match self.decoder.next() {
-                Ok(Some(Event::Key(record))) => match &record.value {
-                    Value::Model(model) if self.load(&record, model).await? => {}
-                    _ => self.restore(&record).await?,
-                },
-                Ok(Some(_)) => {}
-                Ok(None) => break,
-                Err(error) => return Err(io::Error::other(format!("own snapshot: {error:?}"))),
-            }
+        self.decode(Decoder::next).await
+    }
+
+    /// The decoder may still hold a large value and the keys behind it: it tries such a value again only after many more bytes.
+    async fn end(&mut self, keys: u64) -> io::Result<()> {
+        self.decode(Decoder::next_at_end).await?;
+        match self.keys {
+            sent if sent == keys => Ok(()),
+            sent => Err(io::Error::other(format!("{sent} of the snapshot's {keys} keys were sent"))),
         }
-        self.to.send(true).await
     }
 }

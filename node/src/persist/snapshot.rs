@@ -101,6 +101,10 @@ pub trait SnapshotSink {
     fn begin(&mut self, start: &SnapshotStart);
     /// The next bytes of the RDB file. The snapshot waits for it; an error ends the snapshot.
     fn write(&mut self, bytes: Bytes) -> impl Future<Output = io::Result<()>>;
+    /// The file is complete, and has so many keys. An error fails the snapshot.
+    fn end(&mut self, _keys: u64) -> impl Future<Output = io::Result<()>> {
+        async { Ok(()) }
+    }
 }
 
 /// Takes the exclusive global lock. A script may stay inside for long: meanwhile the control thread does its other work, such
@@ -147,11 +151,10 @@ pub(super) async fn snapshot_naming<E: Env>(
     loop {
         let keys = file.keys;
         let is_last = file.fill(&active);
+        let parts = file.take_cold(is_last);
         if let Some(named) = &mut named {
-            let blocks = std::mem::take(&mut file.cold).into_iter().map(|part| part.name(named));
-            file.add_all(blocks.collect::<Result<_, _>>()?);
-        } else if file.lacks_values(is_last) {
-            let parts = std::mem::take(&mut file.cold);
+            file.add_all(parts.into_iter().map(|part| part.name(named)).collect::<Result<_, _>>()?);
+        } else if !parts.is_empty() {
             let read = async { Ok(read_cold(shared, parts).await) };
             file.add_all(active.watch(read).await.map_err(SnapshotError)??);
         }
@@ -172,6 +175,7 @@ pub(super) async fn snapshot_naming<E: Env>(
             file.reuse(chunk);
         }
         if is_last {
+            active.watch(sink.end(file.keys)).await.map_err(SnapshotError)?;
             return Ok(SnapshotDone { start, keys: file.keys, bytes: file.bytes });
         }
         if active.snapshot.is_slot_wanted() {
@@ -208,7 +212,7 @@ pub fn snapshot_exclusive<E: Env>(
         File::new(shared, *active.snapshot.format(), &active.libraries, &active.indexes, request, &start);
     loop {
         let is_last = file.fill(&active);
-        let blocks = ColdPart::read_all(std::mem::take(&mut file.cold))?;
+        let blocks = ColdPart::read_all(file.take_cold(is_last))?;
         file.add_all(blocks);
         if is_last {
             file.finish();
@@ -483,9 +487,16 @@ impl File {
         false
     }
 
-    /// Whether there are values to be read now. `is_last`: nothing else is left.
-    fn lacks_values(&self, is_last: bool) -> bool {
-        is_last && !self.cold.is_empty() || bytes_of(&self.cold) >= COLD_BYTES
+    /// The records of values on flash that are to be added now. `is_last`: nothing else is left.
+    ///
+    /// [`File::fill`] may return inside the record of a large value, where no other record may stand. It is between two records at
+    /// the end, and when it has just put aside the part that makes [`COLD_BYTES`].
+    fn take_cold(&mut self, is_last: bool) -> Vec<ColdPart> {
+        if is_last || bytes_of(&self.cold) >= COLD_BYTES {
+            std::mem::take(&mut self.cold)
+        } else {
+            Vec::new()
+        }
     }
     fn add_all(&mut self, blocks: Vec<Block>) {
         blocks.iter().for_each(|block| self.add(block));
