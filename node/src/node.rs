@@ -213,7 +213,8 @@ pub(crate) fn build<E: Env>(env: E, config: Config, mut settings: NodeSettings, 
         id
     };
     let feed = Arc::new(Feed::new(Offset(0), settings.backlog_bytes));
-    let keyspace = Arc::new(Keyspace::new(settings.engine.databases, [env.rand(), env.rand()]));
+    let keyspace =
+        Arc::new(Keyspace::new(settings.engine.databases, [env.rand(), env.rand()]).at_scale(env.scale()));
     let table = commands::renamed(&config.renames).expect("the loader has tried");
     let mirror = Arc::new(MirrorState::new(&table));
     let users = crate::acl::state::Users::new(&table);

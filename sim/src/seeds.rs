@@ -12,6 +12,8 @@ pub struct Seeds {
     pub is_told: bool,
     /// The rule that is taken out.
     pub mutation: Option<&'static str>,
+    /// Whether the workload of everything runs; `None`: each seed decides.
+    pub has_everything: Option<bool>,
 }
 
 /// Rules that can be taken out of whole nodes.
@@ -20,7 +22,14 @@ const MUTATIONS: [&str; 4] = ["F2", "F3", "F4", "Q1"];
 impl Seeds {
     /// Reads the command line of `binary`, and begins to log if that is asked for. Ends the process if the line is wrong.
     pub fn from_args(binary: &str) -> Seeds {
-        let mut seeds = Seeds { first: 1, count: 1, is_trace: false, is_told: false, mutation: None };
+        let mut seeds = Seeds {
+            first: 1,
+            count: 1,
+            is_trace: false,
+            is_told: false,
+            mutation: None,
+            has_everything: None,
+        };
         let mut words = std::env::args().skip(1);
         while let Some(word) = words.next() {
             let number = match word.as_str() {
@@ -35,6 +44,8 @@ impl Seeds {
                 },
                 (None, "--trace") => seeds.is_trace = true,
                 (None, "--tell") => seeds.is_told = true,
+                (None, "--everything") => seeds.has_everything = Some(true),
+                (None, "--plain") => seeds.has_everything = Some(false),
                 (None, "--mutation") => {
                     let name = words.next().unwrap_or_default();
                     let found = MUTATIONS.into_iter().find(|rule| *rule == name);
@@ -54,6 +65,8 @@ impl Seeds {
 }
 
 fn refuse(binary: &str) -> ! {
-    eprintln!("usage: {binary} [--seeds N] [--seed S] [--mutation RULE] [--trace] [--tell]");
+    eprintln!(
+        "usage: {binary} [--seeds N] [--seed S] [--everything | --plain] [--mutation RULE] [--trace] [--tell]"
+    );
     std::process::exit(2);
 }

@@ -20,14 +20,14 @@ fn same_seed_same_trace_in_two_processes() {
 
 #[test]
 fn connections_move_between_two_workers() {
-    let told = city(&["--seed", "4717"]);
+    let told = city(&["--seed", "4717", "--plain"]);
     assert!(told.contains(" workers: 2,"), "another seed is needed: {told}");
     assert!(!told.contains(" 0 moves,"), "{told}");
 }
 
 #[test]
 fn a_search_that_does_not_check_its_slots_is_noticed() {
-    let seed = ["--seed", "1303"];
+    let seed = ["--seed", "1303", "--plain"];
     city(&seed);
     let output =
         Command::new(env!("CARGO_BIN_EXE_city")).args(seed).args(["--mutation", "Q1"]).output().unwrap();
@@ -50,7 +50,7 @@ const REGRESSIONS: [(&str, &str); 5] = [
 #[test]
 fn seeds_that_once_failed() {
     for (seed, found) in REGRESSIONS {
-        let told = city(&["--seed", seed]);
+        let told = city(&["--seed", seed, "--plain"]);
         assert!(told.contains("0 failed"), "{found}: {told}");
     }
 }

@@ -7,7 +7,7 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tests is in the workspace").to_path_buf()
 }
 
-const CRATES: [(&str, &str); 13] = [
+const CRATES: [(&str, &str); 14] = [
     ("proto", "proto"),
     ("storage", "storage"),
     ("engine", "node/engine"),
@@ -19,6 +19,7 @@ const CRATES: [(&str, &str); 13] = [
     ("node", "node"),
     ("cli", "cli"),
     ("sim", "sim"),
+    ("workload", "sim/workload"),
     ("tests", "tests"),
     ("fuzz", "tests/fuzz"),
 ];
@@ -51,7 +52,8 @@ fn crates_import_only_what_they_may() {
         ("migration", &["proto", "replication"]),
         ("node", &["proto", "storage", "engine", "search", "gossip", "replication", "migration", "trust"]),
         ("cli", &["proto", "trust"]),
-        ("sim", &["proto", "storage", "engine", "gossip", "replication", "migration", "node"]),
+        ("sim", &["proto", "storage", "engine", "gossip", "replication", "migration", "node", "workload"]),
+        ("workload", &["proto", "storage", "engine", "gossip"]),
         ("tests", &["proto"]),
         ("fuzz", &["proto", "storage", "engine", "gossip"]),
     ]);
@@ -66,7 +68,7 @@ fn crates_import_only_what_they_may() {
 #[test]
 fn only_the_outermost_crates_have_an_event_loop() {
     for (name, folder) in CRATES {
-        let may = ["node", "cli", "sim", "tests"].contains(&name);
+        let may = ["node", "cli", "sim", "workload", "tests"].contains(&name);
         let has = dependencies(folder).iter().any(|d| d.starts_with("tokio") || d == "turmoil");
         assert!(may || !has, "{name} depends on an event loop");
     }

@@ -132,6 +132,14 @@ pub trait Env: Clone + Send + Sync + 'static {
     fn has_side_threads(&self) -> bool {
         false
     }
+    /// Whether workers hand long commands to [`Env::spawn_thread`]. They never wait for those, so a simulation may say yes.
+    fn moves_long_commands(&self) -> bool {
+        self.has_side_threads()
+    }
+    /// How far the thresholds between small and large values are shrunk. Only a simulation shrinks them.
+    fn scale(&self) -> storage::Scale {
+        storage::Scale::FULL
+    }
     /// This thread serves clients: when it wakes it wants the processor soon, and seldom for long.
     fn step_forward(&self) {}
     /// Lets threads that serve clients go before this one, which works in the background.

@@ -28,7 +28,8 @@ pub async fn serve<E: Env>(shared: Arc<Shared<E>>, mut inbox: mpsc::UnboundedRec
         let (sender, keys) = mpsc::channel(CHUNKS_MAX);
         let copy = Some(Copy { keys, sent });
         let mut keys = Keys { shared: &shared, slots, copy, sender, chunk: Vec::new(), bytes: 0 };
-        let result = snapshot(&shared, &request, &mut SlotCopy::new(format, &mut keys)).await;
+        let mut sink = SlotCopy::new(format, &mut keys).at_scale(shared.env.scale());
+        let result = snapshot(&shared, &request, &mut sink).await;
         // Who has asked may have ended.
         let _ = done.send(result.map(|copy| copy.keys).map_err(|error| error.to_string()));
     }

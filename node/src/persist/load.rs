@@ -116,7 +116,7 @@ pub struct RdbLoader<E: Env> {
 
 impl<E: Env> RdbLoader<E> {
     pub fn new(shared: &Arc<Shared<E>>, rule: LoadRule) -> RdbLoader<E> {
-        let decoder = Decoder::new(load_options(shared));
+        let decoder = Decoder::new(load_options(shared)).at_scale(shared.env.scale());
         RdbLoader { keys: KeyLoader::new(shared.clone(), rule), decoder }
     }
     /// As [`RdbLoader::new`], for data that others are not to see yet.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use engine::commands::sketch::piece::load_commands;
 use std::io;
 use storage::rdb::{Decoder, Event, Format, LoadOptions, RdbError, Record, dump};
-use storage::{Model, Value};
+use storage::{Model, Scale, Value};
 
 /// Where the commands go.
 pub trait Restorer {
@@ -32,6 +32,11 @@ impl<'a, R: Restorer> SlotCopy<'a, R> {
     pub fn new(payload: Format, to: &'a mut R) -> SlotCopy<'a, R> {
         let options = LoadOptions { verify_checksum: false, ..LoadOptions::default() };
         SlotCopy { decoder: Decoder::new(options), payload, to, keys: 0 }
+    }
+
+    /// The same copy, which takes smaller values for large ones.
+    pub fn at_scale(self, scale: Scale) -> SlotCopy<'a, R> {
+        SlotCopy { decoder: self.decoder.at_scale(scale), ..self }
     }
 
     /// Sends the keys that `next` finds in the bytes that have come.

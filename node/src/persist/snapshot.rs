@@ -23,14 +23,14 @@ use std::time::Duration;
 use std::{fmt, io};
 use storage::cold::Named;
 use storage::rdb::{Access, Format, RdbWriter};
-use storage::{Block, ColdPart, GateClosed, Snapshot, SnapshotOptions, SnapshotPart, Unreadable};
+use storage::{Block, ColdPart, GateClosed, Scale, Snapshot, SnapshotOptions, SnapshotPart, Unreadable};
 
 /// Bytes that may wait for a sink before writes wait. Choice: what a disk takes in a tenth of a second.
 const QUEUE_BYTES_MAX: u64 = 32 << 20;
 /// The same as a part of the data, so that small nodes do not grow much either; but never below [`QUEUE_BYTES_MIN`].
 const QUEUE_PART: u64 = 64;
 /// Choice: some milliseconds of the sink's time.
-const QUEUE_BYTES_MIN: u64 = 1 << 20;
+const QUEUE_BYTES_MIN: usize = 1 << 20;
 /// Bytes handed to a sink at a time, about.
 const CHUNK_BYTES: usize = 256 << 10;
 /// Room for them and for the block that is one too many, as a rule.
@@ -168,7 +168,7 @@ pub(super) async fn snapshot_naming<E: Env>(
             };
             active.watch(slept).await.map_err(SnapshotError)?;
         }
-        if file.out.len() >= CHUNK_BYTES || is_last {
+        if file.has_chunk() || is_last {
             let chunk = Bytes::from(std::mem::take(&mut file.out));
             file.bytes += chunk.len() as u64;
             active.watch(sink.write(chunk.clone())).await.map_err(SnapshotError)?;
@@ -217,7 +217,7 @@ pub fn snapshot_exclusive<E: Env>(
         if is_last {
             file.finish();
         }
-        if file.out.len() >= CHUNK_BYTES || is_last {
+        if file.has_chunk() || is_last {
             file.bytes += file.out.len() as u64;
             write(&file.out).map_err(SnapshotError)?;
             file.out.clear();
@@ -345,7 +345,7 @@ impl<E: Env> Active<E> {
     /// Lets writes wait, or go on.
     fn look(&self) {
         let part = self.shared.engine.keyspace.used_bytes() / QUEUE_PART;
-        let limit = part.clamp(QUEUE_BYTES_MIN, QUEUE_BYTES_MAX);
+        let limit = part.clamp(self.shared.env.scale().of(QUEUE_BYTES_MIN) as u64, QUEUE_BYTES_MAX);
         self.snapshot.set_queue_limit(limit);
         self.shared.state.set_throttle(throttle::SNAPSHOT, self.snapshot.queued_bytes() > limit);
     }
@@ -388,6 +388,7 @@ struct File {
     cold: Vec<ColdPart>,
     keys: u64,
     bytes: u64,
+    scale: Scale,
 }
 
 impl File {
@@ -439,7 +440,13 @@ impl File {
             cold: Vec::new(),
             keys: 0,
             bytes: 0,
+            scale: shared.env.scale(),
         }
+    }
+
+    /// Whether there are enough bytes for the sink.
+    fn has_chunk(&self) -> bool {
+        self.out.len() >= self.scale.of(CHUNK_BYTES)
     }
 
     /// Takes the memory of a chunk that was written for the next one. A sink may have kept it, or it was a large one.
@@ -458,13 +465,13 @@ impl File {
         let is_walked = snapshot.is_walked();
         let begun = active.shared.env.now().mono;
         let (mut walks, mut cold_bytes) = (0, bytes_of(&self.cold));
-        while self.out.len() < CHUNK_BYTES {
+        while !self.has_chunk() {
             match snapshot.next_part() {
                 Some(SnapshotPart::Block(block)) => self.add(&block),
                 Some(SnapshotPart::Cold(part)) => {
                     cold_bytes += part.bytes();
                     self.cold.push(part);
-                    if cold_bytes >= COLD_BYTES {
+                    if cold_bytes >= self.scale.of(COLD_BYTES) {
                         break;
                     }
                 }
@@ -492,7 +499,7 @@ impl File {
     /// [`File::fill`] may return inside the record of a large value, where no other record may stand. It is between two records at
     /// the end, and when it has just put aside the part that makes [`COLD_BYTES`].
     fn take_cold(&mut self, is_last: bool) -> Vec<ColdPart> {
-        if is_last || bytes_of(&self.cold) >= COLD_BYTES {
+        if is_last || bytes_of(&self.cold) >= self.scale.of(COLD_BYTES) {
             std::mem::take(&mut self.cold)
         } else {
             Vec::new()

@@ -136,7 +136,7 @@ impl LongCommands {
         // What is queued for a transaction is not run.
         let may_leave =
             session.multi.as_ref().is_none_or(|multi| spec.has(flag::NOT_QUEUED) && multi.may_run_aside());
-        shared.env.has_side_threads()
+        shared.env.moves_long_commands()
             && session.is_authenticated()
             && may_leave
             && answers

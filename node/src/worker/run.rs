@@ -251,7 +251,7 @@ impl<E: Env> Worker<E> {
         let mut host = self.host(connection, batch_state, false);
         let mut context = batch_state.exec_context(&self.shared, self.stats(), local, &mut host, None);
         // Clients with a fast path have nothing about them that could not go elsewhere.
-        context.may_move = self.shared.env.has_side_threads();
+        context.may_move = self.shared.env.moves_long_commands();
         let mut result = GroupResult { is_plain: true, ..GroupResult::default() };
         let (mut ran_plain, mut is_ready) = (None, connection.is_ready());
         let mut large_bytes = batch_state.large_bytes;

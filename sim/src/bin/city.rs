@@ -1,7 +1,8 @@
-//! `cargo run -p sim --profile sim --bin city -- [--seeds N] [--seed S] [--mutation F2] [--trace] [--tell]`
+//! `cargo run -p sim --profile sim --bin city -- [--seeds N] [--seed S] [--everything | --plain] [--mutation F2] [--trace] [--tell]`
 //!
 //! Runs seeds S, S+1, ... and prints what each did; for a failure the line that repeats it. `--trace` prints the trace
 //! alone, for comparing two processes; `--mutation` takes a rule of the router or of search out; `--tell` prints what happens as it happens, the nodes' logs included.
+//! Half of the seeds run the workload of everything: with `--everything` all do, with `--plain` none.
 
 use sim::city::{Plan, run};
 use sim::seeds::Seeds;
@@ -11,7 +12,12 @@ fn main() {
     let seeds = Seeds::from_args("city");
     let (started, mut failed, mut sim_ms) = (Instant::now(), 0, 0);
     for seed in seeds.all() {
-        let plan = Plan { is_told: seeds.is_told, mutation: seeds.mutation, ..Plan::from_seed(seed) };
+        let drawn = match seeds.has_everything {
+            None => Plan::from_seed(seed),
+            Some(true) => Plan::everything(seed),
+            Some(false) => Plan::plain(seed),
+        };
+        let plan = Plan { is_told: seeds.is_told, mutation: seeds.mutation, ..drawn };
         if !seeds.is_trace {
             println!("{plan:?}");
         }
@@ -29,13 +35,14 @@ fn main() {
             report.moves,
             report.sim_ms as f64 / 1000.0
         );
-        if plan.flash.is_some() || plan.has_searches {
+        if plan.flash.is_some() || plan.has_searches || plan.everything.is_some() {
             println!("  {:?}", report.coverage);
         }
         if !report.failures.is_empty() {
             failed += 1;
             report.failures.iter().for_each(|f| println!("  FAILED: {f}"));
-            println!("  repeat: cargo run -p sim --profile sim --bin city -- --seed {seed}");
+            let kind = if plan.everything.is_some() { "everything" } else { "plain" };
+            println!("  repeat: cargo run -p sim --profile sim --bin city -- --seed {seed} --{kind}");
         }
     }
     if !seeds.is_trace {

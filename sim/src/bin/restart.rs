@@ -1,7 +1,8 @@
-//! `cargo run -p sim --profile sim --bin restart -- [--seeds N] [--seed S] [--trace] [--tell]`
+//! `cargo run -p sim --profile sim --bin restart -- [--seeds N] [--seed S] [--everything | --plain] [--trace] [--tell]`
 //!
 //! Runs seeds S, S+1, ... and prints the failures, each with the line that repeats it. `--trace` prints the trace alone, for
-//! comparing two processes; `--tell` prints what happens as it happens, the node's log included.
+//! comparing two processes; `--tell` prints what happens as it happens, the node's log included. A quarter of the seeds run the workload of
+//! everything as well: with `--everything` all do, with `--plain` none.
 
 use sim::restart::{Plan, run};
 use sim::seeds::Seeds;
@@ -11,7 +12,12 @@ fn main() {
     let seeds = Seeds::from_args("restart");
     let (started, mut failed, mut answered) = (Instant::now(), 0, 0);
     for seed in seeds.all() {
-        let plan = Plan { is_told: seeds.is_told, ..Plan::from_seed(seed) };
+        let drawn = match seeds.has_everything {
+            None => Plan::from_seed(seed),
+            Some(true) => Plan::everything(seed),
+            Some(false) => Plan::plain(seed),
+        };
+        let plan = Plan { is_told: seeds.is_told, ..drawn };
         let report = run(&plan);
         answered += report.answered;
         if seeds.is_trace {
@@ -22,7 +28,8 @@ fn main() {
             failed += 1;
             println!("{plan:?}");
             report.failures.iter().for_each(|f| println!("  FAILED: {f}"));
-            println!("  repeat: cargo run -p sim --profile sim --bin restart -- --seed {seed}");
+            let kind = if plan.everything.is_some() { "everything" } else { "plain" };
+            println!("  repeat: cargo run -p sim --profile sim --bin restart -- --seed {seed} --{kind}");
         }
     }
     if !seeds.is_trace {

@@ -1,6 +1,7 @@
 //! The administrator of the cluster: forms it, does what operators do, looks whether it is whole, and judges the end.
 
 use super::client::{Answer, Client, PORT};
+use super::everything::Staff;
 use super::plan::Fault;
 use super::run::{NODE_TIMEOUT_MS, Stage};
 use proto::resp::Value;
@@ -9,9 +10,20 @@ use std::rc::Rc;
 use std::time::Duration;
 
 /// Forms the cluster, carries out orders, watches until all is whole, and judges the end.
-pub(super) async fn administer(ips: Vec<IpAddr>, shards: usize, stage: Rc<Stage>) {
+pub(super) async fn administer(
+    ips: Vec<IpAddr>,
+    shards: usize,
+    stage: Rc<Stage>,
+    mut staff: Option<Staff<'_>>,
+) {
     let mut client = Client::new(ips.clone());
     form(&mut client, &ips, shards).await;
+    if let Some(staff) = &mut staff {
+        while !is_whole(&mut client, &ips, shards, &stage).await {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        staff.prepare().await.unwrap_or_else(|why| stage.fail(why));
+    }
     loop {
         tokio::time::sleep(Duration::from_millis(50)).await;
         if is_whole(&mut client, &ips, shards, &stage).await {
@@ -19,7 +31,12 @@ pub(super) async fn administer(ips: Vec<IpAddr>, shards: usize, stage: Rc<Stage>
         }
         let order = stage.orders.borrow().first().copied();
         if let Some(order) = order {
-            carry_out(&mut client, &ips, shards, &stage, order).await;
+            match (order, &mut staff) {
+                (Fault::Operate(operation), Some(staff)) => {
+                    staff.carry_out(operation, &stage).await.unwrap_or_else(|why| stage.fail(why));
+                }
+                _ => carry_out(&mut client, &ips, shards, &stage, order).await,
+            }
             stage.orders.borrow_mut().clear();
         }
         if stage.is_over.get() && stage.is_formed.get() {

@@ -1,6 +1,7 @@
 //! Lets the faults of a plan happen, one after the other: each begins when the cluster is whole again.
 
 use super::env::SimEnv;
+use super::everything::{Beside, Operation};
 use super::flash::FlashFault;
 use super::plan::{Fault, Plan};
 use super::run::{NODE_TIMEOUT_MS, Stage, name};
@@ -8,6 +9,7 @@ use gossip::rng::Rng;
 use std::rc::Rc;
 use std::time::Duration;
 use turmoil::Sim;
+use workload::Workload;
 
 /// Longest time that a healed cluster may take to serve everything.
 const HEAL_MAX: Duration = Duration::from_secs(60);
@@ -19,6 +21,7 @@ pub(super) struct Director<'a, 's> {
     pub plan: &'a Plan,
     pub envs: &'a [SimEnv],
     pub stage: Rc<Stage>,
+    pub workload: Option<&'a Workload>,
     /// A node that may end by itself now, and whether it did.
     pub may_exit: Option<(usize, bool)>,
 }
@@ -28,6 +31,7 @@ impl Director<'_, '_> {
     pub fn direct(&mut self) {
         self.until(|stage| stage.is_formed.get(), "the cluster forms");
         let plan = self.plan;
+        self.workload.into_iter().for_each(Workload::resume);
         for (number, (gap_ms, fault)) in plan.faults.iter().enumerate() {
             self.strike_flash(number);
             self.wait(*gap_ms);
@@ -100,7 +104,27 @@ impl Director<'_, '_> {
                 }
             }
             Fault::Enlist { shard, down_ms } => self.enlist(shard, down_ms),
+            Fault::Stranger { shard, for_ms } => {
+                if let Some(i) = self.primary(shard) {
+                    self.stage.stranger.set(Some(i));
+                    self.crash(&[i], 0);
+                    self.wait(for_ms);
+                    self.stage.stranger.set(None);
+                    self.crash(&[i], 0);
+                }
+            }
+            Fault::Operate(Operation::Move { beside, .. }) => self.move_slots(fault, beside),
+            Fault::Operate(_) => self.order(fault),
         }
+    }
+
+    fn move_slots(&mut self, order: Fault, beside: Beside) {
+        self.order(order);
+        if let (Beside::Crash { down_ms, .. }, Some(ip)) = (beside, self.stage.victim.take()) {
+            let victim = (0..self.plan.nodes()).find(|i| self.sim.lookup(name(*i)) == ip);
+            self.crash(victim.as_slice(), down_ms);
+        }
+        self.order(Fault::Operate(Operation::EndMove));
     }
 
     fn cut(&mut self, i: usize, for_ms: u64) {
@@ -172,7 +196,8 @@ impl Director<'_, '_> {
     }
 
     fn until(&mut self, is_done: fn(&Stage) -> bool, what: &str) {
-        let deadline = self.sim.elapsed() + HEAL_MAX;
+        // The operator tries for as long by itself, and then says what is wrong.
+        let deadline = self.sim.elapsed() + HEAL_MAX * if self.workload.is_some() { 4 } else { 1 };
         while !is_done(&self.stage) && !self.stage.is_judged.get() {
             if self.sim.elapsed() > deadline {
                 self.stage.fail(format!("in vain: {what}"));
@@ -192,6 +217,12 @@ impl Director<'_, '_> {
     fn step(&mut self) {
         if let Err(error) = self.sim.step() {
             self.stage.fail(format!("the simulation ended: {error}"));
+            self.stage.is_judged.set(true);
+        }
+        if self
+            .workload
+            .is_some_and(|workload| workload.has_failed() || !self.stage.failures.borrow().is_empty())
+        {
             self.stage.is_judged.set(true);
         }
         for (i, env) in self.envs.iter().enumerate() {

@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
-use storage::{Disk, MemDisk};
+use storage::{Disk, MemDisk, Scale};
 use turmoil::net::{TcpListener, TcpStream};
 
 /// One host's. Clones share it; it survives the host's crashes, as a machine does.
@@ -37,6 +37,8 @@ struct Inner {
     busy_ms_max: AtomicU64,
     /// A rule that the node lacks.
     mutation: OnceLock<&'static str>,
+    /// Set for the workload of everything, which also meets the side threads of workers.
+    scale: OnceLock<Scale>,
 }
 
 impl SimEnv {
@@ -45,9 +47,18 @@ impl SimEnv {
         rule.into_iter().for_each(|rule| self.inner.mutation.set(rule).expect("once"));
         self
     }
+    /// Shrinks the node's thresholds, and lets its long commands leave their workers.
+    pub fn at_scale(self, scale: Option<Scale>) -> SimEnv {
+        scale.into_iter().for_each(|scale| self.inner.scale.set(scale).expect("once"));
+        self
+    }
     pub fn new(seed: u64, drift_ppm: i64, skew_ms: i64) -> SimEnv {
+        SimEnv::on_disk(MemDisk::new(), seed, drift_ppm, skew_ms)
+    }
+    /// As [`SimEnv::new`], for a process whose data folder is this disk.
+    pub fn on_disk(disk: MemDisk, seed: u64, drift_ppm: i64, skew_ms: i64) -> SimEnv {
         let inner = Inner {
-            disk: MemDisk::new(),
+            disk,
             flash: MemDisk::new(),
             flash_ms_max: AtomicU64::new(1),
             entropy: Mutex::new(seed | 1),
@@ -59,6 +70,7 @@ impl SimEnv {
             disk_ms_max: AtomicU64::new(1),
             busy_ms_max: AtomicU64::new(0),
             mutation: OnceLock::new(),
+            scale: OnceLock::new(),
         };
         SimEnv { inner: Arc::new(inner) }
     }
@@ -142,6 +154,12 @@ impl Env for SimEnv {
     }
     fn spawn_thread(&self, _name: &str, main: ThreadMain) {
         tokio::task::spawn_local(main());
+    }
+    fn moves_long_commands(&self) -> bool {
+        self.inner.scale.get().is_some()
+    }
+    fn scale(&self) -> Scale {
+        self.inner.scale.get().copied().unwrap_or_default()
     }
     async fn end_piece(&self) {
         /// Of so many pieces one is long. Choice: a replica that is busy for a third of the time.

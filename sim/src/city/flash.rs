@@ -17,6 +17,8 @@ pub struct Flash {
     pub cached_bytes: u64,
     /// `cold-size`. Files are a small part of it, so that they are collected within a run.
     pub size: u64,
+    /// `maxmemory`.
+    pub memory: u64,
     /// `repl-backlog-size`. With a small one, replicas that come back need a snapshot.
     pub backlog_bytes: u64,
     /// For each fault of the plan: what happens beside it, and a bit for each host to which it happens.
@@ -41,19 +43,31 @@ impl Flash {
         (rng.below(2) == 0).then(|| Flash {
             cached_bytes: [0, 0, 1024][rng.below(3) as usize],
             size: rng.between(128, 512) << 10,
+            memory: 3 << 20,
             backlog_bytes: [16 << 10, 1 << 20][rng.below(2) as usize],
             faults: (0..faults).map(|_| Some((FlashFault::draw(&mut rng)?, rng.draw() as u8))).collect(),
         })
     }
 
+    /// As [`Flash::from_seed`], with room for large values. The disk may get full, but reads neither fail nor take long: the checks
+    /// read every value.
+    pub(super) fn roomy(seed: u64, faults: usize) -> Option<Flash> {
+        let mut flash = Flash::from_seed(seed, faults)?;
+        flash
+            .faults
+            .iter_mut()
+            .for_each(|fault| _ = fault.take_if(|(fault, _)| !matches!(fault, FlashFault::ColdFull { .. })));
+        Some(Flash { size: 64 << 20, memory: 64 << 20, ..flash })
+    }
+
     pub(super) fn directives(&self) -> Vec<String> {
-        let Flash { size, backlog_bytes, .. } = self;
+        let Flash { size, memory, backlog_bytes, .. } = self;
         // A node that cannot read what its thin base names does not start.
         let is_bad =
             self.faults.iter().flatten().any(|(fault, _)| matches!(fault, FlashFault::ColdBad { .. }));
         let base = if is_bad { "whole" } else { "thin" };
         let words = format!(
-            "--cold-dir {FOLDER} --cold-size {size} --maxmemory 3mb --cold-from 1 --cold-value-min 16 \
+            "--cold-dir {FOLDER} --cold-size {size} --maxmemory {memory} --cold-from 1 --cold-value-min 16 \
              --repl-backlog-size {backlog_bytes} --auto-aof-rewrite-min-size 128kb --cold-base {base}"
         );
         words.split(' ').map(String::from).collect()

@@ -8,14 +8,17 @@ mod archive;
 pub(crate) mod client;
 mod director;
 pub(crate) mod env;
+pub(crate) mod everything;
 pub(crate) mod flash;
 mod oracle;
 mod plan;
 mod routed;
 mod run;
 mod searches;
+mod stranger;
 mod workload;
 
+pub use everything::{Beside, Everything, Operation};
 pub use flash::{Flash, FlashFault};
 pub use oracle::Oracle;
 pub use plan::{Durability, Fault, Plan};

@@ -1,5 +1,6 @@
 //! What happens in a run: drawn from its seed, printed at its start.
 
+use super::everything::{Everything, Operation};
 use super::flash::Flash;
 use gossip::rng::Rng;
 
@@ -30,6 +31,10 @@ pub enum Fault {
     FullDisk { node: usize, for_ms: u64 },
     /// A node without data becomes a replica of a shard whose copies are all down.
     Enlist { shard: usize, down_ms: u64 },
+    /// A primary dies, and for a while an empty server that is no part of the cluster has its address.
+    Stranger { shard: usize, for_ms: u64 },
+    /// The operator of the workload of everything does something.
+    Operate(Operation),
 }
 
 /// What a reply to a write promises.
@@ -75,11 +80,18 @@ pub struct Plan {
     pub flash: Option<Flash>,
     /// One of the clients writes documents, and others search for them.
     pub has_searches: bool,
+    /// The workload of everything runs in the place of the clients above.
+    pub everything: Option<Everything>,
 }
 
 impl Plan {
-    /// One shard's faults do not meet: a shard of two copies stands one fault at a time.
+    /// Half of the seeds run the workload of everything.
     pub fn from_seed(seed: u64) -> Plan {
+        if Rng::new(seed ^ 0xA11).chance(500) { Plan::everything(seed) } else { Plan::plain(seed) }
+    }
+
+    /// A run whose clients write numbers. One shard's faults do not meet: a shard of two copies stands one fault at a time.
+    pub fn plain(seed: u64) -> Plan {
         let durability = match Rng::new(seed ^ 0xD07A).draw() % 4 {
             0 => Durability::InSync,
             1 => Durability::InSyncFsync,
@@ -125,6 +137,7 @@ impl Plan {
             flash: Flash::from_seed(seed, faults.len() + operators.len()),
             has_searches: Rng::new(seed ^ 0x5EC6).below(3) == 0,
             faults: faults.into_iter().chain(operators).collect(),
+            everything: None,
         }
     }
 

@@ -5,11 +5,12 @@ use super::admin::administer;
 use super::client::PORT;
 use super::director::Director;
 use super::env::SimEnv;
+use super::everything::{Everything, Staff};
 use super::flash::Flash;
 use super::oracle::Oracle;
 use super::plan::{Durability, Fault, Plan};
 use super::workload::write;
-use super::{archive, routed, searches};
+use super::{archive, routed, searches, stranger};
 use node::load_config::load_args;
 use std::cell::{Cell, RefCell};
 use std::net::IpAddr;
@@ -44,6 +45,9 @@ pub struct Coverage {
     pub cold_moved_bytes: u64,
     /// Searches whose results were judged.
     pub searches: u64,
+    /// Of the workload of everything: slots that got a new owner, and values that the checks have compared.
+    pub slot_moves: u64,
+    pub compared: u64,
 }
 
 /// What clients and the director of faults share.
@@ -70,6 +74,10 @@ pub(super) struct Stage {
     pub lone: Cell<Option<IpAddr>>,
     /// The last host is not yet part of a shard.
     pub has_spare: Cell<bool>,
+    /// A primary that takes part in a slot move, and is to die.
+    pub victim: Cell<Option<IpAddr>>,
+    /// The host that is no node when it starts next.
+    pub stranger: Cell<Option<usize>>,
 }
 
 impl Stage {
@@ -111,18 +119,29 @@ pub fn run(plan: &Plan) -> Report {
         .max_message_latency(Duration::from_millis(plan.latency_ms_max))
         .tcp_capacity(65_536)
         .build();
-    let envs: Vec<SimEnv> = (0..plan.nodes())
-        .map(|i| {
-            SimEnv::new(plan.seed.wrapping_mul(31) + i as u64 * 977 + 7, plan.drift_ppm[i], 0)
-                .without(plan.mutation)
-        })
-        .collect();
+    let scale = plan.everything.as_ref().map(|everything| everything.scale);
+    let env_of = |i: usize, drift_ppm| {
+        SimEnv::new(plan.seed.wrapping_mul(31) + i as u64 * 977 + 7, drift_ppm, 0)
+            .without(plan.mutation)
+            .at_scale(scale)
+    };
+    let mut envs: Vec<SimEnv> = (0..plan.nodes()).map(|i| env_of(i, plan.drift_ppm[i])).collect();
     envs.iter().for_each(|env| env.set_busy_ms_max(plan.busy_ms_max));
     for (i, env) in envs.iter().enumerate() {
         env.flash_disk().set_cached_bytes(plan.flash.as_ref().map_or(0, |flash| flash.cached_bytes));
-        host(&mut sim, i, env.clone(), plan);
+        host(&mut sim, i, env.clone(), directives(plan), stage.clone());
     }
     let ips: Vec<IpAddr> = (0..plan.nodes()).map(|i| sim.lookup(name(i))).collect();
+    let mirror = plan.everything.as_ref().is_some_and(|everything| everything.has_mirror).then(|| {
+        let i = envs.len();
+        envs.push(env_of(i, 0));
+        host(&mut sim, i, envs[i].clone(), single_server(), stage.clone());
+        sim.lookup(name(i))
+    });
+    let workload = plan.workload(&ips, stage.clone()).map(Rc::new);
+    if let Some((everything, workload)) = plan.everything.as_ref().zip(workload.as_ref()) {
+        everything.start_clients(&mut sim, workload);
+    }
     for c in 0..plan.clients {
         let (stage, ips, seed, durability) = (stage.clone(), ips.clone(), plan.seed, plan.durability);
         let has_searches = plan.has_searches;
@@ -144,24 +163,35 @@ pub fn run(plan: &Plan) -> Report {
         });
     }
     {
-        let (stage, ips, shards) = (stage.clone(), ips.clone(), plan.shards);
+        let (stage, ips, shards, workload) = (stage.clone(), ips.clone(), plan.shards, workload.clone());
         sim.client("admin", async move {
-            administer(ips, shards, stage).await;
+            administer(ips, shards, stage, workload.as_deref().map(|workload| Staff::new(workload, mirror)))
+                .await;
             Ok(())
         });
     }
-    Director { sim: &mut sim, plan, envs: &envs, stage: stage.clone(), may_exit: None }.direct();
-    let oracle = stage.oracle.borrow();
+    Director {
+        sim: &mut sim,
+        plan,
+        envs: &envs,
+        stage: stage.clone(),
+        workload: workload.as_deref(),
+        may_exit: None,
+    }
+    .direct();
+    let (oracle, counts) =
+        (stage.oracle.borrow(), workload.as_ref().map(|workload| workload.counts()).unwrap_or_default());
+    let found = workload.iter().flat_map(|workload| workload.failures());
     Report {
         seed: plan.seed,
         trace: stage.trace.get(),
-        acknowledged: oracle.acknowledged,
-        unknown: oracle.unknown,
+        acknowledged: oracle.acknowledged + counts.acknowledged,
+        unknown: oracle.unknown + counts.unknown,
         sim_ms: sim.elapsed().as_millis() as u64,
         faults: plan.faults.len(),
         moves: envs.iter().map(SimEnv::moves).sum(),
-        coverage: *stage.coverage.borrow(),
-        failures: stage.failures.borrow().clone(),
+        coverage: Coverage { compared: counts.compared, ..*stage.coverage.borrow() },
+        failures: found.chain(stage.failures.borrow().clone()).collect(),
     }
 }
 
@@ -169,37 +199,43 @@ pub(super) fn name(i: usize) -> String {
     format!("node-{i}")
 }
 
-fn host(sim: &mut Sim<'_>, i: usize, env: SimEnv, plan: &Plan) {
-    let (workers, durability) = (plan.workers, plan.durability);
-    let flash = plan.flash.as_ref().map(Flash::directives).unwrap_or_default();
+/// The command line of a server that keeps nothing on disk.
+fn single_server() -> Vec<String> {
+    let port = PORT.to_string();
+    ["--port", &port, "--bind", "0.0.0.0", "--save", "", "--protected-mode", "no"].map(String::from).into()
+}
+
+/// The command line of a node of the cluster.
+fn directives(plan: &Plan) -> Vec<String> {
+    let (timeout, workers) = (NODE_TIMEOUT_MS.to_string(), plan.workers.to_string());
+    let (router_port, durability) = (ROUTER_PORT.to_string(), plan.durability);
+    let cluster = [
+        ["--router-port", &router_port],
+        ["--appendonly", "yes"],
+        // In memory the set alone keeps the promises.
+        ["--appendfsync", if durability == Durability::InSync { "everysec" } else { "always" }],
+        ["--durability", durability.name()],
+        ["--cluster-enabled", "yes"],
+        ["--cluster-node-timeout", &timeout],
+        // What a cut swallows, turmoil's streams never send again, as TCP would.
+        ["--repl-timeout", "10"],
+        ["--workers", &workers],
+    ];
+    let mut words = single_server();
+    words.extend(cluster.iter().flatten().map(|word| word.to_string()));
+    words.extend(plan.flash.iter().flat_map(Flash::directives));
+    words.extend(plan.everything.iter().flat_map(Everything::directives));
+    words
+}
+
+fn host(sim: &mut Sim<'_>, i: usize, env: SimEnv, args: Vec<String>, stage: Rc<Stage>) {
     sim.host(name(i), move || {
-        let (env, flash) = (env.clone(), flash.clone());
+        let (env, args, is_stranger) = (env.clone(), args.clone(), stage.stranger.get() == Some(i));
         async move {
+            if is_stranger {
+                return Ok(stranger::serve().await?);
+            }
             env.begin();
-            let (port, timeout, workers) =
-                (PORT.to_string(), NODE_TIMEOUT_MS.to_string(), workers.to_string());
-            let router_port = ROUTER_PORT.to_string();
-            let args: Vec<String> = [
-                ["--port", &port],
-                ["--router-port", &router_port],
-                ["--bind", "0.0.0.0"],
-                ["--save", ""],
-                ["--appendonly", "yes"],
-                // In memory the set alone keeps the promises.
-                ["--appendfsync", if durability == Durability::InSync { "everysec" } else { "always" }],
-                ["--durability", durability.name()],
-                ["--cluster-enabled", "yes"],
-                ["--cluster-node-timeout", &timeout],
-                // What a cut swallows, turmoil's streams never send again, as TCP would.
-                ["--repl-timeout", "10"],
-                ["--workers", &workers],
-                ["--protected-mode", "no"],
-            ]
-            .iter()
-            .flatten()
-            .map(|w| w.to_string())
-            .chain(flash)
-            .collect();
             let config =
                 load_args(&args, &|_| Err(std::io::ErrorKind::NotFound.into()), &mut || Ok(String::new()));
             let config = config.map_err(|e| e.to_string())?;

@@ -1,5 +1,6 @@
 //! What happens to the node in each of its lives: drawn from the seed, printed at its start.
 
+use crate::city::Everything;
 use gossip::rng::Rng;
 
 /// What the node keeps on its disk.
@@ -22,6 +23,8 @@ pub enum Job {
     LogAnew,
     /// Another `appendfsync`, and back.
     Fsync,
+    /// Another server is started on the same folder, and told to rewrite the log.
+    SecondServer,
 }
 
 /// How a life ends.
@@ -55,10 +58,41 @@ pub struct Plan {
     pub lives: Vec<Life>,
     /// Says what happens as it happens.
     pub is_told: bool,
+    /// The workload of everything runs beside the client that writes numbers.
+    pub everything: Option<Everything>,
 }
 
 impl Plan {
+    /// A quarter of the seeds run the workload of everything.
     pub fn from_seed(seed: u64) -> Plan {
+        if Rng::new(seed ^ 0xA11).chance(250) { Plan::everything(seed) } else { Plan::plain(seed) }
+    }
+
+    /// As [`Plan::plain`], with the workload of everything and lives that are long enough for it.
+    pub fn everything(seed: u64) -> Plan {
+        let (mut plan, mut rng) = (Plan::plain(seed), Rng::new(seed ^ 0xE7E2));
+        for life in &mut plan.lives {
+            // In a life without a new log, whose folder has no server for a moment.
+            let is_logged =
+                plan.files != Files::Snapshots && life.jobs.iter().all(|(_, job)| *job != Job::LogAnew);
+            if is_logged && rng.chance(150) {
+                life.jobs.push((0, Job::SecondServer));
+            }
+            match life.jobs.first_mut() {
+                Some((gap_ms, _)) => *gap_ms += 500,
+                None => life.ends_after_ms += 500,
+            }
+            life.ends_after_ms = life.ends_after_ms.min(1500);
+        }
+        let everything = Everything::draw(&mut rng, false);
+        Plan {
+            everything: Some(Everything { save_delay_us: everything.save_delay_us.min(1000), ..everything }),
+            ..plan
+        }
+    }
+
+    /// A run whose client writes numbers.
+    pub fn plain(seed: u64) -> Plan {
         let mut rng = Rng::new(seed ^ 0x0E5D);
         let mut below = |n: u64| rng.draw() % n;
         let files = match below(5) {
@@ -85,7 +119,7 @@ impl Plan {
             .collect();
         let workers = 1 + below(2) as usize;
         let cold_base = ["thin", "thin", "whole"].get(below(6) as usize).copied();
-        Plan { seed, files, cold_base, workers, lives, is_told: false }
+        Plan { seed, files, cold_base, workers, lives, is_told: false, everything: None }
     }
 }
 

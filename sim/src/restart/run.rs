@@ -2,6 +2,7 @@
 
 use super::plan::{End, Files, Job, Life, Plan};
 use super::promise::{Loss, Promises};
+use crate::city::Everything;
 use crate::city::client::{Answer, Client, PORT};
 use crate::city::env::SimEnv;
 use crate::city::flash::FOLDER;
@@ -12,6 +13,8 @@ use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::{Duration, UNIX_EPOCH};
 use turmoil::Sim;
+use workload::Workload;
+use workload::operator::Operator;
 
 /// What a run did.
 #[derive(Clone, Debug)]
@@ -32,6 +35,9 @@ const KEYS: u64 = 6;
 /// Longest time for a start, or for an end that was asked for.
 const PATIENCE: Duration = Duration::from_secs(120);
 
+/// The wall clock when a run begins.
+const EPOCH: Duration = Duration::from_secs(1_700_000_000);
+
 fn filling(number: usize) -> String {
     format!("filling:{number}{}", "x".repeat(FILLING_BYTES))
 }
@@ -45,6 +51,10 @@ struct Stage {
     /// The director ends the node so.
     order: Cell<Option<End>>,
     is_writing: Cell<bool>,
+    /// The director is to start the second server, or to end it.
+    has_second: Cell<bool>,
+    /// The workload's writes before this time are in a snapshot, in ms of the wall clock.
+    saved_ms: Cell<i64>,
     /// How many of the filling keys are there; fewer once some could be lost.
     filled: Cell<usize>,
     /// When the last of them was answered, in ms.
@@ -82,15 +92,25 @@ pub fn run(plan: &Plan) -> Report {
     let stage = Rc::new(Stage { is_told: plan.is_told, ..Stage::default() });
     let mut sim = turmoil::Builder::new()
         .rng_seed(plan.seed)
-        .epoch(UNIX_EPOCH + Duration::from_secs(1_700_000_000))
+        .epoch(UNIX_EPOCH + EPOCH)
         .simulation_duration(Duration::from_secs(3600))
         .tick_duration(Duration::from_millis(1))
         .max_message_latency(Duration::from_millis(1))
         .tcp_capacity(65_536)
         .build();
-    let env = SimEnv::new(plan.seed.wrapping_mul(31) + 7, 0, 0);
-    start(&mut sim, &env, plan);
+    let scale = plan.everything.as_ref().map(|everything| everything.scale);
+    let env = SimEnv::new(plan.seed.wrapping_mul(31) + 7, 0, 0).at_scale(scale);
+    start(&mut sim, "node", &env, plan);
     let ip = sim.lookup("node");
+    let workload = plan.everything.as_ref().map(|everything| {
+        start(&mut sim, "second", &SimEnv::on_disk(env.mem_disk().clone(), !plan.seed, 0, 0), plan);
+        sim.crash("second");
+        let stage = stage.clone();
+        let workload =
+            Rc::new(Workload::new(everything.setup(plan.seed, &[ip], move |what| stage.note(what))));
+        everything.start_clients(&mut sim, &workload);
+        workload
+    });
     {
         let (stage, seed) = (stage.clone(), plan.seed);
         sim.client("writer", async move {
@@ -99,26 +119,29 @@ pub fn run(plan: &Plan) -> Report {
         });
     }
     {
-        let (stage, plan, env) = (stage.clone(), plan.clone(), env.clone());
+        let (stage, plan, env, workload) = (stage.clone(), plan.clone(), env.clone(), workload.clone());
         sim.client("admin", async move {
-            administer(ip, &plan, &env, &stage).await;
+            administer(ip, &plan, &env, &stage, workload.as_deref()).await;
             Ok(())
         });
     }
-    direct(&mut sim, &env, &stage);
+    direct(&mut sim, &env, &stage, workload.as_deref());
+    let found = workload.iter().flat_map(|workload| workload.failures());
     Report {
         seed: plan.seed,
         trace: stage.trace.get(),
-        answered: stage.promises.borrow().answered,
-        failures: stage.failures.borrow().clone(),
+        answered: stage.promises.borrow().answered
+            + workload.as_ref().map_or(0, |workload| workload.counts().acknowledged),
+        failures: found.chain(stage.failures.borrow().clone()).collect(),
     }
 }
 
-fn start(sim: &mut Sim<'_>, env: &SimEnv, plan: &Plan) {
+fn start(sim: &mut Sim<'_>, host: &'static str, env: &SimEnv, plan: &Plan) {
     let (env, files, workers) = (env.clone(), plan.files, plan.workers.to_string());
     let cold_base = plan.cold_base;
-    sim.host("node", move || {
-        let (env, workers) = (env.clone(), workers.clone());
+    let more: Vec<String> = plan.everything.iter().flat_map(Everything::directives).collect();
+    sim.host(host, move || {
+        let (env, workers, more) = (env.clone(), workers.clone(), more.clone());
         async move {
             env.begin();
             let port = PORT.to_string();
@@ -136,13 +159,18 @@ fn start(sim: &mut Sim<'_>, env: &SimEnv, plan: &Plan) {
                 // Files are a small part of that size, so that some are removed within a life.
                 args.extend(["--cold-dir", FOLDER, "--cold-base", base, "--cold-size", "8mb"]);
                 args.extend(["--maxmemory", "16mb", "--cold-from", "1"]);
+                if !more.is_empty() {
+                    args.extend(["--maxmemory", "64mb", "--cold-size", "64mb", "--cold-value-min", "16"]);
+                }
             }
-            let args: Vec<String> = args.into_iter().map(String::from).collect();
+            let args: Vec<String> = args.into_iter().map(String::from).chain(more.clone()).collect();
             let config =
                 load_args(&args, &|_| Err(std::io::ErrorKind::NotFound.into()), &mut || Ok(String::new()));
             if let Err(error) = node::run(env.clone(), config.map_err(|e| e.to_string())?).await {
                 node::Env::exit(&env, 1);
-                eprintln!("the node does not start: {error}");
+                if host == "node" {
+                    eprintln!("the node does not start: {error}");
+                }
             }
             // The director takes the host down; until then it only is there.
             std::future::pending::<()>().await;
@@ -152,10 +180,16 @@ fn start(sim: &mut Sim<'_>, env: &SimEnv, plan: &Plan) {
 }
 
 /// Steps the simulation, and takes the node down and up.
-fn direct(sim: &mut Sim<'_>, env: &SimEnv, stage: &Stage) {
-    while !stage.is_over.get() {
+fn direct(sim: &mut Sim<'_>, env: &SimEnv, stage: &Stage, workload: Option<&Workload>) {
+    let mut has_second = false;
+    while !stage.is_over.get() && !workload.is_some_and(Workload::has_failed) {
         if let Err(error) = sim.step() {
             return stage.fail(format!("the simulation ended: {error}"));
+        }
+        match (std::mem::replace(&mut has_second, stage.has_second.get()), stage.has_second.get()) {
+            (false, true) => sim.bounce("second"),
+            (true, false) => sim.crash("second"),
+            _ => {}
         }
         let exited = env.take_exit();
         if let Some(code) = exited.filter(|code| *code != 0) {
@@ -166,6 +200,7 @@ fn direct(sim: &mut Sim<'_>, env: &SimEnv, stage: &Stage) {
             continue;
         }
         sim.crash("node");
+        workload.into_iter().for_each(Workload::pause);
         if order == Some(End::Power) {
             env.mem_disk().crash(stage.trace.get());
             env.flash_disk().crash(!stage.trace.get());
@@ -211,10 +246,13 @@ async fn write(ip: IpAddr, seed: u64, stage: &Stage) {
 }
 
 /// Goes through the lives: compares, lets write, begins jobs, and ends the node.
-async fn administer(ip: IpAddr, plan: &Plan, env: &SimEnv, stage: &Rc<Stage>) {
+async fn administer(ip: IpAddr, plan: &Plan, env: &SimEnv, stage: &Rc<Stage>, workload: Option<&Workload>) {
     let mut client = Client::new(vec![ip]);
     if !serves(ip, &mut client, stage).await {
         return;
+    }
+    if let Some(workload) = workload {
+        Operator::new(workload).create_indexes().await.unwrap_or_else(|why| stage.fail(why));
     }
     for i in 0..FILLING {
         client.ask(ip, &["SET", &format!("filling:{i}"), &filling(i)]).await;
@@ -229,6 +267,8 @@ async fn administer(ip: IpAddr, plan: &Plan, env: &SimEnv, stage: &Rc<Stage>) {
     for (number, life) in plan.lives.iter().enumerate() {
         env.set_disk_ms_max(life.disk_ms_max);
         stage.is_writing.set(true);
+        workload.into_iter().for_each(Workload::resume);
+        let begun_ms = Stage::now_ms();
         if plan.cold_base.is_some() {
             change_filling(ip, &mut client, number).await;
         }
@@ -246,8 +286,33 @@ async fn administer(ip: IpAddr, plan: &Plan, env: &SimEnv, stage: &Rc<Stage>) {
         tokio::time::sleep(Duration::from_secs(2)).await;
         stage.promises.borrow_mut().log_ended_ms = None;
         compare(ip, &mut client, may_lose, life.end, stage).await;
+        if let Some(workload) = workload {
+            check(workload, may_lose, begun_ms, stage).await;
+        }
     }
     stage.is_over.set(true);
+}
+
+/// The checks of the workload of everything, for the keys that the end of a life was not allowed to cost.
+async fn check(workload: &Workload, may_lose: Loss, life_begun_ms: u64, stage: &Stage) {
+    workload.drain().await;
+    let mut operator = Operator::new(workload);
+    match may_lose {
+        Loss::Nothing => stage.saved_ms.set(workload.now_ms()),
+        Loss::Unsaved => workload.doubt_since(stage.saved_ms.get()),
+        Loss::After(at_ms) if at_ms >= life_begun_ms => workload.doubt_since(wall_ms(at_ms)),
+        // What an earlier life gave to the kernel may not have reached the disk either.
+        Loss::After(_) => {
+            workload.doubt_since(0);
+            operator.create_indexes().await.unwrap_or_else(|why| stage.fail(why));
+        }
+    }
+    operator.check(None).await;
+}
+
+/// The wall clock at a time of the simulation.
+fn wall_ms(at_ms: u64) -> i64 {
+    (EPOCH.as_millis() as u64 + at_ms) as i64
 }
 
 /// Changes a third of the filling keys to what they are. Their files on flash are then needed only to replay that.
@@ -274,10 +339,19 @@ async fn live(ip: IpAddr, client: &mut Client, life: &Life, stage: &Rc<Stage>) {
                 client.ask(ip, &["CONFIG", "SET", "appendfsync", "always"]).await;
             }
             Job::Save => {
-                let mark = stage.promises.borrow().mark();
+                let (mark, begun_ms) = (stage.promises.borrow().mark(), Stage::now_ms());
                 if matches!(client.ask(ip, &["SAVE"]).await, Answer::Reply(Value::Simple(ok)) if ok == "OK") {
                     stage.promises.borrow_mut().saved(&mark);
+                    stage.saved_ms.set(wall_ms(begun_ms));
                 }
+            }
+            Job::SecondServer => {
+                stage.has_second.set(true);
+                tokio::time::sleep(Duration::from_millis(300)).await;
+                client.ask(turmoil::lookup("second"), &["BGREWRITEAOF"]).await;
+                tokio::time::sleep(Duration::from_millis(1500)).await;
+                stage.has_second.set(false);
+                tokio::time::sleep(Duration::from_millis(5)).await;
             }
             Job::LogAnew => {
                 stage.promises.borrow_mut().log_ended_ms.get_or_insert(Stage::now_ms());

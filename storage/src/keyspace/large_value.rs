@@ -6,6 +6,7 @@
 use super::Keyspace;
 use super::directory::Root;
 use super::entry::RawEntry;
+use crate::Scale;
 use crate::rdb::{Access, Format, LargeRecord, PlainRecords};
 use crate::value::saving::{Element, ElementSink};
 use proto::Slot;
@@ -27,6 +28,7 @@ pub(super) struct Underway {
     pub has_ended: AtomicBool,
     /// Somebody waits for the slot that was walked last.
     pub is_slot_wanted: AtomicBool,
+    pub scale: Scale,
 }
 
 impl Underway {
@@ -61,7 +63,7 @@ impl LargeValue {
         access: Access,
         underway: &Arc<Underway>,
     ) -> Option<Arc<LargeValue>> {
-        if entry.value().outside_bytes() < LARGE_BYTES {
+        if entry.value().outside_bytes() < underway.scale.of(LARGE_BYTES) {
             return None;
         }
         let large = Arc::new(LargeValue {
@@ -117,7 +119,11 @@ impl LargeValue {
         let found = root.find(keyspace.hash(&self.key), &self.key);
         let (_, _, entry) = found.expect("who takes the key away completes the value");
         // SAFETY: the lock is held, or the table owned, and no reference into the value lives.
-        unsafe { entry.value_mut() }.save_some(if is_rest { usize::MAX } else { PIECE_BYTES });
+        unsafe { entry.value_mut() }.save_some(if is_rest {
+            usize::MAX
+        } else {
+            self.underway.scale.of(PIECE_BYTES)
+        });
     }
 
     /// The next bytes of the record, and whether they begin it. If it had all before the call, no more come.

@@ -26,6 +26,7 @@ pub(crate) mod tier;
 #[cfg(test)]
 mod tier_test;
 
+use crate::Scale;
 use crate::value::json::Names;
 use counters::Counters;
 use directory::Root;
@@ -55,6 +56,7 @@ pub struct Keyspace {
     gate: Gate,
     json_names: OnceLock<Arc<Names>>,
     reserved: reservation::Reserved,
+    scale: Scale,
 }
 
 /// One database's tables and the hints about them that are read without locks.
@@ -120,9 +122,20 @@ impl Keyspace {
             gate: Gate::default(),
             json_names: OnceLock::new(),
             reserved: Default::default(),
+            scale: Scale::FULL,
         };
         keyspace.counters.add_bytes(keyspace.own_bytes() as isize);
         keyspace
+    }
+
+    /// The same keyspace, whose snapshots and commands take smaller values for large ones.
+    pub fn at_scale(mut self, scale: Scale) -> Keyspace {
+        self.scale = scale;
+        self
+    }
+    #[inline]
+    pub fn scale(&self) -> Scale {
+        self.scale
     }
 
     /// Bytes of the keyspace without any table, all counted with the first slot.

@@ -27,6 +27,7 @@ use super::gate::GateClosed;
 use super::large_value::{LargeValue, Underway};
 use super::segment::Seg;
 use super::tier::{ColdValue, Tier, Unreadable};
+use crate::Scale;
 use crate::cold::{Hold, Named, ReadError, read_ahead};
 use crate::rdb::{Access, Format, Pieces, PlainRecords, ThinValue, shared_record};
 use proto::{Slot, SlotRange};
@@ -223,7 +224,7 @@ impl Keyspace {
         }
         let sizes = (0..self.databases()).map(|db| (self.len(db), self.expires_len(db))).collect();
         let tier = self.counters.tier.get().map(|tier| Arc::new((tier.clone(), tier.hold())));
-        let snapshot = Arc::new(Snapshot::new(epoch, options, dbs, sizes, tier));
+        let snapshot = Arc::new(Snapshot::new(epoch, options, dbs, sizes, tier, self.scale()));
         *active = Some(snapshot.clone());
         Ok(snapshot)
     }
@@ -294,6 +295,7 @@ impl Snapshot {
         dbs: Vec<u16>,
         sizes: Vec<(u64, u64)>,
         tier: Option<Arc<(Arc<Tier>, Hold)>>,
+        scale: Scale,
     ) -> Snapshot {
         let mut wanted = [0u64; Slot::COUNT / 64];
         match &options.slots {
@@ -320,7 +322,7 @@ impl Snapshot {
             queue_limit: AtomicU64::new(u64::MAX),
             on_full: OnceLock::new(),
             ended: AtomicBool::new(false),
-            underway: Arc::default(),
+            underway: Arc::new(Underway { scale, ..Underway::default() }),
             tier,
         }
     }
@@ -606,7 +608,8 @@ impl Snapshot {
                 });
                 continue;
             }
-            let begun = match shared_record(format, &Entry::new(entry), || access(entry)) {
+            let begun = match shared_record(format, &Entry::new(entry), self.underway.scale, || access(entry))
+            {
                 Some(pieces) => Some(Records::Shared(Some(pieces))),
                 // Nobody waits for a table that is owned, and its keys are looked up nowhere.
                 None if by == SavedBy::Owner => None,

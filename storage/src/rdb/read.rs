@@ -6,8 +6,8 @@
 use super::crc64::crc64;
 use super::object::{Build, Input, Stop, read_value};
 use super::{RdbError, ThinValue, VALKEY_VERSIONS, VERSION_MAX, kind, op, skip, unread};
-use crate::Thresholds;
 use crate::value::Value;
+use crate::{Scale, Thresholds};
 use std::io::Read;
 
 /// How to read.
@@ -105,6 +105,8 @@ pub struct Decoder {
     before: u64,
     /// Undecoded bytes worth trying again with.
     need: usize,
+    /// [`RETRY_STEP`], or less in a simulation.
+    retry_step: usize,
     /// Checksum of all bytes before the place in `buffer` behind it.
     crc: u64,
     summed: usize,
@@ -134,6 +136,7 @@ impl Decoder {
             at: 0,
             before: 0,
             need: 0,
+            retry_step: RETRY_STEP,
             crc: 0,
             summed: 0,
             version: 0,
@@ -149,6 +152,11 @@ impl Decoder {
         }
     }
 
+    /// The same decoder, which takes smaller values for large ones.
+    pub fn at_scale(self, scale: Scale) -> Decoder {
+        Decoder { retry_step: scale.of(RETRY_STEP), ..self }
+    }
+
     /// The caller can find the values that a thin base names. Without this such a file is an error.
     pub fn allow_thin(&mut self) {
         self.is_thin_allowed = true;
@@ -156,7 +164,7 @@ impl Decoder {
 
     /// Hands in the next bytes of the file.
     pub fn push(&mut self, bytes: &[u8]) {
-        if self.at > 0 && (self.at == self.buffer.len() || self.at >= RETRY_STEP) {
+        if self.at > 0 && (self.at == self.buffer.len() || self.at >= self.retry_step) {
             self.sum();
             self.buffer.drain(..self.at);
             self.before += self.at as u64;
@@ -236,7 +244,7 @@ impl Decoder {
                 }
                 Err(Stop::More(least)) => {
                     let have = self.buffer.len() - self.at;
-                    self.need = if have < RETRY_STEP { least } else { least.max(have + have / 4) };
+                    self.need = if have < self.retry_step { least } else { least.max(have + have / 4) };
                     return Ok(None);
                 }
                 Err(Stop::Corrupt(what)) => return Err(RdbError::Corrupt { offset, what }),

@@ -6,8 +6,8 @@ use super::lzf;
 use super::module::ModelRecord;
 use super::stream::stream_pieces;
 use super::write::{Access, Format, put_head, put_len, put_small};
-use crate::ValueRef;
 use crate::keyspace::entry::Entry;
+use crate::{Scale, ValueRef};
 use proto::SharedBytes;
 use std::iter;
 
@@ -25,6 +25,7 @@ const PIECE_BYTES: usize = 256 << 10;
 pub(crate) fn shared_record(
     format: &Format,
     entry: &Entry<'_>,
+    scale: Scale,
     access: impl Fn() -> Access,
 ) -> Option<Pieces> {
     let value = entry.value();
@@ -38,7 +39,7 @@ pub(crate) fn shared_record(
             let string = entry.shared_str()?;
             Some(Box::new(string_pieces(head(), string, format.compress)))
         }
-        _ if value.outside_bytes() < LARGE_BYTES => None,
+        _ if value.outside_bytes() < scale.of(LARGE_BYTES) => None,
         ValueRef::Stream(stream) => Some(Box::new(stream_pieces(head(), stream, *format))),
         ValueRef::Array(array) => Some(Box::new(array_pieces(head(), array.clone(), *format))),
         ValueRef::Model(model) => {

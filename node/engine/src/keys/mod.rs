@@ -215,7 +215,7 @@ impl<'g> Keys<'g> {
             is_for_all_nodes: false,
             is_hop: false,
             yield_point: context.yield_point,
-            size_limit: SizeLimit::new(context.may_move),
+            size_limit: SizeLimit::at_scale(context.may_move, context.engine.keyspace.scale()),
             may_reply_unlocked: false,
             unlocked_reply: None,
             input: context.input,

@@ -2,7 +2,7 @@
 //! anything, and runs again on a thread of its own.
 
 use crate::Error;
-use storage::ValueRef;
+use storage::{Scale, ValueRef};
 
 /// Elements that a worker looks at for one client while its others wait: some hundred microseconds. Sorted sets that a command
 /// builds take several times as long, see [`BUILT`].
@@ -22,7 +22,12 @@ impl SizeLimit {
 
     /// `may_move`: the command can run elsewhere.
     pub fn new(may_move: bool) -> SizeLimit {
-        if may_move { SizeLimit(ELEMENTS_MAX) } else { SizeLimit::NONE }
+        SizeLimit::at_scale(may_move, Scale::FULL)
+    }
+    /// As [`SizeLimit::new`], lower in a simulation.
+    #[inline]
+    pub(crate) fn at_scale(may_move: bool, scale: Scale) -> SizeLimit {
+        if may_move { SizeLimit(scale.of(ELEMENTS_MAX)) } else { SizeLimit::NONE }
     }
 
     /// `Err`: the command, which has changed nothing, is to run elsewhere.

@@ -141,7 +141,7 @@ impl<E: Env> Sender<E> {
         let request = SnapshotRequest { slots: Some(self.mv.slots.clone()), ..SnapshotRequest::default() };
         let wake: Arc<dyn Wake> = Arc::new(FeedWake(notify));
         let mut copy = Copy { feed: self.shared.feed.clone(), wake: Some(wake), reader: None, out };
-        let mut sink = SlotCopy::new(Format::default(), &mut copy);
+        let mut sink = SlotCopy::new(Format::default(), &mut copy).at_scale(self.shared.env.scale());
         snapshot(&self.shared, &request, &mut sink).await.map_err(|e| e.to_string())?;
         copy.reader.take().ok_or_else(|| "the snapshot did not begin".into())
     }

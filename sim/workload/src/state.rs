@@ -1,0 +1,126 @@
+//! What the clients, the operator and the checks of one run share.
+
+use crate::link::Connect;
+use crate::model::Model;
+use std::cell::{Cell, RefCell};
+use std::net::SocketAddr;
+use std::time::Duration;
+use storage::Scale;
+
+/// A server under test.
+#[derive(Clone, Copy, Debug)]
+pub struct Node {
+    pub address: SocketAddr,
+    /// Its `router-port`, if it has one.
+    pub router: Option<SocketAddr>,
+}
+
+/// The servers of a run, and how to reach them.
+pub struct Setup {
+    pub seed: u64,
+    /// All nodes of a cluster, or a single server followed by its replicas.
+    pub nodes: Vec<Node>,
+    pub is_cluster: bool,
+    /// A write is promised only when WAIT says that a replica has it.
+    pub needs_wait: bool,
+    /// Slots move key by key in this run. Scripts then declare all their keys, since a missing key may be at another node.
+    pub moves_keys: bool,
+    /// How far the servers have shrunk their thresholds.
+    pub scale: Scale,
+    /// The largest threshold that values are drawn around, in bytes.
+    pub bytes_max: usize,
+    /// Longest wait for a reply.
+    pub patience: Duration,
+    /// Between two steps of a client.
+    pub pause: Duration,
+    pub connect: Connect,
+    /// The wall clock of the servers.
+    pub now_ms: fn() -> i64,
+    /// Gets a line for each step and each operation.
+    pub note: Box<dyn Fn(&str)>,
+}
+
+/// What a run has done.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct Counts {
+    /// Steps whose replies were compared with the model's.
+    pub acknowledged: u64,
+    /// Steps that the server refused for the moment.
+    pub refused: u64,
+    /// Steps that left their keys in doubt.
+    pub unknown: u64,
+    /// Values that the checks have compared.
+    pub compared: u64,
+}
+
+/// The state of one run.
+pub struct Workload {
+    pub(crate) setup: Setup,
+    pub(crate) model: RefCell<Model>,
+    pub(crate) counts: RefCell<Counts>,
+    failures: RefCell<Vec<String>>,
+    /// Clients begin no step.
+    pub(crate) is_paused: Cell<bool>,
+    /// Steps in progress.
+    pub(crate) busy: Cell<usize>,
+    /// Grows when a flush begins and when it ends, so it is odd during one.
+    pub(crate) flushes: Cell<u64>,
+    /// How much later than in the model a key may expire. MIGRATE sends the time that is left, and its own time adds to that.
+    pub(crate) drift_ms: Cell<i64>,
+}
+
+impl Workload {
+    /// The clients wait until [`Workload::resume`].
+    pub fn new(setup: Setup) -> Workload {
+        Workload {
+            setup,
+            model: RefCell::default(),
+            counts: RefCell::default(),
+            failures: RefCell::default(),
+            is_paused: Cell::new(true),
+            busy: Cell::new(0),
+            flushes: Cell::new(0),
+            drift_ms: Cell::new(0),
+        }
+    }
+
+    pub fn pause(&self) {
+        self.is_paused.set(true);
+    }
+    pub fn resume(&self) {
+        self.is_paused.set(false);
+    }
+    /// Pauses the clients, and waits for the steps that they have begun.
+    pub async fn drain(&self) {
+        self.pause();
+        while self.busy.get() > 0 {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    }
+    /// The server was allowed to lose what it acknowledged from this time on.
+    pub fn doubt_since(&self, at_ms: i64) {
+        self.model.borrow_mut().doubt_since(at_ms);
+    }
+
+    pub fn counts(&self) -> Counts {
+        *self.counts.borrow()
+    }
+    /// Broken promises; empty: all is well.
+    pub fn failures(&self) -> Vec<String> {
+        self.failures.borrow().clone()
+    }
+    pub fn has_failed(&self) -> bool {
+        !self.failures.borrow().is_empty()
+    }
+
+    pub(crate) fn fail(&self, what: String) {
+        self.note(&format!("FAILED: {what}"));
+        self.failures.borrow_mut().push(what);
+    }
+    pub(crate) fn note(&self, what: &str) {
+        (self.setup.note)(what);
+    }
+    pub fn now_ms(&self) -> i64 {
+        (self.setup.now_ms)()
+    }
+}
