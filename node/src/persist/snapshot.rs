@@ -4,6 +4,8 @@
 //! feed from there misses nothing and sees nothing twice. Then the slots are walked on the control thread, in steps of about a
 //! millisecond, and the bytes of an RDB file go to a sink.
 //!
+//! Invariant: a sink gets the last bytes of a whole snapshot only if all records are well-formed, and are as many as there were keys at
+//! the instant. So a faulty file never replaces a good one.
 //! Invariant: one snapshot at a time; others wait for their turn.
 //! Invariant: at most [`QUEUE_BYTES_MAX`] and what one batch of each worker adds wait for the sink: above that bound, writes
 //! wait before they take locks.
@@ -22,7 +24,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::{fmt, io};
 use storage::cold::Named;
-use storage::rdb::{Access, Format, RdbWriter};
+use storage::rdb::{Access, Format, Framing, KEYS_AUX, RdbWriter};
 use storage::{Block, ColdPart, GateClosed, Scale, Snapshot, SnapshotOptions, SnapshotPart, Unreadable};
 
 /// Bytes that may wait for a sink before writes wait. Choice: what a disk takes in a tenth of a second.
@@ -77,7 +79,7 @@ pub struct SnapshotDone {
     pub bytes: u64,
 }
 
-/// Why a snapshot ended early: its sink failed, or a value cannot be read. Nothing remains of it.
+/// Why a snapshot ended early: its sink failed, a value cannot be read, or its own check failed. Nothing remains of it.
 #[derive(Debug)]
 pub struct SnapshotError(pub io::Error);
 
@@ -169,6 +171,7 @@ pub(super) async fn snapshot_naming<E: Env>(
             active.watch(slept).await.map_err(SnapshotError)?;
         }
         if file.has_chunk() || is_last {
+            file.check(is_last.then_some(&active))?;
             let chunk = Bytes::from(std::mem::take(&mut file.out));
             file.bytes += chunk.len() as u64;
             active.watch(sink.write(chunk.clone())).await.map_err(SnapshotError)?;
@@ -218,6 +221,7 @@ pub fn snapshot_exclusive<E: Env>(
             file.finish();
         }
         if file.has_chunk() || is_last {
+            file.check(is_last.then_some(&active))?;
             file.bytes += file.out.len() as u64;
             write(&file.out).map_err(SnapshotError)?;
             file.out.clear();
@@ -306,7 +310,7 @@ pub fn snapshot_empty<E: Env>(shared: &Shared<E>, _closed: &GateClosed<'_>) -> (
     let libraries = shared.engine.scripts.libraries.set();
     let indexes = indexes(shared, &request);
     let mut file = File::new(shared, format(shared, &request), &libraries, &indexes, &request, &start);
-    file.writer.take().expect("just made").finish(&mut file.out);
+    file.finish();
     (file.out, start)
 }
 
@@ -389,6 +393,8 @@ struct File {
     keys: u64,
     bytes: u64,
     scale: Scale,
+    /// `None`: it has only some slots, and its sink decodes it.
+    framing: Option<Framing>,
 }
 
 impl File {
@@ -441,6 +447,7 @@ impl File {
             keys: 0,
             bytes: 0,
             scale: shared.env.scale(),
+            framing: request.slots.is_none().then(Framing::default),
         }
     }
 
@@ -514,6 +521,23 @@ impl File {
         writer.records(block.db, &block.records, &mut self.out);
     }
     fn finish(&mut self) {
-        self.writer.take().expect("it ends once").finish(&mut self.out);
+        let mut writer = self.writer.take().expect("it ends once");
+        writer.aux(KEYS_AUX, self.keys.to_string().as_bytes(), &mut self.out);
+        writer.finish(&mut self.out);
+    }
+
+    /// Checks the bytes that are about to go to the sink. `ended`: they are the last ones of this snapshot.
+    fn check<E: Env>(&mut self, ended: Option<&Active<E>>) -> Result<(), SnapshotError> {
+        let Some(framing) = &mut self.framing else { return Ok(()) };
+        let faulty =
+            |what: String| SnapshotError(io::Error::other(format!("the snapshot is faulty: {what}")));
+        framing.push(&self.out).map_err(|error| faulty(error.to_string()))?;
+        let Some(Active { shared, snapshot, .. }) = ended else { return Ok(()) };
+        let written = framing.finish().map_err(|error| faulty(error.to_string()))?;
+        let expected: u64 = (0..shared.engine.keyspace.databases()).map(|db| snapshot.sizes(db).0).sum();
+        match written == expected && written == self.keys {
+            true => Ok(()),
+            false => Err(faulty(format!("it has {written} of {expected} keys"))),
+        }
     }
 }

@@ -33,7 +33,7 @@ fn answer(command: &Value) -> Vec<u8> {
         ["replconf", "ack"] => Vec::new(),
         ["replconf", "listening-port" | "ip-address" | "capa"] => b"+OK\r\n".into(),
         ["replconf", _] => b"-ERR Unrecognized REPLCONF option\r\n".into(),
-        ["cluster", _] => b"-ERR This instance has cluster support disabled\r\n".into(),
+        ["cluster", "myid" | "info"] => b"-ERR This instance has cluster support disabled\r\n".into(),
         ["psync", _] => {
             let (mut writer, mut file) = (RdbWriter::new(Format::default()), Vec::new());
             writer.header(&[], &mut file);

@@ -122,8 +122,11 @@ impl Operator<'_> {
     fn compare_with_model(&self, all: &Contents) -> Result<(), String> {
         let mut model = self.workload.model.borrow_mut();
         model.expire(self.workload.now_ms());
-        let keys: BTreeSet<&Vec<u8>> =
-            model.known().chain(all.keys().filter(|key| is_of_workload(key))).filter(|key| !model.is_in_doubt(key)).collect();
+        let keys: BTreeSet<&Vec<u8>> = model
+            .known()
+            .chain(all.keys().filter(|key| is_of_workload(key)))
+            .filter(|key| !model.is_in_doubt(key))
+            .collect();
         for key in keys {
             match (model.state(key), all.get(key).map(|(state, _)| state)) {
                 (None, None) => {}

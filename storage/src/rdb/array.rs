@@ -11,7 +11,7 @@ use crate::value::set::IntText;
 use std::iter;
 
 /// How the next value is written.
-mod tag {
+pub(super) mod tag {
     pub const STRING: u64 = 0;
     pub const INT: u64 = 1;
     pub const DOUBLE: u64 = 2;

@@ -7,6 +7,7 @@
 mod array;
 pub(crate) mod crc64;
 mod dump;
+mod framing;
 mod json;
 mod large_record;
 mod listpack;
@@ -30,6 +31,7 @@ mod ziplist;
 
 pub use dump::{dump, dump_functions, put_footer, restore, restore_functions};
 pub(crate) use dump::{read_value, write_value};
+pub use framing::Framing;
 pub(crate) use large_record::LargeRecord;
 pub use module::{Field, fields};
 pub use module_data::{ModuleData, ModuleItem};
@@ -87,6 +89,9 @@ impl fmt::Display for RdbError {
 }
 
 impl std::error::Error for RdbError {}
+
+/// An auxiliary field before the end mark: the number of keys in the file. A [`Decoder`] fails if it has read another number.
+pub const KEYS_AUX: &[u8] = b"shoal-keys";
 
 /// Newest version of Redis's numbering that is read.
 const VERSION_MAX: u16 = 17;

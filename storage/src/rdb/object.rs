@@ -102,16 +102,22 @@ impl<'a> Input<'a> {
     }
 
     /// Moves behind a string without expanding it.
+    #[inline]
     pub(super) fn skip_string(&mut self) -> Result<(), Stop> {
-        let len = match self.len_or_encoding()? {
+        let len = self.string_bytes()?;
+        self.take(len).map(drop)
+    }
+    /// Reads the head of a string, and returns how many bytes follow it.
+    #[inline]
+    pub(super) fn string_bytes(&mut self) -> Result<usize, Stop> {
+        Ok(match self.len_or_encoding()? {
             Ok(len) => check_len(len)?,
             Err(enc::INT8) => 1,
             Err(enc::INT16) => 2,
             Err(enc::INT32) => 4,
             Err(enc::LZF) => (self.byte_len()?, self.byte_len()?).0,
             Err(_) => return Err(UNKNOWN_ENCODING),
-        };
-        self.take(len).map(drop)
+        })
     }
 
     /// Appends a string to `out` and returns its length. `None`: it is longer than `max`; nothing was appended.

@@ -5,7 +5,7 @@
 
 use super::crc64::crc64;
 use super::object::{Build, Input, Stop, read_value};
-use super::{RdbError, ThinValue, VALKEY_VERSIONS, VERSION_MAX, kind, op, skip, unread};
+use super::{KEYS_AUX, RdbError, ThinValue, VALKEY_VERSIONS, VERSION_MAX, kind, op, skip, unread};
 use crate::value::Value;
 use crate::{Scale, Thresholds};
 use std::io::Read;
@@ -115,6 +115,8 @@ pub struct Decoder {
     is_thin_allowed: bool,
     started: bool,
     ended: bool,
+    /// Records of keys that were read.
+    keys: u64,
     db: u32,
     expire_ms: Option<i64>,
     idle_s: Option<u64>,
@@ -144,6 +146,7 @@ impl Decoder {
             is_thin_allowed: false,
             started: false,
             ended: false,
+            keys: 0,
             db: 0,
             expire_ms: None,
             idle_s: None,
@@ -239,6 +242,7 @@ impl Decoder {
                     self.at += used;
                     self.need = 0;
                     if let Step::Found(found) = step {
+                        self.count(&found, offset)?;
                         return Ok(Some(found));
                     }
                 }
@@ -253,6 +257,24 @@ impl Decoder {
             }
         }
         Ok(None)
+    }
+
+    /// Counts keys, and holds their number against the one that the writer has noted.
+    #[inline]
+    fn count(&mut self, found: &Packed, offset: u64) -> Result<(), RdbError> {
+        match found {
+            Packed::Str(_)
+            | Packed::Event(Event::Key(_) | Event::Thin(_) | Event::EmptyKey(_) | Event::Skipped { .. }) => {
+                self.keys += 1;
+            }
+            Packed::Event(Event::Aux(name, keys))
+                if name == KEYS_AUX && *keys != self.keys.to_string().as_bytes() =>
+            {
+                return Err(RdbError::Corrupt { offset, what: "another number of keys than were written" });
+            }
+            Packed::Event(_) => {}
+        }
+        Ok(())
     }
 
     /// Reads one mark or record. Changes nothing in `self` unless it succeeds.
