@@ -29,6 +29,7 @@ pub use keyspace::segment::is_same_key;
 pub use keyspace::slot::{Ownership, SlotGuard, SlotState};
 pub use keyspace::snapshot::{Block, ColdPart, Snapshot, SnapshotBusy, SnapshotOptions, SnapshotPart};
 pub use keyspace::tier::{ColdValue, Fetched, Tier, Unreadable, Wanted};
+pub use keyspace::token::{Token, TokenHeld};
 pub use rdb::crc64::crc64;
 pub use scale::Scale;
 pub use slab::class_size;

@@ -171,6 +171,10 @@ fn migrate<E: Env>(cx: &mut HostCx<E>) -> Outcome {
             return Err(Error::text("ERR The keys' slot is not served by this node"));
         }
     }
+    if !shared.engine.keyspace.token().bar() {
+        // A script runs that may use any key. None does under the exclusive global lock.
+        return Ok(HostOutcome::NeedsGate);
+    }
     let pause = Pause::begin(&shared, &request.keys)?;
     let pending_reply = cx.pending_reply();
     tokio::task::spawn_local(async move {
@@ -185,7 +189,7 @@ fn migrate<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     Ok(HostOutcome::Later)
 }
 
-/// Slots that wait; dropping it serves them again.
+/// Slots that wait; dropping it serves them again, and unbars the token of scripts.
 struct Pause<E: Env> {
     shared: Arc<Shared<E>>,
     slots: Vec<Slot>,
@@ -215,6 +219,7 @@ impl<E: Env> Drop for Pause<E> {
             let mut guard = self.shared.engine.keyspace.lock_wait(*slot);
             guard.state_mut().ownership = Ownership::Serving;
         }
+        self.shared.engine.keyspace.token().unbar();
     }
 }
 

@@ -25,6 +25,7 @@ pub(crate) mod table;
 pub(crate) mod tier;
 #[cfg(test)]
 mod tier_test;
+pub(crate) mod token;
 
 use crate::Scale;
 use crate::value::json::Names;
@@ -39,6 +40,7 @@ use std::cell::UnsafeCell;
 use std::sync::atomic::{AtomicI64, AtomicU16, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use tier::Tier;
+use token::Token;
 
 /// See the module's head.
 pub struct Keyspace {
@@ -54,6 +56,7 @@ pub struct Keyspace {
     /// Access clock of entries that are made now.
     pub(crate) clock: AtomicU32,
     gate: Gate,
+    token: Token,
     json_names: OnceLock<Arc<Names>>,
     reserved: reservation::Reserved,
     scale: Scale,
@@ -120,6 +123,7 @@ impl Keyspace {
             snapshot: Mutex::default(),
             clock: AtomicU32::new(0),
             gate: Gate::default(),
+            token: Token::default(),
             json_names: OnceLock::new(),
             reserved: Default::default(),
             scale: Scale::FULL,
@@ -175,6 +179,10 @@ impl Keyspace {
     /// The gate that commands pass and operations on everything close.
     pub fn gate(&self) -> &Gate {
         &self.gate
+    }
+    /// What a script holds that may wait for slots.
+    pub fn token(&self) -> &Token {
+        &self.token
     }
 
     #[inline]
