@@ -5,7 +5,7 @@ use crate::spec::flag;
 use crate::{Args, Error, Spec};
 use proto::Slot;
 use smallvec::SmallVec;
-use storage::{Entry, GateClosed, KeyAhead, Keyspace, LookAhead, Reservation, SlotGuard};
+use storage::{Entry, GateClosed, KeyAhead, Keyspace, LookAhead, Reservation, SlotGuard, TokenHeld};
 
 /// Locked slots, all taken before the first effect: ascending, where one waits for them; under the exclusive global lock they
 /// are taken as they are met, since no other command runs.
@@ -158,17 +158,26 @@ impl<'g> Locks<'g> {
         }
         for slot in slots.iter().filter(|slot| !self.holds(**slot)).collect::<SmallVec<[_; 4]>>() {
             let Some(guard) = self.keyspace.try_lock(*slot) else { return false };
-            if self.first.is_none() {
-                self.first = Some(guard);
-            } else {
-                let place = match self.is_ascending {
-                    true => self.more.partition_point(|g| g.slot() < *slot),
-                    false => self.more.len(),
-                };
-                self.more.insert(place, guard);
-            }
+            self.add(guard);
         }
         true
+    }
+
+    /// Also locks a slot that is not among them, and waits about a millisecond for it. For the script that holds the token.
+    pub(crate) fn extend_soon(&mut self, slot: Slot, _token: &TokenHeld<'_>) -> bool {
+        self.keyspace.lock_soon(slot).map(|guard| self.add(guard)).is_some()
+    }
+
+    fn add(&mut self, guard: SlotGuard<'g>) {
+        if self.first.is_none() {
+            self.first = Some(guard);
+        } else {
+            let place = match self.is_ascending {
+                true => self.more.partition_point(|g| g.slot() < guard.slot()),
+                false => self.more.len(),
+            };
+            self.more.insert(place, guard);
+        }
     }
 
     /// Whether this slot is locked by now.

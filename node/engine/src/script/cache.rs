@@ -3,12 +3,13 @@
 //! Invariant: what SCRIPT LOAD put in stays until SCRIPT FLUSH; of scripts that only EVAL brought, the oldest go when
 //! there are too many, as from Redis 7.4 on.
 
+use super::reach::Plan;
 use crate::spec::flag;
 use proto::resp::split_inline;
 use sha1::{Digest, Sha1};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 /// Scripts that EVAL brought and that are kept. Choice: more than an application has, less than generated ones fill.
 const EVALUATED_MAX: usize = 5000;
@@ -109,6 +110,8 @@ pub struct Script {
     /// It has a loop, which may have no end.
     pub may_loop: bool,
     is_kept: AtomicBool,
+    /// Made when it first runs.
+    pub(super) plan: OnceLock<Plan>,
 }
 
 impl Script {
@@ -125,6 +128,7 @@ impl Script {
             needs_gate: AtomicBool::new(quoted_words(body).any(names_whole_db)),
             may_loop: may_loop(body),
             is_kept: AtomicBool::new(false),
+            plan: OnceLock::new(),
         })
     }
     pub fn code(&self) -> &[u8] {

@@ -191,7 +191,7 @@ pub enum End {
     Killed,
     /// It loads a library and takes too long.
     LoadTimeout,
-    /// It must run again under the exclusive global lock.
+    /// It must run again, later or under the exclusive global lock.
     NeedsGate,
     /// It takes long: it runs again where it makes no client wait.
     Moved,

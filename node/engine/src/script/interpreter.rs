@@ -172,6 +172,10 @@ impl Interpreter {
         self.compiled.insert(script.sha, place);
         Ok(function)
     }
+    /// The bytecode of a library's text. `None`: there is no memory for it.
+    pub(super) fn bytecode(&self, library: &Library) -> Option<Vec<u8>> {
+        self.load(library.code(), "@user_function").ok().map(|function| function.dump(true))
+    }
     /// A script that was compiled here before.
     pub fn compiled(&self, sha: &Sha) -> Option<Function> {
         self.functions.raw_get(*self.compiled.get(sha)?).ok()

@@ -9,12 +9,13 @@ use super::args::{Answer, Args, Fail, to_bytes};
 use super::cache::ScriptFlags;
 use super::convert::error_table;
 use super::interpreter::{Interpreter, Kind};
+use super::reach::Plan;
 use crate::Error;
 use mlua::{Function, Lua, MultiValue, Table, Value};
 use proto::resp::split_inline;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
 /// A function as it is listed.
 #[derive(Clone, Debug)]
@@ -36,6 +37,8 @@ pub struct Library {
     pub needs_gate: std::sync::atomic::AtomicBool,
     /// It has a loop, which may have no end.
     pub may_loop: bool,
+    /// By the names of its functions. Made when one of them first runs.
+    pub(super) plans: OnceLock<BTreeMap<String, Plan>>,
 }
 
 impl Library {
@@ -256,6 +259,7 @@ impl Header {
             functions,
             needs_gate: Default::default(),
             may_loop: super::cache::may_loop(text),
+            plans: OnceLock::new(),
         })
     }
 }

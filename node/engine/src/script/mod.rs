@@ -4,14 +4,36 @@
 //! that it declares; what it needs beside them is in [`LocalScripts`], one for each thread that runs scripts, and in
 //! [`Scripts`], one for the node.
 //!
-//! What locks a script runs under. Declared keys are locked from the start. A key that was not declared is locked when it is
-//! met, if it is free: a script that does not wait for a lock cannot be in a deadlock. If it is held, or a command needs every
-//! slot (FLUSHALL, SCAN ...), the script is given up and runs again under the exclusive global lock, provided it has written
-//! nothing; from then on it always does. One that has written gets an error instead. Commands for the whole database that stand
-//! in a script's text between quotes take the exclusive global lock from the start. In cluster mode all keys of a script are in
-//! one slot.
+//! # Locks
+//!
+//! Declared keys are locked from the start. A key that was not declared is locked when it is met, and all stay locked to the end.
+//! In cluster mode a script stays in the slots of its first keys. Nothing is ever undone, so a script that has written or published
+//! must get all that it asks for. [`reach`] finds out before it runs what that may be, and [`exclusion`] takes what it needs:
+//!
+//! | the script | it runs | at a slot that another holds |
+//! |---|---|---|
+//! | uses declared keys only | beside all others | it has not begun |
+//! | writes nothing | beside all others | it begins again, from then on under the exclusive global lock |
+//! | may write, and use any key | with the token ([`storage::Token`]), on a side thread | it waits; before its first write it begins again |
+//! | may write, and call any command | under the exclusive global lock | no other command runs |
+//!
+//! Where no thread can wait (on a replica, in a transaction, without side threads) the exclusive global lock stands in for the
+//! token. Commands for the whole database that stand in a script's text between quotes take that lock from the start.
+//!
+//! # Why there is no deadlock
+//!
+//! A deadlock is a circle of threads of which each holds something and waits for the next without a limit. Only the holder of the
+//! token waits so for a slot while it holds others, and there is one token. The circle would have to lead from that slot back to it.
+//!
+//! - A command or another script that holds the slot gives up at a held slot or token, and unlocks all. A reservation waits only for
+//!   commands in its own slots, which no script can lock. Work in the background holds one slot at a time.
+//! - Who waits for the token holds no slot, and gives up after a millisecond. So does who waits for the exclusive global lock.
+//! - No worker waits here, so SCRIPT KILL is heard, and ends a script that holds the slot for ever.
+//! - MIGRATE keeps slots paused while it locks others. It does not run together with a script that may write and use any key.
+//! - A replica's stream holds slots until earlier commands have theirs. No script has the token on a replica.
 //!
 //! Invariant: a script that answers has run once, under one set of locks that only grew.
+//! Invariant: a script that has written is refused no lock.
 
 mod api;
 mod args;
@@ -22,6 +44,7 @@ mod cmsgpack;
 pub mod control;
 mod convert;
 pub mod debug;
+mod exclusion;
 mod format;
 mod interpreter;
 pub mod library;
@@ -30,6 +53,7 @@ mod native;
 mod pack;
 mod pattern;
 pub(crate) mod prepared;
+mod reach;
 pub mod run;
 mod sandbox;
 mod search;

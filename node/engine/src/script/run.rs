@@ -1,15 +1,18 @@
 //! One run of a script or function: what it is, whether it may run, its commands, its end. The checks and their texts
 //! follow Redis 7.0's `script.c`.
 
+pub(crate) use super::exclusion::may_meet_paused;
 pub use crate::spec::ScriptCommand;
 
 use super::cache::{Script, ScriptFlags, parse_sha, sha_of};
 use super::control::{End, Running};
 use super::convert::{self, COUNTED, ScriptError, Writer};
 use super::debug::Debugger;
+use super::exclusion::{self, Taken};
 use super::interpreter::{Finish, Interpreter, Invocation, Kind};
 use super::library::Library;
 use super::limits::MEMORY_MAX;
+use super::reach::{self, Bounds, Plan};
 use super::{LastRun, native};
 use crate::acl::Context;
 use crate::execute::admission::{self, Route};
@@ -29,6 +32,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use storage::TokenHeld;
 
 /// Looks for the slot's holder to go, before the script is given up. A slot is held for microseconds.
 const LOCK_SPINS_MAX: usize = 2000;
@@ -68,6 +72,37 @@ struct Prepared {
     kind: Kind,
     /// Places of its keys among the arguments.
     pub(crate) keys: Range<usize>,
+}
+
+impl Prepared {
+    /// What it may do with these arguments.
+    fn bounds(&self, context: &mut ExecContext, args: Args) -> Result<Bounds, Error> {
+        let (engine, table) = (context.engine, &context.engine.table);
+        if self.is_ro || self.flags.has(ScriptFlags::NO_WRITES) {
+            // It can always begin again, so it finds out as it runs.
+            return Ok(Bounds::default());
+        }
+        let plan = match &self.source {
+            Source::Script(script) => {
+                script.plan.get_or_init(|| Plan::of_script(&self.function.dump(true), table))
+            }
+            Source::Library(library) => {
+                let plans = match library.plans.get() {
+                    Some(plans) => plans,
+                    None => {
+                        let dump =
+                            context.local.scripts.vm(Kind::Function, &engine.scripts).bytecode(library);
+                        let dump =
+                            dump.ok_or(Error::text("ERR Error compiling function: not enough memory"))?;
+                        let names = library.functions.iter().map(|function| function.name.as_str());
+                        library.plans.get_or_init(|| Plan::of_library(&dump, names, table))
+                    }
+                };
+                &plans[&*self.name]
+            }
+        };
+        Ok(plan.bounds(table, &args[self.keys.clone()], &args[self.keys.end..]))
+    }
 }
 
 /// How many keys the arguments declare.
@@ -144,9 +179,8 @@ fn find_script(engine: &Engine, text: &[u8], is_sha: bool) -> Result<Arc<Script>
 }
 
 fn new_script(engine: &Engine, text: &[u8]) -> Result<Arc<Script>, Error> {
-    let names_whole_db = |word: &[u8]| {
-        engine.table.by_name(word).is_some_and(|s| s.has(flag::EXCLUSIVE | flag::WHOLE_DB | flag::ANY_KEY))
-    };
+    let names_whole_db =
+        |word: &[u8]| engine.table.by_name(word).is_some_and(|s| s.has(flag::EXCLUSIVE | flag::WHOLE_DB));
     Script::new(text, names_whole_db).map(Arc::new).map_err(|text| Error::err(&text))
 }
 
@@ -248,10 +282,16 @@ pub(crate) fn execute(
     if let Err(error) = check(context, session, &prepared, is_oom) {
         return Ok(fail(context, spec, args, session.db, &error, out));
     }
-    let needs_gate = prepared.source.needs_gate().load(Ordering::Relaxed);
-    if needs_gate && context.exclusive.is_none() {
-        return Ok(Outcome::NeedsGate);
-    }
+    let script = exclusion::Script {
+        bounds: prepared.bounds(context, args)?,
+        needs_gate: prepared.source.needs_gate().load(Ordering::Relaxed),
+        may_loop: prepared.source.may_loop(),
+        slots: &slots,
+    };
+    let token = match exclusion::take(context, session, &script)? {
+        Taken::Runs(token) => token,
+        Taken::Not(outcome) => return Ok(outcome),
+    };
     let locks = match Locks::take_for(context, &slots) {
         Ok(locks) => locks,
         Err(slot) => return execute::held(context, slot),
@@ -280,7 +320,8 @@ pub(crate) fn execute(
         return Ok(Outcome::Cold);
     }
     let start = out.len();
-    let (slots, retry) = invoke(context, session, spec, &mut keys, &prepared, args, is_oom, slots, out);
+    let terms = Terms { is_oom, token: token.as_ref(), may_begin_again: true };
+    let (slots, retry) = invoke(context, session, spec, &mut keys, &prepared, args, terms, slots, out);
     execute::conclude(context, session, &mut keys, &slots);
     match retry {
         None => Ok(Outcome::Done),
@@ -289,14 +330,15 @@ pub(crate) fn execute(
             Ok(match retry {
                 Retry::Gate => Outcome::NeedsGate,
                 Retry::Elsewhere => Outcome::Elsewhere,
-                Retry::Slot(slot) => Outcome::Busy(slot),
+                Retry::Held(slot) => return execute::held(context, slot),
+                Retry::Paused(slot) => Outcome::Busy(slot),
                 Retry::Cold => Outcome::Cold,
             })
         }
     }
 }
 
-/// Runs EVAL and its kin in a transaction, under its locks.
+/// Runs EVAL and its kin in a transaction, under the exclusive global lock.
 pub(crate) fn execute_queued<'g>(
     context: &mut ExecContext<'g>,
     session: &mut Session,
@@ -314,12 +356,9 @@ pub(crate) fn execute_queued<'g>(
     let prepared = prepared.map_err(|error| fail(context, spec, args, keys.db, &error, out));
     if let Ok((prepared, is_oom)) = prepared {
         let slots = spec.slots(args).unwrap_or_default();
-        let start = out.len();
-        let (_, retry) = invoke(context, session, spec, keys, &prepared, args, is_oom, slots, out);
-        if retry.is_some() {
-            out.truncate(start);
-            out.error(LATE);
-        }
+        let terms = Terms { is_oom, token: None, may_begin_again: false };
+        let (_, retry) = invoke(context, session, spec, keys, &prepared, args, terms, slots, out);
+        assert_eq!(retry, None, "a script in a transaction runs once");
     }
 }
 
@@ -357,12 +396,22 @@ fn show_to_monitors(context: &mut ExecContext, spec: &'static Spec, args: Args, 
 enum Retry {
     Gate,
     Elsewhere,
-    Slot(Slot),
+    Held(Slot),
+    Paused(Slot),
     /// It needs values that are to be read first.
     Cold,
 }
 
 type Slots = SmallVec<[Slot; 4]>;
+
+/// What a run may count on.
+#[derive(Clone, Copy)]
+struct Terms<'a> {
+    is_oom: bool,
+    token: Option<&'a TokenHeld<'a>>,
+    /// As long as it has not acted.
+    may_begin_again: bool,
+}
 
 /// Runs the function; gives the slots whose keys it used, and whether it has to run again.
 fn invoke<'g>(
@@ -372,7 +421,7 @@ fn invoke<'g>(
     keys: &mut Keys<'g>,
     prepared: &Prepared,
     args: Args,
-    is_oom: bool,
+    terms: Terms<'_>,
     slots: Slots,
     out: &mut Reply,
 ) -> (Slots, Option<Retry>) {
@@ -400,7 +449,7 @@ fn invoke<'g>(
         vm: &vm,
         prepared,
         running: &running,
-        is_oom,
+        terms,
         slots,
         out: Reply::new(false),
         retry: None,
@@ -416,7 +465,7 @@ fn invoke<'g>(
         keys: &args[prepared.keys.clone()],
         argv: &args[prepared.keys.end..],
         running: &running,
-        may_move: run.context.may_move,
+        may_move: run.context.may_move && terms.may_begin_again,
     };
     let finish = vm.run(&prepared.function, &invocation, |lua, what, values| {
         let args = arguments(&values, what & native::PACKED != 0)?;
@@ -548,9 +597,6 @@ fn acl_check(
     }
 }
 
-/// Said where the script cannot be repeated.
-const LATE: &str = "ERR Script attempted to use keys that it did not declare and that others use, after it had written. It may be run again";
-
 /// Why a command of a script is not carried out.
 enum Refusal {
     Error(Error),
@@ -599,7 +645,7 @@ struct Run<'r, 'g> {
     vm: &'r Interpreter,
     prepared: &'r Prepared,
     running: &'r Arc<Running>,
-    is_oom: bool,
+    terms: Terms<'r>,
     /// The slots whose keys it declared or has used.
     slots: Slots,
     out: Reply,
@@ -681,7 +727,7 @@ impl Run<'_, '_> {
             let slots = places.number();
             let route = self.route(spec, &slots)?;
             self.bring(spec, args)?;
-            self.lock(spec, &slots)?;
+            self.lock(spec, args, &slots)?;
             self.check_presence(spec, args, &slots, route)?;
             self.keys.db = self.session.db;
             self.look_for_values(spec, args)?;
@@ -704,6 +750,10 @@ impl Run<'_, '_> {
             Handler::Host | Handler::Engine(_) => {
                 let is_done = match spec.command.run {
                     Handler::Host => {
+                        if self.context.exclusive.is_some() && reach::needs_gate(spec, || false) {
+                            // It may lock the slot that was used last.
+                            self.keys.locks.release();
+                        }
                         let result =
                             execute::run_host(self.context, &mut self.session, spec, args, &mut self.out);
                         if let Ok((Outcome::Done, true)) = result {
@@ -764,7 +814,7 @@ impl Run<'_, '_> {
             }
             admission::may_write(self.context, spec)?;
         }
-        if self.is_oom && spec.has(flag::DENYOOM) && !has(ScriptFlags::ALLOW_OOM) {
+        if self.terms.is_oom && spec.has(flag::DENYOOM) && !has(ScriptFlags::ALLOW_OOM) {
             return Err(Error::Oom.into());
         }
         Ok(())
@@ -827,40 +877,57 @@ impl Run<'_, '_> {
     }
 
     /// Locks what the script has not declared.
-    fn lock(&mut self, spec: &Spec, slots: &[Slot]) -> Result<(), Refusal> {
-        if self.context.exclusive.is_some() {
-            self.slots.extend(slots.iter().copied());
-            self.slots.sort_unstable();
-            self.slots.dedup();
-            return Ok(());
-        }
-        if spec.has(flag::EXCLUSIVE | flag::WHOLE_DB | flag::ANY_KEY) {
+    fn lock(&mut self, spec: &Spec, args: Args, slots: &[Slot]) -> Result<(), Refusal> {
+        let is_exclusive = self.context.exclusive.is_some();
+        if !is_exclusive && reach::needs_gate(spec, || reach::has_pattern(args)) {
             return self.give_up(Retry::Gate);
         }
         for slot in slots {
-            if self.keys.locks.holds(*slot) {
-                continue;
-            }
-            let mut spins = 0;
-            while !self.keys.locks.try_extend(&[*slot]) {
-                spins += 1;
-                if spins > LOCK_SPINS_MAX {
-                    return self.give_up(Retry::Gate);
-                }
-                std::hint::spin_loop();
+            let Err(place) = self.slots.binary_search(slot) else { continue };
+            if !is_exclusive && !self.keys.locks.holds(*slot) {
+                self.lock_slot(*slot)?;
             }
             if execute::paused(self.keys, &self.session, &[*slot]).is_some() {
-                return self.give_up(Retry::Slot(*slot));
+                // For who cannot begin again it is the script's first slot, and about to be another node's.
+                return if self.may_begin_again() {
+                    self.give_up(Retry::Paused(*slot))
+                } else {
+                    refused(NOT_LOCAL)
+                };
             }
-            let place = self.slots.binary_search(slot).unwrap_or_else(|place| place);
             self.slots.insert(place, *slot);
         }
         Ok(())
     }
 
+    fn lock_slot(&mut self, slot: Slot) -> Result<(), Refusal> {
+        let Some(token) = self.terms.token else {
+            for _ in 0..LOCK_SPINS_MAX {
+                if self.keys.locks.try_extend(&[slot]) {
+                    return Ok(());
+                }
+                std::hint::spin_loop();
+            }
+            return self.give_up(Retry::Gate);
+        };
+        while !self.keys.locks.extend_soon(slot, token) {
+            if self.running.is_killed() || self.running.is_stopped() {
+                return Err(Refusal::End(End::Killed));
+            }
+            if self.may_begin_again() {
+                return self.give_up(Retry::Held(slot));
+            }
+        }
+        Ok(())
+    }
+
+    fn may_begin_again(&self) -> bool {
+        self.terms.may_begin_again && !self.has_acted
+    }
+
     /// Gives up if values of this command's keys have to be read first. A script that has acted reads them under its locks.
     fn look_for_values(&mut self, spec: &Spec, args: Args) -> Result<(), Refusal> {
-        if !self.gives_up || self.has_acted {
+        if !self.gives_up || !self.may_begin_again() {
             return Ok(());
         }
         self.keys.set_gives_up(true);
@@ -873,8 +940,11 @@ impl Run<'_, '_> {
         if retry == Retry::Gate {
             self.prepared.source.needs_gate().store(true, Ordering::Relaxed);
         }
-        if self.has_acted {
-            return refused(LATE);
+        if !self.may_begin_again() {
+            // A fault of `reach`. To end the node would lose more.
+            return refused(
+                "ERR Internal error: the script went beyond what was known of it. Please report this",
+            );
         }
         self.retry = Some(retry);
         Err(Refusal::End(End::NeedsGate))

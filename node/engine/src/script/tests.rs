@@ -346,9 +346,8 @@ fn commands_for_the_whole_database_work_in_scripts() {
     r.run("SET k v");
     assert_eq!(r.eval("redis.call('set','x','y') return redis.call('dbsize')"), ":2\r\n");
     assert_eq!(r.eval("return #redis.call('k' .. 'eys', '*')"), ":2\r\n");
-    // Its name is not in the text, and it has written: it may be run again.
+    // Its name is not in the text, and it has written.
     let script = "redis.call('set','x','z') return redis.call('FLUSH' .. 'ALL')";
-    assert!(r.eval(script).contains("did not declare"));
     assert_eq!(r.eval(script), "+OK\r\n");
     assert_eq!(r.run("DBSIZE"), ":0\r\n");
 }
@@ -358,7 +357,7 @@ fn a_held_slot_makes_the_script_run_again() {
     let mut r = Runner::default();
     let keyspace = r.engine.keyspace.clone();
     let held = keyspace.lock(proto::Slot::of_key(b"x")).unwrap();
-    let script: &[u8] = b"return redis.call('set','x','1')";
+    let script: &[u8] = b"return redis.call('exists','x')";
     let outcome = r.first_attempt(&[b"EVAL", script, b"0"]);
     assert!(matches!(outcome, crate::Outcome::NeedsGate));
     drop(held);

@@ -93,7 +93,7 @@ fn may_run(spec: &Spec, args: Args) -> Result<(), Error> {
     if spec.has(flag::SCRIPT) {
         return Ok(());
     }
-    let has_pattern = spec.has(flag::ANY_KEY) && args[1..].iter().skip(1).any(|arg| arg.contains(&b'*'));
+    let has_pattern = spec.has(flag::ANY_KEY) && crate::script::reach::has_pattern(args);
     let is_host = matches!(spec.command.run, Handler::Host);
     if spec.has(flag::EXCLUSIVE | flag::WHOLE_DB) || has_pattern || is_host && !spec.command.keys.is_empty() {
         return Err(Error::text(NEEDS_ALL));
