@@ -66,6 +66,9 @@ pub(super) fn exec(
     if context.status.is_paused && flags & (flag::WRITE | flag::MAY_REPLICATE) != 0 {
         return Ok(Outcome::Busy(Slot::default()));
     }
+    if flags & flag::SCRIPT != 0 && script::run::may_meet_paused(context, session, &slots) {
+        return Ok(Outcome::Busy(Slot::default()));
+    }
     let locks = match transaction::locks_of(session, context, &slots) {
         Ok(locks) => locks,
         Err(slot) => {
