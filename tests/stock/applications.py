@@ -1,16 +1,22 @@
 #!/usr/bin/env python3
 """Applications that know no cluster, as their authors ship them, on a cluster of three shards: a job queue (celery), rate limiters
-(limits) and a cache for sessions (cachelib). Each uses the router of another node, and a database of its own.
+(limits) and a cache for sessions (cachelib). Each uses the router of another node, and a database of its own. Then a job queue of
+scripts (BullMQ) on a single server with four workers.
 
-usage: applications.py     with a Python that has celery, limits, cachelib and redis
+usage: applications.py     with a Python that has celery, limits, cachelib and redis; node and npm
 """
 
+import json
 import os
 import subprocess
 import sys
 import tempfile
 
-from harness import Cluster, check, free_ports, wait
+from apps import APPS
+from harness import PATIENCE_S, TARGET, Cluster, check, free_ports, wait
+
+# Not beside the other clients: it has an ioredis of its own.
+BULLMQ = os.path.join(TARGET, "stock-bullmq")
 
 TASKS = """
 import os
@@ -62,6 +68,23 @@ def sessions(port):
     check(cache.get_many(*names) == [None] * 30, "sessions are gone")
 
 
+def scripted_job_queues() -> None:
+    if not os.path.isdir(os.path.join(BULLMQ, "node_modules", "bullmq")):
+        os.makedirs(BULLMQ, exist_ok=True)
+        install = ["npm", "install", "--silent", "--no-fund", "--no-audit", "--prefix", BULLMQ, "bullmq@5"]
+        subprocess.run(install, check=True, timeout=120)
+    with Cluster(1, ["--cluster-enabled", "no", "--workers", 4, "--workers-active", 4]) as single:
+        server = single.nodes[0]
+        check("cluster_enabled:0" in server.cli("INFO", "cluster"), "a single server")
+        environment = {**os.environ, "NODE_PATH": os.path.join(BULLMQ, "node_modules")}
+        command = ["node", os.path.join(APPS, "bullmq.js"), str(server.port)]
+        seen = json.loads(subprocess.run(command, env=environment, stdout=subprocess.PIPE, check=True, timeout=PATIENCE_S).stdout)
+        check(not seen["errors"], f"BullMQ has errors: {seen['errors'][:3]}")
+        check(list(seen["done"].values()) == [1] * seen["jobs"], "each job is done exactly once")
+        check(seen["counts"] == {"completed": seen["jobs"]}, f"all jobs are completed: {seen['counts']}")
+    print(f"BullMQ does each of {seen['jobs']} jobs once on a single server with four workers")
+
+
 def main():
     with Cluster(3, ["--cluster-databases", 4]) as cluster:
         cluster.create(0)
@@ -72,6 +95,7 @@ def main():
         rate_limiters(ports[1])
         sessions(ports[2])
     print("a job queue, rate limiters and sessions work through the router")
+    scripted_job_queues()
 
 
 if __name__ == "__main__":

@@ -56,5 +56,6 @@ mod valkey_words;
 mod vectors;
 mod wait;
 mod whole_copies;
+mod whole_scripts;
 mod workers;
 mod zones;
