@@ -142,9 +142,7 @@ impl<E: Env> Worker<E> {
             Way::Here => {}
             // Links are for its user and its protocol, which may change.
             Way::Alone => connection.routed().links.borrow_mut().clear(),
-            Way::Unwatch => {
-                connection.routed().watching.take().iter().for_each(|link| link.close(End::Unrun));
-            }
+            Way::Unwatch => end_remote_watch(connection),
             Way::Away(spec, plan) => {
                 self.send_away(connection, view, (spec, &batch.args(item), batch.raw(item)), plan);
             }
@@ -227,11 +225,17 @@ impl<E: Env> Worker<E> {
         let mut session = connection.session.borrow_mut();
         if session.in_multi() {
             transaction::discard(&mut session, &self.shared.engine);
+            end_remote_watch(connection);
         }
         drop(session);
         self.stats().count_error(error.code());
         connection.send(format!("-{error}\r\n").as_bytes(), 0, self.released());
     }
+}
+
+/// Forgets the keys that a client watches at another node.
+fn end_remote_watch<E: Env>(connection: &Connection<E>) {
+    connection.routed().watching.take().iter().for_each(|link| link.close(End::Unrun));
 }
 
 /// A transaction runs where its keys are, or where its client watches some.
@@ -242,7 +246,10 @@ fn way_of_transaction<E: Env>(
     view: &ClusterView,
     is_served_here: impl Fn(Slot) -> bool,
 ) -> Way {
-    let Some(multi) = session.multi.as_ref().filter(|multi| !multi.is_aborted) else { return Way::Alone };
+    let Some(multi) = &session.multi else { return Way::Alone };
+    if multi.is_aborted {
+        return Way::Unwatch;
+    }
     let (slots, watched) =
         (multi.slots(), connection.routed().watching.borrow().as_ref().map(|l| l.key.node));
     let owner = |slot: &Slot| view.owner(*slot).map(|owner| owner.id);
