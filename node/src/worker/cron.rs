@@ -165,7 +165,9 @@ impl<E: Env> Worker<E> {
             let has_more = BatchState::with(&self.shared, |batch_state| {
                 let mut gate = self.gate.borrow_mut();
                 let Some(_inside) = gate.enter_soon() else { return false };
-                self.with_exec_context(batch_state, engine::keys::indexing::fill_some)
+                // Loaded keys do not pass the indexes. An index that was filled meanwhile would count as complete without them.
+                !self.shared.state.is_loading.load(Ordering::Acquire)
+                    && self.with_exec_context(batch_state, engine::keys::indexing::fill_some)
             });
             self.indexing.set(has_more);
         }
