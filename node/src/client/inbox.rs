@@ -229,6 +229,8 @@ pub struct Done {
     pub(crate) term: u64,
     /// The connection ends: the reply must not be seen, or no client waits for it.
     pub(crate) is_void: bool,
+    /// The connection ends behind the reply.
+    pub(crate) is_last: bool,
     /// It is done; else it has to wait, and nothing was done.
     pub(crate) has_ended: bool,
     /// Has to be written before the client is answered.

@@ -207,6 +207,7 @@ impl<E: Env> Pause<E> {
                 return Err(Error::text("TRYAGAIN A slot of the keys is on its way already"));
             }
             guard.state_mut().ownership = Ownership::Paused;
+            guard.state_mut().flags |= engine::keys::SLOT_SENDS_KEYS;
             pause.slots.push(slot);
         }
         Ok(pause)
@@ -218,6 +219,7 @@ impl<E: Env> Drop for Pause<E> {
         for slot in &self.slots {
             let mut guard = self.shared.engine.keyspace.lock_wait(*slot);
             guard.state_mut().ownership = Ownership::Serving;
+            guard.state_mut().flags &= !engine::keys::SLOT_SENDS_KEYS;
         }
         self.shared.engine.keyspace.token().unbar();
     }

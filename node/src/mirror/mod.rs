@@ -6,7 +6,7 @@
 //!
 //! Invariant: no client waits for the second system.
 
-mod changes;
+pub(crate) mod changes;
 mod copy;
 mod fill;
 pub mod judge;

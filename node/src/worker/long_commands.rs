@@ -378,6 +378,7 @@ impl<E: Env> Side<E> {
             is_data: false,
             term: 0,
             is_void: false,
+            is_last: false,
             has_ended: false,
             emptied: None,
         };
@@ -475,6 +476,7 @@ impl<E: Env> Side<E> {
         }
         match outcome {
             Outcome::Done => {}
+            Outcome::Close => done.is_last = true,
             Outcome::Busy(_) | Outcome::Cold => return false,
             _ => unreachable!("{} answers", long_command.spec.full_name),
         }
@@ -562,6 +564,7 @@ impl<E: Env> Worker<E> {
                 is_data: false,
                 term: batch_state.term,
                 is_void: false,
+                is_last: false,
                 has_ended: true,
                 emptied: None,
             };
@@ -614,7 +617,7 @@ impl<E: Env> Worker<E> {
             return connection.close(false);
         }
         let now = self.shared.env.now();
-        connection.set_phase(Phase::Ready);
+        connection.set_phase(if done.is_last { Phase::Closing } else { Phase::Ready });
         self.describe(connection, 0, now);
         connection.send_reply(&mut done.reply, until, released);
         self.hold(connection, until, released, false);

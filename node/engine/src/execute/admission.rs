@@ -293,15 +293,46 @@ pub fn check_presence(
     }
     let places = spec.key_positions(args).unwrap_or_default();
     let missing = places.iter().filter(|i| keys.peek(args[**i]).is_none()).count();
+    judge_presence(context, session, route, slot, missing, places.len())
+}
+
+/// As [`check_presence`] for all commands of the session's transaction, before the first one runs.
+pub(super) fn check_presence_of_queued(
+    context: &ExecContext,
+    session: &Session,
+    route: Route,
+    keys: &mut Keys<'_>,
+    slot: Slot,
+) -> Result<(), Error> {
+    let mut names: Vec<&[u8]> = Vec::new();
+    for (spec, args) in session.multi.iter().flat_map(|multi| &multi.queue) {
+        let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+        names.extend(spec.key_positions(&args).unwrap_or_default().iter().map(|place| args[*place]));
+    }
+    names.sort_unstable();
+    names.dedup();
+    let missing = names.iter().filter(|name| keys.peek(name).is_none()).count();
+    judge_presence(context, session, route, slot, missing, names.len())
+}
+
+/// `missing` of so many `named` keys are not here.
+fn judge_presence(
+    context: &ExecContext,
+    session: &Session,
+    route: Route,
+    slot: Slot,
+    missing: usize,
+    named: usize,
+) -> Result<(), Error> {
     match route {
         Route::HereOrAsk(to) if missing > 0 => {
             // Some here and some there: neither side could run it.
-            if missing < places.len() {
+            if missing < named {
                 return Err(Error::TryAgain);
             }
             Err(redirect(context.cluster.expect("routed in a cluster"), context, session, "ASK", slot, to))
         }
-        Route::Importing if missing > 0 && places.len() > 1 => Err(Error::TryAgain),
+        Route::Importing if missing > 0 && named > 1 => Err(Error::TryAgain),
         _ => Ok(()),
     }
 }

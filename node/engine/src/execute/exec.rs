@@ -90,6 +90,13 @@ pub(super) fn exec(
         transaction::discard(session, context.engine);
         return Err(Error::TryAgain);
     }
+    if route != Route::Here
+        && let Err(error) = admission::check_presence_of_queued(context, session, route, &mut keys, slots[0])
+    {
+        conclude(context, session, &mut keys, &slots);
+        transaction::discard(session, context.engine);
+        return Err(error);
+    }
     let is_broken = transaction::is_watch_broken(session, &mut keys);
     if !is_broken && transaction::lacks_values(session, &mut keys) {
         conclude(context, session, &mut keys, &slots);
@@ -101,7 +108,7 @@ pub(super) fn exec(
         out.null_array();
     } else if transaction.flags() & flag::LATER != 0 {
         later = Some(transaction.queue);
-    } else if !run_queue(context, session, &mut keys, &transaction, route, out) {
+    } else if !run_queue(context, session, &mut keys, &transaction, out) {
         session.multi = Some(transaction);
         conclude(context, session, &mut keys, &slots);
         return Ok(Outcome::Elsewhere);
@@ -121,7 +128,6 @@ fn run_queue<'g>(
     session: &mut Session,
     keys: &mut Keys<'g>,
     transaction: &Multi,
-    route: Route,
     out: &mut Reply,
 ) -> bool {
     let start = out.len();
@@ -149,14 +155,6 @@ fn run_queue<'g>(
         keys.note_rights(session, spec, &args);
         match spec.command.run {
             Handler::Keys(_) => {
-                let slot = || spec.slots(&args).and_then(|s| s.first().copied()).unwrap_or_default();
-                if route != Route::Here
-                    && let Err(error) =
-                        admission::check_presence(context, session, route, keys, spec, &args, slot())
-                {
-                    out.error(&error.to_string());
-                    continue;
-                }
                 if spec.is_single_key {
                     keys.set_only_place(Place::new(args[1], context.engine.keyspace.key_ahead(args[1])));
                 }

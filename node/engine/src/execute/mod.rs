@@ -80,6 +80,9 @@ pub fn execute(
     let is_final =
         !matches!(outcome, Outcome::Busy(_) | Outcome::NeedsGate | Outcome::Elsewhere | Outcome::Cold);
     if is_final {
+        if session.importing.is_some() {
+            session.import_checksum.add(args);
+        }
         finish(session, out, start, resolved.as_ref().map_or(0, |spec| spec.command.flags));
     }
     outcome
@@ -537,9 +540,10 @@ pub(crate) fn is_copied(context: &ExecContext, keys: &mut Keys<'_>, slots: &[Slo
 #[inline]
 pub(crate) fn keys<'g>(context: &mut ExecContext<'g>, session: &Session, locks: Locks<'g>) -> Keys<'g> {
     let mut keys = Keys::new(context, locks, session.db);
-    keys.may_expire &= !session.is_primary_link;
-    keys.is_replayed = session.is_primary_link;
-    keys.sees_expired = session.is_primary_link || session.is_import_source && context.settings.is_importing;
+    // The source of a slot that arrives has carried the commands out, as a primary has.
+    keys.is_replayed = session.is_primary_link || session.importing.is_some();
+    keys.may_expire &= !keys.is_replayed;
+    keys.sees_expired = keys.is_replayed || session.is_import_source && context.settings.is_importing;
     keys.is_no_touch = session.is_no_touch;
     keys.is_for_all_nodes = session.face != Face::Cluster;
     keys.is_hop = session.face == Face::Hop;
@@ -698,7 +702,9 @@ fn append(context: &ExecContext, session: &mut Session, keys: &Keys<'_>, slots: 
         return session.written;
     }
     let slot = match slots {
-        [slot] => Some(*slot),
+        // A transaction or a script may have used more than the keys that it names.
+        _ if keys.locks.closed().is_some() => None,
+        [slot] if keys.locks.len() <= 1 => Some(*slot),
         _ => match *keys.locks.slots() {
             [slot] => Some(slot),
             _ => None,

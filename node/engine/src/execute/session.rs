@@ -56,6 +56,8 @@ pub struct Session {
     /// Brings slots from another shard: its keys are taken although they are not ours yet, for as long as this holds
     /// true.
     pub importing: Option<Arc<AtomicBool>>,
+    /// Of the commands that it has brought.
+    pub import_checksum: Checksum,
     pub face: Face,
     pub reply_mode: ReplyMode,
     /// Channels, patterns and sharded channels.
@@ -129,6 +131,7 @@ impl Session {
             is_replica: false,
             is_monitor: false,
             importing: None,
+            import_checksum: Checksum::default(),
             face: Face::Cluster,
             reply_mode: ReplyMode::On,
             subscriptions: [0; 3],
@@ -261,6 +264,7 @@ impl Session {
             is_replica: self.is_replica,
             is_monitor: self.is_monitor,
             importing: self.importing.clone(),
+            import_checksum: self.import_checksum,
             face: self.face,
             reply_mode: self.reply_mode,
             subscriptions: self.subscriptions,
@@ -317,6 +321,16 @@ impl Session {
         let is_told = self.is_subscribed() || self.tracking.is_some() || self.is_monitor;
         let is_link = self.is_tls || self.is_replica || self.is_primary_link || self.importing.is_some();
         !is_told && !is_link && !self.in_multi() && self.watches.is_none()
+    }
+}
+
+/// A checksum of commands in their order. Source and target of a slot migration compare theirs, so all releases compute the same.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Checksum(pub u64);
+
+impl Checksum {
+    pub fn add(&mut self, args: &[&[u8]]) {
+        self.0 = args.iter().fold(self.0, |sum, arg| xxhash_rust::xxh3::xxh3_64_with_seed(arg, sum));
     }
 }
 

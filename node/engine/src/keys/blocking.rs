@@ -9,16 +9,17 @@ pub use super::waiters::{Mailbox, Nothing, SlotWaiters, WaitRequest, Waiter};
 pub use super::watched::{Presence, Watched};
 
 use super::waiters::WAITING;
-use super::{Keys, SizeLimit};
+use super::{Keys, SLOT_COPIED, SizeLimit};
 use crate::execute::command_context::{Cx, Replay, Waiting};
 use crate::spec::table::Spec;
 use crate::spec::{Handler, flag};
 use crate::{Args, Error, Rng, Session};
-use proto::Slot;
 use proto::resp::Reply;
+use proto::{ClusterView, Slot};
 use smallvec::SmallVec;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU8;
+use storage::Ownership;
 
 /// Puts a client into the queues of the keys it waits for. Their slots are locked.
 pub fn enqueue(
@@ -100,7 +101,7 @@ fn is_there(keys: &mut Keys<'_>, db: u16, key: &[u8]) -> bool {
 
 enum Attempt {
     Done(Vec<u8>),
-    /// A slot is held by another.
+    /// A slot is held by another, or on its way: the command is to run again from its beginning.
     Retry,
     /// There is nothing for this client; it goes on waiting.
     Nothing,
@@ -109,7 +110,7 @@ enum Attempt {
 fn attempt(keys: &mut Keys<'_>, rng: &mut Rng, waiter: &Arc<Waiter>) -> Attempt {
     let args: SmallVec<[&[u8]; 8]> = waiter.args.iter().map(|a| a.as_slice()).collect();
     let Some(slots) = waiter.spec.slots(&args) else { return Attempt::Nothing };
-    if !keys.locks.try_extend(&slots) {
+    if !keys.locks.try_extend(&slots) || is_any_moving(keys, &slots) {
         return Attempt::Retry;
     }
     if waiter.spec.has(flag::READONLY) && lacks_values(keys, waiter, &args) {
@@ -125,6 +126,20 @@ fn attempt(keys: &mut Keys<'_>, rng: &mut Rng, waiter: &Arc<Waiter>) -> Attempt 
     keys.set_gives_up(gives_up);
     waiter.end_serving(reply.is_some());
     reply.map_or(Attempt::Nothing, Attempt::Done)
+}
+
+/// Whether one of a waiter's slots has left since it began to wait, or is about to. Only the checks of a new command can tell
+/// whether it may still run here.
+fn is_any_moving(keys: &mut Keys<'_>, slots: &[Slot]) -> bool {
+    let view = keys.cluster;
+    slots.iter().any(|slot| {
+        let state = keys.locks.guard(*slot).state();
+        let is_apart = |view: &ClusterView| {
+            state.flags & SLOT_COPIED != 0 || view.owner(*slot).is_none_or(|owner| owner.id != view.myself)
+        };
+        state.ownership == Ownership::Paused
+            || view.is_some_and(|view| view.hint(*slot).is_some() || slots.len() > 1 && is_apart(view))
+    })
 }
 
 fn lacks_values(keys: &mut Keys<'_>, waiter: &Waiter, args: Args) -> bool {

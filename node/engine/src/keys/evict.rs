@@ -8,7 +8,7 @@
 
 pub use super::lru::{fresh, idle_s, lfu_decayed, plain_clock, touched};
 
-use super::Keys;
+use super::{Keys, may_remove_from};
 use crate::execute::locks::Locks;
 use crate::settings::{EvictionPolicy, notify};
 use crate::{Error, ExecContext, Settings, Status};
@@ -100,7 +100,7 @@ fn evict(context: &mut ExecContext, victim: &Candidate) {
     let Ok(locks) = Locks::take_for(context, &[victim.slot]) else { return };
     let mut keys = Keys::new(context, locks, victim.db);
     keys.sees_expired = true;
-    if keys.delete_quietly(&victim.key) {
+    if may_remove_from(context.cluster, keys.locks.guard(victim.slot)) && keys.delete_quietly(&victim.key) {
         keys.stats.evicted.add(1);
         keys.changed(&victim.key, notify::EVICTED, "evicted");
         keys.unit.push(victim.db, &[b"DEL".as_slice(), &victim.key]);
@@ -193,6 +193,9 @@ impl Sample<'_> {
     fn look_at(&mut self, context: &mut ExecContext, slot: Slot, rands: &[u64]) {
         let policy = context.settings.maxmemory_policy;
         let Some(guard) = context.engine.keyspace.try_lock(slot) else { return };
+        if !may_remove_from(context.cluster, &guard) {
+            return;
+        }
         for &db in self.dbs {
             for rand in rands {
                 let Some(entry) = guard.db(db).sample(*rand) else { break };

@@ -5,7 +5,7 @@
 //! On replicas expired keys are hidden, and removed only when their primary says so: all copies stay equal. One lock covers at most 256
 //! table segments or 512 hash fields of this work.
 
-use super::{FIELDS_MAX, Keys};
+use super::{FIELDS_MAX, Keys, may_remove_from};
 use crate::ExecContext;
 use crate::execute::locks::Locks;
 use proto::Slot;
@@ -108,11 +108,14 @@ struct Part {
     has_more: bool,
 }
 
-/// `None`: another thread holds the slot.
+/// `None`: another thread holds the slot, or its keys have to stay.
 fn expire_part(context: &mut ExecContext, slot: Slot, db: u16, segment: u64) -> Option<Part> {
     let keyspace = &*context.engine.keyspace;
     let now_ms = context.now.wall.0;
     let mut locks = Locks::take(keyspace, &[slot]).ok()?;
+    if !may_remove_from(context.cluster, locks.guard(slot)) {
+        return None;
+    }
     let read = locks.guard(slot).db(db);
     if read.next_expiry() > now_ms {
         return Some(Part { removed: 0, next: 0, has_more: false });

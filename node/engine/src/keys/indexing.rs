@@ -7,7 +7,7 @@ use crate::execute::locks::Locks;
 use crate::spec::{Group, key};
 use crate::text::glob;
 use crate::text::json_path::Path;
-use crate::{Args, Error, ExecContext, Session, Spec};
+use crate::{Args, Engine, Error, ExecContext, Session, Spec};
 use proto::Slot;
 use search::document::{Document, Input, Json as Value, NEVER};
 use search::expression::Subject;
@@ -98,6 +98,19 @@ impl Keys<'_> {
         }
         self.size_limit.check(self.engine.keyspace.len(DB) as usize * INDEXED)?;
         fill_segment(&mut self.locks, &self.engine.keyspace, index, &generation, self.now_ms).map(|_| true)
+    }
+}
+
+/// Takes keys out of the indexes that no command has deleted. Their slot is locked.
+pub(super) fn forget(engine: &Engine, slot: Slot, db: u16, keys: &[&[u8]]) {
+    for index in engine.search.all().iter().filter(|_| db == DB) {
+        let mut update = index.begin_update();
+        for key in keys {
+            if update.schema().covers(key) {
+                update.remove(slot, key);
+            }
+        }
+        update.finish();
     }
 }
 

@@ -37,12 +37,26 @@ use proto::{ClusterView, SharedBytes, Slot};
 pub use size_limit::SizeLimit;
 use smallvec::SmallVec;
 pub use storage::Collection;
-use storage::{Db, DbMut, Entry, EntryMut, Expiry, Hash, Keyspace, Kind, Value, ValueRef};
+use storage::{
+    Db, DbMut, Entry, EntryMut, Expiry, Hash, Keyspace, Kind, Ownership, SlotGuard, Value, ValueRef,
+};
 
 /// Flag of a slot: it is being copied to another shard, one slot at a time.
 pub const SLOT_COPIED: u8 = 1;
 /// Flag of a slot: a second system gets its commands as well.
 pub const SLOT_MIRRORED: u8 = 2;
+/// Flag of a slot: it is paused while MIGRATE sends some of its keys.
+pub const SLOT_SENDS_KEYS: u8 = 4;
+
+/// Whether this node may remove keys of a locked slot by itself, by expiry or eviction. While a slot arrives only its source removes
+/// keys, which may have got more time there. While it is paused its keys are counted, or on their way.
+pub(crate) fn may_remove_from(cluster: Option<&ClusterView>, guard: &SlotGuard<'_>) -> bool {
+    let is_of_another = |view: &ClusterView| {
+        view.owner(guard.slot()).is_some_and(|owner| owner.id != view.myself)
+            && view.hint(guard.slot()).is_none_or(|hint| hint.to != view.myself)
+    };
+    guard.state().ownership != Ownership::Paused && !cluster.is_some_and(is_of_another)
+}
 
 /// A change that notifications tell of.
 struct Event {
@@ -397,7 +411,7 @@ impl<'g> Keys<'g> {
         if self.sees_expired || expire.is_none_or(|at| at > now_ms) {
             return true;
         }
-        if self.may_expire {
+        if self.may_expire && may_remove_from(self.cluster, self.locks.guard_at(at)) {
             self.expire(key);
         }
         false

@@ -72,6 +72,7 @@ pub fn take(engine: &Engine, guard: &mut SlotGuard<'_>, db: u16, keys: &[&[u8]])
         }
     }
     if args.len() > 1 {
+        super::indexing::forget(engine, guard.slot(), db, &args[1..]);
         let mut unit = Unit::default();
         unit.push(db, &args);
         engine.feed.append(Some(guard.slot()), &unit);

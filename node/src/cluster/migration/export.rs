@@ -1,15 +1,15 @@
 //! The source's side of one move: a task that carries out what `migration::source` says.
 
-use super::link::{Progress, Sender};
+use super::link::{PausedAt, Progress, Sender};
 use super::state::record;
 use crate::env::Env;
 use crate::shared::{Shared, throttle};
-use engine::keys::SLOT_COPIED;
+use engine::keys::{SLOT_COPIED, SLOT_SENDS_KEYS};
 use gossip::topology::Move;
 use gossip::{Command, Request};
 use migration::Tag;
 use migration::source::{Effect, Event, Source, Why};
-use proto::{Mono, NodeId};
+use proto::{Mono, NodeId, Slot};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -46,7 +46,7 @@ pub fn spawn<E: Env>(
         core,
         link: None,
         failure: String::new(),
-        pause: None,
+        paused_since: None,
     };
     effects.into_iter().for_each(|e| export.carry_out(e));
     tokio::task::spawn_local(export.run(events));
@@ -60,14 +60,8 @@ struct Export<E: Env> {
     link: Option<Link>,
     /// What the last attempt failed with.
     failure: String,
-    pause: Option<Pause>,
-}
-
-/// The slots are served by no node.
-struct Pause {
-    since: Mono,
-    /// What was written to them is in the feed before this offset.
-    feed_end: u64,
+    /// The slots are served by no node.
+    paused_since: Option<Mono>,
 }
 
 struct Link {
@@ -150,8 +144,8 @@ impl<E: Env> Export<E> {
         if is_news {
             self.step(Event::Copied { items });
         }
-        // Every write from before the pause has a number once the feed is sent up to there.
-        if self.pause.as_ref().is_some_and(|p| progress.position.get() >= p.feed_end) {
+        // Every write from before the pause has a number then, and so has the check behind them.
+        if self.paused_since.is_some() && progress.pause.get().is_none() {
             self.step(Event::Paused { items });
         }
         self.step(Event::Ack { tag: self.core.tag(), applied: safe, safe });
@@ -169,11 +163,7 @@ impl<E: Env> Export<E> {
     fn carry_out(&mut self, effect: Effect) {
         match effect {
             Effect::Begin(tag) => self.begin(tag),
-            Effect::Pause => {
-                self.set_ownership(Ownership::Paused);
-                let since = self.shared.env.now().mono;
-                self.pause = Some(Pause { since, feed_end: self.shared.feed.end().0 });
-            }
+            Effect::Pause => self.pause(),
             Effect::Resume => self.end_pause(),
             Effect::AskCommit(Tag { id, epoch_from, epoch_to, .. }) => {
                 // Whatever the answer, the next version of the topology decides (S2).
@@ -215,11 +205,45 @@ impl<E: Env> Export<E> {
         });
     }
 
+    fn slots(&self) -> impl Iterator<Item = Slot> {
+        self.mv.slots.iter().flat_map(|range| range.iter())
+    }
+
+    /// Pauses the slots and counts their keys. Once a slot's lock was held, no command is in the middle of it.
+    ///
+    /// MIGRATE ends a pause of its own when it likes. While it has one, nothing is paused here, and the core tries again later.
+    fn pause(&mut self) {
+        let Some(link) = &self.link else { return };
+        let since = self.shared.env.now().mono;
+        for (paused, slot) in self.slots().enumerate() {
+            let mut guard = self.shared.lock_for_node(slot);
+            if guard.state().flags & SLOT_SENDS_KEYS != 0 {
+                drop(guard);
+                return self.serve(paused);
+            }
+            guard.state_mut().ownership = Ownership::Paused;
+        }
+        // A command under the exclusive global lock may have changed a slot and unlocked it, and not be in the feed yet.
+        drop(self.shared.close_gate());
+        let keys = self.slots().map(|slot| self.shared.engine.keyspace.slot_len_of_all(slot)).sum();
+        link.progress.pause.set(Some(PausedAt { feed_end: self.shared.feed.end().0, keys }));
+        link.progress.has_work.notify_one();
+        self.paused_since = Some(since);
+    }
+
+    /// Serves the first `count` slots again.
+    fn serve(&self, count: usize) {
+        for slot in self.slots().take(count) {
+            self.shared.lock_for_node(slot).state_mut().ownership = Ownership::Serving;
+        }
+    }
+
     /// What the slots held still goes on: here, or with an answer that names the new owner.
     fn end_pause(&mut self) {
-        let Some(pause) = self.pause.take() else { return };
-        self.set_ownership(Ownership::Serving);
-        let paused_us = self.shared.env.now().mono.since(pause.since).as_micros() as u64;
+        let Some(since) = self.paused_since.take() else { return };
+        self.link.iter().for_each(|link| link.progress.pause.set(None));
+        self.serve(usize::MAX);
+        let paused_us = self.shared.env.now().mono.since(since).as_micros() as u64;
         self.shared.migrations.update(self.mv.id, true, |m| m.paused_us = m.paused_us.max(paused_us));
     }
 
@@ -238,16 +262,8 @@ impl<E: Env> Export<E> {
         self.link = Some(Link { progress, task, is_copied_told: false });
     }
 
-    /// Pauses the slots, or serves them again. Once a slot's lock was held, no command is in the middle of it.
-    fn set_ownership(&self, ownership: Ownership) {
-        for slot in self.mv.slots.iter().flat_map(|r| r.iter()) {
-            let mut guard = self.shared.lock_for_node(slot);
-            guard.state_mut().ownership = ownership;
-        }
-    }
-
     fn set_copied(&self, is_copied: bool) {
-        for slot in self.mv.slots.iter().flat_map(|r| r.iter()) {
+        for slot in self.slots() {
             let mut guard = self.shared.lock_for_node(slot);
             let flags = &mut guard.state_mut().flags;
             *flags = if is_copied { *flags | SLOT_COPIED } else { *flags & !SLOT_COPIED };

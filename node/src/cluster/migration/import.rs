@@ -7,15 +7,48 @@ use engine::{Error, HostOutcome};
 use migration::Tag;
 use proto::Epoch;
 
+/// The reply to BEGIN of a target that knows CHECK. Older ones answer OK.
+pub(super) const BEGUN: &str = "OK CHECK";
+
+/// CLUSTER SYNCSLOTS BEGIN or CHECK.
+pub fn sync_slots<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
+    match cx.args.len() {
+        7 if cx.is_word(2, "BEGIN") => begin(cx),
+        6 if cx.is_word(2, "CHECK") && cx.session.importing.is_some() => check(cx),
+        _ => Err(Error::Syntax),
+    }
+}
+
+fn number<E: Env>(cx: &HostCx<E>, place: usize) -> Result<u64, Error> {
+    engine::text::number::parse_u64(cx.args[place]).ok_or(Error::NotInteger)
+}
+
+/// CLUSTER SYNCSLOTS CHECK id keys checksum: the source has paused the slots. They hold so many keys there, and the commands that it
+/// has sent from BEGIN on have this checksum. The owner changes only if both are the same here (S9).
+fn check<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
+    let (id, keys, checksum) = (number(cx, 3)?, number(cx, 4)?, number(cx, 5)?);
+    engine::execute::admission::check_import(cx.session)?;
+    let shared = cx.shared().clone();
+    let topology = shared.topology.load_full().ok_or(Error::CLUSTER_DOWN)?;
+    let mv = topology.find_move(id).ok_or(Error::text("ERR No such slot migration"))?;
+    let slots = mv.slots.iter().flat_map(|range| range.iter());
+    let arrived: u64 = slots.map(|slot| shared.engine.keyspace.slot_len_of_all(slot)).sum();
+    if arrived != keys {
+        return Err(Error::err(&format!(
+            "The slots have {keys} keys at the source and {arrived} at the target"
+        )));
+    }
+    if cx.session.import_checksum.0 != checksum {
+        return Err(Error::err("The target has received other commands than the source has sent"));
+    }
+    cx.ok()
+}
+
 /// CLUSTER SYNCSLOTS BEGIN id epoch-from epoch-to attempt: what follows on this connection are writes to the move's slots.
 /// BEGIN removes what is left of them here (S5); being writes, removal and data are logged and replicated.
-pub fn sync_slots<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
-    if !cx.is_word(2, "BEGIN") || cx.args.len() != 7 {
-        return Err(Error::Syntax);
-    }
-    let number = |i: usize| engine::text::number::parse_u64(cx.args[i]).ok_or(Error::NotInteger);
-    let (id, from, to) = (number(3)?, number(4)?, number(5)?);
-    let attempt = u32::try_from(number(6)?).map_err(|_| Error::NotInteger)?;
+fn begin<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
+    let (id, from, to) = (number(cx, 3)?, number(cx, 4)?, number(cx, 5)?);
+    let attempt = u32::try_from(number(cx, 6)?).map_err(|_| Error::NotInteger)?;
     let tag = Tag { id, epoch_from: Epoch(from), epoch_to: Epoch(to), attempt };
     let shared = cx.shared().clone();
     let topology = shared.topology.load_full().ok_or(Error::CLUSTER_DOWN)?;
@@ -44,5 +77,6 @@ pub fn sync_slots<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
     cx.session.face = Face::Cluster;
     // S5: the reply, which makes BEGIN safe, waits for these deletions like that of a write.
     cx.session.written = shared.feed.end().0;
-    cx.ok()
+    cx.out.simple(BEGUN);
+    Ok(HostOutcome::Done)
 }

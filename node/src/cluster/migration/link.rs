@@ -1,14 +1,17 @@
-//! One attempt of a move, as bytes: BEGIN, the snapshot, the writes behind it; and the target's replies.
+//! One attempt of a move, as bytes: BEGIN, the snapshot, the writes behind it, CHECK; and the target's replies.
 
+use super::import::BEGUN;
+use super::writes::{each_command, moving_part, selected};
 use crate::config::bytes::to_bytes;
 use crate::env::Env;
 use crate::persist::slot_copy::{Restorer, SlotCopy};
 use crate::persist::snapshot::{SnapshotRequest, SnapshotStart, snapshot};
 use crate::shared::Shared;
+use engine::execute::session::Checksum;
 use gossip::topology::Move;
 use migration::Tag;
 use proto::Slot;
-use proto::resp::{Limits, Request as RespRequest, Span, Value, decode, encode_command, parse_request};
+use proto::resp::{Value, decode, encode_command};
 use replication::feed::{Feed, Keep, Mark, Reader, Wake};
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -38,6 +41,20 @@ pub(super) struct Progress {
     pub(super) position: Cell<u64>,
     pub(super) keys: Cell<u64>,
     pub(super) changed: Notify,
+    /// The target has said that it knows CHECK.
+    pub(super) can_check: Cell<bool>,
+    /// The slots are paused, and the target has not been sent everything up to the pause yet.
+    pub(super) pause: Cell<Option<PausedAt>>,
+    /// Wakes the sending task: the feed has grown, or the slots are paused.
+    pub(super) has_work: Arc<Notify>,
+}
+
+/// The slots when they were paused.
+#[derive(Clone, Copy)]
+pub(super) struct PausedAt {
+    /// What was written to them is in the feed before this offset.
+    pub(super) feed_end: u64,
+    pub(super) keys: u64,
 }
 
 impl Progress {
@@ -96,12 +113,19 @@ impl<E: Env> Sender<E> {
     }
 
     async fn send(&self, writer: WriteHalf<E::Stream>) -> Result<(), String> {
-        let mut out = Out { writer, progress: self.progress.clone(), buf: Vec::new(), db: 0 };
+        let mut out = Out {
+            writer,
+            progress: self.progress.clone(),
+            buf: Vec::new(),
+            db: 0,
+            checksum: Checksum::default(),
+        };
         let settings = self.shared.settings.load_full();
         if !settings.masterauth.is_empty() {
             let user = if settings.masteruser.is_empty() { "default" } else { &settings.masteruser };
             out.command(&[b"AUTH", &to_bytes(user), &to_bytes(&settings.masterauth)]);
             self.progress.preamble.set(1);
+            out.checksum = Checksum::default();
         }
         let Tag { id, epoch_from, epoch_to, attempt } = self.tag;
         let [id, from, to, attempt] = [id, epoch_from.0, epoch_to.0, attempt.into()].map(|n| n.to_string());
@@ -110,12 +134,17 @@ impl<E: Env> Sender<E> {
         out.flush().await?;
         self.acknowledged(&out).await?;
         self.progress.changed.notify_one();
-        let notify = Arc::new(Notify::new());
-        let reader = self.copy(&mut out, notify.clone()).await?;
+        if !self.progress.can_check.get() {
+            tracing::warn!(
+                "Slot migration {:016x}: the target is an older version, and cannot check what it gets",
+                self.mv.id
+            );
+        }
+        let reader = self.copy(&mut out).await?;
         self.progress.position.set(reader.position().0);
         self.progress.is_copied.set(true);
         self.progress.changed.notify_one();
-        self.follow(&mut out, reader, notify).await
+        self.follow(&mut out, reader).await
     }
 
     /// Waits until everything that was sent is acknowledged.
@@ -137,9 +166,9 @@ impl<E: Env> Sender<E> {
         }
     }
 
-    async fn copy(&self, out: &mut Out<E>, notify: Arc<Notify>) -> Result<Reader, String> {
+    async fn copy(&self, out: &mut Out<E>) -> Result<Reader, String> {
         let request = SnapshotRequest { slots: Some(self.mv.slots.clone()), ..SnapshotRequest::default() };
-        let wake: Arc<dyn Wake> = Arc::new(FeedWake(notify));
+        let wake: Arc<dyn Wake> = Arc::new(FeedWake(self.progress.has_work.clone()));
         let mut copy = Copy { feed: self.shared.feed.clone(), wake: Some(wake), reader: None, out };
         let mut sink = SlotCopy::new(Format::default(), &mut copy).at_scale(self.shared.env.scale());
         snapshot(&self.shared, &request, &mut sink).await.map_err(|e| e.to_string())?;
@@ -147,7 +176,7 @@ impl<E: Env> Sender<E> {
     }
 
     /// Sends the units of the moving slots for as long as the attempt lasts.
-    async fn follow(&self, out: &mut Out<E>, mut reader: Reader, notify: Arc<Notify>) -> Result<(), String> {
+    async fn follow(&self, out: &mut Out<E>, mut reader: Reader) -> Result<(), String> {
         const MARKS: usize = 1024;
         loop {
             let marks = self.shared.feed.marks(reader.position(), MARKS);
@@ -157,6 +186,7 @@ impl<E: Env> Sender<E> {
                     out.flush().await?;
                 }
             }
+            self.end_pause(out, marks.last().map_or(reader.position(), |last| last.end).0);
             out.flush().await?;
             if let Some(last) = marks.last() {
                 reader.advance(last.end);
@@ -164,9 +194,23 @@ impl<E: Env> Sender<E> {
                 self.progress.changed.notify_one();
             }
             if marks.len() < MARKS && !reader.wait() {
-                notify.notified().await;
+                self.progress.has_work.notified().await;
             }
         }
+    }
+
+    /// Once all writes from before a pause are sent, asks the target to compare what it has (S9). `position`: of the feed.
+    fn end_pause(&self, out: &mut Out<E>, position: u64) {
+        let Some(paused) = self.progress.pause.get().filter(|paused| position >= paused.feed_end) else {
+            return;
+        };
+        if self.progress.can_check.get() {
+            let [id, keys, checksum] =
+                [self.mv.id, paused.keys, out.checksum.0].map(|number| number.to_string());
+            out.command(&["CLUSTER", "SYNCSLOTS", "CHECK", &id, &keys, &checksum].map(str::as_bytes));
+        }
+        self.progress.pause.set(None);
+        self.progress.changed.notify_one();
     }
 
     fn unit(&self, out: &mut Out<E>, mark: &Mark) -> Result<(), String> {
@@ -177,36 +221,14 @@ impl<E: Env> Sender<E> {
         }
         let len = (mark.end.0 - mark.start.0) as usize;
         self.shared.feed.read(mark.start, len, &mut bytes).map_err(|_| "the feed has lost a write")?;
-        let (names, db) = commands_of(&bytes);
-        if mark.slot.is_none() {
-            // What concerns no slot (PING, a function) or all of them.
-            let is_flush = names.iter().any(|n| n.starts_with(b"flush"));
-            return if is_flush { Err("the source was flushed".into()) } else { Ok(()) };
+        if mark.slot.is_some() {
+            out.encoded(mark.db, &bytes);
+        } else {
+            let commands = moving_part(&self.shared.engine.table, mark.db, &bytes, &is_moving)?;
+            commands.iter().for_each(|(db, command)| out.encoded(*db, command));
         }
-        out.select(mark.db);
-        out.progress.sent.set(out.progress.sent.get() + names.len() as u64);
-        out.buf.extend_from_slice(&bytes);
-        out.db = db.unwrap_or(out.db);
         Ok(())
     }
-}
-
-/// Names of the commands of a unit, in lower case, and the database that it leaves selected if it says so.
-fn commands_of(bytes: &[u8]) -> (Vec<Vec<u8>>, Option<u16>) {
-    let (mut names, mut at, mut spans, mut partial) = (Vec::new(), 0, Vec::<Span>::new(), None);
-    let mut db = None;
-    let limits = Limits::authenticated(usize::MAX);
-    while let Ok(RespRequest::Command { end }) = parse_request(bytes, at, &limits, &mut spans, &mut partial) {
-        names.push(spans.first().map(|s| s.of(bytes).to_ascii_lowercase()).unwrap_or_default());
-        if let [name, number] = spans[..]
-            && name.of(bytes).eq_ignore_ascii_case(b"select")
-        {
-            db = std::str::from_utf8(number.of(bytes)).ok().and_then(|number| number.parse().ok());
-        }
-        spans.clear();
-        at = end;
-    }
-    (names, db)
 }
 
 /// Commands on their way.
@@ -216,6 +238,8 @@ struct Out<E: Env> {
     buf: Vec<u8>,
     /// The database that the target has selected.
     db: u16,
+    /// Of all commands from BEGIN on.
+    checksum: Checksum,
 }
 
 impl<E: Env> Out<E> {
@@ -227,6 +251,19 @@ impl<E: Env> Out<E> {
     }
     fn command(&mut self, args: &[&[u8]]) {
         encode_command(args, &mut self.buf);
+        self.count(args);
+    }
+    /// Commands as they stand in the feed, the first of them for database `db`.
+    fn encoded(&mut self, db: u16, bytes: &[u8]) {
+        self.select(db);
+        self.buf.extend_from_slice(bytes);
+        each_command(bytes, |args, _| {
+            self.db = selected(args).unwrap_or(self.db);
+            self.count(args);
+        });
+    }
+    fn count(&mut self, args: &[&[u8]]) {
+        self.checksum.add(args);
         self.progress.sent.set(self.progress.sent.get() + 1);
     }
     async fn flush(&mut self) -> Result<(), String> {
@@ -286,6 +323,9 @@ async fn read_replies<S: tokio::io::AsyncRead>(mut reader: ReadHalf<S>, progress
                     at += used;
                     if let Some(error) = first_error(&value) {
                         return progress.fail(format!("the target answered: {error}"));
+                    }
+                    if progress.acked.get() == progress.preamble.get() {
+                        progress.can_check.set(value.as_text() == Some(BEGUN));
                     }
                     progress.acked.set(progress.acked.get() + 1);
                 }

@@ -10,6 +10,7 @@ mod foreign;
 mod import;
 mod link;
 pub mod state;
+mod writes;
 
 pub use import::sync_slots;
 pub use state::{Migration, Migrations};
