@@ -22,6 +22,8 @@ mod route;
 pub mod shapes;
 mod state;
 pub mod step;
+#[cfg(test)]
+mod tests;
 mod words;
 
 pub use link::{Connect, Stream};

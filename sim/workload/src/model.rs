@@ -88,7 +88,7 @@ impl Feed for Replayed {
 
 /// The keys that the server must have, and those of which nothing is known.
 pub struct Model {
-    runner: Runner,
+    pub(crate) runner: Runner,
     replayed: Arc<Replayed>,
     /// Each key that a step has named, and when it last did.
     used_ms: BTreeMap<Vec<u8>, i64>,

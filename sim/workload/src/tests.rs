@@ -1,0 +1,123 @@
+//! The workload without a server: it draws every command with an effect, and what the engine replays makes an equal copy.
+
+use crate::commands::is_drawn;
+use crate::model::{Dumped, Model};
+use crate::shapes::{SHAPES, Sizes};
+use crate::step::{Freedom, Step, Steps, Wrap};
+use crate::{Command, command, text_of};
+use proto::resp::{Value, decode};
+use std::collections::BTreeSet;
+use storage::{Kind, Scale, Thresholds};
+
+const START_MS: i64 = 1_700_000_000_000;
+
+fn steps(seed: u64, model: &Model) -> Steps {
+    let freedom = Freedom { mixes_slots: true, leaves_keys_undeclared: true, is_single_server: true };
+    Steps::new(seed, 0, Sizes { scale: Scale::halved(8), bytes_max: 4 << 10 }, freedom, model)
+}
+
+#[test]
+fn every_type_has_a_shape_and_each_shape_is_of_its_type() {
+    let mut model = Model::default();
+    for shape in &SHAPES {
+        let sizes = Sizes { scale: Scale::FULL, bytes_max: 64 };
+        for command in shape.build(shape.name, sizes, &mut gossip::rng::Rng::new(1)) {
+            assert!(!model.run(&command).is_error(), "{}", text_of(&command));
+        }
+        assert_eq!(model.state(shape.name.as_bytes()).map(|state| state.kind), Some(shape.kind));
+    }
+    for kind in Kind::ALL {
+        assert!(SHAPES.iter().any(|shape| shape.kind == kind), "{kind:?} needs a row in SHAPES");
+    }
+}
+
+#[test]
+fn each_drawn_write_changes_something_and_each_read_is_answered() {
+    /// It is refused under any policy but LFU.
+    const REFUSED: &str = "object|freq";
+    let mut model = Model::default();
+    let drawn = model.table().specs().iter().filter(|spec| is_drawn(spec) && spec.full_name != REFUSED);
+    let mut idle: BTreeSet<&str> = drawn.map(|spec| spec.full_name.as_str()).collect();
+    let mut steps = steps(1, &model);
+    for number in 0..400_000 {
+        let step = steps.next(&mut model, START_MS + number / 20);
+        if let [name] = step.specs[..]
+            && idle.contains(name)
+        {
+            model.take_replayed();
+            let is_answered = !Step { wrap: Wrap::Plain, ..step }.run_on(&mut model).is_error();
+            let is_write = model.table().by_full_name(name.as_bytes()).is_some_and(|spec| spec.is_write());
+            if is_answered && (!is_write || !model.take_replayed().is_empty()) {
+                idle.remove(name);
+            }
+        } else {
+            step.run_on(&mut model);
+        }
+        if idle.is_empty() {
+            return;
+        }
+    }
+    panic!("words.rs has no fitting arguments for {idle:?}");
+}
+
+/// An engine whose collections change their form early.
+fn with_small_thresholds() -> Model {
+    let mut model = Model::default();
+    model.runner.settings.thresholds = Thresholds {
+        hash_max_listpack_entries: 8,
+        list_max_listpack_size: 4,
+        set_max_intset_entries: 8,
+        zset_max_listpack_entries: 8,
+        stream_node_max_entries: 4,
+        hash_seed: 7,
+        ..Thresholds::default()
+    };
+    model
+}
+
+fn replay(primary: &mut Model, replica: &mut Model) -> Result<(), String> {
+    for bytes in primary.take_replayed() {
+        let words = decode(&bytes).unwrap().unwrap().0;
+        let command: Command =
+            words.as_list().unwrap().iter().map(|word| word.as_bytes().unwrap().into()).collect();
+        let reply = replica.run(&command);
+        if reply.is_error() {
+            return Err(format!("the replica answers {} with {reply:?}", text_of(&command)));
+        }
+    }
+    Ok(())
+}
+
+/// `SHOAL_TEST_SEEDS` says how many seeds run, and `SHOAL_TEST_SEED` names the first.
+#[test]
+fn a_replica_and_a_payload_equal_the_primary_after_each_step() {
+    let number = |name, or| std::env::var(name).map_or(or, |text| text.parse::<u64>().unwrap());
+    let first = number("SHOAL_TEST_SEED", 0);
+    for seed in first..first + number("SHOAL_TEST_SEEDS", 2) {
+        let (mut primary, mut replica) = (with_small_thresholds(), Model::default());
+        if seed % 2 == 1 {
+            std::mem::swap(&mut primary, &mut replica);
+        }
+        primary.take_replayed();
+        replica.runner.session.is_primary_link = true;
+        let mut steps = steps(seed, &primary);
+        for number in 0..10_000 {
+            let now_ms = START_MS + number * 3;
+            let step = steps.next(&mut primary, now_ms);
+            step.run_on(&mut primary);
+            // A replica is behind.
+            replica.set_time(now_ms + 5000);
+            let lines = || Vec::from_iter(step.commands.iter().take(6).map(text_of));
+            for key in &step.keys {
+                let payload = primary.run(&[command("DUMP"), vec![key.clone()]].concat());
+                assert_eq!(replay(&mut primary, &mut replica), Ok(()), "seed {seed}: after {:?}", lines());
+                let state = primary.state(key);
+                assert_eq!(state, replica.state(key), "seed {seed}: a replica after {:?}", lines());
+                if let (Value::Bulk(payload), Some(state)) = (payload, state) {
+                    let restored = Dumped { payload, expire_ms: state.expire_ms }.state(0);
+                    assert_eq!(restored, Some(state), "seed {seed}: a payload after {:?}", lines());
+                }
+            }
+        }
+    }
+}
