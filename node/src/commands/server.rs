@@ -186,6 +186,11 @@ fn config_set<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         let first = pairs.first().map_or("", |(name, _)| *name);
         (crate::listen::is_concerned(&pairs, &config, &next), moved.is_some(), moved.unwrap_or(first))
     };
+    if next.get("appendonly") == "yes" && !shared.settings().appendonly {
+        shared.persist.claims.lock_log(&*shared.env.disk(), &shared.settings()).map_err(|reason| {
+            Error::err(&format!("CONFIG SET failed (possibly related to argument 'appendonly') - {reason}"))
+        })?;
+    }
     let wide: Vec<_> = pairs.iter().filter(|(name, _)| cluster::settings::is_decided(name)).collect();
     if shared.settings().is_cluster && cx.host.batch_state.view.is_some() && !wide.is_empty() {
         if is_concerned {

@@ -8,8 +8,13 @@ use std::io;
 use storage::aof::{AofError, Manifest};
 use storage::disk::{Disk, DiskFile, write_atomic};
 
-/// Name of a base before it is one.
-const TEMPORARY_BASE: &str = "temp-rewriteaof.aof";
+/// Name of a base before it is one. Logs with other names may be in the same folder.
+fn temporary_name(prefix: &str) -> String {
+    match prefix {
+        "appendonly.aof" => "temp-rewriteaof.aof".into(),
+        _ => format!("temp-rewriteaof-{prefix}"),
+    }
+}
 
 /// The set of files of one log.
 #[derive(Clone, Debug)]
@@ -62,11 +67,11 @@ impl LogFiles {
     }
     /// Where a base is written before it is one.
     pub fn temporary_base(&self) -> String {
-        self.path(TEMPORARY_BASE)
+        self.path(&temporary_name(&self.prefix))
     }
     /// As [`LogFiles::temporary_base`], by the settings alone.
     pub fn temporary_base_of(settings: &NodeSettings) -> String {
-        format!("{}/{TEMPORARY_BASE}", settings.appenddirname)
+        format!("{}/{}", settings.appenddirname, temporary_name(&settings.appendfilename))
     }
 
     /// As Redis: the manifest that names the old file comes first, then the file moves.

@@ -109,8 +109,9 @@ pub async fn resume<E: Env>(
 }
 
 async fn find<E: Env>(shared: &Arc<Shared<E>>) -> io::Result<LogFiles> {
-    let (disk, settings) = (shared.env.disk(), shared.settings.load_full());
+    let (disk, settings, theirs) = (shared.env.disk(), shared.settings.load_full(), shared.clone());
     let work = move || -> io::Result<LogFiles> {
+        theirs.persist.claims.lock_log(&*disk, &settings).map_err(io::Error::other)?;
         let found = LogFiles::find(&*disk, &settings).map_err(|e| io::Error::other(e.to_string()))?;
         let files = match found {
             Found::Set(files) | Found::Nothing(files) => files,

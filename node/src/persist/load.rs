@@ -534,8 +534,18 @@ pub fn load<E: Env>(shared: &Arc<Shared<E>>) -> Result<Option<Found>, String> {
     assert!(shared.state.is_loading.load(Ordering::Relaxed), "nobody sees half of the data");
     let started = shared.env.now().mono;
     let seconds = || shared.env.now().mono.since(started).as_secs_f64();
-    let mut found = None;
+    let (mut found, claims) = (None, &shared.persist.claims);
+    if !claims.lock_dir(&*shared.env.disk(), &shared.run_id) && !shared.settings().save.is_empty() {
+        let name = shared.settings().dbfilename.clone();
+        tracing::warn!(
+            "Another server uses the same dir. If it saves to {name} too, the last save replaces the other's"
+        );
+    }
     if shared.settings().appendonly {
+        // Before it is read: loading cuts off a command that another server is about to complete.
+        claims
+            .lock_log(&*shared.env.disk(), &shared.settings())
+            .inspect_err(|text| tracing::warn!("{text}"))?;
         let files = LogFiles::find(&*shared.env.disk(), &shared.settings()).map_err(|e| fatal(&e.into()))?;
         if let Found::Set(files) = &files {
             let loaded = match load_log(shared, files) {

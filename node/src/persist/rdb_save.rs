@@ -137,10 +137,11 @@ pub async fn save<E: Env>(
     begin: impl FnOnce(&SnapshotStart),
 ) -> io::Result<SnapshotDone> {
     let claim = shared.persist.claims.claim(TEMPORARY).await;
+    let temporary = claim.path().to_string();
     let mut sink = FileSink::claimed(&shared.env, claim, begin);
     let done = snapshot(shared, &SnapshotRequest::default(), &mut sink).await.map_err(|e| e.0);
     let path = path.to_string();
-    sink.conclude(&shared.persist.claims, done, move |disk| install(disk, TEMPORARY, &path)).await.0
+    sink.conclude(&shared.persist.claims, done, move |disk| install(disk, &temporary, &path)).await.0
 }
 
 /// As [`save`], while the gate stays closed: all in one go, on this thread. `request`: what `path` will be; `claim`: to the
@@ -181,13 +182,14 @@ pub fn save_rdb_exclusive<E: Env>(
 /// Puts a snapshot that was made already in the place of the old one. The caller has the claim to [`TEMPORARY`].
 pub fn save_made<E: Env>(shared: &Shared<E>, bytes: &[u8]) -> io::Result<()> {
     let (disk, path) = (shared.env.disk(), shared.settings().dbfilename.clone());
-    let written = disk.create(TEMPORARY).and_then(|mut file| {
+    let temporary = shared.persist.claims.own_path(TEMPORARY);
+    let written = disk.create(&temporary).and_then(|mut file| {
         file.write(bytes)?;
         file.sync()
     });
-    written.and_then(|()| install(&*disk, TEMPORARY, &path)).inspect_err(|_| {
+    written.and_then(|()| install(&*disk, &temporary, &path)).inspect_err(|_| {
         // What remains is of no use; it may not even be there.
-        let _ = disk.remove(TEMPORARY);
+        let _ = disk.remove(&temporary);
     })
 }
 

@@ -67,6 +67,12 @@ pub struct Persist<E: Env> {
     pub(super) relief_told: String,
 }
 
+impl<E: Env> Drop for Persist<E> {
+    fn drop(&mut self) {
+        self.shared.persist.claims.unlock_all();
+    }
+}
+
 impl<E: Env> Persist<E> {
     /// Loads what an earlier life kept, and opens the log. `Err`: the node must not start. `None`: it was told to end.
     pub async fn start(
@@ -424,6 +430,14 @@ impl<E: Env> Persist<E> {
         if result.is_err() && self.log.borrow().is_none() {
             self.log_failed_at = Some(now);
         }
+        self.unlock_unused_log();
+    }
+
+    /// Another server may have an append-only file that is switched off and not being rewritten.
+    fn unlock_unused_log(&self) {
+        if !self.shared.settings().appendonly && self.log.borrow().is_none() && self.rewriting.is_none() {
+            self.shared.persist.claims.unlock_log();
+        }
     }
 
     fn rewrite_if_due(&mut self) {
@@ -496,7 +510,7 @@ impl<E: Env> Persist<E> {
             if self.log.borrow().is_some() || self.log_failed_at.is_some() {
                 self.stop_log().await;
             }
-            return;
+            return self.unlock_unused_log();
         }
         let is_complete = self.log.borrow().as_ref().is_some_and(|log| log.is_complete.get());
         // It was switched off and on again before this task looked: it has gone on.

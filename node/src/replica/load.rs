@@ -93,7 +93,7 @@ async fn by_file<E: Env>(
     history: (ReplId, Offset),
 ) -> Result<u64, LinkEnd> {
     let claim = shared.persist.claims.claim(FILE).await;
-    let file = TemporaryFile::new(&shared.env, FILE.into());
+    let file = TemporaryFile::new(&shared.env, claim.path().into());
     store(shared, wire, length, claim).await?;
     let loading = Loading::begin(shared).await;
     tracing::info!("MASTER <-> REPLICA sync: Loading DB in memory");

@@ -465,8 +465,8 @@ impl<E: Env> Link<'_, E> {
         let env = &self.shared.env;
         let path = format!("{TEMPORARY_FOR_REPLICA}{}.rdb", self.connection.id);
         // Until the file is removed.
-        let _claim = self.shared.persist.claims.claim(&path).await;
-        let file = TemporaryFile::new(env, path);
+        let claim = self.shared.persist.claims.claim(&path).await;
+        let file = TemporaryFile::new(env, claim.path().into());
         let (disk, path) = (env.disk(), file.path.clone());
         let mut writer = env.blocking(move || disk.create(&path)).await.map_err(End::Io)?;
         while let Some(piece) = self.piece(payload).await? {

@@ -52,7 +52,8 @@ pub trait Disk: Send + Sync + 'static {
     fn space(&self) -> Option<(u64, u64)> {
         None
     }
-    /// Takes an exclusive lock on a file, kept until the result is dropped. `WouldBlock`: another process has it.
+    /// Takes an exclusive lock on a file, kept until the result is dropped. `""` locks the root folder, and makes no file.
+    /// `WouldBlock`: another process has it.
     fn lock(&self, path: &str) -> io::Result<Box<dyn Send + Sync>>;
 }
 

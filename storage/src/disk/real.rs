@@ -98,7 +98,10 @@ impl Disk for RealDisk {
         std::fs::create_dir_all(self.path(path)?)
     }
     fn lock(&self, path: &str) -> io::Result<Box<dyn Send + Sync>> {
-        let file = OpenOptions::new().create(true).truncate(false).write(true).open(self.path(path)?)?;
+        let file = match path {
+            "" => File::open(&self.root)?,
+            _ => OpenOptions::new().create(true).truncate(false).write(true).open(self.path(path)?)?,
+        };
         file.try_lock().map_err(io::Error::from)?;
         Ok(Box::new(file))
     }
