@@ -41,6 +41,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no link to its primary {{ $labels.master_host }}:{{ $labels.master_port }}"
 
+      - alert: ShoalWritesDropped
+        expr: redis_unexpected_error_replies{job="shoal"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has dropped {{ $value }} writes of its primary or of its append-only file"
+          description: "Its copy differs, and its log says why. Sync it again before it is promoted. CONFIG RESETSTAT ends this alert."
+
       - alert: ShoalMemoryLimitNear
         expr: redis_memory_used_bytes{job="shoal"} / (redis_memory_max_bytes{job="shoal"} > 0) > 0.9
         for: 5m

@@ -400,7 +400,7 @@ fn persistence<E: Env>(i: &mut Info<'_, E>) {
         i.line("aof_pending_rewrite", 0);
         i.line("aof_buffer_length", Overhead::of(i.shared).log);
         i.line("aof_pending_bio_fsync", 0);
-        i.line("aof_delayed_fsync", 0);
+        i.line("aof_delayed_fsync", i.shared.persist.delayed_syncs.load(Ordering::Relaxed));
     }
 }
 
@@ -451,7 +451,7 @@ fn stats<E: Env>(i: &mut Info<'_, E>) {
     i.line("tracking_total_items", items);
     i.line("tracking_total_prefixes", prefixes);
     i.line("total_error_replies", total.errors.get());
-    i.line("unexpected_error_replies", 0);
+    i.line("unexpected_error_replies", load(&s.replication.dropped));
     i.line("total_reads_processed", total.reads.get());
     i.line("total_writes_processed", total.writes.get());
     i.zeros(&[

@@ -381,7 +381,7 @@ impl<E: Env> Log<E> {
             let began = shared.env.now().mono;
             let result = shared.env.blocking(move || shared_.persist.tail.sync()).await;
             let took_us = shared.env.now().mono.since(began).as_micros() as u64;
-            shared.persist.longest_sync_us.fetch_max(took_us, Ordering::Relaxed);
+            shared.persist.note_sync(took_us);
             let _ = done.send(result);
         });
         self.syncing = Some(answer);

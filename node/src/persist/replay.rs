@@ -27,7 +27,7 @@ use storage::aof::Units;
 
 /// Longest unit of a stream, in bytes. Choice: near what spans can say. What a primary carried out has no other limit here.
 const UNIT_BYTES_MAX: usize = 3 << 30;
-/// Errors that are logged; the rest are counted.
+/// Errors that are all logged. Of the rest ever fewer are, and all are counted.
 const ERRORS_LOGGED_MAX: u64 = 20;
 
 /// Why a stream or a log cannot be applied any further. What came before is applied.
@@ -104,7 +104,7 @@ impl<E: Env> Applier<E> {
             at: 0,
             partial: None,
             open: None,
-            errors: Failures::default(),
+            errors: Failures::new(&shared),
             link: None,
             side_threads: SideThreads::new(),
             shared,
@@ -188,12 +188,20 @@ impl<E: Env> Applier<E> {
                 }
                 None => plan.push(engine, spans.iter().map(of), raw),
             };
-            (self.open, begin) = (None, self.at);
+            let transaction = self.open.take();
+            begin = self.at;
             match pushed {
                 // A stream goes on behind commands of a later release, as in Redis.
                 Err(ApplyError::Unknown(why)) => {
-                    report_unknown(&mut self.errors.count, &why);
-                    plan.push_passed(std::iter::empty(), raw);
+                    report_unknown(&mut self.errors, &why, transaction.is_some());
+                    // What follows a dropped transaction is meant for the database that it has selected.
+                    let is_select = |spans: &&Vec<Span>| matches!(&spans[..], [name, _] if of(name).eq_ignore_ascii_case(b"SELECT"));
+                    match transaction.iter().flatten().rfind(is_select) {
+                        Some(select) => {
+                            plan.push_transaction(engine, [select.iter().map(of)].into_iter(), raw)?
+                        }
+                        None => plan.push_passed(std::iter::empty(), raw),
+                    }
                 }
                 pushed => pushed?,
             }
@@ -219,11 +227,11 @@ impl<E: Env> Applier<E> {
     }
 }
 
-fn report_unknown(errors: &mut u64, why: &str) {
-    *errors += 1;
-    if *errors <= ERRORS_LOGGED_MAX {
+fn report_unknown(errors: &mut Failures, why: &str, is_transaction: bool) {
+    if errors.add() {
+        let (what, count) = (if is_transaction { "whole transaction" } else { "command" }, errors.count);
         tracing::error!(
-            "== CRITICAL == This replica is sending an error to its master: '{why}'. What the command wrote is missing here: let this replica sync anew with a release that knows it"
+            "== CRITICAL == This replica is sending an error to its master: '{why}' (unexpected error {count}). What the {what} wrote is missing here: let this replica sync anew with a release that knows it"
         );
     }
 }

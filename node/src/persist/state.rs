@@ -134,6 +134,8 @@ pub struct PersistHandle<S> {
     pub tail: LogTail,
     /// The longest time that a sync of the append-only file has taken since somebody last looked, in us.
     pub longest_sync_us: AtomicU64,
+    /// `aof_delayed_fsync`: syncs of the append-only file that took longer than `appendfsync everysec` allows for.
+    pub delayed_syncs: AtomicU64,
     /// Why nothing was loaded at the start: `cold-dir` lacks values of the append-only file. Only a replica may go on.
     pub lacking: OnceLock<String>,
     /// Held by the snapshot in progress.
@@ -164,6 +166,7 @@ impl<S> PersistHandle<S> {
                 claims: Claims::default(),
                 tail: LogTail::default(),
                 longest_sync_us: AtomicU64::new(0),
+                delayed_syncs: AtomicU64::new(0),
                 lacking: OnceLock::new(),
                 snapshots: Default::default(),
                 active: Mutex::default(),
@@ -197,6 +200,12 @@ impl<S> PersistHandle<S> {
     }
     pub(super) fn set_active(&self, snapshot: Option<Arc<Snapshot>>) {
         *self.active.lock().unwrap_or_else(PoisonError::into_inner) = snapshot;
+    }
+    /// Notes how long a sync of the append-only file has taken.
+    pub(super) fn note_sync(&self, took_us: u64) {
+        const DELAYED_US: u64 = 2_000_000; // as in Redis
+        self.longest_sync_us.fetch_max(took_us, Ordering::Relaxed);
+        self.delayed_syncs.fetch_add(u64::from(took_us > DELAYED_US), Ordering::Relaxed);
     }
     pub fn status(&self) -> MutexGuard<'_, PersistStatus> {
         self.status.lock().unwrap_or_else(PoisonError::into_inner)

@@ -10,7 +10,7 @@ use replication::acks::Acks;
 use replication::history::History;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Notify, mpsc};
 
 /// What both sides of replication share, and what INFO and ROLE show.
@@ -37,6 +37,9 @@ pub struct ReplicationState {
     pub(super) tenure: AtomicU64,
     pub outlets: Outlets,
     pub arrivals: Arrivals,
+    /// `unexpected_error_replies`: commands of a primary or of the append-only file that were unknown or failed here, and keys of a
+    /// full sync that were left out.
+    pub dropped: Arc<AtomicU64>,
 }
 
 pub struct State {
@@ -178,6 +181,7 @@ impl ReplicationState {
             tenure: AtomicU64::new(0),
             outlets: Outlets::default(),
             arrivals: Arrivals::default(),
+            dropped: Arc::default(),
         }
     }
     pub fn state(&self) -> MutexGuard<'_, State> {

@@ -301,6 +301,7 @@ impl<E: Env> Shared<E> {
         self.clients.rejected.store(0, Ordering::Relaxed);
         self.clients.evicted.store(0, Ordering::Relaxed);
         self.users.log.reset_counts();
+        self.replication.dropped.store(0, Ordering::Relaxed);
         self.counters.net_in.store(0, Ordering::Relaxed);
         self.counters.net_out.store(0, Ordering::Relaxed);
         self.observe.samples.reset_slots();

@@ -13,6 +13,7 @@ use engine::{Args, Error, Host, HostOutcome, Local, Session, Spec, Status};
 use proto::resp::Reply;
 use std::any::Any;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 pub(super) fn local<E: Env>(shared: &Shared<E>) -> Local {
     Local::new(shared.env.rand(), Arc::new(Nobody))
@@ -36,25 +37,39 @@ pub(super) fn batch_state<'a, E: Env>(shared: &Shared<E>, settings: &'a NodeSett
     }
 }
 
-/// Commands that were answered with an error.
-#[derive(Default)]
+/// Commands that were unknown, or answered with an error.
 pub(super) struct Failures {
     pub count: u64,
+    /// Those of the whole node, which INFO shows.
+    total: Arc<AtomicU64>,
     /// One needed a value that cannot be read from flash. No unit counts as carried out from then on.
     pub lacks_value: bool,
 }
 
+impl Failures {
+    pub fn new<E: Env>(shared: &Shared<E>) -> Failures {
+        Failures { count: 0, total: shared.replication.dropped.clone(), lacks_value: false }
+    }
+
+    /// Counts one more. Returns whether it is to be logged: it is one of the first, or their number has doubled.
+    pub fn add(&mut self) -> bool {
+        self.count += 1;
+        self.total.fetch_add(1, Ordering::Relaxed);
+        self.count <= ERRORS_LOGGED_MAX || self.count.is_power_of_two()
+    }
+}
+
 /// Counts a command that failed, and logs it if it is one of the first.
 pub(super) fn report(errors: &mut Failures, spec: &Spec, out: &Reply) {
-    errors.count += 1;
     let unreadable = format!("-{}", Error::Unreadable);
     errors.lacks_value |=
         out.as_bytes().split(|byte| *byte == b'\n').any(|line| line.starts_with(unreadable.as_bytes()));
-    if errors.count <= ERRORS_LOGGED_MAX {
+    if errors.add() {
         let reply = String::from_utf8_lossy(&out.as_bytes()[..out.len().min(200)]).into_owned();
         tracing::warn!(
-            "'{}' failed although it succeeded where it came from: {}",
+            "'{}' failed although it succeeded where it came from (unexpected error {}): {}",
             spec.full_name,
+            errors.count,
             reply.trim_end()
         );
     }

@@ -126,7 +126,7 @@ impl<E: Env> Applier<E> {
                         continue;
                     }
                     Outcome::Busy(_) | Outcome::NeedsGate => break,
-                    _ if stats.errors.get() != failed => report(errors, spec, out),
+                    _ if stats.errors.get() > failed => report(errors, spec, out),
                     _ => {}
                 }
             }
@@ -155,7 +155,7 @@ impl<E: Env> Applier<E> {
         let mut context = batch_state.exec_context(shared, stats, &mut self.local, &mut host, Some(&closed));
         let (spec, failed) = (unit.spec.expect("it has asked for the lock"), stats.errors.get());
         execute(&mut context, &mut self.session, &Ok(spec), progress.plan.args(unit), None, &mut self.out);
-        if stats.errors.get() != failed {
+        if stats.errors.get() > failed {
             report(&mut self.errors, spec, &self.out);
         }
         progress.dbs.push(self.session.db);

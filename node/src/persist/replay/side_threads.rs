@@ -122,5 +122,5 @@ fn run<E: Env>(shared: &Shared<E>, index: usize, local: &mut Local, job: &Job, e
         }
         shared.env.stall(PAUSE);
     }
-    tell(Event::Done { unit: job.unit, failure: (stats.errors.get() != errors).then_some((job.spec, out)) });
+    tell(Event::Done { unit: job.unit, failure: (stats.errors.get() > errors).then_some((job.spec, out)) });
 }
