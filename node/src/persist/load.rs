@@ -128,6 +128,18 @@ impl<E: Env> RdbLoader<E> {
         loader.keys.into.beside = Some(Beside { keyspace, libraries: Vec::new(), indexes: Vec::new() });
         loader
     }
+    /// For a full sync, before any bytes: a checksum is verified whatever `rdbchecksum` says. A replica of a cluster may be promoted
+    /// without being asked, so it leaves no key out.
+    pub(crate) fn of_primary(self) -> RdbLoader<E> {
+        let mut options = load_options(&self.keys.shared);
+        options.verify_checksum = true;
+        options.skips_unknown &= !self.keys.shared.settings().is_cluster;
+        RdbLoader { decoder: Decoder::new(options), ..self }
+    }
+    /// Keys of the file that were not loaded: they were empty, or `rdb-skip-unknown` allowed it.
+    pub(crate) fn left_out(&self) -> u64 {
+        self.keys.into.left_out
+    }
     /// What was loaded, if that was beside the data in use.
     pub fn into_beside(self) -> Option<Beside> {
         self.keys.into.beside
@@ -188,6 +200,7 @@ struct Into {
     rule: LoadRule,
     now_ms: i64,
     loaded: Loaded,
+    left_out: u64,
     /// The head of the file names the store of this node.
     is_of_own_store: bool,
     /// Keys whose places in memory are asked for together, before the first of them is put there.
@@ -232,6 +245,7 @@ impl<E: Env> KeyLoader<E> {
                 rule,
                 now_ms,
                 loaded: Loaded::default(),
+                left_out: 0,
                 is_of_own_store: false,
                 ready: Vec::new(),
                 bytes: Vec::new(),
@@ -327,9 +341,11 @@ impl Into {
             }
             Event::Aux(name, value) => take_aux(&mut self.loaded, &name, &value),
             Event::EmptyKey(key) => {
+                self.left_out += 1;
                 tracing::info!("rdbLoadObject skipping empty key: {}", String::from_utf8_lossy(&key));
             }
             Event::Skipped { key, what } => {
+                self.left_out += 1;
                 let key = String::from_utf8_lossy(&key);
                 tracing::warn!("The key '{}' is left out: it holds {what}", key.escape_debug());
             }

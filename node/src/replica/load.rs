@@ -9,6 +9,7 @@
 //! Invariant: from the first dropped key to the last loaded one the node has no history: when that is cut off, what
 //! was loaded is dropped as well, and the next sync is a full one. What is cut off before has changed nothing.
 //! In a cluster, whose control loop may have given the copy up for this, the history ends when the sync begins.
+//! Invariant: a sync succeeds only behind the snapshot's end mark, and its checksum is verified whatever `rdbchecksum` says.
 
 use super::temporary_file::TemporaryFile;
 use super::transfer::{EndMark, Length, MARK_BYTES, Progress, store};
@@ -25,8 +26,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use storage::rdb::RdbError;
 
-/// What has expired is loaded as well: removing it is the primary's.
-const RULE: LoadRule = LoadRule { skips_expired: false, may_replace: true, is_exclusive: false };
+/// What has expired is loaded as well: removing it is the primary's. A key that comes twice ends the sync.
+const RULE: LoadRule = LoadRule { skips_expired: false, may_replace: false, is_exclusive: false };
 /// Bytes read from the file at a time.
 const READ_BYTES: usize = 256 * 1024;
 /// Where a snapshot goes until it is loaded.
@@ -113,7 +114,7 @@ async fn load_file<E: Env>(
     let len = shared.env.disk().len(&file.path).map_err(LinkEnd::Io)?;
     let progress = &shared.persist.progress;
     progress.begin(shared.env.now().wall.0 / 1000, len);
-    let mut loader = RdbLoader::new(shared, RULE);
+    let mut loader = RdbLoader::new(shared, RULE).of_primary();
     let mut said = Progress::loading(shared);
     let mut at = 0;
     while at < len {
@@ -130,12 +131,13 @@ async fn load_file<E: Env>(
             return Err(LinkEnd::Io(io::ErrorKind::UnexpectedEof.into()));
         }
         at += piece.len() as u64;
-        push(&mut loader, &piece, at == len)?;
+        push(&mut loader, &piece, false)?;
         progress.loaded.store(at, Ordering::Relaxed);
         said.say(wire).await?;
         wait_for_room(shared, || false).await;
         tokio::task::yield_now().await;
     }
+    push(&mut loader, &[], true)?;
     Ok(loader)
 }
 
@@ -175,7 +177,9 @@ async fn directly<E: Env>(
 ) -> Result<u64, LinkEnd> {
     let loading = Loading::begin(shared).await;
     tracing::info!("MASTER <-> REPLICA sync: Loading DB in memory");
-    let loader = load(shared, wire, length, RdbLoader::new(shared, RULE)).await.inspect_err(say_failed)?;
+    let loader = load(shared, wire, length, RdbLoader::new(shared, RULE).of_primary())
+        .await
+        .inspect_err(say_failed)?;
     loading.finish(&loader, history)
 }
 
@@ -210,7 +214,7 @@ impl<'a, E: Env> Loading<'a, E> {
         // A replica that asked while we loaded got nothing, but may hold a place in the bytes before.
         self.shared.replication.next_turn();
         self.is_done = true;
-        Ok(loader.loaded().keys)
+        Ok(count_keys(self.shared, loader))
     }
 }
 
@@ -240,7 +244,7 @@ async fn beside<E: Env>(
 ) -> Result<u64, LinkEnd> {
     let aside = Aside::begin(shared, is_served);
     tracing::info!("MASTER <-> REPLICA sync: Loading DB in memory");
-    let loader = match load(shared, wire, length, RdbLoader::beside(shared, RULE)).await {
+    let loader = match load(shared, wire, length, RdbLoader::beside(shared, RULE).of_primary()).await {
         Ok(loader) => loader,
         Err(error) => {
             say_failed(&error);
@@ -249,7 +253,7 @@ async fn beside<E: Env>(
         }
     };
     select(shared, &loader)?;
-    let keys = loader.loaded().keys;
+    let keys = count_keys(shared, &loader);
     attach(shared).await;
     let result = swap(shared, loader.into_beside().expect("loaded beside"), history);
     drop(aside);
@@ -319,6 +323,12 @@ fn select<E: Env>(shared: &Shared<E>, loader: &RdbLoader<E>) -> Result<(), LinkE
     }
     shared.state.stream_db.store(db.into(), Ordering::Relaxed);
     Ok(())
+}
+
+/// Returns how many keys were loaded. Those that were left out, which the log has named, count as dropped.
+fn count_keys<E: Env>(shared: &Shared<E>, loader: &RdbLoader<E>) -> u64 {
+    shared.replication.dropped.fetch_add(loader.left_out(), Ordering::Relaxed);
+    loader.loaded().keys
 }
 
 /// The data here are those of this history.
