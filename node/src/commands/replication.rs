@@ -125,6 +125,11 @@ fn replconf<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     if cx.args.len() == 5 && cx.is_word(1, "shoal-node") {
         return replconf_node(cx);
     }
+    if cx.args.len() == 3 && cx.is_word(1, replica::identity::QUESTION) {
+        let own = replica::identity::own(cx.shared());
+        cx.out.simple(&own.ok_or(Error::text("ERR This server is not a node of a cluster"))?);
+        return Ok(HostOutcome::Done);
+    }
     if cx.args.len().is_multiple_of(2) {
         return Err(Error::Syntax);
     }

@@ -9,7 +9,7 @@ use super::state::{LinkStage, Target, new_replid};
 use super::stream_queue::{Order, Told};
 use super::stream_thread::StreamThread;
 use super::wire::{LinkEnd, Wire};
-use super::{failover, load, side_link};
+use super::{failover, identity, load, side_link};
 use crate::config::Durability;
 use crate::config::bytes::to_bytes;
 use crate::env::Env;
@@ -210,7 +210,8 @@ async fn introduce<E: Env>(
     if let Some(node) = target.node {
         let words = [node.to_string(), target.generation.to_string(), target.tenure.to_string()];
         let [node, generation, tenure] = words.each_ref().map(|w| w.as_bytes());
-        replconf(wire, &[b"REPLCONF", b"shoal-node", node, generation, tenure]).await?;
+        wire.command(&[b"REPLCONF", b"shoal-node", node, generation, tenure]).await?;
+        identity::check(shared, target.tenure, wire).await?;
     }
     Ok(())
 }

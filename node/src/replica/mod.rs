@@ -9,6 +9,7 @@ pub mod arrivals;
 mod describe;
 pub mod failover;
 mod full_sync;
+pub(crate) mod identity;
 mod link;
 mod load;
 pub mod outlets;
