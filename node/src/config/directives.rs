@@ -514,7 +514,13 @@ pub static DIRECTIVES: &[Directive] = &[
         Any,
         "Save indexes so that Redis Stack and Redis 8 load them. Redis without the search module refuses such a snapshot.",
     ),
-    d("rdbchecksum", Bool, "yes", AtStart, "Put a checksum at the end of snapshots."),
+    d(
+        "rdbchecksum",
+        Bool,
+        "yes",
+        AtStart,
+        "Put a checksum at the end of snapshots. Those for replicas always have one.",
+    ),
     d("rdbcompression", Bool, "yes", Any, "Compress long strings in snapshots."),
     aliased(
         "slave-announce-ip",
