@@ -436,7 +436,9 @@ impl<'g> Keys<'g> {
         let verb: &[u8] = if self.settings.lazyfree_lazy_expire { b"UNLINK" } else { b"DEL" };
         self.unit.push_expired(self.db, &[verb, key]);
         self.stats.expired.add(1);
-        self.changed(key, notify::EXPIRED, "expired");
+        // It is no change of the command that met the key, which may yet fail or give up.
+        self.touched(key);
+        self.event(key, notify::EXPIRED, "expired");
         if let Some(change) = self.effects.changed.last_mut() {
             change.is_own = false;
         }
