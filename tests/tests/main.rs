@@ -36,6 +36,7 @@ mod old_habits;
 mod older_replicas;
 mod operators;
 mod order;
+mod own_copies;
 mod persistence;
 mod redirects;
 mod replicas_first;
