@@ -28,6 +28,7 @@ pub mod sentinel;
 pub mod shared;
 pub mod tls;
 pub mod upstream;
+pub mod verify;
 pub mod worker;
 
 pub use config::{Config, NodeSettings};

@@ -8,6 +8,10 @@
 //!
 //! Invariant: the lock of a shelf is taken last, after those of slots, and never twice.
 
+mod check;
+
+pub use check::Mismatch;
+
 use crate::document::{Document, Entry, Record};
 use crate::linked::{GRAPH_MIN, Linked};
 use crate::postings::Reader;

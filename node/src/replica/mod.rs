@@ -95,6 +95,7 @@ async fn rounds<E: Env>(shared: &Arc<Shared<E>>) {
 
 /// A client's connection has ended, which may have been a replica's.
 pub fn forget_client<E: Env>(shared: &Shared<E>, client: u64) {
+    shared.replication.written.forget(client);
     let mut state = shared.replication.state();
     state.greetings.remove(&client);
     state.acks.forget_wait(client);
@@ -168,7 +169,7 @@ fn drop_backlog_of_nobody(state: &mut State, now: Mono, has_replicas: bool, ttl_
 }
 
 /// Puts a command that changes no data into the stream.
-fn append<E: Env>(shared: &Shared<E>, args: &[&[u8]]) -> Offset {
+pub(crate) fn append<E: Env>(shared: &Shared<E>, args: &[&[u8]]) -> Offset {
     let mut bytes = Vec::new();
     proto::resp::encode_command(args, &mut bytes);
     shared.feed.append(None, [(0u16, bytes.as_slice())].as_slice())

@@ -40,6 +40,8 @@ pub struct ReplicationState {
     /// `unexpected_error_replies`: commands of a primary or of the append-only file that were unknown or failed here, and keys of a
     /// full sync that were left out.
     pub dropped: Arc<AtomicU64>,
+    pub marks: crate::verify::state::Marks,
+    pub written: crate::verify::state::Written,
 }
 
 pub struct State {
@@ -182,6 +184,8 @@ impl ReplicationState {
             outlets: Outlets::default(),
             arrivals: Arrivals::default(),
             dropped: Arc::default(),
+            marks: Default::default(),
+            written: Default::default(),
         }
     }
     pub fn state(&self) -> MutexGuard<'_, State> {

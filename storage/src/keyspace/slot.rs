@@ -113,6 +113,10 @@ impl<'a> SlotGuard<'a> {
     pub fn is_reserved(&self) -> bool {
         self.line.lock.is_reserved()
     }
+    /// Whether another thread has given up waiting for the slot since it was locked, and will come again.
+    pub fn is_wanted(&self) -> bool {
+        self.line.lock.is_wanted()
+    }
     #[inline]
     pub fn state(&self) -> &SlotState {
         // SAFETY: the lock is held by this guard, and `&self` excludes `state_mut`.

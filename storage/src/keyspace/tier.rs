@@ -318,6 +318,9 @@ impl Fetched {
     pub fn key(&self) -> &[u8] {
         self.raw.key()
     }
+    pub fn value(&self) -> ValueRef<'_> {
+        Entry::new(self.raw).value()
+    }
     /// Where the value was read. It is that of its key for as long as the entry names this place.
     pub fn place(&self) -> Place {
         self.place

@@ -9,6 +9,7 @@ pub mod effects;
 pub mod evict;
 pub mod expire;
 pub mod guests;
+pub mod index_check;
 pub mod indexing;
 pub mod lru;
 mod page_cache;

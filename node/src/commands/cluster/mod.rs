@@ -2,6 +2,7 @@
 //! decision of the quorum.
 
 mod change;
+mod digest;
 mod explain;
 mod flush_slot;
 mod migration;
@@ -118,6 +119,17 @@ pub static COMMANDS: &[Command] = &[Command {
             arity: -4,
             args: SLOT_RANGES,
             ..CHANGE_IN_MULTI
+        },
+        Command {
+            name: "digest",
+            summary: "Returns digests of slots and keys, by which copies are compared, and checks indexes.",
+            complexity: "O(N) where N is the size of the values that are looked at",
+            since: "8.0.0",
+            arity: -3,
+            flags: flag::ADMIN | flag::STALE | flag::NOSCRIPT | flag::NO_MULTI,
+            args: digest::ARGS,
+            tips: &["nondeterministic_output"],
+            ..SHOW
         },
         Command {
             name: "drain",
@@ -443,6 +455,7 @@ pub fn functions<E: Env>() -> Functions<E> {
         ("cluster|countkeysinslot", show::count_keys::<E>),
         ("cluster|delslots", |cx| change::slots(cx, change::SlotChange::Delete, false)),
         ("cluster|delslotsrange", |cx| change::slots(cx, change::SlotChange::Delete, true)),
+        ("cluster|digest", digest::run::<E>),
         ("cluster|drain", explain::drain::<E>),
         ("cluster|explain", explain::explain::<E>),
         ("cluster|failover", change::failover::<E>),

@@ -112,6 +112,15 @@ impl<'a> Plan<'a> {
         &self.args[unit.args.clone()]
     }
 
+    /// All commands in order, with those of transactions before their EXEC.
+    pub fn commands(&self) -> impl Iterator<Item = (&'static Spec, Args<'_>)> {
+        self.units.iter().flat_map(|unit| {
+            let queued = &self.queued[unit.queued.clone().unwrap_or_default()];
+            let queued = queued.iter().map(|(spec, args)| (*spec, &self.args[args.clone()]));
+            queued.chain(unit.spec.map(|spec| (spec, self.args(unit))))
+        })
+    }
+
     /// The first keys of units that follow one another.
     pub fn keys(&self, units: Range<usize>) -> &[KeyAhead] {
         &self.keys[self.units[units.start].keys.start..self.units[units.end - 1].keys.end]

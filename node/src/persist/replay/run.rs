@@ -3,10 +3,11 @@
 use super::host::{Failures, StreamHost, batch_state, report};
 use super::plan::Plan;
 use super::side_threads::{Job, PAUSE};
-use super::{Applied, Applier, ApplyError};
+use super::{Applied, Applier, ApplyError, selected};
 use crate::env::Env;
 use crate::persist::values_ahead::needs_lost_value;
 use crate::shared::Shared;
+use crate::verify::marks;
 use engine::stats::Stats;
 use engine::{FastPath, Outcome, execute};
 
@@ -20,6 +21,8 @@ struct Progress<'a> {
     dbs: Vec<u16>,
     /// Units that `each` has got.
     told: usize,
+    /// The last unit, if it is a mark at which a digest is still to be taken.
+    mark: Option<usize>,
     each: &'a mut dyn FnMut(&Applied<'_>),
 }
 
@@ -52,8 +55,12 @@ impl<E: Env> Applier<E> {
         plan: &Plan<'_>,
         each: &mut dyn FnMut(&Applied<'_>),
     ) -> Result<(), ApplyError> {
-        let mut progress = Progress { plan, dbs: Vec::with_capacity(plan.units.len() + 1), told: 0, each };
+        let mut progress =
+            Progress { plan, dbs: Vec::with_capacity(plan.units.len() + 1), told: 0, mark: None, each };
         progress.dbs.push(self.session.db);
+        if self.shared.replication.written.is_on() {
+            self.note_written(plan);
+        }
         while progress.next() < plan.units.len() {
             match self.run_shared(&mut progress)? {
                 Outcome::NeedsGate => self.run_exclusive(&mut progress)?,
@@ -67,8 +74,25 @@ impl<E: Env> Applier<E> {
             if self.errors.lacks_value {
                 return Err(ApplyError::Unreadable);
             }
+            if let (Some(at), Some(link)) = (progress.mark.take(), self.link) {
+                marks::take(&self.shared, link, plan.args(&plan.units[at]));
+            }
         }
         Ok(())
+    }
+
+    /// Notes the keys of a plan for clients that compare this node with its primary.
+    #[cold]
+    fn note_written(&self, plan: &Plan<'_>) {
+        let mut db = self.session.db;
+        for (spec, args) in plan.commands() {
+            if spec.full_name == "select" {
+                db = selected(args, self.shared.engine.keyspace.databases()).unwrap_or(db);
+            }
+            for position in spec.key_positions(args).unwrap_or_default() {
+                self.shared.replication.written.note(db, args[position]);
+            }
+        }
     }
 
     /// Runs units under one hold of the global lock, until one cannot run or another thread wants the lock. Returns what became of the
@@ -129,10 +153,12 @@ impl<E: Env> Applier<E> {
                     _ if stats.errors.get() > failed => report(errors, spec, out),
                     _ => {}
                 }
+            } else if marks::is_mark(plan.args(unit)) {
+                progress.mark = Some(at);
             }
             progress.dbs.push(session.db);
             progress.tell(side_threads.oldest(errors), errors);
-            if keyspace.gate().is_closed() || errors.lacks_value {
+            if keyspace.gate().is_closed() || errors.lacks_value || progress.mark.is_some() {
                 break;
             }
         }
