@@ -55,6 +55,7 @@ mod tls;
 mod upstream;
 mod valkey_words;
 mod vectors;
+mod verify;
 mod wait;
 mod whole_copies;
 mod whole_scripts;

@@ -27,6 +27,7 @@ mod reshard;
 mod restart;
 mod restore;
 mod table;
+mod verify;
 mod watch;
 
 use crate::client::{Address, ClientError, Login};
@@ -119,6 +120,16 @@ enum Sub {
         /// Any node of the cluster.
         #[arg(value_parser = address, value_name = "HOST:PORT")]
         node: Address,
+    },
+    /// Compares each replica with its primary, and each index with its keys. Names the keys that differ.
+    ///
+    /// Clients may go on writing. The exit code is 0 only if everything was compared and is equal.
+    Verify {
+        /// Any node of the cluster.
+        #[arg(value_parser = address, value_name = "HOST:PORT")]
+        node: Address,
+        #[command(flatten)]
+        options: verify::Options,
     },
     /// Says in sentences what is wrong, and what helps; or what the loss of a node or a zone would do.
     Explain {
@@ -388,6 +399,7 @@ impl Sub {
         match self {
             Sub::Create { nodes, replicas, yes } => create::run(&nodes, replicas, yes, login, out),
             Sub::Check { node } => check::check(&node, login, out),
+            Sub::Verify { node, options } => verify::run(&node, &options, login, out),
             Sub::Explain { node, shard, loss, loss_zone } => {
                 let zone = loss_zone.map(explain::About::LossOfZone);
                 let about = shard.map(explain::About::Shard).or(loss.map(explain::About::Loss)).or(zone);
