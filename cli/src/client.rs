@@ -118,6 +118,8 @@ impl Client {
         let Some(stream) = stream else { return Err(fail(last)) };
         let _ = stream.set_nodelay(true);
         let _ = stream.set_read_timeout(patience.reply);
+        // A node that hangs reads nothing either.
+        let _ = stream.set_write_timeout(patience.reply);
         let stream = match &login.tls {
             Some(tls) => tls.begin(stream, &address.host).map_err(fail)?,
             None => Stream::Plain(stream),
