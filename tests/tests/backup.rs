@@ -1,4 +1,4 @@
-//! `shoal-cli cluster backup` and `restore`: all keys and functions of any shards into any others, or nothing.
+//! `shoal-cli cluster backup` and `restore`: all keys, functions and indexes of any shards into any others, or nothing.
 
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -132,6 +132,142 @@ fn a_file_that_cannot_be_read_changes_nothing() {
     let told = fails(&["restore", folder.text(), &cluster[0].address()]);
     assert!(told.contains("has keys in database 3, which the cluster has not"), "{told}");
     assert_eq!(count(&cluster), 0);
+}
+
+/// Runs a command at the first node that takes it.
+fn insist(nodes: &[Node], line: &str) -> Value {
+    wait_for(line, || nodes.iter().map(|node| node.client().call(line)).find(|reply| !reply.is_error()))
+}
+
+#[test]
+fn indexes_come_with_their_aliases_synonyms_and_dictionaries() {
+    let (old, new, folder) = (formed(1), formed(2), Folder::new());
+    // So many fields are stored compressed.
+    let fields: String = (0..30).map(|number| format!(" field{number} NUMERIC")).collect();
+    insist(&old, &format!("FT.CREATE bikes PREFIX 1 bike: SCHEMA model TEXT PHONETIC dm:en{fields}"));
+    for line in ["FT.ALIASADD shop bikes", "FT.SYNUPDATE bikes g cycle velo", "FT.DICTADD words a b"] {
+        insist(&old, line);
+    }
+    insist(&old, "HSET bike:1 model cycle");
+    insist(&old, "HSET bike:2 model phil");
+    succeeds(&["backup", folder.text(), &old[0].address()]);
+
+    insist(&new, "FT.CREATE bikes SCHEMA other TAG");
+    insist(&new, "FT.ALIASADD own bikes");
+    wait_for("the index", || new.iter().all(|n| !n.client().call("FT.SYNDUMP own").is_error()).then_some(()));
+    let told = succeeds(&["restore", folder.text(), &new[0].address()]);
+    assert!(told.ends_with("Left out: index bikes.\n"), "{told}");
+    let told = succeeds(&["restore", folder.text(), &new[0].address(), "--replace"]);
+    assert!(!told.contains("Left out"), "{told}");
+    for line in ["FT.SEARCH shop velo", "FT.SEARCH shop fil", "FT.DICTDUMP words"] {
+        let wanted = insist(&old, line);
+        assert_eq!(wanted.as_list().map(|list| list.len() > 1), Some(true), "{line}");
+        wait_for(line, || (insist(&new, line) == wanted).then_some(()));
+    }
+    insist(&new, "FT.SEARCH own velo");
+}
+
+#[test]
+fn a_backup_that_differs_from_its_list_changes_nothing() {
+    let (old, new, folder) = (formed(2), formed(1), Folder::new());
+    fill(&old, "key");
+    succeeds(&["backup", folder.text(), &old[0].address()]);
+    let restore = ["restore", folder.text(), &new[0].address()];
+    let (file, list) = (folder.0.join(format!("127.0.0.1-{}.rdb", old[1].server.port)), folder.0.join(LIST));
+    let bytes = std::fs::read(&file).expect("it was saved");
+    let refuses = |why: &str| {
+        let told = fails(&restore);
+        assert!(told.contains(why) && count(&new) == 0, "{told}");
+    };
+    std::fs::remove_file(&file).expect("it is ours");
+    refuses(".rdb is missing, with the slots ");
+    std::fs::write(&file, &bytes[1..]).expect("it is ours");
+    refuses("bytes, and had");
+    std::fs::write(&file, bytes.iter().rev().copied().collect::<Vec<u8>>()).expect("it is ours");
+    refuses("has another checksum");
+    std::fs::write(&file, &bytes).expect("it is ours");
+    std::fs::write(folder.0.join("more.rdb"), &bytes).expect("it is ours");
+    refuses("no part of this backup");
+    std::fs::remove_file(folder.0.join("more.rdb")).expect("it is ours");
+
+    let saved = std::fs::read_to_string(&list).expect("it was saved").replace('\n', "\r\n");
+    std::fs::write(&list, format!("\u{feff}{saved}")).expect("it is ours");
+    let told = succeeds(&restore);
+    assert!(told.contains("[OK] 600 keys restored") && !told.contains("WARNING"), "{told}");
+    let told = succeeds(&["restore", file.to_str().expect("ASCII"), &new[0].address(), "--replace"]);
+    assert!(told.contains("This file is a part of a backup"), "{told}");
+    std::fs::remove_file(&list).expect("it is ours");
+    let told = succeeds(&[&restore[..], &["--replace"]].concat());
+    assert!(told.contains("it was not checked") && told.contains("[OK] 600 keys restored"), "{told}");
+}
+
+const LIST: &str = "shoal-backup.json";
+
+/// As when a snapshot has keys of a slot that is still on its way to its node.
+#[test]
+fn a_file_gives_only_the_keys_of_its_slots() {
+    let (nodes, folder) = (formed(1), Folder::new());
+    let own_name = format!("127.0.0.1-{}.rdb", nodes[0].server.port);
+    // The slot of b is 3300, and that of a 15495.
+    let listed = [("low", "0-9999"), ("high", "10000-16383")].map(|(value, slots)| {
+        let (part, name) = (Folder::new(), format!("{value}.rdb"));
+        ["a", "b"].iter().for_each(|key| drop(insist(&nodes, &format!("SET {key} {value}"))));
+        succeeds(&["backup", part.text(), &nodes[0].address()]);
+        std::fs::rename(part.0.join(&own_name), folder.0.join(&name)).expect("it is ours");
+        let list = std::fs::read_to_string(part.0.join(LIST)).expect("it was saved");
+        list.split(['[', ']']).nth(1).expect("a file").replace(&own_name, &name).replace("0-16383", slots)
+    });
+    std::fs::write(folder.0.join(LIST), format!(r#"{{"files": [{}]}}"#, listed.join(",")))
+        .expect("it is ours");
+    let told = succeeds(&["restore", folder.text(), &nodes[0].address(), "--replace"]);
+    assert!(told.contains("[OK] 2 keys restored"), "{told}");
+    assert_eq!(["GET b", "GET a"].map(|line| nodes[0].client().text(line)), ["low", "high"]);
+}
+
+#[test]
+fn no_backup_is_made_while_a_slot_moves_key_by_key() {
+    let (mut nodes, folder) = (formed(2), Folder::new());
+    insist(&nodes, "SET b v");
+    nodes.sort_by_key(|node| node.client().ok("DBSIZE").as_int());
+    let slot = insist(&nodes, "CLUSTER KEYSLOT b").as_int().expect("a slot");
+    insist(&nodes[..1], &format!("CLUSTER SETSLOT {slot} IMPORTING {}", nodes[1].id));
+    insist(&nodes[1..], &format!("CLUSTER SETSLOT {slot} MIGRATING {}", nodes[0].id));
+    assert!(fails(&["backup", folder.text(), &nodes[0].address()]).contains("moves a slot key by key"));
+    assert_eq!(std::fs::read_dir(&folder.0).expect("a folder").count(), 0);
+}
+
+/// A snapshot of so many keys of 10,000 bytes.
+fn populated(keys: u32) -> Server {
+    let source = Server::start(&["--workers", "1"]);
+    source.client().ok(&format!("DEBUG POPULATE {keys} key 10000"));
+    source.client().ok("SAVE");
+    source
+}
+
+#[test]
+fn a_restore_of_which_keys_are_evicted_fails() {
+    let (nodes, source) = (formed(1), populated(1000));
+    let used: u64 = nodes[0].client().info("used_memory").parse().expect("a number");
+    nodes[0].client().ok(&format!("CONFIG SET maxmemory-policy allkeys-lru maxmemory {}", used + 3_000_000));
+    let told = fails(&["restore", source.dir.to_str().expect("ASCII"), &nodes[0].address()]);
+    assert!(told.contains("are missing in the cluster. It has evicted"), "{told}");
+}
+
+#[test]
+fn what_a_primary_loses_during_a_restore_is_restored_again() {
+    let (mut nodes, source) = ([Node::start(""), Node::start("")], populated(300));
+    cli::succeeds(cli::cluster(&[], &["create", "--yes", &nodes[0].address(), &nodes[1].address()]));
+    // Keys come in the order of their slots: the second primary holds the tool up when the first has keys.
+    nodes.sort_by_key(|node| node.client().call("GET b").is_error());
+    nodes[1].client().ok("CLIENT PAUSE 30000 WRITE");
+    let restore = cli::cluster(&[], &["restore", source.dir.to_str().expect("ASCII"), &nodes[0].address()]);
+    let tool = std::thread::spawn(|| cli::succeeds(restore));
+    wait_for("the tool", || (nodes[1].client().info("blocked_clients") == "1").then_some(()));
+    assert_ne!(nodes[0].client().ok("DBSIZE"), Value::Int(0));
+    nodes[0].restart();
+    nodes[1].client().ok("CLIENT UNPAUSE");
+    assert!(tool.join().expect("it ends well").contains("[OK] 300 keys restored"));
+    assert_eq!(count(&nodes), 300);
 }
 
 /// Folders of the servers that a tool with this process id has started.

@@ -302,7 +302,7 @@ fn what_cannot_be_imported_changes_nothing_and_says_why() {
     // The next backup removes it.
     std::fs::remove_file(folder.join("a.rdb")).expect("it is ours");
     succeeds(&["backup", folder.to_str().expect("a path of ASCII"), &at]);
-    assert_eq!(std::fs::read_dir(&folder).expect("a folder").count(), 1);
+    assert_eq!(std::fs::read_dir(&folder).expect("a folder").count(), 2, "the snapshot and its list");
 
     source.kill();
     assert!(fails(&["import", &at, "--from", &from, "--replace"], 3).contains(&from));

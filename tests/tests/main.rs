@@ -23,6 +23,7 @@ mod hand_over;
 mod hot_keys;
 mod house;
 mod http;
+mod import;
 mod joining;
 mod leaving;
 mod loading;

@@ -1,17 +1,18 @@
 //! `cluster backup`: a snapshot of each shard into a folder, as a replica gets it: the node writes no file of its own.
+//!
+//! Invariant: each slot is in exactly one file of the list, and that file's node owned all of the slot when its snapshot began.
+
+pub mod manifest;
+pub mod snapshot;
 
 use super::check::signature;
-use super::nodes::{Node, Nodes, connect};
+use super::nodes::{Node, Nodes, describe, setting};
 use super::{AdminError, Output, Result};
 use crate::client::{Address, Client, Login};
+use manifest::{Listed, Manifest};
+use snapshot::Snapshot;
 use std::fs::{self, File};
-use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
-
-/// While a node prepares its snapshot it sends an empty line each second.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
-const MARK_LEN: usize = 40;
 
 pub fn run(folder: &Path, address: &Address, login: &Login, out: &Output) -> Result<()> {
     let nodes = Nodes::load(address, login)?;
@@ -24,6 +25,9 @@ pub fn run(folder: &Path, address: &Address, login: &Login, out: &Output) -> Res
         )));
     }
     for primary in nodes.primaries().filter(|n| !n.slots.is_empty()) {
+        let mut client = nodes.connect(primary)?;
+        check_owner(&mut client, primary)?;
+        check_format(&mut client, out)?;
         let fields = [
             ("action", "save".into()),
             ("node", (&primary.address).into()),
@@ -37,14 +41,21 @@ pub fn run(folder: &Path, address: &Address, login: &Login, out: &Output) -> Res
     // Of a backup that was broken off; nodes may have had other names then.
     drop(Unfinished(unfinished(folder).map_err(fail)?));
     let mut files = Unfinished(Vec::new());
+    let mut manifest = Manifest::default();
     let bar = out.bytes("saved");
     for primary in nodes.primaries().filter(|n| !n.slots.is_empty()) {
         let name = file_name(primary);
         let path = folder.join(format!("{name}.part"));
         let mut file = File::create(&path).map_err(fail)?;
-        files.0.push(path);
-        let bytes = Snapshot::ask(&primary.address, login)?.save(&mut bar.wrap_write(&mut file), &fail)?;
+        files.0.push(path.clone());
+        let mut client = nodes.connect(primary)?;
+        check_owner(&mut client, primary)?;
+        let snapshot = Snapshot::ask(&primary.address, login)?;
+        check_owner(&mut client, primary)?;
+        let bytes = snapshot.save(&mut bar.wrap_write(&mut file), &fail)?;
         file.sync_all().map_err(fail)?;
+        let sha256 = manifest::checksum(&path).map_err(fail)?;
+        manifest.files.push(Listed { name: name.clone(), bytes, sha256, slots: primary.slots.clone() });
         let fields =
             [("file", name.as_str().into()), ("slots", primary.slots_text().into()), ("bytes", bytes.into())];
         let text = format!("{name}: slots {}, {:.1} MB", primary.slots_text(), bytes as f64 / 1e6);
@@ -52,9 +63,12 @@ pub fn run(folder: &Path, address: &Address, login: &Login, out: &Output) -> Res
     }
     // A slot that moves from a shard that is still to come to one that is done would be in no file.
     if signature(&Nodes::load(address, login)?.all) != signature(&nodes.all) {
-        return Err(AdminError::Refused("Slots got other owners meanwhile. Make the backup again".into()));
+        return Err(other_owners());
     }
+    manifest.check_slots().map_err(|_| other_owners())?;
     bar.finish_and_clear();
+    // Before the files have their names, so that they never stand there without it.
+    manifest.write(folder).map_err(fail)?;
     // From here on they stay, whatever happens: `restore` refuses a folder in which only some have their names.
     let files = std::mem::take(&mut files.0);
     for file in &files {
@@ -63,6 +77,36 @@ pub fn run(folder: &Path, address: &Address, login: &Login, out: &Output) -> Res
     File::open(folder).and_then(|folder| folder.sync_all()).map_err(fail)?;
     out.done(format!("{} shards are in {}.", files.len(), folder.display()));
     Ok(())
+}
+
+/// Asks a primary itself whether it has the slots that it was said to have, each with all its keys.
+fn check_owner(client: &mut Client, primary: &Node) -> Result<()> {
+    let own = describe(client)?.into_iter().find(|node| node.is("myself"));
+    let own = own.filter(|own| own.id == primary.id && own.is_primary() && own.slots == primary.slots);
+    match own.ok_or_else(other_owners)?.open_slots.first() {
+        Some(slot) => Err(AdminError::Refused(format!(
+            "{} moves a slot key by key ({slot}), so no snapshot has all its keys. Make the backup when the move has ended, or \
+             after shoal-cli cluster fix",
+            primary.address
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Snapshots of version 9 have no functions. A user who may not ask for the version still gets a backup.
+fn check_format(client: &mut Client, out: &Output) -> Result<()> {
+    let is_old = setting(client, "rdb-version").is_ok_and(|version| version == "9");
+    if is_old && client.call(&["FUNCTION", "LIST"])?.as_list().is_none_or(|list| !list.is_empty()) {
+        out.warn(format!(
+            "Left out: functions of {}. Its 'rdb-version' is 9, which has none.",
+            client.address
+        ));
+    }
+    Ok(())
+}
+
+fn other_owners() -> AdminError {
+    AdminError::Refused("Slots got other owners meanwhile. Make the backup again".into())
 }
 
 fn file_name(primary: &Node) -> String {
@@ -100,68 +144,4 @@ fn with_extension(folder: &Path, extension: &str) -> std::io::Result<Vec<PathBuf
     }
     found.sort();
     Ok(found)
-}
-
-/// The answer to PSYNC while it comes.
-struct Snapshot {
-    client: Client,
-    /// Bytes that have come and are not used yet.
-    rest: Vec<u8>,
-}
-
-impl Snapshot {
-    fn ask(address: &Address, login: &Login) -> Result<Snapshot> {
-        let mut client = connect(address, login)?;
-        client.set_timeout(Some(SILENCE_MAX));
-        // Old nodes refuse what they do not know; then the length comes first, and the stream of writes at the end.
-        client.call(&["REPLCONF", "capa", "eof"])?;
-        client.call(&["REPLCONF", "rdb-only", "1"])?;
-        client.send(&["PSYNC", "?", "-1"])?;
-        Ok(Snapshot { client, rest: Vec::new() })
-    }
-
-    fn line(&mut self) -> Result<String> {
-        loop {
-            if let Some(end) = self.rest.iter().position(|b| *b == b'\n') {
-                let line: Vec<u8> = self.rest.drain(..=end).collect();
-                return Ok(String::from_utf8_lossy(&line).trim().to_string());
-            }
-            self.rest.extend(self.client.receive_raw()?);
-        }
-    }
-
-    /// Writes the snapshot to a file. Returns its length.
-    fn save(mut self, file: &mut impl Write, fail: &impl Fn(std::io::Error) -> AdminError) -> Result<u64> {
-        let (mark, len) = loop {
-            let line = self.line()?;
-            if let Some(mark) = line.strip_prefix("$EOF:").filter(|mark| mark.len() == MARK_LEN) {
-                break (Some(mark.as_bytes().to_vec()), u64::MAX);
-            }
-            if let Some(len) = line.strip_prefix('$').and_then(|len| len.parse().ok()) {
-                break (None, len);
-            }
-            if !line.is_empty() && !line.starts_with("+FULLRESYNC") {
-                return Err(AdminError::Refused(format!(
-                    "{} sends no snapshot: {line}",
-                    self.client.address
-                )));
-            }
-        };
-        let mut written = 0;
-        loop {
-            let is_marked = mark.as_ref().is_some_and(|mark| self.rest.ends_with(mark));
-            // What may be a part of the mark waits for the rest of it.
-            let ready = match mark {
-                Some(_) => self.rest.len().saturating_sub(MARK_LEN),
-                None => self.rest.len().min((len - written) as usize),
-            };
-            file.write_all(&self.rest[..ready]).map_err(fail)?;
-            self.rest.drain(..ready);
-            written += ready as u64;
-            if is_marked || written == len {
-                return Ok(written);
-            }
-            self.rest.extend(self.client.receive_raw()?);
-        }
-    }
 }

@@ -1,10 +1,12 @@
 //! Which keys of a running server change: it says so to a client that asked for it (CLIENT TRACKING in broadcast mode, from Redis
 //! 6 on).
 //!
-//! Invariant: what [`Changes::take`] has given when it gives less than [`KEYS_MAX`] keys is every key that was written before the
-//! call.
+//! The messages name no database, and none comes for SWAPDB or for a change to the consumer groups of a stream.
+//!
+//! Invariant: [`Changes::take`] has given every key of which the server told before the call.
 
-use super::nodes::{call, connect};
+use super::copy::servers::{Attempt, demand};
+use super::nodes::connect;
 use super::{AdminError, Result};
 use crate::client::{Address, Client, ClientError, Login, is_late};
 use proto::resp::Value;
@@ -18,9 +20,9 @@ const LOOK: Duration = Duration::from_millis(20);
 /// Servers close connections that are silent for longer than `timeout`.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// Longest time until the server answers a PING.
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_secs(20);
 /// Names that are kept. With more the reader waits, and the server holds the messages.
-pub const KEYS_MAX: usize = 4_000_000;
+const KEYS_MAX: usize = 4_000_000;
 
 #[derive(Default)]
 struct State {
@@ -46,6 +48,12 @@ impl Shared {
     }
 }
 
+pub struct Taken {
+    pub keys: Vec<Vec<u8>>,
+    /// A database was emptied at once.
+    pub is_flushed: bool,
+}
+
 pub struct Changes {
     address: Address,
     shared: Arc<Shared>,
@@ -53,10 +61,10 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// From the return on all changes are noticed. `Err(Refused)`: the server does not tell.
-    pub fn follow(address: &Address, login: &Login) -> Result<Changes> {
+    /// From the return on all changes are noticed. `Err(Lasting)`: the server does not tell.
+    pub fn follow(address: &Address, login: &Login) -> Attempt<Changes> {
         let mut client = connect(address, &Login { is_resp3: true, ..login.clone() })?;
-        call(&mut client, &["CLIENT", "TRACKING", "ON", "BCAST"])?;
+        demand(&mut client, &["CLIENT", "TRACKING", "ON", "BCAST"])?;
         client.set_timeout(Some(LOOK));
         let shared = Arc::new(Shared::default());
         let reader = std::thread::spawn({
@@ -75,13 +83,14 @@ impl Changes {
     }
 
     /// The keys that have changed since the last call.
-    pub fn take(&self) -> Result<Vec<Vec<u8>>> {
+    pub fn take(&self) -> Result<Taken> {
+        let mut keys = Vec::new();
         let mut state = self.shared.lock();
         // Redis sends what a round of its event loop has changed at the end of that round, behind the answer to a PING of the same
         // round. So a second PING must follow, and the first of these three may be under way already.
         let wanted = state.asked + 3;
         state.asked = wanted;
-        let deadline = Instant::now() + PATIENCE;
+        let mut deadline = Instant::now() + PATIENCE;
         while state.answered < wanted {
             if let Some(error) = state.error.take() {
                 return Err(error.into());
@@ -91,17 +100,13 @@ impl Changes {
             };
             // The reader waits for room.
             if state.keys.len() >= KEYS_MAX {
-                break;
+                keys.extend(state.keys.drain());
+                deadline = Instant::now() + PATIENCE;
             }
             state = self.shared.answered.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner).0;
         }
-        if state.is_flushed {
-            return Err(AdminError::Refused(format!(
-                "All keys of {} were deleted at once (FLUSHALL or FLUSHDB). What had come before is in the cluster still",
-                self.address
-            )));
-        }
-        Ok(state.keys.drain().collect())
+        keys.extend(state.keys.drain());
+        Ok(Taken { keys, is_flushed: std::mem::take(&mut state.is_flushed) })
     }
 }
 

@@ -1,24 +1,29 @@
-//! Keys and functions of a server into a cluster, whatever its shards are: SCAN and DUMP there, RESTORE at the primary of each
-//! slot.
+//! Keys of servers into a cluster, whatever its shards are: SCAN and DUMP there, RESTORE at the primary of each slot.
 
-use super::nodes::{Nodes, call, connect, field, text};
-use super::{AdminError, Result};
-use crate::client::{Address, Client, Login};
-use proto::Slot;
-use proto::resp::{Value, encode_command};
-use std::collections::VecDeque;
-use std::time::{Duration, Instant};
+mod ft_info;
+pub mod functions;
+pub mod indexes;
+pub mod ledger;
+pub mod primary;
+pub mod servers;
+pub mod slots;
 
-/// Bytes of commands that are sent at once. Sockets take that much while the other side writes its replies.
-const BATCH_BYTES: usize = 64 * 1024;
-const SCAN_COUNT: &str = "1000";
-/// Longest time in which no key is taken, because slots are on their way or a primary is being replaced.
-const PATIENCE: Duration = Duration::from_secs(60);
-const PAUSE: Duration = Duration::from_millis(100);
-/// Nodes close connections that are silent for longer than `timeout`, which is rarely below a minute.
-const SILENCE_MAX: Duration = Duration::from_secs(20);
-/// Errors that pass by themselves, with other owners of the slots or without.
-const PASSING: [&str; 7] = ["MOVED", "ASK", "TRYAGAIN", "CLUSTERDOWN", "LOADING", "READONLY", "MASTERDOWN"];
+use super::nodes::Nodes;
+use super::{AdminError, Output, Result};
+use crate::client::{Address, Login};
+use jiff::Timestamp;
+use ledger::{Ledger, State};
+use proto::resp::Value;
+use servers::{Key, Request, Sent, Servers, demand, unexpected};
+use slots::Slots;
+use std::collections::{BTreeMap, HashSet};
+
+/// Bytes of names that are asked for at once. Sockets take their commands while the other side writes its replies.
+const NAMES_BYTES_MAX: usize = 16 * 1024;
+/// Keys that are asked for at once: few at first, and then as many as give `VALUES_BYTES` if they are like the last ones.
+const BATCH_MIN: usize = 8;
+const BATCH_MAX: usize = 500;
+const VALUES_BYTES: usize = 4 << 20;
 
 /// How a server is asked when a key expires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -31,384 +36,275 @@ pub enum Expiry {
     Rest,
 }
 
-/// The keys of one database, as INFO counts them.
-#[derive(PartialEq, Eq, Debug)]
-pub struct Database {
-    pub keys: u64,
-    /// Keys that expire.
-    pub expiring: u64,
-    /// Databases that have keys, too.
-    pub others: Vec<String>,
-}
-
-impl Database {
-    pub fn of(client: &mut Client, db: u32) -> Result<Database> {
-        Ok(Database::parse(&text(client, &["INFO", "keyspace"])?, db))
-    }
-
-    /// All databases with keys.
-    pub fn all_of(client: &mut Client) -> Result<Vec<(u32, Database)>> {
-        let info = text(client, &["INFO", "keyspace"])?;
-        let numbers =
-            info.lines().filter_map(|line| line.strip_prefix("db")?.split_once(':')?.0.parse().ok());
-        Ok(numbers.map(|db| (db, Database::parse(&info, db))).collect())
-    }
-
-    /// Reads lines such as `db0:keys=5,expires=1,avg_ttl=0`.
-    fn parse(info: &str, db: u32) -> Database {
-        let name = format!("db{db}");
-        let count = |what: &str| {
-            let parts = field(info, &name).unwrap_or_default().split(',');
-            parts.filter_map(|part| part.strip_prefix(what)?.parse().ok()).next().unwrap_or(0)
-        };
-        let names = info.lines().filter_map(|line| line.split_once(':')).map(|(name, _)| name);
-        let others = names.filter(|other| other.starts_with("db") && *other != name);
-        Database {
-            keys: count("keys="),
-            expiring: count("expires="),
-            others: others.map(String::from).collect(),
-        }
-    }
-}
-
-/// A server that keys come from.
+/// The servers that keys come from.
 pub struct Source {
-    pub client: Client,
+    pub servers: Servers,
     pub expiry: Expiry,
-    /// `None`: all keys have come.
-    cursor: Option<Vec<u8>>,
+    /// The streams that have come. CLIENT TRACKING does not tell of changes to their consumer groups.
+    pub streams: HashSet<Key>,
+    batch: usize,
+}
+
+/// A key as its source has it.
+struct Dump {
+    payload: Vec<u8>,
+    /// As [`Source::expiry`] says. `None`: never.
+    time_ms: Option<i64>,
+}
+
+impl Dump {
+    /// The first byte is the type, as in an RDB file. A type that is newer than this code may be a stream, too.
+    fn may_be_stream(&self) -> bool {
+        matches!(self.payload.first(), Some(15 | 19 | 21 | 26 | 27 | 29..))
+    }
+
+    fn has_expiring_fields(&self) -> bool {
+        matches!(self.payload.first(), Some(22..=25))
+    }
 }
 
 impl Source {
-    pub fn new(client: Client, expiry: Expiry) -> Source {
-        Source { client, expiry, cursor: Some(b"0".to_vec()) }
+    pub fn new(servers: Servers, expiry: Expiry) -> Source {
+        Source { servers, expiry, streams: HashSet::new(), batch: BATCH_MIN }
     }
 
-    /// The keys of this database come next.
-    pub fn select(&mut self, db: u32) -> Result<()> {
-        call(&mut self.client, &["SELECT", &db.to_string()])?;
-        self.cursor = Some(b"0".to_vec());
-        Ok(())
+    /// Reads the next batch of these keys. `None`: there is no such key. Keys without an answer go to `again`.
+    fn read(
+        &mut self,
+        keys: &mut impl Iterator<Item = Key>,
+        again: &mut Vec<Key>,
+    ) -> Result<Vec<(Key, Option<Dump>)>> {
+        let (mut requests, mut names_bytes) = (Vec::new(), 0);
+        while requests.len() < self.batch && names_bytes < NAMES_BYTES_MAX {
+            let Some(key) = keys.next() else { break };
+            names_bytes += key.len();
+            requests.push(match self.expiry {
+                Expiry::None => Request::new(&key, &[&[b"DUMP", &key]]),
+                Expiry::Time => Request::new(&key, &[&[b"DUMP", &key], &[b"PEXPIRETIME", &key]]),
+                Expiry::Rest => Request::new(&key, &[&[b"DUMP", &key], &[b"PTTL", &key]]),
+            });
+        }
+        let sent = self.servers.send(requests)?;
+        let mut dumps = Vec::new();
+        for (key, replies) in self.servers.receive(sent)? {
+            match replies {
+                Some(replies) => dumps.push((self.dump(&key, replies)?, key)),
+                None => again.push(key),
+            }
+        }
+        if !dumps.is_empty() {
+            self.servers.progress();
+            let bytes: usize = dumps.iter().flat_map(|(dump, _)| dump).map(|dump| dump.payload.len()).sum();
+            self.batch = (dumps.len() * VALUES_BYTES / bytes.max(1)).clamp(1, BATCH_MAX.min(self.batch * 2));
+        }
+        Ok(dumps.into_iter().map(|(dump, key)| (key, dump)).collect())
     }
 
-    /// The next keys. Some may come twice. `None`: that was all.
-    fn scan(&mut self) -> Result<Option<Vec<Vec<u8>>>> {
-        let Some(cursor) = &self.cursor else { return Ok(None) };
-        let reply = call(&mut self.client, &[&b"SCAN"[..], cursor, b"COUNT", SCAN_COUNT.as_bytes()])?;
-        let Value::Array(mut parts) = reply else { return Err(unexpected(&self.client)) };
-        let (Some(Value::Array(keys)), Some(Value::Bulk(next))) = (parts.pop(), parts.pop()) else {
-            return Err(unexpected(&self.client));
+    fn dump(&mut self, key: &[u8], replies: Vec<Value>) -> Result<Option<Dump>> {
+        let mut replies = replies.into_iter();
+        let dump = match (replies.next(), replies.next()) {
+            (Some(Value::Error(text)), _) | (_, Some(Value::Error(text))) => {
+                return Err(refusal(self.servers.owner(key), key, &text));
+            }
+            // -2: it was deleted or has expired between the two commands.
+            (Some(Value::Null), _) | (_, Some(Value::Int(-2))) => None,
+            (Some(Value::Bulk(payload)), None | Some(Value::Int(-1))) => {
+                Some(Dump { payload, time_ms: None })
+            }
+            (Some(Value::Bulk(payload)), Some(Value::Int(ms @ 0..))) => {
+                Some(Dump { payload, time_ms: Some(ms) })
+            }
+            _ => return Err(unexpected(self.servers.owner(key))),
         };
-        self.cursor = (next != b"0").then_some(next);
-        let keys = keys.into_iter().filter_map(|key| match key {
-            Value::Bulk(key) => Some(key),
-            _ => None,
-        });
-        Ok(Some(keys.collect()))
+        if dump.as_ref().is_some_and(Dump::may_be_stream) {
+            self.streams.insert(key.to_vec());
+        } else if !self.streams.is_empty() {
+            self.streams.remove(key);
+        }
+        Ok(dump)
     }
 }
 
-/// A primary, and what is on its way to it.
-struct Target {
-    client: Client,
-    out: Vec<u8>,
-    /// Keys whose replies have not come, in the order of their commands.
-    waiting: VecDeque<Vec<u8>>,
-    /// How many of them are in `out`.
-    unsent: usize,
+/// What a copy does not bring, and why.
+#[derive(Default)]
+pub struct LeftOut(BTreeMap<String, String>);
+
+impl LeftOut {
+    pub fn add(&mut self, what: impl Into<String>, why: impl Into<String>) {
+        self.0.insert(what.into(), why.into());
+    }
+
+    /// Warns of each. Returns the sentence for the last line, which is empty if nothing is left out.
+    pub fn report(&self, out: &Output) -> String {
+        self.0.iter().for_each(|(what, why)| out.warn(format!("Left out: {what}. {why}")));
+        let all: Vec<&str> = self.0.keys().map(String::as_str).collect();
+        out.set("left_out", all.clone());
+        if all.is_empty() { String::new() } else { format!(" Left out: {}.", all.join("; ")) }
+    }
 }
 
 /// The cluster that keys go to.
-pub struct Cluster<'a> {
-    address: &'a Address,
-    /// With the database that keys go to.
-    login: Login,
-    replaces: bool,
-    /// A key that its source no longer has goes here as well.
-    removes: bool,
-    targets: Vec<Target>,
-    /// For each slot the index of its primary.
-    owners: Vec<usize>,
-    used: Instant,
-    /// Keys that were refused for a reason that passes.
-    again: Vec<Vec<u8>>,
-    /// Keys that were written.
+pub struct Cluster {
+    pub servers: Servers,
+    pub replaces: bool,
+    /// For each database that keys went to.
+    ledgers: BTreeMap<u32, Ledger>,
+    /// It had no keys at the start, so its counts are those of the copy.
+    was_empty: bool,
+    /// Keys whose commands may have run although no reply has said so.
+    unconfirmed: HashSet<Key>,
+    /// Keys that were written, as often as they were.
     pub restored: u64,
     /// Keys that were there already and stay.
     pub kept: u64,
 }
 
-impl<'a> Cluster<'a> {
-    pub fn connect(address: &'a Address, login: &'a Login, replaces: bool) -> Result<Cluster<'a>> {
-        let (targets, owners) = targets(address, login)?;
-        let (again, used) = (Vec::new(), Instant::now());
-        Ok(Cluster {
-            address,
-            login: login.clone(),
-            replaces,
-            removes: false,
-            targets,
-            owners,
-            used,
-            again,
-            restored: 0,
-            kept: 0,
-        })
+impl Cluster {
+    pub fn connect(address: &Address, login: &Login, replaces: bool) -> Result<Cluster> {
+        // Refuses a single server.
+        Nodes::load(address, login)?;
+        let servers = Servers::connect("the cluster", address, login)?;
+        let was_empty = servers.primaries.iter().all(|primary| primary.databases.is_empty());
+        let (ledgers, unconfirmed) = Default::default();
+        Ok(Cluster { servers, replaces, ledgers, was_empty, unconfirmed, restored: 0, kept: 0 })
     }
 
     pub fn check_empty(&mut self) -> Result<()> {
-        for target in &mut self.targets {
-            let keys: u64 = Database::all_of(&mut target.client)?.iter().map(|(_, db)| db.keys).sum();
-            let functions = call(&mut target.client, &["FUNCTION", "LIST"])?;
-            if keys > 0 || functions.as_list().is_some_and(|list| !list.is_empty()) {
-                let has = if keys > 0 { format!("{keys} keys") } else { "functions".into() };
-                return Err(AdminError::Refused(format!(
-                    "Nothing was changed: the cluster is not empty. {} has {has}. With --replace the keys that come \
-                     replace those of the same name, and the others stay",
-                    target.client.address
-                )));
-            }
-        }
-        Ok(())
-    }
-
-    /// Keys go to this database from now on.
-    pub fn select(&mut self, db: u32) -> Result<()> {
-        if self.login.db != db {
-            self.login.db = db;
-            for target in &mut self.targets {
-                call(&mut target.client, &["SELECT", &db.to_string()])?;
-            }
-        }
-        Ok(())
-    }
-
-    /// From now on keys that come replace those of the same name.
-    pub fn replace(&mut self) {
-        self.replaces = true;
-    }
-
-    /// Connects again after a silence.
-    pub fn wake(&mut self) -> Result<()> {
-        if self.used.elapsed() > SILENCE_MAX {
-            (self.targets, self.owners) = targets(self.address, &self.login)?;
-        }
-        self.used = Instant::now();
-        Ok(())
-    }
-
-    /// Every primary has all functions of a cluster.
-    pub fn copy_functions(&mut self, from: &mut Client) -> Result<()> {
-        match from.call(&["FUNCTION", "LIST"])? {
-            // Older than Redis 7.
-            Value::Error(text) if text.contains("unknown command") => return Ok(()),
-            Value::Error(text) => {
-                return Err(AdminError::Refused(format!("FUNCTION LIST at {}: {text}", from.address)));
-            }
-            list if list.as_list().is_none_or(|list| list.is_empty()) => return Ok(()),
-            _ => {}
-        }
-        let Value::Bulk(functions) = call(from, &["FUNCTION", "DUMP"])? else { return Err(unexpected(from)) };
-        for target in &mut self.targets {
-            call(&mut target.client, &[&b"FUNCTION"[..], b"RESTORE", &functions, b"REPLACE"])?;
-        }
-        Ok(())
-    }
-
-    /// Copies the next keys of a source. Returns how many; `None`: that was all, and the cluster has taken them.
-    pub fn copy_some(&mut self, from: &mut Source) -> Result<Option<u64>> {
-        self.used = Instant::now();
-        let Some(keys) = from.scan()? else {
-            self.finish(from)?;
-            return Ok(None);
-        };
-        let count = keys.len() as u64;
-        self.copy_keys(from, keys)?;
-        Ok(Some(count))
-    }
-
-    /// Copies these keys; who is gone there goes here, too.
-    pub fn renew(&mut self, from: &mut Source, keys: Vec<Vec<u8>>) -> Result<()> {
-        self.wake()?;
-        self.removes = true;
-        self.copy_keys(from, keys)?;
-        self.finish(from)?;
-        self.removes = false;
-        Ok(())
-    }
-
-    fn copy_keys(&mut self, from: &mut Source, keys: Vec<Vec<u8>>) -> Result<()> {
-        let mut keys = keys.into_iter().peekable();
-        let (mut request, mut asked) = (Vec::new(), Vec::new());
-        while let Some(key) = keys.next() {
-            encode_command(&[&b"DUMP"[..], &key], &mut request);
-            match from.expiry {
-                Expiry::None => {}
-                Expiry::Time => encode_command(&[&b"PEXPIRETIME"[..], &key], &mut request),
-                Expiry::Rest => encode_command(&[&b"PTTL"[..], &key], &mut request),
-            }
-            asked.push(key);
-            if keys.peek().is_some() && request.len() < BATCH_BYTES / 2 {
-                continue;
-            }
-            from.client.send_encoded(&request)?;
-            request.clear();
-            for key in asked.drain(..) {
-                let value = from.client.receive()?;
-                let time = match from.expiry {
-                    Expiry::None => None,
-                    _ => from.client.receive()?.as_int().filter(|time| *time >= 0),
-                };
-                match value {
-                    Value::Bulk(value) => self.put(key, &value, time, from.expiry)?,
-                    // It was deleted, or has expired.
-                    Value::Null if self.removes => self.remove(key)?,
-                    Value::Null => {}
-                    // Its slot has gone to another node of the source, which tells of it.
-                    Value::Error(text) if text.starts_with("MOVED ") || text.starts_with("ASK ") => {}
-                    Value::Error(text) => {
-                        return Err(AdminError::Refused(format!("{}: {text}", from.client.address)));
-                    }
-                    _ => return Err(unexpected(&from.client)),
+        let found = self.servers.insist(|servers| {
+            for (index, address) in servers.addresses().into_iter().enumerate() {
+                let keys: u64 = servers.primaries[index].databases.values().map(|db| db.keys).sum();
+                let functions = servers.with(&address, |client| demand(client, &["FUNCTION", "LIST"]))?;
+                if keys > 0 || functions.as_list().is_some_and(|list| !list.is_empty()) {
+                    let has = if keys > 0 { format!("{keys} keys") } else { "functions".into() };
+                    return Ok(Some(format!("{address} has {has}")));
                 }
             }
-        }
-        Ok(())
+            Ok(None)
+        })?;
+        found.map_or(Ok(()), |found| {
+            Err(AdminError::Refused(format!(
+                "Nothing was changed: the cluster is not empty. {found}. With --replace the keys that come replace those of the \
+                 same name, and the others stay"
+            )))
+        })
     }
 
-    fn put(&mut self, key: Vec<u8>, value: &[u8], time: Option<i64>, expiry: Expiry) -> Result<()> {
+    /// That of the database that keys go to.
+    pub fn ledger(&mut self) -> &mut Ledger {
+        self.ledgers.entry(self.servers.login.db).or_default()
+    }
+
+    /// Copies these keys, and deletes those that the source had and has no longer. Returns the keys that must be copied again
+    /// after both sides were refreshed.
+    pub fn copy(&mut self, from: &mut Source, keys: Vec<Key>) -> Result<Vec<Key>> {
+        let (mut keys, mut again, mut sent) = (keys.into_iter(), Vec::new(), Sent::default());
+        while keys.len() > 0 {
+            // The cluster is busy with the last batch meanwhile.
+            let dumps = from.read(&mut keys, &mut again)?;
+            self.confirm(sent, &mut again)?;
+            let requests = dumps.into_iter().filter_map(|(key, dump)| match dump {
+                Some(dump) => Some(self.put(&key, &dump, from.expiry)),
+                None => self.ledger().remove(&key).then(|| Request::new(&key, &[&[b"DEL", &key]])),
+            });
+            let requests = requests.collect();
+            sent = self.servers.send(requests)?;
+        }
+        self.confirm(sent, &mut again)?;
+        Ok(again)
+    }
+
+    fn put(&mut self, key: &[u8], dump: &Dump, expiry: Expiry) -> Request {
+        let start_ms = if expiry == Expiry::Rest { Timestamp::now().as_millisecond() } else { 0 };
+        let state = if dump.has_expiring_fields() { State::Fading } else { State::Present };
+        self.ledger().put(key, state, dump.time_ms.map(|ms| ms.saturating_add(start_ms)));
         // 0 would be: never.
-        let time_ms = time.map_or(0, |time| time.max(1)).to_string();
-        let mut words: Vec<&[u8]> = vec![b"RESTORE", &key, time_ms.as_bytes(), value];
-        if time.is_some() && expiry == Expiry::Time {
+        let time_ms = dump.time_ms.map_or(0, |time| time.max(1)).to_string();
+        let mut words: Vec<&[u8]> = vec![b"RESTORE", key, time_ms.as_bytes(), &dump.payload];
+        if dump.time_ms.is_some() && expiry == Expiry::Time {
             words.push(b"ABSTTL");
         }
         if self.replaces {
             words.push(b"REPLACE");
         }
-        let mut command = Vec::with_capacity(value.len() + key.len() + 64);
-        encode_command(&words, &mut command);
-        self.send(key, &command)
+        Request::new(key, &[&words])
     }
 
-    fn remove(&mut self, key: Vec<u8>) -> Result<()> {
-        let mut command = Vec::new();
-        encode_command(&[&b"DEL"[..], &key], &mut command);
-        self.send(key, &command)
-    }
-
-    fn send(&mut self, key: Vec<u8>, command: &[u8]) -> Result<()> {
-        let owner = self.owners[Slot::of_key(&key).index()];
-        let target = &mut self.targets[owner];
-        target.out.extend_from_slice(command);
-        target.waiting.push_back(key);
-        target.unsent += 1;
-        if target.out.len() < BATCH_BYTES {
-            return Ok(());
-        }
-        // The replies to the last batch, while the node is busy with this one.
-        let unsent = target.flush()?;
-        self.receive(owner, unsent)
-    }
-
-    /// Reads replies until only `left` are due.
-    fn receive(&mut self, target: usize, left: usize) -> Result<()> {
-        let target = &mut self.targets[target];
-        while target.waiting.len() > left {
-            let reply = target.client.receive()?;
-            let key = target.waiting.pop_front().expect("there are more than `left`");
-            let text = match reply {
-                Value::Error(text) => text,
-                // The answer to DEL.
-                Value::Int(_) => continue,
-                _ => {
-                    self.restored += 1;
-                    continue;
-                }
+    fn confirm(&mut self, sent: Sent, again: &mut Vec<Key>) -> Result<()> {
+        for (key, replies) in self.servers.receive(sent)? {
+            let Some(replies) = replies else {
+                self.unconfirmed.insert(key.clone());
+                again.push(key);
+                continue;
             };
-            let kind = text.split(' ').next().unwrap_or_default();
-            if kind == "BUSYKEY" {
-                self.kept += 1;
-            } else if PASSING.contains(&kind) {
-                self.again.push(key);
-            } else {
-                let key = String::from_utf8_lossy(&key).into_owned();
-                return Err(AdminError::Refused(format!("{} refuses {key}: {text}", target.client.address)));
+            self.servers.progress();
+            let is_repeated = !self.unconfirmed.is_empty() && self.unconfirmed.remove(&key);
+            match &replies[0] {
+                Value::Error(text) if text.starts_with("BUSYKEY") && is_repeated => self.restored += 1,
+                Value::Error(text) if text.starts_with("BUSYKEY") => self.kept += 1,
+                Value::Error(text) => return Err(refusal(self.servers.owner(&key), &key, text)),
+                // The answer to DEL.
+                Value::Int(_) => {}
+                _ => self.restored += 1,
             }
         }
         Ok(())
     }
 
-    /// Waits for all replies, and repeats what was refused until each key has found its primary.
-    pub fn finish(&mut self, from: &mut Source) -> Result<()> {
-        self.drain()?;
-        let mut since = Instant::now();
-        while !self.again.is_empty() {
-            if since.elapsed() > PATIENCE {
-                return Err(AdminError::Timeout("the cluster to serve all slots".into()));
+    /// How the cluster differs from what was copied into it, if it does. Counts decide where they can, and names otherwise.
+    pub fn difference(&mut self) -> Result<Option<String>> {
+        let (all, servers) = (Slots::ALL, &mut self.servers);
+        let (mut missing, mut undeleted) = (0, HashSet::new());
+        for (db, ledger) in &mut self.ledgers {
+            servers.select(*db)?;
+            servers.survey()?;
+            if self.was_empty
+                && servers.generation == 0
+                && servers.evicted == 0
+                && ledger.has_counts_of(servers)
+            {
+                continue;
             }
-            std::thread::sleep(PAUSE);
-            let addresses: Vec<Address> = self.targets.iter().map(|t| t.client.address.clone()).collect();
-            if let Some(found) = addresses.iter().find_map(|address| targets(address, &self.login).ok()) {
-                (self.targets, self.owners) = found;
+            ledger.forget_found();
+            // A key that moves from one primary to another may evade one scan.
+            for _ in 0..2 {
+                servers.each_key(&all, |key| {
+                    if ledger.find(&key) == Some(State::Gone) {
+                        undeleted.insert(key);
+                    }
+                })?;
+                if ledger.missing(&all, servers) == 0 {
+                    break;
+                }
             }
-            let keys = std::mem::take(&mut self.again);
-            let count = keys.len();
-            self.copy_keys(from, keys)?;
-            self.drain()?;
-            if self.again.len() < count {
-                since = Instant::now();
-            }
+            missing += ledger.missing(&all, servers);
         }
-        Ok(())
+        Ok(match (missing, servers.evicted, undeleted.iter().min()) {
+            (0, _, None) => None,
+            (0, _, Some(key)) => Some(format!(
+                "The cluster has {} keys that were deleted at the source, such as {}",
+                undeleted.len(),
+                shown(key)
+            )),
+            (_, 0, _) => Some(format!("{missing} keys that were copied are missing in the cluster")),
+            (_, evicted, _) => Some(format!(
+                "{missing} keys that were copied are missing in the cluster. It has evicted {evicted} keys meanwhile: raise \
+                 'maxmemory', or add shards"
+            )),
+        })
     }
 
-    fn drain(&mut self) -> Result<()> {
-        for target in 0..self.targets.len() {
-            self.targets[target].flush()?;
-            self.receive(target, 0)?;
+    /// For a copy that has found no difference.
+    pub fn warn_of_evictions(&self, out: &Output) {
+        if self.servers.evicted > 0 {
+            out.warn(format!("The cluster has evicted {} keys meanwhile.", self.servers.evicted));
         }
-        Ok(())
     }
 }
 
-impl Target {
-    /// Sends what is collected. Returns how many commands that were.
-    fn flush(&mut self) -> Result<usize> {
-        self.client.send_encoded(&self.out)?;
-        self.out.clear();
-        Ok(std::mem::take(&mut self.unsent))
-    }
+pub fn shown(name: &[u8]) -> String {
+    String::from_utf8_lossy(name).into_owned()
 }
 
-/// Connections to all primaries, and who of them has which slot.
-fn targets(address: &Address, login: &Login) -> Result<(Vec<Target>, Vec<usize>)> {
-    let nodes = Nodes::load(address, login)?;
-    nodes.check_served()?;
-    let (mut targets, mut owners) = (Vec::new(), vec![0; Slot::COUNT]);
-    for primary in nodes.primaries().filter(|n| !n.is_failed()) {
-        for slot in primary.slots.iter().flat_map(|range| range.iter()) {
-            owners[slot.index()] = targets.len();
-        }
-        let client = connect(&primary.address, login)?;
-        targets.push(Target { client, out: Vec::new(), waiting: VecDeque::new(), unsent: 0 });
-    }
-    Ok((targets, owners))
-}
-
-fn unexpected(from: &Client) -> AdminError {
-    AdminError::Refused(format!("{} gives an unexpected answer", from.address))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn databases_are_counted_apart() {
-        let info = "# Keyspace\r\ndb0:keys=5,expires=1,avg_ttl=0\r\ndb3:keys=7,expires=0,avg_ttl=0\r\n";
-        assert_eq!(Database::parse(info, 0), Database { keys: 5, expiring: 1, others: vec!["db3".into()] });
-        assert_eq!(Database::parse(info, 3), Database { keys: 7, expiring: 0, others: vec!["db0".into()] });
-        assert_eq!(Database::parse("# Keyspace\r\n", 0), Database { keys: 0, expiring: 0, others: vec![] });
-    }
+fn refusal(address: &Address, key: &[u8], text: &str) -> AdminError {
+    AdminError::Refused(format!("{address} refuses {}: {text}", shown(key)))
 }

@@ -1,17 +1,22 @@
-//! `cluster import`: the keys and functions of a running Redis, Valkey or Shoal, or of a cluster of them, into a cluster.
+//! `cluster import`: the keys, functions and indexes of a running Redis, Valkey or Shoal, or of a cluster of them, into a cluster.
 //!
-//! The source names the keys that change while others are copied ([`Changes`]), and these are copied again. So the cluster has what
+//! The source names the keys that change while others are copied, and these are copied again ([`Follower`]). So the cluster has what
 //! the source had at one moment near the end, and that moment is printed.
 
-use super::changes::Changes;
-use super::copy::{Cluster, Database, Expiry, Source};
+mod follower;
+
+use super::copy::functions::Functions;
+use super::copy::indexes::{Definitions, Maker};
+use super::copy::servers::{Servers, is_passing};
+use super::copy::{Cluster, Expiry, LeftOut, Source};
 use super::history::time;
 use super::interrupt::Interrupt;
-use super::nodes::{Node, Nodes, connect, field, text};
+use super::nodes::{Node, Nodes, field, text};
 use super::{AdminError, Output, Result, restore};
 use crate::client::{Address, Login};
 use crate::tls::{Tls, TlsOptions};
 use crate::uri::Uri;
+use follower::Follower;
 use jiff::Timestamp;
 use proto::resp::Value;
 use std::path::{Path, PathBuf};
@@ -23,7 +28,7 @@ pub struct Options {
     /// or folder as for restore.
     #[arg(long, value_name = "SOURCE")]
     from: String,
-    /// Also into a cluster that is not empty. The keys that come replace those of the same name, and the others stay.
+    /// Also into a cluster that is not empty. The keys and indexes that come replace those of the same name, and the others stay.
     #[arg(long)]
     replace: bool,
     /// Go on copying what changes, until Ctrl-C: to stop the writes and switch the clients over meanwhile.
@@ -61,27 +66,14 @@ pub struct Options {
     from_key: Option<PathBuf>,
 }
 
-/// A server that keys come from.
-struct Origin {
-    address: Address,
-    login: Login,
-    source: Source,
-    used: Instant,
-    keys: u64,
-    /// `None`: it does not say what changes.
-    changes: Option<Changes>,
-}
-
-/// Changed keys that are copied before the rest comes.
-const CHANGED_MAX: usize = 100_000;
 /// A round that is as short as this leaves about as many new changes as the next would.
 const SHORT: Duration = Duration::from_secs(1);
 /// Rounds at the end. If the source is written to faster than the cluster takes it, more would not help.
 const ROUNDS_MAX: usize = 100;
+/// How often the end is begun again, because primaries or slots have changed during it.
+const ENDS_MAX: usize = 10;
 /// Between two looks for changes with `--follow`.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Servers close connections that are silent for longer than `timeout`.
-const SILENCE_MAX: Duration = Duration::from_secs(10);
 
 pub fn run(address: &Address, import: &Options, login: &Login, out: &Output) -> Result<()> {
     let path = Path::new(&import.from);
@@ -95,50 +87,57 @@ pub fn run(address: &Address, import: &Options, login: &Login, out: &Output) -> 
         return restore::run(path, address, import.replace, login, out);
     }
     let (from, from_login) = import.source()?;
-    let mut origins = origins(&from, &from_login, import)?;
-    refuse_itself(address, login, &mut origins)?;
+    let source = source(&from, &from_login, import)?;
+    refuse_itself(address, login, &source.servers)?;
     let mut cluster = Cluster::connect(address, login, import.replace)?;
     if !import.replace {
         cluster.check_empty()?;
     }
-    for origin in &origins {
+    let mut total = 0;
+    for primary in source.servers.primaries.iter().filter(|primary| !primary.slots.is_empty()) {
+        let keys = primary.database(from_login.db).keys;
         let fields = [
             ("action", "copy-keys".into()),
-            ("node", (&origin.address).into()),
-            ("keys", origin.keys.into()),
+            ("node", (&primary.address).into()),
+            ("keys", keys.into()),
             ("to", address.into()),
         ];
-        out.step(&fields, format!("{}: {} keys", origin.address, origin.keys));
+        out.step(&fields, format!("{}: {keys} keys", primary.address));
+        total += keys;
     }
     out.begin()?;
     let begun = Instant::now();
     // Clients write to the source meanwhile, not to the cluster: what comes is the newer value, and may come twice.
-    cluster.replace();
-    let copied = copy(&mut cluster, &mut origins, import.follow, out).map_err(|error| {
+    cluster.replaces = true;
+    let mut follower = Follower::new(source, cluster, import.follow, out);
+    let (until, left_out) = copy(&mut follower, total, import, out).map_err(|error| {
         AdminError::Refused(format!(
-            "{}\nThe source is unchanged. {} keys are in the cluster already. To begin again: --replace",
+            "{}\nThe source is unchanged. {} keys were written to the cluster. To begin again: --replace",
             error.reason(),
-            cluster.restored
+            follower.cluster.restored
         ))
     })?;
-    let seconds = begun.elapsed().as_secs_f64();
-    out.set("keys", cluster.restored);
-    let until = time(copied.until.as_millisecond());
-    out.set("copied_until_ms", copied.until.as_millisecond());
-    match copied.is_complete {
+    let (seconds, keys) = (begun.elapsed().as_secs_f64(), follower.cluster.ledger().count());
+    out.set("keys", keys);
+    out.set("copied_until_ms", until.as_millisecond());
+    let until = time(until.as_millisecond());
+    follower.cluster.warn_of_evictions(out);
+    let left_out = left_out.report(out);
+    let what = if left_out.is_empty() { "what" } else { "the keys that" };
+    match follower.is_complete {
         true => out.say(format!(
-            "The cluster has what {from} had at {until}. Later writes to {from} are not copied."
+            "The cluster has {what} {from} had at {until}. Later writes to {from} are not copied."
         )),
         false => out.warn(format!("What was written to {from} after {until} may be missing.")),
     }
-    if copied.later > 0 {
+    if follower.changed() > 0 {
         out.warn(format!(
             "{} keys have changed at {from} since then. To copy them as well, stop its writes and run this again with \
              --replace, or use --follow.",
-            copied.later
+            follower.changed()
         ));
     }
-    out.done(format!("{} keys copied in {seconds:.1} s. The source keeps its keys.", cluster.restored));
+    out.done(format!("{keys} keys copied in {seconds:.1} s. The source keeps its keys.{left_out}"));
     Ok(())
 }
 
@@ -177,193 +176,122 @@ impl Options {
 }
 
 /// The server itself, or all primaries of its cluster.
-fn origins(from: &Address, login: &Login, import: &Options) -> Result<Vec<Origin>> {
-    let mut client = connect(from, login)?;
-    let addresses = match text(&mut client, &["INFO", "cluster"])?.contains("cluster_enabled:1") {
-        false => vec![from.clone()],
-        true => {
-            let nodes = Nodes::load(from, login)?;
-            nodes
-                .check_served()
-                .map_err(|error| AdminError::Refused(format!("The source {from}: {}", error.reason())))?;
-            nodes.primaries().filter(|n| !n.slots.is_empty()).map(|n| n.address.clone()).collect()
-        }
-    };
-    let mut origins = Vec::new();
-    for address in addresses {
-        let mut client = connect(&address, login)?;
-        let database = Database::of(&mut client, login.db)?;
-        if import.from_db.is_none() && login.db == 0 && !database.others.is_empty() {
+fn source(from: &Address, login: &Login, import: &Options) -> Result<Source> {
+    let mut servers = Servers::connect("the source", from, login)?;
+    for primary in servers.primaries.iter().filter(|_| import.from_db.is_none() && login.db == 0) {
+        let others: Vec<_> =
+            primary.databases.keys().filter(|db| **db != 0).map(|db| format!("db{db}")).collect();
+        if !others.is_empty() {
             return Err(AdminError::Refused(format!(
-                "Nothing was changed: a cluster has one database, and {address} has keys in others ({}). To copy one of them \
+                "Nothing was changed: a cluster has one database, and {} has keys in others ({}). To copy one of them \
                  and leave the others out: --from-db N",
-                database.others.join(", ")
+                primary.address,
+                others.join(", ")
             )));
         }
-        let expiry = expiry(&mut client)?;
-        let (source, login) = (Source::new(client, expiry), login.clone());
-        origins.push(Origin {
-            address,
-            login,
-            source,
-            used: Instant::now(),
-            keys: database.keys,
-            changes: None,
-        });
     }
-    Ok(origins)
+    let expiry = expiry(&mut servers)?;
+    let expiring = servers.primaries.iter().find(|primary| primary.database(login.db).expiring > 0);
+    if let Some(primary) = expiring.filter(|_| expiry == Expiry::None) {
+        return Err(AdminError::Refused(format!("Nothing was changed: {}", hidden_expiry(&primary.address))));
+    }
+    Ok(Source::new(servers, expiry))
 }
 
-/// Servers before Redis 7.0 do not know PEXPIRETIME.
-fn expiry(client: &mut crate::client::Client) -> Result<Expiry> {
-    Ok(if client.call(&["PEXPIRETIME", ""])?.is_error() { Expiry::Rest } else { Expiry::Time })
+/// Servers before Redis 7.0 do not know PEXPIRETIME, and a user may be denied both commands.
+fn expiry(servers: &mut Servers) -> Result<Expiry> {
+    servers.insist(|servers| {
+        for (command, expiry) in [("PEXPIRETIME", Expiry::Time), ("PTTL", Expiry::Rest)] {
+            let address = servers.owner(b"").clone();
+            match servers.with(&address, |client| Ok(client.call(&[command, ""])?))? {
+                // NOPERM with "to access" is about this key, and the command is allowed.
+                Value::Error(text) if !is_passing(&text) && !text.contains("to access") => {}
+                _ => return Ok(expiry),
+            }
+        }
+        Ok(Expiry::None)
+    })
 }
 
-fn refuse_itself(address: &Address, login: &Login, origins: &mut [Origin]) -> Result<()> {
-    let run_id = |client: &mut _| -> Result<String> {
-        Ok(field(&text(client, &["INFO", "server"])?, "run_id").unwrap_or_default().to_string())
-    };
+fn hidden_expiry(address: &Address) -> String {
+    format!("{address} has keys that expire, and does not say when. Allow the user PEXPIRETIME or PTTL")
+}
+
+fn refuse_itself(address: &Address, login: &Login, source: &Servers) -> Result<()> {
     let nodes = Nodes::load(address, login)?;
-    let mut own = Vec::new();
     for node in nodes.all.iter().filter(|n: &&Node| !n.is_failed()) {
-        own.push(run_id(&mut nodes.connect(node)?)?);
-    }
-    for origin in origins {
-        if own.contains(&run_id(&mut origin.source.client)?) {
+        let info = text(&mut nodes.connect(node)?, &["INFO", "server"])?;
+        if let Some(own) = source.primaries.iter().find(|p| field(&info, "run_id") == Some(&p.run_id)) {
             return Err(AdminError::Usage(format!(
                 "{} belongs to the cluster that takes the keys",
-                origin.address
+                own.address
             )));
         }
     }
     Ok(())
 }
 
-/// How far a copy has come.
-struct Copied {
-    /// The cluster has what was written before this.
-    until: Timestamp,
-    /// All sources said what changed.
-    is_complete: bool,
-    /// Keys that have changed since.
-    later: usize,
-}
-
-fn copy(cluster: &mut Cluster, origins: &mut [Origin], follows: bool, out: &Output) -> Result<Copied> {
-    let interrupt = Interrupt::watch()?;
-    let mut until = Timestamp::now();
-    for origin in origins.iter_mut() {
-        origin.watch(out)?;
-    }
-    let is_complete = origins.iter().all(|origin| origin.changes.is_some());
-    if follows && !is_complete {
-        return Err(AdminError::Refused("--follow needs a source that says which keys change".into()));
-    }
-    let has_functions = match origins[0].source.client.call(&["FUNCTION", "LIST"])? {
-        Value::Error(text) if text.starts_with("NOPERM") => {
-            out.warn(format!("Functions are not copied. {} says: {text}", origins[0].address));
-            false
-        }
-        _ => true,
-    };
-    let bar = out.progress(origins.iter().map(|o| o.keys).sum(), "copying keys");
-    for i in 0..origins.len() {
-        origins[i].wake()?;
-        while let Some(count) = cluster.copy_some(&mut origins[i].source)? {
-            bar.inc(count);
-            origins[i].used = Instant::now();
-            if interrupt.wait(Duration::ZERO) {
-                return Err(AdminError::Refused("Interrupted before all keys were copied".into()));
-            }
-            if origins.iter().any(|o| o.changes.as_ref().is_some_and(|changes| changes.count() > CHANGED_MAX))
-            {
-                // What is still to be repeated has to be asked of this origin.
-                cluster.finish(&mut origins[i].source)?;
-                renew_all(cluster, origins)?;
-            }
+/// Returns the time before which the cluster has all that was written, and what it has not.
+fn copy(follower: &mut Follower, total: u64, import: &Options, out: &Output) -> Result<(Timestamp, LeftOut)> {
+    let (interrupt, begun) = (Interrupt::watch()?, Timestamp::now());
+    let mut maker = Maker::new(import.replace);
+    // So that the indexes are filled while the keys come. What is left out is said at the end.
+    copy_definitions(follower, &mut maker, &mut LeftOut::default())?;
+    let bar = out.progress(total, "copying keys");
+    while let Some(count) = follower.step()? {
+        bar.inc(count);
+        if interrupt.wait(Duration::ZERO) {
+            return Err(AdminError::Refused("Interrupted before all keys were copied".into()));
         }
     }
     bar.finish_and_clear();
-    for _ in 0..if is_complete { ROUNDS_MAX } else { 1 } {
-        let begun = (Instant::now(), Timestamp::now());
-        let count = renew_all(cluster, origins)?;
-        if is_complete {
-            until = begun.1;
-        }
-        if count == 0 || begun.0.elapsed() < SHORT {
+    for _ in 0..ROUNDS_MAX {
+        let begun = Instant::now();
+        if follower.catch_up()? == 0 || begun.elapsed() < SHORT {
             break;
         }
     }
-    if follows {
-        until = follow(cluster, origins, &interrupt, out)?;
+    if import.follow {
+        follow(follower, &interrupt, out)?;
     }
-    // Functions are few, and no message tells of them.
-    if has_functions {
-        origins[0].wake()?;
-        cluster.wake()?;
-        cluster.copy_functions(&mut origins[0].source.client)?;
-    }
-    let later = origins.iter().filter_map(|origin| origin.changes.as_ref());
-    let later = later.map(|changes| changes.take().map(|keys| keys.len())).sum::<Result<usize>>()?;
-    Ok(Copied { until, is_complete, later })
+    let (until, left_out) = end(follower, &mut maker)?;
+    Ok((if follower.is_complete { until } else { begun }, left_out))
 }
 
-fn renew_all(cluster: &mut Cluster, origins: &mut [Origin]) -> Result<usize> {
-    origins.iter_mut().map(|origin| origin.renew(cluster)).sum()
+fn copy_definitions(follower: &mut Follower, maker: &mut Maker, left_out: &mut LeftOut) -> Result<()> {
+    let definitions = Definitions::read(&mut follower.source.servers, left_out)?;
+    maker.make(&definitions, &mut follower.cluster.servers, left_out)
 }
 
-/// Copies what changes until the user ends it. Returns the time of the last round.
-fn follow(
-    cluster: &mut Cluster,
-    origins: &mut [Origin],
-    interrupt: &Interrupt,
-    out: &Output,
-) -> Result<Timestamp> {
+/// Copies what changes until the user ends it.
+fn follow(follower: &mut Follower, interrupt: &Interrupt, out: &Output) -> Result<()> {
     out.notice("All keys are copied. What changes at the source follows at once.");
     out.notice("To switch over: stop the writes to the source, press Ctrl-C here, and let the clients use the cluster.");
     let bar = out.count("keys followed");
     while !interrupt.wait(PAUSE) {
-        bar.inc(renew_all(cluster, origins)? as u64);
+        bar.inc(follower.catch_up()?);
     }
     bar.finish_and_clear();
-    let until = Timestamp::now();
-    renew_all(cluster, origins)?;
-    Ok(until)
+    Ok(())
 }
 
-impl Origin {
-    /// From now on the changes are noticed, if the server can say them.
-    fn watch(&mut self, out: &Output) -> Result<()> {
-        match Changes::follow(&self.address, &self.login) {
-            Ok(changes) => self.changes = Some(changes),
-            Err(AdminError::Refused(why)) => out.warn(format!(
-                "{} does not say which keys change ({why}). What is written to it from now on is not copied: stop its writes.",
-                self.address
-            )),
-            Err(error) => return Err(error),
+/// Copies the last changes and what no message tells of, and compares both sides.
+fn end(follower: &mut Follower, maker: &mut Maker) -> Result<(Timestamp, LeftOut)> {
+    for _ in 0..ENDS_MAX {
+        let (until, mut left_out, mut functions) =
+            (Timestamp::now(), LeftOut::default(), Functions::default());
+        follower.catch_up_fully()?;
+        functions.read(&mut follower.source.servers, &mut left_out)?;
+        functions.write(&mut follower.cluster.servers)?;
+        copy_definitions(follower, maker, &mut left_out)?;
+        match follower.difference()? {
+            _ if follower.is_shaken() => {}
+            None => return Ok((until, left_out)),
+            Some(_) if follower.has_gap() => {}
+            Some(difference) => return Err(AdminError::Refused(difference)),
         }
-        Ok(())
     }
-
-    /// Connects again after a silence.
-    fn wake(&mut self) -> Result<()> {
-        if self.used.elapsed() > SILENCE_MAX {
-            self.source.client = connect(&self.address, &self.login)?;
-        }
-        self.used = Instant::now();
-        Ok(())
-    }
-
-    /// Copies what has changed. Returns how many keys that were.
-    fn renew(&mut self, cluster: &mut Cluster) -> Result<usize> {
-        let Some(changes) = &self.changes else { return Ok(0) };
-        let keys = changes.take()?;
-        let count = keys.len();
-        if count > 0 {
-            self.wake()?;
-            cluster.renew(&mut self.source, keys)?;
-            self.used = Instant::now();
-        }
-        Ok(count)
-    }
+    Err(AdminError::Refused(
+        "Primaries or slots keep changing, so source and cluster cannot be compared".into(),
+    ))
 }

@@ -51,6 +51,13 @@ pub fn ranges_text(ranges: &[SlotRange]) -> String {
     ranges.iter().map(|r| r.to_string()).collect::<Vec<_>>().join(",")
 }
 
+/// Reads `0-5460` or `7`.
+pub fn parse_range(text: &str) -> Option<SlotRange> {
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    let slot = |t: &str| t.parse().ok().and_then(Slot::new);
+    SlotRange::new(slot(first)?, slot(last)?)
+}
+
 /// Parses a line; `None`: it is none.
 pub fn parse_line(line: &str, asked: &Address) -> Option<Node> {
     let words: Vec<&str> = line.split(' ').collect();
@@ -77,9 +84,7 @@ pub fn parse_line(line: &str, asked: &Address) -> Option<Node> {
             node.open_slots.push(text.to_string());
             continue;
         }
-        let (first, last) = text.split_once('-').unwrap_or((text, text));
-        let slot = |t: &str| t.parse().ok().and_then(Slot::new);
-        node.slots.push(SlotRange::new(slot(first)?, slot(last)?)?);
+        node.slots.push(parse_range(text)?);
     }
     Some(node)
 }

@@ -20,7 +20,8 @@ exec "$1" shoal.conf 3<&- < /dev/null > log 2>&1"#;
 const LOOK: Duration = Duration::from_millis(10);
 
 pub struct RdbServer {
-    pub client: Client,
+    pub address: Address,
+    pub login: Login,
     /// Ends the server when it is dropped.
     pub process: Process,
 }
@@ -38,19 +39,18 @@ impl RdbServer {
         let process = Process::start(file, port, &password)?;
         let address = Address { host: "127.0.0.1".into(), port };
         let login = Login { password: Some(password), ..Login::default() };
-        RdbServer::wait(process, &address, &login)
+        RdbServer::wait(process, address, login)
     }
 
     /// Loading takes as long as it takes. If the server cannot read the file, it ends.
-    fn wait(mut process: Process, address: &Address, login: &Login) -> Result<RdbServer, String> {
+    fn wait(mut process: Process, address: Address, login: Login) -> Result<RdbServer, String> {
         loop {
             if !matches!(process.child.try_wait(), Ok(None)) {
                 return Err(process.last_words());
             }
-            match Client::connect(address, login).and_then(|mut client| Ok((client.call(&["PING"])?, client)))
-            {
-                Ok((answer, client)) if !answer.is_error() => {
-                    return Ok(RdbServer { client, process });
+            match Client::connect(&address, &login).and_then(|mut client| client.call(&["PING"])) {
+                Ok(answer) if !answer.is_error() => {
+                    return Ok(RdbServer { address, login, process });
                 }
                 Ok(_) | Err(ClientError::Connect(..) | ClientError::Broken(..)) => std::thread::sleep(LOOK),
                 Err(error) => return Err(error.to_string()),
@@ -88,9 +88,19 @@ impl Process {
     fn last_words(&mut self) -> String {
         // Its id may belong to another process by now.
         let _ = self.child.stdin.as_mut().map(|stdin| stdin.write_all(b"ended"));
-        let log = fs::read(self.folder.join("log")).unwrap_or_default();
-        let log = String::from_utf8_lossy(&log);
-        log.lines().last().unwrap_or("shoal-server does not start").to_string()
+        self.log().lines().last().unwrap_or("shoal-server does not start").to_string()
+    }
+
+    /// What the server has said that it leaves out of the file, such as the data of a module.
+    pub fn omissions(&self) -> Vec<String> {
+        let log = self.log();
+        let lines = log.lines().filter(|line| line.contains(" left out"));
+        // Behind the process id, the time and the level.
+        lines.map(|line| line.split_once(" # ").map_or(line, |(_, text)| text).to_string()).collect()
+    }
+
+    fn log(&self) -> String {
+        String::from_utf8_lossy(&fs::read(self.folder.join("log")).unwrap_or_default()).into_owned()
     }
 }
 
