@@ -14,7 +14,7 @@ use crate::client::{Address, Login};
 use jiff::Timestamp;
 use ledger::{Ledger, State};
 use proto::resp::Value;
-use servers::{Key, Request, Sent, Servers, demand, unexpected};
+use servers::{Batch, Key, Replies, Servers, demand, unexpected};
 use slots::Slots;
 use std::collections::{BTreeMap, HashSet};
 
@@ -74,19 +74,20 @@ impl Source {
         keys: &mut impl Iterator<Item = Key>,
         again: &mut Vec<Key>,
     ) -> Result<Vec<(Key, Option<Dump>)>> {
-        let (mut requests, mut names_bytes) = (Vec::new(), 0);
-        while requests.len() < self.batch && names_bytes < NAMES_BYTES_MAX {
+        let (mut batch, mut names_bytes) = (self.servers.batch(), 0);
+        let second = match self.expiry {
+            Expiry::None => None,
+            Expiry::Time => Some("PEXPIRETIME"),
+            Expiry::Rest => Some("PTTL"),
+        };
+        while batch.len() < self.batch && names_bytes < NAMES_BYTES_MAX {
             let Some(key) = keys.next() else { break };
             names_bytes += key.len();
-            requests.push(match self.expiry {
-                Expiry::None => Request::new(&key, &[&[b"DUMP", &key]]),
-                Expiry::Time => Request::new(&key, &[&[b"DUMP", &key], &[b"PEXPIRETIME", &key]]),
-                Expiry::Rest => Request::new(&key, &[&[b"DUMP", &key], &[b"PTTL", &key]]),
-            });
+            batch.add(&self.servers, "DUMP", key, &[], second);
         }
-        let sent = self.servers.send(requests)?;
-        let mut dumps = Vec::new();
-        for (key, replies) in self.servers.receive(sent)? {
+        self.servers.send(&batch)?;
+        let mut dumps = Vec::with_capacity(batch.len());
+        for (key, replies) in self.servers.receive(batch)? {
             match replies {
                 Some(replies) => dumps.push((self.dump(&key, replies)?, key)),
                 None => again.push(key),
@@ -100,20 +101,15 @@ impl Source {
         Ok(dumps.into_iter().map(|(dump, key)| (key, dump)).collect())
     }
 
-    fn dump(&mut self, key: &[u8], replies: Vec<Value>) -> Result<Option<Dump>> {
-        let mut replies = replies.into_iter();
-        let dump = match (replies.next(), replies.next()) {
-            (Some(Value::Error(text)), _) | (_, Some(Value::Error(text))) => {
+    fn dump(&mut self, key: &[u8], replies: Replies) -> Result<Option<Dump>> {
+        let dump = match replies {
+            (Value::Error(text), _) | (_, Some(Value::Error(text))) => {
                 return Err(refusal(self.servers.owner(key), key, &text));
             }
             // -2: it was deleted or has expired between the two commands.
-            (Some(Value::Null), _) | (_, Some(Value::Int(-2))) => None,
-            (Some(Value::Bulk(payload)), None | Some(Value::Int(-1))) => {
-                Some(Dump { payload, time_ms: None })
-            }
-            (Some(Value::Bulk(payload)), Some(Value::Int(ms @ 0..))) => {
-                Some(Dump { payload, time_ms: Some(ms) })
-            }
+            (Value::Null, _) | (_, Some(Value::Int(-2))) => None,
+            (Value::Bulk(payload), None | Some(Value::Int(-1))) => Some(Dump { payload, time_ms: None }),
+            (Value::Bulk(payload), Some(Value::Int(ms @ 0..))) => Some(Dump { payload, time_ms: Some(ms) }),
             _ => return Err(unexpected(self.servers.owner(key))),
         };
         if dump.as_ref().is_some_and(Dump::may_be_stream) {
@@ -197,39 +193,42 @@ impl Cluster {
     /// Copies these keys, and deletes those that the source had and has no longer. Returns the keys that must be copied again
     /// after both sides were refreshed.
     pub fn copy(&mut self, from: &mut Source, keys: Vec<Key>) -> Result<Vec<Key>> {
-        let (mut keys, mut again, mut sent) = (keys.into_iter(), Vec::new(), Sent::default());
+        let (mut keys, mut again, mut sent) = (keys.into_iter(), Vec::new(), self.servers.batch());
         while keys.len() > 0 {
             // The cluster is busy with the last batch meanwhile.
             let dumps = from.read(&mut keys, &mut again)?;
             self.confirm(sent, &mut again)?;
-            let requests = dumps.into_iter().filter_map(|(key, dump)| match dump {
-                Some(dump) => Some(self.put(&key, &dump, from.expiry)),
-                None => self.ledger().remove(&key).then(|| Request::new(&key, &[&[b"DEL", &key]])),
-            });
-            let requests = requests.collect();
-            sent = self.servers.send(requests)?;
+            sent = self.servers.batch();
+            for (key, dump) in dumps {
+                match dump {
+                    Some(dump) => self.put(&mut sent, key, &dump, from.expiry),
+                    None if self.ledger().remove(&key) => sent.add(&self.servers, "DEL", key, &[], None),
+                    None => {}
+                }
+            }
+            self.servers.send(&sent)?;
         }
         self.confirm(sent, &mut again)?;
         Ok(again)
     }
 
-    fn put(&mut self, key: &[u8], dump: &Dump, expiry: Expiry) -> Request {
+    fn put(&mut self, batch: &mut Batch, key: Key, dump: &Dump, expiry: Expiry) {
         let start_ms = if expiry == Expiry::Rest { Timestamp::now().as_millisecond() } else { 0 };
         let state = if dump.has_expiring_fields() { State::Fading } else { State::Present };
-        self.ledger().put(key, state, dump.time_ms.map(|ms| ms.saturating_add(start_ms)));
+        self.ledger().put(&key, state, dump.time_ms.map(|ms| ms.saturating_add(start_ms)));
         // 0 would be: never.
         let time_ms = dump.time_ms.map_or(0, |time| time.max(1)).to_string();
-        let mut words: Vec<&[u8]> = vec![b"RESTORE", key, time_ms.as_bytes(), &dump.payload];
+        let mut words: Vec<&[u8]> = vec![time_ms.as_bytes(), &dump.payload];
         if dump.time_ms.is_some() && expiry == Expiry::Time {
             words.push(b"ABSTTL");
         }
         if self.replaces {
             words.push(b"REPLACE");
         }
-        Request::new(key, &[&words])
+        batch.add(&self.servers, "RESTORE", key, &words, None);
     }
 
-    fn confirm(&mut self, sent: Sent, again: &mut Vec<Key>) -> Result<()> {
+    fn confirm(&mut self, sent: Batch, again: &mut Vec<Key>) -> Result<()> {
         for (key, replies) in self.servers.receive(sent)? {
             let Some(replies) = replies else {
                 self.unconfirmed.insert(key.clone());
@@ -238,7 +237,7 @@ impl Cluster {
             };
             self.servers.progress();
             let is_repeated = !self.unconfirmed.is_empty() && self.unconfirmed.remove(&key);
-            match &replies[0] {
+            match &replies.0 {
                 Value::Error(text) if text.starts_with("BUSYKEY") && is_repeated => self.restored += 1,
                 Value::Error(text) if text.starts_with("BUSYKEY") => self.kept += 1,
                 Value::Error(text) => return Err(refusal(self.servers.owner(&key), &key, text)),

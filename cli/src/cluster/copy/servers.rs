@@ -10,6 +10,7 @@ use crate::cluster::{AdminError, Result};
 use proto::Slot;
 use proto::resp::{Value, encode_command};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 /// Longest time without progress, while slots are on their way or a primary is being replaced.
@@ -82,30 +83,50 @@ pub fn unexpected(from: &Address) -> AdminError {
     AdminError::Refused(format!("{from} gives an unexpected answer"))
 }
 
-/// Commands about one key.
-pub struct Request {
-    pub key: Key,
-    bytes: Vec<u8>,
-    /// Where each command ends in `bytes`.
-    ends: Vec<usize>,
+/// Commands about keys, each for the primary of its key. No survey may come between the first command and the last reply.
+pub struct Batch {
+    /// The commands for each primary.
+    bytes: Vec<Vec<u8>>,
+    requests: Vec<Request>,
+}
+
+struct Request {
+    key: Key,
+    owner: usize,
+    /// Where its commands begin and end in the bytes of its primary. One command leaves the second one empty.
+    bounds: [usize; 3],
 }
 
 impl Request {
-    pub fn new(key: &[u8], commands: &[&[&[u8]]]) -> Request {
-        // With room for what frames each word, so that no value is copied twice.
-        let len = commands.iter().flat_map(|command| *command).map(|word| word.len() + 24).sum();
-        let mut request = Request { key: key.to_vec(), bytes: Vec::with_capacity(len), ends: Vec::new() };
-        for command in commands {
-            encode_command(command, &mut request.bytes);
-            request.ends.push(request.bytes.len());
-        }
-        request
+    /// `reply` is given the position of each command.
+    fn replies(&self, mut reply: impl FnMut(Range<usize>) -> Attempt<Value>) -> Attempt<Replies> {
+        let [start, middle, end] = self.bounds;
+        Ok((reply(start..middle)?, (middle < end).then(|| reply(middle..end)).transpose()?))
     }
 }
 
-/// Requests whose replies have not been read, each with the index of its primary. No survey may come before they are.
-#[derive(Default)]
-pub struct Sent(Vec<(usize, Request)>);
+/// The reply to the first command about a key, and that to the second one.
+pub type Replies = (Value, Option<Value>);
+
+impl Batch {
+    pub fn len(&self) -> usize {
+        self.requests.len()
+    }
+
+    /// Adds a command that has the key as its first argument, and `more` behind it. `second` is a command with the key alone.
+    pub fn add(&mut self, servers: &Servers, name: &str, key: Key, more: &[&[u8]], second: Option<&str>) {
+        let owner = servers.owners[Slot::of_key(&key).index()];
+        let bytes = &mut self.bytes[owner];
+        let start = bytes.len();
+        encode_command(&[&[name.as_bytes(), &key], more].concat(), bytes);
+        let middle = bytes.len();
+        if let Some(second) = second {
+            encode_command(&[second.as_bytes(), &key], bytes);
+        }
+        let end = bytes.len();
+        self.requests.push(Request { key, owner, bounds: [start, middle, end] });
+    }
+}
 
 /// The keys of some slots, primary by primary. Some may come twice.
 #[derive(Default)]
@@ -432,53 +453,59 @@ impl Servers {
         Ok(())
     }
 
-    /// Sends each request to the primary of its key.
-    pub fn send(&mut self, requests: Vec<Request>) -> Result<Sent> {
-        let sent = requests.into_iter().map(|r| (self.owners[Slot::of_key(&r.key).index()], r));
-        let sent: Vec<(usize, Request)> = sent.collect();
-        let mut batches = vec![Vec::new(); self.primaries.len()];
-        sent.iter().for_each(|(owner, request)| batches[*owner].extend_from_slice(&request.bytes));
-        for (address, batch) in self.addresses().iter().zip(batches).filter(|(_, batch)| !batch.is_empty()) {
-            let attempt = self.with(address, |client| Ok(client.send_encoded(&batch)?));
+    pub fn batch(&self) -> Batch {
+        Batch { bytes: vec![Vec::new(); self.primaries.len()], requests: Vec::new() }
+    }
+
+    pub fn send(&mut self, batch: &Batch) -> Result<()> {
+        for (address, bytes) in self.addresses().iter().zip(&batch.bytes).filter(|(_, b)| !b.is_empty()) {
+            let attempt = self.with(address, |client| Ok(client.send_encoded(bytes)?));
             self.bear(attempt)?;
         }
-        Ok(Sent(sent))
+        Ok(())
     }
 
     /// The replies for each key. `None`: ask again after a survey; the commands may have run.
-    pub fn receive(&mut self, sent: Sent) -> Result<Vec<(Key, Option<Vec<Value>>)>> {
-        let (addresses, mut all) = (self.addresses(), Vec::with_capacity(sent.0.len()));
-        for (owner, request) in &sent.0 {
-            let read = |client: &mut Client| request.ends.iter().map(|_| Ok(client.receive()?)).collect();
-            let replies: Attempt<Vec<Value>> = self.with(&addresses[*owner], read);
+    pub fn receive(&mut self, batch: Batch) -> Result<Vec<(Key, Option<Replies>)>> {
+        let (addresses, mut all) = (self.addresses(), Vec::with_capacity(batch.len()));
+        for request in &batch.requests {
+            let read = |client: &mut Client| request.replies(|_| Ok(client.receive()?));
+            let replies = self.with(&addresses[request.owner], read);
             all.push(self.bear(replies)?);
         }
         let mut answered = Vec::with_capacity(all.len());
-        for ((owner, request), replies) in sent.0.into_iter().zip(all) {
-            let replies = match replies.map(|replies| self.settle(&addresses[owner], &request, replies)) {
-                Some(attempt) => self.bear(attempt)?,
-                None => None,
-            };
+        for (request, mut replies) in batch.requests.into_iter().zip(all) {
+            if let Some(first) = replies.take() {
+                let (from, bytes) = (&addresses[request.owner], &batch.bytes[request.owner]);
+                let settled = self.settle(from, &request, bytes, first);
+                replies = self.bear(settled)?;
+            }
             answered.push((request.key, replies));
         }
         Ok(answered)
     }
 
     /// Follows ASK: the key's slot is moving key by key.
-    fn settle(&mut self, from: &Address, request: &Request, mut replies: Vec<Value>) -> Attempt<Vec<Value>> {
-        if let Some((_, taker, true)) = redirect(&replies[0], from) {
+    fn settle(
+        &mut self,
+        from: &Address,
+        request: &Request,
+        bytes: &[u8],
+        mut replies: Replies,
+    ) -> Attempt<Replies> {
+        if let Some((_, taker, true)) = redirect(&replies.0, from) {
             replies = self.with(&taker, |client| {
-                let starts = std::iter::once(0).chain(request.ends.iter().copied());
-                let each = starts.zip(&request.ends).map(|(start, end)| {
+                request.replies(|command| {
                     demand(client, &["ASKING"])?;
-                    client.send_encoded(&request.bytes[start..*end])?;
+                    client.send_encoded(&bytes[command])?;
                     Ok(client.receive()?)
-                });
-                each.collect()
+                })
             })?;
         }
-        match replies.iter().find(|reply| matches!(reply, Value::Error(text) if is_passing(text))) {
-            Some(Value::Error(text)) => Err(Trouble::Passing(format!("{from}: {text}"))),
+        match &replies {
+            (Value::Error(text), _) | (_, Some(Value::Error(text))) if is_passing(text) => {
+                Err(Trouble::Passing(format!("{from}: {text}")))
+            }
             _ => Ok(replies),
         }
     }

@@ -66,9 +66,10 @@ impl<'a> Follower<'a> {
         if !self.refresh()? {
             return Ok(Some(0));
         }
-        if self.pending.is_empty() {
+        let mut keys: Vec<Key> = self.pending.extract_if(|_| true).take(STEP_MAX).collect();
+        if keys.is_empty() {
             if !self.walk.is_over() {
-                self.scan()?;
+                keys = self.scan()?;
             } else if !self.unscanned.is_empty() {
                 let slots = std::mem::take(&mut self.unscanned);
                 self.cluster.ledger().doubt(&slots);
@@ -79,7 +80,6 @@ impl<'a> Follower<'a> {
                 return Ok(None);
             }
         }
-        let keys: Vec<Key> = self.pending.extract_if(|_| true).take(STEP_MAX).collect();
         let count = keys.len();
         let again = self.cluster.copy(&mut self.source, keys)?;
         let copied = count - again.len();
@@ -181,14 +181,14 @@ impl<'a> Follower<'a> {
         }
     }
 
-    fn scan(&mut self) -> Result<()> {
+    /// The next keys of the walk. Changes become pending when there are many.
+    fn scan(&mut self) -> Result<Vec<Key>> {
         let keys = self.source.servers.scan(&mut self.walk);
         let keys = self.source.servers.bear(keys)?;
         if self.watches.values().flat_map(|watch| &watch.changes).any(|c| c.count() > CHANGED_MAX) {
             self.take_changes()?;
         }
-        self.pending.extend(keys.into_iter().flatten());
-        Ok(())
+        Ok(keys.unwrap_or_default())
     }
 
     /// Finds the names of the keys that have not come again. The source is asked for each once more before it is deleted.
