@@ -120,7 +120,7 @@ impl Log {
     /// Adds an entry of field names and values in turn. Panics unless its id is above [`Log::last_id`].
     pub fn append<P: AsRef<[u8]>>(&mut self, id: StreamId, pairs: &[P], thresholds: &Thresholds) {
         assert!(id > self.last_id && pairs.len().is_multiple_of(2));
-        if self.len > 0 && self.is_tail_full(pairs, thresholds) {
+        if self.tail.live() > 0 && self.is_tail_full(pairs, thresholds) {
             self.seal_tail();
         }
         if self.tail.live() == 0 {

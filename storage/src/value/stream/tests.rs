@@ -248,3 +248,14 @@ fn groups_bytes_come_back() {
     stream.remove_group(b"g").unwrap();
     assert_eq!(stream.heap_bytes(), 0);
 }
+
+#[test]
+fn a_block_may_begin_with_an_entry_that_fills_it() {
+    let mut log = Log::default();
+    for (ms, len) in [(1, 10), (2, 5000), (3, 5000)] {
+        log.begin_block();
+        log.append(StreamId::new(ms, 0), &[vec![b'f'], vec![b'v'; len]], &Thresholds::default());
+    }
+    let ids: Vec<u64> = log.range(StreamId::MIN, StreamId::MAX).map(|entry| entry.id.ms).collect();
+    assert_eq!(ids, [1, 2, 3]);
+}
