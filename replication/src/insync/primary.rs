@@ -301,9 +301,10 @@ impl Primary {
                 let is_known = self.pending_add.contains_key(node) || self.pending_drop.contains_key(node);
                 // D3: it holds all that was acknowledged, in this term, in this life of its data.
                 let is_whole = self.reached(r) >= self.acknowledged.max(self.header_end) || skips;
-                let is_alive = now.mono < r.heard + self.settings.lag;
+                // One that was dropped for being slow has all that was acknowledged, too: no write has passed it yet.
+                let keeps_up = !self.is_too_late(now, **node, r.generation);
                 let is_wanted = !self.shard.unwanted.contains(node);
-                !listed && !is_known && !r.is_diverged && is_whole && is_alive && is_wanted
+                !listed && !is_known && is_whole && keeps_up && is_wanted
             })
             .map(|(node, r)| (*node, r.generation))
             .collect();
@@ -465,6 +466,16 @@ mod tests {
         s.step(0, Event::Tick);
         assert_eq!(s.ack(1, 2, 1, 19), []);
         assert_eq!(s.ack(2, 2, 1, 20), [add_of(5, 2, 1)]);
+    }
+
+    #[test]
+    fn d2_a_slow_replica_stays_out_until_it_has_caught_up() {
+        let mut s = Story::new(&[1, 2]);
+        s.ack(1, 2, 1, 20);
+        s.step(2, Event::Appended(Offset(30)));
+        assert_eq!(s.ack(260, 2, 1, 20), [drop_of(5, 2)]);
+        assert_eq!(s.step(261, Event::Topology(shard(6, &[1]))), [acknowledged(30)]);
+        assert_eq!(s.ack(262, 2, 1, 30), [add_of(6, 2, 1)]);
     }
 
     #[test]
