@@ -252,7 +252,7 @@ enum Sub {
         #[arg(long)]
         yes: bool,
     },
-    /// Saves a snapshot of each shard into a folder of this machine.
+    /// Saves a snapshot of each shard, and a list of them, into a folder of this machine.
     Backup {
         /// An empty folder, or a new one.
         folder: PathBuf,
@@ -260,18 +260,18 @@ enum Sub {
         #[arg(value_parser = address, value_name = "HOST:PORT")]
         node: Address,
     },
-    /// Puts the keys and functions of snapshots into a cluster, which may have other shards than the one that they come from.
+    /// Puts the keys, functions and indexes of snapshots into a cluster, which may have other shards than the one that they come from.
     Restore {
         /// Folder with RDB files of Shoal, Redis or Valkey, or one such file.
         folder: PathBuf,
         /// Any node of the cluster.
         #[arg(value_parser = address, value_name = "HOST:PORT")]
         node: Address,
-        /// Also into a cluster that is not empty. The backup's keys replace those of the same name, and the others stay.
+        /// Also into a cluster that is not empty. The backup's keys and indexes replace those of the same name, and the others stay.
         #[arg(long)]
         replace: bool,
     },
-    /// Copies the keys and functions of a running Redis, Valkey or Shoal into a cluster.
+    /// Copies the keys, functions and indexes of a running Redis, Valkey or Shoal into a cluster.
     ///
     /// The source may be a cluster, too, and keeps its keys. Keys that change meanwhile are copied again. At the end the command
     /// says up to which moment the cluster has everything. Users, settings, scripts of EVAL and messages are not copied.
