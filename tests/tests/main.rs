@@ -15,6 +15,7 @@ mod cluster_tool;
 mod debugger;
 mod durability;
 mod errands;
+mod everything;
 mod failover;
 mod flash;
 mod flash_disk;

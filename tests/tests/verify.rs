@@ -17,7 +17,7 @@ const CHANGES: &str = "SET text a; PEXPIREAT text 4000000000000; PEXPIREAT text 
     VADD v VALUES 2 1 1 c; VREM v a; VSETATTR v b {\"a\":1}; FT.SUGADD sug a 1; FT.SUGADD sug a 2; FT.SUGADD sug a 2 PAYLOAD p";
 
 /// Primaries first, each with one replica.
-fn formed(shards: usize, args: &[&str]) -> Vec<Node> {
+pub fn formed(shards: usize, args: &[&str]) -> Vec<Node> {
     // On a busy machine no node is to be taken for dead.
     let args = [&["--cluster-node-timeout", "15000"], args].concat();
     let mut nodes: Vec<Node> = (0..2 * shards).map(|_| Node::start_with("", &args)).collect();
@@ -35,7 +35,7 @@ fn verify(node: &Node, options: &[&str]) -> Output {
     cli::cluster(&[], &[&["verify", &node.address()], options].concat()).output().expect("it runs")
 }
 
-fn assert_equal(node: &Node) -> String {
+pub fn assert_equal(node: &Node) -> String {
     let ended = verify(node, &[]);
     assert!(ended.status.success() && text(&ended).contains("[OK] No difference"), "{}", text(&ended));
     text(&ended)

@@ -82,3 +82,50 @@ fn a_thin_base_has_large_values_beside_those_on_flash() {
         },
     );
 }
+
+/// A field of the last slot migration that a node has seen.
+fn of_last_move(node: &ClusterNode, name: &str) -> Option<String> {
+    let moves = node.client().ok("CLUSTER GETSLOTMIGRATIONS");
+    let fields = moves.as_list()?.last()?.as_list()?;
+    let place = fields.iter().position(|field| field.as_text() == Some(name))?;
+    fields[place + 1].as_text().map(String::from)
+}
+
+#[test]
+fn a_slot_gets_no_new_owner_that_has_lost_keys_of_it() {
+    let cluster = Cluster::start();
+    let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
+    call(&mut source.client(), &[b"MSET", b"b", b"1", b"{b}2", b"2"]);
+    // While MIGRATE waits for this server, which does not answer, the slot is copied but not handed over.
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut mover = source.client();
+    mover
+        .send(&["MIGRATE", "127.0.0.1", &silent.local_addr().unwrap().port().to_string(), "b", "0", "60000"])
+        .unwrap();
+    let link = silent.accept().unwrap();
+    begin_move("b", source, target);
+    let mut client = target.client();
+    wait_for("the copy", || (client.ok("DBSIZE") == Value::Int(2)).then_some(()));
+    call(&mut client, &[b"FLUSHALL"]);
+    drop((link, silent));
+    assert!(mover.receive().unwrap().is_error());
+    wait_for("the move", || (of_last_move(source, "state")? == "success").then_some(()));
+    assert!(source.server.log().contains("The slots have 2 keys at the source and 0 at the target"));
+    wait_for_owner("b", target);
+    assert_eq!(call(&mut client, &[b"EXISTS", b"b", b"{b}2"]), Value::Int(2));
+}
+
+#[test]
+fn a_refused_transaction_of_the_router_ends_its_watch() {
+    let cluster = Cluster::start();
+    let (mut client, mut other) = (cluster.client(), cluster.client());
+    for refused in ["SET b 1", "NO-SUCH-COMMAND"] {
+        client.ok("WATCH c");
+        client.ok("MULTI");
+        client.call(refused);
+        assert!(client.call("EXEC").is_error());
+        other.ok("SET c changed");
+        ["MULTI", "GET c"].iter().for_each(|line| drop(client.ok(line)));
+        assert_eq!(client.ok("EXEC"), Value::Array(vec![Value::Bulk("changed".into())]));
+    }
+}

@@ -29,7 +29,7 @@ pub(crate) fn is_reply_exact(spec: &Spec) -> bool {
 /// Commands that the steps, the operator, the checks and the plans send in an order of their own.
 #[rustfmt::skip]
 pub const IN_SCENARIOS: &[&str] = &[
-    "multi", "exec", "watch", "wait", "move", "swapdb", "asking", "readonly", "keys", "scan", "dbsize",
+    "multi", "exec", "watch", "wait", "move", "swapdb", "asking", "readonly", "keys", "dbsize",
     "flushall", "flushdb", "eval", "eval_ro", "evalsha", "evalsha_ro", "fcall", "fcall_ro", "script|load",
     "function|load", "ft.create", "ft.search", "ft.aggregate", "migrate", "bgsave", "bgrewriteaof", "save",
     "shutdown", "info", "config|set", "mirror|reset", "cluster|addslotsrange", "cluster|meet",
@@ -108,6 +108,7 @@ CLUSTER KEYSLOT key
 CLUSTER COUNTKEYSINSLOT 0
 CLUSTER SLOT-STATS ORDERBY KEY-COUNT LIMIT 3
 CLUSTER MIGRATION STATUS ALL
+CLUSTER DIGEST SLOTS 0 16383
 CLUSTER SAVECONFIG";
 
 /// Commands that no client sends, with the reason. The name of a container stands for its other subcommands.

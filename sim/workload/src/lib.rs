@@ -28,6 +28,7 @@ mod words;
 
 pub use link::{Connect, Stream};
 pub use state::{Counts, Node, Setup, Workload};
+pub use storage::Scale;
 
 /// The words of a command, its name first.
 pub type Command = Vec<Vec<u8>>;

@@ -97,15 +97,19 @@ pub struct Model {
 
 impl Default for Model {
     fn default() -> Model {
-        let (mut runner, replayed) = (Runner::hot(), Arc::<Replayed>::default());
+        Model::on(Runner::hot())
+    }
+}
+
+impl Model {
+    pub(crate) fn on(mut runner: Runner) -> Model {
+        let replayed = Arc::<Replayed>::default();
         runner.engine.feed = replayed.clone();
         let mut model = Model { runner, replayed, used_ms: BTreeMap::new(), in_doubt: BTreeSet::new() };
         crate::step::preparations().iter().for_each(|command| drop(model.run(command)));
         model
     }
-}
 
-impl Model {
     /// The clock never goes back.
     pub fn set_time(&mut self, now_ms: i64) {
         self.runner.now_ms = self.runner.now_ms.max(now_ms);
@@ -138,7 +142,10 @@ impl Model {
     }
 
     pub(crate) fn state(&self, key: &[u8]) -> Option<State> {
-        self.with_entry(key, |entry| State::of(entry.value(), entry.expire_ms()))
+        let keyspace = &self.runner.engine.keyspace;
+        let state =
+            |entry: Entry<'_>| keyspace.with_value(entry, |value| State::of(value, entry.expire_ms()));
+        self.with_entry(key, state).map(|state| state.expect("a disk in memory is sound"))
     }
 
     /// When a key and its fields expire; `None` stands for the key.

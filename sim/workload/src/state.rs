@@ -1,6 +1,6 @@
 //! What the clients, the operator and the checks of one run share.
 
-use crate::link::Connect;
+use crate::link::{Connect, eventually};
 use crate::model::Model;
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
@@ -96,6 +96,19 @@ impl Workload {
         while self.busy.get() > 0 {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
+    }
+    /// Waits until so many more steps are acknowledged, or one has failed. `Err`: for a minute none was.
+    pub async fn wait_for_steps(&self, count: u64) -> Result<(), String> {
+        let goal = self.counts().acknowledged + count;
+        while let seen = self.counts().acknowledged
+            && seen < goal
+            && !self.has_failed()
+        {
+            let is_more = || self.counts().acknowledged > seen || self.has_failed();
+            eventually(async || is_more().then_some(()).ok_or("no step is acknowledged any more".into()))
+                .await?;
+        }
+        Ok(())
     }
     /// The server was allowed to lose what it acknowledged from this time on.
     pub fn doubt_since(&self, at_ms: i64) {

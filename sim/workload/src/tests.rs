@@ -5,6 +5,7 @@ use crate::model::{Dumped, Model};
 use crate::shapes::{SHAPES, Sizes};
 use crate::step::{Freedom, Step, Steps, Wrap};
 use crate::{Command, command, text_of};
+use engine::testing::Runner;
 use proto::resp::{Value, decode};
 use std::collections::BTreeSet;
 use storage::{Kind, Scale, Thresholds};
@@ -13,7 +14,7 @@ const START_MS: i64 = 1_700_000_000_000;
 
 fn steps(seed: u64, model: &Model) -> Steps {
     let freedom = Freedom { mixes_slots: true, leaves_keys_undeclared: true, is_single_server: true };
-    Steps::new(seed, 0, Sizes { scale: Scale::halved(8), bytes_max: 4 << 10 }, freedom, model)
+    Steps::new(seed, 0, Sizes { scale: Scale::halved(8), bytes_max: 16 << 10 }, freedom, model)
 }
 
 #[test]
@@ -61,8 +62,7 @@ fn each_drawn_write_changes_something_and_each_read_is_answered() {
 }
 
 /// An engine whose collections change their form early.
-fn with_small_thresholds() -> Model {
-    let mut model = Model::default();
+fn with_small_thresholds(mut model: Model) -> Model {
     model.runner.settings.thresholds = Thresholds {
         hash_max_listpack_entries: 8,
         list_max_listpack_size: 4,
@@ -88,16 +88,17 @@ fn replay(primary: &mut Model, replica: &mut Model) -> Result<(), String> {
     Ok(())
 }
 
-/// `SHOAL_TEST_SEEDS` says how many seeds run, and `SHOAL_TEST_SEED` names the first.
+/// The replica's values are on flash. `SHOAL_TEST_SEEDS` says how many seeds run, and `SHOAL_TEST_SEED` names the first.
 #[test]
 fn a_replica_and_a_payload_equal_the_primary_after_each_step() {
     let number = |name, or| std::env::var(name).map_or(or, |text| text.parse::<u64>().unwrap());
     let first = number("SHOAL_TEST_SEED", 0);
     for seed in first..first + number("SHOAL_TEST_SEEDS", 2) {
-        let (mut primary, mut replica) = (with_small_thresholds(), Model::default());
-        if seed % 2 == 1 {
-            std::mem::swap(&mut primary, &mut replica);
-        }
+        let (primary, replica) = (Model::default(), Model::on(Runner::with_store()));
+        let (mut primary, mut replica) = match seed % 2 {
+            0 => (with_small_thresholds(primary), replica),
+            _ => (primary, with_small_thresholds(replica)),
+        };
         primary.take_replayed();
         replica.runner.session.is_primary_link = true;
         let mut steps = steps(seed, &primary);
@@ -105,6 +106,9 @@ fn a_replica_and_a_payload_equal_the_primary_after_each_step() {
             let now_ms = START_MS + number * 3;
             let step = steps.next(&mut primary, now_ms);
             step.run_on(&mut primary);
+            if number % 50 == 0 {
+                replica.runner.engine.keyspace.chill_all().expect("the disk has room");
+            }
             // A replica is behind.
             replica.set_time(now_ms + 5000);
             let lines = || Vec::from_iter(step.commands.iter().take(6).map(text_of));

@@ -8,6 +8,8 @@ pub mod exec_context;
 pub mod fast_path;
 pub mod locks;
 pub mod mirror;
+#[cfg(test)]
+mod moving_test;
 pub mod propagate;
 #[cfg(test)]
 mod reserved_test;

@@ -24,7 +24,7 @@ fn number<E: Env>(cx: &HostCx<E>, place: usize) -> Result<u64, Error> {
 }
 
 /// CLUSTER SYNCSLOTS CHECK id keys checksum: the source has paused the slots. They hold so many keys there, and the commands that it
-/// has sent from BEGIN on have this checksum. The owner changes only if both are the same here (S9).
+/// has sent from BEGIN on have this checksum. The owner changes only if both are the same here (S10).
 fn check<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
     let (id, keys, checksum) = (number(cx, 3)?, number(cx, 4)?, number(cx, 5)?);
     engine::execute::admission::check_import(cx.session)?;

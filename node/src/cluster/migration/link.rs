@@ -199,7 +199,7 @@ impl<E: Env> Sender<E> {
         }
     }
 
-    /// Once all writes from before a pause are sent, asks the target to compare what it has (S9). `position`: of the feed.
+    /// Once all writes from before a pause are sent, asks the target to compare what it has (S10). `position`: of the feed.
     fn end_pause(&self, out: &mut Out<E>, position: u64) {
         let Some(paused) = self.progress.pause.get().filter(|paused| position >= paused.feed_end) else {
             return;
