@@ -8,7 +8,8 @@ use super::peer::{Peer, Result, Trouble};
 use super::{Finding, Job, Key, Options, PAUSE};
 use proto::Slot;
 use proto::resp::Value;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::hash::Hash;
 use std::time::{Duration, Instant};
 
 /// Slots that are asked for together. Choice: little is done again after a failure.
@@ -166,8 +167,8 @@ impl Pair<'_, '_> {
 }
 
 /// Count and digest of the keys of each slot that has some.
-fn of_slots(peer: &mut Peer, [first, last]: [&[u8]; 2]) -> Result<BTreeMap<Slot, (u64, Digest)>> {
-    let mut sums = BTreeMap::new();
+fn of_slots(peer: &mut Peer, [first, last]: [&[u8]; 2]) -> Result<HashMap<Slot, (u64, Digest)>> {
+    let mut sums = HashMap::new();
     peer.each_row(&[b"SLOTS", first, last], |row| {
         let [slot, count, digest] = row else { return None };
         let (keys, sum) = sums.entry(Slot::new(slot.as_int()?.try_into().ok()?)?).or_insert((0, NO_KEY));
@@ -178,8 +179,8 @@ fn of_slots(peer: &mut Peer, [first, last]: [&[u8]; 2]) -> Result<BTreeMap<Slot,
     Ok(sums)
 }
 
-fn of_keys(peer: &mut Peer, slot: Slot) -> Result<BTreeMap<Key, Digest>> {
-    let (slot, mut digests) = (slot.to_string(), BTreeMap::new());
+fn of_keys(peer: &mut Peer, slot: Slot) -> Result<HashMap<Key, Digest>> {
+    let (slot, mut digests) = (slot.to_string(), HashMap::new());
     peer.each_row(&[b"KEYS", slot.as_bytes(), slot.as_bytes()], |row| {
         let [db, key, digest] = row else { return None };
         digests.insert(parse_key(db, key)?, parse_digest(digest)?);
@@ -196,8 +197,12 @@ fn written_keys(replica: &mut Peer) -> Result<Vec<Key>> {
 }
 
 /// What only one of the two has, or both with different values.
-fn differing<K: Ord + Clone, V: PartialEq>(ours: &BTreeMap<K, V>, theirs: &BTreeMap<K, V>) -> BTreeSet<K> {
-    ours.keys().chain(theirs.keys()).filter(|key| ours.get(key) != theirs.get(key)).cloned().collect()
+fn differing<K: Ord + Hash + Clone, V: PartialEq>(
+    ours: &HashMap<K, V>,
+    theirs: &HashMap<K, V>,
+) -> BTreeSet<K> {
+    let changed = ours.iter().filter(|(key, value)| theirs.get(key) != Some(value)).map(|(key, _)| key);
+    changed.chain(theirs.keys().filter(|key| !ours.contains_key(key))).cloned().collect()
 }
 
 fn parse_key(db: &Value, name: &Value) -> Option<Key> {
