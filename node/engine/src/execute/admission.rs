@@ -4,8 +4,8 @@ use super::exec_context::Status;
 use super::session::Face;
 use crate::acl::Context;
 use crate::keys::{Keys, evict};
-use crate::spec::flag;
 use crate::spec::table::Spec;
+use crate::spec::{Handler, flag};
 use crate::{Args, Error, ExecContext, Session, Settings};
 use proto::view::{ClusterView, Role};
 use proto::{NodeId, Slot};
@@ -137,8 +137,8 @@ pub(crate) fn may_write(context: &ExecContext, spec: &Spec) -> Result<(), Error>
     // While a role is handed over writes wait, until it is known whose they are.
     if status.is_replica && !status.is_paused {
         // In a cluster a key leads to its owner; what has no key would change this replica alone.
-        let is_refused =
-            context.settings.replica_read_only && (context.cluster.is_none() || spec.has(flag::WHOLE_DB));
+        let has_no_key = spec.has(flag::WHOLE_DB) || matches!(spec.command.run, Handler::Engine(_));
+        let is_refused = context.settings.replica_read_only && (context.cluster.is_none() || has_no_key);
         return if is_refused { Err(Error::ReadOnlyReplica) } else { Ok(()) };
     }
     if status.is_log_failing {

@@ -1,4 +1,4 @@
-//! Commands on slots that are on their way from one primary to another.
+//! Commands at a node of a cluster, above all on slots that are on their way from one primary to another.
 
 use crate::keys::SLOT_COPIED;
 use crate::settings::EvictionPolicy;
@@ -91,4 +91,15 @@ fn an_index_forgets_the_keys_of_a_slot_that_has_left() {
     r.all(&["FT.CREATE docs SCHEMA n NUMERIC", "HSET a n 1", "HSET b n 2", "FT.SEARCH docs *"]);
     assert_eq!(crate::keys::slot_delete::delete_keys(&r.engine, Slot::of_key(b"a"), 10), 1);
     assert_eq!(r.run("FT.SEARCH docs * NOCONTENT"), "*2\r\n:1\r\n$1\r\nb\r\n");
+}
+
+#[test]
+fn a_replica_of_a_cluster_changes_no_function_by_itself() {
+    let mut r = Runner::hot();
+    set_owners(&mut r, &[], None);
+    (r.status.is_replica, r.status.is_link_up) = (true, true);
+    for line in ["FUNCTION FLUSH", "FUNCTION DELETE library", "FUNCTION LOAD text"] {
+        assert!(r.run(line).starts_with("-READONLY "), "{line}");
+    }
+    assert_eq!(r.run("SCRIPT FLUSH"), "+OK\r\n");
 }
