@@ -134,7 +134,7 @@ impl<E: Env> RdbLoader<E> {
         let mut options = load_options(&self.keys.shared);
         options.verify_checksum = true;
         options.skips_unknown &= !self.keys.shared.settings().is_cluster;
-        RdbLoader { decoder: Decoder::new(options), ..self }
+        RdbLoader { decoder: Decoder::new(options).at_scale(self.keys.shared.env.scale()), ..self }
     }
     /// Keys of the file that were not loaded: they were empty, or `rdb-skip-unknown` allowed it.
     pub(crate) fn left_out(&self) -> u64 {

@@ -55,7 +55,7 @@ pub struct SnapshotRequest {
     pub slots: Option<Vec<SlotRange>>,
     /// A base of the append-only file, which says so in the file's head.
     pub is_log_base: bool,
-    /// RDB version; `None`: `rdb-version`.
+    /// The RDB version that a replica reads; such a snapshot always has a checksum. `None`: `rdb-version` and `rdbchecksum` hold.
     pub version: Option<u16>,
 }
 
@@ -288,7 +288,7 @@ fn format<E: Env>(shared: &Shared<E>, request: &SnapshotRequest) -> Format {
     Format {
         version: request.version.unwrap_or(settings.rdb_version as u16),
         compress: settings.is_rdb_compressed,
-        checksum: settings.is_rdb_checked,
+        checksum: settings.is_rdb_checked || request.version.is_some(),
     }
 }
 

@@ -37,15 +37,10 @@ pub(super) async fn run<E: Env>(shared: &Arc<Shared<E>>) {
         }
         let readable = waiting[0].readable;
         let request = SnapshotRequest { version: Some(readable.version), ..SnapshotRequest::default() };
-        let checksum = (!shared.settings().is_rdb_checked).then(Checksum::default);
-        let mut sink =
-            Sink { shared, inbox: &mut inbox, waiting: &mut waiting, readable, jobs: Vec::new(), checksum };
+        let mut sink = Sink { shared, inbox: &mut inbox, waiting: &mut waiting, readable, jobs: Vec::new() };
         match snapshot(shared, &request, &mut sink).await {
             Ok(done) => {
                 tracing::info!("Snapshot for replicas: {} keys, {} bytes", done.keys, done.bytes);
-                if let Some(checksum) = sink.checksum.take() {
-                    sink.send(&Bytes::copy_from_slice(&checksum.crc.to_le_bytes()));
-                }
                 sink.jobs.iter().for_each(|job| drop(job.pieces.send(Piece::End)));
             }
             // Its jobs are dropped, which the links of its replicas notice.
@@ -62,26 +57,6 @@ struct Sink<'a, E: Env> {
     /// What this one may hold, and those who get it.
     readable: Readable,
     jobs: Vec<Job>,
-    /// `None`: the snapshot comes with one.
-    checksum: Option<Checksum>,
-}
-
-/// Makes the checksum of a snapshot that ends with zeros in its place.
-#[derive(Default)]
-struct Checksum {
-    crc: u64,
-    /// The last bytes so far, which may be these zeros.
-    held: Vec<u8>,
-}
-
-impl Checksum {
-    /// Takes the next bytes, and returns those that are known to stand before the checksum.
-    fn pass(&mut self, bytes: &[u8]) -> Bytes {
-        let mut passed = [&self.held, bytes].concat();
-        self.held = passed.split_off(passed.len().saturating_sub(size_of::<u64>()));
-        self.crc = storage::crc64(self.crc, &passed);
-        passed.into()
-    }
 }
 
 impl<E: Env> SnapshotSink for Sink<'_, E> {
@@ -116,8 +91,10 @@ impl<E: Env> SnapshotSink for Sink<'_, E> {
         for job in &self.jobs {
             self.wait_for(job).await;
         }
-        let passed = self.checksum.as_mut().map(|checksum| checksum.pass(&bytes));
-        self.send(&passed.unwrap_or(bytes));
+        self.jobs.retain(|job| {
+            job.unsent.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+            job.pieces.send(Piece::Bytes(bytes.clone())).is_ok()
+        });
         match self.jobs.is_empty() {
             true => Err(io::Error::other("no replica is left that wants it")),
             false => Ok(()),
@@ -126,13 +103,6 @@ impl<E: Env> SnapshotSink for Sink<'_, E> {
 }
 
 impl<E: Env> Sink<'_, E> {
-    fn send(&mut self, bytes: &Bytes) {
-        self.jobs.retain(|job| {
-            job.unsent.fetch_add(bytes.len() as u64, Ordering::Relaxed);
-            job.pieces.send(Piece::Bytes(bytes.clone())).is_ok()
-        });
-    }
-
     fn has_field_expiry(&self) -> bool {
         let keyspace = &self.shared.engine.keyspace;
         (0..keyspace.databases()).any(|db| keyspace.field_expires_len(db) > 0)
