@@ -11,11 +11,12 @@ fn city(args: &[&str]) -> String {
 
 #[test]
 fn same_seed_same_trace_in_two_processes() {
-    for seed in ["3", "7"] {
-        let trace = city(&["--seed", seed, "--trace"]);
-        assert_eq!(trace, city(&["--seed", seed, "--trace"]), "seed {seed}");
-    }
-    assert_ne!(city(&["--seed", "3", "--trace"]), city(&["--seed", "7", "--trace"]));
+    let traces = [("3", "--plain"), ("7", "--plain"), ("8", "--everything")].map(|(seed, kind)| {
+        let trace = city(&["--seed", seed, kind, "--trace"]);
+        assert_eq!(trace, city(&["--seed", seed, kind, "--trace"]), "seed {seed}");
+        trace
+    });
+    assert_ne!(traces[0], traces[1]);
 }
 
 #[test]

@@ -240,6 +240,23 @@ mod tests {
     }
 
     #[test]
+    fn an_index_is_not_filled_while_keys_are_loaded() {
+        let config = Config::default();
+        let settings = NodeSettings::from(&config);
+        let shared = crate::node::build(Real::new(Arc::new(MemDisk::new())), config, settings, 1).0;
+        let definition = ["FT.CREATE", "docs", "SCHEMA", "n", "NUMERIC"].map(str::as_bytes);
+        let index = shared.engine.search.create(&definition[1..], 1, 0, false).unwrap();
+        let worker = Worker::new(shared.clone(), Arc::default(), 0);
+        for is_loading in [true, false] {
+            // As when a full sync begins between two rounds of background work.
+            worker.indexing.set(true);
+            shared.state.is_loading.store(is_loading, Ordering::Release);
+            while worker.go_on_indexing() {}
+            assert_eq!(index.current().is_filled(), !is_loading);
+        }
+    }
+
+    #[test]
     fn background_work_finds_the_biggest_keys_a_few_in_each_round() {
         let part = census_after(1, "yes");
         assert!((1000..2000).contains(&part.keys), "{}", part.keys);

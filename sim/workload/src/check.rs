@@ -56,7 +56,11 @@ impl Operator<'_> {
             all.extend(contents);
         }
         self.compare_with_model(&all)?;
-        self.compare_indexes(shards[0].primary, &all).await?;
+        // In a cluster the primaries answer, whichever node is asked.
+        let own_indexes = shards[0].replicas.iter().filter(|_| !self.workload.setup.is_cluster);
+        for node in own_indexes.chain([&shards[0].primary]) {
+            self.compare_indexes(*node, &all).await?;
+        }
         Ok(all)
     }
 

@@ -143,7 +143,16 @@ pub const LEFT_OUT: [(&[&str], &str); 7] = [
     ),
     (&["debug"], "it is switched off in production"),
     (
-        &["sync", "replicaof", "slaveof", "failover", "script|kill", "function|kill", "function|restore"],
+        &[
+            "sentinel",
+            "sync",
+            "replicaof",
+            "slaveof",
+            "failover",
+            "script|kill",
+            "function|kill",
+            "function|restore",
+        ],
         "tests with real processes have scenarios of their own for them",
     ),
     (

@@ -5,7 +5,7 @@ use crate::model::Model;
 use crate::shapes::{SHAPES, Shape, Sizes};
 use crate::{Command, command};
 use engine::Spec;
-use engine::spec::{Arg, ArgKind};
+use engine::spec::{Arg, ArgKind, Group};
 use gossip::rng::Rng;
 
 /// Options that are never drawn, by the name of their argument.
@@ -66,6 +66,10 @@ impl Draw<'_> {
             // Its time is the product of two lengths.
             "lcs" => return Shape::named("counter"),
             "sort" | "sort_ro" => return Shape::named("list"),
+            name if name.contains("lex") && spec.command.group == Group::SortedSet => {
+                return Shape::named("names");
+            }
+            "zrange" | "zrangestore" if self.rng.chance(300) => return Shape::named("names"),
             _ => {}
         }
         let fitting: Vec<&Shape> =
@@ -78,6 +82,9 @@ impl Draw<'_> {
 
     fn arguments(&mut self, line: &mut Line, args: &'static [Arg]) {
         for (place, arg) in args.iter().enumerate() {
+            if arg.token == Some("BYLEX") && line.shape.name != "names" {
+                continue;
+            }
             let is_timeout = arg.token == Some("BLOCK") && self.is_waiting;
             if arg.is_optional
                 && !is_timeout

@@ -42,7 +42,7 @@ pub struct Shape {
     build: fn(&str, Size, &mut Rng) -> Vec<Command>,
 }
 
-pub const SHAPES: [Shape; 18] = [
+pub const SHAPES: [Shape; 19] = [
     Shape { name: "string", kind: Kind::Str, groups: &[Group::String, Group::Bitmap], build: string },
     Shape { name: "counter", kind: Kind::Str, groups: &[Group::String], build: counter },
     Shape { name: "hll", kind: Kind::Str, groups: &[Group::HyperLogLog], build: hyperloglog },
@@ -50,6 +50,7 @@ pub const SHAPES: [Shape; 18] = [
     Shape { name: "set", kind: Kind::Set, groups: &[Group::Set], build: set },
     Shape { name: "hash", kind: Kind::Hash, groups: &[Group::Hash], build: hash },
     Shape { name: "zset", kind: Kind::ZSet, groups: &[Group::SortedSet], build: sorted_set },
+    Shape { name: "names", kind: Kind::ZSet, groups: &[], build: names },
     Shape { name: "geo", kind: Kind::ZSet, groups: &[Group::Geo], build: geo },
     Shape { name: "stream", kind: Kind::Stream, groups: &[Group::Stream], build: stream },
     Shape { name: "array", kind: Kind::Array, groups: &[Group::Array], build: array },
@@ -185,8 +186,16 @@ fn hash(key: &str, size: Size, rng: &mut Rng) -> Vec<Command> {
 }
 
 fn sorted_set(key: &str, size: Size, rng: &mut Rng) -> Vec<Command> {
-    // Ranges by name need equal scores.
     let step = [0.0, 1.0, 0.3][rng.below(3) as usize];
+    with_scores(key, size, step, rng)
+}
+
+/// For ranges by name, which mean nothing unless all scores are equal.
+fn names(key: &str, size: Size, rng: &mut Rng) -> Vec<Command> {
+    with_scores(key, size, 0.0, rng)
+}
+
+fn with_scores(key: &str, size: Size, step: f64, rng: &mut Rng) -> Vec<Command> {
     let member = |number: usize| format!("{} {}", number as f64 * step, element(number, size, rng));
     vec![with_each(format!("ZADD {key}"), size, member)]
 }
