@@ -132,7 +132,11 @@ async fn serve<E: Env>(
     persist_inbox: persist::state::PersistInbox<E::Socket>,
     control_inbox: crate::cluster::state::ControlInbox,
 ) -> Result<(), String> {
-    let Some(persist) = Persist::start(shared.clone(), persist_inbox).await? else { return Ok(()) };
+    let Some(persist) = Persist::start(shared.clone(), persist_inbox).await? else {
+        // It was told to end while it loaded.
+        shared.env.exit(0);
+        return Ok(());
+    };
     if let Some(error) = shared.persist.lacking.get() {
         if !starts_as_replica(shared).await? {
             return Err(error.clone());

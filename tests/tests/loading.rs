@@ -118,9 +118,11 @@ fn a_log_is_loaded_while_clients_are_told_so() {
 fn a_server_that_loads_can_be_ended_and_loses_nothing() {
     for (args, end) in [(SNAPSHOT, "SAVE"), (LOG, "NOSAVE")] {
         let mut server = filled(args, end);
-        server.restart_to_load(&slowly(args));
+        server.restart_to_load(&[&slowly(args)[..], &["--pidfile", "pid"]].concat());
         server.client().ok("INFO");
+        assert!(server.dir.join("pid").exists());
         server.shut_down("SAVE");
+        assert!(!server.dir.join("pid").exists());
         server.restart_to_load(&slowly(args));
         server.client().ok("INFO");
         server.signal(libc::SIGTERM);
