@@ -213,6 +213,8 @@ impl<'a> Options<'a> {
                 let has_stayed = |last: &StreamId| !stream.log.is_empty() && stream.log.first_id() < *last;
                 if free[..count].last().is_some_and(has_stayed) {
                     removal.note_deleted(free[..count].iter().copied());
+                    // Replicas get XDEL, which leaves a tombstone. XSETID cannot set that back to 0-0, so all take the lowest id.
+                    stream.log.max_deleted_id = stream.log.max_deleted_id.max(StreamId::new(0, 1));
                 }
                 Trimmed { count, removal }
             }
@@ -236,8 +238,8 @@ impl<'a> Options<'a> {
         }
         trimmed.removal.replay(cx);
         if trimmed.removal.has_deleted() {
-            // Trimming leaves no tombstones, as XDEL does. The lowest id stands for none: 0-0 would change nothing.
-            let tombstone = tombstone.max(StreamId::new(0, 1)).text();
+            // Trimming leaves no tombstones, as XDEL does.
+            let tombstone = tombstone.text();
             let head = [b"XSETID".as_slice(), key, &last, b"ENTRIESADDED", added.as_bytes()];
             cx.replay(&[&head[..], &[b"MAXDELETEDID", &tombstone]].concat());
         }
@@ -490,6 +492,10 @@ mod tests {
         r.replayed();
         assert_eq!(r.run("XTRIM s MINID 4 ACKED"), ":3\r\n");
         assert_eq!(r.run("XTRIM s ACKED MAXLEN ~ 10"), ":9\r\n");
+        assert!(
+            r.run("XINFO STREAM s").contains("max-deleted-entry-id\r\n$3\r\n0-1\r\n"),
+            "as at its replicas"
+        );
         assert_eq!(r.run("XRANGE s - 14"), run(&["XADD s 7 f v", "XADD s 14 f v", "XRANGE s - +"]));
         assert_eq!(r.run("XTRIM s MAXLEN ~ 10 DELREF"), ":8\r\n");
         assert_eq!(r.run("XPENDING s g"), "*4\r\n:0\r\n$-1\r\n$-1\r\n*-1\r\n");
