@@ -68,6 +68,17 @@ fn a_transaction_in_a_slot_that_moves_by_keys_runs_whole_or_not_at_all() {
 }
 
 #[test]
+fn a_script_may_make_a_key_again_that_it_has_deleted_in_a_slot_that_moves_by_keys() {
+    let mut r = Runner::hot();
+    r.run("SET {bank}alice 100");
+    set_owners(&mut r, &[], Some("bank"));
+    let again = r#"EVAL "redis.call('del', KEYS[1]) return redis.call('incr', KEYS[1])" 1 {bank}alice"#;
+    assert_eq!(r.run(again), ":1\r\n");
+    let other = r.run(r#"EVAL "return redis.call('incr', '{bank}bob')" 1 {bank}alice"#);
+    assert!(other.contains("non local key"), "{other}");
+}
+
+#[test]
 fn a_waiter_is_asked_again_when_one_of_its_slots_has_left_or_is_copied() {
     let changes: [fn(&mut Runner); 3] = [
         |r| set_owners(r, &["working"], None),

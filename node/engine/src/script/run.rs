@@ -28,6 +28,7 @@ use mlua::{Function, Lua, MultiValue, Value};
 use proto::Slot;
 use proto::resp::Reply;
 use smallvec::SmallVec;
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -455,6 +456,7 @@ fn invoke<'g>(
         retry: None,
         has_written: false,
         has_acted: false,
+        local_keys: BTreeSet::new(),
         has_read: false,
         gives_up,
         debugger,
@@ -653,6 +655,9 @@ struct Run<'r, 'g> {
     has_written: bool,
     /// It has done what a second run would do again.
     has_acted: bool,
+    /// Keys that it has used in a slot that moves key by key, with their databases. The other node cannot have them, even if the
+    /// script deletes them here.
+    local_keys: BTreeSet<(u16, Vec<u8>)>,
     /// It has read keys.
     has_read: bool,
     /// It runs again where it would have to wait for the disk, while it has not acted.
@@ -857,13 +862,18 @@ impl Run<'_, '_> {
         slots: &[Slot],
         route: Route,
     ) -> Result<(), Refusal> {
-        match *slots {
-            [slot] if route != Route::Here => {
-                admission::check_presence(self.context, &self.session, route, self.keys, spec, args, slot)
-                    .or_else(|_| refused(NOT_LOCAL))
-            }
-            _ => Ok(()),
+        let slot = match *slots {
+            [slot] if route != Route::Here => slot,
+            _ => return Ok(()),
+        };
+        let places = spec.key_positions(args).unwrap_or_default();
+        let keys: Vec<_> = places.iter().map(|place| (self.session.db, args[*place].to_vec())).collect();
+        if !keys.iter().all(|key| self.local_keys.contains(key) || self.keys.peek(&key.1).is_some()) {
+            admission::check_presence(self.context, &self.session, route, self.keys, spec, args, slot)
+                .or_else(|_| refused(NOT_LOCAL))?;
         }
+        self.local_keys.extend(keys);
+        Ok(())
     }
 
     /// Copies the keys of a command, if the script is debugged on copies.
