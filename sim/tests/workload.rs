@@ -14,7 +14,7 @@ fn every_command_is_in_the_workload_or_has_a_reason() {
     let named: Vec<&str> =
         aside.chain(IN_SCENARIOS.iter().copied()).chain(left_out.iter().copied()).collect();
     for name in &named {
-        assert!(table.by_full_name(name.as_bytes()).is_some(), "{name} is no command");
+        assert!(table.specs().iter().any(|spec| spec.full_name == *name), "{name} is no command");
     }
     let is_missing = |spec: &&&engine::Spec| {
         let name = spec.full_name.as_str();

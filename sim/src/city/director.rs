@@ -33,6 +33,9 @@ impl Director<'_, '_> {
         let plan = self.plan;
         self.workload.into_iter().for_each(Workload::resume);
         for (number, (gap_ms, fault)) in plan.faults.iter().enumerate() {
+            if plan.needs_whole_logs(*fault) {
+                self.order(Fault::Operate(Operation::AwaitLogs));
+            }
             self.strike_flash(number);
             self.wait(*gap_ms);
             self.stage.note(&format!("{fault:?}"));

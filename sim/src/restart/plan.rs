@@ -85,6 +85,10 @@ impl Plan {
             life.ends_after_ms = life.ends_after_ms.min(1500);
         }
         let everything = Everything::draw(&mut rng, false);
+        for life in &mut plan.lives {
+            // A snapshot is written in as many more pieces as the thresholds are shrunk.
+            life.disk_ms_max = life.disk_ms_max.min(everything.scale.of(2000).max(20) as u64);
+        }
         Plan {
             everything: Some(Everything { save_delay_us: everything.save_delay_us.min(1000), ..everything }),
             ..plan

@@ -202,6 +202,19 @@ impl<'a> Operator<'a> {
         }
     }
 
+    /// Waits until all replicas follow, and no node writes the base of its append-only file.
+    pub async fn wait_for_logs(&mut self) -> Result<(), String> {
+        self.wait_for_replicas().await?;
+        for node in &self.workload.setup.nodes {
+            eventually(async || match self.links.text(node.address, "INFO persistence").await? {
+                info if field(&info, "aof_rewrite_in_progress") == Some("0") => Ok(()),
+                _ => Err(format!("{} does not finish its append-only file", node.address)),
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
     /// Empties all primaries. `is_certain`: no slot moves and no node fails meanwhile, so nothing from before may be left.
     pub async fn flush(&mut self, is_certain: bool) -> Result<(), String> {
         let (workload, shards) = (self.workload, self.shards().await?);
@@ -210,7 +223,11 @@ impl<'a> Operator<'a> {
         workload.flushes.update(|count| count + 1);
         let mut is_done = is_certain;
         for shard in &shards {
-            is_done &= self.links.ask(shard.primary, line).await.is_ok();
+            let Err(error) = self.links.ask(shard.primary, line).await else { continue };
+            workload.note(&error);
+            is_done = false;
+            // It may still wait at the server, as writes do behind a slow snapshot. It has run when a later one has.
+            self.insist(shard.primary, line).await?;
         }
         let result = self.wait_for_replicas().await;
         let mut model = workload.model.borrow_mut();

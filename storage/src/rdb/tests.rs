@@ -417,6 +417,28 @@ fn a_cut_file_is_truncated_and_a_changed_one_has_a_wrong_checksum() {
 }
 
 #[test]
+fn a_file_that_says_how_many_keys_it_has_must_have_as_many() {
+    let loaded = |said: &[u8]| {
+        let (mut writer, mut record, mut bytes) = (RdbWriter::new(Format::default()), Vec::new(), Vec::new());
+        write_record(
+            &mut record,
+            &Format::default(),
+            b"key",
+            ValueRef::Str(b"value"),
+            None,
+            Access::Frequency(1),
+        );
+        writer.header(&[], &mut bytes);
+        writer.records(0, &record, &mut bytes);
+        writer.aux(KEYS_AUX, said, &mut bytes);
+        writer.finish(&mut bytes);
+        load_all(&bytes, 7).map(|(keys, _)| keys.len())
+    };
+    assert_eq!(loaded(b"1").unwrap(), 1);
+    assert!(matches!(loaded(b"2"), Err(RdbError::Corrupt { .. })));
+}
+
+#[test]
 fn bytes_behind_the_end_are_left() {
     let mut bytes = file(&sample_records()[..3], Format::default());
     bytes.extend_from_slice(b"*1\r\n$4\r\nPING\r\n");
