@@ -38,7 +38,11 @@ fn setup(nodes: Vec<Node>, is_cluster: bool) -> Setup {
             })
         },
         now_ms: || SystemTime::UNIX_EPOCH.elapsed().expect("it is after 1970").as_millis() as i64,
-        note: Box::new(move |what| is_told.then(|| println!("{what}")).unwrap_or_default()),
+        note: Box::new(move |what| {
+            if is_told {
+                println!("{what}")
+            }
+        }),
     }
 }
 
