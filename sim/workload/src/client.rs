@@ -38,7 +38,10 @@ pub async fn run(workload: &Workload, number: usize, role: Role) {
     let [mut client, mut waiter] = [(); 2].map(|()| Client::new(workload, number, role, rng.draw()));
     waiter.route.links.patience += Duration::from_millis(WAIT_MS);
     loop {
-        sleep(setup.pause).await;
+        // A slow copy takes longer with each key, and clients add keys meanwhile. So late in a run they rest more.
+        const BRISK_STEPS: u64 = 10_000;
+        sleep(if workload.counts().acknowledged < BRISK_STEPS { setup.pause } else { setup.pause * 200 })
+            .await;
         if workload.is_paused.get() || workload.has_failed() {
             sleep(Duration::from_millis(10)).await;
             continue;
