@@ -93,7 +93,8 @@ def main():
         failed += output is not None
         print(f"{page}: {'ok' if output is None else 'FAILED'}", flush=True)
         if output is not None:
-            print("\n".join(output.splitlines()[-40:]))
+            # Each line once: a loop that waits in vain would push out the cause.
+            print("\n".join(list(dict.fromkeys(output.splitlines()))[-40:]))
     print(f"{len(args) - failed} passed, {failed} failed")
     sys.exit(1 if failed or not args else 0)
 
