@@ -45,6 +45,22 @@ pub struct Login {
     pub tls: Option<Tls>,
 }
 
+/// Whether an error reply passes by itself: with a restart, a sync, a failover or a slot move.
+pub(crate) fn is_passing(error: &str) -> bool {
+    const PASSING: [&str; 9] = [
+        "MOVED",
+        "ASK",
+        "TRYAGAIN",
+        "CLUSTERDOWN",
+        "LOADING",
+        "READONLY",
+        "MASTERDOWN",
+        "BUSY",
+        "NOREPLICAS",
+    ];
+    PASSING.contains(&error.split(' ').next().unwrap_or_default())
+}
+
 /// Why there is no reply.
 #[derive(Debug)]
 pub enum ClientError {

@@ -7,12 +7,13 @@ mod follower;
 
 use super::copy::functions::Functions;
 use super::copy::indexes::{Definitions, Maker};
-use super::copy::servers::{Servers, is_passing};
+use super::copy::servers::Servers;
 use super::copy::{Cluster, Expiry, LeftOut, Source};
 use super::history::time;
 use super::interrupt::Interrupt;
 use super::nodes::{Node, Nodes, field, text};
 use super::{AdminError, Output, Result, restore};
+use crate::client::is_passing;
 use crate::client::{Address, Login};
 use crate::tls::{Tls, TlsOptions};
 use crate::uri::Uri;

@@ -1,6 +1,6 @@
 //! What a primary says of itself in INFO and CLUSTER NODES.
 
-use super::servers::{Attempt, Trouble, ask, demand, unexpected};
+use super::servers::{Attempt, Trouble, demand, unexpected};
 use super::slots::Slots;
 use crate::client::{Address, Client};
 use crate::cluster::nodes::{describe, field};
@@ -40,7 +40,7 @@ pub struct Primary {
 impl Primary {
     pub fn alone(client: &mut Client) -> Attempt<Primary> {
         let mut primary = Primary { slots: Slots::ALL, ..Primary::ask(client)? };
-        let stats = ask(client, &["INFO", "commandstats"])?;
+        let stats = demand(client, &["INFO", "commandstats"])?;
         let swaps = field(stats.as_text().unwrap_or_default(), "cmdstat_swapdb");
         primary.swaps = swaps.and_then(|line| line.split(',').next()).map(String::from);
         Ok(primary)

@@ -4,7 +4,7 @@
 
 use super::primary::Primary;
 use super::slots::Slots;
-use crate::client::{Address, Client, ClientError, Login, redirect};
+use crate::client::{Address, Client, ClientError, Login, is_passing, redirect};
 use crate::cluster::nodes::{self, Nodes, connect, field, text};
 use crate::cluster::{AdminError, Result};
 use proto::Slot;
@@ -19,9 +19,6 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// Age of a survey at which [`Servers::refresh`] makes another one.
 const FRESH: Duration = Duration::from_secs(1);
 const SCAN_COUNT: &str = "1000";
-/// Errors that pass by themselves, with other owners of the slots or without.
-const PASSING: [&str; 9] =
-    ["MOVED", "ASK", "TRYAGAIN", "CLUSTERDOWN", "LOADING", "READONLY", "MASTERDOWN", "BUSY", "NOREPLICAS"];
 
 pub type Key = Vec<u8>;
 
@@ -52,10 +49,6 @@ impl From<ClientError> for Trouble {
     fn from(error: ClientError) -> Trouble {
         AdminError::from(error).into()
     }
-}
-
-pub fn is_passing(error: &str) -> bool {
-    PASSING.contains(&error.split(' ').next().unwrap_or_default())
 }
 
 /// A command's reply, which may be an error that does not pass.

@@ -1,6 +1,6 @@
 //! CLUSTER DIGEST at one node, and whether it is worth asking again when that fails.
 
-use crate::client::{Client, ClientError, Login};
+use crate::client::{Client, ClientError, Login, is_passing};
 use crate::cluster::nodes::{Node, field};
 use proto::resp::Value;
 use std::time::Duration;
@@ -122,12 +122,9 @@ impl<'n> Peer<'n> {
     }
 
     fn refused(&self, error: &str) -> Trouble {
-        const PASSING: [&str; 6] = ["TRYAGAIN", "LOADING", "MASTERDOWN", "CLUSTERDOWN", "READONLY", "BUSY"];
         let address = &self.node.address;
         match error {
-            _ if PASSING.iter().any(|code| error.starts_with(code)) => {
-                Trouble::Passing(format!("{address}: {error}"))
-            }
+            _ if is_passing(error) => Trouble::Passing(format!("{address}: {error}")),
             _ if error.starts_with("ERR unknown subcommand") => {
                 Trouble::Lasting(format!("{address} is of a release without CLUSTER DIGEST"))
             }
