@@ -4,6 +4,7 @@
 //! the manifest without it is durable. So a crash between any two calls leaves a set that loads.
 
 use crate::config::NodeSettings;
+use proto::resp::encode_command;
 use std::io;
 use storage::aof::{AofError, Manifest};
 use storage::disk::{Disk, DiskFile, write_atomic};
@@ -109,6 +110,23 @@ impl LogFiles {
         let file = disk.create(&self.path(&name))?;
         disk.sync_dir(&self.dir)?;
         self.manifest = manifest;
+        Ok(file)
+    }
+
+    /// As [`LogFiles::create_increment`]. `stream_db`: the database that is selected in a relayed stream, which says SELECT only
+    /// where its database changes.
+    pub fn create_increment_in(
+        &mut self,
+        disk: &dyn Disk,
+        stream_db: Option<u16>,
+    ) -> io::Result<Box<dyn DiskFile>> {
+        let mut file = self.create_increment(disk)?;
+        if let Some(db) = stream_db {
+            let mut select = Vec::new();
+            encode_command(&[b"SELECT".as_slice(), db.to_string().as_bytes()], &mut select);
+            file.write(&select)?;
+            file.sync()?;
+        }
         Ok(file)
     }
 

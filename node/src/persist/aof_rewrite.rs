@@ -7,15 +7,17 @@ use super::aof_tail;
 use super::aof_writer::{self, Begin, LogEnd, LogHandle, Order};
 use super::rdb_save::{FileSink, save_exclusive};
 use super::snapshot::{SnapshotDone, SnapshotRequest, SnapshotStart, snapshot_naming};
+use super::state::PersistRequest;
 use super::thin_base::{Draft, NewBase};
 use crate::env::Env;
 use crate::shared::Shared;
-use replication::feed::Keep;
+use replication::feed::{Keep, Reader};
 use std::cell::RefCell;
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 use storage::Disk;
+use storage::disk::DiskFile;
 
 /// The log of a node, if it runs.
 pub type LogPlace = Rc<RefCell<Option<Rc<LogHandle>>>>;
@@ -106,6 +108,49 @@ pub async fn resume<E: Env>(
     let file = files.open_increment(&*disk)?;
     let reader = shared.feed.attach_at_end(Keep::All, aof_tail::wake());
     Ok(aof_writer::start(shared, files, reader, Begin::Continue(file), ended))
+}
+
+/// A log whose base is the file of a full sync, and whose increment is still empty.
+pub struct SyncedLog {
+    files: LogFiles,
+    increment: Box<dyn DiskFile>,
+}
+
+impl SyncedLog {
+    /// Puts the synced RDB file at `path` in the place of the stopped log. `Err`: the old log stands, or the new one.
+    pub async fn install<E: Env>(
+        shared: &Arc<Shared<E>>,
+        path: String,
+        stream_db: u16,
+    ) -> io::Result<SyncedLog> {
+        let mut files = find(shared).await?;
+        let claim = shared.persist.claims.claim(&files.temporary_base()).await;
+        let base = NewBase { claim, named: Default::default(), keyspace: shared.engine.keyspace.clone() };
+        let disk = shared.env.disk();
+        let work = move || {
+            let increment = files.create_increment_in(&*disk, Some(stream_db))?;
+            let current = files.manifest.increments.last().expect("just made").seq;
+            disk.rename(&path, &files.temporary_base())?;
+            base.install(&mut files, &*disk, current)?;
+            Ok(SyncedLog { files, increment })
+        };
+        shared.env.blocking(work).await
+    }
+
+    /// Has the log go on with all that the replication stream gets from now on.
+    pub fn go_on<E: Env>(self, shared: &Shared<E>) {
+        let reader = shared.feed.attach_at_end(Keep::All, aof_tail::wake());
+        shared.persist.request(PersistRequest::ContinueLog(Box::new((self, reader))));
+    }
+
+    pub(super) fn start<E: Env>(
+        self,
+        shared: &Arc<Shared<E>>,
+        reader: Reader,
+        ended: impl FnOnce(LogEnd) + 'static,
+    ) -> LogHandle {
+        aof_writer::start(shared, self.files, reader, Begin::Continue(self.increment), ended)
+    }
 }
 
 async fn find<E: Env>(shared: &Arc<Shared<E>>) -> io::Result<LogFiles> {

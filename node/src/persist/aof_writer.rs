@@ -14,7 +14,6 @@ use crate::config::Fsync;
 use crate::env::Env;
 use crate::shared::{Shared, throttle};
 use proto::Mono;
-use proto::resp::encode_command;
 use replication::feed::Reader;
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -178,12 +177,12 @@ impl<E: Env> Log<E> {
                 self.waiting.push_back(order);
             }
             if let Some(trouble) = self.shared.persist.tail.take_failure() {
-                self.has_failed(trouble)?;
+                self.has_failed(trouble).await?;
             }
             if let Some(syncing) = &mut self.syncing
                 && let Ok((at, result)) = syncing.try_recv()
             {
-                self.has_synced(at, result)?;
+                self.has_synced(at, result).await?;
             }
             if self.carry_out().await? {
                 return Ok(());
@@ -239,7 +238,7 @@ impl<E: Env> Log<E> {
         let Log { shared, orders, waiting, syncing, .. } = self;
         tokio::select! {
             biased;
-            (at, result) = end_of(syncing) => self.has_synced(at, result)?,
+            (at, result) = end_of(syncing) => self.has_synced(at, result).await?,
             order = orders.recv() => match order {
                 Some(order) => waiting.push_back(order),
                 // The log has no owner any more.
@@ -295,7 +294,7 @@ impl<E: Env> Log<E> {
                 Ok(taken > before)
             }
             Err(trouble) => {
-                self.has_failed(trouble)?;
+                self.has_failed(trouble).await?;
                 Ok(false)
             }
         }
@@ -312,11 +311,11 @@ impl<E: Env> Log<E> {
     }
 
     /// A write was not made. `Err`: none will be.
-    fn has_failed(&mut self, trouble: Trouble) -> io::Result<()> {
+    async fn has_failed(&mut self, trouble: Trouble) -> io::Result<()> {
         match trouble {
             Trouble::Again(error) => {
                 tracing::warn!("Error writing to the AOF file: {error}");
-                self.give_up_if_always("write", &error);
+                self.give_up_if_always("write", &error).await;
                 self.failed_at = Some(self.shared.env.now().mono);
                 self.set_failing(true);
                 // As by Redis: writes are refused from now on, and those that were carried out are answered.
@@ -324,19 +323,21 @@ impl<E: Env> Log<E> {
                 Ok(())
             }
             Trouble::Lost(error) => {
-                self.give_up_if_always("fsync", &error);
+                self.give_up_if_always("fsync", &error).await;
                 Err(error)
             }
         }
     }
 
     /// A node that promised durability and cannot keep it ends, as Redis does.
-    fn give_up_if_always(&self, what: &str, error: &io::Error) {
+    async fn give_up_if_always(&self, what: &str, error: &io::Error) {
         if self.policy() == Fsync::Always {
             tracing::error!(
                 "Can't recover from AOF {what} error when the AOF fsync policy is 'always': {error}. Exiting..."
             );
             self.shared.env.exit(1);
+            // A simulated node ends a moment later. No reply may leave meanwhile.
+            std::future::pending().await
         }
     }
 
@@ -388,10 +389,10 @@ impl<E: Env> Log<E> {
         self.synced_at = self.shared.env.now().mono;
     }
 
-    fn has_synced(&mut self, at: u64, result: io::Result<()>) -> io::Result<()> {
+    async fn has_synced(&mut self, at: u64, result: io::Result<()>) -> io::Result<()> {
         self.syncing = None;
         if let Err(error) = result {
-            self.give_up_if_always("fsync", &error);
+            self.give_up_if_always("fsync", &error).await;
             return Err(error);
         }
         self.synced = at;
@@ -412,7 +413,7 @@ impl<E: Env> Log<E> {
             let Log { shared, syncing, .. } = self;
             tokio::select! {
                 biased;
-                (at, result) = end_of(syncing) => self.has_synced(at, result)?,
+                (at, result) = end_of(syncing) => self.has_synced(at, result).await?,
                 () = shared.persist.tail.bell.notified() => drop(self.write().await?),
             }
         }
@@ -486,14 +487,7 @@ impl<E: Env> Log<E> {
     ) -> io::Result<Box<dyn DiskFile>> {
         let (disk, mut files) = (self.shared.env.disk(), self.files.clone());
         let work = move || -> io::Result<_> {
-            let mut file = files.create_increment(&*disk)?;
-            if let Some(db) = stream_db {
-                // A relayed stream says SELECT only where its database changes.
-                let mut select = Vec::new();
-                encode_command(&[b"SELECT".as_slice(), db.to_string().as_bytes()], &mut select);
-                file.write(&select)?;
-                file.sync()?;
-            }
+            let file = files.create_increment_in(&*disk, stream_db)?;
             if is_saved {
                 files.save(&*disk)?;
             }

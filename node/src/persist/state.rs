@@ -1,9 +1,11 @@
 //! What other threads see of persistence, and the requests that they leave for its task.
 
+use super::aof_rewrite::SyncedLog;
 use super::aof_tail::LogTail;
 use super::file_claim::Claims;
 use crate::client::inbox::PendingReply;
 use proto::Mono;
+use replication::feed::Reader;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use storage::{Keyspace, Snapshot};
@@ -42,6 +44,8 @@ pub enum PersistRequest<S> {
     StopLog(oneshot::Sender<()>),
     /// See [`PersistHandle::start_log`].
     StartLog,
+    /// As `StartLog`, where the base is there already. The reader stands at its offset.
+    ContinueLog(Box<(SyncedLog, Reader)>),
 }
 
 /// The words of SHUTDOWN.

@@ -186,6 +186,14 @@ impl<E: Env> Persist<E> {
                 self.is_log_held = false;
                 self.keep_log();
             }
+            PersistRequest::ContinueLog(synced) => {
+                self.is_log_held = false;
+                if self.is_log_due() {
+                    let (log, reader) = *synced;
+                    *self.log.borrow_mut() =
+                        Some(Rc::new(log.start(&self.shared, reader, self.on_log_end())));
+                }
+            }
         }
         false
     }
@@ -464,11 +472,15 @@ impl<E: Env> Persist<E> {
         }
     }
 
+    /// The log shall run, does not, and no job works at its files.
+    fn is_log_due(&self) -> bool {
+        let is_wanted = self.shared.settings().appendonly && !self.is_log_held;
+        is_wanted && self.log.borrow().is_none() && self.rewriting.is_none()
+    }
+
     /// Begins the log if it shall run and does not.
     fn keep_log(&mut self) {
-        let is_wanted = self.shared.settings().appendonly && !self.is_log_held;
-        let is_idle = self.log.borrow().is_none() && self.rewriting.is_none() && self.saving.is_none();
-        if !is_wanted || !is_idle || !self.is_past(self.log_failed_at, LOG_RETRY) {
+        if !self.is_log_due() || self.saving.is_some() || !self.is_past(self.log_failed_at, LOG_RETRY) {
             return;
         }
         let (shared, tell, place) = (self.shared.clone(), self.tell.clone(), self.log.clone());

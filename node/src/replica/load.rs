@@ -17,7 +17,7 @@ use super::wire::{LinkEnd, Wire};
 use crate::cold::loading::wait_for_room;
 use crate::config::DisklessLoad;
 use crate::env::Env;
-use crate::persist::{self, Beside, LoadError, LoadRule, RdbLoader};
+use crate::persist::{self, Beside, LoadError, LoadRule, RdbLoader, SyncedLog};
 use crate::shared::Shared;
 use engine::script::library::RestorePolicy;
 use proto::{Offset, ReplId};
@@ -96,13 +96,17 @@ async fn by_file<E: Env>(
     let claim = shared.persist.claims.claim(FILE).await;
     let file = TemporaryFile::new(&shared.env, claim.path().into());
     store(shared, wire, length, claim).await?;
-    let loading = Loading::begin(shared).await;
+    let mut loading = Loading::begin(shared).await;
     tracing::info!("MASTER <-> REPLICA sync: Loading DB in memory");
     let loader = load_file(shared, wire, &file).await.inspect_err(|error| {
         tracing::warn!("Failed trying to load the MASTER synchronization DB from disk: {error}");
     })?;
-    // Before anything else may write the node's snapshot.
-    keep(shared, file).await;
+    if shared.settings().is_cluster {
+        loading.log = keep_as_base(shared, &file, &loader, history.1).await;
+    } else {
+        // Before anything else may write the node's snapshot.
+        keep(shared, file).await;
+    }
     loading.finish(&loader, history)
 }
 
@@ -141,13 +145,28 @@ async fn load_file<E: Env>(
     Ok(loader)
 }
 
-/// As Redis: the file becomes the node's snapshot, unless nothing is to be kept on disk. In a cluster the settings of
-/// persistence alone say what a node has after its restart.
+/// A replica of a cluster may be promoted as soon as it has the data. The file becomes the base of its append-only file before that,
+/// or a crash would bring back the data from before the sync. `None`: there is to be no log, or a rewrite has to make the base.
+async fn keep_as_base<E: Env>(
+    shared: &Arc<Shared<E>>,
+    file: &TemporaryFile,
+    loader: &RdbLoader<E>,
+    offset: Offset,
+) -> Option<SyncedLog> {
+    // After a restart the base says where its increments begin.
+    if !shared.settings().appendonly || loader.loaded().offset != Some(offset.0) {
+        return None;
+    }
+    let log = SyncedLog::install(shared, file.path.clone(), loader.loaded().stream_db.unwrap_or(0)).await;
+    log.inspect_err(|error| {
+        tracing::warn!("The file of the sync cannot be the base of the append only file: {error}")
+    })
+    .ok()
+}
+
+/// As Redis: the file becomes the node's snapshot, unless nothing is to be kept on disk.
 async fn keep<E: Env>(shared: &Arc<Shared<E>>, file: TemporaryFile) {
     let settings = shared.settings.load_full();
-    if settings.is_cluster {
-        return;
-    }
     let is_unwanted = settings.is_sync_file_removed && settings.save.is_empty() && !settings.appendonly;
     let claim = shared.persist.claims.claim(persist::TEMPORARY).await;
     let (disk, path) = (shared.env.disk(), settings.dbfilename.clone());
@@ -191,6 +210,8 @@ fn say_failed(error: &LinkEnd) {
 struct Loading<'a, E: Env> {
     shared: &'a Arc<Shared<E>>,
     is_done: bool,
+    /// The append-only file, if it has what is loaded as its base.
+    log: Option<SyncedLog>,
 }
 
 impl<'a, E: Env> Loading<'a, E> {
@@ -199,7 +220,7 @@ impl<'a, E: Env> Loading<'a, E> {
         shared.persist.progress.begin(shared.env.now().wall.0 / 1000, 0);
         shared.state.is_loading.store(true, Ordering::Release);
         shared.state.is_partial.store(true, Ordering::Release);
-        let loading = Loading { shared, is_done: false };
+        let loading = Loading { shared, is_done: false, log: None };
         tracing::info!("MASTER <-> REPLICA sync: Flushing old data");
         shared.flush_all();
         // The snapshot has the primary's.
@@ -227,8 +248,10 @@ impl<E: Env> Drop for Loading<'_, E> {
         self.shared.state.is_loading.store(false, Ordering::Release);
         engine::keys::replace::wake(&self.shared.engine.keyspace);
         // The log, if there is to be one, begins again with what is here now; of what did not come whole there is none.
-        if self.is_done {
-            self.shared.persist.start_log();
+        match self.log.take() {
+            _ if !self.is_done => {}
+            Some(log) => log.go_on(self.shared),
+            None => self.shared.persist.start_log(),
         }
     }
 }

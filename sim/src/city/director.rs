@@ -33,9 +33,6 @@ impl Director<'_, '_> {
         let plan = self.plan;
         self.workload.into_iter().for_each(Workload::resume);
         for (number, (gap_ms, fault)) in plan.faults.iter().enumerate() {
-            if plan.needs_whole_logs(*fault) {
-                self.order(Fault::Operate(Operation::AwaitLogs));
-            }
             self.strike_flash(number);
             self.wait(*gap_ms);
             self.stage.note(&format!("{fault:?}"));
@@ -232,6 +229,7 @@ impl Director<'_, '_> {
             let Some(code) = env.take_exit() else { continue };
             if self.may_exit.is_some_and(|(node, _)| node == i) {
                 self.may_exit = Some((i, true));
+                self.sim.crash(name(i));
             } else {
                 self.stage.fail(format!("node-{i} ended by itself with {code}"));
                 self.stage.is_judged.set(true);

@@ -44,8 +44,6 @@ pub enum Operation {
     Save,
     Flush,
     Check,
-    /// Waits until no node writes the base of its append-only file.
-    AwaitLogs,
 }
 
 /// What happens during a slot move.
@@ -160,14 +158,6 @@ impl Plan {
         }
     }
 
-    /// After a full sync a node has its data in memory alone, until its append-only file has a new base. Only `in-sync-fsync`
-    /// promises anything if all copies end meanwhile. In other plans such a base is written at once.
-    pub(super) fn needs_whole_logs(&self, fault: Fault) -> bool {
-        let ends_all =
-            matches!(fault, Fault::RestartAll { .. } | Fault::PowerFailure { .. } | Fault::Maintain { .. });
-        ends_all && self.everything.is_some() && self.durability != Durability::InSyncFsync
-    }
-
     pub(super) fn workload(&self, ips: &[IpAddr], stage: std::rc::Rc<Stage>) -> Option<Workload> {
         let alone = self.everything.as_ref()?.setup(self.seed, ips, move |what| stage.note(what));
         let routed = |node: &Node| Node { router: Some((node.address.ip(), ROUTER_PORT).into()), ..*node };
@@ -239,7 +229,6 @@ impl<'a> Staff<'a> {
             Operation::HandOverAll => self.operator.hand_over_all().await?,
             Operation::Save => self.operator.save().await,
             Operation::Flush => self.operator.flush(true).await?,
-            Operation::AwaitLogs => self.operator.wait_for_logs().await?,
             Operation::Check => self.operator.check(self.mirror).await,
         }
         Ok(())

@@ -202,19 +202,6 @@ impl<'a> Operator<'a> {
         }
     }
 
-    /// Waits until all replicas follow, and no node writes the base of its append-only file.
-    pub async fn wait_for_logs(&mut self) -> Result<(), String> {
-        self.wait_for_replicas().await?;
-        for node in &self.workload.setup.nodes {
-            eventually(async || match self.links.text(node.address, "INFO persistence").await? {
-                info if field(&info, "aof_rewrite_in_progress") == Some("0") => Ok(()),
-                _ => Err(format!("{} does not finish its append-only file", node.address)),
-            })
-            .await?;
-        }
-        Ok(())
-    }
-
     /// Empties all primaries. `is_certain`: no slot moves and no node fails meanwhile, so nothing from before may be left.
     pub async fn flush(&mut self, is_certain: bool) -> Result<(), String> {
         let (workload, shards) = (self.workload, self.shards().await?);
