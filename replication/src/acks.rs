@@ -119,6 +119,15 @@ impl Acks {
     pub fn lagging(&self, offset: Offset) -> usize {
         self.replicas.values().filter(|a| a.is_online && a.offset < offset).count()
     }
+    /// By how much the last of these is behind it.
+    pub fn bytes_behind(&self, offset: Offset) -> u64 {
+        self.replicas
+            .values()
+            .filter(|a| a.is_online)
+            .map(|a| offset.0.saturating_sub(a.offset.0))
+            .max()
+            .unwrap_or(0)
+    }
     /// Online replicas that were heard of within `lag_max`.
     pub fn good(&self, now: Mono, lag_max: Duration) -> usize {
         self.replicas.values().filter(|a| a.is_online && now.since(a.at) <= lag_max).count()

@@ -10,6 +10,7 @@ use crate::options::Defaults;
 use crate::parts::leaving::Leaving;
 use crate::rows::{Row, Rows};
 use crate::schema::Schema;
+use crate::value::Value;
 use proto::Mono;
 use proto::resp::Reply;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +22,8 @@ const INDEXES_MAX: usize = 10_000;
 /// Cursors of an index, as in RediSearch.
 const CURSORS_MAX: usize = 128;
 const CURSOR_IDLE_MS: u64 = 300_000;
+/// Memory of all cursors, whatever `maxmemory` says. Choice: sixteen of the largest.
+const CURSOR_BYTES_MAX: usize = 4 << 30;
 
 #[derive(Default)]
 pub struct Catalogue {
@@ -42,6 +45,8 @@ pub(crate) struct Names {
     pub indexes: BTreeMap<Vec<u8>, Arc<Index>>,
     pub aliases: BTreeMap<Vec<u8>, Vec<u8>>,
     pub dictionaries: BTreeMap<Vec<u8>, BTreeSet<Vec<u8>>>,
+    /// What the dictionaries take, about.
+    word_bytes: usize,
     /// The indexes, for those who change keys.
     all: Arc<[Arc<Index>]>,
 }
@@ -52,9 +57,16 @@ struct Cursors {
     given: u64,
     open: BTreeMap<u64, Cursor>,
 }
+impl Cursors {
+    fn bytes(&self) -> usize {
+        self.open.values().map(|cursor| cursor.bytes).sum()
+    }
+}
 struct Cursor {
     index: Vec<u8>,
     rows: std::vec::IntoIter<Row>,
+    /// What these take, about.
+    bytes: usize,
     count: usize,
     idle_ms: u64,
     used_ms: i64,
@@ -124,7 +136,7 @@ impl Catalogue {
             let index = Arc::new(Index::new(name, schema, seed));
             index.used_ms.store(now_ms as u64, Ordering::Relaxed);
             let command = std::iter::once(&b"FT.CREATE"[..]).chain(args.iter().copied());
-            lock(&index.definition).push(command.map(<[u8]>::to_vec).collect());
+            index.define(command);
             names.indexes.insert(name.to_vec(), index.clone());
             // An earlier index of this name may have been for other users.
             lock(&self.cursors).open.retain(|_, cursor| cursor.index != *name);
@@ -158,7 +170,7 @@ impl Catalogue {
         schema.add_fields(&mut rest)?;
         index.reset(Some(schema));
         let command = std::iter::once(&b"FT.ALTER"[..]).chain(args.iter().copied());
-        lock(&index.definition).push(command.map(<[u8]>::to_vec).collect());
+        index.define(command);
         Ok(index)
     }
 
@@ -188,31 +200,48 @@ impl Catalogue {
         for word in words {
             synonyms.entry(crate::words::lower(word)).or_default().insert(group.to_vec());
         }
+        index.count_defined(Catalogue::synonym_bytes(group, words));
         index.set_synonyms(synonyms);
         let command =
             [b"FT.SYNUPDATE", index.name.as_slice(), group].into_iter().chain(words.iter().copied());
-        lock(&index.definition).push(command.map(<[u8]>::to_vec).collect());
+        index.define(command);
+    }
+
+    /// What [`Catalogue::add_synonyms`] takes at most: each word has a set of its groups.
+    pub fn synonym_bytes(group: &[u8], words: &[&[u8]]) -> usize {
+        const SET_BYTES: usize = 280;
+        words.len().saturating_mul(SET_BYTES + group.len())
     }
 
     /// Adds words to a dictionary; returns how many are new.
     pub fn add_words(&self, name: &[u8], words: &[&[u8]]) -> usize {
         self.change(|names| {
             let dictionary = names.dictionaries.entry(name.to_vec()).or_default();
-            words.iter().filter(|word| dictionary.insert(word.to_vec())).count()
+            names.word_bytes += if dictionary.is_empty() { word_bytes(name) } else { 0 };
+            let added = words.iter().filter(|word| dictionary.insert(word.to_vec()));
+            added.inspect(|word| names.word_bytes += word_bytes(word)).count()
         })
     }
     pub fn remove_words(&self, name: &[u8], words: &[&[u8]]) -> usize {
         self.change(|names| {
             let Some(dictionary) = names.dictionaries.get_mut(name) else { return 0 };
-            let removed = words.iter().filter(|word| dictionary.remove(**word)).count();
+            let removed = words.iter().filter(|word| dictionary.remove(**word));
+            let removed = removed
+                .inspect(|word| names.word_bytes = names.word_bytes.saturating_sub(word_bytes(word)))
+                .count();
             if dictionary.is_empty() {
+                names.word_bytes = names.word_bytes.saturating_sub(word_bytes(name));
                 names.dictionaries.remove(name);
             }
             removed
         })
     }
     pub(crate) fn forget_words(&self, name: &[u8]) {
-        self.change(|names| _ = names.dictionaries.remove(name));
+        self.change(|names| {
+            let Some(words) = names.dictionaries.remove(name) else { return };
+            let bytes = word_bytes(name) + words.iter().map(|word| word_bytes(word)).sum::<usize>();
+            names.word_bytes = names.word_bytes.saturating_sub(bytes);
+        });
     }
     pub fn dictionary(&self, name: &[u8]) -> Option<BTreeSet<Vec<u8>>> {
         self.names().dictionaries.get(name).cloned()
@@ -233,9 +262,11 @@ impl Catalogue {
         self.reset();
         Arc::default()
     }
-    /// Bytes that all indexes take, about.
+    /// Bytes that all indexes take, with their synonyms, the dictionaries and the cursors, about.
     pub fn bytes(&self) -> usize {
-        self.all().iter().map(|index| index.bytes()).sum()
+        let indexes: usize = self.all().iter().map(|index| index.bytes() + index.defined_bytes()).sum();
+        let words = self.names().word_bytes;
+        indexes + words + lock(&self.cursors).bytes()
     }
     /// Keys have changed as a whole.
     pub fn reset(&self) {
@@ -298,14 +329,38 @@ impl Catalogue {
         now_ms: i64,
         out: &mut Reply,
     ) -> Result<()> {
+        self.open_cursor_within(0, index, rows, options, now_ms, out)
+    }
+
+    /// As [`Catalogue::open_cursor`]. All cursors together may have half of `maxmemory`, which is 0 if there is none: readers must not
+    /// push all keys out.
+    pub fn open_cursor_within(
+        &self,
+        maxmemory: u64,
+        index: &Index,
+        rows: Rows,
+        options: crate::aggregate::CursorOptions,
+        now_ms: i64,
+        out: &mut Reply,
+    ) -> Result<()> {
+        let bytes: usize = rows.rows.iter().map(row_bytes).sum();
+        let kept_bytes = bytes - rows.rows.iter().take(options.count).map(row_bytes).sum::<usize>();
         let mut cursors = lock(&self.cursors);
         cursors.open.retain(|_, cursor| !cursor.is_over(now_ms));
         let of_index = cursors.open.values().filter(|cursor| cursor.index == index.name).count();
         if of_index >= CURSORS_MAX && rows.rows.len() > options.count {
             return Err(Error::text("Too many cursors allocated for index"));
         }
+        let bytes_max =
+            if maxmemory == 0 { CURSOR_BYTES_MAX } else { CURSOR_BYTES_MAX.min(maxmemory as usize / 2) };
+        if kept_bytes > 0 && cursors.bytes() + kept_bytes > bytes_max {
+            return Err(Error::text(
+                "SEARCH_OOM Cursors would keep more than half of maxmemory, or 4 GiB: read or delete some, or use a filter",
+            ));
+        }
         let mut cursor = Cursor {
             index: index.name.clone(),
+            bytes,
             rows: rows.rows.into_iter(),
             count: options.count,
             idle_ms: options.idle_ms.unwrap_or(CURSOR_IDLE_MS).min(CURSOR_IDLE_MS),
@@ -350,6 +405,10 @@ impl Catalogue {
         cursors.open.remove(&number);
         Ok(())
     }
+    /// Frees the cursors that nobody has read for their time.
+    pub fn close_idle_cursors(&self, now_ms: i64) {
+        lock(&self.cursors).open.retain(|_, cursor| !cursor.is_over(now_ms));
+    }
     /// Cursors of an index, and of all.
     pub fn open_cursors(&self, index: &[u8]) -> (usize, usize) {
         let cursors = lock(&self.cursors);
@@ -364,10 +423,20 @@ impl Cursor {
     /// The next rows, and the cursor's number if there are more.
     fn answer(&mut self, total: usize, number: u64, out: &mut Reply) {
         let rows: Vec<Row> = self.rows.by_ref().take(self.count).collect();
+        self.bytes -= rows.iter().map(row_bytes).sum::<usize>();
         out.array(2);
         Rows::reply(&rows, total, out);
         out.int(if self.rows.len() > 0 { number as i64 } else { 0 });
     }
+}
+
+fn row_bytes(row: &Row) -> usize {
+    size_of_val(row) + Value::bytes_of(row)
+}
+
+/// A word with its place in a tree and the allocator's rounding.
+pub(crate) fn word_bytes(word: &[u8]) -> usize {
+    48 + word.len()
 }
 
 /// A temporary index that nobody has used for its time.

@@ -86,12 +86,16 @@ impl<'a> Groups<'a> {
     }
 
     /// Returns the bytes that it has taken.
-    pub fn add(&mut self, item: &Item) -> Result<usize> {
+    pub fn add(&mut self, item: &Item, work: &Work<'_>) -> Result<usize> {
         let (by, reducers, before) = (self.by, self.reducers, self.groups.len());
         let value = |name: &usize| item.get(*name).unwrap_or_default();
         let mut key = std::mem::take(&mut self.key);
         key.clear();
-        by.iter().for_each(|name| value(name).write_key(&mut key));
+        for name in by {
+            value(name).write_key(&mut key);
+            check_memory(2 * key.len())?;
+        }
+        work.spend(key.len() / 4)?;
         let place = self.place(&key, || by.iter().map(value).collect())?;
         let mut bytes = match place == before {
             true => size_of::<Group>() + 2 * key.len() + reducers.len() * size_of::<State>(),
@@ -101,7 +105,9 @@ impl<'a> Groups<'a> {
         for ((names, _), state) in reducers.iter().zip(&mut self.groups[place].states) {
             let values: smallvec::SmallVec<[Option<Value>; 2]> =
                 names.iter().map(|name| item.get(*name)).collect();
+            work.spend(10 + values.iter().flatten().map(Value::bytes).sum::<usize>() / 4)?;
             bytes += state.add(&values);
+            check_memory(bytes)?;
         }
         Ok(bytes)
     }

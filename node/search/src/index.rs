@@ -39,6 +39,8 @@ pub struct Index {
     state: RwLock<State>,
     /// The commands that make it, for files and replicas.
     pub definition: Mutex<Vec<Vec<Vec<u8>>>>,
+    /// What those and the synonyms take, about.
+    defined_bytes: AtomicUsize,
     pub failures: Failures,
     changes: AtomicU64,
     /// When it was last used, for one that is temporary.
@@ -355,6 +357,7 @@ impl Index {
             seed,
             state: RwLock::new(State { current, next: None, synonyms: Arc::default() }),
             definition: Mutex::default(),
+            defined_bytes: AtomicUsize::new(0),
             failures: Failures::default(),
             changes: AtomicU64::new(0),
             used_ms: AtomicU64::new(0),
@@ -381,6 +384,19 @@ impl Index {
     pub fn bytes(&self) -> usize {
         let State { current, next, .. } = &*self.state();
         current.bytes() + next.as_ref().map_or(0, |next| next.bytes())
+    }
+    /// Keeps a command that has made or changed it.
+    pub(crate) fn define<'a>(&self, command: impl Iterator<Item = &'a [u8]>) {
+        let words: Vec<Vec<u8>> = command.map(<[u8]>::to_vec).collect();
+        // Each word stands in the schema or among the synonyms as well.
+        self.count_defined(2 * words.iter().map(|word| crate::catalogue::word_bytes(word)).sum::<usize>());
+        crate::catalogue::lock(&self.definition).push(words);
+    }
+    pub(crate) fn count_defined(&self, bytes: usize) {
+        self.defined_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+    pub(crate) fn defined_bytes(&self) -> usize {
+        self.defined_bytes.load(Ordering::Relaxed)
     }
     pub fn synonyms(&self) -> Arc<Synonyms> {
         self.state().synonyms.clone()

@@ -1,9 +1,9 @@
 //! Languages of documents and queries: how text is split, which words say nothing, and what words are reduced to.
 
 use crate::words::Word;
+use pagefind_stem::Algorithm as LaterAlgorithm;
 use rust_stemmers::{Algorithm, Stemmer};
 use std::borrow::Cow;
-use waken_snowball::{SnowballEnv, algorithms as later};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Language(u8);
@@ -14,7 +14,7 @@ enum Rule {
     /// Snowball 3 has changed some of these, and would give other stems than RediSearch.
     Early(Algorithm),
     /// It came to Snowball after the release that `rust_stemmers` was made of.
-    Later(fn(&mut SnowballEnv<'_>) -> bool),
+    Later(fn() -> LaterAlgorithm),
     /// Words stand as they are.
     Unstemmed,
     /// Likewise, and there are no spaces between them: see [`crate::chinese`].
@@ -26,9 +26,9 @@ use Rule::{Chinese, Early, Later, Unstemmed};
 const LANGUAGES: &[(&str, Rule)] = &[
     ("english", Early(Algorithm::English)),
     ("arabic", Early(Algorithm::Arabic)),
-    ("armenian", Later(later::armenian_stemmer::stem)),
-    ("basque", Later(later::basque_stemmer::stem)),
-    ("catalan", Later(later::catalan_stemmer::stem)),
+    ("armenian", Later(|| LaterAlgorithm::Armenian)),
+    ("basque", Later(|| LaterAlgorithm::Basque)),
+    ("catalan", Later(|| LaterAlgorithm::Catalan)),
     ("chinese", Chinese),
     ("danish", Early(Algorithm::Danish)),
     ("dutch", Early(Algorithm::Dutch)),
@@ -36,25 +36,25 @@ const LANGUAGES: &[(&str, Rule)] = &[
     ("french", Early(Algorithm::French)),
     ("german", Early(Algorithm::German)),
     ("greek", Early(Algorithm::Greek)),
-    ("hindi", Later(later::hindi_stemmer::stem)),
+    ("hindi", Later(|| LaterAlgorithm::Hindi)),
     ("hungarian", Early(Algorithm::Hungarian)),
-    ("indonesian", Later(later::indonesian_stemmer::stem)),
-    ("irish", Later(later::irish_stemmer::stem)),
+    ("indonesian", Later(|| LaterAlgorithm::Indonesian)),
+    ("irish", Later(|| LaterAlgorithm::Irish)),
     ("italian", Early(Algorithm::Italian)),
-    ("lithuanian", Later(later::lithuanian_stemmer::stem)),
-    ("malay", Later(later::indonesian_stemmer::stem)),
-    ("nepali", Later(later::nepali_stemmer::stem)),
+    ("lithuanian", Later(|| LaterAlgorithm::Lithuanian)),
+    ("malay", Later(|| LaterAlgorithm::Indonesian)),
+    ("nepali", Later(|| LaterAlgorithm::Nepali)),
     ("norwegian", Early(Algorithm::Norwegian)),
     ("portuguese", Early(Algorithm::Portuguese)),
     ("romanian", Early(Algorithm::Romanian)),
     ("russian", Early(Algorithm::Russian)),
-    ("serbian", Later(later::serbian_stemmer::stem)),
+    ("serbian", Later(|| LaterAlgorithm::Serbian)),
     ("spanish", Early(Algorithm::Spanish)),
     ("swedish", Early(Algorithm::Swedish)),
     ("tagalog", Unstemmed),
     ("tamil", Early(Algorithm::Tamil)),
     ("turkish", Early(Algorithm::Turkish)),
-    ("yiddish", Later(later::yiddish_stemmer::stem)),
+    ("yiddish", Later(|| LaterAlgorithm::Yiddish)),
 ];
 
 impl Language {
@@ -85,11 +85,7 @@ impl Language {
     pub fn stem(self, word: &str) -> Cow<'_, str> {
         match LANGUAGES[self.0 as usize].1 {
             Early(algorithm) => Stemmer::create(algorithm).stem(word),
-            Later(stem) => {
-                let mut stemmed = SnowballEnv::create(word);
-                stem(&mut stemmed);
-                stemmed.get_current()
-            }
+            Later(algorithm) => pagefind_stem::Stemmer::create(algorithm()).stem(word),
             Unstemmed | Chinese => Cow::Borrowed(word),
         }
     }

@@ -189,8 +189,7 @@ impl Matcher {
                 for place in wanted.iter() {
                     let mut shapes = page.life.extra(place).into_iter().flat_map(|extra| &extra.shapes);
                     let Some((_, own)) = shapes.find(|(of, _)| of == field) else { continue };
-                    work.spend(own.cost_ns(shape))?;
-                    bits.add_if(place, own.is(*relation, shape));
+                    bits.add_if(place, own.is_within_limits(*relation, shape, work)?);
                 }
                 bits
             }
@@ -203,7 +202,7 @@ impl Matcher {
                     }
                 }
                 if slop.is_some() || *in_order {
-                    cost_ns += 20 * parts.len() * bits.len();
+                    work.spend(20 * parts.len() * bits.len())?;
                     bits = close(parts, &bits, *slop, *in_order);
                 }
                 bits

@@ -242,7 +242,15 @@ impl Options {
         self.language.unwrap_or(schema.language)
     }
 
-    pub(crate) fn query(&self, index: &Index, schema: &Schema, text: &[u8]) -> Result<Query> {
+    pub(crate) fn query(
+        &self,
+        index: &Index,
+        schema: &Schema,
+        text: &[u8],
+        work: &Work<'_>,
+    ) -> Result<Query> {
+        const BYTE_NS: usize = 20;
+        work.spend(text.len() * BYTE_NS)?;
         let none = BTreeSet::new();
         let stop_words = if self.keeps_stop_words { &none } else { &schema.stop_words };
         let options =
@@ -250,12 +258,20 @@ impl Options {
         let mut query = parse(text, &options)?;
         let language = self.language(schema);
         if !self.is_verbatim {
-            expand::expand(&mut query.root, schema, &Stems::of(language), &index.synonyms());
+            expand::expand_within(
+                &mut query.root,
+                schema,
+                &Stems::of(language),
+                &index.synonyms(),
+                &mut 0,
+                work,
+            )?;
         }
         if language.is_chinese() {
             crate::chinese::split_query(&mut query.root, stop_words)?;
         }
         if let Some(fields) = &self.fields {
+            crate::query::parse::check_copied(query.root.bytes_with_fields(fields))?;
             query.root.set_fields(fields);
         }
         if !self.filters.is_empty() {
@@ -268,7 +284,7 @@ impl Options {
 
     pub fn explain(&self, index: &Index, text: &[u8]) -> Result<String> {
         let schema = index.schema();
-        Ok(explain::explain(&self.query(index, &schema, text)?, &schema))
+        Ok(explain::explain(&self.query(index, &schema, text, &Work::default().limited())?, &schema))
     }
 
     /// What matches the query now, in a generation of the index.
@@ -280,7 +296,7 @@ impl Options {
         now_ms: i64,
         work: &Work<'_>,
     ) -> Result<Matches> {
-        let (query, table) = (self.query(index, &generation.schema, text)?, generation.table());
+        let (query, table) = (self.query(index, &generation.schema, text, work)?, generation.table());
         work.enter(Stage::Planning);
         Matches::new(generation, table, query, self.clone(), now_ms, work)
     }

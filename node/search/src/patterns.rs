@@ -4,10 +4,8 @@ use crate::error::Result;
 use crate::index::Generation;
 use crate::postings::List;
 use crate::query::Pattern;
-use crate::work::Work;
-
-/// Words that are looked at under one lock.
-const AT_ONCE: usize = 256;
+use crate::work::{SLICE_NS, Work};
+use smallvec::SmallVec;
 
 /// The first `most` words that a pattern means, or tags of the field at place `tags`. What comes into a dictionary meanwhile belongs to
 /// later documents.
@@ -26,39 +24,60 @@ pub fn expand(
         Pattern::Fuzzy(word, _) => (&[][..], 150 + word.len()),
         Pattern::Suffix(_) | Pattern::Infix(_) => (&[][..], 30),
     };
+    let word_ns = |word: &[u8]| match pattern {
+        Pattern::Prefix(_) | Pattern::Exact(_) | Pattern::Suffix(_) => cost_ns,
+        Pattern::Wildcard(text) => cost_ns + word.len().saturating_mul(text.len()) / 4,
+        Pattern::Infix(_) | Pattern::Fuzzy(..) => cost_ns + word.len(),
+    };
     // Stems and sounds are no words.
-    let is_meant =
-        |word: &&[u8]| (tags.is_some() || !matches!(word, [b'+' | b'<', ..])) && matches(pattern, word);
-    let (mut found, mut next) = (Vec::new(), Some(prefix.to_vec()));
-    while let Some(from) = next.filter(|_| found.len() < most) {
-        next = {
+    let is_word = |word: &[u8]| tags.is_some() || !matches!(word, [b'+' | b'<', ..]);
+    let (mut found, mut next, unlimited) = (Vec::new(), Some(prefix.to_vec()), Work::default());
+    while let Some(from) = next.take().filter(|_| found.len() < most) {
+        let (mut spent_ns, mut long) = (0, None);
+        {
             let shelf = generation.shelf();
             let lists = tags.map_or(&shelf.words, |place| &shelf.tags[place]).lists_from(&from);
-            let mut words = lists.map(List::word).take_while(|word| word.starts_with(prefix));
-            found.extend(words.by_ref().take(AT_ONCE).filter(is_meant).map(<[u8]>::to_vec));
-            words.next().map(<[u8]>::to_vec)
-        };
-        work.spend(AT_ONCE * cost_ns)?;
+            for word in lists.map(List::word).take_while(|word| word.starts_with(prefix)) {
+                if spent_ns >= SLICE_NS || long.is_some() {
+                    next = Some(word.to_vec());
+                    break;
+                }
+                if word_ns(word) > SLICE_NS {
+                    long = Some(word.to_vec());
+                    continue;
+                }
+                spent_ns += word_ns(word);
+                if is_word(word) && matches_within(pattern, word, &unlimited)? {
+                    found.push(word.to_vec());
+                }
+            }
+        }
+        work.spend(spent_ns)?;
+        // One comparison may take long, so it is made without the lock.
+        if let Some(word) = long {
+            work.spend(cost_ns + word.len())?;
+            if is_word(&word) && matches_within(pattern, &word, work)? {
+                found.push(word);
+            }
+        }
     }
     found.truncate(most);
     Ok(found)
 }
 
-pub fn matches(pattern: &Pattern, word: &[u8]) -> bool {
-    match pattern {
+fn matches_within(pattern: &Pattern, word: &[u8], work: &Work<'_>) -> Result<bool> {
+    Ok(match pattern {
         Pattern::Exact(of) => word == of.as_slice(),
         Pattern::Prefix(start) => word.starts_with(start),
         Pattern::Suffix(end) => word.ends_with(end),
-        Pattern::Infix(part) => {
-            part.is_empty() || word.windows(part.len()).any(|window| window == part.as_slice())
-        }
-        Pattern::Wildcard(pattern) => is_wildcard(pattern, word),
+        Pattern::Infix(part) => memchr::memmem::find(word, part).is_some(),
+        Pattern::Wildcard(pattern) => is_wildcard(pattern, word, work)?,
         Pattern::Fuzzy(of, distance) => distance_within(of, word, *distance).is_some(),
-    }
+    })
 }
 
 /// `?` is one byte, `*` any number. Goes back to the last `*` only, so the time is at most the product of the lengths.
-fn is_wildcard(pattern: &[u8], word: &[u8]) -> bool {
+fn is_wildcard(pattern: &[u8], word: &[u8], work: &Work<'_>) -> Result<bool> {
     let (mut p, mut w, mut back) = (0, 0, None);
     while w < word.len() {
         let escaped = pattern.get(p) == Some(&b'\\') && p + 1 < pattern.len();
@@ -72,13 +91,14 @@ fn is_wildcard(pattern: &[u8], word: &[u8]) -> bool {
                 w += 1;
             }
             _ => {
-                let Some((star, from)) = back else { return false };
+                let Some((star, from)) = back else { return Ok(false) };
+                work.spend(2 * (p - star))?;
                 back = Some((star, from + 1));
                 (p, w) = (star + 1, from + 1);
             }
         }
     }
-    pattern[p..].iter().all(|byte| *byte == b'*')
+    Ok(pattern[p..].iter().all(|byte| *byte == b'*'))
 }
 
 /// How many letters have to be added, left out or changed to make one word of the other. `None`: more than `most`.
@@ -94,11 +114,13 @@ fn edits<T: PartialEq>(a: &[T], b: &[T], most: usize) -> Option<usize> {
     if a.len().abs_diff(b.len()) > most {
         return None;
     }
-    let mut row: Vec<usize> = (0..=b.len()).collect();
+    let mut row: SmallVec<[usize; 32]> = (0..=b.len()).collect();
     for (i, from) in a.iter().enumerate() {
-        let mut diagonal = std::mem::replace(&mut row[0], i + 1);
-        let mut least = row[0];
-        for (j, to) in b.iter().enumerate() {
+        // Beginnings whose lengths differ by more are further apart anyway.
+        let (first, end) = (i.saturating_sub(most), b.len().min(i + most + 1));
+        let mut diagonal = std::mem::replace(&mut row[first], if first == 0 { i + 1 } else { most + 1 });
+        let mut least = row[first];
+        for (j, to) in (first..end).zip(&b[first..]) {
             let changed = diagonal + (from != to) as usize;
             diagonal = row[j + 1];
             row[j + 1] = changed.min(diagonal + 1).min(row[j] + 1);
@@ -130,7 +152,11 @@ mod tests {
             (Pattern::Fuzzy("größe".into(), 1), "grösse", false),
             (Pattern::Fuzzy("größe".into(), 1), "große", true),
         ] {
-            assert_eq!(matches(&pattern, word.as_bytes()), is_match, "{pattern:?} {word}");
+            assert_eq!(
+                matches_within(&pattern, word.as_bytes(), &Work::default()),
+                Ok(is_match),
+                "{pattern:?} {word}"
+            );
         }
     }
 }

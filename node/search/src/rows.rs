@@ -15,6 +15,7 @@ use crate::value::Value;
 use crate::watch::Stage;
 use crate::work::{Work, check_memory};
 use proto::resp::Reply;
+use std::collections::BTreeMap;
 
 /// To make a row, or to take it through a step.
 const ROW_NS: usize = 100;
@@ -79,7 +80,8 @@ impl Item {
     }
     pub fn bytes(&self) -> usize {
         let values = self.values.iter().flatten().map(Value::bytes).sum::<usize>();
-        64 + values + Value::bytes_of(&self.others)
+        let gaps = self.values.iter().filter(|value| value.is_none()).count() * size_of::<Value>();
+        64 + values + gaps + Value::bytes_of(&self.others)
     }
 }
 
@@ -87,6 +89,8 @@ impl Item {
 #[derive(Default)]
 struct Scope {
     names: Vec<Vec<u8>>,
+    /// Their places there.
+    numbers: BTreeMap<Vec<u8>, usize>,
     /// Of properties of documents.
     sources: Vec<(usize, Source)>,
     wanted: Wanted,
@@ -106,13 +110,13 @@ pub(crate) enum Ready {
 
 impl Scope {
     fn number(&mut self, name: &[u8]) -> usize {
-        match self.names.iter().position(|known| known == name) {
-            Some(number) => number,
-            None => {
-                self.names.push(name.to_vec());
-                self.names.len() - 1
-            }
-        }
+        self.numbers.get(name).copied().unwrap_or_else(|| self.add(name))
+    }
+    /// Gives a name the next number. If it has one already, steps read the first.
+    fn add(&mut self, name: &[u8]) -> usize {
+        self.numbers.entry(name.to_vec()).or_insert(self.names.len());
+        self.names.push(name.to_vec());
+        self.names.len() - 1
     }
 
     fn load(&mut self, matches: &Matches, path: &[u8], name: &[u8]) {
@@ -137,8 +141,8 @@ impl Scope {
 
     /// The number of a name that a step reads. `wrong`: the error for one that nothing knows.
     fn find(&mut self, matches: &Matches, name: &[u8], wrong: fn(&str) -> String) -> Result<usize> {
-        if let Some(number) = self.names.iter().position(|known| known == name) {
-            return Ok(number);
+        if let Some(number) = self.numbers.get(name) {
+            return Ok(*number);
         }
         let source = if self.has_groups { None } else { Source::find(matches, name) };
         match source {
@@ -189,6 +193,7 @@ impl Scope {
                 }
                 // Nothing else is known of a group.
                 self.names.clear();
+                self.numbers.clear();
                 self.has_groups = true;
                 for name in by {
                     self.number(name);
@@ -228,7 +233,7 @@ impl Prepared {
         &self.scope.names
     }
     pub fn rows(&self, items: Vec<Item>) -> Vec<Row> {
-        items.into_iter().map(|item| shape(&self.scope.names, item)).collect()
+        items.into_iter().map(|item| shape(&self.scope, item)).collect()
     }
 
     /// What is known of a document when its row begins. `None`: it is gone.
@@ -286,7 +291,7 @@ impl Prepared {
     /// Lets all that match go through all steps.
     pub fn run(&self, matches: &mut Matches, work: &Work<'_>) -> Result<Rows> {
         work.watch(|watch| (0..self.steps.len()).for_each(|step| watch.count(Stage::Step(step), 0)));
-        let mut run = Run::new(&self.steps, work);
+        let mut run = Run::new(self, work);
         let gathered = self.gather(matches, &mut run)?;
         let items = run.go_on(gathered, run.barrier(0))?;
         Ok(Rows { total: run.total, rows: self.rows(items) })
@@ -315,11 +320,12 @@ impl Aggregate {
 
     /// `given`: names whose values the caller sets. They get the first numbers.
     pub(crate) fn prepare(&self, matches: &Matches, given: &[Vec<u8>]) -> Result<Prepared> {
-        let mut scope = Scope { names: given.to_vec(), ..Scope::default() };
+        let mut scope = Scope::default();
+        given.iter().for_each(|name| _ = scope.add(name));
         scope.wanted.as_lists = self.dialect() >= 3;
         for (number, name) in matches.plan.distances.iter().enumerate().filter(|(_, name)| !name.is_empty()) {
-            scope.names.push(name.clone());
-            scope.sources.push((scope.names.len() - 1, Source::Distance(number)));
+            let place = scope.add(name);
+            scope.sources.push((place, Source::Distance(number)));
         }
         if self.has_scores {
             let number = scope.number(b"__score");
@@ -333,13 +339,13 @@ impl Aggregate {
     }
 }
 
-fn shape(names: &[Vec<u8>], item: Item) -> Row {
+fn shape(Scope { names, numbers, .. }: &Scope, item: Item) -> Row {
     let mut row: Row = Vec::with_capacity(names.len() + item.others.len());
     for (name, value) in names.iter().zip(item.values) {
         row.extend(value.map(|value| (name.clone(), value)));
     }
     for (name, value) in item.others {
-        if !names.contains(&name) {
+        if !numbers.contains_key(&name) {
             row.push((name, value));
         }
     }
@@ -355,6 +361,8 @@ impl Ready {
 pub(crate) struct Run<'a, 'w> {
     steps: &'a [Ready],
     work: &'a Work<'w>,
+    /// What each row of the reply takes for the names of its values.
+    name_bytes: usize,
     pub total: usize,
 }
 
@@ -365,8 +373,13 @@ pub(crate) enum Gathered<'a> {
 }
 
 impl<'a, 'w> Run<'a, 'w> {
-    pub fn new(steps: &'a [Ready], work: &'a Work<'w>) -> Run<'a, 'w> {
-        Run { steps, work, total: 0 }
+    pub fn new(prepared: &'a Prepared, work: &'a Work<'w>) -> Run<'a, 'w> {
+        Run {
+            steps: &prepared.steps,
+            work,
+            name_bytes: prepared.names().iter().map(Vec::len).sum(),
+            total: 0,
+        }
     }
 
     /// Lets rows go through the steps from number `from` on.
@@ -396,9 +409,10 @@ impl<'a, 'w> Run<'a, 'w> {
             let mut item = item?;
             self.work.spend(ROW_NS * (1 + through.len()))?;
             until_first += usize::from(arrived == 0);
+            let mut held = bytes;
             for ((number, step), passed) in (from..).zip(through).zip(&mut passed) {
                 self.work.enter(Stage::Step(number));
-                match pass(step, &mut item, passed)? {
+                match pass(step, &mut item, passed, &mut held, self.work)? {
                     Passage::On => self.work.count(Stage::Step(number), 1),
                     Passage::Out => continue 'items,
                     Passage::End => break 'items,
@@ -407,18 +421,18 @@ impl<'a, 'w> Run<'a, 'w> {
             arrived += 1;
             self.enter(barrier);
             bytes += match &mut groups {
-                Some(groups) => groups.add(&item)?,
-                None => out.push_mut(item).bytes(),
+                Some(groups) => groups.add(&item, self.work)?,
+                None => out.push_mut(item).bytes() + self.name_bytes,
             };
             if let Some((by, most)) = order.filter(|(_, most)| out.len() / 2 > *most) {
-                keep_first(&mut out, by, most);
-                bytes = out.iter().map(Item::bytes).sum();
+                keep_first(&mut out, by, most, self.work)?;
+                bytes = out.iter().map(|item| item.bytes() + self.name_bytes).sum();
             }
             check_memory(bytes)?;
         }
         self.enter(barrier);
         if let Some((by, most)) = order {
-            keep_first(&mut out, by, most);
+            keep_first(&mut out, by, most, self.work)?;
             self.work.count(Stage::Step(barrier), out.len());
             self.total = arrived;
         } else if from == 0 {
@@ -461,16 +475,25 @@ enum Passage {
     End,
 }
 
-fn pass(step: &Ready, item: &mut Item, passed: &mut usize) -> Result<Passage> {
+/// `held`: bytes that the query has taken, with those that steps have added to this row.
+fn pass(
+    step: &Ready,
+    item: &mut Item,
+    passed: &mut usize,
+    held: &mut usize,
+    work: &Work<'_>,
+) -> Result<Passage> {
+    let before = *held;
     let evaluate = |expression: &Expression, names: &[usize], item: &Item| {
-        expression.evaluate(&Subject {
-            property: &|number| item.get(names[number]),
-            matched: &|| item.words.clone(),
-        })
+        let subject =
+            Subject { property: &|number| item.get(names[number]), matched: &|| item.words.clone() };
+        expression.evaluate_within(&subject, before, work)
     };
     match step {
         Ready::Apply { expression, names, name } => {
             let value = evaluate(expression, names, item)?;
+            *held = (before + value.bytes()).saturating_sub(item.value(*name).bytes());
+            check_memory(*held)?;
             item.set(*name, value);
         }
         Ready::Filter { expression, names } => {
@@ -493,11 +516,14 @@ fn pass(step: &Ready, item: &mut Item, passed: &mut usize) -> Result<Passage> {
 }
 
 /// Rows without a value come last, whatever the direction. Equal ones stay in their order.
-fn keep_first(items: &mut Vec<Item>, by: &[(usize, bool)], most: usize) {
+fn keep_first(items: &mut Vec<Item>, by: &[(usize, bool)], most: usize, work: &Work<'_>) -> Result<()> {
+    const COMPARISON_NS: usize = 5;
+    work.spend(items.len() * items.len().max(2).ilog2() as usize * by.len() * COMPARISON_NS)?;
     items.sort_by(|a, b| {
         let mut orders =
             by.iter().map(|(name, is_descending)| by_value(a.value(*name), b.value(*name), *is_descending));
         orders.find(|order| order.is_ne()).unwrap_or(std::cmp::Ordering::Equal)
     });
     items.truncate(most);
+    Ok(())
 }

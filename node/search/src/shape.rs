@@ -3,8 +3,12 @@
 //! All is computed in the plane. On a sphere an edge becomes short pieces that follow its great circle, and longitudes go on past 180.
 
 use crate::args::float;
+use crate::error::Result;
+use crate::work::Work;
+use std::cell::RefCell;
 
 type Xy = [f64; 2];
+type GoesOn<'a> = &'a dyn Fn() -> bool;
 
 /// Corners of a shape, with those that edges on a sphere get. Two shapes take the product of their corners in time.
 const CORNERS_MAX: usize = 16_384;
@@ -104,33 +108,59 @@ impl Shape {
     }
 
     pub fn is(&self, relation: Relation, other: &Shape) -> bool {
+        self.is_while(relation, other, &|| true)
+    }
+    /// As [`Shape::is`], at the cost of a query.
+    pub(crate) fn is_within_limits(
+        &self,
+        relation: Relation,
+        other: &Shape,
+        work: &Work<'_>,
+    ) -> Result<bool> {
+        let (point_ns, verdict) = (5 * self.corners().max(other.corners()), RefCell::new(Ok(())));
+        work.spend(20 + self.turns(other).count() * self.corners())?;
+        let goes_on = || {
+            let mut verdict = verdict.borrow_mut();
+            *verdict = verdict.clone().and_then(|()| work.spend(point_ns));
+            verdict.is_ok()
+        };
+        let is = self.is_while(relation, other, &goes_on);
+        verdict.into_inner().map(|()| is)
+    }
+    /// `goes_on` is asked before each point is compared with all edges. After a no the answer means nothing.
+    fn is_while(&self, relation: Relation, other: &Shape, goes_on: GoesOn<'_>) -> bool {
         let holds = self.turns(other).any(|by| {
             let mut own = self.clone();
             own.rings.iter_mut().flatten().for_each(|corner| corner[0] += by);
             match relation {
-                Relation::Within => own.is_within(other),
-                Relation::Contains => other.is_within(&own),
-                Relation::Intersects | Relation::Disjoint => own.reaches(other) || other.reaches(&own),
+                Relation::Within => own.is_within(other, goes_on),
+                Relation::Contains => other.is_within(&own, goes_on),
+                Relation::Intersects | Relation::Disjoint => {
+                    own.reaches(other, goes_on) || other.reaches(&own, goes_on)
+                }
             }
         });
         holds != (relation == Relation::Disjoint)
     }
 
     /// Whether its border has a point in common with another shape.
-    fn reaches(&self, other: &Shape) -> bool {
-        self.sides(other).any(|side| side != Side::Outside)
+    fn reaches(&self, other: &Shape, goes_on: GoesOn<'_>) -> bool {
+        self.sides(other, goes_on).any(|side| side != Side::Outside)
     }
     /// No point of it is outside the other, and some point is inside.
-    fn is_within(&self, other: &Shape) -> bool {
+    fn is_within(&self, other: &Shape, goes_on: GoesOn<'_>) -> bool {
         if self.corners() == 1 {
             return other.side(self.rings[0][0]) == Side::Inside;
         }
-        let is_same_outline = || other.rings[0].iter().all(|corner| self.side(*corner) == Side::Border);
+        let is_same_outline =
+            || other.rings[0].iter().all(|corner| goes_on() && self.side(*corner) == Side::Border);
         let is_hole = || {
-            other.rings.len() > 1 && self.sides(other).all(|side| side == Side::Border) && !is_same_outline()
+            other.rings.len() > 1
+                && self.sides(other, goes_on).all(|side| side == Side::Border)
+                && !is_same_outline()
         };
-        self.sides(other).all(|side| side != Side::Outside)
-            && other.sides(self).all(|side| side != Side::Inside)
+        self.sides(other, goes_on).all(|side| side != Side::Outside)
+            && other.sides(self, goes_on).all(|side| side != Side::Inside)
             && !is_hole()
     }
 
@@ -139,7 +169,7 @@ impl Shape {
     }
 
     /// Where its corners lie in another shape, and the pieces into which the other's border cuts its edges.
-    fn sides(&self, other: &Shape) -> impl Iterator<Item = Side> {
+    fn sides(&self, other: &Shape, goes_on: GoesOn<'_>) -> impl Iterator<Item = Side> {
         let middles = self.edges().flat_map(|[a, b]| {
             let cut = |[c, d]: [Xy; 2]| {
                 let share = area(c, d, a) / (area(c, d, a) - area(c, d, b));
@@ -151,7 +181,13 @@ impl Shape {
                 [0, 1].map(|axis| a[axis] + (b[axis] - a[axis]) * cuts[at - 1].midpoint(cuts[at]))
             })
         });
-        self.rings.iter().flatten().copied().chain(middles).map(|point| other.side(point))
+        self.rings
+            .iter()
+            .flatten()
+            .copied()
+            .chain(middles)
+            .take_while(|_| goes_on())
+            .map(|point| other.side(point))
     }
 
     /// A point is inside if a ray from it crosses an odd number of edges.

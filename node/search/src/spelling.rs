@@ -4,11 +4,11 @@ use crate::args::{Args, integer};
 use crate::catalogue::Catalogue;
 use crate::error::{Error, Result, shown};
 use crate::index::Index;
-use crate::options::Defaults;
+use crate::options::{Defaults, Documents};
 use crate::parts::codec::{Reader, put_bytes, put_float, put_len};
 use crate::patterns::{distance_within, expand};
 use crate::query::Pattern;
-use crate::work::Work;
+use crate::work::{Work, check_memory};
 use proto::resp::Reply;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ struct Options {
 }
 
 impl Options {
-    fn parse(catalogue: &Catalogue, args: &mut Args<'_>) -> Result<Options> {
+    fn parse(catalogue: &Catalogue, args: &mut Args<'_>, work: &Work<'_>) -> Result<Options> {
         let mut options = Options { distance: 1, included: BTreeSet::new(), excluded: BTreeSet::new() };
         while !args.is_empty() {
             if args.word("DISTANCE") {
@@ -37,6 +37,7 @@ impl Options {
                 let words = catalogue.dictionary(name);
                 let words =
                     words.ok_or_else(|| Error::new(format!("Dict does not exist: {}", shown(name))))?;
+                work.spend(words.iter().map(|word| 200 + word.len()).sum())?;
                 if is_included { options.included.extend(words) } else { options.excluded.extend(words) }
             } else if args.word("DIALECT") {
                 args.next();
@@ -57,22 +58,36 @@ pub struct Checked {
 
 impl Checked {
     pub fn of(catalogue: &Catalogue, index: &Index, args: &[&[u8]]) -> Result<Checked> {
+        Checked::find(catalogue, index, args, &Work::default().limited())
+    }
+    /// As [`Checked::of`], for as long as `documents` lets it go on.
+    pub fn of_with(
+        catalogue: &Catalogue,
+        index: &Index,
+        args: &[&[u8]],
+        documents: &mut dyn Documents,
+    ) -> Result<Checked> {
+        Checked::find(catalogue, index, args, &Work::new(documents).limited())
+    }
+    fn find(catalogue: &Catalogue, index: &Index, args: &[&[u8]], work: &Work<'_>) -> Result<Checked> {
         let mut args = Args::new(args);
         let text = args.next().ok_or(Error::text("No query string provided"))?;
-        let options = Options::parse(catalogue, &mut args)?;
+        let options = Options::parse(catalogue, &mut args, work)?;
         // A query that does not parse has no words.
-        crate::options::Options::new(Defaults::default()).explain(index, text)?;
-        let (schema, mut words) = (index.schema(), Vec::new());
+        let (schema, mut words, mut seen) = (index.schema(), Vec::new(), BTreeSet::new());
+        crate::options::Options::new(Defaults::default()).query(index, &schema, text, work)?;
         schema.language.split(text, &mut |word| {
-            if !schema.stop_words.contains(&word.text) && !words.contains(&word.text) {
+            if !schema.stop_words.contains(&word.text) && seen.insert(word.text.clone()) {
                 words.push(word.text);
             }
         });
-        let mut answers = Vec::new();
+        let (mut answers, mut bytes) = (Vec::new(), 0);
         for word in words {
             let is_known = count(index, &word) > 0;
             if !is_known && !options.excluded.contains(&word) {
-                let suggestions = suggestions(index, &word, &options);
+                let suggestions = suggestions(index, &word, &options, work)?;
+                bytes += suggestions.iter().map(|(_, word)| 64 + word.len()).sum::<usize>();
+                check_memory(bytes)?;
                 answers.push((word, suggestions));
             }
         }
@@ -168,10 +183,16 @@ fn count(index: &Index, word: &[u8]) -> usize {
 }
 
 /// The best first: what most documents have.
-fn suggestions(index: &Index, word: &[u8], options: &Options) -> Vec<(f64, Vec<u8>)> {
+fn suggestions(
+    index: &Index,
+    word: &[u8],
+    options: &Options,
+    work: &Work<'_>,
+) -> Result<Vec<(f64, Vec<u8>)>> {
     let generation = index.current();
     let pattern = Pattern::Fuzzy(word.to_vec(), options.distance);
-    let found = expand(&generation, None, &pattern, usize::MAX, &Work::default()).expect("it has no limit");
+    let found = expand(&generation, None, &pattern, usize::MAX, work)?;
+    work.spend(500 * found.len() + options.included.len() * (150 + word.len()))?;
     let documents = generation.documents();
     let mut scores: BTreeMap<Vec<u8>, f64> = BTreeMap::new();
     for word in found {
@@ -183,5 +204,5 @@ fn suggestions(index: &Index, word: &[u8], options: &Options) -> Vec<(f64, Vec<u
         scores.entry(other.clone()).or_insert(0.0);
     }
     scores.retain(|word, _| !options.excluded.contains(word));
-    by_score(scores)
+    Ok(by_score(scores))
 }

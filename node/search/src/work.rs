@@ -15,6 +15,7 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 pub const TIMED_OUT: Error = Error::text("Timeout limit was reached");
+pub const TOO_LONG: &str = "ERR The command needs more than its limit of 3 seconds of work";
 /// Work between two calls of [`Documents::go_on`].
 pub const SLICE_NS: usize = 50_000;
 /// Documents whose memory is asked for at a time.
@@ -22,8 +23,11 @@ pub const AHEAD: usize = 16;
 /// To find a key and read a small document.
 const READ_NS: usize = 500;
 
-/// Memory for the lists of a query, and for results, rows and groups that wait at the same time.
-const BYTES_MAX: usize = 256 << 20;
+/// Memory that a command may build: the lists of a query, and results, rows and groups that wait at the same time. Choice for both
+/// limits: far above what an application asks for, and within what a server has left.
+pub const BYTES_MAX: usize = 256 << 20;
+/// Work of a command that has no timeout.
+pub const NS_MAX: usize = 3_000_000_000;
 
 pub fn check_memory(bytes: usize) -> Result<()> {
     const TOO_LARGE: Error = Error::text("SEARCH_OOM Query needs more than 256 MiB: use LIMIT, or a filter");
@@ -35,6 +39,8 @@ pub fn check_memory(bytes: usize) -> Result<()> {
 pub(crate) struct Work<'a> {
     documents: Option<RefCell<&'a mut dyn Documents>>,
     spent_ns: Cell<usize>,
+    /// Slices that it may still have, if it has no timeout.
+    slices_left: Cell<Option<usize>>,
     watch: Option<RefCell<Watch<'a>>>,
 }
 
@@ -44,6 +50,10 @@ impl<'a> Work<'a> {
     }
     pub fn watched(documents: &'a mut dyn Documents, watch: Watch<'a>) -> Work<'a> {
         Work { watch: Some(RefCell::new(watch)), ..Work::new(documents) }
+    }
+    /// For what no TIMEOUT ends. It has the limit of any command.
+    pub fn limited(self) -> Work<'a> {
+        Work { slices_left: Cell::new(Some(NS_MAX / SLICE_NS)), ..self }
     }
     pub fn into_watch(self) -> Option<Watch<'a>> {
         self.watch.map(RefCell::into_inner)
@@ -73,12 +83,15 @@ impl<'a> Work<'a> {
     /// The caller holds no lock of the index.
     #[inline]
     pub fn spend(&self, ns: usize) -> Result<()> {
-        self.spent_ns.set(self.spent_ns.get() + ns);
+        self.spent_ns.set(self.spent_ns.get().saturating_add(ns));
         if self.spent_ns.get() < SLICE_NS { Ok(()) } else { self.ask() }
     }
     #[cold]
     fn ask(&self) -> Result<()> {
         let slices = self.spent_ns.replace(self.spent_ns.get() % SLICE_NS) / SLICE_NS;
+        if let Some(left) = self.slices_left.get() {
+            self.slices_left.set(Some(left.checked_sub(slices).ok_or(Error::text(TOO_LONG))?));
+        }
         let go_on =
             |documents: &RefCell<&mut dyn Documents>| (0..slices).all(|_| documents.borrow_mut().go_on());
         if self.documents.as_ref().is_none_or(go_on) { Ok(()) } else { Err(TIMED_OUT) }

@@ -24,6 +24,10 @@ pub trait Disk: Send + Sync + 'static {
     fn open_append(&self, path: &str) -> io::Result<Box<dyn DiskFile>>;
     /// Makes a file or empties it.
     fn create(&self, path: &str) -> io::Result<Box<dyn DiskFile>>;
+    /// As [`Disk::create`], for a file that only its owner may read.
+    fn create_private(&self, path: &str) -> io::Result<Box<dyn DiskFile>> {
+        self.create(path)
+    }
     /// Opens a file for reading from its begin to its end; stays readable when the file is renamed or removed.
     fn open_read(&self, path: &str) -> io::Result<Box<dyn Read + Send>>;
     /// Reads a file whole; for small ones (manifests, state).
@@ -106,8 +110,22 @@ pub trait DiskFile: Send {
 /// Writes a small file so that after a crash either the old or the new content is there: a temporary file beside it,
 /// synced, renamed over it, and the folder synced.
 pub fn write_atomic(disk: &dyn Disk, path: &str, bytes: &[u8]) -> io::Result<()> {
+    replace(disk, path, bytes, |temporary| disk.create(temporary))
+}
+
+/// As [`write_atomic`], for a file with passwords.
+pub fn write_private(disk: &dyn Disk, path: &str, bytes: &[u8]) -> io::Result<()> {
+    replace(disk, path, bytes, |temporary| disk.create_private(temporary))
+}
+
+fn replace(
+    disk: &dyn Disk,
+    path: &str,
+    bytes: &[u8],
+    create: impl Fn(&str) -> io::Result<Box<dyn DiskFile>>,
+) -> io::Result<()> {
     let temporary = format!("{path}.tmp");
-    let mut file = disk.create(&temporary)?;
+    let mut file = create(&temporary)?;
     file.write(bytes)?;
     file.sync()?;
     drop(file);

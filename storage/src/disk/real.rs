@@ -40,6 +40,14 @@ impl Disk for RealDisk {
         file.set_len(0)?;
         Ok(Box::new(RealFile { file, len: 0, poisoned: Arc::default() }))
     }
+    fn create_private(&self, path: &str) -> io::Result<Box<dyn DiskFile>> {
+        use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+        const MODE: u32 = 0o600;
+        // One that is there has a mode already.
+        let file = OpenOptions::new().create(true).append(true).mode(MODE).open(self.path(path)?)?;
+        file.set_permissions(std::fs::Permissions::from_mode(MODE))?;
+        self.create(path)
+    }
     fn open_read(&self, path: &str) -> io::Result<Box<dyn Read + Send>> {
         Ok(Box::new(File::open(self.path(path)?)?))
     }

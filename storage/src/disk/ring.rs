@@ -70,9 +70,28 @@ impl<T> Ring<T> {
     }
     /// Begins the reads that were added, with one system call. Those that the kernel does not take now stay for the next call.
     pub fn submit(&mut self) {
-        if self.has_unsubmitted() {
-            let _ = self.ring.submit();
+        _ = self.try_submit();
+    }
+    /// As [`Ring::submit`]. `Err`: the kernel will take none, now or later.
+    pub fn try_submit(&mut self) -> io::Result<()> {
+        use io::ErrorKind::{Interrupted, OutOfMemory, ResourceBusy, WouldBlock};
+        match self.has_unsubmitted().then(|| self.ring.submit()) {
+            Some(Err(error))
+                if !matches!(error.kind(), Interrupted | OutOfMemory | ResourceBusy | WouldBlock) =>
+            {
+                Err(error)
+            }
+            _ => Ok(()),
         }
+    }
+    /// Gives up all reads, so that they can be done in another way. Nothing else may be called afterwards.
+    pub fn give_up(&mut self) -> Vec<T> {
+        let begun = self.reads.drain(..).flatten().map(|read| {
+            // The kernel may still write there.
+            std::mem::forget(read.buffer);
+            read.purpose
+        });
+        begun.chain(self.waiting.drain(..).map(|(_, purpose)| purpose)).collect()
     }
 
     /// A read that has ended, with its bytes unless it has failed or was short. One that has waited takes its place.

@@ -36,7 +36,10 @@ fn read_text(version: u64, fields: &mut Fields<'_, '_>) -> Result<Json, Stop> {
         fields.bytes()?;
         fields.bytes()?;
     }
-    Json::parse(&text).map_err(|_| NO_DOCUMENT)
+    // Earlier versions took names of members that were not UTF-8 from paths, and wrote them as they were.
+    Json::parse(&text)
+        .or_else(|_| Json::parse(String::from_utf8_lossy(&text).as_bytes()))
+        .map_err(|_| NO_DOCUMENT)
 }
 
 fn read_tree(fields: &mut Fields<'_, '_>, depth: usize, out: &mut Writer) -> Result<(), Stop> {

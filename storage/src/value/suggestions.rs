@@ -186,18 +186,28 @@ fn after(folded: &[u8]) -> Vec<u8> {
 /// Changes of a letter that make some beginning of a text of what is wanted, if one is enough. `Err`: after so many bytes it was known
 /// that no text with this beginning is near.
 fn distance(wanted: &[char], text: &[u8]) -> Result<u32, usize> {
-    let (mut row, mut best): (Vec<u32>, _) = ((0..=wanted.len() as u32).collect(), wanted.len() as u32);
+    /// Two or more.
+    const FAR: u32 = 2;
+    // Only beginnings whose lengths differ by at most one can be near. These are the distances of the text so far from those of
+    // `wanted` that are shorter by one, as long, and longer by one.
+    let (mut band, mut best) = ([FAR, 0, 1], wanted.len() as u32);
     let text = String::from_utf8_lossy(text);
-    for (at, letter) in text.char_indices() {
-        let mut diagonal = row[0];
-        row[0] += 1;
-        for place in 1..row.len() {
-            let changed = diagonal + (wanted[place - 1] != letter) as u32;
-            diagonal = row[place];
-            row[place] = changed.min(row[place] + 1).min(row[place - 1] + 1);
+    for (count, (at, letter)) in text.char_indices().enumerate() {
+        let mut left = FAR;
+        for place in 0..3 {
+            let len = count + place;
+            let above = band.get(place + 1).copied().unwrap_or(FAR);
+            let changed = len
+                .checked_sub(1)
+                .and_then(|last| wanted.get(last))
+                .map_or(FAR, |other| band[place] + u32::from(*other != letter));
+            left = if len > wanted.len() { FAR } else { changed.min(above + 1).min(left + 1).min(FAR) };
+            band[place] = left;
+            if len == wanted.len() {
+                best = best.min(left);
+            }
         }
-        best = best.min(row[wanted.len()]);
-        if best == 0 || row.iter().all(|distance| *distance > 1) {
+        if best == 0 || band == [FAR; 3] {
             return if best <= 1 { Ok(best) } else { Err(at + letter.len_utf8()) };
         }
     }

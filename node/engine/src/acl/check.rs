@@ -4,6 +4,7 @@ use super::User;
 use super::selector::Selector;
 use crate::spec::channel;
 use crate::spec::table::{KeyPlaces, Spec};
+use crate::spec::{Group, flag, key};
 use crate::{Args, Error};
 
 /// Why a command is denied. A reason that comes later says more, and is told.
@@ -102,6 +103,9 @@ impl Denied {
 impl User {
     /// Whether one selector allows all of it. `args` are as many as the command wants.
     pub fn check(&self, spec: &Spec, args: Args) -> Result<(), Denied> {
+        if let Some(limits) = &self.limits {
+            limits.check(spec, args)?;
+        }
         let mut places: Option<KeyPlaces> = None;
         let mut worst = Denied { reason: Reason::Command, place: 0 };
         for selector in &self.selectors {
@@ -122,6 +126,11 @@ impl User {
     pub fn may_use_any_key(&self, spec: &Spec, args: Args, flags: u16) -> bool {
         let mut places = None;
         self.selectors.iter().any(|s| s.check(spec, args, &mut places).is_ok() && s.allows_any_key(flags))
+            && self.limits.as_ref().is_none_or(|limits| limits.may_use_any_key(spec, args, flags))
+    }
+    /// Whether such a selector allows that for all keys which begin with a prefix.
+    pub fn may_use_all_with(&self, spec: &Spec, args: Args, flags: u16, prefix: &[u8]) -> bool {
+        self.may_use_any_key(spec, args, flags) || covers(&self.key_patterns(spec, args, flags), prefix)
     }
     /// The patterns of keys that those selectors have.
     pub(crate) fn key_patterns(&self, spec: &Spec, args: Args, flags: u16) -> Vec<Vec<u8>> {
@@ -129,6 +138,14 @@ impl User {
         let selectors = self.selectors.iter().filter(|s| s.check(spec, args, &mut places).is_ok());
         selectors.flat_map(|s| s.key_patterns(flags)).map(<[u8]>::to_vec).collect()
     }
+}
+
+/// Whether one of the patterns matches all keys that begin with a prefix.
+pub(crate) fn covers(patterns: &[Vec<u8>], prefix: &[u8]) -> bool {
+    // In a class or behind a backslash a star stands for itself.
+    let is_open =
+        |pattern: &[u8]| pattern.ends_with(b"*") && !pattern.ends_with(b"\\*") && !pattern.contains(&b'[');
+    patterns.iter().any(|pattern| is_open(pattern) && crate::text::glob::matches(pattern, prefix, false))
 }
 
 impl Selector {
@@ -144,6 +161,11 @@ impl Selector {
                     return Err(Denied { reason: Reason::Key, place: *place });
                 }
             }
+        }
+        // Indexes and dictionaries have no keys of their own. They are not for users who may only read.
+        let changes_indexes = spec.command.group == Group::Search && spec.has(flag::WRITE);
+        if changes_indexes && !self.has_all_keys && self.key_patterns(key::UPDATE).next().is_none() {
+            return Err(Denied { reason: Reason::Command, place: 0 });
         }
         let channels = spec.command.channels;
         if !self.has_all_channels && channels.flags & (channel::PUBLISH | channel::SUBSCRIBE) != 0 {

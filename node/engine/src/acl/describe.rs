@@ -17,6 +17,14 @@ impl User {
         );
         words.join(&b' ')
     }
+    /// The rules that give a new user these rights, one for each argument of ACL SETUSER.
+    pub fn rights(&self, table: &Table) -> Vec<Vec<u8>> {
+        let root = self.root().describe(table);
+        let words = root.split(|byte| *byte == b' ').filter(|word| !word.is_empty()).map(<[u8]>::to_vec);
+        words
+            .chain(self.more_selectors().iter().map(|s| [b"(", s.describe(table).as_slice(), b")"].concat()))
+            .collect()
+    }
     /// As [`User::describe`], as a line of a configuration.
     pub fn line(&self, table: &Table) -> Vec<u8> {
         [b"user", self.name.as_slice(), &self.describe(table)].join(&b' ')

@@ -13,9 +13,11 @@ mod describe;
 mod rules;
 mod selector;
 
+pub(crate) use check::covers;
 pub use check::{Context, Denied, Reason};
 pub use rules::{RuleError, Rules, has_spaces, hash_password, merge_selectors};
 pub use selector::Selector;
+use std::sync::Arc;
 
 /// Name of the user that connections begin with.
 pub const DEFAULT: &[u8] = b"default";
@@ -37,12 +39,21 @@ pub struct User {
     passwords: Vec<Hash>,
     /// The first is the root, which rules outside of parentheses change.
     selectors: Vec<Selector>,
+    /// The same user as another node knows it. What that may not do, this one may not either.
+    limits: Option<Arc<User>>,
 }
 
 impl User {
     /// May do anything: no check is needed.
     pub fn is_unrestricted(&self) -> bool {
-        self.selectors.iter().any(Selector::is_unrestricted)
+        self.selectors.iter().any(Selector::is_unrestricted) && self.limits.is_none()
+    }
+    /// This user, with no more rights than `limits` has.
+    pub fn within(&self, limits: Arc<User>) -> Arc<User> {
+        Arc::new(User { limits: Some(limits), ..self.clone() })
+    }
+    pub fn limits(&self) -> Option<&Arc<User>> {
+        self.limits.as_ref()
     }
     /// New connections of this user need no AUTH.
     pub fn is_open(&self) -> bool {

@@ -52,6 +52,7 @@ impl Rules<'_> {
     /// A user that may do nothing, not even log in.
     pub fn new_user(&self, name: &[u8]) -> User {
         User {
+            limits: None,
             id: 0,
             name: name.to_vec(),
             is_enabled: false,

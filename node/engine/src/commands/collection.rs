@@ -1,6 +1,7 @@
 //! What the families of collections share: counts among the arguments, random choice, and saying what changed.
 
 use crate::execute::command_context::Cx;
+use crate::keys::Budget;
 use crate::keys::{Collection, Keys};
 use crate::text::number::{parse_i64, parse_within};
 use crate::{Error, Rng};
@@ -108,6 +109,27 @@ impl RandomCount {
             RandomCount::Distinct(n) => n.min(len),
             RandomCount::Repeated(n) => n,
         }
+    }
+    /// As [`RandomCount::choose`], if the budget has room for the reply. `bytes`: of the element with a number.
+    pub fn choose_within(
+        self,
+        len: usize,
+        rng: &mut Rng,
+        budget: &Budget,
+        bytes: impl Fn(usize) -> usize,
+    ) -> Result<Vec<usize>, Error> {
+        /// An element's number, and the frame around it in the reply.
+        const EACH_BYTES: usize = 16;
+        const EACH_NS: usize = 100;
+        let count = self.of(len);
+        budget.allow_for(len);
+        budget.expect_bytes(count.saturating_sub(len).saturating_mul(EACH_BYTES))?;
+        budget.expect(count.saturating_mul(EACH_NS))?;
+        let chosen = self.choose(len, rng);
+        if let RandomCount::Repeated(_) = self {
+            chosen.iter().try_for_each(|number| budget.take(EACH_BYTES + bytes(*number)))?;
+        }
+        Ok(chosen)
     }
     /// Numbers of the chosen among `len` elements: ascending if distinct.
     pub fn choose(self, len: usize, rng: &mut Rng) -> Vec<usize> {

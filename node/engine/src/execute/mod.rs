@@ -295,6 +295,10 @@ fn run_flow(
 
 /// What a client is told of a refusal. That of an EXEC ends its transaction.
 fn aborted(context: &ExecContext, session: &mut Session, spec: &Spec, error: Error) -> Error {
+    if session.face == Face::Hop && matches!(spec.command.run, Handler::Flow(FlowCommand::Multi)) {
+        // A router has sent the whole transaction already. Its commands must not run one by one.
+        session.multi.get_or_insert_default().is_aborted = true;
+    }
     if !matches!(spec.command.run, Handler::Flow(FlowCommand::Exec)) || !session.in_multi() {
         return error;
     }

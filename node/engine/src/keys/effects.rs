@@ -19,6 +19,8 @@ pub struct Effects {
     pub(super) indexed: Vec<Vec<u8>>,
     /// See [`super::Keys::may_read_all_with`]. It stands here so that other commands have nothing to drop.
     pub(super) readable: Vec<Vec<u8>>,
+    /// The same for the keys that it may delete.
+    pub(super) deletable: Vec<Vec<u8>>,
     /// A database was emptied.
     pub(super) is_flushed: bool,
     /// All databases were emptied.
@@ -27,6 +29,8 @@ pub struct Effects {
     pub guests: Guests,
     /// There is more than the lists say: `is_emptied`, or there are guests.
     pub(super) has_rest: bool,
+    /// Set by a thread for long commands while it runs one.
+    pub is_abandoned: Option<super::budget::IsAbandoned>,
     /// Removed values and tables, to be freed elsewhere.
     pub garbage: Vec<Box<dyn Any + Send>>,
 }

@@ -3,9 +3,9 @@
 
 use super::guests::in_memory;
 use super::{Keys, SizeLimit};
+use crate::acl::covers;
 use crate::execute::locks::Locks;
 use crate::spec::{Group, key};
-use crate::text::glob;
 use crate::text::json_path::Path;
 use crate::{Args, Engine, Error, ExecContext, Session, Spec};
 use proto::Slot;
@@ -23,24 +23,22 @@ impl Keys<'_> {
     /// Notes what the user may read beside the keys that the arguments name.
     pub(crate) fn note_rights(&mut self, session: &Session, spec: &Spec, args: Args) {
         self.may_read_any = session.may_read_any_key(spec, args);
-        if let Some(user) =
-            session.user().filter(|_| !self.may_read_any && spec.command.group == Group::Search)
+        if spec.command.group == Group::Search
+            && !session.is_free()
+            && let Some(user) = session.user()
         {
             self.effects.readable = user.key_patterns(spec, args, key::ACCESS);
+            self.may_delete_any = user.may_use_any_key(spec, args, key::DELETE);
+            self.effects.deletable = user.key_patterns(spec, args, key::DELETE);
         }
     }
     /// Whether the user of a search command may read all keys that begin with a prefix.
     pub(crate) fn may_read_all_with(&self, prefix: &[u8]) -> bool {
-        // In a class or behind a backslash a star stands for itself.
-        let is_open = |pattern: &[u8]| {
-            pattern.ends_with(b"*") && !pattern.ends_with(b"\\*") && !pattern.contains(&b'[')
-        };
-        self.may_read_any
-            || self
-                .effects
-                .readable
-                .iter()
-                .any(|pattern| is_open(pattern) && glob::matches(pattern, prefix, false))
+        self.may_read_any || covers(&self.effects.readable, prefix)
+    }
+    /// The same for deleting them.
+    pub(crate) fn may_delete_all_with(&self, prefix: &[u8]) -> bool {
+        self.may_delete_any || covers(&self.effects.deletable, prefix)
     }
 
     pub(super) fn note_indexed(&mut self, key: &[u8]) {

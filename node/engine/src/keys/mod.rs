@@ -4,6 +4,7 @@
 #[cfg(test)]
 mod all_cold;
 pub mod blocking;
+pub mod budget;
 pub mod cold_ahead;
 pub mod effects;
 pub mod evict;
@@ -32,6 +33,7 @@ use crate::execute::locks::{At, Locks, Place, Places};
 use crate::execute::propagate::Unit;
 use crate::settings::{Settings, notify};
 use crate::stats::Stats;
+pub use budget::Budget;
 pub use effects::Effects;
 use proto::resp::Reply;
 use proto::{ClusterView, SharedBytes, Slot};
@@ -114,6 +116,8 @@ pub struct Keys<'g> {
     pub is_for_all_nodes: bool,
     /// Another node asks, for one of its clients.
     pub is_hop: bool,
+    /// The user of a search command may delete every key.
+    may_delete_any: bool,
     pub yield_point: Option<&'g YieldPoint<'g>>,
     /// How much the command may look at here.
     pub size_limit: SizeLimit,
@@ -229,6 +233,7 @@ impl<'g> Keys<'g> {
             cluster: context.cluster,
             is_for_all_nodes: false,
             is_hop: false,
+            may_delete_any: true,
             yield_point: context.yield_point,
             size_limit: SizeLimit::at_scale(context.may_move, context.engine.keyspace.scale()),
             may_reply_unlocked: false,

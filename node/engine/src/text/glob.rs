@@ -2,25 +2,42 @@
 //!
 //! Invariant: time is at most the product of both lengths; there is no recursion.
 
+use crate::keys::Budget;
+
 /// Stars with something behind them that a pattern may have. Redis, which recurses there, gives up at more: such a
 /// pattern matches nothing.
 const STARS_MAX: usize = 1000;
 
 /// Whether `text` matches `pattern`, both taken as bytes.
 pub fn matches(pattern: &[u8], text: &[u8], ignore_case: bool) -> bool {
+    matches_while(pattern, text, ignore_case, |_| true)
+}
+
+/// As [`matches`], at the cost of a command's budget. False also when that has refused.
+pub fn matches_within(pattern: &[u8], text: &[u8], ignore_case: bool, budget: &Budget) -> bool {
+    /// Up to this product of the lengths a comparison costs about as much as finding the text did.
+    const SMALL: usize = 1 << 14;
+    match pattern.len().saturating_mul(text.len().max(1)) <= SMALL {
+        true => matches(pattern, text, ignore_case),
+        false => matches_while(pattern, text, ignore_case, |read| budget.has_time(2 * read)),
+    }
+}
+
+/// `goes_on` is told how many bytes of the pattern each step has read.
+#[inline]
+fn matches_while(pattern: &[u8], text: &[u8], ignore_case: bool, goes_on: impl Fn(usize) -> bool) -> bool {
     let (mut p, mut t, mut stars) = (0, 0, 0);
     // Where to go on after a mismatch: behind the last star, with one more byte under it.
     let mut star: Option<(usize, usize)> = None;
     loop {
         if p < pattern.len() && pattern[p] == b'*' {
-            while p < pattern.len() && pattern[p] == b'*' {
-                p += 1;
-            }
+            let run = pattern[p..].iter().take_while(|byte| **byte == b'*').count();
+            p += run;
             if p == pattern.len() {
                 return true;
             }
             stars += 1;
-            if stars > STARS_MAX {
+            if stars > STARS_MAX || !goes_on(run) {
                 return false;
             }
             star = Some((p, t));
@@ -30,7 +47,10 @@ pub fn matches(pattern: &[u8], text: &[u8], ignore_case: bool) -> bool {
         if t == text.len() && p == pattern.len() {
             return true;
         }
+        // A class that does not match may have been as long as the rest.
+        let read = step.unwrap_or(if pattern.get(p) == Some(&b'[') { pattern.len() - p } else { 1 });
         match (step, star) {
+            _ if !goes_on(read) => return false,
             (Some(used), _) => {
                 p += used;
                 t += 1;

@@ -5,12 +5,15 @@ use crate::error::{Error, Result, shown};
 use crate::geo::Point;
 use crate::value::Value;
 use crate::words::{lower, upper};
+use crate::work::{Work, check_memory};
 use std::ops::RangeInclusive;
 
-pub struct Function {
+type Run = fn(&[Value], &Work<'_>) -> Result<Value>;
+
+pub(super) struct Function {
     pub name: &'static str,
     pub args: RangeInclusive<usize>,
-    pub run: fn(&[Value]) -> Result<Value>,
+    pub run: Run,
 }
 
 impl std::fmt::Debug for Function {
@@ -19,45 +22,45 @@ impl std::fmt::Debug for Function {
     }
 }
 
-const fn f(name: &'static str, args: RangeInclusive<usize>, run: fn(&[Value]) -> Result<Value>) -> Function {
+const fn f(name: &'static str, args: RangeInclusive<usize>, run: Run) -> Function {
     Function { name, args, run }
 }
 
-pub static FUNCTIONS: &[Function] = &[
-    // These two need more than values: see `Expression::value`.
-    f("exists", 1..=1, |_| Ok(Value::Null)),
-    f("matched_terms", 0..=1, |_| Ok(Value::Null)),
-    f("log", 1..=1, |args| math(args, f64::ln)),
-    f("log2", 1..=1, |args| math(args, f64::log2)),
-    f("exp", 1..=1, |args| math(args, f64::exp)),
-    f("sqrt", 1..=1, |args| math(args, f64::sqrt)),
-    f("abs", 1..=1, |args| math(args, f64::abs)),
-    f("ceil", 1..=1, |args| math(args, f64::ceil)),
-    f("floor", 1..=1, |args| math(args, f64::floor)),
-    f("upper", 1..=1, |args| changed(args, upper)),
-    f("lower", 1..=1, |args| changed(args, lower)),
-    f("startswith", 2..=2, |args| Ok(Value::from(text(args, 0)?.starts_with(text(args, 1)?)))),
+pub(super) static FUNCTIONS: &[Function] = &[
+    // These two need more than values: see `Evaluation::value`.
+    f("exists", 1..=1, |_, _| Ok(Value::Null)),
+    f("matched_terms", 0..=1, |_, _| Ok(Value::Null)),
+    f("log", 1..=1, |args, _| math(args, f64::ln)),
+    f("log2", 1..=1, |args, _| math(args, f64::log2)),
+    f("exp", 1..=1, |args, _| math(args, f64::exp)),
+    f("sqrt", 1..=1, |args, _| math(args, f64::sqrt)),
+    f("abs", 1..=1, |args, _| math(args, f64::abs)),
+    f("ceil", 1..=1, |args, _| math(args, f64::ceil)),
+    f("floor", 1..=1, |args, _| math(args, f64::floor)),
+    f("upper", 1..=1, |args, _| changed(args, upper)),
+    f("lower", 1..=1, |args, _| changed(args, lower)),
+    f("startswith", 2..=2, |args, _| Ok(Value::from(text(args, 0)?.starts_with(text(args, 1)?)))),
     f("contains", 2..=2, contains),
-    f("strlen", 1..=1, |args| Ok(Value::Number(text(args, 0)?.len() as f64))),
+    f("strlen", 1..=1, |args, _| Ok(Value::Number(text(args, 0)?.len() as f64))),
     f("substr", 3..=3, substring),
     f("format", 1..=usize::MAX, format),
     f("split", 1..=3, split),
     f("timefmt", 1..=2, timefmt),
     f("parsetime", 2..=2, parsetime),
-    f("day", 1..=1, |args| moment(args, |t| t - t.rem_euclid(time::DAY))),
-    f("hour", 1..=1, |args| moment(args, |t| t - t.rem_euclid(3600))),
-    f("minute", 1..=1, |args| moment(args, |t| t - t.rem_euclid(60))),
-    f("month", 1..=1, |args| {
+    f("day", 1..=1, |args, _| moment(args, |t| t - t.rem_euclid(time::DAY))),
+    f("hour", 1..=1, |args, _| moment(args, |t| t - t.rem_euclid(3600))),
+    f("minute", 1..=1, |args, _| moment(args, |t| t - t.rem_euclid(60))),
+    f("month", 1..=1, |args, _| {
         moment(args, |t| {
             let date = time::Date::of(t);
             time::Date { day: 1, ..date }.seconds()
         })
     }),
-    f("dayofweek", 1..=1, |args| moment(args, |t| time::Date::of(t).weekday())),
-    f("dayofmonth", 1..=1, |args| moment(args, |t| time::Date::of(t).day)),
-    f("dayofyear", 1..=1, |args| moment(args, |t| time::Date::of(t).day_of_year())),
-    f("year", 1..=1, |args| moment(args, |t| time::Date::of(t).year)),
-    f("monthofyear", 1..=1, |args| moment(args, |t| time::Date::of(t).month - 1)),
+    f("dayofweek", 1..=1, |args, _| moment(args, |t| time::Date::of(t).weekday())),
+    f("dayofmonth", 1..=1, |args, _| moment(args, |t| time::Date::of(t).day)),
+    f("dayofyear", 1..=1, |args, _| moment(args, |t| time::Date::of(t).day_of_year())),
+    f("year", 1..=1, |args, _| moment(args, |t| time::Date::of(t).year)),
+    f("monthofyear", 1..=1, |args, _| moment(args, |t| time::Date::of(t).month - 1)),
     f("geodistance", 2..=4, geodistance),
 ];
 
@@ -81,17 +84,19 @@ fn changed(args: &[Value], change: fn(&[u8]) -> Vec<u8>) -> Result<Value> {
 }
 
 /// How often; of nothing, once at each place.
-fn contains(args: &[Value]) -> Result<Value> {
+fn contains(args: &[Value], work: &Work<'_>) -> Result<Value> {
     let (text, part) = (text(args, 0)?, text(args, 1)?);
-    let count = match part.len() {
-        0 => text.len() + 1,
-        len => text.windows(len).filter(|window| *window == part).count(),
-    };
+    let (finder, mut from, mut count) = (memchr::memmem::Finder::new(part), 0, 0);
+    // They may overlap.
+    while let Some(at) = text.get(from..).and_then(|rest| finder.find(rest)) {
+        work.spend(10 + part.len())?;
+        (from, count) = (from + at + 1, count + 1);
+    }
     Ok(Value::Number(count as f64))
 }
 
 /// Bytes from an offset on. A negative offset counts from the end, a negative count leaves out so many there.
-fn substring(args: &[Value]) -> Result<Value> {
+fn substring(args: &[Value], _: &Work<'_>) -> Result<Value> {
     let text = text(args, 0)?;
     let number = |at: usize| {
         let error = Error::new(format!("Argument {at} of substr is no number"));
@@ -107,7 +112,7 @@ fn substring(args: &[Value]) -> Result<Value> {
     Ok(Value::text(&text[start as usize..end as usize]))
 }
 
-fn format(args: &[Value]) -> Result<Value> {
+fn format(args: &[Value], _: &Work<'_>) -> Result<Value> {
     let (format, mut values, mut out) = (text(args, 0)?, args[1..].iter(), Vec::new());
     let mut bytes = format.iter();
     while let Some(&byte) = bytes.next() {
@@ -132,11 +137,21 @@ fn format(args: &[Value]) -> Result<Value> {
 }
 
 /// Parts between separators, without what is to be stripped at both ends.
-fn split(args: &[Value]) -> Result<Value> {
+fn split(args: &[Value], work: &Work<'_>) -> Result<Value> {
     let of = |at: usize, default: &'static [u8]| if at < args.len() { text(args, at) } else { Ok(default) };
-    let (separators, stripped) = (of(1, b",")?, of(2, b" ")?);
-    let parts = text(args, 0)?.split(|byte| separators.contains(byte)).map(|part| {
-        let is_kept = |byte: &u8| !stripped.contains(byte);
+    /// A value in the list, and the head of its text.
+    const PART_BYTES: usize = 64;
+    let [separators, stripped] = [of(1, b",")?, of(2, b" ")?].map(|bytes| {
+        let mut has = [false; 256];
+        bytes.iter().for_each(|byte| has[usize::from(*byte)] = true);
+        has
+    });
+    let parts = text(args, 0)?.split(|byte| separators[usize::from(*byte)]);
+    let count = parts.clone().filter(|part| !part.is_empty()).count();
+    check_memory(count * PART_BYTES)?;
+    work.spend(count * 40)?;
+    let parts = parts.map(|part| {
+        let is_kept = |byte: &u8| !stripped[usize::from(*byte)];
         let start = part.iter().position(is_kept).unwrap_or(part.len());
         let end = part.iter().rposition(is_kept).map_or(start, |last| last + 1);
         &part[start..end]
@@ -144,15 +159,17 @@ fn split(args: &[Value]) -> Result<Value> {
     Ok(Value::list(parts.filter(|part| !part.is_empty()).map(Value::text).collect()))
 }
 
-fn timefmt(args: &[Value]) -> Result<Value> {
+fn timefmt(args: &[Value], _: &Work<'_>) -> Result<Value> {
     let format = if args.len() > 1 { text(args, 1)? } else { b"%FT%TZ" };
+    // Two bytes of it stand for up to 24.
+    check_memory(format.len() * 12)?;
     let Some(seconds) = args[0].number().filter(|seconds| seconds.abs() < time::SECONDS_MAX) else {
         return Ok(Value::Null);
     };
     Ok(time::write(seconds as i64, format).map_or(Value::Null, Value::text))
 }
 
-fn parsetime(args: &[Value]) -> Result<Value> {
+fn parsetime(args: &[Value], _: &Work<'_>) -> Result<Value> {
     let seconds = time::read(text(args, 0)?, text(args, 1)?);
     Ok(seconds.map_or(Value::Null, |seconds| Value::Number(seconds as f64)))
 }
@@ -163,7 +180,7 @@ fn moment(args: &[Value], f: fn(i64) -> i64) -> Result<Value> {
 }
 
 /// In metres, between two points that are text or two numbers each.
-fn geodistance(args: &[Value]) -> Result<Value> {
+fn geodistance(args: &[Value], _: &Work<'_>) -> Result<Value> {
     let (mut points, mut at) = (Vec::new(), 0);
     while at < args.len() {
         let (longitude, latitude) = (args[at].number(), args.get(at + 1).and_then(Value::number));

@@ -6,6 +6,7 @@ mod time;
 
 use crate::error::{Error, Result, shown};
 use crate::value::Value;
+use crate::work::{Work, check_memory};
 use functions::Function;
 
 /// An expression, and the properties that it reads.
@@ -22,7 +23,8 @@ enum Term {
     Property(usize),
     Not(Box<Term>),
     Minus(Box<Term>),
-    Both(Operator, Box<(Term, Term)>),
+    /// Operators that apply from left to right. It is a list, so that its length is not the depth of anything.
+    Chain(Box<Term>, Vec<(Operator, Term)>),
     Call(&'static Function, Vec<Term>),
 }
 
@@ -65,7 +67,8 @@ impl Expression {
             Term::Property(number) => format!("Property {}", shown(&self.properties[*number])),
             Term::Not(_) => "Inverted".into(),
             Term::Minus(_) => "Operator -".into(),
-            Term::Both(operator, _) => {
+            Term::Chain(_, others) => {
+                let (operator, _) = others.last().expect("a chain has an operator");
                 let kind =
                     if (*operator as usize) < Operator::Add as usize { "Predicate" } else { "Operator" };
                 format!("{kind} {}", SIGNS[*operator as usize])
@@ -79,52 +82,91 @@ impl Expression {
             match term {
                 Term::Value(_) | Term::Property(_) => false,
                 Term::Not(of) | Term::Minus(of) => asks(of),
-                Term::Both(_, sides) => asks(&sides.0) || asks(&sides.1),
+                Term::Chain(first, others) => asks(first) || others.iter().any(|(_, term)| asks(term)),
                 Term::Call(function, args) => function.name == "matched_terms" || args.iter().any(asks),
             }
         }
         asks(&self.root)
     }
     pub fn evaluate(&self, subject: &Subject<'_>) -> Result<Value> {
-        self.value(&self.root, subject)
+        self.evaluate_within(subject, 0, &Work::default().limited())
     }
+    /// `held`: bytes that the query has taken already.
+    pub(crate) fn evaluate_within(
+        &self,
+        subject: &Subject<'_>,
+        held: usize,
+        work: &Work<'_>,
+    ) -> Result<Value> {
+        Evaluation { properties: &self.properties, subject, work }.value(&self.root, held)
+    }
+}
 
-    fn value(&self, term: &Term, subject: &Subject<'_>) -> Result<Value> {
+/// To evaluate a term.
+const TERM_NS: usize = 10;
+
+struct Evaluation<'a, 'w> {
+    properties: &'a [Vec<u8>],
+    subject: &'a Subject<'a>,
+    work: &'a Work<'w>,
+}
+
+impl Evaluation<'_, '_> {
+    /// `held`: bytes of the values that wait for this one.
+    fn value(&self, term: &Term, held: usize) -> Result<Value> {
+        let subject = self.subject;
         Ok(match term {
             Term::Value(value) => value.clone(),
             Term::Property(number) => (subject.property)(*number).ok_or_else(|| {
                 let name = shown(&self.properties[*number]);
                 Error::new(format!("{name}: has no value, consider using EXISTS if applicable"))
             })?,
-            Term::Not(of) => Value::from(!self.value(of, subject)?.is_true()),
-            Term::Minus(of) => Value::Number(-number(&self.value(of, subject)?)?),
-            Term::Both(operator, sides) => self.both(*operator, sides, subject)?,
+            Term::Not(of) => Value::from(!self.value(of, held)?.is_true()),
+            Term::Minus(of) => Value::Number(-number(&self.operand(of, held)?)?),
+            Term::Chain(first, others) => {
+                let apply =
+                    |left, (operator, right): &(Operator, Term)| self.apply(*operator, left, right, held);
+                others.iter().try_fold(self.operand(first, held)?, apply)?
+            }
             Term::Call(function, args) if function.name == "exists" => {
                 let is_there = match &args[0] {
                     Term::Property(number) => {
                         (subject.property)(*number).is_some_and(|value| !value.is_null())
                     }
-                    other => !self.value(other, subject)?.is_null(),
+                    other => !self.value(other, held)?.is_null(),
                 };
                 Value::from(is_there)
             }
             Term::Call(function, _) if function.name == "matched_terms" => Value::list((subject.matched)()),
-            Term::Call(function, args) => {
-                let args: Vec<Value> =
-                    args.iter().map(|arg| self.value(arg, subject)).collect::<Result<_>>()?;
-                (function.run)(&args)?
-            }
+            Term::Call(function, args) => self.call(function, args, held)?,
         })
     }
 
-    fn both(&self, operator: Operator, sides: &(Term, Term), subject: &Subject<'_>) -> Result<Value> {
-        let left = self.value(&sides.0, subject)?;
+    /// A value, and the time to read it.
+    fn operand(&self, term: &Term, held: usize) -> Result<Value> {
+        let value = self.value(term, held)?;
+        self.work.spend(TERM_NS + value.bytes() / 8)?;
+        Ok(value)
+    }
+
+    fn call(&self, function: &Function, args: &[Term], held: usize) -> Result<Value> {
+        let (mut values, mut bytes) = (Vec::with_capacity(args.len()), 0);
+        for arg in args {
+            bytes += values.push_mut(self.operand(arg, held + bytes)?).bytes();
+            // The result may be as large again. Functions that make more of it ask for themselves.
+            check_memory(held + 2 * bytes)?;
+        }
+        self.work.spend(bytes)?;
+        (function.run)(&values, self.work)
+    }
+
+    fn apply(&self, operator: Operator, left: Value, right: &Term, held: usize) -> Result<Value> {
         match operator {
-            Operator::Or if left.is_true() => return Ok(Value::from(true)),
-            Operator::And if !left.is_true() => return Ok(Value::from(false)),
+            Operator::Or if left.is_true() => return self.work.spend(1).map(|()| Value::from(true)),
+            Operator::And if !left.is_true() => return self.work.spend(1).map(|()| Value::from(false)),
             _ => {}
         }
-        let right = self.value(&sides.1, subject)?;
+        let right = self.operand(right, held + left.bytes())?;
         Ok(match operator {
             Operator::Or | Operator::And => Value::from(right.is_true()),
             Operator::Add => Value::Number(number(&left)? + number(&right)?),

@@ -5,12 +5,16 @@ use super::{Expression, Operator, Term};
 use crate::args::float;
 use crate::error::{Error, Result, shown};
 use crate::value::Value;
+use std::collections::BTreeMap;
 
 /// Parentheses, functions and signs within each other.
 const DEPTH_MAX: usize = 64;
+/// Values, properties and functions. Choice: a filter that a program has made of 100,000 numbers fits.
+const TERMS_MAX: usize = 250_000;
 
 pub(super) fn parse(text: &[u8]) -> Result<Expression> {
-    let mut parser = Parser { text, at: 0, depth: 0, properties: Vec::new() };
+    let mut parser =
+        Parser { text, at: 0, depth: 0, properties: Vec::new(), numbers: BTreeMap::new(), terms: 0 };
     let root = parser.binary(0)?;
     match parser.next_byte() {
         None => Ok(Expression { root, properties: parser.properties }),
@@ -23,6 +27,9 @@ struct Parser<'a> {
     at: usize,
     depth: usize,
     properties: Vec<Vec<u8>>,
+    /// Their places there.
+    numbers: BTreeMap<Vec<u8>, usize>,
+    terms: usize,
 }
 
 /// Operators with how strongly they bind. A longer one stands before those that begin it.
@@ -79,23 +86,27 @@ impl Parser<'_> {
 
     /// Operands and operators that bind at least as strongly as `weakest`.
     fn binary(&mut self, weakest: u8) -> Result<Term> {
-        let mut left = self.unary()?;
+        let (first, mut others) = (self.unary()?, Vec::new());
         loop {
             self.next_byte();
             let rest = &self.text[self.at..];
             let next = OPERATORS.iter().find(|(word, ..)| rest.starts_with(word));
             let Some((word, operator, strength)) = next.filter(|(.., strength)| *strength >= weakest) else {
-                return Ok(left);
+                return Ok(if others.is_empty() { first } else { Term::Chain(Box::new(first), others) });
             };
             self.at += word.len();
             // `2^3^2` is 2^(3^2).
             let is_from_right = *operator == Operator::Power;
             let right = self.deeper(|parser| parser.binary(strength + !is_from_right as u8))?;
-            left = Term::Both(*operator, Box::new((left, right)));
+            others.push((*operator, right));
         }
     }
 
     fn unary(&mut self) -> Result<Term> {
+        self.terms += 1;
+        if self.terms > TERMS_MAX {
+            return Err(Error::new(format!("Expression has more than {TERMS_MAX} terms")));
+        }
         match self.next_byte() {
             Some(b'!') => {
                 self.at += 1;
@@ -139,9 +150,8 @@ impl Parser<'_> {
         rest[..len].to_vec()
     }
     fn property(&mut self, name: Vec<u8>) -> usize {
-        let known = self.properties.iter().position(|known| *known == name);
-        known.unwrap_or_else(|| {
-            self.properties.push(name);
+        *self.numbers.entry(name).or_insert_with_key(|name| {
+            self.properties.push(name.clone());
             self.properties.len() - 1
         })
     }

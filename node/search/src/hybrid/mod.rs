@@ -139,7 +139,7 @@ impl Hybrid {
 
     fn queries(&self, index: &Index, schema: &Schema) -> Result<[Query; 2]> {
         let query = |text: &[u8], of: &str| {
-            let query = self.aggregate.options.query(index, schema, text)?;
+            let query = self.aggregate.options.query(index, schema, text, &Work::default().limited())?;
             match query.nearest.is_some() || has_vector(&query.root) {
                 true => Err(Error::new(format!("Vector expressions are not allowed in FT.HYBRID {of}"))),
                 false => Ok(query),
@@ -186,7 +186,7 @@ impl Hybrid {
         });
         let (prepared, work) =
             (self.prepare(&self.aggregate.outline(index)?)?, documents.map(Work::new).unwrap_or_default());
-        let (mut run, count) = (Run::new(&prepared.steps, &work), items.len());
+        let (mut run, count) = (Run::new(&prepared, &work), items.len());
         let mut rows = prepared.rows(run.go(items.collect(), 0)?);
         for hidden in self.yielded.iter().filter(|yielded| yielded.is_hidden) {
             rows.iter_mut().for_each(|row| row.retain(|(name, _)| *name != hidden.name));

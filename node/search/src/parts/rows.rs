@@ -43,7 +43,7 @@ impl Aggregate {
         if let Some(Ready::Limit(offset, count)) = prepared.steps.last_mut() {
             *count += if *count > 0 { std::mem::take(offset) } else { 0 };
         }
-        let mut run = Run::new(&prepared.steps, &work);
+        let mut run = Run::new(&prepared, &work);
         match prepared.gather(&mut matches, &mut run)? {
             Gathered::Rows(rows) => put_rows(run.total, rows.iter().map(|item| (0.0, item)), out),
             Gathered::Groups(groups) => {
@@ -63,9 +63,9 @@ impl Aggregate {
     /// One answer of those that several nodes have given. `matches`: what the query finds here, whatever that is.
     pub fn join(&self, matches: &Matches, parts: &[&[u8]]) -> Result<Rows> {
         check_memory(parts.iter().map(|part| part.len()).sum())?;
-        let (prepared, work) = (self.prepare(matches, &[])?, Work::default());
+        let (prepared, work) = (self.prepare(matches, &[])?, Work::default().limited());
         let cut = prepared.cut(matches);
-        let mut run = Run::new(&prepared.steps, &work);
+        let mut run = Run::new(&prepared, &work);
         if let Some(Ready::Group { by, reducers, .. }) =
             prepared.steps.get(cut).filter(|_| matches.nearest().is_none())
         {

@@ -1,18 +1,40 @@
 //! What is searched for as well: the stems of words, their sounds and their synonyms.
 
+use super::parse::check_copied;
 use super::{Node, NodeKind};
 use crate::document::Stems;
+use crate::error::Result;
 use crate::index::Synonyms;
 use crate::schema::{Kind, Schema};
+use crate::work::Work;
 
 /// Adds other forms to the words of a query, but not to those that are to be missing or may be so.
 pub fn expand(node: &mut Node, schema: &Schema, stems: &Stems, synonyms: &Synonyms) {
+    // What passes the limits keeps the words that it has by then.
+    _ = expand_within(node, schema, stems, synonyms, &mut 0, &Work::default());
+}
+
+/// `bytes`: of the synonyms that were added so far.
+pub(crate) fn expand_within(
+    node: &mut Node,
+    schema: &Schema,
+    stems: &Stems,
+    synonyms: &Synonyms,
+    bytes: &mut usize,
+    work: &Work<'_>,
+) -> Result<()> {
     match &mut node.kind {
         NodeKind::Word { word, expansions } if !word.is_empty() && !is_number(word) => {
             if let Some(groups) = synonyms.get(word) {
+                work.spend(20 * synonyms.len())?;
                 let others = synonyms.iter().filter(|(other, of)| *other != word && !of.is_disjoint(groups));
                 expansions.extend(others.map(|(other, _)| other.clone()));
+                *bytes += expansions.iter().map(|word| size_of_val(word) + word.len()).sum::<usize>();
+                check_copied(*bytes)?;
             }
+            work.spend(
+                schema.fields.len() * (1 + node.fields.as_ref().map_or(0, Vec::len)) + 4 * word.len(),
+            )?;
             let is_meant = |name: &Vec<u8>| node.fields.as_ref().is_none_or(|fields| fields.contains(name));
             let has_sounds = schema.fields.iter().any(|field| field.is_phonetic && is_meant(&field.name));
             if has_sounds && node.attributes.is_phonetic != Some(false) {
@@ -27,11 +49,12 @@ pub fn expand(node: &mut Node, schema: &Schema, stems: &Stems, synonyms: &Synony
         NodeKind::And(nodes) | NodeKind::Or(nodes) => {
             for part in nodes {
                 part.attributes.is_phonetic = part.attributes.is_phonetic.or(node.attributes.is_phonetic);
-                expand(part, schema, stems, synonyms);
+                expand_within(part, schema, stems, synonyms, bytes, work)?;
             }
         }
         _ => {}
     }
+    Ok(())
 }
 
 fn is_number(word: &[u8]) -> bool {

@@ -159,16 +159,32 @@ impl Node {
     }
     /// Makes it, and all within, about these fields only.
     pub fn set_fields(&mut self, names: &[Vec<u8>]) {
+        let mut sorted: Vec<&Vec<u8>> = names.iter().collect();
+        sorted.sort_unstable();
+        self.limit_to(names, &sorted);
+    }
+    fn limit_to(&mut self, names: &[Vec<u8>], sorted: &[&Vec<u8>]) {
         match &mut self.fields {
-            Some(fields) => fields.retain(|field| names.contains(field)),
+            Some(fields) => fields.retain(|field| sorted.binary_search(&field).is_ok()),
             None => self.fields = Some(names.to_vec()),
         }
         match &mut self.kind {
             NodeKind::And(nodes) | NodeKind::Or(nodes) => {
-                nodes.iter_mut().for_each(|node| node.set_fields(names))
+                nodes.iter_mut().for_each(|node| node.limit_to(names, sorted))
             }
-            NodeKind::Not(node) | NodeKind::Maybe(node) => node.set_fields(names),
+            NodeKind::Not(node) | NodeKind::Maybe(node) => node.limit_to(names, sorted),
             _ => {}
+        }
+    }
+    /// The memory that [`Node::set_fields`] takes at most.
+    pub(crate) fn bytes_with_fields(&self, names: &[Vec<u8>]) -> usize {
+        self.count().saturating_mul(names.iter().map(|name| size_of_val(name) + name.len()).sum())
+    }
+    fn count(&self) -> usize {
+        1 + match &self.kind {
+            NodeKind::And(nodes) | NodeKind::Or(nodes) => nodes.iter().map(Node::count).sum(),
+            NodeKind::Not(node) | NodeKind::Maybe(node) => node.count(),
+            _ => 0,
         }
     }
 }

@@ -16,8 +16,11 @@ pub struct Options<'a> {
     pub stop_words: &'a BTreeSet<Vec<u8>>,
 }
 
-const BYTES_MAX: usize = 64 * 1024;
-const NODES_MAX: usize = 1024;
+/// Choice: a filter that a program has made of 30,000 identifiers fits.
+const BYTES_MAX: usize = 4 << 20;
+const NODES_MAX: usize = 65_536;
+/// Copies of parameters, of names of fields and of synonyms in a query that was read.
+const COPIED_BYTES_MAX: usize = 64 << 20;
 const DEPTH_MAX: usize = 64;
 /// Vectors that one query may ask for.
 const NEAREST_MAX: i64 = 1_000_000;
@@ -26,7 +29,7 @@ pub fn parse(text: &[u8], options: &Options<'_>) -> Result<Query> {
     if text.len() > BYTES_MAX {
         return Err(Error::new(format!("Query is longer than {BYTES_MAX} bytes")));
     }
-    let mut parser = Parser { text, at: 0, near: (0, 0), depth: 0, nodes: 0, options };
+    let mut parser = Parser { text, at: 0, near: (0, 0), depth: 0, nodes: 0, copied: 0, options };
     parser.skip();
     let root = if parser.is_at_end() { None } else { parser.or()? };
     let nearest = if parser.arrow(b'[') { Some(parser.nearest()?) } else { None };
@@ -41,6 +44,12 @@ pub(crate) fn check_parts(count: usize) -> Result<()> {
     if count > NODES_MAX { Err(Error::new(format!("Query has more than {NODES_MAX} parts"))) } else { Ok(()) }
 }
 
+pub(crate) fn check_copied(bytes: usize) -> Result<()> {
+    const TOO_LARGE: Error =
+        Error::text("Query is larger than 64 MiB with its parameters, fields and synonyms");
+    if bytes > COPIED_BYTES_MAX { Err(TOO_LARGE) } else { Ok(()) }
+}
+
 struct Parser<'a> {
     text: &'a [u8],
     at: usize,
@@ -48,6 +57,7 @@ struct Parser<'a> {
     near: (usize, usize),
     depth: usize,
     nodes: usize,
+    copied: usize,
     options: &'a Options<'a>,
 }
 
@@ -106,6 +116,12 @@ impl<'a> Parser<'a> {
     fn node(&mut self, kind: NodeKind) -> Result<Node> {
         self.nodes += 1;
         check_parts(self.nodes).map(|()| Node::new(kind))
+    }
+
+    /// Comes before so many bytes are copied into the query.
+    fn copy(&mut self, bytes: usize) -> Result<()> {
+        self.copied = self.copied.saturating_add(bytes);
+        check_copied(self.copied)
     }
 
     fn or(&mut self) -> Part {
@@ -282,6 +298,7 @@ impl<'a> Parser<'a> {
         let mut words = Vec::new();
         // What is escaped stays escaped up to here.
         crate::words::split(&text, &mut |word| words.push(word.text));
+        self.nodes += words.len();
         let is_empty = words.is_empty();
         words.retain(|word| !self.options.stop_words.contains(word));
         match words.len() {
@@ -326,7 +343,7 @@ impl<'a> Parser<'a> {
         }
         let name = self.word()?;
         match self.options.parameters.get(&name) {
-            Some(value) => Ok(Parameter { name, value: value.clone() }),
+            Some(value) => self.copy(value.len()).map(|()| Parameter { name, value: value.clone() }),
             None => Err(Error::new(format!("No such parameter `{}`", shown(&name)))),
         }
     }
@@ -364,6 +381,7 @@ impl<'a> Parser<'a> {
                 if self.has_later() && node.as_ref().is_some_and(|node| !node.is_text()) {
                     return Err(self.wrong());
                 }
+                self.copy(node.as_ref().map_or(0, |node| node.bytes_with_fields(&names)))?;
                 node.iter_mut().for_each(|node| node.set_fields(&names));
                 Ok(node)
             }
@@ -401,7 +419,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn number(&self, text: &[u8]) -> Result<f64> {
+    fn number(&mut self, text: &[u8]) -> Result<f64> {
         let text = match text.strip_prefix(b"$") {
             Some(name) if self.has_later() => {
                 let value = self.options.parameters.get(name);
@@ -409,6 +427,7 @@ impl<'a> Parser<'a> {
             }
             _ => text,
         };
+        self.copy(text.len())?;
         float(text).filter(|number| !number.is_nan()).ok_or_else(|| self.wrong())
     }
 
@@ -418,6 +437,8 @@ impl<'a> Parser<'a> {
         loop {
             self.skip_spaces();
             tags.push(self.tag()?);
+            self.nodes += 1;
+            check_parts(self.nodes)?;
             self.skip_spaces();
             match self.peek() {
                 Some(b'|') => self.at += 1,
@@ -537,7 +558,9 @@ impl<'a> Parser<'a> {
     fn parameter_named(&mut self, word: &[u8]) -> Result<Parameter> {
         let Some(name) = word.strip_prefix(b"$") else { return Err(self.wrong_word(word)) };
         match self.options.parameters.get(name) {
-            Some(value) => Ok(Parameter { name: name.to_vec(), value: value.clone() }),
+            Some(value) => {
+                self.copy(value.len()).map(|()| Parameter { name: name.to_vec(), value: value.clone() })
+            }
             None => Err(Error::new(format!("No such parameter `{}`", shown(name)))),
         }
     }
@@ -739,6 +762,6 @@ mod tests {
         }
         assert_eq!(explained(&"(".repeat(1000), 2), "Query is nested too deeply");
         assert_eq!(explained(&"-".repeat(10_000), 2), "Query is nested too deeply");
-        assert!(explained(&"a1 | ".repeat(2000), 2).starts_with("Query has more than 1024 parts"));
+        assert!(explained(&"a1 | ".repeat(70_000), 2).starts_with("Query has more than 65536 parts"));
     }
 }

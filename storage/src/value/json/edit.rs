@@ -28,6 +28,14 @@ pub struct Splice {
 }
 
 impl Change {
+    /// By how many bytes it makes a value of `bytes` longer.
+    pub fn growth(&self, bytes: usize) -> usize {
+        match self {
+            Change::Keep | Change::Remove => 0,
+            Change::Replace(new) => new.len().saturating_sub(bytes),
+            Change::Splice(splice) => splice.bytes.len().saturating_sub(splice.range.len()),
+        }
+    }
     /// As [`Item::depth`], of what is new.
     pub(super) fn depth(&self) -> usize {
         match self {

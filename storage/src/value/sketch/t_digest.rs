@@ -47,14 +47,20 @@ impl TDigest {
     }
 
     /// A digest of nodes that came from elsewhere. `None`: they do not fit together.
-    pub fn from_parts(compression: u64, ends: [f64; 2], nodes: Vec<Node>, merges: u64) -> Option<TDigest> {
+    pub fn from_parts(
+        compression: u64,
+        mut ends: [f64; 2],
+        mut nodes: Vec<Node>,
+        merges: u64,
+    ) -> Option<TDigest> {
+        if ends.iter().any(|end| end.is_nan()) {
+            return None;
+        }
+        mend(&mut ends, &mut nodes);
         let mut digest = TDigest::with(Some(compression).filter(|number| *number > 0)?, u64::MAX)?;
         let mut weights = nodes.iter().map(|node| Some(node.weight).filter(|weight| *weight > 0));
         digest.0.weight = weights.try_fold(0i64, |sum, weight| sum.checked_add(weight?))?;
-        let is_sound = nodes.is_sorted_by(|a, b| a.mean <= b.mean)
-            && nodes.iter().all(|node| node.mean.is_finite())
-            && nodes.len() <= digest.capacity()
-            && ends.iter().all(|end| end.is_finite());
+        let is_sound = nodes.len() <= digest.capacity();
         ([digest.0.min, digest.0.max], digest.0.nodes, digest.0.merges) = (ends, nodes, merges);
         is_sound.then_some(digest)
     }
@@ -134,8 +140,7 @@ impl TDigest {
             let (from, to) = (weight_before / total, (weight_before + weight) / total);
             if size <= from * (1.0 - from) && size <= to * (1.0 - to) {
                 let weight = node.weight + next.weight;
-                let shift = (next.mean - node.mean) * next.weight as f64 / weight as f64;
-                self.0.nodes[last] = Node { mean: node.mean + shift, weight };
+                self.0.nodes[last] = Node { mean: merged_mean(node, next), weight };
             } else {
                 weight_before += node.weight as f64;
                 last += 1;
@@ -145,6 +150,30 @@ impl TDigest {
         self.0.nodes.truncate(last + 1);
         self.0.merges += 1;
     }
+}
+
+/// It lies between both means, also where their difference is beyond the largest number, or rounding would take it further.
+fn merged_mean(low: Node, high: Node) -> f64 {
+    let weight = (low.weight + high.weight) as f64;
+    let mut mean = low.mean + (high.mean - low.mean) * high.weight as f64 / weight;
+    if !mean.is_finite() {
+        mean = low.mean * (low.weight as f64 / weight) + high.mean * (high.weight as f64 / weight);
+    }
+    mean.clamp(low.mean, high.mean)
+}
+
+/// Older releases let means overflow, or leave their order by rounding, and saved them so. Such a mean moves to the nearest possible
+/// place, so that the file loads.
+fn mend(ends: &mut [f64; 2], nodes: &mut [Node]) {
+    *ends = ends.map(|end| end.clamp(f64::MIN, f64::MAX));
+    let mut before = ends[0];
+    for node in nodes.iter_mut() {
+        if !node.mean.is_finite() {
+            node.mean = if node.mean == f64::INFINITY { ends[1] } else { before };
+        }
+        before = node.mean;
+    }
+    nodes.sort_by(|a, b| a.mean.partial_cmp(&b.mean).expect("all are finite"));
 }
 
 /// What is asked of a digest. `NaN`: there are no observations.
@@ -361,8 +390,11 @@ mod tests {
         assert!(!is_taken(0, [1.0, 2.0], nodes(&[1.0, 2.0], 1)));
         assert!(!is_taken(u64::MAX, [1.0, 2.0], nodes(&[1.0, 2.0], 1)));
         assert!(!is_taken(100, [1.0, f64::NAN], nodes(&[1.0, 2.0], 1)));
-        assert!(!is_taken(100, [1.0, 2.0], nodes(&[2.0, 1.0], 1)));
-        assert!(!is_taken(100, [1.0, 2.0], nodes(&[1.0, f64::NAN], 1)));
+        // Earlier versions wrote such means when their sums overflowed.
+        for means in [[2.0, 1.0], [1.0, f64::NAN], [f64::INFINITY, 2.0]] {
+            let mended = TDigest::from_parts(100, [1.0, 2.0], nodes(&means, 1), 1).unwrap();
+            assert!(mended.nodes().is_sorted_by(|a, b| 1.0 <= a.mean && a.mean <= b.mean && b.mean <= 2.0));
+        }
         assert!(!is_taken(100, [1.0, 2.0], nodes(&[1.0, 2.0], 0)));
         assert!(!is_taken(100, [1.0, 2.0], nodes(&[1.0, 2.0], i64::MAX)));
         assert!(!is_taken(1, [1.0, 2.0], nodes(&[1.0; 20], 1)));

@@ -8,6 +8,7 @@ pub mod search;
 use super::collection::{changed, held, wrong_arity};
 use crate::Error;
 use crate::execute::command_context::Cx;
+use crate::keys::budget::Repeats;
 use crate::settings::notify;
 use crate::spec::{Arg, Command, Group, Handler, KeySpec, flag, key};
 use proto::resp::Reply;
@@ -154,11 +155,16 @@ pub const ARMGET: Command = Command {
     ..BASE
 };
 fn armget(cx: &mut Cx) -> Result<(), Error> {
+    let mut repeats = Repeats::new(cx.keys);
     let array = cx.keys.read_as::<Array>(cx.args[1])?;
     let indexes = cx.args[2..].iter().map(|text| parse_index(text)).collect::<Result<Vec<_>, _>>()?;
     cx.out.array(indexes.len());
     for index in indexes {
-        reply_value(cx.out, array.and_then(|array| array.get(index)));
+        let value = array.and_then(|array| array.get(index));
+        if let Some(Part::Bytes(bytes)) = value {
+            repeats.note(bytes)?;
+        }
+        reply_value(cx.out, value);
     }
     Ok(())
 }

@@ -6,11 +6,18 @@
 //! References back to a group are refused, as they are there.
 
 use crate::Error;
+use crate::keys::Budget;
+use crate::text::costly_regex::CostlyRegex;
 use ::regex::bytes::{Regex, RegexBuilder};
 use std::fmt::Write;
 
 /// An expression. `Err`: what is wrong with it, in the words of Redis.
 pub fn compile(text: &[u8], is_nocase: bool) -> Result<Regex, Error> {
+    build(&translated(text, is_nocase)?)
+}
+
+/// The expression in the syntax of the crate.
+pub(super) fn translated(text: &[u8], is_nocase: bool) -> Result<String, Error> {
     if text.is_empty() {
         return Err(Error::text("ERR regular expression is empty"));
     }
@@ -18,7 +25,7 @@ pub fn compile(text: &[u8], is_nocase: bool) -> Result<Regex, Error> {
     let flags = Flags { is_nocase, has_lines: false };
     parser.alternatives(flags).map_err(invalid)?;
     match parser.reference_max {
-        None => build(&parser.out),
+        None => Ok(parser.out),
         Some(group) if group > parser.groups => Err(invalid("Invalid back reference")),
         Some(_) => Err(Error::text("ERR regular expression backreferences are not supported")),
     }
@@ -26,9 +33,21 @@ pub fn compile(text: &[u8], is_nocase: bool) -> Result<Regex, Error> {
 
 /// An expression that finds this text in upper and lower case.
 pub fn of_text(text: &[u8]) -> Result<Regex, Error> {
+    build(&in_both_cases(text))
+}
+
+/// As [`of_text`], in the syntax of the crate.
+pub(super) fn in_both_cases(text: &[u8]) -> String {
     let mut out = String::new();
     text.iter().for_each(|byte| Set::of(*byte).with_both_cases(true).write(&mut out));
-    build(&out)
+    out
+}
+
+/// Compiles what is in the syntax of the crate, at the cost of a budget.
+pub(super) fn build_within(pattern: &str, budget: &Budget) -> Result<CostlyRegex, Error> {
+    let regex = CostlyRegex::new(pattern, false, true, budget);
+    budget.verdict()?;
+    regex.ok_or_else(|| invalid("Out of memory"))
 }
 
 fn invalid(what: &str) -> Error {
@@ -384,7 +403,7 @@ impl Parser<'_> {
                 (b'[', Some(b':')) => {
                     let len = rest[2..].iter().position(|b| *b == b':').unwrap_or(rest.len() - 2);
                     set = set.or(class(&rest[2..2 + len]).ok_or("Unknown character class name")?);
-                    self.at += len + 4;
+                    self.at = self.text.len().min(self.at + len + 4);
                 }
                 (_, Some(b'-')) if rest.get(2).is_some_and(|b| *b != b']') => {
                     if rest[2] < byte {

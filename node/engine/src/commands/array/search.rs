@@ -3,9 +3,10 @@
 use super::{Array, BASE, elements, parse_index, parse_limit, regex, reply_pair, reply_u64};
 use crate::Error;
 use crate::execute::command_context::Cx;
+use crate::keys::Budget;
 use crate::spec::{Arg, Command, Handler, KeySpec, flag, key};
+use crate::text::costly_regex::CostlyRegex;
 use crate::text::glob;
-use ::regex::bytes::Regex;
 use memchr::memmem::Finder;
 
 pub const ARGREP: Command = Command {
@@ -62,7 +63,7 @@ enum Predicate<'a> {
     Exact(&'a [u8]),
     Match(Box<Finder<'a>>),
     Glob(&'a [u8]),
-    Regex(Regex),
+    Regex(CostlyRegex),
 }
 
 struct Search<'a> {
@@ -76,7 +77,7 @@ struct Search<'a> {
 
 impl<'a> Search<'a> {
     /// Reads the arguments from the fifth on, in any order; the last of several options of a kind counts.
-    fn parse(cx: &Cx<'a, '_>) -> Result<Search<'a>, Error> {
+    fn parse(cx: &Cx<'a, '_>, budget: &Budget) -> Result<Search<'a>, Error> {
         let mut search = Search {
             predicates: Vec::new(),
             is_all: false,
@@ -123,36 +124,44 @@ impl<'a> Search<'a> {
             return Err(Error::Syntax);
         }
         let is_nocase = search.is_nocase;
-        let predicates = asked.into_iter().map(|(form, text)| Predicate::new(form, text, is_nocase));
+        let predicates = asked.into_iter().map(|(form, text)| Predicate::new(form, text, is_nocase, budget));
         search.predicates = predicates.collect::<Result<_, _>>()?;
         Ok(search)
     }
 
-    fn finds(&self, text: &[u8]) -> bool {
-        let mut each = self.predicates.iter().map(|predicate| predicate.holds(text, self.is_nocase));
+    fn finds(&self, text: &[u8], budget: &Budget) -> bool {
+        budget.allow_for(8 + text.len());
+        let mut each = self.predicates.iter().map(|predicate| predicate.holds(text, self.is_nocase, budget));
         if self.is_all { each.all(|holds| holds) } else { each.any(|holds| holds) }
     }
 }
 
 impl<'a> Predicate<'a> {
-    fn new(form: Form, text: &'a [u8], is_nocase: bool) -> Result<Predicate<'a>, Error> {
+    fn new(form: Form, text: &'a [u8], is_nocase: bool, budget: &Budget) -> Result<Predicate<'a>, Error> {
         Ok(match form {
             Form::Exact => Predicate::Exact(text),
             // Nothing finds a text in any case as fast as this one.
-            Form::Match if is_nocase => Predicate::Regex(regex::of_text(text)?),
+            Form::Match if is_nocase => {
+                // Each byte becomes a class, for which all 256 are looked at.
+                budget.spend(text.len().saturating_mul(2000))?;
+                Predicate::Regex(regex::build_within(&regex::in_both_cases(text), budget)?)
+            }
             Form::Match => Predicate::Match(Box::new(Finder::new(text))),
             Form::Glob => Predicate::Glob(text),
-            Form::Regex => Predicate::Regex(regex::compile(text, is_nocase)?),
+            Form::Regex => {
+                Predicate::Regex(regex::build_within(&regex::translated(text, is_nocase)?, budget)?)
+            }
         })
     }
 
-    fn holds(&self, text: &[u8], is_nocase: bool) -> bool {
+    fn holds(&self, text: &[u8], is_nocase: bool, budget: &Budget) -> bool {
         match self {
+            _ if !budget.has_time(5 + text.len() / 8) => false,
             Predicate::Exact(wanted) if is_nocase => text.eq_ignore_ascii_case(wanted),
             Predicate::Exact(wanted) => text == *wanted,
             Predicate::Match(finder) => finder.find(text).is_some(),
-            Predicate::Glob(pattern) => glob::matches(pattern, text, is_nocase),
-            Predicate::Regex(regex) => regex.is_match(text),
+            Predicate::Glob(pattern) => glob::matches_within(pattern, text, is_nocase, budget),
+            Predicate::Regex(regex) => regex.is_match(text, budget),
         }
     }
 }
@@ -168,12 +177,16 @@ fn parse_bound(text: &[u8]) -> Result<Option<u64>, Error> {
 
 fn argrep(cx: &mut Cx) -> Result<(), Error> {
     let (start, end) = (parse_bound(cx.args[2])?, parse_bound(cx.args[3])?);
-    let search = Search::parse(cx)?;
+    let budget = cx.keys.budget();
+    let search = Search::parse(cx, &budget)?;
     let array = cx.keys.read_as::<Array>(cx.args[1])?;
     let last = array.map_or(0, |array| array.end() - 1);
     let range = (start.unwrap_or(last), end.unwrap_or(last));
     let found = array.into_iter().flat_map(|array| elements(array, range));
-    let found = found.filter(|(_, value)| value.with(|text| search.finds(text))).take(search.limit);
+    let found = found
+        .take_while(|_| budget.has_time(5))
+        .filter(|(_, value)| value.with(|text| search.finds(text, &budget)))
+        .take(search.limit);
     let (mark, mut count) = (cx.out.mark(), 0);
     for (index, value) in found {
         match search.has_values {
@@ -183,7 +196,7 @@ fn argrep(cx: &mut Cx) -> Result<(), Error> {
         count += 1;
     }
     cx.out.array_at(mark, count);
-    Ok(())
+    budget.verdict()
 }
 
 pub static COMMANDS: &[Command] = &[ARGREP];

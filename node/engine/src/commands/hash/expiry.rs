@@ -10,6 +10,7 @@ use crate::commands::collection::{changed, held, wrong_arity};
 use crate::commands::key::expiry::{TIMES, Unit};
 use crate::execute::command_context::Cx;
 use crate::keys::Keys;
+use crate::keys::budget::Repeats;
 use crate::settings::notify;
 use crate::spec::{Arg, Command, Handler, KeySpec, flag, key};
 use crate::text::number::parse_i64;
@@ -298,13 +299,14 @@ fn hpersist(cx: &mut Cx) -> Result<(), Error> {
 
 /// Replies with the values of fields; if they are `taken` with it, of one that is named twice once.
 fn reply_values(cx: &mut Cx, fields: &[&[u8]], taken: bool) -> Result<(), Error> {
-    let at_ms = cx.keys.fields_at();
+    let (at_ms, mut repeats) = (cx.keys.fields_at(), Repeats::new(cx.keys).in_place());
     let hash = cx.keys.read_as::<Hash>(cx.args[1])?.map(|hash| hash.live(at_ms));
     cx.out.array(fields.len());
-    for (i, field) in fields.iter().enumerate() {
-        let is_gone = taken && fields[..i].contains(field);
+    let mut named = std::collections::BTreeSet::new();
+    for field in fields {
+        let is_gone = taken && fields.len() > 1 && !named.insert(field);
         match hash.filter(|_| !is_gone).and_then(|hash| hash.get(field)) {
-            Some(value) => cx.out.bulk(value),
+            Some(value) => repeats.note(value).map(|()| cx.out.bulk(value))?,
             None => cx.out.null(),
         }
     }

@@ -6,6 +6,7 @@ use super::collection::{RandomCount, changed, held, wrong_arity};
 use super::key::scan;
 use crate::Error;
 use crate::execute::command_context::Cx;
+use crate::keys::budget::Repeats;
 use crate::keys::{Keys, take_due};
 use crate::settings::notify;
 use crate::spec::{Arg, Command, Deprecated, Group, Handler, KeySpec, flag, key};
@@ -183,12 +184,13 @@ pub const HMGET: Command = Command {
     ..BASE
 };
 fn hmget(cx: &mut Cx) -> Result<(), Error> {
+    let mut repeats = Repeats::new(cx.keys);
     let hash = read(cx.keys, cx.args[1])?;
     let fields = &cx.args[2..];
     cx.out.array(fields.len());
     for field in fields {
         match hash.and_then(|hash| hash.get(field)) {
-            Some(value) => cx.out.bulk(value),
+            Some(value) => repeats.note(value).map(|()| cx.out.bulk(value))?,
             None => cx.out.null(),
         }
     }
@@ -470,14 +472,16 @@ fn hrandfield(cx: &mut Cx) -> Result<(), Error> {
     if cx.args.len() > 3 && !with_values {
         return Err(Error::Syntax);
     }
-    let (count, limit) = (count.check(with_values)?, cx.keys.size_limit);
+    let (count, budget) = (count.check(with_values)?, cx.keys.budget());
     let Some(hash) = read(cx.keys, cx.args[1])? else {
         cx.out.array(0);
         return Ok(());
     };
-    limit.check(count.of(hash.len()))?;
-    let chosen = count.choose(hash.len(), cx.rng);
     let numbered = hash.numbered();
+    let bytes = |i| {
+        numbered.at(i).map_or(0, |(field, value)| field.len() + if with_values { value.len() } else { 0 })
+    };
+    let chosen = count.choose_within(hash.len(), cx.rng, &budget, bytes)?;
     let is_nested = with_values && cx.out.is_resp3();
     cx.out.array(if with_values && !is_nested { chosen.len() * 2 } else { chosen.len() });
     for (field, value) in chosen.into_iter().filter_map(|i| numbered.at(i)) {
@@ -503,16 +507,17 @@ pub const HSCAN: Command = Command {
 };
 fn hscan(cx: &mut Cx) -> Result<(), Error> {
     let Some((cursor, filter)) = scan::begin_of_collection::<Hash>(cx, "NOVALUES")? else { return Ok(()) };
-    let mut found = Vec::new();
+    let (mut found, budget) = (Vec::new(), cx.keys.budget());
     let at_ms = cx.keys.fields_at();
     let hash = held::<Hash>(cx.keys, cx.args[1])?.map(|hash| hash.live(at_ms));
     let next = hash.map_or(0, |hash| {
         hash.scan(cursor, filter.count, &mut |field, value| {
-            if filter.is_match(field) {
+            if filter.is_match_within(field, &budget) {
                 found.push((field, value));
             }
         })
     });
+    budget.verdict()?;
     scan::page(cx.out, next, if filter.is_bare { found.len() } else { found.len() * 2 });
     for (field, value) in found {
         cx.out.bulk(field);

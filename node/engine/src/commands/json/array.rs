@@ -3,8 +3,8 @@
 use super::change::change_all;
 use super::format::Format;
 use super::{
-    BASE, CHANGE, KEY, NO_KEY, PATH, VALUE, check_texts, described, document, error, find, first, needed,
-    no_path, path, reply_each, reply_lens, type_name, wrong_value,
+    BASE, CHANGE, CHANGE_AND_SHOW, KEY, NO_KEY, PATH, VALUE, budget, check_texts, described, document, error,
+    find, first, needed, no_path, path, reply_each, reply_lens, type_name, wrong_value,
 };
 use crate::Error;
 use crate::execute::command_context::Cx;
@@ -89,7 +89,7 @@ pub const JSON_ARRPOP: Command = Command {
     arity: -2,
     args: &[KEY, PATH.optional(), Arg::integer("index").optional()],
     run: Handler::Keys(arrpop),
-    ..CHANGE
+    ..CHANGE_AND_SHOW
 };
 fn arrpop(cx: &mut Cx) -> Result<(), Error> {
     let (format, at) = match cx.args.get(3).filter(|_| cx.is_word(2, "FORMAT")) {
@@ -164,13 +164,15 @@ fn arrindex(cx: &mut Cx) -> Result<(), Error> {
         let mut range = members.items().enumerate().take(stop as usize).skip(start as usize);
         range.find(|(_, item)| *item == value.root()).map_or(-1, |(at, _)| at as i64)
     };
+    let budget = budget(cx, &json);
     if path.is_legacy() {
-        let item = first(&path, &json)?.ok_or_else(|| no_path(&path.full_text(), ""))?;
+        let item = first(&path, &json, &budget)?.ok_or_else(|| no_path(&path.full_text(), ""))?;
         let members = elements(item).ok_or_else(|| wrong_value("array", type_name(item)))?;
         cx.out.int(search(members));
         return Ok(());
     }
-    let found = find(&path, &json)?.into_iter().map(|item| elements(item).map(&search)).collect();
+    let each = |item: Item<'_>| budget.spend(item.as_bytes().len()).map(|()| elements(item).map(&search));
+    let found = find(&path, &json, &budget)?.into_iter().map(each).collect::<Result<_, _>>()?;
     reply_each(cx, &path, found, || NO_KEY, |out, at| out.int(at))
 }
 
@@ -185,7 +187,7 @@ pub const JSON_ARRLEN: Command = Command {
 fn arrlen(cx: &mut Cx) -> Result<(), Error> {
     let path = path(cx, 2)?;
     let Some(json) = described(cx, &path, NO_KEY)? else { return Ok(()) };
-    let items = find(&path, &json)?;
+    let items = find(&path, &json, &budget(cx, &json))?;
     let rest = if items.is_empty() { "" } else { NOT_AN_ARRAY };
     let lens = if path.is_legacy() { &items[..items.len().min(1)] } else { &items };
     let lens = lens.iter().map(|item| elements(*item).map(|members| members.len())).collect();

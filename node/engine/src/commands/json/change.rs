@@ -1,12 +1,16 @@
 //! How commands change a document: all is worked out first, so that an error leaves it as it was.
 
-use super::{Results, find};
+use super::{Results, budget, find};
 use crate::Error;
 use crate::execute::command_context::Cx;
+use crate::keys::Budget;
 use crate::settings::notify;
 use crate::text::json_path::Path;
 use storage::Collection;
 use storage::value::json::{Change, Item, Json, Limit, Patch, try_edit};
+
+/// To change one of several values.
+const CHANGE_NS: usize = 100;
 
 /// What becomes of a document.
 pub enum Update {
@@ -19,14 +23,24 @@ impl Update {
     pub fn of(
         json: &Json,
         items: &[Item<'_>],
+        budget: &Budget,
         mut change: impl FnMut(usize, Item<'_>) -> Change,
     ) -> Result<Update, Error> {
         let update = match items {
             [] => Ok(Update::Whole(json.clone())),
             [item] => json.patch(item.at(), change(0, *item)).map(Update::Patch),
-            _ => try_edit(json, &items.iter().map(|item| item.at()).collect::<Vec<_>>(), change)
-                .map(Update::Whole),
+            _ => {
+                budget.spend(json.bytes() + items.len() * CHANGE_NS)?;
+                let paid = |number, item: Item<'_>| {
+                    let before = item.as_bytes().len();
+                    let change = if budget.has_time(before) { change(number, item) } else { Change::Keep };
+                    if budget.has_room(change.growth(before)) { change } else { Change::Keep }
+                };
+                try_edit(json, &items.iter().map(|item| item.at()).collect::<Vec<_>>(), paid)
+                    .map(Update::Whole)
+            }
         };
+        budget.verdict()?;
         update.map_err(|limit| match limit {
             Limit::Depth => Error::text("ERR recursion limit exceeded"),
             Limit::Bytes => Error::text("ERR the document would be larger than 1 GiB"),
@@ -95,13 +109,15 @@ pub fn change_all<R>(
     event: &'static str,
     mut change: impl FnMut(Item<'_>) -> Result<Option<(Change, R)>, Error>,
 ) -> Result<Results<R>, Error> {
-    let items = find(path, &json)?;
+    let budget = budget(cx, &json);
+    let items = find(path, &json, &budget)?;
+    budget.take(items.len() * size_of::<Option<R>>())?;
     let mut results: Results<R> = match items.len() {
         1 => [None].into(),
         count => (0..count).map(|_| None).collect(),
     };
     let (mut is_changed, mut failure) = (false, None);
-    let update = Update::of(&json, &items, |number, item| match change(item) {
+    let update = Update::of(&json, &items, &budget, |number, item| match change(item) {
         Ok(Some((change, result))) => {
             is_changed |= !matches!(change, Change::Keep);
             results[number] = Some(result);

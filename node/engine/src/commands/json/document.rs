@@ -1,10 +1,11 @@
 //! What makes, merges and deletes documents and their members: JSON.SET, JSON.MSET, JSON.MERGE, JSON.DEL and JSON.CLEAR.
 
 use super::change::Update;
-use super::{BASE, CHANGE, KEY, PATH, VALUE, check_texts, document, error, find, needed, path};
+use super::{CHANGE, KEY, PATH, VALUE, access_of, budget, check_texts, document, error, find, needed, path};
 use crate::Error;
 use crate::commands::collection::wrong_arity;
 use crate::execute::command_context::Cx;
+use crate::keys::Budget;
 use crate::settings::notify;
 use crate::spec::{Arg, Command, Handler, KeySpec, flag, key};
 use crate::text::json_path::{Items, New, Path};
@@ -56,7 +57,11 @@ fn set(cx: &mut Cx) -> Result<(), Error> {
     let old = document(cx, cx.args[1])?;
     let update = match path.is_root() {
         true => set_root(old.as_ref(), value_for(cx, &path, cx.args[3])?, only),
-        false => set_within(old.as_ref(), &path, Writer::parse(cx.args[3]).map_err(error)?.root(), only)?,
+        false => {
+            let budget = cx.keys.budget();
+            budget.allow_for(old.as_ref().map_or(0, Json::bytes));
+            set_within(old.as_ref(), &path, Writer::parse(cx.args[3]).map_err(error)?.root(), only, &budget)?
+        }
     };
     conclude(cx, old, update, "json.set")
 }
@@ -84,10 +89,15 @@ fn conclude(
 }
 
 /// The document with the value at a path. `None`: nothing is to be set.
-fn set_in(old: Option<&Json>, path: &Path<'_>, value: &Json) -> Result<Option<Update>, Error> {
+fn set_in(
+    old: Option<&Json>,
+    path: &Path<'_>,
+    value: &Json,
+    budget: &Budget,
+) -> Result<Option<Update>, Error> {
     match path.is_root() {
         true => Ok(set_root(old, value.clone(), None)),
-        false => set_within(old, path, value.root(), None),
+        false => set_within(old, path, value.root(), None, budget),
     }
 }
 
@@ -101,26 +111,34 @@ fn set_within(
     path: &Path<'_>,
     value: Item<'_>,
     only: Option<Only>,
+    budget: &Budget,
 ) -> Result<Option<Update>, Error> {
     let Some(old) = old else { return if only == Some(Only::Old) { Ok(None) } else { Err(NOT_AT_ROOT) } };
-    let items = find(path, old)?;
+    let items = find(path, old, budget)?;
     match (items.is_empty(), only) {
         // It could have made nothing, whatever is there.
         (false, Some(Only::New)) if path.parent(old.root()).is_none() => Err(NOT_STATIC),
         (false, Some(Only::New)) | (true, Some(Only::Old)) => Ok(None),
-        (true, _) => add_to(old, path, value),
-        (false, _) => Update::of(old, &items, |_, _| Change::Replace(value.as_bytes().to_vec())).map(Some),
+        (true, _) => add_to(old, path, value, budget),
+        (false, _) => {
+            budget.expect_bytes((items.len() - 1).saturating_mul(value.as_bytes().len()))?;
+            Update::of(old, &items, budget, |_, _| Change::Replace(value.as_bytes().to_vec())).map(Some)
+        }
     }
 }
 
 /// The document with a new member where the path ends.
-fn add_to(old: &Json, path: &Path<'_>, value: Item<'_>) -> Result<Option<Update>, Error> {
+fn add_to(old: &Json, path: &Path<'_>, value: Item<'_>, budget: &Budget) -> Result<Option<Update>, Error> {
     let (parent, New::Member(name)) = path.parent(old.root()).ok_or(NOT_STATIC)? else {
         return Err(Error::text("ERR array index out of range"));
     };
+    if std::str::from_utf8(name).is_err() && !budget.is_unlimited() {
+        return Err(Error::text("ERR The name of a member must be UTF-8"));
+    }
     let Some(View::Object(members)) = parent.map(Item::view) else { return Ok(None) };
     let end = members.len();
-    Update::of(old, parent.as_slice(), |_, _| members.splice(end..end, [(name, value)].into_iter())).map(Some)
+    Update::of(old, parent.as_slice(), budget, |_, _| members.splice(end..end, [(name, value)].into_iter()))
+        .map(Some)
 }
 
 pub const JSON_MERGE: Command = Command {
@@ -138,13 +156,21 @@ fn merge_at(cx: &mut Cx) -> Result<(), Error> {
     // A new document gets the numbers of its names here, and not under the lock of its slot.
     let value =
         if old.is_none() { value_for(cx, &path, cx.args[3]) } else { Json::parse(cx.args[3]).map_err(error) };
-    let update = merge_in(old.as_ref(), &path, &value?)?;
+    let budget = cx.keys.budget();
+    budget.allow_for(old.as_ref().map_or(0, Json::bytes));
+    let update = merge_in(old.as_ref(), &path, &value?, &budget)?;
     conclude(cx, old, update, "json.merge")
 }
-fn merge_in(old: Option<&Json>, path: &Path<'_>, value: &Json) -> Result<Option<Update>, Error> {
-    let items = old.map_or(Ok(Items::new()), |old| find(path, old))?;
-    let Some(old) = old.filter(|_| !items.is_empty()) else { return set_in(old, path, value) };
-    let merged = Update::of(old, &items, |_, item| {
+fn merge_in(
+    old: Option<&Json>,
+    path: &Path<'_>,
+    value: &Json,
+    budget: &Budget,
+) -> Result<Option<Update>, Error> {
+    let items = old.map_or(Ok(Items::new()), |old| find(path, old, budget))?;
+    let Some(old) = old.filter(|_| !items.is_empty()) else { return set_in(old, path, value, budget) };
+    budget.spend((items.len() - 1).saturating_mul(4 * value.bytes()))?;
+    let merged = Update::of(old, &items, budget, |_, item| {
         let mut writer = Writer::default();
         merge(Some(item), value.root(), &mut writer);
         Change::Replace(writer.into_bytes())
@@ -186,7 +212,8 @@ pub const JSON_MSET: Command = Command {
     summary: "Sets values of several documents, all at one moment.",
     complexity: "O(n) where n is the size of the documents together",
     arity: -4,
-    keys: &[KeySpec::range(1, -1, 3, key::RW | key::UPDATE)],
+    keys: &[KeySpec::range(1, -1, 3, key::RW | key::UPDATE | key::ACCESS | key::VARIABLE_FLAGS)],
+    vary: Some(|args| key::RW | key::UPDATE | access_of(args.iter().skip(2).step_by(3))),
     args: &[Arg::block("triplet", &[KEY, PATH, VALUE]).multiple()],
     run: Handler::Keys(mset),
     ..CHANGE
@@ -199,11 +226,14 @@ fn mset(cx: &mut Cx) -> Result<(), Error> {
     check_texts(cx)?;
     // All or nothing: what is wrong shows before anything is stored.
     let mut documents: BTreeMap<&[u8], (Option<Json>, Option<Json>)> = BTreeMap::new();
+    let budget = cx.keys.budget();
     for [key, path, text] in triplets {
+        budget.allow_for(text.len());
         let path = Path::parse(path).map_err(error)?;
         let value = value_for(cx, &path, text)?;
         if !documents.contains_key(key) {
             let json = document(cx, key)?;
+            budget.allow_for(json.as_ref().map_or(0, Json::bytes));
             documents.insert(key, (json.clone(), json));
         }
         let (old, json) = documents.get_mut(key).expect("just put there");
@@ -211,8 +241,9 @@ fn mset(cx: &mut Cx) -> Result<(), Error> {
             return Err(NOT_AT_ROOT);
         }
         // RedisJSON: a path that was right until an earlier one changed the document is passed over.
-        let update = set_in(json.as_ref(), &path, &value)
-            .or_else(|_| set_in(old.as_ref(), &path, &value).map(|_| None))?;
+        let update = set_in(json.as_ref(), &path, &value, &budget)
+            .or_else(|_| set_in(old.as_ref(), &path, &value, &budget).map(|_| None))?;
+        budget.verdict()?;
         match (update, json) {
             (None, _) => {}
             (Some(update), Some(json)) => update.apply(json),
@@ -231,10 +262,11 @@ pub const JSON_DEL: Command = Command {
     summary: "Deletes values of a document, or the document.",
     arity: -2,
     flags: flag::WRITE,
-    keys: &[KeySpec::one(1, key::RW | key::DELETE)],
+    keys: &[KeySpec::one(1, key::RW | key::DELETE | key::ACCESS | key::VARIABLE_FLAGS)],
+    vary: Some(|args| key::RW | key::DELETE | access_of(args.get(2).into_iter())),
     args: &[KEY, PATH.optional()],
     run: Handler::Keys(del),
-    ..BASE
+    ..CHANGE
 };
 pub const JSON_FORGET: Command = Command { name: "json.forget", ..JSON_DEL };
 fn del(cx: &mut Cx) -> Result<(), Error> {
@@ -243,13 +275,14 @@ fn del(cx: &mut Cx) -> Result<(), Error> {
         cx.out.int(0);
         return Ok(());
     };
-    let items = outermost(find(&path, &json)?);
+    let budget = budget(cx, &json);
+    let items = outermost(find(&path, &json, &budget)?);
     cx.out.int(items.len() as i64);
     if path.is_root() {
         cx.keys.delete_quietly(key);
         cx.keys.changed(key, notify::MODULE, "json.del");
     } else if !items.is_empty() {
-        Update::of(&json, &items, |_, _| Change::Remove)?.store(cx, key, Some(json), "json.del");
+        Update::of(&json, &items, &budget, |_, _| Change::Remove)?.store(cx, key, Some(json), "json.del");
     }
     Ok(())
 }
@@ -278,8 +311,8 @@ pub const JSON_CLEAR: Command = Command {
 fn clear(cx: &mut Cx) -> Result<(), Error> {
     let (key, path) = (cx.args[1], path(cx, 2)?);
     let json = needed(cx)?;
-    let mut count = 0;
-    let update = Update::of(&json, &outermost(find(&path, &json)?), |_, item| {
+    let (mut count, budget) = (0, budget(cx, &json));
+    let update = Update::of(&json, &outermost(find(&path, &json, &budget)?), &budget, |_, item| {
         let mut writer = Writer::default();
         match item.view() {
             View::Array(members) if members.len() > 0 => writer.array([].into_iter()),
@@ -290,9 +323,9 @@ fn clear(cx: &mut Cx) -> Result<(), Error> {
         }
         count += 1;
         Change::Replace(writer.into_bytes())
-    });
+    })?;
     if count > 0 {
-        update?.store(cx, key, Some(json), "json.clear");
+        update.store(cx, key, Some(json), "json.clear");
     }
     cx.out.int(count);
     Ok(())

@@ -14,6 +14,7 @@ pub mod string;
 
 use crate::Error;
 use crate::execute::command_context::Cx;
+use crate::keys::Budget;
 use crate::spec::{Arg, Command, Group, KeySpec, flag, key};
 use crate::text::json_path::{Items, Path};
 use proto::resp::Reply;
@@ -32,8 +33,15 @@ const BASE: Command = Command {
     ..Command::BASE
 };
 /// Of those that change a document.
-const CHANGE: Command =
-    Command { flags: flag::WRITE | flag::DENYOOM, keys: &[KeySpec::one(1, key::RW | key::UPDATE)], ..BASE };
+const CHANGE: Command = Command {
+    flags: flag::WRITE | flag::DENYOOM,
+    keys: &[KeySpec::one(1, key::RW | key::UPDATE | key::ACCESS | key::VARIABLE_FLAGS)],
+    vary: Some(|args| key::RW | key::UPDATE | access_of(args.get(2).into_iter())),
+    ..BASE
+};
+/// Of those that answer with values as well.
+const CHANGE_AND_SHOW: Command =
+    Command { keys: &[KeySpec::one(1, key::RW | key::UPDATE | key::ACCESS)], vary: None, ..CHANGE };
 const KEY: Arg = Arg::key("key", 0);
 const PATH: Arg = Arg::string("path");
 const VALUE: Arg = Arg::string("value");
@@ -46,6 +54,11 @@ const TEXT_BYTES: usize = 32;
 
 /// What has come of each value that a path leads to; `None` for those of another type.
 type Results<R> = SmallVec<[Option<R>; 1]>;
+
+/// Whether a filter matches shows in the reply. So a path that may have one needs the right to read.
+fn access_of<'a>(mut paths: impl Iterator<Item = &'a &'a [u8]>) -> u16 {
+    if paths.any(|path| path.contains(&b'?')) { key::ACCESS } else { 0 }
+}
 
 fn error(text: String) -> Error {
     Error::Text(Cow::Owned(text))
@@ -94,11 +107,37 @@ fn described(cx: &mut Cx, path: &Path<'_>, no_key: Error) -> Result<Option<Json>
 fn path<'a>(cx: &Cx<'a, '_>, at: usize) -> Result<Path<'a>, Error> {
     cx.args.get(at).map_or(Ok(Path::root()), |text| Path::parse(text).map_err(error))
 }
-fn find<'a>(path: &Path<'_>, json: &'a Json) -> Result<Items<'a>, Error> {
-    path.items(json.root()).ok_or(Error::text("ERR the path leads to too many values"))
+/// The budget of a command on this document.
+#[inline]
+fn budget(cx: &Cx, json: &Json) -> Budget {
+    let budget = cx.keys.budget();
+    budget.allow_for(json.bytes());
+    budget
 }
-fn first<'a>(path: &Path<'_>, json: &'a Json) -> Result<Option<Item<'a>>, Error> {
-    Ok(find(path, json)?.first().copied())
+#[inline]
+fn find<'a>(path: &Path<'_>, json: &'a Json, budget: &Budget) -> Result<Items<'a>, Error> {
+    path.items(json.root(), budget)
+}
+fn first<'a>(path: &Path<'_>, json: &'a Json, budget: &Budget) -> Result<Option<Item<'a>>, Error> {
+    Ok(find(path, json, budget)?.first().copied())
+}
+/// Refuses a reply with these values before it is written, if it is certain to be too large.
+fn expect_reply(items: &[Item<'_>], budget: &Budget) -> Result<(), Error> {
+    budget.expect_bytes(items.iter().map(|item| item.as_bytes().len()).sum())
+}
+/// Writes a part of the reply for each value. A part is counted before the next one is written.
+fn write_each<'a>(
+    items: &[Item<'a>],
+    budget: &Budget,
+    out: &mut Reply,
+    mut write: impl FnMut(Item<'a>, &mut Reply),
+) -> Result<(), Error> {
+    let mut counted = out.len();
+    for item in items {
+        budget.take(out.len() - std::mem::replace(&mut counted, out.len()))?;
+        write(*item, out);
+    }
+    Ok(())
 }
 
 fn type_name(item: Item<'_>) -> &'static str {

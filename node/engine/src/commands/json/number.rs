@@ -1,7 +1,7 @@
 //! Arithmetic on the numbers of a document: JSON.NUMINCRBY, JSON.NUMMULTBY and JSON.NUMPOWBY.
 
 use super::change::change_all;
-use super::{CHANGE, KEY, PATH, VALUE, needed, no_path, path};
+use super::{CHANGE_AND_SHOW, KEY, PATH, VALUE, needed, no_path, path};
 use crate::Error;
 use crate::execute::command_context::Cx;
 use crate::spec::{Command, Handler};
@@ -88,7 +88,7 @@ pub const JSON_NUMINCRBY: Command = Command {
     arity: 4,
     args: &[KEY, PATH, VALUE],
     run: Handler::Keys(|cx| calculate(cx, &INCREMENT)),
-    ..CHANGE
+    ..CHANGE_AND_SHOW
 };
 pub const JSON_NUMMULTBY: Command = Command {
     name: "json.nummultby",

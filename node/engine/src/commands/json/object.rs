@@ -1,6 +1,8 @@
 //! Objects of a document: JSON.OBJKEYS and JSON.OBJLEN.
 
-use super::{BASE, KEY, NO_KEY, PATH, described, find, no_path, path, reply_each, type_name, wrong_value};
+use super::{
+    BASE, KEY, NO_KEY, PATH, budget, described, find, no_path, path, type_name, write_each, wrong_value,
+};
 use crate::Error;
 use crate::execute::command_context::Cx;
 use crate::spec::{Command, Handler};
@@ -52,7 +54,8 @@ fn of_objects(
 ) -> Result<(), Error> {
     let path = path(cx, 2)?;
     let Some(json) = described(cx, &path, no_key(&path))? else { return Ok(()) };
-    let items = find(&path, &json)?;
+    let budget = budget(cx, &json);
+    let items = find(&path, &json, &budget)?;
     if path.is_legacy() {
         match items.first() {
             None => cx.out.null(),
@@ -60,8 +63,11 @@ fn of_objects(
         }
         return Ok(());
     }
-    let all = items.iter().map(|item| members(*item)).collect();
-    reply_each(cx, &path, all, || NO_KEY, tell)
+    cx.out.array(items.len());
+    write_each(&items, &budget, cx.out, |item, out| match members(item) {
+        Some(members) => tell(out, members),
+        None => out.null(),
+    })
 }
 
 pub static COMMANDS: &[Command] = &[JSON_OBJKEYS, JSON_OBJLEN];

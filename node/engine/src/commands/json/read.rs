@@ -1,10 +1,14 @@
 //! What reads documents: JSON.GET, JSON.MGET, JSON.TYPE, JSON.RESP and JSON.DEBUG.
 
 use super::format::Format;
-use super::{BASE, DOCUMENT_BYTES, KEY, PATH, document, find, first, no_path, path, type_name};
+use super::{
+    BASE, DOCUMENT_BYTES, KEY, PATH, budget, document, expect_reply, find, first, no_path, path, type_name,
+    write_each,
+};
 use crate::Error;
 use crate::commands::collection::wrong_arity;
 use crate::execute::command_context::Cx;
+use crate::keys::Budget;
 use crate::spec::{Arg, Command, Handler, KeySpec, key};
 use crate::text::json_path::{Items, Path};
 use proto::resp::{Reply, format_double};
@@ -32,21 +36,22 @@ fn get(cx: &mut Cx) -> Result<(), Error> {
         cx.out.null();
         return Ok(());
     };
+    let budget = &budget(cx, &json);
     if format != Format::Text {
-        return write_typed(&json, &paths, format, cx.out);
+        return write_typed(&json, &paths, format, budget, cx.out);
     }
     const ROOM_MAX: usize = 1024; // a choice: a path may lead to little of a large document
-    let mut out = Vec::with_capacity(json.root().text_len_guess().min(ROOM_MAX));
+    let out = Vec::with_capacity(json.root().text_len_guess().min(ROOM_MAX));
+    let mut text = Text { out, counted: 0, style, budget };
     match &paths[..] {
-        [] => json.root().write_text(&style, 0, &mut out),
+        [] => text.value(json.root(), 0)?,
         [path] if path.is_legacy() => {
-            let item = first(path, &json)?.ok_or_else(|| no_path(&path.full_text(), ""))?;
-            item.write_text(&style, 0, &mut out);
+            text.value(first(path, &json, budget)?.ok_or_else(|| no_path(&path.full_text(), ""))?, 0)?;
         }
-        [path] => write_list(&find(path, &json)?, &style, 0, &mut out),
-        _ => write_by_path(&json, &paths, &style, &mut out)?,
+        [path] => text.list(&find(path, &json, budget)?, 0)?,
+        _ => text.by_path(&json, &paths)?,
     }
-    cx.out.bulk(&out);
+    cx.out.bulk(&text.out);
     Ok(())
 }
 
@@ -82,52 +87,93 @@ fn get_options<'a>(cx: &Cx<'a, '_>) -> Result<(Style<'a>, Format, SmallVec<[Path
 }
 
 /// A list of values for each path.
-fn write_typed(json: &Json, paths: &[Path<'_>], format: Format, out: &mut Reply) -> Result<(), Error> {
+fn write_typed(
+    json: &Json,
+    paths: &[Path<'_>],
+    format: Format,
+    budget: &Budget,
+    out: &mut Reply,
+) -> Result<(), Error> {
     let root = [Path::root()];
     let paths = if paths.is_empty() { &root } else { paths };
     out.array(paths.len());
     for path in paths {
-        let items = find(path, json)?;
+        let items = find(path, json, budget)?;
+        expect_reply(&items, budget)?;
         out.array(items.len());
-        items.into_iter().for_each(|item| format.write(item, out));
+        write_each(&items, budget, out, |item, out| format.write(item, out))?;
+        budget.take(items.last().map_or(0, |last| last.as_bytes().len()))?;
     }
     Ok(())
 }
 
-fn write_list(items: &[Item<'_>], style: &Style<'_>, depth: usize, out: &mut Vec<u8>) {
-    out.push(b'[');
-    for (i, item) in items.iter().enumerate() {
-        out.extend_from_slice(if i > 0 { b"," } else { b"" });
-        style.begin_line(depth + 1, out);
-        item.write_text(style, depth + 1, out);
-    }
-    if !items.is_empty() {
-        style.begin_line(depth, out);
-    }
-    out.push(b']');
+/// A reply in JSON while it is written. What a value has added is counted before the next one is written.
+struct Text<'a> {
+    out: Vec<u8>,
+    counted: usize,
+    style: Style<'a>,
+    budget: &'a Budget,
 }
 
-/// An object with what each path leads to. All of it is lists if one path is a JSONPath.
-fn write_by_path(json: &Json, paths: &[Path<'_>], style: &Style<'_>, out: &mut Vec<u8>) -> Result<(), Error> {
-    let is_legacy = paths.iter().all(Path::is_legacy);
-    out.push(b'{');
-    let mut seen = std::collections::BTreeSet::new();
-    for (i, path) in paths.iter().filter(|path| seen.insert(path.text())).enumerate() {
-        out.extend_from_slice(if i > 0 { b"," } else { b"" });
-        style.begin_line(1, out);
-        write_string(path.text(), out);
-        out.push(b':');
-        out.extend_from_slice(style.space);
-        if is_legacy {
-            let item = first(path, json)?.ok_or_else(|| no_path(path.text(), ""))?;
-            item.write_text(style, 1, out);
-        } else {
-            write_list(&find(path, json)?, style, 1, out);
+impl Text<'_> {
+    #[inline]
+    fn value(&mut self, item: Item<'_>, depth: usize) -> Result<(), Error> {
+        self.budget.take(self.out.len() - std::mem::replace(&mut self.counted, self.out.len()))?;
+        let Style { indent, newline, space } = self.style;
+        if indent.len() + newline.len() + space.len() > 0 {
+            self.budget.expect_bytes(layout_bytes(item, &self.style, depth))?;
         }
+        item.write_text(&self.style, depth, &mut self.out);
+        Ok(())
     }
-    style.begin_line(0, out);
-    out.push(b'}');
-    Ok(())
+
+    fn list(&mut self, items: &[Item<'_>], depth: usize) -> Result<(), Error> {
+        expect_reply(items, self.budget)?;
+        self.out.push(b'[');
+        for (i, item) in items.iter().enumerate() {
+            self.out.extend_from_slice(if i > 0 { b"," } else { b"" });
+            self.style.begin_line(depth + 1, &mut self.out);
+            self.value(*item, depth + 1)?;
+        }
+        if !items.is_empty() {
+            self.style.begin_line(depth, &mut self.out);
+        }
+        self.out.push(b']');
+        Ok(())
+    }
+
+    /// An object with what each path leads to. All of it is lists if one path is a JSONPath.
+    fn by_path(&mut self, json: &Json, paths: &[Path<'_>]) -> Result<(), Error> {
+        let is_legacy = paths.iter().all(Path::is_legacy);
+        let Style { indent, newline, space } = self.style;
+        self.budget.expect_bytes(paths.len().saturating_mul(indent.len() + newline.len() + space.len()))?;
+        self.out.push(b'{');
+        let mut seen = std::collections::BTreeSet::new();
+        for (i, path) in paths.iter().filter(|path| seen.insert(path.text())).enumerate() {
+            self.out.extend_from_slice(if i > 0 { b"," } else { b"" });
+            self.style.begin_line(1, &mut self.out);
+            write_string(path.text(), &mut self.out);
+            self.out.push(b':');
+            self.out.extend_from_slice(space);
+            match is_legacy {
+                true => {
+                    self.value(first(path, json, self.budget)?.ok_or_else(|| no_path(path.text(), ""))?, 1)?
+                }
+                false => self.list(&find(path, json, self.budget)?, 1)?,
+            }
+        }
+        self.style.begin_line(0, &mut self.out);
+        self.out.push(b'}');
+        Ok(())
+    }
+}
+
+/// What INDENT, NEWLINE and SPACE add to the text of a value, at most.
+fn layout_bytes(item: Item<'_>, style: &Style<'_>, depth: usize) -> usize {
+    let (View::Array(members) | View::Object(members)) = item.view() else { return 0 };
+    let line = style.newline.len() + (depth + 1) * style.indent.len() + style.space.len();
+    let within = members.items().map(|member| layout_bytes(member, style, depth + 1));
+    within.fold((members.len() + 1).saturating_mul(line), usize::saturating_add)
 }
 
 pub const JSON_MGET: Command = Command {
@@ -148,18 +194,26 @@ fn mget(cx: &mut Cx) -> Result<(), Error> {
     let documents: Vec<Option<Json>> = documents.collect();
     cx.keys.size_limit.check(documents.iter().flatten().map(Json::bytes).sum::<usize>() / DOCUMENT_BYTES)?;
     cx.keys.locks.give_way();
+    let budget = &cx.keys.budget();
+    // A document that is named several times raises the limits once.
+    let mut distinct: Vec<&[u8]> = documents.iter().flatten().map(|json| json.root().as_bytes()).collect();
+    distinct.sort_unstable_by_key(|bytes| bytes.as_ptr());
+    distinct.dedup_by_key(|bytes| bytes.as_ptr());
+    budget.allow_for(distinct.iter().map(|bytes| bytes.len()).sum());
     cx.out.array(keys.len());
-    for json in documents {
-        let found = json.as_ref().map(|json| find(&path, json)).transpose()?;
-        match found {
-            Some(items) if !path.is_legacy() => {
-                let mut out = Vec::new();
-                write_list(&items, &Style::default(), 0, &mut out);
-                cx.out.bulk(&out);
+    let mut text = Text { out: Vec::new(), counted: 0, style: Style::default(), budget };
+    for json in &documents {
+        match json.as_ref().map(|json| find(&path, json, budget)).transpose()? {
+            Some(items) if !path.is_legacy() => text.list(&items, 0)?,
+            Some(items) if !items.is_empty() => text.value(items[0], 0)?,
+            _ => {
+                cx.out.null();
+                continue;
             }
-            Some(items) if !items.is_empty() => cx.out.bulk(&items[0].to_text()),
-            _ => cx.out.null(),
         }
+        budget.take(text.out.len() - std::mem::take(&mut text.counted))?;
+        cx.out.bulk(&text.out);
+        text.out.clear();
     }
     Ok(())
 }
@@ -178,7 +232,7 @@ fn type_of(cx: &mut Cx) -> Result<(), Error> {
     if cx.out.is_resp3() {
         cx.out.array(1);
     }
-    let found = json.as_ref().map(|json| find(&path, json)).transpose()?;
+    let found = json.as_ref().map(|json| find(&path, json, &budget(cx, json))).transpose()?;
     match found {
         Some(items) if !path.is_legacy() => {
             cx.out.array(items.len());
@@ -204,15 +258,16 @@ fn resp(cx: &mut Cx) -> Result<(), Error> {
         cx.out.null();
         return Ok(());
     };
+    let budget = &budget(cx, &json);
     if path.is_legacy() {
-        let item = first(&path, &json)?.ok_or_else(|| no_path(&path.full_text(), ""))?;
+        let item = first(&path, &json, budget)?.ok_or_else(|| no_path(&path.full_text(), ""))?;
         write_resp(item, cx.out);
         return Ok(());
     }
-    let items = find(&path, &json)?;
+    let items = find(&path, &json, budget)?;
+    expect_reply(&items, budget)?;
     cx.out.array(items.len());
-    items.into_iter().for_each(|item| write_resp(item, cx.out));
-    Ok(())
+    write_each(&items, budget, cx.out, write_resp)
 }
 fn write_resp(item: Item<'_>, out: &mut Reply) {
     match item.view() {
@@ -243,7 +298,7 @@ pub const JSON_DEBUG: Command = Command {
     name: "json.debug",
     summary: "Returns how much memory values of a document take.",
     arity: -2,
-    keys: &[KeySpec::one(2, key::RO)],
+    keys: &[KeySpec::one(2, key::RO | key::ACCESS)],
     args: &[Arg::word("memory", "MEMORY"), KEY, PATH.optional()],
     run: Handler::Keys(debug),
     ..BASE
@@ -265,7 +320,7 @@ fn debug(cx: &mut Cx) -> Result<(), Error> {
 fn debug_memory(cx: &mut Cx) -> Result<(), Error> {
     let path = path(cx, 3)?;
     let json = document(cx, cx.args[2])?;
-    let items = json.as_ref().map_or(Ok(Items::new()), |json| find(&path, json))?;
+    let items = json.as_ref().map_or(Ok(Items::new()), |json| find(&path, json, &budget(cx, json)))?;
     let bytes = items.iter().map(|item| item.as_bytes().len() as i64);
     if !path.is_legacy() {
         cx.out.array(items.len());

@@ -2,8 +2,8 @@
 
 use super::change::change_all;
 use super::{
-    BASE, CHANGE, KEY, NO_KEY, PATH, VALUE, described, find, first, needed, no_path, path, reply_each,
-    reply_lens, type_name, wrong_value,
+    BASE, CHANGE, CHANGE_AND_SHOW, KEY, NO_KEY, PATH, VALUE, budget, described, find, first, needed, no_path,
+    path, reply_each, reply_lens, type_name, wrong_value,
 };
 use crate::Error;
 use crate::execute::command_context::Cx;
@@ -49,12 +49,12 @@ fn strlen(cx: &mut Cx) -> Result<(), Error> {
     let Some(json) = described(cx, &path, NO_KEY)? else { return Ok(()) };
     let len = |view| if let View::String(string) = view { Some(string.len()) } else { None };
     if path.is_legacy() {
-        let item = first(&path, &json)?.ok_or_else(|| no_path(&path.full_text(), ""))?;
+        let item = first(&path, &json, &budget(cx, &json))?.ok_or_else(|| no_path(&path.full_text(), ""))?;
         let len = len(item.view()).ok_or_else(|| wrong_value("string", type_name(item)))?;
         cx.out.int(len as i64);
         return Ok(());
     }
-    let lens = find(&path, &json)?.into_iter().map(|item| len(item.view())).collect();
+    let lens = find(&path, &json, &budget(cx, &json))?.into_iter().map(|item| len(item.view())).collect();
     reply_lens(cx, &path, lens, || NO_KEY)
 }
 
@@ -64,7 +64,7 @@ pub const JSON_TOGGLE: Command = Command {
     arity: 3,
     args: &[KEY, PATH],
     run: Handler::Keys(toggle),
-    ..CHANGE
+    ..CHANGE_AND_SHOW
 };
 fn toggle(cx: &mut Cx) -> Result<(), Error> {
     let path = path(cx, 2)?;

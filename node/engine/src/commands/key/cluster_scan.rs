@@ -57,13 +57,14 @@ fn cluster_scan(cx: &mut Cx) -> Result<(), Error> {
     }
     let is_one = asked.or(matched).is_some();
     let last = if is_one { slot } else { last_in_a_row(view, slot) };
-    let mut found: Vec<Vec<u8>> = Vec::new();
+    let (mut found, budget) = (Vec::<Vec<u8>>::new(), cx.keys.budget());
     let scan = Scan { slot, place, last, count: filter.count };
     let next = scan.run(cx.keys, &mut |key, kind| {
-        if filter.takes(key, kind) {
+        if filter.takes_within(key, kind, &budget) {
             found.push(key.to_vec());
         }
     })?;
+    budget.verdict()?;
     let cursor = match next {
         Some((slot, place)) => Some(format!("{layout}-{{{}}}-{place}", tag(slot))),
         None => Slot::new(last.number() + 1).filter(|_| !is_one).map(begin_of),

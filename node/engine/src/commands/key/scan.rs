@@ -6,7 +6,7 @@
 
 use crate::Error;
 use crate::execute::command_context::Cx;
-use crate::keys::{Collection, Keys};
+use crate::keys::{Budget, Collection, Keys};
 use crate::spec::{Arg, Command, Group, Handler, KeySpec, acl, flag, key};
 use crate::text::glob;
 use crate::text::number::parse_u64;
@@ -70,6 +70,14 @@ impl<'a> Filter<'a> {
 
     pub fn is_match(&self, text: &[u8]) -> bool {
         self.pattern.is_none_or(|p| glob::matches(p, text, false))
+    }
+    /// As [`Filter::is_match`]. False also when the budget has refused.
+    pub fn is_match_within(&self, text: &[u8], budget: &Budget) -> bool {
+        self.pattern.is_none_or(|p| glob::matches_within(p, text, false, budget))
+    }
+    /// As [`Filter::takes`]. False also when the budget has refused.
+    pub fn takes_within(&self, key: &[u8], kind: &str, budget: &Budget) -> bool {
+        self.kind.is_none_or(|k| k.eq_ignore_ascii_case(kind.as_bytes())) && self.is_match_within(key, budget)
     }
 }
 
@@ -159,9 +167,9 @@ pub const SCAN: Command = Command {
 fn scan(cx: &mut Cx) -> Result<(), Error> {
     let cursor = parse_cursor(cx.args[1])?;
     let filter = Filter::parse(cx, 2, true)?;
-    let mut found: Vec<Vec<u8>> = Vec::new();
+    let (mut found, budget) = (Vec::<Vec<u8>>::new(), cx.keys.budget());
     let mut each = |key: &[u8], kind: &str| {
-        if filter.takes(key, kind) {
+        if filter.takes_within(key, kind, &budget) {
             found.push(key.to_vec());
         }
     };
@@ -169,6 +177,7 @@ fn scan(cx: &mut Cx) -> Result<(), Error> {
         Some(view) => scan_all_nodes(cx.keys, view, cursor, filter.count, &mut each)?,
         None => scan_from(cx.keys, cursor, filter.count, &mut each)?,
     };
+    budget.verdict()?;
     page(cx.out, next, found.len());
     found.iter().for_each(|key| cx.out.bulk(key));
     Ok(())
@@ -297,7 +306,7 @@ pub const KEYS: Command = Command {
     ..BASE
 };
 fn keys(cx: &mut Cx) -> Result<(), Error> {
-    let pattern = cx.args[1];
+    let (pattern, budget) = (cx.args[1], cx.keys.budget());
     let mark = cx.out.mark();
     let mut count = 0;
     let mut cursor = 0;
@@ -305,11 +314,13 @@ fn keys(cx: &mut Cx) -> Result<(), Error> {
     let (mut found, mut ends): (Vec<u8>, Vec<usize>) = Default::default();
     loop {
         cursor = scan_from(cx.keys, cursor, KEYS_PART, &mut |key, _| {
-            if glob::matches(pattern, key, false) {
+            budget.allow_for(key.len());
+            if glob::matches_within(pattern, key, false, &budget) {
                 found.extend_from_slice(key);
                 ends.push(found.len());
             }
         })?;
+        budget.verdict()?;
         count += ends.len();
         let mut start = 0;
         for end in ends.drain(..) {

@@ -7,6 +7,7 @@
 use crate::Error;
 use crate::execute::command_context::{Cx, Waiting};
 use crate::keys::Keys;
+use crate::keys::budget::Repeats;
 use crate::settings::notify;
 use crate::spec::{Arg, Begin, Command, Find, Group, Handler, KeySpec, acl, flag, key};
 use crate::text::number::parse_c_f64;
@@ -189,9 +190,14 @@ impl<'a> Pattern<'a> {
     }
 
     /// What it names for an element. `Err`: the gate has to be closed first.
-    fn value(&self, keys: &mut Keys<'_>, element: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+    fn value(
+        &self,
+        keys: &mut Keys<'_>,
+        element: &[u8],
+        repeats: &mut Repeats,
+    ) -> Result<Option<Vec<u8>>, Error> {
         let (before, after, field) = match self {
-            Pattern::Element => return Ok(Some(element.to_vec())),
+            Pattern::Element => return repeats.note(element).map(|()| Some(element.to_vec())),
             Pattern::Nothing => return Ok(None),
             Pattern::Key { before, after, field } => (before, after, field),
         };
@@ -202,11 +208,12 @@ impl<'a> Pattern<'a> {
             Err(Error::Cold) if may_note_more => None,
             entry => entry?,
         };
-        Ok(match (entry.map(|entry| entry.value()), field) {
-            (Some(ValueRef::Str(bytes)), None) => Some(bytes.to_vec()),
-            (Some(ValueRef::Hash(hash)), Some(field)) => hash.live(at_ms).get(field).map(<[u8]>::to_vec),
+        let value = match (entry.map(|entry| entry.value()), field) {
+            (Some(ValueRef::Str(bytes)), None) => Some(bytes),
+            (Some(ValueRef::Hash(hash)), Some(field)) => hash.live(at_ms).get(field),
             _ => None,
-        })
+        };
+        value.map(|value| repeats.note(value).map(|()| value.to_vec())).transpose()
     }
 }
 
@@ -259,15 +266,16 @@ impl Elements {
     }
 
     fn sort(&mut self, cx: &mut Cx, request: &Request) -> Result<(), Error> {
-        let mut weighed = Vec::with_capacity(self.0.len());
+        let (mut weighed, repeats) =
+            (Vec::with_capacity(self.0.len()), &mut Repeats::new(cx.keys).in_place());
         for element in std::mem::take(&mut self.0) {
             let weight = match (&request.by, request.is_alpha) {
                 (None, true) => Weight::Own,
                 (None, false) => Weight::Number(number(&element)?),
-                (Some(by), true) => Weight::Text(by.value(cx.keys, &element)?),
-                (Some(by), false) => {
-                    Weight::Number(by.value(cx.keys, &element)?.map_or(Ok(0.0), |text| number(&text))?)
-                }
+                (Some(by), true) => Weight::Text(by.value(cx.keys, &element, repeats)?),
+                (Some(by), false) => Weight::Number(
+                    by.value(cx.keys, &element, repeats)?.map_or(Ok(0.0), |text| number(&text))?,
+                ),
             };
             weighed.push((weight, element));
         }
@@ -305,10 +313,15 @@ fn sort(cx: &mut Cx, may_store: bool) -> Result<(), Error> {
             &elements.0[start..end]
         }
     };
+    // Some patterns for each element are ordinary, however many elements there are.
+    const VALUE_BYTES: usize = 64;
+    let (budget, repeats) = (cx.keys.budget(), &mut Repeats::new(cx.keys).in_place());
+    budget.allow_for(wanted.len() * VALUE_BYTES);
+    budget.expect_bytes(wanted.len().saturating_mul(request.get.len() * VALUE_BYTES))?;
     let mut values: Vec<Option<Vec<u8>>> = Vec::with_capacity(wanted.len() * request.get.len());
     for element in wanted {
         for pattern in &request.get {
-            values.push(pattern.value(cx.keys, element)?);
+            values.push(pattern.value(cx.keys, element, repeats)?);
         }
     }
     cx.keys.has_noted_none()?;

@@ -1,7 +1,9 @@
 //! Which indexes there are: FT.CREATE, FT.ALTER, FT.DROPINDEX, FT.INFO, FT._LIST, FT.ALIAS* and FT.CONFIG.
 
 use super::part::Part;
-use super::{BASE, CHANGE, INDEX, SCATTERED, UNKNOWN, UNKNOWN_INDEX, check_change, error, find, may_ask};
+use super::{
+    BASE, CHANGE, INDEX, SCATTERED, UNKNOWN, UNKNOWN_INDEX, check_change, check_deleter, error, find, may_ask,
+};
 use crate::Error;
 use crate::execute::command_context::Cx;
 use crate::keys::indexing::DB;
@@ -75,6 +77,7 @@ fn drop_index(cx: &mut Cx) -> Result<(), Error> {
     let name = cx.args[1];
     let index = find(cx, name, || UNKNOWN_INDEX)?;
     if cx.is_word(2, "DD") {
+        check_deleter(&index, |prefix| cx.keys.may_delete_all_with(prefix))?;
         cx.keys.fill(&index)?;
         let db = std::mem::replace(&mut cx.keys.db, DB);
         for key in index.current().keys() {

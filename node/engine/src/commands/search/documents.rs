@@ -162,7 +162,12 @@ impl Documents for KeyDocuments<'_, '_> {
 
     fn go_on(&mut self) -> bool {
         self.slices += 1;
-        self.failure = self.failure.take().or(self.keys.size_limit.check(self.slices * SLICE_ELEMENTS).err());
+        self.failure = self.failure.take().or(self
+            .keys
+            .size_limit
+            .check(self.slices * SLICE_ELEMENTS)
+            .and_then(|()| self.keys.check_wanted())
+            .err());
         self.failure.is_none() && self.has_time()
     }
 }

@@ -42,7 +42,14 @@ pub fn check_user(may_read_any: bool) -> Result<(), Error> {
     if may_read_any { Ok(()) } else { Err(REFUSED) }
 }
 
-/// The same for those that change which indexes there are.
+/// FT.DROPINDEX DD deletes keys that no argument names. `may_delete`: whether the user may delete all keys with a prefix.
+pub fn check_deleter(index: &Index, may_delete: impl Fn(&[u8]) -> bool) -> Result<(), Error> {
+    const REFUSED: Error =
+        Error::text("NOPERM DD needs permission to write all keys with the prefixes of the index");
+    if index.schema().prefixes.iter().all(|prefix| may_delete(prefix)) { Ok(()) } else { Err(REFUSED) }
+}
+
+/// As [`check`], for those that change which indexes there are.
 fn check_change(cx: &Cx) -> Result<(), Error> {
     part::check_alone(cx)?;
     check(cx)

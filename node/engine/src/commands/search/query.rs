@@ -139,7 +139,9 @@ fn aggregate(cx: &mut Cx) -> Result<(), Error> {
         return part.answer(cx, |out| out.extend_from_slice(&written));
     }
     if let Some(cursor) = aggregate.cursor {
-        return catalogue.open_cursor(&index, rows, cursor, now_ms, cx.out).map_err(error);
+        return catalogue
+            .open_cursor_within(cx.keys.settings.maxmemory, &index, rows, cursor, now_ms, cx.out)
+            .map_err(error);
     }
     Rows::reply(&rows.rows, rows.total, cx.out);
     Ok(())

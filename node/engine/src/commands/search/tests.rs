@@ -324,7 +324,7 @@ fn each_limit_has_its_error() {
         (format!("FT.CREATE j SCHEMA {}", many(1025, "f# TAG ")), "limited to 1024 fields"),
         (format!("FT.CREATE j SCHEMA {}", many(129, "f# TEXT ")), "limited to 128 TEXT fields"),
         (format!("FT.CREATE j SCHEMA {}", VECTOR.replace("DIM 1", "DIM 32769")), "outside acceptable bounds"),
-        (format!("FT.SEARCH i {}", "x".repeat(65_537)), "longer than 65536 bytes"),
+        (format!("FT.SEARCH i {}", "x".repeat((4 << 20) + 1)), "longer than 4194304 bytes"),
         ("FT.SEARCH i * LIMIT 0 1000001".into(), "LIMIT exceeds maximum of 1000000"),
         ("FT.SEARCH i '*=>[KNN 1000001 @v $v]' DIALECT 2".into(), "invalid K"),
         (format!("FT.AGGREGATE i * {}", many(1025, "FILTER 1 ")), "More than 1024 steps"),
@@ -420,8 +420,8 @@ fn chinese_text_is_found_by_its_words() {
     }
     let reply = r.run("FT.SEARCH i '支持同步 shoal ~数量' HIGHLIGHT");
     assert!(reply.contains("我们<b>支持</b>数据<b>同步</b>。<b>Shoal</b>很快"), "{reply}");
-    let long = format!("{} ", "数据".repeat(50)).repeat(21);
-    assert_eq!(r.run(&format!("FT.SEARCH i '{long}'")), "-Query has more than 1024 parts\r\n");
+    let long = format!("{} ", "数据".repeat(50)).repeat(1400);
+    assert_eq!(r.run(&format!("FT.SEARCH i '{long}'")), "-Query has more than 65536 parts\r\n");
 }
 
 #[test]

@@ -1,12 +1,12 @@
 //! Words beside documents: FT.SYNUPDATE, FT.SYNDUMP, FT.DICTADD, FT.DICTDEL, FT.DICTDUMP and FT.SPELLCHECK.
 
+use super::documents::KeyDocuments;
 use super::part::Part;
-use super::{
-    BASE, CHANGE, INDEX, QUERY, SCATTERED, UNKNOWN, UNKNOWN_INDEX, check, check_change, error, find,
-};
+use super::{BASE, CHANGE, INDEX, QUERY, SCATTERED, UNKNOWN, UNKNOWN_INDEX, check, check_change, find};
 use crate::Error;
 use crate::execute::command_context::Cx;
-use crate::spec::{Arg, Command, Handler};
+use crate::spec::{Arg, Command, Handler, flag};
+use search::Catalogue;
 use search::spelling::Checked;
 
 const WORD: Arg = Arg::string("term").multiple();
@@ -16,6 +16,7 @@ pub const SYNUPDATE: Command = Command {
     name: "ft.synupdate",
     summary: "Adds words to a group of synonyms.",
     arity: -4,
+    flags: CHANGE.flags | flag::DENYOOM,
     args: &[
         INDEX,
         Arg::string("synonym_group_id"),
@@ -27,6 +28,7 @@ pub const SYNUPDATE: Command = Command {
         let name = cx.args[1];
         let index = find(cx, name, || UNKNOWN)?;
         let from = 3 + cx.is_word(3, "SKIPINITIALSCAN") as usize;
+        cx.keys.budget().expect_bytes(Catalogue::synonym_bytes(cx.args[2], &cx.args[from..]))?;
         cx.keys.engine.search.add_synonyms(&index, cx.args[2], &cx.args[from..]);
         cx.keys.effects.dirty += 1;
         cx.out.ok();
@@ -58,6 +60,7 @@ pub const DICTADD: Command = Command {
     name: "ft.dictadd",
     summary: "Adds words to a dictionary.",
     arity: -3,
+    flags: CHANGE.flags | flag::DENYOOM,
     args: &[DICTIONARY, WORD],
     run: Handler::Keys(|cx| {
         check_change(cx)?;
@@ -69,6 +72,7 @@ pub const DICTADD: Command = Command {
 pub const DICTDEL: Command = Command {
     name: "ft.dictdel",
     summary: "Removes words from a dictionary.",
+    flags: CHANGE.flags,
     run: Handler::Keys(|cx| {
         check_change(cx)?;
         let removed = cx.keys.engine.search.remove_words(cx.args[1], &cx.args[2..]);
@@ -108,9 +112,13 @@ pub const SPELLCHECK: Command = Command {
         let part = Part::begin(cx)?;
         let name = cx.args[1];
         let index = find(cx, name, || UNKNOWN_INDEX)?;
-        cx.keys.fill(&index)?;
-        cx.keys.size_limit.check(index.current().given() * cx.args[2].len())?;
-        let checked = Checked::of(&cx.keys.engine.search, &index, &cx.args[2..]).map_err(error)?;
+        // Words of dictionaries may be among the answers.
+        if (3..cx.args.len()).any(|at| cx.is_word(at, "TERMS")) {
+            check(cx)?;
+        }
+        let (catalogue, args) = (&cx.keys.engine.search, &cx.args[2..]);
+        let checked = KeyDocuments::new(cx.keys, index.clone())
+            .run(0, |documents| Checked::of_with(catalogue, &index, args, documents))?;
         if let Some(part) = part {
             return part.answer(cx, |out| checked.write(out));
         }

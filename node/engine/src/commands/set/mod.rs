@@ -263,13 +263,13 @@ fn srandmember(cx: &mut Cx) -> Result<(), Error> {
     if cx.args.len() > 3 {
         return Err(Error::Syntax);
     }
-    let (count, limit) = (RandomCount::parse(cx)?.check(false)?, cx.keys.size_limit);
+    let (count, budget) = (RandomCount::parse(cx)?.check(false)?, cx.keys.budget());
     let Some(set) = cx.keys.read_as::<Set>(cx.args[1])? else {
         cx.out.array(0);
         return Ok(());
     };
-    limit.check(count.of(set.len()))?;
-    let chosen = count.choose(set.len(), cx.rng);
+    let chosen =
+        count.choose_within(set.len(), cx.rng, &budget, |i| set.at(i).map_or(0, |member| member.len()))?;
     cx.out.array(chosen.len());
     chosen.into_iter().filter_map(|i| set.at(i)).for_each(|m| cx.out.bulk(&m));
     Ok(())
@@ -284,14 +284,15 @@ pub const SSCAN: Command = Command {
 };
 fn sscan(cx: &mut Cx) -> Result<(), Error> {
     let Some((cursor, filter)) = scan::begin_of_collection::<Set>(cx, "")? else { return Ok(()) };
-    let mut found = Vec::new();
+    let (mut found, budget) = (Vec::new(), cx.keys.budget());
     let next = held::<Set>(cx.keys, cx.args[1])?.map_or(0, |set| {
         set.scan(cursor, filter.count, &mut |member| {
-            if filter.is_match(&member) {
+            if filter.is_match_within(&member, &budget) {
                 found.push(member);
             }
         })
     });
+    budget.verdict()?;
     scan::page(cx.out, next, found.len());
     found.iter().for_each(|m| cx.out.bulk(m));
     Ok(())

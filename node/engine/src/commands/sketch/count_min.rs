@@ -1,10 +1,9 @@
 //! Count-min sketches: CMS.INITBYDIM, CMS.INCRBY and what reads counts. The value is in [`storage::value::sketch::count_min`].
 
-use super::{changed, reply_numbers, room};
+use super::{changed, reply_numbers, room, total_ns};
 use crate::Error;
 use crate::commands::collection::wrong_arity;
 use crate::execute::command_context::Cx;
-use crate::keys::size_limit::SizeLimit;
 use crate::spec::{Arg, Command, Group, Handler, KeySpec, flag, key};
 use crate::text::number::{parse_f64, parse_i64};
 use smallvec::SmallVec;
@@ -59,10 +58,9 @@ fn dimensions_by_error(cx: &Cx) -> Result<(u64, u64), Error> {
     Ok(CountMin::dimensions(error, probability))
 }
 
-/// An item has a counter in each row.
-fn check_items(limit: SizeLimit, items: usize, sketch: &CountMin) -> Result<(), Error> {
-    const ROWS: usize = 8; // a choice: they take some ten nanoseconds each
-    limit.check(items.saturating_mul(1 + sketch.depth() as usize / ROWS))
+/// An item is hashed for each row, and has a counter there.
+fn item_ns(item: &[u8], sketch: &CountMin) -> usize {
+    100 + (sketch.depth() as usize).saturating_mul(12 + item.len() / 4)
 }
 
 pub const CMS_INCRBY: Command = Command {
@@ -71,7 +69,7 @@ pub const CMS_INCRBY: Command = Command {
     complexity: "O(n) where n is the number of items",
     arity: -4,
     flags: flag::WRITE | flag::DENYOOM,
-    keys: &[KeySpec::one(1, key::RW | key::UPDATE)],
+    keys: &[KeySpec::one(1, key::RW | key::ACCESS | key::UPDATE)],
     args: &[
         Arg::key("key", 0),
         Arg::block("items", &[Arg::string("item"), Arg::integer("increment")]).multiple(),
@@ -84,8 +82,9 @@ fn incrby(cx: &mut Cx) -> Result<(), Error> {
     if !rest.is_empty() {
         return Err(wrong_arity(cx));
     }
-    let limit = cx.keys.size_limit;
-    check_items(limit, pairs.len(), cx.keys.read_as::<CountMin>(key)?.ok_or(NO_KEY)?)?;
+    let budget = cx.keys.budget();
+    let sketch = cx.keys.read_as::<CountMin>(key)?.ok_or(NO_KEY)?;
+    budget.expect(total_ns(pairs.iter().map(|[item, _]| item_ns(item, sketch))))?;
     let increments = pairs.iter().map(|[_, text]| match parse_i64(text) {
         None => Err(Error::text("CMS: Cannot parse number")),
         Some(..0) => Err(Error::text("CMS: Number cannot be negative")),
@@ -120,12 +119,13 @@ pub const CMS_QUERY: Command = Command {
     ..BASE
 };
 fn query(cx: &mut Cx) -> Result<(), Error> {
-    let (items, limit) = (&cx.args[2..], cx.keys.size_limit);
+    let (items, budget) = (&cx.args[2..], cx.keys.budget());
     let sketch = cx.keys.read_as::<CountMin>(cx.args[1])?.ok_or(NO_KEY)?;
-    check_items(limit, items.len(), sketch)?;
+    budget.expect(total_ns(items.iter().map(|item| item_ns(item, sketch))))?;
     cx.out.array(items.len());
-    items.iter().for_each(|item| cx.out.int(sketch.count(item).into()));
-    Ok(())
+    items.iter().try_for_each(|item| {
+        budget.spend(item_ns(item, sketch)).map(|()| cx.out.int(sketch.count(item).into()))
+    })
 }
 
 pub const CMS_MERGE: Command = Command {
@@ -159,7 +159,10 @@ fn merge(cx: &mut Cx) -> Result<(), Error> {
         }
         _ => return Err(WRONG_KEYS),
     };
-    cx.keys.size_limit.check((size[0] * size[1]) as usize * sources.len())?;
+    let (counters, budget) = ((size[0] * size[1]) as usize, cx.keys.budget());
+    budget.allow_for(counters * size_of::<u32>());
+    budget.expect(counters.saturating_mul(4 * sources.len()))?;
+    cx.keys.size_limit.check(counters * sources.len())?;
     let mut all = Vec::with_capacity(sources.len());
     for (i, source) in sources.iter().enumerate() {
         let weight = weights.get(i).map_or(Some(1), |text| parse_i64(text));

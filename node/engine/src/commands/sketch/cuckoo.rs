@@ -8,6 +8,7 @@ use crate::keys::size_limit::SizeLimit;
 use crate::settings::CuckooOptions;
 use crate::spec::{Arg, Command, Group, Handler, KeySpec, flag, key};
 use crate::text::number::parse_i64;
+use search::work::{NS_MAX, TOO_LONG};
 use smallvec::SmallVec;
 use storage::value::sketch::cuckoo::Insertion;
 use storage::{Collection, Cuckoo, CuckooParams};
@@ -123,15 +124,30 @@ fn insert_items(
         cx.keys.store(key, filter.into_value(), None);
     }
     let tables_max = if cx.keys.is_replayed { usize::MAX } else { cx.settings.cuckoo_tables_max };
+    // An item that is added again and again makes a table for each few times, and each item looks at all tables. That is not known
+    // ahead, so the items that are left at the limit of work get an error each.
+    const STEP_NS: usize = 20;
+    let ns_max = if cx.keys.is_replayed { usize::MAX } else { NS_MAX + items.len() * 100 * STEP_NS };
     let results = cx.keys.update(key, |filter: &mut Cuckoo| {
         if filter.tables().len() >= tables_max {
             return Err(Error::text("Maximum expansions reached"));
         }
-        let insert = |item: &&[u8]| match is_once {
-            true => filter.insert_new(item, &room),
-            false => filter.insert(item, &room),
-        };
-        Ok(items.iter().map(insert).collect::<Results>())
+        let (mut results, mut spent_ns) = (Results::new(), 0);
+        for item in items {
+            if spent_ns > ns_max {
+                break;
+            }
+            let result = if is_once { filter.insert_new(item, &room) } else { filter.insert(item, &room) };
+            let moves = if matches!(result, Insertion::Full | Insertion::TooLarge) {
+                usize::from(moves_max)
+            } else {
+                0
+            };
+            spent_ns += STEP_NS
+                * (filter.tables().len() * usize::from(filter.params().bucket_len).div_ceil(2) + moves);
+            results.push(result);
+        }
+        Ok(results)
     })?;
     let results = results.expect("it is there")?;
     let inserted = items.iter().zip(&results).filter(|(_, result)| **result == Insertion::Inserted);
@@ -141,7 +157,9 @@ fn insert_items(
         options.replay(cx, key);
     }
     // A replica may have room where there was none here.
-    if (is_new || results.contains(&Insertion::TooLarge)) && !inserted.is_empty() {
+    if (is_new || results.contains(&Insertion::TooLarge) || results.len() < items.len())
+        && !inserted.is_empty()
+    {
         cx.replay(&[&[b"CF.INSERT", key, b"ITEMS"], &inserted[..]].concat());
     }
     Ok(results)
@@ -183,7 +201,8 @@ pub const CF_ADDNX: Command = Command {
 fn insert_many(cx: &mut Cx, is_once: bool) -> Result<(), Error> {
     let (options, first) = insert_options(cx)?;
     let results = insert_items(cx, &cx.args[first..], is_once, options.as_ref())?;
-    cx.out.array(results.len());
+    let left = cx.args.len() - first - results.len();
+    cx.out.array(results.len() + left);
     for result in results {
         match result {
             Insertion::TooLarge => cx.out.error("ERR Insufficient memory"),
@@ -195,6 +214,7 @@ fn insert_many(cx: &mut Cx, is_once: bool) -> Result<(), Error> {
             _ => cx.out.bool(result == Insertion::Inserted),
         }
     }
+    (0..left).for_each(|_| cx.out.error(TOO_LONG));
     Ok(())
 }
 

@@ -44,6 +44,10 @@ fn mexists<F: Collection + 'static>(cx: &mut Cx, has: fn(&F, &[u8]) -> bool) -> 
     Ok(())
 }
 
+fn total_ns(each: impl Iterator<Item = usize>) -> usize {
+    each.fold(0, usize::saturating_add)
+}
+
 /// Counts the change of a sketch.
 fn changed(cx: &mut Cx, key: &[u8], items: usize) {
     cx.keys.touched(key);

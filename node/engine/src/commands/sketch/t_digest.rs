@@ -5,7 +5,7 @@ use super::{changed, room};
 use crate::Error;
 use crate::commands::collection::wrong_arity;
 use crate::execute::command_context::Cx;
-use crate::keys::size_limit::SizeLimit;
+use crate::keys::Budget;
 use crate::spec::{Arg, Command, Group, Handler, KeySpec, flag, key};
 use crate::text::number::{parse_f64, parse_i64};
 use storage::{Collection, TDigest};
@@ -26,9 +26,11 @@ fn parse_compression(text: &[u8]) -> Result<u64, Error> {
 }
 
 /// Each new node moves those behind it.
-fn check_additions(limit: SizeLimit, capacity: usize, added: usize) -> Result<(), Error> {
-    const MOVED: usize = 1024; // a choice: they take a fraction of a microsecond
-    limit.check(added.saturating_mul(1 + capacity / MOVED))
+fn check_additions(budget: &Budget, digest: &TDigest, added: usize) -> Result<(), Error> {
+    const MOVED_IN_NS: usize = 10;
+    let nodes = digest.capacity().min(digest.nodes().len() + added);
+    budget.allow_for(added * size_of::<f64>());
+    budget.expect(added.saturating_mul(100 + nodes / MOVED_IN_NS))
 }
 
 pub const TDIGEST_CREATE: Command = Command {
@@ -94,9 +96,9 @@ pub const TDIGEST_ADD: Command = Command {
 };
 fn add(cx: &mut Cx) -> Result<(), Error> {
     let (key, texts) = (cx.args[1], &cx.args[2..]);
-    let limit = cx.keys.size_limit;
+    let budget = cx.keys.budget();
     let digest = cx.keys.read_as::<TDigest>(key)?.ok_or(NO_KEY)?;
-    check_additions(limit, digest.capacity(), texts.len())?;
+    check_additions(&budget, digest, texts.len())?;
     let values = texts.iter().map(|text| match parse_f64(text) {
         Some(value) if value.is_finite() => Ok(value),
         Some(value) if value.is_infinite() => {
@@ -134,9 +136,11 @@ fn merge(cx: &mut Cx) -> Result<(), Error> {
     let (sources, options) = merge_sources(cx)?;
     let target = cx.keys.read_as::<TDigest>(key)?.cloned();
     let (compression, is_replaced) = merge_options(cx, options)?;
-    let mut all = Vec::with_capacity(sources.len());
+    let (mut all, budget) = (Vec::with_capacity(sources.len()), cx.keys.budget());
     for source in sources {
-        all.push(cx.keys.read_as::<TDigest>(source)?.ok_or(NO_KEY)?.clone());
+        let source = cx.keys.read_as::<TDigest>(source)?.ok_or(NO_KEY)?;
+        budget.take(source.heap_bytes())?;
+        all.push(source.clone());
     }
     let highest = all.iter().map(TDigest::compression).max().unwrap_or(COMPRESSION);
     let target = target.filter(|_| !is_replaced);
@@ -144,7 +148,7 @@ fn merge(cx: &mut Cx) -> Result<(), Error> {
     all.splice(..0, target);
     let mut merged = create_digest(cx, compression)?;
     let nodes = all.iter().map(|digest| digest.nodes().len()).sum();
-    check_additions(cx.keys.size_limit, merged.capacity(), nodes)?;
+    check_additions(&budget, &merged, nodes)?;
     all.iter().try_for_each(|digest| merged.add_all(digest)).map_err(|_| OVERFLOW)?;
     cx.keys.store(key, merged.into_value(), None);
     changed(cx, key, 1);

@@ -1,12 +1,12 @@
 //! The most frequent items: TOPK.RESERVE, TOPK.ADD and what reads the list. The value is in [`storage::value::sketch::top_k`].
 
-use super::{changed, room};
+use super::{changed, room, total_ns};
 use crate::Error;
 use crate::commands::collection::wrong_arity;
 use crate::execute::command_context::Cx;
-use crate::keys::size_limit::SizeLimit;
 use crate::spec::{Arg, Command, Group, Handler, KeySpec, flag, key};
 use crate::text::number::{parse_f64, parse_i64};
+use proto::resp::Reply;
 use storage::{Collection, TopK, TopKParams};
 
 const BASE: Command = Command { group: Group::TopK, since: "2.0.0", ..Command::BASE };
@@ -62,18 +62,16 @@ fn reserve_options(cx: &Cx) -> Result<TopKParams, Error> {
 }
 
 /// Each item is looked for in the list, and each increment may lower a counter in each row.
-fn check_items(limit: SizeLimit, top: &TopK, increments: impl Iterator<Item = u32>) -> Result<(), Error> {
-    const STEPS: u64 = 16; // a choice: they take some nanoseconds each
+fn item_ns(top: &TopK, item: &[u8], increment: u32) -> usize {
     let TopKParams { k, depth, .. } = *top.params();
-    let steps = |increment: u32| (u64::from(k) + u64::from(depth) * u64::from(increment)) / STEPS + 1;
-    limit.check(increments.map(steps).sum::<u64>() as usize)
+    100 + 2 * k as usize + (depth as usize).saturating_mul(12 + item.len() / 4 + increment as usize)
 }
 
 /// Counts items, and replies with those that leave the list for them.
 fn count(cx: &mut Cx, items: &[(&[u8], u32)], refused: Option<Error>) -> Result<(), Error> {
-    let (key, limit) = (cx.args[1], cx.keys.size_limit);
+    let (key, budget) = (cx.args[1], cx.keys.budget());
     let top = cx.keys.read_as::<TopK>(key)?.ok_or(NO_KEY)?;
-    check_items(limit, top, items.iter().map(|(_, increment)| *increment))?;
+    budget.expect(total_ns(items.iter().map(|(item, increment)| item_ns(top, item, *increment))))?;
     let add =
         |top: &mut TopK| items.iter().map(|(item, increment)| top.add(item, *increment)).collect::<Vec<_>>();
     let pushed_out = cx.keys.update(key, add)?.expect("it was read");
@@ -97,7 +95,7 @@ pub const TOPK_ADD: Command = Command {
     complexity: "O(n * k) where n is the number of items and k the length of the list",
     arity: -3,
     flags: flag::WRITE | flag::DENYOOM,
-    keys: &[KeySpec::one(1, key::RW | key::UPDATE)],
+    keys: &[KeySpec::one(1, key::RW | key::ACCESS | key::UPDATE)],
     args: &[Arg::key("key", 0), Arg::string("items").multiple()],
     run: Handler::Keys(add),
     ..BASE
@@ -151,12 +149,14 @@ pub const TOPK_QUERY: Command = Command {
     ..BASE
 };
 fn query(cx: &mut Cx) -> Result<(), Error> {
-    let (items, limit) = (&cx.args[2..], cx.keys.size_limit);
+    answer_each(cx, |top, item, out| out.bool(top.contains(item)))
+}
+fn answer_each(cx: &mut Cx, answer: fn(&TopK, &[u8], &mut Reply)) -> Result<(), Error> {
+    let (items, budget) = (&cx.args[2..], cx.keys.budget());
     let top = cx.keys.read_as::<TopK>(cx.args[1])?.ok_or(NO_KEY)?;
-    check_items(limit, top, items.iter().map(|_| 1))?;
+    budget.expect(total_ns(items.iter().map(|item| item_ns(top, item, 1))))?;
     cx.out.array(items.len());
-    items.iter().for_each(|item| cx.out.bool(top.contains(item)));
-    Ok(())
+    items.iter().try_for_each(|item| budget.spend(item_ns(top, item, 1)).map(|()| answer(top, item, cx.out)))
 }
 
 pub const TOPK_COUNT: Command = Command {
@@ -166,12 +166,7 @@ pub const TOPK_COUNT: Command = Command {
     ..TOPK_QUERY
 };
 fn counts(cx: &mut Cx) -> Result<(), Error> {
-    let (items, limit) = (&cx.args[2..], cx.keys.size_limit);
-    let top = cx.keys.read_as::<TopK>(cx.args[1])?.ok_or(NO_KEY)?;
-    check_items(limit, top, items.iter().map(|_| 1))?;
-    cx.out.array(items.len());
-    items.iter().for_each(|item| cx.out.int(top.count(item).into()));
-    Ok(())
+    answer_each(cx, |top, item, out| out.int(top.count(item).into()))
 }
 
 pub const TOPK_LIST: Command = Command {

@@ -13,6 +13,7 @@ use crate::execute::command_context::Cx;
 use crate::spec::{Arg, Command, Handler, KeySpec, flag, key};
 use crate::text::number::parse_i64;
 use proto::resp::Reply;
+use std::collections::BTreeSet;
 use storage::value::stream::{ConsumerId, Group, Log, Pending};
 use storage::{Stream, StreamId};
 
@@ -359,6 +360,7 @@ fn xclaim(cx: &mut Cx) -> Result<(), Error> {
     let (key, name) = (cx.args[1], cx.args[2]);
     need_group(cx, key, name)?;
     let o = ClaimOptions::parse(cx)?;
+    check_repeated_ids(cx, key, &o)?;
     let mut claims = Claims::new(cx.args[3], cx.keys.now_ms);
     (claims.is_justid, claims.delivered_ms, claims.deliveries) = (o.is_justid, o.delivered_ms, o.deliveries);
     let out = &mut *cx.out;
@@ -378,6 +380,20 @@ fn xclaim(cx: &mut Cx) -> Result<(), Error> {
     }
     claims.finish(cx, key, name);
     Ok(())
+}
+
+/// An entry stands in the reply as often as it is named.
+fn check_repeated_ids(cx: &mut Cx, key: &[u8], o: &ClaimOptions) -> Result<(), Error> {
+    if o.is_justid || o.ids.is_sorted_by(|a, b| a < b) {
+        return Ok(());
+    }
+    let (budget, mut seen, mut reply) = (cx.keys.budget(), BTreeSet::new(), Reply::new(false));
+    let Some(stream) = held::<Stream>(cx.keys, key)? else { return Ok(()) };
+    o.ids.iter().filter(|id| !seen.insert(**id)).try_for_each(|id| {
+        reply.clear();
+        stream.log.range(*id, *id).for_each(|entry| super::reply_entry(&mut reply, entry));
+        budget.take(reply.len())
+    })
 }
 
 fn claim_all(out: &mut Reply, log: &Log, group: &mut Group, o: &ClaimOptions, claims: &mut Claims<'_>) {

@@ -17,6 +17,7 @@ use crate::keys::waiters::{Nothing, WaitRequest};
 use crate::spec::{Arg, Begin, Command, Find, Handler, KeySpec, flag, key};
 use crate::text::number::parse_i64;
 use proto::resp::Reply;
+use std::collections::BTreeSet;
 use storage::value::stream::{ConsumerId, Entry, Group, Log, Pending};
 use storage::{Stream, StreamId};
 
@@ -338,6 +339,7 @@ fn xread(cx: &mut Cx) -> Result<(), Error> {
             text => parse_id(text, 0)?,
         });
     }
+    check_repeated_keys(cx, request.keys)?;
     let (mut answer, mut budget) = (Answer::begin(cx.out), request.budget(cx.out));
     let limit = cx.keys.size_limit;
     for (key, id) in request.keys.iter().zip(&ids) {
@@ -365,6 +367,18 @@ fn xread(cx: &mut Cx) -> Result<(), Error> {
         request.wait(cx, Some(ids.iter().map(|id| id.text().to_vec()).collect()), None);
     }
     Ok(())
+}
+
+/// A stream may stand in the reply as often as it is named.
+fn check_repeated_keys(cx: &mut Cx, keys: &[&[u8]]) -> Result<(), Error> {
+    if keys.len() < 3 {
+        return Ok(());
+    }
+    let (mut seen, mut bytes) = (BTreeSet::new(), 0);
+    for key in keys.iter().filter(|key| !seen.insert(**key)) {
+        bytes += held::<Stream>(cx.keys, key)?.map_or(0, Stream::heap_bytes);
+    }
+    cx.keys.budget().expect_bytes(bytes)
 }
 
 /// What a consumer wants of a stream.
@@ -404,6 +418,7 @@ fn xreadgroup(cx: &mut Cx) -> Result<(), Error> {
         check_group(cx, key, group)?;
         wants.push(parse_want(text)?);
     }
+    check_repeated_keys(cx, request.keys)?;
     let (mut answer, mut budget) = (Answer::begin(cx.out), request.budget(cx.out));
     let mut look_ms = None;
     for (key, want) in request.keys.iter().zip(wants) {

@@ -8,6 +8,7 @@ pub mod lcs;
 
 use super::key::expiry::{self, TIMES};
 use crate::execute::command_context::Cx;
+use crate::keys::budget::Repeats;
 use crate::settings::notify;
 use crate::spec::{Arg, Command, Deprecated, Group, Handler, KeySpec, flag, key};
 use crate::text::number::{parse_f64, parse_i64};
@@ -390,9 +391,10 @@ pub const MGET: Command = Command {
 };
 fn mget(cx: &mut Cx) -> Result<(), Error> {
     cx.out.array(cx.args.len() - 1);
+    let mut repeats = Repeats::new(cx.keys);
     for key in &cx.args[1..] {
         match cx.keys.read_str(key) {
-            Ok(Some(value)) => cx.out.bulk(value),
+            Ok(Some(value)) => repeats.note(value).map(|()| cx.out.bulk(value))?,
             Ok(None) | Err(Error::WrongType) => cx.out.null(),
             Err(error) => return Err(error),
         }

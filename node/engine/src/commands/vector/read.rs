@@ -98,15 +98,15 @@ fn randmember(cx: &mut Cx) -> Result<(), Error> {
         return Ok(());
     }
     let count = RandomCount::parse(cx).map_err(|_| Error::text("ERR COUNT value is not an integer"))?;
-    let (count, limit) = (count.check(false)?, cx.keys.size_limit);
+    let (count, budget) = (count.check(false)?, cx.keys.budget());
     // Whatever the key holds.
     let is_none = count == RandomCount::Distinct(0);
     let Some(set) = (if is_none { None } else { cx.keys.read_as::<VectorSet>(key)? }) else {
         cx.out.array(0);
         return Ok(());
     };
-    limit.check(count.of(set.len() as usize))?;
-    let chosen = count.choose(set.len() as usize, cx.rng);
+    let chosen =
+        count.choose_within(set.len() as usize, cx.rng, &budget, |place| set.name(place as u32).len())?;
     cx.out.array(chosen.len());
     cx.out.bulks(chosen.into_iter().map(|place| set.name(place as u32)));
     Ok(())

@@ -113,7 +113,7 @@ fn options(cx: &Cx, mut at: usize) -> Result<Options, Error> {
 }
 
 fn sim(cx: &mut Cx) -> Result<(), Error> {
-    let limit = cx.keys.size_limit;
+    let (limit, budget) = (cx.keys.size_limit, cx.keys.budget());
     let given = parse_vector(cx, 2);
     let options = given.as_ref().map_or(Ok(4), |(_, end)| Ok(*end)).and_then(|at| options(cx, at));
     let (is_element, name) = (cx.is_word(2, "ELE"), cx.args[3]);
@@ -147,11 +147,20 @@ fn sim(cx: &mut Cx) -> Result<(), Error> {
     let found = match &options.filter {
         None => set.graph().nearest(&code, &search, None),
         Some(filter) => {
-            let mut accept =
-                |place| set.attributes(place).is_some_and(|attributes| filter.accepts(attributes));
+            let [ns, byte_ns, bytes_of_byte] = filter.cost();
+            let accepts = |attributes: &[u8]| {
+                budget.allow_for(attributes.len());
+                let fits = budget.expect_bytes(attributes.len().saturating_mul(bytes_of_byte));
+                fits.map_or_else(
+                    |error| budget.refuse(error),
+                    |()| budget.has_time(ns + attributes.len() * byte_ns) && filter.accepts(attributes),
+                )
+            };
+            let mut accept = |place| set.attributes(place).is_some_and(accepts);
             set.graph().nearest(&code, &search, Some(&mut accept))
         }
     };
+    budget.verdict()?;
     let near_enough = |found: &&Found| f64::from(found.distance / 2.0) <= options.epsilon;
     let found: Vec<&Found> = found.iter().take(options.count).take_while(near_enough).collect();
     reply(cx.out, set, &found, &options);

@@ -384,13 +384,14 @@ fn zrandmember(cx: &mut Cx) -> Result<(), Error> {
     if cx.args.len() > 3 && !with_scores {
         return Err(Error::Syntax);
     }
-    let (count, limit) = (count.check(with_scores)?, cx.keys.size_limit);
+    let (count, budget) = (count.check(with_scores)?, cx.keys.budget());
     let Some(set) = cx.keys.read_as::<ZSet>(cx.args[1])? else {
         cx.out.array(0);
         return Ok(());
     };
-    limit.check(count.of(set.len()))?;
-    let chosen = count.choose(set.len(), cx.rng);
+    let score_bytes = if with_scores { 32 } else { 0 };
+    let bytes = |i| set.at(i).map_or(0, |(member, _)| member.len() + score_bytes);
+    let chosen = count.choose_within(set.len(), cx.rng, &budget, bytes)?;
     reply_members(
         cx.out,
         chosen.into_iter().map(|i| set.at(i).expect("chosen below the length")),
@@ -428,16 +429,17 @@ pub const ZSCAN: Command = Command {
 };
 fn zscan(cx: &mut Cx) -> Result<(), Error> {
     let Some((cursor, filter)) = scan::begin_of_collection::<ZSet>(cx, "NOSCORES")? else { return Ok(()) };
-    let mut found = Vec::new();
+    let (mut found, budget) = (Vec::new(), cx.keys.budget());
     let mut is_packed = false;
     let next = held::<ZSet>(cx.keys, cx.args[1])?.map_or(0, |set| {
         is_packed = set.encoding() == "listpack";
         set.scan(cursor, filter.count, &mut |member, score| {
-            if filter.is_match(member) {
+            if filter.is_match_within(member, &budget) {
                 found.push((member, score));
             }
         })
     });
+    budget.verdict()?;
     scan::page(cx.out, next, if filter.is_bare { found.len() } else { found.len() * 2 });
     for (member, score) in found {
         cx.out.bulk(member);

@@ -115,6 +115,30 @@ impl Filter {
         parse::parse(text)
     }
 
+    /// What [`Filter::accepts`] takes at most: ns in any case, ns for each byte of the attributes, and memory for each such byte.
+    pub(crate) fn cost(&self) -> [usize; 3] {
+        fn literal_ns(value: &Value<'_>) -> usize {
+            match value {
+                Value::List(values) => values.iter().map(literal_ns).sum::<usize>() + 10,
+                Value::Text(text) => 10 + text.len() / 4,
+                _ => 10,
+            }
+        }
+        let (mut ns, mut names, mut depth, mut depth_max) = (0, 0, 0usize, 0);
+        for step in &self.steps {
+            ns += if let Step::Push(value) = step { literal_ns(value) } else { 10 };
+            names += usize::from(matches!(step, Step::Attribute(_)));
+            depth = match step {
+                Step::Push(_) | Step::Attribute(_) => depth + 1,
+                Step::Not => depth,
+                Step::Apply(_) => depth.saturating_sub(1),
+            };
+            depth_max = depth_max.max(depth);
+        }
+        // Two bytes of a list make a value.
+        [ns, 2 * names, depth_max.min(names) * size_of::<Value<'_>>() / 2]
+    }
+
     /// Whether an element with these attributes, a JSON text, matches.
     pub fn accepts(&self, attributes: &[u8]) -> bool {
         self.evaluate(attributes).is_some_and(|value| value.is_true())

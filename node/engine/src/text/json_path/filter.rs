@@ -1,7 +1,7 @@
 //! Conditions on a value: `[?(@.price < 10 && @.name =~ "a.*")]`.
 
-use super::{Search, Step};
-use regex::bytes::Regex;
+use super::{BYTES_IN_NS, Search, Step, VISIT_NS};
+use crate::text::costly_regex::CostlyRegex;
 use std::cmp::Ordering;
 use std::sync::OnceLock;
 use storage::value::json::{Item, Json, View, Writer};
@@ -32,7 +32,7 @@ pub enum Term {
     Here(Vec<Step>),
     Root(Vec<Step>),
     /// With itself as a pattern, once that is needed.
-    Value(Json, OnceLock<Option<Regex>>),
+    Value(Json, OnceLock<Option<CostlyRegex>>),
 }
 
 impl std::fmt::Debug for Term {
@@ -61,7 +61,7 @@ impl Term {
     }
 
     /// The first value that it leads to.
-    fn find<'a>(&'a self, search: &Search<'a>, here: Item<'a>) -> Option<Item<'a>> {
+    fn find<'a>(&'a self, search: &Search<'a, '_>, here: Item<'a>) -> Option<Item<'a>> {
         let (from, steps) = match self {
             Term::Here(steps) => (here, steps),
             Term::Root(steps) => (search.root, steps),
@@ -73,13 +73,10 @@ impl Term {
     }
 }
 
-fn pattern(text: &[u8]) -> Option<Regex> {
-    Regex::new(std::str::from_utf8(text).ok()?).ok()
-}
-
 impl Filter {
-    pub fn holds<'a>(&'a self, search: &Search<'a>, here: Item<'a>) -> bool {
+    pub fn holds<'a>(&'a self, search: &Search<'a, '_>, here: Item<'a>) -> bool {
         match self {
+            _ if !search.budget.has_time(VISIT_NS) => false,
             Filter::Exists(term) => term.find(search, here).is_some(),
             Filter::Not(filter) => !filter.holds(search, here),
             Filter::All(all) => all.iter().all(|filter| filter.holds(search, here)),
@@ -87,7 +84,9 @@ impl Filter {
             Filter::Compare(Comparison::Matches, left, right) => matches(search, here, left, right),
             Filter::Compare(comparison, left, right) => {
                 let order = match (left.find(search, here), right.find(search, here)) {
-                    (Some(left), Some(right)) => compare(left, right),
+                    (Some(left), Some(right)) if search.budget.has_time(comparison_ns(left, right)) => {
+                        compare(left, right)
+                    }
                     // What is not there is like nothing, not even like what is not there either.
                     _ => None,
                 };
@@ -104,14 +103,25 @@ impl Filter {
     }
 }
 
-fn matches<'a>(search: &Search<'a>, here: Item<'a>, left: &'a Term, right: &'a Term) -> bool {
+fn matches<'a>(search: &Search<'a, '_>, here: Item<'a>, left: &'a Term, right: &'a Term) -> bool {
     let (Some(left), Some(by)) = (left.find(search, here), right.find(search, here)) else { return false };
     let (View::String(text), View::String(by)) = (left.view(), by.view()) else { return false };
+    let pattern = |is_kept| CostlyRegex::new(std::str::from_utf8(by).ok()?, true, is_kept, search.budget);
+    let is_match = |pattern: &Option<CostlyRegex>| {
+        pattern.as_ref().is_some_and(|pattern| pattern.is_match(text, search.budget))
+    };
     match right {
-        Term::Value(_, known) => {
-            known.get_or_init(|| pattern(by)).as_ref().is_some_and(|known| known.is_match(text))
-        }
-        _ => pattern(by).is_some_and(|pattern| pattern.is_match(text)),
+        Term::Value(_, known) => is_match(known.get_or_init(|| pattern(true))),
+        _ => is_match(&pattern(false)),
+    }
+}
+
+/// Arrays and objects are compared member by member.
+fn comparison_ns(left: Item<'_>, right: Item<'_>) -> usize {
+    let bytes = left.as_bytes().len().min(right.as_bytes().len());
+    match (left.view(), right.view()) {
+        (View::Array(_), View::Array(_)) | (View::Object(_), View::Object(_)) => bytes * 4,
+        _ => bytes / BYTES_IN_NS,
     }
 }
 

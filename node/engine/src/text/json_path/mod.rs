@@ -4,12 +4,14 @@ mod filter;
 mod members;
 mod parse;
 
+use crate::Error;
+use crate::keys::Budget;
 use filter::Filter;
 use members::MemberPath;
 use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::cell::Cell;
-use storage::value::json::{Item, View};
+use storage::value::json::{Item, Members, View};
 
 /// A path that was read.
 pub struct Path<'t> {
@@ -84,14 +86,19 @@ impl<'t> Path<'t> {
 
     /// The values that it leads to, in the order of their steps. Some may be there twice. `None`: there are too many ways.
     pub fn find<'a>(&self, root: Item<'a>) -> Option<Vec<Item<'a>>> {
-        self.items(root).map(Items::into_vec)
+        let budget = Budget::in_place();
+        budget.allow_for(root.as_bytes().len());
+        self.items(root, &budget).ok().map(Items::into_vec)
     }
-    /// As [`Path::find`].
+    /// As [`Path::find`], at the cost of a command's budget.
     #[inline]
-    pub(crate) fn items<'a>(&self, root: Item<'a>) -> Option<Items<'a>> {
+    pub(crate) fn items<'a>(&self, root: Item<'a>, budget: &Budget) -> Result<Items<'a>, Error> {
         match &self.way {
-            Way::Members(members) => Some(members.find(root).map_or_else(Items::new, |item| [item].into())),
-            Way::Steps(steps) => Search::all(root, steps),
+            Way::Members(members) => {
+                budget.spend(root.as_bytes().len() / BYTES_IN_NS)?;
+                Ok(members.find(root).map_or_else(Items::new, |item| [item].into()))
+            }
+            Way::Steps(steps) => Search::all(root, steps, budget),
         }
     }
 
@@ -111,7 +118,8 @@ impl<'t> Path<'t> {
             return None;
         }
         let mut parent = None;
-        Search::new(root).follow(root, before, &mut |item| parent = Some(item));
+        // Each step leads to one value, further down.
+        Search::new(root, &Budget::unlimited()).follow(root, before, &mut |item| parent = Some(item));
         Some((
             parent,
             match last {
@@ -131,67 +139,102 @@ fn full_text(text: &[u8], is_legacy: bool) -> Cow<'_, [u8]> {
     }
 }
 
-/// Values that a path may visit, beside some for each byte of the document. It takes a third of a second. Each `..` of a path
-/// multiplies them by the depth of the document.
-const VISITS_MAX: usize = 1 << 24;
-const VISITS_OF_BYTE: usize = 16;
+/// To visit a value, and to step over a member on the way to another.
+const VISIT_NS: usize = 20;
+const MEMBER_NS: usize = 3;
+/// Bytes of a document that are stepped over or compared in that time.
+const BYTES_IN_NS: usize = 16;
+/// Steps in progress at a time. A document has 127 levels, and a filter may begin at its root again.
+const DEPTH_MAX: usize = 512;
+const TOO_DEEP: Error = Error::text("ERR The path goes deeper than its limit of 512 levels");
 
-struct Search<'a> {
+struct Search<'a, 'b> {
     root: Item<'a>,
-    left: Cell<usize>,
+    budget: &'b Budget,
+    depth: Cell<usize>,
 }
 
-impl<'a> Search<'a> {
-    fn new(root: Item<'a>) -> Search<'a> {
-        let visits = VISITS_MAX + root.as_bytes().len() * VISITS_OF_BYTE;
-        Search { root, left: Cell::new(visits) }
+impl<'a, 'b> Search<'a, 'b> {
+    fn new(root: Item<'a>, budget: &'b Budget) -> Search<'a, 'b> {
+        Search { root, budget, depth: Cell::new(0) }
     }
 
-    /// The values to which the steps lead from the root. `None`: there are too many ways.
-    fn all(root: Item<'a>, steps: &[Step]) -> Option<Items<'a>> {
-        let (search, mut found) = (Search::new(root), Items::new());
-        search.follow(root, steps, &mut |item| found.push(item));
-        (search.left.get() > 0).then_some(found)
+    /// The values to which the steps lead from the root.
+    fn all(root: Item<'a>, steps: &[Step], budget: &'b Budget) -> Result<Items<'a>, Error> {
+        let mut found = Items::new();
+        Search::new(root, budget).follow(root, steps, &mut |item| {
+            if budget.has_room(size_of::<Item<'_>>()) {
+                found.push(item);
+            }
+        });
+        budget.verdict().map(|()| found)
     }
 
     /// Calls `found` with the values to which the steps lead from `item`.
     fn follow(&self, item: Item<'a>, steps: &[Step], found: &mut dyn FnMut(Item<'a>)) {
         let Some((step, rest)) = steps.split_first() else { return found(item) };
-        let Some(left) = self.left.get().checked_sub(1) else { return };
-        self.left.set(left);
-        match step {
-            Step::To(selector) => self.select(selector, item, &mut |next| self.follow(next, rest, found)),
-            Step::Within(selector) => {
-                self.select(selector, item, &mut |next| self.follow(next, rest, found));
-                if let View::Array(members) | View::Object(members) = item.view() {
-                    members.items().for_each(|member| self.follow(member, steps, found));
-                }
-            }
+        let (members, is_object) = match item.view() {
+            _ if !self.budget.has_time(VISIT_NS) => return,
+            View::Array(members) => (members, false),
+            View::Object(members) => (members, true),
+            _ => return self.judge_scalar(item, steps, found),
+        };
+        if self.depth.get() == DEPTH_MAX {
+            self.budget.refuse(TOO_DEEP);
+            return;
+        }
+        self.depth.update(|depth| depth + 1);
+        let (Step::To(selector) | Step::Within(selector)) = step;
+        self.select(selector, members, is_object, &mut |next| self.follow(next, rest, found));
+        if let Step::Within(_) = step {
+            self.each(members).for_each(|member| self.follow(member, steps, found));
+        }
+        self.depth.update(|depth| depth - 1);
+    }
+
+    /// Only filters lead on from a value without members, and they lead to that value.
+    fn judge_scalar(&self, item: Item<'a>, steps: &[Step], found: &mut dyn FnMut(Item<'a>)) {
+        let holds = |(Step::To(selector) | Step::Within(selector)): &Step| matches!(selector, Selector::Filter(filter) if filter.holds(self, item));
+        if steps.iter().all(holds) {
+            found(item);
         }
     }
 
-    fn select(&self, selector: &Selector, item: Item<'a>, found: &mut dyn FnMut(Item<'a>)) {
-        match (selector, item.view()) {
-            (Selector::Names(names), View::Object(members)) => {
-                names.iter().filter_map(|name| members.get(name)).for_each(found);
+    /// The members, for as long as the budget lasts.
+    fn each(&self, members: Members<'a>) -> impl Iterator<Item = Item<'a>> {
+        members.items().take_while(|_| self.budget.has_time(MEMBER_NS))
+    }
+
+    fn select(
+        &self,
+        selector: &Selector,
+        members: Members<'a>,
+        is_object: bool,
+        found: &mut dyn FnMut(Item<'a>),
+    ) {
+        let (count, budget) = (members.len(), self.budget);
+        match selector {
+            Selector::Names(names) if is_object => {
+                let names = names
+                    .iter()
+                    .take_while(|name| budget.has_time((1 + count) * (MEMBER_NS + name.len() / BYTES_IN_NS)));
+                names.filter_map(|name| members.get(name)).for_each(found);
             }
-            (Selector::Places(places), View::Array(members)) => {
-                let count = members.len();
-                let at = |place: &i64| from_end(*place, count).filter(|at| *at < count);
-                places.iter().filter_map(at).filter_map(|at| members.items().nth(at)).for_each(found);
+            Selector::Places(places) if !is_object => {
+                let places = places.iter().map(|place| from_end(*place, count).filter(|at| *at < count));
+                let places = places.take_while(|at| budget.has_time(MEMBER_NS * (1 + at.unwrap_or(0))));
+                places.filter_map(|at| members.items().nth(at?)).for_each(found);
             }
-            (Selector::Range { from, to, by }, View::Array(members)) => {
-                let count = members.len();
+            Selector::Range { from, to, by } if !is_object => {
                 let end =
                     |place: &Option<i64>, other| place.map_or(Some(other), |place| from_end(place, count));
                 let (from, to) = (end(from, 0).unwrap_or(count), end(to, count).unwrap_or(count));
-                members.items().take(to).skip(from).step_by(*by).for_each(found);
+                self.each(members).take(to).skip(from).step_by(*by).for_each(found);
             }
-            (Selector::All, View::Array(members) | View::Object(members)) => members.items().for_each(found),
-            (Selector::Filter(filter), View::Array(members) | View::Object(members)) => {
-                members.items().filter(|item| filter.holds(self, *item)).for_each(found);
+            Selector::All => self.each(members).for_each(found),
+            Selector::Filter(filter) => {
+                self.each(members).filter(|item| filter.holds(self, *item)).for_each(found)
             }
-            (Selector::Filter(filter), _) if filter.holds(self, item) => found(item),
             _ => {}
         }
     }

@@ -1,0 +1,195 @@
+//! What one command may do where its arguments multiply its work or its memory: paths, patterns, sketches, replies that repeat a value.
+//!
+//! Work is counted in estimated nanoseconds, so the same command meets the same limit on every machine. Past a small amount the command
+//! leaves its worker ([`SizeLimit`]). Past the limit it is refused. Commands of a primary or of a file have no limit: they were accepted.
+//!
+//! Invariant: the budget is asked before memory is taken, and before anything has changed. After one refusal it refuses everything.
+
+use super::{Keys, SizeLimit};
+use crate::Error;
+use search::work::{BYTES_MAX, NS_MAX};
+use std::cell::{Cell, OnceCell};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Tells a command that nobody needs its result any more: its client has gone, or the server ends.
+pub type IsAbandoned = Arc<dyn Fn() -> bool + Send + Sync>;
+
+/// By how much the limits grow with each byte of the values that the command reads.
+const NS_OF_BYTE: usize = 256;
+const BYTES_OF_BYTE: usize = 8;
+/// What [`SizeLimit`] calls an element.
+const ELEMENT_NS: usize = 100;
+/// Work between two looks at the limits.
+const SLICE_NS: usize = 20_000;
+
+const TOO_LONG: Error = Error::text(search::work::TOO_LONG);
+const TOO_LARGE: Error = Error::text("ERR The command needs more than its limit of 256 MiB of memory");
+const ABANDONED: Error = Error::text("ERR The command was stopped: its client has left, or the server ends");
+
+/// See the module's head.
+pub struct Budget {
+    spent_ns: Cell<usize>,
+    next_look_ns: Cell<usize>,
+    ns_max: Cell<usize>,
+    bytes_left: Cell<usize>,
+    size_limit: SizeLimit,
+    is_abandoned: Option<IsAbandoned>,
+    refusal: OnceCell<Error>,
+}
+
+impl Keys<'_> {
+    /// A new budget for the command that runs.
+    #[inline]
+    pub fn budget(&self) -> Budget {
+        let (ns_max, bytes_max) =
+            if self.is_replayed { (usize::MAX, usize::MAX) } else { (NS_MAX, BYTES_MAX) };
+        let is_abandoned = self.effects.is_abandoned.clone();
+        Budget { size_limit: self.size_limit, is_abandoned, ..Budget::of(ns_max, bytes_max) }
+    }
+    /// For a command that counts its work by itself. `Err`: nobody needs its result any more.
+    pub fn check_wanted(&self) -> Result<(), Error> {
+        check_wanted(&self.effects.is_abandoned)
+    }
+}
+
+fn check_wanted(is_abandoned: &Option<IsAbandoned>) -> Result<(), Error> {
+    if is_abandoned.as_ref().is_some_and(|is_abandoned| is_abandoned()) { Err(ABANDONED) } else { Ok(()) }
+}
+
+impl Budget {
+    /// For work that is a small part of a command and cannot leave its thread, such as indexing a document.
+    pub fn in_place() -> Budget {
+        Budget::of(NS_MAX / 8, BYTES_MAX)
+    }
+    pub fn unlimited() -> Budget {
+        Budget::of(usize::MAX, usize::MAX)
+    }
+    #[inline]
+    fn of(ns_max: usize, bytes_max: usize) -> Budget {
+        Budget {
+            spent_ns: Cell::new(0),
+            next_look_ns: Cell::new(SLICE_NS),
+            ns_max: Cell::new(ns_max),
+            bytes_left: Cell::new(bytes_max),
+            size_limit: SizeLimit::NONE,
+            is_abandoned: None,
+            refusal: OnceCell::new(),
+        }
+    }
+
+    /// The command was accepted before, by a primary or by whoever wrote a file.
+    pub fn is_unlimited(&self) -> bool {
+        self.ns_max.get() == usize::MAX
+    }
+
+    /// The command reads a value of so many bytes, which raises both limits. Once for each value.
+    #[inline]
+    pub fn allow_for(&self, bytes: usize) {
+        self.ns_max.update(|ns| ns.saturating_add(bytes.saturating_mul(NS_OF_BYTE)));
+        self.bytes_left.update(|left| left.saturating_add(bytes.saturating_mul(BYTES_OF_BYTE)));
+    }
+
+    /// Counts work that is about to be done.
+    #[inline]
+    pub fn spend(&self, ns: usize) -> Result<(), Error> {
+        if self.has_time(ns) { Ok(()) } else { self.verdict() }
+    }
+    /// Counts memory that is about to be taken, and the time to fill it.
+    #[inline]
+    pub fn take(&self, bytes: usize) -> Result<(), Error> {
+        if self.has_room(bytes) { Ok(()) } else { self.verdict() }
+    }
+    /// As [`Budget::spend`], where no error can be returned. [`Budget::verdict`] has it afterwards.
+    #[inline]
+    pub fn has_time(&self, ns: usize) -> bool {
+        self.spent_ns.update(|spent| spent.saturating_add(ns));
+        self.spent_ns.get() < self.next_look_ns.get() || self.look()
+    }
+    /// As [`Budget::take`], where no error can be returned.
+    #[inline]
+    pub fn has_room(&self, bytes: usize) -> bool {
+        let Some(left) = self.bytes_left.get().checked_sub(bytes) else { return self.refuse(TOO_LARGE) };
+        self.bytes_left.set(left);
+        self.has_time(bytes / 4)
+    }
+    /// Refuses now what would pass the limit of work later. It counts nothing.
+    pub fn expect(&self, ns: usize) -> Result<(), Error> {
+        let total = self.spent_ns.get().saturating_add(ns);
+        if total > self.ns_max.get() { Err(TOO_LONG) } else { self.size_limit.check(total / ELEMENT_NS) }
+    }
+    /// Whether so much memory could be taken.
+    #[inline]
+    pub fn fits(&self, bytes: usize) -> bool {
+        bytes <= self.bytes_left.get()
+    }
+    /// Refuses now what would pass the limit of memory later. It counts nothing.
+    #[inline]
+    pub fn expect_bytes(&self, bytes: usize) -> Result<(), Error> {
+        if self.fits(bytes) { Ok(()) } else { Err(TOO_LARGE) }
+    }
+
+    /// Ends the command for a reason of the caller. Returns false.
+    #[cold]
+    pub fn refuse(&self, error: Error) -> bool {
+        self.refusal.get_or_init(|| error);
+        self.next_look_ns.set(0);
+        false
+    }
+    /// `Err`: why the command may not go on. What it has found so far is incomplete.
+    #[inline]
+    pub fn verdict(&self) -> Result<(), Error> {
+        self.refusal.get().map_or(Ok(()), |error| Err(error.clone()))
+    }
+
+    #[cold]
+    fn look(&self) -> bool {
+        if let Err(error) =
+            self.verdict().and_then(|()| self.expect(0)).and_then(|()| check_wanted(&self.is_abandoned))
+        {
+            return self.refuse(error);
+        }
+        self.next_look_ns.set(self.spent_ns.get().saturating_add(SLICE_NS));
+        true
+    }
+}
+
+/// The limit of memory for a reply whose arguments name stored values, as that of MGET. Only values that it has had before count.
+pub struct Repeats {
+    size_limit: SizeLimit,
+    bytes: usize,
+    repeated_bytes: usize,
+    /// Addresses of the values that came after the first [`Repeats::UNWATCHED_BYTES`].
+    seen: BTreeSet<usize>,
+}
+
+impl Repeats {
+    /// Choice: nearly all replies are smaller, and pay one addition for each value.
+    const UNWATCHED_BYTES: usize = 8 << 20;
+
+    #[inline]
+    pub fn new(keys: &Keys<'_>) -> Repeats {
+        Repeats { size_limit: keys.size_limit, bytes: 0, repeated_bytes: 0, seen: BTreeSet::new() }
+    }
+    /// For a command that cannot begin again on another thread.
+    pub fn in_place(self) -> Repeats {
+        Repeats { size_limit: SizeLimit::NONE, ..self }
+    }
+    /// Comes before a value is copied from where it is stored.
+    #[inline]
+    pub fn note(&mut self, value: &[u8]) -> Result<(), Error> {
+        self.bytes += value.len();
+        if self.bytes <= Repeats::UNWATCHED_BYTES { Ok(()) } else { self.watch(value) }
+    }
+    #[cold]
+    fn watch(&mut self, value: &[u8]) -> Result<(), Error> {
+        self.size_limit.check_bytes(self.bytes)?;
+        if !self.seen.insert(value.as_ptr().addr()) {
+            self.repeated_bytes += value.len();
+        }
+        if self.repeated_bytes > BYTES_MAX { Err(TOO_LARGE) } else { Ok(()) }
+    }
+}
+
+#[cfg(test)]
+mod tests;
