@@ -5,18 +5,32 @@ use crate::worker::host::HostCx;
 use engine::execute::session::Face;
 use engine::{Error, HostOutcome};
 use migration::Tag;
-use proto::Epoch;
+use proto::{Epoch, Offset};
 
-/// The reply to BEGIN of a target that knows CHECK. Older ones answer OK.
+/// The reply to BEGIN of a target that knows CHECK and BEHIND. Older ones answer OK.
 pub(super) const BEGUN: &str = "OK CHECK";
 
-/// CLUSTER SYNCSLOTS BEGIN or CHECK.
+/// CLUSTER SYNCSLOTS BEGIN, BEHIND or CHECK.
 pub fn sync_slots<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
     match cx.args.len() {
         7 if cx.is_word(2, "BEGIN") => begin(cx),
         6 if cx.is_word(2, "CHECK") && cx.session.importing.is_some() => check(cx),
+        3 if cx.is_word(2, "BEHIND") && cx.session.importing.is_some() => behind(cx),
         _ => Err(Error::Syntax),
     }
+}
+
+/// CLUSTER SYNCSLOTS BEHIND: by how many bytes the last of the online replicas is behind what this connection has brought. With
+/// `async` no reply waits for them, and the source does not give up keys that would have one copy only (S4).
+fn behind<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
+    engine::execute::admission::check_import(cx.session)?;
+    let shared = cx.shared();
+    let bytes = shared.replication.state().acks.bytes_behind(Offset(cx.session.written));
+    if bytes > 0 {
+        crate::replica::ask_for_acks(shared);
+    }
+    cx.out.int(bytes as i64);
+    Ok(HostOutcome::Done)
 }
 
 fn number<E: Env>(cx: &HostCx<E>, place: usize) -> Result<u64, Error> {

@@ -35,6 +35,8 @@ pub(super) struct Progress {
     /// Commands sent, and replies to them.
     pub(super) sent: Cell<u64>,
     pub(super) acked: Cell<u64>,
+    /// The last reply that was a number.
+    last_number: Cell<i64>,
     /// Commands before BEGIN, which are no items.
     pub(super) preamble: Cell<u64>,
     /// The feed is sent up to here.
@@ -141,6 +143,9 @@ impl<E: Env> Sender<E> {
             );
         }
         let reader = self.copy(&mut out).await?;
+        if self.progress.can_check.get() {
+            self.replicated(&mut out).await?;
+        }
         self.progress.position.set(reader.position().0);
         self.progress.is_copied.set(true);
         self.progress.changed.notify_one();
@@ -163,6 +168,27 @@ impl<E: Env> Sender<E> {
                 () = &mut deadline => return Err("the target does not answer".into()),
                 () = tokio::time::sleep(Duration::from_millis(1)) => {}
             }
+        }
+    }
+
+    /// Waits until the target's replicas have the copy too (S4).
+    async fn replicated(&self, out: &mut Out<E>) -> Result<(), String> {
+        const PAUSE: Duration = Duration::from_millis(5);
+        let (mut least, mut since) = (i64::MAX, self.shared.env.now().mono);
+        loop {
+            out.command(&["CLUSTER", "SYNCSLOTS", "BEHIND"].map(str::as_bytes));
+            out.flush().await?;
+            self.acknowledged(out).await?;
+            let now = self.shared.env.now().mono;
+            match self.progress.last_number.get() {
+                0 => return Ok(()),
+                behind if behind < least => (least, since) = (behind, now),
+                _ if now.since(since) > SILENCE * 4 => {
+                    return Err("a replica of the target does not take the keys".into());
+                }
+                _ => {}
+            }
+            tokio::time::sleep(PAUSE).await;
         }
     }
 
@@ -326,6 +352,9 @@ async fn read_replies<S: tokio::io::AsyncRead>(mut reader: ReadHalf<S>, progress
                     }
                     if progress.acked.get() == progress.preamble.get() {
                         progress.can_check.set(value.as_text() == Some(BEGUN));
+                    }
+                    if let Value::Int(number) = value {
+                        progress.last_number.set(number);
                     }
                     progress.acked.set(progress.acked.get() + 1);
                 }
