@@ -4,7 +4,7 @@ use node::Real;
 use node::config::bytes::from_bytes;
 use node::config::manual;
 use node::env::allocator::Jemalloc;
-use node::env::open_files::make_room;
+use node::env::open_files::{Needs, make_room_beside};
 use node::env::process_title::Place;
 use node::load_config::{load_args, read_files};
 use node::observe::log_format;
@@ -108,7 +108,7 @@ fn serve(mut config: node::Config, program: String, title: Option<Place>) -> Exi
         eprintln!("{error}");
         return ExitCode::FAILURE;
     }
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = node::env::threads::event_loop().build();
     let runtime = match runtime {
         Ok(runtime) => runtime,
         Err(error) => {
@@ -116,6 +116,8 @@ fn serve(mut config: node::Config, program: String, title: Option<Place>) -> Exi
             return ExitCode::FAILURE;
         }
     };
+    // SAFETY: no pointers. Above `ulimit -f` a write fails then, where the signal would end the process.
+    unsafe { libc::signal(libc::SIGXFSZ, libc::SIG_IGN) };
     announce(&config);
     let pid_file = config.get("pidfile").to_string();
     if !pid_file.is_empty()
@@ -131,6 +133,7 @@ fn serve(mut config: node::Config, program: String, title: Option<Place>) -> Exi
         .with_supervisor(supervisor);
     let (sender, signals) = tokio::sync::mpsc::unbounded_channel();
     let node = async move {
+        node::env::threads::has_blocking_thread();
         tokio::task::spawn_local(listen_to_signals(sender));
         node::node::run_until(env, config, signals).await
     };
@@ -146,7 +149,8 @@ fn serve(mut config: node::Config, program: String, title: Option<Place>) -> Exi
 /// Each client takes one of the files that the process may have open.
 fn fit_clients(config: &mut node::Config) -> std::io::Result<()> {
     let wanted: u64 = config.get("maxclients").parse().expect("checked when it was set");
-    let fit = make_room(wanted)?;
+    let workers = node::node::worker_count(config.get("workers").parse().expect("checked when it was set"));
+    let fit = make_room_beside(wanted, Needs::of(config, workers))?;
     if fit < wanted {
         tracing::warn!(
             "maxclients has been reduced to {fit} to compensate for low ulimit. If you need higher maxclients increase 'ulimit -n'."

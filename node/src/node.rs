@@ -61,6 +61,14 @@ pub struct EndSignal {
     pub directive: &'static str,
 }
 
+/// How many workers a node has with this value of `workers`.
+pub fn worker_count(configured: usize) -> usize {
+    match configured {
+        0 => std::thread::available_parallelism().map_or(1, |n| n.get()),
+        n => n,
+    }
+}
+
 /// As [`run`]; `signals` end it as well.
 pub async fn run_until<E: Env>(
     env: E,
@@ -68,10 +76,7 @@ pub async fn run_until<E: Env>(
     signals: tokio::sync::mpsc::UnboundedReceiver<EndSignal>,
 ) -> Result<(), String> {
     let settings = NodeSettings::from(&config);
-    let workers = match settings.workers {
-        0 => std::thread::available_parallelism().map_or(1, |n| n.get()),
-        n => n,
-    };
+    let workers = worker_count(settings.workers);
     let (shared, persist_inbox, control_inbox) = build(env, config, settings, workers);
     crate::cold::open(&shared)?;
     let _supply = shared.env.has_side_threads().then(|| crate::memory::huge_pages::start(&shared));
@@ -94,7 +99,10 @@ pub async fn run_until<E: Env>(
         let main = move || -> std::pin::Pin<Box<dyn Future<Output = ()>>> {
             Box::pin(async move { Worker::new(shared_, functions, index).run().await })
         };
-        shared.env.spawn_thread(&format!("worker-{index}"), Box::new(main));
+        shared
+            .env
+            .try_spawn_thread(&format!("worker-{index}"), Box::new(main))
+            .map_err(|refused| refused.to_string())?;
     }
     tokio::task::spawn_local(cron(shared.clone()));
     tokio::task::spawn_local(listening.run());

@@ -20,6 +20,7 @@ mod failover;
 mod flash;
 mod flash_disk;
 mod full_sync;
+mod guards;
 mod hand_over;
 mod hot_keys;
 mod house;

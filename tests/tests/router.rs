@@ -369,3 +369,49 @@ fn hop_is_not_forwarded() {
     client.ok("AUTH few secret");
     assert!(format!("{:?}", client.call("CLUSTER ROUTE default 2")).contains("NOPERM"));
 }
+
+#[test]
+fn wait_is_also_about_a_long_write_at_the_routers_own_node() {
+    let pair = Pair::start();
+    let mut client = pair.client();
+    // The router's node has no replica, the other shard has one.
+    client.ok(&format!("RPUSH b{}", " x".repeat(5000)));
+    client.ok("SET a 1");
+    assert_eq!(client.ok("WAIT 1 100").as_int(), Some(0));
+    let mut other = pair.client();
+    other.ok("SET a 2");
+    assert_eq!(other.ok("WAIT 1 0").as_int(), Some(1));
+}
+
+#[test]
+fn a_slot_changes_its_owner_when_the_targets_replica_has_the_keys() {
+    let pair = Pair::start();
+    let (mut source, mut target) = (pair.other.client(), pair.owner.client());
+    source.ok("SET b 1");
+    wait_for("an online replica", || target.text("INFO replication").contains("state=online").then_some(()));
+    pair.replica.server.freeze();
+    source.ok(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3300 3300 NODE {}", pair.owner.id));
+    // The source asks again and again how far the replica is.
+    let calls = |text: String| text.split_once("syncslots:calls=")?.1.split(',').next()?.parse::<u32>().ok();
+    wait_for("the questions", || calls(target.text("INFO commandstats")).filter(|calls| *calls > 20));
+    assert_eq!(source.text("GET b"), "1");
+    pair.replica.server.signal(libc::SIGCONT);
+    wait_for("the new owner", || (target.call("GET b").as_text() == Some("1")).then_some(()));
+}
+
+#[test]
+fn the_file_of_a_full_sync_is_the_base_of_the_replicas_log() {
+    let owner = ClusterNode::start("");
+    let mut replica = ClusterNode::start_with("", &["--appendonly", "yes"]);
+    owner.client().ok("CLUSTER ADDSLOTSRANGE 0 16383");
+    wait_for("the slots", || (!owner.client().call("SET synced-key 1").is_error()).then_some(()));
+    owner.meet(&replica);
+    let (mut client, replicate) = (replica.client(), format!("CLUSTER REPLICATE {}", owner.id));
+    let rewrites = client.info("aof_rewrites");
+    wait_for("the replica", || (!client.call(&replicate).is_error()).then_some(()));
+    wait_for("the link", || (client.info("master_link_status") == "up").then_some(()));
+    assert_eq!(client.info("aof_rewrites"), rewrites);
+    owner.server.freeze();
+    replica.restart();
+    assert_eq!(replica.client().ok("DBSIZE").as_int(), Some(1));
+}

@@ -92,7 +92,9 @@ fn as_many_clients_are_served_as_files_may_be_open() {
         other => panic!("{other:?}"),
     };
     assert_eq!(maxclients(&Server::start_with_open_files(1024, 4096, &["--maxclients", "3000"])), "3000");
-    let server = Server::start_with_open_files(1024, 2000, &[]);
+    let server = Server::start_with_open_files(1024, 4096, &["--maxclients", "100"]);
+    server.client().ok("CONFIG SET maxclients 3000");
+    let server = Server::start_with_open_files(1024, 2000, &["--workers", "4"]);
     assert_eq!(maxclients(&server), "1872");
     assert!(server.log().contains("maxclients has been reduced to 1872"), "{}", server.log());
 }

@@ -105,3 +105,27 @@ fn what_this_node_would_answer_otherwise_is_found() {
     assert_eq!(texts, ["key:1", "\"other\"", "\"1\""]);
     assert_eq!(upstream.client().text("GET key:1"), "1");
 }
+
+#[test]
+fn the_guards_of_this_node_hold_while_the_upstream_serves() {
+    let (upstream, server, port) = pair();
+    let mut admin = server.client();
+    upstream.client().ok("ACL SETUSER u on >pw ~* +@all");
+    admin.ok("ACL SETUSER u on >pw ~mine +@all");
+    admin.ok("CONFIG SET requirepass secret maxclients 3");
+    let mut first = client(port);
+    let code = |reply: Value| format!("{reply:?}").split(['"', ' ']).nth(1).map(String::from);
+    assert_eq!(code(first.call("GET mine")).as_deref(), Some("NOAUTH"));
+    assert_eq!(code(first.call("AUTH u wrong")).as_deref(), Some("WRONGPASS"));
+    for line in ["AUTH u pw", "SET mine 1", "MULTI", "SET mine 2"] {
+        first.ok(line);
+    }
+    assert_eq!(code(first.call("SET other 1")).as_deref(), Some("NOPERM"));
+    assert_eq!(code(first.call("EXEC")).as_deref(), Some("EXECABORT"));
+    assert_eq!(first.text("GET mine"), "1");
+    let mut second = client(port);
+    assert!(second.call("PING").is_error());
+    assert_eq!(client(port).receive().ok(), Some(Value::Error("ERR max number of clients reached".into())));
+    assert_eq!(admin.ok("CLIENT KILL USER u").as_int(), Some(1));
+    assert!(first.receive().is_err());
+}

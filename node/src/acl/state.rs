@@ -104,7 +104,8 @@ impl Users {
             Some(now) if now.id == user.id => {
                 let is_authenticated =
                     session.is_authenticated() || now.name == DEFAULT && table.default_user().is_open();
-                session.set_user(Some(now.clone()), is_authenticated);
+                let now = user.limits().map_or(now.clone(), |limits| now.within(limits.clone()));
+                session.set_user(Some(now), is_authenticated);
                 Renewed::Same
             }
             _ => {

@@ -47,6 +47,8 @@ pub struct Client {
     pub shared_bytes: AtomicUsize,
     /// Bytes of the arguments that are queued since MULTI.
     pub multi_bytes: AtomicUsize,
+    /// Bytes of its commands that other nodes have not answered.
+    pub routed_bytes: AtomicUsize,
     /// Bytes of names that are kept for it: channels, watched keys, prefixes.
     pub name_bytes: AtomicUsize,
     pub prefix_bytes: AtomicUsize,
@@ -64,6 +66,8 @@ pub struct Client {
     waiter: Mutex<Option<Arc<Waiter>>>,
     /// Its connection has ended.
     pub is_gone: AtomicBool,
+    /// It sends no more, while a command of it is in progress. Whether it still reads is not known.
+    pub has_hung_up: AtomicBool,
 }
 
 /// Which port a client has connected to. What the server shows it follows from this, never from guessing what it is.
@@ -238,6 +242,8 @@ impl Clients {
             is_killed: AtomicBool::new(false),
             waiter: Mutex::default(),
             is_gone: AtomicBool::new(false),
+            has_hung_up: AtomicBool::new(false),
+            routed_bytes: AtomicUsize::new(0),
         });
         self.lock().insert(id, client.clone());
         self.count.fetch_add(1, Ordering::Relaxed);
@@ -371,6 +377,7 @@ impl Client {
             &self.argument_bytes,
             &self.output_bytes,
             &self.multi_bytes,
+            &self.routed_bytes,
             &self.name_bytes,
             &self.prefix_bytes,
         ];

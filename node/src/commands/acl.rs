@@ -56,6 +56,7 @@ pub static COMMANDS: &[Command] = &[Command {
             complexity: "O(1).",
             arity: -4,
             args: &[USERNAME, Arg::string("command"), Arg::string("arg").multiple().optional()],
+            is_secret: Some(|args, index| crate::observe::redact::is_in_command(args, 3, index)),
             ..ADMIN
         },
         Command {

@@ -38,6 +38,7 @@ pub const COMMAND: Command = Command {
             summary: "Extracts the key names from an arbitrary command.",
             arity: -3,
             args: &[Arg::string("command"), Arg::string("arg").multiple().optional()],
+            is_secret: Some(|args, index| crate::observe::redact::is_in_command(args, 2, index)),
             ..SUB
         },
         Command {
@@ -46,6 +47,7 @@ pub const COMMAND: Command = Command {
             since: "7.0.0",
             arity: -3,
             args: &[Arg::string("command"), Arg::string("arg").multiple().optional()],
+            is_secret: Some(|args, index| crate::observe::redact::is_in_command(args, 2, index)),
             ..SUB
         },
         Command {

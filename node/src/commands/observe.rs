@@ -122,6 +122,8 @@ pub fn answer<E: Env>(
     args: Args,
     out: &mut Reply,
 ) -> Result<(), Error> {
+    let shows_names =
+        user.is_none_or(|user| user.is_unrestricted() || user.may_use_any_key(spec, args, key::ACCESS));
     match spec.command.name {
         "cluster" => match &*shared.view.load() {
             Some(view) => cluster(shared, view, out),
@@ -137,8 +139,6 @@ pub fn answer<E: Env>(
         }
         "keys" => {
             needs(shared, user, b"hotkeys|get")?;
-            let may_read = |user: &User| user.may_use_any_key(spec, args, key::ACCESS);
-            let shows_names = user.is_none_or(|user| user.is_unrestricted() || may_read(user));
             keys(&hot_keys::report(shared, shows_names), &census::report(shared, shows_names), out);
         }
         "moves" => moves(shared.migrations.list(), out),
@@ -146,7 +146,7 @@ pub fn answer<E: Env>(
             needs(shared, user, b"slowlog|get")?;
             let count =
                 args.get(2).map_or(Some(16), |arg| parse_i64(arg).and_then(|n| usize::try_from(n).ok()));
-            slow(shared, count.ok_or(Error::NotInteger)?, out);
+            slow(shared, count.ok_or(Error::NotInteger)?, shows_names, out);
         }
         "unused" => unused(shared, out),
         name => unreachable!("{name} has no answer"),
@@ -382,7 +382,8 @@ fn unused<E: Env>(shared: &Shared<E>, out: &mut Reply) {
 }
 
 /// The slowest, then the largest of the logs.
-fn slow<E: Env>(shared: &Shared<E>, count: usize, out: &mut Reply) {
+/// Without `shows_names` only the names of the commands are shown.
+fn slow<E: Env>(shared: &Shared<E>, count: usize, shows_names: bool, out: &mut Reply) {
     let kinds = [(SLOW, "slow"), (LARGE_REQUEST, "large-request"), (LARGE_REPLY, "large-reply")];
     let worst = |(log, kind): (usize, &'static str)| {
         let mut entries = shared.observe.logs[log].newest(usize::MAX);
@@ -397,7 +398,11 @@ fn slow<E: Env>(shared: &Shared<E>, count: usize, out: &mut Reply) {
                 ("kind", &|out| out.bulk(kind.as_bytes())),
                 ("at", &|out| out.int(entry.at_s)),
                 (if *kind == "slow" { "usec" } else { "bytes" }, &|out| out.int(entry.value as i64)),
-                ("args", &|out| list(out, &entry.args, |out, arg| out.bulk(arg))),
+                ("args", &|out| {
+                    list(out, &entry.args[..if shows_names { entry.args.len() } else { 1 }], |out, arg| {
+                        out.bulk(arg)
+                    })
+                }),
                 ("client", &|out| out.bulk(entry.peer.as_bytes())),
                 ("name", &|out| out.bulk(entry.name.as_bytes())),
             ],

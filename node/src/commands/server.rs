@@ -4,6 +4,7 @@ use super::cluster;
 use crate::config::bytes::{from_bytes, to_bytes, to_path};
 use crate::config::{Config, Kind, rewrite, user_line};
 use crate::env::Env;
+use crate::env::open_files::Needs;
 use crate::listen::state::Relisten;
 use crate::persist::state::{HowToEnd, NO_SAVE, PersistRequest};
 use crate::worker::host::{Functions, HostCx};
@@ -63,7 +64,7 @@ pub static COMMANDS: &[Command] = &[
                 args: &[Arg::block("data", &[Arg::string("parameter"), Arg::string("value")]).multiple()],
                 is_secret: Some(|args, i| {
                     let name = |i: usize| String::from_utf8_lossy(args[i]).into_owned();
-                    i > 2 && i % 2 == 1 && Config::directive(&name(i - 1)).is_some_and(|d| d.kind.is_secret())
+                    i > 2 && i % 2 == 1 && Config::directive(&name(i - 1)).is_none_or(|d| d.kind.is_secret())
                 }),
                 tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
                 ..CONFIG_SUB
@@ -186,6 +187,15 @@ fn config_set<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         let first = pairs.first().map_or("", |(name, _)| *name);
         (crate::listen::is_concerned(&pairs, &config, &next), moved.is_some(), moved.unwrap_or(first))
     };
+    if pairs.iter().any(|(name, _)| *name == "maxclients") {
+        let wanted: u64 = next.get("maxclients").parse().expect("checked when it was set");
+        let fit = shared.env.fit_clients(wanted, Needs::of(&next, shared.inboxes.len()));
+        if fit < wanted {
+            return Err(Error::err(&format!(
+                "CONFIG SET failed (possibly related to argument 'maxclients') - The operating system is not able to handle the specified number of clients, try with {fit}"
+            )));
+        }
+    }
     if next.get("appendonly") == "yes" && !shared.settings().appendonly {
         shared.persist.claims.lock_log(&*shared.env.disk(), &shared.settings()).map_err(|reason| {
             Error::err(&format!("CONFIG SET failed (possibly related to argument 'appendonly') - {reason}"))

@@ -9,6 +9,7 @@ pub mod process_title;
 pub mod rewritten;
 pub mod socket;
 mod supervisor;
+pub mod threads;
 
 use crate::config::bytes::to_path;
 use crate::tls::{Acceptor, Connector, Tls, TlsSettings};
@@ -122,8 +123,18 @@ pub trait Env: Clone + Send + Sync + 'static {
     fn now(&self) -> Now;
     /// The only source of entropy.
     fn rand(&self) -> u64;
-    /// Runs `main` on a thread of its own; in simulation as a task of this one.
+    /// Runs `main` on a thread of its own; in simulation as a task of this one. While the system refuses the thread, a task of the
+    /// caller's thread asks again.
     fn spawn_thread(&self, name: &str, main: ThreadMain);
+    /// As [`Env::spawn_thread`], for a caller that cannot wait.
+    fn try_spawn_thread(&self, name: &str, main: ThreadMain) -> Result<(), threads::Refused> {
+        self.spawn_thread(name, main);
+        Ok(())
+    }
+    /// How many of so many clients have room beside what else the node opens. The limit of open files is raised for them.
+    fn fit_clients(&self, clients: u64, _needs: open_files::Needs) -> u64 {
+        clients
+    }
     /// A thread has done a piece of long work. In simulation the others have their turn, and the work takes its time.
     fn end_piece(&self) -> impl Future<Output = ()> {
         std::future::ready(())
@@ -308,7 +319,7 @@ impl Env for Real {
 
     async fn listen(&self, host: &str, port: u16) -> io::Result<Self::Listener> {
         let addr: SocketAddr =
-            tokio::net::lookup_host((host, port)).await?.next().ok_or(io::ErrorKind::NotFound)?;
+            threads::resolve(host, port).await?.into_iter().next().ok_or(io::ErrorKind::NotFound)?;
         let socket = socket2::Socket::new(socket2::Domain::for_address(addr), socket2::Type::STREAM, None)?;
         socket.set_reuse_address(true)?;
         if addr.is_ipv6() {
@@ -347,7 +358,7 @@ impl Env for Real {
     }
 
     async fn connect(&self, host: &str, port: u16) -> io::Result<Self::Stream> {
-        let stream = tokio::net::TcpStream::connect((host, port)).await?;
+        let stream = tokio::net::TcpStream::connect(&threads::resolve(host, port).await?[..]).await?;
         stream.set_nodelay(true)?;
         Ok(Stream::Tcp(stream))
     }
@@ -355,7 +366,7 @@ impl Env for Real {
     async fn connect_from(&self, own: &str, host: &str, port: u16) -> io::Result<Self::Stream> {
         let Ok(own) = own.parse::<std::net::IpAddr>() else { return self.connect(host, port).await };
         let is_same_kind = |addr: &SocketAddr| addr.is_ipv4() == own.is_ipv4();
-        let addr = tokio::net::lookup_host((host, port)).await?.find(is_same_kind);
+        let addr = threads::resolve(host, port).await?.into_iter().find(is_same_kind);
         let addr = addr.ok_or(io::ErrorKind::AddrNotAvailable)?;
         let socket = match addr.is_ipv4() {
             true => tokio::net::TcpSocket::new_v4()?,
@@ -455,16 +466,15 @@ impl Env for Real {
     }
 
     fn spawn_thread(&self, name: &str, main: ThreadMain) {
-        let thread = std::thread::Builder::new().name(name.to_string());
-        thread
-            .spawn(move || {
-                let runtime = tokio::runtime::Builder::new_current_thread()
-                    .enable_all()
-                    .build_local(tokio::runtime::LocalOptions::default())
-                    .expect("the kernel refuses an event queue");
-                runtime.block_on(async move { main().await });
-            })
-            .expect("the kernel refuses a thread");
+        threads::spawn(name, main);
+    }
+
+    fn try_spawn_thread(&self, name: &str, main: ThreadMain) -> Result<(), threads::Refused> {
+        threads::try_spawn(name, main)
+    }
+
+    fn fit_clients(&self, clients: u64, needs: open_files::Needs) -> u64 {
+        open_files::make_room_beside(clients, needs).unwrap_or(0)
     }
 
     fn has_side_threads(&self) -> bool {
@@ -525,7 +535,7 @@ impl Env for Real {
     }
 
     async fn blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
-        tokio::task::spawn_blocking(work).await.expect("work on the disk does not panic")
+        threads::blocking(work).await
     }
 
     fn stall(&self, time: Duration) {

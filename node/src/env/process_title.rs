@@ -21,7 +21,10 @@ impl Place {
     pub unsafe fn claim() -> Option<Place> {
         let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
         let place = Place::parse(&stat)?;
-        for (name, value) in std::env::vars_os() {
+        // A name such as `=C:` cannot be set again. The server reads no such variable.
+        for (name, value) in std::env::vars_os()
+            .filter(|(name, _)| !name.is_empty() && !name.as_encoded_bytes().contains(&b'='))
+        {
             // SAFETY: this is the only thread, says the caller. The C library puts what is set onto the heap.
             unsafe { std::env::set_var(name, value) };
         }

@@ -6,8 +6,8 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::Path;
 use storage::disk::sync_folder;
 
-/// Mode of a file that was not there. As Redis, which leaves the rest to the umask.
-const NEW_MODE: u32 = 0o644;
+/// Mode of a file that was not there, and of one with passwords that everybody could read.
+const PRIVATE: u32 = 0o600;
 
 /// Puts `bytes` in a file's place, with the owner and the mode that it had: whole or not at all. `mark` tells the temporary
 /// file beside it from those of others.
@@ -28,19 +28,33 @@ pub fn rewrite(path: &Path, bytes: &[u8], mark: &str) -> io::Result<()> {
 
 fn write(path: &Path, temporary: &Path, bytes: &[u8]) -> io::Result<()> {
     let old = std::fs::metadata(path).ok();
-    let mode = if old.is_some() { 0o600 } else { NEW_MODE };
     let mut file: File =
-        OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(temporary)?;
+        OpenOptions::new().write(true).create(true).truncate(true).mode(PRIVATE).open(temporary)?;
     if let Some(old) = old {
         // Only the superuser may give files away, and a service manager may end others that try.
         let new = file.metadata()?;
         if (new.uid(), new.gid()) != (old.uid(), old.gid()) {
             let _ = fchown(&file, Some(old.uid()), Some(old.gid()));
         }
-        file.set_permissions(Permissions::from_mode(old.mode() & 0o7777))?;
+        let is_exposed = old.mode() & 0o004 != 0 && has_password(bytes);
+        file.set_permissions(Permissions::from_mode(if is_exposed { PRIVATE } else { old.mode() & 0o7777 }))?;
     }
     file.write_all(bytes)?;
     file.sync_all()
+}
+
+/// Whether a line sets a secret directive, or gives a user a password or the hash of one.
+fn has_password(bytes: &[u8]) -> bool {
+    String::from_utf8_lossy(bytes).lines().any(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        ["user", _, ref rules @ ..] => {
+            rules.iter().any(|rule| rule.trim_start_matches('"').starts_with(['>', '#']))
+        }
+        [name, value, ..] => {
+            value != "\"\""
+                && crate::Config::directive(name).is_some_and(|directive| directive.kind.is_secret())
+        }
+        _ => false,
+    })
 }
 
 #[cfg(test)]

@@ -249,11 +249,14 @@ pub fn listen_at(path: &str, mode: u32) -> io::Result<Listener> {
     if std::fs::symlink_metadata(path).is_ok_and(|m| m.file_type().is_socket()) {
         std::fs::remove_file(path)?;
     }
-    let listener = tokio::net::UnixListener::bind(path)?;
+    let socket = tokio::net::UnixSocket::new_stream()?;
+    socket.bind(path)?;
+    // Nobody can connect before it has its mode.
     if mode != 0 {
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))?;
     }
-    Ok(Listener::Unix(listener))
+    // The kernel takes the largest backlog that it allows.
+    socket.listen(i32::MAX as u32).map(Listener::Unix)
 }
 
 impl AsyncRead for Stream {

@@ -312,7 +312,8 @@ async fn listen_at<E: Env>(
 
 /// Hands each new connection to the worker with the fewest, of those that serve.
 async fn accept<E: Env>(shared: Arc<Shared<E>>, listener: E::Listener, kind: Kind) {
-    let refusals = Arc::new(AtomicUsize::new(0));
+    const LOG_EVERY: std::time::Duration = std::time::Duration::from_secs(10);
+    let (refusals, mut logged_at) = (Arc::new(AtomicUsize::new(0)), None);
     loop {
         match shared.env.accept(&listener).await {
             Ok((socket, peer, _)) if kind == Kind::Http => shared.http.take(socket, peer),
@@ -329,7 +330,7 @@ async fn accept<E: Env>(shared: Arc<Shared<E>>, listener: E::Listener, kind: Kin
                     continue;
                 }
                 if kind == Kind::Router && shared.settings().upstream.is_some() {
-                    crate::upstream::take(&shared, socket, peer);
+                    crate::upstream::take(&shared, socket, peer, own);
                     continue;
                 }
                 let index = shared.least_loaded();
@@ -339,7 +340,11 @@ async fn accept<E: Env>(shared: Arc<Shared<E>>, listener: E::Listener, kind: Kin
             }
             Err(error) => {
                 // Out of file descriptors, or a client that left at once: go on, but not in a tight loop.
-                tracing::warn!(%error, "Accepting client connection");
+                let now = shared.env.now().mono;
+                if logged_at.is_none_or(|at| now.since(at) >= LOG_EVERY) {
+                    logged_at = Some(now);
+                    tracing::warn!(%error, "Accepting client connection");
+                }
                 tokio::time::sleep(std::time::Duration::from_millis(10)).await;
             }
         }
@@ -388,7 +393,7 @@ impl<E: Env> Shared<E> {
 fn admit<E: Env>(shared: &Shared<E>, peer: std::net::SocketAddr) -> Result<(), &'static str> {
     let settings = shared.settings();
     let count: usize = shared.load.iter().map(|l| l.load(Ordering::Relaxed)).sum();
-    if count >= settings.maxclients {
+    if count + shared.upstream.clients() >= settings.maxclients {
         return Err("-ERR max number of clients reached\r\n");
     }
     if shared.is_protected_from(peer) {

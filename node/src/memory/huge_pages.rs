@@ -18,10 +18,13 @@ pub fn start<E: Env>(shared: &Arc<Shared<E>>) -> HugePages {
     let idle = Mutex::new(Some(receiver));
     slab::set_supplier(Box::new(move || {
         if let Some(receiver) = idle.lock().unwrap_or_else(PoisonError::into_inner).take() {
-            env.spawn_thread(
+            let spawned = env.try_spawn_thread(
                 "memory",
                 Box::new(move || Box::pin(work(receiver)) as Pin<Box<dyn Future<Output = ()>>>),
             );
+            spawned.unwrap_or_else(|refused| {
+                tracing::warn!("{refused}. Ordinary pages are used in the place of huge ones")
+            });
         }
         // Without a node there is no thread, and ordinary pages do.
         calls.upgrade().into_iter().for_each(|calls| calls.send(()).unwrap_or_default());

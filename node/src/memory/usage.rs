@@ -89,6 +89,7 @@ pub fn counted<E: Env>(shared: &Shared<E>) -> u64 {
 
 /// Renews what [`counted`] takes from the last cron run.
 pub fn renew<E: Env>(shared: &Shared<E>) {
+    shared.engine.search.close_idle_cursors(shared.env.now().wall.0);
     if shared.settings().engine.maxmemory > 0 {
         shared.counters.text_bytes.store(Overhead::of(shared).texts(), Ordering::Relaxed);
     }

@@ -12,6 +12,7 @@ pub mod log_format;
 pub mod metrics;
 pub mod monitor;
 pub mod one_line;
+pub mod redact;
 pub mod samples;
 pub mod slow_log;
 pub mod state;

@@ -29,12 +29,9 @@ pub fn show<E: Env>(shared: &Shared<E>, client: &Client, ran: &Ran) {
         (now.wall.0.div_euclid(1000), now.wall.0.rem_euclid(1000) * 1000 + (now.mono.0 % 1000) as i64);
     let from = if ran.is_script { "lua".to_string() } else { client.peer.to_string() };
     let mut line = format!("+{s}.{us:06} [{} {from}]", ran.db).into_bytes();
-    for (i, arg) in ran.args.iter().enumerate() {
+    for arg in super::redact::redacted(ran.spec, ran.args) {
         line.push(b' ');
-        match super::slow_log::is_secret(ran.spec, ran.args, i) {
-            true => line.extend_from_slice(b"\"(redacted)\""),
-            false => super::slow_log::quote(arg, &mut line),
-        }
+        super::slow_log::quote(arg, &mut line);
     }
     line.extend_from_slice(b"\r\n");
     let line = shared.messages.make(line);

@@ -64,17 +64,14 @@ pub fn trimmed(spec: &Spec, args: Args) -> Vec<Vec<u8>> {
     const ARGS_MAX: usize = 32;
     const BYTES_MAX: usize = 128;
     let shown = if args.len() > ARGS_MAX { ARGS_MAX - 1 } else { args.len() };
-    let one = |(i, arg): (usize, &&[u8])| {
-        if is_secret(spec, args, i) {
-            return b"(redacted)".to_vec();
-        }
+    let one = |arg: &[u8]| {
         if arg.len() <= BYTES_MAX {
             return arg.to_vec();
         }
         let more = format!("... ({} more bytes)", arg.len() - BYTES_MAX);
         [&arg[..BYTES_MAX], more.as_bytes()].concat()
     };
-    let mut kept: Vec<Vec<u8>> = args[..shown].iter().enumerate().map(one).collect();
+    let mut kept: Vec<Vec<u8>> = super::redact::redacted(spec, args).take(shown).map(one).collect();
     if shown < args.len() {
         kept.push(format!("... ({} more arguments)", args.len() - shown).into_bytes());
     }

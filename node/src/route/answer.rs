@@ -11,14 +11,33 @@ use proto::view::Role;
 use proto::{ClusterView, Epoch, Mono, NodeId, Slot};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 
 /// Answers that one client may wait for: who sends more has to read first.
 const MISSING_MAX: usize = 1024;
+/// The same before it is known how large its answers are.
+const MISSING_AT_FIRST: usize = 32;
+/// Bytes of a client's commands that are under way, and of the answers that they are expected to have. Choice: enough to fill a link.
+const WINDOW_BYTES: usize = 16 << 20;
+/// Bytes of answers that are kept for a client which does not read them. Further reads are asked again when it does.
+const UNREAD_BYTES_MAX: usize = 2 * WINDOW_BYTES;
+/// In the place of a node's refusal: there was no room for the answer.
+pub(super) const NO_ROOM: &[u8] = b"no room";
 
 /// What a client has under way at other nodes.
 pub struct Routed<E: Env> {
     /// Answers that are missing.
     missing: Cell<usize>,
+    /// How many may be, by the size of the last ones.
+    window: Cell<usize>,
+    /// Bytes of the commands whose answers are missing.
+    bytes: Cell<usize>,
+    /// Number of the last command that may not run twice.
+    last_write: Cell<u64>,
+    /// [`engine::Session::written`] when it was last looked at.
+    written_here: Cell<u64>,
+    /// [`engine::Session::users_epoch`] of `links`.
+    pub users_epoch: Cell<u64>,
     /// Number of the last answer that was waited for.
     last: Cell<u64>,
     /// What decided where the last command went.
@@ -80,6 +99,8 @@ pub struct Answer<E: Env> {
     pub is_own: bool,
     pub since: Mono,
     pub tries: u32,
+    /// Of the command.
+    pub bytes: usize,
 }
 
 impl<E: Env> Answer<E> {
@@ -87,6 +108,33 @@ impl<E: Env> Answer<E> {
     pub fn part(&self, to: To, parts: &Rc<Parts>, place: usize) -> Answer<E> {
         let part = Some((parts.clone(), place));
         Answer { connection: self.connection.clone(), part, page: None, to, ..*self }
+    }
+    /// Counts the command among those that its client has under way.
+    pub(super) fn under_way(self, bytes: usize) -> Answer<E> {
+        let routed = self.connection.routed();
+        routed.bytes.update(|sum| sum + bytes);
+        self.connection.client.routed_bytes.store(routed.bytes.get(), Ordering::Relaxed);
+        if !self.is_read {
+            routed.last_write.set(self.number);
+        }
+        Answer { bytes, ..self }
+    }
+    /// An answer of this length has come. True: it is dropped and asked for again later, because its client does not read. The link
+    /// cannot wait for one of its clients. No read is repeated behind a write of its client, or behind a later read that is answered.
+    pub(super) fn lacks_room(&self, len: usize) -> bool {
+        let routed = self.connection.routed();
+        routed.window.update(|window| (window + 1).min(WINDOW_BYTES / len.max(1)).clamp(1, MISSING_MAX));
+        let is_earlier = |first: &Unrun<E>| first.refusal == NO_ROOM && first.answer.number < self.number;
+        !self.is_own
+            && self.number > routed.last_write.get()
+            && (self.connection.is_behind() || routed.unrun.borrow().first().is_some_and(is_earlier))
+    }
+}
+
+impl<E: Env> Connection<E> {
+    /// It keeps all that is kept for a client, and it is the client that holds this up.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.output_bytes() > UNREAD_BYTES_MAX && !self.awaits_first_answer()
     }
 }
 
@@ -119,6 +167,11 @@ impl<E: Env> Default for Routed<E> {
     fn default() -> Self {
         Routed {
             missing: Cell::new(0),
+            window: Cell::new(MISSING_AT_FIRST),
+            bytes: Cell::new(0),
+            last_write: Cell::new(0),
+            written_here: Cell::new(0),
+            users_epoch: Cell::new(0),
             last: Cell::new(0),
             seen: Cell::default(),
             is_waiting: Cell::new(false),
@@ -134,7 +187,18 @@ impl<E: Env> Routed<E> {
     /// Whether a command has to wait for answers. `is_alone`: it must not run beside others of its client.
     pub fn must_wait(&self, is_alone: bool, seen: Seen) -> bool {
         let missing = self.missing.get();
-        missing > 0 && (is_alone || missing >= MISSING_MAX || self.is_unsteady(seen))
+        let is_full = missing >= self.window.get() || self.bytes.get() >= WINDOW_BYTES;
+        missing > 0 && (is_alone || is_full || self.is_unsteady(seen))
+    }
+    /// Whether another of the `unrun` commands that wait may be sent again.
+    pub(super) fn has_room_beside(&self, unrun: usize) -> bool {
+        self.missing.get().saturating_sub(unrun) < self.window.get()
+    }
+    /// Notes writes that have run at this node since the last look, on whichever thread. `written`: see [`engine::Session::written`].
+    pub fn note_written_here(&self, view: &ClusterView, written: u64) {
+        if self.written_here.replace(written) != written {
+            self.writes_at(view, view.myself);
+        }
     }
     /// F2: when something else decides, or while some are sent again, a command could overtake those before it.
     fn is_unsteady(&self, seen: Seen) -> bool {
@@ -208,6 +272,8 @@ impl<E: Env> Worker<E> {
         let routed = connection.routed();
         connection.fill(answer.number, reply);
         routed.missing.set(routed.missing.get() - 1);
+        routed.bytes.update(|sum| sum - answer.bytes);
+        connection.client.routed_bytes.store(routed.bytes.get(), Ordering::Relaxed);
         if !answered.last().is_some_and(|last| Rc::ptr_eq(last, &connection)) {
             answered.push(connection);
         }

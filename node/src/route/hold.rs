@@ -1,7 +1,7 @@
 //! Commands that did not run wait here for their owner: a primary that is being replaced, or a slot that moves. Their client notices
 //! only that it takes longer.
 
-use super::answer::{To, Unrun};
+use super::answer::{NO_ROOM, To, Unrun};
 use crate::env::Env;
 use crate::worker::Worker;
 use crate::worker::connection::Connection;
@@ -80,6 +80,17 @@ impl<E: Env> Worker<E> {
         loop {
             let mut waiting = connection.routed().unrun.borrow_mut();
             let Some(first) = waiting.first() else { return };
+            let lacked_room = first.refusal == NO_ROOM;
+            if lacked_room && (connection.is_behind() || !connection.routed().has_room_beside(waiting.len()))
+            {
+                return;
+            }
+            if lacked_room {
+                // The time that its client took does not count.
+                let first = &mut waiting[0];
+                (first.answer.since, first.answer.tries, first.refusal) = (now, 0, Vec::new());
+            }
+            let first = &waiting[0];
             let is_over =
                 now.since(first.answer.since) > hold || !view.can_fail_over && is_down(&first.refusal);
             let looks_between = 1u32 << first.answer.tries.saturating_sub(1).min(LOOKS_MAX.ilog2());

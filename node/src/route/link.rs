@@ -4,6 +4,7 @@
 //! The owner runs what comes as it runs any client's commands. It ends the link with the first command that it does not run: what
 //! stands behind that has not run either, and is sent again in order.
 
+use super::answer::NO_ROOM;
 use super::sent::Unanswered;
 use super::{Answer, Unrun};
 use crate::config::bytes::to_bytes;
@@ -31,6 +32,8 @@ const OPEN: Duration = Duration::from_secs(1);
 pub struct Key {
     pub node: NodeId,
     pub user: Vec<u8>,
+    /// On a link of one client, the rights that its user has here if they are limited: the commands of a script are judged by these too.
+    pub rules: Vec<Vec<u8>>,
     pub is_resp3: bool,
     pub db: u16,
     /// The only client; 0: there are many.
@@ -226,13 +229,17 @@ impl<E: Env> Link<E> {
 
     fn take_reply(&self, worker: &Rc<Worker<E>>, reply: &[u8], answered: &mut Vec<Rc<Connection<E>>>) {
         let is_refusal = is_refusal(reply);
-        {
+        let lacks_room = {
             let mut unanswered = self.unanswered.borrow_mut();
             let Some(sent) = unanswered.front() else { return };
             sent.seen += 1;
             if sent.seen < sent.replies && !is_refusal {
                 return;
             }
+            !is_refusal && sent.answer.lacks_room(reply.len())
+        };
+        if lacks_room {
+            return worker.hold_back(self.pop_unrun(NO_ROOM).expect("just seen"));
         }
         if !is_refusal {
             let answer = self.unanswered.borrow_mut().pop(|answer, _, _| answer);
@@ -273,11 +280,21 @@ impl From<io::Error> for Refused {
 /// Opens a link, which is its user's from then on.
 async fn open<E: Env>(shared: &Shared<E>, key: &Key) -> Result<E::Stream, Refused> {
     let protocol = if key.is_resp3 { b"3" } else { b"2" };
-    let route = vec![b"CLUSTER".to_vec(), b"ROUTE".to_vec(), key.user.clone(), protocol.to_vec()];
-    // Nothing comes that was not asked for.
-    let select = vec![b"SELECT".to_vec(), key.db.to_string().into_bytes()];
-    let greeting = if key.db == 0 { vec![route] } else { vec![route, select] };
-    connect(shared, key.node, &greeting).await.map(|(stream, _)| stream)
+    let open = async |rules: &[Vec<u8>]| {
+        let route =
+            [&[b"CLUSTER".to_vec(), b"ROUTE".to_vec(), key.user.clone(), protocol.to_vec()], rules].concat();
+        // Nothing comes that was not asked for.
+        let select = vec![b"SELECT".to_vec(), key.db.to_string().into_bytes()];
+        let greeting = if key.db == 0 { vec![route] } else { vec![route, select] };
+        connect(shared, key.node, &greeting).await.map(|(stream, _)| stream)
+    };
+    match open(&key.rules).await {
+        // An older version takes no rules.
+        Err(Refused::Denied(reply)) if reply.starts_with(b"-ERR wrong number of arguments") => {
+            open(&[]).await
+        }
+        opened => opened,
+    }
 }
 
 /// Connects to a node, logs in as links of replication do, and says this. Each command has one reply, which must be no error. Returns what came

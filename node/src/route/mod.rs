@@ -8,6 +8,7 @@
 //! at a time; F3 what was refused unrun is sent again in order; F4 a write whose outcome is unknown ends its client's connection.
 
 pub mod answer;
+pub mod dry_run;
 pub mod hold;
 mod join;
 pub mod link;
@@ -20,7 +21,7 @@ use crate::env::Env;
 use crate::worker::Worker;
 use crate::worker::connection::Connection;
 use answer::{Answer, To, Unrun};
-use engine::Session;
+use engine::{Session, Table};
 use link::{End, Key, Link};
 use listen::Listeners;
 use proto::{ClusterView, Mono, NodeId};
@@ -67,7 +68,7 @@ impl<E: Env> Worker<E> {
         if let Some(link) = routed.links.borrow().iter().find(is_it) {
             return link.clone();
         }
-        let key = key(&connection.session.borrow(), node, client);
+        let key = key(&self.shared.engine.table, &connection.session.borrow(), node, client);
         let found = self.router.links.borrow().iter().find(|l| l.key == key && !l.has_ended()).cloned();
         let link = found.unwrap_or_else(|| self.new_link(key));
         let mut links = routed.links.borrow_mut();
@@ -208,7 +209,9 @@ impl<E: Env> Worker<E> {
     }
 }
 
-fn key(session: &Session, node: NodeId, client: u64) -> Key {
+pub(crate) fn key(table: &Table, session: &Session, node: NodeId, client: u64) -> Key {
     let user = session.user().map_or(b"default".to_vec(), |user| user.name.to_vec());
-    Key { node, user, is_resp3: session.is_resp3, db: session.db, client }
+    let limited = session.user().filter(|_| client != 0 && !session.is_free());
+    let rules = limited.map(|user| user.rights(table)).unwrap_or_default();
+    Key { node, user, rules, is_resp3: session.is_resp3, db: session.db, client }
 }

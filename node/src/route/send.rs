@@ -1,6 +1,7 @@
 //! Commands on their way to other nodes.
 
 use super::answer::{Answer, Parts, To, Unrun};
+use super::dry_run::DryRun;
 use super::link::Link;
 use super::pages::Page;
 use crate::env::Env;
@@ -11,8 +12,8 @@ use crate::worker::connection::{Connection, Phase};
 use engine::execute::away::{Join, Plan};
 use engine::execute::session::ReplyMode;
 use engine::spec::{FlowCommand, Handler, flag};
-use engine::{Args, Ran, Spec};
-use proto::resp::encode_command;
+use engine::{Args, Error, Ran, Session, Spec};
+use proto::resp::{Reply, encode_command};
 use proto::{ClusterView, NodeId, Slot};
 use std::rc::Rc;
 
@@ -26,6 +27,29 @@ pub fn is_alone(spec: &Spec) -> bool {
 
 pub fn is_watch(spec: &Spec) -> bool {
     matches!(spec.command.run, Handler::Flow(FlowCommand::Watch))
+}
+
+/// Whether a command is about its connection or its node. In a transaction at another node it would change a link that is not its
+/// client's, or answer for the wrong node.
+pub fn stays_here(spec: &Spec) -> bool {
+    const SAME_ANYWHERE: [&str; 7] = ["ping", "echo", "time", "publish", "spublish", "wait", "waitaof"];
+    matches!(spec.command.run, Handler::Host)
+        && (spec.command.keys.is_empty() && !spec.has(flag::WHOLE_DB) || spec.has(flag::PUBSUB))
+        && !SAME_ANYWHERE.contains(&&*spec.full_name)
+}
+
+/// Whether other nodes are asked first. The client's next command waits for the answer.
+pub fn needs_dry_run(session: &Session, spec: &Spec, plan: &Plan) -> bool {
+    matches!(plan, Plan::Parts(..) | Plan::Everywhere(_)) && DryRun::is_needed(session, spec)
+}
+
+fn dry_run(session: &Session, spec: &Spec, args: Args, plan: &Plan) -> Option<DryRun> {
+    let slots = match plan {
+        _ if !needs_dry_run(session, spec, plan) => return None,
+        Plan::Parts(parts, _) => Some(parts.iter().map(|part| part.slot).collect()),
+        _ => None,
+    };
+    DryRun::of(session, spec, args, slots)
 }
 
 impl<E: Env> Worker<E> {
@@ -77,6 +101,7 @@ impl<E: Env> Worker<E> {
             is_own: is_alone(spec),
             since: self.shared.env.now().mono,
             tries: 0,
+            bytes: 0,
         }
     }
 
@@ -91,8 +116,55 @@ impl<E: Env> Worker<E> {
         if self.shared.observe.report_ticks() == 0 || connection.session.borrow().tracking().is_some() {
             self.note_away(connection, spec, args);
         }
-        let mut answer = self.expect_answer(connection, spec, To::Slot(Slot::default()));
-        match plan {
+        let answer = self.expect_answer(connection, spec, To::Slot(Slot::default())).under_way(raw.len());
+        let dry_run = dry_run(&connection.session.borrow(), spec, args, &plan);
+        let must_wait = is_alone(spec) || dry_run.is_some();
+        match dry_run {
+            Some(dry_run) => {
+                let (args, raw) = (args.iter().map(|arg| arg.to_vec()).collect(), raw.to_vec());
+                tokio::task::spawn_local(self.clone().send_if_allowed(dry_run, (spec, args, raw), answer));
+            }
+            None => self.send_by_plan(connection, view, (spec, args, raw), &plan, answer),
+        }
+        if must_wait {
+            self.await_answers(connection, spec.has(flag::BLOCKING));
+        }
+    }
+
+    async fn send_if_allowed(
+        self: Rc<Self>,
+        dry_run: DryRun,
+        (spec, args, raw): (&'static Spec, Vec<Vec<u8>>, Vec<u8>),
+        mut answer: Answer<E>,
+    ) {
+        let verdict = dry_run.ask(&self.shared).await;
+        let view = verdict.and_then(|()| self.shared.view.load_full().ok_or(Error::CLUSTER_DOWN.to_string()));
+        match view {
+            Ok(view) => {
+                let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+                // Slots may have moved meanwhile.
+                let plan = Plan::of(&view, spec, &args);
+                answer.since = self.shared.env.now().mono;
+                self.send_by_plan(&answer.connection.clone(), &view, (spec, &args, &raw), &plan, answer);
+                self.flush_links();
+            }
+            Err(text) => {
+                let mut reply = Reply::new(false);
+                reply.error(&text);
+                self.answer_later(answer, reply.as_bytes());
+            }
+        }
+    }
+
+    fn send_by_plan(
+        self: &Rc<Self>,
+        connection: &Rc<Connection<E>>,
+        view: &ClusterView,
+        (spec, args, raw): (&'static Spec, Args, &[u8]),
+        plan: &Plan,
+        mut answer: Answer<E>,
+    ) {
+        match *plan {
             Plan::At(slot) => {
                 answer.to = To::Slot(slot);
                 let link = self.send_or_hold(view, raw, 1, answer);
@@ -105,7 +177,7 @@ impl<E: Env> Worker<E> {
                 (answer.to, answer.page) = (To::Slot(slot), Some(Box::new(Page::new(args))));
                 self.send_or_hold(view, raw, 1, answer);
             }
-            Plan::Parts(all, how) => {
+            Plan::Parts(ref all, how) => {
                 let parts = self.parts(connection, how, all.iter().map(|part| part.keys.clone()).collect());
                 for (place, part) in all.iter().enumerate() {
                     let (mut bytes, words) = (Vec::new(), part.args.iter().map(|i| args[*i]));
@@ -121,9 +193,6 @@ impl<E: Env> Worker<E> {
                 self.send_to_all(connection, view, raw, answer, how, &nodes.collect::<Vec<_>>());
             }
             Plan::Here | Plan::CrossSlot => unreachable!("these ways lead not away"),
-        }
-        if is_alone(spec) {
-            self.await_answers(connection, spec.has(flag::BLOCKING));
         }
     }
 
@@ -154,6 +223,7 @@ impl<E: Env> Worker<E> {
         (args, raw): (Args, &[u8]),
         answer: Answer<E>,
     ) {
+        connection.routed().note_written_here(view, connection.session.borrow().written);
         match connection.routed().take_written(view) {
             Some(nodes) if nodes.is_empty() => {
                 self.send_to_all(connection, view, raw, answer, Join::Min, &[view.my_primary()]);
@@ -185,7 +255,8 @@ impl<E: Env> Worker<E> {
             is_read: multi.common_flags() & flag::READONLY != 0,
             is_own: to == To::Watched || multi.flags() & OWN_LINK != 0,
             ..self.expect_answer(connection, exec, to)
-        };
+        }
+        .under_way(bytes.len());
         let watching: Option<Rc<Link<E>>> = connection.routed().watching.take();
         match watching {
             // One that has ended has forgotten what it watched.

@@ -29,10 +29,10 @@ const IDLE_MAX: usize = 64;
 pub struct Idle(Mutex<Vec<Arc<Links>>>);
 
 impl Idle {
-    fn take(&self) -> Arc<Links> {
+    pub(crate) fn take(&self) -> Arc<Links> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).pop().unwrap_or_default()
     }
-    fn put(&self, links: Arc<Links>) {
+    pub(crate) fn put(&self, links: Arc<Links>) {
         let mut idle = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if idle.len() < IDLE_MAX {
             idle.push(links);
@@ -59,7 +59,7 @@ impl Question {
     }
 }
 
-enum Failure {
+pub(crate) enum Failure {
     /// It may go better later.
     ForNow(String),
     Final(String),
@@ -67,9 +67,17 @@ enum Failure {
 
 /// What the primaries answer, each for its slots. `Err`: the text for the client.
 pub async fn ask_all<E: Env>(shared: &Arc<Shared<E>>, question: &Question) -> Result<Vec<Vec<u8>>, String> {
+    with_retries(shared, || ask_once(shared, question)).await
+}
+
+/// Tries again what fails for now, for as long as `router-hold`.
+pub(crate) async fn with_retries<E: Env, T, F: Future<Output = Result<T, Failure>>>(
+    shared: &Shared<E>,
+    attempt: impl Fn() -> F,
+) -> Result<T, String> {
     let (begun, mut wait) = (shared.env.now().mono, WAIT);
     loop {
-        let text = match ask_once(shared, question).await {
+        let text = match attempt().await {
             Ok(parts) => return Ok(parts),
             Err(Failure::Final(text)) => return Err(text),
             Err(Failure::ForNow(text)) => text,
@@ -92,7 +100,7 @@ async fn ask_once<E: Env>(shared: &Arc<Shared<E>>, question: &Question) -> Resul
     let links = shared.search_links.take();
     let ask = |node: &NodeView| {
         let target = target(shared, &view, node);
-        tokio::task::spawn_local(ask_node(
+        tokio::task::spawn_local(exchange(
             shared.clone(),
             links.clone(),
             node.id,
@@ -103,7 +111,7 @@ async fn ask_once<E: Env>(shared: &Arc<Shared<E>>, question: &Question) -> Resul
     let asked: Vec<_> = view.nodes.iter().filter(|node| node.serves_slots()).map(ask).collect();
     let mut parts = Vec::new();
     for answer in asked {
-        parts.push(answer.await.map_err(|_| down())??);
+        parts.push(read_part(&answer.await.map_err(|_| down())??)?);
     }
     // All have answered: the next question may have these connections.
     shared.search_links.put(links);
@@ -115,7 +123,7 @@ async fn ask_once<E: Env>(shared: &Arc<Shared<E>>, question: &Question) -> Resul
 }
 
 /// Where a node answers other nodes. Its own address may not lead back to it.
-fn target<E: Env>(shared: &Shared<E>, view: &ClusterView, node: &NodeView) -> Target {
+pub(crate) fn target<E: Env>(shared: &Shared<E>, view: &ClusterView, node: &NodeView) -> Target {
     let settings = shared.settings();
     let is_any = |address: &str| matches!(address, "*" | "0.0.0.0" | "::" | "::*");
     let own = || {
@@ -129,13 +137,14 @@ fn target<E: Env>(shared: &Shared<E>, view: &ClusterView, node: &NodeView) -> Ta
     Target { host, port: node.client_port(settings.is_replication_tls), login }
 }
 
-async fn ask_node<E: Env>(
+/// Sends a node two commands, one of which is CLUSTER ROUTE, and returns their replies. A node that refuses the user ends the connection.
+pub(crate) async fn exchange<E: Env>(
     shared: Arc<Shared<E>>,
     links: Arc<Links>,
     id: NodeId,
     target: Target,
     commands: Arc<Vec<u8>>,
-) -> Result<(Vec<SlotRange>, Vec<u8>), Failure> {
+) -> Result<[Value; 2], Failure> {
     let is_tls = shared.settings().is_replication_tls;
     let request = Request { db: 0, commands, count: 2, timeout: SILENCE_MAX };
     let connect = connect(&shared, "", &target.host, target.port, is_tls);
@@ -146,13 +155,19 @@ async fn ask_node<E: Env>(
             return Err(Failure::ForNow(format!("CLUSTERDOWN {}:{} does not answer", target.host, target.port)));
         }
     };
-    let [greeting, reply] = answer.replies.as_slice() else {
-        let text = answer.error.unwrap_or_else(|| Error::CLUSTER_DOWN.to_string());
-        return Err(Failure::ForNow(format!("CLUSTERDOWN {}:{}: {text}", target.host, target.port)));
-    };
-    if let Value::Error(text) = greeting {
+    if let Some(Value::Error(text)) = answer.replies.first()
+        && !is_for_now(text)
+    {
         return Err(Failure::Final(text.clone()));
     }
+    answer.replies.try_into().map_err(|_| {
+        let text = answer.error.unwrap_or_else(|| Error::CLUSTER_DOWN.to_string());
+        Failure::ForNow(format!("CLUSTERDOWN {}:{}: {text}", target.host, target.port))
+    })
+}
+
+/// The slots that a node has answered for, and its answer.
+fn read_part([_greeting, reply]: &[Value; 2]) -> Result<(Vec<SlotRange>, Vec<u8>), Failure> {
     match reply {
         Value::Error(text) if is_for_now(text) => Err(Failure::ForNow(text.clone())),
         Value::Error(text) => Err(Failure::Final(text.clone())),

@@ -4,8 +4,8 @@
 //! Invariant: a command that may have run is never sent again.
 
 use engine::spec::{FlowCommand, Handler, flag};
-use engine::{Args, Spec, Table};
-use proto::resp::encode_command;
+use engine::{Args, Error, Spec, Table};
+use proto::resp::{Reply, encode_command};
 use std::collections::VecDeque;
 
 /// A command that was sent.
@@ -18,6 +18,8 @@ pub struct Sent {
     pub is_in_multi: bool,
     /// It stands in the place of an EXEC whose watched keys nobody has watched all the time.
     is_lost_exec: bool,
+    /// It stands in the place of a command that this node has refused with this reply.
+    denial: Option<Vec<u8>>,
 }
 
 /// What becomes of something that the server says.
@@ -28,6 +30,8 @@ pub enum Fate {
     Drop,
     /// The client gets this instead.
     Instead(&'static [u8]),
+    /// The client gets this error of this node instead.
+    Denied(Vec<u8>),
     /// The server runs neither this command nor a write behind it: it has become a replica.
     Refused,
 }
@@ -92,6 +96,7 @@ impl Conversation {
             db: self.db,
             is_in_multi: self.is_in_multi,
             is_lost_exec: is_flow(spec, FlowCommand::Exec) && std::mem::take(&mut self.has_lost_watch),
+            denial: None,
         };
         match sent.is_lost_exec {
             true => encode_command(&[b"DISCARD"], &mut sent.bytes),
@@ -116,6 +121,23 @@ impl Conversation {
         }
     }
 
+    /// Has the client told of an error in its turn. The server gets a command that it does not know, which fails a transaction too.
+    pub fn refuse(&mut self, error: &Error, out: &mut Vec<u8>) {
+        let (mut bytes, mut denial) = (Vec::new(), Reply::new(false));
+        encode_command(&["REFUSED-BY-SHOAL"], &mut bytes);
+        out.extend_from_slice(&bytes);
+        denial.error(&error.to_string());
+        let denial = Some(denial.take());
+        self.sent.push_back(Sent {
+            bytes,
+            spec: None,
+            db: self.db,
+            is_in_multi: self.is_in_multi,
+            is_lost_exec: false,
+            denial,
+        });
+    }
+
     /// Takes what the server says. `has_moved`: another server is the primary now.
     pub fn hear(&mut self, reply: &[u8], has_moved: bool) -> Fate {
         if is_message(reply) && (reply[0] == b'>' || !self.subscriptions.is_empty()) {
@@ -135,6 +157,9 @@ impl Conversation {
             return Fate::Refused;
         }
         let Some(sent) = self.sent.pop_front() else { return Fate::Pass(None) };
+        if let Some(denial) = sent.denial {
+            return Fate::Denied(denial);
+        }
         if reply.first() != Some(&b'-') {
             self.learn(&sent, reply);
         }
@@ -244,7 +269,7 @@ mod tests {
             match self.conversation.hear(format!("{reply}\r\n").as_bytes(), has_moved) {
                 Fate::Pass(_) => "pass",
                 Fate::Drop => "drop",
-                Fate::Instead(_) => "instead",
+                Fate::Instead(_) | Fate::Denied(_) => "instead",
                 Fate::Refused => "refused",
             }
         }

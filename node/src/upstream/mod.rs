@@ -9,12 +9,14 @@
 
 mod compare;
 mod conversation;
+mod guard;
 mod relay;
 pub mod state;
 
 use crate::env::Env;
 use crate::shared::Shared;
 use compare::Compare;
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -31,12 +33,12 @@ fn is_primary<E: Env>(shared: &Shared<E>) -> bool {
 }
 
 /// Serves a client of `router-port`.
-pub fn take<E: Env>(shared: &Arc<Shared<E>>, socket: E::Socket, peer: std::net::SocketAddr) {
+pub fn take<E: Env>(shared: &Arc<Shared<E>>, socket: E::Socket, peer: SocketAddr, own: SocketAddr) {
     if let Some(inbox) = shared.upstream.inbox() {
         let shared_ = shared.clone();
         shared.env.spawn_thread("upstream", Box::new(move || Box::pin(run(shared_, inbox))));
     }
-    shared.upstream.take(socket, peer);
+    shared.upstream.take(socket, guard::register(shared, peer, own));
 }
 
 async fn run<E: Env>(shared: Arc<Shared<E>>, mut inbox: state::UpstreamInbox<E::Socket>) {
@@ -46,12 +48,13 @@ async fn run<E: Env>(shared: Arc<Shared<E>>, mut inbox: state::UpstreamInbox<E::
         tokio::select! {
             biased;
             client = inbox.recv() => {
-                let Some((socket, peer)) = client else { return };
+                let Some((socket, client)) = client else { return };
+                let (peer, guard) = (client.peer, guard::Guard::new(shared.clone(), client));
                 role.send_if_modified(|was| std::mem::replace(was, is_primary(&shared)) != *was);
                 let (shared, compare, roles) = (shared.clone(), compare.clone(), roles.clone());
                 spawn_local(async move {
                     let Ok(client) = shared.env.adopt(socket) else { return };
-                    if let Err(error) = relay::serve(&shared, client, roles, &compare).await {
+                    if let Err(error) = relay::serve(&shared, client, guard, roles, &compare).await {
                         tracing::debug!(%peer, "a client of router-upstream has left: {error}");
                     }
                 });

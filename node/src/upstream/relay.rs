@@ -2,10 +2,11 @@
 
 use super::compare::Compare;
 use super::conversation::{Conversation, Fate};
+use super::guard::Guard;
 use crate::config::NodeSettings;
 use crate::env::Env;
 use crate::shared::Shared;
-use proto::resp::{Limits, Partial, ReplyEnd, Request, Span, parse_request};
+use proto::resp::{Partial, ReplyEnd, Request, Span, parse_request};
 use std::future::pending;
 use std::io;
 use std::sync::Arc;
@@ -17,6 +18,8 @@ use tokio::time::timeout;
 /// Bytes that may wait for one side before the other is read no more.
 const WAITING_MAX: usize = 1 << 20;
 const READ_BYTES: usize = 16 * 1024;
+/// How often it is looked whether a silent client was killed.
+const KILLED_LOOK: Duration = Duration::from_millis(500);
 
 /// Both directions of a connection, and what is on its way.
 struct Side<S> {
@@ -54,6 +57,7 @@ async fn write<S: tokio::io::AsyncWrite>(writer: &mut WriteHalf<S>, output: &mut
 pub async fn serve<E: Env>(
     shared: &Arc<Shared<E>>,
     client: E::Stream,
+    mut guard: Guard<E>,
     mut roles: watch::Receiver<bool>,
     compare: &Compare,
 ) -> io::Result<()> {
@@ -63,12 +67,15 @@ pub async fn serve<E: Env>(
     let mut is_primary = is_here;
     let mut server = Side::new(connect(shared, is_here).await?);
     let mut relay = Relay { conversation: Conversation::default(), partial: None, end: ReplyEnd::default() };
+    let mut look = tokio::time::interval(KILLED_LOOK);
     loop {
         // What the former primary has not answered it will answer, or refuse.
         if is_primary != is_here && relay.conversation.sent.is_empty() {
             server = relay.go_on_at(shared, is_primary).await?;
             is_here = is_primary;
         }
+        guard.set_registered(!is_here);
+        guard.check(client.input.len(), client.output.len())?;
         let takes_commands = server.output.len() < WAITING_MAX && is_primary == is_here;
         tokio::select! {
             biased;
@@ -95,8 +102,10 @@ pub async fn serve<E: Env>(
             }
             done = read(&mut client.reader, &mut client.input), if takes_commands => {
                 done?;
-                relay.send(shared, &mut client.input, &mut server.output)?;
+                guard.check(client.input.len(), client.output.len())?;
+                relay.send(shared, &mut guard, &mut client.input, &mut server.output)?;
             }
+            _ = look.tick() => {}
         }
     }
 }
@@ -128,23 +137,33 @@ struct Relay {
 
 impl Relay {
     /// Hands commands on that have come whole.
-    fn send<E: Env>(&mut self, shared: &Shared<E>, input: &mut Vec<u8>, out: &mut Vec<u8>) -> io::Result<()> {
-        let limits = Limits::authenticated(shared.settings().engine.proto_max_bulk_len);
+    fn send<E: Env>(
+        &mut self,
+        shared: &Shared<E>,
+        guard: &mut Guard<E>,
+        input: &mut Vec<u8>,
+        out: &mut Vec<u8>,
+    ) -> io::Result<()> {
         let (mut at, mut spans) = (0, Vec::<Span>::new());
         loop {
             spans.clear();
-            let parsed = parse_request(input, at, &limits, &mut spans, &mut self.partial);
-            let table = &shared.engine.table;
+            let parsed = parse_request(input, at, &guard.limits(), &mut spans, &mut self.partial);
+            let mut send = |args: &[&[u8]]| match guard.admit(args) {
+                Ok(()) => self.conversation.send(&shared.engine.table, args, out),
+                Err(error) => self.conversation.refuse(&error, out),
+            };
             match parsed.map_err(|error| io::Error::other(error.0))? {
                 Request::Command { end } => {
                     let args: Vec<&[u8]> = spans.iter().map(|span| span.of(input)).collect();
-                    self.conversation.send(table, &args, out);
+                    if !args.is_empty() {
+                        send(&args);
+                    }
                     at = end;
                 }
                 Request::Inline { args, end } => {
                     let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
                     if !args.is_empty() {
-                        self.conversation.send(table, &args, out);
+                        send(&args);
                     }
                     at = end;
                 }
@@ -174,6 +193,7 @@ impl Relay {
                 }
                 Fate::Drop => {}
                 Fate::Instead(other) => out.extend_from_slice(other),
+                Fate::Denied(text) => out.extend_from_slice(&text),
                 Fate::Refused => {
                     goes_on = false;
                     break;

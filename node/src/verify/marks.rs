@@ -66,7 +66,9 @@ pub fn take<E: Env>(shared: &Arc<Shared<E>>, link: u64, args: &[&[u8]]) {
         Ok(_) => {
             let (theirs, (go_on, may_go_on)) = (shared.clone(), std::sync::mpsc::channel::<()>());
             let main = async move { mark.take(&theirs, link, || drop(go_on)) };
-            shared.env.spawn_thread("digest", Box::new(move || Box::pin(main)));
+            if let Err(refused) = shared.env.try_spawn_thread("digest", Box::new(move || Box::pin(main))) {
+                return marks.end(token, Err(Error::Text(format!("TRYAGAIN {refused}").into())));
+            }
             // Nothing is sent: it ends when the sender is dropped.
             _ = may_go_on.recv();
         }

@@ -30,6 +30,7 @@ pub(super) struct Reads {
     /// Each with the time at which it was asked for.
     ring: AsyncFd<Ring<(Wanted, Mono)>>,
     task: Option<Waker>,
+    has_failed: bool,
 }
 
 impl ColdRing {
@@ -46,6 +47,9 @@ impl ColdRing {
         }
         let ColdRing::Open(reads, _) = self else { return Err(wanted) };
         let reads = &mut *reads.borrow_mut();
+        if reads.has_failed {
+            return Err(wanted);
+        }
         reads.ring.get_mut().push(extent, (wanted, shared.env.now().mono)).map_err(|(wanted, _)| wanted)?;
         reads.task.take().into_iter().for_each(Waker::wake);
         Ok(())
@@ -55,7 +59,7 @@ impl ColdRing {
         // SAFETY: the ring owns its descriptor, and is never replaced by another.
         let register = |ring| Ok(unsafe { AsyncFd::register_with_interest(ring, Interest::READABLE) }?);
         let reads = match Ring::new().and_then(register) {
-            Ok(ring) => Rc::new(RefCell::new(Reads { ring, task: None })),
+            Ok(ring) => Rc::new(RefCell::new(Reads { ring, task: None, has_failed: false })),
             Err(error) => {
                 tracing::warn!("A worker got no io_uring, so threads read cold-dir for it: {error}");
                 return ColdRing::Refused;
@@ -80,7 +84,14 @@ impl Drop for ColdRing {
 impl Reads {
     fn poll<E: Env>(&mut self, worker: &Worker<E>, cx: &mut Context<'_>) -> Poll<()> {
         self.task.get_or_insert_with(|| cx.waker().clone());
-        self.ring.get_mut().submit();
+        if let Err(error) = self.ring.get_mut().try_submit() {
+            tracing::warn!("A worker's io_uring has failed, so threads read cold-dir for it: {error}");
+            for (wanted, _) in self.ring.get_mut().give_up() {
+                worker.shared.cold.readers.ask(wanted, worker.inbox.clone());
+            }
+            self.has_failed = true;
+            return Poll::Ready(());
+        }
         // What ends from here on wakes this task again.
         while let Poll::Ready(Ok(mut ready)) = self.ring.poll_read_ready(cx) {
             ready.clear_ready();

@@ -25,6 +25,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 
 /// Bytes read at one wake: what a connection may do per pass, so that one pipelining client cannot starve the rest.
@@ -349,6 +350,7 @@ impl<E: Env> Connection<E> {
                         Poll::Ready(true) => {}
                         // Who will send no more still gets its reply, and those of the commands that wait.
                         Poll::Ready(false) if self.awaits_reply() && !self.has_failed.get() => {
+                            self.client.has_hung_up.store(true, Ordering::Relaxed);
                             return Poll::Pending;
                         }
                         Poll::Ready(false) => self.set_phase(Phase::Closed),
@@ -604,6 +606,10 @@ impl<E: Env> Connection<E> {
     /// Keeps the place of an answer that another node gives. What is sent after it waits.
     pub fn await_answer(&self, number: u64, released: Released) {
         self.queue(Bytes::Awaited(number), 0, released.term);
+    }
+    /// Nothing can be sent before another node has answered.
+    pub fn awaits_first_answer(&self) -> bool {
+        self.output.borrow().front().is_some_and(|first| matches!(first.bytes, Bytes::Awaited(_)))
     }
     /// The answer has come. One that no place is kept for goes nowhere: the client wants none.
     pub fn fill(&self, number: u64, answer: &[u8]) {

@@ -31,12 +31,13 @@ use crate::persist::state::PersistRequest;
 use crate::shared::Shared;
 use crate::shared::batch_state::BatchState;
 use crossbeam::queue::SegQueue;
+use engine::keys::budget::IsAbandoned;
 use engine::script::LastRun;
 use engine::spec::{FlowCommand, Handler, flag};
 use engine::stats::Stats;
 use engine::{Args, ExecContext, Local, Outcome, Ran, Session, Spec, YieldPoint, execute};
 use proto::resp::{Reply, Span};
-use proto::{SharedBytes, Slot};
+use proto::{Mono, SharedBytes, Slot};
 use smallvec::SmallVec;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -109,6 +110,7 @@ pub struct LongCommands {
     /// Sent and not come back.
     underway: usize,
     known: Vec<Known>,
+    refused_at: Option<Mono>,
 }
 
 impl Drop for LongCommands {
@@ -157,7 +159,9 @@ impl LongCommands {
 
     /// Where a command with the flag LONG runs.
     pub fn choose<E: Env>(&self, shared: &Shared<E>, spec: &Spec, args: Args, session: &Session) -> Choice {
-        if !LongCommands::may_leave(shared, spec, session) {
+        if !LongCommands::may_leave(shared, spec, session)
+            || self.refused_at.is_some() && self.is_refused(shared.env.now().mono)
+        {
             return Choice::InLine(None);
         }
         if matches!(spec.command.run, Handler::Flow(_)) && !session.has_long_transaction() {
@@ -191,18 +195,37 @@ impl LongCommands {
         known.short = 0;
     }
 
-    pub fn send<E: Env>(&mut self, worker: &Worker<E>, long_command: LongCommand) {
+    /// Starts the side thread unless it runs. False: the system refuses it.
+    fn has_side<E: Env>(&mut self, worker: &Worker<E>) -> bool {
         let Worker { shared, functions, index, .. } = worker;
-        let side = self.side.get_or_insert_with(|| {
+        if self.side.is_none() {
             let orders = Arc::<Orders>::default();
             let (shared_, functions, orders_) = (shared.clone(), functions.clone(), orders.clone());
             let index = *index;
             let main = move || -> Pin<Box<dyn Future<Output = ()>>> {
                 Box::pin(async move { Side::new(shared_, functions, index).run(orders_).await })
             };
-            shared.env.spawn_thread(&format!("side-{index}"), Box::new(main));
-            orders
-        });
+            match shared.env.try_spawn_thread(&format!("side-{index}"), Box::new(main)) {
+                Ok(()) => self.side = Some(orders),
+                Err(refused) => {
+                    tracing::warn!("{refused}. Long commands run on their worker for now");
+                    self.refused_at = Some(shared.env.now().mono);
+                }
+            }
+        }
+        self.side.is_some()
+    }
+
+    /// The system has just refused the side thread.
+    pub fn is_refused(&self, now: Mono) -> bool {
+        const AGAIN: Duration = Duration::from_secs(10);
+        self.refused_at.is_some_and(|at| now.since(at) < AGAIN)
+    }
+
+    /// The side thread must have been started.
+    pub fn send<E: Env>(&mut self, worker: &Worker<E>, long_command: LongCommand) {
+        assert!(self.has_side(worker), "the side thread runs");
+        let side = self.side.as_ref().expect("just seen");
         side.queue.push(Box::new(long_command));
         side.bell.notify_one();
         self.underway += 1;
@@ -251,6 +274,25 @@ fn tell_busy<E: Env>(shared: &Shared<E>, stats: &Stats, out: &mut Reply) -> bool
         out.error(&error.to_string());
     }
     busy.is_some()
+}
+
+/// When a command may stop early. Transactions and scripts may not: they are carried out whole.
+fn is_abandoned<E: Env>(shared: &Arc<Shared<E>>, long_command: &LongCommand) -> Option<IsAbandoned> {
+    /// A client that has closed its side may still read, as `nc` does. It gets the answer to a read that takes no longer than this.
+    const HUNG_UP: Duration = Duration::from_secs(1);
+    if !matches!(long_command.spec.command.run, Handler::Keys(_)) {
+        return None;
+    }
+    let (shared, client, is_read) =
+        (shared.clone(), long_command.client.clone(), long_command.spec.has(flag::READONLY));
+    let begun = shared.env.now().mono;
+    Some(Arc::new(move || {
+        client.is_gone.load(Ordering::Relaxed)
+            || shared.state.is_shutting_down.load(Ordering::Relaxed)
+            || is_read
+                && client.has_hung_up.load(Ordering::Relaxed)
+                && shared.env.now().mono.since(begun) > HUNG_UP
+    }))
 }
 
 /// The side thread.
@@ -389,10 +431,12 @@ impl<E: Env> Side<E> {
             // It has waited here, and users have changed.
             crate::acl::change::renew_running(&shared, &mut done.session);
         }
+        self.local.effects.is_abandoned = is_abandoned(&shared, long_command);
         let begun_us = shared.env.busy_us();
         done.has_ended =
             BatchState::with(&shared, |batch_state| self.run_in(batch_state, long_command, &args, &mut done));
         done.us = shared.env.busy_us().saturating_sub(begun_us);
+        self.local.effects.is_abandoned = None;
         done.last = self.local.scripts.last;
         done
     }
@@ -517,6 +561,10 @@ impl<E: Env> Worker<E> {
     ) -> Outcome {
         if self.long_commands.borrow().underway > 0 && tell_busy(&self.shared, self.stats(), out) {
             return Outcome::Done;
+        }
+        if !self.long_commands.borrow_mut().has_side(self) {
+            // It comes again, and stays here then.
+            return Outcome::Busy(Slot::default());
         }
         let mut lent = session.lend();
         session.hand_over(&mut lent);

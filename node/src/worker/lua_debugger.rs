@@ -200,17 +200,19 @@ fn begin<E: Env>(worker: &Worker<E>, line: &Arc<Line>, request: Box<Request>, se
     let shared = &worker.shared;
     let has_threads = shared.env.has_side_threads();
     let place = if has_threads { Place::take(shared) } else { None };
-    let Some(place) = place else {
+    let refuse = |text: &str| {
         // As when a session ends: the client knows that it is not in one.
         line.tell(b"*1\r\n+<endsession>\r\n");
-        let answer = refusal(shared, session, if has_threads { TAKEN } else { NO_THREADS });
-        return line.answer(Answer { was_open: true, ..answer });
+        line.answer(Answer { was_open: true, ..refusal(shared, session, text) });
     };
+    let Some(place) = place else { return refuse(if has_threads { TAKEN } else { NO_THREADS }) };
     let (functions, line) = (worker.functions.clone(), line.clone());
     let main = move || -> Pin<Box<dyn Future<Output = ()>>> {
         Box::pin(async move { run(place, &functions, &line, *request).await })
     };
-    shared.env.spawn_thread("debugger", Box::new(main));
+    if let Err(refused) = shared.env.try_spawn_thread("debugger", Box::new(main)) {
+        refuse(&format!("ERR {refused}"));
+    }
 }
 
 /// An answer that says why there is no session.

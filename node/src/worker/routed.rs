@@ -9,9 +9,11 @@ use crate::env::Env;
 use crate::route::answer::{Seen, To};
 use crate::route::hold;
 use crate::route::link::End;
-use crate::route::send::{is_alone, is_watch};
+use crate::route::send::{is_alone, is_watch, needs_dry_run, stays_here};
 use crate::shared::batch_state::BatchState;
+use engine::acl::DEFAULT;
 use engine::execute::away::Plan;
+use engine::execute::session::Multi;
 use engine::execute::transaction;
 use engine::spec::{FlowCommand, Handler, flag};
 use engine::{Error, Session, Spec};
@@ -34,11 +36,11 @@ enum Way {
 
 impl Way {
     /// The command must not run beside others of its client.
-    fn is_alone(&self) -> bool {
+    fn is_alone(&self, session: &Session) -> bool {
         match self {
             Way::Here | Way::Refused(_) => false,
             Way::Alone | Way::Unwatch | Way::Transaction(..) => true,
-            Way::Away(spec, _) => is_alone(spec),
+            Way::Away(spec, plan) => is_alone(spec) || needs_dry_run(session, spec, plan),
         }
     }
     /// No node can take the command now. It would be sent to the next owner before what is still on its way to the former one.
@@ -67,12 +69,14 @@ impl<E: Env> Worker<E> {
         let connection = &group.connection;
         let (mut at, end) = (group.items.start, group.items.end);
         let seen = Seen { epoch: view.epoch, has_lease: batch_state.status.has_lease };
-        while at < end && connection.is_ready() {
+        while at < end && self.has_current_user(connection) && connection.is_ready() {
             let way = self.way(batch, &batch.items[at], connection, batch_state, view);
             let routed = connection.routed();
-            let must_wait =
-                routed.must_wait(way.is_alone(), seen) || routed.is_awaiting() && way.lacks_owner(view);
-            if must_wait && (way.is_alone() || !self.shared.env.lacks_rule("F2")) {
+            // While the client does not read, one answer at a time comes, which can be dropped and asked for again.
+            let is_alone = way.is_alone(&connection.session.borrow());
+            let must_wait = routed.must_wait(is_alone, seen)
+                || routed.is_awaiting() && (way.lacks_owner(view) || connection.is_behind());
+            if must_wait && (is_alone || !self.shared.env.lacks_rule("F2")) {
                 self.await_answers(connection, false);
                 break;
             }
@@ -100,12 +104,24 @@ impl<E: Env> Worker<E> {
             at += count;
         }
         self.put_off(connection, batch, at..end);
+        self.shared.clients.count_bytes(&connection.client);
+        self.shared.evict_clients();
         if connection.phase() == Phase::InBatch {
             connection.set_phase(Phase::Ready);
         }
         if connection.phase() != Phase::Waiting && !connection.is_at_ease() {
             connection.wake();
         }
+    }
+
+    /// Takes up changes of the client's user, by whose rights its commands are judged before they leave. False: the user is gone.
+    fn has_current_user(&self, connection: &Rc<Connection<E>>) -> bool {
+        let epoch = self.shared.users.epoch();
+        if connection.routed().users_epoch.replace(epoch) != epoch {
+            self.renew_user(connection);
+            connection.routed().links.borrow_mut().clear();
+        }
+        !connection.is_closed()
     }
 
     /// Runs commands as those of any client, and keeps in mind whether they have written. False: not all have run.
@@ -120,12 +136,8 @@ impl<E: Env> Worker<E> {
         view: &ClusterView,
         ahead: &mut Ahead,
     ) -> bool {
-        let written = || part.connection.session.borrow().written;
-        let written_before = written();
         let has_run_all = self.run_group(core, inside, batch, part, end, batch_state, ahead);
-        if written() != written_before {
-            part.connection.routed().writes_at(view, view.myself);
-        }
+        part.connection.routed().note_written_here(view, part.connection.session.borrow().written);
         has_run_all
     }
 
@@ -190,6 +202,11 @@ impl<E: Env> Worker<E> {
         }
         if session.in_multi() && !spec.has(flag::NOT_QUEUED) {
             return Way::Here;
+        }
+        // It is refused here, as any client's. So no part of it has run anywhere.
+        if session.check(spec, &args).is_err() {
+            let is_exec = matches!(spec.command.run, Handler::Flow(FlowCommand::Exec));
+            return if is_exec { Way::Unwatch } else { Way::Alone };
         }
         if let Handler::Flow(command) = spec.command.run {
             match command {
@@ -260,9 +277,41 @@ fn way_of_transaction<E: Env>(
     if is_apart || slots.iter().any(|slot| owner(slot) != first) {
         return Way::Refused(Error::CrossSlot);
     }
-    match (watched, slots.first()) {
-        (Some(_), _) => Way::Transaction(exec, To::Watched),
-        (None, Some(slot)) if !is_served_here(*slot) => Way::Transaction(exec, To::Slot(*slot)),
-        (None, _) => Way::Alone,
+    let to = match (watched, slots.first()) {
+        (Some(_), _) => To::Watched,
+        (None, Some(slot)) if !is_served_here(*slot) => To::Slot(*slot),
+        (None, _) => return Way::Alone,
+    };
+    match why_it_cannot_leave(session, multi, connection) {
+        Some(reason) => {
+            Way::Refused(Error::Text(format!("EXECABORT Transaction discarded because of: {reason}").into()))
+        }
+        None => Way::Transaction(exec, to),
     }
+}
+
+/// Why a transaction may not be sent to another node.
+fn why_it_cannot_leave<E: Env>(
+    session: &Session,
+    multi: &Multi,
+    connection: &Connection<E>,
+) -> Option<String> {
+    if let Some(link) = &*connection.routed().watching.borrow() {
+        let user = session.user().map_or(DEFAULT, |user| &user.name);
+        if (&link.key.user[..], link.key.db, link.key.is_resp3) != (user, session.db, session.is_resp3) {
+            return Some("the user, the database or the protocol has changed since WATCH".into());
+        }
+    }
+    multi.queue.iter().find_map(|(spec, args)| {
+        if stays_here(spec) {
+            return Some(format!(
+                "'{}' is about this connection or node, and the keys are another node's",
+                spec.full_name
+            ));
+        }
+        // Its rights may have changed since the command was queued.
+        let user = session.user().filter(|_| !session.is_free())?;
+        let denied = user.check(spec, &args.iter().map(Vec::as_slice).collect::<Vec<_>>()).err()?;
+        Some(denied.error(user, spec).to_string())
+    })
 }

@@ -486,7 +486,9 @@ impl<E: Env> Worker<E> {
         let mut timed = None;
         // While a slow script runs, it would stand behind that, of which it is to be told.
         let may_leave = resolved.as_ref().is_ok_and(|spec| {
-            !batch_state.status.is_busy && LongCommands::may_leave(&self.shared, spec, session)
+            !batch_state.status.is_busy
+                && LongCommands::may_leave(&self.shared, spec, session)
+                && !self.long_commands.borrow().is_refused(batch_state.now.mono)
         });
         if let Ok(spec) = &resolved
             && may_leave

@@ -3,6 +3,8 @@
 use super::show::ranges;
 use super::{Outcome, node_arg, refused, slot_arg, view};
 use crate::env::Env;
+use crate::observe::one_line;
+use crate::observe::redact::redacted;
 use crate::worker::host::HostCx;
 use engine::{Error, HostOutcome};
 use gossip::{Command, FailoverMode, Outcome as Decided, Refusal, Request};
@@ -48,7 +50,10 @@ pub fn note<E: Env>(cx: &HostCx<E>) {
     if cx.is_word(1, "SETSLOT") {
         return;
     }
-    let mut words: Vec<String> = (0..cx.args.len().min(WORDS_MAX)).map(|i| cx.text(i)).collect();
+    let mut words: Vec<String> = redacted(cx.spec, cx.args)
+        .take(WORDS_MAX)
+        .map(|word| String::from_utf8_lossy(word).into_owned())
+        .collect();
     if cx.args.len() > WORDS_MAX {
         words.push("...".into());
     }
@@ -56,7 +61,7 @@ pub fn note<E: Env>(cx: &HostCx<E>) {
     let user =
         cx.session.user().map_or(String::new(), |user| String::from_utf8_lossy(&user.name).into_owned());
     let line = format!("{} (user {user}) asks {place}: {}", cx.host.client.peer, words.join(" "));
-    cx.shared().control.note(line);
+    cx.shared().control.note(one_line::value(&line).into_owned());
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

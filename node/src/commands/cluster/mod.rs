@@ -333,9 +333,13 @@ pub static COMMANDS: &[Command] = &[Command {
             name: "route",
             summary: "An internal command by which other nodes send what their clients ask.",
             since: "8.0.0",
-            arity: 4,
+            arity: -4,
             flags: flag::ADMIN | flag::STALE | flag::LOADING | flag::NO_MULTI | flag::NOSCRIPT,
-            args: &[Arg::string("username"), Arg::integer("protover")],
+            args: &[
+                Arg::string("username"),
+                Arg::integer("protover"),
+                Arg::string("rule").optional().multiple(),
+            ],
             ..SHOW
         },
         Command {

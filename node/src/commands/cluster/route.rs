@@ -3,12 +3,20 @@
 use super::{Outcome, view};
 use crate::env::Env;
 use crate::worker::host::HostCx;
-use engine::Error;
 use engine::execute::session::Face;
+use engine::{Error, HostOutcome};
 
-/// `CLUSTER ROUTE user protocol`. Who may run anything may also act for somebody with fewer rights, so this needs no secret of its own.
-/// The user is this node's, with the rules that it has here.
+/// `CLUSTER ROUTE user protocol [rule ...]`. Who may run anything may also act for somebody with fewer rights, so this needs no secret of
+/// its own. The user is this node's, with the rights that it has here, as far as the rules allow them too.
 pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
+    // Commands may have been sent behind it. They must not run with the rights of the link.
+    begin(cx).or_else(|error| {
+        cx.out.error(&error.to_string());
+        Ok(HostOutcome::Close)
+    })
+}
+
+fn begin<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     view(cx)?;
     if !cx.session.is_free() {
         return Err(Error::text("NOPERM Only users without limits may send commands for others"));
@@ -19,9 +27,15 @@ pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         _ => return Err(Error::text("NOPROTO unsupported protocol version")),
     };
     let epoch = cx.shared().users.epoch();
-    let Some(user) = cx.shared().users.get(cx.args[2]).filter(|user| user.is_enabled) else {
+    let Some(mut user) = cx.shared().users.get(cx.args[2]).filter(|user| user.is_enabled) else {
         return Err(Error::Text(format!("NOPERM This node has no user '{}'", cx.text(2)).into()));
     };
+    if cx.args.len() > 4 {
+        let rules = crate::acl::change::rules(cx.shared());
+        let mut limits = rules.new_user(&user.name);
+        rules.apply_all(&mut limits, &cx.args[4..]).map_err(|text| Error::err(&text))?;
+        user = user.within(limits.into());
+    }
     cx.host.client.set_user(&user);
     cx.session.users_epoch = epoch;
     cx.session.set_user(Some(user), true);

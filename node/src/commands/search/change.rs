@@ -3,11 +3,13 @@
 use super::Outcome;
 use crate::commands::cluster::settings::ask_voters;
 use crate::env::Env;
+use crate::route::dry_run::DryRun;
 use crate::search::ask;
 use crate::search::definitions::{changes, decided};
 use crate::worker::host::HostCx;
 use ::search::Catalogue;
-use engine::commands::search::{check_user, error};
+use engine::commands::search::{check_deleter, check_user, error};
+use engine::spec::key;
 use engine::{Error, HostOutcome};
 use gossip::topology::TEXT_BYTES_MAX;
 use proto::resp::Reply;
@@ -20,6 +22,10 @@ pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let topology = shared.topology.load_full().ok_or(Error::CLUSTER_DOWN)?;
     let (now_ms, before, next) = (shared.env.now().wall.0, decided(&topology), Catalogue::default());
     next.become_defined(&before, 0, now_ms);
+    let has_documents = cx.spec.full_name == "ft.dropindex" && cx.is_word(2, "DD");
+    if has_documents && let (Some(index), Some(user)) = (next.find(cx.args[1], now_ms), cx.session.user()) {
+        check_deleter(&index, |prefix| user.may_use_all_with(cx.spec, cx.args, key::DELETE, prefix))?;
+    }
     let mut command = cx.args.to_vec();
     command[0] = cx.spec.full_name.as_bytes();
     let count = next.carry_out(&command, 0, now_ms, false).map_err(error)?;
@@ -42,14 +48,20 @@ pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         return Ok(HostOutcome::Done);
     }
     let documents =
-        (cx.spec.full_name == "ft.dropindex" && cx.is_word(2, "DD")).then(|| ask::Question::of(cx));
+        has_documents.then(|| (DryRun::of(cx.session, cx.spec, cx.args, None), ask::Question::of(cx)));
     let reply = cx.pending_reply();
     tokio::task::spawn_local(async move {
         // While there is the index it is known which documents these are.
-        if let Some(question) = documents
-            && let Err(text) = ask::ask_all(&shared, &question).await
-        {
-            return reply.answer(|out| out.error(&text));
+        if let Some((dry_run, question)) = documents {
+            let delete = async {
+                if let Some(dry_run) = dry_run {
+                    dry_run.ask(&shared).await?;
+                }
+                ask::ask_all(&shared, &question).await
+            };
+            if let Err(text) = delete.await {
+                return reply.answer(|out| out.error(&text));
+            }
         }
         ask_voters(&shared, settings, move |result| {
             reply.answer(|out| match result {

@@ -78,7 +78,14 @@ fn aggregate<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         let now_ms = shared.env.now().wall.0;
         let rows = aggregate.join(&aggregate.outline(&index)?, parts)?;
         match aggregate.cursor {
-            Some(cursor) => shared.engine.search.open_cursor(&index, rows, cursor, now_ms, out)?,
+            Some(cursor) => shared.engine.search.open_cursor_within(
+                shared.settings().engine.maxmemory,
+                &index,
+                rows,
+                cursor,
+                now_ms,
+                out,
+            )?,
             None => Rows::reply(&rows.rows, rows.total, out),
         }
         Ok(())

@@ -52,8 +52,12 @@ impl SideThreads {
         while self.running.len() == shared.inboxes.len() {
             self.next_event(errors);
         }
-        if self.running.len() == self.threads {
-            self.spawn(shared);
+        if self.running.len() == self.threads && !self.spawn(shared) {
+            // It runs here, when the others have ended and their counters are free.
+            self.join(errors);
+            self.running.push(job.unit);
+            run(shared, 0, &mut local(shared), &job, &self.events.0);
+            return self.join(errors);
         }
         let unit = job.unit;
         self.running.push(unit);
@@ -87,7 +91,8 @@ impl SideThreads {
         false
     }
 
-    fn spawn<E: Env>(&mut self, shared: &Arc<Shared<E>>) {
+    /// False: the system refuses the thread.
+    fn spawn<E: Env>(&mut self, shared: &Arc<Shared<E>>) -> bool {
         let (theirs, jobs, events, index) =
             (shared.clone(), self.jobs.1.clone(), self.events.0.clone(), self.threads);
         let main = async move {
@@ -96,8 +101,10 @@ impl SideThreads {
             local.reserves_keys = true;
             jobs.iter().for_each(|job| run(&theirs, index, &mut local, &job, &events));
         };
-        shared.env.spawn_thread(&format!("stream-{index}"), Box::new(move || Box::pin(main)));
-        self.threads += 1;
+        let is_there =
+            shared.env.try_spawn_thread(&format!("stream-{index}"), Box::new(move || Box::pin(main))).is_ok();
+        self.threads += usize::from(is_there);
+        is_there
     }
 }
 

@@ -171,7 +171,7 @@ fn save<E: Env>(shared: &Shared<E>) {
     if *saved == text {
         return;
     }
-    match storage::disk::write_atomic(&*shared.env.disk(), FILE, &to_bytes(&text)) {
+    match storage::disk::write_private(&*shared.env.disk(), FILE, &to_bytes(&text)) {
         Ok(()) => *saved = text,
         Err(error) => {
             tracing::warn!("{FILE} cannot be written: {error}. After a restart, old Sentinels are followed")

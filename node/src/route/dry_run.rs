@@ -1,0 +1,87 @@
+//! Before several nodes carry out a write, each is asked whether it would let the user do so. Nodes may have different users, and one
+//! that refuses must not find the others done.
+
+use crate::env::Env;
+use crate::search::ask::{Failure, exchange, target, with_retries};
+use crate::shared::Shared;
+use engine::acl::DEFAULT;
+use engine::spec::flag;
+use engine::{Args, Error, Session, Spec};
+use proto::Slot;
+use proto::resp::{Value, encode_command};
+use proto::view::NodeView;
+use std::sync::Arc;
+
+/// See the module's head.
+pub struct DryRun {
+    commands: Arc<Vec<u8>>,
+    /// Whose owners are asked; `None`: all primaries.
+    slots: Option<Vec<Slot>>,
+}
+
+impl DryRun {
+    /// All nodes have the default user. While that has no limits here, writes do not pay for the question.
+    pub fn is_needed(session: &Session, spec: &Spec) -> bool {
+        spec.has(flag::WRITE) && session.user().is_some_and(|user| !session.is_free() || user.name != DEFAULT)
+    }
+
+    /// `None`: none is needed.
+    pub fn of(session: &Session, spec: &Spec, args: Args, slots: Option<Vec<Slot>>) -> Option<DryRun> {
+        let user = &session.user().filter(|_| DryRun::is_needed(session, spec))?.name;
+        let mut words: Vec<&[u8]> = vec![b"ACL", b"DRYRUN", user];
+        // As it is declared: this node may call it otherwise.
+        words.extend(spec.full_name.split('|').map(str::as_bytes));
+        // Values do not matter.
+        let keys = spec.key_positions(args).unwrap_or_default();
+        let word =
+            |at: usize| if keys.is_empty() || keys.binary_search(&at).is_ok() { args[at] } else { b"" };
+        words.extend((words.len() - 3..args.len()).map(word));
+        let mut commands = Vec::new();
+        encode_command(&words, &mut commands);
+        // ACL DRYRUN does not say whether the user is switched off.
+        encode_command(&[b"CLUSTER", &b"ROUTE"[..], user, b"3"], &mut commands);
+        Some(DryRun { commands: Arc::new(commands), slots })
+    }
+
+    /// `Err`: the text for the client.
+    pub async fn ask<E: Env>(&self, shared: &Arc<Shared<E>>) -> Result<(), String> {
+        with_retries(shared, || self.ask_once(shared)).await
+    }
+
+    async fn ask_once<E: Env>(&self, shared: &Arc<Shared<E>>) -> Result<(), Failure> {
+        let down = || Failure::ForNow(Error::CLUSTER_DOWN.to_string());
+        let view = shared.view.load_full().ok_or_else(down)?;
+        let is_asked = |node: &&NodeView| {
+            let owns = |slot: &Slot| view.owner(*slot).is_some_and(|owner| owner.id == node.id);
+            node.id != view.myself
+                && self.slots.as_ref().map_or(node.serves_slots(), |slots| slots.iter().any(owns))
+        };
+        let links = shared.search_links.take();
+        let ask = |node: &NodeView| {
+            let target = target(shared, &view, node);
+            tokio::task::spawn_local(exchange(
+                shared.clone(),
+                links.clone(),
+                node.id,
+                target,
+                self.commands.clone(),
+            ))
+        };
+        for asked in view.nodes.iter().filter(is_asked).map(ask).collect::<Vec<_>>() {
+            let refusal = match asked.await.map_err(|_| down())? {
+                Ok([_, Value::Error(text)]) => text,
+                Ok([verdict, _]) if verdict.as_text() == Some("OK") => continue,
+                Ok([verdict, _]) => {
+                    format!("NOPERM {}", String::from_utf8_lossy(verdict.as_bytes().unwrap_or_default()))
+                }
+                Err(Failure::Final(text)) if text.ends_with("' not found") => {
+                    text.replacen("ERR", "NOPERM At another node:", 1)
+                }
+                Err(failure) => return Err(failure),
+            };
+            return Err(Failure::Final(refusal));
+        }
+        shared.search_links.put(links);
+        Ok(())
+    }
+}
