@@ -55,7 +55,7 @@ fn crates_import_only_what_they_may() {
         ("sim", &["proto", "storage", "engine", "gossip", "replication", "migration", "node", "workload"]),
         ("workload", &["proto", "storage", "engine", "gossip"]),
         ("tests", &["proto"]),
-        ("fuzz", &["proto", "storage", "engine", "gossip"]),
+        ("fuzz", &["proto", "storage", "engine", "gossip", "workload"]),
     ]);
     let own: BTreeSet<&str> = CRATES.iter().map(|(name, _)| *name).collect();
     for (name, folder) in CRATES {

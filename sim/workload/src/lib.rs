@@ -13,6 +13,7 @@
 pub mod check;
 pub mod client;
 pub mod commands;
+pub mod extremes;
 mod grammar;
 mod keys;
 mod link;

@@ -127,6 +127,20 @@ impl Model {
         std::mem::take(&mut self.replayed.0.lock().expect("one thread"))
     }
 
+    /// Gives a replica what it would have got. `Err`: it refuses something.
+    pub(crate) fn replay_on(&mut self, replica: &mut Model) -> Result<(), String> {
+        for bytes in self.take_replayed() {
+            let words = decode(&bytes).ok().flatten().expect("the engine speaks RESP").0;
+            let words = words.as_list().expect("a command").iter();
+            let command: Command = words.map(|word| word.as_bytes().expect("a word").into()).collect();
+            let reply = replica.run(&command);
+            if reply.is_error() {
+                return Err(format!("the replica answers {} with {reply:?}", crate::text_of(&command)));
+            }
+        }
+        Ok(())
+    }
+
     pub(crate) fn table(&self) -> &engine::Table {
         &self.runner.engine.table
     }

@@ -1,13 +1,15 @@
 //! The workload without a server: it draws every command with an effect, and what the engine replays makes an equal copy.
 
-use crate::commands::is_drawn;
+use crate::commands::{ASIDE, is_drawn};
 use crate::model::{Dumped, Model};
 use crate::shapes::{SHAPES, Sizes};
 use crate::step::{Freedom, Step, Steps, Wrap};
-use crate::{Command, command, text_of};
+use crate::{Command, args_of, command, text_of};
+use engine::acl::Rules;
 use engine::testing::Runner;
-use proto::resp::{Value, decode};
+use proto::resp::Value;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use storage::{Kind, Scale, Thresholds};
 
 const START_MS: i64 = 1_700_000_000_000;
@@ -75,19 +77,6 @@ fn with_small_thresholds(mut model: Model) -> Model {
     model
 }
 
-fn replay(primary: &mut Model, replica: &mut Model) -> Result<(), String> {
-    for bytes in primary.take_replayed() {
-        let words = decode(&bytes).unwrap().unwrap().0;
-        let command: Command =
-            words.as_list().unwrap().iter().map(|word| word.as_bytes().unwrap().into()).collect();
-        let reply = replica.run(&command);
-        if reply.is_error() {
-            return Err(format!("the replica answers {} with {reply:?}", text_of(&command)));
-        }
-    }
-    Ok(())
-}
-
 /// The replica's values are on flash. `SHOAL_TEST_SEEDS` says how many seeds run, and `SHOAL_TEST_SEED` names the first.
 #[test]
 fn a_replica_and_a_payload_equal_the_primary_after_each_step() {
@@ -114,7 +103,7 @@ fn a_replica_and_a_payload_equal_the_primary_after_each_step() {
             let lines = || Vec::from_iter(step.commands.iter().take(6).map(text_of));
             for key in &step.keys {
                 let payload = primary.run(&[command("DUMP"), vec![key.clone()]].concat());
-                assert_eq!(replay(&mut primary, &mut replica), Ok(()), "seed {seed}: after {:?}", lines());
+                assert_eq!(primary.replay_on(&mut replica), Ok(()), "seed {seed}: after {:?}", lines());
                 let state = primary.state(key);
                 assert_eq!(state, replica.state(key), "seed {seed}: a replica after {:?}", lines());
                 if let (Value::Bulk(payload), Some(state)) = (payload, state) {
@@ -124,4 +113,68 @@ fn a_replica_and_a_payload_equal_the_primary_after_each_step() {
             }
         }
     }
+}
+
+/// Runs the commands of many steps and of [`ASIDE`] as a user with these rights to keys, on keys that have values. `look` gets each with
+/// its reply, and whether it has changed something.
+fn as_limited_user(keys: &str, mut look: impl FnMut(&engine::Spec, &Command, &Value, bool)) {
+    let mut model = Model::default();
+    let rules = Rules { table: model.table(), has_all_channels: true };
+    let mut user = rules.new_user(b"limited");
+    rules.apply_all(&mut user, &[b"on", keys.as_bytes(), b"+@all"]).unwrap();
+    let (user, mut steps) = (Arc::new(user), steps(3, &model));
+    let mut run = |model: &mut Model, command: &Command| {
+        let Ok(spec) = model.table().resolve(&args_of(command)) else { return };
+        model.take_replayed();
+        model.runner.session.set_user(Some(user.clone()), true);
+        // In a transaction no command waits.
+        let reply = [&crate::command("MULTI"), command, &crate::command("EXEC")].map(|one| model.run(one));
+        model.runner.session.set_user(None, true);
+        look(spec, command, &reply[2], !model.take_replayed().is_empty());
+    };
+    model.run(&command("FT.CREATE hashes PREFIX 1 hash: SCHEMA tag TAG n NUMERIC"));
+    for _ in 0..30_000 {
+        let step = steps.next(&mut model, START_MS);
+        // What has expired goes now.
+        model.run(&[command("EXISTS"), step.keys.clone()].concat());
+        step.commands.iter().take(6).for_each(|command| run(&mut model, command));
+        step.run_on(&mut model);
+    }
+    for line in ASIDE
+        .lines()
+        .filter(|line| line.starts_with("FT."))
+        .chain(["FT.SEARCH hashes *", "FT.DROPINDEX hashes DD"])
+    {
+        run(&mut model, &command(line));
+        model.run(&command(line));
+    }
+}
+
+#[test]
+fn who_may_not_write_changes_nothing() {
+    let mut changing = BTreeSet::new();
+    as_limited_user("%R~*", |spec, _, _, has_changed| {
+        changing.extend(has_changed.then(|| spec.full_name.clone()))
+    });
+    // Redis declares these so, and users' rules rely on it.
+    changing.retain(|name| !["pfcount", "pfdebug", "swapdb", "xreadgroup"].contains(&name.as_str()));
+    assert_eq!(changing, BTreeSet::new());
+}
+
+/// As in Redis, lengths, counts and names of types are no values.
+#[test]
+fn who_may_not_read_gets_no_value() {
+    fn has_value(reply: &Value, command: &Command) -> bool {
+        match reply {
+            Value::Bulk(bytes) => !command.contains(bytes),
+            _ => reply.as_list().is_some_and(|list| list.iter().any(|one| has_value(one, command))),
+        }
+    }
+    let mut showing = BTreeSet::new();
+    as_limited_user("%W~*", |spec, command, reply, _| {
+        showing.extend(has_value(reply, command).then(|| spec.full_name.clone()))
+    });
+    // The first three show no values. Redis declares the others so.
+    let known = ["ft.config|get", "object|encoding", "object|tier", "xadd", "xautoclaim", "xclaim", "zadd"];
+    assert_eq!(Vec::from_iter(showing), known);
 }

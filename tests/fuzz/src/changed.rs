@@ -46,7 +46,9 @@ pub fn check(target: &str, function: fn(&[u8])) {
     files.sort();
     let corpus: Vec<Vec<u8>> = files.iter().map(|path| std::fs::read(path).expect("a file")).collect();
     corpus.iter().for_each(|input| run(target, function, input));
-    for _ in 0..number("FUZZ_INPUTS", INPUTS) {
+    // One input of this target takes as long as thousands of others. `tests/fuzz/run` searches with it.
+    let inputs = if target == "extremes" { 0 } else { number("FUZZ_INPUTS", INPUTS) };
+    for _ in 0..inputs {
         let mut input = any(&corpus, &mut rng).clone();
         for _ in 0..=rng.below(EDITS_MAX) {
             change(&mut input, any::<Vec<u8>>(&corpus, &mut rng), &mut rng);

@@ -21,10 +21,11 @@ macro_rules! targets {
         }
     };
 }
-targets!(acl, bus, commands, file, glob, json, payload, request, script, search);
+targets!(acl, bus, commands, extremes, file, glob, json, payload, request, script, search);
 
 #[cfg(test)]
 mod changed;
+mod memory;
 
 /// An input as libFuzzer's own macro makes it of the bytes.
 fn taken<'a, T: Arbitrary<'a>>(input: &'a [u8]) -> Option<T> {
