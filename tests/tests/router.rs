@@ -368,6 +368,7 @@ fn hop_is_not_forwarded() {
     let mut client = pair.other.client();
     client.ok("AUTH few secret");
     assert!(format!("{:?}", client.call("CLUSTER ROUTE default 2")).contains("NOPERM"));
+    assert!(client.try_call(&["PING"]).is_err(), "nothing runs behind a refusal");
 }
 
 #[test]

@@ -74,8 +74,14 @@ impl DryRun {
                 Ok([verdict, _]) => {
                     format!("NOPERM {}", String::from_utf8_lossy(verdict.as_bytes().unwrap_or_default()))
                 }
-                Err(Failure::Final(text)) if text.ends_with("' not found") => {
+                Err(Failure::Final(text)) if text.starts_with("ERR User ") => {
                     text.replacen("ERR", "NOPERM At another node:", 1)
+                }
+                // `rename-command` has taken ACL or the command away there. The node still judges its own part.
+                Err(Failure::Final(text))
+                    if text.starts_with("ERR unknown command") || text.starts_with("ERR Command ") =>
+                {
+                    continue;
                 }
                 Err(failure) => return Err(failure),
             };

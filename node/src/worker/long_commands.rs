@@ -263,7 +263,11 @@ pub fn gate_is_held<E: Env>(
     let of_batch = std::mem::replace(&mut context.now, shared.env.now());
     let is_refused = engine::refuse_busy(context, session, resolved, out);
     context.now = of_batch;
-    if is_refused { Outcome::Done } else { Outcome::Busy(Slot::default()) }
+    match is_refused {
+        true if resolved.as_ref().is_ok_and(|spec| spec.has(flag::ENDS_IF_REFUSED)) => Outcome::Close,
+        true => Outcome::Done,
+        false => Outcome::Busy(Slot::default()),
+    }
 }
 
 /// Answers BUSY if a slow script runs.

@@ -76,7 +76,11 @@ pub fn execute(
             refuse(context, session, resolved.as_ref().ok().copied(), &error);
             out.truncate(start);
             out.error(&error.to_string());
-            after(session, &error)
+            if resolved.as_ref().is_ok_and(|spec| spec.has(flag::ENDS_IF_REFUSED)) {
+                Outcome::Close
+            } else {
+                after(session, &error)
+            }
         }
     };
     let is_final =
@@ -353,7 +357,7 @@ pub(crate) fn run_host(
             stats.failed.add(1);
             context.stats.count_error(error.code());
             out.error(&error.to_string());
-            Ok((Outcome::Done, false))
+            Ok((if spec.has(flag::ENDS_IF_REFUSED) { Outcome::Close } else { Outcome::Done }, false))
         }
     }
 }

@@ -55,6 +55,9 @@ pub const LATER: u64 = 1 << 30;
 /// In a cluster the node has all primaries carry it out, and joins their answers.
 pub const SCATTERED: u64 = 1 << 32;
 
+/// If it is refused, its connection ends: what was sent behind it must not run without it.
+pub const ENDS_IF_REFUSED: u64 = 1 << 33;
+
 /// Counts as set on every command.
 pub const ANY: u64 = 1 << 31;
 /// While its answer is made elsewhere, its client counts as blocked.

@@ -334,7 +334,12 @@ pub static COMMANDS: &[Command] = &[Command {
             summary: "An internal command by which other nodes send what their clients ask.",
             since: "8.0.0",
             arity: -4,
-            flags: flag::ADMIN | flag::STALE | flag::LOADING | flag::NO_MULTI | flag::NOSCRIPT,
+            flags: flag::ADMIN
+                | flag::STALE
+                | flag::LOADING
+                | flag::NO_MULTI
+                | flag::NOSCRIPT
+                | flag::ENDS_IF_REFUSED,
             args: &[
                 Arg::string("username"),
                 Arg::integer("protover"),

@@ -3,20 +3,12 @@
 use super::{Outcome, view};
 use crate::env::Env;
 use crate::worker::host::HostCx;
+use engine::Error;
 use engine::execute::session::Face;
-use engine::{Error, HostOutcome};
 
 /// `CLUSTER ROUTE user protocol [rule ...]`. Who may run anything may also act for somebody with fewer rights, so this needs no secret of
 /// its own. The user is this node's, with the rights that it has here, as far as the rules allow them too.
 pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
-    // Commands may have been sent behind it. They must not run with the rights of the link.
-    begin(cx).or_else(|error| {
-        cx.out.error(&error.to_string());
-        Ok(HostOutcome::Close)
-    })
-}
-
-fn begin<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     view(cx)?;
     if !cx.session.is_free() {
         return Err(Error::text("NOPERM Only users without limits may send commands for others"));
