@@ -5,7 +5,8 @@
 
 use super::collection::held;
 use crate::Error;
-use crate::keys::Keys;
+use crate::keys::{Budget, Keys};
+use std::collections::BTreeSet;
 use storage::{Set, ValueRef, ZSet};
 
 /// A set or a sorted set; members of a set have the score 1.
@@ -97,7 +98,26 @@ pub fn sources<'a>(
         let len = entry.map_or(Ok(0), |e| View::of(e.value(), allowed).map(View::len))?;
         Ok(Source { key, weight: 1.0, is_counted: false, len })
     };
-    names.iter().map(source).collect()
+    let sources = names.iter().map(source).collect::<Result<Vec<_>, Error>>()?;
+    check_repeats(&sources, &keys.budget())?;
+    Ok(sources)
+}
+
+/// A set is gone through as often as it is named.
+fn check_repeats(sources: &[Source<'_>], budget: &Budget) -> Result<(), Error> {
+    const FEW: usize = 8;
+    const MEMBER_NS: usize = 30;
+    if sources.len() <= FEW {
+        return Ok(());
+    }
+    let (mut seen, mut repeated) = (BTreeSet::new(), 0);
+    for source in sources {
+        match seen.insert(source.key) {
+            true => budget.allow_for(source.len),
+            false => repeated += source.len,
+        }
+    }
+    budget.expect(repeated.saturating_mul(MEMBER_NS))
 }
 
 /// What it takes to go through the sources, in elements. An intersection goes through the smallest alone, and looks its members

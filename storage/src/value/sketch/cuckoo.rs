@@ -6,6 +6,7 @@
 use super::murmur::hash64;
 use crate::slab::class_size;
 use crate::value::pages::{self, Pages};
+use std::collections::BTreeMap;
 
 /// See the module's head.
 #[derive(Clone)]
@@ -59,6 +60,11 @@ const FREE: u8 = 0;
 const TABLES_MAX: usize = u16::MAX as usize;
 /// Part of the items that were deleted from which on the others are moved to older tables.
 const DELETES_PART: f64 = 0.1;
+
+/// While a filter is compacted: how many of the oldest tables have no room in these two buckets. They only get fuller meanwhile.
+type FullTables = BTreeMap<[u64; 2], usize>;
+/// Fewer full tables are looked at again.
+const MANY_TABLES: usize = 64;
 
 /// Where an item may stand: the hashes of its two buckets.
 #[derive(Clone, Copy)]
@@ -267,8 +273,9 @@ impl Cuckoo {
     /// Moves items to older tables, from the newest on, and lets go of the newest ones that are empty then. Unless `is_full`, it
     /// ends at the first table of which something is left.
     pub fn compact(&mut self, is_full: bool) {
+        let mut full = FullTables::new();
         for number in (1..self.0.tables.len()).rev() {
-            let is_empty = self.compact_table(number);
+            let is_empty = self.compact_table(number, &mut full);
             if is_empty && number == self.0.tables.len() - 1 {
                 self.0.tables.pop();
             }
@@ -278,7 +285,7 @@ impl Cuckoo {
         }
         self.0.deletes = 0;
     }
-    fn compact_table(&mut self, number: usize) -> bool {
+    fn compact_table(&mut self, number: usize, full: &mut FullTables) -> bool {
         let len = self.0.params.bucket_len;
         let (older, table) = self.0.tables.split_at_mut(number);
         let table = &mut table[0];
@@ -289,7 +296,13 @@ impl Cuckoo {
                 continue;
             }
             let places = Places::from_bucket(fingerprint, at / u64::from(len));
-            if older.iter_mut().any(|table| table.replace(places, len, FREE, fingerprint)) {
+            let from = full.get(&places.hashes).map_or(0, |count| number.min(*count));
+            let moved_to =
+                (from..number).find(|older_one| older[*older_one].replace(places, len, FREE, fingerprint));
+            if let count @ MANY_TABLES.. = moved_to.unwrap_or(number) {
+                full.insert(places.hashes, count);
+            }
+            if moved_to.is_some() {
                 table.bytes.set_array(at, [FREE]);
             } else {
                 is_empty = false;

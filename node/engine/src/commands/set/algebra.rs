@@ -269,10 +269,23 @@ pub const SUNIONCARD: Command = Command {
     ..SINTERCARD
 };
 fn sunioncard(cx: &mut Cx) -> Result<(), Error> {
+    /// So many sets are compared with each other, which takes no memory. With more that would take too long.
+    const COMPARED_MAX: usize = 16;
     let mut request = CountRequest::parse(cx, Op::Union)?;
     let limit = if request.limit == 0 { usize::MAX } else { request.limit };
     let count = if request.is_approximate {
         estimate(cx, &request.sources)
+    } else if request.sources.len() > COMPARED_MAX {
+        let (mut union, thresholds) = (Set::new(), &cx.settings.thresholds);
+        for source in &request.sources {
+            for member in set(cx.keys, source.key).into_iter().flat_map(|set| set.iter()) {
+                if union.len() == limit {
+                    break;
+                }
+                union.insert(&member, thresholds);
+            }
+        }
+        union.len()
     } else {
         // The members of each set that none before it has; those of the first, which has most, need no look at others.
         request.sources.sort_by_key(|source| std::cmp::Reverse(source.len));

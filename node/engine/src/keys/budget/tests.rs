@@ -129,3 +129,29 @@ fn one_item_added_very_often_to_a_cuckoo_filter_meets_the_limit() {
     assert!(reply.starts_with("*50000\r\n:1\r\n") && reply.ends_with(LONG));
     assert_eq!(runner.run("CF.COUNT c item"), format!(":{}\r\n", reply.matches(":1\r\n").count()));
 }
+
+#[test]
+fn many_sets_are_ordinary_and_one_set_named_very_often_is_refused() {
+    let mut runner = Runner::hot();
+    (0..20_000).for_each(|n| _ = runner.run(&format!("SADD s{n} {n} {}", n + 1)));
+    let names: String = (0..20_000).map(|n| format!(" s{n}")).collect();
+    assert_eq!(runner.run(&format!("SUNIONCARD 20000{names}")), ":20001\r\n");
+    assert_eq!(runner.run(&format!("SUNIONCARD 20000{names} LIMIT 77")), ":77\r\n");
+    runner.run(&format!("SADD large{names}"));
+    for head in ["SUNION", "SINTER", "ZUNION 10000", "SUNIONCARD 10000"] {
+        assert_eq!(start_of(runner.run(&format!("{head}{}", " large".repeat(10_000)))), LONG, "{head}");
+    }
+}
+
+#[test]
+fn a_cuckoo_filter_of_many_tables_is_compacted() {
+    let mut runner = Runner::hot();
+    runner.run(&format!("CF.INSERT c ITEMS{}{}", " one".repeat(400), " two".repeat(800)));
+    let before = runner.run("CF.INFO c");
+    (0..800).for_each(|_| assert_eq!(runner.run("CF.DEL c two"), ":1\r\n"));
+    assert_eq!(runner.all(&["CF.COMPACT c", "CF.COUNT c one"]), ":400\r\n");
+    assert!(
+        before.contains("filters\r\n:200\r\n") && runner.run("CF.INFO c").contains("filters\r\n:100\r\n"),
+        "{before}"
+    );
+}
