@@ -129,7 +129,7 @@ pub fn check(seed: u64, edits: &[Vec<Edit>], watch: impl Fn(&str, &mut dyn FnMut
             let text = format!("{} ({} words)", text_of(command), command.len());
             watch(&text, &mut || run(&mut primary, command));
             assert_eq!(primary.replay_on(&mut replica), Ok(()), "after {text}");
-            compare(&mut primary, &replica, command, &text);
+            compare(&mut primary, &mut replica, command, &text);
         }
     }
 }
@@ -143,10 +143,12 @@ fn run(model: &mut Model, one: &Command) {
 }
 
 /// Compares the first keys of a command.
-fn compare(primary: &mut Model, replica: &Model, one: &Command, text: &str) {
+fn compare(primary: &mut Model, replica: &mut Model, one: &Command, text: &str) {
     let args = args_of(one);
     let spec = primary.table().resolve(&args).ok().filter(|spec| spec.is_write());
     for at in spec.and_then(|spec| spec.key_positions(&args)).unwrap_or_default().into_iter().take(4) {
+        // DUMP may have removed a key that had expired.
+        assert_eq!(primary.replay_on(replica), Ok(()), "after {text}");
         let state = primary.state(&one[at]);
         assert_eq!(state, replica.state(&one[at]), "a replica after {text}");
         if let (Value::Bulk(payload), Some(state)) =

@@ -121,7 +121,7 @@ fn get(cx: &mut Cx) -> Result<(), Error> {
         );
         let payload = suggestion.payload.as_deref().filter(|_| has_payloads).map(<[u8]>::to_vec);
         found.push((score, suggestion.text.to_vec(), payload));
-        if found.len() >= 2 * most + 1024 {
+        if found.len() >= most.saturating_mul(2).saturating_add(1024) {
             keep_best(&mut found, most);
         }
     };

@@ -155,3 +155,9 @@ fn a_cuckoo_filter_of_many_tables_is_compacted() {
         "{before}"
     );
 }
+
+#[test]
+fn the_largest_count_of_suggestions_is_taken() {
+    let reply = crate::testing::run(&["FT.SUGADD s word 1", "FT.SUGGET s w MAX 9223372036854775807"]);
+    assert_eq!(reply, "*1\r\n$4\r\nword\r\n");
+}
