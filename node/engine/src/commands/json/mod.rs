@@ -122,7 +122,12 @@ fn first<'a>(path: &Path<'_>, json: &'a Json, budget: &Budget) -> Result<Option<
     Ok(find(path, json, budget)?.first().copied())
 }
 /// Refuses a reply with these values before it is written, if it is certain to be too large.
+#[inline]
 fn expect_reply(items: &[Item<'_>], budget: &Budget) -> Result<(), Error> {
+    // One value is no larger than its document.
+    if items.len() < 2 {
+        return Ok(());
+    }
     budget.expect_bytes(items.iter().map(|item| item.as_bytes().len()).sum())
 }
 /// Writes a part of the reply for each value. A part is counted before the next one is written.
