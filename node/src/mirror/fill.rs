@@ -11,6 +11,7 @@ use proto::resp::{Value, decode};
 use proto::view::Role;
 use proto::{Mono, Slot};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -101,6 +102,9 @@ impl<'a, E: Env> Fill<'a, E> {
         let surplus: Vec<Slot> =
             Slot::all().filter(|slot| queue.is_followed(*slot) && !wanted[slot.index()]).collect();
         self.shared.mirror.lose(&surplus, self.shared.env.now().mono);
+        if self.shared.mirror.is_reset.swap(false, Ordering::Relaxed) {
+            (self.next, self.pause) = (self.shared.env.now().mono, PAUSE);
+        }
         if queue.take_lost() > surplus.len() {
             self.rest();
         } else if self.shared.env.now().mono.since(self.next) > PAUSE_MAX {

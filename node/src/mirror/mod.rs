@@ -174,5 +174,6 @@ async fn send<E: Env>(shared: &Arc<Shared<E>>, target: &Target) {
 /// Copies everything anew, and forgets what the comparison has shown.
 pub fn reset<E: Env>(shared: &Shared<E>) {
     *shared.mirror.report() = report::Report::default();
+    shared.mirror.is_reset.store(true, Ordering::Relaxed);
     shared.mirror.queue.give_up_all();
 }

@@ -64,6 +64,8 @@ pub struct MirrorState {
     table: Table,
     /// The target gets commands of several slots in parts: it is a cluster.
     pub is_split: AtomicBool,
+    /// MIRROR RESET was sent: the copy does not wait for a pause that earlier failures have made long.
+    pub(super) is_reset: AtomicBool,
     report: Mutex<Report>,
     progress: Mutex<Progress>,
     /// Rings when the configuration or the role has changed. True: the node ends.
@@ -82,6 +84,7 @@ impl MirrorState {
             rules: table.specs().iter().map(|spec| Rule::of(spec)).collect(),
             table: table.clone(),
             is_split: AtomicBool::new(false),
+            is_reset: AtomicBool::new(false),
             report: Mutex::default(),
             progress: Mutex::default(),
             changed: watch::Sender::new(false),
