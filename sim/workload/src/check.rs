@@ -166,6 +166,8 @@ impl Operator<'_> {
     /// Lets the primaries fill the second system again, and compares it with them.
     async fn compare_mirror(&mut self, second: SocketAddr, all: &Contents) -> Result<(), String> {
         for shard in self.shards().await? {
+            // No client writes now, and with the plan's delay the copy of some thousand keys would take minutes.
+            self.insist(shard.primary, "CONFIG SET rdb-key-save-delay 0").await?;
             self.insist(shard.primary, "MIRROR RESET").await?;
         }
         tokio::time::sleep(Duration::from_secs(1)).await;
