@@ -126,8 +126,13 @@ impl<'a> Operator<'a> {
         const ENDED: [&str; 3] = ["success", "canceled", "failed"];
         // The source lists a move a moment after it has been decided.
         sleep(Duration::from_millis(200)).await;
+        let begun = tokio::time::Instant::now();
         for node in &self.workload.setup.nodes {
             eventually(async || {
+                // Its snapshot waits for rewrites of the log. With the plan's delay these take a minute for some thousand keys.
+                if begun.elapsed() > Duration::from_secs(30) {
+                    self.links.call(mv.source.primary, command("CONFIG SET rdb-key-save-delay 0")).await;
+                }
                 let moves = self.links.ask(node.address, "CLUSTER GETSLOTMIGRATIONS").await?;
                 let is_primary =
                     self.links.text(node.address, "INFO replication").await?.contains("role:master");
