@@ -57,6 +57,8 @@ struct Stage {
     saved_ms: Cell<i64>,
     /// How many of the filling keys are there; fewer once some could be lost.
     filled: Cell<usize>,
+    /// Power was lost before they were synced. A sector within a value may read as zeros then, and the log has no checksums.
+    may_have_zeros: Cell<bool>,
     /// When the last of them was answered, in ms.
     filled_at_ms: Cell<u64>,
     is_over: Cell<bool>,
@@ -427,14 +429,17 @@ async fn compare(ip: IpAddr, client: &mut Client, may_lose: Loss, end: End, stag
     if left != right {
         stage.fail(format!("after {end:?}: half a transaction is there: {left} and {right}"));
     }
+    // They were saved at the start, so that only a log can lose any.
+    let may_miss = matches!(may_lose, Loss::After(at_ms) if at_ms < stage.filled_at_ms.get());
+    stage.may_have_zeros.update(|may| may || may_miss && matches!(end, End::Power));
     const COUNT: &str = "local keys, rest = redis.call('KEYS', 'filling:*'), string.rep('x', ARGV[1]) \
-        for _, key in ipairs(keys) do assert(redis.call('GET', key) == key .. rest, key) end return #keys";
-    let filled = match client.ask(ip, &["EVAL", COUNT, "0", &FILLING_BYTES.to_string()]).await {
+        for _, key in ipairs(keys) do local value = redis.call('GET', key) \
+        assert(value == key .. rest or ARGV[2] == 'true' and #value == #key + #rest and value:find('%z'), key) end return #keys";
+    let (bytes, may_have_zeros) = (FILLING_BYTES.to_string(), stage.may_have_zeros.get().to_string());
+    let filled = match client.ask(ip, &["EVAL", COUNT, "0", &bytes, &may_have_zeros]).await {
         Answer::Reply(Value::Int(n)) => n as usize,
         answer => return stage.fail(format!("after {end:?}: a key lacks its value: {answer:?}")),
     };
-    // They were saved at the start, so that only a log can lose any.
-    let may_miss = matches!(may_lose, Loss::After(at_ms) if at_ms < stage.filled_at_ms.get());
     let before = stage.filled.replace(filled);
     if filled != before && !may_miss {
         stage.fail(format!("after {end:?}: {filled} of {before} keys are there that were saved long ago"));
