@@ -123,6 +123,14 @@ fn the_guards_of_this_node_hold_while_the_upstream_serves() {
     assert_eq!(code(first.call("SET other 1")).as_deref(), Some("NOPERM"));
     assert_eq!(code(first.call("EXEC")).as_deref(), Some("EXECABORT"));
     assert_eq!(first.text("GET mine"), "1");
+    admin.ok("ACL SETUSER u -exec");
+    for line in ["MULTI", "SET mine 3"] {
+        first.ok(line);
+    }
+    assert_eq!(code(first.call("EXEC")).as_deref(), Some("EXECABORT"));
+    assert_eq!(first.text("GET mine"), "1");
+    let denials = ["auth", "key", "cmd"].map(|kind| admin.info(&format!("acl_access_denied_{kind}")));
+    assert_eq!(denials, ["1"; 3]);
     let mut second = client(port);
     assert!(second.call("PING").is_error());
     assert_eq!(client(port).receive().ok(), Some(Value::Error("ERR max number of clients reached".into())));

@@ -1,6 +1,7 @@
 //! ACL LOG: who was denied what. Entries that are alike and close in time are one, with a count, as in Redis.
 
-use engine::acl::{Context, Reason};
+use engine::acl::{Context, Denied, Reason};
+use engine::{Args, Spec};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -22,7 +23,40 @@ pub struct Entry {
     pub client: String,
 }
 
-/// See the module's head.
+impl Entry {
+    /// One denial at this time. [`AclLog::add`] gives it its id.
+    pub fn new(
+        reason: Reason,
+        context: Context,
+        object: &[u8],
+        user: &[u8],
+        now_ms: i64,
+        client: String,
+    ) -> Entry {
+        let (object, user) = (object.to_vec(), user.to_vec());
+        Entry {
+            id: 0,
+            count: 1,
+            reason,
+            context,
+            object,
+            user,
+            created_ms: now_ms,
+            updated_ms: now_ms,
+            client,
+        }
+    }
+}
+
+/// The command, key or channel that was denied.
+pub fn object_of<'a>(denied: &Denied, spec: &'a Spec, args: Args<'a>) -> &'a [u8] {
+    match denied.reason {
+        Reason::Key | Reason::Channel => args[denied.place],
+        Reason::Command | Reason::Auth => spec.full_name.as_bytes(),
+    }
+}
+
+/// The newest denials of a node, and how many there were of each kind.
 #[derive(Default)]
 pub struct AclLog {
     state: Mutex<State>,

@@ -114,16 +114,7 @@ fn credentials(header: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
 /// Says so in ACL LOG.
 fn log_denied<E: Env>(shared: &Shared<E>, peer: SocketAddr, reason: Reason, object: &str, user: &[u8]) {
     let now_ms = shared.env.now().wall.0;
-    let entry = Entry {
-        id: 0,
-        count: 1,
-        reason,
-        context: Context::Toplevel,
-        object: object.into(),
-        user: user.to_vec(),
-        created_ms: now_ms,
-        updated_ms: now_ms,
-        client: format!("addr={peer} cmd=http"),
-    };
+    let client = format!("addr={peer} cmd=http");
+    let entry = Entry::new(reason, Context::Toplevel, object.as_bytes(), user, now_ms, client);
     shared.users.log.add(entry, shared.settings().acl_log_max);
 }

@@ -123,18 +123,31 @@ impl Conversation {
 
     /// Has the client told of an error in its turn. The server gets a command that it does not know, which fails a transaction too.
     pub fn refuse(&mut self, error: &Error, out: &mut Vec<u8>) {
+        self.deny(None, "REFUSED-BY-SHOAL", &error.to_string(), out);
+    }
+
+    /// As [`Conversation::refuse`], for any command. A refused EXEC ends its transaction, as in Redis.
+    pub fn refuse_command(&mut self, table: &Table, args: Args, error: &Error, out: &mut Vec<u8>) {
+        let spec = table.resolve(args).ok();
+        if !self.is_in_multi || !is_flow(spec, FlowCommand::Exec) {
+            return self.refuse(error, out);
+        }
+        self.deny(spec, "DISCARD", &format!("EXECABORT Transaction discarded because of: {error}"), out);
+        (self.is_in_multi, self.has_lost_watch) = (false, false);
+    }
+
+    fn deny(&mut self, spec: Option<&'static Spec>, instead: &str, error: &str, out: &mut Vec<u8>) {
         let (mut bytes, mut denial) = (Vec::new(), Reply::new(false));
-        encode_command(&["REFUSED-BY-SHOAL"], &mut bytes);
+        encode_command(&[instead], &mut bytes);
         out.extend_from_slice(&bytes);
-        denial.error(&error.to_string());
-        let denial = Some(denial.take());
+        denial.error(error);
         self.sent.push_back(Sent {
             bytes,
-            spec: None,
+            spec,
             db: self.db,
             is_in_multi: self.is_in_multi,
             is_lost_exec: false,
-            denial,
+            denial: Some(denial.take()),
         });
     }
 
@@ -157,11 +170,11 @@ impl Conversation {
             return Fate::Refused;
         }
         let Some(sent) = self.sent.pop_front() else { return Fate::Pass(None) };
-        if let Some(denial) = sent.denial {
-            return Fate::Denied(denial);
-        }
         if reply.first() != Some(&b'-') {
             self.learn(&sent, reply);
+        }
+        if let Some(denial) = sent.denial {
+            return Fate::Denied(denial);
         }
         match sent.is_lost_exec {
             true if self.is_resp3 => Fate::Instead(b"_\r\n"),

@@ -1,11 +1,12 @@
 //! What this node asks of a client before the relay hands its commands on: a login, its user's rights, and the limits of `port`. The
 //! server that gets them judges again.
 
+use crate::acl::log::{Entry, object_of};
 use crate::acl::state::Renewed;
 use crate::client::registry::{Client, Door};
 use crate::env::Env;
 use crate::shared::Shared;
-use engine::acl::DEFAULT;
+use engine::acl::{Context, DEFAULT, Reason};
 use engine::spec::flag;
 use engine::{Args, Error, Session};
 use proto::resp::Limits;
@@ -49,10 +50,7 @@ impl<E: Env> Guard<E> {
     }
 
     pub fn limits(&self) -> Limits {
-        match self.session.is_authenticated() {
-            true => Limits::authenticated(self.shared.settings().engine.proto_max_bulk_len),
-            false => Limits::unauthenticated(),
-        }
+        self.session.limits(self.shared.settings().engine.proto_max_bulk_len)
     }
 
     /// Counts the client's buffers. `Err`: its connection has to end.
@@ -95,7 +93,18 @@ impl<E: Env> Guard<E> {
             return Err(Error::text("NOAUTH Authentication required."));
         }
         let (Some(spec), Some(user)) = (spec, self.session.user()) else { return Ok(()) };
-        self.session.check(spec, args).map_err(|denied| denied.error(user, spec))
+        self.session.check(spec, args).map_err(|denied| {
+            self.log_denied(denied.reason, object_of(&denied, spec, args), &user.name);
+            denied.error(user, spec)
+        })
+    }
+
+    fn log_denied(&self, reason: Reason, object: &[u8], user: &[u8]) {
+        let Guard { shared, client, .. } = self;
+        let now_ms = shared.env.now().wall.0;
+        let line = client.full_line(&shared.engine.table, now_ms, None);
+        let entry = Entry::new(reason, Context::Toplevel, object, user, now_ms, line);
+        shared.users.log.add(entry, shared.settings().acl_log_max);
     }
 
     fn log_in(&mut self, name: &[u8], password: &[u8]) -> Result<(), Error> {
@@ -106,7 +115,10 @@ impl<E: Env> Guard<E> {
             }
             // The other server may know the user. Here the client keeps the rights that it has.
             None if self.session.is_authenticated() => {}
-            None => return Err(Error::text("WRONGPASS invalid username-password pair or user is disabled.")),
+            None => {
+                self.log_denied(Reason::Auth, b"AUTH", name);
+                return Err(Error::text("WRONGPASS invalid username-password pair or user is disabled."));
+            }
         }
         Ok(())
     }

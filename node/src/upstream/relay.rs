@@ -150,7 +150,7 @@ impl Relay {
             let parsed = parse_request(input, at, &guard.limits(), &mut spans, &mut self.partial);
             let mut send = |args: &[&[u8]]| match guard.admit(args) {
                 Ok(()) => self.conversation.send(&shared.engine.table, args, out),
-                Err(error) => self.conversation.refuse(&error, out),
+                Err(error) => self.conversation.refuse_command(&shared.engine.table, args, &error, out),
             };
             match parsed.map_err(|error| io::Error::other(error.0))? {
                 Request::Command { end } => {

@@ -277,10 +277,7 @@ impl<E: Env> Connection<E> {
     }
 
     pub fn limits(&self, bulk_bytes_max: usize) -> Limits {
-        match self.session.borrow().is_authenticated() {
-            true => Limits::authenticated(bulk_bytes_max),
-            false => Limits::unauthenticated(),
-        }
+        self.session.borrow().limits(bulk_bytes_max)
     }
 
     /// Does what there is to do; the worker's to call when the connection was woken. `Ready`: it ends, or a task of its own

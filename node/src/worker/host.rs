@@ -143,17 +143,8 @@ impl<E: Env> NodeHost<'_, E> {
     /// Puts something that was denied into ACL LOG.
     pub fn log_denied(&self, reason: Reason, context: Context, object: &[u8], user: &[u8]) {
         let now_ms = self.batch_state.now.wall.0;
-        let entry = crate::acl::log::Entry {
-            id: 0,
-            count: 1,
-            reason,
-            context,
-            object: object.to_vec(),
-            user: user.to_vec(),
-            created_ms: now_ms,
-            updated_ms: now_ms,
-            client: self.client.full_line(&self.shared.engine.table, now_ms, None),
-        };
+        let client = self.client.full_line(&self.shared.engine.table, now_ms, None);
+        let entry = crate::acl::log::Entry::new(reason, context, object, user, now_ms, client);
         self.shared.users.log.add(entry, self.batch_state.settings.acl_log_max);
     }
 }
@@ -231,10 +222,7 @@ impl<E: Env> Host for NodeHost<'_, E> {
         self.shared.observe.report_ticks()
     }
     fn denied(&mut self, denied: &Denied, context: Context, spec: &Spec, args: Args, session: &Session) {
-        let object = match denied.reason {
-            Reason::Key | Reason::Channel => args[denied.place],
-            Reason::Command | Reason::Auth => spec.full_name.as_bytes(),
-        };
+        let object = crate::acl::log::object_of(denied, spec, args);
         let user = session.user().map_or(&b""[..], |u| &u.name);
         self.log_denied(denied.reason, context, object, user);
     }

@@ -6,6 +6,7 @@ use crate::keys::watched::Watched;
 use crate::spec::{flag, key};
 use crate::{Args, Spec};
 use proto::Slot;
+use proto::resp::Limits;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -212,6 +213,14 @@ impl Session {
     /// Of whom [`Session::check`] has denied something.
     pub(crate) fn denied_user(&self) -> &User {
         self.user.as_ref().expect("without a user nothing is denied")
+    }
+    /// How large its requests may be. Before a login they are small.
+    #[inline]
+    pub fn limits(&self, bulk_bytes_max: usize) -> Limits {
+        match self.is_authenticated() {
+            true => Limits::authenticated(bulk_bytes_max),
+            false => Limits::unauthenticated(),
+        }
     }
     /// Whether the command may read keys that its arguments do not name.
     pub fn may_read_any_key(&self, spec: &Spec, args: Args) -> bool {
