@@ -5,6 +5,7 @@ use crate::acl::state::Renewed;
 use crate::env::Env;
 use crate::worker::host::{Functions, HostCx};
 use engine::acl::{DEFAULT, Selector, has_spaces};
+use engine::commands::search::check_deleting;
 use engine::spec::{Arg, Command, Group, Handler, acl, flag};
 use engine::{Error, HostOutcome};
 use proto::resp::Reply;
@@ -371,8 +372,10 @@ fn dry_run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     if !spec.is_arity(args.len()) {
         return Err(Error::Arity(spec.full_name.clone()));
     }
-    match user.check(spec, args) {
-        Ok(()) => cx.out.ok(),
+    let (indexes, now_ms) = (&cx.host.shared.engine.search, cx.host.batch_state.now.wall.0);
+    match user.check(spec, args).map(|()| check_deleting(indexes, &user, spec, args, now_ms)) {
+        Ok(Ok(())) => cx.out.ok(),
+        Ok(Err(error)) => cx.out.bulk(error.to_string().trim_start_matches("NOPERM ").as_bytes()),
         Err(denied) => cx.out.bulk(&denied.explain(&user, spec, args)),
     }
     Ok(HostOutcome::Done)

@@ -291,6 +291,7 @@ async fn open<E: Env>(shared: &Shared<E>, key: &Key) -> Result<E::Stream, Refuse
     match open(&key.rules).await {
         // An older version takes no rules.
         Err(Refused::Denied(reply)) if reply.starts_with(b"-ERR wrong number of arguments") => {
+            tracing::warn!(node = %key.node, "An older node runs the scripts of this node's clients with its own ACL rules alone");
             open(&[]).await
         }
         opened => opened,

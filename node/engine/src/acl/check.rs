@@ -132,11 +132,21 @@ impl User {
     pub fn may_use_all_with(&self, spec: &Spec, args: Args, flags: u16, prefix: &[u8]) -> bool {
         self.may_use_any_key(spec, args, flags) || covers(&self.key_patterns(spec, args, flags), prefix)
     }
-    /// The patterns of keys that those selectors have.
+    /// The patterns of keys that those selectors have. With limits: those that both users have.
     pub(crate) fn key_patterns(&self, spec: &Spec, args: Args, flags: u16) -> Vec<Vec<u8>> {
         let mut places = None;
-        let selectors = self.selectors.iter().filter(|s| s.check(spec, args, &mut places).is_ok());
-        selectors.flat_map(|s| s.key_patterns(flags)).map(<[u8]>::to_vec).collect()
+        let selectors: Vec<_> =
+            self.selectors.iter().filter(|s| s.check(spec, args, &mut places).is_ok()).collect();
+        let own = selectors.iter().flat_map(|s| s.key_patterns(flags)).map(<[u8]>::to_vec);
+        let Some(limits) = self.limits.as_ref().filter(|limits| !limits.may_use_any_key(spec, args, flags))
+        else {
+            return own.collect();
+        };
+        let allowed = limits.key_patterns(spec, args, flags);
+        match selectors.iter().any(|s| s.allows_any_key(flags)) {
+            true => allowed,
+            false => own.filter(|pattern| allowed.contains(pattern)).collect(),
+        }
     }
 }
 

@@ -8,8 +8,7 @@ use crate::search::ask;
 use crate::search::definitions::{changes, decided};
 use crate::worker::host::HostCx;
 use ::search::Catalogue;
-use engine::commands::search::{check_deleter, check_user, error};
-use engine::spec::key;
+use engine::commands::search::{check_deleting, check_user, error};
 use engine::{Error, HostOutcome};
 use gossip::topology::TEXT_BYTES_MAX;
 use proto::resp::Reply;
@@ -23,8 +22,8 @@ pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let (now_ms, before, next) = (shared.env.now().wall.0, decided(&topology), Catalogue::default());
     next.become_defined(&before, 0, now_ms);
     let has_documents = cx.spec.full_name == "ft.dropindex" && cx.is_word(2, "DD");
-    if has_documents && let (Some(index), Some(user)) = (next.find(cx.args[1], now_ms), cx.session.user()) {
-        check_deleter(&index, |prefix| user.may_use_all_with(cx.spec, cx.args, key::DELETE, prefix))?;
+    if let Some(user) = cx.session.user() {
+        check_deleting(&next, user, cx.spec, cx.args, now_ms)?;
     }
     let mut command = cx.args.to_vec();
     command[0] = cx.spec.full_name.as_bytes();

@@ -12,8 +12,12 @@ pub mod suggest;
 pub mod words;
 
 use crate::Error;
+use crate::acl::User;
 use crate::execute::command_context::Cx;
+use crate::spec::key;
 use crate::spec::{Arg, Command, Group, flag};
+use crate::{Args, Spec};
+use search::Catalogue;
 use search::Index;
 use std::sync::Arc;
 
@@ -47,6 +51,24 @@ pub fn check_deleter(index: &Index, may_delete: impl Fn(&[u8]) -> bool) -> Resul
     const REFUSED: Error =
         Error::text("NOPERM DD needs permission to write all keys with the prefixes of the index");
     if index.schema().prefixes.iter().all(|prefix| may_delete(prefix)) { Ok(()) } else { Err(REFUSED) }
+}
+
+/// What ACL DRYRUN adds to the user's rules: FT.DROPINDEX DD needs rights for keys that no argument names.
+pub fn check_deleting(
+    catalogue: &Catalogue,
+    user: &User,
+    spec: &Spec,
+    args: Args,
+    now_ms: i64,
+) -> Result<(), Error> {
+    let is_deleting = spec.full_name == definition::DROPINDEX.name
+        && args.get(2).is_some_and(|word| word.eq_ignore_ascii_case(b"DD"));
+    if !is_deleting {
+        return Ok(());
+    }
+    check_user(user.may_use_any_key(spec, args, key::ACCESS))?;
+    let may_delete = |prefix: &[u8]| user.may_use_all_with(spec, args, key::DELETE, prefix);
+    catalogue.find(args[1], now_ms).map_or(Ok(()), |index| check_deleter(&index, may_delete))
 }
 
 /// As [`check`], for those that change which indexes there are.
