@@ -4,8 +4,13 @@ use engine::{Args, Spec};
 
 /// The arguments, with passwords replaced. Commands declare which these are.
 pub fn redacted<'a>(spec: &'a Spec, args: Args<'a>) -> impl Iterator<Item = &'a [u8]> {
-    let is_secret = move |index| spec.command.is_secret.is_some_and(|is| is(args, index));
-    args.iter().enumerate().map(move |(index, arg)| if is_secret(index) { b"(redacted)" } else { *arg })
+    let shown = move |index| if is_secret(spec, args, index) { b"(redacted)" } else { args[index] };
+    (0..args.len()).map(shown)
+}
+
+/// Whether logs must not show an argument.
+pub fn is_secret(spec: &Spec, args: Args, index: usize) -> bool {
+    spec.command.is_secret.is_some_and(|is| is(args, index))
 }
 
 /// For the declaration of a command whose arguments from `first` on are another command, as those of ACL DRYRUN.

@@ -54,10 +54,7 @@ impl CommandLog {
     }
 }
 
-/// Whether logs must not show an argument.
-pub fn is_secret(spec: &Spec, args: Args, index: usize) -> bool {
-    spec.command.is_secret.is_some_and(|is| is(args, index))
-}
+pub use super::redact::is_secret;
 
 /// The arguments as a log keeps them: no more and no longer ones than Redis keeps.
 pub fn trimmed(spec: &Spec, args: Args) -> Vec<Vec<u8>> {

@@ -38,13 +38,21 @@ pub(super) struct SideThreads {
     jobs: (Sender<Job>, Receiver<Job>),
     events: (Sender<Event>, Receiver<Event>),
     threads: usize,
+    /// The last thread that was asked for was refused, and the log has said so.
+    was_refused: bool,
     /// Units that have not ended, in order.
     running: Vec<usize>,
 }
 
 impl SideThreads {
     pub fn new() -> SideThreads {
-        SideThreads { jobs: unbounded(), events: unbounded(), threads: 0, running: Vec::new() }
+        SideThreads {
+            jobs: unbounded(),
+            events: unbounded(),
+            threads: 0,
+            was_refused: false,
+            running: Vec::new(),
+        }
     }
 
     /// Returns when the command has its keys. `errors` counts commands that fail, here and below.
@@ -101,10 +109,14 @@ impl SideThreads {
             local.reserves_keys = true;
             jobs.iter().for_each(|job| run(&theirs, index, &mut local, &job, &events));
         };
-        let is_there =
-            shared.env.try_spawn_thread(&format!("stream-{index}"), Box::new(move || Box::pin(main))).is_ok();
-        self.threads += usize::from(is_there);
-        is_there
+        let spawned =
+            shared.env.try_spawn_thread(&format!("stream-{index}"), Box::new(move || Box::pin(main)));
+        if let (Err(refused), false) = (&spawned, self.was_refused) {
+            tracing::warn!("{refused}. Long commands of the primary run one after the other for now");
+        }
+        self.was_refused = spawned.is_err();
+        self.threads += usize::from(spawned.is_ok());
+        spawned.is_ok()
     }
 }
 
