@@ -1,5 +1,5 @@
 //! The workload's commands with extreme arguments: long, deep, repeated, and numbers at their limits. Whatever the engine accepts, a
-//! replica must accept too, and DUMP and RESTORE must give the same value.
+//! replica must accept too, and DUMP and RESTORE and a snapshot must give the same value.
 
 use crate::commands::ASIDE;
 use crate::model::{Dumped, Model};
@@ -65,8 +65,8 @@ HSCAN a 0 MATCH *m?"#;
 /// One change to a command. Any bytes make one.
 pub type Edit = [u8; 4];
 
-/// Applies an edit behind the command's name.
-fn edit(command: &mut Command, [kind, place, detail, times]: Edit) {
+/// Applies an edit to the words after the first.
+pub fn edit(command: &mut Command, [kind, place, detail, times]: Edit) {
     let Some(at) = usize::from(place).checked_rem(command.len() - 1).map(|at| at + 1) else { return };
     let room = BYTES_MAX.saturating_sub(command.iter().map(|word| word.len() + 8).sum());
     let (detail, word) = (usize::from(detail), command[at].clone());
@@ -132,6 +132,7 @@ pub fn check(seed: u64, edits: &[Vec<Edit>], watch: impl Fn(&str, &mut dyn FnMut
             compare(&mut primary, &mut replica, command, &text);
         }
     }
+    primary.check_snapshot();
 }
 
 fn run(model: &mut Model, one: &Command) {

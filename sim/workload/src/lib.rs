@@ -48,7 +48,7 @@ fn short(text: String) -> String {
     text.chars().take(300).collect()
 }
 
-fn text_of(command: &Command) -> String {
+pub fn text_of(command: &Command) -> String {
     let word = |word: &Vec<u8>| word[..word.len().min(40)].escape_ascii().to_string();
     short(command.iter().take(30).map(word).collect::<Vec<_>>().join(" "))
 }

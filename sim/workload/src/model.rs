@@ -8,7 +8,9 @@ use proto::resp::{Value, decode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use storage::digest::{Digest, NOTHING_EXPIRED};
-use storage::{Entry, Kind, Thresholds, ValueRef};
+
+use storage::rdb::{self, Event, LoadOptions, RdbError, RdbWriter};
+use storage::{Entry, Kind, SnapshotOptions, Thresholds, ValueRef};
 
 /// By how much the clock that a server has read for a command may be behind its client's, in ms.
 pub(crate) const CLOCK_MS: i64 = 50;
@@ -63,8 +65,7 @@ impl Dumped {
     }
     /// Without the hash fields that have expired. `None`: nothing else is left.
     pub fn state(&self, now_ms: i64) -> Option<State> {
-        let mut value =
-            storage::rdb::restore(&self.payload, &Thresholds::default()).expect("a sound payload");
+        let mut value = rdb::restore(&self.payload, &Thresholds::default()).expect("a sound payload");
         if let storage::Value::Hash(hash) = &mut value {
             hash.take_due(now_ms, usize::MAX);
         }
@@ -160,6 +161,53 @@ impl Model {
         let state =
             |entry: Entry<'_>| keyspace.with_value(entry, |value| State::of(value, entry.expire_ms()));
         self.with_entry(key, state).map(|state| state.expect("a disk in memory is sound"))
+    }
+
+    /// Writes a snapshot and reads it again.
+    ///
+    /// # Panics
+    /// If it does not load, or lacks a key or an index, or has another value.
+    pub(crate) fn check_snapshot(&self) {
+        let engine = &self.runner.engine;
+        let mut keys = 0;
+        let mut compare = |event| {
+            if let Event::Key(record) = event {
+                keys += u64::from(record.db == 0);
+                let state = Some(State::of(record.value.as_ref(), record.expire_ms));
+                assert!(
+                    record.db != 0 || state == self.state(&record.key),
+                    "{} in a snapshot",
+                    record.key.escape_ascii()
+                );
+            }
+            Ok::<(), RdbError>(())
+        };
+        rdb::load(&mut &self.snapshot()[..], LoadOptions::default(), &mut compare).expect("a snapshot loads");
+        assert_eq!(keys, engine.keyspace.len(0), "keys in a snapshot");
+        let (saved, copy) = (engine.search.saved(false), Runner::hot());
+        for text in saved.definitions.iter().cloned().chain(saved.graphs) {
+            copy.engine.search.load(&text, 0, self.runner.now_ms).expect("an index of a snapshot loads");
+        }
+        assert!(copy.engine.search.definitions() == saved.definitions, "indexes in a snapshot");
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        let keyspace = &self.runner.engine.keyspace;
+        let begun = keyspace.begin_snapshot(SnapshotOptions::default(), &keyspace.gate().close());
+        let snapshot = begun.expect("there is no other");
+        let (mut writer, mut file) = (RdbWriter::new(*snapshot.format()), Vec::new());
+        writer.header(&[], &mut file);
+        loop {
+            let is_walked = snapshot.is_walked();
+            match snapshot.next_block().expect("a disk in memory is sound") {
+                Some(block) => writer.records(block.db, &block.records, &mut file),
+                None if is_walked => break,
+                None => _ = snapshot.walk_next(keyspace),
+            }
+        }
+        keyspace.end_snapshot(&snapshot);
+        writer.finish(&mut file);
+        file
     }
 
     /// When a key and its fields expire; `None` stands for the key.
