@@ -72,6 +72,11 @@ fn a_refusal_by_any_node_has_changed_nothing() {
         assert_eq!(admin.ok("DBSIZE").as_int(), Some(11), "{here} and {there:?}");
         assert_eq!([HERE, THERE].map(|key| admin.text(&format!("GET {key}"))), ["old"; 2]);
     }
+    for (name, there) in [("partly", "%R~* ~mine:* +@all"), ("blind", "%W~* +@all")] {
+        let mut client = user(&cluster, name, all, Some(there));
+        assert!(error(client.call("FT.DROPINDEX i DD")).starts_with("NOPERM"), "{there}");
+        assert_eq!(admin.ok("DBSIZE").as_int(), Some(11), "{there}");
+    }
     let mut equal = user(&cluster, "equal", "~b ~c +@all", Some("~b ~c +@all"));
     assert_eq!(equal.ok(&format!("DEL {HERE} {THERE}")).as_int(), Some(2));
 }
@@ -171,4 +176,47 @@ fn a_file_size_limit_fails_the_save_and_nothing_else() {
     assert!(client.call("SAVE").is_error());
     client.ok("DEL k");
     client.ok("SAVE");
+}
+
+#[test]
+fn a_pattern_that_takes_too_long_is_refused_or_ends_its_subscriber() {
+    let server = Server::start(&["--notify-keyspace-events", "KA"]);
+    let (mut client, mut slow, mut quick) = (server.client(), server.client(), server.client());
+    let (pattern, name) = (format!("*{}b", "a".repeat(100_000)), "a".repeat(200_000));
+    slow.try_call(&["PSUBSCRIBE", &pattern]).expect("an answer");
+    quick.ok("PSUBSCRIBE *a");
+    assert!(error(client.try_call(&["PUBLISH", &name, "refused"]).expect("an answer")).contains("limit"));
+    assert_eq!(client.ok("PUBLISH a short").as_int(), Some(1));
+    assert_eq!(texts(&quick.receive().expect("a message"))[3], "short");
+    // The write has happened, so its event cannot be refused.
+    client.try_call(&["SET", &name, "1"]).expect("an answer");
+    assert_eq!(texts(&quick.receive().expect("a message"))[3], "set");
+    assert!(slow.receive().is_err());
+    assert!(server.log().contains("its pattern takes too long"));
+    quick.try_call(&["SUBSCRIBE", &name]).expect("an answer");
+    assert!(error(client.try_call(&["PUBSUB", "CHANNELS", &pattern]).expect("an answer")).contains("limit"));
+    let class = format!("*[{}]", "0".repeat(4 << 20));
+    for head in [&["CONFIG", "GET"][..], &["COMMAND", "LIST", "FILTERBY", "PATTERN"]] {
+        assert!(error(client.try_call(&[head, &[&class]].concat()).expect("an answer")).contains("limit"));
+    }
+}
+
+#[test]
+fn files_with_passwords_and_the_unix_socket_are_private() {
+    use std::os::unix::fs::PermissionsExt;
+    let mut server = Server::start(&[]);
+    let [file, users, socket] = ["shoal.conf", "users.acl", "socket"].map(|name| server.dir.join(name));
+    let mode = |path| std::fs::metadata(path).expect("it is there").permissions().mode() & 0o777;
+    let text = format!("unixsocket {}\nunixsocketperm 700\naclfile {}\n", socket.display(), users.display());
+    for (path, text) in [(&file, &text[..]), (&users, "")] {
+        std::fs::write(path, text).expect("the folder is ours");
+        std::fs::set_permissions(path, PermissionsExt::from_mode(0o644)).expect("it is ours");
+    }
+    server.kill();
+    server.restart_with_file(&file, &[]);
+    let mut client = server.client();
+    for line in ["CONFIG SET masterauth hunter2", "CONFIG REWRITE", "ACL SETUSER u on >pw", "ACL SAVE"] {
+        client.ok(line);
+    }
+    assert_eq!([&file, &users, &socket].map(mode), [0o600, 0o600, 0o700]);
 }

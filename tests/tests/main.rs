@@ -16,6 +16,7 @@ mod debugger;
 mod durability;
 mod errands;
 mod everything;
+mod extremes;
 mod failover;
 mod flash;
 mod flash_disk;

@@ -2,6 +2,8 @@
 
 use super::message::{Message, Messages};
 use super::registry::{Client, Door};
+use engine::Error;
+use engine::keys::Budget;
 use engine::text::glob;
 use proto::resp::Reply;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,10 +25,42 @@ pub struct Receiver {
     pub is_resp3: bool,
 }
 
+/// By the id of the client.
+type Receivers = BTreeMap<u64, Receiver>;
+
 #[derive(Default)]
 struct Tables {
-    /// By space, name and client.
-    spaces: [BTreeMap<Vec<u8>, BTreeMap<u64, Receiver>>; 3],
+    /// By space and name.
+    spaces: [BTreeMap<Vec<u8>, Receivers>; 3],
+}
+
+impl Tables {
+    /// The patterns that match a channel, with their subscribers.
+    fn patterns_of(&self, channel: &[u8], budget: &Budget) -> Result<Vec<(&[u8], &Receivers)>, TooSlow> {
+        let (mut found, mut undecided) = (Vec::new(), Vec::new());
+        budget.allow_for(channel.len());
+        for (pattern, receivers) in &self.spaces[Space::Pattern as usize] {
+            let alive =
+                receivers.values().map(|receiver| &receiver.client).filter(|client| !client.is_killed());
+            let is_costly = glob::is_costly(pattern, channel);
+            if is_costly && alive.clone().next().is_none() {
+                continue;
+            }
+            if glob::matches_within(pattern, channel, false, budget) {
+                found.push((&pattern[..], receivers));
+            } else if is_costly && budget.verdict().is_err() {
+                undecided.extend(alive.cloned());
+            }
+        }
+        budget.verdict().map(|()| found).map_err(|error| TooSlow { error, undecided })
+    }
+}
+
+/// Comparing a channel with the patterns has passed the budget.
+pub struct TooSlow {
+    pub error: Error,
+    /// The subscribers of patterns that may match or not.
+    pub undecided: Vec<Arc<Client>>,
 }
 
 /// All subscriptions of a node.
@@ -83,7 +117,7 @@ impl PubSub {
         self.to_events.load(Ordering::Relaxed) > 0
     }
 
-    /// Hands a message to everyone who listens; returns how many did. `deliver` gets the encoded message.
+    /// As [`PubSub::publish_within`], however long the patterns take.
     pub fn publish(
         &self,
         space: Space,
@@ -92,7 +126,25 @@ impl PubSub {
         messages: &Messages,
         deliver: &mut dyn FnMut(&Receiver, Message),
     ) -> usize {
+        let published = self.publish_within(space, channel, message, messages, &Budget::unlimited(), deliver);
+        published.unwrap_or_else(|_| unreachable!("there is no limit"))
+    }
+
+    /// Hands a message to everyone who listens; returns how many did. `deliver` gets the encoded message. `Err`: nobody has got it.
+    pub fn publish_within(
+        &self,
+        space: Space,
+        channel: &[u8],
+        message: &[u8],
+        messages: &Messages,
+        budget: &Budget,
+        deliver: &mut dyn FnMut(&Receiver, Message),
+    ) -> Result<usize, TooSlow> {
         let tables = self.lock();
+        let patterns = match space {
+            Space::Channel => tables.patterns_of(channel, budget)?,
+            _ => Vec::new(),
+        };
         let mut count = 0;
         let mut send = |receivers: &BTreeMap<u64, Receiver>, pattern: Option<&[u8]>| {
             let mut encoded: [Option<Message>; 2] = [None, None];
@@ -107,14 +159,8 @@ impl PubSub {
         if let Some(receivers) = tables.spaces[space as usize].get(channel) {
             send(receivers, None);
         }
-        if space == Space::Channel {
-            for (pattern, receivers) in &tables.spaces[Space::Pattern as usize] {
-                if glob::matches(pattern, channel, false) {
-                    send(receivers, Some(pattern));
-                }
-            }
-        }
-        count
+        patterns.into_iter().for_each(|(pattern, receivers)| send(receivers, Some(pattern)));
+        Ok(count)
     }
 
     /// Shows each name with those who listen to it.

@@ -345,12 +345,10 @@ fn keys<E: Env>(cx: &mut HostCx<E>, has_flags: bool) -> Outcome {
 
 fn list<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let table = cx.table();
+    let is_by_pattern = cx.args.len() == 5 && cx.is_word(2, "FILTERBY") && cx.is_word(3, "PATTERN");
     let is_chosen: Box<dyn Fn(&Spec) -> bool> = match cx.args.len() {
         2 => Box::new(|_| true),
-        5 if cx.is_word(2, "FILTERBY") && cx.is_word(3, "PATTERN") => {
-            let pattern = cx.args[4].to_vec();
-            Box::new(move |s| glob::matches(&pattern, s.full_name.as_bytes(), true))
-        }
+        5 if is_by_pattern => Box::new(|_| true),
         5 if cx.is_word(2, "FILTERBY") && cx.is_word(3, "ACLCAT") => {
             let name = cx.text(4).to_lowercase();
             let category = acl::NAMES.iter().find(|(_, n)| *n == name).map_or(0, |(c, _)| *c);
@@ -362,12 +360,15 @@ fn list<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         }
         _ => return Err(Error::Syntax),
     };
-    let names: Vec<&str> = table
+    let mut names: Vec<&str> = table
         .commands()
         .flat_map(|s| std::iter::once(s).chain(s.subcommands.iter().copied()))
         .filter(|s| is_chosen(s))
         .map(|s| s.full_name.as_str())
         .collect();
+    if is_by_pattern {
+        names = glob::select(&cx.args[4..], true, names, |name| name.as_bytes())?;
+    }
     cx.out.array(names.len());
     names.iter().for_each(|n| cx.out.bulk(n.as_bytes()));
     Ok(HostOutcome::Done)

@@ -441,7 +441,7 @@ fn stringmatch<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     allowed(cx)?;
     const BYTES_MAX: i64 = 64 << 20;
     let text = vec![b'a'; cx.int(2)?.clamp(0, BYTES_MAX) as usize];
-    let is_match = engine::text::glob::matches(cx.args[3], &text, false);
+    let is_match = !engine::text::glob::select(&cx.args[3..4], false, [text], |text| text)?.is_empty();
     cx.out.int(is_match as i64);
     Ok(HostOutcome::Done)
 }

@@ -4,6 +4,7 @@ use crate::client::pubsub::{Receiver, Space};
 use crate::env::Env;
 use crate::worker::host::{Functions, HostCx};
 use engine::spec::{Arg, Channels, Command, Group, Handler, KeySpec, acl, channel, flag, key};
+use engine::text::glob;
 use engine::{Error, HostOutcome};
 
 type Outcome = Result<HostOutcome, Error>;
@@ -265,7 +266,7 @@ fn publish<E: Env>(cx: &mut HostCx<E>, space: Space) -> Outcome {
             }
         }
     }
-    let receivers = cx.shared().publish(space, cx.args[1], cx.args[2]);
+    let receivers = cx.shared().try_publish(space, cx.args[1], cx.args[2])?;
     let shared = cx.shared().clone();
     shared.control.publish(space, cx.args[1], cx.args[2]);
     cx.out.int(receivers as i64);
@@ -275,7 +276,10 @@ fn publish<E: Env>(cx: &mut HostCx<E>, space: Space) -> Outcome {
 }
 
 fn channels<E: Env>(cx: &mut HostCx<E>, space: Space) -> Outcome {
-    let names = cx.shared().pubsub.names(space, cx.args.get(2).copied());
+    let mut names = cx.shared().pubsub.names(space, None);
+    if let Some(pattern) = cx.args.get(2) {
+        names = glob::select(&[pattern], false, names, |name| name)?;
+    }
     cx.out.array(names.len());
     names.iter().for_each(|n| cx.out.bulk(n));
     Ok(HostOutcome::Done)

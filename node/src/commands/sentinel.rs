@@ -358,8 +358,7 @@ fn is_down<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 
 fn reset<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let picture = picture(cx);
-    let is_meant = |group: &&Group| glob::matches(cx.args[2], group.name.as_bytes(), false);
-    let meant: Vec<&Group> = picture.groups().filter(is_meant).collect();
+    let meant = glob::select(&cx.args[2..3], false, picture.groups(), |group| group.name.as_bytes())?;
     for group in &meant {
         match group.is_followed {
             true => follow::reset(cx.shared(), &group.name),
@@ -440,8 +439,8 @@ fn config<E: Env>(cx: &mut HostCx<E>) -> Outcome {
             "ERR Only SENTINEL CONFIG GET <option> / SET <option> <value> are supported.",
         ));
     }
-    let fields = known.into_iter().filter(|(name, _)| glob::matches(cx.args[3], name.as_bytes(), true));
-    write(cx.out, &fields.collect());
+    let fields = glob::select(&cx.args[3..], true, known, |(name, _)| name.as_bytes())?;
+    write(cx.out, &fields);
     Ok(HostOutcome::Done)
 }
 

@@ -166,7 +166,7 @@ fn info<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 fn config_get<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let shared = cx.shared().clone();
     let config = shared.config();
-    let found = config.matching(&cx.args[2..]);
+    let found = config.try_matching(&cx.args[2..])?;
     cx.out.map(found.len());
     for (name, value) in found {
         cx.out.bulk(name.as_bytes());

@@ -109,21 +109,23 @@ impl Config {
         self.get(directive.name) == directive.default
     }
 
-    /// Names and values that match one of the patterns, aliases under their own name, in order of name.
+    /// As [`Config::try_matching`]; nothing if the patterns take too long.
     pub fn matching(&self, patterns: &[&[u8]]) -> BTreeMap<&'static str, &str> {
-        let mut found = BTreeMap::new();
-        for directive in DIRECTIVES {
-            for name in std::iter::once(directive.name).chain(directive.alias) {
-                let is_asked = |p: &&[u8]| match directive.is_hidden {
-                    true => p.eq_ignore_ascii_case(name.as_bytes()),
-                    false => glob::matches(p, name.as_bytes(), true),
-                };
-                if patterns.iter().any(is_asked) {
-                    found.insert(name, self.get(directive.name));
-                }
-            }
-        }
-        found
+        self.try_matching(patterns).unwrap_or_default()
+    }
+    /// Names and values that match one of the patterns, aliases under their own name, in order of name. `Err`: that is too much work.
+    pub fn try_matching(&self, patterns: &[&[u8]]) -> Result<BTreeMap<&'static str, &str>, engine::Error> {
+        let named =
+            DIRECTIVES.iter().flat_map(|d| std::iter::once(d.name).chain(d.alias).map(move |name| (name, d)));
+        let (mut hidden, shown): (Vec<_>, Vec<_>) = named.partition(|(_, directive)| directive.is_hidden);
+        let shown = glob::select(patterns, true, shown, |(name, _)| name.as_bytes())?;
+        hidden
+            .retain(|(name, _)| patterns.iter().any(|pattern| pattern.eq_ignore_ascii_case(name.as_bytes())));
+        Ok(shown
+            .into_iter()
+            .chain(hidden)
+            .map(|(name, directive)| (name, self.get(directive.name)))
+            .collect())
     }
 
     /// Empties an accumulating directive, before it is set again.

@@ -9,7 +9,7 @@ pub mod invalidate;
 pub use held_replies::{Released, reply_condition};
 
 use crate::client::inbox::{ClientMessage, WorkerInbox, WorkerMessage};
-use crate::client::pubsub::{PubSub, Space};
+use crate::client::pubsub::{PubSub, Space, TooSlow};
 use crate::client::registry::{Client, Clients, Door};
 use crate::config::{Config, NodeSettings};
 use crate::env::Env;
@@ -275,16 +275,52 @@ impl<E: Env> Shared<E> {
         channel: &[u8],
         message: &[u8],
     ) -> usize {
-        self.pubsub.publish(space, channel, message, &self.messages, &mut |receiver, message| {
-            if is_meant(receiver.client.door) {
-                self.tell(&receiver.client, ClientMessage::Push(message));
-            }
-        })
+        self.publish_anyway(&self.pubsub, &is_meant, space, channel, message)
+    }
+    /// As [`Shared::publish`], for a client that can be refused. `Err`: nobody has got the message.
+    pub fn try_publish(&self, space: Space, channel: &[u8], message: &[u8]) -> Result<usize, engine::Error> {
+        self.deliver(&self.pubsub, &|_| true, space, channel, message).map_err(|slow| slow.error)
     }
     /// As [`Shared::publish`], to those who came by this port.
     pub fn publish_at(&self, door: Door, space: Space, channel: &[u8], message: &[u8]) -> usize {
-        self.pubsub_at(door).publish(space, channel, message, &self.messages, &mut |receiver, message| {
-            self.tell(&receiver.client, ClientMessage::Push(message));
+        self.publish_anyway(self.pubsub_at(door), &|_| true, space, channel, message)
+    }
+    /// A subscriber whose pattern takes too long is disconnected, and so knows that it may have missed a message.
+    fn publish_anyway(
+        &self,
+        pubsub: &PubSub,
+        is_meant: &dyn Fn(Door) -> bool,
+        space: Space,
+        channel: &[u8],
+        message: &[u8],
+    ) -> usize {
+        loop {
+            let slow = match self.deliver(pubsub, is_meant, space, channel, message) {
+                Ok(count) => return count,
+                Err(slow) => slow,
+            };
+            for client in slow.undecided.iter().filter(|client| client.kill()) {
+                let (id, bytes) = (client.id, channel.len());
+                tracing::warn!(
+                    "Client id={id} is closed: its pattern takes too long for a channel of {bytes} bytes"
+                );
+                self.tell(client, ClientMessage::Kill { is_soft: false });
+            }
+        }
+    }
+    fn deliver(
+        &self,
+        pubsub: &PubSub,
+        is_meant: &dyn Fn(Door) -> bool,
+        space: Space,
+        channel: &[u8],
+        message: &[u8],
+    ) -> Result<usize, TooSlow> {
+        let budget = engine::keys::Budget::in_place();
+        pubsub.publish_within(space, channel, message, &self.messages, &budget, &mut |receiver, message| {
+            if is_meant(receiver.client.door) {
+                self.tell(&receiver.client, ClientMessage::Push(message));
+            }
         })
     }
 

@@ -2,6 +2,7 @@
 //!
 //! Invariant: time is at most the product of both lengths; there is no recursion.
 
+use crate::Error;
 use crate::keys::Budget;
 
 /// Stars with something behind them that a pattern may have. Redis, which recurses there, gives up at more: such a
@@ -15,12 +16,36 @@ pub fn matches(pattern: &[u8], text: &[u8], ignore_case: bool) -> bool {
 
 /// As [`matches`], at the cost of a command's budget. False also when that has refused.
 pub fn matches_within(pattern: &[u8], text: &[u8], ignore_case: bool, budget: &Budget) -> bool {
+    match is_costly(pattern, text) {
+        false => matches(pattern, text, ignore_case),
+        true => matches_while(pattern, text, ignore_case, |read| budget.has_time(2 * read)),
+    }
+}
+
+/// Whether [`matches_within`] counts this comparison.
+#[inline]
+pub fn is_costly(pattern: &[u8], text: &[u8]) -> bool {
     /// Up to this product of the lengths a comparison costs about as much as finding the text did.
     const SMALL: usize = 1 << 14;
-    match pattern.len().saturating_mul(text.len().max(1)) <= SMALL {
-        true => matches(pattern, text, ignore_case),
-        false => matches_while(pattern, text, ignore_case, |read| budget.has_time(2 * read)),
-    }
+    pattern.len().saturating_mul(text.len().max(1)) > SMALL
+}
+
+/// The items whose name one of the patterns matches, for a command that stays on its thread. `Err`: that is too much work.
+pub fn select<T>(
+    patterns: &[&[u8]],
+    ignore_case: bool,
+    items: impl IntoIterator<Item = T>,
+    name: impl Fn(&T) -> &[u8],
+) -> Result<Vec<T>, Error> {
+    let budget = Budget::in_place();
+    let is_chosen = |item: &T| {
+        budget.allow_for(name(item).len());
+        let goes_on = |read| budget.has_time(2 * read);
+        budget.verdict().is_ok()
+            && patterns.iter().any(|pattern| matches_while(pattern, name(item), ignore_case, goes_on))
+    };
+    let chosen = items.into_iter().filter(is_chosen).collect();
+    budget.verdict().map(|()| chosen)
 }
 
 /// `goes_on` is told how many bytes of the pattern each step has read.

@@ -79,14 +79,8 @@ pub fn config<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     view(cx)?;
     if cx.is_word(2, "GET") {
         let topology = cx.shared().topology.load_full();
-        let is_asked = |name: &str| {
-            cx.args[3..].iter().any(|pattern| engine::text::glob::matches(pattern, name.as_bytes(), true))
-        };
-        let found: Vec<_> = topology
-            .iter()
-            .flat_map(|topology| decided(topology))
-            .filter(|(name, _)| is_asked(name))
-            .collect();
+        let all = topology.iter().flat_map(|topology| decided(topology));
+        let found = engine::text::glob::select(&cx.args[3..], true, all, |(name, _)| name.as_bytes())?;
         cx.out.map(found.len());
         for (name, value) in found {
             cx.out.bulk(name.as_bytes());
