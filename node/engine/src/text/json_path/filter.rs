@@ -1,6 +1,7 @@
 //! Conditions on a value: `[?(@.price < 10 && @.name =~ "a.*")]`.
 
 use super::{BYTES_IN_NS, Search, Step, VISIT_NS};
+use crate::keys::Budget;
 use crate::text::costly_regex::CostlyRegex;
 use std::cmp::Ordering;
 use std::sync::OnceLock;
@@ -63,6 +64,7 @@ impl Term {
     /// The first value that it leads to.
     fn find<'a>(&'a self, search: &Search<'a, '_>, here: Item<'a>) -> Option<Item<'a>> {
         let (from, steps) = match self {
+            Term::Here(steps) if steps.is_empty() => return Some(here),
             Term::Here(steps) => (here, steps),
             Term::Root(steps) => (search.root, steps),
             Term::Value(value, _) => return Some(value.root()),
@@ -84,9 +86,7 @@ impl Filter {
             Filter::Compare(Comparison::Matches, left, right) => matches(search, here, left, right),
             Filter::Compare(comparison, left, right) => {
                 let order = match (left.find(search, here), right.find(search, here)) {
-                    (Some(left), Some(right)) if search.budget.has_time(comparison_ns(left, right)) => {
-                        compare(left, right)
-                    }
+                    (Some(left), Some(right)) => compare(left, right, search.budget),
                     // What is not there is like nothing, not even like what is not there either.
                     _ => None,
                 };
@@ -116,26 +116,21 @@ fn matches<'a>(search: &Search<'a, '_>, here: Item<'a>, left: &'a Term, right: &
     }
 }
 
-/// Arrays and objects are compared member by member.
-fn comparison_ns(left: Item<'_>, right: Item<'_>) -> usize {
-    let bytes = left.as_bytes().len().min(right.as_bytes().len());
-    match (left.view(), right.view()) {
-        (View::Array(_), View::Array(_)) | (View::Object(_), View::Object(_)) => bytes * 4,
-        _ => bytes / BYTES_IN_NS,
-    }
-}
-
-/// `None`: one is neither above nor below the other.
-fn compare(left: Item<'_>, right: Item<'_>) -> Option<Ordering> {
+/// `None`: one is neither above nor below the other, or the budget has ended.
+fn compare(left: Item<'_>, right: Item<'_>, budget: &Budget) -> Option<Ordering> {
     match (left.view(), right.view()) {
         (View::Int(a), View::Int(b)) => Some(a.cmp(&b)),
         (View::Uint(a), View::Uint(b)) => Some(a.cmp(&b)),
         (View::Int(_), View::Uint(_)) => Some(Ordering::Less),
         (View::Uint(_), View::Int(_)) => Some(Ordering::Greater),
-        (View::String(a), View::String(b)) => Some(a.cmp(b)),
+        (View::String(a), View::String(b)) => {
+            budget.has_time(a.len().min(b.len()) / BYTES_IN_NS).then(|| a.cmp(b))
+        }
         (View::Bool(a), View::Bool(b)) => Some(a.cmp(&b)),
         (a, b) => match (number(a), number(b)) {
             (Some(a), Some(b)) => a.partial_cmp(&b),
+            // Arrays and objects are compared member by member.
+            _ if !budget.has_time(4 * left.as_bytes().len().min(right.as_bytes().len())) => None,
             _ => (left == right).then_some(Ordering::Equal),
         },
     }
