@@ -47,7 +47,10 @@ pub async fn run(workload: &Workload, number: usize, role: Role) {
             continue;
         }
         workload.busy.update(|busy| busy + 1);
-        if role.is_waiting {
+        if let Some(parting) = workload.parting.get().filter(|_| role.is_waiting && role.is_routed) {
+            let wait = steps.next_wait_across(parting, &mut workload.model.borrow_mut(), workload.now_ms());
+            serve_waiter(&mut client, &mut waiter, wait, Duration::from_millis(rng.between(5, 40))).await;
+        } else if role.is_waiting {
             let wait = steps.next_wait(&mut workload.model.borrow_mut(), workload.now_ms());
             let delay = Duration::from_millis(rng.below(WAIT_MS / 5));
             serve_waiter(&mut client, &mut waiter, wait, delay).await;

@@ -2,6 +2,8 @@
 
 use crate::keys::{TAGS, slot_of_tag};
 use crate::link::{Links, eventually, field};
+use crate::state::Parting;
+use crate::words::WAIT_MS;
 use crate::{Workload, command};
 use gossip::rng::Rng;
 use proto::Slot;
@@ -110,6 +112,13 @@ impl<'a> Operator<'a> {
         // Half the way to each end at most, so that the source keeps slots.
         let first = slot - self.rng.below(u64::from(slot - range.start()) / 2 + 1) as u16;
         let last = slot + self.rng.below(u64::from(range.end() - slot) / 2 + 1) as u16;
+        let slot_of = |tag: &u64| slot_of_tag(self.workload.setup.seed, *tag);
+        let stays = |slot: Slot| mv.source.owns(slot) && !(first..=last).contains(&slot.number());
+        let tags =
+            (0..TAGS).find(|tag| slot_of(tag) == mv.slot).zip((0..TAGS).find(|tag| stays(slot_of(tag))));
+        self.workload.parting.set(tags.map(|(leaving, staying)| Parting { leaving, staying }));
+        // Clients that wait for other keys end their step.
+        sleep(Duration::from_millis(WAIT_MS / 5)).await;
         let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {first} {last} NODE {}", mv.target.id);
         self.workload.note(&format!("{}: {line} at {}", mv.source.primary, mv.target.primary));
         // A refusal is an answer as well: the slots stay where they are.
@@ -147,6 +156,7 @@ impl<'a> Operator<'a> {
             })
             .await?;
         }
+        self.workload.parting.set(None);
         let is_source =
             |address: &SocketAddr| *address == mv.source.primary || mv.source.replicas.contains(address);
         Ok(self.shards().await?.iter().any(|shard| shard.owns(mv.slot) && !is_source(&shard.primary)))

@@ -67,6 +67,15 @@ pub struct Workload {
     pub(crate) flushes: Cell<u64>,
     /// How much later than in the model a key may expire. MIGRATE sends the time that is left, and its own time adds to that.
     pub(crate) drift_ms: Cell<i64>,
+    /// While a slot moves: its tag, and one that stays with the source.
+    pub(crate) parting: Cell<Option<Parting>>,
+}
+
+/// Two tags of one shard, of which one is about to leave it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Parting {
+    pub leaving: u64,
+    pub staying: u64,
 }
 
 impl Workload {
@@ -81,6 +90,7 @@ impl Workload {
             busy: Cell::new(0),
             flushes: Cell::new(0),
             drift_ms: Cell::new(0),
+            parting: Cell::new(None),
         }
     }
 

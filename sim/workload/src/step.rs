@@ -5,7 +5,8 @@ use crate::grammar::Draw;
 use crate::keys::{Keys, TAGS};
 use crate::model::Model;
 use crate::shapes::{SHAPES, Shape, Sizes};
-use crate::words::SOON_MS;
+use crate::state::Parting;
+use crate::words::{SOON_MS, WAIT_MS};
 use crate::{Command, args_of, command};
 use engine::Spec;
 use engine::spec::flag;
@@ -188,6 +189,27 @@ impl Steps {
         };
         let before = before.map(|commands| step(commands, &named));
         Wait { before, waiter: step(vec![wait], &named), push: step(push, &named[..1]) }
+    }
+
+    /// A wait for a job whose two lists are about to be in different shards.
+    pub(crate) fn next_wait_across(&mut self, parting: Parting, model: &mut Model, now_ms: i64) -> Wait {
+        let (mut draw, list) = (self.draw(model, now_ms, 0), Shape::named("list"));
+        let mut named = [parting.leaving, parting.staying].map(|tag| (draw.keys.unused(tag, list), list));
+        draw.rng.shuffle(&mut named);
+        let ([(first, _), (second, _)], seconds) = (&named, WAIT_MS / 1000);
+        let wait = match draw.rng.chance(500) {
+            true => format!("BLMOVE {first} {second} LEFT RIGHT {seconds}"),
+            false => format!("BRPOP {first} {second} {seconds}"),
+        };
+        let mut step = |line: &str, named: &[_]| {
+            draw.named = named.to_vec();
+            step_of(&mut draw, vec![command(line)])
+        };
+        Wait {
+            before: None,
+            waiter: step(&wait, &named),
+            push: step(&format!("RPUSH {first} job"), &named[..1]),
+        }
     }
 }
 
