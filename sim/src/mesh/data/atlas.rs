@@ -1,5 +1,5 @@
 //! Which faults would destroy the last copy of what was acknowledged: those are not struck, for then nothing that a
-//! cluster could do would save it. The atlas sees decisions that are still in progress (pitfall 10).
+//! cluster could do would save it. The atlas sees decisions that are still in progress.
 
 use super::super::world::World;
 use super::*;
