@@ -1,7 +1,7 @@
 //! A connection to a node, and one to a cluster that follows redirects.
 
 use crate::tls::{Stream, Tls};
-use proto::resp::{Value, decode, encode_command};
+use proto::resp::{Refusal, Value, decode, encode_command};
 use std::fmt;
 use std::io::{Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -47,18 +47,7 @@ pub struct Login {
 
 /// Whether an error reply passes by itself: with a restart, a sync, a failover or a slot move.
 pub(crate) fn is_passing(error: &str) -> bool {
-    const PASSING: [&str; 9] = [
-        "MOVED",
-        "ASK",
-        "TRYAGAIN",
-        "CLUSTERDOWN",
-        "LOADING",
-        "READONLY",
-        "MASTERDOWN",
-        "BUSY",
-        "NOREPLICAS",
-    ];
-    PASSING.contains(&error.split(' ').next().unwrap_or_default())
+    Refusal::of(error.as_bytes()).is_some_and(|refusal| refusal != Refusal::NoLogin)
 }
 
 /// Why there is no reply.

@@ -1,11 +1,15 @@
 //! RESP2 and RESP3: requests as they arrive, replies as they leave, and replies as a client reads them.
 
 mod decode;
+mod fields;
+mod refusal;
 mod reply;
 mod reply_end;
 mod request;
 
 pub use decode::{DecodeError, Value, decode};
+pub use fields::Fields;
+pub use refusal::Refusal;
 pub use reply::{Piece, Reply, format_double, percent_g};
 pub use reply_end::ReplyEnd;
 pub use request::{
