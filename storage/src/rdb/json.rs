@@ -1,6 +1,6 @@
 //! JSON documents in RDB files: their text, as RedisJSON 2 writes it. The trees of RedisJSON 1 and the CBOR of Redis 8.8 are read too.
 
-use super::module::{Field, Fields};
+use super::module::{Field, Fields, Layout, ModelFields};
 use super::object::Stop;
 use crate::value::json::{BYTES_MAX, DEPTH_MAX, Json, Writer};
 use minicbor::Decoder;
@@ -12,11 +12,22 @@ pub(super) const CBOR: u64 = 4;
 
 const NO_DOCUMENT: Stop = Stop::Corrupt("a JSON document that is none");
 
-pub(super) fn json_fields(json: &Json) -> Vec<Field> {
+impl Layout for Json {
+    const VERSION: u64 = 3;
+    const NEWEST_VERSION: u64 = CBOR;
+    fn fields(&self) -> ModelFields {
+        Box::new(json_fields(self).into_iter())
+    }
+    fn read(version: u64, fields: &mut Fields<'_, '_>) -> Result<Json, Stop> {
+        read_json(version, fields)
+    }
+}
+
+fn json_fields(json: &Json) -> Vec<Field> {
     vec![Field::Json(json.clone())]
 }
 
-pub(super) fn read_json(version: u64, fields: &mut Fields<'_, '_>) -> Result<Json, Stop> {
+fn read_json(version: u64, fields: &mut Fields<'_, '_>) -> Result<Json, Stop> {
     let mut out = Writer::default();
     match version {
         TREE => read_tree(fields, 0, &mut out)?,

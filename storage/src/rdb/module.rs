@@ -2,16 +2,12 @@
 //!
 //! Here is the frame. What the fields of a type mean is told beside its reader, in [`super::sketch`].
 
-use super::json::{json_fields, read_json};
 use super::object::{Input, Stop, module_name};
-use super::sketch::*;
-use super::suggestions::{read_suggestions, suggestion_fields};
-use super::vectors::{read_vector_set, vector_set_fields};
 use super::write::{Access, Encoding, Format, put_head, put_len, put_string};
 use crate::Model;
+use crate::value::ValueRef;
 use crate::value::json::Json;
 use crate::value::pages::{PAGE_BYTES, Pages};
-use crate::value::{Kind, ValueRef};
 use std::borrow::Cow;
 
 /// A field of a model. Its bytes are shared with the model.
@@ -37,57 +33,52 @@ pub(super) mod tag {
 /// Bits of a type's id that are the version of its layout; the name is above them.
 pub(super) const VERSION_BITS: u32 = 10;
 
-/// The version in which a type is written.
-fn version_of(kind: Kind) -> u64 {
-    match kind {
-        Kind::Bloom | Kind::Cuckoo => 4,
-        Kind::CountMin | Kind::TopK | Kind::TDigest | Kind::VectorSet => 0,
-        Kind::Suggestions => 1,
-        Kind::Json => 3,
-        _ => unreachable!("no module has it"),
-    }
+/// A type of a module as it stands in files. `models!` needs it of each type.
+pub(crate) trait Layout: Sized {
+    /// The version that is written.
+    const VERSION: u64;
+    /// The newest version that is read.
+    const NEWEST_VERSION: u64 = Self::VERSION;
+    /// In the order of the layout. They stay the same while the value changes.
+    fn fields(&self) -> ModelFields;
+    /// As [`Layout::fields`] wrote them, or an older version of the module.
+    fn read(version: u64, fields: &mut Fields<'_, '_>) -> Result<Self, Stop>;
 }
 
-/// The newest version that is read.
-fn newest_version_of(kind: Kind) -> u64 {
-    if kind == Kind::Json { super::json::CBOR } else { version_of(kind) }
-}
-
-/// The fields of a model in the order of its layout. They stay the same while the model changes.
-pub fn fields(model: &Model) -> ModelFields {
-    let fields = match model {
-        Model::Bloom(filter) => bloom_fields(filter),
-        Model::Cuckoo(filter) => cuckoo_fields(filter),
-        Model::CountMin(sketch) => count_min_fields(sketch),
-        Model::TopK(top) => top_k_fields(top),
-        Model::TDigest(digest) => t_digest_fields(digest),
-        Model::Json(json) => json_fields(json),
-        Model::VectorSet(set) => return Box::new(vector_set_fields(set)),
-        Model::Suggestions(suggestions) => return Box::new(suggestion_fields(suggestions)),
-    };
-    Box::new(fields.into_iter())
-}
 /// Of a model with many parts they are made one by one.
 pub type ModelFields = Box<dyn Iterator<Item = Field> + Send>;
 
-/// As [`fields`] wrote them, or an older version of the module.
-fn read_fields(kind: Kind, version: u64, fields: &mut Fields<'_, '_>) -> Result<Model, Stop> {
-    match kind {
-        Kind::Bloom => read_bloom(version, fields).map(Model::Bloom),
-        Kind::Cuckoo => read_cuckoo(version, fields).map(Model::Cuckoo),
-        Kind::CountMin => read_count_min(fields).map(Model::CountMin),
-        Kind::TopK => read_top_k(fields).map(Model::TopK),
-        Kind::TDigest => read_t_digest(fields).map(Model::TDigest),
-        Kind::Json => read_json(version, fields).map(Model::Json),
-        Kind::VectorSet => read_vector_set(fields).map(Model::VectorSet),
-        Kind::Suggestions => read_suggestions(version, fields).map(Model::Suggestions),
-        _ => unreachable!("no module has it"),
-    }
-}
+macro_rules! layouts {
+    ($($t:ident $name:literal),*) => {
+        /// The fields of a model in the order of its layout. They stay the same while the model changes.
+        pub fn fields(model: &Model) -> ModelFields {
+            match model {
+                $(Model::$t(value) => Layout::fields(value)),*
+            }
+        }
 
-fn id_of(kind: Kind) -> u64 {
-    id_named(kind.name(), version_of(kind))
+        fn id_of(model: &Model) -> u64 {
+            match model {
+                $(Model::$t(_) => id_named($name, crate::value::model::$t::VERSION)),*
+            }
+        }
+
+        /// `None`: no type has this name. `Some(None)`: its layout is newer than those that are read.
+        fn reader_of(name: &str, version: u64) -> Option<Option<Reader>> {
+            match name {
+                $($name => {
+                    let read: Reader = |version, fields| Layout::read(version, fields).map(Model::$t);
+                    Some((version <= crate::value::model::$t::NEWEST_VERSION).then_some(read))
+                })*
+                _ => None,
+            }
+        }
+    };
 }
+crate::value::model::models!(layouts);
+
+type Reader = fn(u64, &mut Fields<'_, '_>) -> Result<Model, Stop>;
+
 /// Six bits for each character of the name, as [`module_name`] reads them.
 pub(super) fn id_named(name: &str, version: u64) -> u64 {
     let bits = |c: u8| match c {
@@ -129,7 +120,7 @@ fn put_field(out: &mut Vec<u8>, field: &Field, format: &Encoding<'_>) {
 }
 
 pub(super) fn put_model(out: &mut Vec<u8>, model: &Model, format: &Encoding<'_>) {
-    put_len(out, id_of(model.kind()));
+    put_len(out, id_of(model));
     fields(model).for_each(|field| put_field(out, &field, format));
     put_len(out, tag::END);
 }
@@ -138,15 +129,15 @@ pub(super) fn put_model(out: &mut Vec<u8>, model: &Model, format: &Encoding<'_>)
 pub(super) fn read_model(input: &mut Input<'_>) -> Result<Model, Stop> {
     let id = input.len()?;
     let (name, version) = (module_name(id), id & ((1 << VERSION_BITS) - 1));
-    let Some(kind) = Kind::MODELS.iter().copied().find(|kind| kind.name() == name) else {
+    let Some(reader) = reader_of(&name, version) else {
         return Err(Stop::Unsupported(format!("a value of module '{name}', which is not supported")));
     };
-    if version > newest_version_of(kind) {
+    let Some(read) = reader else {
         let what = format!("a value of module '{name}' in its layout {version}, which is not supported");
         return Err(Stop::Unsupported(what));
-    }
+    };
     let mut fields = Fields(input);
-    let model = read_fields(kind, version, &mut fields)?;
+    let model = read(version, &mut fields)?;
     fields.expect(tag::END)?;
     Ok(model)
 }
@@ -204,7 +195,7 @@ impl ModelRecord {
         let format = Format { compress: false, ..*format };
         let mut head = Vec::new();
         put_head(&mut head, &(&format).into(), key, ValueRef::Model(model), expire_ms, access);
-        put_len(&mut head, id_of(model.kind()));
+        put_len(&mut head, id_of(model));
         ModelRecord { head, format, fields: fields(model), pages: None, is_over: false }
     }
 }
@@ -248,21 +239,23 @@ impl Iterator for ModelRecord {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::value::Kind;
+    use crate::value::model::*;
 
     #[test]
     fn ids_are_those_that_redis_writes() {
-        for (kind, id) in [
-            (Kind::Bloom, 0x3016_e5a2_89be_f804),
-            (Kind::Cuckoo, 0x3016_e5a2_8982_1404),
-            (Kind::CountMin, 0x08c4_a4f9_360f_1000),
-            (Kind::TopK, 0x4e8a_4af9_360f_1000),
-            (Kind::TDigest, 0x4c32_12f9_360f_1000),
-            (Kind::Json, 0x45e2_5238_df91_2c03),
-            (Kind::VectorSet, 0xbde7_2da2_bb1e_b400),
-            (Kind::Suggestions, 0xb6b8_9eb7_2a5e_d001),
+        for (kind, version, id) in [
+            (Kind::Bloom, Bloom::VERSION, 0x3016_e5a2_89be_f804),
+            (Kind::Cuckoo, Cuckoo::VERSION, 0x3016_e5a2_8982_1404),
+            (Kind::CountMin, CountMin::VERSION, 0x08c4_a4f9_360f_1000),
+            (Kind::TopK, TopK::VERSION, 0x4e8a_4af9_360f_1000),
+            (Kind::TDigest, TDigest::VERSION, 0x4c32_12f9_360f_1000),
+            (Kind::Json, Json::VERSION, 0x45e2_5238_df91_2c03),
+            (Kind::VectorSet, VectorSet::VERSION, 0xbde7_2da2_bb1e_b400),
+            (Kind::Suggestions, Suggestions::VERSION, 0xb6b8_9eb7_2a5e_d001),
         ] {
-            assert_eq!(id_of(kind), id, "{kind:?}");
+            assert_eq!(id_named(kind.name(), version), id, "{kind:?}");
+            assert_eq!(module_name(id), kind.name());
         }
-        Kind::MODELS.iter().for_each(|kind| assert_eq!(module_name(id_of(*kind)), kind.name()));
     }
 }

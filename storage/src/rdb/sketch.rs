@@ -1,6 +1,6 @@
 //! Sketches as RedisBloom writes them: the fields of each type in their order.
 
-use super::module::{Field, Fields};
+use super::module::{Field, Fields, Layout, ModelFields};
 use super::object::Stop;
 use crate::value::pages::Pages;
 use crate::value::sketch::bloom::Filter;
@@ -10,7 +10,17 @@ use crate::{Bloom, CountMin, Cuckoo, CuckooParams, TDigest, TopK, TopKParams};
 
 const BROKEN: Stop = Stop::Corrupt("a sketch whose parts do not fit");
 
-pub(super) fn bloom_fields(bloom: &Bloom) -> Vec<Field> {
+impl Layout for Bloom {
+    const VERSION: u64 = 4;
+    fn fields(&self) -> ModelFields {
+        Box::new(bloom_fields(self).into_iter())
+    }
+    fn read(version: u64, fields: &mut Fields<'_, '_>) -> Result<Bloom, Stop> {
+        read_bloom(version, fields)
+    }
+}
+
+fn bloom_fields(bloom: &Bloom) -> Vec<Field> {
     let numbers =
         [bloom.items(), bloom.filters().len() as u64, bloom.options().into(), bloom.growth().into()];
     let mut fields = Vec::from(numbers.map(Field::Unsigned));
@@ -30,7 +40,7 @@ pub(super) fn bloom_fields(bloom: &Bloom) -> Vec<Field> {
 }
 
 /// Options came with version 2, the growth with version 4.
-pub(super) fn read_bloom(version: u64, fields: &mut Fields<'_, '_>) -> Result<Bloom, Stop> {
+fn read_bloom(version: u64, fields: &mut Fields<'_, '_>) -> Result<Bloom, Stop> {
     let (items, filters) = (fields.unsigned()?, fields.unsigned()?);
     let options = if version >= 2 { narrow(fields.unsigned()?)? } else { 0 };
     let growth = if version >= 4 { narrow(fields.unsigned()?)? } else { 2 };
@@ -57,7 +67,17 @@ fn narrow<T: TryFrom<u64>>(number: u64) -> Result<T, Stop> {
     T::try_from(number).map_err(|_| BROKEN)
 }
 
-pub(super) fn cuckoo_fields(filter: &Cuckoo) -> Vec<Field> {
+impl Layout for Cuckoo {
+    const VERSION: u64 = 4;
+    fn fields(&self) -> ModelFields {
+        Box::new(cuckoo_fields(self).into_iter())
+    }
+    fn read(version: u64, fields: &mut Fields<'_, '_>) -> Result<Cuckoo, Stop> {
+        read_cuckoo(version, fields)
+    }
+}
+
+fn cuckoo_fields(filter: &Cuckoo) -> Vec<Field> {
     let CuckooParams { buckets, bucket_len, moves_max, growth } = *filter.params();
     let numbers = [
         filter.tables().len() as u64,
@@ -76,7 +96,7 @@ pub(super) fn cuckoo_fields(filter: &Cuckoo) -> Vec<Field> {
 }
 
 /// Before version 4 all tables were of one size, and the rest was fixed.
-pub(super) fn read_cuckoo(version: u64, fields: &mut Fields<'_, '_>) -> Result<Cuckoo, Stop> {
+fn read_cuckoo(version: u64, fields: &mut Fields<'_, '_>) -> Result<Cuckoo, Stop> {
     let (count, buckets, items) = (fields.unsigned()?, fields.unsigned()?, fields.unsigned()?);
     let mut params = CuckooParams { buckets, bucket_len: 2, moves_max: 20, growth: 1 };
     let mut deletes = 0;
@@ -97,14 +117,24 @@ pub(super) fn read_cuckoo(version: u64, fields: &mut Fields<'_, '_>) -> Result<C
     Cuckoo::from_parts(params, items, deletes, tables).ok_or(BROKEN)
 }
 
-pub(super) fn count_min_fields(sketch: &CountMin) -> Vec<Field> {
+impl Layout for CountMin {
+    const VERSION: u64 = 0;
+    fn fields(&self) -> ModelFields {
+        Box::new(count_min_fields(self).into_iter())
+    }
+    fn read(_version: u64, fields: &mut Fields<'_, '_>) -> Result<CountMin, Stop> {
+        read_count_min(fields)
+    }
+}
+
+fn count_min_fields(sketch: &CountMin) -> Vec<Field> {
     let numbers = [sketch.width(), sketch.depth(), sketch.total()];
     let mut fields = Vec::from(numbers.map(Field::Unsigned));
     fields.push(Field::Bytes(sketch.counters().clone()));
     fields
 }
 
-pub(super) fn read_count_min(fields: &mut Fields<'_, '_>) -> Result<CountMin, Stop> {
+fn read_count_min(fields: &mut Fields<'_, '_>) -> Result<CountMin, Stop> {
     let (width, depth, total) = (fields.unsigned()?, fields.unsigned()?, fields.unsigned()?);
     let counters = Pages::from_bytes(&fields.bytes()?);
     CountMin::from_parts(width, depth, total, counters).ok_or(BROKEN)
@@ -114,7 +144,17 @@ pub(super) fn read_count_min(fields: &mut Fields<'_, '_>) -> Result<CountMin, St
 /// RedisBloom, which does not read them. Here those of the first place are the state of the generator.
 const PLACE_BYTES: usize = 24;
 
-pub(super) fn top_k_fields(top: &TopK) -> Vec<Field> {
+impl Layout for TopK {
+    const VERSION: u64 = 0;
+    fn fields(&self) -> ModelFields {
+        Box::new(top_k_fields(self).into_iter())
+    }
+    fn read(_version: u64, fields: &mut Fields<'_, '_>) -> Result<TopK, Stop> {
+        read_top_k(fields)
+    }
+}
+
+fn top_k_fields(top: &TopK) -> Vec<Field> {
     let TopKParams { k, width, depth, decay } = *top.params();
     let mut fields = Vec::from([k, width, depth].map(|number| Field::Unsigned(number.into())));
     let (mut heap, mut items) = (Vec::new(), Vec::new());
@@ -137,7 +177,7 @@ pub(super) fn top_k_fields(top: &TopK) -> Vec<Field> {
     fields
 }
 
-pub(super) fn read_top_k(fields: &mut Fields<'_, '_>) -> Result<TopK, Stop> {
+fn read_top_k(fields: &mut Fields<'_, '_>) -> Result<TopK, Stop> {
     let (k, width, depth) =
         (narrow(fields.unsigned()?)?, narrow(fields.unsigned()?)?, narrow(fields.unsigned()?)?);
     let params = TopKParams { k, width, depth, decay: fields.double()? };
@@ -159,8 +199,18 @@ pub(super) fn read_top_k(fields: &mut Fields<'_, '_>) -> Result<TopK, Stop> {
     TopK::from_parts(params, cells, heap, random).ok_or(BROKEN)
 }
 
+impl Layout for TDigest {
+    const VERSION: u64 = 0;
+    fn fields(&self) -> ModelFields {
+        Box::new(t_digest_fields(self).into_iter())
+    }
+    fn read(_version: u64, fields: &mut Fields<'_, '_>) -> Result<TDigest, Stop> {
+        read_t_digest(fields)
+    }
+}
+
 /// All nodes are merged.
-pub(super) fn t_digest_fields(digest: &TDigest) -> Vec<Field> {
+fn t_digest_fields(digest: &TDigest) -> Vec<Field> {
     let [min, max] = digest.ends();
     let mut fields = Vec::from([digest.compression() as f64, min, max].map(Field::Double));
     let numbers = [digest.capacity() as u64, digest.nodes().len() as u64, 0, digest.merges()];
@@ -171,7 +221,7 @@ pub(super) fn t_digest_fields(digest: &TDigest) -> Vec<Field> {
     fields
 }
 
-pub(super) fn read_t_digest(fields: &mut Fields<'_, '_>) -> Result<TDigest, Stop> {
+fn read_t_digest(fields: &mut Fields<'_, '_>) -> Result<TDigest, Stop> {
     let (compression, ends) = (fields.double()?, [fields.double()?, fields.double()?]);
     let (_capacity, count) = (fields.unsigned()?, fields.unsigned()?);
     let (unmerged, merges) = (fields.unsigned()?, fields.unsigned()?);

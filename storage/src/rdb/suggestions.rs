@@ -1,12 +1,22 @@
 //! Suggestions in RDB files, as RediSearch writes them: their number, then of each its text, score and payload. Texts end with a zero.
 
-use super::module::{Field, Fields, tag};
+use super::module::{Field, Fields, Layout, ModelFields, tag};
 use super::object::Stop;
 use super::vectors::put_bytes;
 use super::write::put_len;
 use crate::value::suggestions::Suggestions;
 
-pub(super) fn suggestion_fields(suggestions: &Suggestions) -> impl Iterator<Item = Field> + Send + use<> {
+impl Layout for Suggestions {
+    const VERSION: u64 = 1;
+    fn fields(&self) -> ModelFields {
+        Box::new(suggestion_fields(self))
+    }
+    fn read(version: u64, fields: &mut Fields<'_, '_>) -> Result<Suggestions, Stop> {
+        read_suggestions(version, fields)
+    }
+}
+
+fn suggestion_fields(suggestions: &Suggestions) -> impl Iterator<Item = Field> + Send + use<> {
     let text = |text: &[u8], out: &mut Vec<u8>| put_bytes(out, &[text, b"\0"].concat());
     let leaves = suggestions.leaves().into_iter().map(move |leaf| {
         let mut out = Vec::new();
@@ -22,7 +32,7 @@ pub(super) fn suggestion_fields(suggestions: &Suggestions) -> impl Iterator<Item
 }
 
 /// Later versions say as well how many documents have a text.
-pub(super) fn read_suggestions(version: u64, fields: &mut Fields<'_, '_>) -> Result<Suggestions, Stop> {
+fn read_suggestions(version: u64, fields: &mut Fields<'_, '_>) -> Result<Suggestions, Stop> {
     let mut suggestions = Suggestions::default();
     for _ in 0..fields.unsigned()? {
         let text = fields.bytes()?;

@@ -2,7 +2,7 @@
 //!
 //! Redis refuses a set with a link that has no way back. Its searches begin at the first vector with the most levels, as ours.
 
-use super::module::{Field, Fields};
+use super::module::{Field, Fields, Layout, ModelFields};
 use super::object::Stop;
 use super::write::put_len;
 use crate::VectorSet;
@@ -22,8 +22,18 @@ const HAS_ATTRIBUTES: u64 = 2;
 const LAYOUT_BITS: u32 = 24;
 const LAYOUT: u64 = 1;
 
+impl Layout for VectorSet {
+    const VERSION: u64 = 0;
+    fn fields(&self) -> ModelFields {
+        Box::new(vector_set_fields(self))
+    }
+    fn read(_version: u64, fields: &mut Fields<'_, '_>) -> Result<VectorSet, Stop> {
+        read_vector_set(fields)
+    }
+}
+
 /// The elements are written one by one from a copy, while the set changes.
-pub(super) fn vector_set_fields(set: &VectorSet) -> impl Iterator<Item = Field> + Send + use<> {
+fn vector_set_fields(set: &VectorSet) -> impl Iterator<Item = Field> + Send + use<> {
     let set = set.clone();
     let graph = set.graph();
     let has_attributes = set.with_attributes() > 0;
@@ -110,7 +120,7 @@ impl Ids {
 }
 
 /// Reads twice: a set that is not there whole yet is passed over quickly, and links lead to elements that stand further on.
-pub(super) fn read_vector_set(fields: &mut Fields<'_, '_>) -> Result<VectorSet, Stop> {
+fn read_vector_set(fields: &mut Fields<'_, '_>) -> Result<VectorSet, Stop> {
     let (dim, count) = (fields.unsigned()?, fields.unsigned()?);
     let (config, flags) = (fields.unsigned()?, fields.unsigned()?);
     let quant = Quant::from_number(config & ((1 << QUANT_BITS) - 1)).ok_or(BROKEN)?;

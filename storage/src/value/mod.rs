@@ -52,50 +52,33 @@ pub enum Kind {
     Suggestions = 14,
 }
 
-impl Kind {
-    /// By their numbers.
-    pub const ALL: [Kind; 15] = [
-        Kind::Str,
-        Kind::List,
-        Kind::Set,
-        Kind::Hash,
-        Kind::ZSet,
-        Kind::Stream,
-        Kind::Array,
-        Kind::Bloom,
-        Kind::Cuckoo,
-        Kind::CountMin,
-        Kind::TopK,
-        Kind::TDigest,
-        Kind::Json,
-        Kind::VectorSet,
-        Kind::Suggestions,
-    ];
+macro_rules! kinds {
+    ($($t:ident $name:literal),*) => {
+        impl Kind {
+            /// By their numbers.
+            pub const ALL: [Kind; 7 + Kind::MODELS.len()] =
+                [Kind::Str, Kind::List, Kind::Set, Kind::Hash, Kind::ZSet, Kind::Stream, Kind::Array, $(Kind::$t),*];
 
-    /// Those of [`Model`]s.
-    pub const MODELS: &[Kind] = Kind::ALL.split_at(Kind::Bloom as usize).1;
+            /// Those of [`Model`]s.
+            pub const MODELS: &[Kind] = &[$(Kind::$t),*];
 
-    /// The name that TYPE prints.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Kind::Str => "string",
-            Kind::List => "list",
-            Kind::Set => "set",
-            Kind::Hash => "hash",
-            Kind::ZSet => "zset",
-            Kind::Stream => "stream",
-            Kind::Array => "array",
-            Kind::Bloom => "MBbloom--",
-            Kind::Cuckoo => "MBbloomCF",
-            Kind::CountMin => "CMSk-TYPE",
-            Kind::TopK => "TopK-TYPE",
-            Kind::TDigest => "TDIS-TYPE",
-            Kind::Json => "ReJSON-RL",
-            Kind::VectorSet => "vectorset",
-            Kind::Suggestions => "trietype0",
+            /// The name that TYPE prints.
+            pub const fn name(self) -> &'static str {
+                match self {
+                    Kind::Str => "string",
+                    Kind::List => "list",
+                    Kind::Set => "set",
+                    Kind::Hash => "hash",
+                    Kind::ZSet => "zset",
+                    Kind::Stream => "stream",
+                    Kind::Array => "array",
+                    $(Kind::$t => $name),*
+                }
+            }
         }
-    }
+    };
 }
+model::models!(kinds);
 
 /// A value that belongs to no table.
 pub enum Value {

@@ -1,19 +1,36 @@
 //! Values of types that Redis has by modules. In an entry they are one kind: a box that says itself which type it holds. What
-//! all of them need, from TYPE to the accounts, is asked of [`Model`]; their form in files is in `rdb/module.rs`.
+//! all of them need, from TYPE to the accounts, is asked of [`Model`]; their form in files is a `Layout` of `rdb/module.rs`.
 //!
 //! A type keeps its bulk in counted references ([`super::pages`]), so that a copy of the value is cheap: a snapshot takes one, and
 //! is written while clients change the original.
 
-use super::json::Json;
-use super::sketch::{Bloom, CountMin, Cuckoo, TDigest, TopK};
-use super::suggestions::Suggestions;
-use super::vector_set::VectorSet;
+pub(crate) use super::json::Json;
+pub(crate) use super::sketch::{Bloom, CountMin, Cuckoo, TDigest, TopK};
+pub(crate) use super::suggestions::Suggestions;
+pub(crate) use super::vector_set::VectorSet;
 use super::{Collection, Kind, Value, ValueMut, ValueRef};
 use crate::slab::class_size;
 
+/// The one list of these types, each with its name in TYPE and in files. It is handed to a macro that makes something of each.
 macro_rules! models {
-    ($($t:ident),*) => {
-        /// See the module's head.
+    ($each:ident) => {
+        $each! {
+            Bloom "MBbloom--",
+            Cuckoo "MBbloomCF",
+            CountMin "CMSk-TYPE",
+            TopK "TopK-TYPE",
+            TDigest "TDIS-TYPE",
+            Json "ReJSON-RL",
+            VectorSet "vectorset",
+            Suggestions "trietype0"
+        }
+    };
+}
+pub(crate) use models;
+
+macro_rules! values {
+    ($($t:ident $name:literal),*) => {
+        /// A value of one of these types.
         #[derive(Clone)]
         pub enum Model {
             $($t($t)),*
@@ -72,7 +89,7 @@ macro_rules! models {
         })*
     };
 }
-models!(Bloom, Cuckoo, CountMin, TopK, TDigest, Json, VectorSet, Suggestions);
+models!(values);
 
 // Each type is one pointer: every small document pays for the largest.
 const _: () = assert!(size_of::<Model>() == 2 * size_of::<usize>());
