@@ -6,7 +6,9 @@ use super::{Outcome, Refusal, Request, guests, moves, shards, slots};
 use crate::config::Mutation;
 use crate::membership::Membership;
 use crate::promises::Promises;
-use crate::topology::{Ballot, PROMISE_SETTING, Primary, SETTINGS_MAX, TEXT_BYTES_MAX, Topology, Voter};
+use crate::topology::{
+    Ballot, PROMISE_SETTING, Primary, SETTINGS_MAX, SHARES, Share, TEXT_BYTES_MAX, Topology, Voter,
+};
 use proto::limits::VOTERS_MAX;
 use proto::view::Health;
 use proto::{Epoch, NodeId, ShardId};
@@ -179,7 +181,13 @@ fn setting(topo: &Topology, name: &str, value: Option<&str>, ctx: &Context<'_>) 
     }
     let mut next = successor(topo, ctx.ballot);
     next.set(name, value.map(str::to_owned));
-    if next.settings.len() > SETTINGS_MAX {
+    let is_passed = |share: &Share| {
+        let names = next.settings.iter().filter(|(name, _)| name.starts_with(share.prefix));
+        name.starts_with(share.prefix) && names.count() > share.settings_max
+    };
+    // An older release may have taken more than a share: these settings can still be changed and removed.
+    let is_new = next.settings.len() > topo.settings.len();
+    if next.settings.len() > SETTINGS_MAX || is_new && SHARES.iter().any(is_passed) {
         return Err(Refusal::TooMany);
     }
     done(next)

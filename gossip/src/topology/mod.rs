@@ -204,6 +204,17 @@ pub const MEMBERS_MAX: usize = 4096;
 pub const MOVES_MAX: usize = 256;
 /// Settings of one cluster.
 pub const SETTINGS_MAX: usize = 1024;
+
+/// How many of the settings a kind may take of which users can make any number. The rest is the cluster's own.
+pub struct Share {
+    /// What their names begin with.
+    pub prefix: &'static str,
+    pub settings_max: usize,
+}
+/// Indexes, aliases and dictionaries.
+pub const SEARCH_SHARE: Share = Share { prefix: "search-", settings_max: SETTINGS_MAX - 64 };
+pub const SHARES: [Share; 1] = [SEARCH_SHARE];
+
 /// Remembered departures; the oldest is dropped.
 pub const DEPARTED_MAX: usize = 256;
 /// Bytes of one name, address or setting.
