@@ -90,7 +90,7 @@ fn any_node_answers_for_all_documents() {
 
 #[test]
 fn who_may_not_read_all_keys_may_not_change_indexes() {
-    const REFUSED: &str = "NOPERM A search needs permission to read all keys";
+    const REFUSED: &str = "NOPERM This command needs permission to read all keys";
     let cluster = Cluster::start();
     create(&cluster);
     for node in &cluster.nodes {

@@ -19,6 +19,11 @@ pub enum Defined {
 /// Each with the commands that make it, as clients send them.
 pub type Definitions = BTreeMap<Defined, Vec<u8>>;
 
+/// The name of the index in the definition of an alias.
+pub fn index_of_alias(text: &[u8]) -> Option<Vec<u8>> {
+    Some(decode(text).ok()??.0.as_list()?.get(2)?.as_bytes()?.to_vec())
+}
+
 impl Catalogue {
     pub fn defined(&self) -> Definitions {
         let names = self.names();

@@ -5,7 +5,7 @@ use crate::error::Result;
 use crate::index::Index;
 use crate::parts::codec::{Reader, put_bytes, put_float, put_len};
 use crate::schema::{Field, Kind, Schema};
-use proto::resp::Reply;
+use proto::resp::{Fields, Reply};
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 
@@ -74,130 +74,75 @@ impl Sums {
 pub fn reply(catalogue: &Catalogue, index: &Index, sums: &Sums, out: &mut Reply) {
     let schema = &index.schema();
     let (failures, is_filled) = (sums.failures, sums.progress >= 1.0);
-    let mark = out.mark();
-    let mut writer = Writer { out, count: 0 };
-    writer.text("index_name", &index.name);
-    writer.name("index_options");
-    writer.out.array(schema.options.len());
-    schema.options.iter().for_each(|option| writer.out.bulk(option.as_bytes()));
-    writer.name("index_definition");
-    definition(schema, writer.out);
-    writer.name("attributes");
-    writer.out.array(schema.fields.len());
-    schema.fields.iter().for_each(|field| attribute(field, writer.out));
-    let mega = |bytes: u64| bytes as f64 / (1 << 20) as f64;
-    let each = |a: u64, b: u64| if b == 0 { 0.0 } else { a as f64 / b as f64 };
-    writer.int("num_docs", sums.living as i64);
-    writer.int("max_doc_id", sums.given as i64);
-    writer.int("num_terms", sums.words as i64);
-    writer.int("num_records", sums.postings as i64);
-    writer.float("inverted_sz_mb", mega(sums.list_bytes));
-    writer.float("vector_index_sz_mb", 0.0);
-    writer.int("total_inverted_index_blocks", sums.words as i64);
-    writer.float("offset_vectors_sz_mb", 0.0);
-    writer.float("doc_table_size_mb", mega(sums.record_bytes));
-    writer.float("sortable_values_size_mb", 0.0);
-    writer.float("key_table_size_mb", 0.0);
-    writer.float("tag_overhead_sz_mb", 0.0);
-    writer.float("text_overhead_sz_mb", 0.0);
-    writer.float("total_index_memory_sz_mb", mega(sums.bytes));
-    writer.float("geoshapes_sz_mb", 0.0);
-    writer.float("records_per_doc_avg", each(sums.postings, sums.living));
-    writer.float("bytes_per_record_avg", each(sums.list_bytes, sums.postings));
-    writer.float("offsets_per_term_avg", 0.0);
-    writer.float("offset_bits_per_record_avg", 0.0);
-    writer.int("hash_indexing_failures", failures as i64);
-    writer.float("total_indexing_time", 0.0);
-    writer.int("indexing", !is_filled as i64);
-    writer.float("percent_indexed", sums.progress);
-    writer.int("number_of_uses", 1);
-    writer.int("cleaning", 0);
-    let (own, all) = catalogue.open_cursors(&index.name);
-    writer.name("cursor_stats");
-    numbers(
-        writer.out,
-        &[
-            ("global_idle", all as i64),
-            ("global_total", all as i64),
-            ("index_capacity", 128),
-            ("index_total", own as i64),
-        ],
-    );
-    if schema.has_own_stop_words {
-        writer.name("stopwords_list");
-        writer.out.array(schema.stop_words.len());
-        schema.stop_words.iter().for_each(|word| writer.out.bulk(word));
-    }
-    writer.name("Index Errors");
-    writer.out.map(3);
-    writer.out.bulk(b"indexing failures");
-    writer.out.int(failures as i64);
-    writer.out.bulk(b"last indexing error");
-    writer.out.bulk(if failures > 0 { b"A value does not fit its field" } else { b"N/A" });
-    writer.out.bulk(b"last indexing error key");
-    writer.out.bulk(if failures > 0 { &sums.last_key } else { b"N/A" });
-    let count = writer.count;
-    out.map_at(mark, count);
+    out.fields(|f| {
+        f.text("index_name", &index.name);
+        f.list("index_options", &schema.options, |out, option| out.bulk(option.as_bytes()));
+        f.field("index_definition").fields(|f| definition(schema, f));
+        f.list("attributes", &schema.fields, |out, field| attribute(field, out));
+        let mega = |bytes: u64| bytes as f64 / (1 << 20) as f64;
+        let each = |a: u64, b: u64| if b == 0 { 0.0 } else { a as f64 / b as f64 };
+        f.int("num_docs", sums.living as i64);
+        f.int("max_doc_id", sums.given as i64);
+        f.int("num_terms", sums.words as i64);
+        f.int("num_records", sums.postings as i64);
+        f.double("inverted_sz_mb", mega(sums.list_bytes));
+        f.double("vector_index_sz_mb", 0.0);
+        f.int("total_inverted_index_blocks", sums.words as i64);
+        f.double("offset_vectors_sz_mb", 0.0);
+        f.double("doc_table_size_mb", mega(sums.record_bytes));
+        f.double("sortable_values_size_mb", 0.0);
+        f.double("key_table_size_mb", 0.0);
+        f.double("tag_overhead_sz_mb", 0.0);
+        f.double("text_overhead_sz_mb", 0.0);
+        f.double("total_index_memory_sz_mb", mega(sums.bytes));
+        f.double("geoshapes_sz_mb", 0.0);
+        f.double("records_per_doc_avg", each(sums.postings, sums.living));
+        f.double("bytes_per_record_avg", each(sums.list_bytes, sums.postings));
+        f.double("offsets_per_term_avg", 0.0);
+        f.double("offset_bits_per_record_avg", 0.0);
+        f.int("hash_indexing_failures", failures as i64);
+        f.double("total_indexing_time", 0.0);
+        f.int("indexing", !is_filled as i64);
+        f.double("percent_indexed", sums.progress);
+        f.int("number_of_uses", 1);
+        f.int("cleaning", 0);
+        let (own, all) = catalogue.open_cursors(&index.name);
+        f.field("cursor_stats").fields(|f| {
+            f.int("global_idle", all as i64);
+            f.int("global_total", all as i64);
+            f.int("index_capacity", 128);
+            f.int("index_total", own as i64);
+        });
+        if schema.has_own_stop_words {
+            f.list("stopwords_list", schema.stop_words.iter(), |out, word| out.bulk(word));
+        }
+        f.field("Index Errors").fields(|f| {
+            f.int("indexing failures", failures as i64);
+            f.text(
+                "last indexing error",
+                if failures > 0 { "A value does not fit its field" } else { "N/A" },
+            );
+            f.text("last indexing error key", if failures > 0 { &sums.last_key[..] } else { b"N/A" });
+        });
+    });
 }
 
-fn numbers(out: &mut Reply, numbers: &[(&str, i64)]) {
-    out.map(numbers.len());
-    for (name, number) in numbers {
-        out.bulk(name.as_bytes());
-        out.int(*number);
-    }
-}
-
-struct Writer<'a> {
-    out: &'a mut Reply,
-    count: usize,
-}
-
-impl Writer<'_> {
-    fn name(&mut self, name: &str) {
-        self.out.bulk(name.as_bytes());
-        self.count += 1;
-    }
-    fn text(&mut self, name: &str, value: &[u8]) {
-        self.name(name);
-        self.out.bulk(value);
-    }
-    fn int(&mut self, name: &str, value: i64) {
-        self.name(name);
-        self.out.int(value);
-    }
-    fn float(&mut self, name: &str, value: f64) {
-        self.name(name);
-        self.out.double(value);
-    }
-}
-
-fn definition(schema: &Schema, out: &mut Reply) {
+fn definition(schema: &Schema, f: &mut Fields) {
     let optional: [(&str, Option<&Vec<u8>>); 4] = [
         ("filter", schema.filter.as_ref().map(|(text, _)| text)),
         ("language_field", schema.language_field.as_ref()),
         ("score_field", schema.score_field.as_ref()),
         ("payload_field", schema.payload_field.as_ref()),
     ];
-    let is_other_language = schema.language != Default::default();
-    out.map(3 + optional.iter().filter(|(_, value)| value.is_some()).count() + is_other_language as usize);
-    out.bulk(b"key_type");
-    out.bulk(if schema.is_json { b"JSON" } else { b"HASH" });
-    out.bulk(b"prefixes");
-    out.array(schema.prefixes.len());
-    schema.prefixes.iter().for_each(|prefix| out.bulk(prefix));
+    f.text("key_type", if schema.is_json { "JSON" } else { "HASH" });
+    f.list("prefixes", &schema.prefixes, |out, prefix| out.bulk(prefix));
     for (name, value) in optional {
-        if let Some(value) = value {
-            out.bulk(name.as_bytes());
-            out.bulk(value);
-        }
+        value.inspect(|value| f.text(name, value));
     }
-    if is_other_language {
-        out.bulk(b"default_language");
-        out.bulk(schema.language.name().as_bytes());
+    if schema.language != Default::default() {
+        f.text("default_language", schema.language.name());
     }
-    out.bulk(b"default_score");
-    out.double(schema.score);
+    f.double("default_score", schema.score);
 }
 
 /// A field: pairs, then words that stand alone, which RESP3 has in a list of their own.

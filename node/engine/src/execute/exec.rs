@@ -12,7 +12,6 @@ use crate::acl::Context;
 use crate::keys::{Keys, SizeLimit};
 use crate::spec::{Handler, flag};
 use crate::{Args, Error, ExecContext, Session, Spec, script};
-use proto::Slot;
 use proto::resp::Reply;
 use smallvec::SmallVec;
 
@@ -64,10 +63,10 @@ pub(super) fn exec(
         }
     };
     if context.status.is_paused && flags & (flag::WRITE | flag::MAY_REPLICATE) != 0 {
-        return Ok(Outcome::Busy(Slot::default()));
+        return Ok(Outcome::again_later());
     }
     if flags & flag::SCRIPT != 0 && script::run::may_meet_paused(context, session, &slots) {
-        return Ok(Outcome::Busy(Slot::default()));
+        return Ok(Outcome::again_later());
     }
     let locks = match transaction::locks_of(session, context, &slots) {
         Ok(locks) => locks,

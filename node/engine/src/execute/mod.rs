@@ -51,6 +51,14 @@ pub enum Outcome {
     Close,
 }
 
+impl Outcome {
+    /// Nothing was done, and no slot is to blame: run it again a moment later.
+    #[inline]
+    pub fn again_later() -> Outcome {
+        Outcome::Busy(Slot::default())
+    }
+}
+
 /// Runs a command of `args`, the name first. `resolved`: what [`crate::Table::resolve`] says of them.
 /// `raw`: the command as it stood on the wire, if it was RESP.
 pub fn execute(
@@ -188,10 +196,10 @@ fn run_resolved(
     }
     if let Err(error) = admission::admit(context, session, spec, args) {
         if context.status.is_loading_new && error.code() == "LOADING" {
-            return Ok(Outcome::Busy(Slot::default()));
+            return Ok(Outcome::again_later());
         }
         if error == Error::Oom && context.status.is_room_coming {
-            return Ok(Outcome::Busy(Slot::default()));
+            return Ok(Outcome::again_later());
         }
         return Err(aborted(context, session, spec, error));
     }
@@ -202,7 +210,7 @@ fn run_resolved(
         && !spec.has(flag::STALE)
         && !session.is_primary_link
     {
-        return Ok(Outcome::Busy(Slot::default()));
+        return Ok(Outcome::again_later());
     }
     let is_queued = session.in_multi() && !spec.has(flag::NOT_QUEUED);
     if is_queued {
@@ -240,7 +248,7 @@ fn run_resolved(
     {
         // What belongs to another node does not wait for this one.
         admission::route(context, session, &spec.slots(args).unwrap_or_default(), spec.command.flags)?;
-        return Ok(Outcome::Busy(Slot::default()));
+        return Ok(Outcome::again_later());
     }
     match spec.command.run {
         Handler::Keys(_) => run_keys(context, session, spec, args, raw, out),
@@ -720,9 +728,6 @@ fn append(context: &ExecContext, session: &mut Session, keys: &Keys<'_>, slots: 
             _ => None,
         },
     };
-    session.written = context.engine.feed.append(slot, &keys.unit);
-    for unit in keys.unit.apart() {
-        session.written = context.engine.feed.append(slot, unit);
-    }
+    session.written = propagate::propagate(context.engine, slot, &keys.unit, propagate::Cause::Command);
     session.written
 }

@@ -1,5 +1,6 @@
 //! What must be replayed elsewhere: on replicas, in the AOF, at the target of a slot migration.
 
+use crate::Engine;
 use proto::resp::encode_command;
 use proto::{SharedBytes, Slot};
 
@@ -127,4 +128,31 @@ pub trait Feed: Send + Sync {
     /// Appends a unit and returns the feed's end. Called with the unit's slots locked, so that the order of units
     /// that touch one key is the order in which they were carried out. `slot`: where its keys live, if in one.
     fn append(&self, slot: Option<Slot>, unit: &Unit) -> u64;
+    /// What the engine calls: [`Feed::append`], for a feed that also wants to know the cause.
+    #[inline]
+    fn append_caused(&self, slot: Option<Slot>, unit: &Unit, _cause: Cause) -> u64 {
+        self.append(slot, unit)
+    }
+}
+
+/// Why keys have changed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Cause {
+    /// A command. Its unit also removes the expired keys that it has met: see [`Unit::expired`].
+    Command,
+    Expiry,
+    Eviction,
+    /// The keys are another node's now, or their whole slot is emptied.
+    Departure,
+}
+
+/// The one exit of the engine for writes. Hands over a unit and those that follow it, while their slots are locked, and returns the
+/// feed's end.
+#[inline]
+pub(crate) fn propagate(engine: &Engine, slot: Option<Slot>, unit: &Unit, cause: Cause) -> u64 {
+    let mut end = engine.feed.append_caused(slot, unit, cause);
+    for unit in unit.apart() {
+        end = engine.feed.append_caused(slot, unit, cause);
+    }
+    end
 }

@@ -10,6 +10,7 @@ pub use super::lru::{fresh, idle_s, lfu_decayed, plain_clock, touched};
 
 use super::{Keys, may_remove_from};
 use crate::execute::locks::Locks;
+use crate::execute::propagate::{Cause, propagate};
 use crate::settings::{EvictionPolicy, notify};
 use crate::{Error, ExecContext, Settings, Status};
 use proto::Slot;
@@ -104,7 +105,7 @@ fn evict(context: &mut ExecContext, victim: &Candidate) {
         keys.stats.evicted.add(1);
         keys.changed(&victim.key, notify::EVICTED, "evicted");
         keys.unit.push(victim.db, &[b"DEL".as_slice(), &victim.key]);
-        context.engine.feed.append(Some(victim.slot), &keys.unit);
+        propagate(context.engine, Some(victim.slot), &keys.unit, Cause::Eviction);
     }
     keys.give_back(context);
 }

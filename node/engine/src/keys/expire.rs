@@ -8,6 +8,7 @@
 use super::{FIELDS_MAX, Keys, may_remove_from};
 use crate::ExecContext;
 use crate::execute::locks::Locks;
+use crate::execute::propagate::{Cause, propagate};
 use proto::Slot;
 use smallvec::SmallVec;
 use storage::Due;
@@ -142,7 +143,7 @@ fn expire_part(context: &mut ExecContext, slot: Slot, db: u16, segment: u64) -> 
         };
     }
     if !keys.unit.is_empty() {
-        context.engine.feed.append(Some(slot), &keys.unit);
+        propagate(context.engine, Some(slot), &keys.unit, Cause::Expiry);
     }
     keys.give_back(context);
     Some(Part { removed, next, has_more })

@@ -4,6 +4,7 @@ use super::waiters::SlotWaiters;
 use super::watched::Presence;
 use crate::Engine;
 use crate::execute::propagate::Unit;
+use crate::execute::propagate::{Cause, propagate};
 use proto::Slot;
 use storage::{SlotGuard, Value};
 
@@ -75,7 +76,7 @@ pub fn take(engine: &Engine, guard: &mut SlotGuard<'_>, db: u16, keys: &[&[u8]])
         super::indexing::forget(engine, guard.slot(), db, &args[1..]);
         let mut unit = Unit::default();
         unit.push(db, &args);
-        engine.feed.append(Some(guard.slot()), &unit);
+        propagate(engine, Some(guard.slot()), &unit, Cause::Departure);
     }
     taken
 }

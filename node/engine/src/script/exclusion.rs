@@ -39,7 +39,7 @@ pub(super) fn take<'g>(
     }
     if context.exclusive.is_some() {
         let waits = reach != Reach::Declared && may_meet_paused(context, session, script.slots);
-        return Ok(if waits { Taken::Not(Outcome::Busy(Slot::default())) } else { Taken::Runs(None) });
+        return Ok(if waits { Taken::Not(Outcome::again_later()) } else { Taken::Runs(None) });
     }
     let is_for_token = reach == Reach::AnyKey
         && !script.needs_gate

@@ -266,7 +266,7 @@ pub(crate) fn execute(
         && flags & (flag::WRITE | flag::MAY_REPLICATE) != 0
         && !session.is_primary_link
     {
-        return Ok(Outcome::Busy(Slot::default()));
+        return Ok(Outcome::again_later());
     }
     if !prepared.flags.has(ScriptFlags::COMPAT) {
         admission::admit_as(context, session, spec, args, flags)?;
@@ -276,7 +276,7 @@ pub(crate) fn execute(
     let is_oom = has_limit && evict::make_room(context).is_err();
     let needs_room = !command.is_ro() && !prepared.flags.has(ScriptFlags::ALLOW_OOM | ScriptFlags::NO_WRITES);
     if is_oom && needs_room && context.status.is_room_coming {
-        return Ok(Outcome::Busy(Slot::default()));
+        return Ok(Outcome::again_later());
     }
     let slots = spec.slots(args).unwrap_or_default();
     let route = admission::route(context, session, &slots, flags)?;

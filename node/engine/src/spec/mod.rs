@@ -6,8 +6,11 @@
 pub mod acl;
 pub mod channel;
 pub mod flag;
+mod group;
 pub mod key;
 pub mod table;
+
+pub use group::{Group, Module};
 
 use crate::error::Error;
 use crate::execute::command_context::Cx;
@@ -129,106 +132,6 @@ pub enum Handler {
     Host,
     /// Only its subcommands run.
     Container,
-}
-
-/// Section of the command reference that a command belongs to.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Group {
-    Generic,
-    String,
-    List,
-    Set,
-    SortedSet,
-    Hash,
-    Stream,
-    Array,
-    Bitmap,
-    HyperLogLog,
-    Bloom,
-    Cuckoo,
-    CountMin,
-    TopK,
-    TDigest,
-    Json,
-    Vector,
-    Search,
-    Geo,
-    PubSub,
-    Transactions,
-    Connection,
-    Server,
-    Cluster,
-    Scripting,
-}
-
-impl Group {
-    pub const fn name(self) -> &'static str {
-        match self {
-            Group::Generic => "generic",
-            Group::String => "string",
-            Group::List => "list",
-            Group::Set => "set",
-            Group::SortedSet => "sorted-set",
-            Group::Hash => "hash",
-            Group::Stream => "stream",
-            Group::Array => "array",
-            Group::Bitmap => "bitmap",
-            Group::HyperLogLog => "hyperloglog",
-            Group::Bloom => "bf",
-            Group::Cuckoo => "cf",
-            Group::CountMin => "cms",
-            Group::TopK => "topk",
-            Group::TDigest => "tdigest",
-            Group::Json => "json",
-            Group::Vector => "vector_set",
-            Group::Search => "search",
-            Group::Geo => "geo",
-            Group::PubSub => "pubsub",
-            Group::Transactions => "transactions",
-            Group::Connection => "connection",
-            Group::Server => "server",
-            Group::Cluster => "cluster",
-            Group::Scripting => "scripting",
-        }
-    }
-    /// The module that has these commands in Redis.
-    pub const fn module(self) -> Option<&'static str> {
-        match self {
-            Group::Bloom | Group::Cuckoo | Group::CountMin | Group::TopK | Group::TDigest => Some("bf"),
-            Group::Json => Some("ReJSON"),
-            Group::Vector => Some("vectorset"),
-            Group::Search => Some("search"),
-            _ => None,
-        }
-    }
-    pub(crate) const fn acl(self) -> u64 {
-        match self {
-            Group::Generic => acl::KEYSPACE,
-            Group::String => acl::STRING,
-            Group::List => acl::LIST,
-            Group::Set => acl::SET,
-            Group::SortedSet => acl::SORTEDSET,
-            Group::Hash => acl::HASH,
-            Group::Stream => acl::STREAM,
-            Group::Array => acl::ARRAY,
-            Group::Bitmap => acl::BITMAP,
-            Group::HyperLogLog => acl::HYPERLOGLOG,
-            Group::Bloom => acl::BLOOM,
-            Group::Cuckoo => acl::CUCKOO,
-            Group::CountMin => acl::CMS,
-            Group::TopK => acl::TOPK,
-            Group::TDigest => acl::TDIGEST,
-            Group::Json => acl::JSON,
-            Group::Search => acl::SEARCH,
-            Group::Geo => acl::GEO,
-            Group::PubSub => acl::PUBSUB,
-            Group::Transactions => acl::TRANSACTION,
-            Group::Connection => acl::CONNECTION,
-            Group::Scripting => acl::SCRIPTING,
-            // Vector sets have no category in Redis either.
-            Group::Vector | Group::Server | Group::Cluster => 0,
-        }
-    }
 }
 
 /// Where keys stand among the arguments. Follows Redis 7.0's key specifications.

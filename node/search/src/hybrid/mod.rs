@@ -216,19 +216,15 @@ impl Hybrid {
     }
 
     pub fn reply(rows: &Rows, took: Duration, out: &mut Reply) {
-        out.map(4);
-        out.bulk(b"total_results");
-        out.int(rows.total as i64);
-        out.bulk(b"results");
-        out.array(rows.rows.len());
-        for row in &rows.rows {
-            out.map(row.len());
-            reply_fields(row, out);
-        }
-        out.bulk(b"warnings");
-        out.array(0);
-        out.bulk(b"execution_time");
-        out.double(took.as_nanos() as f64 / 1e6);
+        out.fields(|f| {
+            f.int("total_results", rows.total as i64);
+            f.list("results", &rows.rows, |out, row| {
+                out.map(row.len());
+                reply_fields(row, out);
+            });
+            f.field("warnings").array(0);
+            f.double("execution_time", took.as_nanos() as f64 / 1e6);
+        });
     }
 }
 

@@ -366,36 +366,28 @@ fn arinfo(cx: &mut Cx) -> Result<(), Error> {
     }
     let array = cx.keys.read_as::<Array>(cx.args[1])?.ok_or(Error::NoSuchKey)?;
     let next = array.inserted().filter(|index| *index < Array::INDEX_MAX).map_or(0, |index| index + 1);
-    let out = &mut *cx.out;
-    out.map(if is_full { 12 } else { 7 });
-    for (name, value) in [
-        ("count", array.count()),
-        ("len", array.end()),
-        ("next-insert-index", next),
-        ("slices", array.runs() as u64),
-        ("directory-size", array.runs() as u64),
-        ("super-dir-entries", 0),
-        ("slice-size", storage::value::array::RUN_MAX as u64),
-    ] {
-        out.bulk(name.as_bytes());
-        reply_u64(out, value);
-    }
-    if is_full {
-        let layout = array.layout();
-        for (name, value) in [("dense-slices", layout.dense.0), ("sparse-slices", layout.sparse.0)] {
-            out.bulk(name.as_bytes());
-            out.int(value as i64);
-        }
-        let average = |(runs, elements): (u64, u64)| elements as f64 / runs.max(1) as f64;
+    cx.out.fields(|f| {
         for (name, value) in [
-            ("avg-dense-size", average(layout.dense)),
-            ("avg-dense-fill", f64::from(u8::from(layout.dense.0 > 0))),
-            ("avg-sparse-size", average(layout.sparse)),
+            ("count", array.count()),
+            ("len", array.end()),
+            ("next-insert-index", next),
+            ("slices", array.runs() as u64),
+            ("directory-size", array.runs() as u64),
+            ("super-dir-entries", 0),
+            ("slice-size", storage::value::array::RUN_MAX as u64),
         ] {
-            out.bulk(name.as_bytes());
-            out.double(value);
+            reply_u64(f.field(name), value);
         }
-    }
+        if is_full {
+            let layout = array.layout();
+            let average = |(runs, elements): (u64, u64)| elements as f64 / runs.max(1) as f64;
+            f.int("dense-slices", layout.dense.0 as i64);
+            f.int("sparse-slices", layout.sparse.0 as i64);
+            f.double("avg-dense-size", average(layout.dense));
+            f.double("avg-dense-fill", f64::from(u8::from(layout.dense.0 > 0)));
+            f.double("avg-sparse-size", average(layout.sparse));
+        }
+    });
     Ok(())
 }
 

@@ -383,9 +383,8 @@ fn hgetall(cx: &mut Cx) -> Result<(), Error> {
     let len = hash.map_or(0, |hash| hash.len());
     limit.check(len)?;
     cx.out.map(len);
-    for (field, value) in hash.into_iter().flat_map(|hash| hash.iter()) {
-        cx.out.bulk(field);
-        cx.out.bulk(value);
+    if let Some(hash) = hash {
+        cx.out.bulks(hash.iter().flat_map(|(field, value)| [field, value]));
     }
     let has_hidden = has_hidden(hash);
     after_read(cx, has_hidden)

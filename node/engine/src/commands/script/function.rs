@@ -242,40 +242,31 @@ fn list(cx: &mut EngineCx<'_, '_>) -> Result<(), Error> {
         i += 1;
     }
     let set = cx.context.engine.scripts.libraries.set();
-    let is_asked = |name: &str| pattern.is_none_or(|p| glob::matches(p, name.as_bytes(), true));
-    let libraries: Vec<_> = set.libraries.values().filter(|l| is_asked(&l.name)).collect();
+    let libraries =
+        glob::select(&[pattern.unwrap_or(b"*")], true, set.libraries.values(), |l| l.name.as_bytes())?;
     let out = &mut *cx.out;
     out.array(libraries.len());
     for library in libraries {
-        out.map(if with_code { 4 } else { 3 });
-        out.bulk(b"library_name");
-        out.bulk(library.name.as_bytes());
-        out.bulk(b"engine");
-        out.bulk(b"LUA");
-        out.bulk(b"functions");
-        out.array(library.functions.len());
-        library.functions.iter().for_each(|f| list_function(out, f));
-        if with_code {
-            out.bulk(b"library_code");
-            out.bulk(&library.text);
-        }
+        out.fields(|f| {
+            f.text("library_name", &library.name);
+            f.text("engine", "LUA");
+            f.list("functions", library.functions.iter(), list_function);
+            if with_code {
+                f.text("library_code", &library.text);
+            }
+        });
     }
     Ok(())
 }
 
 fn list_function(out: &mut proto::resp::Reply, function: &LibraryFunction) {
-    out.map(3);
-    out.bulk(b"name");
-    out.bulk(function.name.as_bytes());
-    out.bulk(b"description");
-    match &function.description {
-        Some(text) => out.bulk(text),
-        None => out.null(),
-    }
-    out.bulk(b"flags");
-    let names = function.flags.names();
-    out.set(names.len());
-    names.iter().for_each(|name| out.simple(name));
+    out.fields(|f| {
+        f.text("name", &function.name);
+        f.text_or_null("description", function.description.as_ref());
+        let (names, out) = (function.flags.names(), f.field("flags"));
+        out.set(names.len());
+        names.iter().for_each(|name| out.simple(name));
+    });
 }
 
 fn stats(cx: &mut EngineCx<'_, '_>) -> Result<(), Error> {
@@ -284,31 +275,24 @@ fn stats(cx: &mut EngineCx<'_, '_>) -> Result<(), Error> {
     if let Some(script) = running.as_ref().filter(|r| r.is_eval) {
         return Err(busy_error(script));
     }
-    let out = &mut *cx.out;
-    out.map(2);
-    out.bulk(b"running_script");
-    match running {
-        None => out.null(),
-        Some(script) => {
-            out.map(3);
-            out.bulk(b"name");
-            out.bulk(script.name.as_bytes());
-            out.bulk(b"command");
-            out.array(script.command.len());
-            script.command.iter().for_each(|arg| out.bulk(arg));
-            out.bulk(b"duration_ms");
-            out.int(Control::ms(&script, cx.context.now.mono) as i64);
+    let (set, now) = (scripts.libraries.set(), cx.context.now.mono);
+    cx.out.fields(|f| {
+        let out = f.field("running_script");
+        match running {
+            None => out.null(),
+            Some(script) => out.fields(|f| {
+                f.text("name", script.name.as_bytes());
+                f.list("command", script.command.iter(), |out, arg| out.bulk(arg));
+                f.int("duration_ms", Control::ms(&script, now) as i64);
+            }),
         }
-    }
-    let set = scripts.libraries.set();
-    out.bulk(b"engines");
-    out.map(1);
-    out.bulk(b"LUA");
-    out.map(2);
-    out.bulk(b"libraries_count");
-    out.int(set.libraries.len() as i64);
-    out.bulk(b"functions_count");
-    out.int(set.functions_len() as i64);
+        f.field("engines").fields(|f| {
+            f.field("LUA").fields(|f| {
+                f.int("libraries_count", set.libraries.len() as i64);
+                f.int("functions_count", set.functions_len() as i64);
+            });
+        });
+    });
     Ok(())
 }
 

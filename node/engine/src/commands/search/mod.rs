@@ -42,7 +42,7 @@ fn check(cx: &Cx) -> Result<(), Error> {
 }
 /// Indexes show keys that no argument names. `may_read_any`: see [`crate::Session::may_read_any_key`].
 pub fn check_user(may_read_any: bool) -> Result<(), Error> {
-    const REFUSED: Error = Error::text("NOPERM A search needs permission to read all keys");
+    const REFUSED: Error = Error::text("NOPERM This command needs permission to read all keys");
     if may_read_any { Ok(()) } else { Err(REFUSED) }
 }
 

@@ -213,13 +213,12 @@ pub const TOPK_INFO: Command = Command {
 };
 fn info(cx: &mut Cx) -> Result<(), Error> {
     let TopKParams { k, width, depth, decay } = *cx.keys.read_as::<TopK>(cx.args[1])?.ok_or(NO_KEY)?.params();
-    cx.out.map(4);
-    for (name, number) in [("k", k), ("width", width), ("depth", depth)] {
-        cx.out.simple(name);
-        cx.out.int(number.into());
-    }
-    cx.out.simple("decay");
-    cx.out.double(decay);
+    cx.out.fields(|f| {
+        for (name, number) in [("k", k), ("width", width), ("depth", depth)] {
+            f.simple_field(name).int(number.into());
+        }
+        f.simple_field("decay").double(decay);
+    });
     Ok(())
 }
 

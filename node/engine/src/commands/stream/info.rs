@@ -6,7 +6,7 @@ use crate::commands::collection::held;
 use crate::execute::command_context::Cx;
 use crate::keys::SizeLimit;
 use crate::spec::{Arg, Command, Handler, KeySpec, flag, key};
-use proto::resp::Reply;
+use proto::resp::{Fields, Reply};
 use storage::value::stream::{Consumer, Group, Log};
 use storage::{Stream, StreamId};
 
@@ -85,30 +85,6 @@ const HELP: Command = Command {
     ..BASE
 };
 
-/// A map's fields, written one after the other.
-fn name(out: &mut Reply, name: &str) {
-    out.bulk(name.as_bytes());
-}
-fn int(out: &mut Reply, field: &str, value: i64) {
-    name(out, field);
-    out.int(value);
-}
-fn int_or_null(out: &mut Reply, field: &str, value: Option<i64>) {
-    name(out, field);
-    match value {
-        Some(value) => out.int(value),
-        None => out.null(),
-    }
-}
-fn id(out: &mut Reply, field: &str, value: StreamId) {
-    name(out, field);
-    reply_id(out, value);
-}
-fn bulk(out: &mut Reply, field: &str, value: &[u8]) {
-    name(out, field);
-    out.bulk(value);
-}
-
 fn consumers(cx: &mut Cx) -> Result<(), Error> {
     let (key, group, now_ms) = (cx.args[2], cx.args[3], cx.keys.now_ms);
     let stream = cx.keys.read_as::<Stream>(key)?.ok_or(Error::NoSuchKey)?;
@@ -117,12 +93,13 @@ fn consumers(cx: &mut Cx) -> Result<(), Error> {
     out.array(group.consumers_len());
     for consumer in group.consumers() {
         let since = |at_ms: i64| now_ms.saturating_sub(at_ms).max(0);
-        out.map(4);
-        bulk(out, "name", consumer.name());
-        int(out, "pending", consumer.pending_len() as i64);
-        int(out, "idle", since(consumer.seen_ms));
-        // Redis 7.2: since it was given an entry; -1: it never was.
-        int(out, "inactive", if consumer.active_ms < 0 { -1 } else { since(consumer.active_ms) });
+        out.fields(|f| {
+            f.text("name", consumer.name());
+            f.int("pending", consumer.pending_len() as i64);
+            f.int("idle", since(consumer.seen_ms));
+            // Redis 7.2: since it was given an entry; -1: it never was.
+            f.int("inactive", if consumer.active_ms < 0 { -1 } else { since(consumer.active_ms) });
+        });
     }
     Ok(())
 }
@@ -132,13 +109,14 @@ fn groups(cx: &mut Cx) -> Result<(), Error> {
     let out = &mut *cx.out;
     out.array(stream.groups_len());
     for (group_name, group) in stream.groups() {
-        out.map(6);
-        bulk(out, "name", group_name);
-        int(out, "consumers", group.consumers_len() as i64);
-        int(out, "pending", group.pending_len() as i64);
-        id(out, "last-delivered-id", group.last_id);
-        int_or_null(out, "entries-read", group.entries_read);
-        int_or_null(out, "lag", group.lag(&stream.log));
+        out.fields(|f| {
+            f.text("name", group_name);
+            f.int("consumers", group.consumers_len() as i64);
+            f.int("pending", group.pending_len() as i64);
+            reply_id(f.field("last-delivered-id"), group.last_id);
+            f.int_or_null("entries-read", group.entries_read);
+            f.int_or_null("lag", group.lag(&stream.log));
+        });
     }
     Ok(())
 }
@@ -150,29 +128,30 @@ fn stream(cx: &mut Cx) -> Result<(), Error> {
     let stream = cx.keys.read_as::<Stream>(cx.args[2])?.ok_or(Error::NoSuchKey)?;
     let (out, log) = (&mut *cx.out, &stream.log);
     let producers = stream.producers.as_deref();
-    out.map(if full.is_some() { 9 } else { 10 } + if producers.is_some() { 6 } else { 0 });
-    int(out, "length", log.len() as i64);
-    // Blocks, and the nodes that a radix tree of them has at least.
-    int(out, "radix-tree-keys", log.blocks_len() as i64);
-    int(out, "radix-tree-nodes", log.blocks_len() as i64 + 1);
-    id(out, "last-generated-id", log.last_id);
-    id(out, "max-deleted-entry-id", log.max_deleted_id);
-    int(out, "entries-added", log.entries_added as i64);
-    id(out, "recorded-first-entry-id", log.first_id());
-    // Redis 8.6 has these fields for every stream.
-    if let Some(producers) = producers {
-        int(out, "idmp-duration", producers.duration_s.into());
-        int(out, "idmp-maxsize", producers.names_max as i64);
-        int(out, "pids-tracked", producers.len() as i64);
-        int(out, "iids-tracked", producers.names_len() as i64);
-        int(out, "iids-added", producers.added as i64);
-        int(out, "iids-duplicates", producers.duplicates as i64);
-    }
-    match full {
-        None => ends(out, stream),
-        Some(count) => everything(out, stream, count, limit)?,
-    }
-    Ok(())
+    out.fields(|f| {
+        f.int("length", log.len() as i64);
+        // Blocks, and the nodes that a radix tree of them has at least.
+        f.int("radix-tree-keys", log.blocks_len() as i64);
+        f.int("radix-tree-nodes", log.blocks_len() as i64 + 1);
+        reply_id(f.field("last-generated-id"), log.last_id);
+        reply_id(f.field("max-deleted-entry-id"), log.max_deleted_id);
+        f.int("entries-added", log.entries_added as i64);
+        reply_id(f.field("recorded-first-entry-id"), log.first_id());
+        // Redis 8.6 has these fields for every stream.
+        if let Some(producers) = producers {
+            f.int("idmp-duration", producers.duration_s.into());
+            f.int("idmp-maxsize", producers.names_max as i64);
+            f.int("pids-tracked", producers.len() as i64);
+            f.int("iids-tracked", producers.names_len() as i64);
+            f.int("iids-added", producers.added as i64);
+            f.int("iids-duplicates", producers.duplicates as i64);
+        }
+        match full {
+            None => ends(f, stream),
+            Some(count) => everything(f, stream, count, limit)?,
+        }
+        Ok(())
+    })
 }
 
 /// The number of COUNT, where FULL is asked for: 0 for all.
@@ -188,14 +167,14 @@ fn parse_full(cx: &Cx) -> Result<Option<usize>, Error> {
     }
 }
 
-fn ends(out: &mut Reply, stream: &Stream) {
+fn ends(f: &mut Fields, stream: &Stream) {
     let log = &stream.log;
-    int(out, "groups", stream.groups_len() as i64);
+    f.int("groups", stream.groups_len() as i64);
     for (field, entry) in [
         ("first-entry", log.range(StreamId::MIN, StreamId::MAX).next()),
         ("last-entry", log.range_rev(StreamId::MIN, StreamId::MAX).next()),
     ] {
-        name(out, field);
+        let out = f.field(field);
         match entry {
             Some(entry) => reply_entry(out, entry),
             None => out.null(),
@@ -203,10 +182,10 @@ fn ends(out: &mut Reply, stream: &Stream) {
     }
 }
 
-fn everything(out: &mut Reply, stream: &Stream, count: usize, limit: SizeLimit) -> Result<(), Error> {
-    name(out, "entries");
+fn everything(f: &mut Fields, stream: &Stream, count: usize, limit: SizeLimit) -> Result<(), Error> {
+    let out = f.field("entries");
     reply_entries(out, stream.log.range(StreamId::MIN, StreamId::MAX), count, limit)?;
-    name(out, "groups");
+    let out = f.field("groups");
     out.array(stream.groups_len());
     for (group_name, group) in stream.groups() {
         full_group(out, group_name, group, &stream.log, count);
@@ -217,44 +196,46 @@ fn everything(out: &mut Reply, stream: &Stream, count: usize, limit: SizeLimit) 
 fn full_group(out: &mut Reply, group_name: &[u8], group: &Group, log: &Log, count: usize) {
     let shown = if count == 0 { usize::MAX } else { count };
     let released = group.released().len();
-    out.map(7 + (released > 0) as usize);
-    bulk(out, "name", group_name);
-    id(out, "last-delivered-id", group.last_id);
-    int_or_null(out, "entries-read", group.entries_read);
-    int_or_null(out, "lag", group.lag(log));
-    int(out, "pel-count", group.pending_len() as i64);
-    // Redis 8.8 has this field for every group.
-    if released > 0 {
-        int(out, "nacked-count", released as i64);
-    }
-    name(out, "pending");
-    out.array(group.pending_len().min(shown));
-    for (id, pending) in group.pending_from(StreamId::MIN).take(shown) {
-        out.array(4);
-        reply_id(out, id);
-        out.bulk(group.owner_name(pending));
-        out.int(pending.delivered_ms);
-        out.int(pending.deliveries as i64);
-    }
-    name(out, "consumers");
-    out.array(group.consumers_len());
-    group.consumers().for_each(|consumer| full_consumer(out, group, consumer, shown));
+    out.fields(|f| {
+        f.text("name", group_name);
+        reply_id(f.field("last-delivered-id"), group.last_id);
+        f.int_or_null("entries-read", group.entries_read);
+        f.int_or_null("lag", group.lag(log));
+        f.int("pel-count", group.pending_len() as i64);
+        // Redis 8.8 has this field for every group.
+        if released > 0 {
+            f.int("nacked-count", released as i64);
+        }
+        let out = f.field("pending");
+        out.array(group.pending_len().min(shown));
+        for (id, pending) in group.pending_from(StreamId::MIN).take(shown) {
+            out.array(4);
+            reply_id(out, id);
+            out.bulk(group.owner_name(pending));
+            out.int(pending.delivered_ms);
+            out.int(pending.deliveries as i64);
+        }
+        let out = f.field("consumers");
+        out.array(group.consumers_len());
+        group.consumers().for_each(|consumer| full_consumer(out, group, consumer, shown));
+    });
 }
 
 fn full_consumer(out: &mut Reply, group: &Group, consumer: &Consumer, shown: usize) {
-    out.map(4);
-    bulk(out, "name", consumer.name());
-    int(out, "seen-time", consumer.seen_ms);
-    int(out, "pel-count", consumer.pending_len() as i64);
-    name(out, "pending");
-    out.array(consumer.pending_len().min(shown));
-    for id in consumer.pending_from(StreamId::MIN).take(shown) {
-        let pending = group.pending(id).expect("a consumer's entry is its group's");
-        out.array(3);
-        reply_id(out, id);
-        out.int(pending.delivered_ms);
-        out.int(pending.deliveries as i64);
-    }
+    out.fields(|f| {
+        f.text("name", consumer.name());
+        f.int("seen-time", consumer.seen_ms);
+        f.int("pel-count", consumer.pending_len() as i64);
+        let out = f.field("pending");
+        out.array(consumer.pending_len().min(shown));
+        for id in consumer.pending_from(StreamId::MIN).take(shown) {
+            let pending = group.pending(id).expect("a consumer's entry is its group's");
+            out.array(3);
+            reply_id(out, id);
+            out.int(pending.delivered_ms);
+            out.int(pending.deliveries as i64);
+        }
+    });
 }
 
 pub static COMMANDS: &[Command] = &[XINFO];

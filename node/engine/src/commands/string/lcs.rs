@@ -65,22 +65,20 @@ fn lcs(cx: &mut Cx) -> Result<(), Error> {
         return Ok(());
     }
     let shown: Vec<&Match> = matches.iter().filter(|m| m.len >= len_min).collect();
-    cx.out.map(2);
-    cx.out.bulk(b"matches");
-    cx.out.array(shown.len());
-    for m in shown {
-        cx.out.array(2 + with_len as usize);
-        for first in [m.a, m.b] {
-            cx.out.array(2);
-            cx.out.int(first as i64);
-            cx.out.int((first + m.len - 1) as i64);
-        }
-        if with_len {
-            cx.out.int(m.len as i64);
-        }
-    }
-    cx.out.bulk(b"len");
-    cx.out.int(table.len() as i64);
+    cx.out.fields(|f| {
+        f.list("matches", shown, |out, m| {
+            out.array(2 + with_len as usize);
+            for first in [m.a, m.b] {
+                out.array(2);
+                out.int(first as i64);
+                out.int((first + m.len - 1) as i64);
+            }
+            if with_len {
+                out.int(m.len as i64);
+            }
+        });
+        f.int("len", table.len() as i64);
+    });
     Ok(())
 }
 

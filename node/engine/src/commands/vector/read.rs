@@ -65,13 +65,10 @@ fn info(cx: &mut Cx) -> Result<(), Error> {
         ("vset-uid", 0),
         ("hnsw-max-node-uid", graph.added() as i64),
     ];
-    cx.out.map(1 + numbers.len());
-    cx.out.simple("quant-type");
-    cx.out.simple(quant_name(graph.quant()));
-    for (name, number) in numbers {
-        cx.out.simple(name);
-        cx.out.int(number);
-    }
+    cx.out.fields(|f| {
+        f.simple_field("quant-type").simple(quant_name(graph.quant()));
+        numbers.into_iter().for_each(|(name, number)| f.simple_field(name).int(number));
+    });
     Ok(())
 }
 
