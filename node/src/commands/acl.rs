@@ -8,7 +8,7 @@ use engine::acl::{DEFAULT, Selector, has_spaces};
 use engine::commands::search::check_deleting;
 use engine::spec::{Arg, Command, Group, Handler, acl, flag};
 use engine::{Error, HostOutcome};
-use proto::resp::Reply;
+use proto::resp::Fields;
 
 type Outcome = Result<HostOutcome, Error>;
 
@@ -211,33 +211,22 @@ fn get_user<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         return Ok(HostOutcome::Done);
     };
     let table = &cx.host.shared.engine.table;
-    let out = &mut *cx.out;
-    out.map(6);
-    out.bulk(b"flags");
-    let flags = user.flags();
-    out.set(flags.len());
-    flags.iter().for_each(|f| out.bulk(f.as_bytes()));
-    out.bulk(b"passwords");
-    out.array(user.passwords().len());
-    user.passwords().iter().for_each(|p| out.bulk(p));
-    selector(user.root(), table, out);
-    out.bulk(b"selectors");
-    out.array(user.more_selectors().len());
-    for more in user.more_selectors() {
-        out.map(3);
-        selector(more, table, out);
-    }
+    cx.out.fields(|f| {
+        let (flags, out) = (user.flags(), f.field("flags"));
+        out.set(flags.len());
+        out.bulks(flags.iter().map(|flag| flag.as_bytes()));
+        f.list("passwords", user.passwords().iter(), |out, password| out.bulk(password));
+        selector(user.root(), table, f);
+        f.list("selectors", user.more_selectors(), |out, more| out.fields(|f| selector(more, table, f)));
+    });
     Ok(HostOutcome::Done)
 }
 
 /// Three fields.
-fn selector(selector: &Selector, table: &engine::Table, out: &mut Reply) {
-    out.bulk(b"commands");
-    out.bulk(selector.describe_commands(table).as_bytes());
-    out.bulk(b"keys");
-    out.bulk(&selector.describe_keys());
-    out.bulk(b"channels");
-    out.bulk(&selector.describe_channels());
+fn selector(selector: &Selector, table: &engine::Table, f: &mut Fields) {
+    f.text("commands", selector.describe_commands(table));
+    f.text("keys", selector.describe_keys());
+    f.text("channels", selector.describe_channels());
 }
 
 fn list<E: Env>(cx: &mut HostCx<E>) -> Outcome {
@@ -326,31 +315,18 @@ fn log<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let out = &mut *cx.out;
     out.array(entries.len());
     for entry in entries {
-        out.map(10);
-        out.bulk(b"count");
-        out.int(entry.count as i64);
-        let texts: [(&str, &[u8]); 4] = [
-            ("reason", entry.reason.name().as_bytes()),
-            ("context", entry.context.name().as_bytes()),
-            ("object", &entry.object),
-            ("username", &entry.user),
-        ];
-        for (name, value) in texts {
-            out.bulk(name.as_bytes());
-            out.bulk(value);
-        }
-        out.bulk(b"age-seconds");
-        out.double((now_ms - entry.updated_ms).max(0) as f64 / 1000.0);
-        out.bulk(b"client-info");
-        out.bulk(entry.client.as_bytes());
-        for (name, value) in [
-            ("entry-id", entry.id as i64),
-            ("timestamp-created", entry.created_ms),
-            ("timestamp-last-updated", entry.updated_ms),
-        ] {
-            out.bulk(name.as_bytes());
-            out.int(value);
-        }
+        out.fields(|f| {
+            f.int("count", entry.count as i64);
+            f.text("reason", entry.reason.name());
+            f.text("context", entry.context.name());
+            f.text("object", &entry.object);
+            f.text("username", &entry.user);
+            f.double("age-seconds", (now_ms - entry.updated_ms).max(0) as f64 / 1000.0);
+            f.text("client-info", &entry.client);
+            f.int("entry-id", entry.id as i64);
+            f.int("timestamp-created", entry.created_ms);
+            f.int("timestamp-last-updated", entry.updated_ms);
+        });
     }
     Ok(HostOutcome::Done)
 }

@@ -769,16 +769,17 @@ fn tracking_info<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         ];
         flags.extend(named.iter().filter(|(is, _)| *is).map(|(_, name)| *name));
     }
-    cx.out.map(3);
-    cx.out.bulk(b"flags");
-    cx.out.set(flags.len());
-    flags.iter().for_each(|f| cx.out.bulk(f.as_bytes()));
-    cx.out.bulk(b"redirect");
-    cx.out.int(tracker.as_ref().map_or(-1, |t| t.redirect as i64));
-    cx.out.bulk(b"prefixes");
-    let prefixes = tracker.map(|t| t.prefixes.clone()).unwrap_or_default();
-    cx.out.array(prefixes.len());
-    prefixes.iter().for_each(|p| cx.out.bulk(p));
+    cx.out.fields(|f| {
+        let out = f.field("flags");
+        out.set(flags.len());
+        out.bulks(flags.iter().map(|flag| flag.as_bytes()));
+        f.int("redirect", tracker.as_ref().map_or(-1, |t| t.redirect as i64));
+        f.list(
+            "prefixes",
+            tracker.as_ref().map(|t| t.prefixes.clone()).unwrap_or_default(),
+            |out, prefix| out.bulk(&prefix),
+        );
+    });
     Ok(HostOutcome::Done)
 }
 

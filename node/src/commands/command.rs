@@ -139,55 +139,44 @@ fn flags(command: &Command) -> u64 {
 }
 
 fn key_spec(spec: &KeySpec, out: &mut Reply) {
-    let text = |out: &mut Reply, s: &str| out.bulk(s.as_bytes());
-    out.map(3);
-    text(out, "flags");
-    let names: Vec<&str> = key::NAMES.iter().filter(|(f, _)| spec.flags & f != 0).map(|(_, n)| *n).collect();
-    out.set(names.len());
-    names.iter().for_each(|n| out.simple(n));
-    text(out, "begin_search");
-    out.map(2);
-    text(out, "type");
-    match spec.begin {
-        Begin::Index(index) => {
-            text(out, "index");
-            text(out, "spec");
-            out.map(1);
-            text(out, "index");
-            out.int(index as i64);
-        }
-        Begin::Keyword { word, start }
-        | Begin::AfterOptions { word, start, .. }
-        | Begin::AfterOptionsFrom { word, start, .. }
-        | Begin::Option { word, start, .. } => {
-            text(out, "keyword");
-            text(out, "spec");
-            out.map(2);
-            text(out, "keyword");
-            text(out, word);
-            text(out, "startfrom");
-            out.int(start as i64);
-        }
-    }
-    text(out, "find_keys");
-    out.map(2);
-    text(out, "type");
-    let fields: [(&str, i16); 3] = match spec.find {
+    let names = key::NAMES.iter().filter(|(f, _)| spec.flags & f != 0).map(|(_, n)| *n);
+    let (kind, numbers) = match spec.find {
         Find::Range { last, step, limit } => {
-            text(out, "range");
-            [("lastkey", last), ("keystep", step), ("limit", limit)]
+            ("range", [("lastkey", last), ("keystep", step), ("limit", limit)])
         }
         Find::Count { count, first, step } => {
-            text(out, "keynum");
-            [("keynumidx", count), ("firstkey", first), ("keystep", step)]
+            ("keynum", [("keynumidx", count), ("firstkey", first), ("keystep", step)])
         }
     };
-    text(out, "spec");
-    out.map(3);
-    for (name, value) in fields {
-        text(out, name);
-        out.int(value as i64);
-    }
+    out.fields(|f| {
+        write_flags(f.field("flags"), &names.collect::<Vec<_>>());
+        f.field("begin_search").fields(|f| match spec.begin {
+            Begin::Index(index) => {
+                f.text("type", "index");
+                f.field("spec").fields(|f| f.int("index", index.into()));
+            }
+            Begin::Keyword { word, start }
+            | Begin::AfterOptions { word, start, .. }
+            | Begin::AfterOptionsFrom { word, start, .. }
+            | Begin::Option { word, start, .. } => {
+                f.text("type", "keyword");
+                f.field("spec").fields(|f| {
+                    f.text("keyword", word);
+                    f.int("startfrom", start.into());
+                });
+            }
+        });
+        f.field("find_keys").fields(|f| {
+            f.text("type", kind);
+            f.field("spec")
+                .fields(|f| numbers.into_iter().for_each(|(name, value)| f.int(name, value.into())));
+        });
+    });
+}
+
+fn write_flags(out: &mut Reply, names: &[&str]) {
+    out.set(names.len());
+    names.iter().for_each(|name| out.simple(name));
 }
 
 fn docs<E: Env>(cx: &mut HostCx<E>) -> Outcome {
@@ -206,103 +195,65 @@ fn docs<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 
 fn doc(spec: &Spec, out: &mut Reply) {
     let c = spec.command;
-    let mark = out.mark();
-    let mut fields = 4;
-    for (name, value) in
-        [("summary", c.summary), ("since", c.since), ("group", c.group.name()), ("complexity", c.complexity)]
-    {
-        out.bulk(name.as_bytes());
-        out.bulk(value.as_bytes());
-    }
-    if let Some(module) = c.group.module() {
-        fields += 1;
-        out.bulk(b"module");
-        out.bulk(module.as_bytes());
-    }
-    if let Some(deprecated) = c.deprecated {
-        fields += 3;
-        out.bulk(b"doc_flags");
-        out.set(1);
-        out.simple("deprecated");
-        for (name, value) in [("deprecated_since", deprecated.since), ("replaced_by", deprecated.replaced_by)]
-        {
-            out.bulk(name.as_bytes());
-            out.bulk(value.as_bytes());
+    out.fields(|f| {
+        f.text("summary", c.summary);
+        f.text("since", c.since);
+        f.text("group", c.group.name());
+        f.text("complexity", c.complexity);
+        f.text_if_any("module", c.group.module().unwrap_or_default());
+        if let Some(deprecated) = c.deprecated {
+            write_flags(f.field("doc_flags"), &["deprecated"]);
+            f.text("deprecated_since", deprecated.since);
+            f.text("replaced_by", deprecated.replaced_by);
         }
-    }
-    if !c.history.is_empty() {
-        fields += 1;
-        out.bulk(b"history");
-        out.set(c.history.len());
-        for (version, change) in c.history {
-            out.array(2);
-            out.bulk(version.as_bytes());
-            out.bulk(change.as_bytes());
+        if !c.history.is_empty() {
+            let out = f.field("history");
+            out.set(c.history.len());
+            for (version, change) in c.history {
+                out.array(2);
+                out.bulk(version.as_bytes());
+                out.bulk(change.as_bytes());
+            }
         }
-    }
-    if !c.args.is_empty() {
-        fields += 1;
-        out.bulk(b"arguments");
-        out.array(c.args.len());
-        c.args.iter().for_each(|a| arg(a, out));
-    }
-    if !spec.subcommands.is_empty() {
-        fields += 1;
-        out.bulk(b"subcommands");
-        out.map(spec.subcommands.len());
-        for sub in &spec.subcommands {
-            out.bulk(sub.full_name.as_bytes());
-            doc(sub, out);
+        if !c.args.is_empty() {
+            f.list("arguments", c.args, |out, a| arg(a, out));
         }
-    }
-    out.map_at(mark, fields);
+        if !spec.subcommands.is_empty() {
+            f.field("subcommands")
+                .fields(|f| spec.subcommands.iter().for_each(|sub| doc(sub, f.field(&sub.full_name))));
+        }
+    });
 }
 
 fn arg(arg: &Arg, out: &mut Reply) {
-    let mark = out.mark();
-    let mut fields = 2;
-    let text = |out: &mut Reply, name: &str, value: &str| {
-        out.bulk(name.as_bytes());
-        out.bulk(value.as_bytes());
-    };
-    text(out, "name", arg.name);
-    text(out, "type", arg.kind.name());
-    if arg.children.is_empty() {
-        fields += 1;
-        text(out, "display_text", arg.name);
-    }
-    if let Some(spec) = arg.key_spec {
-        fields += 1;
-        out.bulk(b"key_spec_index");
-        out.int(spec as i64);
-    }
-    if let Some(token) = arg.token {
-        fields += 1;
-        text(out, "token", token);
-    }
-    if let Some(since) = arg.since {
-        fields += 1;
-        text(out, "since", since);
-    }
     let flags = [
         (arg.is_optional, "optional"),
         (arg.is_multiple, "multiple"),
         (arg.is_multiple_token, "multiple_token"),
     ];
-    let set: Vec<&str> = flags.iter().filter(|(is, _)| *is).map(|(_, n)| *n).collect();
-    if !set.is_empty() {
-        fields += 1;
-        out.bulk(b"flags");
-        out.set(set.len());
-        set.iter().for_each(|f| out.simple(f));
-    }
-    if !arg.children.is_empty() {
-        fields += 1;
-        out.bulk(b"arguments");
-        out.array(arg.children.len());
-        arg.children.iter().for_each(|a| self::arg(a, out));
-    }
-    out.map_at(mark, fields);
+    let flags: Vec<&str> = flags.iter().filter(|(is, _)| *is).map(|(_, n)| *n).collect();
+    out.fields(|f| {
+        f.text("name", arg.name);
+        f.text("type", arg.kind.name());
+        if arg.children.is_empty() {
+            f.text("display_text", arg.name);
+        }
+        if let Some(spec) = arg.key_spec {
+            f.int("key_spec_index", spec as i64);
+        }
+        if let Some(token) = arg.token {
+            f.text("token", token);
+        }
+        if let Some(since) = arg.since {
+            f.text("since", since);
+        }
+        if !flags.is_empty() {
+            write_flags(f.field("flags"), &flags);
+        }
+        if !arg.children.is_empty() {
+            f.list("arguments", arg.children, |out, child| self::arg(child, out));
+        }
+    });
 }
 
 fn keys<E: Env>(cx: &mut HostCx<E>, has_flags: bool) -> Outcome {

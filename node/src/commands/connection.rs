@@ -201,35 +201,25 @@ fn describe<E: Env>(cx: &mut HostCx<E>) {
     let (id, version) = (cx.session.id as i64, if cx.session.is_resp3 { 3 } else { 2 });
     let zone = cx.host.batch_state.settings.availability_zone.clone();
     let is_sentinel = super::sentinel::is_asked(cx);
-    cx.out.map(7 - usize::from(is_sentinel) + usize::from(!zone.is_empty()));
-    for (field, value) in [("server", "redis"), ("version", crate::config::REDIS_VERSION)] {
-        cx.out.bulk(field.as_bytes());
-        cx.out.bulk(value.as_bytes());
-    }
-    for (field, value) in [("proto", version), ("id", id)] {
-        cx.out.bulk(field.as_bytes());
-        cx.out.int(value);
-    }
     let mode = match (is_sentinel, is_cluster) {
         (true, _) => "sentinel",
         (_, true) => "cluster",
         _ => "standalone",
     };
-    let role = ("role", if is_replica { "replica" } else { "master" });
-    for (field, value) in [("mode", mode), role].into_iter().take(if is_sentinel { 1 } else { 2 }) {
-        cx.out.bulk(field.as_bytes());
-        cx.out.bulk(value.as_bytes());
-    }
-    cx.out.bulk(b"modules");
-    if is_sentinel {
-        cx.out.array(0);
-    } else {
-        super::module::reply_list(cx.out);
-    }
-    if !zone.is_empty() {
-        cx.out.bulk(b"availability_zone");
-        cx.out.bulk(zone.as_bytes());
-    }
+    cx.out.fields(|f| {
+        f.text("server", "redis");
+        f.text("version", crate::config::REDIS_VERSION);
+        f.int("proto", version);
+        f.int("id", id);
+        f.text("mode", mode);
+        if is_sentinel {
+            f.field("modules").array(0);
+        } else {
+            f.text("role", if is_replica { "replica" } else { "master" });
+            super::module::reply_list(f.field("modules"));
+        }
+        f.text_if_any("availability_zone", &zone);
+    });
 }
 
 const QUIT: Command = Command {

@@ -258,13 +258,11 @@ fn get_as_valkey<E: Env>(cx: &mut HostCx<E>, shows_names: bool) -> Outcome {
     let report = hot_keys::report(cx.shared(), shows_names);
     cx.out.array(report.keys.len());
     for key in report.keys {
-        cx.out.map(3);
-        cx.out.bulk(b"key");
-        cx.out.bulk(&shown(key.key.as_deref(), key.slot, key.kind));
-        cx.out.bulk(b"db");
-        cx.out.int(i64::from(key.db));
-        cx.out.bulk(b"qps");
-        cx.out.int(key.usage.calls_per_s.round() as i64);
+        cx.out.fields(|f| {
+            f.text("key", shown(key.key.as_deref(), key.slot, key.kind));
+            f.int("db", key.db.into());
+            f.int("qps", key.usage.calls_per_s.round() as i64);
+        });
     }
     Ok(HostOutcome::Done)
 }
@@ -287,71 +285,55 @@ impl<E: Env> Reply<'_, '_, '_, E> {
         let (is_part, is_sampled) = (!wanted.slots.is_empty(), wanted.ratio > 1);
         let cpu = self.tracking.cpu_spent.unwrap_or_else(|| cpu_time().since(self.tracking.cpu_begun));
 
-        let mut before = vec![("tracking-active", u64::from(self.tracking.is_on(self.now)))];
-        before.push(("sample-ratio", u64::from(wanted.ratio)));
-        let mut behind = Vec::new();
-        let mut add = |is_there: bool, name: &'static str, value: u64| {
-            behind.extend(is_there.then_some((name, value)));
-        };
-        add(is_part && is_sampled, "sampled-commands-selected-slots-us", us(sampled));
-        add(is_part, "all-commands-selected-slots-us", us(*selected));
-        add(true, "all-commands-all-slots-us", us(*total));
-        add(is_part && is_sampled, "net-bytes-sampled-commands-selected-slots", sampled.bytes);
-        add(is_part, "net-bytes-all-commands-selected-slots", selected.bytes);
-        add(true, "net-bytes-all-commands-all-slots", total.bytes);
-        add(true, "collection-start-time-unix-ms", begun.wall.0 as u64);
-        add(true, "collection-duration-ms", self.tracking.duration(self.now).as_millis() as u64);
-        add(wanted.is_by_time, "total-cpu-time-user-ms", cpu.user.as_millis() as u64);
-        add(wanted.is_by_time, "total-cpu-time-sys-ms", cpu.system.as_millis() as u64);
-        add(wanted.is_by_bytes, "total-net-bytes", sampled.bytes);
-
+        let (tracking, now, shows_names, slots) = (self.tracking, self.now, self.shows_names, self.slots());
         self.cx.out.array(1);
-        let lists = usize::from(wanted.is_by_time) + usize::from(wanted.is_by_bytes);
-        self.cx.out.map(before.len() + 1 + behind.len() + lists);
-        self.numbers(&before);
-        self.slots();
-        self.numbers(&behind);
-        if wanted.is_by_time {
-            self.keys("by-cpu-time-us", self.tracking.most(|sums| sums.ticks / per_us));
-        }
-        if wanted.is_by_bytes {
-            self.keys("by-net-bytes", self.tracking.most(|sums| sums.bytes));
-        }
-    }
-
-    fn numbers(&mut self, fields: &[(&str, u64)]) {
-        for (name, value) in fields {
-            self.cx.out.bulk(name.as_bytes());
-            self.cx.out.int(*value as i64);
-        }
+        self.cx.out.fields(|f| {
+            f.int("tracking-active", tracking.is_on(now).into());
+            f.int("sample-ratio", wanted.ratio.into());
+            f.list("selected-slots", slots, |out, range| {
+                let ends = [range.first, range.last];
+                let ends = if range.first == range.last { &ends[..1] } else { &ends };
+                out.array(ends.len());
+                ends.iter().for_each(|slot| out.int(slot.index() as i64));
+            });
+            let mut add =
+                |is_there: bool, name: &str, value: u64| is_there.then(|| f.int(name, value as i64));
+            add(is_part && is_sampled, "sampled-commands-selected-slots-us", us(sampled));
+            add(is_part, "all-commands-selected-slots-us", us(*selected));
+            add(true, "all-commands-all-slots-us", us(*total));
+            add(is_part && is_sampled, "net-bytes-sampled-commands-selected-slots", sampled.bytes);
+            add(is_part, "net-bytes-all-commands-selected-slots", selected.bytes);
+            add(true, "net-bytes-all-commands-all-slots", total.bytes);
+            add(true, "collection-start-time-unix-ms", begun.wall.0 as u64);
+            add(true, "collection-duration-ms", tracking.duration(now).as_millis() as u64);
+            add(wanted.is_by_time, "total-cpu-time-user-ms", cpu.user.as_millis() as u64);
+            add(wanted.is_by_time, "total-cpu-time-sys-ms", cpu.system.as_millis() as u64);
+            add(wanted.is_by_bytes, "total-net-bytes", sampled.bytes);
+            if wanted.is_by_time {
+                write_keys(f.field("by-cpu-time-us"), tracking.most(us), shows_names);
+            }
+            if wanted.is_by_bytes {
+                write_keys(f.field("by-net-bytes"), tracking.most(|sums| sums.bytes), shows_names);
+            }
+        });
     }
 
     /// The slots that were asked for, or all that this node has.
-    fn slots(&mut self) {
+    fn slots(&self) -> Vec<SlotRange> {
         let slots = &self.tracking.wanted.slots;
-        let ranges = match self.cx.host.batch_state.view {
+        match self.cx.host.batch_state.view {
             _ if !slots.is_empty() => SlotRange::compact(slots.iter().copied()),
             Some(view) => view.node(&view.my_primary()).map_or(Vec::new(), |n| n.slots.clone()),
             None => SlotRange::compact((0..Slot::COUNT as u16).filter_map(Slot::new)),
-        };
-        self.cx.out.bulk(b"selected-slots");
-        self.cx.out.array(ranges.len());
-        for range in ranges {
-            let ends = [range.first, range.last];
-            let ends = if range.first == range.last { &ends[..1] } else { &ends };
-            self.cx.out.array(ends.len());
-            ends.iter().for_each(|slot| self.cx.out.int(slot.index() as i64));
         }
     }
+}
 
-    fn keys(&mut self, name: &str, keys: Vec<(&KeyName, u64)>) {
-        self.cx.out.bulk(name.as_bytes());
-        self.cx.out.array(keys.len() * 2);
-        for (key, sum) in keys {
-            let name = self.shows_names.then_some(&*key.name);
-            self.cx.out.bulk(&shown(name, key.slot, key.kind));
-            self.cx.out.int(sum as i64);
-        }
+fn write_keys(out: &mut proto::resp::Reply, keys: Vec<(&KeyName, u64)>, shows_names: bool) {
+    out.array(keys.len() * 2);
+    for (key, sum) in keys {
+        out.bulk(&shown(shows_names.then_some(&*key.name), key.slot, key.kind));
+        out.int(sum as i64);
     }
 }
 

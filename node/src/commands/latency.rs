@@ -146,15 +146,15 @@ fn histogram<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         let times = stats.times(spec.id);
         let steps = cumulative(&times, per_us);
         cx.out.bulk(spec.full_name.as_bytes());
-        cx.out.map(2);
-        cx.out.bulk(b"calls");
-        cx.out.int(times.iter().map(|n| *n as i64).sum());
-        cx.out.bulk(b"histogram_usec");
-        cx.out.map(steps.len());
-        for (us, count) in steps {
-            cx.out.int(us as i64);
-            cx.out.int(count as i64);
-        }
+        cx.out.fields(|f| {
+            f.int("calls", times.iter().map(|n| *n as i64).sum());
+            let out = f.field("histogram_usec");
+            out.map(steps.len());
+            for (us, count) in steps {
+                out.int(us as i64);
+                out.int(count as i64);
+            }
+        });
     }
     Ok(HostOutcome::Done)
 }

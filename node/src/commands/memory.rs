@@ -55,70 +55,50 @@ fn stats<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let f = figures(cx);
     let keyspace = &cx.host.shared.engine.keyspace;
     let dbs: Vec<u16> = (0..keyspace.databases()).filter(|db| keyspace.len(*db) > 0).collect();
-    let out = &mut *cx.out;
-    out.map(27 + dbs.len() + keyspace.tier().map_or(0, |_| 2));
-    let mut int = |name: &str, value: u64| {
-        out.bulk(name.as_bytes());
-        out.int(value as i64);
-    };
-    int("peak.allocated", f.peak);
-    int("total.allocated", f.total);
-    int("startup.allocated", 0);
-    int("replication.backlog", f.beside.backlog);
-    int("clients.slaves", f.replicas);
-    int("clients.normal", f.beside.clients);
-    int("cluster.links", 0);
-    int("aof.buffer", f.beside.log);
-    int("lua.caches", f.beside.scripts);
-    int("functions.caches", f.beside.functions);
-    for db in dbs {
-        out.bulk(format!("db.{db}").as_bytes());
-        out.map(3);
-        // Keys, expiry times and slots are parts of the entries and their tables: nothing stands beside them.
-        for name in
-            ["overhead.hashtable.main", "overhead.hashtable.expires", "overhead.hashtable.slot-to-keys"]
-        {
-            out.bulk(name.as_bytes());
-            out.int(0);
+    cx.out.fields(|out| {
+        for (name, value) in [
+            ("peak.allocated", f.peak),
+            ("total.allocated", f.total),
+            ("startup.allocated", 0),
+            ("replication.backlog", f.beside.backlog),
+            ("clients.slaves", f.replicas),
+            ("clients.normal", f.beside.clients),
+            ("cluster.links", 0),
+            ("aof.buffer", f.beside.log),
+            ("lua.caches", f.beside.scripts),
+            ("functions.caches", f.beside.functions),
+        ] {
+            out.int(name, value as i64);
         }
-    }
-    let mut int = |name: &str, value: i64| {
-        out.bulk(name.as_bytes());
-        out.int(value);
-    };
-    int("overhead.total", f.beside.total() as i64);
-    int("keys.count", f.keys as i64);
-    int("keys.bytes-per-key", f.dataset.checked_div(f.keys).unwrap_or(0) as i64);
-    int("dataset.bytes", f.dataset as i64);
-    if let Some(tier) = keyspace.tier() {
-        int("cold.keys", tier.keys() as i64);
-        int("cold.bytes", tier.store().usage().live as i64);
-    }
-    let double = |out: &mut proto::resp::Reply, name: &str, value: f64| {
-        out.bulk(name.as_bytes());
-        out.double(value);
-    };
-    double(out, "dataset.percentage", ratio(f.dataset, f.total) * 100.0);
-    double(out, "peak.percentage", ratio(f.total, f.peak) * 100.0);
-    let mut int = |name: &str, value: u64| {
-        out.bulk(name.as_bytes());
-        out.int(value as i64);
-    };
-    int("allocator.allocated", f.allocated);
-    int("allocator.active", f.active);
-    int("allocator.resident", f.allocator_resident);
-    double(out, "allocator-fragmentation.ratio", ratio(f.active, f.allocated));
-    out.bulk(b"allocator-fragmentation.bytes");
-    out.int(f.active as i64 - f.allocated as i64);
-    double(out, "allocator-rss.ratio", ratio(f.allocator_resident, f.active));
-    out.bulk(b"allocator-rss.bytes");
-    out.int(f.allocator_resident as i64 - f.active as i64);
-    double(out, "rss-overhead.ratio", ratio(f.resident, f.allocator_resident));
-    out.bulk(b"rss-overhead.bytes");
-    out.int(f.resident as i64 - f.allocator_resident as i64);
-    double(out, "fragmentation", ratio(f.resident, f.total));
-    out.bulk(b"fragmentation.bytes");
-    out.int(f.resident as i64 - f.total as i64);
+        // Keys, expiry times and slots are parts of the entries and their tables: nothing stands beside them.
+        let tables =
+            ["overhead.hashtable.main", "overhead.hashtable.expires", "overhead.hashtable.slot-to-keys"];
+        for db in dbs {
+            out.field(format!("db.{db}")).fields(|out| tables.iter().for_each(|name| out.int(name, 0)));
+        }
+        out.int("overhead.total", f.beside.total() as i64);
+        out.int("keys.count", f.keys as i64);
+        out.int("keys.bytes-per-key", f.dataset.checked_div(f.keys).unwrap_or(0) as i64);
+        out.int("dataset.bytes", f.dataset as i64);
+        if let Some(tier) = keyspace.tier() {
+            out.int("cold.keys", tier.keys() as i64);
+            out.int("cold.bytes", tier.store().usage().live as i64);
+        }
+        out.double("dataset.percentage", ratio(f.dataset, f.total) * 100.0);
+        out.double("peak.percentage", ratio(f.total, f.peak) * 100.0);
+        out.int("allocator.allocated", f.allocated as i64);
+        out.int("allocator.active", f.active as i64);
+        out.int("allocator.resident", f.allocator_resident as i64);
+        for (as_ratio, as_bytes, more, less) in [
+            ("allocator-fragmentation.ratio", "allocator-fragmentation.bytes", f.active, f.allocated),
+            ("allocator-rss.ratio", "allocator-rss.bytes", f.allocator_resident, f.active),
+            ("rss-overhead.ratio", "rss-overhead.bytes", f.resident, f.allocator_resident),
+            ("fragmentation", "fragmentation.bytes", f.resident, f.total),
+        ] {
+            out.double(as_ratio, ratio(more, less));
+            out.int(as_bytes, more as i64 - less as i64);
+        }
+    });
     Ok(HostOutcome::Done)
 }
 

@@ -84,26 +84,19 @@ fn status<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         ("unsure", report.unsure),
         ("refused", report.refused),
     ];
-    out.map(texts.len() + numbers.len() + 2);
-    for (name, text) in texts {
-        out.bulk(name.as_bytes());
-        out.bulk(&to_bytes(text));
-    }
-    for (name, number) in numbers {
-        out.bulk(name.as_bytes());
-        out.int(number as i64);
-    }
-    out.bulk(b"last_refusal");
-    out.bulk(&to_bytes(&report.last_refusal));
-    out.bulk(b"commands");
     let ticks_per_us = shared.counters.ticks_per_us.load(Ordering::Relaxed).max(1);
     let own = shared.total_stats();
-    out.map(report.commands.len());
-    for (name, (spec, counts)) in &report.commands {
-        out.bulk(name.as_bytes());
-        let own_us = |percent| below_us(&own, spec, percent, ticks_per_us);
-        command(out, counts, [own_us(50.0), own_us(99.0)]);
-    }
+    out.fields(|f| {
+        texts.into_iter().for_each(|(name, text)| f.text(name, to_bytes(text)));
+        numbers.into_iter().for_each(|(name, number)| f.int(name, number as i64));
+        f.text("last_refusal", to_bytes(&report.last_refusal));
+        f.field("commands").fields(|f| {
+            for (name, (spec, counts)) in &report.commands {
+                let own_us = |percent| below_us(&own, spec, percent, ticks_per_us);
+                command(f.field(name), counts, [own_us(50.0), own_us(99.0)]);
+            }
+        });
+    });
     Ok(HostOutcome::Done)
 }
 
@@ -122,11 +115,7 @@ fn command(out: &mut proto::resp::Reply, counts: &Counts, own_us: [u64; 2]) {
         ("target_median_us", counts.below_us(50.0)),
         ("target_p99_us", counts.below_us(99.0)),
     ];
-    out.map(fields.len());
-    for (name, number) in fields {
-        out.bulk(name.as_bytes());
-        out.int(number as i64);
-    }
+    out.fields(|f| fields.into_iter().for_each(|(name, number)| f.int(name, number as i64)));
 }
 
 fn diffs<E: Env>(cx: &mut HostCx<E>) -> Outcome {
@@ -142,22 +131,15 @@ fn diffs<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let shows_keys = cx.session.may_read_any_key(cx.spec, cx.args);
     cx.out.array(found.len());
     for one in &found {
-        let texts: [(&str, &[u8]); 5] = [
-            ("command", one.command.as_bytes()),
-            ("key", shown(shows_keys, &one.key)),
-            ("kind", one.kind.name().as_bytes()),
-            ("here", shown(shows_keys, one.ours.as_bytes())),
-            ("target", shown(shows_keys, one.theirs.as_bytes())),
-        ];
-        cx.out.map(texts.len() + 2);
-        for (name, number) in [("time_ms", one.at.0), ("db", one.db.into())] {
-            cx.out.bulk(name.as_bytes());
-            cx.out.int(number);
-        }
-        for (name, text) in texts {
-            cx.out.bulk(name.as_bytes());
-            cx.out.bulk(text);
-        }
+        cx.out.fields(|f| {
+            f.int("time_ms", one.at.0);
+            f.int("db", one.db.into());
+            f.text("command", &one.command);
+            f.text("key", shown(shows_keys, &one.key));
+            f.text("kind", one.kind.name());
+            f.text("here", shown(shows_keys, one.ours.as_bytes()));
+            f.text("target", shown(shows_keys, one.theirs.as_bytes()));
+        });
     }
     Ok(HostOutcome::Done)
 }

@@ -3,23 +3,10 @@
 
 use crate::env::Env;
 use crate::worker::host::{Functions, HostCx};
-use engine::spec::{Arg, Command, Group, Handler, flag};
+use engine::spec::{Arg, Command, Group, Handler, Module, flag};
 use engine::{Error, HostOutcome};
 use proto::resp::Reply;
 use std::fmt::Write as _;
-
-/// A module of Redis whose commands are part of this server.
-struct Module {
-    name: &'static str,
-    /// Whose commands, replies and files these are: 2.8.2 is 20802. Vector sets are part of Redis 8, which calls them 1.
-    version: u32,
-}
-const BUILT_IN: [Module; 4] = [
-    Module { name: "bf", version: 20_802 },
-    Module { name: "ReJSON", version: 20_803 },
-    Module { name: "vectorset", version: 1 },
-    Module { name: "search", version: 21_005 },
-];
 
 type Outcome = Result<HostOutcome, Error>;
 
@@ -105,7 +92,7 @@ fn refuse_load<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 }
 
 fn refuse_unload<E: Env>(cx: &mut HostCx<E>) -> Outcome {
-    let is_built_in = BUILT_IN.iter().any(|module| module.name == cx.text(2));
+    let is_built_in = Module::all().iter().any(|module| module.name == cx.text(2));
     refuse(
         cx,
         match is_built_in {
@@ -117,24 +104,22 @@ fn refuse_unload<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 
 /// The list as MODULE LIST and HELLO have it.
 pub(super) fn reply_list(out: &mut Reply) {
-    out.array(BUILT_IN.len());
-    for module in &BUILT_IN {
-        out.map(4);
-        out.bulk(b"name");
-        out.bulk(module.name.as_bytes());
-        out.bulk(b"ver");
-        out.int(module.version.into());
-        out.bulk(b"path");
-        out.bulk(b"");
-        out.bulk(b"args");
-        out.array(0);
+    let modules = Module::all();
+    out.array(modules.len());
+    for module in modules {
+        out.fields(|f| {
+            f.text("name", module.name);
+            f.int("ver", module.version.into());
+            f.text("path", "");
+            f.field("args").array(0);
+        });
     }
 }
 
 /// The lines of INFO.
 pub(super) fn info() -> String {
     let mut lines = String::new();
-    for Module { name, version } in &BUILT_IN {
+    for Module { name, version } in Module::all() {
         let _ = write!(
             lines,
             "module:name={name},ver={version},api=1,filters=0,usedby=[],using=[],options=[]\r\n"

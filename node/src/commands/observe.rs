@@ -14,7 +14,7 @@ use engine::acl::User;
 use engine::spec::{Arg, Command, Group, Handler, flag, key};
 use engine::text::number::parse_i64;
 use engine::{Args, Error, HostOutcome, Spec};
-use proto::resp::{Reply, Value};
+use proto::resp::{Fields, Reply, Value};
 use proto::view::{ClusterView, Health, NodeView, Role};
 use proto::{Slot, SlotRange};
 use std::sync::Arc;
@@ -164,15 +164,6 @@ fn needs<E: Env>(shared: &Shared<E>, user: Option<&User>, name: &[u8]) -> Result
     user.check(spec, &words).map_err(|denied| denied.error(user, spec))
 }
 
-/// Writes a map: names with what writes each value.
-fn map(out: &mut Reply, fields: &[(&str, &dyn Fn(&mut Reply))]) {
-    out.map(fields.len());
-    for (name, write) in fields {
-        out.bulk(name.as_bytes());
-        write(out);
-    }
-}
-
 /// Writes an array.
 fn list<T>(out: &mut Reply, all: &[T], each: impl Fn(&mut Reply, &T)) {
     out.array(all.len());
@@ -199,20 +190,16 @@ fn number(out: &mut Reply, value: f32) {
 }
 
 pub fn write_series(series: &Series, out: &mut Reply) {
-    map(
-        out,
-        &[
-            ("step", &|out| out.int(series.step_s)),
-            ("from", &|out| out.int(series.from_s)),
-            ("series", &|out| {
-                out.map(METRICS.len());
-                for (i, (name, _)) in METRICS.iter().enumerate() {
-                    out.bulk(name.as_bytes());
-                    list(out, &series.points, |out, point| number(out, point[i]));
-                }
-            }),
-        ],
-    );
+    out.fields(|f| {
+        f.int("step", series.step_s);
+        f.int("from", series.from_s);
+        let out = f.field("series");
+        out.map(METRICS.len());
+        for (i, (name, _)) in METRICS.iter().enumerate() {
+            out.bulk(name.as_bytes());
+            list(out, &series.points, |out, point| number(out, point[i]));
+        }
+    });
 }
 
 /// The reply to HISTORY of another node, which may have other metrics. `None`: it is none.
@@ -249,40 +236,30 @@ fn cluster<E: Env>(shared: &Shared<E>, view: &ClusterView, out: &mut Reply) {
         shard.map_or_else(String::new, |shard| shard.primary.node.to_string())
     };
     let history: Vec<_> = shared.control.history().last(EVENTS_MAX).cloned().collect();
-    map(
-        out,
-        &[
-            ("mode", &|out| out.bulk(b"cluster")),
-            ("version", &|out| out.bulk(env!("CARGO_PKG_VERSION").as_bytes())),
-            ("me", &|out| out.bulk(view.myself.to_string().as_bytes())),
-            ("is_ok", &|out| out.bool(view.is_ok)),
-            ("can_fail_over", &|out| out.bool(view.can_fail_over)),
-            ("can_lose_a_zone", &|out| out.bool(view.can_lose_a_zone())),
-            ("slots_without_owner", &|out| out.int((Slot::COUNT - view.slots_assigned()) as i64)),
-            ("unserved", &|out| list(out, &status.unserved, |out, text| out.bulk(text.as_bytes()))),
-            ("nodes", &|out| list(out, &view.nodes, |out, node| write_node(out, view, node))),
-            ("moves", &|out| {
-                list(out, &status.moves, |out, one| {
-                    map(
-                        out,
-                        &[
-                            ("id", &|out| out.bulk(format!("{:016x}", one.id).as_bytes())),
-                            ("slots", &|out| ranges(out, &one.slots)),
-                            ("from", &|out| out.bulk(primary(one.from).as_bytes())),
-                            ("to", &|out| out.bulk(primary(one.to).as_bytes())),
-                        ],
-                    );
-                });
-            }),
-            ("history", &|out| {
-                list(out, &history, |out, (at, line)| {
-                    out.array(2);
-                    out.int(at.0);
-                    out.bulk(line.as_bytes());
-                });
-            }),
-        ],
-    );
+    out.fields(|f| {
+        f.text("mode", "cluster");
+        f.text("version", env!("CARGO_PKG_VERSION"));
+        f.text("me", view.myself.to_string());
+        f.field("is_ok").bool(view.is_ok);
+        f.field("can_fail_over").bool(view.can_fail_over);
+        f.field("can_lose_a_zone").bool(view.can_lose_a_zone());
+        f.int("slots_without_owner", (Slot::COUNT - view.slots_assigned()) as i64);
+        f.list("unserved", &status.unserved, |out, text| out.bulk(text.as_bytes()));
+        f.list("nodes", &view.nodes, |out, node| write_node(out, view, node));
+        f.list("moves", &status.moves, |out, one| {
+            out.fields(|f| {
+                f.text("id", format!("{:016x}", one.id));
+                ranges(f.field("slots"), &one.slots);
+                f.text("from", primary(one.from));
+                f.text("to", primary(one.to));
+            });
+        });
+        f.list("history", &history, |out, (at, line)| {
+            out.array(2);
+            out.int(at.0);
+            out.bulk(line.as_bytes());
+        });
+    });
 }
 
 /// Lines of CLUSTER HISTORY. Choice: a screenful.
@@ -295,21 +272,19 @@ fn write_node(out: &mut Reply, view: &ClusterView, node: &NodeView) {
         Health::Failed => "failed",
     };
     let host = if node.hostname.is_empty() { &node.ip } else { &node.hostname };
-    map(
-        out,
-        &[
-            ("id", &|out| out.bulk(node.id.to_string().as_bytes())),
-            ("address", &|out| out.bulk(format!("{host}:{}", node.client_port(false)).as_bytes())),
-            ("zone", &|out| out.bulk(node.zone.as_bytes())),
-            ("primary", &|out| match node.role {
-                Role::Primary => out.null(),
-                Role::Replica(of) => out.bulk(of.to_string().as_bytes()),
-            }),
-            ("health", &|out| out.bulk(health.as_bytes())),
-            ("is_voter", &|out| out.bool(view.voters.contains(&node.id))),
-            ("slots", &|out| ranges(out, &node.slots)),
-        ],
-    );
+    out.fields(|f| {
+        f.text("id", node.id.to_string());
+        f.text("address", format!("{host}:{}", node.client_port(false)));
+        f.text("zone", &node.zone);
+        let out = f.field("primary");
+        match node.role {
+            Role::Primary => out.null(),
+            Role::Replica(of) => out.bulk(of.to_string().as_bytes()),
+        }
+        f.text("health", health);
+        f.field("is_voter").bool(view.voters.contains(&node.id));
+        ranges(f.field("slots"), &node.slots);
+    });
 }
 
 /// As [`cluster`], for a node that is in none.
@@ -318,32 +293,26 @@ fn lone_node<E: Env>(shared: &Shared<E>, out: &mut Reply) {
     let port = if settings.port != 0 { settings.port } else { settings.tls_port };
     let is_replica = shared.state.is_replica.load(Ordering::Relaxed);
     let following = crate::replica::target(shared).filter(|_| is_replica);
-    map(
-        out,
-        &[
-            ("mode", &|out| out.bulk(b"standalone")),
-            ("version", &|out| out.bulk(env!("CARGO_PKG_VERSION").as_bytes())),
-            ("me", &|out| out.bulk(shared.run_id.as_bytes())),
-            ("is_ok", &|out| out.bool(true)),
-            ("nodes", &|out| {
-                out.array(1);
-                map(
-                    out,
-                    &[
-                        ("id", &|out| out.bulk(shared.run_id.as_bytes())),
-                        ("address", &|out| out.bulk(format!("port {port}").as_bytes())),
-                        ("zone", &|out| out.bulk(settings.availability_zone.as_bytes())),
-                        ("primary", &|out| match &following {
-                            None => out.null(),
-                            Some(of) => out.bulk(format!("{}:{}", of.host, of.port).as_bytes()),
-                        }),
-                        ("health", &|out| out.bulk(b"online")),
-                        ("slots", &|out| out.array(0)),
-                    ],
-                );
-            }),
-        ],
-    );
+    out.fields(|f| {
+        f.text("mode", "standalone");
+        f.text("version", env!("CARGO_PKG_VERSION"));
+        f.text("me", &shared.run_id);
+        f.field("is_ok").bool(true);
+        let out = f.field("nodes");
+        out.array(1);
+        out.fields(|f| {
+            f.text("id", &shared.run_id);
+            f.text("address", format!("port {port}"));
+            f.text("zone", &settings.availability_zone);
+            let out = f.field("primary");
+            match &following {
+                None => out.null(),
+                Some(of) => out.bulk(format!("{}:{}", of.host, of.port).as_bytes()),
+            }
+            f.text("health", "online");
+            f.field("slots").array(0);
+        });
+    });
 }
 
 fn commands<E: Env>(shared: &Shared<E>, out: &mut Reply) {
@@ -356,15 +325,12 @@ fn commands<E: Env>(shared: &Shared<E>, out: &mut Reply) {
         let stats = &total.commands[spec.id];
         let p99 = engine::histogram::percentile(&total.times(spec.id), 99.0).unwrap_or(0);
         out.bulk(spec.full_name.as_bytes());
-        map(
-            out,
-            &[
-                ("calls", &|out| out.int(stats.calls.get() as i64)),
-                ("usec", &|out| out.int((stats.ticks.get() / per_us) as i64)),
-                ("p99_usec", &|out| number(out, p99 as f32 / per_us as f32)),
-                ("failed", &|out| out.int((stats.failed.get() + stats.rejected.get()) as i64)),
-            ],
-        );
+        out.fields(|f| {
+            f.int("calls", stats.calls.get() as i64);
+            f.int("usec", (stats.ticks.get() / per_us) as i64);
+            number(f.field("p99_usec"), p99 as f32 / per_us as f32);
+            f.int("failed", (stats.failed.get() + stats.rejected.get()) as i64);
+        });
     }
 }
 
@@ -392,38 +358,29 @@ fn slow<E: Env>(shared: &Shared<E>, count: usize, shows_names: bool, out: &mut R
     };
     let entries: Vec<_> = kinds.into_iter().flat_map(worst).collect();
     list(out, &entries, |out, (kind, entry)| {
-        map(
-            out,
-            &[
-                ("kind", &|out| out.bulk(kind.as_bytes())),
-                ("at", &|out| out.int(entry.at_s)),
-                (if *kind == "slow" { "usec" } else { "bytes" }, &|out| out.int(entry.value as i64)),
-                ("args", &|out| {
-                    list(out, &entry.args[..if shows_names { entry.args.len() } else { 1 }], |out, arg| {
-                        out.bulk(arg)
-                    })
-                }),
-                ("client", &|out| out.bulk(entry.peer.as_bytes())),
-                ("name", &|out| out.bulk(entry.name.as_bytes())),
-            ],
-        );
+        out.fields(|f| {
+            f.text("kind", kind);
+            f.int("at", entry.at_s);
+            f.list("args", &entry.args[..if shows_names { entry.args.len() } else { 1 }], |out, arg| {
+                out.bulk(arg)
+            });
+            f.text("client", &entry.peer);
+            f.text("name", &entry.name);
+        });
     });
 }
 
 fn moves(all: Vec<Migration>, out: &mut Reply) {
     list(out, &all, |out, one| {
-        map(
-            out,
-            &[
-                ("id", &|out| out.bulk(format!("{:016x}", one.id).as_bytes())),
-                ("is_export", &|out| out.bool(one.is_export)),
-                ("state", &|out| out.bulk(one.state.as_bytes())),
-                ("message", &|out| out.bulk(one.message.as_bytes())),
-                ("keys", &|out| out.int(one.keys as i64)),
-                ("remaining_bytes", &|out| out.int(one.remaining_bytes as i64)),
-                ("created_ms", &|out| out.int(one.created_ms)),
-            ],
-        );
+        out.fields(|f| {
+            f.text("id", format!("{:016x}", one.id));
+            f.field("is_export").bool(one.is_export);
+            f.text("state", one.state);
+            f.text("message", &one.message);
+            f.int("keys", one.keys as i64);
+            f.int("remaining_bytes", one.remaining_bytes as i64);
+            f.int("created_ms", one.created_ms);
+        });
     });
 }
 
@@ -432,85 +389,57 @@ fn keys(hot: &HotKeys, census: &Census, out: &mut Reply) {
         Some(key) => out.bulk(key),
         None => out.null(),
     };
-    let usage = |out: &mut Reply, usage: &Usage| {
-        out.bulk(b"calls_per_s");
-        number(out, usage.calls_per_s as f32);
-        out.bulk(b"time_percent");
-        number(out, usage.time_share as f32 * 100.0);
-        out.bulk(b"bytes_per_s");
-        number(out, usage.bytes_per_s as f32);
+    let usage = |f: &mut Fields, usage: &Usage| {
+        number(f.field("calls_per_s"), usage.calls_per_s as f32);
+        number(f.field("time_percent"), usage.time_share as f32 * 100.0);
+        number(f.field("bytes_per_s"), usage.bytes_per_s as f32);
     };
-    map(
-        out,
-        &[
-            ("samples", &|out| out.int(hot.samples as i64)),
-            ("hot", &|out| {
-                list(out, first(&hot.keys), |out, hot| {
-                    out.map(7);
-                    out.bulk(b"db");
-                    out.int(hot.db.into());
-                    out.bulk(b"slot");
-                    out.int(hot.slot.number().into());
-                    out.bulk(b"key");
-                    name(out, &hot.key);
-                    out.bulk(b"type");
-                    out.bulk(hot.kind.as_bytes());
-                    usage(out, &hot.usage);
+    out.fields(|f| {
+        f.int("samples", hot.samples as i64);
+        f.list("hot", first(&hot.keys), |out, hot| {
+            out.fields(|f| {
+                f.int("db", hot.db.into());
+                f.int("slot", hot.slot.number().into());
+                name(f.field("key"), &hot.key);
+                f.text("type", hot.kind);
+                usage(f, &hot.usage);
+            });
+        });
+        f.list("slots", first(&hot.slots), |out, hot| {
+            out.fields(|f| {
+                f.int("slot", hot.slot.number().into());
+                usage(f, &hot.usage);
+            });
+        });
+        f.list("prefixes", first(&hot.prefixes), |out, hot| {
+            out.fields(|f| {
+                f.text("prefix", &hot.prefix);
+                usage(f, &hot.usage);
+            });
+        });
+        f.list("big", &census.biggest, |out, big| {
+            out.fields(|f| {
+                f.text("type", big.kind);
+                f.int("total", big.total as i64);
+                f.int("total_bytes", big.total_bytes as i64);
+                f.list("keys", first(&big.keys), |out, key| {
+                    big_key(out, key, &name);
                 });
-            }),
-            ("slots", &|out| {
-                list(out, first(&hot.slots), |out, hot| {
-                    out.map(4);
-                    out.bulk(b"slot");
-                    out.int(hot.slot.number().into());
-                    usage(out, &hot.usage);
-                });
-            }),
-            ("prefixes", &|out| {
-                list(out, first(&hot.prefixes), |out, hot| {
-                    out.map(4);
-                    out.bulk(b"prefix");
-                    out.bulk(&hot.prefix);
-                    usage(out, &hot.usage);
-                });
-            }),
-            ("big", &|out| {
-                list(out, &census.biggest, |out, big| {
-                    map(
-                        out,
-                        &[
-                            ("type", &|out| out.bulk(big.kind.as_bytes())),
-                            ("total", &|out| out.int(big.total as i64)),
-                            ("total_bytes", &|out| out.int(big.total_bytes as i64)),
-                            ("keys", &|out| {
-                                list(out, first(&big.keys), |out, key| {
-                                    big_key(out, key, &name);
-                                });
-                            }),
-                        ],
-                    );
-                });
-            }),
-            ("by_idle", &|out| {
-                list(out, &census.by_idle, |out, range| {
-                    triple(out, range.from_s.into(), range.keys, range.bytes);
-                });
-            }),
-            ("by_frequency", &|out| {
-                list(out, &census.by_frequency, |out, range| {
-                    triple(out, range.from.into(), range.keys, range.bytes);
-                });
-            }),
-            ("age_s", &|out| match census.age_s {
-                Some(seconds) => out.int(seconds as i64),
-                None => out.null(),
-            }),
-            ("walk_percent", &|out| match census.age_s {
-                Some(_) => out.int(100),
-                None => number(out, census.progress as f32 * 100.0),
-            }),
-        ],
-    );
+            });
+        });
+        f.list("by_idle", &census.by_idle, |out, range| {
+            triple(out, range.from_s.into(), range.keys, range.bytes);
+        });
+        f.list("by_frequency", &census.by_frequency, |out, range| {
+            triple(out, range.from.into(), range.keys, range.bytes);
+        });
+        f.int_or_null("age_s", census.age_s.map(|seconds| seconds as i64));
+        let out = f.field("walk_percent");
+        match census.age_s {
+            Some(_) => out.int(100),
+            None => number(out, census.progress as f32 * 100.0),
+        }
+    });
 }
 
 /// What a page shows of a list of a node.
@@ -526,24 +455,19 @@ fn triple(out: &mut Reply, from: i64, keys: u64, bytes: u64) {
 }
 
 fn big_key(out: &mut Reply, big: &BigKey, name: &impl Fn(&mut Reply, &Option<Vec<u8>>)) {
-    map(
-        out,
-        &[
-            ("db", &|out| out.int(big.db.into())),
-            ("slot", &|out| out.int(big.slot.number().into())),
-            ("key", &|out| name(out, &big.key)),
-            ("bytes", &|out| out.int(big.bytes as i64)),
-            ("elements", &|out| out.int(big.elements as i64)),
-            ("ttl_ms", &|out| match big.ttl_ms {
-                Some(ms) => out.int(ms as i64),
-                None => out.null(),
-            }),
-            ("idle_s", &|out| match big.last_use {
-                LastUse::IdleS(seconds) => out.int(seconds.into()),
-                LastUse::Frequency(_) => out.null(),
-            }),
-        ],
-    );
+    out.fields(|f| {
+        f.int("db", big.db.into());
+        f.int("slot", big.slot.number().into());
+        name(f.field("key"), &big.key);
+        f.int("bytes", big.bytes as i64);
+        f.int("elements", big.elements as i64);
+        f.int_or_null("ttl_ms", big.ttl_ms.map(|ms| ms as i64));
+        let out = f.field("idle_s");
+        match big.last_use {
+            LastUse::IdleS(seconds) => out.int(seconds.into()),
+            LastUse::Frequency(_) => out.null(),
+        }
+    });
 }
 
 #[cfg(test)]

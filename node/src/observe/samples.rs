@@ -5,7 +5,6 @@
 use super::tracking::Tracking;
 use super::usage_table::{Sums, UsageTable};
 use engine::Ran;
-use engine::spec::Group;
 use proto::{Mono, Slot};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -90,27 +89,6 @@ pub fn kept_name(key: &[u8]) -> Vec<u8> {
     }
 }
 
-/// The type that a group's commands are for.
-fn kind_of(group: Group) -> &'static str {
-    match group {
-        Group::String | Group::Bitmap | Group::HyperLogLog => "string",
-        Group::List => "list",
-        Group::Set => "set",
-        Group::SortedSet | Group::Geo => "zset",
-        Group::Hash => "hash",
-        Group::Stream => "stream",
-        Group::Array => "array",
-        Group::Bloom => Kind::Bloom.name(),
-        Group::Cuckoo => Kind::Cuckoo.name(),
-        Group::CountMin => Kind::CountMin.name(),
-        Group::TopK => Kind::TopK.name(),
-        Group::TDigest => Kind::TDigest.name(),
-        Group::Json => Kind::Json.name(),
-        Group::Vector => Kind::VectorSet.name(),
-        _ => "",
-    }
-}
-
 impl Sample {
     /// A command is looked at that stands for `weight`.
     pub fn begin(&mut self, weight: u32) {
@@ -131,7 +109,7 @@ impl Sample {
         self.keys_len += places.len() as u64;
         for place in places.into_iter().take(KEYS_MAX - self.keys.len()) {
             let key = ran.args[place];
-            let kind = kind_of(ran.spec.command.group);
+            let kind = ran.spec.command.group.kind().map_or("", Kind::name);
             let name = KeyName { db: ran.db, slot: Slot::of_key(key), name: kept_name(key), kind };
             self.keys.push((name, ticks));
         }
