@@ -20,6 +20,7 @@ pub mod mirror;
 pub mod node;
 pub mod notify;
 pub mod observe;
+pub mod peer;
 pub mod persist;
 pub mod replica;
 pub mod route;
@@ -30,6 +31,7 @@ pub mod tls;
 pub mod upstream;
 pub mod verify;
 pub mod worker;
+pub mod writes;
 
 pub use config::{Config, NodeSettings};
 pub use env::{Env, Real};

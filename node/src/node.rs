@@ -15,38 +15,16 @@ use crate::sentinel::state::SentinelState;
 use crate::shared::{Counters, Shared, State};
 use crate::worker::Worker;
 use crate::worker::host::HostFns;
+use crate::writes::Writes;
 use arc_swap::{ArcSwap, ArcSwapOption};
-use bytes::Bytes;
 use engine::Engine;
 use engine::stats::Stats;
-use proto::{Offset, ReplId, Slot};
+use proto::{Offset, ReplId};
 use replication::feed::Feed;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use storage::Keyspace;
-
-/// The feed, as the engine sees it.
-struct EngineFeed(Arc<Feed>, Arc<MirrorState>);
-
-impl engine::Feed for EngineFeed {
-    fn is_attached(&self) -> bool {
-        self.0.is_attached() || self.1.is_on()
-    }
-    fn append(&self, slot: Option<Slot>, unit: &engine::Unit) -> u64 {
-        if self.1.is_on() && !unit.is_mirrored() {
-            self.1.take_changes(slot, unit);
-        }
-        if !self.0.is_attached() {
-            return self.0.end().0;
-        }
-        if let Some((db, command)) = unit.only_shared() {
-            return self.0.append_shared(slot, db, Bytes::from_owner(command.clone())).0;
-        }
-        let ops: smallvec::SmallVec<[(u16, &[u8]); 4]> = unit.ops().collect();
-        self.0.append(slot, ops.as_slice()).0
-    }
-}
 
 /// Runs a node until it is told to end. `Err`: it could not start.
 pub async fn run<E: Env>(env: E, config: Config) -> Result<(), String> {
@@ -243,7 +221,7 @@ pub(crate) fn build<E: Env>(env: E, config: Config, mut settings: NodeSettings, 
         engine: Engine {
             keyspace,
             table,
-            feed: Arc::new(EngineFeed(feed.clone(), mirror.clone())),
+            feed: Arc::new(Writes { stream: feed.clone(), listener: mirror.clone() }),
             mirror: mirror.clone(),
             scripts: Default::default(),
             search: Arc::new(::search::Catalogue::with_clock(move || clock.now().mono)),

@@ -6,7 +6,7 @@ use super::recovery::{cluster_file, lock, read_record, recovered, stream_file};
 use super::roles::Roles;
 use super::state::{Answer, ControlInbox, ControlRequest, LinkInfo};
 use super::vitals::Watch;
-use super::{history, passwords, settings, state_files};
+use super::{history, passwords, state_files};
 use crate::client::pubsub::Space;
 use crate::config::{Durability, NodeSettings};
 use crate::env::Env;
@@ -435,8 +435,7 @@ impl<E: Env> Driver<E> {
                         shard.is_some() && topology.owner(slot) == shard
                     });
                     self.save_stream_epoch().await?;
-                    settings::take_up(&self.shared, &topology);
-                    crate::search::definitions::take_up(&self.shared, &topology);
+                    super::decided::take_up(&self.shared, &topology);
                     self.tell_mirror(&topology);
                     self.publish_view();
                     self.shared.topology.store(Some(topology));

@@ -5,14 +5,15 @@
 
 mod bus;
 mod control_loop;
+pub mod decided;
 pub mod history;
 mod in_sync;
 pub mod migration;
 pub mod passwords;
 mod record_files;
 mod recovery;
+pub(crate) mod refused;
 mod roles;
-pub mod settings;
 pub mod slot_delete;
 pub mod state;
 mod state_files;
@@ -27,6 +28,9 @@ pub fn removed_text(topology: &gossip::Topology) -> String {
          shoal-cli cluster add-node"
     )
 }
+
+// An old path, for programs that use this crate as a library. Nothing in the workspace uses it.
+pub use decided::directives as settings;
 
 pub use control_loop::run;
 pub(crate) use recovery::was_replica;

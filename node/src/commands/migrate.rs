@@ -2,10 +2,10 @@
 //!
 //! Invariant: while a key is on its way no command uses its slot here, so that it is at one place at any time.
 
-use super::migrate_connections::{self as links, Target};
 use crate::client::pubsub::Space;
 use crate::cluster::slot_delete::forget;
 use crate::env::Env;
+use crate::peer::pool::{self as links, Key as Target};
 use crate::shared::Shared;
 use crate::shared::connect::connect;
 use crate::worker::host::{Functions, HostCx};

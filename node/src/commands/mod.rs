@@ -15,7 +15,6 @@ pub mod latency;
 pub mod lolwut;
 pub mod memory;
 pub mod migrate;
-pub mod migrate_connections;
 pub mod mirror;
 pub mod module;
 pub mod observe;
@@ -35,6 +34,9 @@ use engine::{Command, Table};
 // Old paths, for programs that use this crate as a library. Nothing in the workspace uses them.
 pub use crate::worker::host::Functions;
 pub use migrate_connections as migrate_links;
+pub mod migrate_connections {
+    pub use crate::peer::pool::{Key as Target, *};
+}
 
 /// Every command of a node, declared.
 pub fn declared() -> impl Iterator<Item = &'static Command> {

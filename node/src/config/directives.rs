@@ -921,6 +921,8 @@ pub static DIRECTIVES: &[Directive] = &[
         "Port where clients of Sentinel ask for the primary; 0: none.",
     ),
     d("spare", Bool, "no", Any, "Hold no data until a shard of the cluster lacks a copy."),
+    d("tls-mirror", Bool, "no", Any, "Speak TLS with the mirror's target."),
+    d("tls-upstream", Bool, "no", Any, "Speak TLS with router-upstream."),
     d(
         "worker-rest-us",
         Int(0, 1000),

@@ -2,10 +2,11 @@
 
 use super::access::Visitor;
 use super::json;
-use super::peers::{Address, Peers};
+use super::peers::{Peers, target};
 use crate::commands::observe;
 use crate::env::Env;
 use crate::observe::history::{METRICS, join};
+use crate::peer::target::{Target, own_host};
 use crate::shared::Shared;
 use engine::Spec;
 use proto::resp::{Reply, Value, decode};
@@ -74,7 +75,7 @@ impl Question {
     pub async fn answer<E: Env>(
         self,
         shared: &Arc<Shared<E>>,
-        peers: &Rc<Peers<E>>,
+        peers: &Rc<Peers>,
         visitor: &Visitor,
     ) -> Result<String, String> {
         let mut answers = self.ask(shared, peers, visitor).await;
@@ -98,7 +99,7 @@ impl Question {
     async fn ask<E: Env>(
         &self,
         shared: &Arc<Shared<E>>,
-        peers: &Rc<Peers<E>>,
+        peers: &Rc<Peers>,
         visitor: &Visitor,
     ) -> Vec<Answer> {
         let view = shared.view.load_full();
@@ -115,7 +116,7 @@ impl Question {
                 answers.push((id, Err("It has failed.".into())));
                 continue;
             }
-            let address = Address::new(&settings, &node.ip, node.port, node.tls_port);
+            let address = target(&settings, &node.ip, node.port, node.tls_port);
             let (shared, peers, login) = (shared.clone(), peers.clone(), visitor.login.clone());
             let words = self.words.clone();
             asked.spawn_local(async move { (id, peers.ask(&shared, address, login, &words).await) });
@@ -133,7 +134,7 @@ impl Question {
     async fn own<E: Env>(
         &self,
         shared: &Arc<Shared<E>>,
-        peers: &Peers<E>,
+        peers: &Peers,
         visitor: &Visitor,
     ) -> Result<Value, String> {
         let spec = self.spec(shared).ok_or("ERR unknown command")?;
@@ -151,12 +152,9 @@ impl Question {
 }
 
 /// Where this node takes clients.
-fn own_address<E: Env>(shared: &Shared<E>) -> Address {
+fn own_address<E: Env>(shared: &Shared<E>) -> Target {
     let settings = shared.settings();
-    let is_any = |host: &&String| ["*", "-::*", "::", "0.0.0.0", "::*"].contains(&host.as_str());
-    let host = settings.bind.first().filter(|host| !is_any(host));
-    let host = host.map_or("127.0.0.1", |host| host.trim_start_matches('-'));
-    Address::new(&settings, host, settings.port, settings.tls_port)
+    target(&settings, own_host(&settings), settings.port, settings.tls_port)
 }
 
 fn failure(text: &str, out: &mut String) {

@@ -67,7 +67,6 @@ async fn run<E: Env>(shared: Arc<Shared<E>>, mut inbox: HttpInbox<E::Socket>) {
             biased;
             () = sleep_until(next_sample) => {
                 sample::take(&shared, &mut ends);
-                peers.sweep();
                 next_sample = Instant::now() + sample::pause(shared.env.now());
             }
             message = inbox.recv() => match message {
@@ -80,7 +79,7 @@ async fn run<E: Env>(shared: Arc<Shared<E>>, mut inbox: HttpInbox<E::Socket>) {
 }
 
 /// Answers one request.
-async fn serve<E: Env>(shared: Arc<Shared<E>>, peers: Rc<Peers<E>>, visit: Visit<E::Socket>) {
+async fn serve<E: Env>(shared: Arc<Shared<E>>, peers: Rc<Peers>, visit: Visit<E::Socket>) {
     let Visit { socket, peer, is_over_limit, place: _place } = visit;
     let Ok(stream) = shared.env.adopt(socket) else { return };
     let is_asked = Cell::new(false);

@@ -120,7 +120,7 @@ impl Route {
 /// Answers a request: what bars it, or the page.
 pub async fn answer<E: Env, B: Body>(
     shared: &Arc<Shared<E>>,
-    peers: &Rc<Peers<E>>,
+    peers: &Rc<Peers>,
     peer: SocketAddr,
     request: &Request<B>,
 ) -> Page {

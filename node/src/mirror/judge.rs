@@ -8,6 +8,7 @@ use crate::env::Env;
 use crate::shared::Shared;
 use engine::Spec;
 use proto::WallMs;
+use proto::resp::Refusal;
 use proto::resp::{Limits, Span, parse_request};
 use std::time::Duration;
 
@@ -19,17 +20,9 @@ pub fn judge<E: Env>(shared: &Shared<E>, what: Awaited, reply: &[u8], took: Dura
     let text = |error: &[u8]| String::from_utf8_lossy(error).into_owned();
     let error = first_error(reply);
     // What stands behind such an answer would be lost as well.
-    const LOST: [&[u8]; 8] = [
-        b"MOVED ",
-        b"ASK ",
-        b"TRYAGAIN ",
-        b"CLUSTERDOWN ",
-        b"MASTERDOWN ",
-        b"READONLY ",
-        b"LOADING ",
-        b"NOAUTH ",
-    ];
-    if let Some(error) = error.filter(|error| LOST.iter().any(|code| error.starts_with(code))) {
+    if let Some(error) =
+        error.filter(|error| Refusal::of(error).is_some_and(|refusal| refusal != Refusal::Held))
+    {
         return Err(text(error));
     }
     let (batch, number) = match what {

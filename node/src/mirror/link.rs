@@ -2,20 +2,20 @@
 
 use super::queue::{Batch, Note};
 use crate::env::Env;
+use crate::peer::{Connection, LinkEnd};
 use proto::Mono;
-use proto::resp::{ReplyEnd, encode_command};
+use proto::resp::encode_command;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
+use tokio::io::{AsyncRead, AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::sync::{Notify, oneshot};
 
 /// Longest silence while something is unanswered.
 pub const SILENCE: Duration = Duration::from_secs(5);
 /// Bytes that may wait for the socket.
 const UNWRITTEN_MAX: usize = 1 << 20;
-const READ_BYTES: usize = 64 * 1024;
 
 /// What a reply is for.
 pub enum Awaited {
@@ -133,33 +133,23 @@ impl Link {
     async fn read<E: Env, S: AsyncRead>(
         &self,
         env: &E,
-        mut reader: ReadHalf<S>,
+        reader: ReadHalf<S>,
         judge: impl Fn(Awaited, &[u8], Duration) -> Result<(), String>,
     ) -> String {
-        let (mut buf, mut end) = (Vec::with_capacity(READ_BYTES), ReplyEnd::default());
+        let mut replies = Connection::new(reader, SILENCE).with_replies_up_to(usize::MAX);
         loop {
-            let mut at = 0;
-            loop {
-                match end.find(&buf[at..]) {
-                    Ok(Some(len)) => {
-                        let reply = &buf[at..at + len];
-                        at += len;
-                        if let Err(reason) = self.take(reply, env.now().mono, &judge) {
-                            return reason;
-                        }
-                    }
-                    Ok(None) => break,
-                    Err(error) => return format!("it does not speak the protocol: {}", error.0),
-                }
-            }
-            buf.drain(..at);
-            buf.reserve(READ_BYTES);
-            match tokio::time::timeout(SILENCE, reader.read_buf(&mut buf)).await {
-                Ok(Ok(0)) => return "it has closed the connection".into(),
-                Ok(Ok(_)) => {}
-                Ok(Err(error)) => return format!("reading: {error}"),
-                Err(_) if self.is_silent(env.now().mono) => return "it does not answer".into(),
-                Err(_) => {}
+            let end = match replies.arrived_bytes() {
+                Ok(Some(reply)) => match self.take(reply, env.now().mono, &judge) {
+                    Ok(()) => continue,
+                    Err(reason) => return reason,
+                },
+                Ok(None) => replies.fill().await.err(),
+                Err(end) => Some(end),
+            };
+            match end {
+                Some(LinkEnd::TimedOut) if !self.is_silent(env.now().mono) => {}
+                Some(end) => return end.to_string(),
+                None => {}
             }
         }
     }

@@ -13,24 +13,13 @@ use crate::env::Env;
 use crate::shared::Shared;
 use gossip::topology::Topology;
 use proto::{Mono, NodeId, Slot};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Between two looks at what is unanswered.
 const LOOK: Duration = Duration::from_millis(100);
 /// Longest time between two answers. Behind a longer one, what others have sent may have waited as well.
 const PROMPT: Duration = Duration::from_secs(1);
-
-/// When slots came from other nodes, and went to them.
-#[derive(Default)]
-pub struct OwnerChanges {
-    /// How often some came.
-    arrivals: AtomicU64,
-    /// How many of these times are so long ago that the second system has everything from before.
-    settled: AtomicU64,
-    /// When some went last, in µs as [`Mono`]; 0: never.
-    lost_at: AtomicU64,
-}
 
 impl MirrorState {
     /// Another version of the cluster, before it is served. Nothing more is sent of slots that belong to other nodes now.

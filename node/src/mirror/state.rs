@@ -1,14 +1,13 @@
 //! What all threads see of the mirror.
 
 use super::changes::{Change, change_of};
-use super::owners::OwnerChanges;
 use super::queue::{Expected, Queue};
 use super::reply::{Digest, Rule};
 use super::report::Report;
 use crate::config::MirrorSettings;
 use engine::{Answered, Table, Unit};
 use proto::Slot;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -73,6 +72,17 @@ pub struct MirrorState {
     /// To the control thread, which makes snapshots.
     pub copies: mpsc::UnboundedSender<CopyRequest>,
     pub(super) inbox: Mutex<Option<mpsc::UnboundedReceiver<CopyRequest>>>,
+}
+
+/// When slots came from other nodes, and went to them.
+#[derive(Default)]
+pub struct OwnerChanges {
+    /// How often some came.
+    pub(super) arrivals: AtomicU64,
+    /// How many of these times are so long ago that the second system has everything from before.
+    pub(super) settled: AtomicU64,
+    /// When some went last, in µs as [`Mono`]; 0: never.
+    pub(super) lost_at: AtomicU64,
 }
 
 impl MirrorState {
@@ -155,6 +165,18 @@ impl MirrorState {
                 self.queue.give_up(&lost);
             }
             Change::Everything => self.queue.give_up_all(),
+        }
+    }
+}
+
+impl crate::writes::Listener for MirrorState {
+    #[inline]
+    fn is_listening(&self) -> bool {
+        self.is_on()
+    }
+    fn hear(&self, slot: Option<Slot>, unit: &Unit, _cause: engine::Cause) {
+        if !unit.is_mirrored() {
+            self.take_changes(slot, unit);
         }
     }
 }

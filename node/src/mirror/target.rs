@@ -2,18 +2,17 @@
 
 use super::link::{Link, SILENCE};
 use crate::config::MirrorSettings;
-use crate::config::bytes::to_bytes;
 use crate::env::Env;
+use crate::peer::{self, Connection, LinkEnd};
 use crate::replica::peer_version::PeerVersion;
 use crate::shared::Shared;
-use proto::resp::{ReplyEnd, Value, decode, encode_command};
+use proto::resp::Value;
 use proto::{Mono, Slot};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use storage::rdb::Format;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::time::timeout;
+use tokio::io::{AsyncRead, AsyncWrite};
 
 /// Host and port.
 pub type Address = (String, u16);
@@ -70,7 +69,7 @@ pub async fn connect<E: Env>(
         let is_split = is_cluster_behind(&mut stream).await?;
         return Ok((
             Target { links: vec![Rc::default()], owners: None, is_split, payload_version },
-            vec![stream],
+            vec![stream.into_parts().0],
         ));
     }
     let (primaries, owners) = owners(&ask(&mut stream, &[b"CLUSTER", b"SLOTS"]).await?, &host, nodes)?;
@@ -78,7 +77,7 @@ pub async fn connect<E: Env>(
     for address in &primaries {
         let (stream, info) = open(shared, settings, address).await?;
         check_role(&info)?;
-        streams.push(stream);
+        streams.push(stream.into_parts().0);
     }
     let links = primaries.iter().map(|_| Rc::default()).collect();
     Ok((Target { links, owners: Some(owners), is_split: true, payload_version }, streams))
@@ -118,8 +117,8 @@ fn address(node: &Value, host: &str) -> Option<Address> {
 }
 
 /// Whether a cluster stands behind one address: a router, or a proxy. It refuses commands on keys of several shards.
-async fn is_cluster_behind<S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin>(
-    stream: &mut S,
+async fn is_cluster_behind<S: AsyncRead + AsyncWrite + Unpin>(
+    stream: &mut Connection<S>,
 ) -> Result<bool, String> {
     // So many that they are of several shards, if there are some.
     let keys: Vec<String> = (0..100).map(|i| format!("shoal-mirror:{i}")).collect();
@@ -144,9 +143,10 @@ async fn open<E: Env>(
     shared: &Arc<Shared<E>>,
     settings: &MirrorSettings,
     (host, port): &Address,
-) -> Result<(E::Stream, Info), String> {
-    let mut stream = login(shared, host, *port, &settings.user, &settings.password).await?;
-    shared.env.drop_unsent(&stream);
+) -> Result<(Connection<E::Stream>, Info), String> {
+    let target = peer::Target::new(host, *port, shared.settings().is_mirror_tls);
+    let mut stream = logged_in(shared, &target.with_login(&settings.user, &settings.password)).await?;
+    shared.env.drop_unsent(stream.stream());
     let text = ask(&mut stream, &[b"INFO"]).await?;
     let lines = text.as_text().unwrap_or_default().lines();
     let info: Info = lines
@@ -172,7 +172,28 @@ async fn open<E: Env>(
     Ok((stream, info))
 }
 
-/// A connection that is logged in.
+/// `Err`: the reason, for MIRROR STATUS.
+pub(crate) async fn logged_in<E: Env>(
+    shared: &Shared<E>,
+    target: &peer::Target,
+) -> Result<Connection<E::Stream>, String> {
+    peer::open(shared, target, SILENCE).await.map_err(|end| match end {
+        LinkEnd::Refused(text) => format!("AUTH: {text}"),
+        end => format!("connecting: {end}"),
+    })
+}
+
+async fn ask<S: AsyncRead + AsyncWrite + Unpin>(
+    stream: &mut Connection<S>,
+    args: &[&[u8]],
+) -> Result<Value, String> {
+    match stream.call(args).await.map_err(|end| end.to_string()) {
+        Ok(Value::Error(text)) | Err(text) => Err(format!("{}: {text}", String::from_utf8_lossy(args[0]))),
+        Ok(value) => Ok(value),
+    }
+}
+
+/// A plain connection that is logged in. For programs that use this crate as a library; [`peer::open`] does more.
 pub async fn login<E: Env>(
     shared: &Arc<Shared<E>>,
     host: &str,
@@ -180,59 +201,17 @@ pub async fn login<E: Env>(
     user: &str,
     password: &str,
 ) -> Result<E::Stream, String> {
-    let mut stream = match timeout(SILENCE, shared.env.connect(host, port)).await {
-        Ok(Ok(stream)) => stream,
-        Ok(Err(error)) => return Err(format!("connecting: {error}")),
-        Err(_) => return Err("connecting: no answer".into()),
-    };
-    let (user, password) = (to_bytes(user), to_bytes(password));
-    match (user.is_empty(), password.is_empty()) {
-        (_, true) => {}
-        (true, false) => drop(ask(&mut stream, &[b"AUTH", &password]).await?),
-        (false, false) => drop(ask(&mut stream, &[b"AUTH", &user, &password]).await?),
-    }
-    Ok(stream)
+    let target = peer::Target::new(host, port, false).with_login(user, password);
+    Ok(logged_in(shared, &target).await?.into_parts().0)
 }
 
-/// Sends commands, and returns so many replies as they come.
-pub async fn exchange<S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin>(
+/// [`Connection::exchange`] on such a connection.
+pub async fn exchange<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
     bytes: &[u8],
     replies: usize,
 ) -> Result<Vec<Vec<u8>>, String> {
-    let (mut buf, mut end, mut found) = (Vec::new(), ReplyEnd::default(), Vec::new());
-    let exchange = async {
-        stream.write_all(bytes).await?;
-        while found.len() < replies {
-            if stream.read_buf(&mut buf).await? == 0 {
-                return Err(std::io::Error::from(std::io::ErrorKind::UnexpectedEof));
-            }
-            while let Some(len) = end.find(&buf).map_err(|error| std::io::Error::other(error.0))? {
-                found.push(buf.drain(..len).collect());
-            }
-        }
-        Ok(())
-    };
-    match timeout(SILENCE, exchange).await {
-        Ok(Ok(())) => Ok(found),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err("no answer".into()),
-    }
-}
-
-async fn ask<S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin>(
-    stream: &mut S,
-    args: &[&[u8]],
-) -> Result<Value, String> {
-    let name = String::from_utf8_lossy(args[0]);
-    let mut bytes = Vec::new();
-    encode_command(args, &mut bytes);
-    let reply = exchange(stream, &bytes, 1).await.map_err(|error| format!("{name}: {error}"))?;
-    match decode(&reply[0]) {
-        Ok(Some((Value::Error(error), _))) => Err(format!("{name}: {error}")),
-        Ok(Some((value, _))) => Ok(value),
-        _ => Err(format!("{name}: no reply")),
-    }
+    Connection::new(stream, SILENCE).exchange(bytes, replies).await.map_err(|end| end.to_string())
 }
 
 /// Version of the payloads that a server reads, by what INFO says.

@@ -1,6 +1,6 @@
 //! Limits and logs that all workers share: which commands go to SLOWLOG, LATENCY and MONITOR.
 
-use super::census::CensusState;
+use super::census::state::CensusState;
 use super::latency::Events;
 use super::samples::Samples;
 use super::slow_log::CommandLog;

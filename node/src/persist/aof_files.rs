@@ -34,6 +34,12 @@ pub enum Found {
     Nothing(LogFiles),
 }
 
+/// A log whose base is the file of a full sync, and whose increment is still empty.
+pub struct SyncedLog {
+    pub(super) files: LogFiles,
+    pub(super) increment: Box<dyn DiskFile>,
+}
+
 impl LogFiles {
     /// Reads the manifest, or takes over the single file of versions before 7.0.
     pub fn find(disk: &dyn Disk, settings: &NodeSettings) -> Result<Found, AofError> {

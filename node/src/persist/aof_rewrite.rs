@@ -2,7 +2,7 @@
 //!
 //! Invariant: until the new base is in the manifest, the old one and everything after it stand.
 
-use super::aof_files::{Found, LogFiles};
+use super::aof_files::{Found, LogFiles, SyncedLog};
 use super::aof_tail;
 use super::aof_writer::{self, Begin, LogEnd, LogHandle, Order};
 use super::rdb_save::{FileSink, save_exclusive};
@@ -17,7 +17,6 @@ use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 use storage::Disk;
-use storage::disk::DiskFile;
 
 /// The log of a node, if it runs.
 pub type LogPlace = Rc<RefCell<Option<Rc<LogHandle>>>>;
@@ -108,12 +107,6 @@ pub async fn resume<E: Env>(
     let file = files.open_increment(&*disk)?;
     let reader = shared.feed.attach_at_end(Keep::All, aof_tail::wake());
     Ok(aof_writer::start(shared, files, reader, Begin::Continue(file), ended))
-}
-
-/// A log whose base is the file of a full sync, and whose increment is still empty.
-pub struct SyncedLog {
-    files: LogFiles,
-    increment: Box<dyn DiskFile>,
 }
 
 impl SyncedLog {

@@ -26,7 +26,7 @@ pub mod thin_base;
 mod thin_base_tests;
 mod values_ahead;
 
-pub use aof_rewrite::SyncedLog;
+pub use aof_files::SyncedLog;
 pub use aof_tail::LogTail;
 pub use file_claim::{Claim, Claims};
 pub use flush::emptied;

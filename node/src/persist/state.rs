@@ -1,6 +1,6 @@
 //! What other threads see of persistence, and the requests that they leave for its task.
 
-use super::aof_rewrite::SyncedLog;
+use super::aof_files::SyncedLog;
 use super::aof_tail::LogTail;
 use super::file_claim::Claims;
 use crate::client::inbox::PendingReply;

@@ -3,8 +3,8 @@
 //! Invariant: a replica of a cluster sends PSYNC only when [`check`] has passed on the same connection. So a stranger cannot make it give
 //! up its copy either.
 
-use super::wire::{LinkEnd, Wire};
 use crate::env::Env;
+use crate::peer::{Connection, LinkEnd};
 use crate::shared::Shared;
 use gossip::topology::ClusterId;
 use proto::{Epoch, NodeId};
@@ -22,7 +22,7 @@ pub fn own<E: Env>(shared: &Shared<E>) -> Option<String> {
 pub(super) async fn check<E: Env>(
     shared: &Shared<E>,
     tenure: Epoch,
-    wire: &mut Wire<E::Stream>,
+    wire: &mut Connection<E::Stream>,
 ) -> Result<(), LinkEnd> {
     let greeted = wire.line().await?;
     if greeted != "+OK" {
@@ -57,7 +57,7 @@ async fn expected<E: Env>(shared: &Shared<E>, tenure: Epoch) -> Result<(ClusterI
 }
 
 /// A primary of an older release can show only its node id.
-async fn check_older<S>(wire: &mut Wire<S>, primary: NodeId) -> Result<(), LinkEnd>
+async fn check_older<S>(wire: &mut Connection<S>, primary: NodeId) -> Result<(), LinkEnd>
 where
     S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin,
 {

@@ -8,11 +8,10 @@ use super::peer_version::PeerVersion;
 use super::state::{LinkStage, Target, new_replid};
 use super::stream_queue::{Order, Told};
 use super::stream_thread::StreamThread;
-use super::wire::{LinkEnd, Wire};
 use super::{failover, identity, load, side_link};
 use crate::config::Durability;
-use crate::config::bytes::to_bytes;
 use crate::env::Env;
+use crate::peer::{self, Connection, LinkEnd};
 use crate::shared::Shared;
 use proto::{Offset, ReplId};
 use std::sync::Arc;
@@ -68,9 +67,13 @@ pub async fn run<E: Env>(shared: &Arc<Shared<E>>) {
             pause = PAUSE_MIN;
             continue;
         };
+        let why = match end {
+            LinkEnd::TimedOut => "no data nor PING received within repl-timeout".to_string(),
+            _ => end.to_string(),
+        };
         match was_up {
-            true => tracing::warn!("Connection with master lost: {end}"),
-            false => tracing::warn!("MASTER {}:{} <-> REPLICA sync: {end}", target.host, target.port),
+            true => tracing::warn!("Connection with master lost: {why}"),
+            false => tracing::warn!("MASTER {}:{} <-> REPLICA sync: {why}", target.host, target.port),
         }
         pause = match end {
             LinkEnd::Unreadable(_) => PAUSE_UNREADABLE,
@@ -135,38 +138,34 @@ async fn follow_once<E: Env>(shared: &Arc<Shared<E>>, number: u64, target: &Targ
     }
 }
 
-pub(super) async fn connect<E: Env>(shared: &Shared<E>, target: &Target) -> Result<Wire<E::Stream>, LinkEnd> {
-    let timeout = Duration::from_secs(shared.settings().repl_timeout_s);
-    let own = shared.config().get("bind-source-addr").to_string();
-    let is_tls = shared.settings().is_replication_tls;
-    let connect = crate::shared::connect::connect(shared, &own, &target.host, target.port, is_tls);
-    let stream = match tokio::time::timeout(timeout, connect).await {
-        Err(_) => return Err(LinkEnd::TimedOut),
-        Ok(result) => result.map_err(LinkEnd::Io)?,
-    };
-    Ok(Wire::new(stream, timeout))
+fn server<E: Env>(shared: &Shared<E>, target: &Target) -> peer::Target {
+    let from = shared.config().get("bind-source-addr").to_string();
+    peer::Target { from, ..peer::Target::of_primary(&shared.settings(), &target.host, target.port) }
 }
 
-pub(super) async fn log_in<E: Env>(shared: &Shared<E>, wire: &mut Wire<E::Stream>) -> Result<(), LinkEnd> {
-    let settings = shared.settings.load_full();
-    if !settings.masterauth.is_empty() {
-        let password = to_bytes(&settings.masterauth);
-        match to_bytes(&settings.masteruser).as_slice() {
-            b"" => wire.command(&[b"AUTH", &password]).await?,
-            user => wire.command(&[b"AUTH", user, &password]).await?,
-        }
-        let answer = wire.line().await?;
-        if answer.starts_with('-') {
-            return Err(LinkEnd::Refused(format!("Unable to AUTH to MASTER: {answer}")));
-        }
-    }
-    Ok(())
+pub(super) async fn connect<E: Env>(
+    shared: &Shared<E>,
+    target: &Target,
+) -> Result<Connection<E::Stream>, LinkEnd> {
+    let timeout = Duration::from_secs(shared.settings().repl_timeout_s);
+    peer::connect(shared, &server(shared, target), timeout).await
+}
+
+pub(super) async fn log_in<E: Env>(
+    shared: &Shared<E>,
+    target: &Target,
+    wire: &mut Connection<E::Stream>,
+) -> Result<(), LinkEnd> {
+    wire.log_in(&server(shared, target).login).await.map_err(|end| match end {
+        LinkEnd::Refused(text) => LinkEnd::Refused(format!("Unable to AUTH to MASTER: -{text}")),
+        end => end,
+    })
 }
 
 /// Announces a second connection if this node has a cold tier. Returns its token if the primary knows of such connections.
 async fn announce_side_link<E: Env>(
     shared: &Shared<E>,
-    wire: &mut Wire<E::Stream>,
+    wire: &mut Connection<E::Stream>,
 ) -> Result<Option<ReplId>, LinkEnd> {
     let Some(token) = shared.engine.keyspace.tier().map(|_| new_replid(&shared.env)) else { return Ok(None) };
     Ok(replconf(wire, &[b"REPLCONF", b"shoal-token", token.to_string().as_bytes()]).await?.then_some(token))
@@ -175,7 +174,7 @@ async fn announce_side_link<E: Env>(
 async fn introduce<E: Env>(
     shared: &Arc<Shared<E>>,
     target: &Target,
-    wire: &mut Wire<E::Stream>,
+    wire: &mut Connection<E::Stream>,
 ) -> Result<(), LinkEnd> {
     let settings = shared.settings.load_full();
     wire.command(&[b"PING"]).await?;
@@ -185,7 +184,7 @@ async fn introduce<E: Env>(
     if !TOLERATED.iter().any(|t| answer.starts_with(t)) {
         return Err(LinkEnd::Refused(answer));
     }
-    log_in(shared, wire).await?;
+    log_in(shared, target, wire).await?;
     let own_port = match settings.is_replication_tls && settings.tls_port != 0 {
         true => settings.tls_port,
         false => settings.port,
@@ -217,7 +216,7 @@ async fn introduce<E: Env>(
 }
 
 /// What a primary does not understand of this it can do without. Returns whether it does.
-async fn replconf<S>(wire: &mut Wire<S>, args: &[&[u8]]) -> Result<bool, LinkEnd>
+async fn replconf<S>(wire: &mut Connection<S>, args: &[&[u8]]) -> Result<bool, LinkEnd>
 where
     S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin,
 {
@@ -236,7 +235,7 @@ where
 async fn sync<E: Env>(
     shared: &Arc<Shared<E>>,
     target: &Target,
-    wire: &mut Wire<E::Stream>,
+    wire: &mut Connection<E::Stream>,
 ) -> Result<(), LinkEnd> {
     let (has_history, is_stuck, replid) = {
         let state = shared.replication.state();
@@ -321,7 +320,10 @@ fn rename<E: Env>(shared: &Shared<E>, replid: ReplId, end: Offset) {
 }
 
 /// Hands over what comes, and acknowledges what is carried out.
-async fn stream_from<E: Env>(shared: &Arc<Shared<E>>, wire: &mut Wire<E::Stream>) -> Result<(), LinkEnd> {
+async fn stream_from<E: Env>(
+    shared: &Arc<Shared<E>>,
+    wire: &mut Connection<E::Stream>,
+) -> Result<(), LinkEnd> {
     let settings = shared.settings.load_full();
     let is_prompt = settings.durability != Durability::Async;
     let ack_every = match is_prompt {
@@ -387,7 +389,7 @@ fn hand_over<E: Env>(shared: &Shared<E>, bytes: Vec<u8>) {
     }
 }
 
-async fn acknowledge<E: Env>(shared: &Shared<E>, wire: &mut Wire<E::Stream>) -> Result<(), LinkEnd> {
+async fn acknowledge<E: Env>(shared: &Shared<E>, wire: &mut Connection<E::Stream>) -> Result<(), LinkEnd> {
     let offset = shared.feed.end().to_string();
     if !shared.settings().appendonly {
         return wire.command(&[b"REPLCONF", b"ACK", offset.as_bytes()]).await;

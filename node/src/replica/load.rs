@@ -13,10 +13,10 @@
 
 use super::temporary_file::TemporaryFile;
 use super::transfer::{EndMark, Length, MARK_BYTES, Progress, store};
-use super::wire::{LinkEnd, Wire};
 use crate::cold::loading::wait_for_room;
 use crate::config::DisklessLoad;
 use crate::env::Env;
+use crate::peer::{Connection, LinkEnd};
 use crate::persist::{self, Beside, LoadError, LoadRule, RdbLoader, SyncedLog};
 use crate::shared::Shared;
 use engine::script::library::RestorePolicy;
@@ -58,7 +58,7 @@ impl Way {
 /// snapshot is left in `wire`; it goes on in `stream_db`.
 pub async fn receive<E: Env>(
     shared: &Arc<Shared<E>>,
-    wire: &mut Wire<E::Stream>,
+    wire: &mut Connection<E::Stream>,
     replid: ReplId,
     offset: Offset,
 ) -> Result<(), LinkEnd> {
@@ -89,7 +89,7 @@ pub async fn receive<E: Env>(
 
 async fn by_file<E: Env>(
     shared: &Arc<Shared<E>>,
-    wire: &mut Wire<E::Stream>,
+    wire: &mut Connection<E::Stream>,
     length: &Length,
     history: (ReplId, Offset),
 ) -> Result<u64, LinkEnd> {
@@ -112,7 +112,7 @@ async fn by_file<E: Env>(
 
 async fn load_file<E: Env>(
     shared: &Arc<Shared<E>>,
-    wire: &mut Wire<E::Stream>,
+    wire: &mut Connection<E::Stream>,
     file: &TemporaryFile,
 ) -> Result<RdbLoader<E>, LinkEnd> {
     let len = shared.env.disk().len(&file.path).map_err(LinkEnd::Io)?;
@@ -190,7 +190,7 @@ async fn keep<E: Env>(shared: &Arc<Shared<E>>, file: TemporaryFile) {
 
 async fn directly<E: Env>(
     shared: &Arc<Shared<E>>,
-    wire: &mut Wire<E::Stream>,
+    wire: &mut Connection<E::Stream>,
     length: &Length,
     history: (ReplId, Offset),
 ) -> Result<u64, LinkEnd> {
@@ -260,7 +260,7 @@ impl<E: Env> Drop for Loading<'_, E> {
 
 async fn beside<E: Env>(
     shared: &Arc<Shared<E>>,
-    wire: &mut Wire<E::Stream>,
+    wire: &mut Connection<E::Stream>,
     length: &Length,
     history: (ReplId, Offset),
     is_served: bool,
@@ -383,7 +383,7 @@ fn push<E: Env>(loader: &mut RdbLoader<E>, bytes: &[u8], is_last: bool) -> Resul
 /// Loads all that comes.
 async fn load<E: Env>(
     shared: &Arc<Shared<E>>,
-    wire: &mut Wire<E::Stream>,
+    wire: &mut Connection<E::Stream>,
     length: &Length,
     mut loader: RdbLoader<E>,
 ) -> Result<RdbLoader<E>, LinkEnd> {
@@ -425,7 +425,7 @@ async fn load<E: Env>(
 
 /// Takes the mark, or what the length announced beyond the end. `rest`: what the decoder got beyond the end.
 async fn finish<S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin>(
-    wire: &mut Wire<S>,
+    wire: &mut Connection<S>,
     length: &Length,
     received: u64,
     rest: &[u8],

@@ -14,7 +14,7 @@ mod link;
 mod load;
 pub mod outlets;
 pub mod peer_version;
-mod primary;
+pub(crate) mod primary;
 mod role;
 mod side_link;
 pub mod state;
@@ -24,13 +24,11 @@ pub mod sync_queue;
 pub mod temporary_file;
 mod transfer;
 pub mod wait;
-pub mod wire;
 
 pub use describe::{Position, ReplicaView};
 pub use peer_version::PeerVersion;
-pub use primary::{SyncRequest, serve};
 pub use role::{follow, follow_closed, lead, lead_closed, remember, target};
-pub use state::{Greeting, ReplInfo, ReplicationState, State, Target};
+pub use state::{Greeting, ReplInfo, ReplicationState, State, SyncRequest, Target};
 pub use wait::{
     NO_LOG, Wait, ask_for_acks, ask_for_last_acks, end_wait, log_was_synced, wait_for_copies,
     write as write_tally,
@@ -173,4 +171,10 @@ pub(crate) fn append<E: Env>(shared: &Shared<E>, args: &[&[u8]]) -> Offset {
     let mut bytes = Vec::new();
     proto::resp::encode_command(args, &mut bytes);
     shared.feed.append(None, [(0u16, bytes.as_slice())].as_slice())
+}
+
+// Old paths, for programs that use this crate as a library. Nothing in the workspace uses them.
+pub use primary::serve;
+pub mod wire {
+    pub use crate::peer::connection::{Connection as Wire, LinkEnd};
 }

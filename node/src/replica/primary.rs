@@ -6,6 +6,7 @@
 
 use super::outlets::Outlet;
 use super::peer_version::Readable;
+use super::state::SyncRequest;
 use super::state::{Greeting, Replica, Stage, new_replid};
 use super::sync_queue::{Job, Payload, Piece, Waker};
 use super::temporary_file::TemporaryFile;
@@ -26,17 +27,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 use tokio::sync::Notify;
-
-/// What a client asked for that wants to be a replica.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct SyncRequest {
-    /// PSYNC, not SYNC: the replica acknowledges and understands +FULLRESYNC.
-    pub is_psync: bool,
-    /// It names a history, known here or not: "?" stands for none.
-    pub is_named: bool,
-    /// The history it has, and what of it.
-    pub has: Option<(ReplId, Offset)>,
-}
 
 /// Why a link ended.
 enum End {

@@ -13,9 +13,9 @@
 
 use super::link::{connect, log_in};
 use super::state::Target;
-use super::wire::{LinkEnd, Wire};
 use crate::cold::in_use::{self, Used};
 use crate::env::Env;
+use crate::peer::{Connection, LinkEnd};
 use crate::shared::Shared;
 use proto::resp::Value;
 use proto::{Mono, ReplId, Slot};
@@ -51,7 +51,7 @@ async fn talk<E: Env>(
     token: ReplId,
 ) -> Result<Infallible, LinkEnd> {
     let mut wire = connect(shared, target).await?;
-    log_in(shared, &mut wire).await?;
+    log_in(shared, target, &mut wire).await?;
     let mut link = SideLink { shared, wire, token: token.to_string() };
     let (mut lost_due, mut used_due) = (Mono(0), Mono(0));
     // When this pass over the keys began, and the one before.
@@ -76,7 +76,7 @@ async fn talk<E: Env>(
 
 struct SideLink<'a, E: Env> {
     shared: &'a Arc<Shared<E>>,
-    wire: Wire<E::Stream>,
+    wire: Connection<E::Stream>,
     token: String,
 }
 

@@ -13,6 +13,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Notify, mpsc};
 
+/// What a client asked for that wants to be a replica.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct SyncRequest {
+    /// PSYNC, not SYNC: the replica acknowledges and understands +FULLRESYNC.
+    pub is_psync: bool,
+    /// It names a history, known here or not: "?" stands for none.
+    pub is_named: bool,
+    /// The history it has, and what of it.
+    pub has: Option<(ReplId, Offset)>,
+}
+
 /// What both sides of replication share, and what INFO and ROLE show.
 pub struct ReplicationState {
     pub(super) state: Mutex<State>,

@@ -1,8 +1,8 @@
 //! The snapshot of a full sync on its way: how long it is, where it ends, and how it gets into a file.
 
 use super::state::LinkStage;
-use super::wire::{LinkEnd, Wire};
 use crate::env::Env;
+use crate::peer::{Connection, LinkEnd};
 use crate::persist::{Claim, FileSink, SnapshotSink};
 use crate::shared::Shared;
 use bytes::Bytes;
@@ -74,7 +74,7 @@ impl<'a, E: Env> Progress<'a, E> {
         state.link.last_io = Some(now);
     }
     /// To be called now and then.
-    pub(super) async fn say(&mut self, wire: &mut Wire<E::Stream>) -> Result<(), LinkEnd> {
+    pub(super) async fn say(&mut self, wire: &mut Connection<E::Stream>) -> Result<(), LinkEnd> {
         let now = self.shared.env.now().mono;
         if now.since(self.said) > SAY_EVERY {
             self.said = now;
@@ -87,7 +87,7 @@ impl<'a, E: Env> Progress<'a, E> {
 /// Puts the snapshot into a file, durably. What came behind it is left in `wire`.
 pub(super) async fn store<E: Env>(
     shared: &Arc<Shared<E>>,
-    wire: &mut Wire<E::Stream>,
+    wire: &mut Connection<E::Stream>,
     length: &Length,
     claim: Claim,
 ) -> Result<(), LinkEnd> {

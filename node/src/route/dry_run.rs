@@ -2,11 +2,11 @@
 //! that refuses must not find the others done.
 
 use crate::env::Env;
-use crate::search::ask::{Failure, exchange, target, with_retries};
+use crate::peer::scatter::{Failure, ask_nodes, with_retries};
 use crate::shared::Shared;
 use engine::acl::DEFAULT;
 use engine::spec::flag;
-use engine::{Args, Error, Session, Spec};
+use engine::{Args, Session, Spec};
 use proto::Slot;
 use proto::resp::{Value, encode_command};
 use proto::view::NodeView;
@@ -49,45 +49,34 @@ impl DryRun {
     }
 
     async fn ask_once<E: Env>(&self, shared: &Arc<Shared<E>>) -> Result<(), Failure> {
-        let down = || Failure::ForNow(Error::CLUSTER_DOWN.to_string());
-        let view = shared.view.load_full().ok_or_else(down)?;
-        let is_asked = |node: &&NodeView| {
+        let view = shared.view.load_full().ok_or_else(Failure::cluster_down)?;
+        let is_asked = |node: &NodeView| {
             let owns = |slot: &Slot| view.owner(*slot).is_some_and(|owner| owner.id == node.id);
             node.id != view.myself
                 && self.slots.as_ref().map_or(node.serves_slots(), |slots| slots.iter().any(owns))
         };
-        let links = shared.search_links.take();
-        let ask = |node: &NodeView| {
-            let target = target(shared, &view, node);
-            tokio::task::spawn_local(exchange(
-                shared.clone(),
-                links.clone(),
-                node.id,
-                target,
-                self.commands.clone(),
-            ))
-        };
-        for asked in view.nodes.iter().filter(is_asked).map(ask).collect::<Vec<_>>() {
-            let refusal = match asked.await.map_err(|_| down())? {
-                Ok([_, Value::Error(text)]) => text,
-                Ok([verdict, _]) if verdict.as_text() == Some("OK") => continue,
-                Ok([verdict, _]) => {
-                    format!("NOPERM {}", String::from_utf8_lossy(verdict.as_bytes().unwrap_or_default()))
-                }
-                Err(Failure::Final(text)) if text.starts_with("ERR User ") => {
-                    text.replacen("ERR", "NOPERM At another node:", 1)
-                }
-                // `rename-command` has taken ACL or the command away there. The node still judges its own part.
-                Err(Failure::Final(text))
-                    if text.starts_with("ERR unknown command") || text.starts_with("ERR Command ") =>
-                {
-                    continue;
-                }
-                Err(failure) => return Err(failure),
-            };
-            return Err(Failure::Final(refusal));
-        }
-        shared.search_links.put(links);
-        Ok(())
+        ask_nodes(shared, &view, is_asked, &self.commands, verdict).await.map(drop)
     }
+}
+
+/// Reads a node's replies to ACL DRYRUN and CLUSTER ROUTE.
+fn verdict(replies: Result<[Value; 2], Failure>) -> Result<(), Failure> {
+    let refusal = match replies {
+        Ok([_, Value::Error(text)]) => text,
+        Ok([verdict, _]) if verdict.as_text() == Some("OK") => return Ok(()),
+        Ok([verdict, _]) => {
+            format!("NOPERM {}", String::from_utf8_lossy(verdict.as_bytes().unwrap_or_default()))
+        }
+        Err(Failure::Final(text)) if text.starts_with("ERR User ") => {
+            text.replacen("ERR", "NOPERM At another node:", 1)
+        }
+        // `rename-command` has taken ACL or the command away there. The node still judges its own part.
+        Err(Failure::Final(text))
+            if text.starts_with("ERR unknown command") || text.starts_with("ERR Command ") =>
+        {
+            return Ok(());
+        }
+        Err(failure) => return Err(failure),
+    };
+    Err(Failure::Final(refusal))
 }

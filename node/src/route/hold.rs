@@ -5,6 +5,7 @@ use super::answer::{NO_ROOM, To, Unrun};
 use crate::env::Env;
 use crate::worker::Worker;
 use crate::worker::connection::Connection;
+use proto::resp::Refusal;
 use proto::{ClusterView, NodeId};
 use std::rc::Rc;
 use std::time::Duration;
@@ -127,7 +128,7 @@ fn is_down(refusal: &[u8]) -> bool {
 
 /// What a client is told that has waited for as long as `router-hold`.
 fn last_word(refusal: &[u8]) -> Vec<u8> {
-    match refusal.starts_with(b"-MOVED ") || refusal.starts_with(b"-ASK ") || refusal.is_empty() {
+    match Refusal::of_reply(refusal) == Some(Refusal::Redirect) || refusal.is_empty() {
         true => b"-CLUSTERDOWN The cluster is down\r\n".to_vec(),
         false => refusal.to_vec(),
     }

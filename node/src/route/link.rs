@@ -7,12 +7,12 @@
 use super::answer::NO_ROOM;
 use super::sent::Unanswered;
 use super::{Answer, Unrun};
-use crate::config::bytes::to_bytes;
 use crate::env::Env;
+use crate::peer::{self, LinkEnd, Target};
 use crate::shared::Shared;
 use crate::worker::Worker;
 use crate::worker::connection::Connection;
-use proto::resp::{DecodeError, ReplyEnd, encode_command};
+use proto::resp::{DecodeError, Refusal, ReplyEnd, encode_command};
 use proto::{Mono, NodeId};
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -20,7 +20,6 @@ use std::io;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// Bytes read at one wake.
 const READ_BYTES: usize = 64 * 1024;
@@ -73,9 +72,7 @@ pub enum End {
 
 /// Whether an answer says that the command did not run, and may run later or elsewhere.
 fn is_refusal(reply: &[u8]) -> bool {
-    const CODES: [&[u8]; 6] =
-        [b"-MOVED ", b"-ASK ", b"-TRYAGAIN ", b"-CLUSTERDOWN ", b"-LOADING ", b"-MASTERDOWN "];
-    reply.first() == Some(&b'-') && CODES.iter().any(|code| reply.starts_with(code))
+    Refusal::of_reply(reply).is_some_and(Refusal::is_of_cluster)
 }
 
 impl<E: Env> Link<E> {
@@ -265,6 +262,9 @@ impl<E: Env> Link<E> {
     }
 }
 
+/// A node that has not answered by then is connected to again. Choice: far above the time in which it counts as failed.
+const GREETING_SILENCE: Duration = Duration::from_secs(60);
+
 /// Why there is no link.
 pub enum Refused {
     Io(io::Error),
@@ -305,41 +305,30 @@ pub async fn connect<E: Env>(
     id: NodeId,
     greeting: &[Vec<Vec<u8>>],
 ) -> Result<(E::Stream, Vec<u8>), Refused> {
-    let settings = shared.settings.load_full();
-    let (host, port) = {
+    let target = {
         let view = shared.view.load();
         let node = view.as_ref().and_then(|view| view.node(&id));
         let node = node.ok_or(io::Error::from(io::ErrorKind::NotFound))?;
-        (node.ip.clone(), node.client_port(settings.is_replication_tls))
+        Target::of_node(&shared.settings(), &node.ip, |is_tls| node.client_port(is_tls))
     };
-    let connect = crate::shared::connect::connect(shared, "", &host, port, settings.is_replication_tls);
-    let mut stream = connect.await?;
-    let (mut out, mut replies) = (Vec::new(), greeting.len());
-    if !settings.masterauth.is_empty() {
-        let user = if settings.masteruser.is_empty() { "default" } else { &settings.masteruser };
-        encode_command(
-            &[b"AUTH".to_vec(), to_bytes(user).to_vec(), to_bytes(&settings.masterauth).to_vec()],
-            &mut out,
-        );
-        replies += 1;
-    }
-    greeting.iter().for_each(|command| encode_command(command, &mut out));
-    stream.write_all(&out).await?;
-    let (mut input, mut end) = (Vec::new(), ReplyEnd::default());
-    while replies > 0 {
-        if stream.read_buf(&mut input).await? == 0 {
-            return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
+    let login = peer::target::auth_command(&target.login);
+    let mut commands = Vec::new();
+    login.iter().for_each(|command| encode_command(command, &mut commands));
+    greeting.iter().for_each(|command| encode_command(command, &mut commands));
+    let greet = async {
+        let mut connection = peer::connect(shared, &target, GREETING_SILENCE).await?;
+        connection.send(&commands).await?;
+        for _ in 0..login.iter().len() + greeting.len() {
+            connection.reply().await?;
         }
-        while replies > 0
-            && let Ok(Some(len)) = end.find(&input)
-        {
-            let reply: Vec<u8> = input.drain(..len).collect();
-            if reply[0] == b'-' {
-                tracing::warn!(node = %id, "a node refuses commands of clients of this one's router-port: {}", String::from_utf8_lossy(&reply).trim_end());
-                return Err(Refused::Denied(reply));
-            }
-            replies -= 1;
+        Ok(connection.into_parts())
+    };
+    greet.await.map_err(|end| match end {
+        LinkEnd::Refused(text) => {
+            tracing::warn!(node = %id, "a node refuses commands of clients of this one's router-port: {text}");
+            Refused::Denied(format!("-{text}\r\n").into_bytes())
         }
-    }
-    Ok((stream, input))
+        LinkEnd::Io(error) => Refused::Io(error),
+        end => Refused::Io(io::Error::other(end.to_string())),
+    })
 }

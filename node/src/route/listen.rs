@@ -7,17 +7,17 @@ use super::link::{Refused, connect};
 use crate::client::pubsub::Space;
 use crate::client::registry::Door;
 use crate::env::Env;
+use crate::peer::{Connection, LinkEnd};
 use crate::shared::Shared;
 use crate::shared::invalidate::{invalidate, invalidate_all};
 use crate::worker::Worker;
 use engine::ChangedKey;
-use proto::resp::{Value, decode};
+use proto::resp::Value;
 use proto::{ClusterView, NodeId};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::AsyncReadExt;
 use tokio::task::JoinHandle;
 
 /// Before a connection that has failed is tried again.
@@ -94,16 +94,15 @@ async fn begin<E: Env>(
 }
 
 /// Hands on what comes, until the node is gone.
-async fn hear<E: Env>(shared: &Arc<Shared<E>>, mut stream: E::Stream, mut input: Vec<u8>) {
+async fn hear<E: Env>(shared: &Arc<Shared<E>>, stream: E::Stream, input: Vec<u8>) {
+    let mut connection = Connection::new(stream, Duration::from_secs(3600)).with_replies_up_to(usize::MAX);
+    connection.give_back(&input);
     loop {
-        let mut at = 0;
-        while let Ok(Some((value, len))) = decode(&input[at..]) {
-            at += len;
-            hand_on(shared, value);
-        }
-        input.drain(..at);
-        if !matches!(stream.read_buf(&mut input).await, Ok(n) if n > 0) {
-            return;
+        match connection.any_reply().await {
+            Ok(value) => hand_on(shared, value),
+            // Nothing has changed there.
+            Err(LinkEnd::TimedOut) => {}
+            Err(_) => return,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! What all threads see of the port for clients of Sentinel.
 
-use super::Picture;
-use super::follow::FollowState;
+use super::follow::state::FollowState;
+use super::picture::Picture;
 use crate::client::pubsub::PubSub;
 use engine::Table;
 use std::collections::BTreeMap;

@@ -72,9 +72,9 @@ pub struct Shared<E: Env> {
     pub replication: crate::replica::state::ReplicationState,
     pub mirror: Arc<crate::mirror::state::MirrorState>,
     pub migrations: crate::cluster::migration::state::Migrations,
-    pub migrate_links: Arc<crate::commands::migrate_connections::Links>,
+    pub migrate_links: Arc<crate::peer::pool::Links>,
     /// To all primaries, for searches.
-    pub search_links: crate::search::ask::Idle,
+    pub search_links: crate::peer::pool::Idle,
 }
 
 /// What decides whether commands run; read once per batch.

@@ -79,7 +79,7 @@ impl TlsSettings {
                 "optional" => AuthClients::Optional,
                 _ => AuthClients::Yes,
             },
-            has_peers: flag("tls-replication") || flag("tls-cluster"),
+            has_peers: TO_PEERS.into_iter().any(flag),
             protocols: text("tls-protocols"),
             ciphers: text("tls-ciphers"),
             suites: text("tls-ciphersuites"),
@@ -93,11 +93,12 @@ impl TlsSettings {
 
     /// Whether the configuration speaks TLS anywhere.
     pub fn is_wanted(config: &Config) -> bool {
-        config.get("tls-port") != "0"
-            || config.get("tls-replication") == "yes"
-            || config.get("tls-cluster") == "yes"
+        config.get("tls-port") != "0" || TO_PEERS.iter().any(|name| config.get(name) == "yes")
     }
 }
+
+/// The directives by which this node speaks TLS with other servers.
+const TO_PEERS: [&str; 4] = ["tls-replication", "tls-cluster", "tls-mirror", "tls-upstream"];
 
 /// What new connections use.
 pub struct Tls {

@@ -8,7 +8,8 @@ use crate::env::Env;
 use crate::mirror::judge::found;
 use crate::mirror::reply::{Digest, Rule};
 use crate::mirror::report::Verdict;
-use crate::mirror::target::{exchange, login};
+use crate::mirror::target::logged_in;
+use crate::peer::{Connection, LinkEnd};
 use crate::shared::Shared;
 use engine::Spec;
 use engine::spec::flag;
@@ -73,10 +74,20 @@ async fn run<E: Env>(shared: Arc<Shared<E>>, mut inbox: mpsc::Receiver<Read>) {
 /// Compares until there are no more clients. `Err`: a connection has ended.
 async fn connected<E: Env>(shared: &Arc<Shared<E>>, inbox: &mut mpsc::Receiver<Read>) -> Result<(), String> {
     let settings = shared.settings.load_full();
-    let (user, password) = (settings.masteruser.clone(), settings.masterauth.clone());
-    let Some((host, port)) = settings.upstream.clone() else { return Err("there is none".into()) };
-    let mut here = login(shared, &super::relay::own_host(&settings), settings.port, &user, &password).await?;
-    let mut there = login(shared, &host, port, &user, &password).await?;
+    let target = |is_here| {
+        let server = super::relay::server(&settings, is_here).ok_or("there is none")?;
+        Ok::<_, &str>(server.with_login(&settings.masteruser, &settings.masterauth))
+    };
+    let (here, there) = (logged_in(shared, &target(true)?).await?, logged_in(shared, &target(false)?).await?);
+    compare(shared, inbox, here, there).await.map_err(|end| end.to_string())
+}
+
+async fn compare<E: Env>(
+    shared: &Arc<Shared<E>>,
+    inbox: &mut mpsc::Receiver<Read>,
+    mut here: Connection<E::Stream>,
+    mut there: Connection<E::Stream>,
+) -> Result<(), LinkEnd> {
     let mut reads = Vec::new();
     loop {
         if inbox.recv_many(&mut reads, TOGETHER_MAX).await == 0 {
@@ -90,7 +101,7 @@ async fn connected<E: Env>(shared: &Arc<Shared<E>>, inbox: &mut mpsc::Receiver<R
         let mut bytes = Vec::new();
         reads.iter().for_each(|read| select(read, &mut bytes));
         let began = shared.env.now().mono;
-        let replies = exchange(&mut here, &bytes, 2 * reads.len()).await?;
+        let replies = here.exchange(&bytes, 2 * reads.len()).await?;
         let took_us = shared.env.now().mono.since(began).as_micros() as u64 / reads.len() as u64;
         for (read, replies) in reads.drain(..).zip(replies.chunks(2)) {
             let verdict = match Digest::of(&replies[1], read.rule, read.theirs.has_doubles) == read.theirs {
@@ -110,17 +121,17 @@ fn select(read: &Read, out: &mut Vec<u8>) {
 async fn look_again<E: Env>(
     shared: &Shared<E>,
     read: &Read,
-    here: &mut E::Stream,
-    there: &mut E::Stream,
-) -> Result<Verdict, String> {
+    here: &mut Connection<E::Stream>,
+    there: &mut Connection<E::Stream>,
+) -> Result<Verdict, LinkEnd> {
     let mut bytes = Vec::new();
     select(read, &mut bytes);
     let digest = |reply: &[u8]| Digest::of(reply, read.rule, read.theirs.has_doubles).value;
     for _ in 0..LOOKS {
-        let before = exchange(there, &bytes, 2).await?;
+        let before = there.exchange(&bytes, 2).await?;
         tokio::time::sleep(FOLLOW).await;
-        let ours = exchange(here, &bytes, 2).await?;
-        let after = exchange(there, &bytes, 2).await?;
+        let ours = here.exchange(&bytes, 2).await?;
+        let after = there.exchange(&bytes, 2).await?;
         if digest(&ours[1]) == digest(&after[1]) {
             return Ok(Verdict::Same);
         }

@@ -5,6 +5,8 @@ use super::conversation::{Conversation, Fate};
 use super::guard::Guard;
 use crate::config::NodeSettings;
 use crate::env::Env;
+use crate::peer::target::own_host;
+use crate::peer::{self, Target};
 use crate::shared::Shared;
 use proto::resp::{Partial, ReplyEnd, Request, Span, parse_request};
 use std::future::pending;
@@ -18,6 +20,8 @@ use tokio::time::timeout;
 /// Bytes that may wait for one side before the other is read no more.
 const WAITING_MAX: usize = 1 << 20;
 const READ_BYTES: usize = 16 * 1024;
+/// A client whose server takes no connection in this time is disconnected.
+const CONNECT_TIME: Duration = Duration::from_secs(30);
 /// How often it is looked whether a silent client was killed.
 const KILLED_LOOK: Duration = Duration::from_millis(500);
 
@@ -111,21 +115,18 @@ pub async fn serve<E: Env>(
 }
 
 async fn connect<E: Env>(shared: &Arc<Shared<E>>, is_here: bool) -> io::Result<E::Stream> {
-    let settings = shared.settings.load_full();
-    let (host, port) = match is_here {
-        true => (own_host(&settings), settings.port),
-        false => settings.upstream.clone().ok_or(io::ErrorKind::NotConnected)?,
-    };
-    shared.env.connect(&host, port).await
+    let target = server(&shared.settings(), is_here).ok_or(io::ErrorKind::NotConnected)?;
+    let connection = peer::connect(shared, &target, CONNECT_TIME).await;
+    Ok(connection.map_err(|end| io::Error::other(end.to_string()))?.into_parts().0)
 }
 
-/// An address at which this node listens.
-pub fn own_host(settings: &NodeSettings) -> String {
-    let listens = settings.bind.iter().map(|address| address.trim_start_matches('-'));
-    let mut single = listens.filter(|address| !address.is_empty());
-    match single.clone().any(|address| ["*", "0.0.0.0"].contains(&address)) {
-        true => "127.0.0.1".into(),
-        false => single.next().unwrap_or("127.0.0.1").to_string(),
+/// This node's `port`, or `router-upstream` if there is one. Clients log in there by themselves.
+pub fn server(settings: &NodeSettings, is_here: bool) -> Option<Target> {
+    match is_here {
+        true => Some(Target::new(own_host(settings), settings.port, false)),
+        false => {
+            settings.upstream.as_ref().map(|(host, port)| Target::new(host, *port, settings.is_upstream_tls))
+        }
     }
 }
 

@@ -140,7 +140,7 @@ pub struct Connection<E: Env> {
     /// The task that has taken it over.
     apart: RefCell<Option<Waker>>,
     /// PSYNC or SYNC was sent: the connection becomes a replica's link.
-    pub sync: RefCell<Option<crate::replica::SyncRequest>>,
+    pub sync: RefCell<Option<crate::replica::state::SyncRequest>>,
     /// SCRIPT DEBUG was sent: the next EVAL is debugged.
     pub debug_mode: Cell<Option<super::lua_debugger::Mode>>,
     /// It came: the connection is the session's.

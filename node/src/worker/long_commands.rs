@@ -37,7 +37,7 @@ use engine::spec::{FlowCommand, Handler, flag};
 use engine::stats::Stats;
 use engine::{Args, ExecContext, Local, Outcome, Ran, Session, Spec, YieldPoint, execute};
 use proto::resp::{Reply, Span};
-use proto::{Mono, SharedBytes, Slot};
+use proto::{Mono, SharedBytes};
 use smallvec::SmallVec;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -266,7 +266,7 @@ pub fn gate_is_held<E: Env>(
     match is_refused {
         true if resolved.as_ref().is_ok_and(|spec| spec.has(flag::ENDS_IF_REFUSED)) => Outcome::Close,
         true => Outcome::Done,
-        false => Outcome::Busy(Slot::default()),
+        false => Outcome::again_later(),
     }
 }
 
@@ -514,7 +514,7 @@ impl<E: Env> Side<E> {
                     return gate_is_held(shared, &mut context, &mut done.session, &resolved, &mut out);
                 };
                 if batch_state.is_outdated(&shared.state) {
-                    return Outcome::Busy(Slot::default());
+                    return Outcome::again_later();
                 }
                 host.is_exclusive = true;
                 let mut context =
@@ -568,7 +568,7 @@ impl<E: Env> Worker<E> {
         }
         if !self.long_commands.borrow_mut().has_side(self) {
             // It comes again, and stays here then.
-            return Outcome::Busy(Slot::default());
+            return Outcome::again_later();
         }
         let mut lent = session.lend();
         session.hand_over(&mut lent);

@@ -292,7 +292,7 @@ impl<E: Env> Worker<E> {
                 return connection.wake();
             }
             if let Some(request) = sync {
-                crate::replica::serve(&worker.shared, &connection, request).await;
+                crate::replica::primary::serve(&worker.shared, &connection, request).await;
             }
             worker.forget(&connection);
         });

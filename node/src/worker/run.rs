@@ -17,8 +17,8 @@ use engine::execute::session::Face;
 use engine::keys::evict;
 use engine::spec::flag;
 use engine::{Args, ExecContext, FastPath, Outcome, Session, Spec, execute};
+use proto::Mono;
 use proto::resp::Reply;
-use proto::{Mono, Slot};
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
@@ -461,10 +461,10 @@ impl<E: Env> Worker<E> {
         }
         match entry {
             Entry::Inside => {}
-            Entry::Outdated => return Outcome::Busy(Slot::default()),
+            Entry::Outdated => return Outcome::again_later(),
             Entry::Outside if resolved.as_ref().is_ok_and(|spec| spec.runs_outside_the_gate()) => {
                 if batch_state.is_outdated(&self.shared.state) {
-                    return Outcome::Busy(Slot::default());
+                    return Outcome::again_later();
                 }
             }
             Entry::Outside => {
@@ -576,7 +576,7 @@ impl<E: Env> Worker<E> {
             return long_commands::gate_is_held(&self.shared, context, session, resolved, out);
         }
         if batch_state.is_outdated(&self.shared.state) {
-            return Outcome::Busy(Slot::default());
+            return Outcome::again_later();
         }
         let start = out.len();
         let mut host = self.host(connection, batch_state, true);

@@ -2,8 +2,8 @@
 
 use super::import::BEGUN;
 use super::writes::{each_command, moving_part, selected};
-use crate::config::bytes::to_bytes;
 use crate::env::Env;
+use crate::peer::{self, Connection, LinkEnd, Target};
 use crate::persist::slot_copy::{Restorer, SlotCopy};
 use crate::persist::snapshot::{SnapshotRequest, SnapshotStart, snapshot};
 use crate::shared::Shared;
@@ -11,7 +11,7 @@ use engine::execute::session::Checksum;
 use gossip::topology::Move;
 use migration::Tag;
 use proto::Slot;
-use proto::resp::{Value, decode, encode_command};
+use proto::resp::{Value, encode_command};
 use replication::feed::{Feed, Keep, Mark, Reader, Wake};
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -19,7 +19,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::rdb::Format;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
+use tokio::io::{AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::sync::Notify;
 
 /// Longest silence of the target while something is unacknowledged.
@@ -37,8 +37,6 @@ pub(super) struct Progress {
     pub(super) acked: Cell<u64>,
     /// The last reply that was a number.
     last_number: Cell<i64>,
-    /// Commands before BEGIN, which are no items.
-    pub(super) preamble: Cell<u64>,
     /// The feed is sent up to here.
     pub(super) position: Cell<u64>,
     pub(super) keys: Cell<u64>,
@@ -62,11 +60,11 @@ pub(super) struct PausedAt {
 impl Progress {
     /// Items that have numbers; BEGIN is item 0.
     pub(super) fn items(&self) -> u64 {
-        self.sent.get().saturating_sub(self.preamble.get())
+        self.sent.get()
     }
     /// Items acknowledged. The target's replies wait for its in-sync set, so that these are safe (S4).
     pub(super) fn safe(&self) -> u64 {
-        self.acked.get().saturating_sub(self.preamble.get())
+        self.acked.get()
     }
     pub(super) fn fail(&self, reason: impl Into<String>) {
         self.failure.borrow_mut().get_or_insert(reason.into());
@@ -91,14 +89,11 @@ impl Wake for FeedWake {
 
 impl<E: Env> Sender<E> {
     pub(super) async fn run(self) -> Result<(), String> {
-        let (host, port) = self.target().ok_or("the target's address is not known")?;
-        let is_tls = self.shared.settings().is_replication_tls;
-        let connect = crate::shared::connect::connect(&self.shared, "", &host, port, is_tls);
-        let stream = match tokio::time::timeout(SILENCE, connect).await {
-            Ok(Ok(stream)) => stream,
-            Ok(Err(error)) => return Err(format!("connecting to {host}:{port}: {error}")),
-            Err(_) => return Err(format!("connecting to {host}:{port}: no answer")),
-        };
+        let target = self.target().ok_or("the target's address is not known")?;
+        let (stream, _) = peer::open(&self.shared, &target, SILENCE)
+            .await
+            .map_err(|end| format!("connecting to {}:{}: {end}", target.host, target.port))?
+            .into_parts();
         let (reader, writer) = tokio::io::split(stream);
         let replies = tokio::task::spawn_local(read_replies(reader, self.progress.clone()));
         let result = self.send(writer).await;
@@ -106,12 +101,13 @@ impl<E: Env> Sender<E> {
         result
     }
 
-    fn target(&self) -> Option<(String, u16)> {
+    fn target(&self) -> Option<Target> {
         let topology = self.shared.topology.load_full()?;
         let shard = topology.shard(self.mv.to)?;
         let member = topology.member(shard.primary.node)?;
-        let is_tls = self.shared.settings().is_replication_tls;
-        Some((member.address.ip.clone(), member.address.port_for(is_tls)))
+        Some(Target::of_node(&self.shared.settings(), &member.address.ip, |is_tls| {
+            member.address.port_for(is_tls)
+        }))
     }
 
     async fn send(&self, writer: WriteHalf<E::Stream>) -> Result<(), String> {
@@ -122,13 +118,6 @@ impl<E: Env> Sender<E> {
             db: 0,
             checksum: Checksum::default(),
         };
-        let settings = self.shared.settings.load_full();
-        if !settings.masterauth.is_empty() {
-            let user = if settings.masteruser.is_empty() { "default" } else { &settings.masteruser };
-            out.command(&[b"AUTH", &to_bytes(user), &to_bytes(&settings.masterauth)]);
-            self.progress.preamble.set(1);
-            out.checksum = Checksum::default();
-        }
         let Tag { id, epoch_from, epoch_to, attempt } = self.tag;
         let [id, from, to, attempt] = [id, epoch_from.0, epoch_to.0, attempt.into()].map(|n| n.to_string());
         let words = ["CLUSTER", "SYNCSLOTS", "BEGIN", &id, &from, &to, &attempt];
@@ -339,41 +328,27 @@ impl<E: Env> Restorer for Copy<'_, E> {
 }
 
 /// Counts what the target acknowledges; its first error ends the attempt.
-async fn read_replies<S: tokio::io::AsyncRead>(mut reader: ReadHalf<S>, progress: Rc<Progress>) {
-    let (mut buf, mut at) = (Vec::new(), 0);
-    let mut chunk = vec![0u8; CHUNK_BYTES];
+async fn read_replies<S: tokio::io::AsyncRead>(reader: ReadHalf<S>, progress: Rc<Progress>) {
+    let mut replies = Connection::new(reader, SILENCE);
     loop {
-        loop {
-            match decode(&buf[at..]) {
-                Ok(Some((value, used))) => {
-                    at += used;
-                    if let Some(error) = first_error(&value) {
-                        return progress.fail(format!("the target answered: {error}"));
-                    }
-                    if progress.acked.get() == progress.preamble.get() {
-                        progress.can_check.set(value.as_text() == Some(BEGUN));
-                    }
-                    if let Value::Int(number) = value {
-                        progress.last_number.set(number);
-                    }
-                    progress.acked.set(progress.acked.get() + 1);
-                }
-                Ok(None) => break,
-                Err(error) => return progress.fail(format!("the target's answer: {}", error.0)),
-            }
+        let value = match replies.any_reply().await {
+            Ok(value) => value,
+            Err(LinkEnd::TimedOut) if progress.sent.get() == progress.acked.get() => continue,
+            Err(LinkEnd::TimedOut) => return progress.fail("the target is silent"),
+            Err(LinkEnd::Closed) => return progress.fail("the target closed the connection"),
+            Err(end) => return progress.fail(format!("reading: {end}")),
+        };
+        if let Some(error) = first_error(&value) {
+            return progress.fail(format!("the target answered: {error}"));
         }
-        buf.drain(..at);
-        at = 0;
+        if progress.acked.get() == 0 {
+            progress.can_check.set(value.as_text() == Some(BEGUN));
+        }
+        if let Value::Int(number) = value {
+            progress.last_number.set(number);
+        }
+        progress.acked.set(progress.acked.get() + 1);
         progress.changed.notify_one();
-        match tokio::time::timeout(SILENCE, reader.read(&mut chunk)).await {
-            Ok(Ok(0)) => return progress.fail("the target closed the connection"),
-            Ok(Ok(n)) => buf.extend_from_slice(&chunk[..n]),
-            Ok(Err(error)) => return progress.fail(format!("reading: {error}")),
-            Err(_) if progress.sent.get() > progress.acked.get() => {
-                return progress.fail("the target is silent");
-            }
-            Err(_) => {}
-        }
     }
 }
 

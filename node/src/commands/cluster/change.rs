@@ -1,7 +1,8 @@
 //! The changes of CLUSTER: each is a request to the control loop, answered when it is decided.
 
 use super::show::ranges;
-use super::{Outcome, node_arg, refused, slot_arg, view};
+use super::{Outcome, node_arg, slot_arg, view};
+use crate::cluster::refused;
 use crate::env::Env;
 use crate::observe::one_line;
 use crate::observe::redact::redacted;

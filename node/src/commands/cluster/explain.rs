@@ -1,7 +1,8 @@
 //! CLUSTER EXPLAIN and CLUSTER DRAIN: why the cluster does what it does, and nodes that are to hold no role.
 
 use super::change::note;
-use super::{Outcome, node_arg, refused, slot_arg, view};
+use super::{Outcome, node_arg, slot_arg, view};
+use crate::cluster::refused;
 use crate::env::Env;
 use crate::worker::host::HostCx;
 use engine::{Error, HostOutcome};
@@ -37,20 +38,14 @@ pub fn explain<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 }
 
 fn write(out: &mut Reply, finding: &Finding) {
-    out.map(6);
-    let texts = [
-        ("severity", finding.severity.name()),
-        ("code", &finding.code),
-        ("subject", &finding.subject),
-        ("text", &finding.text),
-        ("remedy", &finding.remedy),
-    ];
-    for (name, text) in texts {
-        out.bulk(name.as_bytes());
-        out.bulk(text.as_bytes());
-    }
-    out.bulk(b"since");
-    out.int(finding.since_ms);
+    out.fields(|f| {
+        f.text("severity", finding.severity.name());
+        f.text("code", &finding.code);
+        f.text("subject", &finding.subject);
+        f.text("text", &finding.text);
+        f.text("remedy", &finding.remedy);
+        f.int("since", finding.since_ms);
+    });
 }
 
 /// The shard of a slot, of a node, or by its own name.

@@ -1,8 +1,9 @@
 //! CLUSTER MIGRATION of Redis 8.4: slots are asked for at the node that gets them. Replies follow Redis 8.8.
 
 use super::change::{note, range_arg};
-use super::{Outcome, refused, view};
+use super::{Outcome, view};
 use crate::cluster::migration::{Migration, cancel};
+use crate::cluster::refused;
 use crate::env::Env;
 use crate::worker::host::HostCx;
 use engine::{Error, HostOutcome};
@@ -116,15 +117,10 @@ fn status<E: Env>(cx: &mut HostCx<E>, is_wanted: impl Fn(u64) -> bool) -> Outcom
             ("end_time", if is_over { m.updated_ms } else { -1 }),
             ("write_pause_ms", m.paused_us as i64 / 1000),
         ];
-        cx.out.map(texts.len() + numbers.len());
-        for (field, text) in texts {
-            cx.out.bulk(field.as_bytes());
-            cx.out.bulk(text.as_bytes());
-        }
-        for (field, number) in numbers {
-            cx.out.bulk(field.as_bytes());
-            cx.out.int(number);
-        }
+        cx.out.fields(|f| {
+            texts.into_iter().for_each(|(name, text)| f.text(name, text));
+            numbers.into_iter().for_each(|(name, number)| f.int(name, number));
+        });
     }
     Ok(HostOutcome::Done)
 }

@@ -6,7 +6,6 @@ mod digest;
 mod explain;
 mod flush_slot;
 mod migration;
-mod refused;
 mod route;
 pub mod settings;
 mod show;

@@ -1,16 +1,14 @@
-//! Directives of the whole cluster: CLUSTER CONFIG, and CONFIG SET of the same names. See [`crate::cluster::settings`].
+//! Directives of the whole cluster: CLUSTER CONFIG, and CONFIG SET of the same names. See [`crate::cluster::decided`].
 
 use super::change::note;
-use super::{Outcome, refused, view};
-use crate::cluster::settings::decided;
+use super::{Outcome, view};
+pub use crate::cluster::decided::ask_voters;
+use crate::cluster::decided::directives::decided;
 use crate::config::bytes::{from_bytes, to_bytes};
 use crate::config::{Config, DIRECTIVES};
 use crate::env::Env;
-use crate::shared::Shared;
 use crate::worker::host::HostCx;
 use engine::{Error, HostOutcome};
-use gossip::{Command, Outcome as Decided, Refusal, Request};
-use std::sync::{Arc, Mutex, PoisonError};
 
 /// Whether the voters decide this directive.
 pub fn is_decided(name: &str) -> bool {
@@ -36,42 +34,6 @@ pub fn decide<E: Env>(
         Err(text) => reply.answer(|out| out.error(&text)),
     });
     if is_nested { cx.ok() } else { Ok(HostOutcome::Later) }
-}
-
-/// What is still to be decided of several settings.
-struct Pending {
-    open: usize,
-    refused: Option<Refusal>,
-}
-
-/// Has the voters decide these settings; `None`: there is to be none of that name. `then` runs on the control thread when this node has
-/// taken them up. `Err`: the text for who has asked.
-pub fn ask_voters<E: Env>(
-    shared: &Arc<Shared<E>>,
-    settings: Vec<(String, Option<String>)>,
-    then: impl FnOnce(Result<(), String>) + Send + 'static,
-) {
-    assert!(!settings.is_empty(), "something is to be decided");
-    let pending = Arc::new(Mutex::new(Pending { open: settings.len(), refused: None }));
-    let last = Arc::new(Mutex::new(Some(then)));
-    for (name, value) in settings {
-        let (pending, last, asking) = (pending.clone(), last.clone(), shared.clone());
-        let answer = Box::new(move |result: Result<Decided, Refusal>| {
-            let mut pending = pending.lock().unwrap_or_else(PoisonError::into_inner);
-            pending.open -= 1;
-            pending.refused = pending.refused.take().or(result.err());
-            if pending.open > 0 {
-                return;
-            }
-            let then =
-                last.lock().unwrap_or_else(PoisonError::into_inner).take().expect("one answer is the last");
-            let refusal = pending.refused.take();
-            then(
-                refusal.map_or(Ok(()), |refusal| Err(refused::text(&refusal, asking.view.load().as_deref()))),
-            );
-        });
-        shared.control.ask(Command::Decide(Request::Setting { name, value }), answer);
-    }
 }
 
 /// CLUSTER CONFIG GET and SET.

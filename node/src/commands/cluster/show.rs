@@ -1,7 +1,8 @@
 //! The questions of CLUSTER.
 
-use super::{Outcome, node_arg, refused, slot_arg, view};
+use super::{Outcome, node_arg, slot_arg, view};
 use crate::cluster::passwords::is_bus_open;
+use crate::cluster::refused;
 use crate::env::Env;
 use crate::observe::one_line;
 use crate::shared::Shared;
@@ -155,20 +156,16 @@ fn endpoint(node: &NodeView, preferred: EndpointType, is_tls: bool, out: &mut Re
     }
     out.int(node.client_port(is_tls) as i64);
     out.bulk(node.id.to_string().as_bytes());
-    let has_ip = preferred != EndpointType::Ip;
-    let has_hostname = preferred != EndpointType::Hostname && !node.hostname.is_empty();
-    // Valkey 8
-    let has_zone = !node.zone.is_empty();
-    let known = [
-        (has_ip, "ip", &node.ip),
-        (has_hostname, "hostname", &node.hostname),
-        (has_zone, "availability-zone", &node.zone),
-    ];
-    out.map(known.iter().filter(|(has, ..)| *has).count());
-    for (_, name, value) in known.iter().filter(|(has, ..)| *has) {
-        out.bulk(name.as_bytes());
-        out.bulk(value.as_bytes());
-    }
+    out.fields(|f| {
+        if preferred != EndpointType::Ip {
+            f.text("ip", &node.ip);
+        }
+        if preferred != EndpointType::Hostname {
+            f.text_if_any("hostname", &node.hostname);
+        }
+        // Valkey 8
+        f.text_if_any("availability-zone", &node.zone);
+    });
 }
 
 pub fn shards<E: Env>(cx: &mut HostCx<E>) -> Outcome {
@@ -176,18 +173,13 @@ pub fn shards<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let primaries: Vec<&NodeView> = view.nodes.iter().filter(|n| n.role == Role::Primary).collect();
     cx.out.array(primaries.len());
     for primary in primaries {
-        cx.out.map(2);
-        cx.out.bulk(b"slots");
-        cx.out.array(primary.slots.len() * 2);
-        for range in &primary.slots {
-            cx.out.int(range.first.number() as i64);
-            cx.out.int(range.last.number() as i64);
-        }
-        cx.out.bulk(b"nodes");
         let nodes: Vec<&NodeView> = std::iter::once(primary).chain(view.replicas_of(primary.id)).collect();
-        cx.out.array(nodes.len());
+        let ends: Vec<_> = primary.slots.iter().flat_map(|range| [range.first, range.last]).collect();
         let preferred = preferred(cx);
-        nodes.iter().for_each(|n| shard_node(n, preferred, cx.out));
+        cx.out.fields(|f| {
+            f.list("slots", ends, |out, slot| out.int(slot.number().into()));
+            f.list("nodes", nodes, |out, node| shard_node(node, preferred, out));
+        });
     }
     Ok(HostOutcome::Done)
 }
@@ -199,30 +191,17 @@ fn shard_node(node: &NodeView, preferred: EndpointType, out: &mut Reply) {
     };
     let role = if node.role == Role::Primary { "master" } else { "replica" };
     let ports = [("port", node.port), ("tls-port", node.tls_port)].into_iter().filter(|(_, port)| *port != 0);
-    let optional = [&node.hostname, &node.zone].iter().filter(|text| !text.is_empty()).count();
-    out.map(6 + ports.clone().count() + optional);
-    let id = node.id.to_string();
-    let text = |out: &mut Reply, name: &str, value: &str| {
-        out.bulk(name.as_bytes());
-        out.bulk(value.as_bytes());
-    };
-    text(out, "id", &id);
-    for (name, port) in ports {
-        out.bulk(name.as_bytes());
-        out.int(port as i64);
-    }
-    text(out, "ip", &node.ip);
-    text(out, "endpoint", node.endpoint(preferred));
-    if !node.hostname.is_empty() {
-        text(out, "hostname", &node.hostname);
-    }
-    text(out, "role", role);
-    out.bulk(b"replication-offset");
-    out.int(node.offset as i64);
-    text(out, "health", health);
-    if !node.zone.is_empty() {
-        text(out, "availability-zone", &node.zone);
-    }
+    out.fields(|f| {
+        f.text("id", node.id.to_string());
+        ports.for_each(|(name, port)| f.int(name, port.into()));
+        f.text("ip", &node.ip);
+        f.text("endpoint", node.endpoint(preferred));
+        f.text_if_any("hostname", &node.hostname);
+        f.text("role", role);
+        f.int("replication-offset", node.offset as i64);
+        f.text("health", health);
+        f.text_if_any("availability-zone", &node.zone);
+    });
 }
 
 pub fn count_keys<E: Env>(cx: &mut HostCx<E>) -> Outcome {
@@ -296,23 +275,14 @@ pub fn links<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         .collect();
     cx.out.array(known.len());
     for (link, node) in known {
-        cx.out.map(6);
-        for (name, value) in [
-            ("direction", if link.is_outgoing { "to" } else { "from" }.to_string()),
-            ("node", node.id.to_string()),
-            ("events", "w".to_string()),
-        ] {
-            cx.out.bulk(name.as_bytes());
-            cx.out.bulk(value.as_bytes());
-        }
-        for (name, value) in [
-            ("create-time", link.created_ms),
-            ("send-buffer-allocated", link.queued_bytes as i64),
-            ("send-buffer-used", link.queued_bytes as i64),
-        ] {
-            cx.out.bulk(name.as_bytes());
-            cx.out.int(value);
-        }
+        cx.out.fields(|f| {
+            f.text("direction", if link.is_outgoing { "to" } else { "from" });
+            f.text("node", node.id.to_string());
+            f.text("events", "w");
+            f.int("create-time", link.created_ms);
+            f.int("send-buffer-allocated", link.queued_bytes as i64);
+            f.int("send-buffer-used", link.queued_bytes as i64);
+        });
     }
     Ok(HostOutcome::Done)
 }
@@ -324,33 +294,20 @@ pub fn migrations<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     cx.out.array(all.len());
     for m in all {
         let ranges: Vec<String> = m.slots.iter().map(|r| format!("{}-{}", r.first, r.last)).collect();
-        cx.out.map(12);
-        for (name, value) in [
-            ("name", format!("{:016x}", m.id)),
-            ("operation", if m.is_export { "EXPORT" } else { "IMPORT" }.to_string()),
-            ("slot_ranges", ranges.join(" ")),
-            ("target_node", m.target.to_string()),
-            ("source_node", m.source.to_string()),
-        ] {
-            cx.out.bulk(name.as_bytes());
-            cx.out.bulk(value.as_bytes());
-        }
-        for (name, value) in [
-            ("create_time", m.created_ms / 1000),
-            ("last_update_time", m.updated_ms / 1000),
-            ("last_ack_time", m.updated_ms / 1000),
-        ] {
-            cx.out.bulk(name.as_bytes());
-            cx.out.int(value);
-        }
-        for (name, value) in [("state", m.state.to_string()), ("message", m.message.clone())] {
-            cx.out.bulk(name.as_bytes());
-            cx.out.bulk(value.as_bytes());
-        }
-        for (name, value) in [("cow_size", 0), ("remaining_repl_size", m.remaining_bytes as i64)] {
-            cx.out.bulk(name.as_bytes());
-            cx.out.int(value);
-        }
+        cx.out.fields(|f| {
+            f.text("name", format!("{:016x}", m.id));
+            f.text("operation", if m.is_export { "EXPORT" } else { "IMPORT" });
+            f.text("slot_ranges", ranges.join(" "));
+            f.text("target_node", m.target.to_string());
+            f.text("source_node", m.source.to_string());
+            f.int("create_time", m.created_ms / 1000);
+            f.int("last_update_time", m.updated_ms / 1000);
+            f.int("last_ack_time", m.updated_ms / 1000);
+            f.text("state", m.state);
+            f.text("message", &m.message);
+            f.int("cow_size", 0);
+            f.int("remaining_repl_size", m.remaining_bytes as i64);
+        });
     }
     Ok(HostOutcome::Done)
 }

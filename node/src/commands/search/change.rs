@@ -1,11 +1,11 @@
-//! What changes the indexes of a cluster: the voters decide it, see [`crate::search::definitions`].
+//! What changes the indexes of a cluster: the voters decide it, see [`crate::cluster::decided::indexes`].
 
 use super::Outcome;
-use crate::commands::cluster::settings::ask_voters;
+use crate::cluster::decided::ask_voters;
+use crate::cluster::decided::indexes::{changes, decided_about};
 use crate::env::Env;
 use crate::route::dry_run::DryRun;
 use crate::search::ask;
-use crate::search::definitions::{changes, decided};
 use crate::worker::host::HostCx;
 use ::search::Catalogue;
 use engine::commands::search::{check_deleting, check_user, error};
@@ -19,7 +19,9 @@ pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     check_user(cx.session.may_read_any_key(cx.spec, cx.args))?;
     let shared = cx.shared().clone();
     let topology = shared.topology.load_full().ok_or(Error::CLUSTER_DOWN)?;
-    let (now_ms, before, next) = (shared.env.now().wall.0, decided(&topology), Catalogue::default());
+    // These commands have their names first.
+    let before = decided_about(&topology, &cx.args[1..cx.args.len().min(3)]);
+    let (now_ms, next) = (shared.env.now().wall.0, Catalogue::default());
     next.become_defined(&before, 0, now_ms);
     let has_documents = cx.spec.full_name == "ft.dropindex" && cx.is_word(2, "DD");
     if let Some(user) = cx.session.user() {

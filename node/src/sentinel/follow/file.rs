@@ -2,7 +2,7 @@
 //! can be used, too. Lines that say something else are passed over.
 
 use super::group::{Address, Followed};
-use super::{FollowedGroup, Groups};
+use super::state::{FollowedGroup, Groups};
 use crate::config::bytes::{from_bytes, to_bytes};
 use crate::config::quoted;
 use proto::resp::split_inline;

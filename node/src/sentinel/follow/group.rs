@@ -1,7 +1,7 @@
 //! What is known of a primary and its replicas that other Sentinels decide about. Replies and messages in, facts out.
 //! Follows Redis 7.0's Sentinel: a failover is known by its higher configuration epoch in the messages of the others.
 
-use crate::sentinel::{Group, Instance, Watchers};
+use crate::sentinel::picture::{Group, Instance, Watchers};
 use proto::view::Health;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -7,23 +7,24 @@
 
 mod file;
 pub mod group;
+pub(super) mod state;
+
+pub use state::{FollowState, FollowedGroup, Groups, OPTIONS};
 
 use super::Group;
 use crate::config::bytes::to_bytes;
 use crate::env::Env;
-use crate::replica::wire::{LinkEnd, Wire};
+use crate::peer::{self, Connection, LinkEnd, Target};
 use crate::shared::Shared;
 use group::{Address, Followed};
-use proto::resp::{Value, decode};
+use proto::resp::Value;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
 /// Groups that a node follows. Choice: each costs two connections for each of its servers.
 const GROUPS_MAX: usize = 64;
-/// Redis's default of `down-after-milliseconds`.
-const DOWN_AFTER_MS: u64 = 30_000;
 /// How often servers are asked, and connected again.
 const PERIOD: Duration = Duration::from_secs(1);
 /// Sentinels speak every two seconds. A connection that is silent for longer is made anew.
@@ -31,65 +32,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// Longest reply that is read.
 const REPLY_BYTES_MAX: usize = 1024 * 1024;
 
-/// Options of SENTINEL SET that are kept, by the names that they have in a file.
-pub const OPTIONS: [&str; 5] =
-    ["auth-pass", "auth-user", "down-after-milliseconds", "failover-timeout", "parallel-syncs"];
-
-/// A group and what SENTINEL SET says of it.
-#[derive(Clone, Debug)]
-pub struct FollowedGroup {
-    pub known: Followed,
-    pub options: BTreeMap<&'static str, String>,
-}
-
-impl FollowedGroup {
-    pub fn new(known: Followed) -> FollowedGroup {
-        FollowedGroup { known, options: BTreeMap::new() }
-    }
-    fn down_after_ms(&self) -> u64 {
-        let given = self.options.get("down-after-milliseconds");
-        given.and_then(|text| text.parse().ok()).unwrap_or(DOWN_AFTER_MS)
-    }
-    fn set(&mut self, option: &str, value: String) {
-        match OPTIONS.iter().find(|known| **known == option) {
-            Some(option) => drop(self.options.insert(option, value)),
-            None if option == "quorum" => self.known.quorum = value.parse().unwrap_or(self.known.quorum),
-            None => tracing::info!("SENTINEL SET {option} has no effect: nothing is decided here"),
-        }
-    }
-    /// What follows AUTH; empty: no login.
-    fn login(&self) -> Vec<Vec<u8>> {
-        let word =
-            |name: &str| self.options.get(name).filter(|word| !word.is_empty()).map(|word| to_bytes(word));
-        match word("auth-pass") {
-            Some(password) => word("auth-user").into_iter().chain([password]).collect(),
-            None => Vec::new(),
-        }
-    }
-}
-
-/// By their names.
-pub type Groups = BTreeMap<String, FollowedGroup>;
-
-/// What all threads see of it.
-#[derive(Default)]
-pub struct FollowState {
-    groups: Mutex<Groups>,
-    /// The text of the file, as it was written last.
-    saved: Mutex<String>,
-    changed: tokio::sync::Notify,
-}
-
 impl FollowState {
-    pub fn groups(&self) -> MutexGuard<'_, Groups> {
-        self.groups.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-    pub fn option(&self, name: &str, option: &str) -> Option<String> {
-        self.groups().get(name)?.options.get(option).cloned()
-    }
-    pub fn is_any(&self) -> bool {
-        !self.groups().is_empty()
-    }
     /// The text of the file, and what it should say.
     fn texts(&self) -> (MutexGuard<'_, String>, String) {
         let saved = self.saved.lock().unwrap_or_else(PoisonError::into_inner);
@@ -258,47 +201,11 @@ async fn open<E: Env>(
     shared: &Shared<E>,
     link: &Link,
     silence: Duration,
-) -> Result<Wire<E::Stream>, LinkEnd> {
-    let is_tls = shared.settings().is_replication_tls;
-    let own = shared.config().get("bind-source-addr").to_string();
-    let connect = crate::shared::connect::connect(shared, &own, &link.at.host, link.at.port, is_tls);
-    let stream = tokio::time::timeout(silence, connect).await.map_err(|_| LinkEnd::TimedOut)?;
-    let mut wire = Wire::new(stream.map_err(LinkEnd::Io)?, silence);
-    if !link.login.is_empty() {
-        let words: Vec<&[u8]> =
-            std::iter::once(&b"AUTH"[..]).chain(link.login.iter().map(|w| &w[..])).collect();
-        if let Value::Error(text) = ask_for(&mut wire, &words).await? {
-            return Err(LinkEnd::Refused(text));
-        }
-    }
-    Ok(wire)
-}
-
-async fn ask_for<S>(wire: &mut Wire<S>, words: &[&[u8]]) -> Result<Value, LinkEnd>
-where
-    S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin,
-{
-    wire.command(words).await?;
-    reply(wire).await
-}
-
-async fn reply<S>(wire: &mut Wire<S>) -> Result<Value, LinkEnd>
-where
-    S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin,
-{
-    loop {
-        let input = wire.take();
-        let decoded = decode(&input).map_err(|error| LinkEnd::Protocol(error.0.into()))?;
-        if let Some((value, used)) = decoded {
-            wire.give_back(&input[used..]);
-            return Ok(value);
-        }
-        if input.len() > REPLY_BYTES_MAX {
-            return Err(LinkEnd::Protocol("a reply without end".into()));
-        }
-        wire.give_back(&input);
-        wire.fill().await?;
-    }
+) -> Result<Connection<E::Stream>, LinkEnd> {
+    let from = shared.config().get("bind-source-addr").to_string();
+    let server = Target::of_primary(&shared.settings(), &link.at.host, link.at.port);
+    let target = Target { from, login: link.login.clone(), ..server };
+    Ok(peer::open(shared, &target, silence).await?.with_replies_up_to(REPLY_BYTES_MAX))
 }
 
 /// Changes what is known of the link's group, if it is still followed.
@@ -318,7 +225,7 @@ async fn ask<E: Env>(shared: &Shared<E>, link: &Link) -> Result<(), LinkEnd> {
         Duration::from_millis(link.down_after_ms / 2).clamp(Duration::from_millis(100), SILENCE_MAX);
     let mut wire = open(shared, link, silence).await?;
     loop {
-        match ask_for(&mut wire, &[b"PING"]).await? {
+        match wire.call(&[b"PING"]).await? {
             // As Redis: it lives.
             Value::Error(text) if !["LOADING", "MASTERDOWN"].iter().any(|word| text.starts_with(word)) => {
                 return Err(LinkEnd::Refused(text));
@@ -326,7 +233,7 @@ async fn ask<E: Env>(shared: &Shared<E>, link: &Link) -> Result<(), LinkEnd> {
             _ => learn(shared, link, |known, now_ms| known.on_pong(&link.at, now_ms)),
         };
         if learn(shared, link, |known, now_ms| known.is_info_due(&link.at, now_ms)) == Some(true) {
-            let info = ask_for(&mut wire, &[b"INFO"]).await?;
+            let info = wire.call(&[b"INFO"]).await?;
             let text = String::from_utf8_lossy(info.as_bytes().unwrap_or_default()).into_owned();
             learn(shared, link, |known, now_ms| known.on_info(&link.at, &text, now_ms));
         }
@@ -338,8 +245,7 @@ async fn listen<E: Env>(shared: &Shared<E>, link: &Link) -> Result<(), LinkEnd> 
     let mut wire = open(shared, link, SILENCE_MAX).await?;
     wire.command(&[b"SUBSCRIBE", b"__sentinel__:hello"]).await?;
     loop {
-        match reply(&mut wire).await? {
-            Value::Error(text) => return Err(LinkEnd::Refused(text)),
+        match wire.reply().await? {
             Value::Array(words) if words.first().and_then(Value::as_bytes) == Some(b"message") => {
                 let text =
                     String::from_utf8_lossy(words.last().and_then(Value::as_bytes).unwrap_or_default())

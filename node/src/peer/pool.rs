@@ -1,16 +1,18 @@
-//! Connections of MIGRATE, kept for a while after their last use, as Redis does: tools that reshard call it once for a few
-//! keys, and a connection with TLS costs more than those.
+//! Connections that are kept for a while after their last use, as Redis keeps those of MIGRATE: a connection with TLS costs more
+//! than a few commands do.
 //!
 //! A connection belongs to the worker whose command opened it. Its task carries out what all workers send by it, one
 //! request after the other, and ends when there was none for [`KEPT`], when something went wrong, or with the worker.
 
-use proto::resp::{Value, decode, encode_command};
+use super::connection::{Connection, LinkEnd};
+use super::target::auth_command;
+use proto::resp::{Value, encode_command};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{mpsc, oneshot};
 
 /// Redis's MIGRATE_SOCKET_CACHE_TTL.
@@ -20,11 +22,17 @@ const LINKS_MAX: usize = 64;
 
 /// Whom a connection leads to, and as whom it has logged in: no client gets another's rights.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Target {
+pub struct Key {
     pub host: String,
     pub port: u16,
     /// What follows AUTH; empty: none.
     pub login: Vec<Vec<u8>>,
+}
+
+impl From<&super::target::Target> for Key {
+    fn from(target: &super::target::Target) -> Key {
+        Key { host: target.host.clone(), port: target.port, login: target.login.clone() }
+    }
 }
 
 /// Commands for a target.
@@ -42,10 +50,18 @@ pub struct Request {
 #[derive(Default, Debug)]
 pub struct Answer {
     pub replies: Vec<Value>,
-    /// The text for the client.
+    /// The text for a client of MIGRATE.
     pub error: Option<String>,
+    /// The cause of that error.
+    pub end: Option<LinkEnd>,
     /// The connection had ended before the first reply, as one may that was not used for a while.
     is_stale: bool,
+}
+
+impl Answer {
+    fn failed(text: String, end: LinkEnd) -> Answer {
+        Answer { error: Some(text), end: Some(end), ..Answer::default() }
+    }
 }
 
 struct Job {
@@ -56,13 +72,24 @@ struct Job {
 type Sender = mpsc::UnboundedSender<Job>;
 
 /// The connections that are kept.
-#[derive(Default)]
 pub struct Links {
-    all: Mutex<BTreeMap<Target, Sender>>,
+    all: Mutex<BTreeMap<Key, Sender>>,
+    links_max: usize,
+    reply_bytes_max: usize,
+}
+
+impl Default for Links {
+    /// Replies may be as long as those to clients.
+    fn default() -> Links {
+        Links::new(LINKS_MAX, usize::MAX)
+    }
 }
 
 impl Links {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Target, Sender>> {
+    pub fn new(links_max: usize, reply_bytes_max: usize) -> Links {
+        Links { all: Mutex::default(), links_max, reply_bytes_max }
+    }
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, Sender>> {
         self.all.lock().unwrap_or_else(PoisonError::into_inner)
     }
     pub fn len(&self) -> usize {
@@ -71,18 +98,18 @@ impl Links {
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
-    fn get(&self, target: &Target) -> Option<Sender> {
+    fn get(&self, target: &Key) -> Option<Sender> {
         self.lock().get(target).cloned()
     }
     /// Keeps a new connection, unless another command has opened one meanwhile.
-    fn keep(&self, target: &Target, link: &Sender) {
+    fn keep(&self, target: &Key, link: &Sender) {
         let mut all = self.lock();
-        if all.len() >= LINKS_MAX && !all.contains_key(target) {
+        if all.len() >= self.links_max && !all.contains_key(target) {
             all.pop_first();
         }
         all.entry(target.clone()).or_insert_with(|| link.clone());
     }
-    fn forget(&self, target: &Target, link: &mpsc::WeakUnboundedSender<Job>) {
+    fn forget(&self, target: &Key, link: &mpsc::WeakUnboundedSender<Job>) {
         let mut all = self.lock();
         let is_it = |kept: &Sender| link.upgrade().is_some_and(|link| link.same_channel(kept));
         if all.get(target).is_some_and(is_it) {
@@ -91,11 +118,29 @@ impl Links {
     }
 }
 
+/// Sets of connections that no question uses. Each question takes a set for itself, so that none waits for another.
+#[derive(Default)]
+pub struct Idle(Mutex<Vec<Arc<Links>>>);
+
+impl Idle {
+    const SETS_MAX: usize = 64;
+
+    pub(crate) fn take(&self) -> Arc<Links> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).pop().unwrap_or_default()
+    }
+    pub(crate) fn put(&self, links: Arc<Links>) {
+        let mut idle = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if idle.len() < Idle::SETS_MAX {
+            idle.push(links);
+        }
+    }
+}
+
 /// Sends commands to a target, by a connection that is there or by a new one, which `connect` opens. One that turns out to
 /// have ended is opened again, once.
 pub async fn ask<S: AsyncRead + AsyncWrite + Unpin + 'static>(
     links: &Arc<Links>,
-    target: &Target,
+    target: &Key,
     request: Request,
     connect: impl Future<Output = io::Result<S>>,
 ) -> Answer {
@@ -105,18 +150,22 @@ pub async fn ask<S: AsyncRead + AsyncWrite + Unpin + 'static>(
             _ => {}
         }
     }
-    let failed = |text: &str| Answer { error: Some(text.into()), ..Answer::default() };
-    let Ok(stream) = within(request.timeout, connect).await else {
-        return failed("IOERR error or timeout connecting to the client");
+    let connected = tokio::time::timeout(request.timeout, connect).await;
+    let stream = match connected.map_err(|_| LinkEnd::TimedOut).and_then(|stream| stream.map_err(LinkEnd::Io))
+    {
+        Ok(stream) => stream,
+        Err(end) => return Answer::failed("IOERR error or timeout connecting to the client".into(), end),
     };
     let (link, inbox) = mpsc::unbounded_channel();
     links.keep(target, &link);
     let (links, of, weak) = (links.clone(), target.clone(), link.downgrade());
     tokio::task::spawn_local(async move {
-        Link { stream, input: Vec::new(), db: 0, is_new: true }.serve(inbox, &of).await;
+        Link::new(stream, links.reply_bytes_max).serve(inbox, &of).await;
         links.forget(&of, &weak);
     });
-    send(&link, &request).await.unwrap_or_else(|| failed("IOERR error or timeout writing to target instance"))
+    let ended =
+        || Answer::failed("IOERR error or timeout writing to target instance".into(), LinkEnd::Closed);
+    send(&link, &request).await.unwrap_or_else(ended)
 }
 
 /// `None`: the connection has ended meanwhile, and nothing was sent.
@@ -126,15 +175,9 @@ async fn send(link: &Sender, request: &Request) -> Option<Answer> {
     answered.await.ok()
 }
 
-async fn within<T>(time: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    tokio::time::timeout(time, work).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
-}
-
 /// One connection.
 struct Link<S> {
-    stream: S,
-    /// What has come of the next reply.
-    input: Vec<u8>,
+    connection: Connection<S>,
     /// The database that is selected there.
     db: i64,
     /// Nothing was sent by it yet.
@@ -142,8 +185,14 @@ struct Link<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Link<S> {
+    fn new(stream: S, reply_bytes_max: usize) -> Link<S> {
+        // Each request brings its own timeout.
+        let connection = Connection::new(stream, KEPT).with_replies_up_to(reply_bytes_max);
+        Link { connection, db: 0, is_new: true }
+    }
+
     /// Carries out what comes until the link is not worth keeping.
-    async fn serve(mut self, mut inbox: mpsc::UnboundedReceiver<Job>, target: &Target) {
+    async fn serve(mut self, mut inbox: mpsc::UnboundedReceiver<Job>, target: &Key) {
         while let Ok(Some(job)) = tokio::time::timeout(KEPT, inbox.recv()).await {
             let answer = self.carry_out(&job.request, &target.login).await;
             let has_failed = answer.error.is_some();
@@ -159,11 +208,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Link<S> {
         let was_new = std::mem::replace(&mut self.is_new, false);
         let mut head = Vec::new();
         // Each time, as Redis does: the password may have changed.
-        if !login.is_empty() {
-            let words: Vec<&[u8]> =
-                std::iter::once(&b"AUTH"[..]).chain(login.iter().map(|w| &w[..])).collect();
-            encode_command(&words, &mut head);
-        }
+        auth_command(login).inspect(|command| encode_command(command, &mut head));
         let selects = self.db != request.db;
         if selects {
             encode_command(&[b"SELECT".as_slice(), request.db.to_string().as_bytes()], &mut head);
@@ -171,14 +216,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Link<S> {
         let heads = !login.is_empty() as usize + selects as usize;
         let mut answer = Answer::default();
         let result = self.exchange(&head, request, heads + request.count, &mut answer.replies).await;
-        answer.is_stale = !was_new
-            && answer.replies.is_empty()
-            && result.as_ref().is_err_and(|(error, _)| error.kind() != io::ErrorKind::TimedOut);
-        answer.error =
-            result.err().map(|(_, what)| format!("IOERR error or timeout {what} to target instance"));
-        let heads: Vec<Value> = answer.replies.drain(..heads.min(answer.replies.len())).collect();
-        if let Some(text) = heads.iter().find_map(failure) {
-            return Answer { error: Some(text), ..Answer::default() };
+        if let Err((end, what)) = result {
+            answer.is_stale =
+                !was_new && answer.replies.is_empty() && matches!(end, LinkEnd::Closed | LinkEnd::Io(_));
+            answer.error = Some(format!("IOERR error or timeout {what} to target instance"));
+            answer.end = Some(end);
+        }
+        for reply in answer.replies.drain(..heads.min(answer.replies.len())) {
+            if let (Some(text), Value::Error(refusal)) = (failure(&reply), reply) {
+                return Answer::failed(text, LinkEnd::Refused(refusal));
+            }
         }
         self.db = request.db;
         answer
@@ -191,28 +238,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Link<S> {
         request: &Request,
         count: usize,
         replies: &mut Vec<Value>,
-    ) -> Result<(), (io::Error, &'static str)> {
-        const CHUNK_BYTES: usize = 64 * 1024;
-        for chunk in head.chunks(CHUNK_BYTES).chain(request.commands.chunks(CHUNK_BYTES)) {
-            within(request.timeout, self.stream.write_all(chunk)).await.map_err(|e| (e, "writing"))?;
+    ) -> Result<(), (LinkEnd, &'static str)> {
+        self.connection.set_timeout(request.timeout);
+        for bytes in [head, &request.commands] {
+            self.connection.send(bytes).await.map_err(|end| (end, "writing"))?;
         }
         while replies.len() < count {
-            let reply = self.reply(request.timeout).await.map_err(|e| (e, "reading"))?;
-            replies.push(reply);
+            replies.push(self.connection.any_reply().await.map_err(|end| (end, "reading"))?);
         }
         Ok(())
-    }
-
-    async fn reply(&mut self, timeout: Duration) -> io::Result<Value> {
-        loop {
-            if let Some((value, used)) = decode(&self.input).map_err(|e| io::Error::other(e.0))? {
-                self.input.drain(..used);
-                return Ok(value);
-            }
-            if within(timeout, self.stream.read_buf(&mut self.input)).await? == 0 {
-                return Err(io::ErrorKind::UnexpectedEof.into());
-            }
-        }
     }
 }
 
@@ -227,7 +261,7 @@ pub fn failure(reply: &Value) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tokio::io::{DuplexStream, duplex};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 
     fn request(db: i64, commands: &[u8]) -> Request {
         let commands = Arc::new(commands.to_vec());
@@ -235,7 +269,7 @@ mod tests {
     }
 
     fn link(stream: DuplexStream) -> Link<DuplexStream> {
-        Link { stream, input: Vec::new(), db: 0, is_new: true }
+        Link::new(stream, usize::MAX)
     }
 
     /// Lets the target answer what it is expected to get.
@@ -267,7 +301,7 @@ mod tests {
     async fn a_refused_login_is_told_and_ends_the_link() {
         let (near, mut far) = duplex(4096);
         let (link, inbox) = (link(near), mpsc::unbounded_channel());
-        let target = Target { host: "h".into(), port: 1, login: vec![b"x".to_vec()] };
+        let target = Key { host: "h".into(), port: 1, login: vec![b"x".to_vec()] };
         let wanted = "*2\r\n$4\r\nAUTH\r\n$1\r\nx\r\nX";
         let request = request(0, b"X");
         let (answer, (), ()) = tokio::join!(
@@ -301,7 +335,7 @@ mod tests {
         let links = Links::default();
         for port in 0..100 {
             let (link, _inbox) = mpsc::unbounded_channel();
-            links.keep(&Target { host: "h".into(), port, login: Vec::new() }, &link);
+            links.keep(&Key { host: "h".into(), port, login: Vec::new() }, &link);
         }
         assert_eq!(links.len(), LINKS_MAX);
     }

@@ -2,9 +2,7 @@
 //!
 //! Invariant: no key is changed, and no slot is locked for longer than by active expiry.
 
-use super::samples::kept_name;
-use crate::env::Env;
-use crate::shared::Shared;
+use crate::observe::samples::kept_name;
 use engine::keys::lru::{self, Lfu};
 use engine::keys::survey::{self, Cursor};
 use proto::{Mono, Now, Slot, WallMs};
@@ -85,13 +83,17 @@ pub struct FrequencyRange {
     pub bytes: u64,
 }
 
-/// What was found. `shows_names`: whoever asks may read all keys; see [`engine::Session::may_read_any_key`].
-pub fn report<E: Env>(shared: &Shared<E>, shows_names: bool) -> Census {
-    let now = shared.env.now();
-    let shares = shared.observe.census.shares(shared.inboxes.len());
+pub(super) fn found(
+    state: &CensusState,
+    workers: usize,
+    keyspace: &Keyspace,
+    now: Now,
+    is_lfu: bool,
+    shows_names: bool,
+) -> Census {
+    let shares = state.shares(workers);
     let shares: Vec<_> =
         shares.iter().map(|share| share.lock().unwrap_or_else(PoisonError::into_inner)).collect();
-    let is_lfu = shared.settings().engine.maxmemory_policy.is_lfu();
     let mut all = Findings::default();
     let known = shares.iter().map(|share| share.last.as_ref().map_or(&share.current, |last| &last.findings));
     // The others do not know yet that the policy has changed.
@@ -99,7 +101,6 @@ pub fn report<E: Env>(shared: &Shared<E>, shows_names: bool) -> Census {
     let ages = shares.iter().map(|share| share.last.as_ref().map(|last| now.mono.since(last.ended)));
     let age = ages.collect::<Option<Vec<_>>>().and_then(|ages| ages.into_iter().max());
     let seen: u64 = shares.iter().map(|share| share.current.seen().keys).sum();
-    let keyspace = &shared.engine.keyspace;
     let there: u64 = (0..keyspace.databases()).map(|db| keyspace.len(db)).sum();
     let progress = (seen as f64 / there.max(1) as f64).min(1.0);
     drop(shares);
@@ -114,10 +115,9 @@ pub struct SlotBytes {
 }
 
 impl SlotBytes {
-    /// `None`: not all of the first rounds have ended.
-    pub fn of<E: Env>(shared: &Shared<E>) -> Option<SlotBytes> {
+    pub(super) fn found(state: &CensusState, workers: usize) -> Option<SlotBytes> {
         let (mut by_slot, mut all) = (vec![0; Slot::COUNT], Total::default());
-        for share in shared.observe.census.shares(shared.inboxes.len()) {
+        for share in state.shares(workers) {
             let share = share.lock().unwrap_or_else(PoisonError::into_inner);
             let found = &share.last.as_ref()?.findings;
             found.slots.iter().for_each(|(slot, bytes)| by_slot[slot.index()] += bytes);

@@ -3,7 +3,7 @@
 
 use crate::env::Env;
 use crate::shared::Shared;
-use ::search::definitions::{Defined, Definitions};
+use ::search::definitions::{Defined, Definitions, index_of_alias};
 use base64ct::{Base64UrlUnpadded, Encoding};
 use gossip::Topology;
 use storage::rdb::lzf;
@@ -15,7 +15,9 @@ const WORDS: &str = "search-words:";
 
 /// The settings that lead from one state to another; `None`: there is to be none of that name.
 pub fn changes(before: &Definitions, after: &Definitions) -> Vec<(String, Option<String>)> {
-    let gone = before.keys().filter(|defined| !after.contains_key(defined)).map(|gone| (name(gone), None));
+    // An alias goes before its index.
+    let gone =
+        before.keys().rev().filter(|defined| !after.contains_key(defined)).map(|gone| (name(gone), None));
     let changed = after.iter().filter(|(defined, text)| before.get(defined) != Some(text));
     gone.chain(changed.map(|(defined, text)| (name(defined), Some(value(text))))).collect()
 }
@@ -59,9 +61,43 @@ pub fn decided(topology: &Topology) -> Definitions {
     settings.filter_map(|(name, value)| Some((defined(name)?, text(value)?))).collect()
 }
 
+/// The part of [`decided`] that a command with these names can read or change: what has one of them, the index of
+/// such an alias, and the aliases of these indexes.
+pub fn decided_about(topology: &Topology, names: &[&[u8]]) -> Definitions {
+    let read = |defined: Defined| Some((text(topology.setting(&name(&defined))?)?, defined));
+    let mut found = Definitions::new();
+    for name in names {
+        let target = read(Defined::Alias(name.to_vec())).and_then(|(text, _)| index_of_alias(&text));
+        let kinds = [Defined::Index, Defined::Alias, Defined::Dictionary].map(|kind| kind(name.to_vec()));
+        found.extend(
+            kinds
+                .into_iter()
+                .chain(target.map(Defined::Index))
+                .filter_map(read)
+                .map(|(text, defined)| (defined, text)),
+        );
+    }
+    // They go with their index.
+    let aliases = topology.settings.iter().filter(|(name, _)| name.starts_with(ALIAS));
+    let aliases = aliases.filter_map(|(name, value)| Some((defined(name)?, text(value)?)));
+    let aliases: Vec<_> = aliases.filter(|(_, text)| has_index(&found, text)).collect();
+    found.extend(aliases);
+    found
+}
+
+fn has_index(definitions: &Definitions, alias_text: &[u8]) -> bool {
+    index_of_alias(alias_text).is_some_and(|index| definitions.contains_key(&Defined::Index(index)))
+}
+
 /// Has the indexes that were decided.
 pub fn take_up<E: Env>(shared: &Shared<E>, topology: &Topology) {
-    let (wanted, catalogue) = (decided(topology), &shared.engine.search);
+    let (mut wanted, catalogue) = (decided(topology), &shared.engine.search);
+    // Each setting is decided by itself, so an alias may outlive its index.
+    let is_orphan = |(defined, text): &(&Defined, &Vec<u8>)| {
+        matches!(defined, Defined::Alias(_)) && !has_index(&wanted, text)
+    };
+    let orphans: Vec<Defined> = wanted.iter().filter(is_orphan).map(|(alias, _)| alias.clone()).collect();
+    orphans.iter().for_each(|alias| _ = wanted.remove(alias));
     if wanted == catalogue.defined() {
         return;
     }

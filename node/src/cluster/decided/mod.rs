@@ -1,0 +1,54 @@
+//! What the voters decide beside members and slots, and every node takes from the topology. All kinds share its
+//! [`SETTINGS_MAX`] settings, with those that the cluster keeps for itself: guests, and nodes that are ill or drained.
+//!
+//! A new kind needs a file here, a variant of [`Kind`], and a row in [`gossip::topology::SHARES`] if users can make many of it.
+
+pub mod directives;
+pub mod indexes;
+mod voters;
+
+pub use voters::ask_voters;
+
+use crate::env::Env;
+use crate::shared::Shared;
+use gossip::Topology;
+use gossip::topology::{SEARCH_SHARE, SETTINGS_MAX};
+
+#[derive(Clone, Copy)]
+enum Kind {
+    Directive,
+    /// An index, an alias or a dictionary.
+    Search,
+}
+
+impl Kind {
+    const ALL: [Kind; 2] = [Kind::Directive, Kind::Search];
+
+    /// Of a setting, by its name.
+    fn of(name: &str) -> Kind {
+        if name.starts_with(SEARCH_SHARE.prefix) { Kind::Search } else { Kind::Directive }
+    }
+
+    /// What a client is told when there is no room for another.
+    fn too_many(self) -> String {
+        match self {
+            Kind::Directive => format!(
+                "ERR The cluster has no room for another setting: it has {SETTINGS_MAX}. Drop indexes, aliases or dictionaries"
+            ),
+            Kind::Search => format!(
+                "ERR The cluster has no room for another index, alias or dictionary: together they may be {}",
+                SEARCH_SHARE.settings_max
+            ),
+        }
+    }
+}
+
+/// Puts in force what a new topology says.
+pub fn take_up<E: Env>(shared: &Shared<E>, topology: &Topology) {
+    for kind in Kind::ALL {
+        match kind {
+            Kind::Directive => directives::take_up(shared, topology),
+            Kind::Search => indexes::take_up(shared, topology),
+        }
+    }
+}

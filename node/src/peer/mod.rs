@@ -1,0 +1,16 @@
+//! Calls of this node to another server, as a client makes them: to its primary, to other nodes, to a mirror's second system.
+//!
+//! [`Target`] says where the server is and how to log in. [`open`] gives a [`Connection`], which reads replies. `pool.rs` keeps
+//! connections for the next call, and `scatter.rs` asks several nodes at once.
+//!
+//! Invariant: every wait for another server has a deadline, and every reply a limit.
+
+pub mod connection;
+mod open;
+pub mod pool;
+pub mod scatter;
+pub mod target;
+
+pub use connection::{Connection, LinkEnd};
+pub use open::{connect, open};
+pub use target::Target;
