@@ -9,7 +9,8 @@ import signal
 import subprocess
 import time
 
-from cluster import TIMEOUT_MS, Failure, wait
+from cluster import TIMEOUT_MS
+from harness import Failure, start_together, wait
 from writers import Client, keys_of, slot
 
 LONG_TIMEOUT_MS = 20_000
@@ -85,7 +86,7 @@ def replica_back_before_primary(cluster, load):
 def full_disk(cluster, load):
     """Writes to its shard are refused, and nothing else."""
     node = cluster.nodes[0]
-    file = os.path.join(node.data, "other")
+    file = os.path.join(node.dir, "other")
     with contextlib.suppress(OSError), open(file, "wb", buffering=0) as other:
         while True:
             other.write(bytes(4096))
@@ -113,7 +114,7 @@ def all_restarted(cluster, load):
     for node in cluster.nodes:
         node.process.wait(60)
     load.count_from_now()
-    cluster.start(cluster.nodes)
+    start_together(cluster.nodes)
 
 
 def ten_hand_overs(cluster, load):
@@ -184,7 +185,7 @@ def set_timeout(node, timeout_ms):
 
 def small_disk(node):
     """In a mount namespace of the case's own."""
-    subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={DISK}", "tmpfs", node.data], check=True)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={DISK}", "tmpfs", node.dir], check=True)
 
 
 class Case:

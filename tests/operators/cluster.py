@@ -4,12 +4,9 @@ import contextlib
 import os
 import signal
 import subprocess
-import sys
 import time
 
-sys.path.append(os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "stops"))
-
-from server import PATIENCE_S, Connection, Failure, Server, wait  # noqa: E402, F401
+from harness import PATIENCE_S, Failure, Server, start_together, wait
 
 TIMEOUT_MS = 2000  # cluster-node-timeout
 FIRST_PORT = 7001  # the case has a network of its own
@@ -18,16 +15,9 @@ A_SLOT = 5000  # of the first shard; no case moves it to another
 
 class Node(Server):
     def __init__(self, path, port, options):
-        super().__init__(path, options)
-        self.port, self.address = port, f"127.0.0.1:{port}"
+        super().__init__(path, "--repl-diskless-sync-delay", 0, *options, port=port)
+        self.address = f"127.0.0.1:{port}"
         self.is_frozen = False
-
-    def call(self, *words):
-        connection = self.connect()
-        try:
-            return connection.call(*words)
-        finally:
-            connection.close()
 
     def info(self, field, *command):
         """A field of INFO replication, or of another command that answers in lines."""
@@ -37,12 +27,8 @@ class Node(Server):
     def id(self):
         return self.call("CLUSTER", "MYID")
 
-    def log(self):
-        with open(os.path.join(self.folder, "log"), errors="replace") as log:
-            return log.read()
-
     def answers(self):
-        return self.process is not None and self.process.poll() is None and not self.is_frozen
+        return self.is_running() and not self.is_frozen
 
     def serves(self, slot):
         """Whether it calls itself the primary of the slot."""
@@ -133,16 +119,9 @@ class Cluster:
         return self.nodes[-1]
 
     def create(self):
-        self.start(self.nodes)
+        start_together(self.nodes)
         self.tool.create(self.nodes)
         self.wait_whole()
-
-    def start(self, nodes):
-        """All at once."""
-        for node in nodes:
-            node.launch()
-        for node in nodes:
-            node.wait_ready()
 
     def join(self, primary=None):
         """A new and empty node joins."""

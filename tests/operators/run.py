@@ -14,12 +14,10 @@ import tempfile
 import traceback
 
 from cases import CASES
-from cluster import Cluster, Failure, RedisTool, ShoalTool
+from cluster import Cluster, RedisTool, ShoalTool
+from harness import BINARIES, Failure, raise_loopback
 from writers import Load
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-ROOT = os.path.dirname(os.path.dirname(HERE))
-TARGET = os.environ.get("CARGO_TARGET_DIR", os.path.join(ROOT, "target"))
 CASE_S = 180
 # Everything that a case starts, mounts and listens to is gone when its first process is.
 ALONE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", *(["--map-root-user"] if os.geteuid() else [])]
@@ -40,7 +38,7 @@ def carry_out(case, server, tool, durability):
             lost, lost_early = load.lost()
             cluster.wait_whole()
         except (Failure, OSError, RuntimeError, subprocess.SubprocessError) as error:
-            logs = {node.address: node.log()[-800:] for node in cluster.nodes if node.process}
+            logs = {node.address: node.log()[-800:] for node in cluster.nodes if node.was_launched}
             at = traceback.extract_tb(error.__traceback__)[1]
             return {"fault": f"{type(error).__name__}: {error} ({at.line})", "logs": logs}
         may_lose = case.is_sudden and durability in (None, "async")
@@ -97,8 +95,8 @@ def report(title, runs, is_redis):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__.split(". ")[0])
-    parser.add_argument("--server", default=os.path.join(TARGET, "release", "shoal-server"))
-    parser.add_argument("--cli", default=os.path.join(TARGET, "release", "shoal-cli"))
+    parser.add_argument("--server", default=os.path.join(BINARIES, "shoal-server"))
+    parser.add_argument("--cli", default=os.path.join(BINARIES, "shoal-cli"))
     parser.add_argument("--redis", action="store_true", help="the redis-server and redis-cli on PATH instead")
     parser.add_argument("--only", default="", metavar="WORD", help="cases whose title has this word")
     parser.add_argument("--jobs", type=int, default=3, help="cases at a time")
@@ -132,8 +130,6 @@ def main():
 
 
 def inside(options):
-    sys.path.append(os.path.join(os.path.dirname(HERE), "stock"))
-    from manual import raise_loopback
     raise_loopback()
     is_redis = os.path.basename(options.cli) == "redis-cli"
     tool = (RedisTool if is_redis else ShoalTool)(options.cli)

@@ -9,7 +9,7 @@ import collections
 import threading
 import time
 
-from cluster import Connection, wait
+from harness import TextClient, wait
 
 SLOTS = 16384
 SHARDS = 3
@@ -50,7 +50,7 @@ class Client:
         for _ in range(REDIRECTS_MAX):
             try:
                 if self.port not in self.connections:
-                    self.connections[self.port] = Connection(self.port, self.reply_s)
+                    self.connections[self.port] = TextClient(self.port, self.reply_s)
                 return self.connections[self.port].calls([["ASKING"], words] if is_asking else [words])[-1]
             except RuntimeError as error:
                 kind, *rest = str(error).split(" ")

@@ -11,12 +11,12 @@ import sys
 import tempfile
 import time
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, HERE)
-
 import lists
 import source
 import units
+from harness import BINARIES, TARGET
+
+HERE = os.path.dirname(os.path.abspath(__file__))
 
 
 def main():
@@ -76,7 +76,7 @@ def again(word, how, directives, missing, passing, run):
 def parsed():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("units", nargs="*", help="units, such as unit/type/incr; none: all of units.txt")
-    parser.add_argument("--server", default=built(), help="the binary to test; default: the release build")
+    parser.add_argument("--server", default=os.path.join(BINARIES, "shoal-server"), help="the binary to test; default: the release build")
     parser.add_argument("--resp3", action="store_true", help="the suite's client asks for RESP3")
     parser.add_argument("--tls", action="store_true", help="the suite speaks TLS with servers, and these with each other")
     parser.add_argument("--cold", action="store_true", help="all values go to flash before each command")
@@ -86,7 +86,7 @@ def parsed():
     parser.add_argument("--set", nargs=2, action="append", default=[], metavar=("NAME", "VALUE"),
                         help="a directive for every server")
     parser.add_argument("--limit", type=int, default=300, help="seconds for a unit")
-    default = os.environ.get("REDIS_SUITE_CACHE", os.path.join(target(), "redis-suite"))
+    default = os.environ.get("REDIS_SUITE_CACHE", os.path.join(TARGET, "redis-suite"))
     parser.add_argument("--cache", default=default, help="where the suite's source is kept")
     parser.add_argument("--logs", help="folder for each unit's output and the logs of servers in it")
     parser.add_argument("--list", help="write every test's result there")
@@ -96,14 +96,6 @@ def parsed():
     if not os.access(options.server, os.X_OK):
         parser.error(f"there is no server at {options.server}: cargo build --release -p node")
     return options
-
-
-def target():
-    return os.environ.get("CARGO_TARGET_DIR", os.path.join(HERE, "..", "..", "target"))
-
-
-def built():
-    return os.path.join(target(), "release", "shoal-server")
 
 
 def row(result):

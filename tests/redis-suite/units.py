@@ -5,13 +5,13 @@ import os
 import re
 import shutil
 import signal
-import socket
 import subprocess
 import threading
 import time
 import uuid
 
 import lists
+from harness import is_free
 
 PORTS = 400
 STEP = PORTS + 50  # from one unit's ports to the next one's
@@ -139,16 +139,6 @@ class Runner:
                 first = base + 40
                 if is_free(first - 32) and all(is_free(port) for port in range(base, base + PORTS, 20)):
                     return first  # the suite itself listens 32 below
-
-
-def is_free(port):
-    with socket.socket() as probe:
-        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        try:
-            probe.bind(("127.0.0.1", port))
-        except OSError:
-            return False
-        return True
 
 
 def kill(act):

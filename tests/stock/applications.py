@@ -6,6 +6,7 @@ scripts (BullMQ) on a single server with four workers.
 usage: applications.py     with a Python that has celery, limits, cachelib and redis; node and npm
 """
 
+import importlib.util
 import json
 import os
 import subprocess
@@ -13,7 +14,7 @@ import sys
 import tempfile
 
 from apps import APPS
-from harness import PATIENCE_S, TARGET, Cluster, check, free_ports, wait
+from harness import PATIENCE_S, TARGET, Cluster, check, peers, wait
 
 # Not beside the other clients: it has an ioredis of its own.
 BULLMQ = os.path.join(TARGET, "stock-bullmq")
@@ -35,8 +36,10 @@ def job_queue(broker, results):
         with open(f"{folder}/tasks.py", "w") as file:
             file.write(TASKS)
         os.environ.update(BROKER=f"redis://127.0.0.1:{broker}/1", RESULTS=f"redis://127.0.0.1:{results}/2")
-        sys.path.insert(0, folder)
-        from tasks import add, app
+        spec = importlib.util.spec_from_file_location("tasks", f"{folder}/tasks.py")
+        tasks = importlib.util.module_from_spec(spec)
+        spec.loader.exec_module(tasks)
+        add, app = tasks.add, tasks.app
         command = [sys.executable, "-m", "celery", "-A", "tasks", "worker", "--loglevel", "warning", "--concurrency", "1"]
         with open(f"{folder}/log", "wb") as log:
             worker = subprocess.Popen(command, cwd=folder, stdout=log, stderr=log)
@@ -69,10 +72,7 @@ def sessions(port):
 
 
 def scripted_job_queues() -> None:
-    if not os.path.isdir(os.path.join(BULLMQ, "node_modules", "bullmq")):
-        os.makedirs(BULLMQ, exist_ok=True)
-        install = ["npm", "install", "--silent", "--no-fund", "--no-audit", "--prefix", BULLMQ, "bullmq@5"]
-        subprocess.run(install, check=True, timeout=120)
+    peers.npm_install(BULLMQ, "bullmq@5")
     with Cluster(1, ["--cluster-enabled", "no", "--workers", 4, "--workers-active", 4]) as single:
         server = single.nodes[0]
         check("cluster_enabled:0" in server.cli("INFO", "cluster"), "a single server")
@@ -88,9 +88,7 @@ def scripted_job_queues() -> None:
 def main():
     with Cluster(3, ["--cluster-databases", 4]) as cluster:
         cluster.create(0)
-        ports = free_ports(8)[-3:]
-        for node, port in zip(cluster.nodes, ports):
-            node.cli("CONFIG", "SET", "router-port", port)
+        ports = [cluster.open_router(node) for node in cluster.nodes]
         job_queue(ports[0], ports[1])
         rate_limiters(ports[1])
         sessions(ports[2])

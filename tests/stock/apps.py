@@ -11,7 +11,7 @@ import os
 import subprocess
 import sys
 
-from harness import TARGET, check, wait
+from harness import TARGET, check, peers, skip, wait
 
 APPS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "apps")
 MODULES = os.path.join(TARGET, "stock-clients")
@@ -22,10 +22,7 @@ COMPILED = {"go-redis": "go-redis", "jedis": "jedis/Jedis.class", "redis-rs": "r
 
 def install():
     """npm's clients, in a folder of their own. Those of Python are where this runs."""
-    if not os.path.isdir(os.path.join(MODULES, "node_modules", "ioredis")):
-        os.makedirs(MODULES, exist_ok=True)
-        command = ["npm", "install", "--silent", "--no-fund", "--no-audit", "--prefix", MODULES, *PACKAGES]
-        subprocess.run(command, check=True, timeout=120)
+    peers.npm_install(MODULES, *PACKAGES)
 
 
 def installed(names):
@@ -34,7 +31,7 @@ def installed(names):
         return name not in COMPILED or os.path.exists(os.path.join(MODULES, COMPILED[name]))
     there = [name for name in names.split(",") if is_there(name)]
     for name in set(names.split(",")) - set(there):
-        print(f"{name} is left out: there is no {os.path.join(MODULES, COMPILED[name])}, see {os.path.basename(__file__)}")
+        skip(name, f"there is no {os.path.join(MODULES, COMPILED[name])}, see {os.path.basename(__file__)}")
     return there
 
 

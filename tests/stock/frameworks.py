@@ -8,8 +8,7 @@ usage: frameworks.py     with a Python that has redisvl, langchain-redis and red
 import os
 import zlib
 
-from harness import SERVER, check
-from sketches import Server
+from harness import SERVER, Server, check
 
 DIMENSIONS = 64
 BIKES = [{"name": name, "about": about, "kind": kind, "price": price, "shop": shop} for name, about, kind, price, shop in [

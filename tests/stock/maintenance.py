@@ -10,7 +10,7 @@ import signal
 import time
 
 from apps import App, install, installed
-from harness import Cluster, check, free_ports, wait
+from harness import Cluster, check, wait
 
 
 HOLD_S = 2
@@ -82,9 +82,8 @@ def main():
     with Cluster(6, timeout_ms=5000) as cluster:
         cluster.create(replicas=1)
         primaries = cluster.nodes[:3]
-        router = free_ports(len(cluster.nodes) + 1)[-1]
         # Of a node that is not shut down.
-        primaries[1].cli("CONFIG", "SET", "router-port", router)
+        router = cluster.open_router(primaries[1])
         names = installed(args.apps)
         ways = {"cluster": [n.port for n in cluster.nodes], "server": [router]}
         apps = [App(name, way, ports) for way, ports in ways.items() for name in names]

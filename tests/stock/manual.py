@@ -5,17 +5,14 @@ Each page has a network of its own with nothing but loopback, so that its ports 
 with their page. `<!-- ci: COMMAND -->` stands for what the reader has already. Needs root, redis-cli, redis-server and openssl.
 """
 
-import fcntl
 import os
 import re
-import socket
-import struct
 import subprocess
 import sys
 import tempfile
 
-ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-TARGET = os.environ.get("CARGO_TARGET_DIR", os.path.join(ROOT, "target"))
+from harness import BINARIES, raise_loopback
+
 PATIENCE_S = 90
 
 PRELUDE = r"""
@@ -51,14 +48,6 @@ def commands(text):
     return "\n".join(block or hidden for block, hidden in blocks)
 
 
-def raise_loopback():
-    SIOCGIFFLAGS, SIOCSIFFLAGS, IFF_UP = 0x8913, 0x8914, 1
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as s:
-        request = struct.pack("16sh14x", b"lo", 0)
-        flags = struct.unpack("16sh14x", fcntl.ioctl(s, SIOCGIFFLAGS, request))[1]
-        fcntl.ioctl(s, SIOCSIFFLAGS, struct.pack("16sh14x", b"lo", flags | IFF_UP))
-
-
 def run(page, binaries):
     """Runs one page; the output if it failed, else None."""
     with open(page, encoding="utf-8") as f:
@@ -84,7 +73,7 @@ def main():
         raise_loopback()
         os.execvp("bash", ["bash", "-c", sys.argv[2]])
     args = sys.argv[1:]
-    binaries = os.path.join(TARGET, "release")
+    binaries = BINARIES
     if args[:1] == ["--binaries"]:
         binaries, args = args[1], args[2:]
     failed = 0

@@ -1,17 +1,15 @@
 """Debian's Chromium shows the page of a node while clients use one key much more than others.
 
-usage: page.py          Needs chromium. Without it nothing is shown, which is a failure only where CI is set.
+usage: page.py          Needs chromium. Without it the check is skipped, which is a failure where CI is set.
 """
 
 import os
-import shutil
 import socket
 import subprocess
 import sys
-import tempfile
 from html.parser import HTMLParser
 
-from harness import SERVER, check, free_ports, wait
+from harness import SERVER, Server, check, encode, free_port, peers, wait
 
 # A browser that took this name for HTML would run it, and the page would have another title.
 KEY = "<img src=x onerror=document.title='run'>"
@@ -53,11 +51,7 @@ def show(browser, folder, http):
 
 def use(port):
     """Commands of which nearly all use one key."""
-    def encoded(*words):
-        parts = [f"*{len(words)}\r\n"] + [f"${len(word)}\r\n{word}\r\n" for word in words]
-        return "".join(parts).encode()
-
-    load = encoded("SET", "other", "1") + encoded("GET", KEY) * 999
+    load = encode(["SET", "other", "1"]) + encode(["GET", KEY]) * 999
     with socket.create_connection(("127.0.0.1", port), timeout=30) as client:
         for _ in range(200):
             client.sendall(load)
@@ -66,21 +60,12 @@ def use(port):
                 left -= len(client.recv(left))
 
 
-def run(browser, folder, server):
-    port, http = free_ports(2)
-    command = [SERVER, "--port", str(port), "--http-port", str(http), "--bind", "127.0.0.1", "--save", "", "--dir", folder]
-    server.append(subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL))
-
-    def is_set():
-        with socket.create_connection(("127.0.0.1", port), timeout=10) as client:
-            client.sendall(f"*3\r\n$3\r\nSET\r\n${len(KEY)}\r\n{KEY}\r\n$1\r\n1\r\n".encode())
-            return client.recv(100) == b"+OK\r\n"
-
-    wait("the server", is_set)
+def run(browser, server, http):
+    check(server.call("SET", KEY, 1) == "OK", "SET")
 
     def shown():
-        use(port)
-        page = show(browser, folder, http)
+        use(server.port)
+        page = show(browser, server.home, http)
         check((page.title, page.images) == ("Shoal", 0), "the name of a key was taken for HTML")
         return page if KEY in page.codes else None
 
@@ -90,18 +75,12 @@ def run(browser, folder, server):
 
 
 def main():
-    browser = shutil.which("chromium")
+    browser = peers.installed("chromium")
     if not browser:
-        print("chromium is not installed: the page is not shown")
         return 1 if os.environ.get("CI") else 0
-    folder, server = tempfile.mkdtemp(prefix="shoal-page-"), []
-    try:
-        run(browser, folder, server)
-    finally:
-        for process in server:
-            process.terminate()
-            process.wait()
-        shutil.rmtree(folder, ignore_errors=True)
+    http = free_port()
+    with Server(SERVER, "--http-port", http) as server:
+        run(browser, server, http)
 
 
 if __name__ == "__main__":

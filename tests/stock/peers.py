@@ -9,61 +9,39 @@ of a Shoal and the replica of another. What they hold is compared by commands. N
 import concurrent.futures
 import os
 import shutil
-import subprocess
 import sys
-import tempfile
 import time
 
 import redis
 
-from harness import SERVER, check, free_ports, wait
+from harness import SERVER, Server, check, wait
 
 PATIENCE_S = 15
 LATER_MS = 4_102_444_800_000
 LIBRARY = "#!lua name=lib\nredis.register_function('one', function() return 1 end)"
 
 
-class Server:
-    """A process with an empty folder, which ends with the block."""
+class Peer(Server):
+    """A server that redis-py talks to."""
 
-    def __init__(self, path, port, *options):
-        self.path, self.port = path, port
-        self.dir = tempfile.mkdtemp(prefix="shoal-peers-")
-        command = [path, "--port", str(port), "--bind", "127.0.0.1", "--dir", self.dir, "--save", "",
-                   "--repl-diskless-sync-delay", "0", *options]
-        with open(os.path.join(self.dir, "log"), "ab") as log:
-            self.process = subprocess.Popen(command, stdout=log, stderr=log, stdin=subprocess.DEVNULL)
-        self.client = redis.Redis("127.0.0.1", port, protocol=2, socket_timeout=PATIENCE_S)
+    def __init__(self, path, *options):
+        super().__init__(path, "--repl-diskless-sync-delay", 0, *options)
+        self.path = path
+        self.redis = redis.Redis("127.0.0.1", self.port, protocol=2, socket_timeout=PATIENCE_S)
 
-    def __enter__(self):
-        wait(f"{self.path} to serve", self.is_serving, PATIENCE_S)
-        self.client.client_setname("test")
-        return self
+    def start(self):
+        super().start(patience_s=PATIENCE_S)
+        self.redis.client_setname("test")
 
-    def is_serving(self):
-        check(self.process.poll() is None, f"{self.path} has ended: {self.log()}")
-        try:
-            return self.client.ping()
-        except redis.RedisError:
-            return False
-
-    def __exit__(self, kind, error, trace):
-        self.client.close()
-        self.process.kill()
-        self.process.wait()
-        if kind is not None:
-            print(f"--- log of {self.path}\n{self.log()}")
-        shutil.rmtree(self.dir, ignore_errors=True)
-
-    def log(self):
-        with open(os.path.join(self.dir, "log"), errors="replace") as f:
-            return f.read()[-3000:]
+    def remove(self):
+        self.redis.close()
+        super().remove()
 
     def run(self, line):
-        return self.client.execute_command(*line.split(" "))
+        return self.redis.execute_command(*line.split(" "))
 
     def knows(self, command):
-        return command.lower().encode() in self.client.execute_command("COMMAND LIST")
+        return command.lower().encode() in self.redis.execute_command("COMMAND LIST")
 
     def follow(self, primary):
         self.run(f"REPLICAOF 127.0.0.1 {primary.port}")
@@ -72,20 +50,16 @@ class Server:
     def catch_up(self, primary):
         """Waits until it has all that the primary has written."""
         def has_all():
-            check(self.process.poll() is None, f"{self.path} has ended: {self.log()}")
-            mine, theirs = self.client.info("replication"), primary.client.info("replication")
+            check(self.is_running(), f"{self.path} has ended")
+            mine, theirs = self.redis.info("replication"), primary.redis.info("replication")
             return (mine["master_link_status"] == "up"
                     and mine["slave_repl_offset"] == theirs["master_repl_offset"])
-        try:
-            wait(f"{self.path} to have what {primary.path} has", has_all, PATIENCE_S)
-        except SystemExit:
-            print(f"--- log of {self.path}\n{self.log()}\n--- log of {primary.path}\n{primary.log()}")
-            raise
+        wait(f"{self.path} to have what {primary.path} has", has_all, PATIENCE_S)
 
 
 def fill(server, has_field_expiry, has_streams, has_arrays):
     """A key of every type, small and large, before the full sync."""
-    run, r = server.run, server.client
+    run, r = server.run, server.redis
     run("SET string text")
     run("SET number -129")
     run(f"SET expiring 1 PXAT {LATER_MS}")
@@ -142,7 +116,7 @@ def change(server, has_field_expiry, has_hsetex, has_arrays):
     write_stream(server, "stream:new")
     run("XAUTOCLAIM stream:new readers bob 0 0 COUNT 1")
     run("XTRIM stream:new MAXLEN 100")
-    with server.client.pipeline(transaction=True) as unit:
+    with server.redis.pipeline(transaction=True) as unit:
         unit.set("in:unit", 1).incr("in:unit").execute()
     if has_field_expiry:
         run("HSET fields:new a 1 b 2 c 3 d 4")
@@ -168,14 +142,14 @@ def contents(server, has_field_expiry):
     found = {"libraries": sorted(library[1] for library in server.run("FUNCTION LIST"))}
     for db in (0, 3):
         server.run(f"SELECT {db}")
-        for key in server.client.scan_iter(count=1000):
+        for key in server.redis.scan_iter(count=1000):
             found[db, key] = value(server, key, has_field_expiry)
     server.run("SELECT 0")
     return found
 
 
 def value(server, key, has_field_expiry):
-    call = server.client.execute_command
+    call = server.redis.execute_command
     kind = call("TYPE", key).decode()
     ends_at = call("PEXPIRETIME", key)
     if kind == "string":
@@ -183,11 +157,11 @@ def value(server, key, has_field_expiry):
     elif kind == "list":
         what = call("LRANGE", key, 0, -1)
     elif kind == "set":
-        what = sorted(server.client.smembers(key))
+        what = sorted(server.redis.smembers(key))
     elif kind == "zset":
-        what = server.client.zrange(key, 0, -1, withscores=True)
+        what = server.redis.zrange(key, 0, -1, withscores=True)
     elif kind == "hash":
-        what = sorted(server.client.hgetall(key).items())
+        what = sorted(server.redis.hgetall(key).items())
         if has_field_expiry:
             fields = [field for field, _ in what]
             what = list(zip(what, call("HPEXPIRETIME", key, "FIELDS", len(fields), *fields)))
@@ -199,16 +173,16 @@ def value(server, key, has_field_expiry):
 
 
 def stream(server, key):
-    info = server.client.xinfo_stream(key)
+    info = server.redis.xinfo_stream(key)
     names = "length", "last-generated-id", "max-deleted-entry-id", "entries-added"
-    groups = [{**group, "waiting": server.client.xpending_range(key, group["name"], "-", "+", 1000)}
-              for group in server.client.xinfo_groups(key)]
+    groups = [{**group, "waiting": server.redis.xpending_range(key, group["name"], "-", "+", 1000)}
+              for group in server.redis.xinfo_groups(key)]
     for group in groups:
         # Computed, and not by the same rule in all versions.
         del group["lag"]
         for entry in group["waiting"]:
             del entry["time_since_delivered"]
-    return [info[name] for name in names], groups, server.client.xrange(key)
+    return [info[name] for name in names], groups, server.redis.xrange(key)
 
 
 def compare(primary, replica, has_field_expiry, when):
@@ -224,10 +198,10 @@ def compare(primary, replica, has_field_expiry, when):
 def reads_streams(server, shoal):
     """Whether Shoal takes this server's form of streams from a file."""
     server.run("XADD probe 1-1 a 1")
-    payload = server.client.dump("probe")
+    payload = server.redis.dump("probe")
     server.run("DEL probe")
     try:
-        shoal.client.restore("probe", 0, payload)
+        shoal.redis.restore("probe", 0, payload)
     except redis.ResponseError:
         check(payload[0] > 25, f"a stream of type {payload[0]} is refused")
         return False
@@ -248,9 +222,9 @@ def refuse_and_skip(primary, replica):
     primary.run("DEL unheld")
 
 
-def replicate(peer, ports, is_primary):
+def replicate(peer, is_primary):
     options = "--enable-debug-command", "yes"
-    with Server(peer, ports[0]) as other, Server(SERVER, ports[1], "--workers", "1", *options) as shoal:
+    with Peer(peer) as other, Peer(SERVER, "--workers", "1", *options) as shoal:
         primary, replica = (other, shoal) if is_primary else (shoal, other)
         has_field_expiry = other.knows("HPEXPIREAT")
         has_streams = not is_primary or reads_streams(other, shoal)
@@ -261,11 +235,11 @@ def replicate(peer, ports, is_primary):
         else:
             replica.follow(primary)
         compare(primary, replica, has_field_expiry, "after the full sync")
-        syncs = primary.client.info("stats")["sync_full"]
+        syncs = primary.redis.info("stats")["sync_full"]
         change(primary, has_field_expiry, primary.knows("HSETEX"), has_arrays)
         count = compare(primary, replica, has_field_expiry, "after the stream")
-        check(primary.client.info("stats")["sync_full"] == syncs, "the stream was enough")
-        info = other.client.info("server")
+        check(primary.redis.info("stats")["sync_full"] == syncs, "the stream was enough")
+        info = other.redis.info("server")
         name = f"{info.get('server_name', 'redis')} {info.get('valkey_version', info['redis_version'])}"
         note = "" if has_streams else ", without streams in the full sync"
         return f"{name} as {'primary' if is_primary else 'replica'}: {count} keys are equal{note}"
@@ -275,9 +249,8 @@ def main():
     peers = [shutil.which("redis-server"), *sys.argv[1:]]
     began = time.monotonic()
     pairs = [(peer, is_primary) for peer in peers for is_primary in (True, False)]
-    ports = free_ports(2 * len(pairs))
     with concurrent.futures.ThreadPoolExecutor(len(pairs)) as pool:
-        tasks = [pool.submit(replicate, peer, ports[2 * i:], is_primary) for i, (peer, is_primary) in enumerate(pairs)]
+        tasks = [pool.submit(replicate, peer, is_primary) for peer, is_primary in pairs]
         for task in tasks:
             print(task.result())
     print(f"{time.monotonic() - began:.1f} s")

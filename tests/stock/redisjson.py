@@ -11,8 +11,7 @@ import subprocess
 import sys
 import tempfile
 
-from harness import SERVER, check
-from sketches import Server
+from harness import SERVER, Server, check
 
 FILES = ["test.py", "test_multi.py", "test_resp3.py", "test_keyspace_notifications.py"]
 ORDER, DEPTH, OWN_SERVER = "members keep their order when one is deleted", "a document is at most 127 deep", "it starts a server itself"

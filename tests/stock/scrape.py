@@ -1,6 +1,6 @@
 """Debian's Prometheus scrapes a local cluster. What Grafana boards and alert rules ask for must return data.
 
-usage: scrape.py        Needs prometheus, promtool and redis-cli. Says so and ends well where prometheus is missing.
+usage: scrape.py        Needs prometheus, promtool and redis-cli. The check is skipped where prometheus is missing.
 """
 
 import json
@@ -14,7 +14,7 @@ import tempfile
 import urllib.parse
 import urllib.request
 
-from harness import ROOT, SERVER, check, free_ports, wait
+from harness import ROOT, SERVER, check, free_ports, peers, wait
 
 MONITORING = os.path.join(ROOT, "packaging", "monitoring")
 
@@ -114,8 +114,8 @@ def run(folder, processes):
 
 
 def main():
-    if not shutil.which("prometheus"):
-        return print("prometheus is not installed: nothing is scraped")
+    if not peers.installed("prometheus"):
+        return
     folder, processes = tempfile.mkdtemp(prefix="shoal-scrape-"), []
     try:
         run(folder, processes)

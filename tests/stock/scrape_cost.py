@@ -6,11 +6,10 @@ usage: scrape_cost.py [SCRAPES]     Needs redis-server, redis-benchmark and Debi
 import os
 import subprocess
 import sys
-import tempfile
 import time
 import urllib.request
 
-from harness import SERVER, free_ports, wait
+from harness import SERVER, Server, free_ports, wait
 
 
 def cpu_ms(process):
@@ -42,32 +41,25 @@ def cost(process, port, scrapes):
 
 
 def main(scrapes):
-    shoal, http, redis, exporter = free_ports(4)
-    with tempfile.TemporaryDirectory(prefix="shoal-cost-") as folder:
-        common = ["--bind", "127.0.0.1", "--save", "", "--dir", folder]
-        commands = [
-            [SERVER, "--port", str(shoal), "--http-port", str(http), *common],
-            ["redis-server", "--port", str(redis), *common],
-            ["prometheus-redis-exporter", "-redis.addr", f"redis://127.0.0.1:{redis}",
-             "-web.listen-address", f"127.0.0.1:{exporter}"],
-        ]
+    http, exporter = free_ports(2)
+    with Server(SERVER, "--http-port", http) as shoal, Server("redis-server") as redis:
         quiet = {"stdin": subprocess.DEVNULL, "stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
-        processes = [subprocess.Popen(command, **quiet) for command in commands]
+        process = subprocess.Popen(["prometheus-redis-exporter", "-redis.addr", f"redis://127.0.0.1:{redis.port}",
+                                    "-web.listen-address", f"127.0.0.1:{exporter}"], **quiet)
         try:
             wait("both pages", lambda: scrape(http) and scrape(exporter))
-            for port in (shoal, redis):
-                load = ["redis-benchmark", "-p", str(port), "-n", "20000", "-r", "100000", "-P", "16", "-q"]
+            for server in (shoal, redis):
+                load = ["redis-benchmark", "-p", str(server.port), "-n", "20000", "-r", "100000", "-P", "16", "-q"]
                 subprocess.run(load, check=True, **quiet)
             for _ in range(3):
-                ours, thread = cost(processes[0], http, scrapes)
-                theirs, _ = cost(processes[1], exporter, scrapes)
-                beside, _ = cost(processes[2], exporter, scrapes)
+                ours, thread = cost(shoal.process, http, scrapes)
+                theirs, _ = cost(redis.process, exporter, scrapes)
+                beside, _ = cost(process, exporter, scrapes)
                 print(f"ms a scrape: Shoal {ours:.2f} ({thread:.2f} on the HTTP thread); "
                       f"redis-server {theirs:.2f} and its exporter {beside:.2f}")
         finally:
-            for process in processes:
-                process.terminate()
-                process.wait()
+            process.terminate()
+            process.wait()
 
 
 if __name__ == "__main__":

@@ -8,12 +8,10 @@ servers and Sentinels. Needs redis-cli, redis-server, Node.js with npm, and PyPI
 import argparse
 import collections
 import os
-import shutil
 import subprocess
-import tempfile
 
 from apps import App, install, installed
-from harness import Cluster, free_ports, wait
+from harness import Cluster, Server, free_ports, wait
 
 TIMEOUT_MS = 1000
 
@@ -25,7 +23,7 @@ class Shoal(Cluster):
 
     def __init__(self):
         super().__init__(3, ["--port-face", "plain"], timeout_ms=TIMEOUT_MS)
-        self.sentinels = free_ports(6)[3:]
+        self.sentinels = free_ports(3)
 
     def __enter__(self):
         super().__enter__()
@@ -45,59 +43,32 @@ class Shoal(Cluster):
             node.cli("CONFIG", "SET", "sentinel-port", port)
 
 
-class Server:
-    """A process of Redis's."""
-
-    def __init__(self, port, directory, *options):
-        self.port, self.dir, self.options, self.process = port, directory, options, None
-
-    def start(self):
-        with open(os.path.join(self.dir, f"log-{self.port}"), "ab") as log:
-            self.process = subprocess.Popen(["redis-server", *self.options], stdout=log, stderr=log)
-
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
-
-    def cli(self, *words):
-        command = ["redis-cli", "-h", "127.0.0.1", "-p", str(self.port), *map(str, words)]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=10)
-        if done.returncode != 0:
-            raise RuntimeError(done.stderr)
-        return done.stdout.rstrip("\n")
-
-
 class Redis:
     """Three servers of Redis's and three Sentinels, which wait as long as Shoal's nodes do."""
 
     name = "Redis with Sentinel"
 
     def __enter__(self):
-        self.dir = tempfile.mkdtemp(prefix="shoal-stock-")
-        ports = free_ports(6)
-        self.sentinels = ports[3:]
         self.nodes = []
-        for port in ports[:3]:
-            follow = ["--replicaof", "127.0.0.1", str(ports[0])] if port != ports[0] else []
-            self.nodes.append(Server(port, self.dir, "--port", str(port), "--bind", "127.0.0.1", "--save", "",
-                                     "--dir", self.dir, "--repl-diskless-sync-delay", "0", *follow))
-        self.guards = []
-        for port in self.sentinels:
-            file = os.path.join(self.dir, f"sentinel-{port}.conf")
+        for _ in range(3):
+            follow = ["--replicaof", "127.0.0.1", self.nodes[0].port] if self.nodes else []
+            self.nodes.append(Server("redis-server", "--repl-diskless-sync-delay", 0, *follow))
+        self.guards = [Server("redis-server", "--sentinel") for _ in range(3)]
+        self.sentinels = [guard.port for guard in self.guards]
+        for guard in self.guards:
+            file = os.path.join(guard.dir, "sentinel.conf")
             with open(file, "w") as f:
-                f.write(f"port {port}\nbind 127.0.0.1\nsentinel monitor mymaster 127.0.0.1 {ports[0]} 2\n"
+                f.write(f"sentinel monitor mymaster 127.0.0.1 {self.nodes[0].port} 2\n"
                         f"sentinel down-after-milliseconds mymaster {TIMEOUT_MS}\n"
                         "sentinel failover-timeout mymaster 10000\n")
-            self.guards.append(Server(port, self.dir, file, "--sentinel"))
+            guard.command.insert(1, file)
         for server in [*self.nodes, *self.guards]:
             server.start()
-            wait(f"server {server.port}", lambda: server.cli("PING") == "PONG")
         return self
 
     def __exit__(self, kind, error, trace):
         for server in [*self.nodes, *self.guards]:
-            server.kill()
-        shutil.rmtree(self.dir, ignore_errors=True)
+            server.remove()
 
     def offer(self):
         """The Sentinels live on."""
@@ -150,7 +121,6 @@ def follow(servers, names, kills, planned):
                     errors[app.name] += seen["errors"]
                 if kind != "planned":
                     old.start()
-                    wait("the old primary", lambda: old.cli("PING") == "PONG")
                     servers.offer()
                 wait("the old primary as a replica", lambda: is_whole(servers))
             for name in gaps:

@@ -14,7 +14,7 @@ import time
 import redis
 from redis.cluster import ClusterNode, RedisCluster
 
-from harness import Cluster, check, wait
+from harness import Cluster, check, start_together, wait
 
 WORDS = os.environ.get("SHOAL_WORDS", "/usr/share/dict/words")
 
@@ -147,7 +147,7 @@ def show_failover():
         counts = [len(w.errors) for w in writers]
         time_to_settle = time.monotonic()
         wait("writes to go on", lambda: time.monotonic() - time_to_settle > 2)
-        victim.start()
+        victim.launch()
         wait("the killed node to come back as a replica", lambda: "role:slave" in victim.cli("INFO", "replication") and "master_link_status:up" in victim.cli("INFO", "replication"))
         [w.stop() for w in writers]
         r = client(cluster)
@@ -247,10 +247,7 @@ def show_power():
             node.process.wait()
         [w.stop() for w in writers]
         began = time.monotonic()
-        for node in cluster.nodes:
-            node.start()
-        for node in cluster.nodes:
-            wait(f"node {node.port}", lambda: node.cli("PING") == "PONG")
+        start_together(cluster.nodes)
         cluster.wait_ok()
         back_s = time.monotonic() - began
         r = client(cluster)

@@ -11,26 +11,23 @@ modules, those for sketches and documents run, and all have to pass. Tests for T
 Some tests look for servers at addresses of their own. So all of this runs in a network of its own, where only our servers are: the
 script needs the right to make one (root, or user namespaces).
 
-A suite that cannot be fetched is left out, and that is said.
+A suite that cannot be fetched is skipped.
 
 usage: suites.py [redis-py] [modules] [hiredis] [router] [search]     (all but search by default)
 Needs redis-server, a C compiler and make.
 """
 
-import fcntl
 import glob
 import os
 import re
 import shutil
-import socket
-import struct
 import subprocess
 import sys
 import tarfile
 import tempfile
 import time
 
-from harness import SERVER, Cluster, check, free_ports, wait
+from harness import SERVER, Cluster, Failure, Server, check, raise_loopback, skip
 
 REDIS_PY, DEBIAN = "8.2.1", "trixie"
 # Fails with Shoal and not with Redis 7.0, and why.
@@ -104,26 +101,11 @@ def unpack(folder, pattern):
 
 # What runs in a network of its own.
 
-class Server:
-    """A fresh server in a folder of its own. Ends with the `with`."""
-
-    def __init__(self, binary):
-        self.binary, self.dir = binary, tempfile.mkdtemp(prefix="shoal-suites-")
-        [self.port] = free_ports(1)
-        self.path = f"{self.dir}/socket"
-
-    def __enter__(self):
-        command = [self.binary, "--port", self.port, "--dir", self.dir, "--save", "", "--unixsocket", self.path,
-                   "--enable-debug-command", "yes"]
-        with open(f"{self.dir}/log", "wb") as log:
-            self.process = subprocess.Popen(list(map(str, command)), stdout=log, stderr=log)
-        wait(self.binary, lambda: socket.create_connection(("127.0.0.1", self.port), 1).close() is None)
-        return self
-
-    def __exit__(self, *_):
-        self.process.kill()
-        self.process.wait()
-        shutil.rmtree(self.dir, ignore_errors=True)
+def single(binary):
+    """A fresh server that also listens at ::1 and at the Unix socket `socket` in its folder."""
+    server = Server(binary, "--bind", "127.0.0.1", "-::1", "--enable-debug-command", "yes")
+    server.command += ["--unixsocket", f"{server.dir}/socket"]
+    return server
 
 
 class Router:
@@ -135,24 +117,14 @@ class Router:
     def __enter__(self):
         self.cluster.__enter__()
         self.cluster.create(0)
-        [self.port] = free_ports(1)
-        self.cluster.nodes[0].cli("CONFIG", "SET", "router-port", self.port)
+        self.port = self.cluster.open_router(self.cluster.nodes[0])
         return self
 
     def __exit__(self, *error):
         self.cluster.__exit__(*error)
 
 
-def begin_loopback():
-    """Interfaces of a new network are down."""
-    ifreq = bytearray(struct.pack("16sh22x", b"lo", 0))
-    with socket.socket() as s:
-        fcntl.ioctl(s, 0x8913, ifreq)  # SIOCGIFFLAGS
-        flags = struct.unpack_from("h", ifreq, 16)[0] | 1  # IFF_UP
-        fcntl.ioctl(s, 0x8914, struct.pack("16sh22x", b"lo", flags))  # SIOCSIFFLAGS
-
-
-def redis_py(source, binary, tests, server=Server, marks=MARKS):
+def redis_py(source, binary, tests, server=single, marks=MARKS):
     """Which tests fail and why, and the last line of the output."""
     lib = os.path.join(os.path.dirname(os.path.dirname(source)), "lib")
     with server(binary) as server:
@@ -203,8 +175,8 @@ def check_router(source):
 
 def hiredis(source, binary):
     """What became of each test by its number and name. The program is ended by its own assertions in some tests."""
-    with Server(binary) as server:
-        command = ["./hiredis-test", "-h", "127.0.0.1", "-p", str(server.port), "-s", server.path, "--skip-throughput"]
+    with single(binary) as server:
+        command = ["./hiredis-test", "-h", "127.0.0.1", "-p", str(server.port), "-s", f"{server.dir}/socket", "--skip-throughput"]
         done = subprocess.run(command, cwd=source, capture_output=True, text=True)
     return dict(re.findall(r"(#\d+ .*?): \x1b\[[\d;]*m(\w+)", done.stdout))
 
@@ -228,7 +200,7 @@ SUITES = {
 
 def main():
     if sys.argv[1:2] == ["--inside"]:
-        begin_loopback()
+        raise_loopback()
         failed = set()
         for name, source in zip(sys.argv[2::2], sys.argv[3::2]):
             failed |= SUITES[name][1](source)
@@ -236,7 +208,7 @@ def main():
         return
     user = [] if os.geteuid() == 0 else ["--map-root-user"]
     if subprocess.run(["unshare", *user, "--net", "true"]).returncode != 0:
-        return print("left out: no right to make a network")
+        return skip("a network namespace", "there is no right to make one")
     begun = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="shoal-suites-") as folder:
         sources = []
@@ -244,8 +216,8 @@ def main():
             os.makedirs(f"{folder}/{name}")
             try:
                 sources += [name, SUITES[name][0](f"{folder}/{name}")]
-            except SystemExit as reason:
-                print(f"{name} is left out, it could not be fetched: {reason}")
+            except Failure as reason:
+                skip(f"the suite {name}", f"it could not be fetched: {reason}")
         inside = subprocess.run(["unshare", *user, "--net", sys.executable, __file__, "--inside", *sources])
     print(f"{time.monotonic() - begun:.0f} s")
     sys.exit(inside.returncode)

@@ -3,7 +3,7 @@
 RDB files.
 
 REDIS8 names the redis-server of Redis 8.4 or later; by default it is the installed one. Where that has no vector sets, the check is
-left out, and that is said.
+skipped.
 
 usage: vectors.py [SEED] [COMMANDS]
 """
@@ -13,8 +13,7 @@ import random
 import struct
 import sys
 
-from harness import SERVER, check
-from sketches import Error, Server
+from harness import SERVER, Error, Server, check, peers, skip
 
 PEER = os.environ.get("REDIS8", "redis-server")
 # Dimensions that VADD gets, and what it says beside the vector.
@@ -151,19 +150,18 @@ def load(file, wanted, command):
 
 def main():
     seed, count = (int(word) for word in (sys.argv[1:] + ["1", "20000"][len(sys.argv) - 1:]))
-    try:
-        with Server(PEER) as theirs:
-            if not isinstance(theirs.client().call("VRANGE", "none", "-", "+"), list):
-                return print(f"left out: {PEER} has no vector sets, or not all of their commands. REDIS8 may name another")
-            with Server(SERVER) as ours:
-                compare(seed, count, ours, theirs)
-                wanted = exchange(ours, theirs)
-                compare(seed + 1, count // 4, ours, theirs)
-                wanted = answers(ours.client())
-                load(theirs.file(), wanted, SERVER)
-                load(ours.file(), wanted, PEER)
-    except FileNotFoundError:
-        return print(f"left out: there is no {PEER}. REDIS8 may name another")
+    if not peers.installed(PEER):
+        return
+    with Server(PEER) as theirs:
+        if not isinstance(theirs.client().call("VRANGE", "none", "-", "+"), list):
+            return skip("Redis 8", f"{PEER} has no vector sets, or not all of their commands. REDIS8 may name another")
+        with Server(SERVER) as ours:
+            compare(seed, count, ours, theirs)
+            wanted = exchange(ours, theirs)
+            compare(seed + 1, count // 4, ours, theirs)
+            wanted = answers(ours.client())
+            load(theirs.file(), wanted, SERVER)
+            load(ours.file(), wanted, PEER)
     print(f"{count} commands have the same replies, {len(wanted)} elements go both ways")
 
 

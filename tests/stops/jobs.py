@@ -7,7 +7,7 @@ A job changes what may be lost where its commands do: `run.policy`, `run.saved` 
 import random
 import threading
 
-from server import Server, wait
+from server import Server
 
 LOGS = ("always", "everysec", "no")
 

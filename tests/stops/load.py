@@ -10,7 +10,7 @@ import socket
 import threading
 import time
 
-from server import encode
+from harness import encode
 
 WRITERS = 16
 KEYS = 1_250  # of each writer

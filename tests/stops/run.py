@@ -11,15 +11,13 @@ import time
 import losses
 import report
 from compare import judge, read
+from harness import BINARIES, Failure
 from jobs import JOBS
 from load import Load
 from outcome import Outcome
 from plan import draw
 from scenarios import SCENARIOS
-from server import Failure, Server, build_disk
-
-ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-TARGET = os.environ.get("CARGO_TARGET_DIR", os.path.join(ROOT, "target"))
+from server import Server, build_disk
 
 
 class Run:
@@ -58,7 +56,7 @@ class Run:
         ended_at = time.monotonic()
         server.end(plan.end)
         load.stop()
-        server.start(job.over())
+        server.start(*job.over())
         owed = self.at_least or losses.floor(allowed[plan.end, self.policy], load, self.saved, ended_at)
         return Outcome.of(load, judge(load, read(server.connect())), load.acknowledged(), owed)
 
@@ -91,7 +89,7 @@ def save(connection):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__.split(". ")[0])
-    parser.add_argument("--server", default=os.path.join(TARGET, "release", "shoal-server"))
+    parser.add_argument("--server", default=os.path.join(BINARIES, "shoal-server"))
     parser.add_argument("--redis", action="store_true", help="the same runs with the redis-server on PATH as well")
     parser.add_argument("--runs", type=int, default=40)
     parser.add_argument("--seed", type=int, help="number of the first run; drawn unless given")

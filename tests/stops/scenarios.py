@@ -3,10 +3,10 @@
 import time
 
 from compare import judge, read
+from harness import Failure, wait
 from jobs import LOGS
 from load import Load
 from outcome import Outcome
-from server import Failure, wait
 
 EXPIRING = 2_000
 # A rest after each key, and a look at signals after each KiB: as redis-server's own tests make loading long.
@@ -23,7 +23,7 @@ def loading(run):
     time.sleep(plan.before_s)
     load.stop()
     server.end("SHUTDOWN SAVE")
-    server.launch([f"--{word}" if word in LOADS_SLOWLY[::2] else word for word in LOADS_SLOWLY])
+    server.launch(*[f"--{word}" if word in LOADS_SLOWLY[::2] else word for word in LOADS_SLOWLY])
     time.sleep(plan.during_s)
     server.end(plan.end)
     server.start()
@@ -35,7 +35,7 @@ def replica_in_sync(run):
     replica, plan = run.server, run.plan
     primary = run.another(["--save", ""])
     primary.start()
-    replica.start(["--repl-diskless-load", plan.diskless_load])
+    replica.start("--repl-diskless-load", plan.diskless_load)
     load = Load(primary.port, plan.depths)
     load.fill(primary.connect())
     load.start()
@@ -84,7 +84,7 @@ def replica_returns(run):
     replica.end(plan.end)
     kept = [name for name, is_kept in zip(names, to_primary.calls([["PERSIST", name] for name in names])) if is_kept]
     time.sleep(max(0, begun + expire_ms / 1000 + 0.1 - time.monotonic()))
-    replica.start(follow)
+    replica.start(*follow)
     to_replica = replica.connect()
     wait("the replica to return", lambda: to_replica.info("master_link_status") == "up"
          and to_replica.info("slave_repl_offset") == to_primary.info("master_repl_offset"))

@@ -4,6 +4,7 @@ import contextlib
 import time
 
 import servers as s
+from harness import free_port
 from large import COUNT, WAIT_AT_MOST_MS, encoded, others, processor, send, until
 from table import Table, medians, per_round_ratio
 
@@ -45,7 +46,7 @@ def copy(name, path, waits):
 
 
 def move(path, waits):
-    with pair(s.OURS, path, lambda: ["--cluster-enabled", "yes", "--cluster-port", s.free_port()]) as (source, target):
+    with pair(s.OURS, path, lambda: ["--cluster-enabled", "yes", "--cluster-port", free_port()]) as (source, target):
         source.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
         target.call("CLUSTER", "MEET", "127.0.0.1", source.port, source.call("CONFIG", "GET", "cluster-port")[1])
         until(lambda: all("cluster_state:ok" in node.call("CLUSTER", "INFO") for node in (source, target)))

@@ -11,20 +11,18 @@ usage: first_read.py [--clients 1,20] [--seconds S] [--rounds N] [--workers N] [
 """
 
 import argparse
-import os
 import socket
 import statistics
 import sys
 import threading
 import time
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-
 import servers as s
+from harness import PATIENCE_S, encode
 
 
 def link(server):
-    connection = socket.create_connection(("127.0.0.1", server.port), s.PATIENCE_S)
+    connection = socket.create_connection(("127.0.0.1", server.port), PATIENCE_S)
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return connection
 
@@ -39,10 +37,10 @@ class Client(threading.Thread):
         self.writes = self.old = 0
 
     def run(self):
-        read = s.encode(("GET", self.key))
+        read = encode(("GET", self.key))
         while time.monotonic() < self.until:
             value = b"%012d" % self.writes
-            self.primary.sendall(s.encode(("SET", self.key, value)))
+            self.primary.sendall(encode(("SET", self.key, value)))
             assert self.primary.recv(64) == b"+OK\r\n"
             if self.replica:
                 self.replica.sendall(read)
@@ -64,7 +62,7 @@ def measure(primary, replica, clients, seconds):
 
 def follow(replica, primary):
     replica.call("REPLICAOF", "127.0.0.1", primary.port)
-    deadline = time.monotonic() + s.PATIENCE_S
+    deadline = time.monotonic() + PATIENCE_S
     while replica.info("master_link_status") != "up":
         if time.monotonic() > deadline:
             raise SystemExit(f"{replica.name} does not follow")

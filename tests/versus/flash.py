@@ -19,16 +19,13 @@ import random
 import shutil
 import statistics
 import subprocess
-import sys
 import tempfile
 import time
 
+import instructions as counting
+import servers as s
+
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, HERE)
-
-import instructions as counting  # noqa: E402
-import servers as s  # noqa: E402
-
 VALUE, MB, ROUND_MS, CLIENTS = 1000, 1 << 20, 400, 50
 # How values are read: whether the files are in the page cache, and `cold-io-uring`.
 WAYS = {"cached": (True, "yes"), "disk, io_uring": (False, "yes"), "disk, threads": (False, "no")}

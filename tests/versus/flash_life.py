@@ -12,13 +12,11 @@ import contextlib
 import itertools
 import os
 import random
-import sys
 import tempfile
 import time
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-
-import servers as s  # noqa: E402
+import servers as s
+from harness import free_port
 
 PATIENCE_S = 900
 SEEDS = itertools.count(3, 2)
@@ -37,7 +35,7 @@ def until(is_so):
 
 class Node(s.Server):
     def __init__(self, memory, stack):
-        self.memory, self.keys, self.bus = memory, 5 * memory // 1000, s.free_port()
+        self.memory, self.keys, self.bus = memory, 5 * memory // 1000, free_port()
         folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="versus-flash-"))
         options = ["--maxmemory", memory, "--cold-dir", folder, "--rdbcompression", "no", "--cluster-enabled", "yes", "--cluster-port", self.bus]
         super().__init__(s.OURS, s.found()[s.OURS], options, cpus=None)

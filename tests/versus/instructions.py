@@ -12,18 +12,14 @@ import glob
 import json
 import os
 import re
-import shutil
 import signal
-import socket
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-
 import servers as s
+from harness import PATIENCE_S, Server
 
 FILE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "instructions.json")
 PIPELINE, KEYS, WARM = 16, 1000, 2000
@@ -37,51 +33,31 @@ COMMANDS = {
 }
 
 
-class Counted:
+class Counted(Server):
     """A server under callgrind, with one worker."""
 
     def __init__(self, binary, options=()):
-        self.dir = tempfile.mkdtemp(prefix="versus-callgrind-")
-        self.port = s.free_port()
-        command = ["valgrind", "--tool=callgrind", f"--callgrind-out-file={self.dir}/out.%p", binary,
-                   "--port", self.port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--dir", self.dir,
-                   "--workers", 1, "--databases", 1, "--loglevel", "warning",
-                   # It is background work by the clock, too.
-                   "--key-census", "no", *options]
-        self.log = open(os.path.join(self.dir, "log"), "wb")
-        self.process = subprocess.Popen(list(map(str, command)), stdout=self.log, stderr=self.log)
-        deadline = time.monotonic() + s.PATIENCE_S
-        while True:
-            try:
-                self.link = socket.create_connection(("127.0.0.1", self.port), s.PATIENCE_S)
-                self.stream = self.link.makefile("rb")
-                self.link.sendall(s.encode(("PING",)))
-                s.reply(self.stream)
-                break
-            # It listens before it has loaded.
-            except (OSError, RuntimeError):
-                if time.monotonic() > deadline or self.process.poll() is not None:
-                    self.fail("did not start")
-                time.sleep(0.05)
+        super().__init__(binary, "--appendonly", "no", "--workers", 1, "--databases", 1, "--loglevel", "warning",
+                         # It is background work by the clock, too.
+                         "--key-census", "no", *options)
+        self.command[:0] = ["valgrind", "--tool=callgrind", f"--callgrind-out-file={self.dir}/out.%p"]
+        self.start()
+        self.link = self.connect()
 
     def fail(self, why):
-        with open(os.path.join(self.dir, "log"), errors="replace") as log:
-            raise SystemExit(f"the server under valgrind {why}: {log.read()[-2000:]}")
+        raise SystemExit(f"the server under valgrind {why}: {self.log()[-2000:]}")
 
     def run(self, command, count):
         """`count` commands, in windows of the pipeline's length."""
         for start in range(0, count, PIPELINE):
-            batch = [s.encode(command(i)) for i in range(start, min(start + PIPELINE, count))]
-            self.link.sendall(b"".join(batch))
-            for _ in batch:
-                s.reply(self.stream)
+            self.link.calls([command(i) for i in range(start, min(start + PIPELINE, count))])
 
-    def end(self):
+    def counts(self):
         """Stops the server; the path of what was counted."""
         self.link.close()
         self.process.send_signal(signal.SIGTERM)
         try:
-            self.process.wait(s.PATIENCE_S)
+            self.process.wait(PATIENCE_S)
         except subprocess.TimeoutExpired:
             self.process.kill()
             self.fail("did not end")
@@ -114,8 +90,8 @@ def count(binary, name, times, options=()):
     server = Counted(binary, options)
     server.run(COMMANDS["SET"], KEYS)
     server.run(COMMANDS[name], WARM + times)
-    functions = by_function(server.end())
-    shutil.rmtree(server.dir, ignore_errors=True)
+    functions = by_function(server.counts())
+    server.remove()
     return functions
 
 

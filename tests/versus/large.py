@@ -9,6 +9,7 @@ import threading
 import time
 
 import servers as s
+from harness import PATIENCE_S, encode
 from large_rows import KINDS, rows
 from table import Table, medians, per_round_ratio
 
@@ -22,7 +23,7 @@ END = b"$7\r\nthe-end\r\n"
 def watch(port, command, pipe):
     """Until it is told to end: the time of each command, in ms."""
     clients = [socket.create_connection(("127.0.0.1", port)) for _ in range(CLIENTS)]
-    command, times = s.encode(command), []
+    command, times = encode(command), []
     while not pipe.poll():
         for client in clients:
             begun = time.perf_counter()
@@ -60,14 +61,14 @@ def processor(server, results):
 
 
 def until(holds):
-    deadline = time.monotonic() + s.PATIENCE_S
+    deadline = time.monotonic() + PATIENCE_S
     while not holds():
         assert time.monotonic() < deadline, "it does not end"
         time.sleep(0.02)
 
 
 def encoded(server, commands):
-    return b"".join(map(s.encode, [*(commands(server) if callable(commands) else commands), ["ECHO", "the-end"]]))
+    return b"".join(map(encode, [*(commands(server) if callable(commands) else commands), ["ECHO", "the-end"]]))
 
 
 def send(server, sent):

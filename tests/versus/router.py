@@ -15,12 +15,10 @@ import os
 import shutil
 import statistics
 import subprocess
-import sys
 import tempfile
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "stock"))
-from harness import SERVER, Cluster, check, free_ports, wait  # noqa: E402
+from harness import SERVER, Cluster, Server, check, free_port, wait
 
 CLIENTS = 50
 # Commands in a pipeline, and how many operations are measured with them.
@@ -59,16 +57,16 @@ class Proxy:
 
 
 def nutcracker(folder, log, owners, ports):
-    [port] = free_ports(1)
+    port = free_port()
     with open(f"{folder}/nutcracker.yml", "w") as file:
         servers = "".join(f"\n    - 127.0.0.1:{owner}:1" for owner in ports)
         file.write(f"all:\n  listen: 127.0.0.1:{port}\n  hash: fnv1a_64\n  distribution: ketama\n  redis: true\n  servers:{servers}\n")
-    process = start("nutcracker", "-c", f"{folder}/nutcracker.yml", "-s", free_ports(2)[1], "-m", 16384, log=log)
+    process = start("nutcracker", "-c", f"{folder}/nutcracker.yml", "-s", free_port(), "-m", 16384, log=log)
     return Proxy("nutcracker", port, process, owners)
 
 
 def envoy(folder, log, owners, ports):
-    [port] = free_ports(1)
+    port = free_port()
     address = "{{socket_address: {{address: 127.0.0.1, port_value: {}}}}}".format
     endpoints = ", ".join(f"{{endpoint: {{address: {address(owner)}}}}}" for owner in ports)
     proxy = "type.googleapis.com/envoy.extensions.filters.network.redis_proxy.v3.RedisProxy"
@@ -97,7 +95,7 @@ def proxies(timeout_ms=1000):
     folder = tempfile.mkdtemp(prefix="shoal-router-")
     log = open(f"{folder}/log", "wb")
     processes = []
-    with Cluster(3, timeout_ms=timeout_ms) as cluster:
+    with Cluster(3, timeout_ms=timeout_ms) as cluster, contextlib.ExitStack() as stack:
         try:
             *owners, router = cluster.nodes
             for node in owners:
@@ -106,12 +104,10 @@ def proxies(timeout_ms=1000):
             wait("slots", lambda: owners[0].cli("CLUSTER", "ADDSLOTSRANGE", 0, 8191) == "OK")
             wait("slots", lambda: owners[1].cli("CLUSTER", "ADDSLOTSRANGE", 8192, 16383) == "OK")
             cluster.wait_ok()
-            [port] = free_ports(1)
-            router.cli("CONFIG", "SET", "router-port", port)
+            port = cluster.open_router(router)
             found = [Proxy("shoal", port, router.process, [node.process for node in owners])]
-            ports = free_ports(12)[-2:]
-            single = [start(SERVER, "--port", p, "--workers", 1, "--save", "", "--dir", folder, log=log) for p in ports]
-            processes += single
+            servers = [stack.enter_context(Server(SERVER, "--workers", 1)) for _ in range(2)]
+            single, ports = [server.process for server in servers], [server.port for server in servers]
             found.append(nutcracker(folder, log, single, ports))
             if "ENVOY" in os.environ:
                 found.append(envoy(folder, log, single, ports))

@@ -23,8 +23,8 @@ import subprocess
 import threading
 import time
 
+from harness import check, encode
 from router import proxies
-from harness import check
 
 # Keys with these tags are in the slots of the first and of the second owner.
 TAGS = ["{b}", "{a}"]
@@ -32,7 +32,7 @@ AT_REST = 1000
 
 
 def command(*words):
-    return b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(w), w) for w in (str(word).encode() for word in words))
+    return encode(words)
 
 
 def p99_us(port):

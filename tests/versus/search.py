@@ -19,13 +19,10 @@ import time
 
 import numpy
 
+from harness import SERVER, Error, Server, check, peers
 from servers import OURS
 from table import Table, medians, per_round_ratio
-from vectors import SERVER, WANTED, Server, cpu_us, nearest, pipeline, vectors
-
-import stack  # of tests/stock, which vectors has put on the path
-from harness import check
-from sketches import Error
+from vectors import WANTED, cpu_us, nearest, vectors
 
 DOCUMENTS, VOCABULARY, BATCH, ROUNDS, RECALL = 50_000, 20_000, 8, 15, 0.97
 SCHEMA = "title TEXT body TEXT kind TAG brand TAG colour TAG price NUMERIC SORTABLE year NUMERIC"
@@ -35,7 +32,7 @@ GROUPED = ("FT.AGGREGATE", "i", "*", "GROUPBY", 1, "@kind", "REDUCE")
 def run(server, commands, batch=BATCH):
     """The replies, and the CPU time of one command."""
     client, before = server.client(), cpu_us(server.process)
-    replies = [reply for at in range(0, len(commands), batch) for reply in pipeline(client, commands[at:at + batch])]
+    replies = [reply for at in range(0, len(commands), batch) for reply in client.calls(commands[at:at + batch])]
     check(not any(isinstance(reply, Error) for reply in replies), f"{commands[0][:3]}: {replies[0]}")
     return replies, (cpu_us(server.process) - before) / len(commands)
 
@@ -157,7 +154,7 @@ def measure_vectors(table, servers, metric):
         table.ratio(f"recall with EF_RUNTIME {effort}", {name: recall(server, effort) for name, server in servers.items()}, None, digits=3)
 
 
-PROGRAMS = {OURS: [SERVER], "stack": stack.command()}
+PROGRAMS = {OURS: [SERVER], "stack": peers.stack_command()}
 
 
 def main():

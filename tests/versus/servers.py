@@ -10,23 +10,22 @@ import json
 import os
 import shutil
 import signal
-import socket
 import subprocess
-import tempfile
 import time
 
-ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-TARGET = os.environ.get("CARGO_TARGET_DIR", os.path.join(ROOT, "target"))
-LOAD = os.path.join(TARGET, "release", "load")
+import harness
+from harness import BINARIES, TextClient, skip
+
+LOAD = os.path.join(BINARIES, "load")
 OURS = "shoal"
 SERVER_CPU, LOAD_CPU = "0", "1"
-PATIENCE_S = 60
+REPLY_S = 300
 
 
 def found(needs_load=True):
     """Name and path of every server that is there, ours first."""
     paths = {
-        OURS: os.environ.get("SHOAL", os.path.join(TARGET, "release", "shoal-server")),
+        OURS: os.environ.get("SHOAL", os.path.join(BINARIES, "shoal-server")),
         "redis7": os.environ.get("REDIS7", "redis-server"),
         "redis8": os.environ.get("REDIS8", ""),
         "valkey": os.environ.get("VALKEY", ""),
@@ -36,6 +35,9 @@ def found(needs_load=True):
         raise SystemExit(f"there is no server at {paths[OURS]}: cargo build --release -p node -p tests --bins")
     if needs_load and not os.path.exists(LOAD):
         raise SystemExit(f"there is no load generator at {LOAD}: cargo build --release -p tests --bins")
+    for name, path in paths.items():
+        if path and name not in there:
+            skip(name, f"there is no {path}")
     return there
 
 
@@ -48,67 +50,17 @@ def benchmark():
     return tool
 
 
-def free_port():
-    with socket.socket() as s:
-        s.bind(("127.0.0.1", 0))
-        return s.getsockname()[1]
-
-
-def encode(words):
-    words = [w if isinstance(w, bytes) else str(w).encode() for w in words]
-    return b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(w), w) for w in words)
-
-
-def reply(stream):
-    """The next reply; an error is raised as RuntimeError."""
-    line = stream.readline()
-    if not line:
-        raise RuntimeError("the connection was closed")
-    kind, rest = line[:1], line[1:-2]
-    if kind == b"-":
-        raise RuntimeError(rest.decode("latin1"))
-    if kind == b":":
-        return int(rest)
-    if kind == b"$":
-        return None if rest == b"-1" else stream.read(int(rest) + 2)[:-2].decode("latin1")
-    if kind == b"*":
-        return None if rest == b"-1" else [reply(stream) for _ in range(int(rest))]
-    return rest.decode("latin1")
-
-
-class Server:
+class Server(harness.Server):
     """A fresh server in a folder of its own, without persistence. Killed by `stop`."""
 
     def __init__(self, name, path, options=(), cpus=SERVER_CPU):
-        self.name, self.port = name, free_port()
-        self.dir = tempfile.mkdtemp(prefix=f"versus-{name}-")
-        command = [path, "--port", self.port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no",
-                   "--dir", self.dir, "--loglevel", "warning", *options]
         pinned = ["taskset", "-c", cpus] if cpus else []
-        self.command = [*pinned, *map(str, command)]
+        super().__init__(*pinned, path, "--save", "", "--appendonly", "no", "--loglevel", "warning", *options)
+        self.name = name
         self.start()
 
-    def start(self, *more, patience_s=PATIENCE_S):
-        """Starts the process on the files that are there, and waits until it has loaded them."""
-        with open(os.path.join(self.dir, "log"), "wb") as log:
-            self.process = subprocess.Popen([*self.command, *more], stdout=log, stderr=log)
-        deadline = time.monotonic() + patience_s
-        while not self._answers():
-            if time.monotonic() > deadline or self.process.poll() is not None:
-                with open(os.path.join(self.dir, "log"), errors="replace") as log:
-                    raise SystemExit(f"{self.name} did not start: {log.read()[-1000:]}")
-            time.sleep(0.02)
-
-    def _answers(self):
-        try:
-            return self.call("PING") == "PONG"
-        except (OSError, RuntimeError):
-            return False
-
-    def call(self, *words):
-        with socket.create_connection(("127.0.0.1", self.port), 300) as s:
-            s.sendall(encode(words))
-            return reply(s.makefile("rb"))
+    def connect(self):
+        return TextClient(self.port, REPLY_S)
 
     def knows(self, *words):
         """Whether the command is there; it may fail for other reasons."""
@@ -117,10 +69,6 @@ class Server:
         except RuntimeError as error:
             return "unknown command" not in str(error).lower()
         return True
-
-    def info(self, field):
-        lines = self.call("INFO", "everything").split("\r\n")
-        return next((line.split(":", 1)[1] for line in lines if line.startswith(field + ":")), None)
 
     def version(self):
         kind = "valkey_version" if self.name == "valkey" else "redis_version"
@@ -169,9 +117,7 @@ class Server:
         self.process.send_signal(signal.SIGCONT)
 
     def stop(self):
-        self.process.send_signal(signal.SIGKILL)
-        self.process.wait()
-        shutil.rmtree(self.dir, ignore_errors=True)
+        self.remove()
 
     # Load.
 

@@ -15,9 +15,7 @@ import time
 
 import numpy
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "stock"))
-from harness import SERVER  # noqa: E402
-from sketches import Server  # noqa: E402
+from harness import SERVER, Server
 
 BATCH, QUERIES, WANTED = 16, 500, 10
 EFFORTS = [16, 24, 32, 50, 100]
@@ -44,13 +42,6 @@ def cpu_us(process):
     return time.clock_gettime_ns(~process.pid << 3 | 2) / 1000
 
 
-def pipeline(client, commands):
-    """Sends them all before it reads a reply."""
-    words = [[word if isinstance(word, bytes) else str(word).encode() for word in command] for command in commands]
-    client.socket.sendall(b"".join(b"*%d\r\n" % len(ws) + b"".join(b"$%d\r\n%s\r\n" % (len(w), w) for w in ws) for ws in words))
-    return [client.reply() for _ in commands]
-
-
 def used_memory(client):
     fields = dict(line.split(b":", 1) for line in client.call("INFO", "memory").split(b"\r\n") if b":" in line)
     return int(fields[b"used_memory"])
@@ -63,12 +54,12 @@ def measure(path, added, queries, wanted):
         memory, before = used_memory(client), cpu_us(process)
         for start in range(0, len(added), BATCH):
             batch = enumerate(added[start:start + BATCH], start)
-            pipeline(client, [("VADD", "k", "FP32", vector.tobytes(), f"item:{i}") for i, vector in batch])
+            client.calls([("VADD", "k", "FP32", vector.tobytes(), f"item:{i}") for i, vector in batch])
         costs = {"VADD, us": (cpu_us(process) - before) / len(added), "bytes an element": (used_memory(client) - memory) / len(added)}
         for effort in EFFORTS:
             before, found = cpu_us(process), 0
             for start in range(0, len(queries), BATCH):
-                replies = pipeline(client, [("VSIM", "k", "FP32", query.tobytes(), "EF", effort) for query in queries[start:start + BATCH]])
+                replies = client.calls([("VSIM", "k", "FP32", query.tobytes(), "EF", effort) for query in queries[start:start + BATCH]])
                 found += sum(len(names.intersection(reply)) for names, reply in zip(wanted[start:], replies))
             costs[f"VSIM EF {effort}, us"] = (cpu_us(process) - before) / len(queries)
             costs[f"VSIM EF {effort}, found"] = found / WANTED / len(queries)
