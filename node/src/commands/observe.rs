@@ -361,6 +361,7 @@ fn slow<E: Env>(shared: &Shared<E>, count: usize, shows_names: bool, out: &mut R
         out.fields(|f| {
             f.text("kind", kind);
             f.int("at", entry.at_s);
+            f.int(if *kind == "slow" { "usec" } else { "bytes" }, entry.value as i64);
             f.list("args", &entry.args[..if shows_names { entry.args.len() } else { 1 }], |out, arg| {
                 out.bulk(arg)
             });
