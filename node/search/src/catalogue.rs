@@ -6,9 +6,9 @@
 use crate::args::Args;
 use crate::error::{Error, Result};
 use crate::index::{Index, Synonyms};
-use crate::options::Defaults;
-use crate::parts::leaving::Leaving;
-use crate::rows::{Row, Rows};
+use crate::matching::options::Defaults;
+use crate::results::parts::leaving::Leaving;
+use crate::results::rows::{Row, Rows};
 use crate::schema::Schema;
 use crate::value::Value;
 use proto::Mono;
@@ -198,7 +198,7 @@ impl Catalogue {
     pub fn add_synonyms(&self, index: &Index, group: &[u8], words: &[&[u8]]) {
         let mut synonyms: Synonyms = (*index.synonyms()).clone();
         for word in words {
-            synonyms.entry(crate::words::lower(word)).or_default().insert(group.to_vec());
+            synonyms.entry(crate::language::words::lower(word)).or_default().insert(group.to_vec());
         }
         index.count_defined(Catalogue::synonym_bytes(group, words));
         index.set_synonyms(synonyms);
@@ -287,7 +287,7 @@ impl Catalogue {
             ("MAXAGGREGATERESULTS", "unlimited".into()),
             ("MAXEXPANSIONS", number(defaults.expansions_max)),
             ("MAXPREFIXEXPANSIONS", number(defaults.expansions_max)),
-            ("MAXSEARCHRESULTS", number(crate::options::RESULTS_MAX)),
+            ("MAXSEARCHRESULTS", number(crate::matching::options::RESULTS_MAX)),
             ("MINPREFIX", number(2)),
             ("MINSTEMLEN", number(4)),
             ("ON_TIMEOUT", "fail".into()),
@@ -325,7 +325,7 @@ impl Catalogue {
         &self,
         index: &Index,
         rows: Rows,
-        options: crate::aggregate::CursorOptions,
+        options: crate::results::aggregate::CursorOptions,
         now_ms: i64,
         out: &mut Reply,
     ) -> Result<()> {
@@ -339,7 +339,7 @@ impl Catalogue {
         maxmemory: u64,
         index: &Index,
         rows: Rows,
-        options: crate::aggregate::CursorOptions,
+        options: crate::results::aggregate::CursorOptions,
         now_ms: i64,
         out: &mut Reply,
     ) -> Result<()> {

@@ -3,7 +3,7 @@
 use crate::catalogue::Catalogue;
 use crate::error::Result;
 use crate::index::Index;
-use crate::parts::codec::{Reader, put_bytes, put_float, put_len};
+use crate::results::parts::codec::{Reader, put_bytes, put_float, put_len};
 use crate::schema::{Field, Kind, Schema};
 use proto::resp::{Fields, Reply};
 use std::sync::PoisonError;

@@ -3,10 +3,10 @@
 use crate::args::{Args, bad, float, integer};
 use crate::error::{Error, Result, shown};
 use crate::expression::Expression;
+use crate::index::postings::FieldSet;
+use crate::language::words::lower;
 use crate::language::{Language, STOP_WORDS};
-use crate::postings::FieldSet;
-use crate::vectors::VectorKind;
-use crate::words::lower;
+use crate::value::vectors::VectorKind;
 use std::collections::BTreeSet;
 
 /// As in RediSearch.

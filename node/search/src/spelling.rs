@@ -4,10 +4,10 @@ use crate::args::{Args, integer};
 use crate::catalogue::Catalogue;
 use crate::error::{Error, Result, shown};
 use crate::index::Index;
-use crate::options::{Defaults, Documents};
-use crate::parts::codec::{Reader, put_bytes, put_float, put_len};
-use crate::patterns::{distance_within, expand};
+use crate::matching::options::{Defaults, Documents};
+use crate::matching::patterns::{distance_within, expand};
 use crate::query::Pattern;
+use crate::results::parts::codec::{Reader, put_bytes, put_float, put_len};
 use crate::work::{Work, check_memory};
 use proto::resp::Reply;
 use std::collections::{BTreeMap, BTreeSet};
@@ -75,7 +75,7 @@ impl Checked {
         let options = Options::parse(catalogue, &mut args, work)?;
         // A query that does not parse has no words.
         let (schema, mut words, mut seen) = (index.schema(), Vec::new(), BTreeSet::new());
-        crate::options::Options::new(Defaults::default()).query(index, &schema, text, work)?;
+        crate::matching::options::Options::new(Defaults::default()).query(index, &schema, text, work)?;
         schema.language.split(text, &mut |word| {
             if !schema.stop_words.contains(&word.text) && seen.insert(word.text.clone()) {
                 words.push(word.text);

@@ -1,10 +1,10 @@
 //! Queries over several pages of documents, beside what a plain look at each document finds.
 
-use crate::aggregate::Aggregate;
-use crate::document::{Document, Input, Json, NEVER, Record};
-use crate::options::{Defaults, Documents, Judge, Read, Wanted};
+use crate::index::document::{Document, Input, Json, NEVER, Record};
+use crate::matching::options::{Defaults, Documents, Judge, Read, Wanted};
+use crate::results::aggregate::Aggregate;
+use crate::results::search::{Found, Search};
 use crate::schema::{Field, Kind};
-use crate::search::{Found, Search};
 use crate::value::Value;
 use crate::{Catalogue, Index};
 use proto::Slot;

@@ -3,11 +3,11 @@
 //!
 //! Invariant: a query that may not go on fails. It never answers with a part of its results.
 
-use crate::document::Record;
 use crate::error::{Error, Result};
-use crate::options::{Documents, Judge, Pairs, Read, Wanted};
+use crate::index::document::Record;
+use crate::index::table::Table;
+use crate::matching::options::{Documents, Judge, Pairs, Read, Wanted};
 use crate::schema::Field;
-use crate::table::Table;
 use crate::watch::{Stage, Watch};
 use proto::Mono;
 use smallvec::SmallVec;

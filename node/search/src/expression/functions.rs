@@ -2,9 +2,9 @@
 
 use super::time;
 use crate::error::{Error, Result, shown};
-use crate::geo::Point;
+use crate::language::words::{lower, upper};
 use crate::value::Value;
-use crate::words::{lower, upper};
+use crate::value::geo::Point;
 use crate::work::{Work, check_memory};
 use std::ops::RangeInclusive;
 

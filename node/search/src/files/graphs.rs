@@ -3,16 +3,16 @@
 //! A saved vector is known by a hash of its code. When the index is filled, each vector that has a saved twin gets the links of that
 //! twin, and the others are linked as usual. So links that do not fit the keys cost time, and never bring a wrong document.
 //!
-//! A piece is [`MARK`], the name of the index, the place of the field and the number of its first vector, as [`crate::parts::codec`]
+//! A piece is [`MARK`], the name of the index, the place of the field and the number of its first vector, as [`crate::results::parts::codec`]
 //! writes them. Each vector follows with its hash, a byte for its highest level, and for each level 2 bytes for the number of links and
 //! 4 for each link. All numbers are little-endian.
 
 use crate::catalogue::{Catalogue, lock};
 use crate::error::Result;
 use crate::index::Index;
-use crate::linked::{Linked, State, Unlinked};
-use crate::parts::codec::{Reader, put_bytes, put_len};
-use crate::table::Table;
+use crate::index::linked::{Linked, State, Unlinked};
+use crate::index::table::Table;
+use crate::results::parts::codec::{Reader, put_bytes, put_len};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use storage::vector::graph::LEVEL_MAX;

@@ -4,7 +4,7 @@ use super::layout::*;
 use crate::catalogue::Names;
 use crate::index::Index;
 use crate::schema::{Field, Kind, Schema};
-use crate::vectors::VectorKind;
+use crate::value::vectors::VectorKind;
 use storage::rdb::{ModuleData, ModuleItem};
 
 /// Nothing where there is nothing, so that any server loads the file.

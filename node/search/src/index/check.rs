@@ -1,7 +1,7 @@
 //! Whether an index has a key as it stands.
 
 use super::Index;
-use crate::document::{Document, Entry};
+use crate::index::document::{Document, Entry};
 
 /// How an index differs from a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

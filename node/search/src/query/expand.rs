@@ -2,9 +2,9 @@
 
 use super::parse::check_copied;
 use super::{Node, NodeKind};
-use crate::document::Stems;
 use crate::error::Result;
 use crate::index::Synonyms;
+use crate::index::document::Stems;
 use crate::schema::{Kind, Schema};
 use crate::work::Work;
 
@@ -38,7 +38,7 @@ pub(crate) fn expand_within(
             let is_meant = |name: &Vec<u8>| node.fields.as_ref().is_none_or(|fields| fields.contains(name));
             let has_sounds = schema.fields.iter().any(|field| field.is_phonetic && is_meant(&field.name));
             if has_sounds && node.attributes.is_phonetic != Some(false) {
-                expansions.extend(crate::sound::sound(word));
+                expansions.extend(crate::language::sound::sound(word));
             }
             if is_stemmed(schema, node.fields.as_deref()) {
                 let stem = stems.stem(word);

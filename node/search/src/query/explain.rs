@@ -105,7 +105,7 @@ impl Text<'_> {
                 self.line(&format!("NUMERIC {{{low_text} {} @{name} {} {high_text}}}", sign(low), sign(high)));
             }
             NodeKind::Near { field, point, radius, unit } => {
-                let metres = crate::geo::unit(unit).expect("looked at when it was read");
+                let metres = crate::value::geo::unit(unit).expect("looked at when it was read");
                 self.line(&format!(
                     "GEO {}:{{{:.6},{:.6} --> {:.6} {}}}",
                     shown(field),

@@ -4,8 +4,8 @@ pub mod expand;
 pub mod explain;
 pub mod parse;
 
-use crate::geo::Point;
-use crate::shape::Relation;
+use crate::value::geo::Point;
+use crate::value::shape::Relation;
 use std::collections::BTreeMap;
 
 /// Values for `$name` in a query.

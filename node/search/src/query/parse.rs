@@ -4,9 +4,9 @@
 use super::{Attributes, Bound, Nearest, Node, NodeKind, Parameter, Parameters, Pattern, Query};
 use crate::args::{float, integer};
 use crate::error::{Error, Result, shown};
-use crate::geo::{Point, unit};
-use crate::shape::Relation;
-use crate::words::{is_separator, lower};
+use crate::language::words::{is_separator, lower};
+use crate::value::geo::{Point, unit};
+use crate::value::shape::Relation;
 use std::collections::BTreeSet;
 
 pub struct Options<'a> {
@@ -297,7 +297,7 @@ impl<'a> Parser<'a> {
         self.near = (start + 1, self.at - 1);
         let mut words = Vec::new();
         // What is escaped stays escaped up to here.
-        crate::words::split(&text, &mut |word| words.push(word.text));
+        crate::language::words::split(&text, &mut |word| words.push(word.text));
         self.nodes += words.len();
         let is_empty = words.is_empty();
         words.retain(|word| !self.options.stop_words.contains(word));
@@ -669,7 +669,7 @@ impl Attributes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::document::Stems;
+    use crate::index::document::Stems;
     use crate::query::expand::expand;
     use crate::query::explain::explain;
     use crate::schema::Schema;

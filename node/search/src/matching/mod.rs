@@ -1,0 +1,13 @@
+//! Which documents a query finds, and their scores.
+
+pub(crate) mod ahead;
+pub(crate) mod few;
+pub(crate) mod matcher;
+pub(crate) mod matches;
+pub(crate) mod nearest;
+pub mod options;
+pub(crate) mod patterns;
+pub(crate) mod plan;
+pub(crate) mod property;
+pub(crate) mod ranking;
+pub(crate) mod score;

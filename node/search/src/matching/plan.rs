@@ -1,0 +1,246 @@
+//! From a query to matchers: which words and tags its patterns mean, and their lists.
+
+use crate::error::{Error, Result, shown};
+use crate::index::Generation;
+use crate::index::postings::{FieldSet, List, Reader};
+use crate::index::shelf::Shelf;
+use crate::index::table::Table;
+use crate::matching::matcher::{Matcher, MatcherKind, Rarity};
+use crate::matching::nearest::Measure;
+use crate::matching::options::Options;
+use crate::matching::patterns::expand;
+use crate::query::{Node, NodeKind, Pattern, Query};
+use crate::schema::{Field, Kind};
+use crate::value::shape::Shape;
+use crate::watch::Stage;
+use crate::work::{Work, check_memory};
+use proto::Mono;
+use std::collections::BTreeSet;
+
+pub struct Plan {
+    pub matcher: Matcher,
+    /// Names of distances that it yields.
+    pub distances: Vec<Vec<u8>>,
+}
+
+pub(crate) struct Planner<'a, 'w> {
+    generation: &'a Generation,
+    table: &'a Table,
+    options: &'a Options,
+    work: &'a Work<'w>,
+    distances: Vec<Vec<u8>>,
+    bytes: usize,
+}
+
+impl<'a> Planner<'a, '_> {
+    pub fn plan(
+        generation: &Generation,
+        table: &Table,
+        query: &Query,
+        options: &Options,
+        work: &Work<'_>,
+    ) -> Result<Plan> {
+        let mut planner = Planner { generation, table, options, work, distances: Vec::new(), bytes: 0 };
+        let mut matcher = planner.node(&query.root)?;
+        if let MatcherKind::And { slop, in_order, .. } = &mut matcher.kind {
+            *slop = slop.or(options.slop);
+            *in_order |= options.in_order;
+        }
+        Ok(Plan { matcher, distances: planner.distances })
+    }
+
+    fn matcher(&self, kind: MatcherKind, weight: f64) -> Matcher {
+        Matcher::new(kind, weight, self.table.given as usize)
+    }
+
+    fn node(&mut self, node: &Node) -> Result<Matcher> {
+        match self.work.now() {
+            None => self.plain_node(node),
+            Some(begun) => self.profiled_node(node, begun),
+        }
+    }
+
+    /// Vectors in a range are found here already. That counts as matching.
+    #[cold]
+    fn profiled_node(&mut self, node: &Node, begun: Mono) -> Result<Matcher> {
+        let is_matching = matches!(node.kind, NodeKind::WithinDistance { .. });
+        self.work.enter(if is_matching { Stage::Index } else { Stage::Planning });
+        let mut matcher = self.plain_node(node)?;
+        self.work.enter(Stage::Planning);
+        if is_matching {
+            matcher.note(begun, self.work);
+        }
+        matcher.trace.get_or_insert_default().origin = origin(node);
+        Ok(matcher)
+    }
+
+    fn plain_node(&mut self, node: &Node) -> Result<Matcher> {
+        let (weight, attributes) = (node.weight(), &node.attributes);
+        let fields = self.generation.schema.text_fields(node.fields.as_deref());
+        let kind = match &node.kind {
+            NodeKind::Empty => MatcherKind::Empty,
+            NodeKind::All => MatcherKind::All,
+            NodeKind::Word { .. } | NodeKind::Pattern(_) | NodeKind::Phrase(_) if fields == 0 => {
+                MatcherKind::Empty
+            }
+            NodeKind::Word { word, .. } if word.is_empty() && !self.has_empty_words(node) => {
+                return Err(Error::text(
+                    "Use `INDEXEMPTY` in field creation in order to index and query for empty strings",
+                ));
+            }
+            NodeKind::Word { word, expansions } => {
+                let mut forms = self.words(std::iter::once(word).chain(expansions), fields)?;
+                forms[0].weight = weight;
+                forms.retain(|form| !matches!(form.kind, MatcherKind::Empty));
+                return Ok(if forms.len() == 1 { forms.remove(0) } else { self.matcher(any(forms), 1.0) });
+            }
+            NodeKind::Pattern(pattern) => {
+                let words = expand(self.generation, None, pattern, self.options.expansions_max, self.work)?;
+                any(self.words(&words, fields)?)
+            }
+            NodeKind::Phrase(words) => MatcherKind::and(
+                self.words(words, fields)?,
+                attributes.slop.or(Some(0)),
+                attributes.in_order.unwrap_or(true),
+            ),
+            NodeKind::And(nodes) => {
+                MatcherKind::and(self.nodes(nodes)?, attributes.slop, attributes.in_order.unwrap_or(false))
+            }
+            NodeKind::Or(nodes) => any(self.nodes(nodes)?),
+            NodeKind::Not(of) => MatcherKind::Not(Box::new(self.node(of)?)),
+            NodeKind::Maybe(of) => MatcherKind::Maybe(Box::new(self.node(of)?)),
+            NodeKind::Missing { field } => self.missing(field)?,
+            NodeKind::Tags { field, .. }
+            | NodeKind::Range { field, .. }
+            | NodeKind::Near { field, .. }
+            | NodeKind::Shape { field, .. }
+            | NodeKind::WithinDistance { field, .. } => match self.generation.schema.field(field) {
+                Some(field) if field.is_indexed => self.in_field(node, field)?,
+                _ => MatcherKind::Empty,
+            },
+        };
+        Ok(self.matcher(kind, weight))
+    }
+    fn nodes(&mut self, nodes: &[Node]) -> Result<Vec<Matcher>> {
+        nodes.iter().map(|node| self.node(node)).collect()
+    }
+
+    /// Nothing matches in a field of another kind.
+    fn in_field(&mut self, node: &Node, of: &'a Field) -> Result<MatcherKind> {
+        let field = of.place;
+        Ok(match (&node.kind, &of.kind) {
+            (NodeKind::Tags { tags, .. }, Kind::Tag { .. }) => self.tags(of, tags)?,
+            (&NodeKind::Range { low, high, .. }, Kind::Numeric) => MatcherKind::Range { field, low, high },
+            (&NodeKind::Near { point, radius, .. }, Kind::Geo) => MatcherKind::Near { field, point, radius },
+            (NodeKind::Shape { relation, shape, .. }, Kind::Shape { is_flat }) => {
+                const WRONG: Error =
+                    Error::text("Error querying geoshape index: expected a POINT or a POLYGON");
+                let shape = Shape::parse(&shape.value, *is_flat).ok_or(WRONG)?;
+                self.take(shape.bytes())?;
+                MatcherKind::Shape { field, relation: *relation, shape }
+            }
+            (NodeKind::WithinDistance { distance, vector, .. }, Kind::Vector(_)) => {
+                let measure = Measure::new(self.generation, self.table, &of.name, vector)?;
+                let found = measure.expect("it is of vectors").within(*distance, self.work)?;
+                self.take(found.len() * size_of::<(u32, f32)>())?;
+                self.distances.push(node.attributes.distance_as.clone().unwrap_or_default());
+                MatcherKind::Distances(found, self.distances.len() - 1)
+            }
+            _ => MatcherKind::Empty,
+        })
+    }
+
+    /// Counts a matcher with so much memory of its own.
+    fn take(&mut self, bytes: usize) -> Result<()> {
+        self.bytes += size_of::<Matcher>() + bytes;
+        self.work.spend(300)?;
+        check_memory(self.bytes)
+    }
+
+    /// Whether the fields that a node is about have a word for empty text.
+    fn has_empty_words(&self, node: &Node) -> bool {
+        let is_meant = |name: &Vec<u8>| node.fields.as_ref().is_none_or(|fields| fields.contains(name));
+        self.generation.schema.fields.iter().any(|field| field.indexes_empty && is_meant(&field.name))
+    }
+
+    /// `fields`: as of [`Reader::new`].
+    fn list(&mut self, fields: Option<FieldSet>, find: impl Fn(&Shelf) -> Option<&List>) -> Result<Matcher> {
+        let found = find(&self.generation.shelf())
+            .and_then(|list| Some((Reader::new(list, fields)?, list.word().into())));
+        let Some((reader, text)) = found else { return Ok(self.matcher(MatcherKind::Empty, 1.0)) };
+        self.take(reader.bytes())?;
+        let rarity = match reader.is_tag() && self.options.scores_as_redis_8 {
+            true => Rarity { tf_idf: 0.0, bm25: 0.0 },
+            false => Rarity::of(self.table.living, reader.len()),
+        };
+        Ok(self.matcher(MatcherKind::Word { reader, text, rarity }, 1.0))
+    }
+    fn words<'t>(
+        &mut self,
+        words: impl IntoIterator<Item = &'t Vec<u8>>,
+        fields: FieldSet,
+    ) -> Result<Vec<Matcher>> {
+        words.into_iter().map(|word| self.list(Some(fields), |shelf| shelf.words.get(word))).collect()
+    }
+
+    fn tags(&mut self, field: &Field, tags: &[Pattern]) -> Result<MatcherKind> {
+        let (mut found, most) = (BTreeSet::new(), self.options.expansions_max);
+        for tag in tags {
+            match cased(tag, field) {
+                Pattern::Exact(tag) => drop(found.insert(tag)),
+                pattern => {
+                    found.extend(expand(self.generation, Some(field.place), &pattern, most, self.work)?)
+                }
+            }
+        }
+        let all = found.iter().map(|tag| self.list(None, |shelf| shelf.tags[field.place].get(tag)));
+        let mut all: Vec<Matcher> = all.collect::<Result<_>>()?;
+        Ok(if all.len() == 1 { all.remove(0).kind } else { any(all) })
+    }
+
+    fn missing(&mut self, name: &[u8]) -> Result<MatcherKind> {
+        let fields = &self.generation.schema.fields;
+        let number = fields.iter().position(|field| field.name == name && field.indexes_missing);
+        let number = number.ok_or_else(|| {
+            let name = shown(name);
+            Error::new(format!("'ismissing' requires field '{name}' to be defined with 'INDEXMISSING'"))
+        })?;
+        Ok(self.list(None, |shelf| Some(&shelf.missing[number]))?.kind)
+    }
+}
+
+fn any(parts: Vec<Matcher>) -> MatcherKind {
+    if parts.is_empty() { MatcherKind::Empty } else { MatcherKind::Or(parts) }
+}
+
+/// RediSearch's name for a part of a query that becomes a union of lists.
+fn origin(node: &Node) -> Option<String> {
+    let pattern = match &node.kind {
+        NodeKind::Pattern(pattern) => pattern,
+        NodeKind::Tags { tags, .. } if tags.len() == 1 => &tags[0],
+        NodeKind::Tags { .. } => return Some("TAG".into()),
+        _ => return None,
+    };
+    let (name, text) = match pattern {
+        Pattern::Exact(_) => return None,
+        Pattern::Prefix(text) | Pattern::Suffix(text) | Pattern::Infix(text) => ("PREFIX", text),
+        Pattern::Wildcard(text) => ("WILDCARD", text),
+        Pattern::Fuzzy(text, _) => ("FUZZY", text),
+    };
+    Some(format!("{name} - {}", shown(text)))
+}
+
+fn cased(pattern: &Pattern, field: &Field) -> Pattern {
+    let change = |text: &Vec<u8>| match field.kind {
+        Kind::Tag { is_case_sensitive: true, .. } => text.clone(),
+        _ => crate::language::words::lower(text),
+    };
+    match pattern {
+        Pattern::Exact(text) => Pattern::Exact(change(text)),
+        Pattern::Prefix(text) => Pattern::Prefix(change(text)),
+        Pattern::Suffix(text) => Pattern::Suffix(change(text)),
+        Pattern::Infix(text) => Pattern::Infix(change(text)),
+        Pattern::Wildcard(text) => Pattern::Wildcard(change(text)),
+        Pattern::Fuzzy(text, distance) => Pattern::Fuzzy(change(text), *distance),
+    }
+}

@@ -1,0 +1,248 @@
+//! FT.AGGREGATE: what it says, as steps that rows go through.
+
+use crate::args::{Args, bad, integer, unknown};
+use crate::error::{Error, Result, shown};
+use crate::expression::Expression;
+use crate::index::{Generation, Index};
+use crate::matching::options::{Defaults, Documents, Matches, Options};
+use crate::results::reduce::{Function, Reducer};
+use crate::results::search::read_limit;
+use crate::work::Work;
+use std::sync::Arc;
+
+#[derive(Clone, Debug)]
+pub struct Aggregate {
+    text: Vec<u8>,
+    pub(crate) options: Arc<Options>,
+    pub steps: Vec<Step>,
+    pub has_scores: bool,
+    pub cursor: Option<CursorOptions>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct CursorOptions {
+    /// Rows of each answer.
+    pub count: usize,
+    /// For how long it is kept without being read, in ms.
+    pub idle_ms: Option<u64>,
+}
+
+#[derive(Clone, Debug)]
+pub enum Step {
+    /// Fields of the documents, and the names that they get.
+    Load(Vec<(Vec<u8>, Vec<u8>)>),
+    LoadAll,
+    Group {
+        by: Vec<Vec<u8>>,
+        reducers: Vec<Reducer>,
+    },
+    /// Names, and whether the highest comes first.
+    Sort {
+        by: Vec<(Vec<u8>, bool)>,
+        most: Option<usize>,
+    },
+    Apply {
+        expression: Expression,
+        name: Vec<u8>,
+    },
+    Filter(Expression),
+    Limit(usize, usize),
+}
+
+/// Rows that a cursor gives at a time, where the command does not say it.
+const CURSOR_COUNT: usize = 1000;
+const STEPS_MAX: usize = 1024;
+
+/// `@name`, without the sign.
+fn property<'a>(name: &'a [u8], of: &str) -> Result<&'a [u8]> {
+    name.strip_prefix(b"@").ok_or_else(|| {
+        let name = shown(name);
+        Error::new(format!("Bad arguments for {of}: Unknown property `{name}`. Did you mean `@{name}`?"))
+    })
+}
+
+impl Aggregate {
+    pub(crate) fn new(text: Vec<u8>, options: Options) -> Aggregate {
+        Aggregate { text, options: Arc::new(options), steps: Vec::new(), has_scores: false, cursor: None }
+    }
+
+    /// Reads the arguments behind the name of the index.
+    pub fn parse(args: &[&[u8]], defaults: Defaults) -> Result<Aggregate> {
+        let mut args = Args::new(args);
+        let text = args.next().ok_or(Error::text("No query string provided"))?.to_vec();
+        let mut aggregate = Aggregate::new(text, Options::new(defaults));
+        while !args.is_empty() {
+            let place = args.place();
+            if !aggregate.option(&mut args)? {
+                return Err(unknown(args.peek().unwrap_or_default(), place));
+            }
+        }
+        aggregate.limit_sorted();
+        Ok(aggregate)
+    }
+
+    /// RediSearch: of what is sorted come ten rows, unless something else is said.
+    fn limit_sorted(&mut self) {
+        for place in 0..self.steps.len() {
+            let limit = match self.steps.get(place + 1) {
+                Some(Step::Limit(offset, count)) => offset + count,
+                _ => 10,
+            };
+            if let Step::Sort { most, .. } = &mut self.steps[place] {
+                most.get_or_insert(limit);
+            }
+        }
+    }
+
+    /// Reads an option or a step. False: the next argument begins none.
+    pub(crate) fn option(&mut self, args: &mut Args<'_>) -> Result<bool> {
+        if Arc::make_mut(&mut self.options).read(args)? {
+            return Ok(true);
+        }
+        let step = if args.word("LOAD") {
+            read_load(args)?
+        } else if args.word("GROUPBY") {
+            read_group(args)?
+        } else if args.word("SORTBY") {
+            if matches!(self.steps.last(), Some(Step::Sort { .. })) {
+                return Err(Error::text(
+                    "Multiple SORTBY steps are not allowed. Sort multiple fields in a single step",
+                ));
+            }
+            read_sort(args)?
+        } else if args.word("APPLY") {
+            let text = args.next().ok_or_else(|| bad("APPLY", "Expected an argument, but none provided"))?;
+            let expression = Expression::parse(text)?;
+            let name = match args.word("AS") {
+                true => args.next().ok_or_else(|| bad("AS", "Expected an argument, but none provided"))?,
+                false => text,
+            };
+            Step::Apply { expression, name: name.to_vec() }
+        } else if args.word("FILTER") {
+            let text = args.next().ok_or_else(|| bad("FILTER", "Expected an argument, but none provided"))?;
+            Step::Filter(Expression::parse(text)?)
+        } else if args.word("LIMIT") {
+            let (offset, count) = read_limit(args)?;
+            Step::Limit(offset, count)
+        } else if args.word("WITHCURSOR") {
+            self.cursor = Some(read_cursor(args)?);
+            return Ok(true);
+        } else if args.word("ADDSCORES") {
+            self.has_scores = true;
+            return Ok(true);
+        } else {
+            return Ok(args.word("WITHCOUNT") || args.word("WITHOUTCOUNT"));
+        };
+        // A second limit behind the first takes its place.
+        if matches!((&step, self.steps.last()), (Step::Limit(..), Some(Step::Limit(..)))) {
+            self.steps.pop();
+        }
+        if self.steps.len() == STEPS_MAX {
+            return Err(Error::new(format!("More than {STEPS_MAX} steps")));
+        }
+        self.steps.push(step);
+        Ok(true)
+    }
+
+    /// 0: none.
+    pub fn timeout_ms(&self) -> u64 {
+        self.options.timeout_ms
+    }
+    /// See [`Options::size_ahead`].
+    pub fn size_ahead(&self, index: &Index) -> usize {
+        Options::size_ahead(index, &self.text)
+    }
+    /// As [`Self::begin_with`], without limits and for vectors that the index has exactly.
+    pub fn begin(&self, index: &Index, now_ms: i64) -> Result<Matches> {
+        self.plan(index, now_ms, &Work::default())
+    }
+    /// Finds the lists of the query.
+    pub fn begin_with(&self, index: &Index, now_ms: i64, documents: &mut dyn Documents) -> Result<Matches> {
+        self.plan(index, now_ms, &Work::new(documents))
+    }
+    pub(crate) fn plan(&self, index: &Index, now_ms: i64, work: &Work<'_>) -> Result<Matches> {
+        self.options.run(index, index.current(), &self.text, now_ms, work)
+    }
+    /// The query over no documents, which is all that [`Self::join`] needs.
+    pub fn outline(&self, index: &Index) -> Result<Matches> {
+        self.options.run(index, Arc::new(Generation::apart(index.schema())), &self.text, 0, &Work::default())
+    }
+    pub fn dialect(&self) -> u8 {
+        self.options.dialect
+    }
+}
+
+fn read_load(args: &mut Args<'_>) -> Result<Step> {
+    if args.word("*") {
+        return Ok(Step::LoadAll);
+    }
+    let mut taken = Args::new(args.counted("LOAD")?);
+    let mut fields = Vec::new();
+    while let Some(path) = taken.next() {
+        let path = path.strip_prefix(b"@").unwrap_or(path);
+        let name = match taken.word("AS") {
+            true => taken.next().ok_or(Error::text("LOAD path AS name - must be accompanied with NAME"))?,
+            false => path,
+        };
+        fields.push((path.to_vec(), name.to_vec()));
+    }
+    Ok(Step::Load(fields))
+}
+
+fn read_group(args: &mut Args<'_>) -> Result<Step> {
+    let by = args.counted("GROUPBY")?.iter();
+    let by = by.map(|name| property(name, "GROUPBY").map(<[u8]>::to_vec)).collect::<Result<_>>()?;
+    let mut reducers = Vec::new();
+    while args.word("REDUCE") {
+        let name = args.next().ok_or_else(|| bad("REDUCE", "Expected an argument, but none provided"))?;
+        let own = args.counted(&shown(name).to_ascii_uppercase())?;
+        let function = Function::parse(name, own)?;
+        let name = match args.word("AS") {
+            true => args.next().ok_or_else(|| bad("AS", "Expected an argument, but none provided"))?.to_vec(),
+            false => {
+                let words: Vec<Vec<u8>> = own
+                    .iter()
+                    .map(|arg| arg.strip_prefix(b"@").unwrap_or(arg).to_ascii_lowercase())
+                    .collect();
+                [b"__generated_alias", name.to_ascii_lowercase().as_slice(), &words.join(&b","[..])].concat()
+            }
+        };
+        reducers.push(Reducer { function, name });
+    }
+    Ok(Step::Group { by, reducers })
+}
+
+fn read_sort(args: &mut Args<'_>) -> Result<Step> {
+    let mut taken = Args::new(args.counted("SORTBY")?);
+    let mut by: Vec<(Vec<u8>, bool)> = Vec::new();
+    while let Some(name) = taken.next() {
+        let Some(name) = name.strip_prefix(b"@") else {
+            return Err(Error::new(format!("MISSING ASC or DESC after sort field ({})", shown(name))));
+        };
+        let is_descending = taken.word("DESC");
+        let _ = !is_descending && taken.word("ASC");
+        by.push((name.to_vec(), is_descending));
+    }
+    let most = match args.word("MAX") {
+        true => Some(args.count("MAX")?).filter(|most| *most > 0),
+        false => None,
+    };
+    Ok(Step::Sort { by, most })
+}
+
+fn read_cursor(args: &mut Args<'_>) -> Result<CursorOptions> {
+    let mut options = CursorOptions { count: CURSOR_COUNT, idle_ms: None };
+    loop {
+        let (is_count, name) = match () {
+            () if args.word("COUNT") => (true, "COUNT"),
+            () if args.word("MAXIDLE") => (false, "MAXIDLE"),
+            () => return Ok(options),
+        };
+        let number = integer(args.next().unwrap_or_default()).and_then(|n| u64::try_from(n).ok());
+        let number = number.ok_or_else(|| bad(name, "Could not convert argument to expected type"))?;
+        if number == 0 {
+            return Err(bad(name, "Value is outside acceptable bounds"));
+        }
+        if is_count { options.count = number as usize } else { options.idle_ms = Some(number) }
+    }
+}

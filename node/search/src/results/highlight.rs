@@ -1,0 +1,187 @@
+//! HIGHLIGHT puts marks around the words that were found, SUMMARIZE leaves only what stands around them.
+
+use crate::args::Args;
+use crate::error::{Error, Result};
+use crate::index::document::Stems;
+use crate::language::Language;
+use crate::language::chinese::is_han;
+use crate::matching::options::Matches;
+use crate::schema::{Kind, Schema};
+use crate::value::Value;
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+#[derive(Clone, Default, Debug)]
+pub struct Highlight {
+    pub marks: Option<Marks>,
+    pub summary: Option<Summary>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Marks {
+    fields: Vec<Vec<u8>>,
+    open: Vec<u8>,
+    close: Vec<u8>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Summary {
+    fields: Vec<Vec<u8>>,
+    /// Parts of the text, and the words of each.
+    parts: usize,
+    words: usize,
+    separator: Vec<u8>,
+}
+
+/// Words that were found stand in one part if they are as close as this.
+const TOGETHER: usize = 5;
+
+/// Words that a query finds.
+pub struct Words {
+    words: BTreeSet<Vec<u8>>,
+    /// Chinese characters are found only as these phrases. The longest comes first.
+    phrases: Vec<Vec<Vec<u8>>>,
+    language: Language,
+}
+
+impl Words {
+    pub fn of(matches: &Matches) -> Words {
+        let (mut words, mut phrases, language) = (matches.words(), Vec::new(), matches.language());
+        if language.is_chinese() {
+            words.retain(|word| !is_han(word));
+            matches.query.root.each_phrase(&mut |phrase| phrases.push(phrase.to_vec()));
+            phrases.sort_by_key(|phrase| Reverse(phrase.len()));
+        }
+        Words { words, phrases, language }
+    }
+
+    /// Where each word of a text begins and ends, and whether the query finds it.
+    fn in_text(&self, text: &[u8]) -> Vec<(usize, usize, bool)> {
+        let (mut words, mut all) = (Vec::new(), Vec::new());
+        self.language.split(text, &mut |word| words.push(word));
+        let mut rest = &words[..];
+        while let Some(first) = rest.first() {
+            let is_here =
+                |phrase: &&Vec<Vec<u8>>| rest.iter().map(|word| &word.text).take(phrase.len()).eq(*phrase);
+            let (len, is_found) = self
+                .phrases
+                .iter()
+                .find(is_here)
+                .map_or_else(|| (1, self.has(&first.text)), |phrase| (phrase.len(), true));
+            all.push((first.start, rest[len - 1].end, is_found));
+            rest = &rest[len..];
+        }
+        all
+    }
+    fn has(&self, word: &[u8]) -> bool {
+        let has_stem = || {
+            let stem = Stems::of(self.language).stem(word).unwrap_or_else(|| word.to_vec());
+            self.words.contains(&[b"+", stem.as_slice()].concat())
+        };
+        self.words.contains(word) || has_stem()
+    }
+}
+
+fn read_fields(args: &mut Args<'_>) -> Result<Vec<Vec<u8>>> {
+    match args.word("FIELDS") {
+        true => Ok(args.counted("FIELDS")?.iter().map(|field| field.to_vec()).collect()),
+        false => Ok(Vec::new()),
+    }
+}
+
+impl Marks {
+    pub fn parse(args: &mut Args<'_>) -> Result<Marks> {
+        let fields = read_fields(args)?;
+        let (mut open, mut close) = (b"<b>".to_vec(), b"</b>".to_vec());
+        if args.word("TAGS") {
+            let tags = args.take(2).ok_or(Error::text("Bad arguments for HIGHLIGHT"))?;
+            (open, close) = (tags[0].to_vec(), tags[1].to_vec());
+        }
+        Ok(Marks { fields, open, close })
+    }
+}
+
+impl Summary {
+    pub fn parse(args: &mut Args<'_>) -> Result<Summary> {
+        let mut summary =
+            Summary { fields: read_fields(args)?, parts: 3, words: 20, separator: b"... ".to_vec() };
+        loop {
+            if args.word("FRAGS") {
+                summary.parts = args.count("FRAGS")?.max(1);
+            } else if args.word("LEN") {
+                summary.words = args.count("LEN")?.max(1);
+            } else if args.word("SEPARATOR") {
+                summary.separator = args.next().ok_or(Error::text("Bad arguments for SUMMARIZE"))?.to_vec();
+            } else {
+                return Ok(summary);
+            }
+        }
+    }
+
+    /// The parts of a text with the most words that were found, each between two words of the text.
+    fn apply(&self, words: &Words, text: &[u8]) -> Vec<u8> {
+        let all = words.in_text(text);
+        let found: Vec<usize> = (0..all.len()).filter(|at| all[*at].2).collect();
+        if found.is_empty() {
+            let end = all.get(self.words.min(all.len()).saturating_sub(1)).map_or(text.len(), |word| word.1);
+            return text[..end].to_vec();
+        }
+        let (mut parts, mut last) = (Vec::new(), 0);
+        for group in found.chunk_by(|a, b| b - a <= TOGETHER) {
+            let around = self.words.saturating_sub(group.len()) / 2;
+            let (first, end) = (group[0], group[group.len() - 1] + 1);
+            if first < last || parts.len() == self.parts {
+                continue;
+            }
+            let start = first.saturating_sub(around).max(last);
+            // As in RediSearch, what ends with a word that was found keeps the space behind it.
+            last = (end + around).min(all.len().saturating_sub(1)).max(end);
+            let end =
+                if last > end { all[last - 1].1 } else { all.get(last).map_or(text.len(), |next| next.0) };
+            parts.push((all[start].0, end));
+        }
+        let mut out = Vec::new();
+        for (start, end) in parts {
+            out.extend_from_slice(&text[start..end]);
+            out.extend_from_slice(&self.separator);
+        }
+        out
+    }
+}
+
+impl Highlight {
+    pub fn is_on(&self) -> bool {
+        self.marks.is_some() || self.summary.is_some()
+    }
+
+    /// Changes the values of text fields.
+    pub fn apply(&self, words: &Words, schema: &Schema, fields: &mut [(Vec<u8>, Value)]) {
+        for (name, value) in fields {
+            let is_text = schema.field(name).is_some_and(|field| matches!(field.kind, Kind::Text { .. }));
+            let Value::Text(text) = value else { continue };
+            let is_meant = |of: &[Vec<u8>]| is_text && (of.is_empty() || of.contains(name));
+            let mut changed = text.to_vec();
+            if let Some(summary) = self.summary.as_ref().filter(|summary| is_meant(&summary.fields)) {
+                changed = summary.apply(words, &changed);
+            }
+            if let Some(marks) = self.marks.as_ref().filter(|marks| is_meant(&marks.fields)) {
+                changed = marks.apply(words, &changed);
+            }
+            *value = Value::text(changed);
+        }
+    }
+}
+
+impl Marks {
+    fn apply(&self, words: &Words, text: &[u8]) -> Vec<u8> {
+        let (mut out, mut last) = (Vec::new(), 0);
+        for (start, end, _) in words.in_text(text).into_iter().filter(|(.., is_found)| *is_found) {
+            [&text[last..start], &self.open, &text[start..end], &self.close]
+                .iter()
+                .for_each(|part| out.extend_from_slice(part));
+            last = end;
+        }
+        out.extend_from_slice(&text[last..]);
+        out
+    }
+}
