@@ -3,11 +3,13 @@
 use crate::args::{Args, bad, float, integer};
 use crate::error::{Error, Result, shown};
 use crate::expression::Expression;
-use crate::index::postings::FieldSet;
 use crate::language::words::lower;
 use crate::language::{Language, STOP_WORDS};
 use crate::value::vectors::VectorKind;
 use std::collections::BTreeSet;
+
+/// Set of text fields, by their numbers.
+pub type FieldSet = u128;
 
 /// As in RediSearch.
 const FIELDS_MAX: usize = 1024;

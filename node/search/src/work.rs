@@ -16,6 +16,8 @@ use std::sync::Arc;
 
 pub const TIMED_OUT: Error = Error::text("Timeout limit was reached");
 pub const TOO_LONG: &str = "ERR The command needs more than its limit of 3 seconds of work";
+/// Results that one command may ask for.
+pub const RESULTS_MAX: usize = 1_000_000;
 /// Work between two calls of [`Documents::go_on`].
 pub const SLICE_NS: usize = 50_000;
 /// Documents whose memory is asked for at a time.

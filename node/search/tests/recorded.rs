@@ -34,11 +34,9 @@ const DIFFERENCES: &[(&str, fn(&[String]) -> bool)] = &[
 ];
 
 #[test]
+#[ignore = "needs recorded answers in SHOAL_SEARCH_RECORDS; `.ci/long recorded` makes them"]
 fn recorded_queries_agree() {
-    let Some(folder) = std::env::var_os("SHOAL_SEARCH_RECORDS") else {
-        println!("not compared: SHOAL_SEARCH_RECORDS names no folder with recorded answers");
-        return;
-    };
+    let folder = std::env::var_os("SHOAL_SEARCH_RECORDS").expect("SHOAL_SEARCH_RECORDS names a folder");
     let folder = Path::new(&folder);
     let sets: BTreeMap<u64, (Stored, Arc<Index>)> =
         lines(folder, "data").iter().map(|set| (set["data"].as_u64().unwrap(), load(set))).collect();

@@ -17,6 +17,7 @@ pub(crate) mod lookup;
 pub(crate) mod numbers;
 pub(crate) mod postings;
 pub(crate) mod shelf;
+pub(crate) mod slots;
 pub(crate) mod table;
 pub(crate) mod text;
 

@@ -2,7 +2,7 @@
 
 use crate::bits::{Bits, PAGE};
 use crate::index::table::put;
-use crate::query::Bound;
+use crate::value::Bound;
 use std::ops::Range;
 
 /// Every so many of the ordered numbers stand side by side once more, so that a search in them misses the cache less often.

@@ -8,7 +8,7 @@ use crate::index::counts::Counts;
 use crate::index::document::{Entry, Extra, NEVER, Record};
 use crate::index::linked::Unlinked;
 use crate::index::numbers::Numbers;
-use crate::results::parts::Slots;
+use crate::index::slots::Slots;
 use crate::value::Value;
 use crate::value::geo::Point;
 use proto::Slot;

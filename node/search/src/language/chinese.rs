@@ -3,12 +3,8 @@
 //!
 //! Only queries are divided into words, with the dictionary of ICU. It is part of the binary, so the first query does not wait for it.
 
-use crate::error::Result;
 use crate::language::words::{self, Word};
-use crate::query::parse::check_parts;
-use crate::query::{Node, NodeKind, Pattern};
 use icu_segmenter::WordSegmenter;
-use std::collections::BTreeSet;
 
 /// Characters that the dictionary divides at a time: the time for that grows with their square. Sentences are shorter.
 const RUN_MAX: usize = 256;
@@ -43,6 +39,13 @@ pub fn is_han(word: &[u8]) -> bool {
 /// Calls `each` for each Chinese character and each other word of a text, in order. Bytes that are no UTF-8 separate words.
 pub fn split(text: &[u8], each: &mut dyn FnMut(Word)) {
     split_by(text, |run| run.char_indices().map(|(at, letter)| at + letter.len_utf8()).collect(), each);
+}
+
+/// The words that the dictionary finds in a text.
+pub fn words_of(text: &[u8]) -> Vec<Vec<u8>> {
+    let (segmenter, mut words) = (WordSegmenter::new_dictionary(Default::default()), Vec::new());
+    split_by(text, |run| segmenter.segment_str(run).skip(1).collect(), &mut |word| words.push(word.text));
+    words
 }
 
 /// `ends`: those of the words in a run of Chinese characters.
@@ -89,81 +92,6 @@ fn narrow(word: Vec<u8>) -> Vec<u8> {
     match std::str::from_utf8(&word) {
         Ok(text) if !text.is_ascii() => text.chars().map(narrow).collect::<String>().into_bytes(),
         _ => word,
-    }
-}
-
-/// Makes phrases of the Chinese words of a query, and of their synonyms.
-pub fn split_query(root: &mut Node, stop_words: &BTreeSet<Vec<u8>>) -> Result<()> {
-    QuerySplitter { stop_words, count: 0 }.node(root)
-}
-
-/// Whether a Chinese document has this word in another form: as several words, or with other letters.
-fn is_divided(word: &[u8]) -> bool {
-    if word.is_ascii() {
-        return false;
-    }
-    let mut is_whole = false;
-    split(word, &mut |part| is_whole |= part.text == word);
-    !is_whole
-}
-
-struct QuerySplitter<'a> {
-    stop_words: &'a BTreeSet<Vec<u8>>,
-    /// Characters and other words so far.
-    count: usize,
-}
-
-impl QuerySplitter<'_> {
-    fn node(&mut self, node: &mut Node) -> Result<()> {
-        let kind = match &mut node.kind {
-            NodeKind::Word { word, expansions } => {
-                // In the dictionary stems begin with `+`, and sounds with `<`.
-                let synonyms = expansions.iter().filter(|form| !matches!(form.first(), Some(b'+' | b'<')));
-                let forms = std::iter::once(&*word).chain(synonyms).filter(|form| is_divided(form));
-                let mut all: Vec<Node> =
-                    forms.map(|form| self.all_words(form).map(Node::new)).collect::<Result<_>>()?;
-                if all.is_empty() {
-                    return Ok(());
-                }
-                // Documents in other languages have the whole word.
-                all.push(Node::new(node.kind.clone()));
-                NodeKind::Or(all)
-            }
-            NodeKind::Pattern(Pattern::Prefix(word) | Pattern::Suffix(word) | Pattern::Infix(word))
-                if is_han(word) =>
-            {
-                self.phrase(&[word])?
-            }
-            NodeKind::Phrase(words) if !words.iter().all(|word| word.is_ascii()) => self.phrase(words)?,
-            NodeKind::And(nodes) | NodeKind::Or(nodes) => {
-                return nodes.iter_mut().try_for_each(|node| self.node(node));
-            }
-            NodeKind::Not(node) | NodeKind::Maybe(node) => return self.node(node),
-            _ => return Ok(()),
-        };
-        node.kind = kind;
-        if let Some(fields) = node.fields.clone() {
-            node.set_fields(&fields);
-        }
-        Ok(())
-    }
-
-    /// A document needs all words that the dictionary finds in a text.
-    fn all_words(&mut self, text: &[u8]) -> Result<NodeKind> {
-        let (segmenter, mut words) = (WordSegmenter::new_dictionary(Default::default()), Vec::new());
-        split_by(text, |run| segmenter.segment_str(run).skip(1).collect(), &mut |word| words.push(word.text));
-        let words = words.iter().filter(|word| !self.stop_words.contains(*word));
-        let all: Vec<Node> = words.map(|word| self.phrase(&[word]).map(Node::new)).collect::<Result<_>>()?;
-        Ok(if all.is_empty() { NodeKind::Empty } else { NodeKind::And(all) })
-    }
-
-    fn phrase(&mut self, words: &[impl AsRef<[u8]>]) -> Result<NodeKind> {
-        let mut parts = Vec::new();
-        words.iter().for_each(|word| split(word.as_ref(), &mut |part| parts.push(part.text)));
-        parts.retain(|part| !self.stop_words.contains(part));
-        self.count += parts.len();
-        check_parts(self.count)?;
-        Ok(if parts.is_empty() { NodeKind::Empty } else { NodeKind::Phrase(parts) })
     }
 }
 

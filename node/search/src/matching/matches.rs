@@ -3,6 +3,7 @@
 use crate::bits::{Bits, PAGE};
 use crate::error::Result;
 use crate::index::document::Document;
+use crate::index::slots::Slots;
 use crate::index::table::{Page, Table};
 use crate::index::{Generation, Index};
 use crate::language::Language;
@@ -14,7 +15,6 @@ use crate::matching::options::{Documents, Options, Read, Wanted};
 use crate::matching::plan::{Plan, Planner};
 use crate::matching::score::{Scorer, Scores};
 use crate::query::Query;
-use crate::results::parts::Slots;
 use crate::watch::{Stage, Watch};
 use crate::work::Work;
 use smallvec::SmallVec;

@@ -13,12 +13,10 @@ use crate::schema::{Field, Schema};
 use crate::value::Value;
 pub use crate::value::pairs::Pairs;
 use crate::watch::Stage;
+pub use crate::work::RESULTS_MAX;
 use crate::work::Work;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// Results that one command may ask for.
-pub const RESULTS_MAX: usize = 1_000_000;
 
 /// What the node has for options that a command leaves out.
 #[derive(Clone, Copy, Debug)]
@@ -268,7 +266,7 @@ impl Options {
             )?;
         }
         if language.is_chinese() {
-            crate::language::chinese::split_query(&mut query.root, stop_words)?;
+            crate::query::chinese::split_query(&mut query.root, stop_words)?;
         }
         if let Some(fields) = &self.fields {
             crate::query::parse::check_copied(query.root.bytes_with_fields(fields))?;

@@ -1,9 +1,11 @@
 //! A query as it was meant: [`parse`] makes it of text, [`explain`] shows it.
 
+pub(crate) mod chinese;
 pub mod expand;
 pub mod explain;
 pub mod parse;
 
+pub use crate::value::Bound;
 use crate::value::geo::Point;
 use crate::value::shape::Relation;
 use std::collections::BTreeMap;
@@ -118,12 +120,6 @@ pub enum Pattern {
     Wildcard(Vec<u8>),
     /// All that become the word by so many changes of a letter.
     Fuzzy(Vec<u8>, usize),
-}
-
-#[derive(Clone, Copy, PartialEq, Debug)]
-pub struct Bound {
-    pub number: f64,
-    pub is_inclusive: bool,
 }
 
 impl Node {

@@ -137,6 +137,13 @@ impl From<bool> for Value {
     }
 }
 
+/// One end of a range of numbers.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub struct Bound {
+    pub number: f64,
+    pub is_inclusive: bool,
+}
+
 /// A number as RediSearch writes it: without a point where it is an integer, else with 12 digits.
 pub fn number_text(number: f64) -> String {
     if number.is_nan() {

@@ -165,7 +165,7 @@ impl VectorKind {
     /// A parameter by its name in INFO. 0 stands for the default.
     pub fn other(&self, name: &str) -> Option<usize> {
         let found = self.others.iter().find(|(of, value)| *of == name && *value > 0);
-        found.map(|(_, value)| (*value as usize).min(crate::matching::options::RESULTS_MAX))
+        found.map(|(_, value)| (*value as usize).min(crate::work::RESULTS_MAX))
     }
     /// M, with RediSearch's default.
     pub fn links(&self) -> usize {

@@ -8,8 +8,7 @@
 //!
 //! Each position stands as its distance from the one before, in a varint.
 
-/// Set of text fields, by their numbers.
-pub type FieldSet = u128;
+pub use crate::schema::FieldSet;
 
 /// What one document says of a word.
 #[derive(Clone, Copy, Debug)]

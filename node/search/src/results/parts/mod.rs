@@ -9,24 +9,17 @@ pub mod leaving;
 mod rows;
 mod search;
 
+pub use crate::index::slots::Slots;
+
 use crate::error::Result;
 use codec::{BROKEN, Reader};
 use proto::{Slot, SlotRange};
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 /// The form of parts. A node of a release that writes another one is not understood.
 const FORM: u8 = 1;
 
-/// Slots whose documents a part is about: ascending ranges.
-#[derive(Clone, Debug)]
-pub struct Slots(pub Arc<[SlotRange]>);
-
 impl Slots {
-    pub fn contains(&self, slot: Slot) -> bool {
-        let place = self.0.partition_point(|range| range.last < slot);
-        self.0.get(place).is_some_and(|range| range.contains(slot))
-    }
     /// Writes what a part begins with.
     pub fn write(&self, out: &mut Vec<u8>) {
         out.push(FORM);

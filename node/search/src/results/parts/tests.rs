@@ -10,6 +10,7 @@ use crate::results::search::{Found, Search};
 use crate::schema::Schema;
 use crate::value::Value;
 use proto::resp::Reply;
+use std::sync::Arc;
 
 const SCHEMA: &str = "SCHEMA t TEXT SORTABLE g TAG SORTABLE n NUMERIC SORTABLE v VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2";
 const DOCUMENTS: usize = 120;
