@@ -1,10 +1,10 @@
 //! Simulation: whole clusters in one thread, every fault drawn from a seed.
 
 pub mod city;
-pub mod linearize;
-pub mod mesh;
 pub mod restart;
 pub mod seeds;
+
+pub use mesh::{self, linearize};
 
 /// The server's. Seeds also run faster with it.
 #[global_allocator]

@@ -75,35 +75,3 @@ impl Oracle {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_stale_read_is_noticed_and_a_read_is_a_promise() {
-        let mut o = Oracle::default();
-        o.sent("k", 1);
-        o.acknowledged("k", 1);
-        o.sent("k", 2);
-        assert!(o.shown("k", 0).is_err());
-        assert_eq!(o.shown("k", 2), Ok(()));
-        assert!(o.judge("k", Some(1)).is_err());
-    }
-
-    #[test]
-    fn a_lost_write_is_noticed_and_an_unknown_one_is_not_assumed() {
-        let mut o = Oracle::default();
-        o.sent("k", 1);
-        o.acknowledged("k", 1);
-        o.sent("k", 2);
-        o.sent("k", 3);
-        o.refused("k", 3);
-        o.sent("k", 4);
-        o.acknowledged("k", 4);
-        assert_eq!(o.judge("k", Some(4)), Ok(()));
-        assert_eq!(o.judge("k", Some(2)), Ok(()), "it may have been carried out late");
-        assert!(o.judge("k", Some(1)).is_err() && o.judge("k", None).is_err());
-        assert!(o.judge("k", Some(3)).is_err());
-    }
-}

@@ -10,5 +10,5 @@ mod promise;
 mod run;
 
 pub use plan::{End, Files, Job, Life, Plan};
-pub use promise::Promises;
+pub use promise::{Loss, Promises};
 pub use run::{Report, run};

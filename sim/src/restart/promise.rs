@@ -29,7 +29,7 @@ pub enum Loss {
 }
 
 /// See the module's head.
-#[derive(Default, Debug)]
+#[derive(Clone, Default, Debug)]
 pub struct Promises {
     keys: BTreeMap<String, Key>,
     pub answered: u64,
@@ -92,37 +92,5 @@ impl Promises {
             return Err(format!("{name}: {shown} was never sent"));
         }
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_lost_write_counts_where_it_must_not_be_lost() {
-        let mut promises = Promises::default();
-        for value in 1..=3 {
-            promises.sent("k", value);
-            promises.answered("k", value, value * 5000);
-            if value == 1 {
-                promises.saved(&promises.mark());
-            }
-        }
-        let log = Files::Log("everysec");
-        let life = |end| Life { jobs: Vec::new(), ends_after_ms: 0, end, disk_ms_max: 1 };
-        assert_eq!(promises.may_lose(log, &life(End::Kill), 15_500), Loss::Nothing);
-        assert_eq!(promises.may_lose(Files::Snapshots, &life(End::Kill), 15_500), Loss::Unsaved);
-        assert_eq!(promises.may_lose(Files::Snapshots, &life(End::ShutDown("")), 15_500), Loss::Nothing);
-        let power = promises.may_lose(log, &life(End::Power), 15_500);
-        let judge = |shown, loss| promises_like(&promises).judge("k", shown, loss, 16_000);
-        assert!(judge(2, Loss::Nothing).is_err() && judge(3, Loss::Nothing).is_ok());
-        assert!(judge(1, power).is_err() && judge(2, power).is_ok());
-        assert!(judge(0, Loss::Unsaved).is_err() && judge(1, Loss::Unsaved).is_ok());
-        assert!(judge(4, Loss::Nothing).is_err(), "nobody sent it");
-    }
-
-    fn promises_like(promises: &Promises) -> Promises {
-        Promises { keys: promises.keys.clone(), ..Promises::default() }
     }
 }

@@ -202,7 +202,7 @@ pub fn initial_topology(plan: &Plan) -> Topology {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mesh::Profile;
+    use crate::Profile;
 
     #[test]
     fn a_deadline_is_met_by_the_drifting_clock() {

@@ -8,6 +8,7 @@ mod care;
 mod data;
 mod faults;
 mod invariants;
+pub mod linearize;
 mod net;
 mod node;
 mod plan;
