@@ -58,7 +58,8 @@ fn main() -> ExitCode {
 }
 
 fn print(what: &str) -> ExitCode {
-    let Some(text) = manual::printed(what) else {
+    let commands = || (what == "commands").then(node::commands::reference::page);
+    let Some(text) = manual::printed(what).or_else(commands) else {
         eprintln!("{}", manual::USAGE);
         return ExitCode::FAILURE;
     };

@@ -19,6 +19,7 @@ pub mod mirror;
 pub mod module;
 pub mod observe;
 pub mod pubsub;
+pub mod reference;
 pub mod replication;
 pub mod script;
 mod search;

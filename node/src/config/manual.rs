@@ -1,13 +1,13 @@
 //! What packages and users read about the directives, made from their table: a sample configuration, the manual page of the
 //! server, and completions for shells.
 
-use super::{DIRECTIVES, Directive, Kind};
+use super::{Change, DIRECTIVES, Directive, Kind};
 
 /// How `shoal-server` may be called.
 pub const USAGE: &str = "\
 Usage: shoal-server [/path/to/shoal.conf] [--directive value ...] [-]
        shoal-server --local-cluster NODES [--directive value ...]
-       shoal-server --print config|manual|bash|zsh|fish
+       shoal-server --print config|manual|commands|directives|bash|zsh|fish
        shoal-server --version | --help";
 
 /// What `--print` shows under this name; `None`: there is no such thing.
@@ -15,6 +15,7 @@ pub fn printed(name: &str) -> Option<String> {
     match name {
         "config" => Some(sample()),
         "manual" => Some(page()),
+        "directives" => Some(reference()),
         "bash" => Some(bash()),
         "zsh" => Some(zsh()),
         "fish" => Some(fish()),
@@ -76,6 +77,37 @@ fn sample() -> String {
     text
 }
 
+/// docs/directives.md.
+fn reference() -> String {
+    let mut text = String::from(
+        "# Directives\n\n\
+         All directives with their defaults. [Configuration](configuration.md) says how to set them. The column *changed* says how:\n\n\
+         - **at start**: only in the file or on the command line.\n\
+         - **CONFIG SET**: also while the node runs, for this node.\n\
+         - **for the cluster**: CONFIG SET at one node changes it [at all nodes](cluster.md#settings-of-the-whole-cluster).\n\n\
+         `shoal-server --print directives` prints this page.\n\n\
+         | directive | default | values | changed | what it does |\n|---|---|---|---|---|\n",
+    );
+    let cell = |text: &str| text.replace('|', "\\|").replace('<', "&lt;");
+    let name =
+        |d: &Directive| d.alias.map_or(format!("`{}`", d.name), |alias| format!("`{}`, `{alias}`", d.name));
+    for d in directives(true) {
+        let changed = match d.change {
+            _ if d.is_cluster_wide => "for the cluster",
+            Change::Any => "CONFIG SET",
+            Change::AtStart | Change::Repeatable => "at start",
+        };
+        let (default, values) = (defaults(d).join("`, `"), cell(&values(&d.kind)));
+        text.push_str(&format!("| {} | `{default}` | {values} | {changed} | {} |\n", name(d), cell(d.doc)));
+    }
+    text.push_str(
+        "\n## Without effect\n\nThese directives of Redis are accepted, so that its files load, and change nothing.\n\n\
+         | directive | note |\n|---|---|\n",
+    );
+    text.extend(directives(false).into_iter().map(|d| format!("| {} | {} |\n", name(d), cell(d.doc))));
+    text
+}
+
 /// Text as roff takes it.
 fn escaped(text: &str) -> String {
     let text = text.replace('\\', "\\e").replace('-', "\\-");
@@ -92,7 +124,7 @@ fn page() -> String {
          Reads a configuration file, then directives as options, and more lines from the standard input if the last argument is \\-.\n\
          .SH OPTIONS\n\
          .TP\n\\fB\\-\\-local\\-cluster\\fR \\fINODES\\fR\nStarts a cluster on this machine, for a trial. Ctrl\\-C ends it.\n\
-         .TP\n\\fB\\-\\-print\\fR \\fIWHAT\\fR\nPrints a sample configuration, this page (as roff), or completions for a shell.\n\
+         .TP\n\\fB\\-\\-print\\fR \\fIWHAT\\fR\nPrints a sample configuration, this page (as roff), all commands or directives (as Markdown), or completions for a shell.\n\
          .SH DIRECTIVES\n",
         env!("CARGO_PKG_VERSION"),
         escaped(USAGE),
@@ -109,7 +141,7 @@ fn page() -> String {
 
 const OPTIONS: [(&str, &str); 4] = [
     ("local-cluster", "Start a cluster on this machine."),
-    ("print", "Print a sample configuration, the manual page or completions."),
+    ("print", "Print a sample configuration, the manual page, a reference or completions."),
     ("version", "Print the version."),
     ("help", "Print how to call the server."),
 ];
