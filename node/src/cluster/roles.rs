@@ -212,9 +212,10 @@ impl<E: Env> Roles<E> {
     }
 
     /// Has clients wait until it is settled who serves the shard, for a tenth of the node timeout at most: they get a reply or
-    /// a redirect then, and no error.
+    /// a redirect then, and no error. With a short timeout it is up to half of it, since the voters' disks are no faster then.
     fn hold_data(&self, max: Duration) {
-        let patience = max.min(Duration::from_millis(self.shared.settings().node_timeout_ms) / 10);
+        let timeout = Duration::from_millis(self.shared.settings().node_timeout_ms);
+        let patience = max.min((timeout / 10).max(Duration::from_secs(1).min(timeout / 2)));
         let until = self.shared.env.now().mono + patience;
         self.shared.state.role_changes_until.store(until.0, Ordering::SeqCst);
     }
