@@ -353,8 +353,10 @@ fn shutdown<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         }
     }
     if is_abort {
+        let shared = cx.shared().clone();
+        let serve_again = || shared.state.is_shutting_down.store(false, std::sync::atomic::Ordering::Relaxed);
         return match cx.args.len() {
-            2 if cx.shared().persist.shutdown.abort() => {
+            2 if shared.persist.shutdown.abort_after(serve_again) => {
                 tracing::warn!("Shutdown manually aborted.");
                 cx.ok()
             }

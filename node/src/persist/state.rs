@@ -238,10 +238,15 @@ pub struct ShutdownState {
 impl ShutdownState {
     /// Gives a shutdown up that waits. False: there is none, or it is too late.
     pub fn abort(&self) -> bool {
+        self.abort_after(|| {})
+    }
+    /// As [`ShutdownState::abort`]. `undo` runs if it succeeds, before the control thread hears of it.
+    pub(crate) fn abort_after(&self, undo: impl FnOnce()) -> bool {
         let was_waiting = self.is_waiting.swap(false, Ordering::AcqRel);
         if was_waiting {
             // Whoever asks next is told so, before the control thread has heard of it.
             self.deadline_ms.store(0, Ordering::Relaxed);
+            undo();
             self.aborted.notify_one();
         }
         was_waiting
