@@ -41,16 +41,44 @@ impl Client {
                     self.input.drain(..used);
                     return Ok(value);
                 }
-                None => {
-                    let mut chunk = [0; 16 * 1024];
-                    let n = self.stream.read(&mut chunk)?;
-                    if n == 0 {
-                        return Err(io::ErrorKind::UnexpectedEof.into());
-                    }
-                    self.input.extend_from_slice(&chunk[..n]);
-                }
+                None => self.read_more()?,
             }
         }
+    }
+
+    fn read_more(&mut self) -> io::Result<()> {
+        let mut chunk = [0; 16 * 1024];
+        let n = self.stream.read(&mut chunk)?;
+        self.input.extend_from_slice(&chunk[..n]);
+        if n == 0 { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(()) }
+    }
+
+    /// The next reply as text, with the elements of lists separated by spaces. An error is its text.
+    pub fn receive_text(&mut self) -> String {
+        flat(&self.receive().expect("an answer in time"))
+    }
+
+    /// A snapshot whose length is said before; nothing ends its last line.
+    pub fn receive_file(&mut self) -> Vec<u8> {
+        loop {
+            let start = self.input.iter().take_while(|b| **b == b'\n').count();
+            if let Some(end) = self.input[start..].iter().position(|b| *b == b'\n') {
+                let line = String::from_utf8_lossy(&self.input[start..start + end]).trim().to_string();
+                let len: usize = line.strip_prefix('$').and_then(|n| n.parse().ok()).expect("a length");
+                let from = start + end + 1;
+                if self.input.len() >= from + len {
+                    let file = self.input[from..from + len].to_vec();
+                    self.input.drain(..from + len);
+                    return file;
+                }
+            }
+            self.read_more().expect("a snapshot in time");
+        }
+    }
+
+    /// As [`Client::call`], with the reply as [`Client::receive_text`] gives it.
+    pub fn run(&mut self, line: &str) -> String {
+        flat(&self.call(line))
     }
 
     pub fn try_call<A: AsRef<[u8]>>(&mut self, args: &[A]) -> io::Result<Value> {
@@ -81,5 +109,17 @@ impl Client {
         let all = self.text("INFO everything");
         let line = all.lines().find_map(|l| l.strip_prefix(name)?.strip_prefix(':'));
         line.unwrap_or_else(|| panic!("INFO has no {name}")).to_string()
+    }
+}
+
+fn flat(value: &Value) -> String {
+    match value {
+        Value::Error(text) => text.clone(),
+        Value::Array(items) => items.iter().map(flat).collect::<Vec<_>>().join(" "),
+        value => match (value.as_bytes(), value.as_int()) {
+            (Some(bytes), _) => String::from_utf8_lossy(bytes).into_owned(),
+            (None, Some(n)) => n.to_string(),
+            _ => "(nil)".into(),
+        },
     }
 }

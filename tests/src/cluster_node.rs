@@ -7,7 +7,6 @@ pub struct ClusterNode {
     pub server: Server,
     pub bus_port: u16,
     password: &'static str,
-    args: Vec<String>,
     pub id: String,
 }
 
@@ -29,8 +28,7 @@ impl ClusterNode {
             client.ok(&format!("AUTH {password}"));
         }
         let id = client.text("CLUSTER MYID");
-        let args = args.into_iter().map(String::from).collect();
-        ClusterNode { server, bus_port, password, args, id }
+        ClusterNode { server, bus_port, password, id }
     }
     /// Kills the process and starts it again as it was.
     pub fn restart(&mut self) {
@@ -39,8 +37,7 @@ impl ClusterNode {
     }
     /// Starts the process as it was, after it has ended.
     pub fn start_again(&mut self) {
-        let args: Vec<&str> = self.args.iter().map(String::as_str).collect();
-        self.server.restart(&args);
+        self.server.start_again();
     }
     pub fn client(&self) -> Client {
         let mut client = self.server.client();
@@ -54,8 +51,18 @@ impl ClusterNode {
     }
     /// CLUSTER MEET of `other`, given at this node.
     pub fn meet(&self, other: &ClusterNode) {
-        let meet = format!("CLUSTER MEET 127.0.0.1 {} {}", other.server.port, other.bus_port);
-        wait_for("MEET", || (!self.client().call(&meet).is_error()).then_some(()));
+        self.insist(&format!("CLUSTER MEET 127.0.0.1 {} {}", other.server.port, other.bus_port));
+    }
+    /// Makes this node a replica of a member that it has met.
+    pub fn follow(&self, primary: &ClusterNode) {
+        self.insist(&format!("CLUSTER REPLICATE {}", primary.id));
+    }
+    /// Sends a line until the cluster accepts it.
+    pub fn insist(&self, line: &str) {
+        wait_for(line, || (!self.client().call(line).is_error()).then_some(()));
+    }
+    pub fn waits_for_its_primary(&self) {
+        wait_for("a replica's link", || (self.client().info("master_link_status") == "up").then_some(()));
     }
     pub fn cluster_info(&self, field: &str) -> String {
         let text = self.client().text("CLUSTER INFO");

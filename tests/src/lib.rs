@@ -2,11 +2,15 @@
 
 pub mod cli;
 pub mod client;
+pub mod cluster;
 pub mod cluster_node;
 pub mod differential;
+mod peers;
 pub mod server;
 
 pub use client::{Client, Value};
+pub use cluster::Cluster;
+pub use peers::{installed, skip};
 pub use server::Server;
 
 use std::time::{Duration, Instant};
@@ -15,13 +19,27 @@ use std::time::{Duration, Instant};
 pub const DEADLINE: Duration = Duration::from_secs(30);
 
 /// Waits until `probe` gives something. Panics with `what` at the deadline.
-pub fn wait_for<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> T {
+pub fn wait_for<T>(what: &str, probe: impl FnMut() -> Option<T>) -> T {
+    poll(probe).unwrap_or_else(|| panic!("waited in vain for {what}"))
+}
+
+fn poll<T>(mut probe: impl FnMut() -> Option<T>) -> Option<T> {
     let started = Instant::now();
     loop {
-        if let Some(found) = probe() {
+        let found = probe();
+        if found.is_some() || started.elapsed() > DEADLINE {
             return found;
         }
-        assert!(started.elapsed() < DEADLINE, "waited in vain for {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
+}
+
+/// As [`wait_for`], until something is true.
+pub fn eventually(what: &str, holds: impl FnMut() -> bool) {
+    eventually_or(what, holds, String::new);
+}
+
+/// As [`eventually`]. `explain` adds to the failure.
+pub fn eventually_or(what: &str, mut holds: impl FnMut() -> bool, explain: impl Fn() -> String) {
+    poll(|| holds().then_some(())).unwrap_or_else(|| panic!("never came true: {what}\n{}", explain()));
 }

@@ -1,6 +1,6 @@
 //! Server processes, ours and Redis's, each with a folder of its own.
 
-use crate::{Client, DEADLINE, wait_for};
+use crate::{Client, DEADLINE, Value, eventually, eventually_or, wait_for};
 use std::fs;
 use std::net::TcpListener;
 use std::os::unix::process::CommandExt;
@@ -17,6 +17,8 @@ pub struct Server {
     pub port: u16,
     pub dir: PathBuf,
     owns_dir: bool,
+    /// Those of its last start.
+    args: Vec<String>,
     /// How many files the process may have open, and to what it may raise that itself.
     open_files: Option<(u64, u64)>,
 }
@@ -25,6 +27,16 @@ impl Server {
     /// Starts a server with these arguments in an empty folder.
     pub fn start(args: &[&str]) -> Server {
         Server::start_binary(shoal_binary(), args)
+    }
+
+    /// As [`Server::start`], with two workers unless the arguments say otherwise.
+    pub fn shoal(args: &[&str]) -> Server {
+        Server::start(&[&["--workers", "2"], args].concat())
+    }
+
+    /// A stock Redis that saves nothing by itself. `None`: see [`crate::installed`].
+    pub fn redis(args: &[&str]) -> Option<Server> {
+        Some(Server::start_binary(redis_binary()?, &[&["--save", ""], args].concat()))
     }
 
     /// As [`Server::start`], for a process that may have `soft` files open, and raise that to `hard` itself.
@@ -51,13 +63,26 @@ impl Server {
     }
 
     fn new(binary: PathBuf, dir: PathBuf, owns_dir: bool) -> Server {
-        Server { binary, child: None, port: free_port(), dir, owns_dir, open_files: None }
+        Server { binary, child: None, port: free_port(), dir, owns_dir, args: Vec::new(), open_files: None }
     }
 
     /// Starts again on the same files, and waits until it serves.
     pub fn restart(&mut self, args: &[&str]) {
         self.spawn(None, args);
         self.wait_until_it_serves();
+    }
+
+    /// As [`Server::restart`], with the arguments of its last start.
+    pub fn start_again(&mut self) {
+        let args = self.args.clone();
+        self.restart(&args.iter().map(String::as_str).collect::<Vec<_>>());
+    }
+
+    /// Saves, ends and starts again as it was.
+    pub fn save_and_restart(&mut self) {
+        eventually("nothing is being written", || self.info("aof_rewrite_in_progress") == "0");
+        self.shut_down("SAVE");
+        self.start_again();
     }
 
     /// As [`Server::restart`], with a configuration file, which may demand a password.
@@ -74,7 +99,7 @@ impl Server {
             }
             let mut client = Client::connect(self.port).ok()?;
             let answer = client.try_call(&["PING"]).ok()?;
-            let is_served = answer.as_text() == Some("PONG") || format!("{answer:?}").contains("NOAUTH");
+            let is_served = !matches!(answer, Value::Error(text) if text.starts_with("LOADING"));
             // Who only closes its connection stands in the list of clients for a moment longer.
             client.try_call(&["QUIT"]).ok()?;
             is_served.then_some(())
@@ -121,10 +146,39 @@ impl Server {
             .spawn()
             .expect("the binary is there");
         self.child = Some(child);
+        self.args = args.iter().map(|arg| arg.to_string()).collect();
     }
 
     pub fn client(&self) -> Client {
         Client::connect(self.port).expect("the server serves")
+    }
+    /// [`Client::run`] on a new connection.
+    pub fn run(&self, command: &str) -> String {
+        self.client().run(command)
+    }
+    pub fn replicate(&self, primary: &Server) {
+        assert_eq!(self.run(&format!("REPLICAOF 127.0.0.1 {}", primary.port)), "OK");
+    }
+    /// A field of INFO; empty if it is not there.
+    pub fn info(&self, field: &str) -> String {
+        let text = self.run("INFO everything");
+        let line = text.lines().find_map(|l| l.strip_prefix(field)?.strip_prefix(':'));
+        line.unwrap_or_default().trim().to_string()
+    }
+    /// Names of what is in the server's folder.
+    pub fn files(&self) -> Vec<String> {
+        let entries = std::fs::read_dir(&self.dir).expect("the server has a folder");
+        entries.map(|e| e.expect("a readable folder").file_name().to_string_lossy().into_owned()).collect()
+    }
+    /// Waits until this replica has everything of its primary.
+    pub fn catch_up(&self, primary: &Server) {
+        let what = || {
+            let (up, mine) = (self.info("master_link_status"), self.info("master_repl_offset"));
+            up == "up" && mine == primary.info("master_repl_offset")
+        };
+        eventually_or("the replica has everything", what, || {
+            format!("{}\n---\n{}", primary.log(), self.log())
+        });
     }
     pub fn log(&self) -> String {
         fs::read_to_string(self.dir.join("log")).unwrap_or_default()
@@ -197,6 +251,9 @@ impl Drop for Server {
         if let Some(mut child) = self.child.take() {
             let _ = child.kill();
             let _ = child.wait();
+        }
+        if std::thread::panicking() {
+            println!("port {}, {}:\n{}", self.port, self.dir.display(), self.log());
         }
         if self.owns_dir && !std::thread::panicking() {
             let _ = fs::remove_dir_all(&self.dir);
@@ -271,8 +328,9 @@ fn last_change(folder: &Path) -> Option<SystemTime> {
     entries.filter_map(|e| of(e.path())).max()
 }
 
-/// Redis's own server, where it is installed.
+/// Redis's own server. `None`: see [`crate::installed`].
 pub fn redis_binary() -> Option<&'static Path> {
-    let path = Path::new("/usr/bin/redis-server");
-    path.exists().then_some(path)
+    static BINARY: OnceLock<Option<PathBuf>> = OnceLock::new();
+    let found = BINARY.get_or_init(|| crate::peers::find("redis-server")).as_deref();
+    found.or_else(|| crate::skip("redis-server is not installed"))
 }

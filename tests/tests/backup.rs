@@ -43,10 +43,7 @@ fn fails(words: &[&str]) -> String {
 }
 
 fn formed(count: usize) -> Vec<Node> {
-    let nodes: Vec<Node> = (0..count).map(|_| Node::start("pw")).collect();
-    let at: Vec<String> = nodes.iter().map(Node::address).collect();
-    succeeds(&[&["create", "--yes"], &at.iter().map(String::as_str).collect::<Vec<_>>()[..]].concat());
-    nodes
+    tests::Cluster::new().shards(count).password("pw").create()
 }
 
 /// What all keys and their values come to, whichever node has them.

@@ -1,6 +1,5 @@
 //! Replicas that are busy with long commands of their primary's stream still take part in the cluster.
 
-use tests::server::free_port;
 use tests::{Client, Server, wait_for};
 
 const MEMBERS: usize = 20_000;
@@ -9,21 +8,8 @@ const COMMANDS: usize = 40;
 
 /// A primary and two replicas, which are its only voters.
 fn shard() -> Vec<Server> {
-    let bus: Vec<String> = (0..3).map(|_| free_port().to_string()).collect();
-    let start = |bus: &String| {
-        let cluster = ["--cluster-enabled", "yes", "--cluster-node-timeout", "1000", "--cluster-port", bus];
-        Server::start(&[&cluster[..], &["--save", "", "--workers", "2"]].concat())
-    };
-    let nodes: Vec<Server> = bus.iter().map(start).collect();
-    nodes[0].client().call("CLUSTER ADDSLOTSRANGE 0 16383");
-    let id = nodes[0].client().call("CLUSTER MYID").as_text().expect("an id").to_string();
-    let meet = format!("CLUSTER MEET 127.0.0.1 {} {}", nodes[0].port, bus[0]);
-    for node in &nodes[1..] {
-        wait_for("MEET", || (!node.client().call(&meet).is_error()).then_some(()));
-        let follow = format!("CLUSTER REPLICATE {id}");
-        wait_for("REPLICATE", || (!node.client().call(&follow).is_error()).then_some(()));
-    }
-    nodes
+    let nodes = tests::Cluster::new().replicas(2).args(&["--workers", "2"]).start();
+    nodes.into_iter().map(|node| node.server).collect()
 }
 
 fn offset(client: &mut Client) -> u64 {

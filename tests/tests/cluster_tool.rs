@@ -25,12 +25,8 @@ fn fails(words: &[&str], code: i32) -> String {
     text(&ended)
 }
 
-fn formed(count: usize, replicas: &str) -> Vec<Node> {
-    let nodes: Vec<Node> = (0..count).map(|_| Node::start("")).collect();
-    let at: Vec<String> = nodes.iter().map(Node::address).collect();
-    let options = ["create", "--yes", "--replicas", replicas];
-    succeeds(&[&options[..], &at.iter().map(String::as_str).collect::<Vec<_>>()[..]].concat());
-    nodes
+fn formed(count: usize, replicas: usize) -> Vec<Node> {
+    tests::Cluster::new().shards(count / (replicas + 1)).replicas(replicas).create()
 }
 
 /// Runs a command at the node that has its key.
@@ -66,7 +62,7 @@ fn slots(node: &Node) -> Vec<(String, usize)> {
 
 #[test]
 fn a_new_primary_gets_its_share_and_gives_it_back() {
-    let mut nodes = formed(3, "0");
+    let mut nodes = formed(3, 0);
     for i in 0..300 {
         at_owner(&nodes, &format!("SET key:{i} {i}"));
     }
@@ -100,7 +96,7 @@ fn a_new_primary_gets_its_share_and_gives_it_back() {
 
 #[test]
 fn a_dry_run_changes_nothing() {
-    let (nodes, new, source) = (formed(6, "1"), Node::start(""), Server::start(&["--workers", "1"]));
+    let (nodes, new, source) = (formed(6, 1), Node::start(""), Server::start(&["--workers", "1"]));
     source.client().ok("SET k v");
     source.client().ok("SAVE");
     let (at, replica, file) = (nodes[0].address(), nodes[3].address(), source.dir.join("dump.rdb"));
@@ -138,7 +134,7 @@ fn a_dry_run_changes_nothing() {
 
 #[test]
 fn a_dead_node_is_named_and_the_others_answer() {
-    let mut nodes = formed(3, "0");
+    let mut nodes = formed(3, 0);
     let at = nodes[0].address();
     let told = succeeds(&["call", &at, "CONFIG", "SET", "slowlog-max-len", "77"]);
     assert_eq!(told.matches(": OK").count(), 3, "{told}");
@@ -200,7 +196,7 @@ fn follow(binary: &Path) {
     let source = Server::start_binary(binary, &["--save", "", "--requirepass", ""]);
     fill(&mut source.client());
     source.client().ok("CONFIG SET requirepass secret");
-    let nodes = formed(3, "0");
+    let nodes = formed(3, 0);
     let is_over = Arc::new(AtomicBool::new(false));
     let writer = std::thread::spawn({
         let (mut client, is_over) = (source.client(), is_over.clone());
@@ -257,7 +253,7 @@ fn no_write_is_lost_while_clients_of_redis_go_on() {
 
 #[test]
 fn a_cluster_comes_into_another_one() {
-    let (three, one) = (formed(3, "0"), formed(1, "0"));
+    let (three, one) = (formed(3, 0), formed(1, 0));
     for i in 0..600 {
         at_owner(&three, &format!("SET key:{i} {i}"));
     }
@@ -274,7 +270,7 @@ fn a_cluster_comes_into_another_one() {
 
 #[test]
 fn what_cannot_be_imported_changes_nothing_and_says_why() {
-    let nodes = formed(1, "0");
+    let nodes = formed(1, 0);
     let at = nodes[0].address();
     let mut source = Server::start(&["--workers", "1"]);
     let mut client = source.client();

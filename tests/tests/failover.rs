@@ -1,6 +1,6 @@
 //! FAILOVER between processes: a role changes hands, and no acknowledged write is lost by it.
 
-use crate::harness::{Server, eventually, eventually_or};
+use tests::{Server, eventually, eventually_or};
 
 fn pair() -> (Server, Server) {
     let (primary, replica) = (Server::shoal(&[]), Server::shoal(&[]));
@@ -51,20 +51,20 @@ fn a_role_is_not_handed_to_who_cannot_take_it() {
     assert_eq!(primary.run("FAILOVER ABORT"), "ERR No failover in progress.");
     assert_eq!(primary.run("FAILOVER TO 127.0.0.1 1"), "ERR FAILOVER target HOST and PORT is not a replica.");
     assert_eq!(primary.run("FAILOVER FORCE FORCE"), "ERR syntax error");
-    replica.freeze(true);
+    replica.freeze();
     primary.run("INCR n");
     assert_eq!(primary.run(&to), "OK");
     assert_eq!(primary.info("master_failover_state"), "waiting-for-sync");
     assert_eq!(primary.run(&to), "ERR FAILOVER already in progress.");
     assert_eq!(primary.run("REPLICAOF NO ONE"), "ERR REPLICAOF not allowed while failing over.");
     let mut waiting = primary.client();
-    waiting.send(&["INCR", "n"]);
+    waiting.send(&["INCR", "n"]).expect("the server reads");
     eventually("a write waits", || primary.info("blocked_clients") == "1");
     assert_eq!(primary.run("GET n"), "1");
     assert_eq!(primary.run("FAILOVER ABORT"), "OK");
-    assert_eq!(waiting.receive(), "2");
+    assert_eq!(waiting.receive_text(), "2");
     assert_eq!(primary.info("role"), "master");
-    replica.freeze(false);
+    replica.signal(libc::SIGCONT);
 }
 
 #[test]

@@ -1,10 +1,10 @@
 //! How a replica takes in a full sync (`repl-diskless-load`), and what is left of one that is cut off. The primary is played
 //! by the test, so that the snapshot comes as far as it should.
 
-use crate::harness::{Server, eventually, eventually_or};
 use proto::resp::decode;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
+use tests::{Server, eventually, eventually_or};
 
 const MARK: &str = "0123456789012345678901234567890123456789";
 /// A history that no server here has.
@@ -30,9 +30,11 @@ fn snapshot() -> Vec<u8> {
     let mut client = server.client();
     let value = "x".repeat(10_000);
     (0..200).for_each(|i| assert_eq!(client.run(&format!("SET key:{i} {i}{value}")), "OK"));
-    client.send(&["FUNCTION", "LOAD", "#!lua name=new\nredis.register_function('new', function() end)"]);
-    assert_eq!(client.receive(), "new");
-    client.send(&["SYNC"]);
+    client
+        .send(&["FUNCTION", "LOAD", "#!lua name=new\nredis.register_function('new', function() end)"])
+        .expect("the server reads");
+    assert_eq!(client.receive_text(), "new");
+    client.send(&["SYNC"]).expect("the server reads");
     client.receive_file()
 }
 
@@ -225,13 +227,13 @@ fn beside_the_data_of_the_same_history_these_are_served() {
     let mut watching = replica.client();
     assert_eq!(watching.run("WATCH old"), "OK");
     let mut waiting = replica.client();
-    waiting.send(&["XREAD", "BLOCK", "0", "STREAMS", "new", "0"]);
+    waiting.send(&["XREAD", "BLOCK", "0", "STREAMS", "new", "0"]).expect("the server reads");
     eventually("a client waits", || replica.info("blocked_clients") == "1");
     assert_eq!(watching.run("MULTI") + &watching.run("PING"), "OKQUEUED");
     primary.finish(&mut link);
     assert_synced(&replica);
     assert_eq!(watching.run("EXEC"), "(nil)");
-    assert!(waiting.receive().starts_with("WRONGTYPE"));
+    assert!(waiting.receive_text().starts_with("WRONGTYPE"));
     assert!(replica.run("FUNCTION LIST").contains("new"));
     eventually("the log holds it", || replica.info("aof_rewrite_in_progress") == "0");
 }

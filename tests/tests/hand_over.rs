@@ -8,17 +8,7 @@ use tests::{Client, Value, wait_for};
 
 /// A primary of all slots with its replica, and a node that only votes.
 fn cluster() -> Vec<Node> {
-    let nodes: Vec<Node> = (0..3).map(|_| Node::start("")).collect();
-    nodes[0].client().ok("CLUSTER ADDSLOTSRANGE 0 16383");
-    nodes[1..].iter().for_each(|node| node.meet(&nodes[0]));
-    let follow = format!("CLUSTER REPLICATE {}", nodes[0].id);
-    wait_for("REPLICATE", || (!nodes[1].client().call(&follow).is_error()).then_some(()));
-    for node in &nodes {
-        node.waits_for("cluster_state", "ok");
-        node.waits_for("cluster_can_fail_over", "yes");
-    }
-    wait_for("a replica", || (nodes[1].client().info("master_link_status") == "up").then_some(()));
-    nodes
+    tests::Cluster::new().replicas(1).witnesses(1).start()
 }
 
 fn timeout_of(node: &Node) -> String {

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-fn root() -> PathBuf {
+pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tests is in the workspace").to_path_buf()
 }
 
-const CRATES: [(&str, &str); 14] = [
+const CRATES: [(&str, &str); 15] = [
     ("proto", "proto"),
     ("storage", "storage"),
     ("engine", "node/engine"),
@@ -19,6 +19,7 @@ const CRATES: [(&str, &str); 14] = [
     ("node", "node"),
     ("cli", "cli"),
     ("sim", "sim"),
+    ("mesh", "sim/mesh"),
     ("workload", "sim/workload"),
     ("tests", "tests"),
     ("fuzz", "tests/fuzz"),
@@ -52,7 +53,11 @@ fn crates_import_only_what_they_may() {
         ("migration", &["proto", "replication"]),
         ("node", &["proto", "storage", "engine", "search", "gossip", "replication", "migration", "trust"]),
         ("cli", &["proto", "trust"]),
-        ("sim", &["proto", "storage", "engine", "gossip", "replication", "migration", "node", "workload"]),
+        (
+            "sim",
+            &["proto", "storage", "engine", "gossip", "replication", "migration", "mesh", "node", "workload"],
+        ),
+        ("mesh", &["proto", "gossip", "replication", "migration"]),
         ("workload", &["proto", "storage", "engine", "gossip"]),
         ("tests", &["proto"]),
         ("fuzz", &["proto", "storage", "engine", "gossip", "workload"]),
@@ -89,7 +94,7 @@ fn there_are_no_other_folders() {
     assert_eq!(found, expected);
 }
 
-fn sources(dir: &Path, each: &mut dyn FnMut(&Path, &str)) {
+pub fn sources(dir: &Path, each: &mut dyn FnMut(&Path, &str)) {
     for entry in std::fs::read_dir(dir).expect("a folder").filter_map(|e| e.ok()) {
         let path = entry.path();
         if path.is_dir() {
@@ -101,7 +106,7 @@ fn sources(dir: &Path, each: &mut dyn FnMut(&Path, &str)) {
 }
 
 /// Lines before the tests of a file: what ships. A mark on a single line or on another file's module ends nothing.
-fn shipped(text: &str) -> &str {
+pub fn shipped(text: &str) -> &str {
     let is_module = |at: &usize| {
         text[*at..].lines().nth(1).is_some_and(|next| next.contains("mod ") && next.ends_with('{'))
     };
@@ -145,7 +150,7 @@ fn every_cited_rule_is_in_the_manual() {
     let manual = std::fs::read_to_string(root().join("docs/protocol.md")).expect("the protocol");
     let is_rule = |word: &&str| {
         word.len() <= 3
-            && word.starts_with(['A', 'W', 'D', 'S'])
+            && word.starts_with(['A', 'W', 'D', 'S', 'T'])
             && word[1..].parse::<u8>().is_ok_and(|number| number > 0)
     };
     let mut cited = BTreeSet::new();
@@ -228,35 +233,6 @@ fn nothing_is_left_to_do() {
     }
 }
 
-/// What several threads see is plain state. `shared/mod.rs` imports it, and it does not import `Shared`: what acts on it does.
-#[test]
-fn plain_state_does_not_import_shared() {
-    const SMALL: [&str; 7] = [
-        "cold/reads.rs",
-        "commands/migrate_connections.rs",
-        "memory/lazy_free.rs",
-        "persist/aof_tail.rs",
-        "persist/file_claim.rs",
-        "replica/sync_queue.rs",
-        "worker/active_workers.rs",
-    ];
-    let root = root().join("node/src");
-    let mut found = 0;
-    sources(&root, &mut |path, text| {
-        let name = path.strip_prefix(&root).expect("a file of the folder").to_string_lossy().into_owned();
-        if name.ends_with("/state.rs") || name.starts_with("client/") || SMALL.contains(&name.as_str()) {
-            found += 1;
-            let code: Vec<&str> =
-                shipped(text).lines().filter(|l| !l.trim_start().starts_with("//")).collect();
-            assert!(
-                !code.iter().any(|l| l.contains("Shared") || l.contains("shared::")),
-                "{name} uses `Shared`"
-            );
-        }
-    });
-    assert!(found >= 7 + 7 + SMALL.len(), "{found} files are plain state");
-}
-
 #[test]
 fn every_directive_is_read_or_says_why_it_need_not_be() {
     let table = std::fs::read_to_string(root().join("node/src/config/directives.rs")).expect("the table");
@@ -273,4 +249,15 @@ fn every_directive_is_read_or_says_why_it_need_not_be() {
         checked += 1;
     }
     assert!(checked > 100, "{checked} directives were found");
+}
+
+#[test]
+fn the_references_are_what_the_server_prints() {
+    for page in ["commands", "directives"] {
+        let printed =
+            std::process::Command::new(tests::server::shoal_binary()).args(["--print", page]).output();
+        let is_same = std::fs::read(root().join(format!("docs/{page}.md"))).ok()
+            == Some(printed.expect("it runs").stdout);
+        assert!(is_same, "run: cargo run -p node -- --print {page} > docs/{page}.md");
+    }
 }

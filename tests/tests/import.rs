@@ -11,15 +11,7 @@ use tests::{Client, Server, Value, wait_for};
 
 /// A cluster of one shard. Its primary comes first.
 fn shard(count: usize) -> Vec<Node> {
-    let mut nodes: Vec<Node> = (0..count).map(|_| Node::start("")).collect();
-    let mut create = cli::cluster(&[], &["create", "--yes", "--replicas", &(count - 1).to_string()]);
-    create.args(nodes.iter().map(Node::address));
-    cli::succeeds(create);
-    nodes.sort_by_key(|node| node.client().info("role"));
-    for replica in &nodes[1..] {
-        wait_for("a replica", || replica.client().text("INFO").contains("link_status:up").then_some(()));
-    }
-    nodes
+    tests::Cluster::new().replicas(count - 1).create()
 }
 
 fn single(binary: &Path) -> Server {

@@ -5,13 +5,8 @@ use tests::{Value, wait_for};
 
 /// A cluster of its own: a primary of these slots and its replica.
 fn shard(first: usize, last: usize) -> [Node; 2] {
-    let nodes = [Node::start(""), Node::start("")];
-    nodes[0].client().ok(&format!("CLUSTER ADDSLOTSRANGE {first} {last}"));
-    nodes[1].meet(&nodes[0]);
-    let follow = format!("CLUSTER REPLICATE {}", nodes[0].id);
-    wait_for("REPLICATE", || (!nodes[1].client().call(&follow).is_error()).then_some(()));
-    wait_for("a replica", || (nodes[1].client().info("master_link_status") == "up").then_some(()));
-    nodes
+    let nodes = tests::Cluster::new().slots(&[(first, last)]).replicas(1).start();
+    nodes.try_into().ok().expect("a primary and its replica")
 }
 
 #[test]

@@ -8,20 +8,7 @@ use tests::{Value, wait_for};
 
 /// Three primaries, the last of them with three slots; `replicas` more nodes follow it.
 fn cluster(replicas: usize) -> Vec<Node> {
-    let nodes: Vec<Node> = (0..3 + replicas).map(|_| Node::start("")).collect();
-    for (node, slots) in nodes.iter().zip(["0 8000", "8001 16380", "16381 16383"]) {
-        node.client().ok(&format!("CLUSTER ADDSLOTSRANGE {slots}"));
-    }
-    nodes[1..].iter().for_each(|node| node.meet(&nodes[0]));
-    for replica in &nodes[3..] {
-        let follow = format!("CLUSTER REPLICATE {}", nodes[2].id);
-        wait_for("REPLICATE", || (!replica.client().call(&follow).is_error()).then_some(()));
-    }
-    for node in &nodes {
-        node.waits_for("cluster_state", "ok");
-        node.waits_for("cluster_can_fail_over", "yes");
-    }
-    nodes
+    tests::Cluster::new().slots(&[(0, 8000), (8001, 16380), (16381, 16383)]).replicas_of(2, replicas).start()
 }
 
 fn shoal_cli(line: &str) -> Output {
@@ -130,11 +117,7 @@ fn a_shard_with_a_node_that_lives_keeps_its_slots() {
 
 #[test]
 fn the_stock_tool_fixes_a_lost_shard() {
-    const REDIS_CLI: &str = "/usr/bin/redis-cli";
-    if !std::path::Path::new(REDIS_CLI).exists() {
-        println!("{REDIS_CLI} is not installed");
-        return;
-    }
+    let Some(redis_cli) = tests::installed("redis-cli") else { return };
     let mut nodes = cluster(0);
     nodes[2].server.kill();
     let dead = format!("{} 127.0.0.1:{}", nodes[2].id, nodes[2].server.port);
@@ -144,7 +127,7 @@ fn the_stock_tool_fixes_a_lost_shard() {
     let fix = ["--cluster", "fix", &at, "--cluster-fix-with-unreachable-masters", "--cluster-yes"];
     // The voters wait for the lease; until then it says so.
     wait_for("redis-cli --cluster fix", || {
-        let mut child = Command::new(REDIS_CLI);
+        let mut child = Command::new(&redis_cli);
         child.args(fix).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = child.spawn().expect("it runs");
         // It asks in spite of --cluster-yes.

@@ -4,8 +4,6 @@
 
 #[path = "../src/certificates.rs"]
 mod certificates;
-#[path = "../src/replication_harness.rs"]
-mod harness;
 
 mod backup;
 mod busy_replicas;
@@ -27,6 +25,7 @@ mod hot_keys;
 mod house;
 mod http;
 mod import;
+mod imports;
 mod joining;
 mod leaving;
 mod loading;

@@ -27,14 +27,7 @@ fn next(client: &mut Client) -> Vec<String> {
 
 /// A primary of all slots with its replica, and another primary.
 fn cluster() -> Vec<Node> {
-    let nodes: Vec<Node> = (0..3).map(|_| Node::start("")).collect();
-    nodes[0].client().ok("CLUSTER ADDSLOTSRANGE 0 16383");
-    nodes[1..].iter().for_each(|node| node.meet(&nodes[0]));
-    let follow = format!("CLUSTER REPLICATE {}", nodes[0].id);
-    wait_for("REPLICATE", || (!nodes[1].client().call(&follow).is_error()).then_some(()));
-    nodes.iter().for_each(|node| node.waits_for("cluster_state", "ok"));
-    wait_for("a replica", || (nodes[1].client().info("master_link_status") == "up").then_some(()));
-    nodes
+    tests::Cluster::new().replicas(1).witnesses(1).start()
 }
 
 /// What CLUSTER SLOTS calls the owner of a slot.

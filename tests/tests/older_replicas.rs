@@ -3,8 +3,8 @@
 //! Invariant: for each command that writes, and each word of one, that is newer than Redis 7.0 there is a call here, or a
 //! reason why its effect has no form in Redis 7.0.
 
-use crate::harness::{Client, Server};
 use proto::resp::Value;
+use tests::{Client, Server};
 
 /// What the calls find.
 const BEFORE: &[&str] = &[

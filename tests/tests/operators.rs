@@ -260,8 +260,8 @@ impl Drop for SmallDisk {
 
 #[test]
 fn a_full_disk_refuses_writes_and_nothing_else() {
-    let Some(disk) = SmallDisk::mount() else {
-        println!("this user may not mount a small disk");
+    let Some(disk) = SmallDisk::mount().or_else(|| tests::skip("this user may not mount a small disk"))
+    else {
         return;
     };
     let mut cluster = Cluster::start("async", 5);
@@ -410,14 +410,14 @@ fn load(ports: Vec<u16>, key: String, stop: Arc<AtomicBool>) -> JoinHandle<u64> 
     })
 }
 
-/// `SHOAL_BEFORE` names the program of the release before this one.
 #[test]
+#[ignore = "needs an earlier release's server in SHOAL_BEFORE; `.ci/long upgrade` builds it"]
 fn a_cluster_is_upgraded_node_by_node_and_back() {
-    let Some(before) = std::env::var_os("SHOAL_BEFORE").map(PathBuf::from) else {
-        println!("SHOAL_BEFORE is not set: nothing to upgrade from");
-        return;
-    };
+    let before = PathBuf::from(std::env::var_os("SHOAL_BEFORE").expect("SHOAL_BEFORE names a server"));
     let mut cluster = Cluster::of_release("in-sync", 5, &before);
+    // The router is younger than format 3.
+    let has_format_2 =
+        cluster.nodes[0].server.client().ok("CONFIG GET router-port").as_list().is_some_and(<[_]>::is_empty);
     for release in [shoal_binary().to_path_buf(), before] {
         let stop = Arc::new(AtomicBool::new(false));
         let ports: Vec<u16> = cluster.nodes[..2].iter().map(|n| n.server.port).collect();
@@ -429,7 +429,7 @@ fn a_cluster_is_upgraded_node_by_node_and_back() {
             std::os::unix::fs::symlink(&release, &node.program).expect("it is ours");
             node.restart();
             let is_kept = node.server.dir.join("nodes.conf.v2").exists();
-            assert!(is_kept, "what the earlier release wrote is kept");
+            assert_eq!(is_kept, has_format_2, "a cluster file of format 2 is kept");
             let primary = wait_for("somebody to serve", || (0..2).find(|i| cluster.nodes[*i].serves()));
             cluster.wait_whole(primary);
         }

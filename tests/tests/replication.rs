@@ -1,9 +1,9 @@
 //! Replication between processes: ours with ours, and ours with a stock Redis in both roles.
 
-use crate::harness::{Client, Server, eventually, eventually_or};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
+use tests::{Client, Server, eventually, eventually_or};
 
 /// A client that writes all kinds of data until it is told to stop. `i` decides about everything.
 fn write(client: &mut Client, i: u64) {
@@ -65,9 +65,9 @@ impl Load {
 fn fill(server: &Server, keys: usize) {
     let mut client = server.client();
     for i in 0..keys {
-        client.send(&["SET", &format!("key:{i}"), &format!("value:{i}")]);
+        client.send(&["SET", &format!("key:{i}"), &format!("value:{i}")]).expect("the server reads");
     }
-    (0..keys).for_each(|_| assert_eq!(client.receive(), "OK"));
+    (0..keys).for_each(|_| assert_eq!(client.receive_text(), "OK"));
 }
 
 /// Same data by DEBUG DIGEST, which includes expiry times.
@@ -144,8 +144,10 @@ fn a_full_sync_under_load_ends_with_the_same_data() {
 fn a_long_value_at_the_end_of_a_snapshot_is_loaded() {
     let (primary, replica) = (Server::shoal(&["--repl-ping-replica-period", "3600"]), Server::shoal(&[]));
     let mut client = primary.client();
-    (0..20_000).for_each(|i| client.send(&["HSET", "big", &format!("field:{i}"), &format!("value:{i}")]));
-    (0..20_000).for_each(|_| assert_eq!(client.receive(), "1"));
+    (0..20_000).for_each(|i| {
+        client.send(&["HSET", "big", &format!("field:{i}"), &format!("value:{i}")]).expect("the server reads")
+    });
+    (0..20_000).for_each(|_| assert_eq!(client.receive_text(), "1"));
     assert_eq!(primary.run("HEXPIRE big 1000 FIELDS 2 field:1 field:2"), "1 1");
     replica.replicate(&primary);
     eventually("the link is up", || replica.info("master_link_status") == "up");
@@ -336,7 +338,7 @@ fn who_names_a_history_and_gets_a_full_sync_is_counted() {
         let requests = [("PSYNC ? -1", "0"), ("PSYNC nonsense 1", "1"), ("SYNC", "1")];
         for (count, (request, errors)) in (1..).zip(requests) {
             let mut client = primary.client();
-            client.send(&request.split(' ').collect::<Vec<_>>());
+            client.send(&request.split(' ').collect::<Vec<_>>()).expect("the server reads");
             eventually("the sync begins", || primary.info("sync_full") == count.to_string());
             assert_eq!(primary.info("sync_partial_err"), errors, "{request}");
         }
@@ -350,12 +352,12 @@ fn a_restart_of_either_side_goes_on_where_it_was() {
     let mut replica = Server::shoal(&["--replicaof", &place]);
     fill(&primary, 1000);
     assert_same(&primary, &replica);
-    replica.restart();
+    replica.save_and_restart();
     assert_eq!(primary.run("SET while 1"), "OK");
     assert_same(&primary, &replica);
     assert_eq!(primary.info("sync_partial_ok"), "1", "{}", primary.log());
     let replid = primary.info("master_replid");
-    primary.restart();
+    primary.save_and_restart();
     assert_eq!(primary.info("master_replid2"), replid);
     assert_ne!(primary.info("master_replid"), replid, "what comes now is another stream");
     assert_same(&primary, &replica);
@@ -371,7 +373,7 @@ fn a_replica_that_heard_no_write_goes_on_after_a_restart() {
     fill(&primary, 100);
     let mut replica = Server::shoal(&["--replicaof", &format!("127.0.0.1 {}", primary.port)]);
     replica.catch_up(&primary);
-    replica.restart();
+    replica.save_and_restart();
     replica.catch_up(&primary);
     assert_eq!(primary.info("sync_partial_ok"), "1", "{}", primary.log());
     assert_eq!(primary.run("SET streamed 1"), "OK");
@@ -389,26 +391,26 @@ fn a_replica_with_a_log_begins_it_anew_with_each_full_sync() {
     assert_same(&primary, &replica);
     assert_eq!(replica.run("REPLICAOF NO ONE"), "OK");
     let digest = replica.run("DEBUG DIGEST");
-    replica.restart();
+    replica.save_and_restart();
     assert_eq!(replica.run("DEBUG DIGEST"), digest, "{}", replica.log());
     assert_eq!((replica.run("GET old"), replica.run("GET new")), ("(nil)".into(), "1".into()));
 }
 
 #[test]
 fn tools_can_take_a_snapshot() {
-    if !std::path::Path::new("/usr/bin/redis-cli").exists() {
+    let [Some(redis_cli), Some(check_rdb)] = ["redis-cli", "redis-check-rdb"].map(tests::installed) else {
         return;
-    }
+    };
     let primary = Server::shoal(&[]);
     fill(&primary, 1000);
     let file = std::env::temp_dir().join(format!("shoal-cli-{}.rdb", std::process::id()));
-    let output = std::process::Command::new("/usr/bin/redis-cli")
+    let output = std::process::Command::new(redis_cli)
         .args(["-p", &primary.port.to_string(), "--rdb"])
         .arg(&file)
         .output()
         .expect("redis-cli runs");
     assert!(output.status.success(), "{output:?}");
-    let check = std::process::Command::new("/usr/bin/redis-check-rdb").arg(&file).output();
+    let check = std::process::Command::new(check_rdb).arg(&file).output();
     let text = String::from_utf8_lossy(&check.expect("redis-check-rdb runs").stdout).into_owned();
     let _ = std::fs::remove_file(&file);
     assert!(text.contains("1000 keys read"), "{text}");
@@ -421,12 +423,12 @@ fn sync_without_capabilities_says_the_length() {
     let primary = Server::shoal(&["--repl-ping-replica-period", "3600"]);
     fill(&primary, 100);
     let mut raw = primary.client();
-    raw.send(&["SYNC"]);
+    raw.send(&["SYNC"]).expect("the server reads");
     let rdb = raw.receive_file();
     assert!(rdb.starts_with(b"REDIS0010"), "{:?}", &rdb[..9]);
     assert_eq!(primary.run("SET streamed 1"), "OK");
-    assert_eq!(raw.receive(), "SELECT 0");
-    assert_eq!(raw.receive(), "SET streamed 1");
+    assert_eq!(raw.receive_text(), "SELECT 0");
+    assert_eq!(raw.receive_text(), "SET streamed 1");
 }
 
 #[test]
@@ -435,13 +437,13 @@ fn silent_links_are_closed_by_either_side() {
     let (primary, replica) = (Server::shoal(&args), Server::shoal(&args));
     replica.replicate(&primary);
     replica.catch_up(&primary);
-    primary.freeze(true);
+    primary.freeze();
     eventually("the replica gives up", || replica.info("master_link_status") == "down");
-    primary.freeze(false);
+    primary.signal(libc::SIGCONT);
     eventually("it is back", || replica.info("master_link_status") == "up");
-    replica.freeze(true);
+    replica.freeze();
     eventually("the primary gives up", || primary.info("connected_slaves") == "0");
-    replica.freeze(false);
+    replica.signal(libc::SIGCONT);
     assert_eq!(primary.run("SET after 1"), "OK");
     assert_same(&primary, &replica);
     assert_eq!(primary.info("sync_full"), "1", "both times it went on where it was");
@@ -454,16 +456,16 @@ fn a_replica_that_does_not_read_is_dropped_before_it_takes_all_memory() {
     let replica = Server::shoal(&[]);
     replica.replicate(&primary);
     replica.catch_up(&primary);
-    replica.freeze(true);
+    replica.freeze();
     let value = "x".repeat(1 << 20);
     let mut client = primary.client();
     let dropped = || {
-        client.send(&["SET", "big", &value]);
-        assert_eq!(client.receive(), "OK");
+        client.send(&["SET", "big", &value]).expect("the server reads");
+        assert_eq!(client.receive_text(), "OK");
         primary.info("connected_slaves") == "0"
     };
     eventually("the primary drops it", dropped);
-    replica.freeze(false);
+    replica.signal(libc::SIGCONT);
     assert_same(&primary, &replica);
 }
 

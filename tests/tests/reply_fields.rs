@@ -67,7 +67,6 @@ fn fields(client: &mut Client) -> BTreeSet<String> {
 #[test]
 fn no_field_of_redis_is_missing() {
     let Some(redis) = redis_binary() else {
-        eprintln!("there is no redis-server to compare with");
         return;
     };
     let args = ["--appendonly", "yes"];

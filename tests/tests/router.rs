@@ -11,20 +11,12 @@ pub struct Cluster {
     port: u16,
 }
 
-const THIRDS: [&str; 3] = ["0 5460", "5461 10922", "10923 16383"];
 /// Their slots belong to the first, the second and the third node.
 const KEYS: [&str; 3] = ["b", "c", "a"];
 
 impl Cluster {
     pub fn start() -> Cluster {
-        let nodes: Vec<ClusterNode> = THIRDS.map(|_| ClusterNode::start("")).into();
-        nodes[1..].iter().for_each(|node| nodes[0].meet(node));
-        nodes.iter().for_each(|node| node.waits_for("cluster_known_nodes", "3"));
-        for (node, range) in nodes.iter().zip(THIRDS) {
-            let add = format!("CLUSTER ADDSLOTSRANGE {range}");
-            wait_for("slots", || (!node.client().call(&add).is_error()).then_some(()));
-        }
-        nodes.iter().for_each(|node| node.waits_for("cluster_state", "ok"));
+        let nodes = tests::Cluster::new().shards(3).start();
         let port = free_port();
         nodes[0].client().ok(&format!("CONFIG SET router-port {port}"));
         Cluster { nodes, port }

@@ -1,14 +1,14 @@
 //! Indexes survive a restart and reach replicas, and a search makes no other client wait.
 
-use crate::harness::{Client, Server};
+use tests::{Client, Server};
 
 const CREATE: &str = "FT.CREATE books PREFIX 1 book: SCHEMA title TEXT SORTABLE year NUMERIC tags TAG";
 
 /// Runs a command in whose words `_` is a space.
 fn run(client: &mut Client, line: &str) -> String {
     let words: Vec<String> = line.split(' ').map(|word| word.replace('_', " ")).collect();
-    client.send(&words.iter().map(String::as_str).collect::<Vec<_>>());
-    client.receive()
+    client.send(&words.iter().map(String::as_str).collect::<Vec<_>>()).expect("the server reads");
+    client.receive_text()
 }
 
 fn fill(client: &mut Client, books: std::ops::Range<u32>) {
@@ -55,7 +55,7 @@ fn replicas_and_files_have_the_same_indexes() {
     assert_eq!(before[0], "398");
     assert_eq!(answers(&mut replica.client()), before, "after commands");
     assert_eq!(replica.client().run("FT._LIST"), "books later");
-    primary.restart();
+    primary.save_and_restart();
     assert_eq!(answers(&mut primary.client()), before, "from an RDB file");
 }
 
@@ -68,10 +68,10 @@ fn the_append_only_file_has_the_same_indexes() {
     client.run("BGREWRITEAOF");
     fill(&mut client, 50..200);
     let before = answers(&mut client);
-    server.restart();
+    server.save_and_restart();
     assert_eq!(answers(&mut server.client()), before);
     assert_eq!(server.run("FLUSHALL"), "OK");
-    server.restart();
+    server.save_and_restart();
     assert!(server.run("FT.INFO books").contains("Unknown index name"));
 }
 

@@ -164,3 +164,28 @@ fn each_document_is_there_once_while_slots_move() {
         assert_eq!(count(&mut asked), DOCUMENTS.to_string());
     }
 }
+
+#[test]
+fn the_most_indexes_leave_room_for_the_clusters_own_settings() {
+    let nodes = tests::Cluster::new().start();
+    let mut client = nodes[0].client();
+    (0..958).for_each(|number| _ = client.ok(&format!("FT.DICTADD d{number} word")));
+    client.ok("FT.CREATE i SCHEMA t TEXT");
+    client.ok("FT.ALIASADD a i");
+    for line in ["FT.CREATE j SCHEMA t TEXT", "FT.ALIASADD b i", "FT.DICTADD e word"] {
+        assert!(ask(&mut client, line).ends_with("together they may be 960"), "{line}");
+    }
+    assert_eq!(ask(&mut client, "FT.CREATE a SCHEMA t TEXT"), "Index already exists");
+    for line in [
+        "CONFIG SET cluster-node-timeout 2000",
+        "CONFIG SET heal yes",
+        "FT.ALTER a SCHEMA ADD n NUMERIC",
+        "FT.DROPINDEX a",
+    ] {
+        client.ok(line);
+    }
+    // The alias has gone with its index.
+    client.ok("FT.CREATE a SCHEMA t TEXT");
+    client.ok("FT.CREATE j SCHEMA t TEXT");
+    assert!(!nodes[0].server.log().contains("is missing here"));
+}

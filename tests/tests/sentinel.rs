@@ -9,23 +9,16 @@ use tests::{Client, Server, Value, wait_for};
 
 /// A primary of all slots, its replica and a node that only votes, each with a port for clients of Sentinel.
 fn cluster() -> (Vec<Node>, Vec<u16>) {
-    let nodes: Vec<Node> = (0..3).map(|_| Node::start("")).collect();
+    let nodes = tests::Cluster::new().replicas(1).witnesses(1).start();
     let ports: Vec<u16> = nodes.iter().map(|_| free_port()).collect();
     for (node, port) in nodes.iter().zip(&ports) {
         node.client().ok(&format!("CONFIG SET sentinel-port {port}"));
     }
-    nodes[0].client().ok("CLUSTER ADDSLOTSRANGE 0 16383");
-    nodes[1..].iter().for_each(|node| node.meet(&nodes[0]));
-    let follow = format!("CLUSTER REPLICATE {}", nodes[0].id);
-    wait_for("REPLICATE", || (!nodes[1].client().call(&follow).is_error()).then_some(()));
-    for (node, port) in nodes.iter().zip(&ports) {
-        node.waits_for("cluster_state", "ok");
-        node.waits_for("cluster_can_fail_over", "yes");
+    for port in &ports {
         let mut client = Client::connect(*port).expect("a Sentinel");
         wait_for("the others", || (field(&mut client, "num-other-sentinels") == "2").then_some(()));
         wait_for("the replica", || (field(&mut client, "num-slaves") == "1").then_some(()));
     }
-    wait_for("a replica", || (nodes[1].client().info("master_link_status") == "up").then_some(()));
     (nodes, ports)
 }
 

@@ -1,6 +1,6 @@
 //! Sketches and documents are kept as other values are: in files, on replicas, in the append-only file.
 
-use crate::harness::{Client, Server};
+use tests::{Client, Server};
 
 /// One of each type, and a filter of 6 MB, which a snapshot takes in pieces.
 const CREATE: &[&str] = &[
@@ -57,7 +57,7 @@ fn files_and_replicas_have_the_same_values() {
     replica.catch_up(&primary);
     assert_eq!(digest(&replica), digest(&primary), "after commands");
     let before = digest(&primary);
-    primary.restart();
+    primary.save_and_restart();
     assert_eq!(digest(&primary), before, "from an RDB file");
 }
 
@@ -70,7 +70,7 @@ fn the_append_only_file_has_the_same_values() {
     client.run("BGREWRITEAOF");
     add(&mut client, 200..400);
     let before = digest(&server);
-    server.restart();
+    server.save_and_restart();
     assert_eq!(digest(&server), before);
 }
 

@@ -73,12 +73,8 @@ fn our_tool_forms_and_grows_a_cluster_with_passwords() {
 
 #[test]
 fn the_stock_tool_forms_and_grows_a_cluster_with_passwords() {
-    const REDIS_CLI: &str = "/usr/bin/redis-cli";
-    if !std::path::Path::new(REDIS_CLI).exists() {
-        println!("{REDIS_CLI} is not installed");
-        return;
-    }
-    tools_work(REDIS_CLI, |line| {
+    let Some(redis_cli) = tests::installed("redis-cli") else { return };
+    tools_work(redis_cli.to_str().expect("a path of text"), |line| {
         let words = ["-a", "pw", "--no-auth-warning", "--cluster"].iter().chain(line);
         let words = words.map(|w| w.replace("REPLICA", "--cluster-slave"));
         words.chain(["--cluster-yes".to_string()]).collect()

@@ -387,3 +387,27 @@ fn the_page_asks_other_nodes_over_tls() {
     let clients = other.text("CLIENT LIST");
     assert!(clients.contains(&format!("laddr=127.0.0.1:{tls_port} ")), "{clients}");
 }
+
+#[test]
+fn the_mirror_and_the_upstream_are_reached_over_tls() {
+    let authority = Authority::new("peers");
+    let [(target, target_port), (upstream, upstream_port), (source, _), (front, _)] =
+        [(); 4].map(|()| start(&authority, &[]));
+    let mut client = source.client();
+    client.ok(&format!("CONFIG SET mirror-target 127.0.0.1:{target_port} mirror-percent 100"));
+    client.ok("SET k mirrored");
+    wait_for("the mirror to fail without TLS", || {
+        client.run("MIRROR STATUS").contains("last_error INFO").then_some(())
+    });
+    client.ok("CONFIG SET tls-mirror yes");
+    wait_for("the mirrored key", || (target.run("GET k") == "mirrored").then_some(()));
+
+    let (mut client, port) = (front.client(), free_port());
+    client.ok("CONFIG SET tls-replication yes tls-upstream yes");
+    client.ok(&format!("REPLICAOF 127.0.0.1 {upstream_port}"));
+    client.ok(&format!("CONFIG SET router-upstream 127.0.0.1:{upstream_port} router-port {port}"));
+    let long = "x".repeat(1 << 20);
+    let reply = tests::Client::connect(port).and_then(|mut routed| routed.try_call(&["SET", "k", &long]));
+    assert_eq!(reply.expect("an answer").as_text(), Some("OK"));
+    assert_eq!(upstream.run("STRLEN k"), long.len().to_string());
+}

@@ -1,6 +1,6 @@
 //! Vector sets on replicas, in files and in the append-only file have the same links as those that commands made.
 
-use crate::harness::{Client, Server};
+use tests::{Client, Server};
 
 const SETS: [(&str, &str); 3] = [("int8", ""), ("float", " NOQUANT M 5"), ("bits", " BIN")];
 
@@ -54,7 +54,7 @@ fn replicas_and_files_have_the_same_links() {
     assert!(found.starts_with("e1 "), "{found}");
     assert_eq!(replica.run("VSIM int8 ELE e1 WITHSCORES WITHATTRIBS"), found);
     let before = digest(&primary);
-    primary.restart();
+    primary.save_and_restart();
     assert_eq!(digest(&primary), before, "from an RDB file");
     for (key, _) in SETS {
         let count: usize = primary.run(&format!("VCARD {key}")).parse().unwrap();
@@ -71,6 +71,6 @@ fn a_rewritten_log_has_the_same_links() {
     client.run("BGREWRITEAOF");
     change(&mut client, 150..300);
     let before = digest(&server);
-    server.restart();
+    server.save_and_restart();
     assert_eq!(digest(&server), before);
 }

@@ -20,15 +20,7 @@ const CHANGES: &str = "SET text a; PEXPIREAT text 4000000000000; PEXPIREAT text 
 pub fn formed(shards: usize, args: &[&str]) -> Vec<Node> {
     // On a busy machine no node is to be taken for dead.
     let args = [&["--cluster-node-timeout", "15000"], args].concat();
-    let mut nodes: Vec<Node> = (0..2 * shards).map(|_| Node::start_with("", &args)).collect();
-    let at: Vec<String> = nodes.iter().map(Node::address).collect();
-    let at: Vec<&str> = at.iter().map(String::as_str).collect();
-    cli::succeeds(cli::cluster(&[], &[&["create", "--yes", "--replicas", "1"], &at[..]].concat()));
-    nodes.sort_by_key(|node| node.client().info("role"));
-    for replica in &nodes[shards..] {
-        wait_for("the link", || (replica.client().info("master_link_status") == "up").then_some(()));
-    }
-    nodes
+    tests::Cluster::new().shards(shards).replicas(1).args(&args).create()
 }
 
 fn verify(node: &Node, options: &[&str]) -> Output {

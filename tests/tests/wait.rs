@@ -1,6 +1,6 @@
 //! WAIT and WAITAOF between processes: whose disks have what a client wrote, and what ends a wait.
 
-use crate::harness::{Client, Server, eventually};
+use tests::{Client, Server, eventually};
 
 const LOG: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];
 
@@ -23,11 +23,11 @@ fn our_own_log_is_waited_for() {
     client.run("CONFIG SET appendfsync no");
     client.run("INCR n");
     assert_eq!(client.run("WAITAOF 1 0 10"), "0 0");
-    client.send(&["WAITAOF", "1", "0", "0"]);
+    client.send(&["WAITAOF", "1", "0", "0"]).expect("the server reads");
     eventually("it waits", || node.info("blocked_clients") == "1");
     assert_eq!(node.run("CONFIG SET appendfsync always"), "OK");
     node.run("INCR n");
-    assert_eq!(client.receive(), "1 0", "a sync of what others wrote is a sync");
+    assert_eq!(client.receive_text(), "1 0", "a sync of what others wrote is a sync");
 }
 
 #[test]
@@ -44,18 +44,18 @@ fn without_a_log_nobody_waits_for_it() {
     client.run("MULTI");
     client.run("WAITAOF 0 1 0");
     assert_eq!(client.run("EXEC"), "0 0");
-    client.send(&["EVAL", "return redis.call('waitaof', 0, 1, 0)", "0"]);
-    assert_eq!(client.receive(), "0 0");
+    client.send(&["EVAL", "return redis.call('waitaof', 0, 1, 0)", "0"]).expect("the server reads");
+    assert_eq!(client.receive_text(), "0 0");
 }
 
 #[test]
 fn a_log_that_is_turned_off_ends_the_wait_for_it() {
     let node = Server::shoal(&["--appendonly", "yes", "--appendfsync", "no"]);
     let mut client = write(&node);
-    client.send(&["WAITAOF", "1", "0", "0"]);
+    client.send(&["WAITAOF", "1", "0", "0"]).expect("the server reads");
     eventually("it waits", || node.info("blocked_clients") == "1");
     assert_eq!(node.run("CONFIG SET appendonly no"), "OK");
-    assert!(client.receive().starts_with("ERR WAITAOF cannot be used when numlocal is set"));
+    assert!(client.receive_text().starts_with("ERR WAITAOF cannot be used when numlocal is set"));
     eventually("it waits no more", || node.info("blocked_clients") == "0");
 }
 
@@ -88,10 +88,10 @@ fn a_client_can_be_unblocked_while_it_waits() {
         ("WAITAOF 0 1 0", "TIMEOUT", "0 0"),
         ("WAIT 1 0", "ERROR", "UNBLOCKED client unblocked via CLIENT UNBLOCK"),
     ] {
-        client.send(&command.split(' ').collect::<Vec<_>>());
+        client.send(&command.split(' ').collect::<Vec<_>>()).expect("the server reads");
         eventually("it waits", || node.info("blocked_clients") == "1");
         assert_eq!(node.run(&format!("CLIENT UNBLOCK {id} {reason}")), "1");
-        assert_eq!(client.receive(), answer);
+        assert_eq!(client.receive_text(), answer);
         assert_eq!(node.info("blocked_clients"), "0");
     }
     assert_eq!(node.run(&format!("CLIENT UNBLOCK {id}")), "0");
