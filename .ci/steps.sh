@@ -2,7 +2,7 @@
 # shellcheck shell=bash
 
 # Without line numbers in backtraces all compiles faster. A failed test says its own line, and is repeated by hand with the rest.
-export CARGO_TERM_COLOR=never CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 CARGO_PROFILE_RELEASE_DEBUG=0
+export CARGO_TERM_COLOR=never CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 export CARGO_TARGET_DIR=$target
 # A check that lacks its peer fails. tests/harness/skips.py lists the exceptions.

@@ -20,6 +20,7 @@ pub mod mirror;
 pub mod node;
 pub mod notify;
 pub mod observe;
+mod old_names;
 pub mod peer;
 pub mod persist;
 pub mod replica;

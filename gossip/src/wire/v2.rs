@@ -8,6 +8,7 @@
 mod convert;
 mod message;
 
+pub use super::v3::{News, Rumour, RumourState};
 pub use convert::SPEAKS_3;
 pub use message::{Join, Message, Packet, Request};
 

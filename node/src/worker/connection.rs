@@ -44,6 +44,8 @@ const OWN_BUFFER_BYTES: usize = 32 * 1024;
 /// Bytes of replies at which a connection's part of a batch ends: `client-output-buffer-limit` is looked at between batches, so this is by
 /// how much a pipeline may exceed it. Choice: twice the default soft limit of subscribers in redis.conf.
 pub const TURN_REPLY_BYTES: usize = 16 * 1024 * 1024;
+/// Its name in release 0.1.0.
+pub const OUTPUT_PAUSE_BYTES: usize = TURN_REPLY_BYTES;
 
 /// What a connection is doing.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]

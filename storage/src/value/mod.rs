@@ -246,6 +246,13 @@ pub trait Collection: Sized {
     const KIND: Kind;
     fn of(value: ValueRef<'_>) -> Option<&Self>;
     fn of_mut(value: ValueMut<'_>) -> Option<&mut Self>;
+    /// An empty one, of a type that needs no settings.
+    fn new() -> Self
+    where
+        Self: Default,
+    {
+        Self::default()
+    }
     fn into_value(self) -> Value;
     /// Whether its key goes: it holds nothing that is worth keeping.
     fn is_empty(&self) -> bool;

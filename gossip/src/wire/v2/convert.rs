@@ -140,6 +140,10 @@ impl Packet {
         }
         packet.message.is_sound().then_some(packet)
     }
+    /// As [`Packet::read`], in version 2.
+    pub fn from_bytes(bytes: &[u8]) -> Option<Packet> {
+        Packet::of(Packet::read(bytes)?)
+    }
 }
 
 /// Messages that are the same in both versions; `rest` has the others.

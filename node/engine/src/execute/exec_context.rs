@@ -195,6 +195,10 @@ pub trait Host {
     fn begins(&mut self, _ran: &Ran) {}
     /// What [`ExecContext::report_ticks`] is now, after a command that may have changed it.
     fn report_ticks(&self) -> u64 {
+        self.told_ticks()
+    }
+    /// The name of [`Host::report_ticks`] in release 0.1.0, for hosts that were written then.
+    fn told_ticks(&self) -> u64 {
         u64::MAX
     }
     /// A line that a script logs, of level 0 (debug) to 3 (warning).

@@ -191,6 +191,10 @@ impl Group {
     pub fn pending(&self, id: StreamId) -> Option<&Pending> {
         self.pending.get(&id)
     }
+    /// For its time and its count of deliveries. The owner must stay.
+    pub fn pending_mut(&mut self, id: StreamId) -> Option<&mut Pending> {
+        self.pending.get_mut(&id)
+    }
     /// The name of the consumer that owns an entry; empty for an entry without an owner.
     pub fn owner_name(&self, pending: &Pending) -> &[u8] {
         pending.owner.map_or(&[], |owner| self.by_id(owner).name())
