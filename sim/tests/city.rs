@@ -82,3 +82,9 @@ fn a_lost_write_is_noticed_and_an_unknown_one_is_not_assumed() {
     assert!(o.judge("k", Some(1)).is_err() && o.judge("k", None).is_err());
     assert!(o.judge("k", Some(3)).is_err());
 }
+
+#[test]
+fn a_watch_that_has_waited_for_an_owner_belongs_to_its_transaction() {
+    let told = city(&["--seed", "39", "--everything"]);
+    assert!(told.contains("0 failed"), "{told}");
+}

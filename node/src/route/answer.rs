@@ -97,6 +97,8 @@ pub struct Answer<E: Env> {
     pub is_read: bool,
     /// It goes over the client's own link.
     pub is_own: bool,
+    /// The command is WATCH: the link that it goes over is the one for the transaction.
+    pub is_watch: bool,
     pub since: Mono,
     pub tries: u32,
     /// Of the command.

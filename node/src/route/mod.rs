@@ -91,18 +91,17 @@ impl<E: Env> Worker<E> {
         bytes: &[u8],
         replies: usize,
         answer: Answer<E>,
-    ) -> Option<Rc<Link<E>>> {
-        let Some(node) = hold::target(view, answer.to, b"") else {
-            self.hold_back(Unrun {
+    ) {
+        match hold::target(view, answer.to, b"") {
+            Some(node) => self.send_to(view, node, bytes, replies, answer),
+            None => self.hold_back(Unrun {
                 answer,
                 bytes: bytes.to_vec(),
                 replies,
                 refusal: Vec::new(),
                 is_written: false,
-            });
-            return None;
-        };
-        Some(self.send_to(view, node, bytes, replies, answer))
+            }),
+        }
     }
 
     /// Sends a command to a node.
@@ -113,13 +112,22 @@ impl<E: Env> Worker<E> {
         bytes: &[u8],
         replies: usize,
         answer: Answer<E>,
-    ) -> Rc<Link<E>> {
+    ) {
         if !answer.is_read {
             answer.connection.routed().writes_at(view, node);
         }
         let link = self.link(&answer.connection, node, answer.is_own);
+        // Also when it is sent again, after it has waited for an owner.
+        if answer.is_watch {
+            link.is_watching.set(true);
+            let former = answer.connection.routed().watching.replace(Some(link.clone()));
+            // What is still watched there would fail a later transaction.
+            former
+                .iter()
+                .filter(|former| !Rc::ptr_eq(former, &link))
+                .for_each(|former| former.close(link::End::Unrun));
+        }
         self.send_over(&link, bytes, replies, answer);
-        link
     }
 
     /// Sends a command that follows from an answer.

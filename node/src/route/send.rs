@@ -99,6 +99,7 @@ impl<E: Env> Worker<E> {
             to,
             is_read: spec.has(flag::READONLY),
             is_own: is_alone(spec),
+            is_watch: is_watch(spec),
             since: self.shared.env.now().mono,
             tries: 0,
             bytes: 0,
@@ -167,11 +168,7 @@ impl<E: Env> Worker<E> {
         match *plan {
             Plan::At(slot) => {
                 answer.to = To::Slot(slot);
-                let link = self.send_or_hold(view, raw, 1, answer);
-                if let Some(link) = link.filter(|_| is_watch(spec)) {
-                    link.is_watching.set(true);
-                    *connection.routed().watching.borrow_mut() = Some(link);
-                }
+                self.send_or_hold(view, raw, 1, answer);
             }
             Plan::Pages(slot) => {
                 (answer.to, answer.page) = (To::Slot(slot), Some(Box::new(Page::new(args))));
@@ -268,7 +265,7 @@ impl<E: Env> Worker<E> {
                 connection.routed().writes_at(view, link.key.node);
                 self.send_over(&link, &bytes, replies, answer);
             }
-            None => _ = self.send_or_hold(view, &bytes, replies, answer),
+            None => self.send_or_hold(view, &bytes, replies, answer),
         }
         self.await_answers(connection, false);
     }
