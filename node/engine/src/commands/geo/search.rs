@@ -355,11 +355,12 @@ impl<'a> Request<'a> {
     }
 
     fn store(&self, cx: &mut Cx, target: &[u8], found: &[Found], event: &'static str) {
-        let mut set = ZSet::new();
-        for f in found {
-            let score = if self.is_distance_stored { f.distance } else { f.score };
-            set.insert(&f.member, score, &cx.settings.thresholds);
-        }
+        let score = |f: &Found| if self.is_distance_stored { f.distance } else { f.score };
+        let mut members: Vec<_> = found.iter().map(|f| (&f.member[..], score(f))).collect();
+        // The cells of a very large radius may overlap.
+        ZSet::sort(&mut members);
+        members.dedup_by_key(|(member, _)| *member);
+        let set = ZSet::of_sorted(members, &cx.settings.thresholds).expect("each member is there once");
         let len = set.len();
         if len > 0 {
             cx.keys.store(target, Value::ZSet(set), None);
@@ -368,7 +369,6 @@ impl<'a> Request<'a> {
             cx.keys.delete(target);
         }
         if matches!(self.extent, Some(Extent::Polygon(_))) {
-            let score = |f: &Found| if self.is_distance_stored { f.distance } else { f.score };
             replay_whole(cx, target, found.iter().map(|f| (&f.member[..], score(f))));
         }
         cx.out.int(len as i64);
