@@ -3,7 +3,7 @@
 //! [`Target`] says where the server is and how to log in. [`open`] gives a [`Connection`], which reads replies. `pool.rs` keeps
 //! connections for the next call, and `scatter.rs` asks several nodes at once.
 //!
-//! Invariant: every wait for another server has a deadline, and every reply a limit.
+//! Invariant: every wait for another server has a deadline. The caller says how long a reply may be.
 
 pub mod connection;
 mod open;

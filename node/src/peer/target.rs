@@ -63,16 +63,15 @@ fn node_user(settings: &NodeSettings) -> &str {
 }
 
 /// An address at which this node listens.
-pub fn own_host(settings: &NodeSettings) -> &str {
+pub fn own_host<'a>(settings: &'a NodeSettings) -> &'a str {
     let bound = settings.bind.iter().map(|address| address.trim_start_matches('-'));
-    let mut bound = bound.filter(|address| !address.is_empty());
-    match bound.clone().any(|address| ["*", "0.0.0.0"].contains(&address)) {
-        true => "127.0.0.1",
-        false => match bound.next() {
-            Some("::" | "::*") => "::1",
-            first => first.unwrap_or("127.0.0.1"),
-        },
-    }
+    let bound = bound.filter(|address| !address.is_empty());
+    let rank = |address: &'a str| match address {
+        "*" | "0.0.0.0" => (0, "127.0.0.1"),
+        "::" | "::*" => (2, "::1"),
+        single => (1, single),
+    };
+    bound.map(rank).min_by_key(|(rank, _)| *rank).map_or("127.0.0.1", |(_, host)| host)
 }
 
 /// The command that logs in with these words. `None`: there are none.
@@ -105,7 +104,7 @@ mod tests {
     fn a_node_reaches_itself_where_it_listens() {
         for (bind, host) in [
             ("* -::*", "127.0.0.1"),
-            ("10.0.0.1 ::1", "10.0.0.1"),
+            ("-::* 10.0.0.1 ::1", "10.0.0.1"),
             ("-::*", "::1"),
             ("::1 0.0.0.0", "127.0.0.1"),
         ] {
