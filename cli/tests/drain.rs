@@ -158,7 +158,7 @@ fn ctrl_c_ends_the_watching_alone() {
     let mut tool = tool.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it runs");
     let lines = BufReader::new(tool.stdout.take().expect("a pipe")).lines().map_while(Result::ok);
     assert!(lines.into_iter().any(|line| line == MOVING[3]), "it shows how far it is");
-    let killed = Command::new("kill").args(["-INT", &tool.id().to_string()]).status();
+    let killed = Command::new("sh").args(["-c", &format!("kill -INT {}", tool.id())]).status();
     assert!(killed.expect("it runs").success());
     let ended = tool.wait_with_output().expect("it ends");
     let text = String::from_utf8_lossy(&ended.stderr);
