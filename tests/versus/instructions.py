@@ -3,7 +3,7 @@
 
 Each command runs twice, with different counts; the difference cancels what start-up and end cost. The figures stand in
 instructions.json beside this file. More than 3 % above it fails; more than 3 % below asks for the new figure, with --update.
-What the kernel does is not counted. Two runs differ by 0.1 %.
+What the kernel and the control thread do is not counted. Two runs differ by 0.1 %.
 
 usage: instructions.py [--update | --show COUNT]   (--show: the COUNT most expensive functions)
 """
@@ -17,6 +17,7 @@ import subprocess
 import sys
 import threading
 import time
+from collections import Counter
 
 import servers as s
 from harness import PATIENCE_S, Server
@@ -40,7 +41,7 @@ class Counted(Server):
         super().__init__(binary, "--appendonly", "no", "--workers", 1, "--databases", 1, "--loglevel", "warning",
                          # It is background work by the clock, too.
                          "--key-census", "no", *options)
-        self.command[:0] = ["valgrind", "--tool=callgrind", f"--callgrind-out-file={self.dir}/out.%p"]
+        self.command[:0] = ["valgrind", "--tool=callgrind", "--separate-threads=yes", f"--callgrind-out-file={self.dir}/out.%p"]
         self.start()
         self.link = self.connect()
 
@@ -53,7 +54,7 @@ class Counted(Server):
             self.link.calls([command(i) for i in range(start, min(start + PIPELINE, count))])
 
     def counts(self):
-        """Stops the server; the path of what was counted."""
+        """Stops the server; the paths of what was counted, for each thread but the first, which works by the clock."""
         self.link.close()
         self.process.send_signal(signal.SIGTERM)
         try:
@@ -61,10 +62,10 @@ class Counted(Server):
         except subprocess.TimeoutExpired:
             self.process.kill()
             self.fail("did not end")
-        files = [f for f in glob.glob(f"{self.dir}/out.*") if not f.endswith("-01")]
-        if len(files) != 1:
+        files = [f for f in glob.glob(f"{self.dir}/out.*-*") if not f.endswith("-01")]
+        if not files:
             self.fail("wrote no counts")
-        return files[0]
+        return files
 
 
 def by_function(path):
@@ -90,7 +91,7 @@ def count(binary, name, times, options=()):
     server = Counted(binary, options)
     server.run(COMMANDS["SET"], KEYS)
     server.run(COMMANDS[name], WARM + times)
-    functions = by_function(server.counts())
+    functions = sum(map(Counter, map(by_function, server.counts())), Counter())
     server.remove()
     return functions
 
