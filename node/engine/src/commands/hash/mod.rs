@@ -383,8 +383,10 @@ fn hgetall(cx: &mut Cx) -> Result<(), Error> {
     let len = hash.map_or(0, |hash| hash.len());
     limit.check(len)?;
     cx.out.map(len);
-    if let Some(hash) = hash {
-        cx.out.bulks(hash.iter().flat_map(|(field, value)| [field, value]));
+    // `Reply::bulks` takes a tenth more instructions here: this iterator does not know its length.
+    for (field, value) in hash.into_iter().flat_map(|hash| hash.iter()) {
+        cx.out.bulk(field);
+        cx.out.bulk(value);
     }
     let has_hidden = has_hidden(hash);
     after_read(cx, has_hidden)
