@@ -378,9 +378,9 @@ fn a_server_that_ends_is_not_ready() {
     client.ok("SET key value");
     // It waits for the replica to have the key.
     site.server.client().send(&["SHUTDOWN"]).expect("it serves");
-    let answer =
-        wait_for("it to end", || Some(site.get("/ready", "")).filter(|answer| status(answer) == 503));
-    assert_eq!(sentence(&answer), "The server is shutting down");
+    wait_for("it to wait", || client.text("INFO server").contains("shutdown_in_milliseconds").then_some(()));
+    let answer = site.get("/ready", "");
+    assert_eq!((status(&answer), sentence(&answer)), (503, "The server is shutting down"));
     client.ok("SHUTDOWN ABORT");
     assert_eq!(status(&site.get("/ready", "")), 200);
 }

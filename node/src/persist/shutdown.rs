@@ -236,11 +236,12 @@ impl<E: Env> Persist<E> {
         let deadline = shared.env.now().mono + timeout;
         let lagging = || shared.replication.state().acks.lagging(shared.feed.end());
         if lagging() > 0 && !timeout.is_zero() {
-            tracing::info!("Waiting for replicas before shutting down.");
-            // They would say it once a second.
-            crate::replica::ask_for_last_acks(&shared);
-            state.deadline_ms.store(deadline.as_ms().max(1), Ordering::Relaxed);
             let waiting = state.wait(async {
+                // SHUTDOWN ABORT works from here on, so only now do the log and INFO tell of the wait.
+                tracing::info!("Waiting for replicas before shutting down.");
+                state.deadline_ms.store(deadline.as_ms().max(1), Ordering::Relaxed);
+                // They would say it once a second.
+                crate::replica::ask_for_last_acks(&shared);
                 while lagging() > 0 && shared.env.now().mono < deadline {
                     self.hear(asked, LOOK).await;
                 }
