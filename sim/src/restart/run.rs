@@ -12,6 +12,7 @@ use std::cell::{Cell, RefCell};
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::{Duration, UNIX_EPOCH};
+use storage::Disk;
 use turmoil::Sim;
 use workload::Workload;
 use workload::operator::Operator;
@@ -34,6 +35,9 @@ const FILLING_BYTES: usize = 4000;
 const KEYS: u64 = 6;
 /// Longest time for a start, or for an end that was asked for.
 const PATIENCE: Duration = Duration::from_secs(120);
+
+/// Where a base of the log stands while it is written.
+const TEMPORARY_BASE: &str = "appendonlydir/temp-rewriteaof.aof";
 
 /// The wall clock when a run begins.
 const EPOCH: Duration = Duration::from_secs(1_700_000_000);
@@ -276,7 +280,7 @@ async fn administer(ip: IpAddr, plan: &Plan, env: &SimEnv, stage: &Rc<Stage>, wo
         }
         live(ip, &mut client, life, stage).await;
         let may_lose = stage.promises.borrow().may_lose(plan.files, life, Stage::now_ms());
-        if !end(ip, &mut client, life.end, number, stage).await {
+        if !end(ip, &mut client, env, life.end, number, stage).await {
             return;
         }
         stage.is_writing.set(false);
@@ -372,13 +376,20 @@ async fn live(ip: IpAddr, client: &mut Client, life: &Life, stage: &Rc<Stage>) {
 }
 
 /// Ends the node as planned and waits until it has been started again.
-async fn end(ip: IpAddr, client: &mut Client, end: End, life: usize, stage: &Stage) -> bool {
+async fn end(ip: IpAddr, client: &mut Client, env: &SimEnv, end: End, life: usize, stage: &Stage) -> bool {
     stage.note(&format!("{end:?}"));
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let mut deadline = tokio::time::Instant::now() + PATIENCE;
+    let mut base_bytes = 0;
     if !matches!(end, End::ShutDown(_)) {
         stage.order.set(Some(end));
     }
     while stage.life.get() == life {
+        // The first base of a log delays the end for as long as it grows, which takes minutes on the slowest disk.
+        let written = env.mem_disk().len(TEMPORARY_BASE).unwrap_or(0);
+        if written > base_bytes {
+            stage.note(&format!("the base has {written} bytes"));
+            (base_bytes, deadline) = (written, tokio::time::Instant::now() + PATIENCE);
+        }
         if tokio::time::Instant::now() > deadline {
             stage.fail(format!("the node does not end: {end:?}"));
             return false;
