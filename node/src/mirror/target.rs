@@ -64,7 +64,8 @@ pub async fn connect<E: Env>(
     }
     let (host, (mut stream, info)) = opened?;
     let payload_version = payload(&info);
-    if info.get("redis_mode").is_none_or(|mode| mode != "cluster") {
+    // Valkey 8 and later have another name for it.
+    if info.get("redis_mode").or(info.get("server_mode")).is_none_or(|mode| mode != "cluster") {
         check_role(&info)?;
         let is_split = is_cluster_behind(&mut stream).await?;
         return Ok((
