@@ -239,7 +239,7 @@ impl Core {
         match packet.message {
             Prepare { ballot } if is_same => self.on_prepare(now, voter, ballot, out),
             Promise { ballot, accepted } if is_same => self.on_promise(now, voter, ballot, accepted, out),
-            Nack { promised } => self.on_nack(now, promised, out),
+            Nack { promised } => self.on_nack(now, from, promised, out),
             Accept { ballot, value } if is_same => self.on_accept(now, from, ballot, value, out),
             Accepted { ballot } if is_same => self.on_accepted(now, voter, ballot, out),
             AcceptWait { ballot, remaining_us } if is_same => {
@@ -524,6 +524,7 @@ impl Core {
             Command::HandOver { shard } => self.on_ask_for_heir(token, shard, out),
             Command::Reset { is_hard, has_keys } => self.on_reset(now, token, is_hard, has_keys, out),
             Command::ShutDown => self.on_shut_down(now, token, out),
+            Command::Resign => self.on_resign(now, token, out),
         }
     }
 }

@@ -164,7 +164,9 @@ impl Core {
 
     pub(crate) fn on_shut_down(&mut self, now: Now, token: u64, out: &mut Vec<Effect>) {
         let topo = self.record.topology.clone();
-        let has_heir = topo.shard_of(self.record.node).is_some_and(|s| s.members.len() > 1);
+        let may_inherit =
+            |node: &NodeId| *node != self.record.node && topo.member(*node).is_some_and(|m| !m.no_failover);
+        let has_heir = topo.shard_of(self.record.node).is_some_and(|s| s.members.iter().any(may_inherit));
         if self.tenure.is_none() || !has_heir {
             self.release_tenure(out);
             out.push(Effect::Answer { token, result: Ok(Outcome::Done) });

@@ -21,6 +21,8 @@ pub enum Command {
     Reset { is_hard: bool, has_keys: bool },
     /// The process is about to end: hand over and stop serving.
     ShutDown,
+    /// The process is about to end: if it leads the voters, another one does from now on. Refused if it does not.
+    Resign,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

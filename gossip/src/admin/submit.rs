@@ -257,6 +257,9 @@ impl Core {
         if self.ask_again(from, id) {
             return self.pump(now, out);
         }
+        if matches!(request, Request::HandOver { .. }) && !self.record.topology.is_guest(from.node) {
+            self.note_preference(now, &request);
+        }
         let Role::Leader(leader) = &mut self.role else { return };
         if leader.queue.len() >= crate::quorum::QUEUE_MAX {
             self.send(from.node, Message::Answer { id, result: Err(Refusal::Busy) }, out);

@@ -20,7 +20,7 @@ impl fmt::Display for Unfit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Unfit::Silent => "does not answer",
-            Unfit::NoFailover => "has cluster-replica-no-failover yes",
+            Unfit::NoFailover => "has cluster-replica-no-failover yes or replica-priority 0",
             Unfit::NotInSync => "is not in the in-sync set",
             Unfit::Rests => "rests or is drained",
             Unfit::Ill => "is ill itself",

@@ -187,6 +187,13 @@ impl Core {
         let (reports, all_answered) = self.positions(now, shard, out)?;
         let Role::Leader(leader) = &self.role else { return None };
         let preferred = leader.preferred.get(&shard.id).copied();
+        // A primary that hands over is about to say to whom.
+        let hands_over = reports.get(&shard.primary.node).is_some_and(|report| report.position.is_draining);
+        let has_time =
+            leader.failovers.get(&shard.id).is_some_and(|collecting| now.mono < collecting.deadline);
+        if hands_over && has_time && preferred.is_none() {
+            return None;
+        }
         let choice = self.choose(shard, &reports, preferred, all_answered);
         if choice.is_none() {
             self.marks.hit(Mark::NoCandidate);

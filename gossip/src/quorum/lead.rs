@@ -28,7 +28,7 @@ pub(crate) struct Leader {
     pub next_word: u64,
     pub acks: BTreeMap<NodeId, Ack>,
     pub failovers: BTreeMap<ShardId, Collecting>,
-    /// FAILOVER FORCE and TAKEOVER.
+    /// FAILOVER FORCE and TAKEOVER, and hand-overs that are not decided yet.
     pub preferred: BTreeMap<ShardId, Preference>,
     /// Answers already given, by (asker, its life, its number), so that a repeated request is not carried out twice.
     pub answered: VecDeque<((Primary, u64), Result<(Outcome, Epoch), Refusal>)>,
@@ -342,11 +342,17 @@ impl Core {
         }
     }
 
-    fn note_preference(&mut self, now: Now, request: &Request) {
+    pub(crate) fn note_preference(&mut self, now: Now, request: &Request) {
         let until = now.mono + self.times.wait * 2;
         let (shard, node, is_takeover) = match request {
             Request::Prefer { shard, to } => (*shard, *to, false),
             Request::TakeOver { shard, to } => (*shard, *to, true),
+            // Its primary has given the lease back, so an ordinary failover may come first.
+            Request::HandOver { shard, epoch, to, .. }
+                if self.record.topology.shard(*shard).is_some_and(|s| s.epoch == *epoch) =>
+            {
+                (*shard, *to, false)
+            }
             _ => return,
         };
         if let Role::Leader(leader) = &mut self.role {

@@ -1,13 +1,14 @@
 //! Phase 1: standing for leadership. Chapter 4.1.
 
 use super::{Leader, Role};
+use crate::admin::{Outcome, Refusal};
 use crate::config::Mutation;
 use crate::core::Core;
 use crate::effect::Effect;
 use crate::marks::Mark;
 use crate::topology::{Ballot, Delta, Topology, Voter};
 use crate::wire::Message;
-use proto::{Mono, Now};
+use proto::{Mono, NodeId, Now};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -138,10 +139,39 @@ impl Core {
         self.send_heartbeats(now, out);
     }
 
-    pub(crate) fn on_nack(&mut self, now: Now, promised: Ballot, out: &mut Vec<Effect>) {
+    /// A17: a leader that ends names its successor, in the words for having promised it a higher ballot. Earlier releases pass that over.
+    pub(crate) fn on_resign(&mut self, now: Now, token: u64, out: &mut Vec<Effect>) {
+        let others = self
+            .record
+            .topology
+            .voters
+            .iter()
+            .map(|voter| voter.node)
+            .filter(|node| *node != self.record.node);
+        let mut others: Vec<NodeId> = others.filter(|node| self.membership.is_online(*node)).collect();
+        let (Role::Leader(leader), false) = (&self.role, others.is_empty()) else {
+            return out.push(Effect::Answer { token, result: Err(Refusal::Changed) });
+        };
+        // The one that has answered last is told last, so that the others do not stick to this leader when it stands.
+        others.sort_by_key(|node| leader.acks.get(node).map(|ack| ack.at));
+        let promised = Ballot { round: leader.ballot.round + 1, node: others[others.len() - 1] };
+        self.step_down(now);
+        others.into_iter().for_each(|node| self.send(node, Message::Nack { promised }, out));
+        out.push(Effect::Answer { token, result: Ok(Outcome::Done) });
+    }
+
+    pub(crate) fn on_nack(&mut self, now: Now, from: NodeId, promised: Ballot, out: &mut Vec<Effect>) {
         self.round_seen = self.round_seen.max(promised.round);
         let (mine, has_led) = match &self.role {
-            Role::Follower => return,
+            Role::Follower => {
+                let has_resigned = |(ballot, leader): &mut (Ballot, NodeId)| {
+                    *leader == from && *ballot < promised && promised.node != from
+                };
+                if self.vote.following.take_if(has_resigned).is_some() && promised.node == self.record.node {
+                    self.stand(now, out);
+                }
+                return;
+            }
             Role::Candidate(candidate) => (candidate.ballot, candidate.has_led),
             Role::Leader(leader) => (leader.ballot, true),
         };
