@@ -127,8 +127,10 @@ pub fn load<E: Env>(shared: &Shared<E>) -> Result<(), String> {
     let disk = shared.env.disk();
     let fail = |error: std::io::Error| format!("{FILE} cannot be read: {error}");
     if disk.exists(FILE).map_err(fail)? {
-        let text = crate::config::bytes::from_bytes(&disk.read(FILE).map_err(fail)?);
-        *shared.sentinel.follow.groups() = file::read(&text, shared.env.now().wall.0);
+        let text =
+            crate::config::bytes::from_bytes(&proto::file_text::plain(&disk.read(FILE).map_err(fail)?));
+        *shared.sentinel.follow.groups() =
+            file::read(&text, shared.env.now().wall.0).map_err(|reason| format!("{FILE}, {reason}"))?;
     }
     Ok(())
 }
