@@ -1,8 +1,8 @@
 //! `--local-cluster N`: a cluster of N separate processes on this machine, for trying things out. Half of them (at least
 //! one) are primaries, the others their replicas. Ends with all of them.
 //!
-//! Options go to every node. Of those that only one node can have, `--port` and `--http-port` are those of the first node, and
-//! `--dir` is the folder in which each node has one of its own.
+//! Options go to every node. Of those that only one node can have, `--port`, `--http-port`, `--router-port` and
+//! `--sentinel-port` are those of the first node, and `--dir` is the folder in which each node has one of its own.
 
 use proto::resp::{Value, decode, encode_command};
 use std::io::{ErrorKind, Read, Write};
@@ -20,6 +20,8 @@ const FIRST_PORT: u16 = 7000;
 const BUS_PORT: u16 = 10_000;
 /// From a node's port to that for HTTP, where the option does not say it. Choice: the bus is half as far.
 const HTTP_PORT: u16 = 20_000;
+/// Directives of further ports, each with its distance from a node's port where no option says otherwise.
+const OTHER_PORTS: [(&str, u16); 2] = [("--router-port", 1000), ("--sentinel-port", 2000)];
 const PATIENCE: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_millis(20);
 /// Loopback answers at once, or its queue is full.
@@ -33,6 +35,8 @@ struct Node {
     port: u16,
     /// 0: none.
     http_port: u16,
+    /// Those of [`OTHER_PORTS`]; 0: none.
+    other_ports: [u16; 2],
     process: Child,
     dir: PathBuf,
 }
@@ -42,6 +46,7 @@ struct Plan {
     first_port: Option<u16>,
     /// 0: none.
     first_http_port: Option<u16>,
+    first_other_ports: [Option<u16>; 2],
     /// `None`: a temporary one, removed at the end.
     dir: Option<PathBuf>,
     /// For every node.
@@ -50,7 +55,13 @@ struct Plan {
 
 impl Plan {
     fn of(args: &[String]) -> Result<Plan, String> {
-        let mut plan = Plan { first_port: None, first_http_port: None, dir: None, options: Vec::new() };
+        let mut plan = Plan {
+            first_port: None,
+            first_http_port: None,
+            first_other_ports: [None; 2],
+            dir: None,
+            options: Vec::new(),
+        };
         let mut args = args.iter();
         while let Some(arg) = args.next() {
             match arg.to_ascii_lowercase().as_str() {
@@ -70,7 +81,14 @@ impl Plan {
                     let words = [arg.as_str(), password, "--masterauth", password];
                     plan.options.extend(words.map(String::from));
                 }
-                _ => plan.options.push(arg.clone()),
+                name => match OTHER_PORTS.iter().position(|(known, _)| *known == name) {
+                    Some(which) => {
+                        let port = args.next().and_then(|port| port.parse().ok());
+                        plan.first_other_ports[which] =
+                            Some(port.ok_or(format!("{name} needs that port of the first node"))?);
+                    }
+                    None => plan.options.push(arg.clone()),
+                },
             }
         }
         Ok(plan)
@@ -83,6 +101,15 @@ impl Plan {
             // Downwards where there are none above.
             None => port.checked_add(HTTP_PORT).unwrap_or_else(|| port - HTTP_PORT),
         }
+    }
+    /// As [`Plan::http_port`], those of [`OTHER_PORTS`]. With `--port` there are only those that are named.
+    fn other_ports(&self, number: usize, port: u16) -> [u16; 2] {
+        [0, 1].map(|which| match (self.first_other_ports[which], self.first_port) {
+            (Some(0), _) | (None, Some(_)) => 0,
+            (Some(first), _) => first.saturating_add(number as u16),
+            // Another program that has this port keeps it, and the node goes without.
+            (None, None) => Some(port + OTHER_PORTS[which].1).filter(is_free).unwrap_or(0),
+        })
     }
     fn password(&self) -> Option<&str> {
         let at = self.options.iter().position(|word| word.eq_ignore_ascii_case("--requirepass"))?;
@@ -170,8 +197,14 @@ fn start_all(nodes: usize, plan: &Plan, dir: &Path) -> Result<Vec<Node>, String>
     for (number, port) in free_ports(nodes, plan)?.into_iter().enumerate() {
         let dir = dir.join(port.to_string());
         let http_port = plan.http_port(number, port);
-        match start(&program, [port, http_port], &plan.options, dir.clone()) {
-            Ok(process) => cluster.push(Node { port, http_port, process, dir }),
+        let other_ports = plan.other_ports(number, port);
+        let named = OTHER_PORTS
+            .iter()
+            .zip(other_ports)
+            .flat_map(|((name, _), port)| [name.to_string(), port.to_string()]);
+        let options: Vec<String> = named.chain(plan.options.iter().cloned()).collect();
+        match start(&program, [port, http_port], &options, dir.clone()) {
+            Ok(process) => cluster.push(Node { port, http_port, other_ports, process, dir }),
             Err(error) => {
                 stop_all(&mut cluster);
                 return Err(format!("node {port} could not be started: {error}"));
@@ -181,10 +214,18 @@ fn start_all(nodes: usize, plan: &Plan, dir: &Path) -> Result<Vec<Node>, String>
     Ok(cluster)
 }
 
+/// The kernel gives any port for 0.
+fn is_free(port: &u16) -> bool {
+    std::net::TcpListener::bind(("127.0.0.1", *port)).is_ok()
+}
+
 /// Ports whose ports for the bus and HTTP are free as well, counted from 7000, or exactly those from `--port` on.
 fn free_ports(count: usize, plan: &Plan) -> Result<Vec<u16>, String> {
-    // The kernel gives any port for 0.
-    let is_free = |port: &u16| std::net::TcpListener::bind(("127.0.0.1", *port)).is_ok();
+    let mut named =
+        (0..count).flat_map(|number| plan.other_ports(number, 0).into_iter().zip(plan.first_other_ports));
+    if let Some((port, _)) = named.find(|(port, first)| first.is_some() && !is_free(port)) {
+        return Err(format!("port {port} is in use"));
+    }
     let all = |number: usize, port: u16| [port, port + BUS_PORT, plan.http_port(number, port)];
     if let Some(first) = plan.first_port {
         let ports: Vec<u16> = (first..=u16::MAX - BUS_PORT).take(count).collect();
@@ -432,6 +473,13 @@ fn announce(cluster: &[Node], dir: &Path, is_temporary: bool) {
         ports.join(" ")
     );
     println!("Connect:   redis-cli -c -p {}     or     shoal-cli -p {}", ports[0], ports[0]);
+    for (which, name) in ["Routers:  ", "Sentinels:"].into_iter().enumerate() {
+        let ports = cluster.iter().map(|node| node.other_ports[which]).filter(|port| *port != 0);
+        let ports: Vec<String> = ports.map(|port| port.to_string()).collect();
+        if !ports.is_empty() {
+            println!("{name} ports {}", ports.join(" "));
+        }
+    }
     println!("Look:      shoal-cli cluster check 127.0.0.1:{}", ports[0]);
     if cluster[0].http_port != 0 {
         println!("Page:      http://127.0.0.1:{}/", cluster[0].http_port);
@@ -459,6 +507,7 @@ mod tests {
         assert_eq!(plan(&[]).http_port(2, 7002), 27_002);
         assert_eq!(plan(&[]).http_port(0, 50_000), 30_000);
         assert_eq!(plan(&["--http-port", "9121"]).http_port(2, 7002), 9123);
+        assert_eq!(plan(&["--port", "8000", "--Router-Port", "7100"]).other_ports(2, 8002), [7102, 0]);
         assert_eq!(plan(&["--http-port", "0"]).http_port(2, 7002), 0);
     }
 }
