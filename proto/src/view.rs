@@ -194,6 +194,11 @@ impl ClusterView {
             Role::Replica(of) => of,
         }
     }
+    /// Whether this primary has every slot.
+    pub fn has_all_slots(&self, id: NodeId) -> bool {
+        let len = |range: &SlotRange| range.last.index() - range.first.index() + 1;
+        self.node(&id).is_some_and(|node| node.slots.iter().map(len).sum::<usize>() == Slot::COUNT)
+    }
     pub fn replicas_of(&self, id: NodeId) -> impl Iterator<Item = &NodeView> {
         self.nodes.iter().filter(move |n| n.role == Role::Replica(id))
     }

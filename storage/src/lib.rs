@@ -22,6 +22,7 @@ pub use keyspace::chill::{ChillBatch, Chilled, Walk};
 pub use keyspace::db::{Db, DbMut, Due, EntryMut, LookAhead, Table};
 pub use keyspace::entry::{Content, Entry, Expiry};
 pub use keyspace::gate::{Gate, GateClosed, GateInside, GateReader};
+pub use keyspace::holds::{Hold, Holds};
 pub use keyspace::keyhash::KeyHasher;
 pub use keyspace::repair::Loss;
 pub use keyspace::reservation::{KeySet, Reservation};

@@ -61,6 +61,23 @@ impl ClusterNode {
     pub fn insist(&self, line: &str) {
         wait_for(line, || (!self.client().call(line).is_error()).then_some(()));
     }
+    /// Gives it a `router-port`, and returns that.
+    pub fn open_router(&self) -> u16 {
+        let port = free_port();
+        self.client().ok(&format!("CONFIG SET router-port {port}"));
+        port
+    }
+    /// Whether it knows that the slot is its own.
+    pub fn owns(&self, slot: proto::Slot) -> bool {
+        let nodes = self.client().text("CLUSTER NODES");
+        let mut ranges =
+            nodes.lines().filter(|line| line.contains("myself")).flat_map(|line| line.split(' ').skip(8));
+        ranges.any(|range| {
+            let (first, last) = range.split_once('-').unwrap_or((range, range));
+            first.parse().is_ok_and(|first: u16| first <= slot.number())
+                && last.parse().is_ok_and(|last: u16| slot.number() <= last)
+        })
+    }
     pub fn waits_for_its_primary(&self) {
         wait_for("a replica's link", || (self.client().info("master_link_status") == "up").then_some(()));
     }

@@ -134,10 +134,11 @@ fn who_has_something_standing_is_told_that_the_primary_is_another() {
     let mut standing = Standing::at(&nodes[0]);
     nodes[2].client().ok("CLUSTER FAILOVER");
     let told = standing.waits.receive().expect("it is told");
-    // Either is said first, as by Redis: the role changes, or the slot is another node's.
-    let is_told = |text: &String| text.starts_with("UNBLOCKED") || text.starts_with("MOVED");
-    assert!(matches!(&told, Value::Error(text) if is_told(text)), "{told:?}");
-    assert!(standing.waits.receive().is_err(), "it looks for the new primary");
+    let heir = format!(":{}", nodes[2].server.port);
+    assert!(
+        matches!(&told, Value::Error(text) if text.starts_with("MOVED") && text.ends_with(&heir)),
+        "{told:?}"
+    );
     standing.transaction_is_redirected(&nodes[2]);
     // Copies and messages come here from the new primary.
     wait_for("the new primary", || {

@@ -37,6 +37,7 @@ mod notifications;
 mod odd_words;
 mod old_habits;
 mod older_replicas;
+mod one_server;
 mod operators;
 mod order;
 mod own_copies;

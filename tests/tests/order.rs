@@ -175,3 +175,29 @@ fn what_is_sent_behind_a_command_that_waits_waits_as_well() {
     assert!(matches!(&replies[1], Value::Array(items) if items.len() == 2), "{replies:?}");
     assert_eq!(replies[3].as_text(), Some("2"));
 }
+
+#[test]
+fn a_long_pipeline_goes_on_behind_a_second_command_that_waits() {
+    let server = start();
+    let (mut client, mut other) = (server.client(), server.client());
+    let id = id_of(&mut client);
+    client.send(&["BLPOP", "a", "0"]).unwrap();
+    wait_for_flag(&mut other, id, "b");
+    // The server keeps the first 16 KiB behind a command that waits in one buffer, and what comes later in another.
+    let first = format!("ECHO {}\r\nBLPOP b 0\r\n", "x".repeat(16 * 1024 - 18));
+    for part in [&*first, "PING\r\n"] {
+        let read = |other: &mut Client| other.info("total_net_input_bytes").parse::<usize>().unwrap();
+        let (earlier, before, mut looks) = (read(&mut other), read(&mut other), 0);
+        client.send_raw(part.as_bytes()).unwrap();
+        wait_for("the part to be read", || {
+            looks += 1;
+            (read(&mut other) >= before + looks * (before - earlier) + part.len()).then_some(())
+        });
+    }
+    other.ok("RPUSH a 1");
+    (0..2).for_each(|_| _ = client.receive().unwrap());
+    wait_for_flag(&mut other, id, "b");
+    other.ok("RPUSH b 1");
+    client.receive().unwrap();
+    assert_eq!(client.receive_text(), "PONG");
+}

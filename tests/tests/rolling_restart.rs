@@ -11,6 +11,7 @@ use tests::{Client, Value, wait_for};
 
 struct Node {
     port: u16,
+    router_port: u16,
     thread: JoinHandle<()>,
 }
 
@@ -29,7 +30,7 @@ impl Managed {
             std::env::temp_dir().join(format!("shoal-managed-{}-{}", std::process::id(), free_port()));
         let (is_over, is_idle) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
         let node = |_| {
-            let (port, bus_port) = (free_port(), free_port());
+            let (port, bus_port, router_port) = (free_port(), free_port(), free_port());
             let dir = folder.join(port.to_string());
             std::fs::create_dir_all(&dir).expect("the folder for temporary files is ours");
             let (is_over, is_idle) = (is_over.clone(), is_idle.clone());
@@ -42,11 +43,18 @@ impl Managed {
                             "--cluster-enabled",
                             "yes",
                             "--cluster-node-timeout",
-                            "2000",
+                            "1000",
                             "--workers",
                             "1",
                         ])
-                        .args(["--appendonly", "yes", "--save", ""])
+                        .args([
+                            "--appendonly",
+                            "yes",
+                            "--save",
+                            "",
+                            "--router-port",
+                            &router_port.to_string(),
+                        ])
                         .stdout(Stdio::null())
                         .stderr(Stdio::null())
                         .spawn()
@@ -63,7 +71,7 @@ impl Managed {
                 let _ = child.kill();
                 let _ = child.wait();
             });
-            Node { port, thread }
+            Node { port, router_port, thread }
         };
         let nodes: Vec<Node> = (0..count).map(node).collect();
         let managed = Managed { nodes, folder, is_over, is_idle };
@@ -104,21 +112,21 @@ fn cluster(words: &[&str], ports: &[u16], options: &[&str]) -> (String, bool) {
     (String::from_utf8_lossy(&text).into_owned(), ended.status.success())
 }
 
-/// Increments a key until it is told to stop. Returns how often that was acknowledged, and what went wrong.
+/// Increments a key, with a script each second time, until it is told to stop. Returns how often that was acknowledged, and what went
+/// wrong.
 fn count(ports: Vec<u16>, key: String, is_over: Arc<AtomicBool>) -> JoinHandle<(i64, Vec<String>)> {
     std::thread::spawn(move || {
         let mut client = Client::connect(ports[0]).expect("it serves");
         let (mut acknowledged, mut errors) = (0, Vec::new());
+        let commands = [&["INCR", &key][..], &["EVAL", "return redis.call('incr', KEYS[1])", "1", &key]];
         while !is_over.load(Ordering::Relaxed) {
-            match client.try_call(&["INCR", &key]) {
+            match client.try_call(commands[acknowledged as usize % 2]) {
                 Ok(Value::Int(_)) => acknowledged += 1,
                 Ok(Value::Error(text)) if text.starts_with("MOVED ") => {
                     let port =
                         text.rsplit(':').next().and_then(|port| port.parse().ok()).expect("an address");
                     client = Client::connect(port).expect("it serves");
                 }
-                // The new primary waits for its lease. Clients for clusters ask again.
-                Ok(Value::Error(text)) if text.starts_with("CLUSTERDOWN ") => {}
                 Ok(other) => errors.push(format!("{other:?}")),
                 Err(error) => {
                     errors.push(error.to_string());
@@ -130,6 +138,54 @@ fn count(ports: Vec<u16>, key: String, is_over: Arc<AtomicBool>) -> JoinHandle<(
     })
 }
 
+/// Increments a key of each shard in a transaction, and reads them, through one router. Returns what went wrong. Its connection may
+/// end only with its router.
+fn count_through(port: u16, is_over: Arc<AtomicBool>) -> JoinHandle<Vec<String>> {
+    std::thread::spawn(move || {
+        let connect = || {
+            wait_for("the router", || {
+                let mut client = Client::connect(port).ok()?;
+                let info = client.try_call(&["INFO", "server"]).ok()?;
+                let run_id = info.as_text()?.lines().find(|line| line.starts_with("run_id"))?.to_string();
+                // It says LOADING until it has its data, as any server.
+                (!client.try_call(&["DBSIZE"]).ok()?.is_error()).then_some((client, run_id))
+            })
+        };
+        let keys = KEYS.map(|key| format!("{{{key}}}{port}"));
+        let mut lines = vec![vec!["MULTI"]];
+        lines.extend(keys.iter().map(|key| vec!["INCR", key]));
+        lines.extend([
+            vec!["EXEC"],
+            vec!["GET", &keys[0]],
+            vec!["SET", "plain", "1"],
+            vec!["MSET", "x", "1", "y", "1"],
+        ]);
+        let ((mut client, mut run_id), mut errors) = (connect(), Vec::new());
+        while !is_over.load(Ordering::Relaxed) {
+            match lines.iter().map(|line| client.try_call(line)).collect::<Result<Vec<_>, _>>() {
+                Ok(replies) if replies.iter().any(Value::is_error) => errors.push(format!("{replies:?}")),
+                Ok(replies) => {
+                    let counts = replies[4].as_list().expect("the replies of a transaction");
+                    if counts.iter().any(|count| count.as_int() != replies[5].as_int()) {
+                        errors.push(format!("the counters differ: {replies:?}"));
+                        break;
+                    }
+                }
+                Err(error) => {
+                    let before = run_id;
+                    (client, run_id) = connect();
+                    errors.extend((run_id == before).then(|| error.to_string()));
+                }
+            }
+        }
+        errors
+    })
+}
+
+/// Of each shard one.
+const KEYS: [&str; 3] = ["key:4", "key:1", "key:3"];
+
+/// `SHOAL_RESTARTS` says how often all nodes restart.
 #[test]
 fn no_client_loses_its_connection_or_a_write() {
     let managed = Managed::start(6);
@@ -138,12 +194,16 @@ fn no_client_loses_its_connection_or_a_write() {
     assert!(is_made, "{text}");
     let before = managed.lives();
     let is_over = Arc::new(AtomicBool::new(false));
-    // Of each shard one.
-    let keys = ["key:4", "key:1", "key:3"];
-    let loads = keys.map(|key| (key, count(ports.clone(), key.into(), is_over.clone())));
-    let (text, is_done) = cluster(&["restart"], &ports[..1], &["--yes"]);
+    let loads = KEYS.map(|key| (key, count(ports.clone(), key.into(), is_over.clone())));
+    let routed = [0, 5].map(|node| count_through(managed.nodes[node].router_port, is_over.clone()));
+    let rounds = std::env::var("SHOAL_RESTARTS").map_or(1, |count| count.parse().expect("a number"));
+    let mut restarts = (0..rounds).map(|_| cluster(&["restart"], &ports[..1], &["--yes"]));
+    let (text, is_done) = restarts.find(|(_, is_done)| !is_done).unwrap_or((String::new(), true));
     is_over.store(true, Ordering::Relaxed);
     assert!(is_done, "{text}");
+    let errors: Vec<String> =
+        routed.into_iter().flat_map(|load| load.join().expect("the load ends well")).collect();
+    assert!(errors.is_empty(), "through routers: {errors:?}");
     for (key, load) in loads {
         let (acknowledged, errors) = load.join().expect("the load ends well");
         assert!(acknowledged > 0 && errors.is_empty(), "{key}: {errors:?}\n{text}");

@@ -48,7 +48,7 @@ fn a_plain_client_sees_one_server() {
     assert_eq!((cursor.as_text(), keys), (Some("0"), 3));
     assert_eq!(client.text("MSET a 2 b 2 c 2"), "OK");
     assert_eq!(client.ok("DEL a b c").as_int(), Some(3));
-    let error = format!("{:?}", client.call("RENAME a b"));
+    let error = format!("{:?}", client.call("SMOVE a b member"));
     assert!(error.contains("CROSSSLOT"), "{error}");
     let error = format!("{:?}", client.call("CLUSTER NODES"));
     assert!(error.contains("This instance has cluster support disabled"), "{error}");
@@ -104,8 +104,9 @@ fn a_transaction_runs_where_its_keys_are() {
     }
     client.ok("MULTI");
     client.ok("SET a 1");
-    client.ok("SET b 1");
+    client.ok("RENAME a b");
     assert!(format!("{:?}", client.call("EXEC")).contains("CROSSSLOT"));
+    assert_eq!(client.text("GET a"), "5");
     // What was watched is forgotten with UNWATCH.
     client.ok("WATCH a");
     client.ok("UNWATCH");
@@ -255,7 +256,8 @@ fn one_shard_looks_like_a_primary_with_replicas() {
     replica.ok("INCR b");
     replica.ok("INCR c");
     assert_eq!(replica.ok("EXEC").as_list().map(<[Value]>::len), Some(2));
-    // The replica answers by itself.
+    // The replica answers by itself a client that has not written.
+    let mut replica = nodes[1].client();
     let reads = replica.info("keyspace_hits").parse::<u64>().expect("a number");
     wait_for("the write", || (replica.text("GET c") == "4").then_some(()));
     assert!(replica.info("keyspace_hits").parse::<u64>().expect("a number") > reads);

@@ -236,3 +236,54 @@ fn follow_never_writes() {
     client.ok("SENTINEL REMOVE mymaster");
     assert_eq!(field(&mut client, "port"), server.port.to_string());
 }
+
+#[test]
+fn with_sentinel_login_no_the_password_is_only_for_the_data() {
+    let port = free_port();
+    let server = Server::start(&["--sentinel-port", &port.to_string()]);
+    let mut admin = server.client();
+    admin.ok("CONFIG SET requirepass secret");
+    let ask = |line: &str| Client::connect(port).expect("a Sentinel").call(line);
+    let address = "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster";
+    assert!(ask(address).is_error());
+    admin.ok("CONFIG SET sentinel-login no");
+    for line in [address, "SENTINEL SENTINELS mymaster", "HELLO 3", "SUBSCRIBE +switch-master", "AUTH secret"]
+    {
+        assert!(!ask(line).is_error(), "{line}: {:?}", ask(line));
+    }
+    for line in [
+        "SENTINEL FAILOVER mymaster",
+        "SENTINEL MONITOR a 127.0.0.1 1 1",
+        "ACL LIST",
+        "CLIENT KILL TYPE normal",
+        "PUBLISH a b",
+    ] {
+        assert!(
+            matches!(ask(line), Value::Error(text) if text.starts_with("NOPERM")),
+            "{line}: {:?}",
+            ask(line)
+        );
+    }
+    assert!(server.client().call("GET a").is_error());
+}
+
+#[test]
+fn clients_of_a_former_primary_are_sent_to_ask_again() {
+    let nodes = tests::Cluster::new().replicas(1).witnesses(1).args(&["--port-face", "plain"]).start();
+    nodes[0].client().ok(&format!("CONFIG SET sentinel-port {}", free_port()));
+    nodes[0].waits_for("cluster_state", "ok");
+    let [mut writer, mut listener, mut tool] = [(); 3].map(|()| nodes[0].client());
+    writer.ok("SET a 1");
+    listener.ok("SUBSCRIBE news");
+    nodes[1].client().ok("CLUSTER FAILOVER");
+    for client in [&mut writer, &mut listener] {
+        assert_eq!(
+            client.receive().expect_err("its connection ends").kind(),
+            std::io::ErrorKind::UnexpectedEof
+        );
+    }
+    for count in 1..50 {
+        tool.ok(&format!("SET a {count}"));
+        assert_eq!(tool.ok("GET a").as_int(), Some(count));
+    }
+}

@@ -246,6 +246,19 @@ pub fn save_file<E: Env>(shared: &Shared<E>) -> std::io::Result<()> {
     crate::env::rewritten::rewrite(&to_path(&path), &text, &shared.run_id)
 }
 
+/// With `sentinel-login no` a client of `sentinel-port` that has not logged in may ask where the servers are, and listen.
+pub fn admit_to_sentinel<E: Env>(shared: &Shared<E>, session: &mut Session) {
+    const RIGHTS: &str = "on &* +ping +role +subscribe +psubscribe +unsubscribe +punsubscribe +client|setname +client|setinfo \
+        +sentinel|get-master-addr-by-name +sentinel|masters +sentinel|master +sentinel|replicas +sentinel|slaves +sentinel|sentinels";
+    let Some(user) = session.user().filter(|_| shared.config().get("sentinel-login") == "no") else { return };
+    let rules = rules(shared);
+    let mut limits = rules.new_user(&user.name);
+    match rules.apply_all(&mut limits, &RIGHTS.split(' ').map(str::as_bytes).collect::<Vec<_>>()) {
+        Ok(()) => session.set_user(Some(user.within(limits.into())), true),
+        Err(reason) => tracing::warn!("sentinel-login no has no effect: {reason}"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -57,6 +57,10 @@ pub enum ClientMessage {
     /// As [`ClientMessage::Unblock`] with an error: this node is a replica from now on. The client is disconnected, so that it
     /// looks for the new primary.
     Demoted,
+    /// The client came to `port` of a cluster with `port-face plain`, and this node is a replica from now on.
+    LostPrimary,
+    /// This node has handed over and is about to end. The client is another node's router.
+    Farewell,
     /// The slot of this shard channel is another shard's now.
     ChannelMoved(Vec<u8>),
 }
@@ -66,6 +70,16 @@ pub struct Moved<S> {
     pub client: Arc<Client>,
     pub session: Session,
     pub socket: S,
+    pub past: Option<Past>,
+}
+
+/// What the router has noted of a client, as far as that outlasts its commands.
+pub struct Past {
+    /// Primaries that have its writes since the last WAIT, with the beginning of their terms.
+    pub written: Vec<(proto::NodeId, proto::Epoch)>,
+    pub written_here: u64,
+    pub has_used_keys: bool,
+    pub reads_at_primary: bool,
 }
 
 /// A worker's inbox. Bounded by its senders: each message answers a command, carries what it removed or a message whose
@@ -235,4 +249,6 @@ pub struct Done {
     pub(crate) has_ended: bool,
     /// Has to be written before the client is answered.
     pub(crate) emptied: Option<Emptied>,
+    /// The command has not run, and the router is to send it on.
+    pub(crate) unrun: Option<proto::SharedBytes>,
 }

@@ -49,7 +49,9 @@ impl Tables {
             if glob::matches_within(pattern, channel, false, budget) {
                 found.push((&pattern[..], receivers));
             } else if is_costly && budget.verdict().is_err() {
+                // Those behind it were not compared, and may be quick.
                 undecided.extend(alive.cloned());
+                break;
             }
         }
         budget.verdict().map(|()| found).map_err(|error| TooSlow { error, undecided })
@@ -161,6 +163,30 @@ impl PubSub {
         }
         patterns.into_iter().for_each(|(pattern, receivers)| send(receivers, Some(pattern)));
         Ok(count)
+    }
+
+    /// How many clients would get a message, without the routers that listen here.
+    pub fn receivers(&self, channel: &[u8]) -> Result<usize, Error> {
+        let tables = self.lock();
+        let patterns = tables.patterns_of(channel, &Budget::in_place()).map_err(|slow| slow.error)?;
+        let all = patterns
+            .into_iter()
+            .map(|(_, receivers)| receivers)
+            .chain(tables.spaces[Space::Channel as usize].get(channel));
+        Ok(all
+            .flat_map(Receivers::values)
+            .filter(|r| !r.client.is_killed() && !r.client.is_listener())
+            .count())
+    }
+    /// The patterns of clients, without those of the routers that listen here.
+    pub fn patterns(&self) -> Vec<Vec<u8>> {
+        let tables = self.lock();
+        let is_of_client = |receivers: &Receivers| receivers.values().any(|r| !r.client.is_listener());
+        tables.spaces[Space::Pattern as usize]
+            .iter()
+            .filter(|(_, all)| is_of_client(all))
+            .map(|(name, _)| name.clone())
+            .collect()
     }
 
     /// Shows each name with those who listen to it.

@@ -68,6 +68,10 @@ pub struct Client {
     pub is_gone: AtomicBool,
     /// It sends no more, while a command of it is in progress. Whether it still reads is not known.
     pub has_hung_up: AtomicBool,
+    /// It waits for keys of other nodes, through the router.
+    pub waits_away: AtomicBool,
+    /// It is another node's router, which hears events and changes of keys for its clients. It is no subscriber of what they publish.
+    pub is_listener: AtomicBool,
 }
 
 /// Which port a client has connected to. What the server shows it follows from this, never from guessing what it is.
@@ -116,6 +120,8 @@ pub mod state {
     pub const TRACKING: u32 = 1 << 11;
     pub const BCAST: u32 = 1 << 12;
     pub const IMPORT_SOURCE: u32 = 1 << 13;
+    /// It is another node's router, and takes marked refusals. It has no letter.
+    pub const HOP: u32 = 1 << 14;
 }
 
 /// All clients, by id.
@@ -174,6 +180,7 @@ impl Client {
             (session.is_no_evict, state::NO_EVICT),
             (session.is_no_touch, state::NO_TOUCH),
             (session.is_import_source, state::IMPORT_SOURCE),
+            (session.marks_refusals, state::HOP),
             (session.watches.as_ref().is_some_and(|w| w.is_dirty()), state::DIRTY),
         ];
         let set = flags.iter().filter(|(is, _)| *is).fold(0, |set, (_, f)| set | f);
@@ -243,6 +250,8 @@ impl Clients {
             waiter: Mutex::default(),
             is_gone: AtomicBool::new(false),
             has_hung_up: AtomicBool::new(false),
+            waits_away: AtomicBool::new(false),
+            is_listener: AtomicBool::new(false),
             routed_bytes: AtomicUsize::new(0),
         });
         self.lock().insert(id, client.clone());
@@ -364,6 +373,9 @@ impl Client {
     /// served.
     pub fn claim_wait(&self) -> bool {
         self.waiter().as_ref().is_some_and(|waiter| waiter.claim())
+    }
+    pub fn is_listener(&self) -> bool {
+        self.is_listener.load(Ordering::Relaxed)
     }
     pub fn has(&self, states: u32) -> bool {
         self.state.load(Ordering::Relaxed) & states != 0

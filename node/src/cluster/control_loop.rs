@@ -359,7 +359,7 @@ impl<E: Env> Driver<E> {
         if let Some((channel, next)) = part(1)
             && let Some((message, _)) = part(next)
         {
-            self.shared.publish(space, channel, message);
+            self.shared.pass_on(space, channel, message);
         }
     }
 

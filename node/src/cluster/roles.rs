@@ -69,6 +69,7 @@ impl<E: Env> Roles<E> {
             self.stream_epoch = Epoch(0);
         }
         if shard.primary.node == core.id() {
+            let was_replica = self.followed.is_some() && core.tenure().is_some();
             if core.tenure().is_none() {
                 self.shared.replication.set_tenure(Epoch(0));
                 self.in_sync.end();
@@ -90,7 +91,7 @@ impl<E: Env> Roles<E> {
             }
             if !core.is_lease_valid(self.shared.env.now().mono) {
                 // Clients come before the first lease does.
-                self.hold_data(Duration::MAX);
+                self.hold_data(if was_replica { self.hand_over_patience() } else { self.lease_patience() });
             }
             return;
         }
@@ -179,13 +180,16 @@ impl<E: Env> Roles<E> {
         }
         let candidate = match draining.to {
             Some(to) => matched.iter().find(|(node, _)| *node == to).copied(),
-            None => matched.first().copied(),
+            None => matched
+                .iter()
+                .find(|(node, _)| core.topology().member(*node).is_some_and(|m| !m.no_failover))
+                .copied(),
         };
         if let Some((to, generation)) = candidate.filter(|_| draining.is_quiet) {
             if !std::mem::replace(&mut draining.is_matched, true) {
                 // Nobody reads when the lease ends: a reply that was on its way then could not be sent (W12).
                 draining.is_quiet = false;
-                self.hold_data(Duration::MAX);
+                self.hold_data(self.hand_over_patience());
                 self.become_quiet();
             }
             if self.draining.take_if(|draining| draining.is_quiet).is_none() {
@@ -211,13 +215,23 @@ impl<E: Env> Roles<E> {
         self.become_quiet();
     }
 
-    /// Has clients wait until it is settled who serves the shard, for a tenth of the node timeout at most: they get a reply or
-    /// a redirect then, and no error. With a short timeout it is up to half of it, since the voters' disks are no faster then.
-    fn hold_data(&self, max: Duration) {
-        let timeout = Duration::from_millis(self.shared.settings().node_timeout_ms);
-        let patience = max.min((timeout / 10).max(Duration::from_secs(1).min(timeout / 2)));
+    /// Makes clients wait for `patience` at most, until it is known who serves the shard. They then get a reply or a redirect, and no
+    /// error.
+    fn hold_data(&self, patience: Duration) {
         let until = self.shared.env.now().mono + patience;
-        self.shared.state.role_changes_until.store(until.0, Ordering::SeqCst);
+        self.shared.state.role_changes_until.fetch_max(until.0, Ordering::SeqCst);
+    }
+
+    /// Time for a first lease: a tenth of the node timeout. With a short timeout it is up to half of it, since the voters' disks are no
+    /// faster then.
+    fn lease_patience(&self) -> Duration {
+        let timeout = Duration::from_millis(self.shared.settings().node_timeout_ms);
+        (timeout / 10).max(Duration::from_secs(1).min(timeout / 2))
+    }
+
+    /// Time for a hand-over, which may need an election first: as long as the core tries to have it decided.
+    fn hand_over_patience(&self) -> Duration {
+        (Duration::from_millis(self.shared.settings().node_timeout_ms) * 2).max(Duration::from_secs(5))
     }
 
     /// Whether clients need not wait any more: see [`Roles::hold_data`].
@@ -236,12 +250,13 @@ impl<E: Env> Roles<E> {
         }
     }
 
-    /// No worker is in the middle of a batch any more once the global lock was exclusive. A script may stay for long: it is
-    /// asked for again with each look.
+    /// No worker is in the middle of a batch any more once the global lock was exclusive. A script may stay for long, and
+    /// a transaction that holds slots has yet to run (F10): the lock is asked for again with each look.
     fn become_quiet(&mut self) {
         if let Some(draining) = &mut self.draining
             && !draining.is_quiet
-            && self.shared.engine.keyspace.gate().try_close().is_some()
+            && let keyspace = &self.shared.engine.keyspace
+            && keyspace.gate().try_close().is_some_and(|_closed| !keyspace.holds().is_any())
         {
             draining.is_quiet = true;
             replica::ask_for_last_acks(&self.shared);

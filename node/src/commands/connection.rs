@@ -76,7 +76,10 @@ fn select<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     }
     let settings = cx.host.batch_state.settings;
     if settings.is_cluster && number != 0 && settings.engine.databases == 1 {
-        return Err(Error::text("ERR SELECT is not allowed in cluster mode"));
+        return Err(Error::text(match cx.session.is_routed() {
+            true => "ERR SELECT is not allowed in cluster mode, unless cluster-databases is more than 1",
+            false => "ERR SELECT is not allowed in cluster mode",
+        }));
     }
     cx.session.db = u16::try_from(number)
         .ok()

@@ -9,6 +9,7 @@ use crate::peer::pool::{self as links, Key as Target};
 use crate::shared::Shared;
 use crate::shared::connect::connect;
 use crate::worker::host::{Functions, HostCx};
+use engine::keys::{SLOT_AWAITS_HOLD, SLOT_SENDS_KEYS};
 use engine::keys::{publish_event, slot_delete};
 use engine::settings::notify;
 use engine::spec::{Arg, Command, Group, Handler, KeySpec, acl, flag, key};
@@ -178,6 +179,10 @@ fn migrate<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let pause = Pause::begin(&shared, &request.keys)?;
     let pending_reply = cx.pending_reply();
     tokio::task::spawn_local(async move {
+        // F10: a transaction that holds the slot runs first.
+        while pause.slots.iter().any(|slot| shared.engine.keyspace.holds().has(*slot)) {
+            tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        }
         let done = send(&shared, &request).await;
         drop(pause);
         pending_reply.answer(|out| match done {
@@ -207,7 +212,7 @@ impl<E: Env> Pause<E> {
                 return Err(Error::text("TRYAGAIN A slot of the keys is on its way already"));
             }
             guard.state_mut().ownership = Ownership::Paused;
-            guard.state_mut().flags |= engine::keys::SLOT_SENDS_KEYS;
+            guard.state_mut().flags |= SLOT_SENDS_KEYS | SLOT_AWAITS_HOLD;
             pause.slots.push(slot);
         }
         Ok(pause)
@@ -219,7 +224,7 @@ impl<E: Env> Drop for Pause<E> {
         for slot in &self.slots {
             let mut guard = self.shared.engine.keyspace.lock_wait(*slot);
             guard.state_mut().ownership = Ownership::Serving;
-            guard.state_mut().flags &= !engine::keys::SLOT_SENDS_KEYS;
+            guard.state_mut().flags &= !(SLOT_SENDS_KEYS | SLOT_AWAITS_HOLD);
         }
         self.shared.engine.keyspace.token().unbar();
     }

@@ -188,6 +188,9 @@ fn moved<E: Env>(cx: &HostCx<E>, slot: proto::Slot, to: &proto::view::NodeView) 
 /// Sharded channels live where their slot does.
 fn check_slots<E: Env>(cx: &HostCx<E>) -> Result<(), Error> {
     let Some(view) = cx.host.batch_state.view else { return Ok(()) };
+    if cx.session.is_routed() && view.has_all_slots(view.my_primary()) {
+        return Ok(());
+    }
     let slots: std::collections::BTreeSet<_> = cx.args[1..].iter().map(|n| proto::Slot::of_key(n)).collect();
     if slots.len() > 1 {
         return Err(Error::CrossSlot);
@@ -307,7 +310,7 @@ pub fn functions<E: Env>() -> Functions<E> {
         ("spublish", |cx| publish(cx, Space::Sharded)),
         ("pubsub|channels", |cx| channels(cx, Space::Channel)),
         ("pubsub|numpat", |cx| {
-            cx.out.int(cx.shared().pubsub.len(Space::Pattern) as i64);
+            cx.out.int(cx.shared().pubsub.patterns().len() as i64);
             Ok(HostOutcome::Done)
         }),
         ("pubsub|numsub", |cx| numsub(cx, Space::Channel)),

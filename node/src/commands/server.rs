@@ -169,6 +169,8 @@ fn config_get<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let found = config.try_matching(&cx.args[2..])?;
     cx.out.map(found.len());
     for (name, value) in found {
+        let is_of_cluster = name == "databases" && cx.host.batch_state.settings.is_cluster;
+        let value = if is_of_cluster { config.get("cluster-databases") } else { value };
         cx.out.bulk(name.as_bytes());
         cx.out.bulk(&to_bytes(value));
     }

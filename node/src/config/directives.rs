@@ -247,7 +247,7 @@ pub static DIRECTIVES: &[Directive] = &[
         Int(1, 1024),
         "1",
         Repeatable,
-        "Number of databases of a cluster; the same at all nodes.",
+        "Number of databases of a cluster; the same at all nodes. With port-face plain the default is databases.",
     ),
     d("cluster-enabled", Bool, "no", AtStart, "Be a node of a cluster."),
     idle("cluster-link-sendbuf-limit", Memory(0, u64::MAX), "0", Any, "A built-in limit holds."),
@@ -542,7 +542,13 @@ pub static DIRECTIVES: &[Directive] = &[
     ),
     aliased(
         "slave-priority",
-        d("replica-priority", Int(0, I32), "100", Any, "Order in which Sentinel promotes."),
+        d(
+            "replica-priority",
+            Int(0, I32),
+            "100",
+            Any,
+            "Order in which Redis Sentinel promotes. In a cluster only 0 counts: never become primary.",
+        ),
     ),
     aliased("slave-read-only", d("replica-read-only", Bool, "yes", Any, "Refuse writes on a replica.")),
     aliased(
@@ -911,6 +917,13 @@ pub static DIRECTIVES: &[Directive] = &[
         "",
         Any,
         "A server, as host:port, that serves clients of router-port while this node is its replica.",
+    ),
+    d(
+        "sentinel-login",
+        Bool,
+        "yes",
+        Any,
+        "Clients of sentinel-port need the node's password to ask for the primary.",
     ),
     d("sentinel-name", Text, "mymaster", Any, "Name of the cluster for clients of Sentinel."),
     d(

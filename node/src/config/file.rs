@@ -64,7 +64,14 @@ pub(crate) fn load_args_checked(
     push_options(&mut options, &words);
     text.push('\n');
     text.push_str(&options);
+    config.values.insert("cluster-databases", String::new());
     load_text(&mut config, &text, read, check, 0)?;
+    if config.get("cluster-databases").is_empty() {
+        // A plain port shows what a server without a cluster shows.
+        let is_plain = config.get("cluster-enabled") == "yes" && config.get("port-face") == "plain";
+        let count = config.get("databases").parse().ok().filter(|_| is_plain).unwrap_or(1u32).min(1024);
+        config.values.insert("cluster-databases", count.to_string());
+    }
     Ok(config)
 }
 

@@ -109,9 +109,15 @@ impl Config {
         self.get(directive.name) == directive.default
     }
 
-    /// As [`Config::try_matching`]; nothing if the patterns take too long.
+    /// As [`Config::try_matching`], however long the patterns take.
     pub fn matching(&self, patterns: &[&[u8]]) -> BTreeMap<&'static str, &str> {
-        self.try_matching(patterns).unwrap_or_default()
+        let named =
+            DIRECTIVES.iter().flat_map(|d| std::iter::once(d.name).chain(d.alias).map(move |name| (name, d)));
+        let is_meant = |(name, directive): &(&str, &Directive)| match directive.is_hidden {
+            true => patterns.iter().any(|pattern| pattern.eq_ignore_ascii_case(name.as_bytes())),
+            false => patterns.iter().any(|pattern| glob::matches(pattern, name.as_bytes(), true)),
+        };
+        named.filter(is_meant).map(|(name, directive)| (name, self.get(directive.name))).collect()
     }
     /// Names and values that match one of the patterns, aliases under their own name, in order of name. `Err`: that is too much work.
     pub fn try_matching(&self, patterns: &[&[u8]]) -> Result<BTreeMap<&'static str, &str>, engine::Error> {

@@ -416,7 +416,7 @@ impl NodeSettings {
             router_port: int("router-port") as u16,
             sentinel_port: int("sentinel-port") as u16,
             sentinel_name: text("sentinel-name"),
-            may_fail_over: !flag("cluster-replica-no-failover"),
+            may_fail_over: !flag("cluster-replica-no-failover") && num("replica-priority") != 0,
             durability: match config.get("durability") {
                 "in-sync" => Durability::InSync,
                 "in-sync-fsync" => Durability::InSyncFsync,

@@ -10,6 +10,8 @@ use super::rdb_save::{TEMPORARY, save_rdb_exclusive};
 use super::snapshot::SnapshotTurn;
 use super::state::PersistRequest;
 use super::task::{Asked, EARLY_MAX, Persist};
+use crate::client::inbox::ClientMessage;
+use crate::client::registry::state;
 use crate::env::Env;
 use crate::shared::{Shared, throttle};
 use std::sync::atomic::Ordering;
@@ -138,6 +140,7 @@ impl<E: Env> Persist<E> {
         if may_hand_over && !self.hand_over(asked).await {
             return End::Failed;
         }
+        self.resign(asked).await;
         self.wait_for_cluster_file(asked).await;
         if self.saving.is_some() {
             tracing::warn!("There is a child saving an .rdb. Killing it!");
@@ -319,6 +322,22 @@ impl<E: Env> Persist<E> {
         waiting.await.is_some()
     }
 
+    /// The leader of the voters names its successor, so that the next hand-over need not wait for an election.
+    async fn resign(&mut self, asked: &mut Asked<E::Socket>) {
+        /// For the control loop to answer, and for its messages to leave.
+        const PATIENCE: Duration = Duration::from_millis(200);
+        const SENDING: Duration = Duration::from_millis(20);
+        if self.shared.view.load().is_none() {
+            return;
+        }
+        let (done, answer) = tokio::sync::oneshot::channel();
+        self.shared.control.ask(gossip::Command::Resign, Box::new(move |result| drop(done.send(result))));
+        if let Ok(Ok(Ok(_))) = tokio::time::timeout(PATIENCE, answer).await {
+            tracing::info!("Another voter leads from now on.");
+            self.hear(asked, SENDING).await;
+        }
+    }
+
     /// Releases that know no log of the topology read the file alone.
     async fn wait_for_cluster_file(&mut self, asked: &mut Asked<E::Socket>) {
         /// A choice: the disk may be full.
@@ -341,6 +360,8 @@ impl<E: Env> Persist<E> {
         while shared.state.is_changing_role(shared.env.now().mono) {
             self.hear(asked, LOOK).await;
         }
+        let routers = shared.clients.all().into_iter().filter(|client| client.has(state::HOP));
+        routers.for_each(|client| shared.tell(&client, ClientMessage::Farewell));
         self.hear(asked, LAST_REPLIES).await;
         let deadline = shared.env.now().mono + LEAVE;
         while crate::notify::has_listeners(&shared) && shared.env.now().mono < deadline {

@@ -7,9 +7,10 @@ pub use super::state::Target;
 use super::state::{LinkStage, LinkState, new_replid};
 use super::wait;
 use crate::client::inbox::ClientMessage;
-use crate::client::registry::state as client_state;
+use crate::client::registry::{Client, Door, state as client_state};
 use crate::env::Env;
 use crate::shared::Shared;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// Makes this node a replica of `target`; `None`: a replica that does not know yet of whom. Does nothing if it is so
@@ -67,6 +68,7 @@ pub fn follow_closed<E: Env>(shared: &Shared<E>, target: Option<Target>) {
     drop(state);
     if !was_following {
         crate::observe::log_format::set_role(true);
+        tell_routed_clients(shared);
         wait::end_all(shared);
         unblock_clients(shared);
     }
@@ -113,6 +115,25 @@ pub fn lead_closed<E: Env>(shared: &Shared<E>) {
     shared.state.is_link_up.store(false, Ordering::Release);
     shared.state.is_replica.store(false, Ordering::Release);
     crate::observe::log_format::set_role(false);
+}
+
+/// Clients of a router see no change of roles: WAIT answers with the copies that it has counted.
+fn tell_routed_clients<E: Env>(shared: &Shared<E>) {
+    /// Choice: far above the time that Sentinels and their clients take to learn of a new primary.
+    const NEWS: std::time::Duration = std::time::Duration::from_secs(2);
+    let has_sentinels = |view: &proto::ClusterView| view.nodes.iter().any(|node| node.sentinel_port != 0);
+    if shared.view.load().as_deref().is_some_and(has_sentinels) {
+        shared.state.former_primary_until.store((shared.env.now().mono + NEWS).0, Ordering::Relaxed);
+    }
+    let is_routed = |client: &&Arc<Client>| client.door.is_routed() || client.has(client_state::HOP);
+    for client in shared.clients.all().iter().filter(|_| shared.settings().is_cluster).filter(is_routed) {
+        if let Some(bytes) = wait::end_wait(shared, client.id) {
+            shared.tell(client, ClientMessage::Reply { bytes, written: 0 });
+        }
+        if client.door == Door::Plain {
+            shared.tell(client, ClientMessage::LostPrimary);
+        }
+    }
 }
 
 /// Clients that wait for keys wait for writes that will not be theirs to serve.

@@ -132,7 +132,9 @@ impl<E: Env> Shared<E> {
     /// Ends the wait of a client that is blocked, with an error or as if its time were up. False: it does not wait.
     pub fn unblock(&self, client: u64, is_error: bool) -> bool {
         let Some(client) = self.clients.get(client) else { return false };
-        let count = match client.claim_wait() {
+        let count = match client.claim_wait()
+            || client.waits_away.swap(false, std::sync::atomic::Ordering::Relaxed)
+        {
             true => None,
             false => match crate::replica::end_wait(self, client.id) {
                 Some(tally) => Some(tally),

@@ -1,17 +1,20 @@
 //! Answers of other nodes, on their way to the client: each takes the place that its command has in the order of replies.
 
-use super::join::join;
+use super::ask::is_nil;
+use super::join::{join, say_if_partial};
 use super::link::Link;
 use super::pages::{Next, Page};
+use crate::client::inbox::Past;
 use crate::env::Env;
 use crate::worker::Worker;
 use crate::worker::connection::{Connection, Phase};
 use engine::execute::away::Join;
 use proto::view::Role;
-use proto::{ClusterView, Epoch, Mono, NodeId, Slot};
+use proto::{ClusterView, Epoch, Mono, NodeId, ShardId, Slot};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
+use tokio::sync::{Notify, oneshot};
 
 /// Answers that one client may wait for: who sends more has to read first.
 const MISSING_MAX: usize = 1024;
@@ -23,6 +26,8 @@ const WINDOW_BYTES: usize = 16 << 20;
 const UNREAD_BYTES_MAX: usize = 2 * WINDOW_BYTES;
 /// In the place of a node's refusal: there was no room for the answer.
 pub(super) const NO_ROOM: &[u8] = b"no room";
+/// In the place of the answer of a [`To::Optional`] that gives none.
+const ABSENT: &[u8] = b"absent";
 
 /// What a client has under way at other nodes.
 pub struct Routed<E: Env> {
@@ -44,8 +49,20 @@ pub struct Routed<E: Env> {
     seen: Cell<Seen>,
     /// The client's next command waits until nothing is missing.
     is_waiting: Cell<bool>,
-    /// The link to the node that watches keys for it.
-    pub watching: RefCell<Option<Rc<Link<E>>>>,
+    /// All commands whose answers are missing are PUBLISH.
+    pub is_publishing: Cell<bool>,
+    /// The links to the nodes that watch keys for it. One that has ended stays here until EXEC, which then answers nil.
+    pub watching: RefCell<Vec<Rc<Link<E>>>>,
+    /// CLIENT UNBLOCK has ended its wait: with an error, or as if its time were up.
+    pub unblocked: Cell<Option<bool>>,
+    /// Tells a task that waits for it of that, or of the client's end.
+    pub wait_ends: Notify,
+    /// It has sent more than commands about the node or its connection.
+    pub has_used_keys: Cell<bool>,
+    /// It came to `port` of a primary that is a replica by now, and must not read old values there.
+    pub has_lost_primary: Cell<bool>,
+    /// It is disconnected as soon as its commands are answered.
+    pub is_leaving: Cell<bool>,
     /// Links that it has used, while its user and protocol stay the same.
     pub links: RefCell<Vec<Rc<Link<E>>>>,
     /// Primaries that have its writes since the last WAIT, with the beginning of their terms.
@@ -78,10 +95,38 @@ pub struct Unrun<E: Env> {
 pub enum To {
     /// To the owner of the slot, whoever that is by then.
     Slot(Slot),
+    /// To this node. If it refuses or has failed, a stand-in counts as its answer.
     Node(NodeId),
-    /// To no other node than the one that watches keys for the client.
+    /// Over one link and no other, such as that to the node which watches keys for the client.
     Watched,
+    /// To the primary of the shard, whoever that is by then.
+    Shard(ShardId),
+    /// To a node that may be missing: nobody waits for it long, and its errors are left out.
+    Optional(NodeId),
 }
+
+/// What was sent, as far as that matters later.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Kind {
+    Command,
+    /// WATCH: the link that it goes over is the one for the transaction.
+    Watch,
+    /// MULTI, its commands and EXEC.
+    Transaction,
+    /// A command that may wait for keys. Its time counts from this moment.
+    Wait(Mono),
+}
+
+/// What a task hears of its question.
+pub enum Heard {
+    Reply(Vec<u8>),
+    /// It did not run. What the node said, if anything.
+    Unrun(Vec<u8>),
+    /// It may have run.
+    Unknown,
+}
+
+pub type Asker = oneshot::Sender<Heard>;
 
 /// Who waits for an answer.
 pub struct Answer<E: Env> {
@@ -97,8 +142,10 @@ pub struct Answer<E: Env> {
     pub is_read: bool,
     /// It goes over the client's own link.
     pub is_own: bool,
-    /// The command is WATCH: the link that it goes over is the one for the transaction.
-    pub is_watch: bool,
+    pub kind: Kind,
+    /// A task waits for it, in the place of the client.
+    pub asker: Option<Asker>,
+    /// Since when it waits for an owner.
     pub since: Mono,
     pub tries: u32,
     /// Of the command.
@@ -108,8 +155,28 @@ pub struct Answer<E: Env> {
 impl<E: Env> Answer<E> {
     /// One of several answers that become this one.
     pub fn part(&self, to: To, parts: &Rc<Parts>, place: usize) -> Answer<E> {
-        let part = Some((parts.clone(), place));
-        Answer { connection: self.connection.clone(), part, page: None, to, ..*self }
+        Answer { part: Some((parts.clone(), place)), ..self.like(to) }
+    }
+    /// For another command that is sent on behalf of the same one.
+    pub(super) fn like(&self, to: To) -> Answer<E> {
+        let is_read = self.is_read || matches!(to, To::Optional(_));
+        Answer {
+            connection: self.connection.clone(),
+            part: None,
+            page: None,
+            asker: None,
+            to,
+            is_read,
+            ..*self
+        }
+    }
+    /// What counts as the answer of a node that gives none. `None`: the command waits for one.
+    pub(super) fn stand_in(&self) -> Option<&'static [u8]> {
+        match self.to {
+            To::Optional(_) => Some(ABSENT),
+            To::Node(_) => self.part.as_ref().map(|(parts, _)| parts.stand_in),
+            _ => None,
+        }
     }
     /// Counts the command among those that its client has under way.
     pub(super) fn under_way(self, bytes: usize) -> Answer<E> {
@@ -128,12 +195,20 @@ impl<E: Env> Answer<E> {
         routed.window.update(|window| (window + 1).min(WINDOW_BYTES / len.max(1)).clamp(1, MISSING_MAX));
         let is_earlier = |first: &Unrun<E>| first.refusal == NO_ROOM && first.answer.number < self.number;
         !self.is_own
+            && self.stand_in().is_none()
             && self.number > routed.last_write.get()
             && (self.connection.is_behind() || routed.unrun.borrow().first().is_some_and(is_earlier))
     }
 }
 
 impl<E: Env> Connection<E> {
+    pub(super) fn is_resp3(&self) -> bool {
+        self.session.borrow().is_resp3
+    }
+    /// What EXEC answers when a watched key has changed, and a wait whose time is up.
+    pub(super) fn nil(&self) -> &'static [u8] {
+        if self.is_resp3() { b"_\r\n" } else { b"*-1\r\n" }
+    }
     /// It keeps all that is kept for a client, and it is the client that holds this up.
     pub(crate) fn is_behind(&self) -> bool {
         self.output_bytes() > UNREAD_BYTES_MAX && !self.awaits_first_answer()
@@ -148,20 +223,41 @@ pub struct Parts {
     answers: RefCell<Vec<Vec<u8>>>,
     pick: u64,
     is_resp3: bool,
+    is_write: bool,
+    stand_in: &'static [u8],
+    /// The whole is itself a part, which was split again after a move.
+    parent: Option<(Rc<Parts>, usize)>,
 }
 
 impl Parts {
-    /// `pick`: random.
-    pub fn new(how: Join, keys: Vec<Vec<usize>>, pick: u64, is_resp3: bool) -> Rc<Parts> {
+    /// `pick`: random. `stand_in`: see [`To::Node`].
+    pub fn new<E: Env>(
+        of: &Answer<E>,
+        how: Join,
+        keys: Vec<Vec<usize>>,
+        pick: u64,
+        stand_in: &'static [u8],
+    ) -> Rc<Parts> {
         let answers = RefCell::new(vec![Vec::new(); keys.len()]);
-        Rc::new(Parts { how, keys, answers, pick, is_resp3 })
+        let (is_resp3, parent) = (of.connection.is_resp3(), of.part.clone());
+        Rc::new(Parts { how, keys, answers, pick, is_resp3, is_write: !of.is_read, stand_in, parent })
     }
     /// The whole answer, when the last part has come.
     fn put(&self, place: usize, reply: &[u8]) -> Option<Vec<u8>> {
         let mut answers = self.answers.borrow_mut();
         answers[place] = reply.to_vec();
-        let is_whole = answers.iter().all(|answer| !answer.is_empty());
-        is_whole.then(|| join(self.how, &answers, &self.keys, self.pick, self.is_resp3))
+        if answers.iter().any(Vec::is_empty) {
+            return None;
+        }
+        answers.retain(|answer| answer != ABSENT);
+        let mut whole = join(self.how, &answers, &self.keys, self.pick, self.is_resp3);
+        if self.is_write {
+            say_if_partial(&mut whole, &answers);
+        }
+        match &self.parent {
+            Some((parent, place)) => parent.put(*place, &whole),
+            None => Some(whole),
+        }
     }
 }
 
@@ -177,7 +273,13 @@ impl<E: Env> Default for Routed<E> {
             last: Cell::new(0),
             seen: Cell::default(),
             is_waiting: Cell::new(false),
+            is_publishing: Cell::new(false),
             watching: RefCell::default(),
+            unblocked: Cell::new(None),
+            wait_ends: Notify::new(),
+            has_used_keys: Cell::new(false),
+            has_lost_primary: Cell::new(false),
+            is_leaving: Cell::new(false),
             links: RefCell::default(),
             written: RefCell::default(),
             unrun: RefCell::default(),
@@ -205,6 +307,10 @@ impl<E: Env> Routed<E> {
     /// F2: when something else decides, or while some are sent again, a command could overtake those before it.
     fn is_unsteady(&self, seen: Seen) -> bool {
         self.seen.get() != seen || !self.unrun.borrow().is_empty()
+    }
+    /// A replica's `port` does not answer its reads: it takes this node for the primary, or is to read what it has written.
+    pub fn reads_at_primary(&self) -> bool {
+        self.has_lost_primary.get() || self.last_write.get() > 0
     }
     /// Some of its commands are not answered yet.
     pub fn is_awaiting(&self) -> bool {
@@ -240,7 +346,21 @@ impl<E: Env> Routed<E> {
         self.is_waiting.set(true);
     }
     pub fn is_idle(&self) -> bool {
-        self.missing.get() == 0 && self.watching.borrow().is_none()
+        self.missing.get() == 0 && self.watching.borrow().is_empty() && !self.is_leaving.get()
+    }
+    pub fn past(&self) -> Past {
+        Past {
+            written: self.written.borrow().clone(),
+            written_here: self.written_here.get(),
+            has_used_keys: self.has_used_keys.get(),
+            reads_at_primary: self.reads_at_primary(),
+        }
+    }
+    pub fn go_on_from(&self, past: Past) {
+        self.written.replace(past.written);
+        self.written_here.set(past.written_here);
+        self.has_used_keys.set(past.has_used_keys);
+        self.has_lost_primary.set(past.reads_at_primary);
     }
 }
 
@@ -252,6 +372,11 @@ impl<E: Env> Worker<E> {
         reply: &[u8],
         answered: &mut Vec<Rc<Connection<E>>>,
     ) {
+        if let Some(asker) = answer.asker.take() {
+            return drop(asker.send(Heard::Reply(reply.to_vec())));
+        }
+        let is_left_out = matches!(answer.to, To::Optional(_)) && reply.starts_with(b"-");
+        let reply = if is_left_out { ABSENT } else { reply };
         if let Some(mut page) = answer.page.take() {
             return match page.add(reply) {
                 Next::Whole(whole) => self.answered(answer, &whole, answered),
@@ -272,7 +397,14 @@ impl<E: Env> Worker<E> {
             return;
         }
         let routed = connection.routed();
-        connection.fill(answer.number, reply);
+        let is_wait = matches!(answer.kind, Kind::Wait(_));
+        if is_wait {
+            connection.client.waits_away.store(false, Ordering::Relaxed);
+        }
+        match is_wait && routed.unblocked.take() == Some(true) && is_nil(reply) {
+            true => connection.fill(answer.number, crate::worker::wait::UNBLOCKED),
+            false => connection.fill(answer.number, reply),
+        }
         routed.missing.set(routed.missing.get() - 1);
         routed.bytes.update(|sum| sum - answer.bytes);
         connection.client.routed_bytes.store(routed.bytes.get(), Ordering::Relaxed);
@@ -300,8 +432,12 @@ impl<E: Env> Worker<E> {
                 && routed.is_waiting.replace(false)
                 && connection.phase() == Phase::Waiting
             {
+                let was_blocked = connection.is_postponed.get();
                 self.postpone(&connection, false);
                 connection.set_phase(Phase::Ready);
+                if was_blocked {
+                    self.describe(&connection, 0, self.shared.env.now());
+                }
                 self.go_on(&connection);
             } else if connection.is_cut() || connection.phase() == Phase::Closing {
                 connection.wake();

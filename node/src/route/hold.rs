@@ -1,25 +1,50 @@
 //! Commands that did not run wait here for their owner: a primary that is being replaced, or a slot that moves. Their client notices
 //! only that it takes longer.
 
-use super::answer::{NO_ROOM, To, Unrun};
+use super::answer::{Heard, Kind, NO_ROOM, To, Unrun};
+use super::link::Link;
+use super::shares::{Queue, script_for};
+use super::transaction::Across;
 use crate::env::Env;
 use crate::worker::Worker;
 use crate::worker::connection::Connection;
-use proto::resp::Refusal;
-use proto::{ClusterView, NodeId};
+use engine::execute::away::{Plan, by_key, wait_of};
+use engine::{Args, Spec};
+use proto::resp::{Refusal, decode, encode_command};
+use proto::view::{Health, Role};
+use proto::{ClusterView, Mono, NodeId, Slot};
 use std::rc::Rc;
 use std::time::Duration;
 
 /// Between two looks at who owns the slots now.
-const LOOK: Duration = Duration::from_millis(2);
+pub(super) const LOOK: Duration = Duration::from_millis(2);
 /// A command is sent again after one look, then after twice as many each time, up to this many.
 const LOOKS_MAX: u32 = 16;
 /// Before a command on a key that has moved: the new owner takes it before the slot is its own.
 const ASKING: &[u8] = b"*1\r\n$6\r\nASKING\r\n";
+/// A node that may be missing is left out after so many tries.
+const OPTIONAL_TRIES: u32 = 2;
+
+pub(super) const DOWN: &[u8] = b"-CLUSTERDOWN The cluster is down\r\n";
 
 impl<E: Env> Worker<E> {
+    /// The time that a command has spent at an owner does not count as waiting for one.
+    pub(super) fn note_wait(&self, unrun: &mut Unrun<E>, link: &Link<E>) {
+        /// An owner that refuses does so at once.
+        const SERVED: Duration = Duration::from_millis(200);
+        let (now, answer) = (self.shared.env.now().mono, &mut unrun.answer);
+        let has_blocked =
+            matches!(answer.kind, Kind::Wait(_)) && unrun.is_written && now.since(link.used.get()) > SERVED;
+        if has_blocked || answer.tries == 0 && (!unrun.refusal.is_empty() || link.has_refused()) {
+            (answer.since, answer.tries) = (now, 0);
+        }
+    }
+
     /// Keeps a command that did not run, to send it again.
     pub(crate) fn hold_back(self: &Rc<Self>, mut unrun: Unrun<E>) {
+        if let Some(asker) = unrun.answer.asker.take_if(|_| unrun.answer.to == To::Watched) {
+            return drop(asker.send(Heard::Unrun(unrun.refusal)));
+        }
         let connection = unrun.answer.connection.clone();
         if connection.is_closed() {
             return;
@@ -92,34 +117,121 @@ impl<E: Env> Worker<E> {
                 (first.answer.since, first.answer.tries, first.refusal) = (now, 0, Vec::new());
             }
             let first = &waiting[0];
-            let is_over =
-                now.since(first.answer.since) > hold || !view.can_fail_over && is_down(&first.refusal);
-            let looks_between = 1u32 << first.answer.tries.saturating_sub(1).min(LOOKS_MAX.ilog2());
-            let target =
-                target(view, first.answer.to, &first.refusal).filter(|_| looks.is_multiple_of(looks_between));
-            if !is_over && target.is_none() && first.answer.to != To::Watched {
+            let (to, tries) = (first.answer.to, first.answer.tries);
+            let target = target(view, to, &first.refusal);
+            let is_over = now.since(first.answer.since) > hold
+                || !view.can_fail_over && is_down(&first.refusal)
+                || matches!(to, To::Optional(_)) && tries >= OPTIONAL_TRIES
+                || first.answer.stand_in().is_some() && (target.is_none() || !first.refusal.is_empty());
+            let is_unblocked = connection.routed().unblocked.get().is_some();
+            let looks_between = 1u32 << tries.saturating_sub(1).min(LOOKS_MAX.ilog2());
+            let target = target.filter(|_| looks.is_multiple_of(looks_between));
+            if !is_over && !is_unblocked && target.is_none() && to != To::Watched {
                 return;
             }
-            let Unrun { answer, mut bytes, mut replies, refusal, .. } = waiting.remove(0);
+            let unrun = waiting.remove(0);
             drop(waiting);
             match target {
                 // What it watched is forgotten, as if it had changed (F9).
-                _ if answer.to == To::Watched => {
-                    let nothing: &[u8] =
-                        if connection.session.borrow().is_resp3 { b"_\r\n" } else { b"*-1\r\n" };
-                    self.answered(answer, nothing, answered);
+                _ if to == To::Watched || is_unblocked => {
+                    self.answered(unrun.answer, connection.nil(), answered)
                 }
-                Some(node) if !is_over => {
-                    if refusal.starts_with(b"-ASK ") {
-                        bytes.splice(0..0, ASKING.iter().copied());
-                        replies += 1;
-                    }
-                    self.send_to(view, node, &bytes, replies, answer);
+                Some(node) if !is_over => self.send_anew(view, node, unrun, answered),
+                _ => {
+                    let reply =
+                        unrun.answer.stand_in().map_or_else(|| last_word(&unrun.refusal), <[u8]>::to_vec);
+                    self.answered(unrun.answer, &reply, answered);
                 }
-                _ => self.answered(answer, &last_word(&refusal), answered),
             }
         }
     }
+
+    /// Sends a command again: to `node`, or in parts if its keys have several owners by now.
+    fn send_anew(
+        self: &Rc<Self>,
+        view: &ClusterView,
+        node: NodeId,
+        unrun: Unrun<E>,
+        answered: &mut Vec<Rc<Connection<E>>>,
+    ) {
+        let Unrun { mut answer, mut bytes, mut replies, refusal, .. } = unrun;
+        let is_of_keys = matches!(answer.to, To::Slot(_)) && answer.asker.is_none() && answer.page.is_none();
+        let mut queue = if is_of_keys { self.commands_of(&bytes) } else { Vec::new() };
+        if answer.kind == Kind::Transaction {
+            if !super::send::is_of_one_owner(view, &queue) {
+                let across = Across { queue, is_command: false, watching: Vec::new(), answer };
+                return drop(tokio::task::spawn_local(self.clone().run_across(across)));
+            }
+        } else if let Some((spec, mut args)) = queue.pop() {
+            if let Kind::Wait(begun) = &mut answer.kind {
+                shorten_wait(spec, &mut args, begun, self.shared.env.now().mono);
+                bytes.clear();
+                encode_command(&args, &mut bytes);
+            }
+            let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+            if let Some(plan) = new_plan(view, spec, &args, &refusal) {
+                return self.send_by_plan(view, (spec, &args, &bytes), &plan, answer);
+            }
+            if refusal.starts_with(b"-NOSCRIPT ") {
+                let script = script_for(&self.shared.engine, spec, &args).filter(|_| replies == 1);
+                let Some(script) = script else { return self.answered(answer, &refusal, answered) };
+                bytes.splice(0..0, script);
+                replies += 1;
+            }
+        }
+        if refusal.starts_with(b"-ASK ") {
+            bytes.splice(0..0, ASKING.iter().copied());
+            replies += 1;
+        }
+        self.send_to(view, node, &bytes, replies, answer);
+    }
+
+    /// The client's commands among these, without those that the router has added.
+    pub(super) fn commands_of(&self, mut bytes: &[u8]) -> Queue {
+        let mut queue = Queue::new();
+        while let Ok(Some((value, len))) = decode(bytes) {
+            bytes = &bytes[len..];
+            let words: Vec<&[u8]> =
+                value.as_list().into_iter().flatten().filter_map(|word| word.as_bytes()).collect();
+            let spec = self.shared.engine.table.resolve(&words).ok();
+            let is_own =
+                |spec: &&Spec| super::send::is_watch(spec) || !spec.has(engine::spec::flag::NOT_QUEUED);
+            queue.extend(
+                spec.filter(is_own).map(|spec| (spec, words.iter().map(|word| word.to_vec()).collect())),
+            );
+        }
+        queue
+    }
+}
+
+/// `None`: the command still goes to one node, whole.
+fn new_plan(view: &ClusterView, spec: &Spec, args: Args, refusal: &[u8]) -> Option<Plan> {
+    let moves_by_keys = || spec.slots(args).unwrap_or_default().iter().any(|slot| view.hint(*slot).is_some());
+    match Plan::of(view, spec, args) {
+        // Some of its keys may be at the new owner already.
+        Plan::At(_) if refusal.starts_with(b"-TRYAGAIN ") && moves_by_keys() => {
+            by_key(spec, args).filter(|plan| matches!(plan, Plan::Parts(parts, _) if parts.len() > 1))
+        }
+        Plan::Here | Plan::At(_) | Plan::Everywhere(_) | Plan::Pages(_) => None,
+        plan => Some(plan),
+    }
+}
+
+/// Takes the time since `begun` off that for which a command waits.
+fn shorten_wait(spec: &Spec, args: &mut [Vec<u8>], begun: &mut Mono, now: Mono) {
+    let wait = wait_of(spec, &args.iter().map(Vec::as_slice).collect::<Vec<_>>());
+    let Some(wait) = wait.filter(|wait| wait.ms > 0) else { return };
+    let passed_ms = now.since(*begun).as_millis() as u64;
+    *begun = *begun + Duration::from_millis(passed_ms);
+    let left = wait.ms.saturating_sub(passed_ms).max(1) as f64 / wait.unit_ms as f64;
+    args[wait.place] = left.to_string().into_bytes();
+}
+
+/// A slot of the shard that runs what names no key: this node's, if that has slots.
+pub(crate) fn home(view: &ClusterView) -> Slot {
+    view.node(&view.my_primary())
+        .and_then(|node| node.slots.first())
+        .map_or(Slot::default(), |range| range.first)
 }
 
 fn is_down(refusal: &[u8]) -> bool {
@@ -127,10 +239,13 @@ fn is_down(refusal: &[u8]) -> bool {
 }
 
 /// What a client is told that has waited for as long as `router-hold`.
-fn last_word(refusal: &[u8]) -> Vec<u8> {
-    match Refusal::of_reply(refusal) == Some(Refusal::Redirect) || refusal.is_empty() {
-        true => b"-CLUSTERDOWN The cluster is down\r\n".to_vec(),
-        false => refusal.to_vec(),
+pub(super) fn last_word(refusal: &[u8]) -> Vec<u8> {
+    if refusal.starts_with(b"-ASK ") {
+        return b"-TRYAGAIN The slot of a key is being moved\r\n".to_vec();
+    }
+    match Refusal::of_reply(refusal) == Some(Refusal::TryLater) {
+        true => refusal.to_vec(),
+        false => DOWN.to_vec(),
     }
 }
 
@@ -140,7 +255,11 @@ pub(crate) fn target(view: &ClusterView, to: To, refusal: &[u8]) -> Option<NodeI
         To::Slot(slot) if refusal.starts_with(b"-ASK ") => view.node(&view.hint(slot)?.to)?,
         To::Slot(slot) => view.owner(slot)?,
         To::Node(node) => view.node(&node)?,
+        To::Shard(shard) => {
+            view.nodes.iter().find(|node| node.shard == shard && node.role == Role::Primary)?
+        }
+        To::Optional(node) => view.node(&node).filter(|node| node.health == Health::Online)?,
         To::Watched => return None,
     };
-    (node.health != proto::view::Health::Failed).then_some(node.id)
+    (node.health != Health::Failed).then_some(node.id)
 }

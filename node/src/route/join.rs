@@ -1,7 +1,9 @@
 //! One answer of several nodes' answers.
 
+use super::ask::is_nil;
 use engine::execute::away::Join;
 use proto::resp::{Reply, ReplyEnd, decode};
+use std::collections::BTreeSet;
 
 /// Joins answers as they came, of which there is at least one. `keys`: which keys of the command each of them is about. `pick`: says
 /// which answer counts where any does.
@@ -31,20 +33,53 @@ pub fn join(how: Join, answers: &[Vec<u8>], keys: &[Vec<usize>], pick: u64, is_r
             list(all.into_iter().map(|(_, element)| element), &mut out);
         }
         Join::Any => {
-            let is_there =
-                |answer: &&Vec<u8>| !matches!(answer.as_slice(), b"$-1\r\n" | b"*-1\r\n" | b"_\r\n");
-            let there: Vec<&Vec<u8>> = answers.iter().filter(is_there).collect();
+            let there: Vec<&Vec<u8>> = answers.iter().filter(|answer| !is_nil(answer)).collect();
             out.raw(there.get(pick as usize % there.len().max(1)).copied().unwrap_or(&answers[0]));
+        }
+        Join::Streams if answers.iter().all(|answer| is_nil(answer)) => out.raw(&answers[0]),
+        Join::Streams => {
+            let all: Vec<&[u8]> = answers.iter().flat_map(|answer| elements(answer)).collect();
+            if is_resp3 {
+                out.map(all.len() / 2)
+            } else {
+                out.array(all.len())
+            }
+            all.iter().for_each(|element| out.raw(element));
+        }
+        Join::Distinct => list(distinct(answers).into_iter(), &mut out),
+        Join::DistinctCount => out.int(distinct(answers).len() as i64),
+        Join::SumByName => {
+            let all: Vec<Vec<&[u8]>> = answers.iter().map(|answer| elements(answer)).collect();
+            out.array(all[0].len());
+            for (at, pair) in all[0].chunks_exact(2).enumerate() {
+                out.raw(pair[0]);
+                out.int(
+                    all.iter().filter_map(|one| one.get(2 * at + 1)).map(|number| self::int(number)).sum(),
+                );
+            }
         }
         Join::AllSucceeded | Join::OneSucceeded => out.raw(&answers[0]),
     }
     out.take()
 }
 
+/// Adds to the error of a write that some of its parts have run.
+pub fn say_if_partial(whole: &mut Vec<u8>, answers: &[Vec<u8>]) {
+    const PARTLY: &[u8] = b" (other shards have carried out their parts)\r\n";
+    let is_error = |answer: &Vec<u8>| answer.starts_with(b"-");
+    if is_error(whole) && !answers.iter().all(is_error) && !whole.ends_with(PARTLY) {
+        whole.splice(whole.len() - 2.., PARTLY.iter().copied());
+    }
+}
+
 fn list<'a>(elements: impl Iterator<Item = &'a [u8]>, out: &mut Reply) {
     let elements: Vec<&[u8]> = elements.collect();
     out.array(elements.len());
     elements.iter().for_each(|element| out.raw(element));
+}
+
+fn distinct(answers: &[Vec<u8>]) -> BTreeSet<&[u8]> {
+    answers.iter().flat_map(|answer| elements(answer)).collect()
 }
 
 fn int(answer: &[u8]) -> i64 {

@@ -1,10 +1,10 @@
 //! A connection to another node that carries the commands of clients which see one server. Most clients share one for each node; what
 //! may take long, or leaves something behind at the node, goes over one that its client has alone.
 //!
-//! The owner runs what comes as it runs any client's commands. It ends the link with the first command that it does not run: what
+//! The owner runs what comes as it runs any client's commands. It marks the first command that it does not run, and ends the link: what
 //! stands behind that has not run either, and is sent again in order.
 
-use super::answer::NO_ROOM;
+use super::answer::{Kind, NO_ROOM};
 use super::sent::Unanswered;
 use super::{Answer, Unrun};
 use crate::env::Env;
@@ -12,6 +12,8 @@ use crate::peer::{self, LinkEnd, Target};
 use crate::shared::Shared;
 use crate::worker::Worker;
 use crate::worker::connection::Connection;
+use engine::Session;
+use engine::acl::DEFAULT;
 use proto::resp::{DecodeError, Refusal, ReplyEnd, encode_command};
 use proto::{Mono, NodeId};
 use std::cell::{Cell, RefCell};
@@ -35,9 +37,22 @@ pub struct Key {
     pub rules: Vec<Vec<u8>>,
     pub is_resp3: bool,
     pub db: u16,
-    /// The only client; 0: there are many.
+    /// The only client; 0 or [`OPTIONAL`]: there are many.
     pub client: u64,
 }
+
+impl Key {
+    /// Whether the client still has the user, the database and the protocol of this link.
+    pub fn fits(&self, session: &Session) -> bool {
+        let user = session.user().map_or(DEFAULT, |user| &user.name);
+        (&self.user[..], self.db, self.is_resp3) == (user, session.db, session.is_resp3)
+    }
+}
+
+/// In the place of a client: the link carries what the node need not answer, so it is given up early.
+pub const OPTIONAL: u64 = u64::MAX;
+/// Added to a client: its second link to a node, for a transaction of the router's own making while it watches keys over the first.
+pub const ASIDE: u64 = 1 << 62;
 
 /// See the module's head.
 pub struct Link<E: Env> {
@@ -53,10 +68,14 @@ pub struct Link<E: Env> {
     task: RefCell<Option<Waker>>,
     /// When the last command was sent.
     pub used: Cell<Mono>,
-    /// Since when the node is known to be no primary of slots any more.
+    /// Since when it waits for an answer that may never come: the node has failed or has no slots.
     pub unserved_since: Cell<Option<Mono>>,
     /// The node watches keys for the client.
     pub is_watching: Cell<bool>,
+    /// It carries the EXEC of a transaction over several shards, so it outlasts its client.
+    pub is_committing: Cell<bool>,
+    /// The node is of a release that marks no refusals.
+    is_of_older_node: Cell<bool>,
 }
 
 /// What is known of the commands that are not answered when a link ends.
@@ -68,11 +87,6 @@ pub enum End {
     Unknown,
     /// The node takes none from this user.
     Denied(Vec<u8>),
-}
-
-/// Whether an answer says that the command did not run, and may run later or elsewhere.
-fn is_refusal(reply: &[u8]) -> bool {
-    Refusal::of_reply(reply).is_some_and(Refusal::is_of_cluster)
 }
 
 impl<E: Env> Link<E> {
@@ -89,6 +103,8 @@ impl<E: Env> Link<E> {
             used: Cell::new(now),
             unserved_since: Cell::new(None),
             is_watching: Cell::new(false),
+            is_committing: Cell::new(false),
+            is_of_older_node: Cell::new(false),
         })
     }
 
@@ -101,6 +117,12 @@ impl<E: Env> Link<E> {
     }
     pub fn is_open(&self) -> bool {
         self.stream.borrow().is_some()
+    }
+    pub fn has_refused(&self) -> bool {
+        self.has_refused.get()
+    }
+    pub fn is_of_older_node(&self) -> bool {
+        self.is_of_older_node.get()
     }
     /// No command may be added any more.
     pub fn has_ended(&self) -> bool {
@@ -150,7 +172,8 @@ impl<E: Env> Link<E> {
             biased;
             end = poll_fn(|cx| self.poll_end(cx)) => end,
             opened = open => match opened {
-                Ok(Ok(stream)) => {
+                Ok(Ok((stream, is_marking))) => {
+                    self.is_of_older_node.set(!is_marking);
                     *self.stream.borrow_mut() = Some(stream);
                     tokio::task::unconstrained(poll_fn(|cx| self.poll(cx, &worker))).await
                 }
@@ -168,7 +191,7 @@ impl<E: Env> Link<E> {
         self.end.borrow().clone().map_or(Poll::Pending, Poll::Ready)
     }
 
-    fn poll(&self, cx: &mut Context<'_>, worker: &Rc<Worker<E>>) -> Poll<End> {
+    fn poll(self: &Rc<Self>, cx: &mut Context<'_>, worker: &Rc<Worker<E>>) -> Poll<End> {
         if let Poll::Ready(end) = self.poll_end(cx) {
             return Poll::Ready(end);
         }
@@ -182,7 +205,7 @@ impl<E: Env> Link<E> {
     }
 
     /// Takes all answers that are there. `Ready`: the node is gone.
-    fn read(&self, cx: &mut Context<'_>, worker: &Rc<Worker<E>>) -> Poll<End> {
+    fn read(self: &Rc<Self>, cx: &mut Context<'_>, worker: &Rc<Worker<E>>) -> Poll<End> {
         loop {
             let read = {
                 let mut stream = self.stream.borrow_mut();
@@ -209,7 +232,7 @@ impl<E: Env> Link<E> {
         }
     }
 
-    fn take_replies(&self, worker: &Rc<Worker<E>>) -> Result<(), DecodeError> {
+    fn take_replies(self: &Rc<Self>, worker: &Rc<Worker<E>>) -> Result<(), DecodeError> {
         let mut input = self.input.take();
         let (mut at, mut reply_end, mut answered) = (0, self.reply_end.get(), Vec::new());
         while let Some(len) = reply_end.find(&input[at..])? {
@@ -224,27 +247,70 @@ impl<E: Env> Link<E> {
         Ok(())
     }
 
-    fn take_reply(&self, worker: &Rc<Worker<E>>, reply: &[u8], answered: &mut Vec<Rc<Connection<E>>>) {
-        let is_refusal = is_refusal(reply);
-        let lacks_room = {
+    /// The error with which the node says that a command did not run. A node of an older release says so by the text alone.
+    fn refusal<'a>(&self, reply: &'a [u8]) -> Option<(Vec<u8>, &'a [u8])> {
+        if self.is_of_older_node.get() {
+            let is_refusal = Refusal::of_reply(reply).is_some_and(Refusal::is_of_cluster);
+            return is_refusal.then(|| (reply.to_vec(), &[][..]));
+        }
+        let text = reply.strip_prefix(b"!")?.strip_suffix(b"\r\n")?;
+        let mut lines = text.splitn(3, |byte| *byte == b'\n').skip(1);
+        Some(([b"-", lines.next()?, b"\r\n"].concat(), lines.next().unwrap_or_default()))
+    }
+
+    fn take_reply(
+        self: &Rc<Self>,
+        worker: &Rc<Worker<E>>,
+        reply: &[u8],
+        answered: &mut Vec<Rc<Connection<E>>>,
+    ) {
+        self.unserved_since.set(None);
+        if let Some((refusal, command)) = self.refusal(reply) {
+            return self.take_refusal(worker, &refusal, command);
+        }
+        let (lacks_room, error) = {
             let mut unanswered = self.unanswered.borrow_mut();
             let Some(sent) = unanswered.front() else { return };
             sent.seen += 1;
-            if sent.seen < sent.replies && !is_refusal {
+            if sent.seen < sent.replies {
+                if reply.starts_with(b"-") && sent.error.is_none() {
+                    sent.error = Some(reply.into());
+                }
                 return;
             }
-            !is_refusal && sent.answer.lacks_room(reply.len())
+            (sent.answer.lacks_room(reply.len()), sent.error.take())
         };
         if lacks_room {
             return worker.hold_back(self.pop_unrun(NO_ROOM).expect("just seen"));
         }
-        if !is_refusal {
-            let answer = self.unanswered.borrow_mut().pop(|answer, _, _| answer);
-            return worker.answered(answer.expect("just seen"), reply, answered);
+        let answer = self.unanswered.borrow_mut().pop(|answer, _, _| answer).expect("just seen");
+        if answer.kind == Kind::Watch
+            && reply == b"+OK\r\n"
+            && !answer.connection.is_closed()
+            && !self.is_watching.replace(true)
+        {
+            answer.connection.routed().watching.borrow_mut().push(self.clone());
         }
-        // ASK is about one key, and says the same for all commands that use it.
-        self.has_refused.set(self.has_refused.get() || !reply.starts_with(b"-ASK "));
-        let unrun = self.pop_unrun(reply).expect("just seen");
+        match error.filter(|_| reply.starts_with(b"-EXECABORT")) {
+            // The client has heard QUEUED from the router, and not this error.
+            Some(error) => {
+                let reply = [b"-EXECABORT Transaction discarded because of: ", &error[1..]].concat();
+                worker.answered(answer, &reply, answered);
+            }
+            None => worker.answered(answer, reply, answered),
+        }
+    }
+
+    /// `command`: what is to be sent in the place of the refused one, if anything.
+    fn take_refusal(&self, worker: &Rc<Worker<E>>, refusal: &[u8], command: &[u8]) {
+        // These are about one key or one script, and say the same for all commands that use it.
+        let goes_on = refusal.starts_with(b"-ASK ") || refusal.starts_with(b"-NOSCRIPT ");
+        self.has_refused.set(self.has_refused.get() || !goes_on);
+        let Some(mut unrun) = self.pop_unrun(refusal) else { return };
+        if !command.is_empty() && unrun.replies == 1 && matches!(unrun.answer.kind, Kind::Wait(_)) {
+            unrun.bytes = command.to_vec();
+        }
+        worker.note_wait(&mut unrun, self);
         worker.hold_back(unrun);
     }
 
@@ -277,16 +343,25 @@ impl From<io::Error> for Refused {
     }
 }
 
-/// Opens a link, which is its user's from then on.
-async fn open<E: Env>(shared: &Shared<E>, key: &Key) -> Result<E::Stream, Refused> {
+/// What the link of one client is called at the owner, before the ids of the router and of the client.
+pub const NAME: &str = "router:";
+
+/// Opens a link, which is its user's from then on. Says whether the node marks its refusals.
+async fn open<E: Env>(shared: &Shared<E>, key: &Key) -> Result<(E::Stream, bool), Refused> {
+    let words = |line: &str| -> Vec<Vec<u8>> { line.split(' ').map(Vec::from).collect() };
+    let me =
+        shared.view.load().as_ref().map(|view| view.myself).filter(|_| ![0, OPTIONAL].contains(&key.client));
     let protocol = if key.is_resp3 { b"3" } else { b"2" };
     let open = async |rules: &[Vec<u8>]| {
-        let route =
-            [&[b"CLUSTER".to_vec(), b"ROUTE".to_vec(), key.user.clone(), protocol.to_vec()], rules].concat();
+        let route = [&words("CLUSTER ROUTE")[..], &[key.user.clone(), protocol.to_vec()], rules].concat();
+        let name =
+            me.map(|me| Greeting::Wish(words(&format!("CLIENT SETNAME {NAME}{me}:{}", key.client & !ASIDE))));
+        let select = (key.db != 0).then(|| Greeting::Need(words(&format!("SELECT {}", key.db))));
+        let mark = Greeting::Wish(words("CLUSTER HOP MARK"));
+        let greeting: Vec<_> =
+            [name, Some(Greeting::Need(route)), select, Some(mark)].into_iter().flatten().collect();
         // Nothing comes that was not asked for.
-        let select = vec![b"SELECT".to_vec(), key.db.to_string().into_bytes()];
-        let greeting = if key.db == 0 { vec![route] } else { vec![route, select] };
-        connect(shared, key.node, &greeting).await.map(|(stream, _)| stream)
+        connect(shared, key.node, &greeting).await.map(|opened| (opened.stream, opened.has_last_wish))
     };
     match open(&key.rules).await {
         // An older version takes no rules.
@@ -298,13 +373,28 @@ async fn open<E: Env>(shared: &Shared<E>, key: &Key) -> Result<E::Stream, Refuse
     }
 }
 
-/// Connects to a node, logs in as links of replication do, and says this. Each command has one reply, which must be no error. Returns what came
-/// behind them as well.
+/// A command with one reply, which is sent when a connection opens.
+pub enum Greeting {
+    /// An error ends the connection.
+    Need(Vec<Vec<u8>>),
+    /// The node may refuse it, as one of an older release does.
+    Wish(Vec<Vec<u8>>),
+}
+
+/// A connection whose greeting is answered.
+pub struct Opened<S> {
+    pub stream: S,
+    /// What came behind the replies.
+    pub input: Vec<u8>,
+    pub has_last_wish: bool,
+}
+
+/// Connects to a node, logs in as links of replication do, and greets it.
 pub async fn connect<E: Env>(
     shared: &Shared<E>,
     id: NodeId,
-    greeting: &[Vec<Vec<u8>>],
-) -> Result<(E::Stream, Vec<u8>), Refused> {
+    greeting: &[Greeting],
+) -> Result<Opened<E::Stream>, Refused> {
     let target = {
         let view = shared.view.load();
         let node = view.as_ref().and_then(|view| view.node(&id));
@@ -314,16 +404,30 @@ pub async fn connect<E: Env>(
     let login = peer::target::auth_command(&target.login);
     let mut commands = Vec::new();
     login.iter().for_each(|command| encode_command(command, &mut commands));
-    greeting.iter().for_each(|command| encode_command(command, &mut commands));
+    greeting.iter().for_each(|(Greeting::Need(command) | Greeting::Wish(command))| {
+        encode_command(command, &mut commands)
+    });
     let greet = async {
         let mut connection = peer::connect(shared, &target, GREETING_SILENCE).await?;
         connection.send(&commands).await?;
-        for _ in 0..login.iter().len() + greeting.len() {
+        if login.is_some() {
             connection.reply().await?;
         }
-        Ok(connection.into_parts())
+        let mut has_last_wish = false;
+        for command in greeting {
+            match command {
+                Greeting::Need(_) => drop(connection.reply().await?),
+                Greeting::Wish(_) => has_last_wish = !connection.any_reply().await?.is_error(),
+            }
+        }
+        let (stream, input) = connection.into_parts();
+        Ok(Opened { stream, input, has_last_wish })
     };
     greet.await.map_err(|end| match end {
+        // It starts or ends, and will know better later.
+        LinkEnd::Refused(text) if Refusal::of(text.as_bytes()).is_some_and(Refusal::is_of_cluster) => {
+            Refused::Io(io::Error::other(text))
+        }
         LinkEnd::Refused(text) => {
             tracing::warn!(node = %id, "a node refuses commands of clients of this one's router-port: {text}");
             Refused::Denied(format!("-{text}\r\n").into_bytes())

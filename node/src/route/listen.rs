@@ -3,7 +3,7 @@
 //!
 //! There is none while no such client listens.
 
-use super::link::{Refused, connect};
+use super::link::{Greeting, NAME, Opened, Refused, connect};
 use crate::client::pubsub::Space;
 use crate::client::registry::Door;
 use crate::env::Env;
@@ -67,7 +67,7 @@ impl<E: Env> Worker<E> {
 
 async fn listen<E: Env>(shared: Arc<Shared<E>>, node: NodeId, wanted: Wanted) {
     loop {
-        if let Ok((stream, input)) = begin(&shared, node, wanted).await {
+        if let Ok(Opened { stream, input, .. }) = begin(&shared, node, wanted).await {
             if wanted.changes {
                 // What changed before is not known.
                 invalidate_all(&shared);
@@ -85,12 +85,13 @@ async fn begin<E: Env>(
     shared: &Arc<Shared<E>>,
     node: NodeId,
     wanted: Wanted,
-) -> Result<(E::Stream, Vec<u8>), Refused> {
-    let mut greeting = vec!["HELLO 3"];
-    greeting.extend(wanted.changes.then_some("CLIENT TRACKING ON BCAST"));
-    greeting.extend(wanted.events.then_some("PSUBSCRIBE __key*@*__:*"));
-    let words = |line: &&str| line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
-    connect(shared, node, &greeting.iter().map(words).collect::<Vec<_>>()).await
+) -> Result<Opened<E::Stream>, Refused> {
+    let words = |line: &str| line.split(' ').map(Vec::from).collect();
+    let mut greeting =
+        vec![Greeting::Need(words("HELLO 3")), Greeting::Wish(words("CLUSTER SUBSCRIBERS JOIN"))];
+    greeting.extend(wanted.changes.then(|| Greeting::Need(words("CLIENT TRACKING ON BCAST"))));
+    greeting.extend(wanted.events.then(|| Greeting::Need(words("PSUBSCRIBE __key*@*__:*"))));
+    connect(shared, node, &greeting).await
 }
 
 /// Hands on what comes, until the node is gone.
@@ -121,11 +122,19 @@ fn hand_on<E: Env>(shared: &Arc<Shared<E>>, value: Value) {
             );
         }
         (Some("invalidate"), [_, Value::Null]) => invalidate_all(shared),
-        (Some("invalidate"), [_, keys]) => {
+        (Some("invalidate"), [_, keys, link @ ..]) => {
+            let by = link.first().and_then(|name| client_of(shared, name.as_text()?));
             let keys = keys.as_list().unwrap_or_default().iter().filter_map(Value::as_bytes);
-            let changed: Vec<_> = keys.map(|key| ChangedKey { key: key.to_vec(), is_own: false }).collect();
-            invalidate(shared, None, &changed);
+            let changed: Vec<_> = keys.map(|key| ChangedKey { key: key.to_vec(), is_own: true }).collect();
+            invalidate(shared, by, &changed);
         }
         _ => {}
     }
+}
+
+/// The client of this node whose link has this name.
+fn client_of<E: Env>(shared: &Shared<E>, link: &str) -> Option<u64> {
+    let (node, client) = link.strip_prefix(NAME)?.split_once(':')?;
+    (NodeId::from_hex(node.as_bytes())? == shared.view.load().as_ref()?.myself)
+        .then(|| client.parse().ok())?
 }

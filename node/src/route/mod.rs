@@ -5,34 +5,46 @@
 //! ([`hold`]), so that a failover or a slot that moves costs time and no errors.
 //!
 //! Rules, explained in `docs/protocol.md`: F1 answers leave in the order of the commands; F2 commands of one client go to a slot one way
-//! at a time; F3 what was refused unrun is sent again in order; F4 a write whose outcome is unknown ends its client's connection.
+//! at a time; F3 what the owner marks as not run is sent again in order; F4 a write whose outcome is unknown ends its client's connection;
+//! F10 a transaction over several shards holds its slots everywhere before any part runs.
 
+mod all_keys;
 pub mod answer;
+mod ask;
 pub mod dry_run;
+pub mod everywhere;
 pub mod hold;
+mod in_turn;
 mod join;
 pub mod link;
 mod listen;
+pub mod on_copies;
 pub mod pages;
 pub mod send;
 mod sent;
+mod shares;
+mod transaction;
 
 use crate::env::Env;
 use crate::worker::Worker;
 use crate::worker::connection::Connection;
-use answer::{Answer, To, Unrun};
+use answer::{Answer, Heard, To, Unrun};
 use engine::{Session, Table};
-use link::{End, Key, Link};
+use link::{ASIDE, End, Key, Link, OPTIONAL};
 use listen::Listeners;
+use proto::view::Health;
 use proto::{ClusterView, Mono, NodeId};
 use std::cell::{Cell, RefCell};
+use std::pin::Pin;
 use std::rc::Rc;
+use std::task::{Context, Waker};
 use std::time::Duration;
+use tokio::io::AsyncWrite;
 
 /// A link of many clients ends after this time without commands, one of a single client sooner.
 const SHARED_IDLE: Duration = Duration::from_secs(60);
 const OWN_IDLE: Duration = Duration::from_secs(10);
-/// Time for a node that is primary no more to answer what it has: it refuses what it did not run.
+/// Time for a node that seems to have failed, or that need not answer, to answer what it has.
 const LAST_ANSWERS: Duration = Duration::from_millis(500);
 
 /// What a worker has for the clients that it routes.
@@ -61,11 +73,21 @@ impl<E: Env> Default for Router<E> {
 impl<E: Env> Worker<E> {
     /// The link for a client's commands to a node. `is_own`: which it does not share.
     fn link(self: &Rc<Self>, connection: &Connection<E>, node: NodeId, is_own: bool) -> Rc<Link<E>> {
+        self.link_of(connection, node, if is_own { connection.id } else { 0 })
+    }
+
+    /// `client`: see [`Key::client`].
+    fn link_of(self: &Rc<Self>, connection: &Connection<E>, node: NodeId, client: u64) -> Rc<Link<E>> {
         let routed = connection.routed();
-        let client = if is_own { connection.id } else { 0 };
         let is_it =
             |link: &&Rc<Link<E>>| link.key.node == node && link.key.client == client && !link.has_ended();
         if let Some(link) = routed.links.borrow().iter().find(is_it) {
+            return link.clone();
+        }
+        // The keys that a node watches are those of one connection, even if the user's rights have changed since.
+        if let Some(link) = routed.watching.borrow().iter().find(is_it)
+            && link.key.fits(&connection.session.borrow())
+        {
             return link.clone();
         }
         let key = key(&self.shared.engine.table, &connection.session.borrow(), node, client);
@@ -116,17 +138,10 @@ impl<E: Env> Worker<E> {
         if !answer.is_read {
             answer.connection.routed().writes_at(view, node);
         }
-        let link = self.link(&answer.connection, node, answer.is_own);
-        // Also when it is sent again, after it has waited for an owner.
-        if answer.is_watch {
-            link.is_watching.set(true);
-            let former = answer.connection.routed().watching.replace(Some(link.clone()));
-            // What is still watched there would fail a later transaction.
-            former
-                .iter()
-                .filter(|former| !Rc::ptr_eq(former, &link))
-                .for_each(|former| former.close(link::End::Unrun));
-        }
+        let link = match answer.to {
+            To::Optional(_) => self.link_of(&answer.connection, node, OPTIONAL),
+            _ => self.link(&answer.connection, node, answer.is_own),
+        };
         self.send_over(&link, bytes, replies, answer);
     }
 
@@ -157,7 +172,8 @@ impl<E: Env> Worker<E> {
     pub(crate) fn link_ended(self: &Rc<Self>, link: &Rc<Link<E>>, end: &End) {
         self.router.links.borrow_mut().retain(|l| !Rc::ptr_eq(l, link));
         let mut answered = Vec::new();
-        while let Some(unrun) = link.pop_unrun(b"") {
+        while let Some(mut unrun) = link.pop_unrun(b"") {
+            self.note_wait(&mut unrun, link);
             match end {
                 End::Denied(reply) => self.answered(unrun.answer, reply, &mut answered),
                 End::Unrun => self.hold_back(unrun),
@@ -169,11 +185,18 @@ impl<E: Env> Worker<E> {
     }
 
     /// F4: a read is asked again. Of a write nobody can say whether it has run, as if the server had died.
-    fn outcome_unknown(self: &Rc<Self>, unrun: Unrun<E>) {
-        let Answer { connection, is_read, to, .. } = &unrun.answer;
-        if (*is_read || self.shared.env.lacks_rule("F4")) && *to != To::Watched {
+    fn outcome_unknown(self: &Rc<Self>, mut unrun: Unrun<E>) {
+        let Answer { connection, is_read, to, asker, .. } = &mut unrun.answer;
+        if (*is_read || self.shared.env.lacks_rule("F4")) && (*to != To::Watched || asker.is_none()) {
             return self.hold_back(unrun);
         }
+        match asker.take() {
+            Some(asker) => drop(asker.send(Heard::Unknown)),
+            None => self.disconnect(connection),
+        }
+    }
+
+    fn disconnect(&self, connection: &Connection<E>) {
         if !connection.is_closed() {
             tracing::info!(client = connection.id, "closed: the node that had its write has failed");
             connection.close(false);
@@ -182,36 +205,46 @@ impl<E: Env> Worker<E> {
 
     /// A client has gone: so do its own links, and with them what waits for it at other nodes.
     pub(crate) fn end_route(&self, connection: &Connection<E>) {
-        if connection.routed.is_some() {
-            let links = self.router.links.borrow();
-            links
-                .iter()
-                .filter(|link| link.key.client == connection.id)
-                .for_each(|link| link.close(End::Unrun));
+        let Some(routed) = &connection.routed else { return };
+        let links = self.router.links.borrow();
+        let own = links
+            .iter()
+            .filter(|link| link.key.client & !ASIDE == connection.id && !link.is_committing.get());
+        own.for_each(|link| link.close(End::Unrun));
+        // These refer to the connection, which would never be freed.
+        drop((routed.unrun.take(), routed.watching.take(), routed.links.take()));
+        routed.wait_ends.notify_one();
+        if routed.is_awaiting() {
+            // A link of many clients keeps the connection until its node answers. The client is not to wait for that.
+            let stream = &mut *connection.stream.borrow_mut();
+            let _ = Pin::new(stream).poll_shutdown(&mut Context::from_waker(Waker::noop()));
         }
     }
 
     /// Ends links that nobody uses, and those to nodes that will not answer.
     pub(crate) fn check_links(&self, view: &ClusterView, now: Mono) {
+        let hold = Duration::from_millis(self.shared.settings().router_hold_ms);
         for link in self.router.links.borrow().iter() {
-            let idle = now.since(link.used.get());
-            let is_served = view.node(&link.key.node).is_some_and(|node| node.serves_slots());
-            if is_served {
-                link.unserved_since.set(None);
+            let node = view.node(&link.key.node);
+            let patience = match node.map(|node| (node.health, node.serves_slots())) {
+                _ if link.is_idle() => None,
+                _ if link.key.client == OPTIONAL => Some(LAST_ANSWERS),
+                Some((Health::Online | Health::Suspected, true)) => None,
+                // It may come back, and no other node can answer for it.
+                Some((Health::Failed, true)) => Some(hold),
+                // It has handed over, and refuses what it did not run.
+                Some((Health::Online, false)) => Some(hold.max(LAST_ANSWERS)),
+                _ if !link.is_open() => Some(Duration::ZERO),
+                _ => Some(LAST_ANSWERS),
+            };
+            let since = patience.map(|_| link.unserved_since.get().unwrap_or(now));
+            link.unserved_since.set(since);
+            if since.zip(patience).is_some_and(|(since, patience)| now.since(since) >= patience) {
+                link.close(if link.is_open() { End::Unknown } else { End::Unrun });
             }
-            if link.is_idle() {
-                let max = if link.key.client == 0 { SHARED_IDLE } else { OWN_IDLE };
-                if idle > max && !link.is_watching.get() {
-                    link.close(End::Unrun);
-                }
-            } else if !is_served {
-                let since = link.unserved_since.get().unwrap_or(now);
-                link.unserved_since.set(Some(since));
-                match link.is_open() {
-                    false => link.close(End::Unrun),
-                    true if now.since(since) > LAST_ANSWERS => link.close(End::Unknown),
-                    true => {}
-                }
+            let idle_max = if [0, OPTIONAL].contains(&link.key.client) { SHARED_IDLE } else { OWN_IDLE };
+            if link.is_idle() && now.since(link.used.get()) > idle_max && !link.is_watching.get() {
+                link.close(End::Unrun);
             }
         }
     }
@@ -219,7 +252,7 @@ impl<E: Env> Worker<E> {
 
 pub(crate) fn key(table: &Table, session: &Session, node: NodeId, client: u64) -> Key {
     let user = session.user().map_or(b"default".to_vec(), |user| user.name.to_vec());
-    let limited = session.user().filter(|_| client != 0 && !session.is_free());
+    let limited = session.user().filter(|_| ![0, OPTIONAL].contains(&client) && !session.is_free());
     let rules = limited.map(|user| user.rights(table)).unwrap_or_default();
     Key { node, user, rules, is_resp3: session.is_resp3, db: session.db, client }
 }

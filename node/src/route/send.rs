@@ -1,28 +1,63 @@
 //! Commands on their way to other nodes.
 
-use super::answer::{Answer, Parts, To, Unrun};
+use super::answer::{Answer, Kind, Parts, To};
+use super::ask::error_reply;
 use super::dry_run::DryRun;
-use super::link::Link;
+use super::hold::DOWN;
+use super::link::End;
+use super::on_copies::runs_on_copies;
 use super::pages::Page;
+use super::shares::Queue;
+use super::transaction::Across;
 use crate::env::Env;
 use crate::observe;
 use crate::shared::invalidate::remember;
 use crate::worker::Worker;
 use crate::worker::connection::{Connection, Phase};
-use engine::execute::away::{Join, Plan};
+use engine::execute::away::{Join, Plan, wait_of};
 use engine::execute::session::ReplyMode;
-use engine::spec::{FlowCommand, Handler, flag};
+use engine::spec::{FlowCommand, Handler, ScriptCommand, flag};
 use engine::{Args, Error, Ran, Session, Spec};
-use proto::resp::{Reply, encode_command};
-use proto::{ClusterView, NodeId, Slot};
+use proto::resp::encode_command;
+use proto::{ClusterView, Slot};
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 
 /// What may take long, or leaves something at the node: it goes over a link that its client has alone.
-const OWN_LINK: u64 = flag::LONG | flag::BLOCKING | flag::SCRIPT | flag::WAITS;
+pub(super) const OWN_LINK: u64 = flag::LONG | flag::BLOCKING | flag::SCRIPT | flag::WAITS;
 
 /// Whether a command has a link for itself. Its client's next one waits for the answer.
 pub fn is_alone(spec: &Spec) -> bool {
     spec.has(OWN_LINK) || is_watch(spec)
+}
+
+/// Whether the client's next command waits for the answer. One that is carried out in several steps, now or after a move, would be
+/// overtaken. And whoever hears of a script, a directive or a count expects what was sent before it to have run.
+pub fn must_run_alone(session: &Session, spec: &Spec, plan: &Plan) -> bool {
+    let is_of_server = matches!(plan, Plan::Everywhere(_)) && !super::everywhere::is_publish(spec);
+    is_alone(spec)
+        || spec.has(flag::FIRST_KEY | flag::ALL_OR_NOTHING)
+        || is_of_server
+        || session.is_sent_on
+        || needs_dry_run(session, spec, plan)
+}
+
+/// Whether a transaction is for one primary.
+pub fn is_of_one_owner(view: &ClusterView, queue: &Queue) -> bool {
+    let mut owner = None;
+    queue.iter().all(|(spec, args)| {
+        match Plan::of(view, spec, &args.iter().map(Vec::as_slice).collect::<Vec<_>>()) {
+            Plan::Here | Plan::Everywhere(Join::Min) => true,
+            Plan::At(slot) => {
+                let id = view.owner(slot).map(|node| node.id);
+                *owner.get_or_insert(id) == id
+            }
+            Plan::Everywhere(_) | Plan::Pages(_) => {
+                view.nodes.iter().filter(|node| node.serves_slots()).count() <= 1
+            }
+            _ => false,
+        }
+    })
 }
 
 pub fn is_watch(spec: &Spec) -> bool {
@@ -54,30 +89,85 @@ fn dry_run(session: &Session, spec: &Spec, args: Args, plan: &Plan) -> Option<Dr
 
 impl<E: Env> Worker<E> {
     /// The client's next command runs when all before it are answered.
-    pub(crate) fn await_answers(&self, connection: &Connection<E>, is_blocked: bool) {
+    pub(crate) fn await_answers(&self, connection: &Rc<Connection<E>>, is_blocked: bool) {
         connection.routed().wait();
         connection.set_phase(Phase::Waiting);
         self.postpone(connection, is_blocked);
+        if is_blocked {
+            self.describe(connection, 0, self.shared.env.now());
+        }
     }
 
-    /// Shows a command to clients that monitor this node, and keeps in mind what its client caches: it is told when that changes, here,
-    /// by whoever owns the key.
-    #[cold]
-    fn note_away(&self, connection: &Connection<E>, spec: &'static Spec, args: Args) {
-        let mut session = connection.session.borrow_mut();
-        if self.shared.observe.report_ticks() == 0 {
-            let ran = Ran { spec, args, ticks: 0, db: session.db, is_script: false, is_waiting: false };
-            observe::monitor::show(&self.shared, &connection.client, &ran);
+    /// CLIENT UNBLOCK, for a client that waits for keys of other nodes. An element that is on its way still reaches it.
+    pub(crate) fn unblock_away(&self, connection: &Rc<Connection<E>>, is_error: bool) {
+        let routed = connection.routed();
+        if !connection.is_postponed.get() || !routed.is_awaiting() {
+            return;
         }
-        if session.remembers_keys() && spec.has(flag::READONLY) {
-            let places = spec.key_positions(args).unwrap_or_default();
-            remember(&self.shared, connection.id, &mut places.iter().map(|place| args[*place]));
+        routed.unblocked.set(Some(is_error));
+        routed.wait_ends.notify_waiters();
+        let links = self.router.links.borrow().clone();
+        let answer = self.new_answer(connection, 0, To::Watched);
+        for link in links.iter().filter(|link| link.key.client == connection.id && !link.is_idle()) {
+            match link.is_of_older_node() {
+                true => link.close(End::Unknown),
+                false => self.release(&answer, link),
+            }
+        }
+        self.flush_links();
+    }
+
+    /// Whether all commands of a client go over links of its own. With NOLOOP the owners have to know whose a write is.
+    pub(super) fn has_own_links(&self, connection: &Connection<E>) -> bool {
+        connection.session.borrow().tracking().is_some()
+            && self.shared.tracking.get(connection.id).is_some_and(|tracker| tracker.is_noloop)
+    }
+
+    /// Shows commands to clients that monitor this node, and keeps their scripts. Keeps in mind what the client caches: it is told when
+    /// that changes, here, by whoever owns the key.
+    pub(super) fn note_away<'a, A: AsRef<[u8]> + 'a>(
+        &self,
+        connection: &Connection<E>,
+        commands: impl Iterator<Item = (&'static Spec, &'a [A])>,
+    ) {
+        let mut session = connection.session.borrow_mut();
+        let (is_monitored, remembers) = (self.shared.observe.report_ticks() == 0, session.remembers_keys());
+        for (spec, args) in commands.filter(|(spec, _)| is_monitored || remembers || spec.has(flag::SCRIPT)) {
+            let args: &[&[u8]] = &args.iter().map(A::as_ref).collect::<Vec<_>>();
+            if is_monitored {
+                let ran = Ran { spec, args, ticks: 0, db: session.db, is_script: false, is_waiting: false };
+                observe::monitor::show(&self.shared, &connection.client, &ran);
+            }
+            if remembers && spec.has(flag::READONLY | flag::SCRIPT) {
+                let places = spec.key_positions(args).unwrap_or_default();
+                remember(&self.shared, connection.id, &mut places.iter().map(|place| args[*place]));
+            }
+            if let Handler::Script(ScriptCommand::Eval { is_sha: false, .. }) = spec.command.run {
+                engine::script::run::keep(&self.shared.engine, args[1]);
+            }
         }
         session.is_caching = false;
     }
 
+    fn new_answer(&self, connection: &Rc<Connection<E>>, number: u64, to: To) -> Answer<E> {
+        Answer {
+            connection: connection.clone(),
+            number,
+            part: None,
+            page: None,
+            to,
+            is_read: true,
+            is_own: true,
+            kind: Kind::Command,
+            asker: None,
+            since: self.shared.env.now().mono,
+            tries: 0,
+            bytes: 0,
+        }
+    }
+
     /// Keeps a place for the answer to a command.
-    fn expect_answer(&self, connection: &Rc<Connection<E>>, spec: &Spec, to: To) -> Answer<E> {
+    pub(super) fn expect_answer(&self, connection: &Rc<Connection<E>>, spec: &Spec, to: To) -> Answer<E> {
         let number = connection.routed().expect();
         let mut session = connection.session.borrow_mut();
         let is_silent = match session.reply_mode {
@@ -91,18 +181,13 @@ impl<E: Env> Worker<E> {
         if !is_silent {
             connection.await_answer(number, self.released());
         }
+        drop(session);
+        let kind = if is_watch(spec) { Kind::Watch } else { Kind::Command };
         Answer {
-            connection: connection.clone(),
-            number,
-            part: None,
-            page: None,
-            to,
-            is_read: spec.has(flag::READONLY),
-            is_own: is_alone(spec),
-            is_watch: is_watch(spec),
-            since: self.shared.env.now().mono,
-            tries: 0,
-            bytes: 0,
+            is_read: spec.has(flag::READONLY) || kind == Kind::Watch,
+            is_own: is_alone(spec) || self.has_own_links(connection),
+            kind,
+            ..self.new_answer(connection, number, to)
         }
     }
 
@@ -114,21 +199,27 @@ impl<E: Env> Worker<E> {
         (spec, args, raw): (&'static Spec, Args, &[u8]),
         plan: Plan,
     ) {
-        if self.shared.observe.report_ticks() == 0 || connection.session.borrow().tracking().is_some() {
-            self.note_away(connection, spec, args);
+        self.note_away(connection, std::iter::once((spec, args)));
+        let mut answer = self.expect_answer(connection, spec, To::Slot(Slot::default())).under_way(raw.len());
+        let waits = spec.has(flag::BLOCKING) && wait_of(spec, args).is_some();
+        if waits {
+            answer.kind = Kind::Wait(answer.since);
+            connection.client.waits_away.store(true, Ordering::Relaxed);
         }
-        let answer = self.expect_answer(connection, spec, To::Slot(Slot::default())).under_way(raw.len());
-        let dry_run = dry_run(&connection.session.borrow(), spec, args, &plan);
-        let must_wait = is_alone(spec) || dry_run.is_some();
+        let (dry_run, must_wait) = {
+            let session = connection.session.borrow();
+            (dry_run(&session, spec, args, &plan), must_run_alone(&session, spec, &plan))
+        };
+        if must_wait {
+            connection.client.command.store(spec.id + 1, Ordering::Relaxed);
+            self.await_answers(connection, waits || spec.has(flag::WAITS));
+        }
         match dry_run {
             Some(dry_run) => {
                 let (args, raw) = (args.iter().map(|arg| arg.to_vec()).collect(), raw.to_vec());
                 tokio::task::spawn_local(self.clone().send_if_allowed(dry_run, (spec, args, raw), answer));
             }
-            None => self.send_by_plan(connection, view, (spec, args, raw), &plan, answer),
-        }
-        if must_wait {
-            self.await_answers(connection, spec.has(flag::BLOCKING));
+            None => self.send_by_plan(view, (spec, args, raw), &plan, answer),
         }
     }
 
@@ -146,25 +237,21 @@ impl<E: Env> Worker<E> {
                 // Slots may have moved meanwhile.
                 let plan = Plan::of(&view, spec, &args);
                 answer.since = self.shared.env.now().mono;
-                self.send_by_plan(&answer.connection.clone(), &view, (spec, &args, &raw), &plan, answer);
+                self.send_by_plan(&view, (spec, &args, &raw), &plan, answer);
                 self.flush_links();
             }
-            Err(text) => {
-                let mut reply = Reply::new(false);
-                reply.error(&text);
-                self.answer_later(answer, reply.as_bytes());
-            }
+            Err(text) => self.answer_later(answer, &error_reply(&text)),
         }
     }
 
-    fn send_by_plan(
+    pub(super) fn send_by_plan(
         self: &Rc<Self>,
-        connection: &Rc<Connection<E>>,
         view: &ClusterView,
         (spec, args, raw): (&'static Spec, Args, &[u8]),
         plan: &Plan,
         mut answer: Answer<E>,
     ) {
+        let owned = || args.iter().map(|arg| arg.to_vec()).collect();
         match *plan {
             Plan::At(slot) => {
                 answer.to = To::Slot(slot);
@@ -175,98 +262,25 @@ impl<E: Env> Worker<E> {
                 self.send_or_hold(view, raw, 1, answer);
             }
             Plan::Parts(ref all, how) => {
-                let parts = self.parts(connection, how, all.iter().map(|part| part.keys.clone()).collect());
+                let keys = all.iter().map(|part| part.keys.clone()).collect();
+                let parts = Parts::new(&answer, how, keys, 0, DOWN);
                 for (place, part) in all.iter().enumerate() {
-                    let (mut bytes, words) = (Vec::new(), part.args.iter().map(|i| args[*i]));
-                    encode_command(&words.collect::<Vec<_>>(), &mut bytes);
+                    let mut bytes = Vec::new();
+                    encode_command(&part.words(spec, args), &mut bytes);
                     self.send_or_hold(view, &bytes, 1, answer.part(To::Slot(part.slot), &parts, place));
                 }
             }
-            Plan::Everywhere(Join::Min) => self.send_wait(connection, view, (args, raw), answer),
-            Plan::Everywhere(how) => {
-                // Scripts are kept by each node for itself.
-                let is_here = |id| id == view.myself && !spec.has(flag::WRITE | flag::WHOLE_DB);
-                let nodes = view.nodes.iter().filter(|n| n.serves_slots() || is_here(n.id)).map(|n| n.id);
-                self.send_to_all(connection, view, raw, answer, how, &nodes.collect::<Vec<_>>());
+            Plan::Everywhere(how) => self.send_everywhere(view, (spec, args, raw), how, answer),
+            Plan::InTurn(_) => _ = tokio::task::spawn_local(self.clone().run_in_turn(spec, owned(), answer)),
+            Plan::CrossSlot if !runs_on_copies(spec) => {
+                self.answer_later(answer, &error_reply(&Error::CrossSlot.to_string()))
             }
-            Plan::Here | Plan::CrossSlot => unreachable!("these ways lead not away"),
-        }
-    }
-
-    fn parts(&self, connection: &Connection<E>, how: Join, keys: Vec<Vec<usize>>) -> Rc<Parts> {
-        Parts::new(how, keys, self.shared.env.rand(), connection.session.borrow().is_resp3)
-    }
-
-    fn send_to_all(
-        self: &Rc<Self>,
-        connection: &Connection<E>,
-        view: &ClusterView,
-        raw: &[u8],
-        answer: Answer<E>,
-        how: Join,
-        nodes: &[NodeId],
-    ) {
-        let parts = self.parts(connection, how, vec![Vec::new(); nodes.len()]);
-        for (place, node) in nodes.iter().enumerate() {
-            self.send_or_hold(view, raw, 1, answer.part(To::Node(*node), &parts, place));
-        }
-    }
-
-    /// WAIT is about what the client has written, wherever that was.
-    fn send_wait(
-        self: &Rc<Self>,
-        connection: &Rc<Connection<E>>,
-        view: &ClusterView,
-        (args, raw): (Args, &[u8]),
-        answer: Answer<E>,
-    ) {
-        connection.routed().note_written_here(view, connection.session.borrow().written);
-        match connection.routed().take_written(view) {
-            Some(nodes) if nodes.is_empty() => {
-                self.send_to_all(connection, view, raw, answer, Join::Min, &[view.my_primary()]);
+            Plan::Together(_) | Plan::CrossSlot => {
+                let across =
+                    Across { queue: vec![(spec, owned())], is_command: true, watching: Vec::new(), answer };
+                tokio::task::spawn_local(self.clone().run_across(across));
             }
-            Some(nodes) => self.send_to_all(connection, view, raw, answer, Join::Min, &nodes),
-            None => {
-                // WAITAOF, which has an argument more, answers with two numbers.
-                let nobody: &[u8] = if args.len() > 3 { b"*2\r\n:0\r\n:0\r\n" } else { b":0\r\n" };
-                self.answer_later(answer, nobody);
-            }
+            Plan::Here => unreachable!("this way leads not away"),
         }
-    }
-
-    /// Sends the client's transaction whole.
-    pub(crate) fn send_transaction(
-        self: &Rc<Self>,
-        connection: &Rc<Connection<E>>,
-        view: &ClusterView,
-        exec: &Spec,
-        to: To,
-    ) {
-        let multi = connection.session.borrow_mut().multi.take().expect("EXEC was sent in a transaction");
-        let mut bytes = Vec::new();
-        encode_command(&["MULTI"], &mut bytes);
-        multi.queue.iter().for_each(|(_, args)| encode_command(args, &mut bytes));
-        encode_command(&["EXEC"], &mut bytes);
-        let replies = multi.queue.len() + 2;
-        let answer = Answer {
-            is_read: multi.common_flags() & flag::READONLY != 0,
-            is_own: to == To::Watched || multi.flags() & OWN_LINK != 0,
-            ..self.expect_answer(connection, exec, to)
-        }
-        .under_way(bytes.len());
-        let watching: Option<Rc<Link<E>>> = connection.routed().watching.take();
-        match watching {
-            // One that has ended has forgotten what it watched.
-            Some(link) if link.has_ended() => {
-                self.hold_back(Unrun { answer, bytes, replies, refusal: Vec::new(), is_written: false });
-            }
-            Some(link) => {
-                link.is_watching.set(false);
-                connection.routed().writes_at(view, link.key.node);
-                self.send_over(&link, &bytes, replies, answer);
-            }
-            None => self.send_or_hold(view, &bytes, replies, answer),
-        }
-        self.await_answers(connection, false);
     }
 }

@@ -24,6 +24,8 @@ pub struct Sent<T> {
     pub replies: usize,
     /// Those that have come. They come again if the command is sent again.
     pub seen: usize,
+    /// The first error among those.
+    pub error: Option<Box<[u8]>>,
 }
 
 impl<T> Default for Unanswered<T> {
@@ -35,7 +37,7 @@ impl<T> Default for Unanswered<T> {
 impl<T> Unanswered<T> {
     pub fn push(&mut self, bytes: &[u8], replies: usize, answer: T) {
         self.bytes.extend_from_slice(bytes);
-        self.commands.push_back(Sent { answer, len: bytes.len(), replies, seen: 0 });
+        self.commands.push_back(Sent { answer, len: bytes.len(), replies, seen: 0, error: None });
     }
     pub fn is_empty(&self) -> bool {
         self.commands.is_empty()

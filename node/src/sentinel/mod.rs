@@ -35,13 +35,25 @@ pub fn picture<E: Env>(shared: &Shared<E>, own_ip: &str) -> Picture {
 fn own_groups<E: Env>(shared: &Shared<E>, own_ip: &str) -> Vec<Group> {
     let settings = shared.settings();
     match (&*shared.view.load(), settings.is_cluster) {
-        (Some(view), _) => of_cluster(view, &settings, own_ip),
+        (Some(view), _) => {
+            let topology = shared.topology.load();
+            let is_no_heir = |id| {
+                topology.as_ref().and_then(|topology| topology.member(id)).is_some_and(|m| m.no_failover)
+            };
+            of_cluster(view, &settings, own_ip, &is_no_heir)
+        }
         (None, true) => Vec::new(),
         (None, false) => vec![of_server(shared, &settings, own_ip)],
     }
 }
 
-fn of_cluster(view: &ClusterView, settings: &NodeSettings, own_ip: &str) -> Vec<Group> {
+/// `is_no_heir`: the node never becomes a primary by itself.
+fn of_cluster(
+    view: &ClusterView,
+    settings: &NodeSettings,
+    own_ip: &str,
+    is_no_heir: &dyn Fn(NodeId) -> bool,
+) -> Vec<Group> {
     let instance = |node: &NodeView, port: u16| Instance {
         id: node.id.to_string(),
         ip: address_of(node, settings.engine.preferred_endpoint, own_ip),
@@ -50,7 +62,7 @@ fn of_cluster(view: &ClusterView, settings: &NodeSettings, own_ip: &str) -> Vec<
         heard_ms: node.pong_received_ms,
         offset: node.offset,
         is_link_up: node.health == Health::Online,
-        priority: PRIORITY,
+        priority: if is_no_heir(node.id) { 0 } else { PRIORITY },
     };
     let others = view.nodes.iter().filter(|node| node.sentinel_port != 0 && node.id != view.myself);
     let is_online = |id: &&NodeId| view.node(id).is_some_and(|node| node.health == Health::Online);
@@ -75,7 +87,13 @@ fn of_cluster(view: &ClusterView, settings: &NodeSettings, own_ip: &str) -> Vec<
     primaries.sort_by_key(lowest);
     let whole = primaries.first().map(|node| {
         let port = if node.router_port != 0 { node.router_port } else { node.client_port(false) };
-        group(settings.sentinel_name.clone(), node, port)
+        let mut whole = group(settings.sentinel_name.clone(), node, port);
+        // These clients follow no redirect: a replica is named by a port that answers for all keys.
+        if primaries.len() > 1 || node.router_port != 0 && !settings.is_port_plain {
+            let routers = view.replicas_of(node.id).filter(|replica| replica.router_port != 0);
+            whole.replicas = routers.map(|replica| instance(replica, replica.router_port)).collect();
+        }
+        whole
     });
     let shards =
         primaries.iter().map(|node| group(node.shard.to_string()[..8].into(), node, node.client_port(false)));
@@ -111,7 +129,10 @@ fn of_server<E: Env>(shared: &Shared<E>, settings: &NodeSettings, own_ip: &str) 
     let (primary, replicas) = match crate::replica::target(shared) {
         Some(target) => {
             let id = format!("{:0>40}", "");
-            (instance(id, &target.host, target.port, is_link_up), vec![Instance { is_link_up, ..myself }])
+            (
+                instance(id, &target.host, target.port, is_link_up),
+                vec![Instance { is_link_up, priority: settings.replica_priority as u32, ..myself }],
+            )
         }
         None => {
             let replicas = shared.replication.replicas().into_iter().map(|r| Instance {
@@ -210,7 +231,7 @@ pub(crate) mod tests {
     }
     fn picture_of(nodes: Vec<NodeView>) -> Picture {
         let view = ClusterView::new(Epoch(1), nodes[0].id, nodes);
-        let own = of_cluster(&view, &NodeSettings::from(&Config::default()), "");
+        let own = of_cluster(&view, &NodeSettings::from(&Config::default()), "", &|_| false);
         Picture { own, ..Picture::default() }
     }
 
@@ -225,10 +246,11 @@ pub(crate) mod tests {
         let names: Vec<&str> = picture.groups().map(|group| &*group.name).collect();
         assert_eq!(names, ["mymaster", "02020202", "01010101"]);
         let whole = picture.find(b"mymaster").unwrap();
-        assert_eq!((&*whole.primary.ip, whole.primary.port, whole.replicas.len()), ("10.0.0.2", 6379, 1));
-        nodes[1].router_port = 6380;
+        assert_eq!((&*whole.primary.ip, whole.primary.port, whole.replicas.len()), ("10.0.0.2", 6379, 0));
+        (nodes[1].router_port, nodes[2].router_port) = (6380, 6381);
         let picture = picture_of(nodes);
         assert_eq!(picture.find(b"mymaster").unwrap().primary.port, 6380);
+        assert_eq!(picture.find(b"mymaster").unwrap().replicas[0].port, 6381);
         assert_eq!(picture.find(b"02020202").unwrap().primary.port, 6379);
         assert_eq!(picture.find(b"other"), None);
     }

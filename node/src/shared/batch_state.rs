@@ -88,7 +88,10 @@ impl<'a> BatchState<'a> {
         let mut status = shared.status(now.mono);
         status.is_changing_role |= now.mono.0 < role_changes_until;
         // Without a view it is not known whose slots these are, whatever has been published since.
-        status.is_loading |= settings.is_cluster && view.is_none();
+        let is_starting = settings.is_cluster && view.is_none();
+        status.is_loading |= is_starting;
+        // Nor whether a write belongs elsewhere: a replica says LOADING to it, and not READONLY.
+        status.is_paused |= is_starting && status.is_replica;
         status.is_loading_new = status.is_loading
             && shared.persist.progress.is_new(now.wall.0 / 1000, settings.load_events_bytes as u64);
         let watched = engine::execute::admission::watched(&status, &settings.engine);

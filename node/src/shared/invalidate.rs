@@ -18,6 +18,8 @@ const CHANNEL: &[u8] = b"__redis__:invalidate";
 enum Message<'a> {
     Keys(&'a [&'a [u8]]),
     All,
+    /// For another node's router: with the name of the link that has changed them, so that it can heed NOLOOP.
+    KeysOf(&'a [&'a [u8]], &'a str),
 }
 
 /// A client has read keys, whose slots are locked.
@@ -56,7 +58,17 @@ fn broadcast<E: Env>(shared: &Shared<E>, by: Option<u64>, changed: &[ChangedKey]
             continue;
         }
         for tracker in ids.iter().filter_map(|id| tracking.get(*id)) {
-            let is_skipped = |is_own: bool| tracker.is_noloop && is_own && by == Some(tracker.client.id);
+            let writer = by.filter(|_| tracker.client.is_listener()).and_then(|id| shared.clients.get(id));
+            let link =
+                writer.filter(|client| client.has(state::HOP)).map(|client| client.text().name.clone());
+            let own: Vec<&[u8]> =
+                keys.iter().filter(|(_, is_own)| link.is_some() && **is_own).map(|(key, _)| *key).collect();
+            if let Some(link) = link.as_ref().filter(|_| !own.is_empty()) {
+                send(shared, &tracker, &Message::KeysOf(&own, link));
+            }
+            let is_skipped = |is_own: bool| {
+                is_own && (link.is_some() || tracker.is_noloop && by == Some(tracker.client.id))
+            };
             let told: Vec<&[u8]> =
                 keys.iter().filter(|(_, is_own)| !is_skipped(**is_own)).map(|(key, _)| *key).collect();
             if !told.is_empty() {
@@ -107,7 +119,7 @@ fn send<E: Env>(shared: &Shared<E>, tracker: &Tracker, message: &Message) {
     let is_resp3 = client.resp.load(Ordering::Relaxed) == 3;
     let mut out = Reply::new(is_resp3);
     if is_resp3 {
-        out.push(2);
+        out.push(if matches!(message, Message::KeysOf(..)) { 3 } else { 2 });
         out.bulk(b"invalidate");
     } else if redirected.is_some() && client.has(state::SUBSCRIBED) {
         out.array(3);
@@ -119,10 +131,13 @@ fn send<E: Env>(shared: &Shared<E>, tracker: &Tracker, message: &Message) {
     }
     match message {
         Message::All => out.null(),
-        Message::Keys(keys) => {
+        Message::Keys(keys) | Message::KeysOf(keys, _) => {
             out.array(keys.len());
             keys.iter().for_each(|key| out.bulk(key));
         }
+    }
+    if let (Message::KeysOf(_, link), true) = (message, is_resp3) {
+        out.bulk(link.as_bytes());
     }
     shared.tell(client, ClientMessage::Push(shared.messages.make(out.take())));
 }

@@ -97,6 +97,8 @@ pub struct State {
     pub lease_until: AtomicU64,
     /// Cluster mode: until when commands that need data wait, by the same clock, since the shard changes its primary.
     pub role_changes_until: AtomicU64,
+    /// Until when new clients may take this replica for the primary that it was, by the same clock.
+    pub former_primary_until: AtomicU64,
     /// Replies to writes wait until the feed is released up to their end.
     pub is_gated: AtomicBool,
     /// Replies to reads wait as well.
@@ -275,11 +277,16 @@ impl<E: Env> Shared<E> {
         channel: &[u8],
         message: &[u8],
     ) -> usize {
-        self.publish_anyway(&self.pubsub, &is_meant, space, channel, message)
+        self.publish_anyway(&self.pubsub, &|client| is_meant(client.door), space, channel, message)
+    }
+    /// As [`Shared::publish`], for what a client of another node has published. The routers of all nodes get that by themselves.
+    pub fn pass_on(&self, space: Space, channel: &[u8], message: &[u8]) -> usize {
+        self.publish_anyway(&self.pubsub, &|client| !client.is_listener(), space, channel, message)
     }
     /// As [`Shared::publish`], for a client that can be refused. `Err`: nobody has got the message.
     pub fn try_publish(&self, space: Space, channel: &[u8], message: &[u8]) -> Result<usize, engine::Error> {
-        self.deliver(&self.pubsub, &|_| true, space, channel, message).map_err(|slow| slow.error)
+        self.deliver(&self.pubsub, &|client| !client.is_listener(), space, channel, message)
+            .map_err(|slow| slow.error)
     }
     /// As [`Shared::publish`], to those who came by this port.
     pub fn publish_at(&self, door: Door, space: Space, channel: &[u8], message: &[u8]) -> usize {
@@ -289,7 +296,7 @@ impl<E: Env> Shared<E> {
     fn publish_anyway(
         &self,
         pubsub: &PubSub,
-        is_meant: &dyn Fn(Door) -> bool,
+        is_meant: &dyn Fn(&Client) -> bool,
         space: Space,
         channel: &[u8],
         message: &[u8],
@@ -311,17 +318,27 @@ impl<E: Env> Shared<E> {
     fn deliver(
         &self,
         pubsub: &PubSub,
-        is_meant: &dyn Fn(Door) -> bool,
+        is_meant: &dyn Fn(&Client) -> bool,
         space: Space,
         channel: &[u8],
         message: &[u8],
     ) -> Result<usize, TooSlow> {
         let budget = engine::keys::Budget::in_place();
-        pubsub.publish_within(space, channel, message, &self.messages, &budget, &mut |receiver, message| {
-            if is_meant(receiver.client.door) {
-                self.tell(&receiver.client, ClientMessage::Push(message));
-            }
-        })
+        let mut count = 0;
+        pubsub.publish_within(
+            space,
+            channel,
+            message,
+            &self.messages,
+            &budget,
+            &mut |receiver, message| {
+                if is_meant(&receiver.client) {
+                    self.tell(&receiver.client, ClientMessage::Push(message));
+                    count += 1;
+                }
+            },
+        )?;
+        Ok(count)
     }
 
     /// The subscriptions of those who came by this port.

@@ -343,6 +343,10 @@ impl<E: Env> Connection<E> {
                         worker.time_up(self);
                         continue;
                     }
+                    if self.is_called_off() {
+                        worker.unblock(self, false, None);
+                        continue;
+                    }
                     // Read on, to see the client leave; what it sends waits.
                     match self.read_aside(cx, worker, &mut copied) {
                         Poll::Pending => return Poll::Pending,
@@ -403,6 +407,11 @@ impl<E: Env> Connection<E> {
             && self.phase.get() == Phase::Ready
             && !self.has_deferred.get()
             && self.output_bytes.get() == 0
+    }
+
+    /// A router sends nothing behind a command that waits for keys, unless it wants the wait to end. True: that is claimed.
+    fn is_called_off(&self) -> bool {
+        self.input_bytes() > 0 && self.session.borrow().marks_refusals && self.client.claim_wait()
     }
 
     fn is_time_up(&self, cx: &mut Context<'_>) -> bool {

@@ -8,6 +8,7 @@ use crate::env::Env;
 use crate::observe::census::Look;
 use crate::shared::batch_state::BatchState;
 use engine::ExecContext;
+use engine::execute::hop::HOLD_MAX;
 use engine::execute::session::Face;
 use engine::keys::evict;
 use std::rc::Rc;
@@ -77,6 +78,22 @@ impl<E: Env> Worker<E> {
                 session.is_subscribed() || session.is_replica || session.face == Face::Hop
             };
             let is_waiting = connection.phase() != Phase::Ready;
+            if !is_waiting && connection.routed.as_ref().is_some_and(|routed| routed.is_leaving.get()) {
+                connection.close(true);
+            }
+            // F10. An EXEC that has come runs, however long it has to wait.
+            let since =
+                connection.session.borrow().multi.as_ref().and_then(|multi| Some(multi.hold.as_ref()?.1));
+            if since.is_some_and(|since| now.mono.since(since) > HOLD_MAX)
+                && !is_waiting
+                && !connection.has_deferred.get()
+            {
+                tracing::warn!(
+                    client = connection.id,
+                    "closed: a router has held slots for a transaction, and sent no EXEC"
+                );
+                connection.close(false);
+            }
             if settings.timeout_s > 0
                 && idle_ms > settings.timeout_s as i64 * 1000
                 && !may_idle

@@ -188,6 +188,9 @@ impl<E: Env> Host for NodeHost<'_, E> {
     fn publish(&mut self, channel: &[u8], message: &[u8]) {
         self.shared.publish(Space::Channel, channel, message);
     }
+    fn is_slot_due(&self, slot: proto::Slot) -> bool {
+        self.shared.migrations.is_due(slot, self.batch_state.now.mono)
+    }
     fn primary_address(&self) -> Option<String> {
         crate::replica::target(self.shared).map(|target| format!("{}:{}", target.host, target.port))
     }

@@ -427,6 +427,7 @@ impl<E: Env> Side<E> {
             is_last: false,
             has_ended: false,
             emptied: None,
+            unrun: None,
         };
         if long_command.client.is_gone.load(Ordering::Relaxed) {
             return Done { is_void: true, has_ended: true, ..done };
@@ -525,6 +526,10 @@ impl<E: Env> Side<E> {
         match outcome {
             Outcome::Done => {}
             Outcome::Close => done.is_last = true,
+            Outcome::Busy(_) if done.session.is_sent_on => {
+                done.unrun = Some(long_command.raw.clone());
+                return true;
+            }
             Outcome::Busy(_) | Outcome::Cold => return false,
             _ => unreachable!("{} answers", long_command.spec.full_name),
         }
@@ -619,6 +624,7 @@ impl<E: Env> Worker<E> {
                 is_last: false,
                 has_ended: true,
                 emptied: None,
+                unrun: None,
             };
             self.finish_long_command(done);
         }
@@ -627,7 +633,7 @@ impl<E: Env> Worker<E> {
     /// A long command came back.
     pub(crate) fn finish_long_command(&self, mut done: Done) {
         self.long_commands.borrow_mut().underway -= 1;
-        if done.spec.has(flag::SCRIPT) && !done.is_void && done.script != 0 {
+        if done.spec.has(flag::SCRIPT) && !done.is_void && done.unrun.is_none() && done.script != 0 {
             self.long_commands.borrow_mut().judge(done.script, done.us, done.last);
         }
         let Some(connection) = self.connection(done.client) else {
@@ -649,6 +655,12 @@ impl<E: Env> Worker<E> {
         let has_written = connection.session.borrow().written != done.session.written;
         let written = done.session.written;
         connection.session.borrow_mut().take_back(done.session);
+        if let Some(command) = done.unrun {
+            connection.input.borrow_mut().splice(0..0, command.iter().copied());
+            *connection.partial.borrow_mut() = None;
+            connection.set_phase(Phase::Ready);
+            return self.go_on(connection);
+        }
         let state = &self.shared.state;
         let until = if !state.is_gated.load(Ordering::Acquire) {
             0

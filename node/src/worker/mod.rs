@@ -25,7 +25,7 @@ mod routed;
 mod run;
 mod sampler;
 pub mod shard_channels;
-mod wait;
+pub(crate) mod wait;
 
 use crate::shared::batch_state::CachedState;
 pub use poll_delay::LastSeen;
@@ -378,6 +378,8 @@ impl<E: Env> Worker<E> {
             ClientMessage::Kill { is_soft } => connection.close(is_soft),
             ClientMessage::Unblock { is_error, count } => self.unblock(connection, is_error, count),
             ClientMessage::Demoted => self.end_demoted(connection),
+            ClientMessage::LostPrimary => self.lose_primary(connection),
+            ClientMessage::Farewell => self.refuse_the_rest(connection),
             ClientMessage::ChannelMoved(name) => self.end_subscription(connection, &name),
         }
     }
@@ -400,15 +402,22 @@ impl<E: Env> Worker<E> {
         let mut session = Session::new(client.id);
         session.is_tls = self.shared.env.is_secure(&stream);
         if door.is_routed() {
-            session.face = Face::OneServer;
+            (session.face, session.has_router) = (Face::OneServer, true);
             session.is_readonly = door == Door::Plain;
         }
         if door == Door::Sentinel {
             session.use_own_commands();
         }
         self.shared.users.begin(&mut session);
+        if door == Door::Sentinel && !session.is_authenticated() {
+            crate::acl::change::admit_to_sentinel(&self.shared, &mut session);
+        }
         session.user().into_iter().for_each(|user| client.set_user(user));
-        self.attach(client, session, stream);
+        let connection = self.attach(client, session, stream);
+        if door == Door::Plain {
+            let until = self.shared.state.former_primary_until.load(Ordering::Relaxed);
+            connection.routed().has_lost_primary.set(self.shared.env.now().mono.0 < until);
+        }
     }
 
     /// A client's connection is this worker's from now on.
@@ -438,6 +447,7 @@ impl<E: Env> Worker<E> {
     pub fn forget(&self, connection: &Rc<Connection<E>>) {
         connection.set_phase(Phase::Closed);
         self.leave(connection);
+        self.end_route(connection);
         self.connections.borrow_mut().remove(&connection.id);
         self.free_place(connection.place);
         self.shared.load[self.index].fetch_sub(1, Ordering::Relaxed);
@@ -457,7 +467,7 @@ impl<E: Env> Worker<E> {
         if let Some(waiter) = connection.left_waiting.take() {
             self.end_wait(&waiter);
         }
-        engine::execute::transaction::unwatch(&mut connection.session.borrow_mut(), &self.shared.engine);
+        engine::execute::transaction::discard(&mut connection.session.borrow_mut(), &self.shared.engine);
         for (space, names) in [Space::Channel, Space::Pattern, Space::Sharded]
             .into_iter()
             .zip(&connection.subscriptions.borrow().spaces)
@@ -466,7 +476,6 @@ impl<E: Env> Worker<E> {
             names.iter().for_each(|name| pubsub.unsubscribe(space, name, connection.id));
         }
         self.shared.tracking.end(connection.id);
-        self.end_route(connection);
         self.postpone(connection, false);
         if connection.session.borrow().is_monitor {
             observe::monitor::end_monitoring(&self.shared, connection.id);

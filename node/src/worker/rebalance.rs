@@ -59,6 +59,7 @@ impl<E: Env> Worker<E> {
         self.connections.borrow_mut().remove(&connection.id);
         self.free_place(connection.place);
         let Some(connection) = Rc::into_inner(connection) else { unreachable!("nobody else has it") };
+        let past = connection.routed.as_ref().map(|routed| routed.past());
         let (client, session, stream) = connection.into_parts();
         match self.shared.env.release(stream) {
             Ok(socket) => {
@@ -70,6 +71,7 @@ impl<E: Env> Worker<E> {
                     client,
                     session,
                     socket,
+                    past,
                 })));
             }
             Err(error) => self.lose(&client, &error),
@@ -78,11 +80,12 @@ impl<E: Env> Worker<E> {
 
     /// Serves a connection that another worker has served.
     pub(super) fn take_in(self: &Rc<Self>, moved: Moved<E::Socket>) {
-        let Moved { client, session, socket } = moved;
+        let Moved { client, session, socket, past } = moved;
         let early: Vec<_> = self.early.borrow_mut().extract_if(.., |(id, _)| *id == client.id).collect();
         match self.shared.env.adopt(socket) {
             Ok(stream) => {
                 let connection = self.attach(client, session, stream);
+                past.into_iter().for_each(|past| connection.routed().go_on_from(past));
                 if connection.client.is_killed() {
                     connection.close(false);
                 }

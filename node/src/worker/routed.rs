@@ -5,19 +5,21 @@ use super::batch::{Batch, Group, Item};
 use super::connection::{Connection, Phase};
 use super::run::{Ahead, Inside};
 use super::{Core, Worker};
+use crate::client::registry::Door;
 use crate::env::Env;
 use crate::route::answer::{Seen, To};
-use crate::route::hold;
+use crate::route::everywhere::{is_publish, of_all_nodes};
+use crate::route::hold::{self, home};
 use crate::route::link::End;
-use crate::route::send::{is_alone, is_watch, needs_dry_run, stays_here};
+use crate::route::on_copies::runs_on_copies;
+use crate::route::send::{is_of_one_owner, is_watch, must_run_alone, stays_here};
 use crate::shared::batch_state::BatchState;
-use engine::acl::DEFAULT;
-use engine::execute::away::Plan;
+use engine::execute::away::{Join, Plan, is_for_all_nodes};
 use engine::execute::session::Multi;
 use engine::execute::transaction;
 use engine::spec::{FlowCommand, Handler, flag};
 use engine::{Error, Session, Spec};
-use proto::{ClusterView, NodeId, Slot};
+use proto::{ClusterView, Slot};
 use std::rc::Rc;
 
 /// Where the next command of a client runs.
@@ -29,8 +31,8 @@ enum Way {
     /// As `Alone`; what it watched at another node is forgotten.
     Unwatch,
     Away(&'static Spec, Plan),
-    /// A transaction that another node carries out.
-    Transaction(&'static Spec, To),
+    /// A transaction that another node carries out; `None`: several do.
+    Transaction(&'static Spec, Option<To>),
     Refused(Error),
 }
 
@@ -40,8 +42,11 @@ impl Way {
         match self {
             Way::Here | Way::Refused(_) => false,
             Way::Alone | Way::Unwatch | Way::Transaction(..) => true,
-            Way::Away(spec, plan) => is_alone(spec) || needs_dry_run(session, spec, plan),
+            Way::Away(spec, plan) => must_run_alone(session, spec, plan),
         }
+    }
+    fn is_publish(&self) -> bool {
+        matches!(self, Way::Away(spec, Plan::Everywhere(_)) if is_publish(spec))
     }
     /// No node can take the command now. It would be sent to the next owner before what is still on its way to the former one.
     fn lacks_owner(&self, view: &ClusterView) -> bool {
@@ -70,10 +75,16 @@ impl<E: Env> Worker<E> {
         let (mut at, end) = (group.items.start, group.items.end);
         let seen = Seen { epoch: view.epoch, has_lease: batch_state.status.has_lease };
         while at < end && self.has_current_user(connection) && connection.is_ready() {
-            let way = self.way(batch, &batch.items[at], connection, batch_state, view);
             let routed = connection.routed();
+            if routed.is_leaving.get() {
+                self.leave_when_answered(connection);
+                break;
+            }
+            let way = self.way(batch, &batch.items[at], connection, batch_state, view);
             // While the client does not read, one answer at a time comes, which can be dropped and asked for again.
-            let is_alone = way.is_alone(&connection.session.borrow());
+            // Messages follow each other, but not a write whose effect their receivers expect.
+            let is_alone =
+                way.is_alone(&connection.session.borrow()) || way.is_publish() && !routed.is_publishing.get();
             let must_wait = routed.must_wait(is_alone, seen)
                 || routed.is_awaiting() && (way.lacks_owner(view) || connection.is_behind());
             if must_wait && (is_alone || !self.shared.env.lacks_rule("F2")) {
@@ -81,6 +92,8 @@ impl<E: Env> Worker<E> {
                 break;
             }
             routed.go_by(seen);
+            routed.is_publishing.set(way.is_publish());
+            routed.has_used_keys.update(|has| has || !matches!(way, Way::Alone));
             // Where the next command belongs may depend on what runs before it: a transaction grows.
             let count = match way {
                 Way::Here => {
@@ -92,6 +105,7 @@ impl<E: Env> Worker<E> {
                 _ => 0,
             };
             self.send_on_its_way(batch, &batch.items[at], connection, view, way);
+            connection.session.borrow_mut().is_sent_on = false;
             if count == 0 {
                 connection.client.saw(1, batch_state.now);
                 at += 1;
@@ -111,6 +125,29 @@ impl<E: Env> Worker<E> {
         }
         if connection.phase() != Phase::Waiting && !connection.is_at_ease() {
             connection.wake();
+        }
+    }
+
+    /// This node was a primary, and is a replica now. Sentinel disconnects the clients of such a server, so that they ask for the new
+    /// one. Subscribers would miss events here. Other clients stay, and read from the new primary. So does a tool that changes roles.
+    pub(super) fn lose_primary(&self, connection: &Rc<Connection<E>>) {
+        let Some(view) = self.shared.view.load_full().filter(|_| connection.is_routed()) else { return };
+        let routed = connection.routed();
+        routed.has_lost_primary.set(true);
+        if routed.has_used_keys.get() && view.nodes.iter().any(|node| node.sentinel_port != 0)
+            || connection.session.borrow().is_subscribed()
+        {
+            routed.is_leaving.set(true);
+            if connection.phase() == Phase::Ready && !connection.has_deferred.get() {
+                connection.close(true);
+            }
+        }
+    }
+
+    fn leave_when_answered(&self, connection: &Rc<Connection<E>>) {
+        match connection.routed().is_awaiting() {
+            true => self.await_answers(connection, false),
+            false => connection.close(true),
         }
     }
 
@@ -173,12 +210,14 @@ impl<E: Env> Worker<E> {
     ) -> Way {
         let session = connection.session.borrow();
         let owner = |slot: Slot| view.owner(slot).map(|owner| owner.id);
-        let has_lease = batch_state.status.has_lease;
+        let has_lease = batch_state.status.has_lease && !session.is_sent_on;
         let is_served_here = |slot: Slot| has_lease && owner(slot) == Some(view.myself);
         // A replica answers reads by itself at the port that shows it as one.
         let is_read_here = |spec: &Spec, slot: Slot| {
             session.is_readonly
                 && !has_lease
+                && !session.is_sent_on
+                && !connection.routed().reads_at_primary()
                 && spec.has(flag::READONLY)
                 && owner(slot) == Some(view.my_primary())
         };
@@ -223,11 +262,31 @@ impl<E: Env> Worker<E> {
             let mut owners = view.nodes.iter().filter(|node| node.serves_slots());
             owners.next().is_none_or(|node| node.id == view.myself && has_lease) && owners.next().is_none()
         };
+        let door = connection.client.door;
         match Plan::of(view, spec, &args) {
-            Plan::Everywhere(_) | Plan::Pages(_) if is_only() => Way::Alone,
-            Plan::Here => Way::Alone,
-            Plan::CrossSlot => Way::Refused(Error::CrossSlot),
+            // SCRIPT EXISTS: this router hands the scripts that it has to whichever node lacks them.
+            Plan::Everywhere(Join::And) => Way::Alone,
+            Plan::Everywhere(_) | Plan::Pages(_)
+                if is_only() && !(door == Door::Router && is_for_all_nodes(spec)) =>
+            {
+                Way::Alone
+            }
+            Plan::Here
+                if session.is_sent_on
+                    || needs_primary(spec)
+                        && !is_served_here(home(view))
+                        && !is_read_here(spec, home(view)) =>
+            {
+                Way::Away(spec, Plan::At(home(view)))
+            }
+            Plan::Here => match of_all_nodes(view, door, spec, &args) {
+                Ok(Some(how)) => Way::Away(spec, Plan::Everywhere(how)),
+                Ok(None) => Way::Alone,
+                Err(error) => Way::Refused(error),
+            },
+            Plan::CrossSlot if !runs_on_copies(spec) => Way::Refused(Error::CrossSlot),
             // Their messages reach the nodes of one shard alone.
+            Plan::At(_) if spec.has(flag::PUBSUB) && view.has_all_slots(view.my_primary()) => Way::Alone,
             Plan::At(_) if spec.has(flag::PUBSUB) && !spec.has(flag::MAY_REPLICATE) => Way::Refused(
                 Error::text("ERR The router has no shard channels: use SUBSCRIBE, which hears all nodes"),
             ),
@@ -250,12 +309,19 @@ impl<E: Env> Worker<E> {
     }
 }
 
-/// Forgets the keys that a client watches at another node.
+/// Forgets the keys that a client watches at other nodes.
 fn end_remote_watch<E: Env>(connection: &Connection<E>) {
     connection.routed().watching.take().iter().for_each(|link| link.close(End::Unrun));
 }
 
-/// A transaction runs where its keys are, or where its client watches some.
+/// Whether a command that names no key may use the data all the same.
+fn needs_primary(spec: &Spec) -> bool {
+    spec.has(flag::SCRIPT | flag::WRITE)
+        && !spec.has(flag::SCATTERED)
+        && !matches!(spec.command.run, Handler::Host)
+}
+
+/// A transaction runs where its keys are, and where its client watches some.
 fn way_of_transaction<E: Env>(
     exec: &'static Spec,
     session: &Session,
@@ -267,27 +333,33 @@ fn way_of_transaction<E: Env>(
     if multi.is_aborted {
         return Way::Unwatch;
     }
-    let (slots, watched) =
-        (multi.slots(), connection.routed().watching.borrow().as_ref().map(|l| l.key.node));
+    let (slots, watching) = (multi.slots(), connection.routed().watching.borrow());
     let owner = |slot: &Slot| view.owner(*slot).map(|owner| owner.id);
-    let first = slots.first().and_then(&owner);
-    // A node that has been replaced cannot say whether its keys have changed: EXEC answers nil then.
-    let is_primary = |node: NodeId| view.node(&node).is_some_and(|node| node.serves_slots());
-    let is_apart = first.is_some() && watched.is_some_and(|node| first != Some(node) && is_primary(node));
-    if is_apart || slots.iter().any(|slot| owner(slot) != first) {
-        return Way::Refused(Error::CrossSlot);
-    }
-    let to = match (watched, slots.first()) {
-        (Some(_), _) => To::Watched,
-        (None, Some(slot)) if !is_served_here(*slot) => To::Slot(*slot),
-        (None, _) => return Way::Alone,
+    let first = slots.first().map(&owner);
+    let keyless = || multi.queue.iter().filter(|(spec, _)| spec.command.keys.is_empty());
+    let is_of_one = slots.iter().all(|slot| Some(owner(slot)) == first)
+        && (keyless().next().is_none() || is_of_one_owner(view, &multi.queue));
+    let uses_data = multi.flags() & (flag::SCRIPT | flag::WRITE | flag::WHOLE_DB) != 0
+        && multi.flags() & flag::LATER == 0;
+    let slot = slots.first().copied().or((uses_data || session.is_sent_on).then(|| home(view)));
+    let refused = |reason| {
+        Way::Refused(Error::Text(format!("EXECABORT Transaction discarded because of: {reason}").into()))
     };
-    match why_it_cannot_leave(session, multi, connection) {
-        Some(reason) => {
-            Way::Refused(Error::Text(format!("EXECABORT Transaction discarded because of: {reason}").into()))
-        }
-        None => Way::Transaction(exec, to),
+    let is_of_all_nodes = |(spec, args): &&(&Spec, Vec<Vec<u8>>)| {
+        let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+        !is_publish(spec) && of_all_nodes(view, connection.client.door, spec, &args) != Ok(None)
+    };
+    if let Some((spec, _)) = keyless().find(is_of_all_nodes) {
+        return refused(format!("'{}' is for all nodes, so send it outside of MULTI", spec.full_name));
     }
+    let to = match (&watching[..], slot) {
+        _ if !is_of_one => None,
+        ([link], _) if first.is_none_or(|owner| owner == Some(link.key.node)) => Some(To::Watched),
+        ([_, ..], _) => None,
+        ([], Some(slot)) if !is_served_here(slot) => Some(To::Slot(slot)),
+        ([], _) => return Way::Alone,
+    };
+    why_it_cannot_leave(session, multi, connection).map_or(Way::Transaction(exec, to), refused)
 }
 
 /// Why a transaction may not be sent to another node.
@@ -296,11 +368,8 @@ fn why_it_cannot_leave<E: Env>(
     multi: &Multi,
     connection: &Connection<E>,
 ) -> Option<String> {
-    if let Some(link) = &*connection.routed().watching.borrow() {
-        let user = session.user().map_or(DEFAULT, |user| &user.name);
-        if (&link.key.user[..], link.key.db, link.key.is_resp3) != (user, session.db, session.is_resp3) {
-            return Some("the user, the database or the protocol has changed since WATCH".into());
-        }
+    if !connection.routed().watching.borrow().iter().all(|link| link.key.fits(session)) {
+        return Some("the user, the database or the protocol has changed since WATCH".into());
     }
     multi.queue.iter().find_map(|(spec, args)| {
         if stays_here(spec) {

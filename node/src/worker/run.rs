@@ -217,8 +217,13 @@ impl<E: Env> Worker<E> {
         let looked_up = || self.stats().hits.get() + self.stats().misses.get();
         let looked_up_before = looked_up();
         let mut result = self.run_items(core, inside, batch, group, batch_state, &mut session, ahead);
-        // Another node asks for data only; a search looks up no key.
-        result.is_data |= is_hop || looked_up() != looked_up_before || session.written != written;
+        let is_touched = looked_up() != looked_up_before || session.written != written;
+        if !is_touched && (is_hop || result.ran < group.items.len()) {
+            // A command that waits has shown nothing, so a change of roles need not end its connection.
+            let ran = &batch.items[group.items.start..][..result.ran];
+            result.is_data = ran.iter().any(|item| self.may_show_data(batch, item, is_hop));
+        }
+        result.is_data |= is_touched;
         drop(session);
         if result.ran > 0 && connection.is_ready() {
             self.postpone(connection, false);
@@ -234,6 +239,12 @@ impl<E: Env> Worker<E> {
         }
         self.reply(core, connection, batch_state, written, &result);
         has_run_all
+    }
+
+    /// For a command that has looked up no key, as a search and a transaction of DBSIZE do not.
+    fn may_show_data(&self, batch: &Batch<E>, item: &Item, is_hop: bool) -> bool {
+        let spec = item.spec.or_else(|| self.shared.engine.table.resolve(&batch.args(item)).ok());
+        spec.is_none_or(|spec| !spec.has(flag::STALE) || is_hop && spec.has(flag::SCATTERED | flag::LONG))
     }
 
     fn run_items(

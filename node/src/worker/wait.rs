@@ -4,12 +4,16 @@ use super::Worker;
 use super::connection::{Connection, Phase};
 use crate::env::Env;
 use crate::observe;
+use engine::Error;
 use engine::keys::waiters::SlotWaiters;
 use proto::Slot;
+use proto::resp::Reply;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+
+pub(crate) const UNBLOCKED: &[u8] = b"-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n";
 
 impl<E: Env> Worker<E> {
     pub(super) fn block(&self, connection: &Rc<Connection<E>>, waiter: Arc<engine::keys::waiters::Waiter>) {
@@ -54,7 +58,7 @@ impl<E: Env> Worker<E> {
 
     /// A connection that waited has its reply: it reads on, or goes on with what came meanwhile.
     pub(crate) fn go_on(&self, connection: &Rc<Connection<E>>) {
-        connection.has_deferred.set(!connection.input.borrow().is_empty());
+        connection.has_deferred.set(connection.input_bytes() > 0);
         self.count_buffers(connection);
         connection.wake();
     }
@@ -69,10 +73,14 @@ impl<E: Env> Worker<E> {
     /// The waiter's queues cannot be served by another: the command runs again here.
     pub(super) fn run_again(&self, connection: &Rc<Connection<E>>) {
         let Some(waiter) = connection.waiter() else { return };
-        if !waiter.claim() {
-            return;
+        if waiter.claim() {
+            self.resubmit(connection, &waiter);
         }
-        self.end_wait(&waiter);
+    }
+
+    /// As [`Worker::run_again`], for a wait that was claimed.
+    fn resubmit(&self, connection: &Rc<Connection<E>>, waiter: &Arc<engine::keys::waiters::Waiter>) {
+        self.end_wait(waiter);
         let mut again = Vec::new();
         proto::resp::encode_command(waiter.args(), &mut again);
         again.extend_from_slice(&connection.input.borrow());
@@ -108,6 +116,7 @@ impl<E: Env> Worker<E> {
             (None, Some(count)) if connection.phase() == Phase::Waiting => {
                 (connection.client.command.load(Ordering::Relaxed) - 1, count)
             }
+            (None, None) if connection.is_routed() => return self.unblock_away(connection, is_error),
             _ => return,
         };
         self.postpone(connection, false);
@@ -116,18 +125,33 @@ impl<E: Env> Worker<E> {
         }
         self.stats().count_error("UNBLOCKED".into());
         self.stats().commands[spec_id].failed.add(1);
-        self.finish_wait(connection, b"-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n");
+        self.finish_wait(connection, UNBLOCKED);
     }
 
     /// Ends a wait for keys that this node does not serve any more.
     pub(super) fn end_demoted(&self, connection: &Rc<Connection<E>>) {
         let Some(waiter) = connection.waiter() else { return };
+        if self.shared.view.load().is_some() {
+            // It is answered with MOVED, or a router has it wait on at the new primary.
+            return self.resubmit(connection, &waiter);
+        }
         self.end_wait(&waiter);
         self.postpone(connection, false);
         self.stats().count_error("UNBLOCKED".into());
         self.stats().commands[waiter.spec().id].failed.add(1);
         self.finish_wait(connection, crate::replica::wait::DEMOTED);
         connection.close(true);
+    }
+
+    /// Tells a router that nothing has run which is not answered yet. Otherwise it would not know, and disconnect its clients.
+    pub(super) fn refuse_the_rest(&self, connection: &Rc<Connection<E>>) {
+        if matches!(connection.phase(), Phase::Ready | Phase::InBatch | Phase::Parked) {
+            let mut out = Reply::new(false);
+            let error = Error::text("TRYAGAIN This node is about to end");
+            engine::execute::hop::refuse(&connection.session.borrow(), 0, &[], &error, &mut out);
+            connection.send(out.as_bytes(), 0, self.released());
+            connection.close(true);
+        }
     }
 
     pub(super) fn finish_wait(&self, connection: &Rc<Connection<E>>, reply: &[u8]) {

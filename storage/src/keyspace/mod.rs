@@ -9,6 +9,7 @@ pub(crate) mod db;
 pub(crate) mod directory;
 pub(crate) mod entry;
 pub(crate) mod gate;
+pub(crate) mod holds;
 pub(crate) mod keyhash;
 mod large_value;
 pub(crate) mod lock;
@@ -57,6 +58,7 @@ pub struct Keyspace {
     pub(crate) clock: AtomicU32,
     gate: Gate,
     token: Token,
+    holds: Arc<holds::Holds>,
     json_names: OnceLock<Arc<Names>>,
     reserved: reservation::Reserved,
     scale: Scale,
@@ -124,6 +126,7 @@ impl Keyspace {
             clock: AtomicU32::new(0),
             gate: Gate::default(),
             token: Token::default(),
+            holds: Default::default(),
             json_names: OnceLock::new(),
             reserved: Default::default(),
             scale: Scale::FULL,
@@ -183,6 +186,10 @@ impl Keyspace {
     /// What a script holds that may wait for slots.
     pub fn token(&self) -> &Token {
         &self.token
+    }
+    /// The slots that transactions over several shards hold.
+    pub fn holds(&self) -> &Arc<holds::Holds> {
+        &self.holds
     }
 
     #[inline]

@@ -52,7 +52,9 @@ pub fn admit_as(
     if session.in_multi() && (spec.has(flag::NO_MULTI) || is_mixed(session, spec)) {
         return Err(Error::text("ERR Command not allowed inside a transaction"));
     }
-    if let Err(denied) = session.check(spec, args) {
+    if let Err(denied) = session.check(spec, args)
+        && !(session.face == Face::Hop && spec.has(flag::FOR_ROUTER))
+    {
         let acl_context = if session.in_multi() { Context::Multi } else { Context::Toplevel };
         context.host.denied(&denied, acl_context, spec, args, session);
         return Err(denied.error(session.denied_user(), spec));
@@ -64,6 +66,10 @@ pub fn admit_as(
     }
     // Redis: whatever is queued takes memory, be it a command that takes none.
     let is_queued = session.in_multi() && !spec.has(flag::NOT_QUEUED);
+    if is_queued && session.is_routed() && context.cluster.is_some() && !context.status.has_lease {
+        // It will run at another node, whose state counts.
+        return Ok(());
+    }
     if is_queued || (flags | queued_flags(session, spec)) & flag::DENYOOM != 0 {
         evict::make_room(context)?;
     }
@@ -138,6 +144,8 @@ pub(crate) fn may_write(context: &ExecContext, spec: &Spec) -> Result<(), Error>
     if status.is_replica && !status.is_paused {
         // In a cluster a key leads to its owner; what has no key would change this replica alone.
         let has_no_key = spec.has(flag::WHOLE_DB) || matches!(spec.command.run, Handler::Engine(_));
+        // The voters decide a change of indexes, whichever node asks them.
+        let has_no_key = has_no_key && !spec.has(flag::SCATTERED);
         let is_refused = context.settings.replica_read_only && (context.cluster.is_none() || has_no_key);
         return if is_refused { Err(Error::ReadOnlyReplica) } else { Ok(()) };
     }
@@ -173,12 +181,17 @@ pub enum Route {
 /// Decides by slot, for a command or a transaction with these flags. `slots`: of all keys, ascending; a command without keys
 /// runs here.
 pub fn route(context: &ExecContext, session: &Session, slots: &[Slot], flags: u64) -> Result<Route, Error> {
-    let is_write = flags & flag::WRITE != 0;
+    // A router's client is at a replica only by a change of roles, and a script that says nothing of itself may write.
+    let is_write = flags & flag::WRITE != 0
+        || session.has_router && flags & (flag::SCRIPT | flag::READONLY) == flag::SCRIPT;
     // RESTORE-ASKING asks by itself.
     let is_asking = session.is_asking || flags & flag::ASKING != 0;
     let Some(view) = context.cluster else { return Ok(Route::Here) };
-    if session.is_primary_link || slots.is_empty() {
+    if session.is_primary_link {
         return Ok(Route::Here);
+    }
+    if slots.is_empty() {
+        return route_keyless(context, session, flags);
     }
     if session.importing.is_some() {
         // The move's target takes them; without a lease it may have been replaced.
@@ -204,6 +217,40 @@ pub fn route(context: &ExecContext, session: &Session, slots: &[Slot], flags: u6
         };
     }
     route_by_owner(context, view, session, slot, owner.id, (is_write, is_asking))
+}
+
+/// What names no key runs here. For a router's client, what may use data runs only at a primary that serves.
+fn route_keyless(context: &ExecContext, session: &Session, flags: u64) -> Result<Route, Error> {
+    let needs_primary = match session.marks_refusals {
+        true => flags & (flag::WRITE | flag::SCRIPT | flag::WHOLE_DB) != 0,
+        false => {
+            session.is_routed() && flags & (flag::WRITE | flag::SCRIPT) != 0 && !is_local_read(session, flags)
+        }
+    };
+    match (needs_primary && !context.status.has_lease, context.status.is_replica) {
+        (false, _) => Ok(Route::Here),
+        (true, true) => Err(Error::text("TRYAGAIN This node is no primary any more")),
+        (true, false) => Err(Error::CLUSTER_DOWN),
+    }
+}
+
+fn is_local_read(session: &Session, flags: u64) -> bool {
+    session.is_readonly && flags & flag::READONLY != 0 && flags & flag::WRITE == 0 && !session.in_multi()
+}
+
+/// As [`route`], for a transaction that holds its slots: it runs unless they are lost.
+pub(super) fn route_held(context: &ExecContext, slots: &[Slot]) -> Result<Route, Error> {
+    let owns_all =
+        |view: &ClusterView| slots.iter().all(|s| view.owner(*s).is_some_and(|o| o.id == view.myself));
+    match context.status.has_lease && context.cluster.is_some_and(owns_all) {
+        true => Ok(Route::Here),
+        false => Err(Error::CLUSTER_DOWN),
+    }
+}
+
+/// Whether the client sees no cluster, and this node's shard has all keys.
+pub(crate) fn is_one_server(context: &ExecContext, session: &Session) -> bool {
+    context.cluster.is_none_or(|view| session.face != Face::Cluster && view.has_all_slots(view.my_primary()))
 }
 
 /// Keys of several slots are for clients that know none, and for slots that stay together.

@@ -5,15 +5,18 @@ use super::command_context::{Unfinished, Waiting};
 use super::locks::{Locks, Place, Places};
 use super::session::Multi;
 use super::{
-    Outcome, conclude, discard, held, is_copied, keys, paused, push, remember, run_engine, run_host, run_one,
-    transaction,
+    Outcome, abort, away, conclude, held, hop, is_copied, keys, paused, push, remember, run_engine, run_host,
+    run_one, transaction,
 };
 use crate::acl::Context;
 use crate::keys::{Keys, SizeLimit};
 use crate::spec::{Handler, flag};
 use crate::{Args, Error, ExecContext, Session, Spec, script};
+use proto::Slot;
 use proto::resp::Reply;
 use smallvec::SmallVec;
+
+pub(super) const ABORTED: Error = Error::text("EXECABORT Transaction discarded because of previous errors.");
 
 pub(super) fn watch(
     context: &mut ExecContext,
@@ -40,6 +43,7 @@ pub(super) fn watch(
     Ok(Outcome::Done)
 }
 
+/// `Err`: the caller discards the transaction, or has the router send it on.
 pub(super) fn exec(
     context: &mut ExecContext,
     session: &mut Session,
@@ -47,71 +51,62 @@ pub(super) fn exec(
 ) -> Result<Outcome, Error> {
     let Some(transaction) = &session.multi else { return Err(Error::text("ERR EXEC without MULTI")) };
     if transaction.is_aborted {
-        transaction::discard(session, context.engine);
-        return Err(Error::text("EXECABORT Transaction discarded because of previous errors."));
+        return Err(ABORTED);
     }
     let flags = transaction.flags();
     if flags & flag::UNNAMED_KEYS != 0 && context.exclusive.is_none() {
         return Ok(Outcome::NeedsGate);
     }
-    let slots = transaction.slots();
-    let route = match admission::route(context, session, &slots, flags & !flag::ASKING) {
-        Ok(route) => route,
-        Err(error) => {
-            transaction::discard(session, context.engine);
-            return Err(error);
-        }
+    let (slots, is_held) = (transaction.slots(), transaction.hold.is_some());
+    let route = match is_held {
+        true => admission::route_held(context, &slots)?,
+        false => admission::route(context, session, &slots, flags & !flag::ASKING)?,
     };
-    if context.status.is_paused && flags & (flag::WRITE | flag::MAY_REPLICATE) != 0 {
+    if context.status.is_paused && flags & (flag::WRITE | flag::MAY_REPLICATE) != 0 && !is_held {
         return Ok(Outcome::again_later());
     }
-    if flags & flag::SCRIPT != 0 && script::run::may_meet_paused(context, session, &slots) {
+    if flags & flag::SCRIPT != 0 && !is_held && script::run::may_meet_paused(context, session, &slots) {
         return Ok(Outcome::again_later());
     }
     let locks = match transaction::locks_of(session, context, &slots) {
         Ok(locks) => locks,
-        Err(slot) => {
-            return held(context, slot).map_err(|error| discard(context, session, &error));
-        }
+        // The other shards run their parts whatever holds this one up.
+        Err(slot) if is_held => return Ok(Outcome::Busy(slot)),
+        Err(slot) => return held(context, slot).map_err(|error| abort(&error)),
     };
-    if let Err(error) = admission::check_import(session) {
-        drop(locks);
-        transaction::discard(session, context.engine);
-        return Err(error);
-    }
+    admission::check_import(session)?;
     let mut keys = keys(context, session, locks);
-    if let Some(slot) = paused(&mut keys, session, &slots) {
+    let waits = match (is_held, &session.watches) {
+        (true, _) => hop::paused_for_holder(&mut keys, &slots),
+        (false, None) => paused(&mut keys, session, &slots),
+        (false, Some(_)) => paused(&mut keys, session, &transaction::with_watched(session, &slots)),
+    };
+    if let Some(slot) = waits {
         keys.give_back(context);
         return Ok(Outcome::Busy(slot));
     }
-    if is_copied(context, &mut keys, &slots, flags) {
-        keys.give_back(context);
-        transaction::discard(session, context.engine);
-        return Err(Error::TryAgain);
-    }
-    if route != Route::Here
-        && let Err(error) = admission::check_presence_of_queued(context, session, route, &mut keys, slots[0])
-    {
+    if !is_held && let Err(error) = check_moves(context, session, &mut keys, route, &slots) {
         conclude(context, session, &mut keys, &slots);
-        transaction::discard(session, context.engine);
         return Err(error);
     }
-    let is_broken = transaction::is_watch_broken(session, &mut keys);
+    let is_broken = !is_held && transaction::is_watch_broken(session, &mut keys);
     if !is_broken && transaction::lacks_values(session, &mut keys) {
         conclude(context, session, &mut keys, &slots);
         return Ok(Outcome::Cold);
     }
-    let transaction = session.multi.take().expect("checked above");
+    let mut transaction = session.multi.take().expect("checked above");
     let mut later = None;
     if is_broken {
         out.null_array();
     } else if transaction.flags() & flag::LATER != 0 {
-        later = Some(transaction.queue);
+        later = Some(std::mem::take(&mut transaction.queue));
     } else if !run_queue(context, session, &mut keys, &transaction, out) {
         session.multi = Some(transaction);
         conclude(context, session, &mut keys, &slots);
         return Ok(Outcome::Elsewhere);
     }
+    // The slots are still locked, and those who wait for their keys are served next.
+    transaction.hold = None;
     conclude(context, session, &mut keys, &slots);
     transaction::unwatch(session, context.engine);
     if let Some(queue) = later {
@@ -119,6 +114,30 @@ pub(super) fn exec(
         return Ok(Outcome::Later);
     }
     Ok(Outcome::Done)
+}
+
+/// Refuses a transaction, whose slots are locked, that a slot move is in the way of.
+pub(super) fn check_moves(
+    context: &ExecContext,
+    session: &Session,
+    keys: &mut Keys<'_>,
+    route: Route,
+    slots: &[Slot],
+) -> Result<(), Error> {
+    let multi = session.multi.as_ref().expect("in a transaction");
+    if is_copied(context, keys, slots, multi.flags()) {
+        for (spec, args) in multi.queue.iter().filter(|(spec, _)| !away::has_parts(spec)) {
+            let slots = spec.slots(&args.iter().map(Vec::as_slice).collect::<Vec<_>>()).unwrap_or_default();
+            let writes = if spec.has(flag::SCRIPT) { multi.flags() } else { spec.command.flags };
+            if is_copied(context, keys, &slots, writes) {
+                return Err(Error::TryAgain);
+            }
+        }
+    }
+    match route {
+        Route::Here => Ok(()),
+        _ => admission::check_presence_of_queued(context, session, route, keys, slots[0]),
+    }
 }
 
 /// False: it has only read so far, and has come to a command that takes long. All of it is to run elsewhere.
@@ -130,6 +149,8 @@ fn run_queue<'g>(
     out: &mut Reply,
 ) -> bool {
     let start = out.len();
+    // The reply is for a client, and no part of a search.
+    keys.is_hop = false;
     // What the commands before have changed stays.
     let gives_up = keys.set_gives_up(false);
     out.array(transaction.queue.len());

@@ -179,6 +179,10 @@ pub trait Host {
     fn primary_address(&self) -> Option<String> {
         None
     }
+    /// Whether all keys of the slot have come here, and its change of owner is being decided.
+    fn is_slot_due(&self, _slot: proto::Slot) -> bool {
+        false
+    }
     /// Gives the session of something that takes long its user as it is now; one that is gone may do nothing.
     fn renew_user(&mut self, _session: &mut Session) {}
     /// The client read these keys, whose slots are locked, and wants to be told when they change.

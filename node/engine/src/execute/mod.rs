@@ -6,10 +6,12 @@ pub mod command_context;
 mod exec;
 pub mod exec_context;
 pub mod fast_path;
+pub mod hop;
 pub mod locks;
 pub mod mirror;
 #[cfg(test)]
 mod moving_test;
+pub mod on_copies;
 pub mod propagate;
 #[cfg(test)]
 mod reserved_test;
@@ -17,7 +19,7 @@ pub mod session;
 pub mod transaction;
 
 use crate::keys::waiters::Waiter;
-use crate::keys::{Keys, SLOT_COPIED, blocking};
+use crate::keys::{Keys, SLOT_COPIED, SLOT_HELD, blocking};
 use crate::spec::table::Spec;
 use crate::spec::{FlowCommand, Handler, flag};
 use crate::{Args, Error, Rng, script};
@@ -80,15 +82,23 @@ pub fn execute(
     };
     let outcome = match result {
         Ok(outcome) => outcome,
+        Err(error)
+            if resolved.as_ref().is_ok_and(|spec| hop::is_for_router(context, session, spec, &error)) =>
+        {
+            out.truncate(start);
+            session.is_sent_on = true;
+            Outcome::again_later()
+        }
+        Err(error) if resolved.as_ref().is_ok_and(|spec| is_early(context, session, spec, args, &error)) => {
+            out.truncate(start);
+            Outcome::again_later()
+        }
         Err(error) => {
             refuse(context, session, resolved.as_ref().ok().copied(), &error);
             out.truncate(start);
-            out.error(&error.to_string());
-            if resolved.as_ref().is_ok_and(|spec| spec.has(flag::ENDS_IF_REFUSED)) {
-                Outcome::Close
-            } else {
-                after(session, &error)
-            }
+            let flags = resolved.as_ref().map_or(0, |spec| spec.command.flags);
+            let outcome = hop::refuse(session, flags, args, &error, out);
+            if flags & flag::ENDS_IF_REFUSED != 0 { Outcome::Close } else { outcome }
         }
     };
     let is_final =
@@ -100,6 +110,15 @@ pub fn execute(
         finish(session, out, start, resolved.as_ref().map_or(0, |spec| spec.command.flags));
     }
     outcome
+}
+
+/// Whether the source of a slot may have sent the client here, and know of the new owner sooner than this node. MOVED would send
+/// it back and forth.
+fn is_early(context: &ExecContext, session: &Session, spec: &Spec, args: Args, error: &Error) -> bool {
+    let is_due = |slot: &Slot| context.host.is_slot_due(*slot);
+    session.face == Face::Cluster
+        && error.code() == "MOVED"
+        && spec.slots(args).is_some_and(|slots| slots.first().is_some_and(is_due))
 }
 
 /// Answers BUSY in the place of [`execute`] while a slow script holds the global lock exclusively. False: it has ended
@@ -122,14 +141,6 @@ pub fn refuse_busy(
     out.error(&error.to_string());
     finish(session, out, start, spec.map_or(0, |spec| spec.command.flags));
     true
-}
-
-/// What becomes of a connection whose command ended with an error.
-fn after(session: &Session, error: &Error) -> Outcome {
-    match session.face == Face::Hop && error.is_unrun() {
-        true => Outcome::Close,
-        false => Outcome::Done,
-    }
 }
 
 /// One-shot states end with the command.
@@ -194,6 +205,11 @@ fn run_resolved(
     {
         return run_keys(context, session, spec, args, raw, out);
     }
+    if session.face == Face::Hop
+        && let Some(command) = hop::is_admitted(session, spec)
+    {
+        return run_flow(context, session, spec, command, args, out);
+    }
     if let Err(error) = admission::admit(context, session, spec, args) {
         if context.status.is_loading_new && error.code() == "LOADING" {
             return Ok(Outcome::again_later());
@@ -207,7 +223,7 @@ fn run_resolved(
     let is_handed_over =
         session.takes_redirects() && status.is_replica && status.is_paused && context.cluster.is_none();
     if (context.status.is_changing_role || is_handed_over)
-        && !spec.has(flag::STALE)
+        && (!spec.has(flag::STALE) || is_about_keys(session, spec))
         && !session.is_primary_link
     {
         return Ok(Outcome::again_later());
@@ -253,6 +269,9 @@ fn run_resolved(
     match spec.command.run {
         Handler::Keys(_) => run_keys(context, session, spec, args, raw, out),
         Handler::Host => {
+            if spec.has(flag::WAITS) && session.marks_refusals {
+                admission::route(context, session, &[], flag::WRITE)?;
+            }
             let (outcome, is_replayed) = run_host(context, session, spec, args, out)?;
             if is_replayed {
                 replay(context, session, args, raw, 0);
@@ -274,6 +293,18 @@ fn run_resolved(
     }
 }
 
+/// Scripts, EXEC and WATCH may run at a stale replica, but use the keys of a primary.
+fn is_about_keys(session: &Session, spec: &Spec) -> bool {
+    match spec.command.run {
+        Handler::Flow(FlowCommand::Exec) => session
+            .multi
+            .as_ref()
+            .is_some_and(|m| m.common_flags() & flag::STALE == 0 || m.flags() & flag::SCRIPT != 0),
+        Handler::Flow(FlowCommand::Watch) => true,
+        _ => spec.has(flag::SCRIPT),
+    }
+}
+
 /// Runs a command of a transaction's flow; writes its reply or its error.
 fn run_flow(
     context: &mut ExecContext,
@@ -287,10 +318,16 @@ fn run_flow(
     let result = match command {
         FlowCommand::Exec => exec::exec(context, session, out),
         FlowCommand::Watch => exec::watch(context, session, spec, args, out),
+        FlowCommand::Hop => hop::run(context, session, args, out),
         _ => transaction::unlocked(command, session, context.engine, out).map(|()| Outcome::Done),
     };
-    if matches!(result, Ok(Outcome::Busy(_) | Outcome::NeedsGate | Outcome::Elsewhere | Outcome::Cold)) {
-        return result;
+    match &result {
+        Ok(Outcome::Busy(_) | Outcome::NeedsGate | Outcome::Elsewhere | Outcome::Cold) => return result,
+        Err(error) if hop::is_for_router(context, session, spec, error) => return result,
+        Err(_) if command == FlowCommand::Exec && session.in_multi() => {
+            transaction::discard(session, context.engine);
+        }
+        _ => {}
     }
     let ticks = context.local.lap(context.ticks);
     let stats = context.stats.ran(spec.id, ticks);
@@ -300,8 +337,7 @@ fn run_flow(
     result.or_else(|error| {
         stats.failed.add(1);
         context.stats.count_error(error.code());
-        out.error(&error.to_string());
-        Ok(after(session, &error))
+        Ok(hop::refuse(session, 0, args, &error, out))
     })
 }
 
@@ -312,6 +348,9 @@ fn aborted(context: &ExecContext, session: &mut Session, spec: &Spec, error: Err
         session.multi.get_or_insert_default().is_aborted = true;
     }
     if !matches!(spec.command.run, Handler::Flow(FlowCommand::Exec)) || !session.in_multi() {
+        return error;
+    }
+    if hop::is_for_router(context, session, spec, &error) || hop::is_marked(session, &error) {
         return error;
     }
     if error.code() == "REDIRECT" {
@@ -432,6 +471,9 @@ fn run_keys(
     {
         admission::route(context, session, &[slot], spec.command.flags)?;
     }
+    if session.marks_refusals && spec.has(flag::WHOLE_DB) {
+        hop::route_page(context, session, spec, args)?;
+    }
     let mut places = Places::of(&context.engine.keyspace, spec, args, context.first_key.as_slice());
     let slots = places.number();
     run_placed(context, session, spec, args, raw, out, places, &slots)
@@ -467,7 +509,7 @@ fn run_placed(
         keys.give_back(context);
         return Ok(Outcome::Busy(slot));
     }
-    if slots.len() > 1 && is_copied(context, &mut keys, slots, spec.command.flags) {
+    if slots.len() > 1 && is_copied(context, &mut keys, slots, spec.command.flags) && !away::has_parts(spec) {
         keys.give_back(context);
         return Err(Error::TryAgain);
     }
@@ -483,7 +525,8 @@ fn run_placed(
         conclude(context, session, &mut keys, slots);
         return Ok(Outcome::Cold);
     }
-    let waiting = if session.is_primary_link { Waiting::Refused } else { Waiting::Allowed };
+    let waiting =
+        if session.is_primary_link || session.never_waits { Waiting::Refused } else { Waiting::Allowed };
     let start = out.len();
     keys.may_reply_unlocked = true;
     keys.locks.give_way();
@@ -539,15 +582,19 @@ fn outcome_of(
     }
 }
 
-/// A slot that pauses while it moves to another shard: its commands wait.
+/// A slot that pauses while it moves to another shard, or that a transaction holds: its commands wait.
 pub(crate) fn paused(keys: &mut Keys<'_>, session: &Session, slots: &[Slot]) -> Option<Slot> {
     if session.is_primary_link {
         return None;
     }
-    slots.iter().copied().find(|slot| keys.locks.guard(*slot).state().ownership == storage::Ownership::Paused)
+    slots.iter().copied().find(|slot| {
+        let state = keys.locks.guard(*slot).state();
+        state.ownership == storage::Ownership::Paused
+            || state.flags & SLOT_HELD != 0 && hop::is_held(keys, *slot)
+    })
 }
 
-/// A change of several slots could not follow one of them that is being copied to another shard.
+/// A change of several slots could not follow one of them that is being copied to another shard, unless it has a part for each slot.
 pub(crate) fn is_copied(context: &ExecContext, keys: &mut Keys<'_>, slots: &[Slot], flags: u64) -> bool {
     let is_change = flags & (flag::WRITE | flag::MAY_REPLICATE) != 0;
     let mut is_one = |slot: &Slot| keys.locks.guard(*slot).state().flags & SLOT_COPIED != 0;

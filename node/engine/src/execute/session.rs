@@ -5,8 +5,8 @@ pub use crate::keys::watched::WatchedKey;
 use crate::keys::watched::Watched;
 use crate::spec::{flag, key};
 use crate::{Args, Spec};
-use proto::Slot;
 use proto::resp::Limits;
+use proto::{Mono, Slot};
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -60,6 +60,14 @@ pub struct Session {
     /// Of the commands that it has brought.
     pub import_checksum: Checksum,
     pub face: Face,
+    /// It came by a port whose commands this node's router may send to other nodes.
+    pub has_router: bool,
+    /// This node could not run its next command. The router sends that to the owner, also if that seems to be this node.
+    pub is_sent_on: bool,
+    /// CLUSTER HOP MARK was sent: commands that did not run are marked.
+    pub marks_refusals: bool,
+    /// A blocking command answers at once, as in a transaction.
+    pub(crate) never_waits: bool,
     pub reply_mode: ReplyMode,
     /// Channels, patterns and sharded channels.
     pub subscriptions: [usize; 3],
@@ -134,6 +142,10 @@ impl Session {
             importing: None,
             import_checksum: Checksum::default(),
             face: Face::Cluster,
+            has_router: false,
+            is_sent_on: false,
+            marks_refusals: false,
+            never_waits: false,
             reply_mode: ReplyMode::On,
             subscriptions: [0; 3],
             multi: None,
@@ -275,6 +287,10 @@ impl Session {
             importing: self.importing.clone(),
             import_checksum: self.import_checksum,
             face: self.face,
+            has_router: self.has_router,
+            is_sent_on: self.is_sent_on,
+            marks_refusals: self.marks_refusals,
+            never_waits: self.never_waits,
             reply_mode: self.reply_mode,
             subscriptions: self.subscriptions,
             multi: None,
@@ -308,6 +324,12 @@ impl Session {
     pub fn take_back(&mut self, lent: Session) {
         let (multi, watches) = (self.multi.take(), self.watches.take());
         *self = Session { multi, watches, ..lent };
+    }
+
+    /// It is a client of this node's router, and no router itself.
+    #[inline]
+    pub fn is_routed(&self) -> bool {
+        self.has_router && self.face == Face::OneServer
     }
 
     pub fn is_subscribed(&self) -> bool {
@@ -351,6 +373,8 @@ pub struct Multi {
     pub is_aborted: bool,
     /// Bytes of the queued arguments.
     pub bytes: usize,
+    /// Its slots are held until EXEC, since that time.
+    pub hold: Option<(storage::Hold, Mono)>,
     /// Flags that some of them has, and those that some of them lacks.
     some: u64,
     lacking: u64,

@@ -6,7 +6,7 @@ pub use crate::keys::watched::WatchedKey;
 pub use crate::spec::FlowCommand;
 
 use super::locks::{Locks, ascending};
-use super::session::Session;
+use super::session::{Face, Session};
 use crate::keys::Keys;
 use crate::keys::waiters::SlotWaiters;
 use crate::keys::watched::{Presence, Watched};
@@ -79,7 +79,17 @@ pub fn is_watch_broken(session: &Session, keys: &mut Keys<'_>) -> bool {
             let presence = keys.presence(key);
             keys.db = session.db;
             presence == Presence::Expired && !watched.is_expired()
+                || session.face != Face::Cluster && may_be_elsewhere(keys, key, presence)
         })
+}
+
+/// Whether another shard may have the key by now, where nobody watches it.
+fn may_be_elsewhere(keys: &Keys<'_>, key: &[u8], presence: Presence) -> bool {
+    let slot = Slot::of_key(key);
+    keys.cluster.is_some_and(|view| {
+        view.owner(slot).is_none_or(|owner| owner.id != view.myself)
+            || presence != Presence::Live && view.hint(slot).is_some()
+    })
 }
 
 /// Whether values have to be read before a transaction, whose slots are locked, can run. Those of all its commands are noted.
@@ -99,7 +109,7 @@ pub fn watched_slots(session: &Session) -> SmallVec<[Slot; 4]> {
     with_watched(session, &[])
 }
 
-fn with_watched(session: &Session, slots: &[Slot]) -> SmallVec<[Slot; 4]> {
+pub(super) fn with_watched(session: &Session, slots: &[Slot]) -> SmallVec<[Slot; 4]> {
     ascending(slots.iter().copied().chain(watched_keys(session).map(Slot::of_key)))
 }
 
@@ -122,7 +132,7 @@ pub fn unlocked(
         FlowCommand::Discard if !session.in_multi() => return Err(Error::text("ERR DISCARD without MULTI")),
         FlowCommand::Discard => discard(session, engine),
         FlowCommand::Unwatch => unwatch(session, engine),
-        FlowCommand::Exec | FlowCommand::Watch => unreachable!("these take locks"),
+        FlowCommand::Exec | FlowCommand::Watch | FlowCommand::Hop => unreachable!("these take locks"),
     }
     out.ok();
     Ok(())
@@ -197,7 +207,7 @@ pub static COMMANDS: &[Command] = &[
         group: Group::Transactions,
         complexity: "O(1) for every key.",
         arity: -2,
-        flags: FLOW,
+        flags: FLOW | flag::PER_KEY,
         acl: acl::TRANSACTION,
         keys: &[KeySpec::range(1, -1, 1, key::RO)],
         args: &[Arg::key("key", 0).multiple()],

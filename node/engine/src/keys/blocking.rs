@@ -128,11 +128,14 @@ fn attempt(keys: &mut Keys<'_>, rng: &mut Rng, waiter: &Arc<Waiter>) -> Attempt 
     reply.map_or(Attempt::Nothing, Attempt::Done)
 }
 
-/// Whether one of a waiter's slots has left since it began to wait, or is about to. Only the checks of a new command can tell
-/// whether it may still run here.
+/// Whether one of a waiter's slots has left since it began to wait, is about to, or is held. Only the checks of a new command can
+/// tell whether it may still run here.
 fn is_any_moving(keys: &mut Keys<'_>, slots: &[Slot]) -> bool {
     let view = keys.cluster;
     slots.iter().any(|slot| {
+        if keys.engine.keyspace.holds().has(*slot) {
+            return true;
+        }
         let state = keys.locks.guard(*slot).state();
         let is_apart = |view: &ClusterView| {
             state.flags & SLOT_COPIED != 0 || view.owner(*slot).is_none_or(|owner| owner.id != view.myself)

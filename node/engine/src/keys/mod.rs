@@ -50,6 +50,10 @@ pub const SLOT_COPIED: u8 = 1;
 pub const SLOT_MIRRORED: u8 = 2;
 /// Flag of a slot: it is paused while MIGRATE sends some of its keys.
 pub const SLOT_SENDS_KEYS: u8 = 4;
+/// Flag of a slot: a transaction over several shards may hold it. [`storage::Holds`] knows.
+pub const SLOT_HELD: u8 = 8;
+/// Flag of a slot: who has paused it waits for the transaction that holds it.
+pub const SLOT_AWAITS_HOLD: u8 = 16;
 
 /// Whether this node may remove keys of a locked slot by itself, by expiry or eviction. While a slot arrives only its source removes
 /// keys, which may have got more time there. While it is paused its keys are counted, or on their way.
@@ -116,6 +120,8 @@ pub struct Keys<'g> {
     pub is_for_all_nodes: bool,
     /// Another node asks, for one of its clients.
     pub is_hop: bool,
+    /// See [`crate::spec::flag::ALL_OR_NOTHING`].
+    pub is_probe: bool,
     /// The user of a search command may delete every key.
     may_delete_any: bool,
     pub yield_point: Option<&'g YieldPoint<'g>>,
@@ -233,6 +239,7 @@ impl<'g> Keys<'g> {
             cluster: context.cluster,
             is_for_all_nodes: false,
             is_hop: false,
+            is_probe: false,
             may_delete_any: true,
             yield_point: context.yield_point,
             size_limit: SizeLimit::at_scale(context.may_move, context.engine.keyspace.scale()),
@@ -360,10 +367,7 @@ impl<'g> Keys<'g> {
 
     /// What the command uses has to be in one slot: others may be another node's.
     pub fn is_in_one_slot(&self) -> bool {
-        let has_all = |view: &ClusterView| {
-            view.me().slots.iter().map(|r| r.iter().count()).sum::<usize>() == Slot::COUNT
-        };
-        self.cluster.is_some_and(|view| !(self.is_for_all_nodes && has_all(view)))
+        self.cluster.is_some_and(|view| !(self.is_for_all_nodes && view.has_all_slots(view.my_primary())))
     }
 
     /// Where a key is.

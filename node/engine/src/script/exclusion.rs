@@ -1,7 +1,7 @@
 //! What a script takes before its slots, so that it gets all it asks for once it has written. See the head of [`super`].
 
 use super::reach::{Bounds, Reach};
-use crate::execute::{self, Outcome};
+use crate::execute::{self, Outcome, admission};
 use crate::{Error, ExecContext, Session};
 use proto::Slot;
 use storage::TokenHeld;
@@ -61,9 +61,9 @@ pub(super) fn take<'g>(
     }
 }
 
-/// In a cluster a script is refused the keys of other slots than those that it has.
+/// In a cluster a script is refused the keys of other slots than those that it has, unless its client sees one shard as one server.
 fn is_confined(context: &ExecContext, session: &Session, slots: &[Slot]) -> bool {
-    context.cluster.is_some() && !session.is_primary_link && !slots.is_empty()
+    !admission::is_one_server(context, session) && !session.is_primary_link && !slots.is_empty()
 }
 
 /// Whether a script under the exclusive global lock may come to a slot that MIGRATE has paused. It has to wait before it begins.

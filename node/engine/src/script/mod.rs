@@ -53,7 +53,7 @@ mod native;
 mod pack;
 mod pattern;
 pub(crate) mod prepared;
-mod reach;
+pub(crate) mod reach;
 pub mod run;
 mod sandbox;
 mod search;

@@ -19,7 +19,8 @@ use crate::execute::admission::{self, Route};
 use crate::execute::command_context::Waiting;
 use crate::execute::exec_context::Ran;
 use crate::execute::locks::{Locks, Places};
-use crate::execute::{self, Outcome};
+use crate::execute::session::Face;
+use crate::execute::{self, Outcome, away};
 use crate::keys::{Keys, SizeLimit, evict};
 use crate::spec::table::Spec;
 use crate::spec::{Handler, flag};
@@ -207,6 +208,15 @@ pub fn load(context: &mut ExecContext, text: &[u8]) -> Result<String, Error> {
     compile(context, script, true).map(|(script, _)| script.name.to_string())
 }
 
+/// Has the cache know a script, as EVAL does, without compiling it. A router keeps its clients' scripts so, and hands them to owners.
+pub fn keep(engine: &Engine, text: &[u8]) {
+    if engine.scripts.cache.get(&sha_of(text)).is_none()
+        && let Ok(script) = new_script(engine, text)
+    {
+        engine.scripts.cache.insert(script, false);
+    }
+}
+
 /// Whether a script of these flags may run here. Follows `scriptPrepareForRun`.
 fn check(context: &ExecContext, session: &Session, prepared: &Prepared, is_oom: bool) -> Result<(), Error> {
     let flags = prepared.flags;
@@ -220,7 +230,7 @@ fn check(context: &ExecContext, session: &Session, prepared: &Prepared, is_oom: 
             false => Ok(()),
         };
     }
-    if flags.has(ScriptFlags::NO_CLUSTER) && context.cluster.is_some() {
+    if flags.has(ScriptFlags::NO_CLUSTER) && !admission::is_one_server(context, session) {
         return Err(Error::text("ERR Can not run script on cluster, 'no-cluster' flag is set."));
     }
     if is_stale && !flags.has(ScriptFlags::ALLOW_STALE) {
@@ -258,6 +268,8 @@ pub(crate) fn execute(
     debugger.iter().for_each(|debugger| debugger.open());
     let prepared = match prepare(context, command, args) {
         Ok(prepared) => prepared,
+        // The router may have the text, or send the command to a node that has it.
+        Err(error) if error == NO_SCRIPT && session.marks_refusals => return Err(error),
         Err(error) => return Ok(fail(context, spec, args, session.db, &error, out)),
     };
     let flags = prepared.flags.command_flags(spec.command.flags);
@@ -442,6 +454,8 @@ fn invoke<'g>(
     let vm = context.local.scripts.take(prepared.kind);
     let db = keys.db;
     keys.size_limit = SizeLimit::NONE;
+    // The script gets the replies, and no node that joins a search.
+    keys.is_hop = false;
     // It looks ahead itself, command by command.
     let gives_up = keys.set_gives_up(false);
     keys.effects.guests.has_waited = false;
@@ -797,6 +811,16 @@ impl Run<'_, '_> {
         if is_stale && !spec.has(flag::STALE) {
             return refused("ERR Can not execute the command on a stale replica");
         }
+        if self.session.face != Face::Cluster
+            && away::is_of_all_keys(spec)
+            && !admission::is_one_server(self.context, &self.session)
+        {
+            let name = &spec.full_name;
+            let text = format!(
+                "ERR A script runs at one shard, so it cannot call '{name}', which is about all shards"
+            );
+            return Err(Error::Text(text.into()).into());
+        }
         // Rights may have been taken since the script began.
         self.context.host.renew_user(&mut self.session);
         if let Err(denied) = self.session.check(spec, args) {
@@ -845,7 +869,10 @@ impl Run<'_, '_> {
             }
         };
         // Slots move one by one: what one script writes stays in those that it has declared, which is one for most clients.
-        if !self.slots.is_empty() && !slots.iter().all(|slot| self.slots.contains(slot)) {
+        if !self.slots.is_empty()
+            && !admission::is_one_server(self.context, &self.session)
+            && !slots.iter().all(|slot| self.slots.contains(slot))
+        {
             let flags = self.prepared.flags;
             return match flags.has(ScriptFlags::COMPAT | ScriptFlags::ALLOW_CROSS_SLOT) {
                 true => refused(NOT_LOCAL),

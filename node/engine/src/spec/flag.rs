@@ -58,6 +58,18 @@ pub const SCATTERED: u64 = 1 << 32;
 /// If it is refused, its connection ends: what was sent behind it must not run without it.
 pub const ENDS_IF_REFUSED: u64 = 1 << 33;
 
+/// It says the same of each key, so a router may split it. Commands with the tip `multi_shard` need no flag.
+pub const PER_KEY: u64 = 1 << 34;
+
+/// It takes from the first key that has something, so a router may try its keys one after the other.
+pub const FIRST_KEY: u64 = 1 << 35;
+
+/// It changes all its keys or none. With [`crate::keys::Keys::is_probe`] it answers as it would, and changes nothing.
+pub const ALL_OR_NOTHING: u64 = 1 << 36;
+
+/// A router sends it on its own account: on its connections it needs no rights.
+pub const FOR_ROUTER: u64 = 1 << 37;
+
 /// Counts as set on every command.
 pub const ANY: u64 = 1 << 31;
 /// While its answer is made elsewhere, its client counts as blocked.

@@ -430,6 +430,8 @@ pub enum FlowCommand {
     Discard,
     Watch,
     Unwatch,
+    /// CLUSTER HOP, which routers send.
+    Hop,
 }
 
 /// The commands that run a script.

@@ -4,7 +4,7 @@ use super::link::{PausedAt, Progress, Sender};
 use super::state::record;
 use crate::env::Env;
 use crate::shared::{Shared, throttle};
-use engine::keys::{SLOT_COPIED, SLOT_SENDS_KEYS};
+use engine::keys::{SLOT_AWAITS_HOLD, SLOT_COPIED, SLOT_SENDS_KEYS};
 use gossip::topology::Move;
 use gossip::{Command, Request};
 use migration::Tag;
@@ -47,6 +47,7 @@ pub fn spawn<E: Env>(
         link: None,
         failure: String::new(),
         paused_since: None,
+        awaits_holds: false,
     };
     effects.into_iter().for_each(|e| export.carry_out(e));
     tokio::task::spawn_local(export.run(events));
@@ -62,6 +63,8 @@ struct Export<E: Env> {
     failure: String,
     /// The slots are served by no node.
     paused_since: Option<Mono>,
+    /// They are paused, but transactions that hold some of them have yet to run (F10).
+    awaits_holds: bool,
 }
 
 struct Link {
@@ -129,6 +132,7 @@ impl<E: Env> Export<E> {
 
     /// Turns what the link did into events.
     fn observe(&mut self) {
+        self.count_paused();
         let Some(link) = &mut self.link else { return };
         let progress = link.progress.clone();
         let failure = progress.failure.borrow().clone();
@@ -145,7 +149,7 @@ impl<E: Env> Export<E> {
             self.step(Event::Copied { items });
         }
         // Every write from before the pause has a number then, and so has the check behind them.
-        if self.paused_since.is_some() && progress.pause.get().is_none() {
+        if self.paused_since.is_some() && !self.awaits_holds && progress.pause.get().is_none() {
             self.step(Event::Paused { items });
         }
         self.step(Event::Ack { tag: self.core.tag(), applied: safe, safe });
@@ -209,11 +213,13 @@ impl<E: Env> Export<E> {
         self.mv.slots.iter().flat_map(|range| range.iter())
     }
 
-    /// Pauses the slots and counts their keys. Once a slot's lock was held, no command is in the middle of it.
+    /// Pauses the slots. Once a slot's lock was held, no command is in the middle of it.
     ///
     /// MIGRATE ends a pause of its own when it likes. While it has one, nothing is paused here, and the core tries again later.
     fn pause(&mut self) {
-        let Some(link) = &self.link else { return };
+        if self.link.is_none() {
+            return;
+        }
         let since = self.shared.env.now().mono;
         for (paused, slot) in self.slots().enumerate() {
             let mut guard = self.shared.lock_for_node(slot);
@@ -222,25 +228,42 @@ impl<E: Env> Export<E> {
                 return self.serve(paused);
             }
             guard.state_mut().ownership = Ownership::Paused;
+            if self.shared.engine.keyspace.holds().has(slot) {
+                guard.state_mut().flags |= SLOT_AWAITS_HOLD;
+            }
+        }
+        (self.paused_since, self.awaits_holds) = (Some(since), true);
+        self.count_paused();
+    }
+
+    /// Counts the keys of the paused slots, once no transaction holds one.
+    fn count_paused(&mut self) {
+        let holds = self.shared.engine.keyspace.holds();
+        let Some(link) = self.link.as_ref().filter(|_| self.awaits_holds) else { return };
+        if self.slots().any(|slot| holds.has(slot)) {
+            return;
         }
         // A command under the exclusive global lock may have changed a slot and unlocked it, and not be in the feed yet.
         drop(self.shared.close_gate());
         let keys = self.slots().map(|slot| self.shared.engine.keyspace.slot_len_of_all(slot)).sum();
         link.progress.pause.set(Some(PausedAt { feed_end: self.shared.feed.end().0, keys }));
         link.progress.has_work.notify_one();
-        self.paused_since = Some(since);
+        self.awaits_holds = false;
     }
 
     /// Serves the first `count` slots again.
     fn serve(&self, count: usize) {
         for slot in self.slots().take(count) {
-            self.shared.lock_for_node(slot).state_mut().ownership = Ownership::Serving;
+            let mut guard = self.shared.lock_for_node(slot);
+            guard.state_mut().ownership = Ownership::Serving;
+            guard.state_mut().flags &= !SLOT_AWAITS_HOLD;
         }
     }
 
     /// What the slots held still goes on: here, or with an answer that names the new owner.
     fn end_pause(&mut self) {
         let Some(since) = self.paused_since.take() else { return };
+        self.awaits_holds = false;
         self.link.iter().for_each(|link| link.progress.pause.set(None));
         self.serve(usize::MAX);
         let paused_us = self.shared.env.now().mono.since(since).as_micros() as u64;

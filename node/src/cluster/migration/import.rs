@@ -6,6 +6,10 @@ use engine::execute::session::Face;
 use engine::{Error, HostOutcome};
 use migration::Tag;
 use proto::{Epoch, Offset};
+use std::time::Duration;
+
+/// After CHECK, clients that ask for the slots wait this long at most for the change of owner. Then they are sent to the source.
+const DECISION: Duration = Duration::from_secs(2);
 
 /// The reply to BEGIN of a target that knows CHECK and BEHIND. Older ones answer OK.
 pub(super) const BEGUN: &str = "OK CHECK";
@@ -55,6 +59,8 @@ fn check<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
     if cx.session.import_checksum.0 != checksum {
         return Err(Error::err("The target has received other commands than the source has sent"));
     }
+    let until = cx.host.batch_state.now.mono + DECISION;
+    shared.migrations.arriving().due.insert(id, (until, mv.slots.clone()));
     cx.ok()
 }
 

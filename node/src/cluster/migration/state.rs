@@ -3,7 +3,7 @@
 use gossip::topology::Move;
 use migration::Tag;
 use migration::target::Arrivals;
-use proto::{NodeId, SlotRange};
+use proto::{Mono, NodeId, Slot, SlotRange};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -42,6 +42,13 @@ impl Migrations {
     }
     pub(super) fn arriving(&self) -> MutexGuard<'_, Arriving> {
         self.arriving.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+    /// See [`engine::Host::is_slot_due`].
+    pub fn is_due(&self, slot: Slot, now: Mono) -> bool {
+        let has = |(until, slots): &(Mono, Vec<SlotRange>)| {
+            now < *until && slots.iter().any(|range| range.contains(slot))
+        };
+        self.arriving().due.values().any(has)
     }
     pub fn list(&self) -> Vec<Migration> {
         self.lock().clone()
@@ -91,6 +98,8 @@ pub struct Arriving {
     attempts: Arrivals,
     /// By move: false fences the connection of its latest attempt off.
     connections: BTreeMap<u64, Arc<AtomicBool>>,
+    /// By move whose keys are all here: until when commands on its slots wait for the decision.
+    pub(super) due: BTreeMap<u64, (Mono, Vec<SlotRange>)>,
 }
 
 impl Arriving {
@@ -109,6 +118,7 @@ impl Arriving {
     /// Ends what came for moves that are over.
     pub fn retain(&mut self, is_listed: impl Fn(u64) -> bool) {
         self.attempts.retain(&is_listed);
+        self.due.retain(|id, _| is_listed(*id));
         self.connections.retain(|id, connection| {
             let stays = is_listed(*id);
             connection.store(stays, Ordering::Release);

@@ -16,7 +16,7 @@ mod slot_stats;
 use crate::client::registry::Door;
 use crate::env::Env;
 use crate::worker::host::{Functions, HostCx};
-use engine::spec::{Arg, Command, Group, Handler, flag};
+use engine::spec::{Arg, Command, FlowCommand, Group, Handler, KeySpec, flag, key};
 use engine::{Error, HostOutcome};
 use proto::{ClusterView, NodeId, Slot};
 
@@ -36,6 +36,8 @@ const CHANGE: Command = Command {
     flags: flag::ADMIN | flag::STALE | flag::NO_ASYNC_LOADING | flag::NO_MULTI,
     ..SHOW
 };
+/// What routers send on their own account.
+const INTERNAL: u64 = flag::ADMIN | flag::STALE | flag::LOADING | flag::NOSCRIPT | flag::FOR_ROUTER;
 /// As redis-cli repairs a cluster, in transactions.
 const CHANGE_IN_MULTI: Command = Command { flags: CHANGE.flags & !flag::NO_MULTI | flag::LATER, ..CHANGE };
 const SLOT_LIST: &[Arg] = &[Arg::integer("slot").multiple()];
@@ -347,6 +349,37 @@ pub static COMMANDS: &[Command] = &[Command {
             ..SHOW
         },
         Command {
+            name: "hop",
+            summary: "An internal command by which the router of another node steers its connection.",
+            since: "8.0.0",
+            arity: -3,
+            // What it runs may wait, and stays with the worker.
+            flags: INTERNAL | flag::NOT_QUEUED | flag::BLOCKING,
+            args: &[Arg::string("verb"), Arg::string("arg").optional().multiple()],
+            run: Handler::Flow(FlowCommand::Hop),
+            ..SHOW
+        },
+        Command {
+            name: "await",
+            summary: "An internal command by which the router of another node waits until one of some keys exists.",
+            since: "8.0.0",
+            arity: -3,
+            flags: flag::ADMIN | flag::NOSCRIPT | flag::NO_MULTI | flag::FOR_ROUTER | flag::BLOCKING,
+            keys: &[KeySpec::range(2, -1, 1, key::RO)],
+            args: &[Arg::key("key", 0).multiple()],
+            run: Handler::Keys(engine::execute::hop::await_keys),
+            ..SHOW
+        },
+        Command {
+            name: "subscribers",
+            summary: "An internal command by which the router of another node counts subscribers, or listens for its own.",
+            since: "8.0.0",
+            arity: -3,
+            flags: INTERNAL,
+            args: &[Arg::string("verb"), Arg::string("channel").optional()],
+            ..SHOW
+        },
+        Command {
             name: "saveconfig",
             summary: "Saves the topology: every version is saved when it is decided.",
             ..CHANGE
@@ -499,6 +532,7 @@ pub fn functions<E: Env>() -> Functions<E> {
         ("cluster|replicate", change::replicate::<E>),
         ("cluster|reset", change::reset::<E>),
         ("cluster|route", route::run::<E>),
+        ("cluster|subscribers", route::subscribers::<E>),
         ("cluster|saveconfig", |cx| {
             view(cx)?;
             cx.ok()

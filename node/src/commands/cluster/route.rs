@@ -1,10 +1,11 @@
-//! CLUSTER ROUTE: the connection carries commands of another node's clients from now on.
+//! What the router of another node sends. After CLUSTER ROUTE the connection carries the commands of its clients.
 
 use super::{Outcome, view};
 use crate::env::Env;
 use crate::worker::host::HostCx;
-use engine::Error;
 use engine::execute::session::Face;
+use engine::{Error, HostOutcome};
+use std::sync::atomic::Ordering;
 
 /// `CLUSTER ROUTE user protocol [rule ...]`. Who may run anything may also act for somebody with fewer rights, so this needs no secret of
 /// its own. The user is this node's, with the rights that it has here, as far as the rules allow them too.
@@ -32,7 +33,31 @@ pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     cx.session.users_epoch = epoch;
     cx.session.set_user(Some(user), true);
     cx.session.is_resp3 = is_resp3;
+    // With `port-face plain` a replica would answer reads, and a router asks for the primary's values.
+    (cx.session.is_readonly, cx.session.has_router) = (false, false);
     cx.session.face = if cx.shared().env.lacks_rule("F3") { Face::OneServer } else { Face::Hop };
     cx.out.set_resp3(is_resp3);
     cx.ok()
+}
+
+/// `CLUSTER SUBSCRIBERS COUNT channel | PATTERNS | JOIN`
+pub fn subscribers<E: Env>(cx: &mut HostCx<E>) -> Outcome {
+    view(cx)?;
+    match cx.args[2..] {
+        [b"COUNT", channel] => {
+            let count = cx.shared().pubsub.receivers(channel)?;
+            cx.out.int(count as i64);
+        }
+        [b"PATTERNS"] => {
+            let patterns = cx.shared().pubsub.patterns();
+            cx.out.array(patterns.len());
+            patterns.iter().for_each(|pattern| cx.out.bulk(pattern));
+        }
+        [b"JOIN"] => {
+            cx.host.client.is_listener.store(true, Ordering::Relaxed);
+            cx.out.ok();
+        }
+        _ => return Err(Error::Syntax),
+    }
+    Ok(HostOutcome::Done)
 }

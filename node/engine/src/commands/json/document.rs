@@ -212,6 +212,7 @@ pub const JSON_MSET: Command = Command {
     summary: "Sets values of several documents, all at one moment.",
     complexity: "O(n) where n is the size of the documents together",
     arity: -4,
+    flags: CHANGE.flags | flag::ALL_OR_NOTHING,
     keys: &[KeySpec::range(1, -1, 3, key::RW | key::UPDATE | key::ACCESS | key::VARIABLE_FLAGS)],
     vary: Some(|args| key::RW | key::UPDATE | access_of(args.iter().skip(2).step_by(3))),
     args: &[Arg::block("triplet", &[KEY, PATH, VALUE]).multiple()],
@@ -249,6 +250,9 @@ fn mset(cx: &mut Cx) -> Result<(), Error> {
             (Some(update), Some(json)) => update.apply(json),
             (Some(update), none) => *none = Some(update.into_new()),
         }
+    }
+    if cx.keys.is_probe {
+        documents.clear();
     }
     for (key, (old, json)) in documents {
         Update::Whole(json.expect("it was there or set")).store(cx, key, old, "json.mset");

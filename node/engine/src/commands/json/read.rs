@@ -9,7 +9,7 @@ use crate::Error;
 use crate::commands::collection::wrong_arity;
 use crate::execute::command_context::Cx;
 use crate::keys::Budget;
-use crate::spec::{Arg, Command, Handler, KeySpec, key};
+use crate::spec::{Arg, Command, Handler, KeySpec, flag, key};
 use crate::text::json_path::{Items, Path};
 use proto::resp::{Reply, format_double};
 use smallvec::SmallVec;
@@ -181,6 +181,7 @@ pub const JSON_MGET: Command = Command {
     summary: "Returns values of several documents as JSON.",
     complexity: "O(n) where n is the size of the documents together",
     arity: -3,
+    flags: BASE.flags | flag::PER_KEY,
     keys: &[KeySpec::range(1, -2, 1, key::RO | key::ACCESS)],
     args: &[KEY.multiple(), PATH],
     run: Handler::Keys(mget),

@@ -215,7 +215,13 @@ fn scan_all_nodes(
     let slot = Slot::new(cursor as u16 & (Slot::COUNT as u16 - 1)).expect("below the count");
     let (maker, place) = (cursor >> SLOT_BITS & ((1 << WHOSE_BITS) - 1), cursor >> (SLOT_BITS + WHOSE_BITS));
     let place = if maker == whose { place.reverse_bits() >> (u64::BITS - PLACE_BITS) } else { 0 };
-    let last = last_in_a_row(view, slot);
+    // A slot that moves key by key begins a page of its own, which waits until it has moved.
+    let moving = view
+        .hints
+        .iter()
+        .filter(|hint| hint.slot > slot)
+        .filter_map(|hint| Slot::new(hint.slot.number() - 1));
+    let last = moving.fold(last_in_a_row(view, slot), Slot::min);
     Ok(match (Scan { slot, place, last, count }).run(keys, each)? {
         Some((slot, 0)) => slot.number().into(),
         Some((slot, place)) => {
@@ -231,6 +237,24 @@ pub(super) fn last_in_a_row(view: &ClusterView, slot: Slot) -> Slot {
     let owner = |slot: Slot| view.owner(slot).map(|node| node.id);
     let following = |slot: &Slot| Slot::new(slot.number() + 1).filter(|next| owner(*next) == owner(*slot));
     std::iter::successors(Some(slot), following).last().expect("the slot itself")
+}
+
+/// For a client that sees one server: the cluster, if this node has keys of a slot that arrives or has left, for which it does not answer.
+fn with_foreign_keys<'g>(keys: &Keys<'g>) -> Option<&'g ClusterView> {
+    let view = keys.cluster.filter(|_| keys.is_for_all_nodes)?;
+    let mut foreign =
+        view.nodes.iter().filter(|node| node.id != view.my_primary()).flat_map(|node| &node.slots);
+    foreign
+        .any(|range| {
+            keys.engine.keyspace.next_occupied(keys.db, range.first).is_some_and(|slot| slot <= range.last)
+        })
+        .then_some(view)
+}
+
+/// Whether this node answers for its keys of a slot.
+fn answers_for(view: &ClusterView, slot: Slot) -> bool {
+    let me = view.my_primary();
+    view.owner(slot).is_none_or(|owner| owner.id == me) || view.hint(slot).is_some_and(|hint| hint.to == me)
 }
 
 /// [`Scan::run`] from a cursor to the last slot. Returns the next cursor, 0 at the end.
@@ -310,12 +334,16 @@ fn keys(cx: &mut Cx) -> Result<(), Error> {
     let mark = cx.out.mark();
     let mut count = 0;
     let mut cursor = 0;
+    // Keys may begin to arrive while it runs.
+    let view = cx.keys.cluster.filter(|_| cx.keys.is_for_all_nodes);
     // What is found in a part is copied once more: the reply grows while no slot is locked.
     let (mut found, mut ends): (Vec<u8>, Vec<usize>) = Default::default();
     loop {
         cursor = scan_from(cx.keys, cursor, KEYS_PART, &mut |key, _| {
             budget.allow_for(key.len());
-            if glob::matches_within(pattern, key, false, &budget) {
+            if glob::matches_within(pattern, key, false, &budget)
+                && view.is_none_or(|view| answers_for(view, Slot::of_key(key)))
+            {
                 found.extend_from_slice(key);
                 ends.push(found.len());
             }
@@ -348,15 +376,17 @@ pub const RANDOMKEY: Command = Command {
 };
 fn randomkey(cx: &mut Cx) -> Result<(), Error> {
     const TRIES_MAX: usize = 100; // as Redis: then even an expired key will do
-    let (db, now_ms) = (cx.keys.db, cx.keys.now_ms);
+    let (db, now_ms, view) = (cx.keys.db, cx.keys.now_ms, with_foreign_keys(cx.keys));
     for attempt in 0..TRIES_MAX {
         let start = Slot::new(cx.rng.below(Slot::COUNT as u64) as u16).expect("below the count");
         let keyspace = &cx.keys.engine.keyspace;
         let first = Slot::new(0).expect("slot 0");
-        let Some(slot) = keyspace.next_occupied(db, start).or_else(|| keyspace.next_occupied(db, first))
-        else {
-            break;
+        let next = |from: Slot| {
+            let following = |slot: &Slot| keyspace.next_occupied(db, Slot::new(slot.number() + 1)?);
+            let mut occupied = std::iter::successors(keyspace.next_occupied(db, from), following);
+            occupied.find(|slot| view.is_none_or(|view| answers_for(view, *slot)))
         };
+        let Some(slot) = next(start).or_else(|| next(first)) else { break };
         let rand = cx.rng.next_u64();
         let key = cx.keys.locks.visit(slot, |guard| {
             let entry = guard.db(db).sample(rand)?;
@@ -384,7 +414,15 @@ pub const DBSIZE: Command = Command {
     ..Command::BASE
 };
 fn dbsize(cx: &mut Cx) -> Result<(), Error> {
-    cx.out.int(cx.keys.engine.keyspace.len(cx.keys.db) as i64);
+    let db = cx.keys.db;
+    let mut count = cx.keys.engine.keyspace.len(db);
+    if let Some(view) = with_foreign_keys(cx.keys) {
+        count = 0;
+        for slot in Slot::all().filter(|slot| answers_for(view, *slot)) {
+            count += cx.keys.locks.visit(slot, |guard| guard.db(db).len())?;
+        }
+    }
+    cx.out.int(count as i64);
     Ok(())
 }
 

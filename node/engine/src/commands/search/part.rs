@@ -25,6 +25,9 @@ pub fn check_alone(cx: &Cx) -> Result<(), Error> {
 impl Part {
     /// `None`: this node has all documents.
     pub fn begin(cx: &Cx) -> Result<Option<Part>, Error> {
+        if !cx.keys.is_hop && !cx.keys.is_in_one_slot() {
+            return Ok(None);
+        }
         check_alone(cx)?;
         let Some(view) = cx.keys.cluster else { return Ok(None) };
         let version = view.epoch;

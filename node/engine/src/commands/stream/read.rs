@@ -43,7 +43,7 @@ pub const XREAD: Command = Command {
     summary: "Returns the entries of streams with ids above the given ones, waiting until there are any.",
     complexity: "For each stream mentioned: O(N) with N being the number of elements being returned, it means that XREAD-ing with a fixed COUNT is O(1). Note that when the BLOCK option is used, XADD will pay O(M) time in order to serve the M clients blocked on the stream getting new data.",
     arity: -4,
-    flags: flag::READONLY | flag::BLOCKING | flag::MOVABLE_KEYS,
+    flags: flag::READONLY | flag::BLOCKING | flag::MOVABLE_KEYS | flag::PER_KEY,
     keys: &[streams(1)],
     args: &[
         Arg::integer("count").token("COUNT").optional(),

@@ -427,7 +427,7 @@ pub const MSETNX: Command = Command {
     since: "1.0.1",
     complexity: "O(N) where N is the number of keys to set.",
     arity: -3,
-    flags: flag::WRITE | flag::DENYOOM,
+    flags: flag::WRITE | flag::DENYOOM | flag::ALL_OR_NOTHING,
     keys: &[KeySpec::range(1, -1, 2, key::OW | key::INSERT)],
     args: &[Arg::block("data", &[Arg::key("key", 0), Arg::string("value")]).multiple()],
     tips: &["request_policy:multi_shard", "response_policy:agg_min"],
@@ -437,7 +437,7 @@ pub const MSETNX: Command = Command {
 fn msetnx(cx: &mut Cx) -> Result<(), Error> {
     check_pairs(cx)?;
     let is_any = cx.args[1..].iter().step_by(2).any(|key| cx.keys.exists(key));
-    if !is_any {
+    if !is_any && !cx.keys.is_probe {
         set_all(cx)?;
     }
     cx.out.int(!is_any as i64);

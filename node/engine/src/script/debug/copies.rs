@@ -14,19 +14,17 @@ pub use super::copied::{Copied, Copies};
 use super::Debugger;
 use crate::acl::{Context, Denied};
 use crate::execute::exec_context::{Host, HostOutcome};
-use crate::execute::propagate::{Feed, Unit};
+use crate::execute::on_copies::own_engine;
 use crate::keys::Keys;
 use crate::settings::EvictionPolicy;
 use crate::spec::{Handler, flag};
 use crate::stats::Stats;
-use crate::{Args, Engine, Error, ExecContext, Outcome, Session, Spec, execute};
+use crate::{Args, Error, ExecContext, Outcome, Session, Spec, execute};
 use proto::Slot;
 use proto::resp::Reply;
 use smallvec::SmallVec;
 use std::any::Any;
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use storage::Keyspace;
 
 const NEEDS_ALL: &str = "ERR An asynchronous debugging session has copies of the keys that are named alone, and this command looks at more: use SCRIPT DEBUG SYNC";
@@ -114,7 +112,8 @@ pub fn execute_on_copies(
     seed: [u64; 2],
     out: &mut Reply,
 ) -> Outcome {
-    let keyspace = Arc::new(Keyspace::new(context.engine.keyspace.databases(), seed));
+    let engine = own_engine(context.engine, seed);
+    let keyspace = engine.keyspace.clone();
     let mut settings = context.settings.clone();
     if settings.maxmemory > 0 {
         // What is left of the node's memory is for the copies. They are not evicted: the script would miss them.
@@ -122,15 +121,6 @@ pub fn execute_on_copies(
         settings.maxmemory = keyspace.used_bytes() + left;
         settings.maxmemory_policy = EvictionPolicy::NoEviction;
     }
-    let engine = Engine {
-        keyspace: keyspace.clone(),
-        table: context.engine.table.clone(),
-        feed: Arc::new(NoFeed),
-        mirror: Arc::new(crate::NoMirror),
-        scripts: Arc::default(),
-        search: Arc::default(),
-        rdb_version: context.engine.rdb_version.load(Ordering::Relaxed).into(),
-    };
     let stats = Stats::new(engine.table.len());
     let closed = keyspace.gate().close();
     let mut quiet = Quiet(context.host);
@@ -150,18 +140,6 @@ pub fn execute_on_copies(
         ..*context
     };
     execute(&mut own, session, &Ok(spec), args, None, out)
-}
-
-/// A feed without readers.
-struct NoFeed;
-
-impl Feed for NoFeed {
-    fn is_attached(&self) -> bool {
-        false
-    }
-    fn append(&self, _slot: Option<Slot>, _unit: &Unit) -> u64 {
-        0
-    }
 }
 
 /// The node, for a script that is seen by no client: what it may ask is answered, and what it may say goes into the log.

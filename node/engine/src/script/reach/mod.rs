@@ -224,6 +224,6 @@ pub(super) fn needs_gate(spec: &Spec, has_pattern: impl FnOnce() -> bool) -> boo
 }
 
 /// Whether a command with [`flag::ANY_KEY`] may name keys by a pattern.
-pub(super) fn has_pattern(args: Args) -> bool {
+pub(crate) fn has_pattern(args: Args) -> bool {
     args.iter().skip(2).any(|arg| arg.contains(&b'*'))
 }

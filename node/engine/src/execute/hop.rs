@@ -1,0 +1,272 @@
+//! What the engine does for a router: it marks the commands that did not run, and holds slots for a transaction over several shards.
+//! The rules are F3 and F10 of `docs/protocol.md`.
+//!
+//! Invariant: once CLUSTER HOP HOLD has answered HELD, EXEC is refused only if this node has lost its lease or the slots.
+
+use super::admission::{self, Route};
+use super::away::Plan;
+use super::command_context::{Cx, Waiting};
+use super::locks::{Locks, ascending};
+use super::session::Face;
+use super::{Outcome, conclude, exec, keys, paused, run_one, run_resolved, transaction};
+use crate::keys::waiters::Nothing;
+use crate::keys::{Keys, SLOT_AWAITS_HOLD, SLOT_HELD};
+use crate::spec::{FlowCommand, Handler, flag};
+use crate::{Args, Error, ExecContext, Session, Spec, script};
+use proto::resp::{Reply, encode_command};
+use proto::{ClusterView, Slot};
+use std::time::Duration;
+use storage::Ownership;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// A router that has not sent EXEC by then loses its hold. Choice: far above a round trip on a busy machine, and below the time after
+/// which clients give up.
+pub const HOLD_MAX: Duration = Duration::from_secs(2);
+
+/// Whether an error says that the command has not run, and may run later, elsewhere or in other parts.
+fn is_misplaced(error: &Error) -> bool {
+    error.is_unrun() || matches!(error, Error::CrossSlot | Error::ReadOnlyReplica) || error.code() == "ASK"
+}
+
+/// Whether this node's router sends a refused command on, so that its client sees no error.
+pub(super) fn is_for_router(context: &ExecContext, session: &Session, spec: &Spec, error: &Error) -> bool {
+    let is_about_data = match spec.command.run {
+        Handler::Flow(command) => command == FlowCommand::Exec,
+        Handler::Host | Handler::Container => false,
+        _ => !session.in_multi() && !spec.is_routed && !spec.has(flag::SCATTERED),
+    };
+    let is_routed =
+        context.cluster.is_some() && session.is_routed() && !session.is_asking && !session.is_monitor;
+    is_routed && is_about_data && is_misplaced(error)
+}
+
+/// Whether another node's router gets this error as a refusal.
+pub(super) fn is_marked(session: &Session, error: &Error) -> bool {
+    session.marks_refusals && (is_misplaced(error) || *error == script::run::NO_SCRIPT)
+}
+
+/// Writes the error of a command that has not run, and says what becomes of the connection.
+///
+/// A refusal is a blob error, which no command or script can answer. That of a read which may wait has a second line: the command,
+/// with what `$` has stood for.
+pub fn refuse(session: &Session, flags: u64, args: Args, error: &Error, out: &mut Reply) -> Outcome {
+    if !is_marked(session, error) {
+        out.error(&error.to_string());
+        return if session.face == Face::Hop && error.is_unrun() { Outcome::Close } else { Outcome::Done };
+    }
+    let mut text = error.to_string().into_bytes();
+    if flags & flag::BLOCKING != 0 && flags & flag::READONLY != 0 && !session.in_multi() {
+        text.push(b'\n');
+        encode_command(args, &mut text);
+    }
+    out.raw(&[format!("!{}\r\n", text.len()).as_bytes(), &text, b"\r\n"].concat());
+    // These two are about one key or one script: what stands behind them may run.
+    if matches!(&*error.code(), "ASK" | "NOSCRIPT") { Outcome::Done } else { Outcome::Close }
+}
+
+/// Whether a command of a router passes no gate: CLUSTER HOP asks those that matter to it, and for EXEC it has asked them.
+pub(super) fn is_admitted(session: &Session, spec: &Spec) -> Option<FlowCommand> {
+    let Handler::Flow(command) = spec.command.run else { return None };
+    let is_held = session.multi.as_ref().is_some_and(|multi| multi.hold.is_some());
+    (command == FlowCommand::Hop || command == FlowCommand::Exec && is_held).then_some(command)
+}
+
+/// `CLUSTER HOP verb ...`
+pub(super) fn run(
+    context: &mut ExecContext,
+    session: &mut Session,
+    args: Args,
+    out: &mut Reply,
+) -> Result<Outcome, Error> {
+    if session.face != Face::Hop {
+        return Err(Error::text("ERR CLUSTER HOP is for connections that CLUSTER ROUTE has opened"));
+    }
+    match (args[2], &args[3..]) {
+        (b"MARK", []) => session.marks_refusals = true,
+        (b"OWNERS", []) => {
+            out.int(context.cluster.map_or(0, owners));
+            return Ok(Outcome::Done);
+        }
+        (b"SCRIPT", [text]) => script::run::keep(context.engine, text),
+        // The keys stay watched.
+        (b"RELEASE", []) => session.multi = None,
+        (verb @ (b"TRY" | b"HOLD"), rest @ ([] | [b"PROBE"])) => {
+            return match hold(context, session, !rest.is_empty(), out)? {
+                Outcome::Busy(_) if verb == b"TRY" => {
+                    out.simple("BUSY");
+                    Ok(Outcome::Done)
+                }
+                outcome => Ok(outcome),
+            };
+        }
+        (b"NOW", command @ [_, ..]) if !session.in_multi() => {
+            let spec = context.engine.table.resolve(command)?;
+            if !matches!(spec.command.run, Handler::Keys(_)) {
+                return Err(Error::Syntax);
+            }
+            (session.never_waits, context.first_key) = (true, None);
+            let outcome = run_resolved(context, session, spec, command, None, out);
+            session.never_waits = false;
+            return outcome;
+        }
+        _ => return Err(Error::Syntax),
+    }
+    out.ok();
+    Ok(Outcome::Done)
+}
+
+/// A number that is the same for views in which the same shards have the same slots, and the same slots move key by key.
+pub fn owners(view: &ClusterView) -> i64 {
+    let of = |shard: &[u8], first: Slot, last: Slot| {
+        xxh3_64_with_seed(shard, (first.index() << 16 | last.index()) as u64)
+    };
+    let owned = view
+        .nodes
+        .iter()
+        .flat_map(|node| node.slots.iter().map(|range| of(&node.shard.0, range.first, range.last)));
+    let moving = view.hints.iter().map(|hint| of(b"", hint.slot, hint.slot));
+    (owned.chain(moving).fold(0, u64::wrapping_add) >> 1) as i64
+}
+
+/// Refuses a page of SCAN whose first slot is another node's, or whose keys are at two nodes.
+pub(super) fn route_page(
+    context: &ExecContext,
+    session: &Session,
+    spec: &Spec,
+    args: Args,
+) -> Result<(), Error> {
+    let Some(view) = context.cluster else { return Ok(()) };
+    let Plan::Pages(slot) = Plan::of(view, spec, args) else { return Ok(()) };
+    match admission::route(context, session, &[slot], spec.command.flags)? {
+        Route::Here => Ok(()),
+        _ => Err(Error::TryAgain),
+    }
+}
+
+/// Checks all that EXEC would check, and holds the slots of the transaction and of the watched keys. `is_probed`: its commands say first
+/// whether they would succeed.
+fn hold(
+    context: &mut ExecContext,
+    session: &mut Session,
+    is_probed: bool,
+    out: &mut Reply,
+) -> Result<Outcome, Error> {
+    let (flags, slots) = admit(context, session)?;
+    let status = &context.status;
+    if status.is_paused || status.is_paused_for_all || status.is_changing_role {
+        return Ok(Outcome::again_later());
+    }
+    // Also where only watched keys are here.
+    admission::route(context, session, &[], flag::WRITE)?;
+    let route = admission::route(context, session, &slots, flags & !flag::ASKING)?;
+    let view = context.cluster.ok_or(Error::CLUSTER_DOWN)?;
+    let all = match flags & flag::WHOLE_DB != 0 {
+        true => &view.me().slots[..],
+        false => &[],
+    };
+    let named = transaction::with_watched(session, &slots);
+    let held: Vec<Slot> =
+        ascending::<[Slot; 4]>(all.iter().flat_map(|range| range.iter()).chain(named)).into_vec();
+    let locks = match Locks::take(&context.engine.keyspace, &held) {
+        Ok(locks) => locks,
+        Err(slot) => return super::held(context, slot),
+    };
+    let mut keys = keys(context, session, locks);
+    let result = match paused(&mut keys, session, &held) {
+        Some(slot) => Ok(Some(Outcome::Busy(slot))),
+        None => check(context, session, &mut keys, (route, &slots), is_probed, out),
+    };
+    if let Ok(None) = result {
+        held.iter().for_each(|slot| keys.locks.guard(*slot).state_mut().flags |= SLOT_HELD);
+        let hold = context.engine.keyspace.holds().take(held);
+        session.multi.as_mut().expect("admitted").hold = Some((hold, context.now.mono));
+        out.simple("HELD");
+    }
+    conclude(context, session, &mut keys, &[]);
+    result.map(|outcome| outcome.unwrap_or(Outcome::Done))
+}
+
+/// The gates of EXEC, and the rights for each command. Returns the flags and the slots of the transaction.
+fn admit(context: &mut ExecContext, session: &Session) -> Result<(u64, Vec<Slot>), Error> {
+    let multi = session.multi.as_ref().filter(|multi| multi.hold.is_none());
+    let multi = multi.ok_or(Error::text("ERR There is no transaction to hold"))?;
+    if multi.is_aborted {
+        return Err(exec::ABORTED);
+    }
+    let exec = context.engine.table.declared(b"exec").expect("EXEC is declared");
+    let abort = |error: Error| if is_misplaced(&error) { error } else { super::abort(&error) };
+    admission::admit(context, session, exec, &[b"exec"]).map_err(abort)?;
+    for (spec, args) in &multi.queue {
+        let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+        session.check(spec, &args).map_err(|denied| abort(denied.error(session.denied_user(), spec)))?;
+    }
+    Ok((multi.flags(), multi.slots().into_vec()))
+}
+
+/// Looks at the keys, whose slots are locked. `None`: the transaction can run. Otherwise its answer is written, if it has one.
+fn check<'g>(
+    context: &mut ExecContext<'g>,
+    session: &Session,
+    keys: &mut Keys<'g>,
+    (route, slots): (Route, &[Slot]),
+    is_probed: bool,
+    out: &mut Reply,
+) -> Result<Option<Outcome>, Error> {
+    exec::check_moves(context, session, keys, route, slots)?;
+    if transaction::is_watch_broken(session, keys) {
+        out.null_array();
+        return Ok(Some(Outcome::Done));
+    }
+    if !is_probed {
+        return Ok(None);
+    }
+    if transaction::lacks_values(session, keys) {
+        return Ok(Some(Outcome::Cold));
+    }
+    let queue = session.multi.iter().flat_map(|multi| &multi.queue);
+    let (start, gives_up) = (out.len(), keys.set_gives_up(false));
+    keys.is_probe = true;
+    let mut is_failing = false;
+    for (spec, args) in queue.filter(|(spec, _)| spec.has(flag::ALL_OR_NOTHING)) {
+        let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+        keys.note_rights(session, spec, &args);
+        run_one(context, spec, &args, None, out, keys, Waiting::Refused);
+        is_failing = !matches!(&*out.since(start), b"+OK\r\n" | b":1\r\n");
+        if is_failing {
+            break;
+        }
+        out.truncate(start);
+    }
+    keys.is_probe = false;
+    keys.set_gives_up(gives_up);
+    Ok(is_failing.then_some(Outcome::Done))
+}
+
+/// Whether a transaction holds a locked slot.
+#[cold]
+pub(crate) fn is_held(keys: &mut Keys<'_>, slot: Slot) -> bool {
+    let is_held = keys.engine.keyspace.holds().has(slot);
+    if !is_held {
+        // Who drops a hold has no lock, and leaves the flag.
+        keys.locks.guard(slot).state_mut().flags &= !SLOT_HELD;
+    }
+    is_held
+}
+
+/// As [`paused`], for the transaction that holds the slots: a slot move waits for it.
+pub(super) fn paused_for_holder(keys: &mut Keys<'_>, slots: &[Slot]) -> Option<Slot> {
+    slots.iter().copied().find(|slot| {
+        let state = keys.locks.guard(*slot).state();
+        state.ownership == Ownership::Paused && state.flags & SLOT_AWAITS_HOLD == 0
+    })
+}
+
+/// `CLUSTER AWAIT key [key ...]` waits until one of the keys exists, and takes nothing.
+pub fn await_keys(cx: &mut Cx) -> Result<(), Error> {
+    let keys = &cx.args[2..];
+    match keys.iter().any(|key| cx.keys.exists(key)) {
+        true => cx.out.ok(),
+        false => cx.block(keys.iter().map(|key| key.to_vec()).collect(), 0, Nothing::Array),
+    }
+    Ok(())
+}

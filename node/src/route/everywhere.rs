@@ -1,0 +1,124 @@
+//! Commands for several nodes that name no key: who is asked, and who may be missing.
+
+use super::answer::{Answer, Parts, To};
+use crate::client::registry::Door;
+use crate::env::Env;
+use crate::worker::Worker;
+use engine::execute::away::{Join, is_for_all_nodes, is_of_all_keys};
+use engine::spec::{Group, flag};
+use engine::{Args, Error, Spec};
+use proto::ClusterView;
+use proto::resp::encode_command;
+use proto::view::{NodeView, Role};
+use std::rc::Rc;
+
+const EVENTS: &[u8] = b"notify-keyspace-events";
+
+/// For a command of the server that one node cannot answer for all at `router-port`: how the answers of all are joined.
+pub fn of_all_nodes(view: &ClusterView, door: Door, spec: &Spec, args: Args) -> Result<Option<Join>, Error> {
+    if door != Door::Router {
+        return Ok(None);
+    }
+    let join = match &*spec.full_name {
+        "config|set" if args.iter().skip(2).step_by(2).any(|name| name.eq_ignore_ascii_case(EVENTS)) => {
+            return match args.len() {
+                4 => Ok(Some(Join::AllSucceeded)),
+                _ => Err(Error::text(
+                    "ERR The router sets notify-keyspace-events at all nodes, and other directives at one: set it by itself",
+                )),
+            };
+        }
+        "publish" => Join::Sum,
+        "pubsub|numsub" => Join::SumByName,
+        "pubsub|channels" => Join::Distinct,
+        "pubsub|numpat" => Join::DistinctCount,
+        _ => return Ok(None),
+    };
+    Ok((view.nodes.len() > 1).then_some(join))
+}
+
+pub fn is_publish(spec: &Spec) -> bool {
+    spec.has(flag::PUBSUB) && spec.has(flag::MAY_REPLICATE) && spec.command.keys.is_empty()
+}
+
+impl<E: Env> Worker<E> {
+    pub(super) fn send_everywhere(
+        self: &Rc<Self>,
+        view: &ClusterView,
+        (spec, args, raw): (&Spec, Args, &[u8]),
+        how: Join,
+        answer: Answer<E>,
+    ) {
+        if how == Join::Min {
+            return self.send_wait(view, (args, raw), answer);
+        }
+        if is_of_all_keys(spec) {
+            return drop(tokio::task::spawn_local(self.clone().run_for_all_keys(raw.to_vec(), how, answer)));
+        }
+        // Other nodes only count the subscribers: a message reaches them over the bus.
+        let mut other = Vec::new();
+        match how {
+            _ if is_publish(spec) => {
+                encode_command(&[b"CLUSTER", &b"SUBSCRIBERS"[..], b"COUNT", args[1]], &mut other)
+            }
+            Join::DistinctCount => encode_command(&["CLUSTER", "SUBSCRIBERS", "PATTERNS"], &mut other),
+            _ => other.extend_from_slice(raw),
+        }
+        let own = if is_publish(spec) { raw } else { &other };
+        let asked = view.nodes.iter().filter_map(|node| whom(view, spec, node));
+        let bytes_for = |to: To| if to == To::Node(view.myself) { own } else { &other[..] };
+        let asked: Vec<(To, &[u8])> = asked.map(|to| (to, bytes_for(to))).collect();
+        self.send_to_all(view, &asked, how, super::hold::DOWN, answer);
+    }
+
+    /// WAIT is about what the client has written, wherever that was.
+    fn send_wait(self: &Rc<Self>, view: &ClusterView, (args, raw): (Args, &[u8]), answer: Answer<E>) {
+        let routed = answer.connection.routed();
+        routed.note_written_here(view, answer.connection.session.borrow().written);
+        // WAITAOF, which has an argument more, answers with two numbers.
+        let nobody: &[u8] = if args.len() > 3 { b"*2\r\n:0\r\n:0\r\n" } else { b":0\r\n" };
+        let Some(mut nodes) = routed.take_written(view) else { return self.answer_later(answer, nobody) };
+        if nodes.is_empty() {
+            nodes.push(view.my_primary());
+        }
+        let asked: Vec<(To, &[u8])> = nodes.iter().map(|node| (To::Node(*node), raw)).collect();
+        self.send_to_all(view, &asked, Join::Min, nobody, Answer { is_read: true, ..answer });
+    }
+
+    /// `stand_in`: counts as the answer of a [`To::Node`] that gives none.
+    fn send_to_all(
+        self: &Rc<Self>,
+        view: &ClusterView,
+        asked: &[(To, &[u8])],
+        how: Join,
+        stand_in: &'static [u8],
+        answer: Answer<E>,
+    ) {
+        if asked.iter().all(|(to, _)| matches!(to, To::Optional(_))) {
+            return self.answer_later(answer, super::hold::DOWN);
+        }
+        let parts = Parts::new(&answer, how, vec![Vec::new(); asked.len()], self.shared.env.rand(), stand_in);
+        for (place, (to, bytes)) in asked.iter().enumerate() {
+            self.send_or_hold(view, bytes, 1, answer.part(*to, &parts, place));
+        }
+    }
+}
+
+/// Whether a node is asked, and as what.
+fn whom(view: &ClusterView, spec: &Spec, node: &NodeView) -> Option<To> {
+    let is_here = node.id == view.myself;
+    if spec.has(flag::PUBSUB) {
+        return Some(if is_here { To::Node(node.id) } else { To::Optional(node.id) });
+    }
+    if node.serves_slots() {
+        return Some(To::Shard(node.shard));
+    }
+    let is_of_libraries = spec.command.group == Group::Scripting && spec.has(flag::WRITE);
+    match (is_here, is_of_libraries) {
+        // A primary without slots may get some.
+        (_, true) => (node.role == Role::Primary).then_some(To::Optional(node.id)),
+        // Scripts and directives are kept by each node for itself.
+        (true, false) if !spec.has(flag::WRITE) => Some(To::Node(node.id)),
+        _ => is_for_all_nodes(spec).then_some(To::Optional(node.id)),
+    }
+}
