@@ -1,8 +1,9 @@
 //! A client's conversation with a server: what is unanswered, and what the connection has left behind there. So another server can
 //! take it over at any moment.
 //!
-//! Invariant: a command that may have run is never sent again.
+//! Invariant: a command that may have run is never sent again, but for a PUBLISH that the former primary has answered as a replica.
 
+use super::subscriptions::Subscriptions;
 use engine::spec::{FlowCommand, Handler, flag};
 use engine::{Args, Error, Spec, Table};
 use proto::resp::{Reply, encode_command};
@@ -34,6 +35,8 @@ pub enum Fate {
     Denied(Vec<u8>),
     /// The server runs neither this command nor a write behind it: it has become a replica.
     Refused,
+    /// The new server refuses a step without which the client's commands would mean something else.
+    Failed,
 }
 
 /// See the module's head.
@@ -42,8 +45,11 @@ pub struct Conversation {
     pub sent: VecDeque<Sent>,
     /// What a new connection needs: each kind of command once, in order.
     setup: Vec<(String, Vec<u8>)>,
-    /// SUBSCRIBE and its kin.
-    subscriptions: Vec<Vec<u8>>,
+    subscriptions: Subscriptions,
+    /// Confirmations that the first command in `sent` has yet to get, if it has had one.
+    unconfirmed: usize,
+    /// PUBLISH commands that ran at the former primary when the subscribers may have left.
+    unheard: Vec<Vec<u8>>,
     /// What is queued since MULTI, which is the first.
     queue: Vec<Vec<u8>>,
     is_in_multi: bool,
@@ -51,14 +57,18 @@ pub struct Conversation {
     has_lost_watch: bool,
     is_resp3: bool,
     db: u16,
-    /// Replies that the client had from the server before.
-    known: usize,
+    /// For each reply that the client had from the server before: whether it must be no error.
+    known: VecDeque<bool>,
     /// Nobody knows which replies are for what, so no other server can take over.
     pub is_bound: bool,
 }
 
 fn is_flow(spec: Option<&Spec>, wanted: FlowCommand) -> bool {
     spec.is_some_and(|spec| matches!(spec.command.run, Handler::Flow(command) if command == wanted))
+}
+
+fn is_subscription(sent: &Sent) -> bool {
+    sent.spec.is_some_and(|spec| spec.has(flag::SUBSCRIBED) && spec.has(flag::PUBSUB))
 }
 
 /// Follows Redis 7.0: what a server says to writes when it has become a replica.
@@ -114,11 +124,15 @@ impl Conversation {
             _ => false,
         };
         out.extend_from_slice(&sent.bytes);
-        match spec.is_some_and(|spec| spec.has(flag::SUBSCRIBED) && spec.has(flag::PUBSUB)) {
-            // Its confirmations are messages.
-            true => self.subscriptions.push(sent.bytes),
-            false => self.sent.push_back(sent),
-        }
+        self.sent.push_back(sent);
+    }
+
+    pub fn is_subscribed(&self) -> bool {
+        !self.subscriptions.is_empty()
+    }
+    /// A new server has not yet answered all that [`Conversation::begin_again`] repeats.
+    pub fn is_replaying(&self) -> bool {
+        !self.known.is_empty()
     }
 
     /// Has the client told of an error in its turn. The server gets a command that it does not know, which fails a transaction too.
@@ -153,18 +167,24 @@ impl Conversation {
 
     /// Takes what the server says. `has_moved`: another server is the primary now.
     pub fn hear(&mut self, reply: &[u8], has_moved: bool) -> Fate {
-        if is_message(reply) && (reply[0] == b'>' || !self.subscriptions.is_empty()) {
-            return match is_confirmation(reply) && self.known > 0 {
-                true => {
-                    self.known -= 1;
-                    Fate::Drop
-                }
-                false => Fate::Pass(None),
-            };
+        let subscribes = self.sent.front().is_some_and(is_subscription);
+        let is_message = is_message(reply) && (reply[0] == b'>' || subscribes || self.is_subscribed());
+        if is_message && !is_confirmation(reply) {
+            return Fate::Pass(None);
         }
-        if self.known > 0 {
-            self.known -= 1;
-            return Fate::Drop;
+        if let Some(is_needed) = self.known.pop_front() {
+            return if is_needed && reply.starts_with(b"-") { Fate::Failed } else { Fate::Drop };
+        }
+        if is_message {
+            if subscribes {
+                if self.unconfirmed == 0 {
+                    self.unconfirmed = self.subscriptions.confirmations(&self.sent[0].bytes);
+                }
+                self.unconfirmed -= 1;
+                self.sent.drain(..usize::from(self.unconfirmed == 0));
+            }
+            self.subscriptions.confirm(reply);
+            return Fate::Pass(None);
         }
         if has_moved && is_refusal(reply) || is_end_of_wait(reply) {
             return Fate::Refused;
@@ -172,6 +192,13 @@ impl Conversation {
         let Some(sent) = self.sent.pop_front() else { return Fate::Pass(None) };
         if reply.first() != Some(&b'-') {
             self.learn(&sent, reply);
+        }
+        // Redis holds PUBLISH back during FAILOVER as it does a write, and then runs it as a replica.
+        if has_moved
+            && reply.starts_with(b":")
+            && sent.spec.is_some_and(|spec| spec.has(flag::PUBSUB) && spec.has(flag::MAY_REPLICATE))
+        {
+            self.unheard.push(sent.bytes.clone());
         }
         if let Some(denial) = sent.denial {
             return Fate::Denied(denial);
@@ -195,37 +222,52 @@ impl Conversation {
         } else if is(FlowCommand::Unwatch) {
             self.is_watching = false;
         }
-        let words = proto::resp::decode(&sent.bytes).ok().flatten().map(|(value, _)| value);
-        let words: Vec<String> = words
-            .iter()
-            .flat_map(|value| value.as_list().unwrap_or_default())
-            .map(|word| String::from_utf8_lossy(word.as_bytes().unwrap_or_default()).to_ascii_uppercase())
-            .collect();
-        let kind = match words.first().map(String::as_str) {
-            Some("SELECT") => {
-                self.db = words.get(1).and_then(|number| number.parse().ok()).unwrap_or(0);
-                "SELECT".to_string()
+        let value = proto::resp::decode(&sent.bytes).ok().flatten().map(|(value, _)| value);
+        let words = value.iter().flat_map(|value| value.as_list().unwrap_or_default());
+        self.learn_setup(&words.filter_map(|word| word.as_bytes()).collect::<Vec<_>>());
+    }
+
+    fn learn_setup(&mut self, args: &[&[u8]]) {
+        let word = |at: usize| {
+            args.get(at).map(|word| String::from_utf8_lossy(word).to_ascii_uppercase()).unwrap_or_default()
+        };
+        let (kind, args) = match (&*word(0), args) {
+            ("SELECT", _) => {
+                self.db = word(1).parse().unwrap_or(0);
+                (word(0), args)
             }
-            Some("HELLO") if words.len() > 1 => {
-                self.is_resp3 = words[1] == "3";
-                "HELLO".to_string()
+            ("HELLO", [_, _, options @ ..]) => {
+                self.is_resp3 = word(1) == "3";
+                let mut options = options;
+                while let [option, rest @ ..] = options {
+                    let is_login = option.eq_ignore_ascii_case(b"AUTH");
+                    let (operands, rest) = rest.split_at(rest.len().min(if is_login { 2 } else { 1 }));
+                    let name: &[&[u8]] = if is_login { &[b"AUTH"] } else { &[b"CLIENT", b"SETNAME"] };
+                    self.learn_setup(&[name, operands].concat());
+                    options = rest;
+                }
+                (word(0), &args[..2])
             }
-            Some("AUTH") => "AUTH".to_string(),
-            Some("CLIENT") => match words.get(1).map(String::as_str) {
-                Some("SETINFO") => words[..3].join(" "),
-                Some("SETNAME" | "TRACKING" | "NO-EVICT" | "NO-TOUCH" | "MAINT_NOTIFICATIONS") => {
-                    words[..2].join(" ")
+            ("AUTH", _) => (word(0), args),
+            ("CLIENT", _) => match &*word(1) {
+                "SETINFO" => (format!("CLIENT SETINFO {}", word(2)), args),
+                "SETNAME" | "TRACKING" | "NO-EVICT" | "NO-TOUCH" | "MAINT_NOTIFICATIONS" => {
+                    (format!("CLIENT {}", word(1)), args)
                 }
                 _ => return,
             },
-            Some("RESET") => {
-                *self = Conversation { sent: std::mem::take(&mut self.sent), ..Conversation::default() };
+            ("RESET", _) => {
+                let (sent, unheard) = (std::mem::take(&mut self.sent), std::mem::take(&mut self.unheard));
+                *self = Conversation { sent, unheard, ..Conversation::default() };
                 return;
             }
             _ => return,
         };
+        let mut bytes = Vec::new();
+        encode_command(args, &mut bytes);
         self.setup.retain(|(known, _)| *known != kind);
-        self.setup.push((kind, sent.bytes.clone()));
+        // All else needs the login.
+        self.setup.insert(if kind == "AUTH" { 0 } else { self.setup.len() }, (kind, bytes));
     }
 
     /// What a new server is told so that it goes on where the old one was: what the client had answers to, and then everything that
@@ -243,16 +285,20 @@ impl Conversation {
             }
         }
         let mut out = Vec::new();
-        for (_, bytes) in &self.setup {
+        (self.known, self.unconfirmed) = (VecDeque::new(), 0);
+        for (kind, bytes) in &self.setup {
             out.extend_from_slice(bytes);
+            // Not all servers know these, and the client's commands do not depend on them.
+            self.known.push_back(!kind.starts_with("CLIENT SETINFO") && kind != "CLIENT MAINT_NOTIFICATIONS");
         }
-        self.known = self.setup.len() + self.queue.len();
-        for bytes in &self.subscriptions {
-            out.extend_from_slice(bytes);
-            let words = proto::resp::decode(bytes).ok().flatten();
-            let channels = words.iter().flat_map(|(value, _)| value.as_list()).map(|words| words.len() - 1);
-            self.known += channels.sum::<usize>().max(1);
+        for bytes in std::mem::take(&mut self.unheard) {
+            out.extend_from_slice(&bytes);
+            self.known.push_back(false);
         }
+        let subscriptions = self.subscriptions.renew(&mut out);
+        self.known.extend(std::iter::repeat_n(true, subscriptions));
+        // EXEC tells of an error among these.
+        self.known.extend(std::iter::repeat_n(false, self.queue.len()));
         self.queue.iter().for_each(|bytes| out.extend_from_slice(bytes));
         self.sent.iter().for_each(|sent| out.extend_from_slice(&sent.bytes));
         out
@@ -284,6 +330,7 @@ mod tests {
                 Fate::Drop => "drop",
                 Fate::Instead(_) | Fate::Denied(_) => "instead",
                 Fate::Refused => "refused",
+                Fate::Failed => "failed",
             }
         }
         fn done(&mut self, line: &str) {
@@ -359,15 +406,45 @@ mod tests {
         assert_eq!(client.send("EXEC"), "EXEC");
     }
 
+    fn confirmation(verb: &str, name: &str) -> String {
+        format!("*3\r\n${}\r\n{verb}\r\n$1\r\n{name}\r\n:1", verb.len())
+    }
+
     #[test]
     fn subscriptions_go_on() {
         let mut client = Client::new();
         client.send("SUBSCRIBE a b");
-        let confirmation = "*3\r\n$9\r\nsubscribe\r\n$1\r\na\r\n:1";
-        assert_eq!([confirmation; 2].map(|reply| client.hear(reply, false)), ["pass"; 2]);
-        assert_eq!(client.begin_again(), "SUBSCRIBE a b");
+        let [a, b] = ["a", "b"].map(|name| confirmation("subscribe", name));
+        assert_eq!([&a, &b].map(|reply| client.hear(reply, false)), ["pass"; 2]);
+        assert_eq!(client.begin_again(), "subscribe a; subscribe b");
         let message = "*3\r\n$7\r\nmessage\r\n$1\r\na\r\n$1\r\nx";
-        let replies = [confirmation, message, confirmation, message];
+        let replies = [&a, message, &b, message];
         assert_eq!(replies.map(|reply| client.hear(reply, true)), ["drop", "pass", "drop", "pass"]);
+        client.send("UNSUBSCRIBE");
+        client.send("ECHO one");
+        assert_eq!(
+            ["a", "b"].map(|name| client.hear(&confirmation("unsubscribe", name), false)),
+            ["pass"; 2]
+        );
+        assert_eq!(client.begin_again(), "ECHO one");
+    }
+
+    #[test]
+    fn the_last_login_comes_first_and_must_succeed() {
+        let mut client = Client::new();
+        ["HELLO 3 AUTH app old SETNAME Me", "SELECT 3", "AUTH app new"]
+            .iter()
+            .for_each(|line| client.done(line));
+        assert_eq!(client.begin_again(), "AUTH app new; CLIENT SETNAME Me; HELLO 3; SELECT 3");
+        assert_eq!(client.hear("-WRONGPASS invalid username-password pair", false), "failed");
+    }
+
+    #[test]
+    fn a_message_that_the_former_primary_has_taken_is_published_again() {
+        let mut client = Client::new();
+        ["PUBLISH news 1", "PUBLISH news 2"].iter().for_each(|line| _ = client.send(line));
+        assert_eq!([false, true].map(|has_moved| client.hear(":1", has_moved)), ["pass"; 2]);
+        assert_eq!(client.begin_again(), "PUBLISH news 2");
+        assert_eq!(client.hear(":1", false), "drop");
     }
 }

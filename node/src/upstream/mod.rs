@@ -12,6 +12,7 @@ mod conversation;
 mod guard;
 mod relay;
 pub mod state;
+mod subscriptions;
 
 use crate::env::Env;
 use crate::shared::Shared;
@@ -27,9 +28,10 @@ use tokio::task::spawn_local;
 /// How often it is looked whether this node has become the primary.
 const LOOK: Duration = Duration::from_millis(1);
 
-/// Whether this node is the primary, and serves the clients by itself.
+/// Whether this node serves the clients by itself: as the primary, and during FAILOVER until the other server has taken over.
 fn is_primary<E: Env>(shared: &Shared<E>) -> bool {
     !shared.state.is_replica.load(Ordering::Acquire)
+        || shared.state.is_paused.load(Ordering::Acquire) && crate::replica::failover::is_any(shared)
 }
 
 /// Serves a client of `router-port`.
@@ -43,7 +45,7 @@ pub fn take<E: Env>(shared: &Arc<Shared<E>>, socket: E::Socket, peer: SocketAddr
 
 async fn run<E: Env>(shared: Arc<Shared<E>>, mut inbox: state::UpstreamInbox<E::Socket>) {
     let (role, roles) = watch::channel(is_primary(&shared));
-    let compare = Rc::new(Compare::start(&shared));
+    let (compare, subscribers) = (Rc::new(Compare::start(&shared)), Rc::default());
     loop {
         tokio::select! {
             biased;
@@ -52,9 +54,10 @@ async fn run<E: Env>(shared: Arc<Shared<E>>, mut inbox: state::UpstreamInbox<E::
                 let (peer, guard) = (client.peer, guard::Guard::new(shared.clone(), client));
                 role.send_if_modified(|was| std::mem::replace(was, is_primary(&shared)) != *was);
                 let (shared, compare, roles) = (shared.clone(), compare.clone(), roles.clone());
+                let subscribers = Rc::clone(&subscribers);
                 spawn_local(async move {
                     let Ok(client) = shared.env.adopt(socket) else { return };
-                    if let Err(error) = relay::serve(&shared, client, guard, roles, &compare).await {
+                    if let Err(error) = relay::serve(&shared, client, guard, roles, (&compare, subscribers)).await {
                         tracing::debug!(%peer, "a client of router-upstream has left: {error}");
                     }
                 });

@@ -3,14 +3,17 @@
 use super::compare::Compare;
 use super::conversation::{Conversation, Fate};
 use super::guard::Guard;
+use super::subscriptions::{Subscriber, Subscribers};
 use crate::config::NodeSettings;
 use crate::env::Env;
 use crate::peer::target::own_host;
 use crate::peer::{self, Target};
 use crate::shared::Shared;
+use engine::spec::{Handler, ScriptCommand};
 use proto::resp::{Partial, ReplyEnd, Request, Span, parse_request};
 use std::future::pending;
 use std::io;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, split};
@@ -22,6 +25,8 @@ const WAITING_MAX: usize = 1 << 20;
 const READ_BYTES: usize = 16 * 1024;
 /// A client whose server takes no connection in this time is disconnected.
 const CONNECT_TIME: Duration = Duration::from_secs(30);
+/// Longest time that other clients wait for the subscribers to change sides.
+const SUBSCRIBERS_TIME: Duration = Duration::from_millis(500);
 /// How often it is looked whether a silent client was killed.
 const KILLED_LOOK: Duration = Duration::from_millis(500);
 
@@ -63,14 +68,20 @@ pub async fn serve<E: Env>(
     client: E::Stream,
     mut guard: Guard<E>,
     mut roles: watch::Receiver<bool>,
-    compare: &Compare,
+    (compare, subscribers): (&Compare, Rc<Subscribers>),
 ) -> io::Result<()> {
     let mut client = Side::new(client);
     // Where the client's server is, and where the primary is.
     let mut is_here = *roles.borrow_and_update();
     let mut is_primary = is_here;
     let mut server = Side::new(connect(shared, is_here).await?);
-    let mut relay = Relay { conversation: Conversation::default(), partial: None, end: ReplyEnd::default() };
+    let mut relay = Relay {
+        conversation: Conversation::default(),
+        partial: None,
+        end: ReplyEnd::default(),
+        subscribers,
+        subscriber: None,
+    };
     let mut look = tokio::time::interval(KILLED_LOOK);
     loop {
         // What the former primary has not answered it will answer, or refuse.
@@ -78,6 +89,7 @@ pub async fn serve<E: Env>(
             server = relay.go_on_at(shared, is_primary).await?;
             is_here = is_primary;
         }
+        relay.count_subscriber(is_here);
         guard.set_registered(!is_here);
         guard.check(client.input.len(), client.output.len())?;
         let takes_commands = server.output.len() < WAITING_MAX && is_primary == is_here;
@@ -134,9 +146,32 @@ struct Relay {
     conversation: Conversation,
     partial: Option<Box<Partial>>,
     end: ReplyEnd,
+    subscribers: Rc<Subscribers>,
+    /// The client counts among them, on the side that has confirmed its subscriptions last.
+    subscriber: Option<Subscriber>,
+}
+
+/// Has this node know the scripts that clients load at the other server, so that EVALSHA works when it takes over.
+fn keep_script<E: Env>(shared: &Shared<E>, args: &[&[u8]]) {
+    let text =
+        match (shared.engine.table.resolve(args).map(|spec| (spec.command.run, &*spec.full_name)), args) {
+            (Ok((Handler::Script(ScriptCommand::Eval { is_sha: false, .. }), _)), [_, text, ..]) => text,
+            (Ok((_, "script|load")), [_, _, text]) => text,
+            _ => return,
+        };
+    engine::script::run::keep(&shared.engine, text);
 }
 
 impl Relay {
+    fn count_subscriber(&mut self, is_here: bool) {
+        let side = self.conversation.is_subscribed().then_some(is_here);
+        if !self.conversation.is_replaying()
+            && side != self.subscriber.as_ref().map(|subscriber| subscriber.is_here)
+        {
+            self.subscriber = side.map(|is_here| self.subscribers.add(is_here));
+        }
+    }
+
     /// Hands commands on that have come whole.
     fn send<E: Env>(
         &mut self,
@@ -150,7 +185,10 @@ impl Relay {
             spans.clear();
             let parsed = parse_request(input, at, &guard.limits(), &mut spans, &mut self.partial);
             let mut send = |args: &[&[u8]]| match guard.admit(args) {
-                Ok(()) => self.conversation.send(&shared.engine.table, args, out),
+                Ok(()) => {
+                    keep_script(shared, args);
+                    self.conversation.send(&shared.engine.table, args, out);
+                }
                 Err(error) => self.conversation.refuse_command(&shared.engine.table, args, &error, out),
             };
             match parsed.map_err(|error| io::Error::other(error.0))? {
@@ -195,6 +233,14 @@ impl Relay {
                 Fate::Drop => {}
                 Fate::Instead(other) => out.extend_from_slice(other),
                 Fate::Denied(text) => out.extend_from_slice(&text),
+                Fate::Failed => {
+                    let text = String::from_utf8_lossy(reply);
+                    tracing::warn!(
+                        "A client of router-port is closed: the new primary refuses its setup: {}",
+                        text.trim()
+                    );
+                    return Err(io::Error::other("it can't be taken over"));
+                }
                 Fate::Refused => {
                     goes_on = false;
                     break;
@@ -214,6 +260,14 @@ impl Relay {
     ) -> io::Result<Side<E::Stream>> {
         if self.conversation.is_bound {
             return Err(io::Error::other("it can't be taken over"));
+        }
+        // Subscribers go first, so that they hear what the others publish there.
+        let deadline = tokio::time::Instant::now() + SUBSCRIBERS_TIME;
+        while self.subscriber.is_none()
+            && self.subscribers.is_any_at(!is_here)
+            && tokio::time::Instant::now() < deadline
+        {
+            tokio::time::sleep(super::LOOK).await;
         }
         let mut server = Side::new(connect(shared, is_here).await?);
         server.output = self.conversation.begin_again();
