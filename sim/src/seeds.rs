@@ -17,7 +17,7 @@ pub struct Seeds {
 }
 
 /// Rules that can be taken out of whole nodes.
-const MUTATIONS: [&str; 4] = ["F2", "F3", "F4", "Q1"];
+const MUTATIONS: [&str; 5] = ["F2", "F3", "F4", "F10", "Q1"];
 
 impl Seeds {
     /// Reads the command line of `binary`, and begins to log if that is asked for. Ends the process if the line is wrong.

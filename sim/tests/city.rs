@@ -88,3 +88,13 @@ fn a_watch_that_has_waited_for_an_owner_belongs_to_its_transaction() {
     let told = city(&["--seed", "39", "--everything"]);
     assert!(told.contains("0 failed"), "{told}");
 }
+
+#[test]
+fn a_transaction_that_holds_no_slots_is_noticed() {
+    let seed = ["--seed", "6", "--plain"];
+    assert!(!city(&seed).contains("bank_rounds: 0"), "another seed is needed");
+    let output =
+        Command::new(env!("CARGO_BIN_EXE_city")).args(seed).args(["--mutation", "F10"]).output().unwrap();
+    let told = String::from_utf8_lossy(&output.stdout);
+    assert!(told.contains("FAILED: bank-"), "another seed is needed: {told}");
+}

@@ -35,7 +35,11 @@ fn main() {
             report.moves,
             report.sim_ms as f64 / 1000.0
         );
-        if plan.flash.is_some() || plan.has_searches || plan.everything.is_some() {
+        if plan.flash.is_some()
+            || plan.has_searches
+            || plan.everything.is_some()
+            || report.coverage.bank_rounds > 0
+        {
             println!("  {:?}", report.coverage);
         }
         if !report.failures.is_empty() {

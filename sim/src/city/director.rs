@@ -29,18 +29,23 @@ pub(super) struct Director<'a, 's> {
 impl Director<'_, '_> {
     /// Steps the simulation until everything is judged.
     pub fn direct(&mut self) {
+        self.stage.strikes.set(1);
         self.until(|stage| stage.is_formed.get(), "the cluster forms");
+        self.stage.strikes.set(2);
         let plan = self.plan;
         self.workload.into_iter().for_each(Workload::resume);
         for (number, (gap_ms, fault)) in plan.faults.iter().enumerate() {
             self.strike_flash(number);
             self.wait(*gap_ms);
             self.stage.note(&format!("{fault:?}"));
+            let is_planned = matches!(fault, Fault::MoveSlots { .. } | Fault::HandOver { .. });
+            self.stage.strikes.update(|count| count + u64::from(!is_planned));
             self.strike(*fault);
             self.envs.iter().for_each(FlashFault::end);
             // A shard of two copies stands the next fault only when both are whole again.
             self.stage.is_formed.set(false);
             self.until(|stage| stage.is_formed.get(), "the cluster heals");
+            self.stage.strikes.update(|count| count + u64::from(!is_planned));
         }
         self.wait(500);
         self.stage.is_over.set(true);

@@ -5,6 +5,7 @@
 
 mod admin;
 mod archive;
+mod bank;
 pub(crate) mod client;
 mod director;
 pub(crate) mod env;

@@ -10,7 +10,7 @@ use super::flash::Flash;
 use super::oracle::Oracle;
 use super::plan::{Durability, Fault, Plan};
 use super::workload::write;
-use super::{archive, routed, searches, stranger};
+use super::{archive, bank, routed, searches, stranger};
 use node::load_config::load_args;
 use std::cell::{Cell, RefCell};
 use std::net::IpAddr;
@@ -48,6 +48,8 @@ pub struct Coverage {
     /// Of the workload of everything: slots that got a new owner, and values that the checks have compared.
     pub slot_moves: u64,
     pub compared: u64,
+    /// Rounds of the bank that were judged.
+    pub bank_rounds: u64,
 }
 
 /// What clients and the director of faults share.
@@ -59,6 +61,8 @@ pub(super) struct Stage {
     pub coverage: RefCell<Coverage>,
     pub has_flash: bool,
     pub is_formed: Cell<bool>,
+    /// Odd while the cluster forms, and from a fault that nobody has planned until it has healed.
+    pub strikes: Cell<u64>,
     pub is_over: Cell<bool>,
     pub is_judged: Cell<bool>,
     pub trace: Cell<u64>,
@@ -159,6 +163,13 @@ pub fn run(plan: &Plan) -> Report {
         let (stage, ips, seed, durability) = (stage.clone(), ips.clone(), plan.seed, plan.durability);
         sim.client(format!("routed-{c}"), async move {
             routed::write(c, ips, stage, seed, durability).await;
+            Ok(())
+        });
+    }
+    if plan.routed > 0 && plan.flash.is_none() {
+        let (stage, ips, seed) = (stage.clone(), ips.clone(), plan.seed);
+        sim.client("bank", async move {
+            bank::work(ips, &stage, seed).await;
             Ok(())
         });
     }
