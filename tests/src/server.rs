@@ -286,9 +286,15 @@ pub fn free_port() -> u16 {
 
 /// Our server, built as this test was.
 pub fn shoal_binary() -> &'static Path {
-    static BINARY: OnceLock<PathBuf> = OnceLock::new();
     const SOURCES: [&str; 5] = ["node", "storage", "proto", "gossip", "replication"];
     BINARY.get_or_init(|| built("node", "shoal-server", &SOURCES))
+}
+
+static BINARY: OnceLock<PathBuf> = OnceLock::new();
+
+/// Has all servers that are started from now on be this program. To be called before the first one.
+pub fn use_shoal_binary(path: &Path) {
+    BINARY.set(path.to_path_buf()).expect("no server was started yet");
 }
 
 /// Our command line client, built as this test was.

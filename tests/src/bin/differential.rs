@@ -2,19 +2,23 @@
 //!
 //! Prints each difference with the fewest commands that show it. Exit code 1: there were some.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
-use tests::Server;
+use tests::differential::dialogue::{Dialogue, KINDS, KINDS_WITHOUT_MESSAGES};
 use tests::differential::draw::{Args, Draw};
+use tests::differential::front::{Front, Way};
 use tests::differential::grammar::{self, Grammar};
 use tests::differential::judge::{agree, contents};
 use tests::differential::peer::{Peer, Reply};
+use tests::differential::refusals::is_refusal;
 use tests::differential::shrink::shrink;
+use tests::{Server, Value};
 
-const USAGE: &str = "usage: differential SHOAL-SERVER REDIS-SERVER [--seed N] [--cases N] [--steps N] [--seconds N] [--only COMMAND]... [--newer-than VERSION] [--cold]";
+const USAGE: &str = "usage: differential SHOAL-SERVER REDIS-SERVER [--seed N] [--cases N] [--steps N] [--seconds N] [--only COMMAND]... [--newer-than VERSION] [--cold] [--through router|plain|upstream]";
 const ARGS: &[&str] = &["--save", "", "--proto-max-bulk-len", "1mb"];
 const COLD_ARGS: &[&str] = &["--maxmemory", "100gb", "--cold-dir", "flash"];
 const DATABASES: &[&str] = &["0", "1", "15"];
@@ -30,6 +34,8 @@ struct Options {
     newer_than: Option<String>,
     /// Before each command all values of Shoal go to flash.
     is_cold: bool,
+    /// Shoal is several servers that look like one.
+    through: Option<Way>,
 }
 
 /// What makes and changes the values that later commands work on.
@@ -58,6 +64,7 @@ fn options() -> Result<Options, String> {
         only: BTreeSet::new(),
         newer_than: None,
         is_cold: false,
+        through: None,
     };
     let mut args = std::env::args().skip(1);
     while let Some(arg) = args.next() {
@@ -69,6 +76,12 @@ fn options() -> Result<Options, String> {
             "--seconds" => options.limit = Duration::from_secs(number()?),
             "--newer-than" => options.newer_than = Some(args.next().ok_or("--newer-than takes a version")?),
             "--cold" => options.is_cold = true,
+            "--through" => {
+                let ways = [("router", Way::Router), ("plain", Way::Plain), ("upstream", Way::Upstream)];
+                let name = args.next().unwrap_or_default();
+                let way = ways.into_iter().find(|(known, _)| *known == name);
+                options.through = Some(way.ok_or("--through takes router, plain or upstream")?.1);
+            }
             "--only" => _ = options.only.insert(args.next().ok_or("--only takes a command")?),
             _ => options.binaries.push(arg.into()),
         }
@@ -80,8 +93,13 @@ fn options() -> Result<Options, String> {
 }
 
 /// Two servers that are given the same commands.
-struct Pair {
+struct Pair<'a> {
     servers: [RefCell<Server>; 2],
+    /// In the place of the first one.
+    front: Option<&'a Front>,
+    /// Connections to it, and commands that it has refused.
+    connections: Cell<u64>,
+    refusals: Cell<u64>,
     grammars: BTreeMap<String, Grammar>,
     is_cold: bool,
 }
@@ -98,6 +116,27 @@ struct Difference {
 }
 
 fn run(options: &Options) -> io::Result<usize> {
+    let Some(way) = options.through else { return compare_all(options, None) };
+    tests::server::use_shoal_binary(&options.binaries[0]);
+    let front = Front::start(way, ARGS);
+    /// Ends the changes, also when a dialogue panics.
+    struct End<'a>(&'a Front);
+    impl Drop for End<'_> {
+        fn drop(&mut self) {
+            self.0.is_over.store(true, Ordering::Relaxed);
+        }
+    }
+    let differences = std::thread::scope(|threads| {
+        threads.spawn(|| front.change(options.seed));
+        let _end = End(&front);
+        compare_all(options, Some(&front))
+    })?;
+    let [primaries, whole, by_keys] = front.changes.each_ref().map(|count| count.load(Ordering::Relaxed));
+    println!("meanwhile {primaries} primaries changed, {whole} slots moved whole and {by_keys} key by key");
+    if primaries == 0 { Err(io::Error::other("no primary has changed")) } else { Ok(differences) }
+}
+
+fn compare_all(options: &Options, front: Option<&Front>) -> io::Result<usize> {
     let start = |binary: &PathBuf, is_cold| Server::start_binary(binary, &server_args(is_cold));
     let servers = [start(&options.binaries[0], options.is_cold), start(&options.binaries[1], false)];
     let mut grammars = grammar::read(&mut servers[0].client());
@@ -110,13 +149,27 @@ fn run(options: &Options) -> io::Result<usize> {
     }
     let version = servers[1].client().info("redis_version");
     grammars.values_mut().for_each(|g| grammar::drop_newer(&mut g.args, &version));
-    let pair = Pair { servers: servers.map(RefCell::new), grammars, is_cold: options.is_cold };
+    let pair = Pair {
+        servers: servers.map(RefCell::new),
+        front,
+        connections: Cell::new(0),
+        refusals: Cell::new(0),
+        grammars,
+        is_cold: options.is_cold,
+    };
     println!("{} commands", Draw::new(&pair.grammars, 0).names().count());
     let (began, mut sent, mut cases) = (Instant::now(), 0, 0);
     let mut seen = BTreeMap::<String, (usize, String)>::new();
     while cases < options.cases && began.elapsed() < options.limit {
         let mut draw = Draw::new(&pair.grammars, options.seed + cases);
         let mut commands = Vec::new();
+        if let Some(front) = front {
+            draw.transactions = 15;
+            if let Some(difference) = pair.compare_dialogues(front, options.seed + cases) {
+                println!("{difference}");
+                seen.entry("a dialogue".into()).or_default().0 += 1;
+            }
+        }
         (0..options.steps).for_each(|_| draw.step(&mut commands));
         cases += 1;
         sent += commands.len();
@@ -143,6 +196,13 @@ fn run(options: &Options) -> io::Result<usize> {
         seen.len(),
     );
     seen.iter().for_each(|(kind, (times, _))| println!("{times:>5} {kind}"));
+    if front.is_some() {
+        println!(
+            "{} dialogues; {} commands were refused as the manual says",
+            cases * KINDS.len() as u64,
+            pair.refusals.get()
+        );
+    }
     if options.is_cold {
         println!("{} values were read from flash", pair.servers[0].borrow().client().info("cold_hits"));
     }
@@ -180,10 +240,73 @@ fn show(args: &[Vec<u8>]) -> String {
     args.iter().map(word).collect::<Vec<_>>().join(" ")
 }
 
-impl Pair {
+impl Pair<'_> {
+    /// The first dialogue of a seed that goes otherwise.
+    fn compare_dialogues(&self, front: &Front, seed: u64) -> Option<String> {
+        KINDS.iter().zip(0..).find_map(|(kind, number)| {
+            let seed = seed * KINDS.len() as u64 + number;
+            let rest = front.rest();
+            let mut ours = Dialogue::new([seed / 7, seed / 43].map(|number| front.port(number)), seed);
+            // Subscribers are disconnected from a plain port that loses its role, and may hear a message twice when sides change.
+            let _rest =
+                (front.way != Way::Router && number as usize >= KINDS_WITHOUT_MESSAGES).then_some(rest);
+            let mut theirs = Dialogue::new([self.servers[1].borrow().port; 2], seed);
+            kind(&mut ours);
+            kind(&mut theirs);
+            let (ours, theirs) = (ours.transcript.join("\n    "), theirs.transcript.join("\n    "));
+            (ours != theirs)
+                .then(|| format!("dialogue {seed}:\n  ours\n    {ours}\n  theirs\n    {theirs}\n"))
+        })
+    }
+
+    /// Sends the commands to the front. Returns those that Redis is to get, with our replies: without what was refused.
+    fn run_through(
+        &self,
+        front: &Front,
+        begin: &[Args],
+        commands: &[Args],
+    ) -> io::Result<(Peer, Vec<Args>, Vec<Reply>)> {
+        self.connections.update(|count| count + 1);
+        let mut peer = {
+            let _rest = (front.way == Way::Plain).then(|| front.rest());
+            Peer::connect(front.port(self.connections.get()))?
+        };
+        peer.run(begin)?;
+        let is_refused = |value: &Value| {
+            let is_refused = front.way != Way::Upstream && is_refusal(value, front.way == Way::Router);
+            self.refusals.update(|count| count + u64::from(is_refused));
+            is_refused
+        };
+        let (mut kept, mut multi) = (Vec::<(Args, Reply)>::new(), None);
+        for (args, mut reply) in commands.iter().zip(peer.run(commands)?) {
+            let queued = if args[0] == b"EXEC" || args[0] == b"DISCARD" { multi.take() } else { None };
+            if is_refused(&reply.value) {
+                kept.truncate(queued.unwrap_or(kept.len()));
+                continue;
+            }
+            if let (Some(multi), Value::Array(replies)) = (queued, &mut reply.value) {
+                for at in (0..replies.len()).rev().filter(|at| is_refused(&replies[*at])).collect::<Vec<_>>()
+                {
+                    replies.remove(at);
+                    kept.remove(multi + 1 + at);
+                }
+            }
+            multi = multi.or((args[0] == b"MULTI").then_some(kept.len()));
+            kept.push((args.clone(), reply));
+        }
+        let (commands, replies) = kept.into_iter().unzip();
+        Ok((peer, commands, replies))
+    }
+
     /// The first difference that these commands show on empty servers.
     fn compare(&self, commands: &[Args], protocol: &str) -> Option<Difference> {
         let begin = [vec![b"FLUSHALL".to_vec()], vec![b"HELLO".to_vec(), protocol.into()]];
+        let (through, commands) = match self.front.map(|front| self.run_through(front, &begin, commands)) {
+            Some(Ok((peer, commands, replies))) => (Some(Ok((peer, replies))), commands),
+            Some(Err(error)) => (Some(Err(error.to_string())), commands.to_vec()),
+            None => (None, commands.to_vec()),
+        };
+        let commands = &commands[..];
         let run = |server: &RefCell<Server>, is_cold: bool| -> Result<(Peer, Vec<Reply>), String> {
             let attempt = || {
                 let mut peer = Peer::connect(server.borrow().port)?;
@@ -200,7 +323,8 @@ impl Pair {
                 format!("{error}; its log ends, last line first:\n    {}", last.join("\n    "))
             })
         };
-        let (ours, theirs) = (run(&self.servers[0], self.is_cold), run(&self.servers[1], false));
+        let (ours, theirs) =
+            (through.unwrap_or_else(|| run(&self.servers[0], self.is_cold)), run(&self.servers[1], false));
         let lost =
             |ours: String, theirs: String| Some(Difference { command: "connection".into(), ours, theirs });
         let ((mut our_peer, ours), (mut their_peer, theirs)) = match (ours, theirs) {

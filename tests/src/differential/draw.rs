@@ -152,12 +152,14 @@ const PATTERNS: &[&str] = &["*", "a*", "?", "[a-c]", "[^a]", "s*", "*1", "\\*", 
 pub struct Draw<'a> {
     grammars: Vec<&'a Grammar>,
     pub rng: Rng,
+    /// Of a hundred steps, so many are transactions.
+    pub transactions: usize,
 }
 
 impl<'a> Draw<'a> {
     pub fn new(grammars: &'a BTreeMap<String, Grammar>, seed: u64) -> Draw<'a> {
         let usable = |g: &&Grammar| !EXCLUDED.iter().any(|(what, _)| *what == g.group || *what == g.name());
-        Draw { grammars: grammars.values().filter(usable).collect(), rng: Rng(seed) }
+        Draw { grammars: grammars.values().filter(usable).collect(), rng: Rng(seed), transactions: 2 }
     }
 
     pub fn names(&self) -> impl Iterator<Item = String> {
@@ -167,15 +169,17 @@ impl<'a> Draw<'a> {
     /// Some commands that belong together: one, one in a script, or a transaction.
     pub fn step(&mut self, out: &mut Vec<Args>) {
         match self.rng.below(100) {
-            0..2 => {
+            drawn if drawn < self.transactions => {
                 out.push(words("MULTI"));
                 (0..1 + self.rng.below(4)).for_each(|_| _ = self.command(out, false));
                 out.push(words(if self.rng.percent(85) { "EXEC" } else { "DISCARD" }));
             }
-            2..5 => {
+            drawn if drawn < self.transactions + 3 => {
                 let mut inner = Vec::new();
-                let is_fit = self.command(&mut inner, true);
-                out.extend(inner.into_iter().map(|args| if is_fit { scripted(args) } else { args }));
+                let (is_fit, is_declaring) = (self.command(&mut inner, true), self.rng.percent(50));
+                out.extend(
+                    inner.into_iter().map(|args| if is_fit { scripted(args, is_declaring) } else { args }),
+                );
             }
             _ => _ = self.command(out, false),
         }
@@ -247,9 +251,15 @@ fn words(line: &str) -> Args {
     line.split(' ').map(|w| w.as_bytes().to_vec()).collect()
 }
 
-fn scripted(args: Args) -> Args {
-    let call = [b"EVAL".to_vec(), b"return redis.call(unpack(ARGV))".to_vec(), b"0".to_vec()];
-    call.into_iter().chain(args).collect()
+/// `is_declaring`: what looks like a drawn key is declared as one.
+fn scripted(args: Args, is_declaring: bool) -> Args {
+    let is_key = |arg: &&Vec<u8>| {
+        arg.len() == 3 && FAMILIES.iter().any(|family| arg.starts_with(&family.as_bytes()[..2]))
+    };
+    let keys: Args = args[1..].iter().filter(|_| is_declaring).filter(is_key).cloned().collect();
+    let call =
+        [b"EVAL".to_vec(), b"return redis.call(unpack(ARGV))".to_vec(), keys.len().to_string().into_bytes()];
+    call.into_iter().chain(keys).chain(args).collect()
 }
 
 /// Makes times to live long where other numbers came to stand: short ones may be over for one server only.

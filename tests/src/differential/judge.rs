@@ -22,7 +22,8 @@ pub fn agree(args: &[Vec<u8>], ours: &Reply, theirs: &Reply, grammars: &BTreeMap
         return true;
     }
     let name = args.first().map(|n| n.to_ascii_lowercase()).unwrap_or_default();
-    let inner = if name == b"eval" { args.get(3..).unwrap_or(&[]) } else { args };
+    let declared = || String::from_utf8_lossy(&args[2]).parse::<usize>().unwrap_or(0);
+    let inner = if name == b"eval" { args.get(3 + declared()..).unwrap_or(&[]) } else { args };
     let grammar = grammar_of(inner, grammars);
     let full_name = grammar.map_or_else(String::new, Grammar::name);
     let (mut a, mut b) = (ours.value.clone(), theirs.value.clone());
