@@ -1,99 +1,113 @@
 #!/usr/bin/env python3
-"""Applications that know no cluster, as their authors ship them, on a cluster of three shards: a job queue (celery), rate limiters
-(limits) and a cache for sessions (cachelib). Each uses the router of another node, and a database of its own. Then a job queue of
-scripts (BullMQ) on a single server with four workers.
+"""Applications that know no cluster work as their authors ship them: with default options, and without tags in their keys.
 
-usage: applications.py     with a Python that has celery, limits, cachelib and redis; node and npm
+router-*    through the routers of three shards
+failover-*  at the plain ports of one shard. Each job is done exactly once, although the primary is replaced meanwhile
+single-*    on a single server with four workers
+
+usage: applications.py [NAME ...]
+
+It needs node, npm, and a Python that has redis, celery, limits, cachelib, django, django-redis and rq. Two checks run only by
+name: router-langgraph needs langgraph and langgraph-checkpoint-redis, and failover-sidekiq needs the program sidekiq.
 """
 
-import importlib.util
 import json
+import multiprocessing
 import os
+import signal
 import subprocess
 import sys
-import tempfile
+import time
+import traceback
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
 
-from apps import APPS
-from harness import PATIENCE_S, TARGET, Cluster, check, peers, wait
+from shipped import queues, routed
+from shipped.programs import expect, node
 
-# Not beside the other clients: it has an ioredis of its own.
-BULLMQ = os.path.join(TARGET, "stock-bullmq")
+from harness import PATIENCE_S, SERVER, Cluster, Failure, Server, check
 
-TASKS = """
-import os
-from celery import Celery
-app = Celery("tasks", broker=os.environ["BROKER"], backend=os.environ["RESULTS"])
-# What belongs together is in one slot.
-app.conf.broker_transport_options = {"global_keyprefix": "{jobs}"}
-@app.task
-def add(a, b):
-    return a + b
-"""
+CLI = Path(SERVER).with_name("shoal-cli")
+# Most libraries wait for a reply without a limit.
+CHECK_S = 3 * PATIENCE_S
 
 
-def job_queue(broker, results):
-    with tempfile.TemporaryDirectory() as folder:
-        with open(f"{folder}/tasks.py", "w") as file:
-            file.write(TASKS)
-        os.environ.update(BROKER=f"redis://127.0.0.1:{broker}/1", RESULTS=f"redis://127.0.0.1:{results}/2")
-        spec = importlib.util.spec_from_file_location("tasks", f"{folder}/tasks.py")
-        tasks = importlib.util.module_from_spec(spec)
-        spec.loader.exec_module(tasks)
-        add, app = tasks.add, tasks.app
-        command = [sys.executable, "-m", "celery", "-A", "tasks", "worker", "--loglevel", "warning", "--concurrency", "1"]
-        with open(f"{folder}/log", "wb") as log:
-            worker = subprocess.Popen(command, cwd=folder, stdout=log, stderr=log)
-        try:
-            wait("the worker", lambda: app.control.ping(timeout=1))
-            jobs = [add.delay(i, i) for i in range(50)]
-            check([job.get(timeout=30) for job in jobs] == [2 * i for i in range(50)], "jobs and their results")
-        finally:
-            worker.terminate()
-            worker.wait()
-
-
-def rate_limiters(port):
-    from limits import parse, storage, strategies
-    store = storage.storage_from_string(f"redis://127.0.0.1:{port}")
-    for kind in strategies.FixedWindowRateLimiter, strategies.MovingWindowRateLimiter, strategies.SlidingWindowCounterRateLimiter:
-        limiter, limit = kind(store), parse("5/hour")
-        hits = [limiter.hit(limit, "user", kind.__name__) for _ in range(7)]
-        check(hits == [True] * 5 + [False] * 2, f"{kind.__name__}: {hits}")
-
-
-def sessions(port):
-    from cachelib.redis import RedisCache
-    cache = RedisCache("127.0.0.1", port)
-    names = [f"session-{i}" for i in range(30)]
-    check(cache.set_many({name: name for name in names}), "sessions are saved")
-    check(cache.get_many(*names) == names, "sessions are there")
-    cache.delete_many(*names)
-    check(cache.get_many(*names) == [None] * 30, "sessions are gone")
-
-
-def scripted_job_queues() -> None:
-    peers.npm_install(BULLMQ, "bullmq@5")
-    with Cluster(1, ["--cluster-enabled", "no", "--workers", 4, "--workers-active", 4]) as single:
-        server = single.nodes[0]
-        check("cluster_enabled:0" in server.cli("INFO", "cluster"), "a single server")
-        environment = {**os.environ, "NODE_PATH": os.path.join(BULLMQ, "node_modules")}
-        command = ["node", os.path.join(APPS, "bullmq.js"), str(server.port)]
-        seen = json.loads(subprocess.run(command, env=environment, stdout=subprocess.PIPE, check=True, timeout=PATIENCE_S).stdout)
-        check(not seen["errors"], f"BullMQ has errors: {seen['errors'][:3]}")
-        check(list(seen["done"].values()) == [1] * seen["jobs"], "each job is done exactly once")
-        check(seen["counts"] == {"completed": seen["jobs"]}, f"all jobs are completed: {seen['counts']}")
-    print(f"BullMQ does each of {seen['jobs']} jobs once on a single server with four workers")
-
-
-def main():
-    with Cluster(3, ["--cluster-databases", 4]) as cluster:
+def through_routers(application: Callable[[list[int]], None]) -> None:
+    with Cluster(3, ["--cluster-databases", 16]) as cluster:
         cluster.create(0)
-        ports = [cluster.open_router(node) for node in cluster.nodes]
-        job_queue(ports[0], ports[1])
-        rate_limiters(ports[1])
-        sessions(ports[2])
-    print("a job queue, rate limiters and sessions work through the router")
-    scripted_job_queues()
+        application([cluster.open_router(server) for server in cluster.nodes])
+
+
+def through_failover(application: Callable[[queues.Shard], None]) -> None:
+    with Cluster(3, ["--port-face", "plain"]) as cluster:
+        # redis-cli makes no cluster of fewer than three shards.
+        addresses = [f"127.0.0.1:{server.port}" for server in cluster.nodes]
+        subprocess.check_output([CLI, "cluster", "create", *addresses, "--replicas", "2", "--yes"], timeout=PATIENCE_S)
+        cluster.wait_ok()
+        [primary] = cluster.primaries()
+        heir, replica = (server for server in cluster.nodes if server is not primary)
+        ledger = Path(primary.home, "ledger")
+        ledger.touch()
+        application(queues.Shard(primary, heir, replica, ledger))
+
+
+def single_bullmq() -> None:
+    with Server(SERVER, "--workers", 4, "--workers-active", 4) as server:
+        seen = json.loads(subprocess.check_output([*node("bullmq", "bullmq.js"), str(server.port)], timeout=PATIENCE_S))
+        expect(seen["errors"][:3], [], "errors")
+        check(list(seen["done"].values()) == [1] * seen["jobs"], "each job is done exactly once")
+        expect(seen["counts"], {"completed": seen["jobs"]}, "states of the jobs")
+
+
+QUICK: dict[str, Callable[[], None]] = {
+    "router-redis-py": partial(through_routers, routed.redis_py),
+    "router-celery": partial(through_routers, routed.celery),
+    "router-celery-prefix": partial(through_routers, partial(routed.celery, prefix="{jobs}")),
+    "router-limits": partial(through_routers, routed.limits),
+    "router-cachelib": partial(through_routers, routed.cachelib),
+    "router-django": partial(through_routers, routed.django),
+    "router-django-redis": partial(through_routers, routed.django_redis),
+    "router-keyv": partial(through_routers, routed.keyv),
+    "failover-bullmq": partial(through_failover, queues.bullmq),
+    "failover-rq": partial(through_failover, queues.rq),
+    "failover-celery": partial(through_failover, queues.celery),
+    "single-bullmq": single_bullmq,
+}
+CHECKS = QUICK | {
+    "router-langgraph": partial(through_routers, routed.langgraph),
+    "failover-sidekiq": partial(through_failover, queues.sidekiq),
+}
+
+
+def run(name: str) -> None:
+    """Ends its process at once, because Celery's results look for their server when they are freed."""
+    signal.signal(signal.SIGALRM, lambda *_: check(False, f"no end after {CHECK_S} s"))
+    signal.alarm(CHECK_S)
+    start = time.monotonic()
+    try:
+        CHECKS[name]()
+    except (Exception, Failure) as error:
+        traceback.print_exc(file=sys.stdout)
+        print(f"{name}: FAILED: {error!r:.300}", flush=True)
+        os._exit(1)
+    print(f"{name}: ok in {time.monotonic() - start:.1f} s", flush=True)
+    os._exit(0)
+
+
+def passes(name: str) -> bool:
+    """A check has a process of its own, because Django and Celery keep global state."""
+    process = multiprocessing.Process(target=run, args=[name])
+    process.start()
+    process.join()
+    return process.exitcode == 0
+
+
+def main() -> None:
+    names = sys.argv[1:] or list(QUICK)
+    check(set(names) <= set(CHECKS), f"the checks are {', '.join(CHECKS)}")
+    failed = [name for name in names if not passes(name)]
+    check(not failed, ", ".join(failed))
 
 
 if __name__ == "__main__":
