@@ -1,6 +1,6 @@
 //! Who is in the cluster, who is alive, and what a majority has decided: pure state machines.
 //!
-//! Failure detection follows SWIM; agreement, leases and failover follow the numbered rules (A1..A16, W1..W16,
+//! Failure detection follows SWIM; agreement, leases and failover follow the numbered rules (A1..A17, W1..W16,
 //! D6..D22, V1..V11, P1..P5) that stand in comments where they are obeyed and in the names of tests.
 //! Invariant: no I/O, no clock, no thread, no unseeded randomness.
 //! Invariant: in a list of effects, what must be durable stands before what rests on it.

@@ -415,6 +415,35 @@ fn a_voter_that_was_away_does_not_end_the_leadership() {
     assert_eq!((world.core(away).leader(), world.core(away).record.promised), (leader, ballot));
 }
 
+/// A17
+#[test]
+fn a_leader_that_ends_has_a_successor_at_once() {
+    let mut world = World::created(3, 3);
+    let leader = (0..6).find(|i| world.core(*i).is_leader()).unwrap();
+    assert_eq!(world.ask((leader + 1) % 6, Command::Resign), Err(Refusal::Changed));
+    assert_eq!(world.ask(leader, Command::Resign), Ok(Outcome::Done));
+    world.kill(leader);
+    world.run(10);
+    assert_eq!((0..6).filter(|i| *i != leader && world.core(*i).is_leader()).count(), 1);
+}
+
+/// The primary gives its lease back before the hand-over is decided, so an ordinary failover may come first.
+#[test]
+fn the_replica_that_asks_is_promoted_or_told_that_another_one_was() {
+    for asking in 3..9 {
+        let mut world = World::created(3, 6);
+        let leader = (0..9).find(|i| world.core(*i).is_leader()).unwrap();
+        world.step(asking, Event::Command { token: 900, command: Command::Failover(FailoverMode::Default) });
+        world.run(2);
+        world.parted = vec![(leader, asking)];
+        world.run(60);
+        world.parted.clear();
+        world.run(2000);
+        let told = if world.serves(asking) { Ok(Outcome::Done) } else { Err(Refusal::Changed) };
+        assert_eq!(world.answers.get(&900), Some(&told), "{asking}");
+    }
+}
+
 /// P2: the loss of one zone leaves a majority.
 #[test]
 fn no_zone_has_a_majority_of_three() {

@@ -74,7 +74,7 @@ impl Core {
             return;
         }
         let deadline = now.mono + self.times.request_deadline;
-        self.submissions.hand_over = Some(HandOverWait { token, shard: id, deadline });
+        self.submissions.hand_over = Some(HandOverWait { token, shard: id, epoch: shard.epoch, deadline });
         self.send(shard.primary.node, Message::HandOver { shard: id, tenure: shard.epoch }, out);
     }
 

@@ -51,6 +51,8 @@ pub(crate) struct HandOverWait {
     /// Nobody waits if the leader has asked for it (V3).
     pub token: Option<u64>,
     pub shard: proto::ShardId,
+    /// The term that is to end.
+    pub epoch: proto::Epoch,
     pub deadline: Mono,
 }
 
@@ -328,6 +330,13 @@ impl Core {
         let shard = self.tenure.as_ref().map(|t| t.shard);
         if let Some(wait) = self.submissions.hand_over.take_if(|h| Some(h.shard) == shard) {
             out.extend(wait.token.map(|token| Effect::Answer { token, result: Ok(Outcome::Done) }));
+        }
+        let (topo, me) = (&self.record.topology, self.record.node);
+        let has_lost = |h: &mut HandOverWait| {
+            topo.shard(h.shard).is_some_and(|s| s.epoch != h.epoch && s.primary.node != me)
+        };
+        if let Some(wait) = self.submissions.hand_over.take_if(has_lost) {
+            out.extend(wait.token.map(|token| Effect::Answer { token, result: Err(Refusal::Changed) }));
         }
         self.refresh_stopped(out);
     }

@@ -378,6 +378,8 @@ impl World {
     }
 
     fn hand_over(&mut self, at: usize) {
+        // Refused unless it leads (A17).
+        self.command(at, Command::Resign);
         self.command(at, Command::Failover(FailoverMode::Default));
     }
 
