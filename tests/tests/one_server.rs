@@ -250,3 +250,11 @@ fn wait_knows_where_a_client_has_written_before_it_moved_to_another_worker() {
     // The shard of the router has a replica, and that of the key has none.
     clients.iter_mut().for_each(|client| assert_eq!(client.ok("WAIT 1 10"), Value::Int(0)));
 }
+
+#[test]
+fn a_node_that_has_met_no_other_watches_keys() {
+    let routers = Routers::of(Cluster::new());
+    let mut client = routers.client(0);
+    client.ok("WATCH a");
+    assert_eq!(numbers(&transaction(&mut client, &["INCR a", "INCR b"])), [1, 1]);
+}

@@ -176,7 +176,7 @@ impl Client {
             (session.is_monitor, state::MONITOR),
             (session.tracking().is_some(), state::TRACKING),
             (session.tracking().is_some_and(|t| t.is_bcast), state::BCAST),
-            (session.is_readonly, state::READONLY),
+            (session.is_readonly && !session.has_router, state::READONLY),
             (session.is_no_evict, state::NO_EVICT),
             (session.is_no_touch, state::NO_TOUCH),
             (session.is_import_source, state::IMPORT_SOURCE),

@@ -399,7 +399,10 @@ pub async fn connect<E: Env>(
         let view = shared.view.load();
         let node = view.as_ref().and_then(|view| view.node(&id));
         let node = node.ok_or(io::Error::from(io::ErrorKind::NotFound))?;
-        Target::of_node(&shared.settings(), &node.ip, |is_tls| node.client_port(is_tls))
+        let settings = shared.settings();
+        // A node that has met no other does not know its address.
+        let host = if node.ip.is_empty() { peer::target::own_host(&settings) } else { &node.ip };
+        Target::of_node(&settings, host, |is_tls| node.client_port(is_tls))
     };
     let login = peer::target::auth_command(&target.login);
     let mut commands = Vec::new();
