@@ -5,6 +5,7 @@
 #   its list already, and ends. Here the rest of the unit is run.
 # - With SUITE_RESP3 in the environment each client asks for RESP3.
 # - With SUITE_COLD, the path of cold.tcl, all values are on flash before each command.
+# - With SUITE_PLAIN each server is a node of a cluster, and takes all slots before the suite uses it.
 # - What ACL says of rights has other words since Redis 7.2. Clients hear those of 7.0.
 
 if {[info exists ::env(SUITE_COLD)]} {source $::env(SUITE_COLD)}
@@ -14,6 +15,7 @@ proc source {path} {
     uplevel 1 [list suite_source $path]
     if {[string match */support/server.tcl $path] && [info commands suite_kill_server] eq {}} {
         if {[info exists ::env(SUITE_COLD)]} suite_cold_servers
+        if {[info exists ::env(SUITE_PLAIN)]} suite_one_shard
         rename ::kill_server ::suite_kill_server
         proc ::kill_server {config} {
             if {[dict exists $config pid]} {suite_kill_server $config}
@@ -41,6 +43,21 @@ proc source {path} {
             }
             return $client
         }
+    }
+}
+
+proc suite_one_shard {} {
+    rename ::server_is_up ::suite_server_is_up
+    proc ::server_is_up {host port tries} {
+        if {![suite_server_is_up $host $port $tries]} {return 0}
+        set client [redis $host $port]
+        # The password of the tests that start a server with one.
+        catch {$client auth foobar}
+        # A server that has restarted has the slots already.
+        catch {$client cluster addslotsrange 0 16383}
+        while {![string match *cluster_state:ok* [$client cluster info]]} {after 10}
+        $client close
+        return 1
     }
 }
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Redis 7.0's own test suite, unmodified, against Shoal. See README.md in this folder.
 
-usage: run.py [UNIT ...] [--server PATH] [--resp3 | --tls | --cold] [--slow] [--update] [--jobs N] [--set NAME VALUE] [--limit SECONDS] [--cache DIR]
+usage: run.py [UNIT ...] [--server PATH] [--resp3 | --tls | --cold | --plain] [--slow] [--update] [--jobs N] [--set NAME VALUE] [--limit SECONDS] [--cache DIR]
 """
 
 import argparse
@@ -26,9 +26,12 @@ def main():
     skips = lists.Skips(os.path.join(HERE, "skips.txt"))
     name = "passing-resp3.txt" if options.resp3 else "passing-tls.txt" if options.tls else "passing.txt"
     passing = lists.Passing(os.path.join(HERE, name))
-    if options.cold:
-        passing.excuse(os.path.join(HERE, "cold-differs.txt"))
+    if options.cold or options.plain:
+        passing.excuse(os.path.join(HERE, "cold-differs.txt" if options.cold else "plain-differs.txt"))
         wanted = [unit for unit in wanted if (unit, "*") not in passing.excused]
+    if options.plain:
+        # Some of these would wait for ever.
+        skips.reasons.update(lists.Skips(os.path.join(HERE, "plain-differs.txt")).reasons)
     certificates = source.certificates(suite, options.cache) if options.tls else None
 
     # Ended from outside, it ends what it started as well.
@@ -38,7 +41,7 @@ def main():
     def run(names, jobs, logs, directives=()):
         with tempfile.TemporaryDirectory(prefix="redis-suite-") as folder:
             runner = units.Runner(suite, options.server, folder, options.limit, options.resp3,
-                                  [*options.set, *directives], skips, logs, certificates, options.cold)
+                                  [*options.set, *directives], skips, logs, certificates, options.cold, options.plain)
             return runner.run_all(names, jobs, lambda result: print(row(result), flush=True))
 
     results = run(wanted, options.jobs, options.logs)
@@ -80,6 +83,7 @@ def parsed():
     parser.add_argument("--resp3", action="store_true", help="the suite's client asks for RESP3")
     parser.add_argument("--tls", action="store_true", help="the suite speaks TLS with servers, and these with each other")
     parser.add_argument("--cold", action="store_true", help="all values go to flash before each command")
+    parser.add_argument("--plain", action="store_true", help="each server is a cluster of one shard with port-face plain")
     parser.add_argument("--slow", action="store_true", help="units with long waits as well")
     parser.add_argument("--update", action="store_true", help="write newly passing tests into the list")
     parser.add_argument("--jobs", type=int, default=2, help="units that run at one time")

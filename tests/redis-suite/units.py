@@ -31,12 +31,12 @@ class Result:
 
 
 class Runner:
-    def __init__(self, suite, server, folder, limit, is_resp3, directives, skips, logs, certificates, is_cold):
+    def __init__(self, suite, server, folder, limit, is_resp3, directives, skips, logs, certificates, is_cold, is_plain):
         self.suite, self.server, self.folder, self.limit = suite, server, folder, limit
         self.is_resp3, self.directives, self.skips, self.logs = is_resp3, directives, skips, logs
         # A folder; None: the suite speaks plain TCP.
         self.certificates = certificates
-        self.is_cold = is_cold
+        self.is_cold, self.is_plain = is_cold, is_plain
         # Two runs on one machine seldom begin at the same place.
         ranges = (LAST_PORT - FIRST_PORT) // STEP
         self.next_port, self.lock = FIRST_PORT + os.getpid() * 7 % ranges * STEP, threading.Lock()
@@ -112,12 +112,15 @@ class Runner:
             command += ["--tls"]
         protocol = {"SUITE_RESP3": "1"} if self.is_resp3 else {}
         cold = {"SUITE_COLD": os.path.join(os.path.dirname(prelude), "cold.tcl")} if self.is_cold else {}
+        plain = {"SUITE_PLAIN": "1"} if self.is_plain else {}
+        if self.is_plain:
+            command += ["--config", "cluster-enabled", "yes", "--config", "port-face", "plain", "--tags", "-repl -needs:repl"]
         for option in choice:
             command += option
         with open(output, "w") as out:
             child = subprocess.Popen(command, cwd=folder, stdout=out, stderr=subprocess.STDOUT,
                                      stdin=subprocess.DEVNULL, start_new_session=True,
-                                     env={**os.environ, MARK: mark, "LC_ALL": "C", **protocol, **cold})
+                                     env={**os.environ, MARK: mark, "LC_ALL": "C", **protocol, **cold, **plain})
             try:
                 child.wait(self.limit)
                 return "" if child.returncode in (0, 1) else f"status {child.returncode}"
