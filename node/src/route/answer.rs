@@ -109,8 +109,6 @@ pub enum To {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
     Command,
-    /// WATCH: the link that it goes over is the one for the transaction.
-    Watch,
     /// MULTI, its commands and EXEC.
     Transaction,
     /// A command that may wait for keys. Its time counts from this moment.
@@ -142,6 +140,8 @@ pub struct Answer<E: Env> {
     pub is_read: bool,
     /// It goes over the client's own link.
     pub is_own: bool,
+    /// WATCH: the link that it goes over is the one for the transaction.
+    pub is_watch: bool,
     pub kind: Kind,
     /// A task waits for it, in the place of the client.
     pub asker: Option<Asker>,
@@ -230,8 +230,22 @@ pub struct Parts {
 }
 
 impl Parts {
-    /// `pick`: random. `stand_in`: see [`To::Node`].
-    pub fn new<E: Env>(
+    /// The parts of a read. `pick`: random.
+    pub fn new(how: Join, keys: Vec<Vec<usize>>, pick: u64, is_resp3: bool) -> Rc<Parts> {
+        let answers = RefCell::new(vec![Vec::new(); keys.len()]);
+        Rc::new(Parts {
+            how,
+            keys,
+            answers,
+            pick,
+            is_resp3,
+            is_write: false,
+            stand_in: super::hold::DOWN,
+            parent: None,
+        })
+    }
+    /// The parts of this answer. `stand_in`: see [`To::Node`].
+    pub fn of<E: Env>(
         of: &Answer<E>,
         how: Join,
         keys: Vec<Vec<usize>>,

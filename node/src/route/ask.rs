@@ -36,7 +36,7 @@ pub const OLDER_NODE: &str =
 
 fn question<E: Env>(of: &Answer<E>, to: To) -> (Answer<E>, impl Future<Output = Heard> + use<E>) {
     let (asker, heard): (Asker, _) = oneshot::channel();
-    let answer = Answer { asker: Some(asker), kind: Kind::Command, ..of.like(to) };
+    let answer = Answer { asker: Some(asker), is_watch: false, kind: Kind::Command, ..of.like(to) };
     (answer, async { heard.await.unwrap_or(Heard::Unknown) })
 }
 

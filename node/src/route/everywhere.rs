@@ -97,7 +97,7 @@ impl<E: Env> Worker<E> {
         if asked.iter().all(|(to, _)| matches!(to, To::Optional(_))) {
             return self.answer_later(answer, super::hold::DOWN);
         }
-        let parts = Parts::new(&answer, how, vec![Vec::new(); asked.len()], self.shared.env.rand(), stand_in);
+        let parts = Parts::of(&answer, how, vec![Vec::new(); asked.len()], self.shared.env.rand(), stand_in);
         for (place, (to, bytes)) in asked.iter().enumerate() {
             self.send_or_hold(view, bytes, 1, answer.part(*to, &parts, place));
         }

@@ -284,7 +284,7 @@ impl<E: Env> Link<E> {
             return worker.hold_back(self.pop_unrun(NO_ROOM).expect("just seen"));
         }
         let answer = self.unanswered.borrow_mut().pop(|answer, _, _| answer).expect("just seen");
-        if answer.kind == Kind::Watch
+        if answer.is_watch
             && reply == b"+OK\r\n"
             && !answer.connection.is_closed()
             && !self.is_watching.replace(true)
@@ -361,7 +361,7 @@ async fn open<E: Env>(shared: &Shared<E>, key: &Key) -> Result<(E::Stream, bool)
         let greeting: Vec<_> =
             [name, Some(Greeting::Need(route)), select, Some(mark)].into_iter().flatten().collect();
         // Nothing comes that was not asked for.
-        connect(shared, key.node, &greeting).await.map(|opened| (opened.stream, opened.has_last_wish))
+        greet(shared, key.node, &greeting).await.map(|opened| (opened.stream, opened.has_last_wish))
     };
     match open(&key.rules).await {
         // An older version takes no rules.
@@ -389,8 +389,18 @@ pub struct Opened<S> {
     pub has_last_wish: bool,
 }
 
-/// Connects to a node, logs in as links of replication do, and greets it.
+/// As [`greet`], with commands that must all succeed.
 pub async fn connect<E: Env>(
+    shared: &Shared<E>,
+    id: NodeId,
+    greeting: &[Vec<Vec<u8>>],
+) -> Result<(E::Stream, Vec<u8>), Refused> {
+    let greeting: Vec<Greeting> = greeting.iter().cloned().map(Greeting::Need).collect();
+    greet(shared, id, &greeting).await.map(|opened| (opened.stream, opened.input))
+}
+
+/// Connects to a node, logs in as links of replication do, and greets it.
+pub async fn greet<E: Env>(
     shared: &Shared<E>,
     id: NodeId,
     greeting: &[Greeting],

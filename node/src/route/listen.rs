@@ -3,7 +3,7 @@
 //!
 //! There is none while no such client listens.
 
-use super::link::{Greeting, NAME, Opened, Refused, connect};
+use super::link::{Greeting, NAME, Opened, Refused, greet};
 use crate::client::pubsub::Space;
 use crate::client::registry::Door;
 use crate::env::Env;
@@ -91,7 +91,7 @@ async fn begin<E: Env>(
         vec![Greeting::Need(words("HELLO 3")), Greeting::Wish(words("CLUSTER SUBSCRIBERS JOIN"))];
     greeting.extend(wanted.changes.then(|| Greeting::Need(words("CLIENT TRACKING ON BCAST"))));
     greeting.extend(wanted.events.then(|| Greeting::Need(words("PSUBSCRIBE __key*@*__:*"))));
-    connect(shared, node, &greeting).await
+    greet(shared, node, &greeting).await
 }
 
 /// Hands on what comes, until the node is gone.

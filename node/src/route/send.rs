@@ -158,6 +158,7 @@ impl<E: Env> Worker<E> {
             to,
             is_read: true,
             is_own: true,
+            is_watch: false,
             kind: Kind::Command,
             asker: None,
             since: self.shared.env.now().mono,
@@ -182,11 +183,10 @@ impl<E: Env> Worker<E> {
             connection.await_answer(number, self.released());
         }
         drop(session);
-        let kind = if is_watch(spec) { Kind::Watch } else { Kind::Command };
         Answer {
-            is_read: spec.has(flag::READONLY) || kind == Kind::Watch,
+            is_read: spec.has(flag::READONLY) || is_watch(spec),
             is_own: is_alone(spec) || self.has_own_links(connection),
-            kind,
+            is_watch: is_watch(spec),
             ..self.new_answer(connection, number, to)
         }
     }
@@ -263,7 +263,7 @@ impl<E: Env> Worker<E> {
             }
             Plan::Parts(ref all, how) => {
                 let keys = all.iter().map(|part| part.keys.clone()).collect();
-                let parts = Parts::new(&answer, how, keys, 0, DOWN);
+                let parts = Parts::of(&answer, how, keys, 0, DOWN);
                 for (place, part) in all.iter().enumerate() {
                     let mut bytes = Vec::new();
                     encode_command(&part.words(spec, args), &mut bytes);
