@@ -15,6 +15,7 @@ use engine::Spec;
 use engine::spec::flag;
 use proto::resp::encode_command;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -25,6 +26,9 @@ const TOGETHER_MAX: usize = 100;
 /// Time for this node to follow, and how often a reply that differs is looked at again.
 const FOLLOW: Duration = Duration::from_millis(50);
 const LOOKS: usize = 5;
+/// The longest time for which this node waits until it has all of the other server's writes. Redis calls a replica online while that
+/// still loads, and may send the next writes a second late.
+const FOLLOW_MAX: Duration = Duration::from_secs(3);
 /// Before a connection that has failed is tried again.
 const RETRY: Duration = Duration::from_secs(1);
 
@@ -129,7 +133,7 @@ async fn look_again<E: Env>(
     let digest = |reply: &[u8]| Digest::of(reply, read.rule, read.theirs.has_doubles).value;
     for _ in 0..LOOKS {
         let before = there.exchange(&bytes, 2).await?;
-        tokio::time::sleep(FOLLOW).await;
+        follow(shared, there).await?;
         let ours = here.exchange(&bytes, 2).await?;
         let after = there.exchange(&bytes, 2).await?;
         if digest(&ours[1]) == digest(&after[1]) {
@@ -141,4 +145,24 @@ async fn look_again<E: Env>(
         }
     }
     Ok(Verdict::Unsure)
+}
+
+/// Waits until this node has its data, and what the other server has written so far if it tells how much that is.
+async fn follow<E: Env>(shared: &Shared<E>, there: &mut Connection<E::Stream>) -> Result<(), LinkEnd> {
+    let info = there.exchange(b"*2\r\n$4\r\nINFO\r\n$11\r\nreplication\r\n", 1).await?;
+    let info = String::from_utf8_lossy(&info[0]);
+    let field = |name: &str| info.lines().find_map(|line| line.strip_prefix(name));
+    let offset = field("master_repl_offset:").and_then(|offset| offset.parse().ok()).unwrap_or(0);
+    let is_behind = || {
+        let replid = shared.replication.state().history.replid().to_string();
+        !shared.state.is_link_up.load(Ordering::Acquire)
+            || field("master_replid:") == Some(&replid) && shared.feed.end().0 < offset
+    };
+    for _ in 0..FOLLOW_MAX.as_millis() / FOLLOW.as_millis() {
+        tokio::time::sleep(FOLLOW).await;
+        if !is_behind() {
+            break;
+        }
+    }
+    Ok(())
 }
