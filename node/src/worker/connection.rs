@@ -695,7 +695,7 @@ impl<E: Env> Connection<E> {
         self.is_cut.get()
     }
     /// Something waits to be sent, be it empty.
-    fn has_output(&self) -> bool {
+    pub(super) fn has_output(&self) -> bool {
         !self.output.borrow().is_empty()
     }
     pub fn output_bytes(&self) -> usize {

@@ -18,6 +18,7 @@ mod input;
 pub mod long_commands;
 pub mod lua_debugger;
 mod poll_delay;
+mod pushes;
 mod ready_queue;
 mod rebalance;
 mod reply;
@@ -333,11 +334,23 @@ impl<E: Env> Worker<E> {
     /// Opens what came by now: messages that were posted before a command was sent are opened before it runs. So a client
     /// that has a reply, whatever its worker, finds the others told of what that command did.
     fn open_letters(self: &Rc<Self>) {
+        let mut pushes = Vec::new();
         while !self.is_stopped.get()
             && let Some(message) = self.inbox.take()
         {
-            self.open(message);
+            match message {
+                WorkerMessage::Client(client, ClientMessage::Push(message)) => pushes.push((client, message)),
+                other => {
+                    // Who has a reply finds the others told.
+                    self.send_pushes(&mut pushes);
+                    self.open(other);
+                }
+            }
+            if pushes.len() >= pushes::GATHERED_MAX {
+                self.send_pushes(&mut pushes);
+            }
         }
+        self.send_pushes(&mut pushes);
     }
 
     fn open(self: &Rc<Self>, message: WorkerMessage<E::Socket>) {
@@ -369,11 +382,7 @@ impl<E: Env> Worker<E> {
             ClientMessage::Reply { bytes, written } => self.answer(connection, &bytes, written),
             ClientMessage::Retry => self.run_again(connection),
             ClientMessage::Push(message) => {
-                connection.send_shared(message, self.released());
-                self.count_buffers(connection);
-                if connection.output_bytes() > 0 {
-                    self.check_output(connection, &self.shared.settings(), self.shared.env.now());
-                }
+                self.push_to(connection, &[(connection.id, message)], &mut Vec::new())
             }
             ClientMessage::Kill { is_soft } => connection.close(is_soft),
             ClientMessage::Unblock { is_error, count } => self.unblock(connection, is_error, count),
