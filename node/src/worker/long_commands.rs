@@ -175,6 +175,15 @@ impl LongCommands {
         if is_short { Choice::InLine(Some(script)) } else { Choice::Aside }
     }
 
+    /// The clock by which a script is timed on its worker. One that has seemed slow may only have been interrupted, so it gets the
+    /// thread's processor time, which costs a system call.
+    pub fn clock_us<E: Env>(&self, shared: &Shared<E>, script: u64) -> u64 {
+        match self.known.get(place(script)).is_some_and(|known| known.needed > RUNS_NEEDED) {
+            true => shared.env.busy_us(),
+            false => shared.env.now().mono.0,
+        }
+    }
+
     /// Learns from a run of a script.
     pub fn judge(&mut self, script: u64, us: u64, last: LastRun) {
         if self.known.is_empty() {

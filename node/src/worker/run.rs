@@ -519,7 +519,7 @@ impl<E: Env> Worker<E> {
             }
             let choice = self.long_commands.borrow().choose(&self.shared, spec, args, session);
             let Choice::InLine(script) = choice else { return send_on(*spec, session, out) };
-            timed = script.map(|script| (script, self.shared.env.now().mono));
+            timed = script.map(|script| (script, self.long_commands.borrow().clock_us(&self.shared, script)));
         }
         let may_move = std::mem::replace(&mut context.may_move, may_leave);
         context.first_key = batch.keys(item).first().copied();
@@ -527,7 +527,7 @@ impl<E: Env> Worker<E> {
         context.may_move = may_move;
         context.first_key = None;
         if let Some((script, begun)) = timed {
-            let us = self.shared.env.now().mono.since(begun).as_micros() as u64;
+            let us = self.long_commands.borrow().clock_us(&self.shared, script).saturating_sub(begun);
             let last = context.local.scripts.last;
             self.long_commands.borrow_mut().judge(script, us, last);
         }

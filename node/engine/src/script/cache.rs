@@ -136,10 +136,44 @@ impl Script {
     }
 }
 
-/// Whether a text has the word of a loop, be it in a string or a comment. Calls nest only so far.
+/// Whether a text has the word of a loop outside of comments. One in a string counts, since it may be loaded. Calls nest only so far.
 pub fn may_loop(text: &[u8]) -> bool {
     let is_word = |c: &u8| c.is_ascii_alphanumeric() || *c == b'_';
-    text.split(|c| !is_word(c)).any(|word| matches!(word, b"while" | b"repeat" | b"for"))
+    let mut rest = text;
+    while !rest.is_empty() {
+        let len = token_len(rest, is_word).min(rest.len());
+        let mut words = rest[..len].split(|c| !is_word(c));
+        if !rest.starts_with(b"--") && words.any(|word| matches!(word, b"while" | b"repeat" | b"for")) {
+            return true;
+        }
+        rest = &rest[len..];
+    }
+    false
+}
+
+/// The length of the comment, string, word or other character with which Lua code begins. It may be more than the text has.
+fn token_len(text: &[u8], is_word: impl Fn(&u8) -> bool) -> usize {
+    match text {
+        [b'-', b'-', rest @ ..] => {
+            2 + long_bracket_len(rest).or_else(|| memchr::memchr2(b'\n', b'\r', rest)).unwrap_or(rest.len())
+        }
+        [quote @ (b'"' | b'\''), ..] => {
+            let mut at = 1;
+            while text.get(at).is_some_and(|c| c != quote) {
+                at += if text[at] == b'\\' { 2 } else { 1 };
+            }
+            at + 1
+        }
+        _ => long_bracket_len(text).unwrap_or_else(|| text.iter().take_while(|c| is_word(c)).count().max(1)),
+    }
+}
+
+/// The length of `[[...]]` or `[==[...]==]`, if the text begins with that.
+fn long_bracket_len(text: &[u8]) -> Option<usize> {
+    let level = text.strip_prefix(b"[")?.iter().take_while(|c| **c == b'=').count();
+    let body = text[1 + level..].strip_prefix(b"[")?;
+    let end = [b"]", &text[1..1 + level], b"]"].concat();
+    Some(memchr::memmem::find(body, &end).map_or(text.len(), |at| at + 2 * end.len()))
 }
 
 /// Words between quotes of one kind: among them are the commands that a script names.
@@ -311,5 +345,30 @@ mod tests {
         assert!(needs("redis.call(\"flushall\", 'async')"));
         assert!(!needs("redis.call('get', KEYS[1])"));
         assert!(!needs("return 'flushall, and more"));
+    }
+
+    #[test]
+    fn the_word_of_a_loop_counts_except_in_a_comment() {
+        for text in [
+            "-- for",
+            "--[[\nwhile]] return 1",
+            "--[=[ ]] for ]=]",
+            "local before = 1 -- it's for you",
+            "x = '\\",
+            "",
+        ] {
+            assert!(!may_loop(text.as_bytes()), "{text}");
+        }
+        for text in [
+            "--\rfor",
+            "--[[]]for",
+            "x = '--' for",
+            "x = '\\'--' for",
+            "x = [[--]] for",
+            "loadstring('for')",
+            "--[\nfor",
+        ] {
+            assert!(may_loop(text.as_bytes()), "{text}");
+        }
     }
 }

@@ -210,6 +210,11 @@ impl Writer<'_> {
     }
 
     fn table(&mut self, table: &Table, depth: usize) -> mlua::Result<()> {
+        // To look for each of the names below costs more than all of a short array.
+        if let Some(values) = short_array(table) {
+            self.out.array(values.len());
+            return values.iter().try_for_each(|value| self.put(value, depth + 1));
+        }
         if let Value::String(_) = table.raw_get("err")? {
             let error = ScriptError::of(table).expect("it has an error");
             if !error.is_counted {
@@ -271,22 +276,7 @@ impl Writer<'_> {
     }
 
     fn array(&mut self, table: &Table, depth: usize) -> mlua::Result<()> {
-        // An array is what stands before its first hole. Its length is known at once where it has none.
-        let len = table.raw_len();
-        if len > 0 && !table.raw_get::<Value>(len)?.is_nil() && table.raw_get::<Value>(len + 1)?.is_nil() {
-            let values: Option<Vec<Value>> = (len <= SHORT_MAX).then(Vec::new);
-            if let Some(mut values) = values {
-                for i in 1..=len {
-                    values.push(table.raw_get(i)?);
-                }
-                let count = values.iter().position(Value::is_nil).unwrap_or(len);
-                self.out.array(count);
-                for value in &values[..count] {
-                    self.put(value, depth + 1)?;
-                }
-                return Ok(());
-            }
-        }
+        // An array is what stands before its first hole.
         let mark = self.out.mark();
         let mut count = 0;
         loop {
@@ -317,8 +307,22 @@ impl Writer<'_> {
     }
 }
 
-/// Arrays up to here are looked at before they are written, so that their header need not be put in later.
+/// Arrays up to here are read in one pass before they are written.
 const SHORT_MAX: usize = 64;
+
+/// The elements of a table that has at most [`SHORT_MAX`] of them, at least one, and no other keys.
+fn short_array(table: &Table) -> Option<Vec<Value>> {
+    let len = Some(table.raw_len()).filter(|len| (1..=SHORT_MAX).contains(len))?;
+    let mut values = Vec::with_capacity(len);
+    let take = |key: Value, value: Value| match to_number(&key) {
+        Some(place) if !key.is_string() && values.len() < len && place == (values.len() + 1) as f64 => {
+            values.push(value);
+            Ok(())
+        }
+        _ => Err(mlua::Error::StackError),
+    };
+    table.for_each(take).ok().map(|()| values)
+}
 
 /// As C on x86-64 converts.
 fn to_integer(n: f64) -> i64 {
