@@ -103,10 +103,12 @@ impl Digest {
                 Leaf::Null => one(1, b""),
                 Leaf::Error(code) => one(2, code),
                 Leaf::Int(number) => one(3, number),
-                Leaf::Text(text) | Leaf::Double(text) => match has_doubles.then(|| rounded(text)).flatten() {
-                    Some(number) => one(4, number.as_bytes()),
-                    None => one(4, text),
-                },
+                Leaf::Text(text) | Leaf::Double(text) => {
+                    match if has_doubles { rounded(text) } else { shortened(text) } {
+                        Some(number) => one(4, number.as_bytes()),
+                        None => one(4, text),
+                    }
+                }
                 Leaf::EmptyList => one(5, b""),
             };
         });
@@ -115,6 +117,15 @@ impl Digest {
             false => Digest { value, has_doubles },
         }
     }
+}
+
+/// A score as Redis 7.2 and Shoal write it, if the text is one as earlier releases do.
+fn shortened(text: &[u8]) -> Option<String> {
+    let text = std::str::from_utf8(Some(text).filter(|text| text.len() < 25)?)
+        .ok()
+        .filter(|text| text.contains(['.', 'e']))?;
+    let number = text.parse::<f64>().ok().filter(|number| number.is_finite())?;
+    (proto::resp::percent_g(number, 17) == text).then(|| proto::resp::format_double(number))
 }
 
 /// A number with as many digits as both protocols have.
@@ -241,6 +252,7 @@ mod tests {
                 "*2\r\n$20\r\n13.36138933897018433\r\n$3\r\n1.5\r\n",
             ),
             ("~0\r\n", "*0\r\n"),
+            ("$3\r\n0.1\r\n", "$19\r\n0.10000000000000001\r\n"),
         ] {
             assert!(is_equal(resp3, resp2, Rule::Equal), "{resp3:?}");
         }

@@ -1,6 +1,7 @@
 //! RESP2 and RESP3: requests as they arrive, replies as they leave, and replies as a client reads them.
 
 mod decode;
+mod double;
 mod fields;
 mod refusal;
 mod reply;
@@ -8,6 +9,7 @@ mod reply_end;
 mod request;
 
 pub use decode::{DecodeError, Value, decode};
+pub use double::Shortest;
 pub use fields::Fields;
 pub use refusal::Refusal;
 pub use reply::{Piece, Reply, format_double, percent_g};

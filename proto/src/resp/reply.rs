@@ -1,5 +1,6 @@
 //! Replies: one writer for RESP2 and RESP3, which a connection or a test reads back as bytes.
 
+use super::Shortest;
 use crate::SharedBytes;
 use std::borrow::Cow;
 use std::io::Write;
@@ -218,8 +219,8 @@ impl Reply {
         match whole(value) {
             Some(whole) if self.is_resp3 => self.header(b',', whole),
             Some(whole) => self.bulk_int(whole),
-            None if self.is_resp3 => self.line(b',', &format_double(value)),
-            None => self.bulk(format_double(value).as_bytes()),
+            None if self.is_resp3 => self.line(b',', Shortest::of(value).as_str()),
+            None => self.bulk(Shortest::of(value).as_bytes()),
         }
     }
     /// A floating point number in decimal digits, at most 17 behind the point and no zeros at the end, as Redis writes
@@ -388,15 +389,9 @@ fn write_framed(frame: &mut [u8; FRAME], bytes: &[u8]) -> usize {
     at + bytes.len() + 2
 }
 
-/// The text of a double as Redis 7.0 writes it: an integer without a point where it is exact, else `%.17g`.
+/// The text of a double as Redis writes it: an integer without a point where it is exact, else as [`Shortest`].
 pub fn format_double(value: f64) -> String {
-    if value.is_nan() {
-        return "nan".into();
-    }
-    if value.is_infinite() {
-        return if value > 0.0 { "inf".into() } else { "-inf".into() };
-    }
-    whole(value).map_or_else(|| percent_g(value, 17), |whole| whole.to_string())
+    whole(value).map_or_else(|| Shortest::of(value).as_str().into(), |whole| whole.to_string())
 }
 
 /// The number as an integer, where that is how it is written.
@@ -473,10 +468,13 @@ mod tests {
         for (value, text) in [
             (3.0, "3"),
             (-17.0, "-17"),
-            (0.1, "0.10000000000000001"),
+            (0.1, "0.1"),
             (3.5, "3.5"),
             (1e100, "1e+100"),
-            (1.5e-7, "1.4999999999999999e-07"),
+            (1.5e-7, "1.5e-7"),
+            (1700000000.123, "1700000000.123"),
+            (1700000000.1234567, "1.7000000001234567e+9"),
+            (0.00012345, "1.2345e-4"),
             (1e17, "1e+17"),
             (4503599627370497.0, "4503599627370497"),
             (f64::INFINITY, "inf"),
@@ -487,8 +485,8 @@ mod tests {
             (4503599627370495.0, "4503599627370495"),
             (-4503599627370496.0, "-4503599627370496"),
             (9.3e18, "9.3e+18"),
-            (i64::MIN as f64, "-9.2233720368547758e+18"),
-            (-1e300, "-1.0000000000000001e+300"),
+            (i64::MIN as f64, "-9223372036854776000"),
+            (-1e300, "-1e+300"),
             (0.0001, "0.0001"),
         ] {
             assert_eq!(format_double(value), text);

@@ -114,34 +114,9 @@ fn read_index(input: &mut Input<'_>) -> Result<u64, Stop> {
 /// The text that an array of Redis holds as this double: the shortest digits that read back equal, with an exponent where
 /// plain digits would be many, and with `.0` where they would be those of an integer.
 fn double_text(value: f64) -> String {
-    if value.is_nan() {
-        return "nan".into();
-    }
-    if value.is_infinite() {
-        return if value > 0.0 { "inf" } else { "-inf" }.into();
-    }
-    let shortest = format!("{:e}", value.abs());
-    let (digits, exponent) = shortest.split_once('e').expect("it was asked for");
-    let digits = digits.replace('.', "");
-    let exponent: i32 = exponent.parse().expect("a number");
-    let (len, sign) = (digits.len() as i32, if value.is_sign_negative() { "-" } else { "" });
-    // Zeros behind the digits; negative: digits behind the point.
-    let shift = exponent - len + 1;
-    if shift >= 0 && exponent < len + 7 {
-        return format!("{sign}{digits}{}.0", "0".repeat(shift as usize));
-    }
-    if shift < 0 && (shift > -7 || exponent.abs() < 4) {
-        return match exponent {
-            0.. => {
-                let (whole, rest) = digits.split_at(exponent as usize + 1);
-                format!("{sign}{whole}.{rest}")
-            }
-            _ => format!("{sign}0.{}{digits}", "0".repeat((-exponent - 1) as usize)),
-        };
-    }
-    let (first, rest) = digits.split_at(1);
-    let point = if rest.is_empty() { "" } else { "." };
-    format!("{sign}{first}{point}{rest}e{exponent:+}")
+    let text = proto::resp::Shortest::of(value);
+    let is_whole = text.as_bytes().iter().all(|c| c.is_ascii_digit() || *c == b'-');
+    [text.as_str(), if is_whole { ".0" } else { "" }].concat()
 }
 
 #[cfg(test)]

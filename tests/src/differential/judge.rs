@@ -5,6 +5,7 @@ use super::draw::Args;
 use super::grammar::Grammar;
 use super::peer::{Peer, Reply};
 use crate::Value;
+use proto::resp::{format_double, percent_g};
 use std::collections::BTreeMap;
 use std::io;
 
@@ -27,6 +28,9 @@ pub fn agree(args: &[Vec<u8>], ours: &Reply, theirs: &Reply, grammars: &BTreeMap
     let grammar = grammar_of(inner, grammars);
     let full_name = grammar.map_or_else(String::new, Grammar::name);
     let (mut a, mut b) = (ours.value.clone(), theirs.value.clone());
+    if shorten_doubles(&mut a) | shorten_doubles(&mut b) && a == b {
+        return true;
+    }
     if grammar.is_some_and(|g| g.has_tip("nondeterministic_output"))
         && a.is_error() == b.is_error()
         && !a.is_error()
@@ -121,6 +125,24 @@ fn is_near(a: &Value, b: &Value, far: u64) -> bool {
     }
 }
 
+/// Redis 7.0 writes doubles with 17 digits; Shoal and later releases write the fewest. True: the value has a double that it may have
+/// written so.
+fn shorten_doubles(value: &mut Value) -> bool {
+    let differs = |number: f64| number.is_finite() && percent_g(number, 17) != format_double(number);
+    match value {
+        Value::Bulk(bytes) => {
+            let number = std::str::from_utf8(bytes).ok().and_then(|text| text.parse().ok());
+            let long = number.filter(|number| differs(*number) && percent_g(*number, 17).as_bytes() == bytes);
+            long.map(|number| *bytes = format_double(number).into()).is_some()
+        }
+        Value::Double(number) => differs(*number),
+        Value::Array(items) | Value::Set(items) => {
+            items.iter_mut().map(shorten_doubles).fold(false, |any, one| any | one)
+        }
+        _ => false,
+    }
+}
+
 /// Makes negative zeros positive; whether there was one.
 fn drop_zero_signs(value: &mut Value) -> bool {
     match value {
@@ -168,6 +190,7 @@ pub fn contents(peer: &mut Peer, databases: &[&str]) -> io::Result<BTreeMap<Stri
             let expires = replies.pop().and_then(|r| r.value.as_int()).unwrap_or(-3);
             let mut value = replies.remove(0).value;
             drop_zero_signs(&mut value);
+            shorten_doubles(&mut value);
             match before[0] {
                 "SMEMBERS" | "HGETALL" => sort(&mut value),
                 "XINFO" => {

@@ -241,9 +241,8 @@ mod tests {
         assert_eq!(r.run("TOPK.LIST k"), "*2\r\n$1\r\nc\r\n$1\r\na\r\n");
         assert_eq!(r.run("TOPK.QUERY k a b"), "*2\r\n:1\r\n:0\r\n");
         assert_eq!(r.run("TOPK.COUNT k a b x"), "*3\r\n:2\r\n:1\r\n:0\r\n");
-        let info =
-            "*8\r\n+k\r\n:2\r\n+width\r\n:50\r\n+depth\r\n:4\r\n+decay\r\n$18\r\n0.90000000000000002\r\n";
-        assert_eq!(r.run("TOPK.INFO k"), info.replace("$18", "$19"));
+        let info = "*8\r\n+k\r\n:2\r\n+width\r\n:50\r\n+depth\r\n:4\r\n+decay\r\n$3\r\n0.9\r\n";
+        assert_eq!(r.run("TOPK.INFO k"), info);
         assert_eq!(r.run("TYPE k"), "+TopK-TYPE\r\n");
     }
 
