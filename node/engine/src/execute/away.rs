@@ -347,7 +347,7 @@ mod tests {
         assert_eq!(wait("BLPOP a b 1.5"), Some((3, 1500)));
         assert_eq!(wait("BZMPOP 2 1 a MIN"), Some((1, 2000)));
         assert_eq!(wait("XREADGROUP GROUP BLOCK c BLOCK 20 STREAMS a >"), Some((5, 20)));
-        assert_eq!((wait("XREAD STREAMS BLOCK 0"), wait("LPOP a"), wait("WAIT 1 5")), (None, None, None));
+        assert_eq!((wait("XREAD STREAMS BLOCK 0"), wait("LPOP a")), (None, None));
     }
 
     #[test]

@@ -292,14 +292,30 @@ pub fn merge_into(registers: &mut Registers, hll: &[u8]) -> Result<(), Error> {
             registers[first..first + len].iter_mut().for_each(|r| *r = value.max(*r));
         });
     }
-    // Four registers stand in three bytes.
-    for (four, bytes) in registers.chunks_exact_mut(4).zip(hll[HEADER..].chunks_exact(3)) {
-        let bits = bytes[0] as u32 | (bytes[1] as u32) << 8 | (bytes[2] as u32) << 16;
-        for (i, register) in four.iter_mut().enumerate() {
-            *register = (*register).max((bits >> (6 * i)) as u8 & 63);
+    // Unpacked in one loop and compared in another, each of which the compiler can vectorise.
+    for (part, bytes) in registers.chunks_exact_mut(256).zip(hll[HEADER..].chunks_exact(192)) {
+        let mut unpacked = [0; 256];
+        // Eight registers stand in six bytes.
+        for (eight, six) in unpacked.chunks_exact_mut(8).zip(bytes.chunks_exact(6)) {
+            let bits = u64::from_le_bytes([six[0], six[1], six[2], six[3], six[4], six[5], 0, 0]);
+            let bits = bits & 0xff_ffff | bits >> 24 << 32;
+            let bits = bits & 0x0000_0fff_0000_0fff | (bits & 0x00ff_f000_00ff_f000) << 4;
+            let bits = bits & 0x003f_003f_003f_003f | (bits & 0x0fc0_0fc0_0fc0_0fc0) << 2;
+            eight.copy_from_slice(&bits.to_le_bytes());
         }
+        part.iter_mut().zip(unpacked).for_each(|(register, other)| *register = other.max(*register));
     }
     Ok(())
+}
+
+/// Gives a dense value these registers.
+pub fn dense_set_all(hll: &mut [u8], registers: &Registers) {
+    for (six, eight) in hll[HEADER..].chunks_exact_mut(6).zip(registers.as_chunks::<8>().0) {
+        let bits = u64::from_le_bytes(*eight);
+        let bits = bits & 0x003f_003f_003f_003f | bits >> 2 & 0x0fc0_0fc0_0fc0_0fc0;
+        let bits = bits & 0x0000_0fff_0000_0fff | bits >> 4 & 0x00ff_f000_00ff_f000;
+        six.copy_from_slice(&(bits & 0xff_ffff | bits >> 32 << 24).to_le_bytes()[..6]);
+    }
 }
 
 /// The estimated number of different elements.

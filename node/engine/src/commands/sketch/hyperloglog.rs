@@ -135,9 +135,12 @@ fn pfmerge(cx: &mut Cx) -> Result<(), Error> {
     let mut value = read(cx.keys, target)?.map_or_else(hll::empty, |bytes| bytes.to_vec());
     if is_dense {
         hll::make_dense(&mut value)?;
-    }
-    for (index, count) in registers.iter().enumerate().filter(|(_, count)| **count > 0) {
-        hll::raise(&mut value, index, *count, cx.settings.hll_sparse_max_bytes)?;
+        // The target is one of the sources.
+        hll::dense_set_all(&mut value, &registers);
+    } else {
+        for (index, count) in registers.iter().enumerate().filter(|(_, count)| **count > 0) {
+            hll::raise(&mut value, index, *count, cx.settings.hll_sparse_max_bytes)?;
+        }
     }
     hll::invalidate(&mut value);
     cx.keys.store_str(target, &value, Expiry::Keep);
