@@ -97,6 +97,9 @@ pub enum EndpointType {
 }
 
 impl NodeView {
+    pub fn slot_count(&self) -> usize {
+        self.slots.iter().map(|range| range.last.index() - range.first.index() + 1).sum()
+    }
     /// A healthy primary with these slots, of a shard of its own, whose address is not known yet.
     pub fn primary(id: NodeId, slots: Vec<SlotRange>) -> NodeView {
         NodeView {
@@ -196,8 +199,7 @@ impl ClusterView {
     }
     /// Whether this primary has every slot.
     pub fn has_all_slots(&self, id: NodeId) -> bool {
-        let len = |range: &SlotRange| range.last.index() - range.first.index() + 1;
-        self.node(&id).is_some_and(|node| node.slots.iter().map(len).sum::<usize>() == Slot::COUNT)
+        self.node(&id).is_some_and(|node| node.slot_count() == Slot::COUNT)
     }
     pub fn replicas_of(&self, id: NodeId) -> impl Iterator<Item = &NodeView> {
         self.nodes.iter().filter(move |n| n.role == Role::Replica(id))
@@ -219,13 +221,10 @@ impl ClusterView {
         !zones.is_empty() && zones.iter().all(can_lose)
     }
     pub fn slots_assigned(&self) -> usize {
-        self.owners.iter().filter(|o| **o != Self::NOBODY).count()
+        self.nodes.iter().map(NodeView::slot_count).sum()
     }
     /// Slots whose owner's health is `health`.
     pub fn slots_with(&self, health: Health) -> usize {
-        self.owners
-            .iter()
-            .filter(|o| **o != Self::NOBODY && self.nodes[**o as usize].health == health)
-            .count()
+        self.nodes.iter().filter(|node| node.health == health).map(NodeView::slot_count).sum()
     }
 }

@@ -13,6 +13,7 @@ use engine::spec::flag;
 use engine::stats::{CommandStats, Stats};
 use proto::Now;
 use proto::view::Role;
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,7 +23,8 @@ struct Info<'a, E: Env> {
     shared: &'a Shared<E>,
     /// Who asks, if it is a client.
     client: Option<&'a Client>,
-    stats: Stats,
+    /// The sums of all threads' counters, once a section has needed them.
+    stats: Option<Stats>,
     now: Now,
     out: String,
 }
@@ -69,7 +71,7 @@ pub fn text_for<E: Env>(shared: &Shared<E>, client: &Client, asked: &[String], n
 }
 
 fn text_at<E: Env>(shared: &Shared<E>, client: Option<&Client>, asked: &[String], now: Now) -> String {
-    let mut info = Info { shared, client, stats: shared.total_stats(), now, out: String::new() };
+    let mut info = Info { shared, client, stats: None, now, out: String::new() };
     let door = info.door();
     let is_default = asked.is_empty() || asked.iter().any(|a| a == "default");
     let is_all = asked.iter().any(|a| a == "all" || a == "everything");
@@ -94,12 +96,21 @@ fn text_at<E: Env>(shared: &Shared<E>, client: Option<&Client>, asked: &[String]
 
 impl<E: Env> Info<'_, E> {
     fn line(&mut self, name: &str, value: impl std::fmt::Display) {
-        let value = value.to_string();
-        let _ = write!(self.out, "{}:{}\r\n", one_line::field(name), one_line::value(&value));
+        self.out.push_str(&one_line::field(name));
+        self.out.push(':');
+        let start = self.out.len();
+        let _ = write!(self.out, "{value}");
+        if let Cow::Owned(clean) = one_line::value(&self.out[start..]) {
+            self.out.replace_range(start.., &clean);
+        }
+        self.out.push_str("\r\n");
     }
     /// Fields of things that Redis has and Shoal has not. Dashboards and alert rules read them.
     fn zeros(&mut self, names: &[&str]) {
         names.iter().for_each(|name| self.line(name, 0));
+    }
+    fn take_stats(&mut self) -> Stats {
+        self.stats.take().unwrap_or_else(|| self.shared.total_stats())
     }
     fn door(&self) -> Door {
         self.client.map_or(Door::Node, |client| client.door)
@@ -408,7 +419,7 @@ fn stats<E: Env>(i: &mut Info<'_, E>) {
     let s = i.shared;
     let load = |n: &std::sync::atomic::AtomicU64| n.load(Ordering::Relaxed);
     let repl = s.replication.info();
-    let total = std::mem::take(&mut i.stats);
+    let total = i.take_stats();
     let calls: u64 = total.commands.iter().map(|c| c.calls.get()).sum();
     i.line("total_connections_received", load(&s.clients.accepted));
     i.line("total_commands_processed", calls);
@@ -472,7 +483,7 @@ fn stats<E: Env>(i: &mut Info<'_, E>) {
         "reply_buffer_shrinks",
         "reply_buffer_expands",
     ]);
-    i.stats = total;
+    i.stats = Some(total);
 }
 
 fn replication<E: Env>(i: &mut Info<'_, E>) {
@@ -542,7 +553,7 @@ fn shown<'a>(specs: &'a [&'static Spec]) -> impl Iterator<Item = (&'a str, Vec<u
 
 fn command_stats<E: Env>(i: &mut Info<'_, E>) {
     let per_us = i.shared.counters.ticks_per_us.load(Ordering::Relaxed).max(1);
-    let total = std::mem::take(&mut i.stats);
+    let total = i.take_stats();
     for (name, ids) in shown(i.shared.engine.table.specs()) {
         let sum = |count: fn(&CommandStats) -> u64| -> u64 {
             ids.iter().filter_map(|id| total.commands.get(*id)).map(count).sum()
@@ -562,7 +573,7 @@ fn command_stats<E: Env>(i: &mut Info<'_, E>) {
             ),
         );
     }
-    i.stats = total;
+    i.stats = Some(total);
 }
 
 fn latency_stats<E: Env>(i: &mut Info<'_, E>) {
@@ -571,7 +582,7 @@ fn latency_stats<E: Env>(i: &mut Info<'_, E>) {
         return;
     }
     let per_us = i.shared.counters.ticks_per_us.load(Ordering::Relaxed).max(1);
-    let total = std::mem::take(&mut i.stats);
+    let total = i.take_stats();
     for (name, ids) in shown(i.shared.engine.table.specs()) {
         if ids.iter().all(|id| total.commands[*id].calls.get() == 0) {
             continue;
@@ -589,11 +600,11 @@ fn latency_stats<E: Env>(i: &mut Info<'_, E>) {
             i.line(&format!("latency_percentiles_usec_{name}"), parts.join(","));
         }
     }
-    i.stats = total;
+    i.stats = Some(total);
 }
 
 fn error_stats<E: Env>(i: &mut Info<'_, E>) {
-    let codes = i.stats.error_codes().clone();
+    let codes = i.stats.get_or_insert_with(|| i.shared.total_stats()).error_codes().clone();
     for (code, count) in codes {
         i.line(&format!("errorstat_{code}"), format!("count={count}"));
     }
