@@ -324,16 +324,22 @@ impl Feed {
         if from.0 < inner.first || from.0 > inner.end {
             return Err(OffsetGone);
         }
-        let (mut at, mut got, mut pieces) = (inner.first, 0, Vec::new());
-        for block in &inner.blocks {
-            let end = at + block.len() as u64;
-            if end > from.0 && got < max {
-                let skip = from.0.saturating_sub(at) as usize;
-                let take = (block.len() - skip).min(max - got);
-                pieces.push(block.slice(skip..skip + take));
-                got += take;
+        // Readers are near the end, and the backlog may have thousands of blocks.
+        let (mut at, mut first) = (inner.end - inner.tail.len() as u64, inner.blocks.len());
+        while at > from.0 {
+            first -= 1;
+            at -= inner.blocks[first].len() as u64;
+        }
+        let (mut got, mut pieces) = (0, Vec::new());
+        for block in inner.blocks.range(first..) {
+            if got == max {
+                break;
             }
-            at = end;
+            let skip = from.0.saturating_sub(at) as usize;
+            let take = (block.len() - skip).min(max - got);
+            pieces.push(block.slice(skip..skip + take));
+            got += take;
+            at += block.len() as u64;
         }
         if got < max && inner.end > at.max(from.0) {
             let skip = from.0.saturating_sub(at) as usize;
