@@ -26,6 +26,8 @@ const REFUSALS: [&str; 15] = [
     "NOSCRIPT",
     "EXECABORT",
 ];
+/// A long command gives up when its server ends, before it has changed anything.
+const STOPPED: &str = "ERR The command was stopped";
 const REDIRECTS_MAX: usize = 5;
 
 /// What became of a command or a transaction.
@@ -122,7 +124,9 @@ pub(crate) fn code_of(error: &str) -> &str {
 }
 
 fn is_refusal(reply: &Value) -> bool {
-    error_of(reply).is_some_and(|error| REFUSALS.contains(&code_of(error)) || is_missing_function(error))
+    error_of(reply).is_some_and(|error| {
+        REFUSALS.contains(&code_of(error)) || is_missing_function(error) || error.starts_with(STOPPED)
+    })
 }
 
 /// The functions of a cluster are loaded at each primary by itself.
