@@ -28,7 +28,7 @@ fn connections_move_between_two_workers() {
 
 #[test]
 fn a_search_that_does_not_check_its_slots_is_noticed() {
-    let seed = ["--seed", "1300", "--plain"];
+    let seed = ["--seed", "1512", "--plain"];
     city(&seed);
     let output =
         Command::new(env!("CARGO_BIN_EXE_city")).args(seed).args(["--mutation", "Q1"]).output().unwrap();
