@@ -137,3 +137,17 @@ fn the_guards_of_this_node_hold_while_the_upstream_serves() {
     assert_eq!(admin.ok("CLIENT KILL USER u").as_int(), Some(1));
     assert!(first.receive().is_err());
 }
+
+#[test]
+fn a_transaction_that_has_failed_stays_so_when_sides_change() {
+    let (upstream, server, port) = pair();
+    let (mut ended, mut open) = (client(port), client(port));
+    for client in [&mut ended, &mut open] {
+        ["MULTI", "SET a 1"].iter().for_each(|line| _ = client.ok(line));
+        assert!(client.call("GET").is_error());
+    }
+    assert!(ended.call("EXEC").is_error());
+    change_sides(&upstream, &server);
+    assert!(open.call("EXEC").is_error());
+    assert_eq!(ended.ok("GET a"), Value::Null);
+}

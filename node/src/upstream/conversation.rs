@@ -190,8 +190,11 @@ impl Conversation {
             return Fate::Refused;
         }
         let Some(sent) = self.sent.pop_front() else { return Fate::Pass(None) };
-        if reply.first() != Some(&b'-') {
+        if reply.first() != Some(&b'-') || is_flow(sent.spec, FlowCommand::Exec) && sent.is_in_multi {
             self.learn(&sent, reply);
+        } else if !self.queue.is_empty() && !sent.spec.is_some_and(|spec| spec.has(flag::NOT_QUEUED)) {
+            // The transaction has failed, and must fail at the next server too.
+            self.queue.push(b"*1\r\n$16\r\nREFUSED-BY-SHOAL\r\n".to_vec());
         }
         // Redis holds PUBLISH back during FAILOVER as it does a write, and then runs it as a replica.
         if has_moved
@@ -210,7 +213,7 @@ impl Conversation {
         }
     }
 
-    /// A command has succeeded: what it leaves behind at the server.
+    /// A command has succeeded, or has ended a transaction: what it leaves behind at the server.
     fn learn(&mut self, sent: &Sent, reply: &[u8]) {
         let is = |flow| is_flow(sent.spec, flow);
         if is(FlowCommand::Exec) || is(FlowCommand::Discard) {
