@@ -158,6 +158,14 @@ fn move_slot(nodes: &[ClusterNode], rng: &mut Rng, is_by_keys: bool) -> bool {
         return false;
     }
     if is_by_keys {
+        // A former owner deletes its keys of the slot a moment after a move. MIGRATE would find them, and answer BUSYKEY.
+        eventually("the target has no keys of the slot", || {
+            let mut client = target.client();
+            (0..DATABASES).all(|db| {
+                client.ok(&format!("SELECT {db}"));
+                client.ok(&format!("CLUSTER COUNTKEYSINSLOT {slot}")).as_int() == Some(0)
+            })
+        });
         target.insist(&format!("CLUSTER SETSLOT {slot} IMPORTING {}", source.id));
         source.insist(&format!("CLUSTER SETSLOT {slot} MIGRATING {}", target.id));
         let give = format!("CLUSTER SETSLOT {slot} NODE {}", target.id);
