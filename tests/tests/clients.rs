@@ -219,3 +219,18 @@ fn monitors_and_the_slow_log_see_scripts_that_do_not_begin() {
     let log = exchange(&server, b"SLOWLOG GET 10\r\nQUIT\r\n");
     assert!(log.contains("\r\nEVALSHA\r\n") && log.contains("\r\nx(\r\n"), "{log}");
 }
+
+#[test]
+fn malformed_input_behind_a_command_that_waits_is_refused_in_its_turn() {
+    let server = Server::shoal(&[]);
+    for malformed in ["GET 'a'b\r\n", "*1\r\n$x\r\n"] {
+        let mut client = server.client();
+        client.send_raw(format!("BLPOP jobs 0\r\nPING\r\n{malformed}SET k 1\r\n").as_bytes()).expect("sent");
+        server.client().ok("RPUSH jobs job");
+        assert!(client.receive().expect("the job").as_list().is_some());
+        assert_eq!(client.receive().expect("an answer").as_text(), Some("PONG"));
+        assert!(client.receive_text().contains("Protocol error"), "{malformed}");
+        assert!(client.receive().is_err(), "the connection ends");
+    }
+    assert_eq!(server.client().ok("EXISTS k").as_int(), Some(0));
+}

@@ -328,6 +328,34 @@ fn hand_over_is_not_noticed() {
 }
 
 #[test]
+fn a_primary_hands_over_again_before_it_has_served() {
+    let pair = Pair::start();
+    let mut clients = [pair.replica.client(), pair.owner.client()];
+    for round in 0..40 {
+        clients[round % 2].ok("CLUSTER FAILOVER");
+        while clients[1 - round % 2].info("role") == "master" {}
+    }
+}
+
+#[test]
+fn no_command_overtakes_the_part_of_an_earlier_one_at_the_routers_own_node() {
+    let cluster = Cluster::start();
+    let mut client = cluster.client();
+    client.send_raw(b"MSET a 1 b 1\r\nGET b\r\nDEL a b\r\nSET b 2\r\nMGET a b\r\nINCR b\r\n").expect("sent");
+    let replies: Vec<Value> = (0..6).map(|_| client.receive().expect("an answer")).collect();
+    assert_eq!((replies[1].as_text(), texts(&replies[4])), (Some("1"), vec!["2"]));
+    assert_eq!(client.text("GET b"), "3");
+}
+
+#[test]
+fn no_command_overtakes_a_rename_from_one_shard_to_another() {
+    let cluster = Cluster::start();
+    let mut client = cluster.client();
+    client.send_raw(b"SET a 1\r\nRENAME a b\r\nRENAMENX b c\r\nGET c\r\nZMPOP 3 a b c\r\n").expect("sent");
+    assert_eq!([0; 5].map(|_| client.receive_text()), ["OK", "OK", "1", "1", "ERR syntax error"]);
+}
+
+#[test]
 fn slow_ones_delay_nobody() {
     let pair = Pair::start();
     let (mut slow, mut client) = (pair.client(), pair.client());

@@ -685,6 +685,9 @@ impl<E: Env> Driver<E> {
         if before.as_ref().is_some_and(|before| before.is_ok) != view.is_ok {
             self.tell(format!("Cluster state changed: {}", if view.is_ok { "ok" } else { "fail" }));
         }
+        if before.as_ref().is_some_and(|before| before.hints != view.hints) {
+            self.shared.state.hints_changed.fetch_add(1, Ordering::Release);
+        }
         if before.is_none() {
             // Until now it was not known which slots are ours: clients were told that we load.
             self.shared.state.is_loading.store(false, Ordering::Release);

@@ -241,7 +241,9 @@ impl<E: Env> Roles<E> {
             Some(shard) if shard.primary.node == core.id() => {
                 // A client that is sent there earlier would be sent back. Some libraries give up after three times.
                 let are_heirs_ready = self.heirs.iter().all(|node| core.is_up_to_date(*node));
-                self.draining.is_none() && are_heirs_ready && core.is_lease_valid(now)
+                // Until a replica has everything only writes wait. The replica may have yet to connect, and its PING must be answered.
+                let is_leaving = self.draining.as_ref().is_some_and(|draining| draining.is_matched);
+                !is_leaving && are_heirs_ready && core.is_lease_valid(now)
             }
             // As above.
             Some(shard) => {

@@ -65,7 +65,7 @@ const SELECT: Command = Command {
     name: "select",
     summary: "Changes the selected database.",
     arity: 2,
-    flags: flag::LOADING | flag::STALE | flag::FAST,
+    flags: flag::LOADING | flag::STALE | flag::FAST | flag::OTHER_DB,
     args: &[Arg::integer("index")],
     ..BASE
 };

@@ -49,6 +49,10 @@ pub struct Routed<E: Env> {
     seen: Cell<Seen>,
     /// The client's next command waits until nothing is missing.
     is_waiting: Cell<bool>,
+    /// Since nothing was missing, a part of a command has been sent over a link to this node itself.
+    has_sent_here: Cell<bool>,
+    /// Commands that were sent again and are on a link.
+    pub(super) resent: Cell<usize>,
     /// All commands whose answers are missing are PUBLISH.
     pub is_publishing: Cell<bool>,
     /// The links to the nodes that watch keys for it. One that has ended stays here until EXEC, which then answers nil.
@@ -101,7 +105,7 @@ pub enum To {
     Watched,
     /// To the primary of the shard, whoever that is by then.
     Shard(ShardId),
-    /// To a node that may be missing: nobody waits for it long, and its errors are left out.
+    /// To a node that may be missing: nobody waits for it long, and its errors are left out of sums and lists.
     Optional(NodeId),
 }
 
@@ -168,6 +172,12 @@ impl<E: Env> Answer<E> {
             to,
             is_read,
             ..*self
+        }
+    }
+    /// It is put on a link (1), or taken from it (-1).
+    pub(super) fn count_resent(&self, change: isize) {
+        if self.tries > 0 {
+            self.connection.routed().resent.update(|count| count.wrapping_add_signed(change));
         }
     }
     /// What counts as the answer of a node that gives none. `None`: the command waits for one.
@@ -256,6 +266,10 @@ impl Parts {
         let (is_resp3, parent) = (of.connection.is_resp3(), of.part.clone());
         Rc::new(Parts { how, keys, answers, pick, is_resp3, is_write: !of.is_read, stand_in, parent })
     }
+    /// Whether the error of a node that may be missing is the client's. A primary without slots need not have had the same libraries.
+    fn fails_by(&self, error: &[u8]) -> bool {
+        self.how == Join::AllSucceeded && !error.starts_with(b"-ERR Library ")
+    }
     /// The whole answer, when the last part has come.
     fn put(&self, place: usize, reply: &[u8]) -> Option<Vec<u8>> {
         let mut answers = self.answers.borrow_mut();
@@ -287,6 +301,8 @@ impl<E: Env> Default for Routed<E> {
             last: Cell::new(0),
             seen: Cell::default(),
             is_waiting: Cell::new(false),
+            has_sent_here: Cell::new(false),
+            resent: Cell::new(0),
             is_publishing: Cell::new(false),
             watching: RefCell::default(),
             unblocked: Cell::new(None),
@@ -320,7 +336,7 @@ impl<E: Env> Routed<E> {
     }
     /// F2: when something else decides, or while some are sent again, a command could overtake those before it.
     fn is_unsteady(&self, seen: Seen) -> bool {
-        self.seen.get() != seen || !self.unrun.borrow().is_empty()
+        self.seen.get() != seen || !self.unrun.borrow().is_empty() || self.resent.get() > 0
     }
     /// A replica's `port` does not answer its reads: it takes this node for the primary, or is to read what it has written.
     pub fn reads_at_primary(&self) -> bool {
@@ -330,12 +346,21 @@ impl<E: Env> Routed<E> {
     pub fn is_awaiting(&self) -> bool {
         self.missing.get() > 0
     }
+    /// F2: commands on this node's keys take the link to it, behind what may still be on it.
+    pub fn goes_by_link(&self) -> bool {
+        self.has_sent_here.get() && self.is_awaiting()
+    }
+    /// A command on keys has been put on a link to this node.
+    pub(super) fn sent_here(&self) {
+        self.has_sent_here.set(true);
+    }
     /// The next command goes where this says.
     pub fn go_by(&self, seen: Seen) {
         self.seen.set(seen);
     }
     /// Another answer is waited for.
     pub fn expect(&self) -> u64 {
+        self.has_sent_here.set(self.goes_by_link());
         self.missing.set(self.missing.get() + 1);
         self.last.set(self.last.get() + 1);
         self.last.get()
@@ -389,7 +414,9 @@ impl<E: Env> Worker<E> {
         if let Some(asker) = answer.asker.take() {
             return drop(asker.send(Heard::Reply(reply.to_vec())));
         }
-        let is_left_out = matches!(answer.to, To::Optional(_)) && reply.starts_with(b"-");
+        let is_left_out = matches!(answer.to, To::Optional(_))
+            && reply.starts_with(b"-")
+            && !answer.part.as_ref().is_some_and(|(parts, _)| parts.fails_by(reply));
         let reply = if is_left_out { ABSENT } else { reply };
         if let Some(mut page) = answer.page.take() {
             return match page.add(reply) {

@@ -94,6 +94,8 @@ impl<E: Env> Worker<E> {
     }
 
     /// Sends the commands of a client again, up to the first that has to wait.
+    ///
+    /// F2: they go by one view, when those that were sent again before have come back. One of these may be at a former owner.
     fn send_again(
         self: &Rc<Self>,
         connection: &Rc<Connection<E>>,
@@ -103,9 +105,19 @@ impl<E: Env> Worker<E> {
     ) {
         let now = self.shared.env.now().mono;
         let hold = Duration::from_millis(self.shared.settings().router_hold_ms);
+        let (has_resent, mut is_owner_asked) = (connection.routed().resent.get() > 0, false);
         loop {
             let mut waiting = connection.routed().unrun.borrow_mut();
-            let Some(first) = waiting.first() else { return };
+            let Some(first) = waiting.first_mut() else { return };
+            // Tasks keep their own order, and may have a command that waits for keys.
+            if has_resent && first.answer.asker.is_none() {
+                return;
+            }
+            if is_owner_asked && first.refusal.starts_with(b"-ASK ") {
+                // The owner may send an earlier command after its key too, which this one must not overtake.
+                first.refusal.clear();
+            }
+            is_owner_asked |= !first.refusal.starts_with(b"-ASK ");
             let lacked_room = first.refusal == NO_ROOM;
             if lacked_room && (connection.is_behind() || !connection.routed().has_room_beside(waiting.len()))
             {
@@ -252,8 +264,11 @@ pub(super) fn last_word(refusal: &[u8]) -> Vec<u8> {
 /// The node that has the command's keys now, as far as it is known and may answer.
 pub(crate) fn target(view: &ClusterView, to: To, refusal: &[u8]) -> Option<NodeId> {
     let node = match to {
-        To::Slot(slot) if refusal.starts_with(b"-ASK ") => view.node(&view.hint(slot)?.to)?,
-        To::Slot(slot) => view.owner(slot)?,
+        To::Slot(slot) => match view.hint(slot).filter(|_| refusal.starts_with(b"-ASK ")) {
+            Some(hint) => view.node(&hint.to)?,
+            // After ASK as well: the move may have ended.
+            None => view.owner(slot)?,
+        },
         To::Node(node) => view.node(&node)?,
         To::Shard(shard) => {
             view.nodes.iter().find(|node| node.shard == shard && node.role == Role::Primary)?

@@ -11,8 +11,8 @@ use super::hold::{LOOK, target};
 use super::join::join;
 use crate::env::Env;
 use crate::worker::Worker;
-use engine::Spec;
 use engine::execute::away::{Join, by_owner, in_order, wait_of};
+use engine::{Error, Spec};
 use futures_util::future::select_all;
 use proto::resp::encode_command;
 use std::rc::Rc;
@@ -62,8 +62,12 @@ impl<E: Env> Worker<E> {
 
     /// A pop ends at the first key that has something. A read goes on to the last.
     async fn try_each(self: &Rc<Self>, spec: &Spec, args: &[&[u8]], answer: &Answer<E>) -> Found {
-        let mut found = Vec::new();
-        for part in in_order(spec, args) {
+        let (mut found, parts) = (Vec::new(), in_order(spec, args));
+        if !parts.iter().all(|part| spec.is_arity(part.args.len())) {
+            // What follows the keys is missing.
+            return Found::Reply(error_reply(&Error::Syntax.to_string()));
+        }
+        for part in parts {
             if answer.connection.is_closed() {
                 return Found::Nothing;
             }

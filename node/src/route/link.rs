@@ -110,6 +110,7 @@ impl<E: Env> Link<E> {
 
     /// Adds a command, or a transaction with so many replies. It leaves with [`Link::flush`].
     pub fn send(&self, bytes: &[u8], replies: usize, answer: Answer<E>) {
+        answer.count_resent(1);
         self.unanswered.borrow_mut().push(bytes, replies, answer);
     }
     pub fn is_idle(&self) -> bool {
@@ -284,6 +285,7 @@ impl<E: Env> Link<E> {
             return worker.hold_back(self.pop_unrun(NO_ROOM).expect("just seen"));
         }
         let answer = self.unanswered.borrow_mut().pop(|answer, _, _| answer).expect("just seen");
+        answer.count_resent(-1);
         if answer.is_watch
             && reply == b"+OK\r\n"
             && !answer.connection.is_closed()
@@ -317,7 +319,9 @@ impl<E: Env> Link<E> {
     /// Takes the first command that is not answered.
     pub fn pop_unrun(&self, refusal: &[u8]) -> Option<Unrun<E>> {
         let mut unanswered = self.unanswered.borrow_mut();
-        let replies = unanswered.front()?.replies;
+        let first = unanswered.front()?;
+        first.answer.count_resent(-1);
+        let replies = first.replies;
         unanswered.pop(|answer, bytes, is_written| Unrun {
             answer,
             bytes: bytes.to_vec(),

@@ -138,6 +138,9 @@ impl<E: Env> Worker<E> {
         if !answer.is_read {
             answer.connection.routed().writes_at(view, node);
         }
+        if node == view.myself && matches!(answer.to, To::Slot(_)) {
+            answer.connection.routed().sent_here();
+        }
         let link = match answer.to {
             To::Optional(_) => self.link_of(&answer.connection, node, OPTIONAL),
             _ => self.link(&answer.connection, node, answer.is_own),

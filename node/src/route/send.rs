@@ -37,6 +37,7 @@ pub fn must_run_alone(session: &Session, spec: &Spec, plan: &Plan) -> bool {
     let is_of_server = matches!(plan, Plan::Everywhere(_)) && !super::everywhere::is_publish(spec);
     is_alone(spec)
         || spec.has(flag::FIRST_KEY | flag::ALL_OR_NOTHING)
+        || runs_on_copies(spec)
         || is_of_server
         || session.is_sent_on
         || needs_dry_run(session, spec, plan)

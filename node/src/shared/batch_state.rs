@@ -32,6 +32,7 @@ pub struct BatchState<'a> {
     pub term: u64,
     /// As it was before the view was looked at.
     pub slots_left: u64,
+    pub hints_changed: u64,
 }
 
 /// Settings and view as a thread saw them last: to look whether they are still the same costs next to nothing.
@@ -79,6 +80,7 @@ impl<'a> BatchState<'a> {
     ) -> T {
         let settings = &**cached.settings.load();
         let slots_left = shared.state.slots_left.load(Ordering::Acquire);
+        let hints_changed = shared.state.hints_changed.load(Ordering::Acquire);
         // Before the view: who finds a change of roles ended has the view that came of it.
         let role_changes_until = shared.state.role_changes_until.load(Ordering::Acquire);
         let view = cached.view.load().as_deref();
@@ -109,12 +111,18 @@ impl<'a> BatchState<'a> {
             users_epoch: shared.users.epoch(),
             term,
             slots_left,
+            hints_changed,
         })
     }
 
-    /// The role changed or loading began, under the exclusive global lock, since this was read, or slots left, or the node has
-    /// written its last files: it is true no more. To be asked under the global lock.
+    /// It is true no more, so no command may begin with it. To be asked under the global lock.
     pub fn is_outdated(&self, state: &crate::shared::State) -> bool {
+        self.ends_reads(state) || self.hints_changed != state.hints_changed.load(Ordering::Relaxed)
+    }
+
+    /// The role changed or loading began, under the exclusive global lock, since this was read, or slots left, or the node has
+    /// written its last files: a long read that has let go of that lock begins again.
+    pub(crate) fn ends_reads(&self, state: &crate::shared::State) -> bool {
         self.status.is_replica != state.is_replica.load(Ordering::Relaxed)
             || self.status.is_loading != state.is_loading.load(Ordering::Relaxed)
             || !self.status.is_changing_role && state.is_changing_role(self.now.mono)

@@ -129,6 +129,8 @@ pub struct State {
     pub is_expiring: AtomicBool,
     /// Counts moves that took slots from here: a batch that began before the last one knows the slots' owner wrongly.
     pub slots_left: AtomicU64,
+    /// Counts changes of the slots that move key by key: a batch that began before the last one could make a key that has left.
+    pub hints_changed: AtomicU64,
 }
 
 /// Causes for writes to wait: a reader that must keep what they bring is behind.

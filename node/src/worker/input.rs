@@ -11,6 +11,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 use storage::{KeyAhead, is_same_key};
 
+/// Input that is no command.
+struct Malformed {
+    error: ProtocolError,
+    /// Where it begins in its buffer.
+    at: usize,
+}
+
 impl<E: Env> Worker<E> {
     #[inline]
     pub fn with_input<R>(&self, f: impl FnOnce(&mut Vec<u8>) -> R) -> R {
@@ -35,7 +42,7 @@ impl<E: Env> Worker<E> {
         match end {
             Ok(end) if end == batch.input.len() => input.shrink_to(0),
             Ok(end) => input.extend_from_slice(&batch.input[end..]),
-            Err(error) => self.refuse(connection, &mut batch, &error),
+            Err(malformed) => self.refuse(connection, &mut batch, Buffer::Input, malformed),
         }
         let is_full = batch.input.len() > INPUT_BYTES_MAX;
         let is_rest = !input.is_empty();
@@ -71,8 +78,8 @@ impl<E: Env> Worker<E> {
                 }
                 true
             }
-            Err(error) => {
-                self.refuse(connection, &mut batch, &error);
+            Err(malformed) => {
+                self.refuse(connection, &mut batch, Buffer::Own(place as u32), malformed);
                 true
             }
         }
@@ -104,14 +111,21 @@ impl<E: Env> Worker<E> {
     }
 
     /// A protocol error: it is told after the replies of what came before, and the connection ends.
-    fn refuse(&self, connection: &Rc<Connection<E>>, batch: &mut Batch<E>, error: &ProtocolError) {
+    /// The item stands for the malformed input, which is parsed again if a command before it has to wait.
+    fn refuse(
+        &self,
+        connection: &Rc<Connection<E>>,
+        batch: &mut Batch<E>,
+        buffer: Buffer,
+        malformed: Malformed,
+    ) {
         let (count, first) = (batch.items.len(), batch.spans.len());
-        let own = error.0.clone().into_bytes();
-        let whole = Span { start: 0, len: own.len() as u32 };
-        let place = batch.own.len() as u32;
+        let (text, input) = (malformed.error.0.as_bytes(), &batch.bytes(buffer)[malformed.at..]);
+        let raw = Span { start: text.len() as u32, len: input.len() as u32 };
+        let (own, place) = ([text, input].concat(), batch.own.len() as u32);
         batch.own.push(Arc::new(own));
-        batch.spans.push(whole);
-        let mut item = Item::new(&batch.spans, first, &batch.keys, whole, Buffer::Own(place));
+        batch.spans.push(Span { start: 0, len: raw.start });
+        let mut item = Item::new(&batch.spans, first, &batch.keys, raw, Buffer::Own(place));
         item.is_error = true;
         batch.items.push(item);
         self.join(connection, batch, count);
@@ -125,7 +139,7 @@ impl<E: Env> Worker<E> {
         at: usize,
         buffer: Buffer,
         count: usize,
-    ) -> Result<usize, ProtocolError> {
+    ) -> Result<usize, Malformed> {
         let before = batch.items.len();
         let end = self.parse_all(connection, batch, at, buffer, before.saturating_add(count));
         self.join(connection, batch, before);
@@ -139,7 +153,7 @@ impl<E: Env> Worker<E> {
         mut at: usize,
         buffer: Buffer,
         items_max: usize,
-    ) -> Result<usize, ProtocolError> {
+    ) -> Result<usize, Malformed> {
         let mut partial = connection.partial.borrow_mut();
         let before = batch.items.len();
         loop {
@@ -159,7 +173,7 @@ impl<E: Env> Worker<E> {
                         connection.has_deferred.set(true);
                         return Ok(at);
                     }
-                    request => request?,
+                    request => request.map_err(|error| Malformed { error, at })?,
                 }
             };
             match request {
@@ -170,10 +184,10 @@ impl<E: Env> Worker<E> {
                     at = end;
                 }
                 Request::Inline { args, end } => {
-                    at = end;
                     if !args.is_empty() {
-                        self.push_inline(batch, &args)?;
+                        self.push_inline(batch, &args).map_err(|error| Malformed { error, at })?;
                     }
+                    at = end;
                 }
             }
         }

@@ -503,7 +503,7 @@ impl<E: Env> Side<E> {
         let pass = || {
             inside.borrow_mut().give_way();
             let is_gone = long_command.client.is_gone.load(Ordering::Relaxed);
-            is_valid.set(!is_gone && !batch_state.is_outdated(&shared.state));
+            is_valid.set(!is_gone && !batch_state.ends_reads(&shared.state));
             is_valid.get()
         };
         let yield_point = YieldPoint(&pass);

@@ -212,6 +212,7 @@ impl<E: Env> Worker<E> {
         let owner = |slot: Slot| view.owner(slot).map(|owner| owner.id);
         let has_lease = batch_state.status.has_lease && !session.is_sent_on;
         let is_served_here = |slot: Slot| has_lease && owner(slot) == Some(view.myself);
+        let runs_here = |slot: Slot| is_served_here(slot) && !connection.routed().goes_by_link();
         // A replica answers reads by itself at the port that shows it as one.
         let is_read_here = |spec: &Spec, slot: Slot| {
             session.is_readonly
@@ -226,7 +227,7 @@ impl<E: Env> Worker<E> {
             && spec.is_single_key
             && session.is_plain()
         {
-            return match is_served_here(key.slot) || is_read_here(spec, key.slot) {
+            return match runs_here(key.slot) || is_read_here(spec, key.slot) {
                 true => Way::Here,
                 false => Way::Away(spec, Plan::At(key.slot)),
             };
@@ -290,9 +291,7 @@ impl<E: Env> Worker<E> {
             Plan::At(_) if spec.has(flag::PUBSUB) && !spec.has(flag::MAY_REPLICATE) => Way::Refused(
                 Error::text("ERR The router has no shard channels: use SUBSCRIBE, which hears all nodes"),
             ),
-            Plan::At(slot) if (is_served_here(slot) || is_read_here(spec, slot)) && !is_watch(spec) => {
-                Way::Here
-            }
+            Plan::At(slot) if (runs_here(slot) || is_read_here(spec, slot)) && !is_watch(spec) => Way::Here,
             plan => Way::Away(spec, plan),
         }
     }

@@ -254,9 +254,11 @@ impl Pair<'_> {
             let mut theirs = Dialogue::new([self.servers[1].borrow().port; 2], seed);
             kind(&mut ours);
             kind(&mut theirs);
-            let (ours, theirs) = (ours.transcript.join("\n    "), theirs.transcript.join("\n    "));
-            (ours != theirs)
-                .then(|| format!("dialogue {seed}:\n  ours\n    {ours}\n  theirs\n    {theirs}\n"))
+            let (ours, theirs) = (ours.transcript, theirs.transcript);
+            let first = (0..ours.len().max(theirs.len())).find(|at| ours.get(*at) != theirs.get(*at))?;
+            let before = ours[first.saturating_sub(40)..first].join("\n    ");
+            let (ours, theirs) = (ours.get(first), theirs.get(first));
+            Some(format!("dialogue {seed}:\n    {before}\n  ours   {ours:?}\n  theirs {theirs:?}\n"))
         })
     }
 

@@ -1,8 +1,9 @@
-//! What takes several clients: WATCH, blocking commands, subscriptions and tracking. A seed draws a dialogue, which is held with each
+//! What single drawn commands do not show: the order in a pipeline, WATCH, blocking commands, subscriptions and tracking. A seed draws a dialogue, which is held with each
 //! server. The two transcripts must be equal.
 
 use super::draw::Rng;
 use crate::{Client, Value, eventually};
+use proto::resp::encode_command;
 
 /// Two clients, and what they were told.
 pub struct Dialogue {
@@ -14,9 +15,15 @@ pub struct Dialogue {
 }
 
 /// Its kinds. The first ones may be held while primaries change, whichever the way in.
-pub const KINDS: [fn(&mut Dialogue); 5] =
-    [Dialogue::watch, Dialogue::pop, Dialogue::script, Dialogue::subscribe, Dialogue::track];
-pub const KINDS_WITHOUT_MESSAGES: usize = 3;
+pub const KINDS: [fn(&mut Dialogue); 6] = [
+    Dialogue::pipeline,
+    Dialogue::watch,
+    Dialogue::pop,
+    Dialogue::script,
+    Dialogue::subscribe,
+    Dialogue::track,
+];
+pub const KINDS_WITHOUT_MESSAGES: usize = 4;
 
 impl Dialogue {
     pub fn new(ports: [u16; 2], seed: u64) -> Dialogue {
@@ -39,6 +46,43 @@ impl Dialogue {
     }
     fn one_of(&mut self, names: &[String]) -> String {
         names[self.rng.below(names.len())].clone()
+    }
+
+    /// Many commands on few keys, of which hardly any fails or waits for those before it. One that overtakes another changes a reply.
+    fn pipeline(&mut self) {
+        for _ in 0..10 {
+            let lines: Vec<String> = (0..100).map(|number| self.pipelined(number)).collect();
+            let lines: Vec<&str> = lines.iter().flat_map(|lines| lines.lines()).collect();
+            let mut bytes = Vec::new();
+            lines.iter().for_each(|line| encode_command(&line.split(' ').collect::<Vec<_>>(), &mut bytes));
+            self.clients[0].send_raw(&bytes).expect("sent");
+            for line in lines {
+                let reply = self.clients[0].receive();
+                self.transcript.push(format!("0: {line} -> {reply:?}"));
+            }
+        }
+    }
+    fn pipelined(&mut self, number: usize) -> String {
+        let keys = self.names();
+        let (all, key) = (keys.join(" "), &keys[0]);
+        let last = &keys[keys.len() - 1];
+        match self.rng.below(60) {
+            50 => format!("RENAME {key} {last}"),
+            51 => format!("RENAMENX {key} {last}"),
+            52 => format!("MULTI\nAPPEND {key} {number}\nMGET {all}\nEXEC"),
+            53 => format!("EVAL return(redis.call('getset',KEYS[1],#KEYS)) 2 {key} {last}"),
+            54 => format!("LMPOP 2 {0}list {0}other LEFT", self.prefix),
+            55 => format!("RPUSH {}list {number}", self.prefix),
+            0 => format!("EVAL return(redis.call('append',KEYS[1],{number})) 1 {key}"),
+            1 => format!("MSETNX {} 0", keys.join(" 0 ")),
+            2..8 => format!("DEL {all}"),
+            8..14 => format!("MSET {} {number}", keys.join(&format!(" {number} "))),
+            14..20 => format!("MGET {all}"),
+            20..24 => format!("EXISTS {all}"),
+            24..30 => format!("SET {key} {number} GET"),
+            30..36 => format!("GET {key}"),
+            _ => format!("APPEND {key} {number}"),
+        }
     }
 
     fn watch(&mut self) {

@@ -158,14 +158,6 @@ fn move_slot(nodes: &[ClusterNode], rng: &mut Rng, is_by_keys: bool) -> bool {
         return false;
     }
     if is_by_keys {
-        // A former owner deletes its keys of the slot a moment after a move. MIGRATE would find them, and answer BUSYKEY.
-        eventually("the target has no keys of the slot", || {
-            let mut client = target.client();
-            (0..DATABASES).all(|db| {
-                client.ok(&format!("SELECT {db}"));
-                client.ok(&format!("CLUSTER COUNTKEYSINSLOT {slot}")).as_int() == Some(0)
-            })
-        });
         target.insist(&format!("CLUSTER SETSLOT {slot} IMPORTING {}", source.id));
         source.insist(&format!("CLUSTER SETSLOT {slot} MIGRATING {}", target.id));
         let give = format!("CLUSTER SETSLOT {slot} NODE {}", target.id);
@@ -199,7 +191,8 @@ fn move_keys(source: &ClusterNode, target: &ClusterNode, slot: proto::Slot) -> u
                 db.as_bytes(),
                 b"5000",
             ];
-            client.try_call(&words).expect("an answer");
+            let reply = format!("{:?}", client.try_call(&words).expect("an answer"));
+            assert!(!reply.contains("BUSYKEY"), "{key:?} of slot {slot} is at two nodes");
             found += 1;
         }
     }

@@ -338,6 +338,7 @@ pub fn check_presence(
     if route == Route::Here {
         return Ok(());
     }
+    check_database(context, spec.command.flags)?;
     let places = spec.key_positions(args).unwrap_or_default();
     let missing = places.iter().filter(|i| keys.peek(args[**i]).is_none()).count();
     judge_presence(context, session, route, slot, missing, places.len())
@@ -351,6 +352,7 @@ pub(super) fn check_presence_of_queued(
     keys: &mut Keys<'_>,
     slot: Slot,
 ) -> Result<(), Error> {
+    check_database(context, session.multi.as_ref().map_or(0, |multi| multi.flags()))?;
     let mut names: Vec<&[u8]> = Vec::new();
     for (spec, args) in session.multi.iter().flat_map(|multi| &multi.queue) {
         let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
@@ -360,6 +362,14 @@ pub(super) fn check_presence_of_queued(
     names.dedup();
     let missing = names.iter().filter(|name| keys.peek(name).is_none()).count();
     judge_presence(context, session, route, slot, missing, names.len())
+}
+
+/// For a slot that moves key by key. Valkey 9 refuses MOVE and COPY to another database in the same way.
+pub(crate) fn check_database(context: &ExecContext, flags: u64) -> Result<(), Error> {
+    match flags & flag::OTHER_DB != 0 && context.engine.keyspace.databases() > 1 {
+        true => Err(Error::TryAgain),
+        false => Ok(()),
+    }
 }
 
 /// `missing` of so many `named` keys are not here.

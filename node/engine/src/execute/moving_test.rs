@@ -79,6 +79,19 @@ fn a_script_may_make_a_key_again_that_it_has_deleted_in_a_slot_that_moves_by_key
 }
 
 #[test]
+fn no_key_is_made_in_another_database_of_a_slot_that_moves_by_keys() {
+    let mut r = Runner::hot();
+    r.run("SET k 1");
+    set_owners(&mut r, &[], Some("k"));
+    for lines in [&["MOVE k 1"][..], &["COPY k k DB 1"], &["MULTI", "MOVE k 1", "EXEC"]] {
+        assert!(r.all(lines).starts_with("-TRYAGAIN "), "{lines:?}");
+    }
+    let script = r.run(r#"EVAL "return redis.call('move', KEYS[1], 1)" 1 k"#);
+    assert!(script.contains("non local key"), "{script}");
+    assert_eq!(r.engine.keyspace.len(1), 0);
+}
+
+#[test]
 fn a_waiter_is_asked_again_when_one_of_its_slots_has_left_or_is_copied() {
     let changes: [fn(&mut Runner); 3] = [
         |r| set_owners(r, &["working"], None),

@@ -747,8 +747,8 @@ impl Run<'_, '_> {
             let route = self.route(spec, &slots)?;
             self.bring(spec, args)?;
             self.lock(spec, args, &slots)?;
-            self.check_presence(spec, args, &slots, route)?;
             self.keys.db = self.session.db;
+            self.check_presence(spec, args, &slots, route)?;
             self.look_for_values(spec, args)?;
             self.begin_writing(spec)?;
             self.keys.take_places(places);
@@ -893,6 +893,7 @@ impl Run<'_, '_> {
             [slot] if route != Route::Here => slot,
             _ => return Ok(()),
         };
+        admission::check_database(self.context, spec.command.flags).or_else(|_| refused(NOT_LOCAL))?;
         let places = spec.key_positions(args).unwrap_or_default();
         let keys: Vec<_> = places.iter().map(|place| (self.session.db, args[*place].to_vec())).collect();
         if !keys.iter().all(|key| self.local_keys.contains(key) || self.keys.peek(&key.1).is_some()) {

@@ -70,6 +70,9 @@ pub const ALL_OR_NOTHING: u64 = 1 << 36;
 /// A router sends it on its own account: on its connections it needs no rights.
 pub const FOR_ROUTER: u64 = 1 << 37;
 
+/// It may use a key in another database than its client's. While a slot moves key by key, nobody knows at which node that key is.
+pub const OTHER_DB: u64 = 1 << 38;
+
 /// Counts as set on every command.
 pub const ANY: u64 = 1 << 31;
 /// While its answer is made elsewhere, its client counts as blocked.

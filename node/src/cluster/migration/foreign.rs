@@ -27,7 +27,7 @@ impl Default for Foreign {
 
 /// S7: by slot, whether its keys are another shard's, and of no use here. `leaving`: slots whose writes may still be on their
 /// way to the new owner. What is deleted here would be deleted there, by an owner that has not heard yet that it is one.
-fn foreign_slots(topology: &Topology, shard: ShardId, leaving: &[SlotRange]) -> Box<[bool]> {
+pub(super) fn foreign_slots(topology: &Topology, shard: ShardId, leaving: &[SlotRange]) -> Box<[bool]> {
     let mut is_foreign: Box<[bool]> = vec![false; Slot::COUNT].into();
     let mut mark = |range: &SlotRange, is: bool| {
         is_foreign[range.first.index()..=range.last.index()].fill(is);

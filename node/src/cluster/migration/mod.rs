@@ -5,6 +5,7 @@
 //! pause of those slots alone, and one decision. The stream is ordinary commands on an ordinary connection, so that what
 //! arrives is logged and replicated at the target like any other write.
 
+pub(crate) mod by_keys;
 mod export;
 mod foreign;
 mod import;

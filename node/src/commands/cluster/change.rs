@@ -2,13 +2,16 @@
 
 use super::show::ranges;
 use super::{Outcome, node_arg, slot_arg, view};
+use crate::cluster::migration::by_keys;
 use crate::cluster::refused;
 use crate::env::Env;
 use crate::observe::one_line;
 use crate::observe::redact::redacted;
+use crate::shared::Shared;
 use crate::worker::host::HostCx;
 use engine::{Error, HostOutcome};
 use gossip::{Command, FailoverMode, Outcome as Decided, Refusal, Request};
+use proto::resp::Reply;
 use proto::{Epoch, Slot, SlotRange};
 use std::collections::BTreeSet;
 
@@ -30,18 +33,22 @@ fn ask_then<E: Env>(
         if let Ok(outcome) = &result {
             then(outcome);
         }
-        pending_reply.answer(|out| match &result {
-            Ok(Decided::Bumped(epoch)) => out.simple(&format!("BUMPED {epoch}")),
-            Ok(Decided::Still(epoch)) => out.simple(&format!("STILL {epoch}")),
-            Ok(Decided::JoinRefused) => {
-                out.error("ERR The other cluster refused to join; see its nodes and slots")
-            }
-            Ok(Decided::Done | Decided::Explained(_)) => out.ok(),
-            Err(refusal) => out.error(&refused::text(refusal, shared.view.load().as_deref())),
-        });
+        pending_reply.answer(|out| write_result(&shared, &result, out));
     });
     cx.shared().control.ask(command, answer);
     Ok(HostOutcome::Later)
+}
+
+fn write_result<E: Env>(shared: &Shared<E>, result: &Result<Decided, Refusal>, out: &mut Reply) {
+    match result {
+        Ok(Decided::Bumped(epoch)) => out.simple(&format!("BUMPED {epoch}")),
+        Ok(Decided::Still(epoch)) => out.simple(&format!("STILL {epoch}")),
+        Ok(Decided::JoinRefused) => {
+            out.error("ERR The other cluster refused to join; see its nodes and slots")
+        }
+        Ok(Decided::Done | Decided::Explained(_)) => out.ok(),
+        Err(refusal) => out.error(&refused::text(refusal, shared.view.load().as_deref())),
+    }
 }
 
 /// Tells all nodes who has asked this one for what. SETSLOT comes for each slot of a resharding, whose end is told anyway.
@@ -271,7 +278,28 @@ pub fn set_slot<E: Env>(cx: &mut HostCx<E>) -> Outcome {
             ));
         }
     };
-    ask(cx, Command::Decide(request))
+    let is_leaving = matches!(request, Request::Migrating { .. });
+    let is_arriving = matches!(request, Request::Importing { .. })
+        || matches!(request, Request::SlotTo { node, .. } if node == me);
+    let (pending_reply, shared) = (cx.pending_reply(), cx.shared().clone());
+    let answer = Box::new(move |result: Result<Decided, Refusal>| {
+        tokio::task::spawn_local(async move {
+            if is_leaving && result.is_ok() {
+                by_keys::await_earlier_commands(&shared, slot).await;
+            }
+            pending_reply.answer(|out| write_result(&shared, &result, out));
+        });
+    });
+    let shared = cx.shared().clone();
+    if is_arriving && by_keys::has_former_keys(&shared, slot) {
+        tokio::task::spawn_local(async move {
+            by_keys::await_no_former_keys(&shared, slot).await;
+            shared.control.ask(Command::Decide(request), answer);
+        });
+    } else {
+        shared.control.ask(Command::Decide(request), answer);
+    }
+    Ok(HostOutcome::Later)
 }
 
 pub fn migrate_slots<E: Env>(cx: &mut HostCx<E>) -> Outcome {

@@ -34,6 +34,7 @@ pub(super) fn batch_state<'a, E: Env>(shared: &Shared<E>, settings: &'a NodeSett
         users_epoch: 0,
         term: 0,
         slots_left: 0,
+        hints_changed: 0,
     }
 }
 

@@ -134,7 +134,7 @@ pub const COPY: Command = Command {
     since: "6.2.0",
     complexity: "O(N) for collections, where N is the number of their elements; O(1) for strings.",
     arity: -3,
-    flags: flag::WRITE | flag::DENYOOM,
+    flags: flag::WRITE | flag::DENYOOM | flag::OTHER_DB,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS), KeySpec::one(2, key::OW | key::UPDATE)],
     args: &[
         Arg::key("source", 0),
@@ -208,7 +208,7 @@ pub const MOVE: Command = Command {
     name: "move",
     summary: "Moves a key to another database.",
     arity: 3,
-    flags: flag::WRITE | flag::FAST,
+    flags: flag::WRITE | flag::FAST | flag::OTHER_DB,
     keys: &[KeySpec::one(1, key::RW | key::ACCESS | key::DELETE)],
     args: &[Arg::key("key", 0), Arg::integer("db")],
     run: Handler::Keys(move_key),

@@ -1,0 +1,36 @@
+//! What CLUSTER SETSLOT waits for, so that a key which moves with MIGRATE is at one node at any time.
+
+use super::foreign::foreign_slots;
+use crate::env::Env;
+use crate::shared::Shared;
+use proto::Slot;
+use std::time::Duration;
+
+/// Between two looks. Choice: a look for the exclusive global lock holds clients up for a moment.
+const LOOK: Duration = Duration::from_millis(5);
+
+/// Whether this primary is still deleting keys that it had as a former owner of the slot (S7).
+pub fn has_former_keys<E: Env>(shared: &Shared<E>, slot: Slot) -> bool {
+    let (Some(topology), Some(view)) = (shared.topology.load_full(), shared.view.load_full()) else {
+        return false;
+    };
+    shared.status(shared.env.now().mono).has_lease
+        && shared.engine.keyspace.has_keys(slot)
+        && foreign_slots(&topology, view.me().shard, &[])[slot.index()]
+}
+
+/// At the target, before it takes a slot. Its former keys would count again.
+pub async fn await_no_former_keys<E: Env>(shared: &Shared<E>, slot: Slot) {
+    while has_former_keys(shared, slot) {
+        tokio::time::sleep(LOOK).await;
+    }
+}
+
+/// At the source, once the slot is marked: ends when no command is under way that has not seen the mark, and so could make a key here
+/// that has left.
+pub async fn await_earlier_commands<E: Env>(shared: &Shared<E>, slot: Slot) {
+    let keyspace = &shared.engine.keyspace;
+    while keyspace.gate().try_close().is_none_or(|_closed| keyspace.holds().has(slot)) {
+        tokio::time::sleep(LOOK).await;
+    }
+}
