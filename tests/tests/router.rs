@@ -330,10 +330,15 @@ fn hand_over_is_not_noticed() {
 #[test]
 fn a_primary_hands_over_again_before_it_has_served() {
     let pair = Pair::start();
-    let mut clients = [pair.replica.client(), pair.owner.client()];
-    for round in 0..40 {
-        clients[round % 2].ok("CLUSTER FAILOVER");
-        while clients[1 - round % 2].info("role") == "master" {}
+    let (mut replica, mut owner) = (pair.replica.client(), pair.owner.client());
+    for _ in 0..20 {
+        wait_for("the link", || (replica.info("master_link_status") == "up").then_some(()));
+        replica.send(&["CLUSTER", "FAILOVER"]).expect("sent");
+        // The former primary asks for its role as soon as it may: before it has connected to the new one.
+        let mut answers = std::iter::repeat_with(|| owner.run("CLUSTER FAILOVER"));
+        assert_eq!(answers.find(|answer| !answer.contains("to a replica")).as_deref(), Some("OK"));
+        assert_eq!(replica.receive_text(), "OK");
+        wait_for("the roles", || (replica.info("role") == "slave").then_some(()));
     }
 }
 

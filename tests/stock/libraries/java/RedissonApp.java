@@ -80,8 +80,9 @@ final class RedissonApp extends App {
         }
     }
 
-    private void hold(RLock lock) throws Doubt {
-        lock.lock();
+    private void hold(RLock lock) throws Exception {
+        // Who misses the message that the lock is free would sleep until its lease ends.
+        if (!lock.tryLock(2 * MESSAGE_S, TimeUnit.SECONDS)) throw new Doubt("the lock was not got in time");
         int holds;
         try {
             expect(1, holders.incrementAndGet());
