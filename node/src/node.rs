@@ -202,9 +202,11 @@ pub(crate) fn build<E: Env>(env: E, config: Config, mut settings: NodeSettings, 
         id.chunks_mut(8).for_each(|c| c.copy_from_slice(&env.rand().to_le_bytes()[..c.len()]));
         id
     };
-    let feed = Arc::new(Feed::new(Offset(0), settings.backlog_bytes));
+    let feed = Arc::new(Feed::new(Offset(0), settings.backlog_bytes).with_stages(workers));
     let keyspace =
         Arc::new(Keyspace::new(settings.engine.databases, [env.rand(), env.rand()]).at_scale(env.scale()));
+    let staged = feed.clone();
+    keyspace.on_staged(move |mark| staged.commit_marked(mark));
     let table = commands::renamed(&config.renames).expect("the loader has tried");
     let mirror = Arc::new(MirrorState::new(&table));
     let users = crate::acl::state::Users::new(&table);

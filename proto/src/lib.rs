@@ -4,6 +4,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod copy;
 pub mod file_text;
 pub mod ids;
 pub mod limits;

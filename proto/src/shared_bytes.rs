@@ -86,7 +86,7 @@ impl From<Vec<u8>> for SharedBytes {
 
 impl From<&[u8]> for SharedBytes {
     fn from(bytes: &[u8]) -> SharedBytes {
-        SharedBytes::from(bytes.to_vec())
+        SharedBytes::from(crate::copy::to_vec(bytes))
     }
 }
 

@@ -1,8 +1,8 @@
-//! Appending to the feed from 1 to 8 threads, with the backlog on and without readers.
+//! Appending to the feed from 1 to 8 threads, with the backlog on and without readers: each unit by itself, and in batches through stages.
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use proto::Offset;
 use proto::resp::encode_command;
+use proto::{Offset, Slot};
 use replication::feed::Feed;
 use std::sync::Barrier;
 use std::time::{Duration, Instant};
@@ -14,14 +14,23 @@ fn unit() -> Vec<u8> {
 }
 
 /// Time that `threads` take to append `each` units apiece.
-fn run(feed: &Feed, unit: &[u8], threads: usize, each: u64) -> Duration {
+fn run(feed: &Feed, unit: &[u8], threads: usize, each: u64, is_staged: bool) -> Duration {
+    const BATCH: u64 = 100;
     let barrier = Barrier::new(threads + 1);
     std::thread::scope(|s| {
-        for _ in 0..threads {
-            s.spawn(|| {
+        for thread in 0..threads {
+            let barrier = &barrier;
+            s.spawn(move || {
+                let (slot, ops) = (Slot::new(thread as u16), [(0u16, unit)]);
                 barrier.wait();
-                for _ in 0..each {
-                    feed.append(None, [(0u16, unit)].as_slice());
+                for count in 1..=each {
+                    match is_staged {
+                        true => _ = feed.stage(thread, slot, ops.as_slice()),
+                        false => _ = feed.append(slot, ops.as_slice()),
+                    }
+                    if is_staged && count % BATCH == 0 {
+                        feed.commit(thread);
+                    }
                 }
             });
         }
@@ -35,11 +44,13 @@ fn append(c: &mut Criterion) {
     let unit = unit();
     let mut group = c.benchmark_group("feed append");
     group.throughput(Throughput::Elements(1));
-    for threads in [1, 2, 4, 8] {
-        let feed = Feed::new(Offset(0), 1 << 20);
+    for (threads, is_staged) in
+        [1, 2, 4, 8].into_iter().flat_map(|threads| [(threads, false), (threads, true)])
+    {
+        let feed = Feed::new(Offset(0), 1 << 20).with_stages(threads);
         feed.turn_backlog_on();
-        group.bench_function(format!("{threads} threads"), |b| {
-            b.iter_custom(|n| run(&feed, &unit, threads, n.div_ceil(threads as u64)))
+        group.bench_function(format!("{threads} threads{}", if is_staged { ", staged" } else { "" }), |b| {
+            b.iter_custom(|n| run(&feed, &unit, threads, n.div_ceil(threads as u64), is_staged))
         });
     }
     group.finish();

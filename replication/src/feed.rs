@@ -6,10 +6,13 @@
 //!
 //! Invariant: what stands before `end` never changes, and a unit is readable either whole or not at all.
 //! Invariant: units of one slot stand in the order in which they were carried out, since they are appended under its lock.
+//! A unit that waits in a worker's stage is committed before another thread uses its slots: see `stage.rs`.
 
+pub use crate::stage::STAGES_MAX;
+
+use crate::stage::{Stage, Staged, Units, encode_select};
 use crate::sync::{AtomicBool, AtomicU64, AtomicUsize, Mutex, MutexGuard};
 use bytes::Bytes;
-use proto::resp::encode_command;
 use proto::{Offset, Slot};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering;
@@ -17,16 +20,20 @@ use std::sync::{Arc, PoisonError};
 
 /// Size of a block, in bytes; a longer unit gets a block of its own. Choice: one system call's worth of sending.
 const BLOCK_BYTES: usize = 64 * 1024;
+/// A stage is committed when it has so many bytes. Choice: some hundred commands, which stay in the first-level cache.
+const STAGE_BYTES: usize = 16 * 1024;
 
 /// See the module's head.
 pub struct Feed {
     inner: Mutex<Inner>,
+    stages: Box<[Stage]>,
     /// Mirrors of `inner`, for readers that only look.
     end: AtomicU64,
     kept: AtomicU64,
     /// Figures, which no reader depends on: loom need not see them.
     held: std::sync::atomic::AtomicU64,
     surplus: std::sync::atomic::AtomicU64,
+    is_backlog_on: std::sync::atomic::AtomicBool,
     /// Readers, and 1 while the backlog is on.
     attached: AtomicUsize,
     /// The bytes are another's: only [`Feed::append_stream`] adds to them.
@@ -48,7 +55,7 @@ struct Inner {
     next_reader: u64,
     /// Units with their slots, kept while a reader wants them by slot.
     marks: VecDeque<Mark>,
-    scratch: Vec<u8>,
+    scratch: Units,
 }
 
 struct ReaderState {
@@ -105,10 +112,12 @@ impl Feed {
             readers: BTreeMap::new(),
             next_reader: 0,
             marks: VecDeque::new(),
-            scratch: Vec::new(),
+            scratch: Units::default(),
         };
         Feed {
             inner: Mutex::new(inner),
+            stages: Box::default(),
+            is_backlog_on: Default::default(),
             end: AtomicU64::new(start.0),
             kept: AtomicU64::new(0),
             held: Default::default(),
@@ -118,6 +127,16 @@ impl Feed {
         }
     }
 
+    /// The same feed with a stage for each of so many workers, [`STAGES_MAX`] at most.
+    pub fn with_stages(self, workers: usize) -> Feed {
+        Feed { stages: (0..workers.min(STAGES_MAX)).map(|_| Stage::default()).collect(), ..self }
+    }
+
+    /// Locks the feed when it has what waits in the stages: for a change that holds from now on.
+    fn lock_committed(&self) -> MutexGuard<'_, Inner> {
+        self.commit_all();
+        self.lock()
+    }
     /// Nothing panics while the lock is held, so a poisoned one is as good as another.
     fn lock(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
@@ -127,9 +146,15 @@ impl Feed {
     pub fn is_attached(&self) -> bool {
         self.attached.load(Ordering::Relaxed) != 0
     }
-    /// Offset behind the last unit.
+    /// Offset behind the last unit. It commits what waits in the stages.
     #[inline]
     pub fn end(&self) -> Offset {
+        self.commit_all();
+        self.committed_end()
+    }
+    /// As [`Feed::end`], without what waits in the stages: for a worker, which has committed what it has seen.
+    #[inline]
+    pub fn committed_end(&self) -> Offset {
         Offset(self.end.load(Ordering::Acquire))
     }
     /// Offset of the first byte held.
@@ -149,7 +174,7 @@ impl Feed {
         self.trim(&mut inner);
     }
     pub fn is_backlog_on(&self) -> bool {
-        self.lock().is_backlog_on
+        self.is_backlog_on.load(Ordering::Relaxed)
     }
     /// Keeps a backlog from now on even without readers.
     pub fn turn_backlog_on(&self) {
@@ -169,12 +194,14 @@ impl Feed {
         self.trim(&mut inner);
     }
     fn count_attached(&self, inner: &Inner) {
+        self.is_backlog_on.store(inner.is_backlog_on, Ordering::Relaxed);
         self.attached.store(inner.readers.len() + inner.is_backlog_on as usize, Ordering::Relaxed);
     }
 
     /// Whether the feed is a copy of a primary's. While it is, units of our own (writes on a writable replica) stay
     /// out of it, else its offsets would mean something else than the primary's.
     pub fn set_following(&self, yes: bool) {
+        self.commit_all();
         self.is_following.store(yes, Ordering::Release);
         self.lock().db = None;
     }
@@ -189,12 +216,12 @@ impl Feed {
 
     /// The next unit will say its database, so that a reader may begin there.
     pub fn select_again(&self) {
-        self.lock().db = None;
+        self.lock_committed().db = None;
     }
 
     /// Begins a new history at `offset`: all bytes are forgotten. Readers find their offset gone.
     pub fn restart(&self, offset: Offset) {
-        let mut inner = self.lock();
+        let mut inner = self.lock_committed();
         inner.blocks.clear();
         inner.tail.clear();
         inner.marks.clear();
@@ -206,49 +233,72 @@ impl Feed {
     /// Appends a unit: commands (database, encoded form) that are replayed together. Several are wrapped in MULTI and
     /// EXEC. Returns the end.
     pub fn append<'a>(&self, slot: Option<Slot>, ops: impl ExactSizeOps<'a>) -> Offset {
-        let mut inner = self.lock();
-        let inner = &mut *inner;
-        if self.is_following.load(Ordering::Acquire) {
-            return Offset(inner.end);
-        }
-        let start = inner.end;
-        let mut scratch = std::mem::take(&mut inner.scratch);
-        let is_wrapped = ops.count() > 1;
-        let mut first_db = 0;
-        for (i, (db, bytes)) in ops.each().enumerate() {
-            if i == 0 {
-                first_db = db;
-            }
-            // MULTI comes behind the first SELECT, as in Redis.
-            inner.select(db, &mut scratch);
-            if is_wrapped && i == 0 {
-                encode_command(&[b"MULTI"], &mut scratch);
-            }
-            scratch.extend_from_slice(bytes);
-        }
-        if is_wrapped {
-            encode_command(&[b"EXEC"], &mut scratch);
-        }
-        inner.push(&scratch);
-        scratch.clear();
-        scratch.shrink_to(BLOCK_BYTES);
-        inner.scratch = scratch;
-        inner.mark(start, slot, first_db);
-        self.publish(inner);
+        let mut inner = self.lock_for(slot);
+        let mut units = std::mem::take(&mut inner.scratch);
+        units.push(slot, ops);
+        self.take(&mut inner, &mut units);
+        inner.scratch = units;
         Offset(inner.end)
+    }
+
+    /// A unit without a slot may be about all slots, whose locks it has not taken.
+    fn lock_for(&self, slot: Option<Slot>) -> MutexGuard<'_, Inner> {
+        if slot.is_some() { self.lock() } else { self.lock_committed() }
+    }
+
+    /// Moves units into the feed.
+    fn take(&self, inner: &mut Inner, units: &mut Units) {
+        if !self.is_following.load(Ordering::Acquire) {
+            inner.push_units(units);
+            self.publish(inner);
+        }
+        units.clear(BLOCK_BYTES);
+    }
+
+    /// As [`Feed::append`], into a worker's stage. Returns the mark that the caller leaves on the unit's slots, which it has locked.
+    pub fn stage<'a>(&self, number: usize, slot: Option<Slot>, ops: impl ExactSizeOps<'a>) -> u16 {
+        let stage = &self.stages[number];
+        let mut staged = stage.lock();
+        let mark = stage.open(number, &staged);
+        staged.units.push(slot, ops);
+        if staged.units.bytes.len() >= STAGE_BYTES {
+            self.commit_locked(stage, &mut staged);
+        }
+        mark
+    }
+    /// Appends what waits in a stage, if there is one of this number. Returns the end.
+    #[inline]
+    pub fn commit(&self, number: usize) -> Offset {
+        if let Some(stage) = self.stages.get(number).filter(|stage| stage.mark() != 0) {
+            self.commit_locked(stage, &mut stage.lock());
+        }
+        self.committed_end()
+    }
+    /// For who has locked a slot and found this mark on it: appends the slot's last unit, if that still waits.
+    #[inline]
+    pub fn commit_marked(&self, mark: u16) {
+        let number = Stage::of(mark);
+        if self.stages[number].mark() == mark {
+            self.commit(number);
+        }
+    }
+    fn commit_all(&self) {
+        (0..self.stages.len()).for_each(|number| _ = self.commit(number));
+    }
+    fn commit_locked(&self, stage: &Stage, staged: &mut Staged) {
+        self.take(&mut self.lock(), &mut staged.units);
+        stage.close(staged);
     }
 
     /// Appends a unit of one long command, which becomes a block of its own and is not copied. Returns the end.
     pub fn append_shared(&self, slot: Option<Slot>, db: u16, command: Bytes) -> Offset {
-        let mut inner = self.lock();
+        let mut inner = self.lock_for(slot);
         let inner = &mut *inner;
         if self.is_following.load(Ordering::Acquire) {
             return Offset(inner.end);
         }
         let start = inner.end;
-        let mut select = Vec::new();
-        inner.select(db, &mut select);
-        inner.push(&select);
+        inner.select(db);
         inner.push_block(command);
         inner.mark(start, slot, db);
         self.publish(inner);
@@ -273,7 +323,7 @@ impl Feed {
         self.trim(inner);
         self.end.store(inner.end, Ordering::Release);
         for reader in inner.readers.values() {
-            if reader.is_waiting.swap(false, Ordering::AcqRel) {
+            if reader.is_waiting.load(Ordering::Acquire) && reader.is_waiting.swap(false, Ordering::AcqRel) {
                 reader.wake.wake();
             }
         }
@@ -370,7 +420,7 @@ impl Feed {
 
     /// Adds a reader at the end. The next unit says its database, so that the reader's bytes stand for themselves.
     pub fn attach_at_end(self: &Arc<Self>, keep: Keep, wake: Arc<dyn Wake>) -> Reader {
-        let mut inner = self.lock();
+        let mut inner = self.lock_committed();
         inner.db = None;
         let end = Offset(inner.end);
         self.add_reader(&mut inner, end, keep, wake)
@@ -425,10 +475,36 @@ impl Inner {
     }
 
     /// Writes SELECT if the stream is at another database.
-    fn select(&mut self, db: u16, out: &mut Vec<u8>) {
-        if self.db != Some(db) {
-            encode_command(&[b"SELECT".as_slice(), db.to_string().as_bytes()], out);
-            self.db = Some(db);
+    fn select(&mut self, db: u16) {
+        if self.db.replace(db) != Some(db) {
+            let mut select = Vec::new();
+            encode_select(db, &mut select);
+            self.push(&select);
+        }
+    }
+
+    fn push_units(&mut self, units: &Units) {
+        let Some(first) = units.ends.first() else { return };
+        let mut start = self.end;
+        self.select(first.db);
+        let (base, room) = (self.end, BLOCK_BYTES.saturating_sub(self.tail.len()));
+        // The last block is filled with those that fit.
+        let fitting = &units.ends[..units.ends.partition_point(|unit| unit.end <= room)];
+        let (head, rest) = units.bytes.split_at(fitting.last().map_or(0, |unit| unit.end));
+        self.push(head);
+        self.push(rest);
+        self.db = Some(units.db);
+        if self.readers.values().any(|r| r.wants_marks) {
+            for unit in &units.ends {
+                let end = base + unit.end as u64;
+                self.marks.push_back(Mark {
+                    start: Offset(start),
+                    end: Offset(end),
+                    slot: unit.slot,
+                    db: unit.db,
+                });
+                start = end;
+            }
         }
     }
 
@@ -528,6 +604,39 @@ mod tests {
         feed.append(None, [(0u16, b"B".as_slice())].as_slice());
         feed.append(None, [(3u16, b"C".as_slice())].as_slice());
         assert_eq!(text(&feed, 100), "*2 $6 SELECT $1 0 AB*2 $6 SELECT $1 3 C");
+    }
+
+    #[test]
+    fn staged_units_come_out_as_those_that_are_appended_one_by_one() {
+        let [direct, staged] =
+            [0, 1].map(|stages| Arc::new(Feed::new(Offset(100), 1 << 30).with_stages(stages)));
+        let _readers =
+            [&direct, &staged].map(|feed| feed.attach_at_end(Keep::AllWithSlots, Arc::new(Nobody)));
+        for i in 0..3000 {
+            let (bytes, slot) = (vec![b'a' + (i % 26) as u8; 1 + i * 7 % 300], Slot::new(i as u16));
+            let ops: Vec<(u16, &[u8])> =
+                (0..1 + i % 5 / 3).map(|op| (((i / 7 + op * i) % 3) as u16, &bytes[..])).collect();
+            direct.append(slot, &ops[..]);
+            staged.stage(0, slot, &ops[..]);
+        }
+        assert!(staged.committed_end() < direct.end());
+        assert_eq!(staged.end(), direct.end());
+        assert!(text(&staged, 100) == text(&direct, 100));
+        assert_eq!(staged.marks(Offset(100), 3000), direct.marks(Offset(100), 3000));
+    }
+
+    #[test]
+    fn a_stage_is_committed_by_its_mark_and_before_a_unit_of_all_slots() {
+        let feed = Feed::new(Offset(0), 1000).with_stages(2);
+        feed.turn_backlog_on();
+        let stage = |number, bytes: &[u8]| feed.stage(number, Slot::new(1), [(0u16, bytes)].as_slice());
+        let (first, _) = (stage(0, b"A"), stage(1, b"C"));
+        feed.commit_marked(first);
+        stage(0, b"B");
+        feed.commit_marked(first);
+        assert_eq!(text(&feed, 0), "*2 $6 SELECT $1 0 A");
+        feed.append(None, [(0u16, b"D".as_slice())].as_slice());
+        assert_eq!(text(&feed, 0), "*2 $6 SELECT $1 0 ABCD");
     }
 
     #[test]

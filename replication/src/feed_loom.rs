@@ -87,3 +87,33 @@ fn loom_a_reader_that_lets_go_does_not_lose_what_comes() {
         assert_eq!((first, all(reader.pieces(100).unwrap())), (b"ab".to_vec(), b"cd".to_vec()));
     });
 }
+
+#[test]
+fn loom_staged_units_of_one_slot_keep_their_order() {
+    loom::model(|| {
+        let feed = Arc::new(Feed::new(Offset(0), 1000).with_stages(2));
+        feed.turn_backlog_on();
+        // A slot with its lock: the mark on it, and its writes in their order.
+        let slot = Arc::new(Mutex::new((0, Vec::new())));
+        let work = |number: usize| {
+            let (feed, slot) = (feed.clone(), slot.clone());
+            move || {
+                let byte = b'a' + number as u8;
+                let mut locked = slot.lock().unwrap();
+                if locked.0 != 0 {
+                    feed.commit_marked(locked.0);
+                }
+                locked.0 = feed.stage(number, Slot::new(0), [(0u16, &[byte][..])].as_slice());
+                locked.1.push(byte);
+                drop(locked);
+                let end = feed.commit(number);
+                let bytes = all(feed.pieces(Offset(0), end.0 as usize).unwrap());
+                assert!(bytes.contains(&byte), "a reply would wait for less than its write");
+            }
+        };
+        let thread = spawn(work(1));
+        work(0)();
+        thread.join().unwrap();
+        assert!(all(feed.pieces(Offset(0), 100).unwrap()).ends_with(&slot.lock().unwrap().1));
+    });
+}

@@ -8,4 +8,5 @@ pub mod acks;
 pub mod feed;
 pub mod history;
 pub mod insync;
+mod stage;
 mod sync;

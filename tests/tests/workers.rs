@@ -191,3 +191,42 @@ fn what_is_under_way_ends_as_it_would_have() {
     client.ok("CONFIG SET workers-active 0");
     wait_for("all to serve", || (client.info("workers_active") == WORKERS.to_string()).then_some(()));
 }
+
+/// Pipelines of writes to a few keys, whose values show the order in which they ran. Each ends with WAIT.
+fn write_in_turns(mut client: Client, name: usize) {
+    const PIPELINE: usize = 200;
+    let line = |i: usize| match (i % 10, i * 7 % 5) {
+        (0, key) => format!("EVAL \"return redis.call('append', KEYS[1], {name})\" 1 k{key}\r\n"),
+        (1, key) => format!("LMOVE list{key} list{} LEFT RIGHT\r\n", (key + name) % 5),
+        (2, _) => format!("RPUSH list{} {name}\r\n", i / 10 % 5),
+        (3, key) => format!("MSET last{key} {name} last {name}:{i}\r\n"),
+        (4, key) => format!("COPY k{key} copy{name} REPLACE\r\n"),
+        (5, _) => "PUBLISH nobody hello\r\n".into(),
+        (_, key) => format!("APPEND k{key} {name}\r\n"),
+    };
+    let sent: String = (0..PIPELINE).map(line).chain(["WAIT 1 0\r\n".into()]).collect();
+    for _ in 0..100 {
+        client.send_raw(sent.as_bytes()).expect("it serves");
+        (0..PIPELINE).for_each(|_| assert!(!client.receive().expect("it serves").is_error()));
+        assert_eq!(client.receive().expect("it serves"), Value::Int(1));
+    }
+}
+
+#[test]
+fn writes_of_all_workers_reach_the_log_and_a_replica_in_their_order() {
+    let args = ["--workers", "3", "--save", "", "--appendonly", "yes", "--enable-debug-command", "yes"];
+    let (mut primary, replica) = (Server::shoal(&args), Server::shoal(&args));
+    replica.replicate(&primary);
+    replica.catch_up(&primary);
+    thread::scope(|scope| {
+        for (name, client) in [0; 6].map(|_| primary.client()).into_iter().enumerate() {
+            scope.spawn(move || write_in_turns(client, name));
+        }
+    });
+    let digest = primary.run("DEBUG DIGEST");
+    replica.catch_up(&primary);
+    assert_eq!(replica.run("DEBUG DIGEST"), digest);
+    primary.kill();
+    primary.restart(&args);
+    assert_eq!(primary.run("DEBUG DIGEST"), digest);
+}

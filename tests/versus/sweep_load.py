@@ -50,8 +50,8 @@ SCENES = {
 class Line(TextClient):
     """A connection that can send without waiting for the reply."""
 
-    def __init__(self, port: int, is_tls: bool = False) -> None:
-        super().__init__(port, reply_s=10)
+    def __init__(self, port: int, is_tls: bool = False, reply_s: float = 10) -> None:
+        super().__init__(port, reply_s=reply_s)
         if is_tls:
             # The certificate is the one that `running` has just made.
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -107,6 +107,12 @@ def commands(text: str, connection: int = 0, repetition: int = 0) -> list[list[s
     return [[part for word in command.split() for part in filled(word)] for command in text.split(";") if command.strip()]
 
 
+def fixtures_of(row: str) -> str:
+    """The commands that build the keys of a row."""
+    keys = sorted({word for word in row.replace(";", " ").split() if word[0] == "@"})
+    return ";".join(FIXTURES[key[1:]].replace("@", key) for key in keys)
+
+
 def pipelines(text: str, connection: int, depth: int) -> Iterator[bytes]:
     """The requests of one connection, without end. They are encoded before the measurement."""
     starts = range(0, NUMBERS if "$i" in text else 1, depth)
@@ -119,7 +125,6 @@ def measure(server: Server, port: int, scene_name: str, row: str, seconds: float
     scene = SCENES[scene_name]
     setup, _, rest = row.rpartition("=>")
     blocking, _, load = rest.rpartition("<-")
-    fixtures = ";".join(FIXTURES[word[1:]].replace("@", word) for word in set(row.replace(";", " ").split()) if word[0] == "@")
     server.call("FLUSHALL")
     with contextlib.ExitStack() as stack:
 
@@ -128,7 +133,7 @@ def measure(server: Server, port: int, scene_name: str, row: str, seconds: float
 
         lines, consumers, listeners = connect(CONNECTIONS), connect(CONNECTIONS if blocking else 0), connect(scene.listeners)
         for number, line in enumerate(lines):
-            line.calls(commands(f"{fixtures};{setup}", number))
+            line.calls(commands(f"{fixtures_of(row)};{setup}", number))
         for listener in listeners:
             listener.calls(commands(scene.listen))
         # A consumer is always one request ahead, so it is blocked when its element comes.

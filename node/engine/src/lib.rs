@@ -28,7 +28,7 @@ pub use error::Error;
 pub use execute::exec_context::{ChangedKey, ExecContext, Host, HostOutcome, Local, Ran, Status, YieldPoint};
 pub use execute::fast_path::FastPath;
 pub use execute::mirror::{Answered, Mirror, NoMirror};
-pub use execute::propagate::{Cause, Feed, Unit};
+pub use execute::propagate::{Cause, Feed, STAGED, Staging, Unit};
 pub use execute::session::Session;
 pub use execute::{Outcome, execute, refuse_busy};
 pub use reusable::Reusable;

@@ -142,7 +142,12 @@ impl Stats {
 
     /// Adds the counters of another, who goes on counting; the caller owns this one.
     pub fn add(&self, other: &Stats) {
-        for (mine, theirs) in self.commands.iter().zip(&other.commands) {
+        // A thread has run few of the commands.
+        let is_used = |stats: &CommandStats| {
+            stats.calls.get() | stats.rejected.get() | stats.failed.get() | stats.ticks.get() != 0
+        };
+        for (mine, theirs) in self.commands.iter().zip(&other.commands).filter(|(_, theirs)| is_used(theirs))
+        {
             mine.calls.add(theirs.calls.get());
             mine.ticks.add(theirs.ticks.get());
             mine.rejected.add(theirs.rejected.get());

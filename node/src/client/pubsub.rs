@@ -2,13 +2,14 @@
 
 use super::message::{Message, Messages};
 use super::registry::{Client, Door};
+use crossbeam::sync::{ShardedLock, ShardedLockReadGuard, ShardedLockWriteGuard};
 use engine::Error;
 use engine::keys::Budget;
 use engine::text::glob;
 use proto::resp::Reply;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 /// The three name spaces of subscriptions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -68,7 +69,10 @@ pub struct TooSlow {
 /// All subscriptions of a node.
 #[derive(Default)]
 pub struct PubSub {
-    tables: Mutex<Tables>,
+    /// Threads that publish share no cache line by this lock.
+    tables: ShardedLock<Tables>,
+    /// Held while a message is handed out, so that all subscribers get messages in the same order.
+    delivering: Mutex<()>,
     /// Subscriptions of the router's clients that may be about keyspace events.
     to_events: AtomicUsize,
 }
@@ -88,20 +92,23 @@ fn is_about_events(space: Space, name: &[u8]) -> bool {
 }
 
 impl PubSub {
-    fn lock(&self) -> MutexGuard<'_, Tables> {
-        self.tables.lock().unwrap_or_else(PoisonError::into_inner)
+    fn read(&self) -> ShardedLockReadGuard<'_, Tables> {
+        self.tables.read().unwrap_or_else(PoisonError::into_inner)
+    }
+    fn write(&self) -> ShardedLockWriteGuard<'_, Tables> {
+        self.tables.write().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub fn subscribe(&self, space: Space, name: &[u8], receiver: Receiver) {
         if receiver.client.door == Door::Router && is_about_events(space, name) {
             self.to_events.fetch_add(1, Ordering::Relaxed);
         }
-        let mut tables = self.lock();
+        let mut tables = self.write();
         tables.spaces[space as usize].entry(name.to_vec()).or_default().insert(receiver.client.id, receiver);
     }
 
     pub fn unsubscribe(&self, space: Space, name: &[u8], client: u64) {
-        let mut tables = self.lock();
+        let mut tables = self.write();
         let table = &mut tables.spaces[space as usize];
         if let Some(receivers) = table.get_mut(name) {
             let removed = receivers.remove(&client);
@@ -142,11 +149,16 @@ impl PubSub {
         budget: &Budget,
         deliver: &mut dyn FnMut(&Receiver, Message),
     ) -> Result<usize, TooSlow> {
-        let tables = self.lock();
+        let tables = self.read();
         let patterns = match space {
             Space::Channel => tables.patterns_of(channel, budget)?,
             _ => Vec::new(),
         };
+        let subscribers = tables.spaces[space as usize].get(channel);
+        if subscribers.is_none() && patterns.is_empty() {
+            return Ok(0);
+        }
+        let _delivering = self.delivering.lock().unwrap_or_else(PoisonError::into_inner);
         let mut count = 0;
         let mut send = |receivers: &BTreeMap<u64, Receiver>, pattern: Option<&[u8]>| {
             let mut encoded: [Option<Message>; 2] = [None, None];
@@ -158,7 +170,7 @@ impl PubSub {
                 count += 1;
             }
         };
-        if let Some(receivers) = tables.spaces[space as usize].get(channel) {
+        if let Some(receivers) = subscribers {
             send(receivers, None);
         }
         patterns.into_iter().for_each(|(pattern, receivers)| send(receivers, Some(pattern)));
@@ -167,7 +179,7 @@ impl PubSub {
 
     /// How many clients would get a message, without the routers that listen here.
     pub fn receivers(&self, channel: &[u8]) -> Result<usize, Error> {
-        let tables = self.lock();
+        let tables = self.read();
         let patterns = tables.patterns_of(channel, &Budget::in_place()).map_err(|slow| slow.error)?;
         let all = patterns
             .into_iter()
@@ -180,7 +192,7 @@ impl PubSub {
     }
     /// The patterns of clients, without those of the routers that listen here.
     pub fn patterns(&self) -> Vec<Vec<u8>> {
-        let tables = self.lock();
+        let tables = self.read();
         let is_of_client = |receivers: &Receivers| receivers.values().any(|r| !r.client.is_listener());
         tables.spaces[Space::Pattern as usize]
             .iter()
@@ -191,20 +203,20 @@ impl PubSub {
 
     /// Shows each name with those who listen to it.
     pub fn for_each(&self, space: Space, mut f: impl FnMut(&[u8], &BTreeMap<u64, Receiver>)) {
-        self.lock().spaces[space as usize].iter().for_each(|(name, receivers)| f(name, receivers));
+        self.read().spaces[space as usize].iter().for_each(|(name, receivers)| f(name, receivers));
     }
     /// Names with a subscriber that match a pattern.
     pub fn names(&self, space: Space, pattern: Option<&[u8]>) -> Vec<Vec<u8>> {
-        let tables = self.lock();
+        let tables = self.read();
         let names = tables.spaces[space as usize].keys();
         names.filter(|n| pattern.is_none_or(|p| glob::matches(p, n, false))).cloned().collect()
     }
     pub fn count(&self, space: Space, name: &[u8]) -> usize {
-        self.lock().spaces[space as usize].get(name).map_or(0, |r| r.len())
+        self.read().spaces[space as usize].get(name).map_or(0, |r| r.len())
     }
     /// Number of different names with a subscriber.
     pub fn len(&self, space: Space) -> usize {
-        self.lock().spaces[space as usize].len()
+        self.read().spaces[space as usize].len()
     }
 }
 

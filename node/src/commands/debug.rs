@@ -145,6 +145,13 @@ pub static COMMANDS: &[Command] = &[Command {
             ..SUB
         },
         Command {
+            name: "set-scripts-short",
+            summary: "Makes each run of a script count as short, however slow the machine is.",
+            arity: 3,
+            args: &[Arg::integer("is-short")],
+            ..SUB
+        },
+        Command {
             name: "pause-cron",
             summary: "Stops or starts background work.",
             arity: 3,
@@ -501,6 +508,12 @@ pub fn functions<E: Env>() -> Functions<E> {
             allowed(cx)?;
             let is_paused = cx.int(2)? != 0;
             cx.shared().state.is_cron_paused.store(is_paused, Ordering::Relaxed);
+            cx.ok()
+        }),
+        ("debug|set-scripts-short", |cx| {
+            allowed(cx)?;
+            let is_short = cx.int(2)? != 0;
+            cx.shared().state.are_scripts_short.store(is_short, Ordering::Relaxed);
             cx.ok()
         }),
         ("debug|set-disable-deny-scripts", |cx| {

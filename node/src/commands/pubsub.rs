@@ -270,7 +270,7 @@ fn publish<E: Env>(cx: &mut HostCx<E>, space: Space) -> Outcome {
         }
     }
     let receivers = cx.shared().try_publish(space, cx.args[1], cx.args[2])?;
-    let shared = cx.shared().clone();
+    let shared = cx.host.shared;
     shared.control.publish(space, cx.args[1], cx.args[2]);
     cx.out.int(receivers as i64);
     // In a cluster it travels over the bus.

@@ -123,6 +123,12 @@ impl Config {
     pub fn try_matching(&self, patterns: &[&[u8]]) -> Result<BTreeMap<&'static str, &str>, engine::Error> {
         let named =
             DIRECTIVES.iter().flat_map(|d| std::iter::once(d.name).chain(d.alias).map(move |name| (name, d)));
+        if let [name] = patterns
+            && !name.iter().any(|byte| b"*?[\\".contains(byte))
+        {
+            let found = named.filter(|(known, _)| known.as_bytes().eq_ignore_ascii_case(name));
+            return Ok(found.map(|(name, directive)| (name, self.get(directive.name))).collect());
+        }
         let (mut hidden, shown): (Vec<_>, Vec<_>) = named.partition(|(_, directive)| directive.is_hidden);
         let shown = glob::select(patterns, true, shown, |(name, _)| name.as_bytes())?;
         hidden

@@ -1,7 +1,7 @@
 //! The process's allocator: jemalloc, as it is built by default. Its smallest classes are 16 bytes apart. Redis builds it with
 //! eight, for short keys; here these are in the slab (`storage::slab`), so that the setting would change nothing but sizes of
 //! 24, 40 and 56 bytes elsewhere, and would have to be made by the person who builds.
-//! `tikv-jemallocator` is not used because it passes no alignment for layouts of 16 bytes aligned to 16, which a build with
+//! `tikv-jemallocator` is not used because it passes no alignment for layouts of 24 bytes aligned to 16, which a build with
 //! classes eight bytes apart does not give by itself.
 
 use std::alloc::{GlobalAlloc, Layout};
@@ -23,21 +23,26 @@ unsafe impl Sync for Conf {}
 pub static CONF: Conf =
     Conf(c"background_thread:true,dirty_decay_ms:1000,muzzy_decay_ms:0,narenas:4".as_ptr());
 
+/// The size and the flags that jemalloc is asked with. Without flags it is much faster, and Lua asks for everything at 16 bytes.
 #[inline]
-fn flags(layout: &Layout) -> c_int {
-    if layout.align() <= 8 { 0 } else { layout.align().trailing_zeros() as c_int }
+fn request(size: usize, align: usize) -> (usize, c_int) {
+    match align {
+        ..=8 => (size, 0),
+        16 => (size.next_multiple_of(16), 0),
+        _ => (size, align.trailing_zeros() as c_int),
+    }
 }
 
 // SAFETY: every function returns what the trait asks for: memory of at least the size, at the alignment (eight bytes by
-// the quantum of any build, more by flag), freed with the flags it was allocated with.
+// the quantum of any build, 16 by a size that is a multiple of 16 and so has such a class, more by flag), freed as it was asked for.
 unsafe impl GlobalAlloc for Jemalloc {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // SAFETY: the size is not zero by the trait's contract.
         unsafe {
-            match flags(&layout) {
-                0 => je::malloc(layout.size()).cast(),
-                flags => je::mallocx(layout.size(), flags).cast(),
+            match request(layout.size(), layout.align()) {
+                (size, 0) => je::malloc(size).cast(),
+                (size, flags) => je::mallocx(size, flags).cast(),
             }
         }
     }
@@ -45,24 +50,25 @@ unsafe impl GlobalAlloc for Jemalloc {
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         // SAFETY: as above.
         unsafe {
-            match flags(&layout) {
-                0 => je::calloc(1, layout.size()).cast(),
-                flags => je::mallocx(layout.size(), flags | je::MALLOCX_ZERO).cast(),
+            match request(layout.size(), layout.align()) {
+                (size, 0) => je::calloc(1, size).cast(),
+                (size, flags) => je::mallocx(size, flags | je::MALLOCX_ZERO).cast(),
             }
         }
     }
     #[inline]
     unsafe fn dealloc(&self, p: *mut u8, layout: Layout) {
-        // SAFETY: allocated here with this layout, hence with these flags.
-        unsafe { je::sdallocx(p.cast(), layout.size(), flags(&layout)) }
+        let (size, flags) = request(layout.size(), layout.align());
+        // SAFETY: allocated here with this layout, hence with this size and these flags.
+        unsafe { je::sdallocx(p.cast(), size, flags) }
     }
     #[inline]
     unsafe fn realloc(&self, p: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         // SAFETY: as above; the new size is not zero by the trait's contract.
         unsafe {
-            match flags(&layout) {
-                0 => je::realloc(p.cast(), size).cast(),
-                flags => je::rallocx(p.cast(), size, flags).cast(),
+            match request(size, layout.align()) {
+                (size, 0) => je::realloc(p.cast(), size).cast(),
+                (size, flags) => je::rallocx(p.cast(), size, flags).cast(),
             }
         }
     }

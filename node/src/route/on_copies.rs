@@ -178,17 +178,7 @@ impl<E: Env> Worker<E> {
         let own_scripts = scripts.clone();
         let work = move || {
             BatchState::with(&shared, |batch_state| {
-                let mut host = NodeHost {
-                    functions: &functions,
-                    shared: &shared,
-                    client: &client,
-                    connection: None,
-                    batch_state,
-                    is_exclusive: false,
-                    emptied: None,
-                    part: None,
-                    sample: None,
-                };
+                let mut host = NodeHost::new(&functions, &shared, &client, batch_state);
                 let mut local = Local::new(shared.env.rand(), shared.inbox_of(&client).clone());
                 // The copies have counters of their own, so these are only read.
                 let mut context =

@@ -79,7 +79,7 @@ impl<E: Env> Shared<E> {
     fn open(&self, gates: &[Option<u64>; 2]) {
         let held = gates.iter().flatten().min().copied();
         self.state.is_gated.store(held.is_some(), Ordering::SeqCst);
-        self.release(held.unwrap_or(self.feed.end().0));
+        self.release(held.unwrap_or_else(|| self.feed.end().0));
     }
 
     fn gates(&self) -> MutexGuard<'_, [Option<u64>; 2]> {

@@ -57,7 +57,12 @@ fn broadcast<E: Env>(shared: &Shared<E>, by: Option<u64>, changed: &[ChangedKey]
         if keys.is_empty() {
             continue;
         }
+        let (all, mut encoded) = (keys.keys().copied().collect::<Vec<_>>(), Encoded::default());
         for tracker in ids.iter().filter_map(|id| tracking.get(*id)) {
+            if !tracker.is_noloop && !tracker.client.is_listener() {
+                send_encoded(shared, &tracker, &Message::Keys(&all), &mut encoded);
+                continue;
+            }
             let writer = by.filter(|_| tracker.client.is_listener()).and_then(|id| shared.clients.get(id));
             let link =
                 writer.filter(|client| client.has(state::HOP)).map(|client| client.text().name.clone());
@@ -107,7 +112,14 @@ pub fn trim<E: Env>(shared: &Shared<E>) {
     }
 }
 
+/// One message for RESP2 and for RESP3, as far as a client has needed these.
+type Encoded = [Option<crate::client::message::Message>; 2];
+
 fn send<E: Env>(shared: &Shared<E>, tracker: &Tracker, message: &Message) {
+    send_encoded(shared, tracker, message, &mut Encoded::default());
+}
+
+fn send_encoded<E: Env>(shared: &Shared<E>, tracker: &Tracker, message: &Message, encoded: &mut Encoded) {
     let redirected = match tracker.redirect {
         0 => None,
         id => match shared.clients.get(id) {
@@ -117,17 +129,23 @@ fn send<E: Env>(shared: &Shared<E>, tracker: &Tracker, message: &Message) {
     };
     let client = redirected.as_ref().unwrap_or(&tracker.client);
     let is_resp3 = client.resp.load(Ordering::Relaxed) == 3;
+    // RESP2 has no place for what was not asked for.
+    if is_resp3 || redirected.is_some() && client.has(state::SUBSCRIBED) {
+        let bytes = encoded[usize::from(is_resp3)]
+            .get_or_insert_with(|| shared.messages.make(encode(message, is_resp3)));
+        shared.tell(client, ClientMessage::Push(bytes.clone()));
+    }
+}
+
+fn encode(message: &Message, is_resp3: bool) -> Vec<u8> {
     let mut out = Reply::new(is_resp3);
     if is_resp3 {
         out.push(if matches!(message, Message::KeysOf(..)) { 3 } else { 2 });
         out.bulk(b"invalidate");
-    } else if redirected.is_some() && client.has(state::SUBSCRIBED) {
+    } else {
         out.array(3);
         out.bulk(b"message");
         out.bulk(CHANNEL);
-    } else {
-        // RESP2 has no place for what was not asked for.
-        return;
     }
     match message {
         Message::All => out.null(),
@@ -139,7 +157,7 @@ fn send<E: Env>(shared: &Shared<E>, tracker: &Tracker, message: &Message) {
     if let (Message::KeysOf(_, link), true) = (message, is_resp3) {
         out.bulk(link.as_bytes());
     }
-    shared.tell(client, ClientMessage::Push(shared.messages.make(out.take())));
+    out.take()
 }
 
 /// The client that should be told is gone: the client that tracks learns it.

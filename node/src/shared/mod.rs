@@ -125,6 +125,8 @@ pub struct State {
     pub is_partial: AtomicBool,
     /// Workers do nothing that they are not asked for (DEBUG PAUSE-CRON).
     pub is_cron_paused: AtomicBool,
+    /// Scripts are not judged by their time (DEBUG SET-SCRIPTS-SHORT).
+    pub are_scripts_short: AtomicBool,
     /// Active expiry is on (DEBUG SET-ACTIVE-EXPIRE).
     pub is_expiring: AtomicBool,
     /// Counts moves that took slots from here: a batch that began before the last one knows the slots' owner wrongly.
@@ -219,11 +221,9 @@ impl<E: Env> Shared<E> {
 
     /// A slow script keeps all clients from being served, since the settings say so.
     fn is_busy(&self, now: Mono) -> bool {
-        let control = &self.engine.scripts.control;
-        control.is_any() && {
-            let settings = &self.settings().engine;
-            settings.is_busy_for_all && control.is_slow(now, settings.busy_reply_threshold_ms)
-        }
+        // In this order: the lists of running scripts change all the time.
+        let settings = &self.settings().engine;
+        settings.is_busy_for_all && self.engine.scripts.control.is_slow(now, settings.busy_reply_threshold_ms)
     }
 
     /// The worker with the fewest clients, of those that serve.

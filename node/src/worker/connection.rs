@@ -6,6 +6,7 @@
 //!
 //! Invariant: replies leave in the order of their commands; a held reply holds all that follow it.
 
+use super::staging::AFTER_BATCH;
 use super::{LastSeen, Worker};
 use crate::client::message::Message;
 use crate::client::pubsub::Subscriptions;
@@ -123,6 +124,8 @@ pub struct Connection<E: Env> {
     is_listening: Cell<bool>,
     output: RefCell<VecDeque<Output>>,
     output_bytes: Cell<usize>,
+    /// Entries of `output` that wait for the end of the batch.
+    after_batch: Cell<usize>,
     /// What of it others may send as well.
     shared_bytes: Cell<usize>,
     /// The last flush ended before the output did, although the socket takes more.
@@ -184,6 +187,7 @@ impl<E: Env> Connection<E> {
             is_listening: Cell::new(false),
             output: RefCell::default(),
             output_bytes: Cell::new(0),
+            after_batch: Cell::new(0),
             shared_bytes: Cell::new(0),
             is_cut: Cell::new(false),
             soft_since_ms: Cell::new(0),
@@ -642,7 +646,15 @@ impl<E: Env> Connection<E> {
         output[0].bytes = Bytes::Owned(joined);
     }
 
+    /// Gives the replies that waited for the batch's end the offsets that they wait for.
+    pub(super) fn end_batch(&self, offset: impl Fn(u64) -> u64) {
+        let mut output = self.output.borrow_mut();
+        let waiting = output.iter_mut().rev().filter(|output| output.until >= AFTER_BATCH);
+        waiting.take(self.after_batch.take()).for_each(|output| output.until = offset(output.until));
+    }
+
     fn queue(&self, bytes: Bytes, until: u64, term: u64) {
+        self.after_batch.update(|count| count + usize::from(until >= AFTER_BATCH));
         self.output_bytes.set(self.output_bytes.get() + bytes.as_slice().len());
         self.output.borrow_mut().push_back(Output { bytes, sent: 0, until, term });
     }

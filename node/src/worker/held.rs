@@ -38,7 +38,7 @@ impl<E: Env> Worker<E> {
             return;
         }
         if self.shared.state.is_log_awaited.load(Ordering::Acquire) {
-            self.shared.persist.tail.commit(&self.shared, self.shared.feed.end().0);
+            self.shared.persist.tail.commit(&self.shared, self.shared.feed.committed_end().0);
         }
         let released = self.released();
         let mut held = self.held.take();

@@ -136,7 +136,26 @@ impl<E: Env> HostCx<'_, '_, E> {
     }
 }
 
-impl<E: Env> NodeHost<'_, E> {
+impl<'a, E: Env> NodeHost<'a, E> {
+    /// For a thread that does not have the client's connection.
+    pub(crate) fn new(
+        functions: &'a HostFns<E>,
+        shared: &'a Arc<Shared<E>>,
+        client: &'a Arc<Client>,
+        batch_state: &'a BatchState<'a>,
+    ) -> Self {
+        NodeHost {
+            functions,
+            shared,
+            client,
+            connection: None,
+            batch_state,
+            is_exclusive: false,
+            emptied: None,
+            part: None,
+            sample: None,
+        }
+    }
     fn pending_reply(&self, session: &Session) -> PendingReply<E::Socket> {
         PendingReply::new(self.shared.inbox_of(self.client).clone(), session.id, session.is_resp3)
     }

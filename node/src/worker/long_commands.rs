@@ -167,6 +167,9 @@ impl LongCommands {
         if matches!(spec.command.run, Handler::Flow(_)) && !session.has_long_transaction() {
             return Choice::InLine(None);
         }
+        if spec.has(flag::OFTEN_SHORT) && args.len() <= ARGS_MAX {
+            return Choice::InLine(None);
+        }
         if !spec.has(flag::SCRIPT) || args.len() > ARGS_MAX {
             return Choice::Aside;
         }
@@ -179,6 +182,7 @@ impl LongCommands {
     /// thread's processor time, which costs a system call.
     pub fn clock_us<E: Env>(&self, shared: &Shared<E>, script: u64) -> u64 {
         match self.known.get(place(script)).is_some_and(|known| known.needed > RUNS_NEEDED) {
+            _ if shared.state.are_scripts_short.load(Ordering::Relaxed) => 0,
             true => shared.env.busy_us(),
             false => shared.env.now().mono.0,
         }
@@ -449,7 +453,9 @@ impl<E: Env> Side<E> {
         let begun_us = shared.env.busy_us();
         done.has_ended =
             BatchState::with(&shared, |batch_state| self.run_in(batch_state, long_command, &args, &mut done));
-        done.us = shared.env.busy_us().saturating_sub(begun_us);
+        if !shared.state.are_scripts_short.load(Ordering::Relaxed) {
+            done.us = shared.env.busy_us().saturating_sub(begun_us);
+        }
         self.local.effects.is_abandoned = None;
         done.last = self.local.scripts.last;
         done
@@ -472,17 +478,7 @@ impl<E: Env> Side<E> {
         let stats: &Stats = &shared.stats[shared.inboxes.len() + self.worker];
         let looked_up = || stats.hits.get() + stats.misses.get();
         let looked_up_before = looked_up();
-        let mut host = NodeHost {
-            functions: &self.functions,
-            shared,
-            client: &long_command.client,
-            connection: None,
-            batch_state,
-            is_exclusive: false,
-            emptied: None,
-            part: None,
-            sample: None,
-        };
+        let mut host = NodeHost::new(&self.functions, shared, &long_command.client, batch_state);
         let mut out = Reply::with_references(done.session.is_resp3);
         let resolved = Ok(long_command.spec);
         let Some(inside) = self.gate.enter_soon() else {
@@ -584,6 +580,7 @@ impl<E: Env> Worker<E> {
             // It comes again, and stays here then.
             return Outcome::again_later();
         }
+        self.commit_staged(session);
         let mut lent = session.lend();
         session.hand_over(&mut lent);
         let long_command = LongCommand {

@@ -152,6 +152,7 @@ pub fn intercept<E: Env>(
         out.error(if is_sha { NOT_SHA } else { IN_MULTI });
         return Some(Outcome::Done);
     }
+    worker.commit_staged(session);
     let long_command = LongCommand {
         client: connection.client.clone(),
         spec,
@@ -486,15 +487,8 @@ fn attempt<E: Env>(
     let mut session = long_command.session.lend();
     let mut out = Reply::new(session.is_resp3);
     let mut host = NodeHost {
-        functions,
-        shared,
-        client: &long_command.client,
-        connection: None,
-        batch_state,
         is_exclusive: mode == Mode::Sync,
-        emptied: None,
-        part: None,
-        sample: None,
+        ..NodeHost::new(functions, shared, &long_command.client, batch_state)
     };
     local.ticked = (shared.env.ticks())();
     // Those of the thread before the last, which is the control thread.

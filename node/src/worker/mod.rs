@@ -26,6 +26,7 @@ mod routed;
 mod run;
 mod sampler;
 pub mod shard_channels;
+mod staging;
 pub(crate) mod wait;
 
 use crate::shared::batch_state::CachedState;

@@ -3,10 +3,12 @@
 use super::batch::INPUT_BYTES_MAX;
 use super::connection::{Connection, Phase};
 use super::run::GroupResult;
+use super::staging::AFTER_BATCH;
 use super::{Core, LONG_REPLY_BYTES, Worker};
 use crate::config::NodeSettings;
 use crate::env::Env;
 use crate::shared::batch_state::BatchState;
+use engine::STAGED;
 use proto::Now;
 use proto::resp::Reply;
 use std::rc::Rc;
@@ -24,10 +26,16 @@ impl<E: Env> Worker<E> {
     ) {
         let session = connection.session.borrow();
         let state = &self.shared.state;
+        let is_staged = core.local.staging.is_used();
         let until = if !state.is_gated.load(Ordering::Acquire) {
             0
         } else if result.is_data && state.is_read_gated.load(Ordering::Acquire) {
-            self.shared.feed.end().0
+            match (result.is_plain, is_staged) {
+                // Such as DBSIZE and a search: they see writes of other workers without the locks of their slots.
+                (false, _) => self.shared.feed.end().0,
+                (true, false) => self.shared.feed.committed_end().0,
+                (true, true) => STAGED,
+            }
         } else if session.written != written_before {
             session.written
         } else {
@@ -51,7 +59,9 @@ impl<E: Env> Worker<E> {
         self.stats().net_out.add(bytes as u64);
         self.stats().writes.add((bytes > 0) as u64);
         let released = self.released();
-        if released.term != batch_state.term && (result.is_data || until > 0) {
+        let is_of_term = result.is_data || until > 0;
+        let until = if is_staged { until | AFTER_BATCH } else { until };
+        if released.term != batch_state.term && is_of_term {
             // What ran here is not acknowledged: its outcome is not known.
             connection.set_phase(Phase::Closed);
         } else if bytes > LONG_REPLY_BYTES && self.is_too_long(connection, bytes, batch_state.settings) {

@@ -5,6 +5,7 @@ use super::connection::{Connection, Phase, TURN_REPLY_BYTES};
 use super::host::NodeHost;
 use super::long_commands::{self, Choice, LongCommands};
 use super::sampler::Sampler;
+use super::staging::runs_beside_stage;
 use super::{Core, Worker, lua_debugger};
 use crate::acl::state::Renewed;
 use crate::client::inbox::{ClientMessage, WorkerMessage};
@@ -171,6 +172,7 @@ impl<E: Env> Worker<E> {
         {
             let mut core = self.core.borrow_mut();
             core.local.ticked = (self.shared.env.ticks())();
+            self.begin_staging(&mut core);
             core.sampler.begin(self.shared.observe.samples.interval_max());
             let mut gate = self.gate.borrow_mut();
             let mut inside = Inside { gate: gate.stand_before(), has_left: true, is_given_up: false };
@@ -186,6 +188,7 @@ impl<E: Env> Worker<E> {
                     }
                 }
             }
+            self.end_staging(&mut core, &groups);
             core.sampler.end(batch.items.len());
             poll_delay.turn_ends(groups.len(), batch_state.now.mono, batch_state.settings.rest, || {
                 self.shared.env.all_busy_us()
@@ -402,15 +405,10 @@ impl<E: Env> Worker<E> {
         is_exclusive: bool,
     ) -> NodeHost<'a, E> {
         NodeHost {
-            functions: &self.functions,
-            shared: &self.shared,
-            client: &connection.client,
             connection: Some(connection),
-            batch_state,
             is_exclusive,
-            emptied: None,
-            part: None,
             sample: Some(&self.sample),
+            ..NodeHost::new(&self.functions, &self.shared, &connection.client, batch_state)
         }
     }
 
@@ -469,6 +467,9 @@ impl<E: Env> Worker<E> {
         }
         if let Ok(spec) = &resolved {
             connection.client.command.store(spec.id + 1, Ordering::Relaxed);
+            if context.local.staging.is_used() && !runs_beside_stage(spec) {
+                self.commit_staged(session);
+            }
         }
         match entry {
             Entry::Inside => {}
@@ -539,6 +540,7 @@ impl<E: Env> Worker<E> {
             Outcome::NeedsGate => {
                 inside.has_left = true;
                 inside.gate.leave();
+                self.commit_staged(session);
                 let raw = batch.raw(item);
                 let outcome =
                     self.run_alone(context, session, connection, &resolved, args, raw, batch_state, out);

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use engine::{Cause, Unit};
 use proto::Slot;
-use replication::feed::Feed;
+use replication::feed::{ExactSizeOps, Feed};
 use std::sync::Arc;
 
 /// A part of the node that is told of writes. It must not wait.
@@ -32,6 +32,18 @@ pub struct Writes<L> {
     pub listener: L,
 }
 
+/// The commands of a unit, as the stream takes them.
+struct Ops<'a>(&'a Unit);
+
+impl<'a> ExactSizeOps<'a> for Ops<'a> {
+    fn count(&self) -> usize {
+        self.0.len()
+    }
+    fn each(&self) -> impl Iterator<Item = (u16, &'a [u8])> {
+        self.0.ops()
+    }
+}
+
 impl<L: Listener> engine::Feed for Writes<L> {
     fn is_attached(&self) -> bool {
         self.stream.is_attached() || self.listener.is_listening()
@@ -44,13 +56,24 @@ impl<L: Listener> engine::Feed for Writes<L> {
             self.listener.hear(slot, unit, cause);
         }
         if !self.stream.is_attached() {
-            return self.stream.end().0;
+            return self.stream.committed_end().0;
         }
         if let Some((db, command)) = unit.only_shared() {
             return self.stream.append_shared(slot, db, Bytes::from_owner(command.clone())).0;
         }
-        let ops: smallvec::SmallVec<[(u16, &[u8]); 4]> = unit.ops().collect();
-        self.stream.append(slot, ops.as_slice()).0
+        self.stream.append(slot, Ops(unit)).0
+    }
+    fn stage(&self, stage: usize, slot: Option<Slot>, unit: &Unit) -> Option<u16> {
+        if !self.stream.is_attached() || unit.only_shared().is_some() {
+            return None;
+        }
+        if self.listener.is_listening() {
+            self.listener.hear(slot, unit, Cause::Command);
+        }
+        Some(self.stream.stage(stage, slot, Ops(unit)))
+    }
+    fn commit(&self, stage: usize) {
+        self.stream.commit(stage);
     }
 }
 

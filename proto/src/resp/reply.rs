@@ -16,8 +16,8 @@ pub struct Reply {
     references: Vec<(usize, SharedBytes)>,
 }
 
-/// A string from which on a reply refers to it. Choice: to copy less takes some ten microseconds, about as much as another write.
-const REFERRED_BYTES: usize = 256 << 10;
+/// A string from which on a reply refers to it. Choice: to copy less takes about as long as the two more writes that this costs.
+const REFERRED_BYTES: usize = 64 << 10;
 
 /// A piece of replies: pieces are sent one after the other.
 pub enum Piece {
@@ -299,7 +299,7 @@ fn push_long_header(buf: &mut Vec<u8>, kind: u8, value: i64) {
 fn push_bulk(buf: &mut Vec<u8>, bytes: &[u8]) {
     buf.reserve(bytes.len() + 24);
     push_header(buf, b'$', bytes.len() as i64);
-    buf.extend_from_slice(bytes);
+    crate::copy::extend(buf, bytes);
     buf.extend_from_slice(b"\r\n");
 }
 

@@ -120,6 +120,20 @@ fn key_start(flags: u8) -> usize {
     START[(flags >> 3 & 3) as usize] as usize
 }
 
+/// Copies a string that may be long.
+///
+/// # Safety
+/// There is room for it at `to`, apart from `bytes`.
+unsafe fn copy_long(mut to: *mut u8, bytes: &[u8]) {
+    for piece in proto::copy::pieces(to, bytes) {
+        // SAFETY: as the caller's.
+        unsafe {
+            to.copy_from_nonoverlapping(piece.as_ptr(), piece.len());
+            to = to.add(piece.len());
+        }
+    }
+}
+
 impl RawEntry {
     /// A new entry, to be freed with [`RawEntry::free`] or [`RawEntry::into_value`].
     pub(crate) fn create(key: &[u8], content: Content<'_>, expire: Option<i64>, clock: u32) -> RawEntry {
@@ -159,7 +173,7 @@ impl RawEntry {
             let buffer = slab::allocate(bytes.len());
             // SAFETY: the buffer has room for `bytes`, the body for length and pointer.
             unsafe {
-                buffer.as_ptr().copy_from_nonoverlapping(bytes.as_ptr(), bytes.len());
+                copy_long(buffer.as_ptr(), bytes);
                 e.set_split(buffer.as_ptr(), bytes.len());
             }
             e
@@ -626,7 +640,7 @@ impl RawEntry {
                 // SAFETY: the buffer's class covers the new length.
                 unsafe {
                     let buffer = self.str_ptr();
-                    buffer.copy_from_nonoverlapping(bytes.as_ptr(), bytes.len());
+                    copy_long(buffer, bytes);
                     self.set_split(buffer, bytes.len());
                     if shape & EXPIRES != 0 {
                         self.write_expiry(expire);

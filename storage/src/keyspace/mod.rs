@@ -62,6 +62,9 @@ pub struct Keyspace {
     json_names: OnceLock<Arc<Names>>,
     reserved: reservation::Reserved,
     scale: Scale,
+    /// One bit for each slot that may have something in [`slot::SlotState::side`].
+    sides: Box<[AtomicU64]>,
+    on_staged: OnceLock<Box<dyn Fn(u16) + Send + Sync>>,
 }
 
 /// One database's tables and the hints about them that are read without locks.
@@ -130,6 +133,8 @@ impl Keyspace {
             json_names: OnceLock::new(),
             reserved: Default::default(),
             scale: Scale::FULL,
+            sides: (0..Slot::COUNT / 64).map(|_| AtomicU64::new(0)).collect(),
+            on_staged: OnceLock::new(),
         };
         keyspace.counters.add_bytes(keyspace.own_bytes() as isize);
         keyspace
@@ -161,7 +166,10 @@ impl Keyspace {
     }
     /// The access clock that new entries begin with; the engine sets it once per batch.
     pub fn set_clock(&self, clock: u32) {
-        self.clock.store(clock, Ordering::Relaxed);
+        // All workers read its cache line.
+        if self.clock.load(Ordering::Relaxed) != clock {
+            self.clock.store(clock, Ordering::Relaxed);
+        }
     }
     pub fn databases(&self) -> u16 {
         self.places.len() as u16
@@ -202,6 +210,21 @@ impl Keyspace {
     pub fn try_lock(&self, slot: Slot) -> Option<SlotGuard<'_>> {
         let line = self.line(slot);
         line.lock().try_lock().then(|| SlotGuard::new(self, line, slot))
+    }
+    /// As [`Keyspace::try_lock`], for a worker whose stage has this mark: its own writes keep their order there.
+    #[inline]
+    pub fn try_lock_staging(&self, slot: Slot, own: u16) -> Option<SlotGuard<'_>> {
+        let line = self.line(slot);
+        line.lock().try_lock().then(|| SlotGuard::with_stage(self, line, slot, own))
+    }
+    /// Whoever locks a slot with a mark in [`slot::SlotState::staged`] calls `commit` with it first. So nothing that he does with the
+    /// slot gets into the replication stream before its last write. Once, before there is any mark.
+    pub fn on_staged(&self, commit: impl Fn(u16) + Send + Sync + 'static) {
+        assert!(self.on_staged.set(Box::new(commit)).is_ok(), "there is one stream");
+    }
+    #[inline(never)]
+    fn commit_staged(&self, mark: u16) {
+        self.on_staged.get().expect("who leaves marks says what they mean")(mark);
     }
     /// Locks a slot, spinning for 1-2 µs at most. `None`: still held, the caller should do something else.
     #[inline]
@@ -265,18 +288,15 @@ impl Keyspace {
 
     /// The first slot from `from` on that has keys in `db`, without locks.
     pub fn next_occupied(&self, db: u16, from: Slot) -> Option<Slot> {
-        let home = self.homes[self.place(db) as usize].get()?;
-        let first = from.index() / 64;
-        for (i, word) in home.occupied.iter().enumerate().skip(first) {
-            let mut bits = word.load(Ordering::Relaxed);
-            if i == first {
-                bits &= !0 << (from.index() % 64);
-            }
-            if bits != 0 {
-                return Slot::new((i * 64) as u16 + bits.trailing_zeros() as u16);
-            }
-        }
-        None
+        next_bit(&self.homes[self.place(db) as usize].get()?.occupied, from)
+    }
+    /// Notes whether a slot has something in [`slot::SlotState::side`]. That it has nothing any more need not be said.
+    pub fn set_has_side(&self, slot: Slot, yes: bool) {
+        set_bit(&self.sides, slot, yes);
+    }
+    /// The first slot from `from` on that may have something there, without locks.
+    pub fn next_with_side(&self, from: Slot) -> Option<Slot> {
+        next_bit(&self.sides, from)
     }
     /// The first slot from `from` on whose next expiry in `db` may be at or before `now_ms`, without locks.
     pub fn next_due(&self, db: u16, from: Slot, now_ms: i64) -> Option<Slot> {
@@ -333,13 +353,7 @@ impl Keyspace {
 
     /// Sets or clears the bit that says a slot has keys.
     pub(crate) fn set_occupied(&self, slot: Slot, home: u16, yes: bool) {
-        let word = &self.home(home).occupied[slot.index() / 64];
-        let bit = 1u64 << (slot.index() % 64);
-        if yes {
-            word.fetch_or(bit, Ordering::Relaxed);
-        } else {
-            word.fetch_and(!bit, Ordering::Relaxed);
-        }
+        set_bit(&self.home(home).occupied, slot, yes);
     }
 
     pub(crate) fn set_next_expiry(&self, slot: Slot, home: u16, at_ms: i64) {
@@ -348,6 +362,29 @@ impl Keyspace {
 
     pub(crate) fn next_expiry(&self, slot: Slot, home: u16) -> i64 {
         self.homes[home as usize].get().map_or(i64::MAX, |h| h.next_expiry[slot.index()].get())
+    }
+}
+
+/// `words`: one bit for each slot.
+fn next_bit(words: &[AtomicU64], from: Slot) -> Option<Slot> {
+    let first = from.index() / 64;
+    for (i, word) in words.iter().enumerate().skip(first) {
+        let mut bits = word.load(Ordering::Relaxed);
+        if i == first {
+            bits &= !0 << (from.index() % 64);
+        }
+        if bits != 0 {
+            return Slot::new((i * 64) as u16 + bits.trailing_zeros() as u16);
+        }
+    }
+    None
+}
+
+/// The caller holds the slot's lock.
+fn set_bit(words: &[AtomicU64], slot: Slot, yes: bool) {
+    let (word, bit) = (&words[slot.index() / 64], 1u64 << (slot.index() % 64));
+    if (word.load(Ordering::Relaxed) & bit != 0) != yes {
+        word.fetch_xor(bit, Ordering::Relaxed);
     }
 }
 

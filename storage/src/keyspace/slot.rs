@@ -35,6 +35,8 @@ pub struct SlotState {
     pub ownership: Ownership,
     /// Free for the engine.
     pub flags: u8,
+    /// Not 0: the slot's last write may still wait in a worker's stage, which has this mark. See [`Keyspace::on_staged`].
+    pub staged: u16,
 }
 
 impl SlotState {
@@ -102,8 +104,25 @@ pub struct SlotGuard<'a> {
 
 impl<'a> SlotGuard<'a> {
     /// The caller has just taken the lock of `line`.
+    #[inline]
     pub(crate) fn new(keyspace: &'a Keyspace, line: &'a SlotLine, slot: Slot) -> SlotGuard<'a> {
-        SlotGuard { keyspace, line, slot, not_sync: PhantomData }
+        SlotGuard::with_stage(keyspace, line, slot, 0)
+    }
+    /// As [`SlotGuard::new`], for a worker whose own stage has the mark `own`.
+    #[inline]
+    pub(crate) fn with_stage(
+        keyspace: &'a Keyspace,
+        line: &'a SlotLine,
+        slot: Slot,
+        own: u16,
+    ) -> SlotGuard<'a> {
+        let mut guard = SlotGuard { keyspace, line, slot, not_sync: PhantomData };
+        let mark = guard.state().staged;
+        if mark != 0 && mark != own {
+            keyspace.commit_staged(mark);
+            guard.state_mut().staged = 0;
+        }
+        guard
     }
     #[inline]
     pub fn slot(&self) -> Slot {

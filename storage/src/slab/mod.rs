@@ -143,7 +143,7 @@ impl Usage {
 /// What all spans of the process hold.
 pub fn usage() -> Usage {
     let mut usage = Usage::default();
-    ARENAS.iter().for_each(|arena| arena.add_usage(&mut usage));
+    ARENAS.iter().take(ARENAS_USED.get().copied().unwrap_or(0)).for_each(|arena| arena.add_usage(&mut usage));
     usage
 }
 

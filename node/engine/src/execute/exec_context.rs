@@ -1,7 +1,7 @@
 //! What holds for a batch of commands: time, configuration, cluster view, role. Read once, so that each command of
 //! the batch sees the same.
 
-use super::propagate::Unit;
+use super::propagate::{Staging, Unit};
 use super::session::Session;
 use crate::acl::{Context, Denied};
 use crate::keys::effects::Effects;
@@ -108,6 +108,7 @@ pub struct Local {
     pub scripts: LocalScripts,
     /// The thread is one for long commands: they reserve their keys, and leave the other keys of their slots to other threads.
     pub reserves_keys: bool,
+    pub staging: Staging,
 }
 
 impl Local {
@@ -120,6 +121,7 @@ impl Local {
             mailbox,
             scripts: LocalScripts::new(seed),
             reserves_keys: false,
+            staging: Staging::default(),
         }
     }
 

@@ -86,7 +86,7 @@ impl<'g> FastPath<'g> {
         {
             return None;
         }
-        let guard = context.engine.keyspace.try_lock(key.slot)?;
+        let guard = context.engine.keyspace.try_lock_staging(key.slot, context.local.staging.mark)?;
         if !guard.state().is_plain() {
             return None;
         }

@@ -201,6 +201,17 @@ impl<'g> Locks<'g> {
         }
     }
 
+    /// Whether each slot that the command has used is locked now.
+    #[inline]
+    pub(crate) fn holds_all_used(&self) -> bool {
+        self.exclusive.is_none() && self.reservation.is_none()
+    }
+    /// Leaves a stage's mark on all locked slots.
+    #[inline]
+    pub(crate) fn mark_staged(&mut self, mark: u16) {
+        self.first.iter_mut().chain(&mut self.more).for_each(|guard| guard.state_mut().staged = mark);
+    }
+
     /// Proof that the global lock is exclusive, if it is.
     pub fn closed(&self) -> Option<&'g GateClosed<'g>> {
         self.exclusive

@@ -739,8 +739,9 @@ pub(crate) fn settle<'g>(
     }
     if !keys.effects.ready.is_empty() {
         serve(context, session, keys, slots);
-    } else if !keys.unit.is_empty() {
-        append(context, session, keys, slots);
+    } else if !keys.unit.is_empty() && !session.is_primary_link {
+        let slot = slot_of_unit(keys, slots);
+        session.written = context.local.staging.propagate(context.engine, slot, &keys.unit, &mut keys.locks);
     }
     keys.release(context);
 }
@@ -762,11 +763,19 @@ fn serve<'g>(context: &mut ExecContext<'g>, session: &mut Session, keys: &mut Ke
     served.into_iter().for_each(|(written, served)| served.deliver(written));
 }
 
+/// Appends the unit at once: the clients that it serves wait for its offset at other workers.
 fn append(context: &ExecContext, session: &mut Session, keys: &Keys<'_>, slots: &[Slot]) -> u64 {
-    if keys.unit.is_empty() || session.is_primary_link {
-        return session.written;
+    if !keys.unit.is_empty() && !session.is_primary_link {
+        session.written =
+            context.local.staging.propagate_now(context.engine, slot_of_unit(keys, slots), &keys.unit);
     }
-    let slot = match slots {
+    // Nothing was appended, and the offset of an earlier write is not known yet.
+    if session.written >= propagate::STAGED { 0 } else { session.written }
+}
+
+#[inline]
+fn slot_of_unit(keys: &Keys<'_>, slots: &[Slot]) -> Option<Slot> {
+    match slots {
         // A transaction or a script may have used more than the keys that it names.
         _ if keys.locks.closed().is_some() => None,
         [slot] if keys.locks.len() <= 1 => Some(*slot),
@@ -774,7 +783,5 @@ fn append(context: &ExecContext, session: &mut Session, keys: &Keys<'_>, slots: 
             [slot] => Some(slot),
             _ => None,
         },
-    };
-    session.written = propagate::propagate(context.engine, slot, &keys.unit, propagate::Cause::Command);
-    session.written
+    }
 }

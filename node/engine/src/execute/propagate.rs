@@ -1,5 +1,6 @@
 //! What must be replayed elsewhere: on replicas, in the AOF, at the target of a slot migration.
 
+use super::locks::Locks;
 use crate::Engine;
 use proto::resp::encode_command;
 use proto::{SharedBytes, Slot};
@@ -132,6 +133,59 @@ pub trait Feed: Send + Sync {
     #[inline]
     fn append_caused(&self, slot: Option<Slot>, unit: &Unit, _cause: Cause) -> u64 {
         self.append(slot, unit)
+    }
+    /// Puts a command's unit into a worker's stage, and returns the mark for its slots. `None`: it is to be appended.
+    fn stage(&self, _stage: usize, _slot: Option<Slot>, _unit: &Unit) -> Option<u16> {
+        None
+    }
+    /// Appends what waits in a stage.
+    fn commit(&self, _stage: usize) {}
+}
+
+/// From here on [`crate::Session::written`] is no offset: the unit waits in a stage, and the worker puts the offset in when it commits that.
+pub const STAGED: u64 = 1 << 63;
+
+/// A worker's stage, while it runs a batch: its writes wait there, and go into the feed together.
+#[derive(Default)]
+pub struct Staging {
+    /// `None`: each write is appended at once.
+    stage: Option<usize>,
+    /// Of the last unit; 0: there has been none.
+    pub(crate) mark: u16,
+    units: u64,
+}
+
+impl Staging {
+    /// The caller commits the stage before a reply leaves.
+    pub fn new(stage: usize) -> Staging {
+        Staging { stage: Some(stage), ..Staging::default() }
+    }
+    /// Something has been put into the stage.
+    #[inline]
+    pub fn is_used(&self) -> bool {
+        self.mark != 0
+    }
+    /// As [`propagate`] for a command, through the stage where that can be. Returns the feed's end, or a number above [`STAGED`].
+    #[inline]
+    pub(crate) fn propagate(
+        &mut self,
+        engine: &Engine,
+        slot: Option<Slot>,
+        unit: &Unit,
+        locks: &mut Locks<'_>,
+    ) -> u64 {
+        let stage = self.stage.filter(|_| unit.apart().is_empty() && locks.holds_all_used());
+        let Some(mark) = stage.and_then(|stage| engine.feed.stage(stage, slot, unit)) else {
+            return self.propagate_now(engine, slot, unit);
+        };
+        locks.mark_staged(mark);
+        (self.mark, self.units) = (mark, self.units + 1);
+        STAGED + self.units
+    }
+    /// As [`propagate`] for a command, behind what waits in the stage.
+    pub(crate) fn propagate_now(&self, engine: &Engine, slot: Option<Slot>, unit: &Unit) -> u64 {
+        self.stage.filter(|_| self.is_used()).into_iter().for_each(|stage| engine.feed.commit(stage));
+        propagate(engine, slot, unit, Cause::Command)
     }
 }
 

@@ -301,6 +301,14 @@ impl Session {
 
     /// What the commands of a script see of their client.
     pub fn for_script(&self) -> Session {
+        self.for_script_with(None)
+    }
+    pub(crate) fn into_user(self) -> Option<Arc<User>> {
+        self.user
+    }
+    /// As [`Session::for_script`]. `spare`: a reference that it takes if it is to its user.
+    pub(crate) fn for_script_with(&self, spare: Option<Arc<User>>) -> Session {
+        let is_own = |spare: &Arc<User>| self.user.as_ref().is_some_and(|user| Arc::ptr_eq(user, spare));
         let mut own = Session {
             db: self.db,
             is_readonly: self.is_readonly,
@@ -313,7 +321,7 @@ impl Session {
             users_epoch: self.users_epoch,
             ..Session::new(self.id)
         };
-        own.set_user(self.user.clone(), true);
+        own.set_user(spare.filter(is_own).or_else(|| self.user.clone()), true);
         own.set_tracking(self.tracking);
         own.is_caching = self.is_caching;
         own

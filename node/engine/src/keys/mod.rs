@@ -809,22 +809,32 @@ impl<'g> Keys<'g> {
         self.effects.is_emptied |= db.is_none();
         self.drop_indexes(db);
         self.effects.has_rest = true;
-        for slot in Slot::all() {
+        let keyspace = &*self.engine.keyspace;
+        let all: SmallVec<[u16; 16]> = db.map_or(0..keyspace.databases(), |db| db..db + 1).collect();
+        for slot in self.slots_with_side() {
             self.mark_watched(slot, |of| db.is_none_or(|db| db == of).then_some(None));
-            let guard = self.locks.guard(slot);
-            for db in db.map_or(0..self.engine.keyspace.databases(), |db| db..db + 1) {
-                if let Some(table) = guard.db_mut(db).take_table() {
+            // Readers of groups learn that their stream is gone.
+            let waited = self.side(slot).waited_keys(&all);
+            self.effects.ready.extend(waited);
+        }
+        for db in all {
+            for slot in slots_by(|from| keyspace.next_occupied(db, from)) {
+                if let Some(table) = self.locks.guard(slot).db_mut(db).take_table() {
                     self.effects.garbage.push(Box::new(table));
                 }
             }
-            if let Some(side) = guard.state_mut().side.as_mut().and_then(|s| s.downcast_mut::<SlotWaiters>())
-            {
-                // Readers of groups learn that their stream is gone.
-                let all: SmallVec<[u16; 16]> =
-                    db.map_or(0..self.engine.keyspace.databases(), |db| db..db + 1).collect();
-                self.effects.ready.extend(side.waited_keys(&all));
-            }
         }
+    }
+
+    /// The slots in which clients watch keys or wait for them. Only under the exclusive global lock.
+    fn slots_with_side(&mut self) -> Vec<Slot> {
+        let keyspace = &*self.engine.keyspace;
+        let has_side = |slot: &Slot| {
+            let has_side = self.locks.guard(*slot).state().side.is_some();
+            keyspace.set_has_side(*slot, has_side);
+            has_side
+        };
+        slots_by(|from| keyspace.next_with_side(from)).filter(has_side).collect()
     }
 
     /// The databases of a slot are about to change as a whole. `becomes`: for those that do, the number of the one that
@@ -853,7 +863,8 @@ impl<'g> Keys<'g> {
     /// Swaps two databases. Only under the exclusive global lock. Clients that wait for keys of either may find them now.
     pub fn swap_dbs(&mut self, a: u16, b: u16) {
         let closed = self.locks.closed().expect("runs with the gate closed");
-        for slot in Slot::all() {
+        let slots = self.slots_with_side();
+        for slot in slots.iter().copied() {
             let other = |db| if db == a { Some(Some(b)) } else { (db == b).then_some(Some(a)) };
             self.mark_watched(slot, other);
         }
@@ -862,7 +873,7 @@ impl<'g> Keys<'g> {
         if [a, b].contains(&indexing::DB) {
             self.engine.search.reset();
         }
-        for slot in Slot::all() {
+        for slot in slots {
             let state = self.locks.guard(slot).state_mut();
             if let Some(side) = state.side.as_mut().and_then(|s| s.downcast_mut::<SlotWaiters>()) {
                 self.effects.ready.extend(side.waited_keys(&[a, b]));
@@ -951,7 +962,15 @@ impl<'g> Keys<'g> {
     /// What lives beside the slot of `key`: watchers and waiters; made on demand.
     pub fn side(&mut self, slot: Slot) -> &mut SlotWaiters {
         let state = self.locks.guard(slot).state_mut();
-        let side = state.side.get_or_insert_with(|| Box::new(SlotWaiters::default()));
+        let side = state.side.get_or_insert_with(|| {
+            self.engine.keyspace.set_has_side(slot, true);
+            Box::new(SlotWaiters::default())
+        });
         side.downcast_mut::<SlotWaiters>().expect("only the engine uses the side of a slot")
     }
+}
+
+/// The slots that `next` finds, which gives the first one from a slot on.
+fn slots_by(next: impl Fn(Slot) -> Option<Slot>) -> impl Iterator<Item = Slot> {
+    std::iter::successors(next(Slot::default()), move |slot| next(Slot::new(slot.number() + 1)?))
 }

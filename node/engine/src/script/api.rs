@@ -114,14 +114,14 @@ pub fn server(lua: &Lua, redis: &Table) -> mlua::Result<Table> {
     Ok(server)
 }
 
-/// The table `redis`. `holder`: where functions of the script that runs stand.
-pub fn redis(lua: &Lua, state: &Rc<State>, holder: &Table, is_eval: bool) -> mlua::Result<Table> {
+/// The table `redis`. `server` must live as long as the interpreter.
+pub fn redis(lua: &Lua, state: &Rc<State>, server: &native::Server, is_eval: bool) -> mlua::Result<Table> {
     let redis = common(lua, state)?;
     let outside = "ERR redis.call/pcall can only be called inside a script invocation";
-    add(&redis, lua, "call", native::call(lua, holder, native::CALL, true, outside)?)?;
-    add(&redis, lua, "pcall", native::call(lua, holder, native::CALL, false, outside)?)?;
+    add(&redis, lua, "call", native::call(lua, server, native::CALL, true, outside)?)?;
+    add(&redis, lua, "pcall", native::call(lua, server, native::CALL, false, outside)?)?;
     let outside = "ERR redis.acl_check_cmd can only be called inside a script invocation";
-    add(&redis, lua, "acl_check_cmd", native::call(lua, holder, native::CHECK, true, outside)?)?;
+    add(&redis, lua, "acl_check_cmd", native::call(lua, server, native::CHECK, true, outside)?)?;
     for (name, run) in [
         ("sha1hex", sha1hex as fn(&Lua, &Args, &State) -> Answer),
         ("error_reply", error_reply),

@@ -6,10 +6,11 @@
 use super::reach::Plan;
 use crate::spec::flag;
 use proto::resp::split_inline;
+use regex::bytes::Regex;
 use sha1::{Digest, Sha1};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, LazyLock, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 /// Scripts that EVAL brought and that are kept. Choice: more than an application has, less than generated ones fill.
 const EVALUATED_MAX: usize = 5000;
@@ -136,14 +137,30 @@ impl Script {
     }
 }
 
-/// Whether a text has the word of a loop outside of comments. One in a string counts, since it may be loaded. Calls nest only so far.
+/// The head of a `for` that goes through a table, or counts to its length or to a small number. It takes as long as its data, as a
+/// command does.
+static BOUNDED_FOR: LazyLock<Regex> = LazyLock::new(|| {
+    let (bound, call) = (r"\s*(?:\d{1,3}|#\w+)\s*", r"\((?:[^()]|\([^()]*\))*\)");
+    let counting = format!(r"\w+\s*={bound},{bound}(?:,\s*-?[1-9]\s*)?");
+    Regex::new(&format!(r"(?-u)^for\s+(?:{counting}|[\w\s,]+\sin\s+i?pairs\s*{call}\s*)do\b"))
+        .expect("it is well-formed")
+});
+/// Bytes of such a head at most.
+const HEAD_BYTES_MAX: usize = 256;
+
+/// Whether a text has a loop that may have no end. The word of one in a string counts, since it may be loaded; in a comment it does not.
 pub fn may_loop(text: &[u8]) -> bool {
     let is_word = |c: &u8| c.is_ascii_alphanumeric() || *c == b'_';
     let mut rest = text;
     while !rest.is_empty() {
         let len = token_len(rest, is_word).min(rest.len());
         let mut words = rest[..len].split(|c| !is_word(c));
-        if !rest.starts_with(b"--") && words.any(|word| matches!(word, b"while" | b"repeat" | b"for")) {
+        let is_bounded =
+            &rest[..len] == b"for" && BOUNDED_FOR.is_match(&rest[..rest.len().min(HEAD_BYTES_MAX)]);
+        if !rest.starts_with(b"--")
+            && !is_bounded
+            && words.any(|word| matches!(word, b"while" | b"repeat" | b"for"))
+        {
             return true;
         }
         rest = &rest[len..];
@@ -228,6 +245,7 @@ struct Scripts {
 pub struct Cache {
     scripts: RwLock<Scripts>,
     flushes: AtomicU64,
+    drops: AtomicU64,
 }
 
 impl Cache {
@@ -254,6 +272,10 @@ impl Cache {
     pub fn flushes(&self) -> u64 {
         self.flushes.load(Ordering::Acquire)
     }
+    /// Changes whenever a script is forgotten.
+    pub(super) fn drops(&self) -> u64 {
+        self.drops.load(Ordering::Acquire)
+    }
 
     /// Puts a script in that compiles. `is_kept`: it came with SCRIPT LOAD.
     pub fn insert(&self, script: Arc<Script>, is_kept: bool) -> Arc<Script> {
@@ -271,13 +293,16 @@ impl Cache {
         if !is_kept {
             scripts.evaluated.push_back(script.sha);
             scripts.evaluated_bytes += script.body.len();
+            let len = scripts.by_sha.len();
             scripts.make_room();
+            self.drops.fetch_add((len - scripts.by_sha.len()) as u64, Ordering::AcqRel);
         }
         script
     }
 
     pub fn flush(&self) {
         *self.write() = Scripts::default();
+        self.drops.fetch_add(1, Ordering::AcqRel);
         self.flushes.fetch_add(1, Ordering::AcqRel);
     }
 }
@@ -348,13 +373,15 @@ mod tests {
     }
 
     #[test]
-    fn the_word_of_a_loop_counts_except_in_a_comment() {
+    fn a_loop_counts_unless_it_is_bounded_or_in_a_comment() {
         for text in [
             "-- for",
             "--[[\nwhile]] return 1",
             "--[=[ ]] for ]=]",
             "local before = 1 -- it's for you",
             "x = '\\",
+            "for i = 1, 3 do end for i=#KEYS,1,-1 do end",
+            "for _, id in ipairs(redis.call('lrange', KEYS[1], 0, 9)) do end",
             "",
         ] {
             assert!(!may_loop(text.as_bytes()), "{text}");
@@ -367,6 +394,11 @@ mod tests {
             "x = [[--]] for",
             "loadstring('for')",
             "--[\nfor",
+            "for i = 1, 1e9 do end",
+            "for i = 1, 2, 0 do end",
+            "for i = 1, ARGV[1] do end",
+            "for i = 1, #t ^ 99 do end",
+            "for k in pairs(t) and f do end",
         ] {
             assert!(may_loop(text.as_bytes()), "{text}");
         }

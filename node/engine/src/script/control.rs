@@ -74,19 +74,53 @@ impl Running {
     }
 }
 
-/// The scripts that run in all workers of a node, in the order in which they began.
+/// Choice: one for each core of a large machine. Further threads share them.
+const LANES: usize = 64;
+
+/// The scripts that one thread runs, on cache lines that other threads seldom read.
 #[derive(Default, Debug)]
-pub struct Control {
+#[repr(align(128))]
+struct Lane {
     running: Mutex<Vec<Arc<Running>>>,
     /// As many as are in the list.
     count: AtomicUsize,
+}
+
+impl Lane {
+    fn with<R>(&self, f: impl FnOnce(&mut Vec<Arc<Running>>) -> R) -> R {
+        let mut list = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        let result = f(&mut list);
+        self.count.store(list.len(), Ordering::Relaxed);
+        result
+    }
+}
+
+/// The scripts that run in all threads of a node.
+#[derive(Debug)]
+pub struct Control {
+    lanes: Box<[Lane]>,
+    /// Threads that have asked for a lane.
+    threads: AtomicUsize,
     /// One that is debugged on copies: no client waits for it.
     aside: Mutex<Option<Arc<Running>>>,
 }
 
+impl Default for Control {
+    fn default() -> Control {
+        let lanes = (0..LANES).map(|_| Lane::default()).collect();
+        Control { lanes, threads: AtomicUsize::new(0), aside: Mutex::default() }
+    }
+}
+
 impl Control {
-    fn list(&self) -> MutexGuard<'_, Vec<Arc<Running>>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+    fn busy_lanes(&self) -> impl Iterator<Item = &Lane> {
+        self.lanes.iter().filter(|lane| lane.count.load(Ordering::Relaxed) > 0)
+    }
+    /// In the order in which they began.
+    fn list(&self) -> Vec<Arc<Running>> {
+        let mut list: Vec<_> = self.busy_lanes().flat_map(|lane| lane.with(|list| list.clone())).collect();
+        list.sort_by_key(|running| running.started);
+        list
     }
     fn aside(&self) -> MutexGuard<'_, Option<Arc<Running>>> {
         self.aside.lock().unwrap_or_else(PoisonError::into_inner)
@@ -95,19 +129,25 @@ impl Control {
     pub fn set_aside(&self, running: Option<Arc<Running>>) {
         *self.aside() = running;
     }
+    /// A lane for a thread's scripts.
+    pub(super) fn new_lane(&self) -> usize {
+        self.threads.fetch_add(1, Ordering::Relaxed) % LANES
+    }
+    pub(super) fn begin_in(&self, lane: usize, running: &Arc<Running>) {
+        self.lanes[lane].with(|list| list.push(running.clone()));
+    }
+    pub(super) fn end_in(&self, lane: usize, running: &Arc<Running>) {
+        self.lanes[lane].with(|list| list.retain(|other| !Arc::ptr_eq(other, running)));
+    }
     pub fn begin(&self, running: &Arc<Running>) {
-        let mut list = self.list();
-        list.push(running.clone());
-        self.count.store(list.len(), Ordering::Relaxed);
+        self.begin_in(0, running);
     }
     pub fn end(&self, running: &Arc<Running>) {
-        let mut list = self.list();
-        list.retain(|r| !Arc::ptr_eq(r, running));
-        self.count.store(list.len(), Ordering::Relaxed);
+        self.end_in(0, running);
     }
-    /// Whether a script runs; asked once per batch.
+    /// Whether a script runs.
     pub fn is_any(&self) -> bool {
-        self.count.load(Ordering::Relaxed) > 0
+        self.busy_lanes().next().is_some()
     }
     /// A script has been running for too long. `slow_ms` 0: never.
     pub fn is_slow(&self, now: Mono, slow_ms: u64) -> bool {

@@ -1,10 +1,16 @@
 //! Replies of commands as Lua values, and what a script returns as a reply. The rules are Redis's.
+//!
+//! It works on Lua's stack, since mlua makes a protected call for each value. The rules of `native.rs` hold: where Lua is called, no local
+//! with a destructor is alive.
+#![allow(unsafe_code)]
 
-use super::args::to_number;
 use super::format::format_g;
 use super::pack::BYTES_MAX;
+use mlua::ffi::{self, lua_State};
 use mlua::{Lua, Table, Value};
 use proto::resp::Reply;
+use smallvec::SmallVec;
+use std::ffi::c_int;
 
 /// Tables inside one another in what a script returns. Redis stops where Lua's stack ends, at about 8000; clients stop
 /// far earlier, and a thread's stack has to hold them.
@@ -13,113 +19,168 @@ const DEPTH_MAX: usize = 200;
 /// Tables in what a script returns: more than an interpreter has room for. Tables that hold one another have no end otherwise.
 const TABLES_MAX: usize = BYTES_MAX / 128;
 
-/// The reply at the start of `buf` as a Lua value, and whether it is an error. It was written by a command: it is
-/// well-formed.
-pub fn to_lua(lua: &Lua, buf: &[u8]) -> mlua::Result<(Value, bool)> {
-    let mut reader = Reader { lua, buf, at: 0 };
-    Ok((reader.value()?, buf.first() == Some(&b'-')))
+/// Places on the stack that one level of a reply needs.
+const LEVEL_PLACES: c_int = 8;
+
+/// Pushes a reply as a Lua value. `is_counted`: an error says that the statistics have it already.
+///
+/// # Safety
+/// Inside a C function of Lua. The reply is well-formed.
+pub unsafe fn push_reply(l: *mut lua_State, reply: &[u8], is_counted: bool) {
+    // SAFETY: as the caller's. An error is a table.
+    unsafe {
+        Reader { l, rest: reply }.push();
+        if is_counted && reply.first() == Some(&b'-') {
+            ffi::lua_pushboolean(l, 1);
+            set_field(l, COUNTED);
+        }
+    }
+}
+
+/// Calls `f` with the arguments of the C function that runs. `None`: one of them is neither a string nor a number.
+///
+/// # Safety
+/// Inside a C function of Lua; `f` leaves its stack as it is. Nothing here raises an error.
+pub unsafe fn with_arguments<R>(l: *mut lua_State, f: impl FnOnce(Option<&[&[u8]]>) -> R) -> R {
+    // SAFETY: the places are on the stack, and their strings stay there.
+    unsafe {
+        let places = 1..=ffi::lua_gettop(l);
+        let is_number = |at: &c_int| ffi::lua_type(l, *at) == ffi::LUA_TNUMBER;
+        let numbers: SmallVec<[String; 4]> =
+            places.clone().filter(is_number).map(|at| format_g(ffi::lua_tonumber(l, at), 17)).collect();
+        let mut numbers = numbers.iter();
+        let word =
+            |at: c_int| if is_number(&at) { numbers.next().map(String::as_bytes) } else { string_at(l, at) };
+        f(places.map(word).collect::<Option<SmallVec<[&[u8]; 8]>>>().as_deref())
+    }
+}
+
+/// # Safety
+/// `at` is on the stack, and the bytes are used only while something refers to the string.
+unsafe fn string_at<'a>(l: *mut lua_State, at: c_int) -> Option<&'a [u8]> {
+    let mut len = 0;
+    // SAFETY: as the caller's.
+    unsafe {
+        let bytes =
+            (ffi::lua_type(l, at) == ffi::LUA_TSTRING).then(|| ffi::lua_tolstring(l, at, &mut len))?;
+        Some(std::slice::from_raw_parts(bytes.cast(), len))
+    }
+}
+
+/// # Safety
+/// There is room on the stack.
+unsafe fn push_bytes(l: *mut lua_State, bytes: &[u8]) {
+    // SAFETY: as the caller's.
+    unsafe { ffi::lua_pushlstring(l, bytes.as_ptr().cast(), bytes.len()) };
+}
+
+/// Moves the value on top into the table below it.
+///
+/// # Safety
+/// These two are there, and room for another.
+unsafe fn set_field(l: *mut lua_State, name: &str) {
+    // SAFETY: as the caller's.
+    unsafe {
+        push_bytes(l, name.as_bytes());
+        ffi::lua_insert(l, -2);
+        ffi::lua_rawset(l, -3);
+    }
 }
 
 struct Reader<'a> {
-    lua: &'a Lua,
-    buf: &'a [u8],
-    at: usize,
+    l: *mut lua_State,
+    rest: &'a [u8],
 }
 
 impl<'a> Reader<'a> {
-    fn line(&mut self) -> &'a [u8] {
-        let rest = &self.buf[self.at..];
-        let len = memchr::memchr(b'\r', rest).expect("a reply's line ends");
-        self.at += len + 2;
-        &rest[..len]
-    }
-    fn len(&self, line: &[u8]) -> Option<usize> {
-        let number = crate::text::number::parse_i64(line).expect("a reply's length is a number");
-        usize::try_from(number).ok()
-    }
-    fn bytes(&mut self, len: usize) -> &'a [u8] {
-        let bytes = &self.buf[self.at..self.at + len];
-        self.at += len + 2;
+    fn take(&mut self, len: usize) -> &'a [u8] {
+        let bytes = &self.rest[..len];
+        self.rest = &self.rest[len + 2..];
         bytes
     }
-    fn string(&self, bytes: &[u8]) -> mlua::Result<Value> {
-        Ok(Value::String(self.lua.create_string(bytes)?))
-    }
-    fn single(&self, name: &str, value: Value) -> mlua::Result<Value> {
-        let table = self.lua.create_table()?;
-        table.raw_set(name, value)?;
-        Ok(Value::Table(table))
-    }
 
-    fn value(&mut self) -> mlua::Result<Value> {
-        let kind = self.buf[self.at];
-        self.at += 1;
-        let line = self.line();
-        match kind {
-            b':' => {
-                let number = crate::text::number::parse_i64(line).expect("an integer reply is a number");
-                Ok(Value::Number(number as f64))
-            }
-            b'$' => match self.len(line) {
-                Some(len) => {
-                    let bytes = self.bytes(len);
-                    self.string(bytes)
+    /// Pushes the next value.
+    ///
+    /// # Safety
+    /// As [`push_reply`], with room for [`LEVEL_PLACES`].
+    unsafe fn push(&mut self) {
+        let end = self.rest.iter().position(|byte| *byte == b'\r').expect("a reply's line ends");
+        let (kind, line) = self.take(end).split_first().expect("a reply has a type");
+        let number = || crate::text::number::parse_i64(line).expect("a reply has a number there");
+        let l = self.l;
+        // SAFETY: each arm leaves one value, and asks for room before it goes deeper.
+        unsafe {
+            let name = match kind {
+                b':' => return ffi::lua_pushnumber(l, number() as f64),
+                b'#' => return ffi::lua_pushboolean(l, (line == b"t").into()),
+                b'$' | b'*' | b'>' if line == b"-1" => return ffi::lua_pushboolean(l, 0),
+                b'$' => return push_bytes(l, self.take(number() as usize)),
+                b'*' | b'>' => return self.push_table(*kind, number()),
+                // An attribute, of which scripts are not told: what it is about follows.
+                b'|' => {
+                    self.push_table(*kind, number());
+                    ffi::lua_pop(l, 1);
+                    return self.push();
                 }
-                None => Ok(Value::Boolean(false)),
-            },
-            b'+' => self.single("ok", self.string(line)?),
-            b'-' => Ok(Value::Table(error_table(self.lua, &String::from_utf8_lossy(line))?)),
-            b'*' | b'>' => match self.len(line) {
-                Some(len) => self.array(len),
-                None => Ok(Value::Boolean(false)),
-            },
-            // An attribute, of which scripts are not told: what it is about follows.
-            b'|' => {
-                for _ in 0..2 * self.len(line).unwrap_or(0) {
-                    self.value()?;
+                b'+' => "ok",
+                b'-' => "err",
+                b'(' => "big_number",
+                b',' => "double",
+                b'=' => "verbatim_string",
+                b'%' => "map",
+                b'~' => "set",
+                _ => return ffi::lua_pushnil(l),
+            };
+            ffi::lua_createtable(l, 0, 1);
+            match kind {
+                b'%' | b'~' => self.push_table(*kind, number()),
+                b',' => ffi::lua_pushnumber(
+                    l,
+                    str::from_utf8(line).map_or(f64::NAN, |text| text.parse().unwrap_or(f64::NAN)),
+                ),
+                b'=' => {
+                    let bytes = self.take(number() as usize);
+                    ffi::lua_createtable(l, 0, 2);
+                    push_bytes(l, bytes.get(4..).unwrap_or_default());
+                    set_field(l, "string");
+                    push_bytes(l, bytes.get(..3).unwrap_or(bytes));
+                    set_field(l, "format");
                 }
-                self.value()
-            }
-            b'%' => {
-                let map = self.lua.create_table()?;
-                for _ in 0..self.len(line).unwrap_or(0) {
-                    let (key, value) = (self.value()?, self.value()?);
-                    map.raw_set(key, value)?;
+                b'-' if !line.contains(&b' ') => {
+                    push_bytes(l, b"ERR ");
+                    push_bytes(l, line);
+                    ffi::lua_concat(l, 2);
                 }
-                self.single("map", Value::Table(map))
+                _ => push_bytes(l, line),
             }
-            b'~' => {
-                let set = self.lua.create_table()?;
-                for _ in 0..self.len(line).unwrap_or(0) {
-                    set.raw_set(self.value()?, true)?;
-                }
-                self.single("set", Value::Table(set))
-            }
-            b'#' => Ok(Value::Boolean(line == b"t")),
-            b',' => {
-                let text = String::from_utf8_lossy(line);
-                self.single("double", Value::Number(text.parse().unwrap_or(f64::NAN)))
-            }
-            b'(' => self.single("big_number", self.string(line)?),
-            b'=' => {
-                let len = self.len(line).unwrap_or(0);
-                let bytes = self.bytes(len);
-                let (format, text) = (&bytes[..3.min(len)], &bytes[4.min(len)..]);
-                let inner = self.lua.create_table()?;
-                inner.raw_set("string", self.string(text)?)?;
-                inner.raw_set("format", self.string(format)?)?;
-                self.single("verbatim_string", Value::Table(inner))
-            }
-            _ => Ok(Value::Nil),
+            set_field(l, name);
         }
     }
 
-    fn array(&mut self, len: usize) -> mlua::Result<Value> {
-        let table = self.lua.create_table_with_capacity(len, 0)?;
-        for i in 1..=len {
-            table.raw_set(i, self.value()?)?;
+    /// Pushes a table of the next `len` elements of an array, a map or a set.
+    ///
+    /// # Safety
+    /// As [`Reader::push`].
+    unsafe fn push_table(&mut self, kind: u8, len: i64) {
+        let (l, is_array) = (self.l, matches!(kind, b'*' | b'>'));
+        // SAFETY: the table stays below what is put into it.
+        unsafe {
+            ffi::luaL_checkstack(l, LEVEL_PLACES, c"the reply is nested too deeply".as_ptr());
+            ffi::lua_createtable(l, if is_array { len as c_int } else { 0 }, 0);
+            for place in 1..=len {
+                self.push();
+                if is_array {
+                    ffi::lua_rawseti(l, -2, place);
+                    continue;
+                }
+                if kind == b'~' {
+                    ffi::lua_pushboolean(l, 1)
+                } else {
+                    self.push()
+                }
+                ffi::lua_rawset(l, -3);
+            }
         }
-        Ok(Value::Table(table))
     }
 }
 
@@ -185,110 +246,133 @@ pub struct Writer<'a> {
     pub error: Option<String>,
 }
 
+/// A reply that is more than an interpreter has room for.
+struct TooLong;
+
 impl Writer<'_> {
-    pub fn put(&mut self, value: &Value, depth: usize) -> mlua::Result<()> {
-        if self.out.len() > BYTES_MAX || self.tables > TABLES_MAX {
-            return Err(mlua::Error::external("the reply is too long"));
-        }
-        if depth > DEPTH_MAX {
-            self.out.error("ERR reached lua stack limit");
-            return Ok(());
-        }
+    pub fn put(&mut self, lua: &Lua, value: Value) -> mlua::Result<()> {
+        let mut written = Ok(());
         match value {
-            Value::String(s) => self.out.bulk(&s.as_bytes()),
-            Value::Boolean(b) if self.is_script_resp3 => self.out.bool(*b),
-            Value::Boolean(true) => self.out.int(1),
-            Value::Integer(n) => self.out.int(*n),
-            Value::Number(n) => self.out.int(to_integer(*n)),
-            Value::Table(table) => {
-                self.tables += 1;
-                self.table(table, depth)?;
-            }
-            _ => self.out.null(),
+            // The most common ones need no protected call.
+            Value::String(text) => self.out.bulk(&text.as_bytes()),
+            Value::Integer(number) => self.out.int(number),
+            Value::Nil => self.out.null(),
+            // SAFETY: the value stands on top of the stack of a protected call.
+            value => unsafe { lua.exec_raw::<()>(value, |l| written = self.put_top(l, 0))? },
         }
-        Ok(())
+        written.map_err(|TooLong| mlua::Error::external("the reply is too long"))
     }
 
-    fn table(&mut self, table: &Table, depth: usize) -> mlua::Result<()> {
-        // To look for each of the names below costs more than all of a short array.
-        if let Some(values) = short_array(table) {
-            self.out.array(values.len());
-            return values.iter().try_for_each(|value| self.put(value, depth + 1));
+    /// Writes the value on top of the stack, and takes it off.
+    ///
+    /// # Safety
+    /// Inside a protected call, with a value on the stack. So for the functions below.
+    unsafe fn put_top(&mut self, l: *mut lua_State, depth: usize) -> Result<(), TooLong> {
+        if self.out.len() > BYTES_MAX || self.tables > TABLES_MAX {
+            return Err(TooLong);
         }
-        if let Value::String(_) = table.raw_get("err")? {
-            let error = ScriptError::of(table).expect("it has an error");
-            if !error.is_counted {
-                let text = String::from_utf8_lossy(&error.text);
-                self.error.get_or_insert(text.split(' ').next().unwrap_or("ERR").to_string());
-            }
-            put_line(self.out, b'-', &error.text);
-            return Ok(());
-        }
-        if let Value::String(text) = table.raw_get("ok")? {
-            put_line(self.out, b'+', &text.as_bytes());
-            return Ok(());
-        }
-        let double: Value = table.raw_get("double")?;
-        if let (Value::Number(_) | Value::Integer(_), Some(number)) = (&double, to_number(&double)) {
-            self.out.double(number);
-            return Ok(());
-        }
-        if let Value::String(text) = table.raw_get("big_number")? {
-            match self.out.is_resp3() {
-                true => put_line(self.out, b'(', &text.as_bytes()),
-                false => {
-                    let clean = |c: &u8| if matches!(c, b'\r' | b'\n') { b' ' } else { *c };
-                    self.out.bulk(&text.as_bytes().iter().map(clean).collect::<Vec<u8>>());
+        // SAFETY: as the caller's.
+        unsafe {
+            let top = ffi::lua_gettop(l);
+            match ffi::lua_type(l, top) {
+                _ if depth > DEPTH_MAX => self.out.error("ERR reached lua stack limit"),
+                ffi::LUA_TSTRING => self.out.bulk(string_at(l, top).unwrap_or_default()),
+                ffi::LUA_TBOOLEAN if self.is_script_resp3 => self.out.bool(ffi::lua_toboolean(l, top) != 0),
+                ffi::LUA_TBOOLEAN if ffi::lua_toboolean(l, top) != 0 => self.out.int(1),
+                ffi::LUA_TNUMBER => self.out.int(to_integer(ffi::lua_tonumber(l, top))),
+                ffi::LUA_TTABLE => {
+                    self.tables += 1;
+                    ffi::luaL_checkstack(l, LEVEL_PLACES, c"the reply is nested too deeply".as_ptr());
+                    self.table(l, top, depth)?;
                 }
+                _ => self.out.null(),
             }
-            return Ok(());
+            ffi::lua_settop(l, top - 1);
         }
-        if let Value::Table(inner) = table.raw_get("verbatim_string")?
-            && let (Value::String(format), Value::String(text)) =
-                (inner.raw_get("format")?, inner.raw_get("string")?)
-        {
-            self.verbatim(&format.as_bytes(), &text.as_bytes());
-            return Ok(());
-        }
-        if let Value::Table(map) = table.raw_get("map")? {
-            let mark = self.out.mark();
-            let mut len = 0;
-            for pair in map.pairs::<Value, Value>() {
-                let (key, value) = pair?;
-                self.put(&key, depth + 1)?;
-                self.put(&value, depth + 1)?;
-                len += 1;
-            }
-            self.out.map_at(mark, len);
-            return Ok(());
-        }
-        if let Value::Table(set) = table.raw_get("set")? {
-            let mark = self.out.mark();
-            let mut len = 0;
-            for pair in set.pairs::<Value, Value>() {
-                self.put(&pair?.0, depth + 1)?;
-                len += 1;
-            }
-            self.out.set_at(mark, len);
-            return Ok(());
-        }
-        self.array(table, depth)
+        Ok(())
     }
 
-    fn array(&mut self, table: &Table, depth: usize) -> mlua::Result<()> {
-        // An array is what stands before its first hole.
-        let mark = self.out.mark();
-        let mut count = 0;
-        loop {
-            let value: Value = table.raw_get(count + 1)?;
-            if value.is_nil() {
-                break;
+    /// # Safety
+    /// A table stands at `at`.
+    unsafe fn table(&mut self, l: *mut lua_State, at: c_int, depth: usize) -> Result<(), TooLong> {
+        // SAFETY: as the caller's. A field that is found stays on top, and its table refers to it.
+        unsafe {
+            let has = |table: c_int, name: &str, kind: c_int| {
+                push_bytes(l, name.as_bytes());
+                let is_there = ffi::lua_rawget(l, table) == kind;
+                ffi::lua_pop(l, (!is_there).into());
+                is_there
+            };
+            let text = |table, name| has(table, name, ffi::LUA_TSTRING).then(|| string_at(l, -1)).flatten();
+            if let Some(error) = text(at, "err") {
+                let is_counted = has(at, COUNTED, ffi::LUA_TBOOLEAN) && ffi::lua_toboolean(l, -1) != 0;
+                self.put_error(error, is_counted);
+            } else if let Some(status) = text(at, "ok") {
+                put_line(self.out, b'+', status);
+            } else if has(at, "double", ffi::LUA_TNUMBER) {
+                self.out.double(ffi::lua_tonumber(l, -1));
+            } else if let Some(digits) = text(at, "big_number") {
+                self.big_number(digits);
+            } else if has(at, "verbatim_string", ffi::LUA_TTABLE)
+                && let (Some(format), Some(string)) = (text(at + 1, "format"), text(at + 1, "string"))
+            {
+                self.verbatim(format, string);
+            } else if has(at, "map", ffi::LUA_TTABLE) {
+                let (mark, len) = (self.out.mark(), self.pairs(l, true, depth)?);
+                self.out.map_at(mark, len);
+            } else if has(at, "set", ffi::LUA_TTABLE) {
+                let (mark, len) = (self.out.mark(), self.pairs(l, false, depth)?);
+                self.out.set_at(mark, len);
+            } else {
+                // An array is what stands before its first hole.
+                let (mark, mut len) = (self.out.mark(), 0);
+                while ffi::lua_rawgeti(l, at, len + 1) != ffi::LUA_TNIL {
+                    self.put_top(l, depth + 1)?;
+                    len += 1;
+                }
+                self.out.array_at(mark, len as usize);
             }
-            self.put(&value, depth + 1)?;
-            count += 1;
         }
-        self.out.array_at(mark, count);
         Ok(())
+    }
+
+    /// Writes the keys of the table on top, with their values or without. Returns their number.
+    ///
+    /// # Safety
+    /// A table stands on top.
+    unsafe fn pairs(&mut self, l: *mut lua_State, has_values: bool, depth: usize) -> Result<usize, TooLong> {
+        let mut len = 0;
+        // SAFETY: as the caller's. The key stays for the next step.
+        unsafe {
+            ffi::lua_pushnil(l);
+            while ffi::lua_next(l, -2) != 0 {
+                ffi::lua_pushvalue(l, -2);
+                self.put_top(l, depth + 1)?;
+                if has_values {
+                    self.put_top(l, depth + 1)?
+                } else {
+                    ffi::lua_pop(l, 1)
+                }
+                len += 1;
+            }
+        }
+        Ok(len)
+    }
+
+    fn put_error(&mut self, text: &[u8], is_counted: bool) {
+        if !is_counted {
+            self.error
+                .get_or_insert(String::from_utf8_lossy(text).split(' ').next().unwrap_or("ERR").to_string());
+        }
+        put_line(self.out, b'-', text);
+    }
+
+    fn big_number(&mut self, digits: &[u8]) {
+        let clean = |c: &u8| if matches!(c, b'\r' | b'\n') { b' ' } else { *c };
+        match self.out.is_resp3() {
+            true => put_line(self.out, b'(', digits),
+            false => self.out.bulk(&digits.iter().map(clean).collect::<Vec<u8>>()),
+        }
     }
 
     fn verbatim(&mut self, format: &[u8], text: &[u8]) {
@@ -307,34 +391,7 @@ impl Writer<'_> {
     }
 }
 
-/// Arrays up to here are read in one pass before they are written.
-const SHORT_MAX: usize = 64;
-
-/// The elements of a table that has at most [`SHORT_MAX`] of them, at least one, and no other keys.
-fn short_array(table: &Table) -> Option<Vec<Value>> {
-    let len = Some(table.raw_len()).filter(|len| (1..=SHORT_MAX).contains(len))?;
-    let mut values = Vec::with_capacity(len);
-    let take = |key: Value, value: Value| match to_number(&key) {
-        Some(place) if !key.is_string() && values.len() < len && place == (values.len() + 1) as f64 => {
-            values.push(value);
-            Ok(())
-        }
-        _ => Err(mlua::Error::StackError),
-    };
-    table.for_each(take).ok().map(|()| values)
-}
-
 /// As C on x86-64 converts.
 fn to_integer(n: f64) -> i64 {
     if (-9223372036854775808.0..9223372036854775808.0).contains(&n) { n as i64 } else { i64::MIN }
-}
-
-/// An argument of `redis.call`. `None`: neither a string nor a number.
-pub fn argument(value: &Value) -> Option<Vec<u8>> {
-    match value {
-        Value::String(s) => Some(s.as_bytes().to_vec()),
-        Value::Integer(n) => Some(format_g(*n as f64, 17).into_bytes()),
-        Value::Number(n) => Some(format_g(*n, 17).into_bytes()),
-        _ => None,
-    }
 }

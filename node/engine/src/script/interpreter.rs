@@ -9,12 +9,12 @@ use super::cache::{Script, Sha};
 use super::control::{End, Running, Watch};
 use super::debug::{Console, Debugger};
 use super::library::{Collected, Library};
-use super::native::{Server, Words};
+use super::native::{Serve, Server, Words};
 use super::sandbox::Sandbox;
 use super::{args, native};
 use crate::Error;
 use mlua::chunk::ChunkMode;
-use mlua::{Function, Lua, LuaOptions, MultiValue, StdLib, Table, Value};
+use mlua::{Function, Lua, LuaOptions, StdLib, Table, Value};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -35,7 +35,6 @@ pub struct Interpreter {
     // Dropped first: it has addresses of what follows.
     lua: Lua,
     sandbox: Sandbox,
-    holder: Table,
     /// Runs scripts and functions of clients.
     starter: Function,
     /// Runs without adding source and line to errors.
@@ -85,18 +84,15 @@ impl Interpreter {
         let lua = Lua::new_with(StdLib::TABLE | StdLib::STRING | StdLib::MATH, LuaOptions::default())?;
         let watch = Box::<Watch>::default();
         let state = Rc::<State>::default();
-        let holder = lua.create_table()?;
+        let server = Rc::<Server>::default();
         let tostring: Function = lua.globals().raw_get("tostring")?;
         let math: Table = lua.globals().raw_get("math")?;
         api::random(&lua, &math, &state)?;
-        let redis = api::redis(&lua, &state, &holder, kind == Kind::Eval)?;
+        let redis = api::redis(&lua, &state, &server, kind == Kind::Eval)?;
         let sandbox = Sandbox::new(&lua, &watch, redis)?;
         let handler = native::handler(&lua, tostring)?;
-        let server = Rc::<Server>::default();
-        let of_lua = server.clone();
-        let serve = lua.create_function(move |lua, (what, values)| of_lua.serve(lua, what, values))?;
         let globals = (kind == Kind::Eval).then_some(&sandbox.behind);
-        let starter = native::starter(&lua, &handler, &holder, &serve, globals)?;
+        let starter = native::starter(&lua, &handler, globals)?;
         let plain_runner = native::runner(&lua, None)?;
         native::set_hook(&lua, &watch)?;
         let collected = Rc::<RefCell<Option<Collected>>>::default();
@@ -109,7 +105,6 @@ impl Interpreter {
         Ok(Interpreter {
             lua,
             sandbox,
-            holder,
             starter,
             plain_runner,
             state,
@@ -126,7 +121,7 @@ impl Interpreter {
     /// Makes its scripts stop for a debugger.
     pub fn debug(&self, debugger: Rc<Debugger>) {
         *self.state.debugger.borrow_mut() = Some((debugger.clone(), self.sandbox.protected.clone()));
-        Console::open(&self.lua, debugger, &self.sandbox, &self.holder, &self.watch)
+        Console::open(&self.lua, debugger, &self.sandbox, self.server.clone(), &self.watch)
             .expect("a new interpreter has room for a debugger");
     }
 
@@ -182,23 +177,14 @@ impl Interpreter {
     }
 
     /// Runs a function; `call` carries out what it asks for: [`native::CALL`] or [`native::CHECK`].
-    pub fn run(
-        &self,
-        function: &Function,
-        invocation: &Invocation<'_>,
-        mut call: impl FnMut(&Lua, i32, MultiValue) -> mlua::Result<(i32, Value)>,
-    ) -> Finish {
+    pub fn run(&self, function: &Function, invocation: &Invocation<'_>, call: &mut Serve<'_>) -> Finish {
         self.state.is_running.set(true);
         self.state.is_resp3.set(false);
         self.watch.begin(Some(invocation.running.clone()));
         self.watch.set_may_move(invocation.may_move);
         let words = Words { keys: invocation.keys, argv: invocation.argv };
         let run = || self.starter.call::<(bool, Value)>((function, words.pointer()));
-        let result = self.server.during(&mut call, run);
-        if result.is_err() {
-            // It does not fail: the place was made by the first script.
-            let _ = self.holder.raw_set(native::HELD, Value::Nil);
-        }
+        let result = self.server.during(call, run);
         self.state.is_running.set(false);
         match (self.watch.finish(), result) {
             (Some(End::Moved), _) => Finish::Moved,

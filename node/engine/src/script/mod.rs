@@ -47,6 +47,7 @@ pub mod debug;
 mod exclusion;
 mod format;
 mod interpreter;
+mod known;
 pub mod library;
 pub mod limits;
 mod native;
@@ -100,6 +101,11 @@ pub struct LocalScripts {
     eval: Slot,
     function: Slot,
     prepared: Option<prepared::Prepared>,
+    known: known::KnownScripts,
+    /// Where [`Control`] lists this thread's scripts.
+    lane: Option<usize>,
+    /// The user of the last script. The next one mostly has the same, whose count of references then stays as it is.
+    user: Option<std::sync::Arc<crate::acl::User>>,
     /// What the last script did.
     pub last: LastRun,
     /// Debugs the scripts of this thread, which runs no others.
@@ -122,7 +128,7 @@ struct Slot {
     vm: Option<Box<Interpreter>>,
     /// Flushes or changes that the interpreter has seen.
     seen: u64,
-    /// Bytes as they were added up last.
+    /// Bytes as they were added up last: the most that it has had, until it has less than a quarter of that.
     bytes: i64,
 }
 
@@ -133,6 +139,9 @@ impl LocalScripts {
             eval: Slot::default(),
             function: Slot::default(),
             prepared: None,
+            known: Default::default(),
+            lane: None,
+            user: None,
             last: LastRun::default(),
             debugger: None,
         }
@@ -184,8 +193,11 @@ impl LocalScripts {
         let slot = self.slot(kind);
         let bytes = vm.used_bytes() as i64;
         let total = &shared.vm_bytes[usize::from(kind == Kind::Function)];
-        total.fetch_add(bytes - slot.bytes, Ordering::Relaxed);
-        slot.bytes = bytes;
+        // Garbage comes and goes with each script, and all threads add to this count.
+        if bytes > slot.bytes || bytes < slot.bytes / 4 {
+            total.fetch_add(bytes - slot.bytes, Ordering::Relaxed);
+            slot.bytes = bytes;
+        }
         slot.vm = Some(vm);
     }
 }

@@ -2,39 +2,33 @@
 //!
 //! Why not closures: an error of a closure reaches a script as an opaque value, while scripts of Redis see tables with
 //! `err`; a closure cannot say at which line of the script it failed; and `pcall` must let go what may not be caught.
-//! Everything that computes lives in safe closures; what is here moves values about on Lua's stack.
+//! Everything that computes lives in safe code; what is here moves values about on Lua's stack.
 //!
 //! Rules for each function here, since Lua leaves them by `longjmp`: no local with a destructor is alive when Lua is
 //! called, and at most [`ffi::LUA_MINSTACK`] slots are used beyond the arguments.
 #![allow(unsafe_code)]
 
 use super::control::Watch;
+use super::convert;
 use super::limits::MEMORY_MAX;
+use crate::Args;
 use mlua::ffi::{self, lua_State, lua_upvalueindex};
-use mlua::{Function, Lua, MultiValue, Result, Table, Value};
-use std::cell::Cell;
+use mlua::{Function, Lua, Result, Table, Value};
+use proto::resp::Reply;
+use std::cell::{Cell, RefCell};
 use std::ffi::{c_int, c_void};
 use std::ptr::NonNull;
 
-/// Place in the holder where the function stands that serves the script that runs.
-pub const HELD: i32 = 1;
-/// What it is asked for: a command, or whether one may be called.
+/// What a script asks for: a command, or whether one may be called.
 pub const CALL: i32 = 1;
 pub const CHECK: i32 = 2;
-/// Added to what is asked for: in the arguments' place stand their number and a table of them. A function in C has room for
-/// 8000 values, which Redis lets scripts use up.
-pub const PACKED: i32 = 1 << 8;
-/// Arguments that are handed over as they are.
-const UNPACKED_MAX: c_int = 2000;
 
-/// First result of a closure behind [`api`] and [`call`]: the rest are results.
+/// First result of a closure behind [`api`]: the rest are results.
 pub const OK: i32 = 1;
 /// The second result is a text; the position in the script is put before it.
 pub const ERROR_AT: i32 = 2;
 /// The second result is the error as it is.
 pub const ERROR: i32 = 3;
-/// As [`ERROR`], and `redis.pcall` raises it too: the script ends.
-pub const END: i32 = 4;
 
 /// Instructions between two looks at whether the script was killed. Redis has 100 000; but functions in C that take long are
 /// one instruction each, and so many of them would be an hour.
@@ -48,10 +42,11 @@ const REPEATED_BYTES_MAX: usize = 1 << 16;
 pub fn api(lua: &Lua, closure: Function) -> Result<Function> {
     closure_of(lua, api_c, (closure,))
 }
-/// A function that asks what stands in `holder` for `what`, and answers with one value. `raises`: an error is raised,
-/// not returned. `outside`: what it says while no script runs.
-pub fn call(lua: &Lua, holder: &Table, what: i32, raises: bool, outside: &str) -> Result<Function> {
-    closure_of(lua, call_c, (holder, what, raises, outside))
+/// A function that asks `server` for `what`, and answers with one value. `raises`: an error is raised, not returned. `outside`: what it
+/// says while no script runs. The server must live as long as the interpreter.
+pub fn call(lua: &Lua, server: &Server, what: i32, raises: bool, outside: &str) -> Result<Function> {
+    let server = mlua::LightUserData(std::ptr::from_ref(server).cast_mut().cast());
+    closure_of(lua, call_c, (server, what, raises, outside))
 }
 /// `pcall`. The watch must live as long as the interpreter.
 pub fn pcall(lua: &Lua, watch: &Watch) -> Result<Function> {
@@ -110,16 +105,9 @@ pub fn handler(lua: &Lua, tostring: Function) -> Result<Function> {
 pub fn runner(lua: &Lua, handler: Option<Function>) -> Result<Function> {
     closure_of(lua, runner_c, (handler,))
 }
-/// As [`runner`], for a function and its [`Words`]. `server` stands in `holder` meanwhile. `globals`: where the words are found;
-/// without them they are the function's arguments.
-pub fn starter(
-    lua: &Lua,
-    handler: &Function,
-    holder: &Table,
-    server: &Function,
-    globals: Option<&Table>,
-) -> Result<Function> {
-    closure_of(lua, starter_c, (handler, holder, server, globals))
+/// As [`runner`], for a function and its [`Words`]. `globals`: where the words are found; without them they are the function's arguments.
+pub fn starter(lua: &Lua, handler: &Function, globals: Option<&Table>) -> Result<Function> {
+    closure_of(lua, starter_c, (handler, globals))
 }
 
 /// Keys and further arguments of a script.
@@ -135,11 +123,29 @@ impl Words<'_> {
     }
 }
 
-type Serve<'a> = dyn FnMut(&Lua, i32, MultiValue) -> Result<(i32, Value)> + 'a;
+/// What has become of that which a script has asked for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Served {
+    /// The reply is written. If it is an error, the statistics have it.
+    Counted,
+    /// The same, and they have not.
+    Uncounted,
+    /// The script ends, whatever catches errors.
+    Ended,
+}
+
+/// Gets what is asked for, the arguments unless one of them is neither a string nor a number, and an empty reply.
+pub type Serve<'a> = dyn FnMut(i32, Option<Args>, &mut Reply) -> Served + 'a;
 
 /// Who carries out what the script asks for that runs. The function in Lua that asks is made once.
 #[derive(Default)]
-pub struct Server(Cell<Option<NonNull<Serve<'static>>>>);
+pub struct Server {
+    serve: Cell<Option<NonNull<Serve<'static>>>>,
+    /// The last reply.
+    out: RefCell<Reply>,
+    /// Bytes of the longest reply to this script.
+    longest: Cell<usize>,
+}
 
 impl Server {
     /// Lets `serve` carry it out while `run` runs.
@@ -147,25 +153,32 @@ impl Server {
         struct End<'a>(&'a Server);
         impl Drop for End<'_> {
             fn drop(&mut self) {
-                self.0.0.set(None);
+                /// Room that is kept for the next script.
+                const KEPT_BYTES: usize = 64 * 1024;
+                self.0.serve.set(None);
+                if self.0.longest.take() > KEPT_BYTES {
+                    self.0.out.take();
+                }
             }
         }
         // SAFETY: only the lifetime changes, and `End` takes the pointer away before `serve` is the caller's again.
         let serve =
             unsafe { std::mem::transmute::<NonNull<Serve<'_>>, NonNull<Serve<'static>>>(serve.into()) };
-        self.0.set(Some(serve));
+        self.serve.set(Some(serve));
         let _end = End(self);
         run()
     }
 
-    /// Serves the script that runs.
-    pub fn serve(&self, lua: &Lua, what: i32, values: MultiValue) -> Result<(i32, Value)> {
+    /// Serves the script that runs. `None`: none does.
+    pub fn serve(&self, what: i32, args: Option<Args>) -> Option<Served> {
         // Taken out meanwhile: there is one reference at a time.
-        let serve = self.0.take().expect("a script runs, and asks for one thing at a time");
+        let (serve, out) = (self.serve.take()?, &mut *self.out.borrow_mut());
+        out.clear();
         // SAFETY: `during` has not returned, and nobody else has it.
-        let result = unsafe { (*serve.as_ptr())(lua, what, values) };
-        self.0.set(Some(serve));
-        result
+        let served = unsafe { (*serve.as_ptr())(what, args, out) };
+        self.serve.set(Some(serve));
+        self.longest.update(|longest| longest.max(out.len()));
+        Some(served)
     }
 }
 
@@ -231,40 +244,30 @@ unsafe extern "C-unwind" fn api_c(l: *mut lua_State) -> c_int {
 }
 
 unsafe extern "C-unwind" fn call_c(l: *mut lua_State) -> c_int {
-    // SAFETY: bound are the holder, a table, a number, a boolean and a string.
+    // SAFETY: bound are the server, a number, a boolean and a string. Nothing writes the reply while it is pushed: scripts have no
+    // finalizers that could call a command.
     unsafe {
-        let count = ffi::lua_gettop(l);
-        ffi::lua_rawgeti(l, lua_upvalueindex(1), HELD.into());
-        if ffi::lua_isnil(l, -1) != 0 {
-            ffi::lua_createtable(l, 0, 1);
-            ffi::lua_pushvalue(l, lua_upvalueindex(4));
-            ffi::lua_setfield(l, -2, c"err".as_ptr());
-            ffi::lua_error(l);
-        }
-        let mut what = ffi::lua_tonumber(l, lua_upvalueindex(2)) as i32;
-        let mut handed = count;
-        if count > UNPACKED_MAX {
-            // In the arguments' place, so that no more room is needed than they took.
-            ffi::lua_insert(l, 1);
-            ffi::lua_createtable(l, count, 0);
-            ffi::lua_insert(l, 2);
-            for place in (1..=count).rev() {
-                ffi::lua_rawseti(l, 2, place.into());
+        let server = &*ffi::lua_touserdata(l, lua_upvalueindex(1)).cast::<Server>();
+        let what = ffi::lua_tonumber(l, lua_upvalueindex(2)) as i32;
+        let served = convert::with_arguments(l, |args| server.serve(what, args));
+        // The arguments may have used up the stack.
+        ffi::lua_settop(l, 0);
+        match served {
+            None => {
+                ffi::lua_createtable(l, 0, 1);
+                ffi::lua_pushvalue(l, lua_upvalueindex(4));
+                ffi::lua_setfield(l, -2, c"err".as_ptr());
             }
-            ffi::lua_pushnumber(l, count.into());
-            ffi::lua_insert(l, 2);
-            (what, handed) = (what | PACKED, 2);
-        } else {
-            ffi::lua_insert(l, 1);
+            Some(Served::Ended) => ffi::lua_pushliteral(l, c"the script has ended"),
+            Some(served) => {
+                let reply = (*server.out.as_ptr()).as_bytes();
+                convert::push_reply(l, reply, served == Served::Counted);
+                if reply.first() != Some(&b'-') || ffi::lua_toboolean(l, lua_upvalueindex(3)) == 0 {
+                    return 1;
+                }
+            }
         }
-        ffi::lua_pushnumber(l, what.into());
-        ffi::lua_insert(l, 2);
-        ffi::lua_call(l, handed + 1, 2);
-        let outcome = ffi::lua_tonumber(l, -2) as i32;
-        if outcome == END || outcome != OK && ffi::lua_toboolean(l, lua_upvalueindex(3)) != 0 {
-            ffi::lua_error(l);
-        }
-        1
+        ffi::lua_error(l)
     }
 }
 
@@ -574,26 +577,21 @@ unsafe extern "C-unwind" fn handler_c(l: *mut lua_State) -> c_int {
 }
 
 unsafe extern "C-unwind" fn starter_c(l: *mut lua_State) -> c_int {
-    // SAFETY: bound are a function, two tables with a function between them, the last one or nil; the words live by contract.
+    // SAFETY: bound are a function, and a table or nil; the words live by contract.
     unsafe {
         let words = &*ffi::lua_touserdata(l, 2).cast::<Words<'_>>();
         ffi::lua_settop(l, 1);
-        ffi::lua_pushvalue(l, lua_upvalueindex(3));
-        ffi::lua_rawseti(l, lua_upvalueindex(2), HELD.into());
-        let has_globals = ffi::lua_isnil(l, lua_upvalueindex(4)) == 0;
+        let has_globals = ffi::lua_isnil(l, lua_upvalueindex(2)) == 0;
         for (name, list) in [(c"KEYS", words.keys), (c"ARGV", words.argv)] {
             if has_globals {
                 ffi::lua_pushlstring(l, name.as_ptr(), name.count_bytes());
             }
             push_list(l, list);
             if has_globals {
-                ffi::lua_rawset(l, lua_upvalueindex(4));
+                ffi::lua_rawset(l, lua_upvalueindex(2));
             }
         }
-        let results = runner_c(l);
-        ffi::lua_pushnil(l);
-        ffi::lua_rawseti(l, lua_upvalueindex(2), HELD.into());
-        results
+        runner_c(l)
     }
 }
 

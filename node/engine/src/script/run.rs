@@ -6,12 +6,13 @@ pub use crate::spec::ScriptCommand;
 
 use super::cache::{Script, ScriptFlags, parse_sha, sha_of};
 use super::control::{End, Running};
-use super::convert::{self, COUNTED, ScriptError, Writer};
+use super::convert::{self, ScriptError, Writer};
 use super::debug::Debugger;
 use super::exclusion::{self, Taken};
 use super::interpreter::{Finish, Interpreter, Invocation, Kind};
-use super::library::Library;
+use super::known::{Known, Source};
 use super::limits::MEMORY_MAX;
+use super::native::Served;
 use super::reach::{self, Bounds, Plan};
 use super::{LastRun, native};
 use crate::acl::Context;
@@ -25,7 +26,7 @@ use crate::keys::{Keys, SizeLimit, evict};
 use crate::spec::table::Spec;
 use crate::spec::{Handler, flag};
 use crate::{Args, Engine, Error, ExecContext, Session};
-use mlua::{Function, Lua, MultiValue, Value};
+use mlua::{Function, Value};
 use proto::Slot;
 use proto::resp::Reply;
 use smallvec::SmallVec;
@@ -41,35 +42,10 @@ const LOCK_SPINS_MAX: usize = 2000;
 
 pub(crate) const NO_SCRIPT: Error = Error::text("NOSCRIPT No matching script. Please use EVAL.");
 
-/// Where a script's text is.
-enum Source {
-    Script(Arc<Script>),
-    Library(Arc<Library>),
-}
-
-impl Source {
-    fn needs_gate(&self) -> &std::sync::atomic::AtomicBool {
-        match self {
-            Source::Script(script) => &script.needs_gate,
-            Source::Library(library) => &library.needs_gate,
-        }
-    }
-    /// Its text has a loop.
-    fn may_loop(&self) -> bool {
-        match self {
-            Source::Script(script) => script.may_loop,
-            Source::Library(library) => library.may_loop,
-        }
-    }
-}
-
 /// A script that was found and compiled.
 struct Prepared {
-    source: Source,
+    known: Rc<Known>,
     function: Function,
-    /// SHA-1 of a script, or a function's name.
-    name: Arc<str>,
-    pub(crate) flags: ScriptFlags,
     is_ro: bool,
     kind: Kind,
     /// Places of its keys among the arguments.
@@ -80,11 +56,11 @@ impl Prepared {
     /// What it may do with these arguments.
     fn bounds(&self, context: &mut ExecContext, args: Args) -> Result<Bounds, Error> {
         let (engine, table) = (context.engine, &context.engine.table);
-        if self.is_ro || self.flags.has(ScriptFlags::NO_WRITES) {
+        if self.is_ro || self.known.flags.has(ScriptFlags::NO_WRITES) {
             // It can always begin again, so it finds out as it runs.
             return Ok(Bounds::default());
         }
-        let plan = match &self.source {
+        let plan = match &self.known.source {
             Source::Script(script) => {
                 script.plan.get_or_init(|| Plan::of_script(&self.function.dump(true), table))
             }
@@ -100,7 +76,7 @@ impl Prepared {
                         library.plans.get_or_init(|| Plan::of_library(&dump, names, table))
                     }
                 };
-                &plans[&*self.name]
+                &plans[&*self.known.name]
             }
         };
         Ok(plan.bounds(table, &args[self.keys.clone()], &args[self.keys.end..]))
@@ -127,31 +103,28 @@ fn prepare(context: &mut ExecContext, command: ScriptCommand, args: Args) -> Res
                 return Err(NO_SCRIPT);
             }
             let keys = count_keys(args, Error::NotInteger)?;
-            let script = find_script(context.engine, args[1], is_sha)?;
-            let vm = context.local.scripts.vm(Kind::Eval, &context.engine.scripts);
-            let (script, function) = match vm.compiled(&script.sha) {
-                Some(function) => (script, function),
-                None => compile(context, script, false)?,
+            let sha = if is_sha { parse_sha(args[1]).ok_or(NO_SCRIPT)? } else { sha_of(args[1]) };
+            let scripts = &mut context.local.scripts;
+            let known = scripts.known.script(&context.engine.scripts, &sha);
+            let compiled = scripts.vm(Kind::Eval, &context.engine.scripts).compiled(&sha);
+            let (known, function) = match known.zip(compiled) {
+                Some(found) => found,
+                None => {
+                    let (script, function) =
+                        compile(context, find_script(context.engine, args[1], is_sha)?, false)?;
+                    (context.local.scripts.known.add_script(script), function)
+                }
             };
-            Ok(Prepared {
-                name: script.name.clone(),
-                flags: script.flags,
-                source: Source::Script(script),
-                function,
-                is_ro,
-                kind: Kind::Eval,
-                keys,
-            })
+            Ok(Prepared { known, function, is_ro, kind: Kind::Eval, keys })
         }
         ScriptCommand::Function { .. } => {
-            let set = context.engine.scripts.libraries.set();
-            let found = set.function(args[1]).map(|(library, f)| (library.clone(), f.name.clone(), f.flags));
-            let (library, name, flags) = found.ok_or(Error::text("ERR Function not found"))?;
+            let known = context.local.scripts.known.function(&context.engine.scripts, args[1]);
+            let known = known.ok_or(Error::text("ERR Function not found"))?;
             let keys = count_keys(args, Error::text("ERR Bad number of keys provided"))?;
+            let Source::Library(library) = &known.source else { unreachable!("a function has a library") };
             let vm = context.local.scripts.vm(Kind::Function, &context.engine.scripts);
-            let function = vm.function(&library, &name)?;
-            let source = Source::Library(library);
-            Ok(Prepared { source, function, name: name.into(), flags, is_ro, kind: Kind::Function, keys })
+            let function = vm.function(library, &known.name)?;
+            Ok(Prepared { known, function, is_ro, kind: Kind::Function, keys })
         }
     }
 }
@@ -219,7 +192,7 @@ pub fn keep(engine: &Engine, text: &[u8]) {
 
 /// Whether a script of these flags may run here. Follows `scriptPrepareForRun`.
 fn check(context: &ExecContext, session: &Session, prepared: &Prepared, is_oom: bool) -> Result<(), Error> {
-    let flags = prepared.flags;
+    let flags = prepared.known.flags;
     let status = &context.status;
     let is_stale = status.is_replica && !status.is_link_up && !context.settings.replica_serve_stale_data;
     if flags.has(ScriptFlags::COMPAT) {
@@ -272,7 +245,7 @@ pub(crate) fn execute(
         Err(error) if error == NO_SCRIPT && session.marks_refusals => return Err(error),
         Err(error) => return Ok(fail(context, spec, args, session.db, &error, out)),
     };
-    let flags = prepared.flags.command_flags(spec.command.flags);
+    let flags = prepared.known.flags.command_flags(spec.command.flags);
     if context.status.is_paused
         && !command.is_ro()
         && flags & (flag::WRITE | flag::MAY_REPLICATE) != 0
@@ -280,13 +253,14 @@ pub(crate) fn execute(
     {
         return Ok(Outcome::again_later());
     }
-    if !prepared.flags.has(ScriptFlags::COMPAT) {
+    if !prepared.known.flags.has(ScriptFlags::COMPAT) {
         admission::admit_as(context, session, spec, args, flags)?;
     }
     // Here, since no slot may be locked yet.
     let has_limit = context.settings.maxmemory > 0 && !session.is_primary_link;
     let is_oom = has_limit && evict::make_room(context).is_err();
-    let needs_room = !command.is_ro() && !prepared.flags.has(ScriptFlags::ALLOW_OOM | ScriptFlags::NO_WRITES);
+    let needs_room =
+        !command.is_ro() && !prepared.known.flags.has(ScriptFlags::ALLOW_OOM | ScriptFlags::NO_WRITES);
     if is_oom && needs_room && context.status.is_room_coming {
         return Ok(Outcome::again_later());
     }
@@ -297,8 +271,8 @@ pub(crate) fn execute(
     }
     let script = exclusion::Script {
         bounds: prepared.bounds(context, args)?,
-        needs_gate: prepared.source.needs_gate().load(Ordering::Relaxed),
-        may_loop: prepared.source.may_loop(),
+        needs_gate: prepared.known.source.needs_gate().load(Ordering::Relaxed),
+        may_loop: prepared.known.source.may_loop(),
         slots: &slots,
     };
     let token = match exclusion::take(context, session, &script)? {
@@ -444,9 +418,10 @@ fn invoke<'g>(
     show_to_monitors(context, spec, args, keys.db);
     context.is_script = true;
     let is_eval = prepared.kind == Kind::Eval;
-    let name = prepared.name.clone();
+    let name = prepared.known.name.clone();
     let running = Arc::new(Running::new(name, is_eval, session.is_primary_link, context.now.mono, args));
-    engine.scripts.control.begin(&running);
+    let lane = *context.local.scripts.lane.get_or_insert_with(|| engine.scripts.control.new_lane());
+    engine.scripts.control.begin_in(lane, &running);
     let debugger = context.local.scripts.debugger.clone();
     if let Some(debugger) = &debugger {
         debugger.begin(&running, context.settings.busy_reply_threshold_ms);
@@ -460,13 +435,12 @@ fn invoke<'g>(
     let gives_up = keys.set_gives_up(false);
     keys.effects.guests.has_waited = false;
     let mut run = Run {
-        session: session.for_script(),
+        session: session.for_script_with(context.local.scripts.user.take()),
         vm: &vm,
         prepared,
         running: &running,
         terms,
         slots,
-        out: Reply::new(false),
         retry: None,
         has_written: false,
         has_acted: false,
@@ -483,27 +457,19 @@ fn invoke<'g>(
         running: &running,
         may_move: run.context.may_move && terms.may_begin_again,
     };
-    let finish = vm.run(&prepared.function, &invocation, |lua, what, values| {
-        let args = arguments(&values, what & native::PACKED != 0)?;
-        match what & !native::PACKED {
-            native::CHECK => {
-                run.context.host.renew_user(&mut run.session);
-                acl_check(lua, engine, &run.session, run.debugger.as_deref(), args)
-            }
-            _ => run.call_from_lua(lua, args),
-        }
-    });
-    engine.scripts.control.end(&running);
+    let finish = vm.run(&prepared.function, &invocation, &mut |what, args, out| run.serve(what, args, out));
+    engine.scripts.control.end_in(lane, &running);
     run.context.is_script = false;
     if run.has_read && session.remembers_keys() {
         // What it read is told by the keys it declared.
         execute::remember_keys(run.context, run.keys, spec, args);
     }
     let (mut retry, slots) = (run.retry, run.slots);
+    run.context.local.scripts.user = run.session.into_user();
     run.keys.set_gives_up(gives_up);
     let last = LastRun {
         has_acted: run.has_acted,
-        may_loop: prepared.source.may_loop(),
+        may_loop: prepared.known.source.may_loop(),
         has_waited: std::mem::take(&mut run.keys.effects.guests.has_waited),
     };
     if matches!(finish, Finish::Moved) {
@@ -514,7 +480,7 @@ fn invoke<'g>(
     if retry.is_none() {
         context.local.lap(context.ticks);
         let ticks = context.local.ticked.wrapping_sub(started);
-        let error = answer(&vm, finish, &prepared.name, running.is_stopped(), out);
+        let error = answer(&vm, finish, &prepared.known.name, running.is_stopped(), out);
         if ticks >= context.report_ticks {
             execute::tell(context, spec, args, ticks, db, false);
         }
@@ -548,7 +514,7 @@ fn answer(vm: &Interpreter, finish: Finish, name: &str, is_stopped: bool, out: &
         Finish::Returned(value) => {
             let mut writer =
                 Writer { tables: 0, out, is_script_resp3: vm.state().is_resp3.get(), error: None };
-            match writer.put(&value, 0) {
+            match writer.put(vm.lua(), value) {
                 // One that a command gave and the script returns was counted with the command.
                 Ok(()) => {
                     let error = writer.error;
@@ -588,31 +554,6 @@ fn answer(vm: &Interpreter, finish: Finish, name: &str, is_stopped: bool, out: &
     }
 }
 
-/// `redis.acl_check_cmd`: whether the script's user may run a command.
-fn acl_check(
-    lua: &Lua,
-    engine: &Engine,
-    session: &Session,
-    debugger: Option<&Debugger>,
-    args: Option<Arguments>,
-) -> mlua::Result<(i32, Value)> {
-    let error = |text: &str| {
-        debugger.into_iter().for_each(|debugger| debugger.tell_refusal(text));
-        Ok((native::ERROR, Value::Table(convert::error_table(lua, text)?)))
-    };
-    let Some(args) = args else {
-        return error("ERR Lua redis lib command arguments must be strings or integers");
-    };
-    let args: SmallVec<[&[u8]; 8]> = args.iter().map(|a| a.as_slice()).collect();
-    if args.is_empty() {
-        return error("ERR Please specify at least one argument for this redis lib call");
-    }
-    match engine.table.find(&args) {
-        Ok(spec) => Ok((native::OK, Value::Boolean(session.check(spec, &args).is_ok()))),
-        Err(_) => error("ERR Invalid command passed to redis.acl_check_cmd()"),
-    }
-}
-
 /// Why a command of a script is not carried out.
 enum Refusal {
     Error(Error),
@@ -638,21 +579,6 @@ fn tell_reply(debugger: &Debugger, reply: &[u8]) {
     debugger.tell_reply(reply);
 }
 
-type Arguments = SmallVec<[Vec<u8>; 8]>;
-
-/// The arguments of a command that a script calls. `None`: one of them is neither a string nor a number. `is_packed`: their
-/// number and a table of them came instead.
-fn arguments(values: &MultiValue, is_packed: bool) -> mlua::Result<Option<Arguments>> {
-    if !is_packed {
-        return Ok(values.iter().map(convert::argument).collect());
-    }
-    let (Some(count), Some(Value::Table(table))) = (values.front().and_then(Value::as_i64), values.get(1))
-    else {
-        unreachable!("made so by the function that calls")
-    };
-    (1..=count).map(|place| table.raw_get::<Value>(place).map(|value| convert::argument(&value))).collect()
-}
-
 /// A script as far as it has run.
 struct Run<'r, 'g> {
     context: &'r mut ExecContext<'g>,
@@ -664,7 +590,6 @@ struct Run<'r, 'g> {
     terms: Terms<'r>,
     /// The slots whose keys it declared or has used.
     slots: Slots,
-    out: Reply,
     retry: Option<Retry>,
     has_written: bool,
     /// It has done what a second run would do again.
@@ -680,60 +605,70 @@ struct Run<'r, 'g> {
 }
 
 impl Run<'_, '_> {
-    fn call_from_lua(&mut self, lua: &Lua, args: Option<Arguments>) -> mlua::Result<(i32, Value)> {
-        let ended = |lua: &Lua| Ok((native::END, Value::String(lua.create_string("the script has ended")?)));
-        if self.vm.watch().has_ended() {
-            return ended(lua);
+    /// Carries out what the script asks for: see [`native::Serve`].
+    fn serve(&mut self, what: i32, args: Option<Args>, out: &mut Reply) -> Served {
+        if what == native::CALL && self.vm.watch().has_ended() {
+            return Served::Ended;
         }
-        let debugger = self.debugger.clone();
-        let error = |text: &str, is_counted: bool| {
-            debugger.iter().for_each(|debugger| debugger.tell_refusal(text));
-            let table = convert::error_table(lua, text)?;
-            if is_counted {
-                table.raw_set(COUNTED, true)?;
+        let (text, served) = match args {
+            None => {
+                ("ERR Lua redis lib command arguments must be strings or integers".into(), Served::Uncounted)
             }
-            Ok((native::ERROR, Value::Table(table)))
+            Some([]) => {
+                ("ERR Please specify at least one argument for this redis lib call".into(), Served::Uncounted)
+            }
+            Some(args) if what == native::CHECK => match self.acl_check(args, out) {
+                Ok(()) => return Served::Uncounted,
+                Err(text) => (text.into(), Served::Uncounted),
+            },
+            Some(args) => match self.call_from_lua(args, out) {
+                Ok(()) => return Served::Counted,
+                Err(Refusal::Error(refusal)) => {
+                    self.keys.stats.count_error(refusal.code());
+                    (refusal.to_string(), Served::Counted)
+                }
+                Err(Refusal::End(end)) => {
+                    self.vm.watch().set_end(end);
+                    return Served::Ended;
+                }
+            },
         };
-        let Some(args) = args else {
-            return error("ERR Lua redis lib command arguments must be strings or integers", false);
-        };
-        if args.is_empty() {
-            return error("ERR Please specify at least one argument for this redis lib call", false);
-        }
-        let args: SmallVec<[&[u8]; 8]> = args.iter().map(|a| a.as_slice()).collect();
-        self.out.clear();
-        self.out.set_resp3(self.vm.state().is_resp3.get());
+        self.debugger.iter().for_each(|debugger| debugger.tell_refusal(&text));
+        out.clear();
+        out.error(&text);
+        served
+    }
+
+    /// `redis.acl_check_cmd`: whether the script's user may run a command.
+    fn acl_check(&mut self, args: Args, out: &mut Reply) -> Result<(), &'static str> {
+        self.context.host.renew_user(&mut self.session);
+        let spec = self
+            .context
+            .engine
+            .table
+            .find(args)
+            .or(Err("ERR Invalid command passed to redis.acl_check_cmd()"))?;
+        out.set_resp3(true);
+        out.bool(self.session.check(spec, args).is_ok());
+        Ok(())
+    }
+
+    fn call_from_lua(&mut self, args: Args, out: &mut Reply) -> Result<(), Refusal> {
+        out.set_resp3(self.vm.state().is_resp3.get());
         if let Some(debugger) = &self.debugger {
-            debugger.tell_command(&args);
+            debugger.tell_command(args);
             if let Some(now) = debugger.take_now() {
                 self.context.now = now;
                 self.keys.now_ms = now.wall.0;
             }
         }
-        match self.call(&args) {
-            Ok(()) => {
-                if let Some(debugger) = &self.debugger {
-                    tell_reply(debugger, self.out.as_bytes());
-                }
-                let (value, is_error) = convert::to_lua(lua, self.out.as_bytes())?;
-                if let (true, Value::Table(table)) = (is_error, &value) {
-                    table.raw_set(COUNTED, true)?;
-                }
-                Ok((if is_error { native::ERROR } else { native::OK }, value))
-            }
-            Err(Refusal::Error(refusal)) => {
-                self.keys.stats.count_error(refusal.code());
-                error(&refusal.to_string(), true)
-            }
-            Err(Refusal::End(end)) => {
-                self.vm.watch().set_end(end);
-                ended(lua)
-            }
-        }
+        self.call(args, out)?;
+        self.debugger.iter().for_each(|debugger| tell_reply(debugger, out.as_bytes()));
+        Ok(())
     }
 
-    /// Carries out a command; its reply is in `out`.
-    fn call(&mut self, args: Args) -> Result<(), Refusal> {
+    /// Carries out a command.
+    fn call(&mut self, args: Args, out: &mut Reply) -> Result<(), Refusal> {
         let spec = match self.context.engine.table.resolve(args) {
             Ok(spec) => spec,
             Err(Error::Arity(_)) => {
@@ -761,7 +696,7 @@ impl Run<'_, '_> {
         self.keys.note_rights(&self.session, spec, args);
         match spec.command.run {
             Handler::Keys(_) => {
-                execute::run_one(self.context, spec, args, None, &mut self.out, self.keys, Waiting::InScript);
+                execute::run_one(self.context, spec, args, None, out, self.keys, Waiting::InScript);
                 self.has_read |= spec.has(flag::READONLY);
                 // They name the arguments by their addresses, which the next command's may have.
                 self.keys.set_places(Default::default());
@@ -773,15 +708,14 @@ impl Run<'_, '_> {
                             // It may lock the slot that was used last.
                             self.keys.locks.release();
                         }
-                        let result =
-                            execute::run_host(self.context, &mut self.session, spec, args, &mut self.out);
+                        let result = execute::run_host(self.context, &mut self.session, spec, args, out);
                         if let Ok((Outcome::Done, true)) = result {
                             self.keys.unit.push(self.keys.db, args);
                         }
                         matches!(result, Ok((Outcome::Done, _)))
                     }
                     _ => {
-                        execute::run_engine(self.context, spec, args, self.session.db, &mut self.out);
+                        execute::run_engine(self.context, spec, args, self.session.db, out);
                         true
                     }
                 };
@@ -827,7 +761,7 @@ impl Run<'_, '_> {
             self.context.host.denied(&denied, Context::Script, spec, args, &self.session);
             return Err(denied.error_in_script(self.session.denied_user(), spec).into());
         }
-        let flags = self.prepared.flags;
+        let flags = self.prepared.known.flags;
         let has = |set: u32| flags.has(set) && !flags.has(ScriptFlags::COMPAT);
         if (self.prepared.is_ro || has(ScriptFlags::NO_WRITES)) && spec.has(flag::WRITE | flag::MAY_REPLICATE)
         {
@@ -873,7 +807,7 @@ impl Run<'_, '_> {
             && !admission::is_one_server(self.context, &self.session)
             && !slots.iter().all(|slot| self.slots.contains(slot))
         {
-            let flags = self.prepared.flags;
+            let flags = self.prepared.known.flags;
             return match flags.has(ScriptFlags::COMPAT | ScriptFlags::ALLOW_CROSS_SLOT) {
                 true => refused(NOT_LOCAL),
                 false => refused("ERR Script attempted to access keys that do not hash to the same slot"),
@@ -976,7 +910,7 @@ impl Run<'_, '_> {
 
     fn give_up<T>(&mut self, retry: Retry) -> Result<T, Refusal> {
         if retry == Retry::Gate {
-            self.prepared.source.needs_gate().store(true, Ordering::Relaxed);
+            self.prepared.known.source.needs_gate().store(true, Ordering::Relaxed);
         }
         if !self.may_begin_again() {
             // A fault of `reach`. To end the node would lose more.

@@ -73,6 +73,9 @@ pub const FOR_ROUTER: u64 = 1 << 37;
 /// It may use a key in another database than its client's. While a slot moves key by key, nobody knows at which node that key is.
 pub const OTHER_DB: u64 = 1 << 38;
 
+/// With LONG: it looks at its size limit, so a worker tries it in line first.
+pub const OFTEN_SHORT: u64 = 1 << 39;
+
 /// Counts as set on every command.
 pub const ANY: u64 = 1 << 31;
 /// While its answer is made elsewhere, its client counts as blocked.

@@ -17,11 +17,13 @@ pub struct Foreign {
     /// By slot: it was another's, and empty.
     is_empty: Box<[bool]>,
     looked_at: Mono,
+    /// The version of the topology and the slots that were leaving, when all foreign slots were last found empty.
+    clean: Option<(u64, Vec<SlotRange>)>,
 }
 
 impl Default for Foreign {
     fn default() -> Foreign {
-        Foreign { is_empty: vec![false; Slot::COUNT].into(), looked_at: Mono(0) }
+        Foreign { is_empty: vec![false; Slot::COUNT].into(), looked_at: Mono(0), clean: None }
     }
 }
 
@@ -54,8 +56,13 @@ impl Foreign {
         let now = shared.env.now().mono;
         if now.since(self.looked_at) >= LOOK_AGAIN {
             self.is_empty.fill(false);
-            self.looked_at = now;
+            (self.looked_at, self.clean) = (now, None);
         }
+        let state = Some((topology.ver.0, leaving.to_vec()));
+        if self.clean == state {
+            return;
+        }
+        self.clean = None;
         let is_foreign = foreign_slots(topology, shard, leaving);
         for slot in Slot::all() {
             let is_empty = &mut self.is_empty[slot.index()];
@@ -69,6 +76,7 @@ impl Foreign {
             }
             self.is_empty[slot.index()] = true;
         }
+        self.clean = state;
     }
 }
 

@@ -30,11 +30,12 @@ enum Filter {
 pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let view = view(cx)?;
     let filter = parse(cx)?;
-    let is_shown = |slot: &Slot| {
-        let is_ours = view.owner(*slot).is_some_and(|owner| owner.shard == view.me().shard);
-        is_ours && !matches!(filter, Filter::Range(range) if !range.contains(*slot))
+    let ranges = view.node(&view.my_primary()).map_or(&[][..], |primary| &primary.slots);
+    let asked = |range: &SlotRange| match filter {
+        Filter::Range(asked) => SlotRange::new(range.first.max(asked.first), range.last.min(asked.last)),
+        Filter::Order { .. } => Some(*range),
     };
-    let mut rows = rows(cx, Slot::all().filter(is_shown));
+    let mut rows = rows(cx, ranges.iter().filter_map(asked).flat_map(|range| range.iter()).collect());
     if let Filter::Order { field, limit, is_ascending } = filter {
         let value = |row: &Row| row.1[field].unwrap_or(0);
         rows.sort_by_key(|row| if is_ascending { value(row) } else { u64::MAX - value(row) });
@@ -54,20 +55,22 @@ pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     Ok(HostOutcome::Done)
 }
 
-fn rows<E: Env>(cx: &HostCx<E>, slots: impl Iterator<Item = Slot>) -> Vec<Row> {
+fn rows<E: Env>(cx: &HostCx<E>, slots: Vec<Slot>) -> Vec<Row> {
     let shared = cx.shared();
     let ticks_per_us = shared.counters.ticks_per_us.load(Ordering::Relaxed).max(1);
-    let used = shared.observe.samples.lock().slot_totals.clone();
+    let used: Vec<_> = {
+        let totals = &shared.observe.samples.lock().slot_totals;
+        slots.iter().map(|slot| totals.get(slot.index()).copied().unwrap_or_default()).collect()
+    };
     let memory = SlotBytes::of(shared);
-    let row = |slot: Slot| {
-        let keys = shared.engine.keyspace.slot_len_of_all(slot);
-        let used = used.get(slot.index()).copied().unwrap_or_default();
+    let row = |(at, slot): (usize, Slot)| {
+        let (keys, used) = (shared.engine.keyspace.slot_len_of_all(slot), used[at]);
         let memory = memory.as_ref().and_then(|bytes| bytes.of_slot(slot, keys));
         let counted = [keys, used.ticks / ticks_per_us, used.received, used.sent].map(Some);
         let [keys, time, received, sent] = counted;
         (slot, [keys, time, received, sent, memory])
     };
-    slots.map(row).collect()
+    slots.into_iter().enumerate().map(row).collect()
 }
 
 fn parse<E: Env>(cx: &HostCx<E>) -> Result<Filter, Error> {

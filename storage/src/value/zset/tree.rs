@@ -387,8 +387,10 @@ impl Tree {
         self.index.scan(cursor, count, |place| {
             // The entry has only half of the hash; the tag is of the other half, so all members must be asked.
             let leaf = self.leaves.get(place.leaf());
+            let mut offset = leaf.offset(0);
             for i in 0..leaf.len() {
-                let member = leaf.member(i);
+                let member;
+                (member, offset) = leaf.member_at(i, offset);
                 if place.may_be(self.hash(member)) {
                     f(member, leaf.score(i));
                 }

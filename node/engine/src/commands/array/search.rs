@@ -14,7 +14,7 @@ pub const ARGREP: Command = Command {
     summary: "Returns the indexes of the elements of an array whose text matches.",
     complexity: "O(N*C) where N is the number of elements within the range and C what it takes to look at one",
     arity: -6,
-    flags: flag::READONLY | flag::LONG,
+    flags: flag::READONLY | flag::LONG | flag::OFTEN_SHORT,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
     args: &[
         Arg::key("key", 0),

@@ -322,7 +322,7 @@ pub const KEYS: Command = Command {
     summary: "Returns all key names that match a pattern.",
     complexity: "O(N) with N being the number of keys in the database.",
     arity: 2,
-    flags: flag::READONLY | flag::WHOLE_DB | flag::LONG,
+    flags: flag::READONLY | flag::WHOLE_DB | flag::LONG | flag::OFTEN_SHORT,
     acl: acl::KEYSPACE | acl::DANGEROUS,
     args: &[Arg::pattern("pattern")],
     tips: &["request_policy:all_shards", "nondeterministic_output_order"],
@@ -330,6 +330,8 @@ pub const KEYS: Command = Command {
     ..BASE
 };
 fn keys(cx: &mut Cx) -> Result<(), Error> {
+    // Each key may be in a slot of its own, which is locked for it.
+    cx.keys.size_limit.check(2 * cx.keys.engine.keyspace.len(cx.keys.db) as usize)?;
     let (pattern, budget) = (cx.args[1], cx.keys.budget());
     let mark = cx.out.mark();
     let mut count = 0;

@@ -8,6 +8,7 @@ use crate::Error;
 use crate::execute::command_context::{Cx, Waiting};
 use crate::keys::Keys;
 use crate::keys::budget::Repeats;
+use crate::keys::size_limit::BUILT;
 use crate::settings::notify;
 use crate::spec::{Arg, Begin, Command, Find, Group, Handler, KeySpec, acl, flag, key};
 use crate::text::number::parse_c_f64;
@@ -44,7 +45,7 @@ const ALPHA_ARG: Arg = Arg::word("sorting", "ALPHA").optional();
 pub const SORT: Command = Command {
     name: "sort",
     summary: "Sorts the elements of a list, a set or a sorted set, and returns or stores them.",
-    flags: flag::WRITE | flag::DENYOOM | flag::MOVABLE_KEYS | flag::ANY_KEY | flag::LONG,
+    flags: flag::WRITE | flag::DENYOOM | flag::MOVABLE_KEYS | flag::ANY_KEY | flag::LONG | flag::OFTEN_SHORT,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS), STORED],
     args: &[
         Arg::key("key", 0),
@@ -63,7 +64,7 @@ pub const SORT_RO: Command = Command {
     name: "sort_ro",
     summary: "Returns the sorted elements of a list, a set or a sorted set.",
     since: "7.0.0",
-    flags: flag::READONLY | flag::MOVABLE_KEYS | flag::ANY_KEY | flag::LONG,
+    flags: flag::READONLY | flag::MOVABLE_KEYS | flag::ANY_KEY | flag::LONG | flag::OFTEN_SHORT,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
     args: &[Arg::key("key", 0), BY_ARG, LIMIT_ARG, GET_ARG, ORDER_ARG, ALPHA_ARG],
     run: Handler::Keys(|cx| sort(cx, false)),
@@ -245,20 +246,29 @@ impl Elements {
                 (true, true) => (len - end, len - start),
             }
         };
-        let (mut elements, is_set): (Vec<Vec<u8>>, bool) =
-            match cx.keys.read(cx.args[1])?.map(|entry| entry.value()) {
-                None => (Vec::new(), false),
-                Some(ValueRef::List(list)) => {
-                    let (start, end) = in_part(list.len());
-                    (list.range(start, end).map(<[u8]>::to_vec).collect(), false)
-                }
-                Some(ValueRef::ZSet(set)) => {
-                    let (start, end) = in_part(set.len());
-                    (set.range(start, end).map(|(member, _)| member.to_vec()).collect(), false)
-                }
-                Some(ValueRef::Set(set)) => (set.iter().map(|member| member.to_vec()).collect(), true),
-                Some(_) => return Err(Error::WrongType),
-            };
+        let limit = cx.keys.size_limit;
+        let value = cx.keys.read(cx.args[1])?.map(|entry| entry.value());
+        let len = match value {
+            Some(ValueRef::List(list)) => list.len(),
+            Some(ValueRef::ZSet(set)) => set.len(),
+            Some(ValueRef::Set(set)) => set.len(),
+            _ => 0,
+        };
+        limit.check(len * BUILT)?;
+        value.map_or(Ok(()), |value| limit.check_value(value))?;
+        let (mut elements, is_set): (Vec<Vec<u8>>, bool) = match value {
+            None => (Vec::new(), false),
+            Some(ValueRef::List(list)) => {
+                let (start, end) = in_part(list.len());
+                (list.range(start, end).map(<[u8]>::to_vec).collect(), false)
+            }
+            Some(ValueRef::ZSet(set)) => {
+                let (start, end) = in_part(set.len());
+                (set.range(start, end).map(|(member, _)| member.to_vec()).collect(), false)
+            }
+            Some(ValueRef::Set(set)) => (set.iter().map(|member| member.to_vec()).collect(), true),
+            Some(_) => return Err(Error::WrongType),
+        };
         if request.is_unsorted && request.is_descending && !is_set {
             elements.reverse();
         }
@@ -298,6 +308,9 @@ impl Elements {
 
 fn sort(cx: &mut Cx, may_store: bool) -> Result<(), Error> {
     let mut request = Request::parse(cx, may_store)?;
+    // Patterns may name any number of large values.
+    let has_patterns = request.by.is_some() || !request.get.is_empty();
+    cx.keys.size_limit.check(if has_patterns { usize::MAX } else { 0 })?;
     let (mut elements, is_set) = Elements::load(cx, &request)?;
     // The order of a set's members is not defined: where it would show in data or in a script, they are sorted.
     if request.is_unsorted && is_set && (request.store.is_some() || cx.waiting == Waiting::InScript) {

@@ -15,6 +15,7 @@
 //! Invariant: bytes that are no valid form are an error, never a panic: any client may SET them.
 
 use crate::Error;
+use storage::with_wide_registers;
 
 /// Number of registers.
 pub const REGISTERS: usize = 1 << INDEX_BITS;
@@ -293,29 +294,46 @@ pub fn merge_into(registers: &mut Registers, hll: &[u8]) -> Result<(), Error> {
         });
     }
     // Unpacked in one loop and compared in another, each of which the compiler can vectorise.
-    for (part, bytes) in registers.chunks_exact_mut(256).zip(hll[HEADER..].chunks_exact(192)) {
-        let mut unpacked = [0; 256];
-        // Eight registers stand in six bytes.
-        for (eight, six) in unpacked.chunks_exact_mut(8).zip(bytes.chunks_exact(6)) {
-            let bits = u64::from_le_bytes([six[0], six[1], six[2], six[3], six[4], six[5], 0, 0]);
-            let bits = bits & 0xff_ffff | bits >> 24 << 32;
-            let bits = bits & 0x0000_0fff_0000_0fff | (bits & 0x00ff_f000_00ff_f000) << 4;
-            let bits = bits & 0x003f_003f_003f_003f | (bits & 0x0fc0_0fc0_0fc0_0fc0) << 2;
-            eight.copy_from_slice(&bits.to_le_bytes());
-        }
-        part.iter_mut().zip(unpacked).for_each(|(register, other)| *register = other.max(*register));
-    }
+    with_wide_registers(
+        #[inline(always)]
+        || {
+            for (part, bytes) in
+                registers.as_chunks_mut::<1024>().0.iter_mut().zip(hll[HEADER..].as_chunks::<768>().0)
+            {
+                let mut unpacked = [[0; 4]; 256];
+                // Four registers stand in three bytes.
+                for (four, [a, b, c]) in unpacked.iter_mut().zip(bytes.as_chunks().0) {
+                    let bits = u32::from(*a) | u32::from(*b) << 8 | u32::from(*c) << 16;
+                    *four = (bits & 63 | bits << 2 & 63 << 8 | bits << 4 & 63 << 16 | bits << 6 & 63 << 24)
+                        .to_le_bytes();
+                }
+                part.iter_mut()
+                    .zip(unpacked.as_flattened())
+                    .for_each(|(register, other)| *register = (*other).max(*register));
+            }
+        },
+    );
     Ok(())
 }
 
 /// Gives a dense value these registers.
 pub fn dense_set_all(hll: &mut [u8], registers: &Registers) {
-    for (six, eight) in hll[HEADER..].chunks_exact_mut(6).zip(registers.as_chunks::<8>().0) {
-        let bits = u64::from_le_bytes(*eight);
-        let bits = bits & 0x003f_003f_003f_003f | bits >> 2 & 0x0fc0_0fc0_0fc0_0fc0;
-        let bits = bits & 0x0000_0fff_0000_0fff | bits >> 4 & 0x00ff_f000_00ff_f000;
-        six.copy_from_slice(&(bits & 0xff_ffff | bits >> 32 << 24).to_le_bytes()[..6]);
-    }
+    with_wide_registers(
+        #[inline(always)]
+        || {
+            for (three, [a, b, c, d]) in
+                hll[HEADER..].as_chunks_mut().0.iter_mut().zip(registers.as_chunks().0)
+            {
+                *three = [a & 63 | b << 6, (b & 63) >> 2 | c << 4, (c & 63) >> 4 | d << 2];
+            }
+        },
+    );
+}
+
+/// The registers that are not 0, with their indexes.
+pub(super) fn raised(registers: &Registers) -> impl Iterator<Item = (usize, u8)> {
+    let parts = registers.as_chunks::<16>().0.iter().enumerate().filter(|(_, part)| **part != [0; 16]);
+    parts.flat_map(|(at, part)| (at * 16..).zip(*part)).filter(|(_, count)| *count > 0)
 }
 
 /// The estimated number of different elements.
@@ -334,9 +352,12 @@ pub fn count(hll: &[u8]) -> Result<u64, Error> {
 
 /// The estimate for registers of a byte each.
 pub fn count_registers(registers: &Registers) -> u64 {
-    let mut histogram = [0; 64];
-    registers.iter().for_each(|r| histogram[*r as usize & 63] += 1);
-    estimate(&histogram)
+    // Neighbours count in tables of their own: most are equal, and each addition would wait for the one before.
+    let mut tables = [[0u32; 64]; 8];
+    for eight in registers.as_chunks::<8>().0 {
+        tables.iter_mut().zip(eight).for_each(|(table, register)| table[*register as usize & 63] += 1);
+    }
+    estimate(&std::array::from_fn(|value| tables.iter().map(|table| table[value]).sum()))
 }
 
 fn estimate(histogram: &[u32; 64]) -> u64 {

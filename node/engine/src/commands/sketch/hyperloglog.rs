@@ -132,14 +132,14 @@ pub const PFMERGE: Command = Command {
 fn pfmerge(cx: &mut Cx) -> Result<(), Error> {
     let target = cx.args[1];
     let (registers, is_dense) = union(cx, &cx.args[1..])?;
-    let mut value = read(cx.keys, target)?.map_or_else(hll::empty, |bytes| bytes.to_vec());
+    let mut value = read(cx.keys, target)?.map_or_else(hll::empty, proto::copy::to_vec);
     if is_dense {
         hll::make_dense(&mut value)?;
         // The target is one of the sources.
         hll::dense_set_all(&mut value, &registers);
     } else {
-        for (index, count) in registers.iter().enumerate().filter(|(_, count)| **count > 0) {
-            hll::raise(&mut value, index, *count, cx.settings.hll_sparse_max_bytes)?;
+        for (index, count) in hll::raised(&registers) {
+            hll::raise(&mut value, index, count, cx.settings.hll_sparse_max_bytes)?;
         }
     }
     hll::invalidate(&mut value);

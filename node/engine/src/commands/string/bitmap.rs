@@ -146,15 +146,12 @@ fn count_ones(bytes: &[u8], first: u64, last: u64) -> u64 {
     let (at_first, at_last) = edges(first, last);
     let bytes = &bytes[(first >> 3) as usize..=(last >> 3) as usize];
     let outside = (bytes[0] & !at_first).count_ones() + (bytes[bytes.len() - 1] & !at_last).count_ones();
-    // Sums of 32 bits for a block are faster than one of 64 bits for all.
-    let in_block = |block: &[u8]| {
-        let words = block.chunks_exact(8);
-        let rest: u32 = words.remainder().iter().map(|b| b.count_ones()).sum();
-        let whole: u32 =
-            words.map(|w| u64::from_ne_bytes(w.try_into().expect("eight bytes")).count_ones()).sum();
-        (whole + rest) as u64
-    };
-    bytes.chunks(1 << 16).map(in_block).sum::<u64>() - outside as u64
+    let (words, rest) = bytes.as_chunks::<8>();
+    let whole: u64 = storage::with_wide_registers(
+        #[inline(always)]
+        || words.iter().map(|word| u64::from(u64::from_ne_bytes(*word).count_ones())).sum(),
+    );
+    whole + u64::from(rest.iter().map(|byte| byte.count_ones()).sum::<u32>()) - u64::from(outside)
 }
 
 pub const BITPOS: Command = Command {
@@ -293,12 +290,13 @@ impl Fold {
         Fold { op, seen: 0, bits: Vec::new(), aside: Vec::new() }
     }
 
+    #[inline(always)]
     fn add(&mut self, source: &[u8]) {
         self.seen += 1;
         if self.seen == 1 {
             match self.op {
-                Op::Diff | Op::Diff1 | Op::AndOr => self.aside = source.to_vec(),
-                _ => self.bits = source.to_vec(),
+                Op::Diff | Op::Diff1 | Op::AndOr => self.aside = proto::copy::to_vec(source),
+                _ => self.bits = proto::copy::to_vec(source),
             }
             return;
         }
@@ -327,6 +325,9 @@ impl Fold {
     }
 
     fn finish(mut self) -> Vec<u8> {
+        if matches!(self.op, Op::And | Op::Or | Op::Xor) {
+            return self.bits;
+        }
         let len = self.bits.len().max(self.aside.len());
         self.bits.resize(len, 0);
         self.aside.resize(len, 0);
@@ -377,7 +378,10 @@ fn bitop(cx: &mut Cx) -> Result<(), Error> {
     for key in &cx.args[3..] {
         let source = cx.keys.read_str(key)?.unwrap_or_default();
         limit.check_bytes(source.len())?;
-        fold.add(source);
+        storage::with_wide_registers(
+            #[inline(always)]
+            || fold.add(source),
+        );
     }
     let result = fold.finish();
     let len = result.len();

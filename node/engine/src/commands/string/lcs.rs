@@ -7,13 +7,16 @@ use crate::spec::{Arg, Command, Handler, KeySpec, flag, key};
 use crate::text::number::parse_i64;
 use storage::ValueRef;
 
+/// Cells of the table that cost as much as an element of a collection.
+const CELLS: u128 = 32;
+
 pub const LCS: Command = Command {
     name: "lcs",
     summary: "Finds the longest common subsequence of two string values.",
     since: "7.0.0",
     complexity: "O(N*M) where N and M are the lengths of s1 and s2, respectively",
     arity: -3,
-    flags: flag::READONLY | flag::LONG,
+    flags: flag::READONLY | flag::LONG | flag::OFTEN_SHORT,
     keys: &[KeySpec::range(1, 1, 1, key::RO | key::ACCESS)],
     args: &[
         Arg::key("key1", 0),
@@ -52,6 +55,7 @@ fn lcs(cx: &mut Cx) -> Result<(), Error> {
             "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len",
         ));
     }
+    cx.keys.size_limit.check((cells / CELLS) as usize)?;
     let table = Table::new(&a, &b);
     if is_len {
         cx.out.int(table.len() as i64);
@@ -83,9 +87,10 @@ fn lcs(cx: &mut Cx) -> Result<(), Error> {
 }
 
 fn text(cx: &mut Cx, index: usize) -> Result<Vec<u8>, Error> {
+    let limit = cx.keys.size_limit;
     match cx.keys.read(cx.args[index])?.map(|entry| entry.value()) {
         None => Ok(Vec::new()),
-        Some(ValueRef::Str(bytes)) => Ok(bytes.to_vec()),
+        Some(ValueRef::Str(bytes)) => limit.check_bytes(bytes.len()).map(|()| bytes.to_vec()),
         Some(_) => Err(Error::text("ERR The specified keys must contain string values")),
     }
 }
@@ -111,8 +116,10 @@ impl<'t> Table<'t> {
         let mut rows = cells.chunks_exact_mut(width);
         let mut above = rows.next().expect("a row for the empty prefix");
         for (byte, row) in a.iter().zip(rows) {
-            for j in 0..b.len() {
-                row[j + 1] = if *byte == b[j] { above[j] + 1 } else { above[j + 1].max(row[j]) };
+            let mut left = 0;
+            for ((cell, above), other) in row[1..].iter_mut().zip(above.windows(2)).zip(b) {
+                left = left.max(if byte == other { above[0] + 1 } else { above[1] });
+                *cell = left;
             }
             above = row;
         }

@@ -18,13 +18,13 @@ mod show;
 mod tests;
 
 use super::control::{End, Running, Watch};
-use super::native::CALL;
+use super::native::{CALL, Server};
 use super::sandbox::Sandbox;
 use crate::Args;
 use copied::{Copied, Copies};
 use input::leading_number;
 use mlua::chunk::ChunkMode;
-use mlua::{Function, Lua, MultiValue, Table, Value};
+use mlua::{Function, Lua, Table, Value};
 use native::Action;
 use proto::{Mono, Now};
 use std::cell::{Cell, RefCell, RefMut};
@@ -406,7 +406,7 @@ impl Debugger {
             }
             (b"r" | b"redis", rest @ [_, ..]) => {
                 drop(state);
-                return self.run_command(console, lua, rest);
+                return Ok(self.run_command(console, rest));
             }
             (b"p" | b"print", [name]) => {
                 state.asked = Asked::Local(name.clone());
@@ -429,17 +429,16 @@ impl Debugger {
         Ok(None)
     }
 
-    fn run_command(&self, console: &Console, lua: &Lua, args: &[Vec<u8>]) -> mlua::Result<Option<Action>> {
+    fn run_command(&self, console: &Console, args: &[Vec<u8>]) -> Option<Action> {
         // The command and its reply are told as they are step by step.
         self.state().is_stepping = true;
-        let result = console.call(lua, args);
+        console.call(args);
         self.state().is_stepping = false;
-        result?;
         if console.watch().has_ended() {
-            return Ok(Some(Action::End));
+            return Some(Action::End);
         }
         self.send();
-        Ok(None)
+        None
     }
 
     // What was found on Lua's stack.
@@ -641,7 +640,7 @@ pub(super) struct Console {
     /// The table behind the globals, and what scripts take for it.
     globals: Table,
     environment: Table,
-    holder: Table,
+    server: Rc<Server>,
     watch: *const Watch,
 }
 
@@ -651,7 +650,7 @@ impl Console {
         lua: &Lua,
         debugger: Rc<Debugger>,
         sandbox: &Sandbox,
-        holder: &Table,
+        server: Rc<Server>,
         watch: &Watch,
     ) -> mlua::Result<()> {
         watch.set_debugger(debugger.clone());
@@ -660,7 +659,7 @@ impl Console {
             protected: sandbox.protected.clone(),
             globals: sandbox.behind.clone(),
             environment: sandbox.globals.clone(),
-            holder: holder.clone(),
+            server,
             watch,
         };
         native::install(lua, console)
@@ -703,12 +702,7 @@ impl Console {
     }
 
     /// Calls a command as a script does.
-    fn call(&self, lua: &Lua, args: &[Vec<u8>]) -> mlua::Result<()> {
-        let call: Function = self.holder.raw_get(super::native::HELD)?;
-        let mut values = MultiValue::new();
-        for arg in args {
-            values.push_back(Value::String(lua.create_string(arg)?));
-        }
-        call.call::<MultiValue>((CALL, values)).map(drop)
+    fn call(&self, args: &[Vec<u8>]) {
+        self.server.serve(CALL, Some(&args.iter().map(Vec::as_slice).collect::<Vec<_>>()));
     }
 }
