@@ -91,7 +91,7 @@ fn a_watch_that_has_waited_for_an_owner_belongs_to_its_transaction() {
 
 #[test]
 fn a_transaction_that_holds_no_slots_is_noticed() {
-    let seed = ["--seed", "6", "--plain"];
+    let seed = ["--seed", "41", "--plain"];
     assert!(!city(&seed).contains("bank_rounds: 0"), "another seed is needed");
     let output =
         Command::new(env!("CARGO_BIN_EXE_city")).args(seed).args(["--mutation", "F10"]).output().unwrap();

@@ -60,10 +60,11 @@ fn each_way_to_read_gives_the_value_or_an_error() {
     // More than a ring takes at a time.
     const KEYS: usize = 300;
     for io_uring in ["yes", "no"] {
-        let (_server, mut client, folder) = start(&format!("--cold-io-uring {io_uring}"));
+        // With so much memory no value moves by itself, so each read can be counted.
+        let (_server, mut client, folder) = start(&format!("--cold-io-uring {io_uring} --maxmemory 1gb"));
         client.ok("CLIENT NO-TOUCH on");
         fill(&mut client, KEYS);
-        client.ok("DEBUG COLD *");
+        assert_eq!(client.ok("DEBUG COLD *").as_int(), Some(KEYS as i64));
         let all = client.ok(&(0..KEYS).fold("MGET".to_string(), |line, i| format!("{line} key:{i}")));
         assert!(all.as_list().unwrap().iter().map(|one| one.as_text().unwrap()).eq((0..KEYS).map(value)));
         assert_eq!(client.text("GET key:7"), value(7));
