@@ -50,8 +50,8 @@ SCENES = {
 class Line(TextClient):
     """A connection that can send without waiting for the reply."""
 
-    def __init__(self, port: int, is_tls: bool = False, reply_s: float = 10) -> None:
-        super().__init__(port, reply_s=reply_s)
+    def __init__(self, port: int, is_tls: bool = False) -> None:
+        super().__init__(port, reply_s=10)
         if is_tls:
             # The certificate is the one that `running` has just made.
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
