@@ -73,27 +73,26 @@ impl Cooler {
         if room.is_full() {
             return Some(Round::Nothing);
         }
-        let line = match self.line {
-            Some((found, line)) if now.mono.since(found) < LINE => line,
-            _ => {
-                let Some(line) = line::find(shared, keyspace, excess.saturating_mul(1 << self.poor)) else {
-                    return Some(Round::Nothing);
-                };
-                tier.set_line(line.age);
-                self.line.insert((now.mono, line)).1
-            }
-        };
+        if self.line.is_none_or(|(found, _)| now.mono.since(found) >= LINE) {
+            let line = line::find(shared, keyspace, excess.saturating_mul(1 << self.poor));
+            self.line = line.inspect(|line| tier.set_line(line.age)).map(|line| (now.mono, line));
+        }
+        // A sample can miss the few values that may leave. Without a line, all go that the walk finds among `KEYS_MAX` keys.
+        let (line, mut ends) = (self.line.map(|(_, line)| line), 0);
         let (mut gain, mut seen, Cooler { walk, batch, .. }) = (0, 0, &mut *self);
         self.is_at_end = loop {
             let is_more = walk.step(keyspace, &mut |slot, db, entry| {
                 seen += 1;
                 entry.forget_look(now.wall.0);
-                if line.is_beyond(entry.clock(), now.wall.0) && settings.cold.may_leave(&entry) {
+                let is_old = line.is_none_or(|line| line.is_beyond(entry.clock(), now.wall.0));
+                if is_old && settings.cold.may_leave(&entry) {
                     gain += entry.gain() as u64;
                     batch.add(keyspace, slot, db, entry);
                 }
             });
-            if !is_more
+            ends += u32::from(!is_more);
+            // Once round at least: the walk began anywhere.
+            if !is_more && (line.is_some() || gain > 0 || ends > 1)
                 || gain >= excess
                 || seen >= KEYS_MAX
                 || batch.len() as u64 >= BATCH_BYTES.min(room.step())
@@ -101,6 +100,9 @@ impl Cooler {
                 break !is_more;
             }
         };
+        if line.is_none() && self.batch.is_empty() {
+            return Some(Round::Nothing);
+        }
         match seen >= KEYS_MAX && self.batch.len() < POOR_BYTES && is_over(shared) {
             true => (self.line, self.poor) = (None, (self.poor + 1).min(8)),
             false => self.poor = 0,
@@ -316,6 +318,22 @@ mod tests {
         shared.settings.store(Arc::new(settings));
         assert_eq!(Cooler::default().round(&shared, keyspace).unwrap(), Round::Nothing);
         assert!(!is_cold("small"));
+    }
+
+    #[test]
+    fn a_value_leaves_although_samples_miss_it() {
+        let shared = node(0);
+        let (keyspace, mut cooler) = (&shared.engine.keyspace, Cooler::default());
+        let set = |i: u32, value: &[u8]| {
+            let (key, hash) = (key(i), keyspace.hash(&key(i)));
+            keyspace.lock_wait(Slot::of_key(&key)).db_mut(0).set_str(&key, hash, value, Expiry::None);
+        };
+        (0..10_000).for_each(|i| set(i, b"short"));
+        for i in 0..10 {
+            set(i, &VALUE);
+            cooler.make_room(&shared, keyspace);
+            assert!(is_cold(&shared, i), "{i}");
+        }
     }
 
     #[test]

@@ -36,8 +36,8 @@ pub fn age(lfu: Option<Lfu>, clock: u32, now_ms: i64) -> u32 {
     counter.map_or(idle_s, |counter| 255 - u32::from(counter))
 }
 
-/// The highest age beyond which `excess` bytes lie, by a sample of the keys whose values may leave memory. `None`: there are no such
-/// keys.
+/// The highest age beyond which `excess` bytes lie, by a sample of the keys whose values may leave memory. `None`: the sample has no
+/// such key.
 pub fn find<E: Env>(shared: &Shared<E>, keyspace: &Keyspace, excess: u64) -> Option<Line> {
     let all_settings = shared.settings();
     let settings = &all_settings.engine;
