@@ -56,6 +56,25 @@ fn a_plain_client_sees_one_server() {
 }
 
 #[test]
+fn a_library_is_not_said_to_be_loaded_while_a_primary_without_slots_keeps_another() {
+    let nodes = tests::Cluster::new().shards(2).witnesses(1).start();
+    let port = free_port();
+    nodes[0].client().ok(&format!("CONFIG SET router-port {port}"));
+    let load = |client: &mut Client, options: &[&str], version: u32| {
+        let code = format!("#!lua name=l\nredis.register_function('f', function() return {version} end)");
+        client.send(&[&["FUNCTION", "LOAD"], options, &[&code]].concat()).expect("sent");
+        client.receive_text()
+    };
+    let (mut router, mut witness) = (Client::connect(port).expect("the router listens"), nodes[2].client());
+    load(&mut witness, &[], 1);
+    assert!(load(&mut router, &[], 2).contains("already exists"));
+    assert!(!load(&mut router, &["REPLACE"], 2).contains("ERR"));
+    assert!(witness.run("FUNCTION LIST WITHCODE").contains("return 2"));
+    witness.ok("FUNCTION DELETE l");
+    assert_eq!(router.text("FUNCTION DELETE l"), "OK");
+}
+
+#[test]
 fn answers_come_in_the_order_of_the_commands() {
     let cluster = Cluster::start();
     let mut client = cluster.client();

@@ -266,9 +266,9 @@ impl Parts {
         let (is_resp3, parent) = (of.connection.is_resp3(), of.part.clone());
         Rc::new(Parts { how, keys, answers, pick, is_resp3, is_write: !of.is_read, stand_in, parent })
     }
-    /// Whether the error of a node that may be missing is the client's. A primary without slots need not have had the same libraries.
+    /// Whether the error of a node that may be missing is the client's. A primary without slots need not have had a library that is deleted.
     fn fails_by(&self, error: &[u8]) -> bool {
-        self.how == Join::AllSucceeded && !error.starts_with(b"-ERR Library ")
+        self.how == Join::AllSucceeded && !error.starts_with(b"-ERR Library not found")
     }
     /// The whole answer, when the last part has come.
     fn put(&self, place: usize, reply: &[u8]) -> Option<Vec<u8>> {

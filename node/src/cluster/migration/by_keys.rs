@@ -19,11 +19,12 @@ pub fn has_former_keys<E: Env>(shared: &Shared<E>, slot: Slot) -> bool {
         && foreign_slots(&topology, view.me().shard, &[])[slot.index()]
 }
 
-/// At the target, before it takes a slot. Its former keys would count again.
-pub async fn await_no_former_keys<E: Env>(shared: &Shared<E>, slot: Slot) {
+/// At the target, before it takes a slot. Its former keys would count again. False: it has lost its lease, and deletes no more.
+pub async fn await_no_former_keys<E: Env>(shared: &Shared<E>, slot: Slot) -> bool {
     while has_former_keys(shared, slot) {
         tokio::time::sleep(LOOK).await;
     }
+    shared.status(shared.env.now().mono).has_lease
 }
 
 /// At the source, once the slot is marked: ends when no command is under way that has not seen the mark, and so could make a key here

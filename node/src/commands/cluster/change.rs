@@ -282,7 +282,7 @@ pub fn set_slot<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let is_arriving = matches!(request, Request::Importing { .. })
         || matches!(request, Request::SlotTo { node, .. } if node == me);
     let (pending_reply, shared) = (cx.pending_reply(), cx.shared().clone());
-    let answer = Box::new(move |result: Result<Decided, Refusal>| {
+    let answer: Box<dyn FnOnce(_) + Send> = Box::new(move |result: Result<Decided, Refusal>| {
         tokio::task::spawn_local(async move {
             if is_leaving && result.is_ok() {
                 by_keys::await_earlier_commands(&shared, slot).await;
@@ -293,8 +293,10 @@ pub fn set_slot<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let shared = cx.shared().clone();
     if is_arriving && by_keys::has_former_keys(&shared, slot) {
         tokio::task::spawn_local(async move {
-            by_keys::await_no_former_keys(&shared, slot).await;
-            shared.control.ask(Command::Decide(request), answer);
+            match by_keys::await_no_former_keys(&shared, slot).await {
+                true => shared.control.ask(Command::Decide(request), answer),
+                false => answer(Err(Refusal::NoQuorum)),
+            }
         });
     } else {
         shared.control.ask(Command::Decide(request), answer);
