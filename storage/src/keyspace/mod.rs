@@ -229,8 +229,14 @@ impl Keyspace {
     /// Locks a slot, spinning for 1-2 µs at most. `None`: still held, the caller should do something else.
     #[inline]
     pub fn lock(&self, slot: Slot) -> Option<SlotGuard<'_>> {
+        self.lock_staging(slot, 0)
+    }
+    /// As [`Keyspace::lock`], with `own` as in [`Keyspace::try_lock_staging`].
+    #[inline]
+    pub fn lock_staging(&self, slot: Slot, own: u16) -> Option<SlotGuard<'_>> {
         let line = self.line(slot);
-        (line.lock().try_lock() || line.lock().spin_lock()).then(|| SlotGuard::new(self, line, slot))
+        (line.lock().try_lock() || line.lock().spin_lock())
+            .then(|| SlotGuard::with_stage(self, line, slot, own))
     }
     /// Locks a slot, yielding the thread while it is held. For background work, never for workers.
     pub fn lock_wait(&self, slot: Slot) -> SlotGuard<'_> {

@@ -37,6 +37,12 @@ impl ValueRef<'_> {
 }
 
 impl Keyspace {
+    #[inline]
+    fn try_lock_to_prefetch(&self, slot: Slot) -> Option<SlotGuard<'_>> {
+        let line = self.line(slot);
+        line.lock().try_lock().then(|| SlotGuard::to_prefetch(self, line, slot))
+    }
+
     /// Where a key is, whose slot's line is asked for: the first stage of looking it up.
     #[inline(never)] // of all that a key is hashed for one copy is enough
     pub fn key_ahead(&self, key: &[u8]) -> KeyAhead {
@@ -55,7 +61,7 @@ impl Keyspace {
             let mut held: ArrayVec<SlotGuard<'_>, TOGETHER> = ArrayVec::new();
             let mut ahead: ArrayVec<LookAhead<'_>, TOGETHER> = ArrayVec::new();
             for key in keys {
-                match self.try_lock(key.slot) {
+                match self.try_lock_to_prefetch(key.slot) {
                     Some(guard) => held.push(guard),
                     // Nearly always: not held by another thread.
                     None if held.iter().any(|guard| guard.slot() == key.slot) => {}
@@ -74,8 +80,10 @@ impl Keyspace {
         const TOGETHER: usize = 16;
         for draws in draws.chunks(TOGETHER) {
             draws.iter().for_each(|(slot, _)| prefetch(std::ptr::from_ref(self.line(*slot)).cast::<u8>()));
-            let held: ArrayVec<_, TOGETHER> =
-                draws.iter().filter_map(|(slot, rand)| Some((self.try_lock(*slot)?, *rand))).collect();
+            let held: ArrayVec<_, TOGETHER> = draws
+                .iter()
+                .filter_map(|(slot, rand)| Some((self.try_lock_to_prefetch(*slot)?, *rand)))
+                .collect();
             held.iter().for_each(|(guard, rand)| _ = guard.db(db).look_ahead(*rand));
             held.iter()
                 .filter_map(|(guard, rand)| guard.db(db).sample(*rand))
@@ -114,7 +122,7 @@ impl Keyspace {
     /// Calls `f` with the collection that is probably at a key, under its lock. Nothing, if it is locked or none is there.
     #[inline]
     fn on_value<R: Default>(&self, key: KeyAhead, home: u16, f: impl FnOnce(ValueRef<'_>) -> R) -> R {
-        let Some(_guard) = self.try_lock(key.slot) else { return R::default() };
+        let Some(_guard) = self.try_lock_to_prefetch(key.slot) else { return R::default() };
         let Some(seg) = self.root_ref(key.slot, home).locate(key.hash) else { return R::default() };
         // Another key with the same tag bits is a string nearly always.
         let is_collection = |entry: RawEntry| !matches!(entry.value(), ValueRef::Str(_) | ValueRef::Cold(_));

@@ -108,6 +108,11 @@ impl<'a> SlotGuard<'a> {
     pub(crate) fn new(keyspace: &'a Keyspace, line: &'a SlotLine, slot: Slot) -> SlotGuard<'a> {
         SlotGuard::with_stage(keyspace, line, slot, 0)
     }
+    /// As [`SlotGuard::new`], for who neither changes the slot nor tells anybody what is in it. No stage is committed for that.
+    #[inline]
+    pub(crate) fn to_prefetch(keyspace: &'a Keyspace, line: &'a SlotLine, slot: Slot) -> SlotGuard<'a> {
+        SlotGuard { keyspace, line, slot, not_sync: PhantomData }
+    }
     /// As [`SlotGuard::new`], for a worker whose own stage has the mark `own`.
     #[inline]
     pub(crate) fn with_stage(

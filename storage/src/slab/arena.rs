@@ -15,6 +15,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub(super) const ARENAS_MAX: usize = 64;
 /// Lists of a class, by quarters of a span's capacity.
 const BUCKETS: usize = 4;
+/// A class of objects up to this size keeps its last span when that is empty. Otherwise a key that comes and goes, such as a queue,
+/// would take a span from the pool, which all threads share, and give it back each time.
+const KEPT_SIZE_MAX: usize = 256;
 /// Looks at a held lock before the thread yields: the holder is ten instructions from the end unless it lost its core.
 const SPINS: u32 = 100;
 /// Looks before the thread sleeps for a moment.
@@ -252,7 +255,8 @@ impl Class {
             } else {
                 self.rank(span, used, class);
             }
-            if used == 0 {
+            let is_gone = used == 0 && (self.spans > 1 || SIZES[class] as usize > KEPT_SIZE_MAX);
+            if is_gone {
                 let bucket = *span.header().bucket as usize;
                 unlink(&mut self.buckets[bucket], span);
                 self.spans -= 1;
@@ -260,7 +264,7 @@ impl Class {
                     self.current = None;
                 }
             }
-            used == 0
+            is_gone
         }
     }
 

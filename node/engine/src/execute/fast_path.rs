@@ -140,7 +140,7 @@ impl<'g> FastPath<'g> {
             }
         }
         let keys = &mut self.keys;
-        if places.is_empty() || !keys.locks.try_take(&mut places) {
+        if places.is_empty() || !keys.locks.try_take(&mut places, context.local.staging.mark) {
             return None;
         }
         // In database 0 their memory was asked for with that of the batch.

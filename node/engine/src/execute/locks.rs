@@ -27,29 +27,35 @@ impl<'g> Locks<'g> {
     /// Locks `slots`, which ascend. `Err`: this slot is held by another for longer than one spins; nothing is locked.
     #[inline(always)] // returned through memory it costs a stall
     pub fn take(keyspace: &'g Keyspace, slots: &[Slot]) -> Result<Locks<'g>, Slot> {
+        Locks::take_staging(keyspace, slots, 0)
+    }
+
+    /// As [`Locks::take`], for a command whose writes go behind those of the stage with the mark `own`: that is not committed for it.
+    #[inline(always)]
+    fn take_staging(keyspace: &'g Keyspace, slots: &[Slot], own: u16) -> Result<Locks<'g>, Slot> {
         let [first, more @ ..] = slots else {
             return Ok(Locks::none(keyspace));
         };
-        let Some(guard) = keyspace.lock(*first) else { return Err(*first) };
-        let more = if more.is_empty() { Vec::new() } else { Locks::take_more(keyspace, more)? };
+        let Some(guard) = keyspace.lock_staging(*first, own) else { return Err(*first) };
+        let more = if more.is_empty() { Vec::new() } else { Locks::take_more(keyspace, more, own)? };
         Ok(Locks { first: Some(guard), more, ..Locks::none(keyspace) })
     }
 
     /// Locks the slots of keys, when none is held, without waiting for any: so their order does not matter. False: one of
-    /// them is not free, or there is something special about it; nothing is locked.
-    pub(crate) fn try_take(&mut self, places: &mut Places) -> bool {
+    /// them is not free, or there is something special about it; nothing is locked. `own`: see [`Locks::take_staging`].
+    pub(crate) fn try_take(&mut self, places: &mut Places, own: u16) -> bool {
         debug_assert!(self.is_empty());
         self.is_ascending = false;
         self.more.reserve(places.more.len());
-        let is_taken = places.more.iter_mut().all(|place| self.try_take_one(&mut place.at));
+        let is_taken = places.more.iter_mut().all(|place| self.try_take_one(&mut place.at, own));
         if !is_taken {
             self.release();
         }
         is_taken
     }
     #[inline]
-    fn try_take_one(&mut self, at: &mut At) -> bool {
-        if let Some(guard) = self.keyspace.try_lock(at.slot) {
+    fn try_take_one(&mut self, at: &mut At, own: u16) -> bool {
+        if let Some(guard) = self.keyspace.try_lock_staging(at.slot, own) {
             let is_plain = guard.state().is_plain();
             at.guard = self.len() as u32;
             match self.first {
@@ -71,10 +77,10 @@ impl<'g> Locks<'g> {
         }
     }
 
-    fn take_more(keyspace: &'g Keyspace, slots: &[Slot]) -> Result<Vec<SlotGuard<'g>>, Slot> {
+    fn take_more(keyspace: &'g Keyspace, slots: &[Slot], own: u16) -> Result<Vec<SlotGuard<'g>>, Slot> {
         let mut guards = Vec::with_capacity(slots.len());
         for slot in slots {
-            guards.push(keyspace.lock(*slot).ok_or(*slot)?);
+            guards.push(keyspace.lock_staging(*slot, own).ok_or(*slot)?);
         }
         Ok(guards)
     }
@@ -93,7 +99,16 @@ impl<'g> Locks<'g> {
         }
     }
 
-    /// As [`Locks::take_for`], for commands with these flags whose keys have these hashes. A long command reserves its keys. Others
+    /// As [`Locks::take_for`], for a command or a script of a client, whose writes go through the worker's stage.
+    #[inline(always)]
+    pub(crate) fn take_for_client(context: &ExecContext<'g>, slots: &[Slot]) -> Result<Locks<'g>, Slot> {
+        match context.exclusive {
+            Some(_) => Locks::take_for(context, slots),
+            None => Locks::take_staging(&context.engine.keyspace, slots, context.local.staging.mark),
+        }
+    }
+
+    /// As [`Locks::take_for_client`], for commands with these flags whose keys have these hashes. A long command reserves its keys. Others
     /// get into its slots, unless they want one of them.
     #[inline(always)]
     pub(crate) fn take_for_keys<I: Iterator<Item = u64>>(
@@ -109,7 +124,7 @@ impl<'g> Locks<'g> {
             return Locks::reserve(context, slots, &mut hashes());
         }
         let keyspace = &context.engine.keyspace;
-        Locks::take(keyspace, slots).or_else(|_| Locks::take_beside(keyspace, slots, &mut hashes()))
+        Locks::take_for_client(context, slots).or_else(|_| Locks::take_beside(keyspace, slots, &mut hashes()))
     }
 
     #[cold]
@@ -119,7 +134,7 @@ impl<'g> Locks<'g> {
         hashes: &mut dyn Iterator<Item = u64>,
     ) -> Result<Locks<'g>, Slot> {
         let (keyspace, keys) = (&context.engine.keyspace, hashes.collect());
-        let reservation = keyspace.reserve(keys, Locks::take_more(keyspace, slots)?.into_iter());
+        let reservation = keyspace.reserve(keys, Locks::take_more(keyspace, slots, 0)?.into_iter());
         context.host.has_reserved();
         Ok(Locks { reservation: Some(Box::new(reservation)), ..Locks::none(keyspace) })
     }

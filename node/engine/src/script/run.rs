@@ -279,7 +279,7 @@ pub(crate) fn execute(
         Taken::Runs(token) => token,
         Taken::Not(outcome) => return Ok(outcome),
     };
-    let locks = match Locks::take_for(context, &slots) {
+    let locks = match Locks::take_for_client(context, &slots) {
         Ok(locks) => locks,
         Err(slot) => return execute::held(context, slot),
     };
