@@ -24,6 +24,8 @@ from harness import SERVER, Failure, check
 from harness.peers import conda_server
 
 PEERS = {"redis8": "redis-server=8.8", "valkey": "valkey-server=9.1"}
+# Single rounds differ by a fifth, so a row that seems dearer than the better peer gets at least this many.
+DEAR_ROUNDS = 5
 
 
 def expanded(row: str) -> Iterator[str]:
@@ -66,6 +68,11 @@ def check_coverage(rows: dict[str, list[str]]) -> None:
     print(f"{len(names)} commands: {len(names) - len(rest)} have a row, {len(rest)} are left out")
 
 
+def is_dear(times: dict[str, list[float]]) -> bool:
+    medians = {name: statistics.median(each) for name, each in times.items()}
+    return OURS in medians and medians[OURS] > min(medians.values())
+
+
 def sweep(paths: dict[str, str], rows: dict[str, list[str]], rounds: int, seconds: float) -> dict[str, dict[str, float]]:
     """The median of each server for each row. A server that refuses a row has no figure for it."""
     figures = {}
@@ -75,7 +82,9 @@ def sweep(paths: dict[str, str], rows: dict[str, list[str]], rounds: int, second
             for row in rows[scene]:
                 label = row if scene == "plain" else f"[{scene}] {row}"
                 times: dict[str, list[float]] = {name: [] for name in started}
-                for number in range(rounds):
+                for number in range(max(rounds, DEAR_ROUNDS)):
+                    if number == rounds and not is_dear(times):
+                        break
                     for name in list(times)[:: -1 if number % 2 else 1]:
                         try:
                             times[name].append(measure(*started[name], scene, row, seconds))
