@@ -3,24 +3,26 @@
 //! Invariant: what is wrong with a file is said with its name, and ends the start; nothing is served from half a file.
 
 use super::aof_files::{Found, LogFiles};
+use super::key_batch::{Inserted, KeyBatch, Target, delay};
 use super::replay::{Applier, ApplyError};
 use super::thin_base;
+use super::thread_pool::ThreadPool;
 use crate::cold::loading::RoomMaker;
 use crate::env::Env;
 use crate::shared::Shared;
-use arrayvec::ArrayVec;
 use proto::{Epoch, Offset, ReplId, Slot};
 use std::fmt;
 use std::io::Read;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
-use storage::aof::{AofError, AofOptions, Part, load_parts};
-use storage::rdb::{Decoder, Event, LoadOptions, Packed, RdbError, Record, StrRecord, ThinRecord, ThinValue};
-use storage::{Content, GateReader, KeyAhead, Keyspace};
+use storage::aof::{AofError, AofOptions, Part, UNITS_MAX, load_batches};
+use storage::rdb::{Decoder, Event, LoadOptions, Packed, RdbError, Section};
+use storage::{GateReader, Keyspace};
 
 /// Bytes read from a file at a time.
 const CHUNK_BYTES: usize = 1 << 20;
+/// Commands of the log that several threads share at a time. Choice: a millisecond of work.
+const SHARED_UNITS_MAX: usize = 4096;
 
 /// What an RDB file brought.
 #[derive(Clone, Debug, Default)]
@@ -147,7 +149,7 @@ impl<E: Env> RdbLoader<E> {
     /// Takes the next bytes. Returns whether the file's end mark was among them.
     pub fn push(&mut self, bytes: &[u8]) -> Result<bool, LoadError> {
         self.decoder.push(bytes);
-        self.keys.take_all(|bytes| Ok(self.decoder.next_packed(bytes)?))?;
+        self.keys.take_all(&mut self.decoder, false)?;
         Ok(self.decoder.is_ended())
     }
     /// As [`RdbLoader::push`] of the last bytes: an error unless the file is complete. A long value is tried again only
@@ -158,7 +160,7 @@ impl<E: Env> RdbLoader<E> {
     }
     /// No more bytes will come: an error unless the file is complete.
     pub fn finish(&mut self) -> Result<(), LoadError> {
-        self.keys.take_all(|_| Ok(self.decoder.next_at_end()?.map(Packed::Event)))
+        self.keys.take_all(&mut self.decoder, true)
     }
     /// Bytes that came behind the end mark.
     pub fn rest(&self) -> &[u8] {
@@ -190,6 +192,9 @@ struct KeyLoader<E: Env> {
     pub(super) into: Into,
     /// `None`: there is no cold tier.
     room: Option<RoomMaker<E>>,
+    batch: KeyBatch,
+    /// `None`: all is done on the caller's thread.
+    pool: Option<ThreadPool>,
 }
 
 /// Where events go, and what they have brought.
@@ -203,27 +208,14 @@ struct Into {
     left_out: u64,
     /// The head of the file names the store of this node.
     is_of_own_store: bool,
-    /// Keys whose places in memory are asked for together, before the first of them is put there.
-    ready: Vec<(Ready, KeyAhead)>,
-    /// Short strings of `ready` with their keys, one behind the other.
-    bytes: Vec<u8>,
 }
 
-/// A key that is to be put into the keyspace.
-enum Ready {
-    Packed(StrRecord),
-    Alone(Box<Record>),
-    Thin(Box<ThinRecord>),
+/// Whether several threads load. With `cold-dir` one thread does, and makes room after every few keys.
+fn shares_work<E: Env>(shared: &Shared<E>) -> bool {
+    shared.inboxes.len() > 1
+        && shared.engine.keyspace.tier().is_none()
+        && shared.settings().load_delay_us == 0
 }
-
-/// Where the value of a key is.
-enum Source<'a> {
-    File(Content<'a>),
-    Flash(ThinValue),
-}
-
-/// Keys that are put in together: what a worker looks up at a time.
-const TOGETHER: usize = 32;
 
 /// The access clock of what is loaded now.
 fn fresh_clock<E: Env>(shared: &Shared<E>) -> u32 {
@@ -237,6 +229,8 @@ impl<E: Env> KeyLoader<E> {
         let gate = (!rule.is_exclusive).then(|| shared.engine.keyspace.gate().register());
         KeyLoader {
             room: RoomMaker::new(&shared),
+            batch: KeyBatch::default(),
+            pool: shares_work(&shared).then(ThreadPool::default),
             shared,
             gate,
             into: Into {
@@ -247,37 +241,54 @@ impl<E: Env> KeyLoader<E> {
                 loaded: Loaded::default(),
                 left_out: 0,
                 is_of_own_store: false,
-                ready: Vec::new(),
-                bytes: Vec::new(),
             },
         }
     }
-    /// Puts in all that `next` finds. It appends short strings to the bytes that it gets.
-    fn take_all(
-        &mut self,
-        mut next: impl FnMut(&mut Vec<u8>) -> Result<Option<Packed>, LoadError>,
-    ) -> Result<(), LoadError> {
-        while let Some(found) = next(&mut self.into.bytes)? {
+    /// Puts in all that the decoder has. `is_last`: no more bytes will come.
+    fn take_all(&mut self, decoder: &mut Decoder, is_last: bool) -> Result<(), LoadError> {
+        loop {
             if self.shared.state.is_shutting_down.load(Ordering::Relaxed) {
                 return Err(LoadError::Ended);
             }
-            let other = self.into.make_ready(&self.shared, found);
-            if other.is_some() || self.into.ready.len() == TOGETHER {
+            let sections = if self.pool.is_some() { decoder.next_sections() } else { Vec::new() };
+            if !sections.is_empty() {
+                self.insert_sections(&sections)?;
+                continue;
+            }
+            let found = match is_last {
+                true => decoder.next_at_end()?.map(Packed::Event),
+                false => decoder.next_packed(&mut self.batch.bytes)?,
+            };
+            let Some(found) = found else { return self.insert(None) };
+            let other = self.batch.add(self.into.keyspace(&self.shared), found);
+            if other.is_some() || self.batch.is_full() {
                 self.insert(other)?;
             }
         }
-        self.insert(None)
     }
 
-    /// Puts in the keys that are ready, then takes what came behind them.
+    /// Puts in the keys of the batch, then takes what came behind them.
     fn insert(&mut self, other: Option<Event>) -> Result<(), LoadError> {
-        let inside = self.gate.as_mut().map(GateReader::enter_wait);
-        self.into.insert_ready(&self.shared)?;
-        other.map_or(Ok(()), |event| self.into.take_other(&self.shared, event))?;
+        let (inside, mut count) = (self.gate.as_mut().map(GateReader::enter_wait), Inserted::default());
+        self.batch.insert(&self.into.target(&self.shared), &mut count)?;
+        self.into.take(&self.shared, count, other)?;
         drop(inside);
         self.make_room();
         Ok(())
     }
+
+    /// This thread holds the global lock for all that take part.
+    fn insert_sections(&mut self, sections: &[Section<'_>]) -> Result<(), LoadError> {
+        self.insert(None)?;
+        let _inside = self.gate.as_mut().map(GateReader::enter_wait);
+        let (target, pool) = (self.into.target(&self.shared), self.pool.as_mut().expect("it has sections"));
+        for result in pool.map(&self.shared, sections, |_, section| target.insert_section(section)) {
+            let (count, others) = result?;
+            self.into.take(&self.shared, count, others)?;
+        }
+        Ok(())
+    }
+
     fn make_room(&mut self) {
         if let Some(room) = &mut self.room {
             room.make(self.into.keyspace(&self.shared));
@@ -286,26 +297,29 @@ impl<E: Env> KeyLoader<E> {
 }
 
 impl Into {
-    /// Adds a key to those that are ready. Returns what is none.
-    fn make_ready<E: Env>(&mut self, shared: &Shared<E>, found: Packed) -> Option<Event> {
-        let (ready, ahead) = match found {
-            Packed::Str(record) => {
-                let at = self.bytes.len() - record.value_len - record.key_len;
-                let key = &self.bytes[at..at + record.key_len];
-                (Ready::Packed(record), self.keyspace(shared).key_ahead(key))
-            }
-            Packed::Event(Event::Key(record)) => {
-                let ahead = self.keyspace(shared).key_ahead(&record.key);
-                (Ready::Alone(record), ahead)
-            }
-            Packed::Event(Event::Thin(record)) => {
-                let ahead = self.keyspace(shared).key_ahead(&record.key);
-                (Ready::Thin(record), ahead)
-            }
-            Packed::Event(other) => return Some(other),
-        };
-        self.ready.push((ready, ahead));
-        None
+    fn target<'a, E: Env>(&'a self, shared: &'a Shared<E>) -> Target<'a, E> {
+        // Who shares the file's history hears of what expires by DEL, and may have heard meanwhile that it lives on.
+        let is_shared = self.loaded.replid.is_some() && self.loaded.offset.is_some();
+        Target {
+            shared,
+            keyspace: self.keyspace(shared),
+            skips_expired: self.rule.skips_expired && !is_shared,
+            may_replace: self.rule.may_replace,
+            now_ms: self.now_ms,
+            is_of_own_store: self.is_of_own_store,
+        }
+    }
+
+    /// Counts keys that were put in, and takes the events that came with them.
+    fn take<E: Env>(
+        &mut self,
+        shared: &Shared<E>,
+        count: Inserted,
+        others: impl IntoIterator<Item = Event>,
+    ) -> Result<(), LoadError> {
+        self.loaded.keys += count.keys;
+        self.loaded.expired += count.expired;
+        others.into_iter().try_for_each(|event| self.take_other(shared, event))
     }
 
     fn keyspace<'a, E: Env>(&'a self, shared: &'a Shared<E>) -> &'a Keyspace {
@@ -357,126 +371,6 @@ impl Into {
             Event::Key(_) | Event::Thin(_) | Event::Header { .. } | Event::Sizes { .. } | Event::End => {}
         }
         Ok(())
-    }
-
-    fn insert_ready<E: Env>(&mut self, shared: &Shared<E>) -> Result<(), LoadError> {
-        let (mut ready, mut bytes) = (std::mem::take(&mut self.ready), std::mem::take(&mut self.bytes));
-        let keys: ArrayVec<KeyAhead, TOGETHER> = ready.iter().map(|(_, key)| *key).collect();
-        let first_db = ready.first().map(|(ready, _)| match ready {
-            Ready::Packed(record) => record.db,
-            Ready::Alone(record) => record.db,
-            Ready::Thin(record) => record.db,
-        });
-        if let Some(db) = first_db.and_then(|db| u16::try_from(db).ok())
-            && db < self.keyspace(shared).databases()
-        {
-            self.keyspace(shared).prefetch(db, &keys);
-        }
-        let is_lfu = shared.settings().engine.maxmemory_policy.is_lfu();
-        let is_delayed = shared.settings().load_delay_us > 0;
-        let mut at = 0;
-        for (ready, ahead) in ready.drain(..) {
-            match ready {
-                Ready::Packed(record) => {
-                    let (key, rest) = bytes[at..].split_at(record.key_len);
-                    at += record.key_len + record.value_len;
-                    let StrRecord { db, expire_ms, idle_s, frequency, .. } = record;
-                    let about = About { db, expire_ms, idle_s, frequency };
-                    let source = Source::File(Content::Str(&rest[..record.value_len]));
-                    self.insert(shared, key, ahead, source, about, is_lfu)?;
-                }
-                Ready::Alone(record) => {
-                    let (about, source) = (About::of(&record), Source::File(Content::Owned(record.value)));
-                    self.insert(shared, &record.key, ahead, source, about, is_lfu)?;
-                }
-                Ready::Thin(record) => {
-                    self.insert(
-                        shared,
-                        &record.key,
-                        ahead,
-                        Source::Flash(record.value),
-                        About::of(&record),
-                        is_lfu,
-                    )?;
-                }
-            }
-            if is_delayed {
-                delay(shared);
-            }
-        }
-        bytes.clear();
-        (self.ready, self.bytes) = (ready, bytes);
-        Ok(())
-    }
-
-    fn insert<E: Env>(
-        &mut self,
-        shared: &Shared<E>,
-        key: &[u8],
-        KeyAhead { slot, hash }: KeyAhead,
-        source: Source<'_>,
-        about: About,
-        is_lfu: bool,
-    ) -> Result<(), LoadError> {
-        let keyspace = self.beside.as_ref().map_or(&*shared.engine.keyspace, |beside| &beside.keyspace);
-        let db = u16::try_from(about.db).ok().filter(|db| *db < keyspace.databases());
-        let db = db.ok_or(LoadError::Database(about.db))?;
-        let Into { rule, now_ms, loaded, is_of_own_store, .. } = self;
-        // Who shares the file's history hears of what expires by DEL, and may have heard meanwhile that it lives on.
-        let is_shared = loaded.replid.is_some() && loaded.offset.is_some();
-        if rule.skips_expired && !is_shared && about.expire_ms.is_some_and(|at| at < *now_ms) {
-            loaded.expired += 1;
-            return Ok(());
-        }
-        let mut guard = keyspace.lock_wait(slot);
-        let mut home = guard.db_mut(db);
-        let lacking = |what: &str| LoadError::Thin(what.into());
-        let entry = match source {
-            Source::File(content) => home.load(key, hash, content, about.expire_ms, rule.may_replace),
-            Source::Flash(_) if keyspace.tier().is_none() => return Err(lacking("none is set")),
-            Source::Flash(_) if !*is_of_own_store => {
-                return Err(lacking("the file thin-base there is missing or belongs to another base"));
-            }
-            Source::Flash(value) => home
-                .load_thin(key, hash, value, about.expire_ms)
-                .map_err(|error| lacking(&error.to_string()))?,
-        };
-        let entry = entry.ok_or_else(|| LoadError::Duplicate(key.to_vec()))?;
-        loaded.keys += 1;
-        match (about.idle_s, about.frequency) {
-            (Some(idle_s), _) if !is_lfu => {
-                let used_ms = now_ms.saturating_sub(idle_s.min(1 << 32) as i64 * 1000);
-                entry.set_clock(engine::keys::lru::fresh(used_ms, false));
-            }
-            (_, Some(count)) if is_lfu => {
-                entry.set_clock(engine::keys::lru::fresh(*now_ms, true) & !0xFF | count as u32);
-            }
-            _ => {}
-        }
-        Ok(())
-    }
-}
-
-/// What a file says about a key besides its value. See [`Record`].
-struct About {
-    db: u32,
-    expire_ms: Option<i64>,
-    idle_s: Option<u64>,
-    frequency: Option<u8>,
-}
-
-impl About {
-    fn of<V>(record: &Record<V>) -> About {
-        let Record { db, expire_ms, idle_s, frequency, .. } = *record;
-        About { db, expire_ms, idle_s, frequency }
-    }
-}
-
-/// `key-load-delay`, for tests of what happens meanwhile.
-fn delay<E: Env>(shared: &Shared<E>) {
-    let delay_us = shared.settings().load_delay_us;
-    if delay_us > 0 {
-        shared.env.stall(Duration::from_micros(delay_us));
     }
 }
 
@@ -656,7 +550,11 @@ fn load_log<E: Env>(shared: &Arc<Shared<E>>, files: &LogFiles) -> Result<Loaded,
         match part {
             Part::Rdb(mut rdb) => {
                 rdb.allow_thin();
-                keys.take_all(|bytes| Ok(rdb.next_packed(bytes)?))?;
+                let (decoder, path, is_last) = rdb.parts();
+                keys.take_all(decoder, is_last).map_err(|error| match error {
+                    LoadError::Rdb(error) => AofError::Rdb { file: path.into(), error }.into(),
+                    error => error,
+                })?;
             }
             Part::Units(units) => {
                 units.iter().for_each(|_| delay(shared));
@@ -668,7 +566,8 @@ fn load_log<E: Env>(shared: &Arc<Shared<E>>, files: &LogFiles) -> Result<Loaded,
         }
         Ok(())
     };
-    let report = load_parts(&*disk, files.dir(), &files.manifest, &options, &mut take)?;
+    let units_max = if shares_work(shared) { SHARED_UNITS_MAX } else { UNITS_MAX };
+    let report = load_batches(&*disk, files.dir(), &files.manifest, &options, units_max, &mut take)?;
     if let Some((path, tail)) = report.cut {
         match tail.corrupt {
             None => tracing::warn!("!!! Warning: short read while loading the AOF file {path}!!!"),

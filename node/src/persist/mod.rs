@@ -10,6 +10,7 @@ mod crash_tests;
 mod file_claim;
 mod flush;
 mod job;
+mod key_batch;
 pub mod load;
 mod rdb_save;
 mod relief;
@@ -24,6 +25,9 @@ pub(crate) mod tests;
 pub mod thin_base;
 #[cfg(test)]
 mod thin_base_tests;
+mod thread_pool;
+#[cfg(test)]
+mod threads_test;
 mod values_ahead;
 
 pub use aof_files::SyncedLog;

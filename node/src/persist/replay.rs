@@ -8,10 +8,12 @@
 //! Invariant: a transaction of which the end never comes changes nothing.
 
 mod host;
+mod lanes;
 mod plan;
 mod run;
 mod side_threads;
 
+use super::thread_pool::ThreadPool;
 use crate::env::Env;
 use crate::shared::Shared;
 use engine::{Local, Session};
@@ -61,7 +63,7 @@ impl fmt::Display for ApplyError {
 
 /// A piece of a stream that was carried out, or passed over.
 pub struct Applied<'a> {
-    /// Its bytes as they came: one unit, or one command that changes no data.
+    /// Its bytes as they came: one unit, or one command that changes no data. Units that ran on several threads come together.
     pub raw: &'a [u8],
     /// The slot of all its keys; `None`: of several, or none.
     pub slot: Option<Slot>,
@@ -91,6 +93,9 @@ pub struct Applier<E: Env> {
     /// The link whose stream this is. Nothing is carried out once that has ended.
     link: Option<u64>,
     side_threads: SideThreads,
+    pool: ThreadPool,
+    /// So many of the next stretches do not run in lanes.
+    passed_stretches: u32,
 }
 
 impl<E: Env> Applier<E> {
@@ -107,6 +112,8 @@ impl<E: Env> Applier<E> {
             errors: Failures::new(&shared),
             link: None,
             side_threads: SideThreads::new(),
+            pool: ThreadPool::default(),
+            passed_stretches: 0,
             shared,
         }
     }
@@ -141,6 +148,7 @@ impl<E: Env> Applier<E> {
         self.buffer.extend_from_slice(bytes);
         let buffer = std::mem::take(&mut self.buffer);
         let mut plan = Plan::default();
+        plan.stream = &buffer;
         let parsed = self.parse(&buffer, &mut plan);
         let result = self.run(&plan, each).and(parsed);
         let done: usize = plan.units.iter().map(|unit| unit.raw.len()).sum();

@@ -15,9 +15,13 @@ use storage::rdb::{Event, LoadOptions, RdbError};
 use storage::{Disk, MemDisk};
 
 pub fn node() -> Arc<Shared<Real>> {
+    node_of(1)
+}
+
+pub fn node_of(workers: usize) -> Arc<Shared<Real>> {
     let config = Config::default();
     let settings = NodeSettings::from(&config);
-    crate::node::build(Real::new(Arc::new(MemDisk::new())), config, settings, 1).0
+    crate::node::build(Real::new(Arc::new(MemDisk::new())), config, settings, workers).0
 }
 
 pub fn run<T>(work: impl Future<Output = T>) -> T {

@@ -18,6 +18,8 @@ use tokio::sync::oneshot;
 
 /// Bytes of the stream that are carried out at a time. Choice: less than a millisecond of short commands.
 const APPLY_BYTES: usize = 16 * 1024;
+/// The same where several threads share them. Choice: clients wait for half a millisecond or so.
+const LANES_BYTES: usize = 256 * 1024;
 /// Bytes of values on flash at which a piece ends early. Writes keep their values in memory, so a replica may be this far above its
 /// limit before it waits for room.
 const VALUE_BYTES_MAX: u64 = 512 * 1024;
@@ -81,7 +83,8 @@ async fn carry_out<E: Env>(shared: &Arc<Shared<E>>, applier: &mut Option<Applier
     let queue = &shared.replication.stream;
     let mut told = Told::default();
     let mut rest = bytes;
-    while let Some(mut piece) = rest.chunks(APPLY_BYTES).next() {
+    let has_lanes = shared.env.has_side_threads() && applier.as_ref().is_some_and(Applier::has_lanes);
+    while let Some(mut piece) = rest.chunks(if has_lanes { LANES_BYTES } else { APPLY_BYTES }).next() {
         wait_for_room(shared, || queue.is_end_awaited()).await;
         if hold(shared).await {
             *applier = None;

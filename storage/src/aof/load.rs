@@ -31,7 +31,7 @@ impl Default for AofOptions {
 pub enum Part<'a> {
     /// More of an RDB base or preamble. What is not read of it is left out.
     Rdb(RdbPart<'a>),
-    /// Some units of commands, 32 at most.
+    /// Some units of commands: 32 at most, or as many as [`load_batches`] was told.
     Units(&'a Units<'a>),
     /// So many bytes more of the files were read.
     Read(u64),
@@ -45,6 +45,10 @@ pub struct RdbPart<'a> {
 }
 
 impl RdbPart<'_> {
+    /// The decoder, the path of its file, and whether it has all bytes of that.
+    pub fn parts(&mut self) -> (&mut Decoder, &str, bool) {
+        (self.decoder, self.path, self.is_last)
+    }
     /// As [`Decoder::allow_thin`].
     pub fn allow_thin(&mut self) {
         self.decoder.allow_thin();
@@ -117,6 +121,8 @@ pub struct LoadReport {
 }
 
 const CHUNK: usize = 1 << 20;
+/// Units that are handed out together at most. Choice: as many keys as a worker looks up together.
+pub const UNITS_MAX: usize = 32;
 
 /// As [`load_parts`], each event and each unit by itself.
 pub fn load_manifest<E: From<AofError>>(
@@ -138,6 +144,18 @@ pub fn load_parts<E: From<AofError>>(
     options: &AofOptions,
     each: &mut dyn FnMut(Part<'_>) -> Result<(), E>,
 ) -> Result<LoadReport, E> {
+    load_batches(disk, dir, manifest, options, UNITS_MAX, each)
+}
+
+/// As [`load_parts`], with up to `units_max` units in a part.
+pub fn load_batches<E: From<AofError>>(
+    disk: &dyn Disk,
+    dir: &str,
+    manifest: &Manifest,
+    options: &AofOptions,
+    units_max: usize,
+    each: &mut dyn FnMut(Part<'_>) -> Result<(), E>,
+) -> Result<LoadReport, E> {
     let io = |file: &str, error| AofError::Io { file: file.into(), error };
     let mut report = LoadReport::default();
     let files: Vec<String> =
@@ -149,7 +167,7 @@ pub fn load_parts<E: From<AofError>>(
     }
     let count = files.len();
     for (i, path) in files.into_iter().enumerate() {
-        let tail = load_file_parts(disk, &path, options, &mut report.units, each)?;
+        let tail = load_file_parts(disk, &path, options, units_max, &mut report.units, each)?;
         let Some(tail) = tail else { continue };
         let may_cut = match tail.corrupt {
             None => options.load_truncated,
@@ -177,13 +195,14 @@ pub fn load_file<E: From<AofError>>(
     units: &mut u64,
     each: &mut dyn FnMut(Item) -> Result<(), E>,
 ) -> Result<Option<TornTail>, E> {
-    load_file_parts(disk, path, options, units, &mut |part| Item::each_of(part, each))
+    load_file_parts(disk, path, options, UNITS_MAX, units, &mut |part| Item::each_of(part, each))
 }
 
 fn load_file_parts<E: From<AofError>>(
     disk: &dyn Disk,
     path: &str,
     options: &AofOptions,
+    units_max: usize,
     units: &mut u64,
     each: &mut dyn FnMut(Part<'_>) -> Result<(), E>,
 ) -> Result<Option<TornTail>, E> {
@@ -207,7 +226,8 @@ fn load_file_parts<E: From<AofError>>(
         before = decoder.offset();
         buffer = decoder.rest().to_vec();
     }
-    Commands { source, buffer, at: 0, before, valid: before, found: Found::default() }.run(units, each)
+    Commands { source, buffer, at: 0, before, valid: before, found: Found::default(), units_max }
+        .run(units, each)
 }
 
 struct Source<'a> {
@@ -242,6 +262,7 @@ struct Commands<'a> {
     /// Offset behind the last whole unit.
     valid: u64,
     found: Found,
+    units_max: usize,
 }
 
 impl Commands<'_> {
@@ -267,7 +288,7 @@ impl Commands<'_> {
                     return Ok(Some(self.corrupt(what, each)?));
                 }
             }
-            if self.found.is_full() {
+            if self.found.len() >= self.units_max {
                 self.hand_out(units, each)?;
             }
         }

@@ -9,7 +9,10 @@ mod manifest;
 mod parse;
 mod units;
 
-pub use load::{AofOptions, Item, LoadReport, Part, RdbPart, TornTail, load_file, load_manifest, load_parts};
+pub use load::{
+    AofOptions, Item, LoadReport, Part, RdbPart, TornTail, UNITS_MAX, load_batches, load_file, load_manifest,
+    load_parts,
+};
 pub use manifest::{AofFile, FileKind, Manifest};
 pub use parse::{Command, encode_command};
 pub use units::{Unit, Units};

@@ -2,9 +2,6 @@
 
 use std::ops::Range;
 
-/// Units that are handed out together at most. Choice: as many keys as a worker looks up together.
-const UNITS_MAX: usize = 32;
-
 /// Units that were read together, in the order of the file. Their bytes stand in the reader's buffer.
 pub struct Units<'a> {
     buffer: &'a [u8],
@@ -74,9 +71,6 @@ impl Found {
     }
     pub(super) fn len(&self) -> usize {
         self.units.len()
-    }
-    pub(super) fn is_full(&self) -> bool {
-        self.units.len() >= UNITS_MAX
     }
     /// Whether a transaction has begun that has not ended.
     pub(super) fn is_open(&self) -> bool {

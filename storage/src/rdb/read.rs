@@ -5,6 +5,7 @@
 
 use super::crc64::crc64;
 use super::object::{Build, Input, Stop, read_value};
+use super::section::{self, Section};
 use super::{KEYS_AUX, RdbError, ThinValue, VALKEY_VERSIONS, VERSION_MAX, kind, op, skip, unread};
 use crate::value::Value;
 use crate::{Scale, Thresholds};
@@ -107,6 +108,8 @@ pub struct Decoder {
     need: usize,
     /// [`RETRY_STEP`], or less in a simulation.
     retry_step: usize,
+    /// [`SECTION_BYTES`], or less in a simulation.
+    section_bytes: usize,
     /// Checksum of all bytes before the place in `buffer` behind it.
     crc: u64,
     summed: usize,
@@ -123,12 +126,18 @@ pub struct Decoder {
     frequency: Option<u8>,
     /// Of hashes that are passed over.
     templates: skip::Templates,
+    /// No sections are looked for before this offset: the records up to there were too few.
+    sections_from: u64,
 }
 
 /// Below this many buffered bytes a value is tried again at every push.
 const RETRY_STEP: usize = 64 * 1024;
 /// Longest string that [`Decoder::next_packed`] packs: with more, an allocation of its own costs little.
 const PACKED_MAX: usize = 4096;
+/// Bytes of a section. Choice: a hundred microseconds of work, several times what it takes to wake a thread.
+const SECTION_BYTES: usize = 32 * 1024;
+/// Bytes that are made sections at a time. A section is copied, so a longer value must not be in one.
+const SECTIONS_BYTES_MAX: usize = 2 << 20;
 
 impl Decoder {
     pub fn new(options: LoadOptions) -> Decoder {
@@ -139,6 +148,7 @@ impl Decoder {
             before: 0,
             need: 0,
             retry_step: RETRY_STEP,
+            section_bytes: SECTION_BYTES,
             crc: 0,
             summed: 0,
             version: 0,
@@ -152,12 +162,13 @@ impl Decoder {
             idle_s: None,
             frequency: None,
             templates: skip::Templates::new(),
+            sections_from: 0,
         }
     }
 
     /// The same decoder, which takes smaller values for large ones.
     pub fn at_scale(self, scale: Scale) -> Decoder {
-        Decoder { retry_step: scale.of(RETRY_STEP), ..self }
+        Decoder { retry_step: scale.of(RETRY_STEP), section_bytes: scale.of(SECTION_BYTES), ..self }
     }
 
     /// The caller can find the values that a thin base names. Without this such a file is an error.
@@ -214,6 +225,41 @@ impl Decoder {
     /// As [`Decoder::next`], but appends a short string and its key to `bytes`, without an allocation for each.
     pub fn next_packed(&mut self, bytes: &mut Vec<u8>) -> Result<Option<Packed>, RdbError> {
         if self.buffer.len() - self.at < self.need { Ok(None) } else { self.decode(Some(bytes)) }
+    }
+
+    /// Passes over the whole records of keys that come next, if they make at least two sections. The caller decodes these, in any
+    /// order. Empty: nothing was passed over.
+    pub fn next_sections(&mut self) -> Vec<Section<'_>> {
+        let has_marks = self.expire_ms.is_some() || self.idle_s.is_some() || self.frequency.is_some();
+        if !self.started || self.ended || self.need > 0 || has_marks || self.offset() < self.sections_from {
+            return Vec::new();
+        }
+        let (start, end) = (self.at, self.buffer.len().min(self.at + SECTIONS_BYTES_MAX));
+        let (ends, keys) = section::find(&self.buffer[start..end], self.section_bytes, self.is_valkey);
+        let len = ends.last().copied().unwrap_or(0);
+        if ends.len() < 2 {
+            self.sections_from = self.offset() + len as u64 + 1;
+            return Vec::new();
+        }
+        (self.at, self.keys) = (start + len, self.keys + keys);
+        let mut from = start;
+        let section = |end: usize| {
+            let from = std::mem::replace(&mut from, start + end);
+            Section { of: self, bytes: &self.buffer[from..start + end], offset: self.before + from as u64 }
+        };
+        ends.into_iter().map(section).collect()
+    }
+
+    pub(super) fn of_section(&self, bytes: &[u8], offset: u64) -> Decoder {
+        Decoder {
+            buffer: bytes.to_vec(),
+            before: offset,
+            version: self.version,
+            is_valkey: self.is_valkey,
+            started: true,
+            db: self.db,
+            ..Decoder::new(self.options.clone())
+        }
     }
 
     fn decode_event(&mut self) -> Result<Option<Event>, RdbError> {

@@ -61,17 +61,24 @@ pub(super) fn value(
     }
 }
 
-/// Moves behind the elements of a collection, which is much quicker than to build it. Compressed strings are not checked. Other values
-/// are left alone.
-pub(super) fn elements(input: &mut Input<'_>, number: u8, is_valkey: bool) -> Result<(), Stop> {
+/// Moves behind the elements of a value, which is much quicker than to build it. Compressed strings are not checked. Returns whether
+/// that is the end of the value: a stream has more, and values of rare types are left alone.
+#[inline]
+pub(super) fn elements(input: &mut Input<'_>, number: u8, is_valkey: bool) -> Result<bool, Stop> {
     let strings = |input: &mut Input<'_>, count: u64| (0..count).try_for_each(|_| input.skip_string());
     let and_word =
         |input: &mut Input<'_>, count| strings(input, count).and_then(|()| input.u64_le().map(drop));
     let after_len = |input: &mut Input<'_>, count| input.len().and_then(|_| strings(input, count));
+    let stream = |input: &mut Input<'_>| each(input, |input| strings(input, 2)).map(|()| false);
     match number {
+        kind::STRING | kind::SET_INTSET | kind::SET_LISTPACK => input.skip_string(),
+        kind::ZSET_ZIPLIST | kind::ZSET_LISTPACK | kind::HASH_ZIPLIST | kind::HASH_LISTPACK => {
+            input.skip_string()
+        }
         kind::LIST | kind::SET | kind::LIST_QUICKLIST => each(input, |input| strings(input, 1)),
-        kind::HASH | kind::STREAM | kind::STREAM_2 | kind::STREAM_3 => each(input, |input| strings(input, 2)),
-        kind::STREAM_4 | kind::STREAM_5 if !is_valkey => each(input, |input| strings(input, 2)),
+        kind::HASH => each(input, |input| strings(input, 2)),
+        kind::STREAM | kind::STREAM_2 | kind::STREAM_3 => return stream(input),
+        kind::STREAM_4 | kind::STREAM_5 if !is_valkey => return stream(input),
         kind::ZSET => each(input, |input| strings(input, 1).and_then(|()| input.ascii_double().map(drop))),
         kind::ZSET_2 => each(input, |input| and_word(input, 1)),
         kind::LIST_QUICKLIST_2 => each(input, |input| after_len(input, 1)),
@@ -80,10 +87,12 @@ pub(super) fn elements(input: &mut Input<'_>, number: u8, is_valkey: bool) -> Re
             input.u64_le()?;
             each(input, |input| after_len(input, 2))
         }
+        kind::HASH_LISTPACK_EX if !is_valkey => input.u64_le().and_then(|_| input.skip_string()),
         kind::ARRAY => skip_array(input),
         kind::MODULE_2 => input.len().and_then(|_| skip_module_items(input, Input::skip_string)),
-        _ => Ok(()),
+        _ => return Ok(false),
     }
+    .map(|()| true)
 }
 
 /// The number of a template and of its fields, whose names follow.

@@ -247,24 +247,54 @@ fn file(records: &[(u16, Vec<u8>, Plain, Option<i64>)], format: Format) -> Vec<u
 
 type Keys = Vec<(u16, Vec<u8>, Plain, Option<i64>)>;
 
-/// Loads a file in pieces of `step` bytes.
+/// Loads a file in pieces of `step` bytes, and checks that it gives the same in sections.
 fn load_all(bytes: &[u8], step: usize) -> Result<(Keys, usize), RdbError> {
+    let [whole, in_sections] = [false, true].map(|has_sections| load_with(bytes, step, has_sections));
+    let [one, other] = [&whole, &in_sections].map(|loaded| loaded.as_ref().ok().map(|(all, _)| all));
+    assert!(one == other, "sections give something else");
+    whole.map(|(all, _)| all)
+}
+
+/// Returns also how many sections there were. Each has a single key.
+fn load_with(bytes: &[u8], step: usize, has_sections: bool) -> Result<((Keys, usize), usize), RdbError> {
     let mut decoder = Decoder::new(LoadOptions::default());
-    let (mut keys, mut others) = (Vec::new(), 0);
+    if has_sections {
+        decoder = decoder.at_scale(crate::Scale::halved(20));
+    }
+    let (mut keys, mut others, mut sections) = (Vec::new(), 0, 0);
     let mut take = |event| match event {
         Event::Key(r) => keys.push((r.db as u16, r.key, plain(r.value.as_ref()), r.expire_ms)),
         _ => others += 1,
     };
     for piece in bytes.chunks(step) {
         decoder.push(piece);
-        while let Some(event) = decoder.next()? {
+        loop {
+            for section in if has_sections { decoder.next_sections() } else { Vec::new() } {
+                let mut own = section.decoder();
+                take(own.next_at_end()?.expect("a key"));
+                assert_eq!(own.offset(), section.end());
+                sections += 1;
+            }
+            let Some(event) = decoder.next()? else { break };
             take(event);
         }
     }
     while let Some(event) = decoder.next_at_end()? {
         take(event);
     }
-    Ok((keys, others))
+    Ok(((keys, others), sections))
+}
+
+#[test]
+fn all_values_but_streams_come_in_sections() {
+    let records: Keys = sample_records().into_iter().map(|(_, key, value, at)| (0, key, value, at)).collect();
+    let others = records.iter().filter(|record| !matches!(record.2, Plain::Stream(_))).count();
+    for version in [9, 10, 11, 12, Format::VALKEY] {
+        let bytes = file(&records, Format { version, ..Format::default() });
+        let ((keys, _), sections) = load_with(&bytes, bytes.len(), true).unwrap();
+        assert_same(&keys, &records);
+        assert_eq!(sections, others - 1, "the first key is read with the mark that selects its database");
+    }
 }
 
 fn sample_records() -> Keys {
@@ -749,6 +779,8 @@ fn hashes_of_redis_with_fields_that_expire() {
     let table = b"\x18\x00\xd8\xc3,\xbb\x03\x00\x00\x04A\xf5\x01c\xc0\x03\x00\x01d\xc0\x04\x01\x01b\xc0\x02\x00\x01a\xc0\x01\
         \x0c\x00\xab\x02\x8b\xe7*\x06\xaa\x7f";
     for payload in [&packed[..], table] {
+        let mut input = object::Input::new(&payload[1..]);
+        assert!(skip::elements(&mut input, payload[0], false).unwrap() && input.at() == payload.len() - 11);
         let value = restore(payload, &Thresholds::default()).unwrap();
         let ValueRef::Hash(hash) = value.as_ref() else { panic!("a hash") };
         assert_eq!(hash.get(b"c"), Some(&b"3"[..]));

@@ -76,6 +76,9 @@ pub const OTHER_DB: u64 = 1 << 38;
 /// With LONG: it looks at its size limit, so a worker tries it in line first.
 pub const OFTEN_SHORT: u64 = 1 << 39;
 
+/// A write whose time grows with its arguments alone, although Redis does not call it FAST.
+pub const SHORT: u64 = 1 << 40;
+
 /// Counts as set on every command.
 pub const ANY: u64 = 1 << 31;
 /// While its answer is made elsewhere, its client counts as blocked.

@@ -138,7 +138,7 @@ impl<E: Env> Host for StreamHost<'_, E> {
 }
 
 /// No client waits behind a stream.
-struct Nobody;
+pub(super) struct Nobody;
 
 impl Mailbox for Nobody {
     fn deliver(&self, _session: u64, _reply: Vec<u8>, _written: u64) {}

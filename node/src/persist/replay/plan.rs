@@ -11,6 +11,8 @@ use storage::KeyAhead;
 #[derive(Default)]
 pub(super) struct Plan<'a> {
     pub units: Vec<Unit<'a>>,
+    /// The bytes of a stream, in which those of the units follow one another. Empty for the append-only file.
+    pub stream: &'a [u8],
     args: Vec<&'a [u8]>,
     /// The commands of transactions, and where their arguments are.
     queued: Vec<(&'static Spec, Range<usize>)>,
@@ -112,13 +114,19 @@ impl<'a> Plan<'a> {
         &self.args[unit.args.clone()]
     }
 
-    /// All commands in order, with those of transactions before their EXEC.
-    pub fn commands(&self) -> impl Iterator<Item = (&'static Spec, Args<'_>)> {
-        self.units.iter().flat_map(|unit| {
-            let queued = &self.queued[unit.queued.clone().unwrap_or_default()];
-            let queued = queued.iter().map(|(spec, args)| (*spec, &self.args[args.clone()]));
-            queued.chain(unit.spec.map(|spec| (spec, self.args(unit))))
-        })
+    /// The command of a unit, or those of its transaction.
+    #[inline]
+    pub fn own(&self, unit: &Unit) -> impl Iterator<Item = (&'static Spec, Args<'_>)> {
+        let queued = &self.queued[unit.queued.clone().unwrap_or_default()];
+        let queued = queued.iter().map(|(spec, args)| (*spec, &self.args[args.clone()]));
+        queued.chain(unit.spec.filter(|_| unit.queued.is_none()).map(|spec| (spec, self.args(unit))))
+    }
+
+    /// The bytes of units that follow one another in a stream.
+    pub fn raw(&self, units: Range<usize>) -> &'a [u8] {
+        let start = |unit: &Unit| self.stream.element_offset(unit.raw.first()?);
+        let (first, last) = (&self.units[units.start], &self.units[units.end - 1]);
+        start(first).zip(start(last)).map_or(&[], |(first, at)| &self.stream[first..at + last.raw.len()])
     }
 
     /// The first keys of units that follow one another.

@@ -1,4 +1,5 @@
 //! Runs the units of a plan in order: short commands by the fast path, long ones on side threads, a few under the exclusive global lock.
+//! Long stretches of short commands go to [`super::lanes`].
 
 use super::host::{Failures, StreamHost, batch_state, report};
 use super::plan::Plan;
@@ -9,16 +10,18 @@ use crate::persist::values_ahead::needs_lost_value;
 use crate::shared::Shared;
 use crate::verify::marks;
 use engine::stats::Stats;
-use engine::{FastPath, Outcome, execute};
+use engine::{ExecContext, FastPath, Outcome, Session, execute};
+use proto::Slot;
+use proto::resp::Reply;
 
 /// Units whose memory is asked for together. As in a worker.
-const PREFETCHED: usize = 32;
+pub(super) const PREFETCHED: usize = 32;
 
 /// How far a plan has come.
-struct Progress<'a> {
-    plan: &'a Plan<'a>,
+pub(super) struct Progress<'a> {
+    pub plan: &'a Plan<'a>,
     /// The database before each unit that has begun, and behind the last of them.
-    dbs: Vec<u16>,
+    pub dbs: Vec<u16>,
     /// Units that `each` has got.
     told: usize,
     /// The last unit, if it is a mark at which a digest is still to be taken.
@@ -28,7 +31,7 @@ struct Progress<'a> {
 
 impl Progress<'_> {
     /// The first unit that has not begun.
-    fn next(&self) -> usize {
+    pub fn next(&self) -> usize {
         self.dbs.len() - 1
     }
 
@@ -37,14 +40,28 @@ impl Progress<'_> {
         if errors.lacks_value {
             return;
         }
-        for at in self.told..running.unwrap_or(self.next()) {
-            let unit = &self.plan.units[at];
-            let link_command =
-                Some(self.plan.args(unit)).filter(|args| unit.spec.is_none() && !args.is_empty());
-            let (db, db_after) = (self.dbs[at], self.dbs[at + 1]);
-            (self.each)(&Applied { raw: unit.raw, slot: unit.slot, db, db_after, link_command });
-            self.told += 1;
+        while self.told < running.unwrap_or(self.next()) {
+            let unit = &self.plan.units[self.told];
+            self.tell_until(self.told + 1, unit.raw, unit.slot);
         }
+    }
+
+    /// Tells of all units that have begun, and at once of those between two that are not carried out.
+    pub fn tell_together(&mut self) {
+        while self.told < self.next() {
+            let count =
+                self.plan.units[self.told..self.next()].iter().take_while(|unit| unit.spec.is_some()).count();
+            let end = self.told + count.max(1);
+            self.tell_until(end, self.plan.raw(self.told..end), None);
+        }
+    }
+
+    #[inline]
+    fn tell_until(&mut self, end: usize, raw: &[u8], slot: Option<Slot>) {
+        let unit = &self.plan.units[self.told];
+        let link_command = Some(self.plan.args(unit)).filter(|args| unit.spec.is_none() && !args.is_empty());
+        (self.each)(&Applied { raw, slot, db: self.dbs[self.told], db_after: self.dbs[end], link_command });
+        self.told = end;
     }
 }
 
@@ -61,8 +78,14 @@ impl<E: Env> Applier<E> {
         if self.shared.replication.written.is_on() {
             self.note_written(plan);
         }
+        let mut stretches = self.stretches(plan);
         while progress.next() < plan.units.len() {
-            match self.run_shared(&mut progress)? {
+            if let Some(stretch) = stretches.pop_front_if(|stretch| stretch.start == progress.next()) {
+                self.run_lanes(&mut progress, stretch.end)?;
+                continue;
+            }
+            let end = stretches.front().map_or(plan.units.len(), |stretch| stretch.start);
+            match self.run_shared(&mut progress, end)? {
                 Outcome::NeedsGate => self.run_exclusive(&mut progress)?,
                 // Another command holds the slot. It ends soon, or is ended.
                 Outcome::Busy(_) => {
@@ -85,7 +108,7 @@ impl<E: Env> Applier<E> {
     #[cold]
     fn note_written(&self, plan: &Plan<'_>) {
         let mut db = self.session.db;
-        for (spec, args) in plan.commands() {
+        for (spec, args) in plan.units.iter().flat_map(|unit| plan.own(unit)) {
             if spec.full_name == "select" {
                 db = selected(args, self.shared.engine.keyspace.databases()).unwrap_or(db);
             }
@@ -95,9 +118,9 @@ impl<E: Env> Applier<E> {
         }
     }
 
-    /// Runs units under one hold of the global lock, until one cannot run or another thread wants the lock. Returns what became of the
-    /// last.
-    fn run_shared(&mut self, progress: &mut Progress<'_>) -> Result<Outcome, ApplyError> {
+    /// Runs units before `end` under one hold of the global lock, until one cannot run or another thread wants the lock. Returns what
+    /// became of the last.
+    fn run_shared(&mut self, progress: &mut Progress<'_>, end: usize) -> Result<Outcome, ApplyError> {
         let Applier { shared, gate, local, session, out, errors, side_threads, link, .. } = self;
         let (plan, keyspace) = (progress.plan, &shared.engine.keyspace);
         let _inside = gate.enter_wait();
@@ -109,7 +132,7 @@ impl<E: Env> Applier<E> {
         let has_side_threads = link.is_some() && shared.env.has_side_threads();
         let (mut fast_path, mut outcome) = (None, Outcome::Done);
         let has_losses = keyspace.tier().is_some_and(|tier| tier.has_losses());
-        while let Some(unit) = plan.units.get(progress.next()) {
+        while let Some(unit) = plan.units[..end].get(progress.next()) {
             let at = progress.next();
             if at.is_multiple_of(PREFETCHED) {
                 keyspace.prefetch(session.db, plan.keys(at..plan.units.len().min(at + PREFETCHED)));
@@ -122,20 +145,9 @@ impl<E: Env> Applier<E> {
                 break;
             }
             if let Some(spec) = unit.spec {
-                let (args, failed) = (plan.args(unit), stats.errors.get());
-                out.clear();
+                let failed = stats.errors.get();
                 context.may_move = has_side_threads && spec.names_its_keys();
-                let plain = spec.names_its_keys().then(|| {
-                    let fast_path =
-                        fast_path.get_or_insert_with(|| FastPath::open_replay(&mut context, session));
-                    fast_path.run(&mut context, session, spec, plan.keys(at..at + 1), args, unit.raw, out)
-                });
-                outcome = plain.flatten().unwrap_or_else(|| {
-                    fast_path.take().into_iter().for_each(|fast_path| fast_path.close(&mut context));
-                    // A transaction that had to wait is still there.
-                    session.multi = session.multi.take().or_else(|| plan.transaction(unit));
-                    execute(&mut context, session, &Ok(spec), args, None, out)
-                });
+                outcome = run_unit(&mut context, &mut fast_path, session, plan, at, out);
                 match outcome {
                     Outcome::Elsewhere => {
                         side_threads.begin(
@@ -190,8 +202,33 @@ impl<E: Env> Applier<E> {
     }
 }
 
+/// Runs the unit with this number, by the fast path if it can. That stays open for the next unit.
+#[inline]
+pub(super) fn run_unit<'g>(
+    context: &mut ExecContext<'g>,
+    fast_path: &mut Option<FastPath<'g>>,
+    session: &mut Session,
+    plan: &Plan<'_>,
+    at: usize,
+    out: &mut Reply,
+) -> Outcome {
+    let unit = &plan.units[at];
+    let (spec, args) = (unit.spec.expect("it is carried out"), plan.args(unit));
+    out.clear();
+    let plain = spec.names_its_keys().then(|| {
+        let fast_path = fast_path.get_or_insert_with(|| FastPath::open_replay(context, session));
+        fast_path.run(context, session, spec, plan.keys(at..at + 1), args, unit.raw, out)
+    });
+    plain.flatten().unwrap_or_else(|| {
+        fast_path.take().into_iter().for_each(|fast_path| fast_path.close(context));
+        // A transaction that had to wait is still there.
+        session.multi = session.multi.take().or_else(|| plan.transaction(unit));
+        execute(context, session, &Ok(spec), args, None, out)
+    })
+}
+
 /// Under the global lock: nothing is carried out for a link that has ended.
-fn look_at_link<E: Env>(shared: &Shared<E>, link: Option<u64>) -> Result<(), ApplyError> {
+pub(super) fn look_at_link<E: Env>(shared: &Shared<E>, link: Option<u64>) -> Result<(), ApplyError> {
     match link {
         Some(link) if link != shared.replication.link_number() => Err(ApplyError::Ended),
         _ => Ok(()),

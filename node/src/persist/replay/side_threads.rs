@@ -8,6 +8,7 @@ use super::host::{Failures, StreamHost, batch_state, local, report};
 use crate::env::Env;
 use crate::shared::Shared;
 use crossbeam::channel::{Receiver, Sender, unbounded};
+use engine::stats::Stats;
 use engine::{Local, Outcome, Session, Spec, execute};
 use proto::resp::{Limits, Reply, parse_request};
 use std::sync::Arc;
@@ -120,6 +121,11 @@ impl SideThreads {
     }
 }
 
+/// The counters of the thread with this number, which is below the number of workers.
+pub(super) fn stats<E: Env>(shared: &Shared<E>, index: usize) -> &Stats {
+    &shared.stats[2 * shared.inboxes.len() + index]
+}
+
 fn run<E: Env>(shared: &Shared<E>, index: usize, local: &mut Local, job: &Job, events: &Sender<Event>) {
     let tell = |event| events.send(event).expect("the stream waits for its commands");
     let mut spans = Vec::new();
@@ -128,7 +134,7 @@ fn run<E: Env>(shared: &Shared<E>, index: usize, local: &mut Local, job: &Job, e
     let args: Vec<&[u8]> = spans.iter().map(|span| span.of(&job.raw)).collect();
     let (mut session, mut out) = (Session::for_replay(), Reply::new(false));
     session.db = job.db;
-    let (settings, stats) = (shared.settings(), &shared.stats[2 * shared.inboxes.len() + index]);
+    let (settings, stats) = (shared.settings(), stats(shared, index));
     let (batch_state, errors) = (batch_state(shared, &settings), stats.errors.get());
     let mut host = StreamHost { shared, on_reserved: &|| tell(Event::Reserved) };
     let mut context = batch_state.exec_context(shared, stats, local, &mut host, None);

@@ -14,7 +14,7 @@ pub const DEL: Command = Command {
     summary: "Deletes one or more keys.",
     complexity: "O(N) where N is the number of keys, plus the number of elements of each collection.",
     arity: -2,
-    flags: flag::WRITE,
+    flags: flag::WRITE | flag::SHORT,
     keys: &[KeySpec::range(1, -1, 1, key::RM | key::DELETE)],
     args: &[Arg::key("key", 0).multiple()],
     tips: &["request_policy:multi_shard", "response_policy:agg_sum"],

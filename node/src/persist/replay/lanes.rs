@@ -1,0 +1,196 @@
+//! Runs a long stretch of units on several threads. Units that share a slot go to the same *lane*, and keep their order there.
+//!
+//! Invariant: no client sees that units of different lanes have changed their order. A replica holds the exclusive global lock for the
+//! stretch, and a node that loads its log serves nobody.
+//! Invariant: while clients wait for that lock, only commands run that take little time.
+
+use super::host::{Nobody, StreamHost, batch_state, report};
+use super::plan::{Plan, Unit};
+use super::run::{PREFETCHED, Progress, look_at_link, run_unit};
+use super::side_threads::PAUSE;
+use super::{Applier, ApplyError, selected};
+use crate::env::Env;
+use crate::shared::Shared;
+use crate::shared::batch_state::BatchState;
+use crate::verify::marks;
+use engine::spec::flag;
+use engine::{FastPath, Local, Outcome, Session, Spec};
+use proto::Slot;
+use proto::resp::Reply;
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use storage::KeyAhead;
+
+/// Units of a lane at least, on average. Choice: as long as it takes to wake a thread.
+const LANE_UNITS: usize = 128;
+/// Lanes for each thread: one that comes late leaves its lanes to the others.
+const LANES_EACH: usize = 4;
+/// The longest unit for which clients wait.
+const UNIT_BYTES_MAX: usize = 64 * 1024;
+/// Stretches that run on one thread after a long command has kept the global lock from being taken. Each attempt holds clients up.
+const PASSED_STRETCHES: u32 = 256;
+/// Stands for a slot in all units without keys, so that messages keep their order.
+const NO_SLOT: u16 = Slot::COUNT as u16;
+
+impl<E: Env> Applier<E> {
+    /// Whether stretches may run in lanes. With `cold-dir` a command may fail for its value, and nothing may overtake it then.
+    pub fn has_lanes(&self) -> bool {
+        self.shared.inboxes.len() > 1 && self.shared.engine.keyspace.tier().is_none()
+    }
+
+    /// The stretches of a plan that are worth several threads, in order.
+    pub(super) fn stretches(&self, plan: &Plan<'_>) -> VecDeque<Range<usize>> {
+        let len_min = 2 * self.shared.env.scale().of(LANE_UNITS);
+        let (mut stretches, mut start) = (VecDeque::new(), 0);
+        if plan.units.len() < len_min || !self.has_lanes() {
+            return stretches;
+        }
+        let is_alone = self.is_alone();
+        let fits = |spec: &Spec| match spec.names_its_keys() {
+            true => is_alone || spec.has(flag::FAST | flag::SHORT),
+            false => matches!(spec.full_name.as_str(), "select" | "publish" | "spublish"),
+        };
+        let is_in_order = |unit: &Unit| match unit.spec {
+            None => marks::is_mark(plan.args(unit)),
+            Some(_) => {
+                unit.raw.len() > UNIT_BYTES_MAX && !is_alone || !plan.own(unit).all(|(spec, _)| fits(spec))
+            }
+        };
+        for end in (0..=plan.units.len()).filter(|at| plan.units.get(*at).is_none_or(is_in_order)) {
+            stretches.extend((end - start >= len_min).then_some(start..end));
+            start = end + 1;
+        }
+        stretches
+    }
+
+    /// Whether no client looks at the data.
+    fn is_alone(&self) -> bool {
+        self.link.is_none() && self.shared.state.is_loading.load(Ordering::Acquire)
+    }
+
+    /// Runs the next units, up to `end`, in lanes; or none of them, if that cannot be done now.
+    pub(super) fn run_lanes(&mut self, progress: &mut Progress<'_>, end: usize) -> Result<(), ApplyError> {
+        let is_alone = self.is_alone();
+        let Applier { shared, gate, local, session, errors, link, pool, passed_stretches, .. } = self;
+        let (plan, start, keyspace) = (progress.plan, progress.next(), &shared.engine.keyspace);
+        let settings = shared.settings.load_full();
+        // Subscribers would see the order of the notifications.
+        if *passed_stretches > 0 || settings.engine.notify_keyspace_events != 0 && !is_alone {
+            *passed_stretches = passed_stretches.saturating_sub(1);
+            return Ok(());
+        }
+        let count =
+            ((end - start) / shared.env.scale().of(LANE_UNITS)).min(LANES_EACH * shared.inboxes.len());
+        let lanes = lanes(plan, start..end, count);
+        let (_inside, _closed) = match is_alone {
+            true => (Some(gate.enter_wait()), None),
+            false if let Some(closed) = keyspace.gate().try_close() => (None, Some(closed)),
+            false => {
+                *passed_stretches = PASSED_STRETCHES;
+                return Ok(());
+            }
+        };
+        look_at_link(shared, *link)?;
+        for unit in &plan.units[start..end] {
+            for (_, args) in plan.own(unit).filter(|(spec, _)| spec.full_name == "select") {
+                session.db = selected(args, keyspace.databases()).expect("the plan has checked it");
+            }
+            progress.dbs.push(session.db);
+        }
+        let (state, seed, dbs) = (batch_state(shared, &settings), local.rng.next_u64(), &progress.dbs);
+        let failures =
+            pool.map(shared, &lanes, |thread, lane| run_lane(shared, &state, thread, seed, plan, dbs, lane));
+        failures.iter().flatten().for_each(|(spec, reply)| report(errors, spec, reply));
+        progress.tell_together();
+        Ok(())
+    }
+}
+
+/// The numbers of these units in so many lanes.
+fn lanes(plan: &Plan<'_>, units: Range<usize>, count: usize) -> Vec<Vec<usize>> {
+    let mut groups = Groups((0..=NO_SLOT).collect());
+    let mut slot_of = |unit: &Unit| {
+        let mut slots = plan.own(unit).flat_map(|(spec, args)| match spec.names_its_keys() {
+            true => spec.slots(args).unwrap_or_default().iter().map(|slot| slot.number()).collect(),
+            false => smallvec::SmallVec::<[u16; 4]>::from_slice(&[NO_SLOT]),
+        });
+        let first = slots.next().unwrap_or(NO_SLOT);
+        slots.for_each(|slot| groups.join(first, slot));
+        first
+    };
+    let slots: Vec<u16> = (plan.units[units.clone()].iter())
+        .map(|unit| match (unit.spec, unit.slot) {
+            (Some(spec), Some(slot)) if spec.is_plain => slot.number(),
+            _ => slot_of(unit),
+        })
+        .collect();
+    let mut lanes: Vec<_> = (0..count).map(|_| Vec::with_capacity(2 * units.len() / count)).collect();
+    for (at, slot) in units.zip(slots) {
+        lanes[usize::from(groups.root(slot)) % count].push(at);
+    }
+    lanes
+}
+
+/// Slots that units use together: a union-find structure.
+struct Groups(Vec<u16>);
+
+impl Groups {
+    fn root(&mut self, mut slot: u16) -> u16 {
+        while self.0[usize::from(slot)] != slot {
+            let grandparent = self.0[usize::from(self.0[usize::from(slot)])];
+            self.0[usize::from(slot)] = grandparent;
+            slot = grandparent;
+        }
+        slot
+    }
+    fn join(&mut self, one: u16, other: u16) {
+        let (one, other) = (self.root(one), self.root(other));
+        self.0[usize::from(other)] = one;
+    }
+}
+
+/// Returns the commands that failed, with their replies. `dbs`: the database before each unit of the plan.
+fn run_lane<E: Env>(
+    shared: &Shared<E>,
+    state: &BatchState<'_>,
+    thread: usize,
+    seed: u64,
+    plan: &Plan<'_>,
+    dbs: &[u16],
+    lane: &[usize],
+) -> Vec<(&'static Spec, Reply)> {
+    // No long command runs on a side thread meanwhile, so their counters are free.
+    let stats = super::side_threads::stats(shared, thread);
+    let (mut local, mut host) = (Local::new(seed, Arc::new(Nobody)), StreamHost::new(shared));
+    local.ticked = (shared.env.ticks())();
+    let mut context = state.exec_context(shared, stats, &mut local, &mut host, None);
+    let (mut session, mut out, mut failures) = (Session::for_replay(), Reply::new(false), Vec::new());
+    let (mut fast_path, mut keys): (Option<FastPath>, Vec<KeyAhead>) = (None, Vec::new());
+    for together in lane.chunks(PREFETCHED) {
+        keys.clear();
+        together.iter().for_each(|at| keys.extend_from_slice(plan.keys(*at..at + 1)));
+        shared.engine.keyspace.prefetch(dbs[together[0]], &keys);
+        for at in together.iter().copied() {
+            let (Some(spec), failed) = (plan.units[at].spec, stats.errors.get()) else { continue };
+            if session.db != dbs[at] {
+                fast_path.take().into_iter().for_each(|fast_path| fast_path.close(&mut context));
+                session.db = dbs[at];
+            }
+            loop {
+                match run_unit(&mut context, &mut fast_path, &mut session, plan, at, &mut out) {
+                    Outcome::Done => break,
+                    // Background work holds the slot for a moment.
+                    Outcome::Busy(_) => shared.env.stall(PAUSE),
+                    _ => unreachable!("{} needs nothing but its keys", spec.full_name),
+                }
+            }
+            if stats.errors.get() > failed {
+                failures.push((spec, std::mem::replace(&mut out, Reply::new(false))));
+            }
+        }
+    }
+    fast_path.into_iter().for_each(|fast_path| fast_path.close(&mut context));
+    failures
+}

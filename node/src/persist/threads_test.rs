@@ -1,0 +1,145 @@
+//! Several threads that load a file, or apply a stream, come to the same data as one.
+
+use super::tests::{node_of, run, stream};
+use super::{Applied, Applier, LoadError, LoadRule, RdbLoader, load};
+use crate::commands::debug_digest;
+use crate::env::{Env, Real};
+use crate::shared::Shared;
+use engine::Rng;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use storage::ValueRef;
+use storage::rdb::{Access, Format, RdbWriter, write_record};
+
+/// Commands whose result depends on their order, on few keys of three databases. Some fail, and some end a stretch.
+fn drawn(seed: u64) -> Vec<u8> {
+    let (mut rng, mut lines) = (Rng::new(seed), Vec::new());
+    for i in 0..20_000 {
+        let (a, b) = (rng.below(3000), rng.below(3000));
+        lines.push(match rng.below(2000) {
+            0 => format!("RENAME s{a} s{b}"),
+            1 => "SWAPDB 0 1".into(),
+            2..10 => "REPLCONF GETACK *".into(),
+            10..30 => format!("SELECT {}", a % 3),
+            30..40 => format!("MULTI;APPEND s{a} {i};SELECT {};APPEND s{b} {i};EXEC", a % 3),
+            40..140 => format!("MULTI;APPEND s{a} {i};RPUSH l{b} {i};EXEC"),
+            140..240 => format!("MSET s{a} {i} s{b} {i}"),
+            240..300 => format!("DEL s{a} l{b}"),
+            300..320 => format!("PUBLISH channel {i}"),
+            320..340 => format!("LPUSH s{a} {i}"),
+            340..600 => format!("SET s{a} {i}"),
+            600..1200 => format!("APPEND s{a} {i}"),
+            1200..1400 => format!("LPOP l{a}"),
+            _ => format!("RPUSH l{a} {i}"),
+        });
+    }
+    stream(&lines.iter().flat_map(|line| line.split(';')).collect::<Vec<_>>())
+}
+
+/// The data, the commands that failed, and the changes that were counted.
+fn state(shared: &Shared<Real>) -> ([u8; 20], u64, u64) {
+    let digest = debug_digest::of_all(&shared.engine.keyspace).unwrap();
+    (digest, shared.replication.dropped.load(Ordering::Relaxed), shared.dirty())
+}
+
+fn has_used_lanes(shared: &Shared<Real>) -> bool {
+    shared.stats.last().unwrap().dirty.get() < shared.dirty()
+}
+
+fn follow(shared: &Arc<Shared<Real>>) -> Applier<Real> {
+    Applier::of_link(shared.clone(), shared.replication.link_number())
+}
+
+#[test]
+fn a_stream_in_lanes_gives_the_same_data_and_is_relayed_as_it_came() {
+    for seed in 0..4 {
+        let bytes = drawn(seed);
+        let [one, three] = [1, 3].map(|workers| {
+            let (shared, mut relayed, mut questions) = (node_of(workers), Vec::new(), Vec::new());
+            let mut applier = follow(&shared);
+            let mut each = |unit: &Applied| {
+                relayed.extend_from_slice(unit.raw);
+                questions.extend(unit.link_command.map(|_| (relayed.len(), unit.db, unit.db_after)));
+            };
+            bytes.chunks(200_000).for_each(|piece| applier.push(piece, &mut each).unwrap());
+            assert!(relayed == bytes && applier.errors() > 0);
+            assert_eq!(has_used_lanes(&shared), workers > 1);
+            (state(&shared), applier.db(), questions)
+        });
+        assert_eq!(one, three, "seed {seed}");
+    }
+}
+
+#[test]
+fn lanes_run_only_where_no_client_can_see_their_order() {
+    let sets = stream(&["SET a 1"; 1000]);
+    let shared = node_of(2);
+    let gate = shared.engine.keyspace.gate();
+    follow(&shared).push(&sets, &mut |_| assert!(gate.is_held())).unwrap();
+    assert!(has_used_lanes(&shared));
+
+    // A long command of a client.
+    let shared = node_of(2);
+    let mut reader = shared.engine.keyspace.gate().register();
+    let inside = reader.enter_wait();
+    follow(&shared).push(&sets, &mut |_| {}).unwrap();
+    drop(inside);
+
+    follow(&shared)
+        .push(&stream(&["LREM list 0 a"; 1000]), &mut |_| assert!(!shared.engine.keyspace.gate().is_held()))
+        .unwrap();
+
+    shared.config().set("notify-keyspace-events", &["KEA".into()], true).unwrap();
+    shared.publish_config(&shared.config().clone());
+    follow(&shared).push(&sets, &mut |_| {}).unwrap();
+    assert!(!has_used_lanes(&shared) && shared.dirty() == 2000);
+}
+
+#[test]
+fn a_log_with_a_base_loads_the_same_on_several_threads() {
+    let log = [file(0..30_000), drawn(7)].concat();
+    let [one, three] = [1, 3].map(|workers| {
+        let shared = node_of(workers);
+        shared.config().set("appendonly", &["yes".into()], true).unwrap();
+        shared.publish_config(&shared.config().clone());
+        shared.env.disk().create("appendonly.aof").unwrap().write(&log).unwrap();
+        shared.state.is_loading.store(true, Ordering::Release);
+        run(async { load::load(&shared) }).unwrap();
+        assert_eq!(has_used_lanes(&shared), workers > 1);
+        let keys = shared.persist.status().loaded_keys;
+        (state(&shared), keys)
+    });
+    assert_eq!((one, one.1), (three, 30_000));
+}
+
+#[test]
+fn sections_leave_out_expired_keys_and_notice_a_key_that_is_there_twice() {
+    let rule = LoadRule { skips_expired: true, may_replace: false, is_exclusive: false };
+    let mut loader = RdbLoader::new(&node_of(3), rule);
+    loader.push_last(&file(0..30_000)).unwrap();
+    assert_eq!((loader.loaded().keys, loader.loaded().expired), (27_000, 3000));
+    let twice =
+        RdbLoader::new(&node_of(3), rule).push_last(&file((0..30_000).chain([1]).chain(30_000..60_000)));
+    assert!(matches!(twice, Err(LoadError::Duplicate(key)) if key == b"key:1"));
+}
+
+/// An RDB file with these keys, of which each tenth has expired.
+fn file(keys: impl Iterator<Item = u32>) -> Vec<u8> {
+    let (format, mut records, mut file) = (Format::default(), Vec::new(), Vec::new());
+    for i in keys {
+        let (key, expire_ms) = (format!("key:{i}"), (i % 10 == 0).then_some(1));
+        write_record(
+            &mut records,
+            &format,
+            key.as_bytes(),
+            ValueRef::Str(key.as_bytes()),
+            expire_ms,
+            Access::None,
+        );
+    }
+    let mut writer = RdbWriter::new(format);
+    writer.header(&[], &mut file);
+    writer.records(2, &records, &mut file);
+    writer.finish(&mut file);
+    file
+}
