@@ -124,6 +124,23 @@ fn key_start(flags: u8) -> usize {
 ///
 /// # Safety
 /// There is room for it at `to`, apart from `bytes`.
+#[inline]
+unsafe fn copy_str(to: *mut u8, bytes: &[u8]) {
+    /// Far below the length from which on [`proto::copy`] makes a difference.
+    const SHORT: usize = 1024;
+    // SAFETY: as the caller's.
+    unsafe {
+        if bytes.len() <= SHORT {
+            to.copy_from_nonoverlapping(bytes.as_ptr(), bytes.len())
+        } else {
+            copy_long(to, bytes)
+        }
+    }
+}
+
+/// # Safety
+/// As [`copy_str`].
+#[inline(never)]
 unsafe fn copy_long(mut to: *mut u8, bytes: &[u8]) {
     for piece in proto::copy::pieces(to, bytes) {
         // SAFETY: as the caller's.
@@ -173,7 +190,7 @@ impl RawEntry {
             let buffer = slab::allocate(bytes.len());
             // SAFETY: the buffer has room for `bytes`, the body for length and pointer.
             unsafe {
-                copy_long(buffer.as_ptr(), bytes);
+                copy_str(buffer.as_ptr(), bytes);
                 e.set_split(buffer.as_ptr(), bytes.len());
             }
             e
@@ -181,7 +198,7 @@ impl RawEntry {
             let e = RawEntry::write_head(head + bytes.len(), flags, key, expire, clock);
             // SAFETY: the body has room for `bytes`.
             unsafe {
-                e.body().copy_from_nonoverlapping(bytes.as_ptr(), bytes.len());
+                copy_str(e.body(), bytes);
                 e.set_vlen(bytes.len());
             }
             e
@@ -630,7 +647,7 @@ impl RawEntry {
                         self.write_expiry(expire);
                     }
                     self.set_vlen(bytes.len());
-                    self.body().copy_from_nonoverlapping(bytes.as_ptr(), bytes.len());
+                    copy_str(self.body(), bytes);
                 }
                 return (self, None);
             }
@@ -640,7 +657,7 @@ impl RawEntry {
                 // SAFETY: the buffer's class covers the new length.
                 unsafe {
                     let buffer = self.str_ptr();
-                    copy_long(buffer, bytes);
+                    copy_str(buffer, bytes);
                     self.set_split(buffer, bytes.len());
                     if shape & EXPIRES != 0 {
                         self.write_expiry(expire);
@@ -737,7 +754,7 @@ impl RawEntry {
                 e.set_vlen(len);
                 e.body()
             };
-            to.copy_from_nonoverlapping(bytes.as_ptr(), bytes.len());
+            copy_str(to, bytes);
             to.add(bytes.len()).write_bytes(0, len - bytes.len());
         }
         e
