@@ -3,7 +3,6 @@
 use super::Shortest;
 use crate::SharedBytes;
 use std::borrow::Cow;
-use std::io::Write;
 
 /// Replies in the order of their commands, encoded for one connection.
 #[derive(Default, Clone, Debug)]
@@ -218,8 +217,15 @@ impl Reply {
     pub fn double(&mut self, value: f64) {
         match whole(value) {
             Some(whole) if self.is_resp3 => self.header(b',', whole),
-            Some(whole) => self.bulk_int(whole),
             None if self.is_resp3 => self.line(b',', Shortest::of(value).as_str()),
+            _ => self.bulk_double(value),
+        }
+    }
+    /// The text of [`format_double`] as a bulk string.
+    #[inline]
+    pub fn bulk_double(&mut self, value: f64) {
+        match whole(value) {
+            Some(whole) => self.bulk_int(whole),
             None => self.bulk(Shortest::of(value).as_bytes()),
         }
     }
@@ -265,13 +271,16 @@ impl Reply {
         self.insert_header(mark, if self.is_resp3 { b'~' } else { b'*' }, len);
     }
     fn insert_header(&mut self, mark: usize, kind: u8, len: usize) {
-        let mut header = Vec::with_capacity(16);
-        write!(header, "{}{len}\r\n", kind as char).expect("a Vec takes every write");
-        self.references
-            .iter_mut()
-            .filter(|(place, _)| *place > mark)
-            .for_each(|(place, _)| *place += header.len());
-        self.buf.splice(mark..mark, header);
+        /// The kind, 19 digits and the line break.
+        const HEADER_MAX: usize = 22;
+        // Written at the end first, where there is room for it then.
+        let end = self.buf.len();
+        self.header(kind, len as i64);
+        let (mut header, bytes) = ([0; HEADER_MAX], self.buf.len() - end);
+        header[..bytes].copy_from_slice(&self.buf[end..]);
+        self.buf.copy_within(mark..end, mark + bytes);
+        self.buf[mark..][..bytes].copy_from_slice(&header[..bytes]);
+        self.references.iter_mut().filter(|(place, _)| *place > mark).for_each(|(place, _)| *place += bytes);
     }
 }
 
@@ -452,6 +461,20 @@ mod tests {
         });
         assert!(bytes.eq(copied.as_bytes()));
         assert!(referred.is_empty() && !referred.has_references());
+    }
+
+    #[test]
+    fn a_header_that_comes_late_is_as_one_that_comes_first() {
+        for len in [0, 1, 9, 10, 99, 100, 12_345] {
+            let [mut first, mut late] = [Reply::new(false), Reply::new(false)];
+            first.ok();
+            first.array(len);
+            late.ok();
+            let mark = late.mark();
+            [&mut first, &mut late].into_iter().for_each(|out| (0..len).for_each(|n| out.int(n as i64)));
+            late.array_at(mark, len);
+            assert_eq!(first.as_bytes(), late.as_bytes());
+        }
     }
 
     #[test]
