@@ -62,10 +62,16 @@ impl Writer {
             }
         }
     }
+    #[inline(always)] // as above
     pub(super) fn push_int(&mut self, value: i64) {
+        match value {
+            0..=127 => self.entry(&[value as u8], &[]),
+            _ => self.push_wide_int(value),
+        }
+    }
+    fn push_wide_int(&mut self, value: i64) {
         let le = value.to_le_bytes();
         match value {
-            0..=127 => self.entry(&le[..1], &[]),
             -4096..=4095 => self.entry(&[0xC0 | le[1] & 0x1F], &le[..1]),
             -32768..=32767 => self.entry(&[0xF1], &le[..2]),
             -8_388_608..=8_388_607 => self.entry(&[0xF2], &le[..3]),

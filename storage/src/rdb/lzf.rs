@@ -26,19 +26,34 @@ fn compress_with<const PLACES: usize>(input: &[u8]) -> Option<Vec<u8>> {
     let limit = input.len() - 4;
     // No more than this: all are literals, and the last of them are written with what follows.
     let mut out = vec![0; input.len() + input.len() / LITERALS_MAX + 2 * LITERALS_MAX];
-    let mut table = [0u32; PLACES];
-    let three = |at: usize| input.get(at..)?.first_chunk().map(|four| u32::from_le_bytes(*four) << 8);
+    // The lower bits of positions are enough: a match is near, and its bytes are compared.
+    let mut table = [0u16; PLACES];
+    let eight = |at: usize| input.get(at..)?.first_chunk().map(|eight| u64::from_le_bytes(*eight));
     let (mut at, mut literals, mut end) = (0, 0, 0);
-    while let Some(here) = three(at) {
-        let hash = (here.wrapping_mul(0x9E37_79B1) >> (32 - PLACES.ilog2())) as usize;
-        let from = std::mem::replace(&mut table[hash], at as u32) as usize;
-        if !(1..=OFFSET_MAX).contains(&(at - from)) || three(from) != Some(here) {
+    while let Some(here) = eight(at) {
+        let hash = (((here as u32) << 8).wrapping_mul(0x9E37_79B1) >> (32 - PLACES.ilog2())) as usize;
+        let back = (at as u16).wrapping_sub(std::mem::replace(&mut table[hash], at as u16)) as usize;
+        let different = eight(at - back).map_or(1, |there| there ^ here);
+        // A match has three bytes or more.
+        if different & 0xFF_FFFF != 0 || !(1..=OFFSET_MAX).contains(&back) {
             at += 1;
             continue;
         }
-        let len = common_len(&input[from..], &input[at..input.len().min(at + MATCH_MAX)]);
-        end = put_literals(&mut out, end, &input[literals..], at - literals);
-        end += put_match(&mut out[end..], at - from - 1, len);
+        let len = match different {
+            0 => common_len(&input[at - back..], &input[at..input.len().min(at + MATCH_MAX)]),
+            _ => different.trailing_zeros() as usize / 8,
+        };
+        let run = at - literals;
+        if let (..=8, Some(bytes), Some(to)) = (run, eight(literals), out[end..].first_chunk_mut::<12>()) {
+            // Few literals are one word. Where there are none, the match takes their place.
+            to[0] = (run as u8).wrapping_sub(1);
+            to[1..9].copy_from_slice(&bytes.to_le_bytes());
+            let used = run + usize::from(run > 0);
+            end += used + put_match(&mut to[used..], back - 1, len);
+        } else {
+            end = put_literals(&mut out, end, &input[literals..], run);
+            end += put_match(&mut out[end..], back - 1, len);
+        }
         at += len;
         literals = at;
     }
@@ -164,6 +179,13 @@ fn repeat(bytes: &mut [u8], back: usize, len: usize) {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+
+    #[test]
+    fn input_may_have_more_positions_than_the_table_tells_apart() {
+        let text: Vec<u8> =
+            (0..60_000u64).flat_map(|i| format!("m{},", i * i % 70_001).into_bytes()).collect();
+        assert!(text.len() > 4 << 16 && decompress(&compress(&text).unwrap(), text.len()).unwrap() == text);
+    }
 
     #[test]
     fn repetition_shrinks_and_noise_is_refused() {

@@ -24,7 +24,7 @@ use super::object::{Build, Input, Stop};
 use super::write::{Encoding, put_len, put_string};
 use super::{Format, kind};
 use crate::value::set::IntText;
-use crate::value::stream::{Entry, Group, Pending, Producers, Stream, StreamId};
+use crate::value::stream::{BlockRef, Entry, Group, Part, Pending, Producers, Stream, StreamId};
 use crate::value::thresholds::Thresholds;
 use std::iter;
 
@@ -47,7 +47,8 @@ pub(super) fn stream_kind(stream: &Stream, format: &Format) -> u8 {
 
 pub(super) fn put_stream(out: &mut Vec<u8>, stream: &Stream, format: &Encoding<'_>) {
     put_len(out, stream.log.blocks_len() as u64);
-    stream.log.each_block(&mut |base, entries| put_block(out, base, entries, format));
+    let mut packed = listpack::Writer::new();
+    stream.log.block_refs().for_each(|block| put_block(out, block, &mut packed, format));
     put_state(out, stream, format);
 }
 
@@ -63,7 +64,7 @@ pub(super) fn stream_pieces(
     put_state(&mut state, stream, &(&format).into());
     let blocks = stream.log.share_blocks();
     put_len(&mut begun, blocks.len() as u64);
-    let mut blocks = blocks.into_iter();
+    let (mut blocks, mut packed) = (blocks.into_iter(), listpack::Writer::new());
     iter::from_fn(move || {
         let mut out = std::mem::take(&mut begun);
         while out.len() < PIECE_BYTES {
@@ -71,20 +72,17 @@ pub(super) fn stream_pieces(
                 out.append(&mut state);
                 break;
             };
-            put_block(&mut out, block.base(), &mut block.entries(), &(&format).into());
+            put_block(&mut out, block.as_ref(), &mut packed, &(&format).into());
         }
         (!out.is_empty()).then_some(out)
     })
 }
 
-fn put_block(
-    out: &mut Vec<u8>,
-    base: StreamId,
-    entries: &mut dyn Iterator<Item = Entry<'_>>,
-    format: &Encoding<'_>,
-) {
-    put_string(out, &base.to_be_bytes(), format);
-    put_string(out, &block(base, entries), format);
+/// `packed` is empty before and after.
+fn put_block(out: &mut Vec<u8>, block: BlockRef<'_>, packed: &mut listpack::Writer, format: &Encoding<'_>) {
+    put_string(out, &block.base().to_be_bytes(), format);
+    pack(block, packed);
+    packed.drain(|bytes| put_string(out, bytes, format));
 }
 
 /// Writes what stands behind the entries.
@@ -157,35 +155,35 @@ fn put_group(out: &mut Vec<u8>, group: &Group, number: u8, format: &Encoding<'_>
     }
 }
 
-/// The listpack of a block.
-fn block(base: StreamId, entries: &mut dyn Iterator<Item = Entry<'_>>) -> Vec<u8> {
-    let entries: Vec<Entry<'_>> = entries.collect();
-    let names: Vec<Vec<u8>> = entries[0].fields.clone().map(|(name, _)| name.to_vec()).collect();
-    let mut to = listpack::Writer::new();
-    to.push_int(entries.len() as i64);
+/// Writes the listpack of a block.
+fn pack(block: BlockRef<'_>, to: &mut listpack::Writer) {
+    let (base, first) = (block.base(), block.entries().next().expect("a block has an entry").fields);
+    to.push_int(block.len() as i64);
     to.push_int(0);
-    to.push_int(names.len() as i64);
-    names.iter().for_each(|name| to.push(name));
+    to.push_int(first.len() as i64);
+    first.clone().for_each(|(name, _)| push_part(to, name));
     to.push_int(0);
-    for Entry { id, fields } in entries {
-        let count = fields.len() as i64;
-        let is_same = fields.len() == names.len()
-            && fields.clone().zip(&names).all(|((name, _), held)| name.with(|name| name == &held[..]));
+    for Entry { id, fields } in block.entries() {
+        let (count, is_same) = (fields.len() as i64, fields.has_names_of(&first));
         to.push_int(if is_same { SAME_FIELDS } else { 0 });
         to.push_int(id.ms.wrapping_sub(base.ms) as i64);
         to.push_int(id.seq.wrapping_sub(base.seq) as i64);
-        if !is_same {
+        if is_same {
+            fields.values().for_each(|value| push_part(to, value));
+        } else {
             to.push_int(count);
-        }
-        for (name, value) in fields {
-            if !is_same {
-                name.with(|name| to.push(name));
-            }
-            value.with(|value| to.push(value));
+            fields.flat_map(<[Part; 2]>::from).for_each(|part| push_part(to, part));
         }
         to.push_int(if is_same { count + 3 } else { 2 * count + 4 });
     }
-    to.finish()
+}
+
+#[inline(always)] // most parts are a few bytes long
+fn push_part(to: &mut listpack::Writer, part: Part<'_>) {
+    match part {
+        Part::Int(value) => to.push_int(value),
+        Part::Bytes(bytes) => to.push(bytes),
+    }
 }
 
 pub(super) fn read_stream(input: &mut Input<'_>, number: u8, build: &Build<'_>) -> Result<Stream, Stop> {

@@ -913,3 +913,15 @@ fn arrays_of_redis_are_read() {
         assert!(matches!(restored(broken), Err(RdbError::Corrupt { .. })), "{broken:?}");
     }
 }
+
+#[test]
+fn a_packed_score_has_its_shortest_digits() {
+    let (format, thresholds) = (Format { compress: false, ..Format::default() }, Thresholds::default());
+    for score in (-4..15).flat_map(|power| [1.1, -7.013, 1.0 / 3.0].map(|score| score * 10f64.powi(power))) {
+        let mut set = ZSet::new();
+        set.insert(b"m", score, &thresholds);
+        let payload = dump(ValueRef::ZSet(&set), &format);
+        let has_text = memchr::memmem::find(&payload, score.to_string().as_bytes()).is_some();
+        assert!(has_text || score.fract() == 0.0, "{score}");
+    }
+}

@@ -315,6 +315,9 @@ fn put_zset(out: &mut Vec<u8>, zset: &ZSet, kind: u8, format: &Encoding<'_>) {
             // Below 2^53 every integral double is the integer it prints as.
             if score.fract() == 0.0 && score.abs() < 9_007_199_254_740_992.0 {
                 packed.push_int(score as i64);
+            } else if (1e-4..1e15).contains(&score.abs()) {
+                // In this range it writes plain digits.
+                packed.push(ryu::Buffer::new().format_finite(score).as_bytes());
             } else {
                 packed.push(score_text(score).as_bytes());
             }

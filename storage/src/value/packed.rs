@@ -218,6 +218,8 @@ pub(crate) fn copy_short(to: &mut [u8], from: &[u8]) {
     }
     assert!(to.len() == from.len());
     match from.len() {
+        1 => ends::<1>(to, from),
+        2..4 => ends::<2>(to, from),
         4..8 => ends::<4>(to, from),
         8..=16 => ends::<8>(to, from),
         _ => to.copy_from_slice(from),

@@ -8,7 +8,7 @@
 //! Higher first bytes are free for marks of those who use this.
 //! Bytes are those of this module's own writing: reading them checks nothing but the slice's bounds.
 
-use crate::value::set::{IntText, parse_int};
+use crate::value::set::parse_int;
 
 /// A field name or a value of a stream's entry, or an element of an array.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -19,9 +19,10 @@ pub enum Part<'a> {
 
 impl Part<'_> {
     /// Calls `f` with the bytes; an integer's are its decimal text.
+    #[inline]
     pub fn with<R>(self, f: impl FnOnce(&[u8]) -> R) -> R {
         match self {
-            Part::Int(value) => f(&IntText::new(value)),
+            Part::Int(value) => f(itoa::Buffer::new().format(value).as_bytes()),
             Part::Bytes(bytes) => f(bytes),
         }
     }
@@ -107,8 +108,25 @@ pub(super) fn put(out: &mut Vec<u8>, bytes: &[u8]) {
 }
 
 /// Reads the part at `at`, which moves behind it.
-#[inline]
+#[inline(always)] // for most parts a call costs more than the work
 pub(super) fn read<'a>(bytes: &'a [u8], at: &mut usize) -> Part<'a> {
+    let (tag, from) = (bytes[*at], *at + 1);
+    let (part, end) = match tag {
+        0..=0x7F => (Part::Int(tag.into()), from),
+        0x80..=0xBF => {
+            let end = from + (tag & 63) as usize;
+            (Part::Bytes(&bytes[from..end]), end)
+        }
+        _ => {
+            let mut end = *at;
+            (read_any(bytes, &mut end), end)
+        }
+    };
+    *at = end;
+    part
+}
+
+fn read_any<'a>(bytes: &'a [u8], at: &mut usize) -> Part<'a> {
     let (head, len, is_int) = shape(bytes, *at);
     let from = *at + head;
     *at = from + len;
@@ -131,10 +149,16 @@ pub(super) fn read<'a>(bytes: &'a [u8], at: &mut usize) -> Part<'a> {
 }
 
 /// Moves `at` behind the part that stands there.
-#[inline]
+#[inline(always)] // as `read`
 pub(super) fn skip(bytes: &[u8], at: &mut usize) {
-    let (head, len, _) = shape(bytes, *at);
-    *at += head + len;
+    *at += match bytes[*at] {
+        0..=0x7F => 1,
+        tag @ 0x80..=0xBF => 1 + (tag & 63) as usize,
+        _ => {
+            let (head, len, _) = shape(bytes, *at);
+            head + len
+        }
+    };
 }
 
 /// Bytes of head and of data of the part at `at`, and whether it is an integer.

@@ -23,6 +23,12 @@ impl<'a> Runs<'a> {
         let tail = (array.tail_base <= high).then_some((array.tail_base, &array.tail));
         Runs { inner: array.runs.range(first..=high), tail }
     }
+
+    #[inline(never)]
+    fn next_run(&mut self) -> Option<Cursor<'a>> {
+        let (base, run) = self.inner.next().map(|(base, run)| (*base, run)).or_else(|| self.tail.take())?;
+        Some(run.cursor(base))
+    }
 }
 
 /// Elements of an array with their indexes, in order.
@@ -42,22 +48,15 @@ impl<'a> Range<'a> {
 impl<'a> Iterator for Range<'a> {
     type Item = (u64, Part<'a>);
 
-    #[inline]
+    #[inline(always)] // for most elements a call costs more than the work
     fn next(&mut self) -> Option<(u64, Part<'a>)> {
         loop {
-            while let Some((index, value)) = self.run.as_mut().and_then(Cursor::next) {
-                if index > self.high {
-                    self.run = None;
-                    self.runs.tail = None;
-                    return None;
-                }
-                if index >= self.low {
-                    return Some((index, value));
-                }
+            match self.run.as_mut().and_then(Cursor::next) {
+                Some((index, _)) if index < self.low => {}
+                // Those behind it are higher still.
+                Some(element) => return (element.0 <= self.high).then_some(element),
+                None => self.run = Some(self.runs.next_run()?),
             }
-            let next = self.runs.inner.next().map(|(base, run)| (*base, run));
-            let (base, run) = next.or_else(|| self.runs.tail.take())?;
-            self.run = Some(run.cursor(base));
         }
     }
 }

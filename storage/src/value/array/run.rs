@@ -287,7 +287,7 @@ pub(super) struct Mark {
 impl<'a> Iterator for Cursor<'a> {
     type Item = (u64, Part<'a>);
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<(u64, Part<'a>)> {
         let place = self.peek()?;
         self.at = place.part;

@@ -204,6 +204,7 @@ impl<'a> Item<'a> {
     fn place(&self) -> Place {
         Place { id: self.id, body: self.body, is_own: self.is_own }
     }
+    #[inline]
     pub(super) fn fields(&self) -> Fields<'a> {
         let mut at = self.body;
         let (left, names_at) = if self.is_own {
@@ -218,7 +219,7 @@ impl<'a> Item<'a> {
 impl<'a> Iterator for Cursor<'a> {
     type Item = Item<'a>;
 
-    #[inline]
+    #[inline(always)] // most callers use only a part of the item
     fn next(&mut self) -> Option<Item<'a>> {
         if self.at >= self.bytes.len() {
             return None;
@@ -255,6 +256,26 @@ pub struct Fields<'a> {
     names_at: Option<usize>,
     at: usize,
     left: usize,
+}
+
+impl<'a> Fields<'a> {
+    /// Whether these have the same names as those of another entry of their block.
+    #[inline]
+    pub(crate) fn has_names_of(&self, other: &Fields<'a>) -> bool {
+        let names = |fields: &Fields<'a>| fields.clone().map(|(name, _)| name);
+        self.names_at.is_some() && self.names_at == other.names_at || names(self).eq(names(other))
+    }
+
+    /// The values without their names.
+    #[inline]
+    pub(crate) fn values(mut self) -> impl Iterator<Item = Part<'a>> {
+        (0..self.left).map(move |_| {
+            if self.names_at.is_none() {
+                part::skip(self.bytes, &mut self.at);
+            }
+            part::read(self.bytes, &mut self.at)
+        })
+    }
 }
 
 impl<'a> Iterator for Fields<'a> {

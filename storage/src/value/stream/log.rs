@@ -39,6 +39,7 @@ pub struct Entry<'a> {
 }
 
 impl<'a> From<Item<'a>> for Entry<'a> {
+    #[inline]
     fn from(item: Item<'a>) -> Entry<'a> {
         Entry { id: item.id, fields: item.fields() }
     }
@@ -74,14 +75,28 @@ const PLACE_BYTES: usize = 94;
 pub(crate) struct SharedBlock(StreamId, Arc<Block>);
 
 impl SharedBlock {
-    pub(crate) fn base(&self) -> StreamId {
-        self.0
+    pub(crate) fn as_ref(&self) -> BlockRef<'_> {
+        BlockRef(self.0, &self.1)
     }
     #[cfg(test)]
     pub(crate) fn is_same(&self, other: &SharedBlock) -> bool {
         Arc::ptr_eq(&self.1, &other.1)
     }
-    pub(crate) fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
+}
+
+/// A block with its base. It has an entry.
+#[derive(Clone, Copy)]
+pub(crate) struct BlockRef<'a>(StreamId, &'a Block);
+
+impl<'a> BlockRef<'a> {
+    pub(crate) fn base(self) -> StreamId {
+        self.0
+    }
+    pub(crate) fn len(self) -> usize {
+        self.1.live()
+    }
+    #[inline]
+    pub(crate) fn entries(self) -> impl Iterator<Item = Entry<'a>> {
         self.1.cursor(self.0).map(Entry::from)
     }
 }
@@ -406,11 +421,9 @@ impl Log {
         sealed.chain(tail).collect()
     }
 
-    /// Calls `each` with the base and the entries of each block.
-    pub(crate) fn each_block(&self, each: &mut dyn FnMut(StreamId, &mut dyn Iterator<Item = Entry<'_>>)) {
-        for (base, block) in self.all_blocks() {
-            each(*base, &mut block.cursor(*base).map(Entry::from));
-        }
+    /// Its blocks in order.
+    pub(crate) fn block_refs(&self) -> impl Iterator<Item = BlockRef<'_>> {
+        self.all_blocks().map(|(base, block)| BlockRef(*base, block))
     }
 
     /// Whether an entry from `start` on was deleted by its id, as far as that is known.
@@ -490,8 +503,16 @@ impl<'a> Iterator for RangeRev<'a> {
             }
             let (base, block) = self.blocks.next_back()?;
             let (from, to) = (self.from, self.to);
-            let within = block.cursor(*base).take_while(|item| item.id <= to);
-            self.items.extend(within.filter(|item| item.id >= from));
+            // Room for a block of the usual size at once.
+            self.items.reserve(block.live().min(128));
+            for item in block.cursor(*base) {
+                if item.id > to {
+                    break;
+                }
+                if item.id >= from {
+                    self.items.push(item);
+                }
+            }
         }
     }
 }

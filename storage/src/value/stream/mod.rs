@@ -15,6 +15,7 @@ mod tests;
 pub use block::Fields;
 pub use group::{Consumer, ConsumerId, DELIVERIES_MAX, Group, Pending};
 pub use id::{IdText, StreamId};
+pub(crate) use log::BlockRef;
 pub use log::{Entry, Log, Range, RangeRev, Trim};
 pub use producers::Producers;
 

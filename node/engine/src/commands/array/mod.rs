@@ -65,7 +65,7 @@ enum Elements<'a> {
 }
 impl<'a> Iterator for Elements<'a> {
     type Item = (u64, Part<'a>);
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         match self {
             Elements::Up(range) => range.next(),
