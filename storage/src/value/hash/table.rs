@@ -219,6 +219,12 @@ impl<T: Slot> Table<T> {
         }
     }
 
+    /// The hashes that a scan passes between a cursor and the next one.
+    pub fn hashes_between(cursor: u64, next: u64) -> std::ops::RangeInclusive<u64> {
+        let shift = 64 - Self::HASH_BITS;
+        cursor << shift..=(next << shift).wrapping_sub(1)
+    }
+
     /// Where a scan meets an item with this hash: a cursor.
     pub fn place(hash: u64) -> u64 {
         hash >> (64 - Self::HASH_BITS)

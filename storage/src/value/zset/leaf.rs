@@ -211,6 +211,15 @@ impl Leaf {
         if let Probe::Score { is_behind, .. } = *probe {
             return if is_behind { range.end } else { range.start };
         }
+        // Halved while that saves more comparisons than it costs to find where a member begins.
+        while range.len() > 6 {
+            let middle = range.start.midpoint(range.end);
+            let (member, _) = parts.member_at(middle, parts.offset(middle));
+            match probe.is_below(u64::from_le_bytes(parts.scores[middle]), member) {
+                true => range.start = middle + 1,
+                false => range.end = middle,
+            }
+        }
         let mut offset = parts.offset(range.start);
         for i in range.clone() {
             let (member, next) = parts.member_at(i, offset);

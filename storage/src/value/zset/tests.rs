@@ -210,7 +210,7 @@ fn check_against(set: &ZSet, model: &BTreeSet<(i8, Vec<u8>)>) {
     }
     let (mut seen, mut cursor) = (BTreeMap::new(), 0);
     loop {
-        cursor = set.scan(cursor, 7, &mut |m, s| _ = seen.insert(m.to_vec(), s));
+        cursor = set.scan(cursor, 7, &mut |m, s| assert_eq!(seen.insert(m.to_vec(), s), None));
         if cursor == 0 {
             break;
         }

@@ -384,18 +384,23 @@ impl Tree {
 
     /// ZSCAN over the index; yields about `count` elements and returns the next cursor.
     pub fn scan<'a>(&'a self, cursor: u64, count: usize, mut f: impl FnMut(&'a [u8], u64)) -> u64 {
-        self.index.scan(cursor, count, |place| {
-            // The entry has only half of the hash; the tag is of the other half, so all members must be asked.
-            let leaf = self.leaves.get(place.leaf());
+        // An entry names only the leaf, so all its members must be hashed: once for all entries that lead there.
+        let mut leaves = Vec::new();
+        let next = self.index.scan(cursor, count, |place| leaves.push(place.leaf()));
+        leaves.sort_unstable();
+        leaves.dedup();
+        let hashes = Table::<Place>::hashes_between(cursor, next);
+        for leaf in leaves.into_iter().map(|id| self.leaves.get(id)) {
             let mut offset = leaf.offset(0);
             for i in 0..leaf.len() {
                 let member;
                 (member, offset) = leaf.member_at(i, offset);
-                if place.may_be(self.hash(member)) {
+                if hashes.contains(&self.hash(member)) {
                     f(member, leaf.score(i));
                 }
             }
-        })
+        }
+        next
     }
 
     /// The leaf behind or before a leaf.

@@ -449,7 +449,7 @@ fn zscan(cx: &mut Cx) -> Result<(), Error> {
         // A text in RESP3 too, as in Redis; integers are written out while packed.
         match score as i64 {
             whole if is_packed && whole as f64 == score && whole != i64::MAX => cx.out.bulk_int(whole),
-            _ => cx.out.bulk(format_double(score).as_bytes()),
+            _ => cx.out.bulk_double(score),
         }
     }
     Ok(())
