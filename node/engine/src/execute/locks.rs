@@ -47,7 +47,8 @@ impl<'g> Locks<'g> {
         debug_assert!(self.is_empty());
         self.is_ascending = false;
         self.more.reserve(places.more.len());
-        let is_taken = places.more.iter_mut().all(|place| self.try_take_one(&mut place.at, own));
+        let is_taken =
+            places.only.iter_mut().chain(&mut places.more).all(|place| self.try_take_one(&mut place.at, own));
         if !is_taken {
             self.release();
         }
@@ -471,10 +472,13 @@ const SORTED_MAX: usize = 2048;
 pub(crate) fn ascending<A: smallvec::Array<Item = Slot>>(
     mut slots: impl Iterator<Item = Slot>,
 ) -> SmallVec<A> {
-    let mut first: SmallVec<A> = slots.by_ref().take(SORTED_MAX).collect();
+    let mut first = SmallVec::<A>::new();
+    slots.by_ref().take(SORTED_MAX).for_each(|slot| first.push(slot));
     if first.len() < SORTED_MAX {
-        first.sort_unstable();
-        first.dedup();
+        if first.len() > 1 {
+            first.sort_unstable();
+            first.dedup();
+        }
         return first;
     }
     let mut is_there = vec![false; Slot::COUNT];
@@ -484,7 +488,11 @@ pub(crate) fn ascending<A: smallvec::Array<Item = Slot>>(
 
 impl Places {
     /// As [`Places::fill`], into a new list.
+    #[inline]
     pub(crate) fn of(keyspace: &Keyspace, spec: &Spec, args: Args, ahead: &[KeyAhead]) -> Places {
+        if let (true, [_, key, ..]) = (spec.is_single_key, args) {
+            return Place::new(key, ahead.first().copied().unwrap_or_else(|| keyspace.key_ahead(key))).into();
+        }
         let mut places = Places::default();
         places.fill(keyspace, spec, args, ahead);
         places
@@ -496,16 +504,22 @@ impl Places {
         let Places { only, more, last, asked } = self;
         (*only, *last, *asked) = (None, 0, 0);
         more.clear();
-        more.reserve(args.len().min(USUAL));
         let mut ahead = ahead.iter();
         let mut push = |i: usize| {
             let at = ahead.next().copied().unwrap_or_else(|| keyspace.key_ahead(args[i]));
             debug_assert_eq!(at, keyspace.key_ahead(args[i]));
-            more.push(Place::new(args[i], at));
+            let place = Place::new(args[i], at);
+            if more.is_empty() {
+                let Some(first) = only.take() else { return *only = Some(place) };
+                more.reserve(args.len().min(USUAL));
+                more.push(first);
+            }
+            more.push(place);
         };
         if let Some(all) = spec.all_keys_ahead(args.len()) {
             all.each(push);
         } else if spec.each_key_position(args, &mut push).is_none() {
+            *only = None;
             more.clear();
         }
     }
@@ -522,14 +536,22 @@ impl Places {
         self.only.iter().chain(&self.more).map(|place| place.at.hash)
     }
 
-    /// The slot of all of several keys, if there is only one.
+    /// The slot of all keys, if there is only one.
     pub(crate) fn common_slot(&self) -> Option<Slot> {
-        let (first, others) = self.more.split_first()?;
-        others.iter().all(|place| place.at.slot == first.at.slot).then_some(first.at.slot)
+        let first = self.only.as_ref().or(self.more.first())?;
+        self.more.iter().all(|place| place.at.slot == first.at.slot).then_some(first.at.slot)
     }
 
     /// Tells each place which of the slots is its own: their number among all, ascending and each once, which are returned.
+    #[inline]
     pub(crate) fn number(&mut self) -> Slots {
+        match self.only {
+            Some(only) => Slots::from_slice(&[only.at.slot]),
+            None if self.more.is_empty() => Slots::new(),
+            None => self.number_many(),
+        }
+    }
+    fn number_many(&mut self) -> Slots {
         let places = &mut self.more;
         if places.len() > SORTED_MAX {
             // These have no hint: so many are nearly always reserved.
@@ -669,10 +691,10 @@ mod tests {
         let mut locks = Locks::none(&keyspace);
         for slot in &slots {
             let mut held = keyspace.lock(*slot).expect("free");
-            assert!(!locks.try_take(&mut places) && locks.is_empty());
+            assert!(!locks.try_take(&mut places, 0) && locks.is_empty());
             held.state_mut().ownership = Ownership::Paused;
             drop(held);
-            assert!(!locks.try_take(&mut places) && locks.is_empty());
+            assert!(!locks.try_take(&mut places, 0) && locks.is_empty());
             keyspace.lock(*slot).expect("free").state_mut().ownership = Ownership::Serving;
         }
         assert!(locks.try_take(&mut places));
@@ -730,5 +752,17 @@ mod tests {
             let is_there = locks.guard(Slot::of_key(key)).db(0).get(key, keyspace.hash(key)).is_some();
             assert_eq!(is_there, i % 2 == 0);
         }
+    }
+
+    #[test]
+    fn one_key_of_a_command_for_many_needs_no_list() {
+        let keyspace = Keyspace::new(2, [1, 2]);
+        let args: &[&[u8]] = &[b"many", b"key"];
+        let (mut places, slots) = places(&keyspace, args);
+        let slot = Slot::of_key(b"key");
+        assert_eq!((&slots[..], places.common_slot(), places.more.capacity()), (&[slot][..], Some(slot), 0));
+        assert_eq!(places.find_only(args[1]).map(|at| at.hash), Some(keyspace.hash(b"key")));
+        let mut locks = Locks::none(&keyspace);
+        assert!(locks.try_take(&mut places, 0) && locks.holds(slot));
     }
 }

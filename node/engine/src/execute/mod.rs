@@ -242,7 +242,7 @@ fn run_resolved(
             _ => spec.command.flags,
         };
         session.multi.as_mut().expect("in a transaction").push_as(spec, args, flags);
-        out.simple("QUEUED");
+        out.raw(b"+QUEUED\r\n");
         return Ok(Outcome::Done);
     }
     if spec.has(flag::SCATTERED) && context.cluster.is_some() && !session.is_primary_link {

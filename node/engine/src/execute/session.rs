@@ -403,7 +403,7 @@ impl Multi {
         self.some |= flags;
         self.lacking |= !flags;
         self.args += args.len();
-        self.slots.extend(spec.slots(args).unwrap_or_default());
+        self.slots.extend_from_slice(&spec.slots(args).unwrap_or_default());
         self.subscribes |= spec.has(flag::PUBSUB) && spec.has(flag::NOSCRIPT);
         self.bytes += args.iter().map(|a| a.len()).sum::<usize>();
         self.queue.push((spec, args.iter().map(|a| a.to_vec()).collect()));

@@ -136,13 +136,15 @@ impl Spec {
         if self.is_single_key {
             return Some(SmallVec::from_slice(&[Slot::of_key(args.get(1)?)]));
         }
-        let mut slots: SmallVec<[Slot; 4]> =
-            self.key_positions(args)?.iter().map(|i| Slot::of_key(args[*i])).collect();
+        let mut slots = SmallVec::<[Slot; 4]>::new();
+        self.each_key_position(args, &mut |at| slots.push(Slot::of_key(args[at])))?;
         if self.is_routed {
             slots.extend(self.routed_slot(args));
         }
-        slots.sort_unstable();
-        slots.dedup();
+        if slots.len() > 1 {
+            slots.sort_unstable();
+            slots.dedup();
+        }
         Some(slots)
     }
     /// First key, last key and step as COMMAND shows them (from the first key spec that is a plain range).
