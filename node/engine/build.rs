@@ -1,4 +1,5 @@
-//! Builds Lua 5.1.5 from the sources in the crate `lua-src`, with the corrections that Redis has made to its own copy.
+//! Builds Lua 5.1.5 from the sources in the crate `lua-src`, with the corrections that Redis has made to its own copy, and a quicker
+//! way from integers to strings.
 
 use std::error::Error;
 use std::fs;
@@ -26,6 +27,19 @@ const CORRECTIONS: &[(&str, &str, &str)] = &[
     ("ltable.c", "if (cast(unsigned int, key-1) <", "if (cast(unsigned int, key)-1 <"),
     // CVE-2025-46819: the count of `=` in the delimiter of a long string must not overflow.
     ("llex.c", "while (ls->current == '=') {", "while (ls->current == '=' && count < (1 << 24)) {"),
+    // Scripts join counters and times to names, and `sprintf` takes 1,800 instructions for each. It writes 14 digits without an exponent.
+    (
+        "lvm.c",
+        "    lua_number2str(s, n);",
+        "    if (n >= 1 && n < 1e14 && n == (long long)n) {
+      char *end = s + sizeof s, *first = end;
+      long long left;
+      for (left = (long long)n; left > 0; left /= 10) *--first = '0' + left % 10;
+      setsvalue2s(L, obj, luaS_newlstr(L, first, end - first));
+      return 1;
+    }
+    lua_number2str(s, n);",
+    ),
 ];
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;

@@ -26,15 +26,15 @@ pub fn hex(sha: &Sha) -> String {
 
 /// Reads the 40 digits of a SHA-1, in either case.
 pub fn parse_sha(text: &[u8]) -> Option<Sha> {
-    if text.len() != 40 {
-        return None;
-    }
-    let digit = |c: u8| (c as char).to_digit(16).map(|d| d as u8);
-    let mut sha = [0; 20];
-    for (byte, pair) in sha.iter_mut().zip(text.chunks_exact(2)) {
-        *byte = digit(pair[0])? << 4 | digit(pair[1])?;
-    }
-    Some(sha)
+    // Without a branch, so that all digits are read at once.
+    let value = |c: u8| match c {
+        b'0'..=b'9' => c - b'0',
+        _ => (c | 0x20).wrapping_sub(b'a').saturating_add(10),
+    };
+    let mut digits: [u8; 40] = text.try_into().ok()?;
+    digits.iter_mut().for_each(|digit| *digit = value(*digit));
+    let is_hex = digits.iter().fold(0, |all, digit| all | digit) < 16;
+    is_hex.then(|| std::array::from_fn(|at| digits[2 * at] << 4 | digits[2 * at + 1]))
 }
 
 pub fn sha_of(body: &[u8]) -> Sha {
@@ -145,25 +145,61 @@ static BOUNDED_FOR: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(&format!(r"(?-u)^for\s+(?:{counting}|[\w\s,]+\sin\s+i?pairs\s*{call}\s*)do\b"))
         .expect("it is well-formed")
 });
+/// The table that such a head names, or the name in the head of a function.
+static NAME_IN_HEAD: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"(?-u)^(?:for[^(]*\(\s*([\w.]+)\s*(?:[\[)]|or\b)|function\s+([\w.:]+))")
+        .expect("it is well-formed")
+});
 /// Bytes of such a head at most.
 const HEAD_BYTES_MAX: usize = 256;
+/// Blocks inside one another that are followed. Choice: more than people write.
+const DEPTH_MAX: usize = 64;
 
-/// Whether a text has a loop that may have no end. The word of one in a string counts, since it may be loaded; in a comment it does not.
+/// A part of Lua code that `end` closes.
+#[derive(Default)]
+struct Block<'a> {
+    is_loop: bool,
+    /// The table that a loop goes through, which it could make grow; or the name of a function, which could call itself.
+    name: Option<&'a [u8]>,
+}
+
+/// Whether a text has a loop that may have no end, or loops inside one another, or a function that names itself. The word of a loop in a
+/// string counts, since it may be loaded; in a comment it does not. What goes by a second name is not followed.
 pub fn may_loop(text: &[u8]) -> bool {
     let is_word = |c: &u8| c.is_ascii_alphanumeric() || *c == b'_';
-    let mut rest = text;
-    while !rest.is_empty() {
-        let len = token_len(rest, is_word).min(rest.len());
-        let mut words = rest[..len].split(|c| !is_word(c));
-        let is_bounded =
-            &rest[..len] == b"for" && BOUNDED_FOR.is_match(&rest[..rest.len().min(HEAD_BYTES_MAX)]);
-        if !rest.starts_with(b"--")
-            && !is_bounded
-            && words.any(|word| matches!(word, b"while" | b"repeat" | b"for"))
-        {
+    let (mut at, mut blocks, mut coming) = (0, Vec::<Block>::new(), Block::default());
+    while at < text.len() {
+        let (before, rest) = text.split_at(at);
+        let token = &rest[..token_len(rest, is_word).min(rest.len())];
+        let head = &rest[..rest.len().min(HEAD_BYTES_MAX)];
+        let name_in = |head| NAME_IN_HEAD.captures(head).and_then(|found| found.get(1).or(found.get(2)));
+        let is_field = before.ends_with(b".") && !before.ends_with(b"..");
+        let is_here = |name: &[u8]| rest.starts_with(name) && !rest.get(name.len()).is_some_and(is_word);
+        let mut words = token.split(|c| !is_word(c));
+        let mut len = token.len();
+        match token {
+            b"for" => {
+                let Some(head) = BOUNDED_FOR.find(head).filter(|_| !blocks.iter().any(|b| b.is_loop)) else {
+                    return true;
+                };
+                coming = Block { is_loop: true, name: name_in(head.as_bytes()).map(|name| name.as_bytes()) };
+            }
+            b"function" => {
+                let name = name_in(head);
+                len = name.map_or(len, |name| name.end());
+                blocks.push(Block { is_loop: false, name: name.map(|name| name.as_bytes()) });
+            }
+            b"do" | b"if" => blocks.push(std::mem::take(&mut coming)),
+            b"end" => _ = blocks.pop(),
+            [b'-', b'-', ..] => {}
+            _ if words.any(|word| matches!(word, b"while" | b"repeat" | b"for")) => return true,
+            _ if !is_field && blocks.iter().filter_map(|block| block.name).any(is_here) => return true,
+            _ => {}
+        }
+        if blocks.len() > DEPTH_MAX {
             return true;
         }
-        rest = &rest[len..];
+        at += len;
     }
     false
 }
@@ -381,7 +417,10 @@ mod tests {
             "local before = 1 -- it's for you",
             "x = '\\",
             "for i = 1, 3 do end for i=#KEYS,1,-1 do end",
-            "for _, id in ipairs(redis.call('lrange', KEYS[1], 0, 9)) do end",
+            "for _, id in ipairs(redis.call('lrange', KEYS[1], 0, 9)) do redis.call('ping') end",
+            "for _, v in ipairs(t) do if v then t2[#t2 + 1] = v.t end end return t",
+            "for i = 1, 3 do end local t = f(t) for k in pairs(t) do end",
+            "local function call(...) return redis.call('call', ...) end return call()",
             "",
         ] {
             assert!(!may_loop(text.as_bytes()), "{text}");
@@ -399,8 +438,25 @@ mod tests {
             "for i = 1, ARGV[1] do end",
             "for i = 1, #t ^ 99 do end",
             "for k in pairs(t) and f do end",
+            "for i = 1, 999 do for j = 1, 999 do end end",
+            "for i = 1, #t do if i then end for k in pairs(u) do end end",
+            "for i, v in ipairs(t) do t[i + 1] = v end",
+            "for _, v in ipairs(job.queue or {}) do if v then end table.insert(job.queue, v) end",
+            "local function f(n) return f(n) end",
+            "function m.f(n) return n..m.f(n) end",
         ] {
             assert!(may_loop(text.as_bytes()), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_digest_has_forty_hexadecimal_digits() {
+        let sha = sha_of(b"return 1");
+        assert_eq!(parse_sha(hex(&sha).to_uppercase().as_bytes()), Some(sha));
+        assert_eq!(parse_sha(&hex(&sha).as_bytes()[1..]), None);
+        for byte in 0..=u8::MAX {
+            let expected = char::from(byte).to_digit(16).map(|digit| [digit as u8 * 0x11; 20]);
+            assert_eq!(parse_sha(&[byte; 40]), expected, "{byte}");
         }
     }
 }

@@ -19,6 +19,9 @@ const DEPTH_MAX: usize = 200;
 /// Tables in what a script returns: more than an interpreter has room for. Tables that hold one another have no end otherwise.
 const TABLES_MAX: usize = BYTES_MAX / 128;
 
+/// Elements of an array that are quicker to go through than the names of other replies are looked up.
+const WALKED_MAX: usize = 12;
+
 /// Places on the stack that one level of a reply needs.
 const LEVEL_PLACES: c_int = 8;
 
@@ -44,14 +47,20 @@ pub unsafe fn push_reply(l: *mut lua_State, reply: &[u8], is_counted: bool) {
 pub unsafe fn with_arguments<R>(l: *mut lua_State, f: impl FnOnce(Option<&[&[u8]]>) -> R) -> R {
     // SAFETY: the places are on the stack, and their strings stay there.
     unsafe {
-        let places = 1..=ffi::lua_gettop(l);
-        let is_number = |at: &c_int| ffi::lua_type(l, *at) == ffi::LUA_TNUMBER;
-        let numbers: SmallVec<[String; 4]> =
-            places.clone().filter(is_number).map(|at| format_g(ffi::lua_tonumber(l, at), 17)).collect();
-        let mut numbers = numbers.iter();
-        let word =
-            |at: c_int| if is_number(&at) { numbers.next().map(String::as_bytes) } else { string_at(l, at) };
-        f(places.map(word).collect::<Option<SmallVec<[&[u8]; 8]>>>().as_deref())
+        let mut numbers = SmallVec::<[(usize, String); 4]>::new();
+        let mut words = SmallVec::<[&[u8]; 8]>::new();
+        for at in 1..=ffi::lua_gettop(l) {
+            let word = string_at(l, at);
+            if word.is_none() {
+                if ffi::lua_type(l, at) != ffi::LUA_TNUMBER {
+                    return f(None);
+                }
+                numbers.push((words.len(), format_g(ffi::lua_tonumber(l, at), 17)));
+            }
+            words.push(word.unwrap_or_default());
+        }
+        numbers.iter().for_each(|(at, text)| words[*at] = text.as_bytes());
+        f(Some(&words))
     }
 }
 
@@ -84,6 +93,28 @@ unsafe fn set_field(l: *mut lua_State, name: &str) {
         push_bytes(l, name.as_bytes());
         ffi::lua_insert(l, -2);
         ffi::lua_rawset(l, -3);
+    }
+}
+
+/// Whether the table at `at` is short, and has only numbers for keys.
+///
+/// # Safety
+/// It is there, and room for two values.
+unsafe fn is_short_array(l: *mut lua_State, at: c_int) -> bool {
+    // SAFETY: as the caller's. The key stays for the next step.
+    unsafe {
+        ffi::lua_pushnil(l);
+        for _ in 0..=WALKED_MAX {
+            if ffi::lua_next(l, at) == 0 {
+                return true;
+            }
+            ffi::lua_pop(l, 1);
+            if ffi::lua_type(l, -1) != ffi::LUA_TNUMBER {
+                break;
+            }
+        }
+        ffi::lua_pop(l, 1);
+        false
     }
 }
 
@@ -228,11 +259,14 @@ pub fn put_line(out: &mut Reply, kind: u8, bytes: &[u8]) {
         _ => bytes,
     };
     let end = bytes.iter().rposition(|c| !matches!(c, b'\r' | b'\n')).map_or(0, |i| i + 1);
-    let mut line = Vec::with_capacity(end + 3);
-    line.push(kind);
-    line.extend(bytes[..end].iter().map(|c| if matches!(c, b'\r' | b'\n') { b' ' } else { *c }));
-    line.extend_from_slice(b"\r\n");
-    out.raw(&line);
+    out.raw(&[kind]);
+    for (number, part) in bytes[..end].split(|c| matches!(c, b'\r' | b'\n')).enumerate() {
+        if number > 0 {
+            out.raw(b" ");
+        }
+        out.raw(part);
+    }
+    out.raw(b"\r\n");
 }
 
 /// What a script returned, as a reply.
@@ -247,27 +281,14 @@ pub struct Writer<'a> {
 }
 
 /// A reply that is more than an interpreter has room for.
-struct TooLong;
+pub struct TooLong;
 
 impl Writer<'_> {
-    pub fn put(&mut self, lua: &Lua, value: Value) -> mlua::Result<()> {
-        let mut written = Ok(());
-        match value {
-            // The most common ones need no protected call.
-            Value::String(text) => self.out.bulk(&text.as_bytes()),
-            Value::Integer(number) => self.out.int(number),
-            Value::Nil => self.out.null(),
-            // SAFETY: the value stands on top of the stack of a protected call.
-            value => unsafe { lua.exec_raw::<()>(value, |l| written = self.put_top(l, 0))? },
-        }
-        written.map_err(|TooLong| mlua::Error::external("the reply is too long"))
-    }
-
     /// Writes the value on top of the stack, and takes it off.
     ///
     /// # Safety
     /// Inside a protected call, with a value on the stack. So for the functions below.
-    unsafe fn put_top(&mut self, l: *mut lua_State, depth: usize) -> Result<(), TooLong> {
+    pub unsafe fn put_top(&mut self, l: *mut lua_State, depth: usize) -> Result<(), TooLong> {
         if self.out.len() > BYTES_MAX || self.tables > TABLES_MAX {
             return Err(TooLong);
         }
@@ -304,7 +325,9 @@ impl Writer<'_> {
                 is_there
             };
             let text = |table, name| has(table, name, ffi::LUA_TSTRING).then(|| string_at(l, -1)).flatten();
-            if let Some(error) = text(at, "err") {
+            if is_short_array(l, at) {
+                self.array(l, at, depth)?;
+            } else if let Some(error) = text(at, "err") {
                 let is_counted = has(at, COUNTED, ffi::LUA_TBOOLEAN) && ffi::lua_toboolean(l, -1) != 0;
                 self.put_error(error, is_counted);
             } else if let Some(status) = text(at, "ok") {
@@ -324,15 +347,26 @@ impl Writer<'_> {
                 let (mark, len) = (self.out.mark(), self.pairs(l, false, depth)?);
                 self.out.set_at(mark, len);
             } else {
-                // An array is what stands before its first hole.
-                let (mark, mut len) = (self.out.mark(), 0);
-                while ffi::lua_rawgeti(l, at, len + 1) != ffi::LUA_TNIL {
-                    self.put_top(l, depth + 1)?;
-                    len += 1;
-                }
-                self.out.array_at(mark, len as usize);
+                self.array(l, at, depth)?;
             }
         }
+        Ok(())
+    }
+
+    /// An array is what stands before its first hole.
+    ///
+    /// # Safety
+    /// A table stands at `at`.
+    unsafe fn array(&mut self, l: *mut lua_State, at: c_int, depth: usize) -> Result<(), TooLong> {
+        let (mark, mut len) = (self.out.mark(), 0);
+        // SAFETY: as the caller's.
+        unsafe {
+            while ffi::lua_rawgeti(l, at, len + 1) != ffi::LUA_TNIL {
+                self.put_top(l, depth + 1)?;
+                len += 1;
+            }
+        }
+        self.out.array_at(mark, len as usize);
         Ok(())
     }
 

@@ -7,14 +7,16 @@ pub use super::limits::MEMORY_MAX;
 use super::api::{self, LogLine, State};
 use super::cache::{Script, Sha};
 use super::control::{End, Running, Watch};
+use super::convert::{TooLong, Writer};
 use super::debug::{Console, Debugger};
 use super::library::{Collected, Library};
-use super::native::{Serve, Server, Words};
+use super::native::{Serve, Server, Start};
 use super::sandbox::Sandbox;
 use super::{args, native};
 use crate::Error;
 use mlua::chunk::ChunkMode;
-use mlua::{Function, Lua, LuaOptions, StdLib, Table, Value};
+use mlua::{Function, Lua, LuaOptions, RegistryKey, StdLib, Table, Value};
+use proto::resp::Reply;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -44,18 +46,21 @@ pub struct Interpreter {
     collected: Rc<RefCell<Option<Collected>>>,
     /// What the globals read from while a library loads.
     load_globals: Option<Table>,
-    /// Scripts that were compiled, by their places in `functions`.
-    compiled: BTreeMap<Sha, usize>,
-    /// They stand in a table, as all values of which there may be many: an interpreter has room for 8000 references from
-    /// outside.
-    functions: Table,
+    /// Scripts that were compiled. They stand in the registry, as there may be many: an interpreter has room for 8000 other references
+    /// from outside.
+    compiled: BTreeMap<Sha, RegistryKey>,
     /// The functions of each library by their names.
-    libraries: BTreeMap<String, (Arc<Library>, Table)>,
+    libraries: BTreeMap<String, (Arc<Library>, BTreeMap<String, RegistryKey>)>,
     watch: Box<Watch>,
 }
 
+/// A script or a function of an interpreter. It holds until that interpreter compiles, loads or drops another.
+#[derive(Clone, Copy)]
+pub struct Compiled(i32);
+
 /// What a script is run with.
 pub struct Invocation<'a> {
+    pub function: Compiled,
     pub keys: &'a [&'a [u8]],
     pub argv: &'a [&'a [u8]],
     pub running: &'a Arc<Running>,
@@ -65,7 +70,8 @@ pub struct Invocation<'a> {
 
 /// How a script ended.
 pub enum Finish {
-    Returned(Value),
+    /// Its reply is written. With the code of the first error in it that is not counted yet.
+    Answered(Option<String>),
     Failed(Value),
     /// Killed; with the error that carries the place, if it is known.
     Ended(Option<Value>),
@@ -92,15 +98,14 @@ impl Interpreter {
         let sandbox = Sandbox::new(&lua, &watch, redis)?;
         let handler = native::handler(&lua, tostring)?;
         let globals = (kind == Kind::Eval).then_some(&sandbox.behind);
-        let starter = native::starter(&lua, &handler, globals)?;
-        let plain_runner = native::runner(&lua, None)?;
+        let starter = native::starter(&lua, &watch, &handler, globals)?;
+        let plain_runner = native::runner(&lua)?;
         native::set_hook(&lua, &watch)?;
         let collected = Rc::<RefCell<Option<Collected>>>::default();
         let load_globals = match kind {
             Kind::Eval => None,
             Kind::Function => Some(load_globals(&lua, &sandbox, &state, &collected)?),
         };
-        let functions = lua.create_table()?;
         lua.set_memory_limit(MEMORY_MAX)?;
         Ok(Interpreter {
             lua,
@@ -112,7 +117,6 @@ impl Interpreter {
             collected,
             load_globals,
             compiled: BTreeMap::new(),
-            functions,
             libraries: BTreeMap::new(),
             watch,
         })
@@ -152,49 +156,53 @@ impl Interpreter {
     }
 
     /// The function of a script. `Err`: what the compiler says.
-    pub fn compile(&mut self, script: &Script) -> Result<Function, String> {
+    pub fn compile(&mut self, script: &Script) -> Result<Compiled, String> {
         if let Some(function) = self.compiled(&script.sha) {
             return Ok(function);
         }
         let function = self.load(script.code(), "@user_script")?;
-        let no_memory = |_| "not enough memory".to_string();
         if self.compiled.len() >= COMPILED_MAX {
             self.compiled.clear();
-            self.functions = self.lua.create_table().map_err(no_memory)?;
+            self.lua.expire_registry_values();
         }
-        let place = self.compiled.len() + 1;
-        self.functions.raw_set(place, &function).map_err(no_memory)?;
-        self.compiled.insert(script.sha, place);
-        Ok(function)
+        let key = self.lua.create_registry_value(function).map_err(|_| "not enough memory")?;
+        Ok(Compiled(self.compiled.entry(script.sha).or_insert(key).id()))
+    }
+    /// The bytecode of a script; none unless it was compiled here.
+    pub(super) fn script_bytecode(&self, sha: &Sha) -> Vec<u8> {
+        let function = self.compiled.get(sha).and_then(|key| self.lua.registry_value::<Function>(key).ok());
+        function.map(|function| function.dump(true)).unwrap_or_default()
     }
     /// The bytecode of a library's text. `None`: there is no memory for it.
     pub(super) fn bytecode(&self, library: &Library) -> Option<Vec<u8>> {
         self.load(library.code(), "@user_function").ok().map(|function| function.dump(true))
     }
     /// A script that was compiled here before.
-    pub fn compiled(&self, sha: &Sha) -> Option<Function> {
-        self.functions.raw_get(*self.compiled.get(sha)?).ok()
+    pub fn compiled(&self, sha: &Sha) -> Option<Compiled> {
+        self.compiled.get(sha).map(|key| Compiled(key.id()))
     }
 
-    /// Runs a function; `call` carries out what it asks for: [`native::CALL`] or [`native::CHECK`].
-    pub fn run(&self, function: &Function, invocation: &Invocation<'_>, call: &mut Serve<'_>) -> Finish {
+    /// Runs a function; `call` carries out what it asks for: [`native::CALL`] or [`native::CHECK`]. Unless it has answered, `out` may
+    /// have a part of a reply.
+    pub fn run(&self, invocation: &Invocation<'_>, call: &mut Serve<'_>, out: &mut Reply) -> Finish {
+        let Invocation { function: Compiled(function), keys, argv, running, may_move } = *invocation;
         self.state.is_running.set(true);
         self.state.is_resp3.set(false);
-        self.watch.begin(Some(invocation.running.clone()));
-        self.watch.set_may_move(invocation.may_move);
-        let words = Words { keys: invocation.keys, argv: invocation.argv };
-        let run = || self.starter.call::<(bool, Value)>((function, words.pointer()));
-        let result = self.server.during(call, run);
+        self.watch.begin(Some(running.clone()));
+        self.watch.set_may_move(may_move);
+        let writer = Writer { tables: 0, out, is_script_resp3: false, error: None };
+        let mut start = Start { function, keys, argv, state: &self.state, writer, written: None };
+        let result = self.server.during(call, || self.starter.call::<Option<Value>>(start.pointer()));
         self.state.is_running.set(false);
-        match (self.watch.finish(), result) {
-            (Some(End::Moved), _) => Finish::Moved,
-            (Some(End::Aborted), Ok((false, value))) => Finish::Failed(value),
-            (Some(_), Ok((false, value))) => Finish::Ended(Some(value)),
-            (Some(_), _) => Finish::Ended(None),
-            (None, Ok((true, value))) => Finish::Returned(value),
-            (None, Ok((false, value))) => Finish::Failed(value),
-            (None, Err(mlua::Error::MemoryError(_))) => Finish::Broken("not enough memory".into()),
-            (None, Err(error)) => Finish::Broken(error.to_string()),
+        match (self.watch.finish(), start.written, result) {
+            (None, Some(Ok(())), _) => Finish::Answered(start.writer.error),
+            (None, Some(Err(TooLong)), _) => Finish::Broken("the reply is too long".into()),
+            (None, None, Ok(error)) => Finish::Failed(error.unwrap_or(Value::Nil)),
+            (None, None, Err(mlua::Error::MemoryError(_))) => Finish::Broken("not enough memory".into()),
+            (None, None, Err(error)) => Finish::Broken(error.to_string()),
+            (Some(End::Moved), ..) => Finish::Moved,
+            (Some(End::Aborted), _, Ok(Some(error))) => Finish::Failed(error),
+            (Some(_), _, result) => Finish::Ended(result.ok().flatten()),
         }
     }
 
@@ -235,21 +243,28 @@ impl Interpreter {
     }
 
     /// A function of a library, which is loaded if it is not there or is another one by now.
-    pub fn function(&mut self, library: &Arc<Library>, name: &str) -> Result<Function, Error> {
-        let is_loaded = self.libraries.get(&library.name).is_some_and(|(l, _)| Arc::ptr_eq(l, library));
-        if !is_loaded {
-            self.libraries.remove(&library.name);
-            let collected = self.collect(library.code())?;
-            self.libraries.insert(library.name.clone(), (library.clone(), collected.callbacks));
-        }
-        let function =
-            self.libraries.get(&library.name).and_then(|(_, callbacks)| callbacks.raw_get(name).ok());
-        function.ok_or_else(|| Error::text("ERR Function not found"))
+    pub fn function(&mut self, library: &Arc<Library>, name: &str) -> Result<Compiled, Error> {
+        let Some((_, functions)) = self.libraries.get(&library.name).filter(|(l, _)| Arc::ptr_eq(l, library))
+        else {
+            self.load_library(library)?;
+            return self.function(library, name);
+        };
+        functions.get(name).map(|key| Compiled(key.id())).ok_or_else(|| Error::text("ERR Function not found"))
+    }
+
+    fn load_library(&mut self, library: &Arc<Library>) -> Result<(), Error> {
+        self.keep_libraries(|other| other.name != library.name);
+        let callbacks = self.collect(library.code())?.callbacks;
+        let functions = callbacks.pairs::<String, RegistryKey>().collect::<mlua::Result<_>>();
+        let functions = functions.map_err(|e| Error::err(&format!("Error registering functions: {e}")))?;
+        self.libraries.insert(library.name.clone(), (library.clone(), functions));
+        Ok(())
     }
 
     /// Drops libraries that are not among these any more.
     pub fn keep_libraries(&mut self, is_current: impl Fn(&Arc<Library>) -> bool) {
         self.libraries.retain(|_, (library, _)| is_current(library));
+        self.lua.expire_registry_values();
     }
 }
 

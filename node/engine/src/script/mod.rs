@@ -181,6 +181,11 @@ impl LocalScripts {
         })
     }
 
+    /// The interpreter as [`LocalScripts::vm`] gave it last, with what it had compiled then.
+    fn last_vm(&mut self, kind: Kind) -> &Interpreter {
+        self.slot(kind).vm.as_ref().expect("it was asked for before")
+    }
+
     /// Takes the interpreter out while a script runs; [`LocalScripts::put_back`] returns it.
     fn take(&mut self, kind: Kind) -> Box<Interpreter> {
         self.slot(kind).vm.take().expect("it was asked for before")

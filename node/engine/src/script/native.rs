@@ -8,8 +8,9 @@
 //! called, and at most [`ffi::LUA_MINSTACK`] slots are used beyond the arguments.
 #![allow(unsafe_code)]
 
+use super::api::State;
 use super::control::Watch;
-use super::convert;
+use super::convert::{self, TooLong, Writer};
 use super::limits::MEMORY_MAX;
 use crate::Args;
 use mlua::ffi::{self, lua_State, lua_upvalueindex};
@@ -101,25 +102,32 @@ pub fn on_function(lua: &Lua, original: Function) -> Result<Function> {
 pub fn handler(lua: &Lua, tostring: Function) -> Result<Function> {
     closure_of(lua, handler_c, (tostring,))
 }
-/// Runs a function of its arguments: `(true, result)` or `(false, error)`. `handler`: sees an error where it is raised.
-pub fn runner(lua: &Lua, handler: Option<Function>) -> Result<Function> {
-    closure_of(lua, runner_c, (handler,))
+/// Runs a function of its arguments: `(true, result)` or `(false, error)`.
+pub fn runner(lua: &Lua) -> Result<Function> {
+    closure_of(lua, runner_c, ())
 }
-/// As [`runner`], for a function and its [`Words`]. `globals`: where the words are found; without them they are the function's arguments.
-pub fn starter(lua: &Lua, handler: &Function, globals: Option<&Table>) -> Result<Function> {
-    closure_of(lua, starter_c, (handler, globals))
+/// Runs a [`Start`], and gives the error if the function fails. The watch must live as long as the interpreter. `handler`: sees an error
+/// where it is raised. `globals`: where keys and arguments are found; without them they are the function's arguments.
+pub fn starter(lua: &Lua, watch: &Watch, handler: &Function, globals: Option<&Table>) -> Result<Function> {
+    closure_of(lua, starter_c, (pointer(watch), handler, globals, "KEYS", "ARGV"))
 }
 
-/// Keys and further arguments of a script.
-pub struct Words<'a> {
+/// A run of a script, from its arguments to its reply. All of it is one call into Lua, since each costs a fifth of a short script.
+pub struct Start<'a> {
+    /// The function's place in the registry.
+    pub function: c_int,
     pub keys: &'a [&'a [u8]],
     pub argv: &'a [&'a [u8]],
+    pub state: &'a State,
+    pub writer: Writer<'a>,
+    /// What came of writing the result. `None`: the function has failed, or was ended.
+    pub written: Option<std::result::Result<(), TooLong>>,
 }
 
-impl Words<'_> {
-    /// For a function made by [`starter`], which must be called while these live.
-    pub fn pointer(&self) -> Value {
-        Value::LightUserData(mlua::LightUserData(std::ptr::from_ref(self).cast_mut().cast()))
+impl Start<'_> {
+    /// For a function made by [`starter`], which must be called while nothing else uses this.
+    pub fn pointer(&mut self) -> mlua::LightUserData {
+        mlua::LightUserData(std::ptr::from_mut(self).cast())
     }
 }
 
@@ -577,21 +585,29 @@ unsafe extern "C-unwind" fn handler_c(l: *mut lua_State) -> c_int {
 }
 
 unsafe extern "C-unwind" fn starter_c(l: *mut lua_State) -> c_int {
-    // SAFETY: bound are a function, and a table or nil; the words live by contract.
+    // SAFETY: bound are the watch, a function, a table or nil, and two names. The start is this function's alone by contract.
     unsafe {
-        let words = &*ffi::lua_touserdata(l, 2).cast::<Words<'_>>();
-        ffi::lua_settop(l, 1);
-        let has_globals = ffi::lua_isnil(l, lua_upvalueindex(2)) == 0;
-        for (name, list) in [(c"KEYS", words.keys), (c"ARGV", words.argv)] {
+        let start = &mut *ffi::lua_touserdata(l, 1).cast::<Start<'_>>();
+        ffi::lua_pushvalue(l, lua_upvalueindex(2));
+        ffi::lua_rawgeti(l, ffi::LUA_REGISTRYINDEX, start.function.into());
+        let has_globals = ffi::lua_isnil(l, lua_upvalueindex(3)) == 0;
+        for (name, list) in [(4, start.keys), (5, start.argv)] {
             if has_globals {
-                ffi::lua_pushlstring(l, name.as_ptr(), name.count_bytes());
+                ffi::lua_pushvalue(l, lua_upvalueindex(name));
             }
             push_list(l, list);
             if has_globals {
-                ffi::lua_rawset(l, lua_upvalueindex(2));
+                ffi::lua_rawset(l, lua_upvalueindex(3));
             }
         }
-        runner_c(l)
+        if !try_call(l, if has_globals { 0 } else { 2 }, 2) {
+            return 1;
+        }
+        if !watch_of(l).has_ended() {
+            start.writer.is_script_resp3 = start.state.is_resp3.get();
+            start.written = Some(start.writer.put_top(l, 0));
+        }
+        0
     }
 }
 
@@ -610,20 +626,27 @@ unsafe fn push_list(l: *mut lua_State, list: &[&[u8]]) {
     }
 }
 
-/// The first bound value sees errors, if it is a function.
-unsafe extern "C-unwind" fn runner_c(l: *mut lua_State) -> c_int {
-    // SAFETY: bound is a function or nil.
+/// Calls a function, and leaves its result or its error. False: it has failed.
+///
+/// # Safety
+/// The function and `count` arguments stand on top. `handler`: the place of a function that sees errors, or 0.
+unsafe fn try_call(l: *mut lua_State, count: c_int, handler: c_int) -> bool {
+    // SAFETY: as the caller's.
     unsafe {
-        let count = ffi::lua_gettop(l);
-        let has_handler = ffi::lua_isnil(l, lua_upvalueindex(1)) == 0;
-        ffi::lua_pushvalue(l, lua_upvalueindex(1));
-        ffi::lua_insert(l, 1);
-        let status = ffi::lua_pcall(l, count - 1, 1, has_handler.into());
+        let status = ffi::lua_pcall(l, count, 1, handler);
         // A closure that failed in itself: that is not the script's business.
         if status != 0 && ffi::lua_type(l, -1) == ffi::LUA_TUSERDATA {
             ffi::lua_error(l);
         }
-        ffi::lua_pushboolean(l, (status == 0).into());
+        status == 0
+    }
+}
+
+unsafe extern "C-unwind" fn runner_c(l: *mut lua_State) -> c_int {
+    // SAFETY: the first argument is a function.
+    unsafe {
+        let is_done = try_call(l, ffi::lua_gettop(l) - 1, 0);
+        ffi::lua_pushboolean(l, is_done.into());
         ffi::lua_insert(l, -2);
         2
     }

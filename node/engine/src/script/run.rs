@@ -6,10 +6,10 @@ pub use crate::spec::ScriptCommand;
 
 use super::cache::{Script, ScriptFlags, parse_sha, sha_of};
 use super::control::{End, Running};
-use super::convert::{self, ScriptError, Writer};
+use super::convert::{self, ScriptError};
 use super::debug::Debugger;
 use super::exclusion::{self, Taken};
-use super::interpreter::{Finish, Interpreter, Invocation, Kind};
+use super::interpreter::{Compiled, Finish, Interpreter, Invocation, Kind};
 use super::known::{Known, Source};
 use super::limits::MEMORY_MAX;
 use super::native::Served;
@@ -26,7 +26,7 @@ use crate::keys::{Keys, SizeLimit, evict};
 use crate::spec::table::Spec;
 use crate::spec::{Handler, flag};
 use crate::{Args, Engine, Error, ExecContext, Session};
-use mlua::{Function, Value};
+use mlua::Value;
 use proto::Slot;
 use proto::resp::Reply;
 use smallvec::SmallVec;
@@ -45,7 +45,7 @@ pub(crate) const NO_SCRIPT: Error = Error::text("NOSCRIPT No matching script. Pl
 /// A script that was found and compiled.
 struct Prepared {
     known: Rc<Known>,
-    function: Function,
+    function: Compiled,
     is_ro: bool,
     kind: Kind,
     /// Places of its keys among the arguments.
@@ -55,21 +55,21 @@ struct Prepared {
 impl Prepared {
     /// What it may do with these arguments.
     fn bounds(&self, context: &mut ExecContext, args: Args) -> Result<Bounds, Error> {
-        let (engine, table) = (context.engine, &context.engine.table);
+        let table = &context.engine.table;
         if self.is_ro || self.known.flags.has(ScriptFlags::NO_WRITES) {
             // It can always begin again, so it finds out as it runs.
             return Ok(Bounds::default());
         }
+        let vm = context.local.scripts.last_vm(self.kind);
         let plan = match &self.known.source {
             Source::Script(script) => {
-                script.plan.get_or_init(|| Plan::of_script(&self.function.dump(true), table))
+                script.plan.get_or_init(|| Plan::of_script(&vm.script_bytecode(&script.sha), table))
             }
             Source::Library(library) => {
                 let plans = match library.plans.get() {
                     Some(plans) => plans,
                     None => {
-                        let dump =
-                            context.local.scripts.vm(Kind::Function, &engine.scripts).bytecode(library);
+                        let dump = vm.bytecode(library);
                         let dump =
                             dump.ok_or(Error::text("ERR Error compiling function: not enough memory"))?;
                         let names = library.functions.iter().map(|function| function.name.as_str());
@@ -164,7 +164,7 @@ fn compile(
     context: &mut ExecContext,
     script: Arc<Script>,
     is_kept: bool,
-) -> Result<(Arc<Script>, Function), Error> {
+) -> Result<(Arc<Script>, Compiled), Error> {
     let vm = context.local.scripts.vm(Kind::Eval, &context.engine.scripts);
     let function = vm
         .compile(&script)
@@ -451,13 +451,15 @@ fn invoke<'g>(
         context,
         keys,
     };
+    let start = out.len();
     let invocation = Invocation {
+        function: prepared.function,
         keys: &args[prepared.keys.clone()],
         argv: &args[prepared.keys.end..],
         running: &running,
         may_move: run.context.may_move && terms.may_begin_again,
     };
-    let finish = vm.run(&prepared.function, &invocation, &mut |what, args, out| run.serve(what, args, out));
+    let finish = vm.run(&invocation, &mut |what, args, out| run.serve(what, args, out), out);
     engine.scripts.control.end_in(lane, &running);
     run.context.is_script = false;
     if run.has_read && session.remembers_keys() {
@@ -480,7 +482,7 @@ fn invoke<'g>(
     if retry.is_none() {
         context.local.lap(context.ticks);
         let ticks = context.local.ticked.wrapping_sub(started);
-        let error = answer(&vm, finish, &prepared.known.name, running.is_stopped(), out);
+        let error = answer(finish, &prepared.known.name, running.is_stopped(), out, start);
         if ticks >= context.report_ticks {
             execute::tell(context, spec, args, ticks, db, false);
         }
@@ -502,26 +504,17 @@ fn invoke<'g>(
     (slots, retry)
 }
 
-/// Writes what a script ended with. Gives the code of an error; an empty one if it is counted already.
-fn answer(vm: &Interpreter, finish: Finish, name: &str, is_stopped: bool, out: &mut Reply) -> Option<String> {
-    let start = out.len();
+/// Writes what a script ended with, whose reply begins at `start`. Gives the code of an error; an empty one if it is counted already.
+fn answer(finish: Finish, name: &str, is_stopped: bool, out: &mut Reply, start: usize) -> Option<String> {
     let plain = |out: &mut Reply, text: String| {
         out.truncate(start);
         out.error(&text);
         Some("ERR".to_string())
     };
     match finish {
-        Finish::Returned(value) => {
-            let mut writer =
-                Writer { tables: 0, out, is_script_resp3: vm.state().is_resp3.get(), error: None };
-            match writer.put(vm.lua(), value) {
-                // One that a command gave and the script returns was counted with the command.
-                Ok(()) => {
-                    let error = writer.error;
-                    error.or_else(|| (out.as_bytes().get(start) == Some(&b'-')).then(String::new))
-                }
-                Err(error) => plain(out, format!("ERR Error running script {name}, {error}")),
-            }
+        // One that a command gave and the script returns was counted with the command.
+        Finish::Answered(error) => {
+            error.or_else(|| (out.as_bytes().get(start) == Some(&b'-')).then(String::new))
         }
         Finish::Failed(Value::Table(table)) => {
             let error = ScriptError::of(&table);

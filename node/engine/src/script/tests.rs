@@ -683,3 +683,35 @@ fn names_of_valkey_work_beside_those_of_redis() {
     assert_eq!(r.run(&format!("SCRIPT SHOW {sha}")), "$8\r\nreturn 7\r\n");
     assert!(r.run("SCRIPT SHOW x").starts_with("-NOSCRIPT"));
 }
+
+#[test]
+fn a_name_counts_beside_any_number_of_elements() {
+    for len in 0..20 {
+        let table = format!("local t = {{}} for i = 1, {len} do t[i] = 7 end");
+        assert_eq!(eval(&format!("{table} return t")), format!("*{len}\r\n{}", ":7\r\n".repeat(len)));
+        assert_eq!(eval(&format!("{table} t.other = 1 return t")), eval(&format!("{table} return t")));
+        assert_eq!(eval(&format!("{table} t.ok = 'fine' return t")), "+fine\r\n");
+    }
+}
+
+#[test]
+fn numbers_become_strings_as_c_writes_them() {
+    let script = "for _, n in ipairs{0, 0.5, 1, 1.5, 9, 10, 2^31, 1e14 - 1, 1e14, 2^53, 1/0} do \
+        for _, n in ipairs{n, -n} do assert(n .. '' == string.format('%.14g', n), n) end end";
+    assert_eq!(eval(script), "$-1\r\n");
+}
+
+#[test]
+fn a_script_that_could_hold_its_worker_after_a_write_says_so() {
+    for (rest, may_loop) in [
+        ("for i = 1, 3 do end", false),
+        ("for i = 1, 999 do for j = 1, 999 do for k = 1, 999 do end end end", true),
+        ("local t = {1} for i in ipairs(t) do t[i + 1], t[i] = 1, nil end", true),
+        ("local function f() return f() end f()", true),
+    ] {
+        let mut r = Runner::default();
+        assert_eq!(r.eval(&format!("redis.call('incr', 'n') if ARGV[1] then {rest} end")), "$-1\r\n");
+        let last = r.local.scripts.last;
+        assert_eq!((last.has_acted, last.may_loop), (true, may_loop), "{rest}");
+    }
+}
