@@ -81,16 +81,29 @@ fn matches_while(pattern: &[u8], text: &[u8], ignore_case: bool, goes_on: impl F
                 t += 1;
             }
             (None, Some((after, from))) if from < text.len() => {
-                star = Some((after, from + 1));
-                p = after;
-                t = from + 1;
+                let passed = passed_over(pattern[after], &text[from + 1..], ignore_case);
+                if !goes_on(passed) {
+                    return false;
+                }
+                (p, t) = (after, from + 1 + passed);
+                star = Some((p, t));
             }
             _ => return false,
         }
     }
 }
 
+/// Bytes at the begin of `text` at which no element matches that begins with `first`.
+#[inline]
+fn passed_over(first: u8, text: &[u8], ignore_case: bool) -> usize {
+    if ignore_case || matches!(first, b'?' | b'[' | b'\\') {
+        return 0;
+    }
+    text.iter().position(|c| *c == first).unwrap_or(text.len())
+}
+
 /// Length of the pattern's first element if it matches `c`.
+#[inline(always)] // a call for each byte costs more than the work
 fn one(pattern: &[u8], c: u8, ignore_case: bool) -> Option<usize> {
     let fold = |b: u8| if ignore_case { b.to_ascii_lowercase() } else { b };
     match pattern {
@@ -103,6 +116,7 @@ fn one(pattern: &[u8], c: u8, ignore_case: bool) -> Option<usize> {
 }
 
 /// Length of the class after its `[`, if it matches. A class that is not closed ends with the pattern.
+#[inline(never)]
 fn class(pattern: &[u8], c: u8, fold: impl Fn(u8) -> u8) -> Option<usize> {
     let is_negated = pattern.first() == Some(&b'^');
     let mut at = is_negated as usize;
@@ -180,5 +194,13 @@ mod tests {
     fn many_stars_are_not_exponential() {
         assert!(!m(&"a*".repeat(200), &"a".repeat(199).replace('a', "b")));
         assert!(!m(&format!("{}b", "*a".repeat(100)), &"a".repeat(5000)));
+    }
+
+    proptest::proptest! {
+        /// Without regard to case no byte is passed over.
+        #[test]
+        fn passing_over_bytes_changes_no_match(pattern in r"([ab*?]|\\a|\[ab?\]){0,7}", text in "[abc]{0,9}") {
+            assert_eq!(m(&pattern, &text), matches(pattern.as_bytes(), text.as_bytes(), true));
+        }
     }
 }

@@ -40,7 +40,7 @@ impl Number {
         }
         let value = parse_f64(text)?;
         let infinite = || Some(Value::Infinite { is_negative: value < 0.0 });
-        let value = if value.is_infinite() { infinite() } else { Float::parse(text).map(Value::Finite) };
+        let value = if value.is_infinite() { infinite() } else { Float::parse_any(text).map(Value::Finite) };
         value.map(Number)
     }
 
@@ -77,7 +77,14 @@ impl Number {
     /// The text that C's `%.17Lg` gives.
     pub fn print_general(&self) -> String {
         match self.0 {
-            Value::Finite(float) => float.print_general(),
+            Value::Finite(float) => match self.truncate() {
+                Some(whole)
+                    if whole.unsigned_abs() < 10u64.pow(17) && Float::of_int(whole.into()) == float =>
+                {
+                    whole.to_string()
+                }
+                _ => float.print_general(),
+            },
             Value::Infinite { is_negative } => if is_negative { "-inf" } else { "inf" }.into(),
             Value::Nan => "nan".into(),
         }
@@ -151,27 +158,31 @@ impl Float {
         Float::round(value < 0, value.unsigned_abs(), 0, false)
     }
 
-    /// Plain digits with a point, as long as a division of 128 bits is enough.
+    /// Plain digits, with a point or without, as long as a division of 128 bits is enough.
     fn parse_short(text: &[u8]) -> Option<Float> {
-        const DIGITS: usize = 18;
+        /// So many digits fit into 128 bits. A divisor of so many zeros has 60 bits, and leaves the quotient more than 64.
+        const DIGITS: usize = 38;
+        const FRACTION_DIGITS: usize = 18;
         let (is_negative, text) = match text.strip_prefix(b"-") {
             Some(rest) => (true, rest),
             None => (false, text),
         };
-        let point = text.iter().position(|c| *c == b'.')?;
-        let mut digits = text.iter().filter(|c| **c != b'.');
-        if text.len() == 1 || text.len() > DIGITS + 1 || digits.clone().count() + 1 < text.len() {
+        let (whole, fraction) = match text.iter().position(|c| *c == b'.') {
+            Some(point) => (&text[..point], &text[point + 1..]),
+            None => (text, &[][..]),
+        };
+        if !(1..=DIGITS).contains(&(whole.len() + fraction.len())) || fraction.len() > FRACTION_DIGITS {
             return None;
         }
-        let value = digits.try_fold(0u64, |n, c| c.is_ascii_digit().then(|| n * 10 + u64::from(c - b'0')))?;
+        let mut digits = whole.iter().chain(fraction);
+        let value =
+            digits.try_fold(0u128, |n, c| c.is_ascii_digit().then(|| n * 10 + u128::from(c - b'0')))?;
         if value == 0 {
             return Some(Float { is_negative, mantissa: 0, exponent: 0 });
         }
-        let divisor = 10u128.pow((text.len() - point - 1) as u32);
-        // 66 bits of the quotient, as in `of_ratio`.
-        let shift = 66 + value.leading_zeros() as i32 - divisor.leading_zeros() as i32 + 64;
-        let dividend = u128::from(value) << shift;
-        Some(Float::round(is_negative, dividend / divisor, -shift, !dividend.is_multiple_of(divisor)))
+        let (shift, divisor) = (value.leading_zeros(), u128::from(10u64.pow(fraction.len() as u32)));
+        let (dividend, quotient) = (value << shift, (value << shift) / divisor);
+        Some(Float::round(is_negative, quotient, -(shift as i32), quotient * divisor != dividend))
     }
 
     fn is_less(self, other: Float) -> bool {
@@ -184,6 +195,10 @@ impl Float {
     }
 
     fn parse(text: &[u8]) -> Option<Float> {
+        Float::parse_short(text).or_else(|| Float::parse_any(text))
+    }
+
+    fn parse_any(text: &[u8]) -> Option<Float> {
         if !parse_f64(text)?.is_finite() {
             return None;
         }
@@ -250,13 +265,15 @@ impl Float {
 
     fn print(self) -> String {
         let unit = 10u128.pow(DECIMALS);
-        let (whole, fraction) = if self.exponent >= 0 {
+        let mut text = String::with_capacity(40);
+        let fraction = if self.exponent >= 0 {
             let mut all = Big::default();
             all.multiply_add(0, (self.mantissa >> 32) as u32);
             all.shift_left(32);
             all.multiply_add(1, self.mantissa as u32);
             all.shift_left(self.exponent as usize);
-            (all.print(), 0)
+            text.push_str(&all.print());
+            0
         } else {
             let shift = self.exponent.unsigned_abs();
             let scaled = u128::from(self.mantissa) * unit;
@@ -264,12 +281,19 @@ impl Float {
             let rest = scaled - kept.checked_shl(shift).unwrap_or(0);
             let half = 1u128.checked_shl(shift - 1).unwrap_or(u128::MAX);
             let rounded = kept + u128::from(rest > half || rest == half && kept & 1 == 1);
-            ((rounded / unit).to_string(), rounded % unit)
+            let whole = rounded / unit;
+            text.push_str(itoa::Buffer::new().format(whole as u64));
+            rounded - whole * unit
         };
-        let digits = format!("{fraction:017}");
-        let digits = digits.trim_end_matches('0');
-        let text = if digits.is_empty() { whole } else { format!("{whole}.{digits}") };
-        if self.is_negative && text != "0" { format!("-{text}") } else { text }
+        if fraction > 0 {
+            // The 1 before the digits keeps their zeros.
+            text.push('.');
+            text.push_str(itoa::Buffer::new().format((unit + fraction) as u64)[1..].trim_end_matches('0'));
+        }
+        if self.is_negative && text != "0" {
+            text.insert(0, '-');
+        }
+        text
     }
 }
 
@@ -459,8 +483,15 @@ mod tests {
 
     proptest! {
         #[test]
-        fn short_decimals_are_read_alike(text in "-?[0-9]{0,9}\\.[0-9]{1,8}") {
-            prop_assert_eq!(Float::parse_short(text.as_bytes()), Float::parse(text.as_bytes()), "{}", text);
+        fn short_decimals_are_read_alike(text in "-?([0-9]{1,38}|[0-9]{1,9}\\.|[0-9]{0,20}\\.[0-9]{1,18})") {
+            prop_assert_eq!(Float::parse_short(text.as_bytes()), Float::parse_any(text.as_bytes()), "{}", text);
+        }
+
+        #[test]
+        fn integers_are_printed_alike(bits: i64, shift in 0..64, half in "|\\.5") {
+            let text = format!("{}{half}", bits >> shift);
+            let float = Float::parse(text.as_bytes()).unwrap();
+            prop_assert_eq!(Number(Value::Finite(float)).print_general(), float.print_general());
         }
 
         #[test]

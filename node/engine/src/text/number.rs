@@ -52,31 +52,46 @@ fn digits(text: &[u8]) -> Option<u64> {
 /// A floating point number as `strtod` reads it, without surrounding space; never NaN.
 pub fn parse_f64(text: &[u8]) -> Option<f64> {
     let digits = text.strip_prefix(b"-").unwrap_or(text);
-    if !digits.is_empty()
-        && digits.len() <= f64::DIGITS as usize
-        && let Some(n) = self::digits(digits)
-    {
-        // Most are integers, and those of so few digits are exact.
-        return Some(if digits.len() < text.len() { -(n as f64) } else { n as f64 });
+    if let Some(value) = short_decimal(digits) {
+        return Some(if digits.len() < text.len() { -value } else { value });
     }
     let text = std::str::from_utf8(text).ok()?;
     let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
     if unsigned.is_empty() || unsigned.len() > 330 {
         return None;
     }
-    let lower = unsigned.to_ascii_lowercase();
-    if let Some(hex) = lower.strip_prefix("0x") {
+    if let Some(hex) = unsigned.strip_prefix("0x").or(unsigned.strip_prefix("0X")) {
         let value = u64::from_str_radix(hex, 16).ok()? as f64;
         return Some(if text.starts_with('-') { -value } else { value });
     }
-    if lower == "inf" || lower == "infinity" {
+    if unsigned.eq_ignore_ascii_case("inf") || unsigned.eq_ignore_ascii_case("infinity") {
         return Some(if text.starts_with('-') { f64::NEG_INFINITY } else { f64::INFINITY });
     }
     // Rust also reads `nan`, which is no number here, and overflows to infinity, which Redis refuses.
-    if !lower.bytes().all(|c| c.is_ascii_digit() || matches!(c, b'.' | b'e' | b'+' | b'-')) {
+    if !unsigned.bytes().all(|c| c.is_ascii_digit() || matches!(c, b'.' | b'e' | b'E' | b'+' | b'-')) {
         return None;
     }
     text.parse::<f64>().ok().filter(|v| v.is_finite())
+}
+
+/// A few digits, with a point or without, as most numbers are. They and the power of ten are exact, so their quotient is rounded once.
+#[inline]
+fn short_decimal(text: &[u8]) -> Option<f64> {
+    if matches!(text, [] | [b'.']) || text.len() > f64::DIGITS as usize {
+        return None;
+    }
+    let (mut value, mut divisor) = (0, None);
+    for c in text {
+        match (c, &mut divisor) {
+            (b'.', None) => divisor = Some(1),
+            (b'0'..=b'9', divisor) => {
+                value = value * 10 + i64::from(c - b'0');
+                *divisor = divisor.map(|divisor: i64| divisor * 10);
+            }
+            _ => return None,
+        }
+    }
+    Some(divisor.map_or(value as f64, |divisor| value as f64 / divisor as f64))
 }
 
 /// A number as `strtod` reads a whole C string: up to a NUL, past spaces, and nothing at all as 0.
@@ -126,6 +141,13 @@ mod tests {
         assert_eq!(parse_c_f64(b"2\0x"), Some(2.0));
         for text in ["nan", " ", "1 "] {
             assert_eq!(parse_c_f64(text.as_bytes()), None, "{text}");
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn decimals_are_read_as_the_standard_library_reads_them(text in r"-?[0-9]{0,9}\.{0,2}[0-9]{0,9}") {
+            assert_eq!(parse_f64(text.as_bytes()).map(f64::to_bits), text.parse().ok().map(f64::to_bits));
         }
     }
 }
