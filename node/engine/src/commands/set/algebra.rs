@@ -311,7 +311,8 @@ fn estimate(cx: &mut Cx, sources: &[Source<'_>]) -> usize {
     for source in sources {
         for member in set(cx.keys, source.key).into_iter().flat_map(|set| set.iter()) {
             let (index, count) = hll::place(&member);
-            registers[index] = count.max(registers[index]);
+            let register = &mut registers[hll::position(index)];
+            *register = count.max(*register);
         }
     }
     hll::count_registers(&registers) as usize

@@ -40,8 +40,16 @@ const HASH_SEED: u64 = 0xadc8_3b19;
 /// The header is right but not what follows it.
 const CORRUPT: Error = Error::text("INVALIDOBJ Corrupted HLL object detected");
 
-/// One register a byte.
+/// One register a byte, each at its [`position`].
 pub type Registers = [u8; REGISTERS];
+const QUARTER: usize = REGISTERS / 4;
+
+/// Where a register stands in [`Registers`]. A dense value has four in three bytes, and each of the four goes to a quarter of its own:
+/// so the compiler converts 32 at a time.
+#[inline]
+pub fn position(index: usize) -> usize {
+    index % 4 * QUARTER + index / 4
+}
 
 /// Whether these bytes begin as a HyperLogLog does.
 pub fn is_hll(bytes: &[u8]) -> bool {
@@ -290,26 +298,20 @@ fn merge(hll: &mut Vec<u8>, mut at: usize) {
 pub fn merge_into(registers: &mut Registers, hll: &[u8]) -> Result<(), Error> {
     if is_sparse(hll) {
         return sparse_runs(hll, |first, len, value| {
-            registers[first..first + len].iter_mut().for_each(|r| *r = value.max(*r));
+            for at in (first..first + len).take_while(|_| value > 0).map(position) {
+                registers[at] = value.max(registers[at]);
+            }
         });
     }
-    // Unpacked in one loop and compared in another, each of which the compiler can vectorise.
+    let [p, q, r, s] = registers.as_chunks_mut::<QUARTER>().0 else { unreachable!("four quarters") };
+    let threes = &hll[HEADER..].as_chunks().0[..QUARTER];
     with_wide_registers(
         #[inline(always)]
-        || {
-            for (part, bytes) in
-                registers.as_chunks_mut::<1024>().0.iter_mut().zip(hll[HEADER..].as_chunks::<768>().0)
-            {
-                let mut unpacked = [[0; 4]; 256];
-                // Four registers stand in three bytes.
-                for (four, [a, b, c]) in unpacked.iter_mut().zip(bytes.as_chunks().0) {
-                    let bits = u32::from(*a) | u32::from(*b) << 8 | u32::from(*c) << 16;
-                    *four = (bits & 63 | bits << 2 & 63 << 8 | bits << 4 & 63 << 16 | bits << 6 & 63 << 24)
-                        .to_le_bytes();
-                }
-                part.iter_mut()
-                    .zip(unpacked.as_flattened())
-                    .for_each(|(register, other)| *register = (*other).max(*register));
+        move || {
+            for (i, [a, b, c]) in (0..QUARTER).zip(threes) {
+                let four = [a & 63, (a >> 6 | b << 2) & 63, (b >> 4 | c << 4) & 63, c >> 2];
+                (p[i], q[i], r[i], s[i]) =
+                    (p[i].max(four[0]), q[i].max(four[1]), r[i].max(four[2]), s[i].max(four[3]));
             }
         },
     );
@@ -318,22 +320,26 @@ pub fn merge_into(registers: &mut Registers, hll: &[u8]) -> Result<(), Error> {
 
 /// Gives a dense value these registers.
 pub fn dense_set_all(hll: &mut [u8], registers: &Registers) {
+    let [p, q, r, s] = registers.as_chunks::<QUARTER>().0 else { unreachable!("four quarters") };
+    let threes = &mut hll[HEADER..].as_chunks_mut().0[..QUARTER];
     with_wide_registers(
         #[inline(always)]
-        || {
-            for (three, [a, b, c, d]) in
-                hll[HEADER..].as_chunks_mut().0.iter_mut().zip(registers.as_chunks().0)
-            {
-                *three = [a & 63 | b << 6, (b & 63) >> 2 | c << 4, (c & 63) >> 4 | d << 2];
+        move || {
+            for (i, three) in (0..QUARTER).zip(threes) {
+                *three = [p[i] & 63 | q[i] << 6, (q[i] & 63) >> 2 | r[i] << 4, (r[i] & 63) >> 4 | s[i] << 2];
             }
         },
     );
 }
 
-/// The registers that are not 0, with their indexes.
+/// The registers that are not 0, with their indexes, which ascend.
 pub(super) fn raised(registers: &Registers) -> impl Iterator<Item = (usize, u8)> {
-    let parts = registers.as_chunks::<16>().0.iter().enumerate().filter(|(_, part)| **part != [0; 16]);
-    parts.flat_map(|(at, part)| (at * 16..).zip(*part)).filter(|(_, count)| *count > 0)
+    // Registers that follow each other, of which each quarter has one word.
+    const PART: usize = 32;
+    let is_used =
+        |first: &usize| (0..4).any(|i| registers[position(first + i)..][..PART / 4] != [0; PART / 4]);
+    let indexes = (0..REGISTERS).step_by(PART).filter(is_used).flat_map(|first| first..first + PART);
+    indexes.map(|index| (index, registers[position(index)])).filter(|(_, count)| *count > 0)
 }
 
 /// The estimated number of different elements.
@@ -438,6 +444,26 @@ mod tests {
                 dense_put(&mut dense, i, *register);
             }
             assert!((0..REGISTERS).all(|i| dense_get(&dense, i) == model[i]));
+        }
+    }
+
+    #[test]
+    fn registers_are_merged_and_written_as_one_by_one() {
+        let (mut rng, mut registers, mut all) = (Rng::new(2), [0; REGISTERS], empty());
+        make_dense(&mut all).unwrap();
+        for (raises, count_max) in [(50, 32), (500, 3), (30_000, 63), (30_000, 63)] {
+            let mut one = empty();
+            for _ in 0..raises {
+                let (index, count) = (rng.below(REGISTERS as u64) as usize, 1 + rng.below(count_max) as u8);
+                raise(&mut one, index, count, 3000).unwrap();
+                dense_raise(&mut all, index, count);
+            }
+            merge_into(&mut registers, &one).unwrap();
+            let plain = (0..REGISTERS).map(|index| (index, dense_get(&all[HEADER..], index)));
+            assert!(raised(&registers).eq(plain.filter(|(_, count)| *count > 0)));
+            let mut written = vec![0xFF; DENSE_BYTES];
+            dense_set_all(&mut written, &registers);
+            assert!(written[HEADER..] == all[HEADER..]);
         }
     }
 

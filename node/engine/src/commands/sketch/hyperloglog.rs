@@ -176,7 +176,7 @@ fn pfdebug(cx: &mut Cx) -> Result<(), Error> {
                 store_dense(cx.keys, key)?;
             }
             cx.out.array(REGISTERS);
-            registers.iter().for_each(|count| cx.out.int(*count as i64));
+            (0..REGISTERS).for_each(|index| cx.out.int(registers[hll::position(index)].into()));
         }
         () if is(b"DECODE") => {
             if !is_sparse {
