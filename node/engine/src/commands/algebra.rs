@@ -146,7 +146,7 @@ fn filtered(
     each: &mut dyn FnMut(Vec<u8>, f64) -> bool,
 ) {
     let mut cursor = 0;
-    let mut chunk = Vec::new();
+    let mut chunk = Vec::with_capacity(first.len.min(CHUNK));
     loop {
         let Some(source) = view(keys, first.key) else { return };
         cursor = source

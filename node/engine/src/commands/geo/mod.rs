@@ -7,6 +7,7 @@ use super::zset::Add;
 use crate::Error;
 use crate::execute::command_context::Cx;
 use crate::spec::{Arg, Command, Group, Handler, KeySpec, flag, key};
+use arrayvec::ArrayString;
 use cells::Point;
 use storage::ZSet;
 
@@ -37,11 +38,15 @@ pub(super) fn unit(cx: &Cx, at: usize) -> Result<f64, Error> {
 }
 
 /// The text of a distance: four digits behind the point.
-pub(super) fn distance_text(distance: f64) -> String {
+pub(super) fn distance_text(distance: f64) -> ArrayString<24> {
     let ten_thousandths = (distance * 10000.0).round_ties_even() as i64;
-    let sign = if ten_thousandths < 0 { "-" } else { "" };
-    let digits = ten_thousandths.unsigned_abs();
-    format!("{sign}{}.{:04}", digits / 10000, digits % 10000)
+    let (digits, mut text) = (ten_thousandths.unsigned_abs(), ArrayString::new());
+    text.push_str(if ten_thousandths < 0 { "-" } else { "" });
+    text.push_str(itoa::Buffer::new().format(digits / 10000));
+    text.push('.');
+    // The 1 before them keeps their zeros.
+    text.push_str(&itoa::Buffer::new().format(10000 + digits % 10000)[1..]);
+    text
 }
 
 pub const GEOADD: Command = Command {
@@ -222,7 +227,7 @@ mod tests {
         for (distance, text) in
             [(0.0, "0.0000"), (0.775, "0.7750"), (12.34567, "12.3457"), (166274.15156, "166274.1516")]
         {
-            assert_eq!(distance_text(distance), text);
+            assert_eq!(distance_text(distance).as_str(), text);
         }
     }
 }

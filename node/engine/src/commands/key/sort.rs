@@ -275,6 +275,7 @@ impl Elements {
         Ok((Elements(elements), is_set))
     }
 
+    /// Keeps only those up to the last that is wanted.
     fn sort(&mut self, cx: &mut Cx, request: &Request) -> Result<(), Error> {
         let (mut weighed, repeats) =
             (Vec::with_capacity(self.0.len()), &mut Repeats::new(cx.keys).in_place());
@@ -287,10 +288,11 @@ impl Elements {
                     by.value(cx.keys, &element, repeats)?.map_or(Ok(0.0), |text| number(&text))?,
                 ),
             };
-            weighed.push((weight, element));
+            weighed.push((weight, element, weighed.len()));
         }
         cx.keys.has_noted_none()?;
-        weighed.sort_by(|(a, own_a), (b, own_b)| {
+        type Weighed = (Weight, Vec<u8>, usize);
+        let compare = |(a, own_a, at_a): &Weighed, (b, own_b, at_b): &Weighed| {
             let order = match (a, b) {
                 // Equal numbers: the elements decide, so that the order is always the same.
                 (Weight::Number(a), Weight::Number(b)) => {
@@ -299,9 +301,16 @@ impl Elements {
                 (Weight::Text(a), Weight::Text(b)) => a.cmp(b),
                 _ => own_a.cmp(own_b),
             };
-            if request.is_descending { order.reverse() } else { order }
-        });
-        self.0 = weighed.into_iter().map(|(_, element)| element).collect();
+            // Equal ones keep their order.
+            (if request.is_descending { order.reverse() } else { order }).then(at_a.cmp(at_b))
+        };
+        let (_, end) = request.range(weighed.len());
+        if end < weighed.len() {
+            weighed.select_nth_unstable_by(end, compare);
+            weighed.truncate(end);
+        }
+        weighed.sort_by(compare);
+        self.0 = weighed.into_iter().map(|(_, element, _)| element).collect();
         Ok(())
     }
 }
@@ -517,5 +526,21 @@ mod tests {
             assert_eq!(pattern_slot(pattern.as_bytes()).is_some(), is_one, "{pattern}");
         }
         assert_eq!(pattern_slot(b"x{a}*"), Some(Slot::of_key(b"a")));
+    }
+
+    #[test]
+    fn a_limit_gives_a_part_of_the_whole_order() {
+        let mut r = crate::testing::Runner::default();
+        for i in 0..40 {
+            r.all(&[&format!("RPUSH l {}", 10 + i * 7 % 31), &format!("SET w{} {}", 10 + i, i % 3)]);
+        }
+        let elements = |reply: String| reply.lines().skip(2).step_by(2).map(String::from).collect::<Vec<_>>();
+        for options in ["", " DESC", " ALPHA", " BY w*", " BY w* ALPHA", " BY w* ALPHA DESC"] {
+            let all = elements(r.run(&format!("SORT l{options}")));
+            for (offset, count) in [(0, 0), (0, 1), (3, 10), (30, 9), (30, 10), (35, 10), (50, 1)] {
+                let part = elements(r.run(&format!("SORT l LIMIT {offset} {count}{options}")));
+                assert!(part.iter().eq(all.iter().skip(offset).take(count)), "{options} {offset} {count}");
+            }
+        }
     }
 }

@@ -12,7 +12,12 @@ use crate::keys::size_limit::BUILT;
 use crate::settings::notify;
 use crate::spec::{Arg, Command, Handler, KeySpec, flag, key};
 use crate::text::number::parse_f64;
+use hashbrown::hash_table::{Entry, HashTable};
+use smallvec::SmallVec;
 use storage::ZSet;
+
+/// A copy of a member. Most are short enough to need no allocation.
+type Member = SmallVec<[u8; 22]>;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Op {
@@ -95,9 +100,9 @@ impl<'a> Request<'a> {
     }
 
     /// The result by score, then by member.
-    fn compute(&self, cx: &mut Cx, op: Op) -> Vec<(Vec<u8>, f64)> {
+    fn compute(&self, cx: &mut Cx, op: Op) -> Vec<(Member, f64)> {
         let mut result = Vec::new();
-        let mut take = |member: Vec<u8>, score: f64| result.push((member, score));
+        let mut take = |member: Vec<u8>, score: f64| result.push((member.into(), score));
         match op {
             Op::Union => result = self.unite(cx),
             Op::Difference => subtract(cx.keys, &self.sources, &mut take),
@@ -106,32 +111,35 @@ impl<'a> Request<'a> {
                 true
             }),
         }
-        ZSet::sort(&mut result);
+        // The members of each source come in order, and this way of sorting merges such runs.
+        result.sort_by(|a, b| (a.1, &*a.0).partial_cmp(&(b.1, &*b.0)).expect("a score is a number"));
         result
     }
 
-    /// Equal members come together when all are sorted by their hashes.
-    fn unite(&self, cx: &mut Cx) -> Vec<(Vec<u8>, f64)> {
+    /// The members of all sources, in the order in which they are first met.
+    fn unite(&self, cx: &mut Cx) -> Vec<(Member, f64)> {
         let keyspace = &cx.keys.engine.keyspace;
         let mut ordered = self.sources.clone();
         // Sums of floats depend on their order: this one is Redis's.
         ordered.sort_by_key(|s| s.len);
-        let mut all: Vec<(u64, usize, Vec<u8>, f64)> = Vec::with_capacity(work(&ordered, false));
-        for (number, source) in ordered.into_iter().enumerate() {
+        let least = ordered.last().map_or(0, |largest| largest.len);
+        let mut all: Vec<(Member, f64)> = Vec::with_capacity(least);
+        let mut places = HashTable::<usize>::with_capacity(least);
+        for source in ordered {
             let Some(members) = view(cx.keys, source.key) else { continue };
             members.for_each(&mut |member, score| {
-                all.push((keyspace.hash(member), number, member.to_vec(), weighted(source, score)));
+                let score = weighted(source, score);
+                let hash_of = |at: &usize| keyspace.hash(&all[*at].0);
+                match places.entry(keyspace.hash(member), |at| *all[*at].0 == *member, hash_of) {
+                    Entry::Occupied(at) => all[*at.get()].1 = self.aggregate.join(all[*at.get()].1, score),
+                    Entry::Vacant(place) => {
+                        place.insert(all.len());
+                        all.push((Member::from_slice(member), score));
+                    }
+                }
             });
         }
-        all.sort_unstable_by(|a, b| (a.0, &a.2, a.1).cmp(&(b.0, &b.2, b.1)));
-        all.dedup_by(|next, joint| {
-            let is_same = (next.0, &next.2) == (joint.0, &joint.2);
-            if is_same {
-                joint.3 = self.aggregate.join(joint.3, next.3);
-            }
-            is_same
-        });
-        all.into_iter().map(|(_, _, member, score)| (member, score)).collect()
+        all
     }
 }
 
@@ -356,5 +364,16 @@ mod tests {
         assert_eq!(r.all(&["ZUNIONSTORE t 1 a WEIGHTS 0", "ZSCORE t x"]), "$1\r\n0\r\n");
         assert_eq!(r.all(&["ZDIFFSTORE t 2 a b", "EXISTS t"]), ":0\r\n");
         assert_eq!(r.all(&["ZINTERSTORE a 2 a b AGGREGATE MAX", "ZSCORE a x"]), "$3\r\ninf\r\n");
+    }
+
+    #[test]
+    fn a_union_is_as_one_that_is_added_up_member_by_member() {
+        let (mut r, mut rng) = (crate::testing::Runner::default(), crate::Rng::new(3));
+        for _ in 0..600 {
+            let (key, score, number) = (rng.below(3), rng.below(20), rng.below(300));
+            let member = format!("{number}{}", "x".repeat(number as usize % 30));
+            r.all(&[&format!("ZINCRBY z{key} {score} {member}"), &format!("ZINCRBY all {score} {member}")]);
+        }
+        assert_eq!(r.run("ZUNION 4 z0 z1 none z2 WITHSCORES"), r.run("ZRANGE all 0 -1 WITHSCORES"));
     }
 }
