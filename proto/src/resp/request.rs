@@ -99,6 +99,7 @@ pub fn parse_request(
     partial: &mut Option<Box<Partial>>,
 ) -> Result<Request, ProtocolError> {
     if partial.is_none()
+        && limits.bulk_bytes_max >= MEDIUM_BYTES_MAX
         && let Some(end) = short_command(buf, at, args)
     {
         return Ok(Request::Command { end });
@@ -145,15 +146,16 @@ pub fn parse_request(
     Ok(Request::Command { end: pos })
 }
 
-/// The usual command: at most 99 arguments of at most 99 bytes, all of it there. `None`, and `args` as it was, for
-/// anything else, which is not said to be wrong.
+/// The usual command, all of it there: at most 99 arguments of at most 99 bytes, or at most ten of at most 9,999. `None`, and `args`
+/// as it was, for anything else, which is not said to be wrong.
 #[inline]
 pub fn short_command(buf: &[u8], at: usize, args: &mut Vec<Span>) -> Option<usize> {
     let (count, mut pos) = short_length(buf, at, b'*')?;
     let first = args.len();
     args.reserve(count);
     for _ in 0..count {
-        let whole = short_length(buf, pos, b'$').filter(|(len, start)| start + len + 2 <= buf.len());
+        let found = short_length(buf, pos, b'$').or_else(|| medium_length(buf, pos, count));
+        let whole = found.filter(|(len, start)| start + len + 2 <= buf.len());
         let Some((len, start)) = whole else {
             args.truncate(first);
             return None;
@@ -162,6 +164,24 @@ pub fn short_command(buf: &[u8], at: usize, args: &mut Vec<Span>) -> Option<usiz
         pos = start + len + 2;
     }
     (count > 0).then_some(pos)
+}
+
+/// The longest argument of a usual command. Every client may send it.
+const MEDIUM_BYTES_MAX: usize = 9999;
+const _: () = assert!(MEDIUM_BYTES_MAX <= limits::BULK_BYTES_MAX_UNAUTHENTICATED);
+
+/// A length of three or four digits behind `$`, and the place after its line, in a command of `count` arguments.
+#[cold]
+fn medium_length(buf: &[u8], at: usize, count: usize) -> Option<(usize, usize)> {
+    let line: &[u8; 7] =
+        buf.get(at..)?.first_chunk().filter(|_| count <= limits::ARGS_MAX_UNAUTHENTICATED)?;
+    let digits = match line {
+        [b'$', b'1'..=b'9', _, _, b'\r', b'\n', _] => &line[1..4],
+        [b'$', b'1'..=b'9', _, _, _, b'\r', b'\n'] => &line[1..5],
+        _ => return None,
+    };
+    let add = |len: usize, digit: &u8| digit.is_ascii_digit().then(|| len * 10 + usize::from(digit - b'0'));
+    Some((digits.iter().try_fold(0, add)?, at + digits.len() + 3))
 }
 
 /// A length of one or two digits behind `kind`, and the place after its line.
@@ -545,5 +565,20 @@ mod tests {
         let long =
             parse_request(b"*1\r\n$16385\r\n", 0, &Limits::unauthenticated(), &mut vec![], &mut partial);
         assert_eq!(long.unwrap_err().0, "Protocol error: unauthenticated bulk length");
+    }
+
+    #[test]
+    fn a_usual_command_may_have_arguments_of_some_kb() {
+        let found = |count: usize, length: &str, len: usize| {
+            let text =
+                format!("*{count}\r\n") + &format!("${length}\r\n{}\r\n", "x".repeat(len)).repeat(count);
+            let mut args = Vec::new();
+            let end = short_command(text.as_bytes(), 0, &mut args)?;
+            Some(end == text.len() && args.iter().all(|arg| arg.of(text.as_bytes()) == vec![b'x'; len]))
+        };
+        assert_eq!([found(1, "100", 100), found(10, "9999", 9999)], [Some(true); 2]);
+        let others =
+            [(11, "100", 100), (1, "10000", 10_000), (1, "0100", 100), (1, "1:0", 200), (1, "101", 100)];
+        assert_eq!(others.map(|(count, length, len)| found(count, length, len)), [None; 5]);
     }
 }
