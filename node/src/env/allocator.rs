@@ -64,8 +64,19 @@ unsafe impl GlobalAlloc for Jemalloc {
     }
     #[inline]
     unsafe fn realloc(&self, p: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        // SAFETY: as above; the new size is not zero by the trait's contract.
+        /// Up to here jemalloc's own way takes 700 instructions, and a new object with a copy a fifth of that.
+        const COPIED_MAX: usize = 2048;
+        // SAFETY: as above; by the trait's contract the new size is not zero, and makes a layout with the old alignment. Both objects
+        // have the bytes that are copied.
         unsafe {
+            if layout.size().max(size) <= COPIED_MAX {
+                let new = self.alloc(Layout::from_size_align_unchecked(size, layout.align()));
+                if !new.is_null() {
+                    new.copy_from_nonoverlapping(p, layout.size().min(size));
+                    self.dealloc(p, layout);
+                }
+                return new;
+            }
             match request(size, layout.align()) {
                 (size, 0) => je::realloc(p.cast(), size).cast(),
                 (size, flags) => je::rallocx(p.cast(), size, flags).cast(),
@@ -149,7 +160,7 @@ mod tests {
     #[test]
     fn every_size_at_every_alignment_keeps_its_bytes() {
         for align in (0..13).map(|bits| 1usize << bits) {
-            for size in 1..600usize {
+            for size in (1..600usize).chain(1950..2150) {
                 let layout = Layout::from_size_align(size, align).unwrap();
                 // SAFETY: allocated, grown and freed with matching layouts.
                 unsafe {
@@ -159,7 +170,10 @@ mod tests {
                     let p = Jemalloc.realloc(p, layout, size + 90);
                     assert_eq!(p.addr() % align, 0, "{size} at {align}, grown");
                     assert!(std::slice::from_raw_parts(p, size).iter().all(|&b| b == 7));
-                    Jemalloc.dealloc(p, Layout::from_size_align(size + 90, align).unwrap());
+                    let p = Jemalloc.realloc(p, Layout::from_size_align(size + 90, align).unwrap(), size);
+                    assert_eq!(p.addr() % align, 0, "{size} at {align}, shrunk");
+                    assert!(std::slice::from_raw_parts(p, size).iter().all(|&b| b == 7));
+                    Jemalloc.dealloc(p, layout);
                     let p = Jemalloc.alloc_zeroed(layout);
                     assert_eq!(p.addr() % align, 0, "{size} at {align}, zeroed");
                     assert!(std::slice::from_raw_parts(p, size).iter().all(|&b| b == 0));
