@@ -100,7 +100,7 @@ pub async fn run_until<E: Env>(
 async fn cron<E: Env>(shared: Arc<Shared<E>>) {
     const ROUND: Duration = Duration::from_millis(100);
     loop {
-        tokio::time::sleep(ROUND).await;
+        tokio::time::sleep(shared.env.until_next(ROUND)).await;
         shared.inboxes.iter().for_each(|inbox| inbox.post_cron());
         if !shared.settings().is_cluster {
             // In a cluster the control loop knows sooner.
@@ -293,7 +293,7 @@ async fn sample<E: Env>(shared: Arc<Shared<E>>) {
     const PERIOD: std::time::Duration = std::time::Duration::from_millis(1000);
     let (mut before, mut ticks_before, mut at) = ([0u64; 3], (shared.env.ticks())(), shared.env.now().mono);
     loop {
-        tokio::time::sleep(PERIOD).await;
+        tokio::time::sleep(shared.env.until_next(PERIOD)).await;
         let now = shared.env.now().mono;
         let micros = (now.since(at).as_micros() as u64).max(1);
         let counters = &shared.counters;

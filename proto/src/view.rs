@@ -158,8 +158,11 @@ impl ClusterView {
         nodes.sort_by_key(|n| n.id);
         let mut owners = Box::new([Self::NOBODY; Slot::COUNT]);
         for (index, node) in nodes.iter().enumerate() {
-            for slot in node.slots.iter().flat_map(|r| r.iter()) {
-                owners[slot.index()] = index as u16;
+            for range in &node.slots {
+                owners
+                    .get_mut(range.first.index()..=range.last.index())
+                    .unwrap_or_default()
+                    .fill(index as u16);
             }
         }
         let hints = Vec::new();

@@ -7,11 +7,12 @@ use crossbeam::queue::SegQueue;
 use engine::keys::waiters::Mailbox;
 use engine::script::LastRun;
 use engine::{Session, Spec};
+use futures_util::task::AtomicWaker;
 use proto::resp::Reply;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll, Waker};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll};
 
 /// What a worker is told.
 pub enum WorkerMessage<S> {
@@ -21,6 +22,8 @@ pub enum WorkerMessage<S> {
     Moved(Box<Moved<S>>),
     /// For one client, by its id.
     Client(u64, ClientMessage),
+    /// One [`ClientMessage::Push`] for several clients.
+    Push(super::message::Message, Vec<u64>),
     /// What became of a command that ran on the side thread.
     LongCommand(Box<Done>),
     /// A value that is not in memory, for commands that wait for it.
@@ -113,6 +116,12 @@ impl<S> WorkerInbox<S> {
     pub fn cron_begins(&self) {
         self.is_cron_due.store(false, Ordering::Relaxed);
     }
+    /// The worker is about to poll its connections. What has woken it so far needs no further pass, unless a message is left.
+    pub(crate) fn pass_begins(&self) {
+        if self.waker.take() && !self.is_empty() {
+            self.waker.wake();
+        }
+    }
     pub fn is_empty(&self) -> bool {
         self.messages.is_empty()
     }
@@ -140,18 +149,14 @@ impl<S: Send> Taker for WorkerInbox<S> {
 #[derive(Default)]
 pub struct WorkerWaker {
     is_woken: AtomicBool,
-    waker: Mutex<Option<Waker>>,
+    /// No lock: the worker often gets the processor from the thread that wakes it, and would sleep until that one lets go.
+    waker: AtomicWaker,
 }
 
 impl WorkerWaker {
-    fn waker(&self) -> MutexGuard<'_, Option<Waker>> {
-        self.waker.lock().unwrap_or_else(PoisonError::into_inner)
-    }
     pub fn wake(&self) {
-        if !self.is_woken.swap(true, Ordering::AcqRel)
-            && let Some(waker) = &*self.waker()
-        {
-            waker.wake_by_ref();
+        if !self.is_woken.swap(true, Ordering::AcqRel) {
+            self.waker.wake();
         }
     }
     pub fn is_woken(&self) -> bool {
@@ -159,18 +164,14 @@ impl WorkerWaker {
     }
     /// `Ready`: it was rung since this was last so.
     pub fn poll(&self, cx: &mut Context<'_>) -> Poll<()> {
-        if self.is_woken.swap(false, Ordering::AcqRel) {
+        if self.take() {
             return Poll::Ready(());
         }
-        let mut waker = self.waker();
-        if !waker.as_ref().is_some_and(|w| w.will_wake(cx.waker())) {
-            *waker = Some(cx.waker().clone());
-        }
-        drop(waker);
-        match self.is_woken.swap(false, Ordering::AcqRel) {
-            true => Poll::Ready(()),
-            false => Poll::Pending,
-        }
+        self.waker.register(cx.waker());
+        if self.take() { Poll::Ready(()) } else { Poll::Pending }
+    }
+    fn take(&self) -> bool {
+        self.is_woken.swap(false, Ordering::AcqRel)
     }
 }
 
@@ -251,4 +252,20 @@ pub struct Done {
     pub(crate) emptied: Option<Emptied>,
     /// The command has not run, and the router is to send it on.
     pub(crate) unrun: Option<proto::SharedBytes>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pass_ends_the_wake_up_unless_a_message_is_left() {
+        let inbox = WorkerInbox::<()>::default();
+        inbox.post(WorkerMessage::Released);
+        inbox.pass_begins();
+        assert!(inbox.waker.is_woken());
+        inbox.take();
+        inbox.pass_begins();
+        assert!(!inbox.waker.is_woken());
+    }
 }

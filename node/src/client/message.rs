@@ -6,6 +6,9 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
+/// Room for what stands around the few strings of a message. A message may keep so much unused.
+pub(crate) const FRAME_BYTES: usize = 80;
+
 /// Makes messages, and knows what those take that wait for a client.
 #[derive(Clone, Default)]
 pub struct Messages(Arc<AtomicUsize>);
@@ -15,15 +18,15 @@ pub struct Messages(Arc<AtomicUsize>);
 pub struct Message(Arc<Held>);
 
 struct Held {
-    bytes: Box<[u8]>,
+    bytes: Vec<u8>,
     is_counted: AtomicBool,
     all: Messages,
 }
 
 impl Messages {
-    pub fn make(&self, bytes: Vec<u8>) -> Message {
-        let (bytes, is_counted) = (bytes.into(), AtomicBool::new(false));
-        Message(Arc::new(Held { bytes, is_counted, all: self.clone() }))
+    pub fn make(&self, mut bytes: Vec<u8>) -> Message {
+        bytes.shrink_to(bytes.len() + FRAME_BYTES);
+        Message(Arc::new(Held { bytes, is_counted: AtomicBool::new(false), all: self.clone() }))
     }
     pub fn held_bytes(&self) -> usize {
         self.0.load(Ordering::Relaxed)

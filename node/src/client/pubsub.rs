@@ -1,12 +1,13 @@
 //! Channels: who listens to what, over all workers.
 
-use super::message::{Message, Messages};
+use super::message::{FRAME_BYTES, Message, Messages};
 use super::registry::{Client, Door};
 use crossbeam::sync::{ShardedLock, ShardedLockReadGuard, ShardedLockWriteGuard};
 use engine::Error;
 use engine::keys::Budget;
 use engine::text::glob;
 use proto::resp::Reply;
+use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -149,6 +150,21 @@ impl PubSub {
         budget: &Budget,
         deliver: &mut dyn FnMut(&Receiver, Message),
     ) -> Result<usize, TooSlow> {
+        self.publish_to_groups(space, channel, message, messages, budget, &mut |group, message| {
+            group.iter().for_each(|receiver| deliver(receiver, message.clone()));
+        })
+    }
+
+    /// As [`PubSub::publish_within`]. `deliver` gets all receivers of the same bytes at once.
+    pub(crate) fn publish_to_groups(
+        &self,
+        space: Space,
+        channel: &[u8],
+        message: &[u8],
+        messages: &Messages,
+        budget: &Budget,
+        deliver: &mut dyn FnMut(&[&Receiver], Message),
+    ) -> Result<usize, TooSlow> {
         let tables = self.read();
         let patterns = match space {
             Space::Channel => tables.patterns_of(channel, budget)?,
@@ -161,13 +177,13 @@ impl PubSub {
         let _delivering = self.delivering.lock().unwrap_or_else(PoisonError::into_inner);
         let mut count = 0;
         let mut send = |receivers: &BTreeMap<u64, Receiver>, pattern: Option<&[u8]>| {
-            let mut encoded: [Option<Message>; 2] = [None, None];
+            let mut groups: [SmallVec<[&Receiver; 32]>; 2] = Default::default();
             for receiver in receivers.values().filter(|r| !r.client.is_killed()) {
-                let bytes = encoded[receiver.is_resp3 as usize].get_or_insert_with(|| {
-                    messages.make(encode(space, channel, pattern, message, receiver.is_resp3))
-                });
-                deliver(receiver, bytes.clone());
-                count += 1;
+                groups[usize::from(receiver.is_resp3)].push(receiver);
+            }
+            for group in groups.iter().filter(|group| !group.is_empty()) {
+                deliver(group, messages.make(encode(space, channel, pattern, message, group[0].is_resp3)));
+                count += group.len();
             }
         };
         if let Some(receivers) = subscribers {
@@ -222,6 +238,7 @@ impl PubSub {
 
 fn encode(space: Space, channel: &[u8], pattern: Option<&[u8]>, message: &[u8], is_resp3: bool) -> Vec<u8> {
     let mut out = Reply::new(is_resp3);
+    out.reserve(FRAME_BYTES + pattern.map_or(0, <[u8]>::len) + channel.len() + message.len());
     match (space, pattern) {
         (_, Some(pattern)) => {
             out.push(4);

@@ -27,7 +27,8 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use storage::{Disk, RealDisk};
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::unix::AsyncFd;
+use tokio::io::{AsyncRead, AsyncWrite, Interest};
 
 /// A thread's work, made on the thread itself, so that it need not be `Send`.
 pub type ThreadMain = Box<dyn FnOnce() -> Pin<Box<dyn Future<Output = ()>>> + Send>;
@@ -90,6 +91,14 @@ pub trait Env: Clone + Send + Sync + 'static {
     fn poll_write(stream: &mut Self::Stream, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(stream).poll_write(cx, bytes)
     }
+    /// As [`Env::poll_write`], of pieces that follow each other. The first is not empty.
+    fn poll_write_pieces(
+        stream: &mut Self::Stream,
+        cx: &mut Context<'_>,
+        pieces: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Self::poll_write(stream, cx, &pieces[0])
+    }
     /// Writes to a connection from any thread, beside its owner, and never blocks. `None`: this kind does not allow that.
     fn second_sender(&self, _stream: &Self::Stream) -> Option<Box<dyn io::Write + Send>> {
         None
@@ -121,6 +130,10 @@ pub trait Env: Clone + Send + Sync + 'static {
     }
 
     fn now(&self) -> Now;
+    /// How long a task sleeps that works once in each `period`. Tasks whose periods are multiples of each other may so wake together.
+    fn until_next(&self, period: Duration) -> Duration {
+        period
+    }
     /// The only source of entropy.
     fn rand(&self) -> u64;
     /// Runs `main` on a thread of its own; in simulation as a task of this one. While the system refuses the thread, a task of the
@@ -328,7 +341,10 @@ impl Env for Real {
         socket.set_nonblocking(true)?;
         socket.bind(&addr.into())?;
         socket.listen(self.backlog)?;
-        tokio::net::TcpListener::from_std(socket.into()).map(Listener::Tcp)
+        // Connections inherit it.
+        socket.set_tcp_nodelay(true)?;
+        // SAFETY: a listener owns its descriptor, and nothing replaces it.
+        Ok(Listener::Tcp(unsafe { AsyncFd::register_with_interest(socket.into(), Interest::READABLE) }?))
     }
 
     async fn accept(&self, on: &Self::Listener) -> io::Result<(Self::Socket, SocketAddr, SocketAddr)> {
@@ -406,6 +422,14 @@ impl Env for Real {
         stream.poll_write_some(cx, bytes)
     }
 
+    fn poll_write_pieces(
+        stream: &mut Stream,
+        cx: &mut Context<'_>,
+        pieces: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        stream.poll_write_pieces(cx, pieces)
+    }
+
     fn second_sender(&self, stream: &Stream) -> Option<Box<dyn io::Write + Send>> {
         match stream {
             Stream::Tcp(stream) => Some(Box::new(second_name(stream).ok()?)),
@@ -455,6 +479,10 @@ impl Env for Real {
         let mono = micros(clock(libc::CLOCK_BOOTTIME));
         let ahead = self.wall.ahead_us(mono, || micros(clock(libc::CLOCK_REALTIME)));
         Now { mono: Mono(mono as u64), wall: WallMs((mono + ahead) / 1000) }
+    }
+
+    fn until_next(&self, period: Duration) -> Duration {
+        until_multiple(self.now().mono, period)
     }
 
     fn rand(&self) -> u64 {
@@ -588,6 +616,12 @@ impl Env for Real {
     }
 }
 
+/// Time until the clock shows a multiple of `period`: at least half a period. An idle node spends most of its time on waking up.
+fn until_multiple(now: Mono, period: Duration) -> Duration {
+    let period_us = (period.as_micros() as u64).max(1);
+    Duration::from_micros((now.0 + period_us / 2).next_multiple_of(period_us) - now.0)
+}
+
 /// Another name of the same socket, which stays non-blocking.
 fn second_name(stream: &tokio::net::TcpStream) -> io::Result<std::net::TcpStream> {
     stream.as_fd().try_clone_to_owned().map(std::net::TcpStream::from)
@@ -695,4 +729,17 @@ fn cycles() -> u64 {
     // SAFETY: the pointer is to a live timespec.
     unsafe { libc::clock_gettime(libc::CLOCK_MONOTONIC, &mut time) };
     time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tasks_wake_at_multiples_of_their_period_and_never_twice_in_a_row() {
+        let wakes_at = |now_ms| {
+            now_ms + until_multiple(Mono::from_ms(now_ms), Duration::from_millis(100)).as_millis() as u64
+        };
+        assert_eq!([1000, 1003, 1050, 1099].map(wakes_at), [1100, 1100, 1100, 1200]);
+    }
 }

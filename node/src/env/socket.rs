@@ -2,13 +2,14 @@
 
 use crate::tls::{Acceptor, Connector, TlsStream};
 use bytes::BufMut;
-use rustix::net::{RecvFlags, SendFlags};
+use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, SocketFlags};
 use socket2::{SockRef, TcpKeepalive};
-use std::io;
+use std::io::{self, IoSlice};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use tokio::io::unix::AsyncFd;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 
@@ -31,7 +32,8 @@ pub enum Socket {
 }
 
 pub enum Listener {
-    Tcp(tokio::net::TcpListener),
+    /// Not tokio's own, which registers each connection with the event loop of the thread that accepts it.
+    Tcp(AsyncFd<std::net::TcpListener>),
     Unix(tokio::net::UnixListener),
 }
 
@@ -40,10 +42,13 @@ impl Listener {
     pub async fn accept(&self) -> io::Result<(Socket, SocketAddr, SocketAddr)> {
         match self {
             Listener::Tcp(listener) => {
-                let (stream, peer) = listener.accept().await?;
-                let own = stream.local_addr()?;
-                stream.set_nodelay(true)?;
-                Ok((Socket::Tcp(stream.into_std()?), peer, own))
+                let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
+                let accept = |listener: &_| Ok(rustix::net::acceptfrom_with(listener, flags)?);
+                let (stream, peer) = listener.async_io(Interest::READABLE, accept).await?;
+                let stream = std::net::TcpStream::from(stream);
+                let (peer, own) =
+                    (peer.ok_or(io::ErrorKind::NotConnected)?.try_into()?, stream.local_addr()?);
+                Ok((Socket::Tcp(stream), peer, own))
             }
             Listener::Unix(listener) => {
                 let (stream, _) = listener.accept().await?;
@@ -155,6 +160,19 @@ impl Stream {
             Stream::Tls(stream) => stream.poll_write(cx, bytes),
         }
     }
+
+    /// See [`crate::Env::poll_write_pieces`].
+    pub(super) fn poll_write_pieces(
+        &mut self,
+        cx: &mut Context<'_>,
+        pieces: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        match self {
+            Stream::Tcp(stream) => stream.write_pieces(cx, pieces),
+            Stream::Unix(stream) => stream.write_pieces(cx, pieces),
+            Stream::Tls(stream) => stream.poll_write(cx, &pieces[0]),
+        }
+    }
 }
 
 /// A socket whose bytes are the peer's, with what tokio knows of its readiness.
@@ -212,9 +230,25 @@ trait Plain: AsFd {
 
     #[inline]
     fn write_some(&self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.write_with(cx, bytes.len(), || rustix::net::send(self, bytes, SendFlags::NOSIGNAL))
+    }
+
+    fn write_pieces(&self, cx: &mut Context<'_>, pieces: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
+        self.write_with(cx, pieces.iter().map(|piece| piece.len()).sum(), || {
+            rustix::net::sendmsg(self, pieces, &mut SendAncillaryBuffer::default(), SendFlags::NOSIGNAL)
+        })
+    }
+
+    /// `send`: the system call, for `len` bytes.
+    #[inline]
+    fn write_with(
+        &self,
+        cx: &mut Context<'_>,
+        len: usize,
+        send: impl Fn() -> rustix::io::Result<usize>,
+    ) -> Poll<io::Result<usize>> {
         loop {
-            let write = || Ok(rustix::net::send(self, bytes, SendFlags::NOSIGNAL)?);
-            match self.attempt(Interest::WRITABLE, bytes.len(), write) {
+            match self.attempt(Interest::WRITABLE, len, || Ok(send()?)) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => ready!(self.poll_writable(cx))?,
                 result => return Poll::Ready(result),
             }
@@ -314,5 +348,17 @@ mod tests {
         std::fs::write(dir.join("file"), b"x").unwrap();
         assert!(listen_at(dir.join("file").to_str().unwrap(), 0).is_err(), "a file is not a socket");
         std::fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[tokio::test]
+    async fn an_accepted_connection_neither_delays_nor_blocks() {
+        use crate::env::{Env, Real};
+        let env = Real::new(std::sync::Arc::new(storage::MemDisk::new()));
+        let listener = env.listen("127.0.0.1", 0).await.unwrap();
+        let Listener::Tcp(tcp) = &listener else { unreachable!() };
+        let client = TcpStream::connect(tcp.get_ref().local_addr().unwrap()).await.unwrap();
+        let (Socket::Tcp(served), peer, own) = listener.accept().await.unwrap() else { unreachable!() };
+        assert_eq!((peer, own), (client.local_addr().unwrap(), client.peer_addr().unwrap()));
+        assert!(served.nodelay().unwrap() && SockRef::from(&served).nonblocking().unwrap());
     }
 }

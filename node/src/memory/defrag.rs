@@ -16,7 +16,7 @@ use storage::slab;
 /// Between looks at how much is free here and there.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Between looks at free spans: those that were not needed in between go back.
-const IDLE: Duration = Duration::from_millis(250);
+const IDLE: Duration = Duration::from_millis(200);
 /// Segments (of at most 62 keys) moved before others have their turn: some 100 us.
 const SLICE_SEGMENTS: usize = 32;
 /// Spans given back before others have their turn: as long.
@@ -25,12 +25,12 @@ const PAUSE: Duration = Duration::from_millis(1);
 
 /// Gives back whatever pays, until the node stops.
 pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
-    tokio::join!(give_back_idle(), compact(&shared));
+    tokio::join!(give_back_idle(&shared.env), compact(&shared));
 }
 
-async fn give_back_idle() {
+async fn give_back_idle<E: Env>(env: &E) {
     loop {
-        tokio::time::sleep(IDLE).await;
+        tokio::time::sleep(env.until_next(IDLE)).await;
         let mut idle = slab::idle_spans();
         while idle.give_back(SLICE_SPANS) {
             tokio::time::sleep(PAUSE).await;
@@ -40,7 +40,7 @@ async fn give_back_idle() {
 
 async fn compact<E: Env>(shared: &Shared<E>) {
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        tokio::time::sleep(shared.env.until_next(INTERVAL)).await;
         if shared.env.is_memory_sparse() && slab::begin_compaction() > 0 {
             walk(shared).await;
             slab::end_compaction();

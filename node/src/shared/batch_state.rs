@@ -87,7 +87,7 @@ impl<'a> BatchState<'a> {
         let now = shared.env.now();
         // Before the status: a lease that is seen after a term ended belongs to a later one.
         let term = shared.state.term.load(Ordering::Acquire);
-        let mut status = shared.status(now.mono);
+        let mut status = shared.status_with(settings, now.mono);
         status.is_changing_role |= now.mono.0 < role_changes_until;
         // Without a view it is not known whose slots these are, whatever has been published since.
         let is_starting = settings.is_cluster && view.is_none();
@@ -132,7 +132,7 @@ impl<'a> BatchState<'a> {
 
     /// Served as a primary of a cluster, whose lease has ended since.
     pub fn has_lost_lease<E: Env>(&self, shared: &Shared<E>) -> bool {
-        self.view.is_some() && self.status.has_lease && !shared.status(shared.env.now().mono).has_lease
+        self.view.is_some() && self.status.has_lease && !shared.state.has_lease(shared.env.now().mono)
     }
 
     /// More memory is used than `maxmemory` allows.

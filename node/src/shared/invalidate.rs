@@ -2,11 +2,13 @@
 
 use super::Shared;
 use crate::client::inbox::ClientMessage;
-use crate::client::registry::state;
+use crate::client::message::FRAME_BYTES;
+use crate::client::registry::{Client, state};
 use crate::client::tracking::{PARTS, Tracker, lock, read};
 use crate::env::Env;
 use engine::ChangedKey;
 use proto::resp::Reply;
+use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -46,7 +48,7 @@ pub fn invalidate<E: Env>(shared: &Shared<E>, by: Option<u64>, changed: &[Change
 /// Tells the clients of each prefix of all keys with it, in one message each.
 fn broadcast<E: Env>(shared: &Shared<E>, by: Option<u64>, changed: &[ChangedKey]) {
     let tracking = &shared.tracking;
-    let prefixes = read(&tracking.prefixes);
+    let (prefixes, trackers) = (read(&tracking.prefixes), read(&tracking.clients));
     for (prefix, ids) in prefixes.iter() {
         // The last change of a key says whose it is.
         let keys: BTreeMap<&[u8], bool> = changed
@@ -57,10 +59,14 @@ fn broadcast<E: Env>(shared: &Shared<E>, by: Option<u64>, changed: &[ChangedKey]
         if keys.is_empty() {
             continue;
         }
-        let (all, mut encoded) = (keys.keys().copied().collect::<Vec<_>>(), Encoded::default());
-        for tracker in ids.iter().filter_map(|id| tracking.get(*id)) {
+        let all: SmallVec<[&[u8]; 4]> = keys.keys().copied().collect();
+        let (mut encoded, mut direct) = (Encoded::default(), SmallVec::<[&Client; 32]>::new());
+        for tracker in ids.iter().filter_map(|id| trackers.get(id)) {
             if !tracker.is_noloop && !tracker.client.is_listener() {
-                send_encoded(shared, &tracker, &Message::Keys(&all), &mut encoded);
+                match tracker.redirect == 0 && tracker.client.resp.load(Ordering::Relaxed) == 3 {
+                    true => direct.push(&tracker.client),
+                    false => send_encoded(shared, tracker, &Message::Keys(&all), &mut encoded),
+                }
                 continue;
             }
             let writer = by.filter(|_| tracker.client.is_listener()).and_then(|id| shared.clients.get(id));
@@ -69,7 +75,7 @@ fn broadcast<E: Env>(shared: &Shared<E>, by: Option<u64>, changed: &[ChangedKey]
             let own: Vec<&[u8]> =
                 keys.iter().filter(|(_, is_own)| link.is_some() && **is_own).map(|(key, _)| *key).collect();
             if let Some(link) = link.as_ref().filter(|_| !own.is_empty()) {
-                send(shared, &tracker, &Message::KeysOf(&own, link));
+                send(shared, tracker, &Message::KeysOf(&own, link));
             }
             let is_skipped = |is_own: bool| {
                 is_own && (link.is_some() || tracker.is_noloop && by == Some(tracker.client.id))
@@ -77,8 +83,14 @@ fn broadcast<E: Env>(shared: &Shared<E>, by: Option<u64>, changed: &[ChangedKey]
             let told: Vec<&[u8]> =
                 keys.iter().filter(|(_, is_own)| !is_skipped(**is_own)).map(|(key, _)| *key).collect();
             if !told.is_empty() {
-                send(shared, &tracker, &Message::Keys(&told));
+                send(shared, tracker, &Message::Keys(&told));
             }
+        }
+        if !direct.is_empty() {
+            shared.push_to_all(
+                direct.iter().copied(),
+                shared.messages.make(encode(&Message::Keys(&all), true)),
+            );
         }
     }
 }
@@ -139,6 +151,7 @@ fn send_encoded<E: Env>(shared: &Shared<E>, tracker: &Tracker, message: &Message
 
 fn encode(message: &Message, is_resp3: bool) -> Vec<u8> {
     let mut out = Reply::new(is_resp3);
+    out.reserve(FRAME_BYTES);
     if is_resp3 {
         out.push(if matches!(message, Message::KeysOf(..)) { 3 } else { 2 });
         out.bulk(b"invalidate");

@@ -9,6 +9,7 @@ pub mod invalidate;
 pub use held_replies::{Released, reply_condition};
 
 use crate::client::inbox::{ClientMessage, WorkerInbox, WorkerMessage};
+use crate::client::message::Message;
 use crate::client::pubsub::{PubSub, Space, TooSlow};
 use crate::client::registry::{Client, Clients, Door};
 use crate::config::{Config, NodeSettings};
@@ -18,6 +19,7 @@ use crossbeam::utils::CachePadded;
 use engine::stats::Stats;
 use engine::{Engine, Status};
 use proto::{ClusterView, Mono, Now};
+use smallvec::SmallVec;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -155,6 +157,9 @@ impl State {
             false => self.throttle.fetch_and(!cause, Ordering::AcqRel),
         };
     }
+    fn has_lease(&self, now: Mono) -> bool {
+        now.0 < self.lease_until.load(Ordering::Acquire)
+    }
     /// The shard changes its primary, and it is not settled who serves it.
     pub fn is_changing_role(&self, now: Mono) -> bool {
         now.0 < self.role_changes_until.load(Ordering::Relaxed)
@@ -192,6 +197,11 @@ impl<E: Env> Shared<E> {
     }
 
     pub fn status(&self, now: Mono) -> Status {
+        self.status_with(&self.settings(), now)
+    }
+    /// As [`Shared::status`], for who has the settings at hand.
+    #[inline]
+    fn status_with(&self, settings: &NodeSettings, now: Mono) -> Status {
         let s = &self.state;
         let load = |b: &AtomicBool| b.load(Ordering::Relaxed);
         Status {
@@ -200,7 +210,7 @@ impl<E: Env> Shared<E> {
             is_async_loading: load(&s.is_async_loading),
             is_replica: load(&s.is_replica),
             is_link_up: load(&s.is_link_up),
-            has_lease: now.0 < s.lease_until.load(Ordering::Acquire),
+            has_lease: s.has_lease(now),
             is_save_failing: load(&s.is_save_failing),
             is_log_failing: load(&s.is_log_failing),
             good_replicas: s.good_replicas.load(Ordering::Relaxed),
@@ -209,7 +219,7 @@ impl<E: Env> Shared<E> {
             is_paused_for_all: self.pause.holds_all(now),
             is_changing_role: s.is_changing_role(now),
             is_short_of_copies: load(&s.is_short_of_copies),
-            is_busy: self.is_busy(now),
+            is_busy: self.is_busy(&settings.engine, now),
         }
     }
 
@@ -220,9 +230,8 @@ impl<E: Env> Shared<E> {
     }
 
     /// A slow script keeps all clients from being served, since the settings say so.
-    fn is_busy(&self, now: Mono) -> bool {
+    fn is_busy(&self, settings: &engine::Settings, now: Mono) -> bool {
         // In this order: the lists of running scripts change all the time.
-        let settings = &self.settings().engine;
         settings.is_busy_for_all && self.engine.scripts.control.is_slow(now, settings.busy_reply_threshold_ms)
     }
 
@@ -247,6 +256,19 @@ impl<E: Env> Shared<E> {
     /// Posts to the worker that serves a client.
     pub fn tell(&self, client: &Client, note: ClientMessage) {
         self.inbox_of(client).post(WorkerMessage::Client(client.id, note));
+    }
+    /// Posts a message for some clients, once to each of their workers. Returns how many clients they are.
+    fn push_to_all<'a>(&self, clients: impl Iterator<Item = &'a Client>, message: Message) -> usize {
+        let mut all: SmallVec<[(usize, u64); 32]> =
+            clients.map(|client| (client.worker(), client.id)).collect();
+        all.sort_unstable_by_key(|(worker, _)| *worker);
+        for own in all.chunk_by(|a, b| a.0 == b.0) {
+            self.inboxes[own[0].0].post(match own {
+                [(_, client)] => WorkerMessage::Client(*client, ClientMessage::Push(message.clone())),
+                _ => WorkerMessage::Push(message.clone(), own.iter().map(|(_, client)| *client).collect()),
+            });
+        }
+        all.len()
     }
     /// As [`Shared::tell`] for the client of an id, if there is one.
     pub fn tell_id(&self, client: u64, note: ClientMessage) {
@@ -327,17 +349,15 @@ impl<E: Env> Shared<E> {
     ) -> Result<usize, TooSlow> {
         let budget = engine::keys::Budget::in_place();
         let mut count = 0;
-        pubsub.publish_within(
+        pubsub.publish_to_groups(
             space,
             channel,
             message,
             &self.messages,
             &budget,
-            &mut |receiver, message| {
-                if is_meant(&receiver.client) {
-                    self.tell(&receiver.client, ClientMessage::Push(message));
-                    count += 1;
-                }
+            &mut |group, message| {
+                let clients = group.iter().map(|receiver| &*receiver.client);
+                count += self.push_to_all(clients.filter(|client| is_meant(client)), message);
             },
         )?;
         Ok(count)

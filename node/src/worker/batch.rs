@@ -111,7 +111,8 @@ impl<E: Env> Batch<E> {
             *peak = len.max(*peak);
         }
         self.input.clear();
-        self.input.shrink_to(INPUT_BYTES_MAX);
+        // A full batch ends a read behind the limit.
+        self.input.shrink_to(2 * INPUT_BYTES_MAX);
         self.own.clear();
         self.spans.clear();
         self.keys.clear();

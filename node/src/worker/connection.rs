@@ -14,6 +14,7 @@ use crate::client::registry::Client;
 use crate::env::Env;
 use crate::route::answer::Routed;
 use crate::shared::held_replies::Released;
+use arrayvec::ArrayVec;
 use engine::Session;
 use engine::execute::session::Face;
 use engine::keys::waiters::Waiter;
@@ -23,6 +24,7 @@ use proto::resp::{Limits, Partial, Piece, Reply};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::future::Future;
+use std::io::IoSlice;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -31,6 +33,9 @@ use std::task::{Context, Poll, Waker};
 
 /// Bytes read at one wake: what a connection may do per pass, so that one pipelining client cannot starve the rest.
 pub const READ_BYTES: usize = 16 * 1024;
+/// The same while an argument of some KiB is on its way. Such commands cost little for their bytes, and the replies to many of them
+/// leave with one system call.
+const WIDE_READ_BYTES: usize = 128 * 1024;
 /// The same for a connection of which a long command is on its way, or that waits for a reply: nothing is executed for it, only copied.
 const OWN_READ_BYTES: usize = 256 * 1024;
 /// Bytes that wait behind a command which waits, in parts of so many: each is parsed again after every command in it that waits.
@@ -40,6 +45,8 @@ const JOINED_BYTES_MAX: usize = 1024 * 1024;
 /// Bytes of one reply written at a time: less than a hundred microseconds of the kernel's work. Measured: with a quarter of it a reply of
 /// 100 MB costs a third more.
 const WRITE_BYTES: usize = 512 * 1024;
+/// Pieces of output that one system call takes at most. A choice: its cost is then small beside that of the pieces.
+const PIECES_MAX: usize = 64;
 /// A command of which more than this has arrived is read into the connection's own buffer.
 const OWN_BUFFER_BYTES: usize = 32 * 1024;
 /// Bytes of replies at which a connection's part of a batch ends: `client-output-buffer-limit` is looked at between batches, so this is by
@@ -74,6 +81,19 @@ struct Output {
     /// May leave when the feed is released up to here, in this term; 0: at once.
     until: u64,
     term: u64,
+}
+
+impl Output {
+    fn rest(&self) -> &[u8] {
+        &self.bytes.as_slice()[self.sent..]
+    }
+    /// It may never leave.
+    fn is_void(&self, released: Released) -> bool {
+        self.until > 0 && self.sent == 0 && self.term != released.term
+    }
+    fn waits(&self, released: Released) -> bool {
+        self.until > released.end || matches!(self.bytes, Bytes::Awaited(_))
+    }
 }
 
 enum Bytes {
@@ -294,7 +314,7 @@ impl<E: Env> Connection<E> {
             return Poll::Pending;
         }
         let cx = &mut Context::from_waker(&self.waker);
-        let (mut budget, mut copied) = (READ_BYTES, 0);
+        let (mut taken, mut copied) = (0, 0);
         loop {
             if self.has_output() {
                 self.flush_some(worker);
@@ -321,15 +341,15 @@ impl<E: Env> Connection<E> {
                     }
                     copied += self.take_aside();
                 }
-                Phase::Ready if budget == 0 => {
+                Phase::Ready if taken >= self.turn_bytes() => {
                     // A part of a long command: others have their turn before the next part.
                     cx.waker().wake_by_ref();
                     return Poll::Pending;
                 }
-                Phase::Ready => match self.read(cx, worker, &mut budget) {
+                Phase::Ready => match self.read(cx, worker, &mut taken) {
                     Poll::Pending => return Poll::Pending,
                     Poll::Ready(true) => {
-                        if self.listens_on(cx, worker, &mut budget) {
+                        if self.listens_on(cx, worker, &mut taken) {
                             return Poll::Pending;
                         }
                     }
@@ -387,13 +407,16 @@ impl<E: Env> Connection<E> {
 
     /// Reads on until the socket has no more, so that it wakes this connection by itself when it has: the batch then need
     /// not do so. The end of the input is left for later: what was read before it runs first.
-    fn listens_on(self: &Rc<Self>, cx: &mut Context<'_>, worker: &Rc<Worker<E>>, budget: &mut usize) -> bool {
-        while *budget > 0 && self.phase.get() == Phase::InBatch && !self.has_deferred.get() {
+    fn listens_on(self: &Rc<Self>, cx: &mut Context<'_>, worker: &Rc<Worker<E>>, taken: &mut usize) -> bool {
+        while self.phase.get() == Phase::InBatch && !self.has_deferred.get() {
             if E::is_drained(&self.stream.borrow(), cx) {
                 self.is_listening.set(true);
                 return true;
             }
-            match self.read(cx, worker, budget) {
+            if *taken >= self.turn_bytes() {
+                break;
+            }
+            match self.read(cx, worker, taken) {
                 Poll::Pending => {
                     self.is_listening.set(true);
                     return true;
@@ -413,6 +436,16 @@ impl<E: Env> Connection<E> {
             && self.output_bytes.get() == 0
     }
 
+    /// It has just begun to wait for keys, and there is nothing to do for it before its socket or its deadline wakes it.
+    pub(super) fn is_blocked_at_ease(&self) -> bool {
+        let cx = &mut Context::from_waker(&self.waker);
+        self.phase.get() == Phase::Blocked
+            && self.input_bytes() == 0
+            && !self.has_output()
+            && !self.is_time_up(cx)
+            && E::is_drained(&self.stream.borrow(), cx)
+    }
+
     /// A router sends nothing behind a command that waits for keys, unless it wants the wait to end. True: that is claimed.
     fn is_called_off(&self) -> bool {
         self.input_bytes() > 0 && self.session.borrow().marks_refusals && self.client.claim_wait()
@@ -425,8 +458,17 @@ impl<E: Env> Connection<E> {
         }
     }
 
-    /// Reads once and hands complete commands to the batch. `Ready(false)`: the client is gone or speaks nonsense.
-    fn read(self: &Rc<Self>, cx: &mut Context<'_>, worker: &Rc<Worker<E>>, budget: &mut usize) -> Poll<bool> {
+    /// Bytes that it reads in one pass.
+    fn turn_bytes(&self) -> usize {
+        self.partial
+            .borrow()
+            .as_ref()
+            .map_or(READ_BYTES, |partial| turn_bytes(partial.end() - partial.begun()))
+    }
+
+    /// Reads once, adds the bytes to `taken`, and hands complete commands to the batch. `Ready(false)`: the client is gone or speaks
+    /// nonsense.
+    fn read(self: &Rc<Self>, cx: &mut Context<'_>, worker: &Rc<Worker<E>>, taken: &mut usize) -> Poll<bool> {
         let is_own = self.input.borrow().len() >= OWN_BUFFER_BYTES;
         let read = if is_own {
             let room = self.make_room();
@@ -438,7 +480,7 @@ impl<E: Env> Connection<E> {
                 if !rest.is_empty() {
                     buf.extend_from_slice(&rest);
                 }
-                let read = self.read_into(cx, buf, READ_BYTES);
+                let read = self.read_into(cx, buf, self.turn_bytes());
                 if !matches!(read, Poll::Ready(Ok(n)) if n > 0) {
                     buf.truncate(start);
                 }
@@ -452,7 +494,7 @@ impl<E: Env> Connection<E> {
         };
         worker.stats().net_in.add(n as u64);
         worker.stats().reads.add(1);
-        *budget = budget.saturating_sub(n);
+        *taken += n;
         let alive = match is_own {
             true => worker.parse_own(self, usize::MAX),
             false => worker.parse_shared(self, n),
@@ -493,7 +535,14 @@ impl<E: Env> Connection<E> {
         }
         let is_first = self.aside_bytes.get() == 0 && self.input.borrow().len() < ASIDE_BYTES;
         let read = match is_first {
-            true => self.read_into(cx, &mut self.input.borrow_mut(), READ_BYTES),
+            // By way of the worker's buffer, so that a client that waits holds no more memory than it has sent.
+            true => worker.with_input(|buf| {
+                let start = buf.len();
+                let read = self.read_into(cx, buf, READ_BYTES);
+                self.input.borrow_mut().extend_from_slice(&buf[start..]);
+                buf.truncate(start);
+                read
+            }),
             false => {
                 let mut aside = self.aside.borrow_mut();
                 if aside.back().is_none_or(|part| part.len() >= ASIDE_BYTES) {
@@ -675,31 +724,59 @@ impl<E: Env> Connection<E> {
         Ok(sent)
     }
 
+    /// As [`Connection::write`], of pieces that follow each other.
+    fn write_pieces(&self, mut pieces: &mut [IoSlice<'_>]) -> std::io::Result<usize> {
+        let mut cx = Context::from_waker(&self.waker);
+        let mut sent = 0;
+        IoSlice::advance_slices(&mut pieces, 0); // skips those that are empty
+        while pieces.len() > 1 {
+            match E::poll_write_pieces(&mut self.stream.borrow_mut(), &mut cx, pieces)? {
+                Poll::Pending => return Ok(sent),
+                Poll::Ready(0) => return Err(std::io::ErrorKind::WriteZero.into()),
+                Poll::Ready(n) => {
+                    sent += n;
+                    IoSlice::advance_slices(&mut pieces, n);
+                }
+            }
+        }
+        Ok(sent + pieces.first().map_or(Ok(0), |last| self.write(last))?)
+    }
+
     /// Sends what may leave. `Err` also when something waits that never may.
     pub fn flush(&self, released: Released) -> std::io::Result<()> {
-        loop {
-            let mut output = self.output.borrow_mut();
-            let Some(front) = output.front_mut() else { return Ok(()) };
-            if front.until > 0 && front.sent == 0 && front.term != released.term {
+        let mut output = self.output.borrow_mut();
+        while let Some(front) = output.front() {
+            if front.is_void(released) {
                 return Err(std::io::ErrorKind::ConnectionAborted.into());
             }
-            if front.until > released.end || matches!(front.bytes, Bytes::Awaited(_)) {
-                return Ok(());
+            if front.waits(released) {
+                break;
             }
-            let rest = &front.bytes.as_slice()[front.sent..];
-            let part = &rest[..rest.len().min(WRITE_BYTES)];
-            let (n, len) = (self.write(part)?, part.len());
-            front.sent += n;
-            self.output_bytes.set(self.output_bytes.get() - n);
-            if let Bytes::Shared(_) = front.bytes {
-                self.shared_bytes.set(self.shared_bytes.get() - n);
+            let (count, len, mut sent) = {
+                let mut pieces = next_pieces(&output, released);
+                (
+                    pieces.len(),
+                    pieces.iter().map(|piece| piece.len()).sum::<usize>(),
+                    self.write_pieces(&mut pieces)?,
+                )
+            };
+            let is_all_taken = sent == len;
+            self.output_bytes.set(self.output_bytes.get() - sent);
+            for _ in 0..count {
+                let front = &mut output[0];
+                let n = sent.min(front.rest().len());
+                (front.sent, sent) = (front.sent + n, sent - n);
+                if let Bytes::Shared(_) = front.bytes {
+                    self.shared_bytes.set(self.shared_bytes.get() - n);
+                }
+                if !front.rest().is_empty() {
+                    self.is_cut.set(is_all_taken);
+                    return Ok(());
+                }
+                output.pop_front();
             }
-            if front.sent < front.bytes.as_slice().len() {
-                self.is_cut.set(n == len);
-                return Ok(());
-            }
-            output.pop_front();
         }
+        Ok(())
     }
 
     /// The last flush ended before the output did, although the socket takes more: who made it wakes the connection.
@@ -736,6 +813,29 @@ impl<E: Env> Connection<E> {
             self.soft_since_ms.set(now_ms.max(1));
         }
         now_ms.saturating_sub(self.soft_since_ms.get()) > limit.soft_s * 1000
+    }
+}
+
+/// What one system call sends: the first piece of the output, which may leave, or a part of it; then those that fit and may leave too.
+fn next_pieces(output: &VecDeque<Output>, released: Released) -> ArrayVec<IoSlice<'_>, PIECES_MAX> {
+    let (mut pieces, mut bytes) = (ArrayVec::new(), 0);
+    for piece in output.iter().take(PIECES_MAX) {
+        let rest = piece.rest();
+        bytes += rest.len();
+        if !pieces.is_empty() && (bytes > WRITE_BYTES || piece.waits(released) || piece.is_void(released)) {
+            break;
+        }
+        pieces.push(IoSlice::new(&rest[..rest.len().min(WRITE_BYTES)]));
+    }
+    pieces
+}
+
+/// Bytes that are read in one pass while an argument of this length is on its way. A very long one gets a buffer of its own.
+fn turn_bytes(argument_bytes: usize) -> usize {
+    const ARGUMENTS: usize = 16;
+    match argument_bytes <= WIDE_READ_BYTES {
+        true => (argument_bytes * ARGUMENTS).clamp(READ_BYTES, WIDE_READ_BYTES),
+        false => READ_BYTES,
     }
 }
 
@@ -781,5 +881,25 @@ mod tests {
         }
         assert_eq!(input.capacity(), room);
         assert!(room < END + END / 100, "it may become the value");
+    }
+
+    #[test]
+    fn more_is_read_at_a_time_only_for_arguments_of_some_kib() {
+        let turns = [0, 1000, 4096, 100_000, 1 << 20].map(turn_bytes);
+        assert_eq!(turns, [READ_BYTES, READ_BYTES, 64 * 1024, WIDE_READ_BYTES, READ_BYTES]);
+    }
+
+    #[test]
+    fn one_write_takes_the_pieces_that_fit_and_may_leave() {
+        let piece = |len, until, term| Output { bytes: Bytes::Owned(vec![0; len]), sent: 0, until, term };
+        let lens = |second: Output| -> Vec<usize> {
+            let output = VecDeque::from([piece(1, 0, 0), second, piece(3, 0, 0)]);
+            next_pieces(&output, Released { end: 10, term: 1 }).iter().map(|piece| piece.len()).collect()
+        };
+        assert_eq!(lens(piece(2, 10, 1)), [1, 2, 3]);
+        assert_eq!(lens(piece(2, 11, 1)), [1], "it is held");
+        assert_eq!(lens(piece(2, 10, 0)), [1], "its term is over");
+        assert_eq!(lens(Output { bytes: Bytes::Awaited(7), ..piece(0, 0, 1) }), [1]);
+        assert_eq!(lens(piece(WRITE_BYTES, 0, 1)), [1]);
     }
 }

@@ -107,6 +107,8 @@ pub struct Worker<E: Env> {
     parked: RefCell<Vec<Rc<Connection<E>>>>,
     /// Connections of this batch whose replies wait for the append-only file or for replicas.
     held: RefCell<Vec<Rc<Connection<E>>>>,
+    /// Room for the messages that are gathered from the inbox.
+    pushes: Cell<pushes::Gathered>,
     /// Values that connections wait for.
     trips: RefCell<cold_values::Trips>,
     /// When the parked ones run their commands again.
@@ -175,6 +177,7 @@ impl<E: Env> Worker<E> {
             poll_delay: RefCell::default(),
             parked: RefCell::default(),
             held: RefCell::default(),
+            pushes: Cell::default(),
             trips: RefCell::default(),
             retry: RefCell::default(),
             early: RefCell::default(),
@@ -234,6 +237,7 @@ impl<E: Env> Worker<E> {
             if self.is_stopped.get() {
                 return;
             }
+            self.inbox.pass_begins();
         }
         if matches!(*self.retry.borrow(), Retry::Soon) {
             self.retry_parked();
@@ -335,23 +339,25 @@ impl<E: Env> Worker<E> {
     /// Opens what came by now: messages that were posted before a command was sent are opened before it runs. So a client
     /// that has a reply, whatever its worker, finds the others told of what that command did.
     fn open_letters(self: &Rc<Self>) {
-        let mut pushes = Vec::new();
+        let mut pushes = self.pushes.take();
         while !self.is_stopped.get()
             && let Some(message) = self.inbox.take()
         {
             match message {
-                WorkerMessage::Client(client, ClientMessage::Push(message)) => pushes.push((client, message)),
+                WorkerMessage::Client(client, ClientMessage::Push(message)) => pushes.add(message, &[client]),
+                WorkerMessage::Push(message, clients) => pushes.add(message, &clients),
                 other => {
                     // Who has a reply finds the others told.
                     self.send_pushes(&mut pushes);
                     self.open(other);
                 }
             }
-            if pushes.len() >= pushes::GATHERED_MAX {
+            if pushes.is_full() {
                 self.send_pushes(&mut pushes);
             }
         }
         self.send_pushes(&mut pushes);
+        self.pushes.set(pushes);
     }
 
     fn open(self: &Rc<Self>, message: WorkerMessage<E::Socket>) {
@@ -362,6 +368,7 @@ impl<E: Env> Worker<E> {
                 Some(connection) => self.heed(&connection, note),
                 None => self.pass_on(client, note),
             },
+            WorkerMessage::Push(..) => unreachable!("these are gathered"),
             WorkerMessage::LongCommand(done) => self.finish_long_command(*done),
             WorkerMessage::Value(arrived) => self.take_value(*arrived),
             WorkerMessage::ValuesUsed(client, trip) => self.end_trip(client, trip),
@@ -382,9 +389,7 @@ impl<E: Env> Worker<E> {
         match note {
             ClientMessage::Reply { bytes, written } => self.answer(connection, &bytes, written),
             ClientMessage::Retry => self.run_again(connection),
-            ClientMessage::Push(message) => {
-                self.push_to(connection, &[(connection.id, message)], &mut Vec::new())
-            }
+            ClientMessage::Push(message) => self.push_to(connection, [&message].into_iter(), &mut Vec::new()),
             ClientMessage::Kill { is_soft } => connection.close(is_soft),
             ClientMessage::Unblock { is_error, count } => self.unblock(connection, is_error, count),
             ClientMessage::Demoted => self.end_demoted(connection),

@@ -9,41 +9,61 @@ use crate::env::Env;
 use std::rc::Rc;
 
 /// Messages that are gathered before any is sent. Choice: less than a millisecond of work.
-pub(super) const GATHERED_MAX: usize = 4096;
+const GATHERED_MAX: usize = 4096;
 /// Bytes that are copied for one system call. A longer message is sent from where it is.
 const JOINED_BYTES_MAX: usize = 32 * 1024;
 
+/// Messages that are about to be sent.
+#[derive(Default)]
+pub(super) struct Gathered {
+    messages: Vec<Message>,
+    /// Ids of clients, each with the place of a message for it.
+    receivers: Vec<(u64, usize)>,
+    /// Empty: room for the bytes of one system call.
+    joined: Vec<u8>,
+}
+
+impl Gathered {
+    pub fn add(&mut self, message: Message, clients: &[u64]) {
+        self.receivers.extend(clients.iter().map(|client| (*client, self.messages.len())));
+        self.messages.push(message);
+    }
+    pub fn is_full(&self) -> bool {
+        self.receivers.len() >= GATHERED_MAX
+    }
+}
+
 impl<E: Env> Worker<E> {
-    /// Sends messages to the clients of these ids, each client's in their order, and empties the list.
-    pub(super) fn send_pushes(&self, pushes: &mut Vec<(u64, Message)>) {
-        pushes.sort_by_key(|(client, _)| *client);
-        let mut joined = Vec::new();
-        for own in pushes.chunk_by(|a, b| a.0 == b.0) {
-            match self.connection(own[0].0) {
-                Some(connection) => self.push_to(&connection, own, &mut joined),
-                None => own.iter().for_each(|(client, message)| {
-                    self.pass_on(*client, ClientMessage::Push(message.clone()))
-                }),
+    /// Sends all that is gathered, each client's messages in their order.
+    pub(super) fn send_pushes(&self, Gathered { messages, receivers, joined }: &mut Gathered) {
+        receivers.sort_by_key(|(client, _)| *client);
+        for own in receivers.chunk_by(|a, b| a.0 == b.0) {
+            let (client, pushes) = (own[0].0, own.iter().map(|(_, place)| &messages[*place]));
+            match self.connection(client) {
+                Some(connection) => self.push_to(&connection, pushes, joined),
+                None => pushes.for_each(|message| self.pass_on(client, ClientMessage::Push(message.clone()))),
             }
         }
-        pushes.clear();
+        messages.clear();
+        receivers.clear();
+        receivers.shrink_to(2 * GATHERED_MAX);
     }
 
     /// `joined`: an empty buffer.
-    pub(super) fn push_to(
+    pub(super) fn push_to<'a>(
         &self,
         connection: &Rc<Connection<E>>,
-        pushes: &[(u64, Message)],
+        pushes: impl ExactSizeIterator<Item = &'a Message>,
         joined: &mut Vec<u8>,
     ) {
-        let released = self.released();
-        for (_, message) in pushes {
+        let (released, is_single) = (self.released(), pushes.len() == 1);
+        for message in pushes {
             if joined.len() + message.len() > JOINED_BYTES_MAX {
                 connection.send(joined, 0, released);
                 joined.clear();
             }
             // What has to wait for its client is not copied: others may have the same message.
-            match pushes.len() == 1 || message.len() > JOINED_BYTES_MAX || connection.has_output() {
+            match is_single || message.len() > JOINED_BYTES_MAX || connection.has_output() {
                 true => connection.send_shared(message.clone(), released),
                 false => joined.extend_from_slice(message),
             }

@@ -83,7 +83,7 @@ impl<E: Env> Worker<E> {
             connection.set_phase(Phase::Ready);
         }
         // It reads on, or goes on with what was put off, or ends; unless it waits for the socket already.
-        if !is_held && !connection.is_at_ease() {
+        if !is_held && !connection.is_at_ease() && !connection.is_blocked_at_ease() {
             connection.wake();
         }
     }

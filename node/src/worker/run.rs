@@ -114,6 +114,27 @@ fn run_plain<'g, E: Env>(
     fast_path.run(context, session, spec, keys, args, raw, out)
 }
 
+/// Opens a fast path if the first of these commands may take it. That and closing it cost a fifth of a small command.
+#[inline]
+fn open<'g>(
+    context: &mut ExecContext<'g>,
+    session: &Session,
+    items: &[Item],
+    out: &mut Reply,
+) -> Option<FastPath<'g>> {
+    let spec = items.first()?.spec?;
+    if spec.is_plain || spec.is_plain_of_many { FastPath::open(context, session, out) } else { None }
+}
+
+/// Closes a fast path if it is open.
+#[inline]
+fn close<'g>(fast_path: &mut Option<FastPath<'g>>, context: &mut ExecContext<'g>) {
+    // It is large, and `take` would copy it in any case.
+    if fast_path.is_some() {
+        fast_path.take().expect("just seen").close(context);
+    }
+}
+
 /// What a browser sends that a hostile page makes talk to us: Redis ends such connections too, lest the body of a
 /// request be taken for commands.
 fn is_cross_protocol(name: &[u8]) -> bool {
@@ -269,7 +290,7 @@ impl<E: Env> Worker<E> {
         let mut result = GroupResult { is_plain: true, ..GroupResult::default() };
         let (mut ran_plain, mut is_ready) = (None, connection.is_ready());
         let mut large_bytes = batch_state.large_bytes;
-        let mut fast_path = FastPath::open(&mut context, session, out);
+        let mut fast_path = open(&mut context, session, &batch.items[group.items.clone()], out);
         for place in group.items.clone() {
             // Clients may write a whole pipeline before they read: all of it is served, a part at a time.
             if out.len() > TURN_REPLY_BYTES || !is_ready {
@@ -301,11 +322,11 @@ impl<E: Env> Worker<E> {
             if matches!(outcome, Outcome::Elsewhere) {
                 ran_plain = None;
                 result.is_plain = false;
-                fast_path.take().into_iter().for_each(|fast_path| fast_path.close(&mut context));
+                close(&mut fast_path, &mut context);
                 let inside = (&mut *inside, entry);
                 outcome =
                     self.run_item(&mut context, session, inside, connection, batch, item, batch_state, out);
-                fast_path = FastPath::open(&mut context, session, out);
+                fast_path = open(&mut context, session, &batch.items[place + 1..group.items.end], out);
                 is_ready = connection.is_ready();
             } else {
                 ran_plain = item.spec;
@@ -320,7 +341,7 @@ impl<E: Env> Worker<E> {
             };
             result.is_plain = false;
             if matches!(outcome, Outcome::Cold) {
-                fast_path.take().into_iter().for_each(|fast_path| fast_path.close(&mut context));
+                close(&mut fast_path, &mut context);
                 let rest = Group { connection: connection.clone(), items: place..group.items.end };
                 if !self.fetch_values(&mut context, batch, &rest, session.db, result.ran == 1) {
                     outcome = self.run_reading(&mut context, session, inside, batch, &rest, batch_state, out);

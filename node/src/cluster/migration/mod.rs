@@ -117,7 +117,8 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
     let mut foreign: Option<Foreign> = None;
     loop {
         // Woken by each version; looks by itself too, since keys of foreign slots may be left for later.
-        let _ = tokio::time::timeout(Duration::from_millis(100), shared.adopted.notified()).await;
+        let pause = shared.env.until_next(Duration::from_millis(100));
+        let _ = tokio::time::timeout(pause, shared.adopted.notified()).await;
         let (Some(topology), Some(view)) = (shared.topology.load_full(), shared.view.load_full()) else {
             continue;
         };

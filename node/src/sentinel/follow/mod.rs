@@ -164,7 +164,9 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
                 .entry(link.clone())
                 .or_insert_with(|| Task(tokio::task::spawn_local(attend(shared.clone(), link))));
         }
-        let _ = tokio::time::timeout(PERIOD, shared.sentinel.follow.changed.notified()).await;
+        let _ =
+            tokio::time::timeout(shared.env.until_next(PERIOD), shared.sentinel.follow.changed.notified())
+                .await;
         // What was heard meanwhile.
         if !shared.sentinel.follow.is_saved() {
             let on_disk = shared.clone();
