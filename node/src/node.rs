@@ -255,6 +255,7 @@ pub(crate) fn build<E: Env>(env: E, config: Config, mut settings: NodeSettings, 
         control,
         persist,
         disposal: Default::default(),
+        process: Default::default(),
         listening: Default::default(),
         http: Default::default(),
         upstream: Default::default(),
@@ -297,9 +298,9 @@ async fn sample<E: Env>(shared: Arc<Shared<E>>) {
         let now = shared.env.now().mono;
         let micros = (now.since(at).as_micros() as u64).max(1);
         let counters = &shared.counters;
-        let total = shared.total_stats();
+        let total = shared.total_counts();
         let counts = [
-            total.commands.iter().map(|c| c.calls.get()).sum(),
+            shared.total_calls(),
             counters.net_in.load(Ordering::Relaxed) + total.net_in.get(),
             counters.net_out.load(Ordering::Relaxed) + total.net_out.get(),
         ];

@@ -81,6 +81,16 @@ impl Users {
         self.lock().by_name.values().cloned().collect()
     }
 
+    /// Whether all users and their rules are described in some ten microseconds.
+    pub(crate) fn are_few(&self) -> bool {
+        const BYTES_MAX: usize = 16 * 1024;
+        /// A word takes as long as so many more bytes.
+        const WORD_BYTES: usize = 64;
+        let table = self.lock();
+        let mut lens = table.by_name.values().flat_map(|user| user.word_lens());
+        lens.try_fold(BYTES_MAX, |left, len| left.checked_sub(len + WORD_BYTES)).is_some()
+    }
+
     /// The user, if the password is right and it may log in.
     pub fn authenticate(&self, name: &[u8], password: &[u8]) -> Option<Arc<User>> {
         self.get(name).filter(|user| user.is_enabled && user.is_password(password))
@@ -157,5 +167,20 @@ mod tests {
         users.lock().put(user);
         assert!(matches!(users.renew(&mut session), Renewed::Gone), "another user of the same name");
         assert!(!session.is_authenticated());
+    }
+
+    #[test]
+    fn users_are_few_until_they_are_many_or_long() {
+        let table = crate::commands::renamed(&[]).unwrap();
+        let are_few = |count: usize, name_bytes: usize| {
+            let users = Users::new(&table);
+            for i in 0..count {
+                let mut user = User::clone(&users.default_user());
+                user.name = format!("{i:name_bytes$}").into_bytes();
+                users.lock().put(user);
+            }
+            users.are_few()
+        };
+        assert_eq!([are_few(20, 10), are_few(200, 10), are_few(1, 20_000)], [true, false, false]);
     }
 }

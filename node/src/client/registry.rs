@@ -6,6 +6,7 @@ use engine::Session;
 use engine::keys::waiters::Waiter;
 use proto::Now;
 use std::collections::BTreeMap;
+use std::fmt::Write;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU16, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -455,36 +456,48 @@ impl Client {
     }
     /// The line of CLIENT LIST, without its end. `query`: bytes of its command, if it is the one that asks.
     pub fn line(&self, now_ms: i64, command: &str, query: Option<usize>) -> String {
-        let text = self.text().clone();
         let load = |n: &AtomicUsize| n.load(Ordering::Relaxed);
         let [sub, psub, ssub] = [0, 1, 2].map(|i: usize| self.subscriptions[i].load(Ordering::Relaxed));
-        let query_bytes = query.unwrap_or_else(|| load(&self.query_bytes));
-        let own_bytes = query.unwrap_or(0);
-        let argv_bytes = own_bytes + load(&self.argument_bytes);
-        format!(
-            "id={} addr={} laddr={} fd={} name={} age={} idle={} flags={} db={} sub={sub} psub={psub} ssub={ssub} multi={} qbuf={query_bytes} qbuf-free=0 argv-mem={argv_bytes} multi-mem={} rbs=0 rbp=0 obl=0 oll={} omem={} tot-mem={} events=r cmd={command} user={} redir={} resp={} lib-name={} lib-ver={} tot-cmds={} watch={}",
-            self.id,
-            self.peer_text(),
-            self.own_text(),
-            self.id + 7,
-            text.name,
-            self.age_s(now_ms),
-            self.idle_s(now_ms),
-            self.flags(),
-            self.db.load(Ordering::Relaxed),
-            self.multi.load(Ordering::Relaxed),
-            load(&self.multi_bytes),
-            load(&self.output_bytes).div_ceil(OUTPUT_BLOCK_BYTES),
-            load(&self.output_bytes),
-            self.memory_bytes() + own_bytes,
-            text.user,
-            self.redirect.load(Ordering::Relaxed),
-            self.resp.load(Ordering::Relaxed),
-            text.lib_name,
-            text.lib_version,
-            self.total_commands.load(Ordering::Relaxed),
-            load(&self.watched),
-        )
+        let (text, own_bytes) = (self.text(), query.unwrap_or(0));
+        let mut line = Line(String::with_capacity(Line::USUAL_BYTES));
+        line.number("id=", self.id);
+        let _ = match &self.unix_path {
+            Some(path) => write!(line.0, " addr={path}:0 laddr={path}:0"),
+            None => write!(line.0, " addr={} laddr={}", self.peer, self.own),
+        };
+        line.number(" fd=", self.id + 7).text(" name=", &text.name);
+        line.number(" age=", self.age_s(now_ms)).number(" idle=", self.idle_s(now_ms));
+        line.text(" flags=", &self.flags()).number(" db=", self.db.load(Ordering::Relaxed));
+        line.number(" sub=", sub).number(" psub=", psub).number(" ssub=", ssub);
+        line.number(" multi=", self.multi.load(Ordering::Relaxed));
+        line.number(" qbuf=", query.unwrap_or_else(|| load(&self.query_bytes)));
+        line.number(" qbuf-free=0 argv-mem=", own_bytes + load(&self.argument_bytes));
+        line.number(" multi-mem=", load(&self.multi_bytes));
+        line.number(" rbs=0 rbp=0 obl=0 oll=", load(&self.output_bytes).div_ceil(OUTPUT_BLOCK_BYTES));
+        line.number(" omem=", load(&self.output_bytes)).number(" tot-mem=", self.memory_bytes() + own_bytes);
+        line.text(" events=r cmd=", command).text(" user=", &text.user);
+        line.number(" redir=", self.redirect.load(Ordering::Relaxed));
+        line.number(" resp=", self.resp.load(Ordering::Relaxed));
+        line.text(" lib-name=", &text.lib_name).text(" lib-ver=", &text.lib_version);
+        line.number(" tot-cmds=", self.total_commands.load(Ordering::Relaxed));
+        line.number(" watch=", load(&self.watched));
+        line.0
+    }
+}
+
+/// A line of CLIENT LIST while it is written. `format!` takes twice as long.
+struct Line(String);
+
+impl Line {
+    const USUAL_BYTES: usize = 384;
+
+    fn text(&mut self, label: &str, value: &str) -> &mut Line {
+        self.0.push_str(label);
+        self.0.push_str(value);
+        self
+    }
+    fn number(&mut self, label: &str, value: impl itoa::Integer) -> &mut Line {
+        self.text(label, itoa::Buffer::new().format(value))
     }
 }
 

@@ -6,6 +6,7 @@ use engine::spec::{Arg, Begin, Command, Find, Group, Handler, KeySpec, acl, flag
 use engine::text::glob;
 use engine::{Error, HostOutcome, Spec};
 use proto::resp::Reply;
+use smallvec::SmallVec;
 
 type Outcome = Result<HostOutcome, Error>;
 
@@ -112,23 +113,26 @@ fn info(spec: &Spec, out: &mut Reply) {
     out.array(10);
     out.bulk(spec.full_name.as_bytes());
     out.int(command.arity as i64);
-    let flags: Vec<&str> =
-        flag::NAMES.iter().filter(|(f, _)| flags(command) & f != 0).map(|(_, n)| *n).collect();
-    out.set(flags.len());
-    flags.iter().for_each(|f| out.simple(f));
+    write_flags(out, &names_of(flags(command), flag::NAMES));
     out.int(first);
     out.int(last);
     out.int(step);
-    let categories: Vec<&str> =
-        acl::NAMES.iter().filter(|(c, _)| spec.acl & c != 0).map(|(_, n)| *n).collect();
+    let categories = names_of(spec.acl, acl::NAMES);
     out.set(categories.len());
-    categories.iter().for_each(|c| out.simple(&format!("@{c}")));
+    for category in categories {
+        ["+@", category, "\r\n"].iter().for_each(|part| out.raw(part.as_bytes()));
+    }
     out.array(command.tips.len());
     command.tips.iter().for_each(|t| out.bulk(t.as_bytes()));
     out.array(command.keys.len());
     command.keys.iter().for_each(|k| key_spec(k, out));
     out.array(spec.subcommands.len());
     spec.subcommands.iter().for_each(|s| info(s, out));
+}
+
+/// The names of the bits in a set.
+fn names_of<T: Copy + Into<u64>>(set: T, names: &[(T, &'static str)]) -> SmallVec<[&'static str; 8]> {
+    names.iter().filter(|(bit, _)| set.into() & (*bit).into() != 0).map(|(_, name)| *name).collect()
 }
 
 /// `movablekeys` follows from key specs that are no plain ranges.
@@ -139,7 +143,6 @@ fn flags(command: &Command) -> u64 {
 }
 
 fn key_spec(spec: &KeySpec, out: &mut Reply) {
-    let names = key::NAMES.iter().filter(|(f, _)| spec.flags & f != 0).map(|(_, n)| *n);
     let (kind, numbers) = match spec.find {
         Find::Range { last, step, limit } => {
             ("range", [("lastkey", last), ("keystep", step), ("limit", limit)])
@@ -149,7 +152,7 @@ fn key_spec(spec: &KeySpec, out: &mut Reply) {
         }
     };
     out.fields(|f| {
-        write_flags(f.field("flags"), &names.collect::<Vec<_>>());
+        write_flags(f.field("flags"), &names_of(spec.flags, key::NAMES));
         f.field("begin_search").fields(|f| match spec.begin {
             Begin::Index(index) => {
                 f.text("type", "index");
@@ -285,10 +288,7 @@ fn keys<E: Env>(cx: &mut HostCx<E>, has_flags: bool) -> Outcome {
         }
         cx.out.bulk(args[place]);
         if has_flags {
-            let names: Vec<&str> =
-                key::NAMES.iter().filter(|(f, _)| flags & f != 0).map(|(_, n)| *n).collect();
-            cx.out.set(names.len());
-            names.iter().for_each(|n| cx.out.simple(n));
+            write_flags(cx.out, &names_of(flags, key::NAMES));
         }
     }
     Ok(HostOutcome::Done)
@@ -311,17 +311,16 @@ fn list<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         }
         _ => return Err(Error::Syntax),
     };
-    let mut names: Vec<&str> = table
-        .commands()
-        .flat_map(|s| std::iter::once(s).chain(s.subcommands.iter().copied()))
-        .filter(|s| is_chosen(s))
-        .map(|s| s.full_name.as_str())
-        .collect();
+    let mut names: Vec<&str> = Vec::with_capacity(table.len());
+    for spec in table.commands() {
+        let all = std::iter::once(&spec).chain(&spec.subcommands);
+        all.filter(|s| is_chosen(s)).for_each(|s| names.push(&s.full_name));
+    }
     if is_by_pattern {
         names = glob::select(&cx.args[4..], true, names, |name| name.as_bytes())?;
     }
     cx.out.array(names.len());
-    names.iter().for_each(|n| cx.out.bulk(n.as_bytes()));
+    cx.out.bulks(names.iter().map(|name| name.as_bytes()));
     Ok(HostOutcome::Done)
 }
 
@@ -331,7 +330,8 @@ pub fn functions<E: Env>() -> Functions<E> {
     &[
         ("command", all::<E>),
         ("command|count", |cx| {
-            let count = cx.table().commands().count();
+            // They are the values of a map, which knows their number.
+            let (count, _) = cx.table().commands().size_hint();
             cx.out.int(count as i64);
             Ok(HostOutcome::Done)
         }),

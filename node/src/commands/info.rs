@@ -1,10 +1,12 @@
 //! INFO: sections of `key:value` lines, in the form that exporters parse.
 
 pub use crate::config::REDIS_VERSION;
+pub use crate::memory::process::resident_bytes;
 
 use crate::client::registry::{Client, Door};
 use crate::env::Env;
-use crate::memory::usage::{self, Overhead, human};
+use crate::memory::process::Process;
+use crate::memory::usage::{self, Human, Overhead};
 use crate::observe::one_line;
 use crate::shared::Shared;
 use engine::Spec;
@@ -13,7 +15,6 @@ use engine::spec::flag;
 use engine::stats::{CommandStats, Stats};
 use proto::Now;
 use proto::view::Role;
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -71,7 +72,7 @@ pub fn text_for<E: Env>(shared: &Shared<E>, client: &Client, asked: &[String], n
 }
 
 fn text_at<E: Env>(shared: &Shared<E>, client: Option<&Client>, asked: &[String], now: Now) -> String {
-    let mut info = Info { shared, client, stats: None, now, out: String::new() };
+    let mut info = Info { shared, client, stats: None, now, out: String::with_capacity(8 * 1024) };
     let door = info.door();
     let is_default = asked.is_empty() || asked.iter().any(|a| a == "default");
     let is_all = asked.iter().any(|a| a == "all" || a == "everything");
@@ -80,10 +81,8 @@ fn text_at<E: Env>(shared: &Shared<E>, client: Option<&Client>, asked: &[String]
             if !info.out.is_empty() {
                 info.out.push_str("\r\n");
             }
-            let mut title = name.to_string();
-            title[..1].make_ascii_uppercase();
-            let title = if name == "cpu" { "CPU".into() } else { title };
-            let _ = write!(info.out, "# {title}\r\n");
+            let (first, rest) = name.split_at(if name == "cpu" { name.len() } else { 1 });
+            info.out.extend(["# ", &first.to_ascii_uppercase(), rest, "\r\n"]);
             section(&mut info);
         }
     }
@@ -94,19 +93,57 @@ fn text_at<E: Env>(shared: &Shared<E>, client: Option<&Client>, asked: &[String]
     info.out
 }
 
-impl<E: Env> Info<'_, E> {
-    fn line(&mut self, name: &str, value: impl std::fmt::Display) {
-        self.out.push_str(&one_line::field(name));
-        self.out.push(':');
-        let start = self.out.len();
-        let _ = write!(self.out, "{value}");
-        if let Cow::Owned(clean) = one_line::value(&self.out[start..]) {
-            self.out.replace_range(start.., &clean);
+/// What stands behind the name of a field. Most are integers, for which `Display` takes three times as long.
+trait Value {
+    fn write(&self, out: &mut String);
+}
+
+macro_rules! integers {
+    ($($integer:ty),*) => {$(
+        impl Value for $integer {
+            fn write(&self, out: &mut String) {
+                out.push_str(itoa::Buffer::new().format(*self));
+            }
         }
+    )*};
+}
+integers!(u8, u16, u32, u64, usize, i32, i64);
+
+impl Value for &str {
+    fn write(&self, out: &mut String) {
+        out.push_str(&one_line::value(self));
+    }
+}
+
+impl Value for String {
+    fn write(&self, out: &mut String) {
+        self.as_str().write(out);
+    }
+}
+
+impl Value for Human {
+    fn write(&self, out: &mut String) {
+        let _ = write!(out, "{self}");
+    }
+}
+
+impl<E: Env> Info<'_, E> {
+    fn line(&mut self, name: &'static str, value: impl Value) {
+        self.out.push_str(name);
+        self.end_line(&value);
+    }
+    /// As [`Info::line`], with a name that a user may have chosen.
+    fn named_line(&mut self, name: &str, value: impl Value) {
+        self.out.push_str(&one_line::field(name));
+        self.end_line(&value);
+    }
+    fn end_line(&mut self, value: &dyn Value) {
+        self.out.push(':');
+        value.write(&mut self.out);
         self.out.push_str("\r\n");
     }
     /// Fields of things that Redis has and Shoal has not. Dashboards and alert rules read them.
-    fn zeros(&mut self, names: &[&str]) {
+    fn zeros(&mut self, names: &[&'static str]) {
         names.iter().for_each(|name| self.line(name, 0));
     }
     fn take_stats(&mut self) -> Stats {
@@ -149,12 +186,12 @@ fn server<E: Env>(i: &mut Info<'_, E>) {
     i.line("gcc_version", "0.0.0");
     i.line("process_id", std::process::id());
     i.line("process_supervised", "no");
-    i.line("run_id", i.shared.run_id.clone());
+    i.line("run_id", i.shared.run_id.as_str());
     if let Some(view) = i.shared.view.load().as_ref() {
-        i.line("shoal_node_id", view.myself);
+        i.line("shoal_node_id", view.myself.to_string());
     }
     i.line("tcp_port", port);
-    i.line("availability_zone", settings.availability_zone.clone());
+    i.line("availability_zone", settings.availability_zone.as_str());
     i.line("server_time_usec", i.now.wall.0 * 1000);
     if let Some(ms) = i.shared.persist.shutdown.remaining_ms(i.now.mono) {
         i.line("shutdown_in_milliseconds", ms);
@@ -180,13 +217,15 @@ fn server<E: Env>(i: &mut Info<'_, E>) {
     let unix = i.shared.clients.unix_path.get().map(|path| format!("name=unix,bind={path}"));
     listeners.extend(unix);
     for (index, listener) in listeners.iter().enumerate() {
-        i.line(&format!("listener{index}"), listener);
+        i.named_line(&format!("listener{index}"), listener.as_str());
     }
 }
 
 fn sentinel<E: Env>(i: &mut Info<'_, E>) {
     let own_ip = i.client.map_or_else(String::new, |client| client.own.ip().to_canonical().to_string());
-    super::sentinel::describe(i.shared, &own_ip).into_iter().for_each(|(name, value)| i.line(&name, value));
+    super::sentinel::describe(i.shared, &own_ip)
+        .into_iter()
+        .for_each(|(name, value)| i.named_line(&name, value));
 }
 
 fn clients<E: Env>(i: &mut Info<'_, E>) {
@@ -215,17 +254,19 @@ fn memory_section<E: Env>(i: &mut Info<'_, E>) {
     let beside = Overhead::of(i.shared);
     let used = usage::used_bytes(i.shared, &beside);
     let peak = usage::renew_peak(i.shared, used);
-    let rss = resident_bytes().unwrap_or(used);
+    let Process { resident_bytes, system_bytes: system, allocator, slab } =
+        i.shared.process.get(&i.shared.env);
+    let rss = resident_bytes.unwrap_or(used);
     let limit = i.shared.settings().engine.maxmemory;
     let config = i.shared.config();
     let policy = config.get("maxmemory-policy").to_string();
     drop(config);
     i.line("used_memory", used);
-    i.line("used_memory_human", human(used));
+    i.line("used_memory_human", Human(used));
     i.line("used_memory_rss", rss);
-    i.line("used_memory_rss_human", human(rss));
+    i.line("used_memory_rss_human", Human(rss));
     i.line("used_memory_peak", peak);
-    i.line("used_memory_peak_human", human(peak));
+    i.line("used_memory_peak_human", Human(peak));
     i.line("used_memory_peak_perc", format!("{:.2}%", used as f64 * 100.0 / peak.max(1) as f64));
     i.line("used_memory_overhead", beside.total());
     i.line("used_memory_dataset", used - beside.total());
@@ -233,11 +274,10 @@ fn memory_section<E: Env>(i: &mut Info<'_, E>) {
     i.line("used_memory_dataset_perc", format!("{dataset:.2}%"));
     i.line("used_memory_startup", 0);
     scripts(i);
-    let system = system_bytes();
     i.line("total_system_memory", system);
-    i.line("total_system_memory_human", human(system));
+    i.line("total_system_memory_human", Human(system));
     i.line("maxmemory", limit);
-    i.line("maxmemory_human", human(limit));
+    i.line("maxmemory_human", Human(limit));
     i.line("maxmemory_policy", policy);
     i.line("mem_fragmentation_ratio", format!("{:.2}", rss as f64 / used.max(1) as f64));
     i.line("mem_fragmentation_bytes", rss as i64 - used as i64);
@@ -249,9 +289,7 @@ fn memory_section<E: Env>(i: &mut Info<'_, E>) {
     let queued: usize = i.shared.control.status().links.iter().map(|link| link.queued_bytes).sum();
     i.line("mem_cluster_links", queued);
     i.line("mem_aof_buffer", beside.log);
-    let allocator = i.shared.env.allocator();
     i.line("mem_allocator", allocator.map_or("system", |(name, _)| name));
-    let slab = storage::slab::usage();
     if let Some((_, m)) = allocator {
         // Spans of the slab are the kernel's pages and not the allocator's.
         let free = slab.span_bytes.saturating_sub(slab.object_bytes);
@@ -317,31 +355,17 @@ fn scripts<E: Env>(i: &mut Info<'_, E>) {
     let cached = scripts.cache.len();
     i.line("used_memory_vm_eval", eval_vm);
     i.line("used_memory_lua", eval_vm);
-    i.line("used_memory_lua_human", human(eval_vm));
+    i.line("used_memory_lua_human", Human(eval_vm));
     i.line("used_memory_scripts_eval", eval);
     i.line("number_of_cached_scripts", cached);
     i.line("number_of_functions", set.functions_len());
     i.line("number_of_libraries", set.libraries.len());
     i.line("used_memory_vm_functions", function_vm);
     i.line("used_memory_vm_total", eval_vm + function_vm);
-    i.line("used_memory_vm_total_human", human(eval_vm + function_vm));
+    i.line("used_memory_vm_total_human", Human(eval_vm + function_vm));
     i.line("used_memory_functions", set.bytes());
     i.line("used_memory_scripts", eval + set.bytes());
-    i.line("used_memory_scripts_human", human((eval + set.bytes()) as u64));
-}
-
-/// Memory of the machine.
-fn system_bytes() -> u64 {
-    // SAFETY: sysconf takes any number and touches no memory of ours.
-    let [pages, size] = [libc::_SC_PHYS_PAGES, libc::_SC_PAGESIZE].map(|name| unsafe { libc::sysconf(name) });
-    u64::try_from(pages).unwrap_or(0) * u64::try_from(size).unwrap_or(0)
-}
-
-pub fn resident_bytes() -> Option<u64> {
-    // The kernel writes this file in a fraction of the time that `status` takes.
-    let pages: u64 = std::fs::read_to_string("/proc/self/statm").ok()?.split(' ').nth(1)?.parse().ok()?;
-    // SAFETY: sysconf takes any number and touches no memory of ours.
-    Some(pages * u64::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).ok()?)
+    i.line("used_memory_scripts_human", Human((eval + set.bytes()) as u64));
 }
 
 /// How far loading is, in the fields of Redis.
@@ -420,10 +444,9 @@ fn stats<E: Env>(i: &mut Info<'_, E>) {
     let s = i.shared;
     let load = |n: &std::sync::atomic::AtomicU64| n.load(Ordering::Relaxed);
     let repl = s.replication.info();
-    let total = i.take_stats();
-    let calls: u64 = total.commands.iter().map(|c| c.calls.get()).sum();
+    let total = s.total_counts();
     i.line("total_connections_received", load(&s.clients.accepted));
-    i.line("total_commands_processed", calls);
+    i.line("total_commands_processed", s.total_calls());
     i.line("instantaneous_ops_per_sec", load(&s.counters.ops_per_s));
     i.line("total_net_input_bytes", load(&s.counters.net_in) + total.net_in.get());
     i.line("total_net_output_bytes", load(&s.counters.net_out) + total.net_out.get());
@@ -456,7 +479,7 @@ fn stats<E: Env>(i: &mut Info<'_, E>) {
     for (name, reason) in
         [("auth", Reason::Auth), ("cmd", Reason::Command), ("key", Reason::Key), ("channel", Reason::Channel)]
     {
-        i.line(&format!("acl_access_denied_{name}"), s.users.log.count(reason));
+        i.named_line(&format!("acl_access_denied_{name}"), s.users.log.count(reason));
     }
     let [_, keys, items, prefixes] = s.tracking.figures();
     i.line("tracking_total_keys", keys);
@@ -484,7 +507,6 @@ fn stats<E: Env>(i: &mut Info<'_, E>) {
         "reply_buffer_shrinks",
         "reply_buffer_expands",
     ]);
-    i.stats = Some(total);
 }
 
 fn replication<E: Env>(i: &mut Info<'_, E>) {
@@ -496,7 +518,7 @@ fn replication<E: Env>(i: &mut Info<'_, E>) {
         lines.drain(..own.unwrap_or(0));
     }
     for (name, value) in lines {
-        i.line(&name, value);
+        i.named_line(&name, value);
     }
 }
 
@@ -566,7 +588,7 @@ fn command_stats<E: Env>(i: &mut Info<'_, E>) {
         let ticks = sum(|s| s.ticks.get());
         let usec = ticks / per_us;
         let each = ticks as f64 / per_us as f64 / calls.max(1) as f64;
-        i.line(
+        i.named_line(
             &format!("cmdstat_{name}"),
             format!(
                 "calls={calls},usec={usec},usec_per_call={each:.2},rejected_calls={rejected},failed_calls={}",
@@ -598,23 +620,23 @@ fn latency_stats<E: Env>(i: &mut Info<'_, E>) {
         };
         let parts: Vec<String> = settings.latency_percentiles.iter().filter_map(part).collect();
         if !parts.is_empty() {
-            i.line(&format!("latency_percentiles_usec_{name}"), parts.join(","));
+            i.named_line(&format!("latency_percentiles_usec_{name}"), parts.join(","));
         }
     }
     i.stats = Some(total);
 }
 
 fn error_stats<E: Env>(i: &mut Info<'_, E>) {
-    let codes = i.stats.get_or_insert_with(|| i.shared.total_stats()).error_codes().clone();
+    let codes = std::mem::take(&mut *i.shared.total_counts().error_codes());
     for (code, count) in codes {
-        i.line(&format!("errorstat_{code}"), format!("count={count}"));
+        i.named_line(&format!("errorstat_{code}"), format!("count={count}"));
     }
 }
 
 fn cluster<E: Env>(i: &mut Info<'_, E>) {
     i.line("cluster_enabled", i.is_cluster() as u8);
     for (n, sentence) in i.shared.control.status().unserved.iter().enumerate() {
-        i.line(&format!("cluster_unserved_{n}"), sentence);
+        i.named_line(&format!("cluster_unserved_{n}"), sentence.as_str());
     }
 }
 
@@ -627,7 +649,7 @@ fn keyspace<E: Env>(i: &mut Info<'_, E>) {
             let fields = keyspace.field_expires_len(db);
             // Redis 7.0 does not have the last: it is there when it says something.
             let fields = if fields > 0 { format!(",subexpiry={fields}") } else { String::new() };
-            i.line(&format!("db{db}"), format!("keys={keys},expires={expires},avg_ttl=0{fields}"));
+            i.named_line(&format!("db{db}"), format!("keys={keys},expires={expires},avg_ttl=0{fields}"));
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::cold::doctor::Facts;
 use crate::env::Env;
+use crate::memory::process::Process;
 use crate::memory::usage::{self, Overhead};
 use crate::worker::host::{Functions, HostCx};
 use engine::{Error, HostOutcome};
@@ -28,15 +29,15 @@ fn figures<E: Env>(cx: &HostCx<E>) -> Figures {
     let keyspace = &shared.engine.keyspace;
     let beside = Overhead::of(shared);
     let total = usage::used_bytes(shared, &beside);
-    let slab = storage::slab::usage();
-    let allocator = shared.env.allocator().map(|(_, memory)| memory);
+    let Process { resident_bytes, allocator, slab, .. } = shared.process.get(&shared.env);
+    let allocator = allocator.map(|(_, memory)| memory);
     let allocated = allocator.map_or(total, |m| m.allocated + slab.object_bytes);
     let active = allocator.map_or(allocated, |m| m.active + slab.span_bytes);
     let allocator_resident = allocator.map_or(active, |m| m.resident + slab.span_bytes);
     Figures {
         peak: usage::renew_peak(shared, total),
         total,
-        resident: super::info::resident_bytes().unwrap_or(allocator_resident),
+        resident: resident_bytes.unwrap_or(allocator_resident),
         beside,
         replicas: usage::replica_buffer_bytes(shared, &beside),
         keys: (0..keyspace.databases()).map(|db| keyspace.len(db)).sum(),
@@ -164,6 +165,7 @@ pub fn functions<E: Env>() -> Functions<E> {
         ("memory|malloc-stats", malloc_stats::<E>),
         ("memory|purge", |cx| {
             cx.shared().env.purge_allocator();
+            cx.shared().process.forget();
             cx.ok()
         }),
         ("memory|stats", stats::<E>),

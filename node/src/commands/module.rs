@@ -107,12 +107,12 @@ pub(super) fn reply_list(out: &mut Reply) {
     let modules = Module::all();
     out.array(modules.len());
     for module in modules {
-        out.fields(|f| {
-            f.text("name", module.name);
-            f.int("ver", module.version.into());
-            f.text("path", "");
-            f.field("args").array(0);
-        });
+        out.map(4);
+        out.raw(b"$4\r\nname\r\n");
+        out.bulk(module.name.as_bytes());
+        out.raw(b"$3\r\nver\r\n");
+        out.int(module.version.into());
+        out.raw(b"$4\r\npath\r\n$0\r\n\r\n$4\r\nargs\r\n*0\r\n");
     }
 }
 

@@ -126,8 +126,13 @@ impl Config {
         if let [name] = patterns
             && !name.iter().any(|byte| b"*?[\\".contains(byte))
         {
-            let found = named.filter(|(known, _)| known.as_bytes().eq_ignore_ascii_case(name));
-            return Ok(found.map(|(name, directive)| (name, self.get(directive.name))).collect());
+            let name = String::from_utf8_lossy(name).to_ascii_lowercase();
+            let by_alias = || {
+                let directive = Config::directive(&name)?;
+                Some((directive.alias?, self.get(directive.name)))
+            };
+            let found = self.values.get_key_value(&*name).map(|(name, value)| (*name, value.as_str()));
+            return Ok(found.or_else(by_alias).into_iter().collect());
         }
         let (mut hidden, shown): (Vec<_>, Vec<_>) = named.partition(|(_, directive)| directive.is_hidden);
         let shown = glob::select(patterns, true, shown, |(name, _)| name.as_bytes())?;

@@ -7,6 +7,7 @@
 use crate::client::registry::state;
 use crate::env::Env;
 use crate::shared::Shared;
+use std::fmt;
 use std::sync::atomic::Ordering;
 
 /// In bytes.
@@ -104,20 +105,29 @@ pub fn renew_peak<E: Env>(shared: &Shared<E>, used: u64) -> u64 {
 pub fn replica_buffer_bytes<E: Env>(shared: &Shared<E>, beside: &Overhead) -> u64 {
     let is_replica =
         |c: &std::sync::Arc<crate::client::registry::Client>| c.has(state::REPLICA) && !c.is_killed();
-    if shared.clients.all().iter().any(is_replica) { beside.replicas } else { 0 }
+    if beside.replicas > 0 && shared.clients.all().iter().any(is_replica) { beside.replicas } else { 0 }
 }
 
 /// `1.50M`, as Redis writes sizes for people.
 pub fn human(bytes: u64) -> String {
-    const UNITS: [&str; 5] = ["K", "M", "G", "T", "P"];
-    if bytes < 1024 {
-        return format!("{bytes}B");
+    Human(bytes).to_string()
+}
+
+/// Shows bytes as [`human`] does.
+pub(crate) struct Human(pub u64);
+
+impl fmt::Display for Human {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const UNITS: [&str; 5] = ["K", "M", "G", "T", "P"];
+        if self.0 < 1024 {
+            return write!(f, "{}B", self.0);
+        }
+        let mut value = self.0 as f64 / 1024.0;
+        let mut unit = 0;
+        while value >= 1024.0 && unit + 1 < UNITS.len() {
+            value /= 1024.0;
+            unit += 1;
+        }
+        write!(f, "{value:.2}{}", UNITS[unit])
     }
-    let mut value = bytes as f64 / 1024.0;
-    let mut unit = 0;
-    while value >= 1024.0 && unit + 1 < UNITS.len() {
-        value /= 1024.0;
-        unit += 1;
-    }
-    format!("{value:.2}{}", UNITS[unit])
 }

@@ -66,6 +66,7 @@ pub struct Shared<E: Env> {
     pub control: crate::cluster::state::ControlHandle,
     pub persist: crate::persist::state::PersistHandle<E::Socket>,
     pub disposal: crate::memory::lazy_free::Disposal,
+    pub(crate) process: crate::memory::process::Recent,
     pub listening: crate::listen::state::ListenHandle<E::Socket>,
     pub http: crate::http::state::HttpHandle<E::Socket>,
     pub upstream: crate::upstream::state::UpstreamHandle<E::Socket>,
@@ -385,6 +386,18 @@ impl<E: Env> Shared<E> {
     /// Changes of data since the node began, Redis's `dirty`.
     pub fn dirty(&self) -> u64 {
         self.stats.iter().map(|stats| stats.dirty.get()).sum()
+    }
+
+    /// Commands that all threads have run.
+    pub(crate) fn total_calls(&self) -> u64 {
+        self.stats.iter().map(|stats| stats.commands.iter().map(|c| c.calls.get()).sum::<u64>()).sum()
+    }
+
+    /// As [`Shared::total_stats`], without the figures of each command.
+    pub(crate) fn total_counts(&self) -> Stats {
+        let total = Stats::new(0);
+        self.stats.iter().for_each(|stats| total.add(stats));
+        total
     }
 
     /// Statistics of all workers together.

@@ -170,6 +170,9 @@ impl LongCommands {
         if spec.has(flag::OFTEN_SHORT) && args.len() <= ARGS_MAX {
             return Choice::InLine(None);
         }
+        if spec.full_name == "acl|list" && shared.users.are_few() {
+            return Choice::InLine(None);
+        }
         if !spec.has(flag::SCRIPT) || args.len() > ARGS_MAX {
             return Choice::Aside;
         }

@@ -57,7 +57,6 @@ impl Selector {
     /// Rules that allow exactly the commands that this one does.
     pub fn describe_commands(&self, table: &Table) -> String {
         let first = if self.has_future { "+@all" } else { "-@all" };
-        let rules = self.rules.iter().map(|rule| rule.describe(table));
-        std::iter::once(first.to_string()).chain(rules).collect::<Vec<_>>().join(" ")
+        self.rules.iter().fold(first.to_string(), |text, rule| text + " " + &rule.describe(table))
     }
 }

@@ -1,21 +1,31 @@
 //! Users as text, in the words of ACL SETUSER: applied to a new user they make the same one.
 
 use super::User;
+use super::command_rule::Subject;
 use super::selector::{Selector, access};
 use crate::spec::table::Table;
+use std::iter::once;
 
 impl User {
     /// The rules, without the user's name.
     pub fn describe(&self, table: &Table) -> Vec<u8> {
-        let mut words: Vec<Vec<u8>> = self.flags().iter().map(|f| f.as_bytes().to_vec()).collect();
-        words.extend(self.passwords.iter().map(|p| [b"#", p.as_slice()].concat()));
-        words.push(self.root().describe(table));
-        words.extend(
-            self.more_selectors()
-                .iter()
-                .map(|s| [b"(", quoted(&s.describe(table)).as_slice(), b")"].concat()),
-        );
-        words.join(&b' ')
+        let mut text = Vec::new();
+        self.write_rules(table, &mut text);
+        text
+    }
+    fn write_rules(&self, table: &Table, text: &mut Vec<u8>) {
+        self.flags().iter().for_each(|flag| push_word(text, "", flag.as_bytes()));
+        self.passwords.iter().for_each(|hash| push_word(text, "#", hash));
+        self.root().write_rules(table, text);
+        for selector in self.more_selectors() {
+            push_word(text, "(", &quoted(&selector.describe(table)));
+            text.push(b')');
+        }
+    }
+    /// The lengths of the name, the passwords, and of each selector and its rules: what a description's size follows from.
+    pub fn word_lens(&self) -> impl Iterator<Item = usize> {
+        let passwords = self.passwords.iter().map(|hash| hash.len());
+        once(self.name.len()).chain(passwords).chain(self.selectors.iter().flat_map(Selector::word_lens))
     }
     /// The rules that give a new user these rights, one for each argument of ACL SETUSER.
     pub fn rights(&self, table: &Table) -> Vec<Vec<u8>> {
@@ -27,7 +37,11 @@ impl User {
     }
     /// As [`User::describe`], as a line of a configuration.
     pub fn line(&self, table: &Table) -> Vec<u8> {
-        [b"user", self.name.as_slice(), &self.describe(table)].join(&b' ')
+        const USUAL_BYTES: usize = 192;
+        let mut text = Vec::with_capacity(USUAL_BYTES);
+        push_word(&mut text, "user ", &self.name);
+        self.write_rules(table, &mut text);
+        text
     }
     /// Words that are no commands, keys or channels, in the order of ACL LIST.
     pub fn flags(&self) -> Vec<&'static str> {
@@ -58,42 +72,64 @@ fn quoted(words: &[u8]) -> Vec<u8> {
 
 impl Selector {
     fn describe(&self, table: &Table) -> Vec<u8> {
-        let mut words: Vec<Vec<u8>> = Vec::new();
-        let keys = self.describe_keys();
-        if !keys.is_empty() {
-            words.push(keys);
-        }
+        let mut text = Vec::new();
+        self.write_rules(table, &mut text);
+        text
+    }
+    fn write_rules(&self, table: &Table, text: &mut Vec<u8>) {
+        self.write_keys(text);
         if !self.has_all_channels {
-            words.push(b"resetchannels".to_vec());
+            push_word(text, "", b"resetchannels");
         }
-        let channels = self.describe_channels();
-        if !channels.is_empty() {
-            words.push(channels);
-        }
-        words.push(self.describe_commands(table).into_bytes());
-        words.join(&b' ')
+        self.write_channels(text);
+        push_word(text, "", self.describe_commands(table).as_bytes());
+    }
+    fn word_lens(&self) -> impl Iterator<Item = usize> {
+        let rules = self.rules.iter().map(|rule| match &rule.subject {
+            Subject::FirstArg(_, first) => first.len(),
+            Subject::Category(_) | Subject::Command(_) => 0,
+        });
+        let patterns = self.keys.iter().map(|key| &key.pattern).chain(&self.channels);
+        once(0).chain(rules).chain(patterns.map(Vec::len))
     }
 
     /// Patterns of keys, with a space between.
     pub fn describe_keys(&self) -> Vec<u8> {
+        let mut text = Vec::new();
+        self.write_keys(&mut text);
+        text
+    }
+    fn write_keys(&self, text: &mut Vec<u8>) {
         if self.has_all_keys {
-            return b"~*".to_vec();
+            return push_word(text, "~", b"*");
         }
         let sign = |of| match of {
-            access::READ => &b"%R~"[..],
-            access::WRITE => b"%W~",
-            _ => b"~",
+            access::READ => "%R~",
+            access::WRITE => "%W~",
+            _ => "~",
         };
-        let words: Vec<Vec<u8>> = self.keys.iter().map(|k| [sign(k.access), &k.pattern].concat()).collect();
-        words.join(&b' ')
+        self.keys.iter().for_each(|key| push_word(text, sign(key.access), &key.pattern));
     }
 
     /// Patterns of channels, with a space between.
     pub fn describe_channels(&self) -> Vec<u8> {
-        if self.has_all_channels {
-            return b"&*".to_vec();
-        }
-        let words: Vec<Vec<u8>> = self.channels.iter().map(|c| [b"&", c.as_slice()].concat()).collect();
-        words.join(&b' ')
+        let mut text = Vec::new();
+        self.write_channels(&mut text);
+        text
     }
+    fn write_channels(&self, text: &mut Vec<u8>) {
+        match self.has_all_channels {
+            true => push_word(text, "&", b"*"),
+            false => self.channels.iter().for_each(|channel| push_word(text, "&", channel)),
+        }
+    }
+}
+
+/// Adds a word with its sign, behind a space unless it is the first.
+fn push_word(text: &mut Vec<u8>, sign: &str, word: &[u8]) {
+    if !text.is_empty() {
+        text.push(b' ');
+    }
+    text.extend_from_slice(sign.as_bytes());
+    text.extend_from_slice(word);
 }

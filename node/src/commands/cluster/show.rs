@@ -11,7 +11,7 @@ use engine::{Error, HostOutcome};
 use proto::resp::Reply;
 use proto::view::{ClusterView, EndpointType, Health, NodeView, Role};
 use proto::{Slot, SlotRange};
-use std::fmt::Write;
+use std::fmt::{Display, Write};
 
 pub fn info<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let text = info_text(cx.shared(), view(cx)?);
@@ -21,31 +21,35 @@ pub fn info<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 
 /// What CLUSTER INFO answers.
 pub fn info_text<E: Env>(shared: &Shared<E>, view: &ClusterView) -> String {
+    const USUAL_BYTES: usize = 640;
     let status = shared.control.status().clone();
-    let primaries = view.nodes.iter().filter(|n| n.serves_slots()).count();
-    let count = |h: Health| view.slots_with(h).to_string();
-    let lines = [
-        ("cluster_state", if view.is_ok { "ok" } else { "fail" }.to_string()),
-        ("cluster_slots_assigned", view.slots_assigned().to_string()),
-        ("cluster_slots_ok", count(Health::Online)),
-        ("cluster_slots_pfail", count(Health::Suspected)),
-        ("cluster_slots_fail", count(Health::Failed)),
-        ("cluster_known_nodes", view.nodes.len().to_string()),
-        ("cluster_size", primaries.to_string()),
-        ("cluster_current_epoch", view.epoch.to_string()),
-        ("cluster_my_epoch", status.my_epoch.to_string()),
-        ("cluster_stats_messages_sent", status.sent.to_string()),
-        ("cluster_stats_messages_received", status.received.to_string()),
-        ("total_cluster_links_buffer_limit_exceeded", "0".to_string()),
-        ("cluster_voters", view.voters.len().to_string()),
-        ("cluster_can_fail_over", if view.can_fail_over { "yes" } else { "no" }.to_string()),
-        ("cluster_can_lose_a_zone", if view.can_lose_a_zone() { "yes" } else { "no" }.to_string()),
-        ("cluster_leader", status.leader.map_or("-".into(), |l| l.to_string())),
-        ("cluster_bus_open", if is_bus_open(shared) { "yes" } else { "no" }.to_string()),
-        ("cluster_guests", view.guests.len().to_string()),
-        ("cluster_unserved_shards", status.unserved.len().to_string()),
+    let yes_or_no = |is| if is { &"yes" } else { &"no" };
+    let lines: [(&str, &dyn Display); _] = [
+        ("cluster_state", if view.is_ok { &"ok" } else { &"fail" }),
+        ("cluster_slots_assigned", &view.slots_assigned()),
+        ("cluster_slots_ok", &view.slots_with(Health::Online)),
+        ("cluster_slots_pfail", &view.slots_with(Health::Suspected)),
+        ("cluster_slots_fail", &view.slots_with(Health::Failed)),
+        ("cluster_known_nodes", &view.nodes.len()),
+        ("cluster_size", &view.nodes.iter().filter(|n| n.serves_slots()).count()),
+        ("cluster_current_epoch", &view.epoch),
+        ("cluster_my_epoch", &status.my_epoch),
+        ("cluster_stats_messages_sent", &status.sent),
+        ("cluster_stats_messages_received", &status.received),
+        ("total_cluster_links_buffer_limit_exceeded", &0),
+        ("cluster_voters", &view.voters.len()),
+        ("cluster_can_fail_over", yes_or_no(view.can_fail_over)),
+        ("cluster_can_lose_a_zone", yes_or_no(view.can_lose_a_zone())),
+        ("cluster_leader", status.leader.as_ref().map_or(&"-", |leader| leader)),
+        ("cluster_bus_open", yes_or_no(is_bus_open(shared))),
+        ("cluster_guests", &view.guests.len()),
+        ("cluster_unserved_shards", &status.unserved.len()),
     ];
-    let mut text: String = lines.iter().map(|(name, value)| format!("{name}:{value}\r\n")).collect();
+    let mut text = String::with_capacity(USUAL_BYTES);
+    for (name, value) in lines {
+        text.push_str(name);
+        let _ = write!(text, ":{value}\r\n");
+    }
     for (i, sentence) in status.unserved.iter().enumerate() {
         let _ = write!(text, "cluster_unserved_{i}:{sentence}\r\n");
     }

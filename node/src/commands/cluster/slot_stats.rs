@@ -42,14 +42,16 @@ pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         rows.truncate(limit);
     }
     cx.out.array(rows.len());
-    for (slot, values) in rows {
-        let known = || FIELDS.iter().zip(values).filter_map(|(name, value)| Some((name, value?)));
+    let names = FIELDS.map(|name| format!("${}\r\n{name}\r\n", name.len()));
+    for (slot, values) in &rows {
         cx.out.array(2);
         cx.out.int(slot.number().into());
-        cx.out.map(known().count());
-        for (name, value) in known() {
-            cx.out.bulk(name.as_bytes());
-            cx.out.int(value as i64);
+        cx.out.map(values.iter().flatten().count());
+        for (name, value) in names.iter().zip(values) {
+            if let Some(value) = value {
+                cx.out.raw(name.as_bytes());
+                cx.out.int(*value as i64);
+            }
         }
     }
     Ok(HostOutcome::Done)
@@ -62,7 +64,9 @@ fn rows<E: Env>(cx: &HostCx<E>, slots: Vec<Slot>) -> Vec<Row> {
         let totals = &shared.observe.samples.lock().slot_totals;
         slots.iter().map(|slot| totals.get(slot.index()).copied().unwrap_or_default()).collect()
     };
-    let memory = SlotBytes::of(shared);
+    let numbers = || slots.iter().map(|slot| slot.index());
+    let memory =
+        SlotBytes::within(shared, numbers().min().unwrap_or(0)..numbers().max().map_or(0, |last| last + 1));
     let row = |(at, slot): (usize, Slot)| {
         let (keys, used) = (shared.engine.keyspace.slot_len_of_all(slot), used[at]);
         let memory = memory.as_ref().and_then(|bytes| bytes.of_slot(slot, keys));

@@ -6,6 +6,8 @@ pub use state::*;
 
 use crate::env::Env;
 use crate::shared::Shared;
+use proto::Slot;
+use std::ops::Range;
 
 /// What was found. `shows_names`: the client may read all keys; see [`engine::Session::may_read_any_key`].
 pub fn report<E: Env>(shared: &Shared<E>, shows_names: bool) -> Census {
@@ -17,6 +19,10 @@ pub fn report<E: Env>(shared: &Shared<E>, shows_names: bool) -> Census {
 impl SlotBytes {
     /// `None`: not all of the first rounds have ended.
     pub fn of<E: Env>(shared: &Shared<E>) -> Option<SlotBytes> {
-        SlotBytes::found(&shared.observe.census, shared.inboxes.len())
+        SlotBytes::within(shared, 0..Slot::COUNT)
+    }
+    /// As [`SlotBytes::of`], for who asks only about the slots with these numbers.
+    pub(crate) fn within<E: Env>(shared: &Shared<E>, slots: Range<usize>) -> Option<SlotBytes> {
+        SlotBytes::found(&shared.observe.census, shared.inboxes.len(), slots)
     }
 }

@@ -9,6 +9,7 @@ use proto::{Mono, Now, Slot, WallMs};
 use std::cell::Cell;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::ops::Range;
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use storage::{Entry, Keyspace, Kind};
@@ -109,26 +110,29 @@ pub(super) fn found(
 
 /// What keys take by slot, as the last whole rounds have found it.
 pub struct SlotBytes {
+    /// From the slot with the number `first` on.
     by_slot: Vec<u64>,
+    first: usize,
     /// On the average.
     per_key: u64,
 }
 
 impl SlotBytes {
-    pub(super) fn found(state: &CensusState, workers: usize) -> Option<SlotBytes> {
-        let (mut by_slot, mut all) = (vec![0; Slot::COUNT], Total::default());
+    pub(super) fn found(state: &CensusState, workers: usize, slots: Range<usize>) -> Option<SlotBytes> {
+        let (mut by_slot, mut all, first) = (vec![0; slots.len()], Total::default(), slots.start);
         for share in state.shares(workers) {
             let share = share.lock().unwrap_or_else(PoisonError::into_inner);
             let found = &share.last.as_ref()?.findings;
-            found.slots.iter().for_each(|(slot, bytes)| by_slot[slot.index()] += bytes);
+            let asked = found.slots.iter().filter(|(slot, _)| slots.contains(&slot.index()));
+            asked.for_each(|(slot, bytes)| by_slot[slot.index() - first] += bytes);
             all.add(found.seen());
         }
-        Some(SlotBytes { by_slot, per_key: all.bytes / all.keys.max(1) })
+        Some(SlotBytes { by_slot, first, per_key: all.bytes / all.keys.max(1) })
     }
 
     /// Of a slot that has so many keys now. They may have come since. `None`: nothing is known of any key.
     pub fn of_slot(&self, slot: Slot, keys: u64) -> Option<u64> {
-        match self.by_slot[slot.index()] {
+        match self.by_slot[slot.index() - self.first] {
             _ if keys == 0 => Some(0),
             0 => Some(keys * self.per_key).filter(|bytes| *bytes > 0),
             bytes => Some(bytes),
@@ -484,8 +488,7 @@ mod tests {
     #[test]
     fn keys_that_have_just_come_are_as_large_as_others() {
         let [known, new] = [1, 2].map(|n| Slot::new(n).unwrap());
-        let mut bytes = SlotBytes { by_slot: vec![0; Slot::COUNT], per_key: 50 };
-        bytes.by_slot[known.index()] = 70;
+        let mut bytes = SlotBytes { by_slot: vec![70, 0], first: known.index(), per_key: 50 };
         let of = |slot, keys| bytes.of_slot(slot, keys);
         assert_eq!([of(known, 1), of(known, 0), of(new, 2)], [Some(70), Some(0), Some(100)]);
         bytes.per_key = 0;

@@ -1,0 +1,86 @@
+//! What the kernel and the allocator know of the process's memory. To ask them takes three times as long as a command, so an answer
+//! serves for a tenth of a second, as in Redis.
+
+use crate::env::Env;
+use crate::env::allocator::Memory;
+use proto::Mono;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use storage::slab;
+
+const VALID: Duration = Duration::from_millis(100);
+
+/// The figures of one moment.
+#[derive(Clone, Copy)]
+pub(crate) struct Process {
+    pub resident_bytes: Option<u64>,
+    /// Memory of the machine.
+    pub system_bytes: u64,
+    /// See [`Env::allocator`].
+    pub allocator: Option<(&'static str, Memory)>,
+    pub slab: slab::Usage,
+}
+
+/// The last figures, and when they were asked for.
+#[derive(Default)]
+pub(crate) struct Recent(Mutex<Option<(Mono, Process)>>);
+
+impl Recent {
+    pub fn get<E: Env>(&self, env: &E) -> Process {
+        self.get_or(env.now().mono, || Process {
+            resident_bytes: resident_bytes(),
+            system_bytes: system_bytes(),
+            allocator: env.allocator(),
+            slab: slab::usage(),
+        })
+    }
+    /// The figures have just changed much.
+    pub fn forget(&self) {
+        *self.lock() = None;
+    }
+
+    fn get_or(&self, now: Mono, ask: impl FnOnce() -> Process) -> Process {
+        let mut last = self.lock();
+        last.take_if(|(at, _)| now.since(*at) >= VALID);
+        last.get_or_insert_with(|| (now, ask())).1
+    }
+    fn lock(&self) -> MutexGuard<'_, Option<(Mono, Process)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn system_bytes() -> u64 {
+    // SAFETY: sysconf takes any number and touches no memory of ours.
+    let [pages, size] = [libc::_SC_PHYS_PAGES, libc::_SC_PAGESIZE].map(|name| unsafe { libc::sysconf(name) });
+    u64::try_from(pages).unwrap_or(0) * u64::try_from(size).unwrap_or(0)
+}
+
+/// Bytes of the process that are in memory now.
+pub fn resident_bytes() -> Option<u64> {
+    // The kernel writes this file in a fraction of the time that `status` takes.
+    let pages: u64 = std::fs::read_to_string("/proc/self/statm").ok()?.split(' ').nth(1)?.parse().ok()?;
+    // SAFETY: sysconf takes any number and touches no memory of ours.
+    Some(pages * u64::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).ok()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn figures_serve_for_a_tenth_of_a_second_or_until_they_are_forgotten() {
+        let recent = Recent::default();
+        let asked_at = |ms| {
+            let ask = || Process {
+                resident_bytes: None,
+                system_bytes: ms,
+                allocator: None,
+                slab: Default::default(),
+            };
+            recent.get_or(Mono::from_ms(ms), ask).system_bytes
+        };
+        assert_eq!([0, 99, 100, 150].map(asked_at), [0, 0, 100, 100]);
+        recent.forget();
+        assert_eq!(asked_at(151), 151);
+    }
+}
