@@ -158,7 +158,7 @@ fn has_open_brace(bytes: &[u8]) -> bool {
         // Overlaps with the chunk before.
         Some(last) if !rest.is_empty() => found |= high_if_any(last),
         Some(_) => {}
-        None => return rest.contains(&b'{'),
+        None => found = high_if_any(&short_word(rest).to_le_bytes()),
     }
     found & (ONES << 7) != 0
 }
@@ -178,14 +178,19 @@ pub fn crc16(bytes: &[u8]) -> u16 {
 /// The first bytes, fewer than eight, behind zeros.
 #[inline]
 fn padded(bytes: &[u8], head: &[u8]) -> [u8; 8] {
-    let missing = 8 - head.len();
-    match bytes.first_chunk() {
-        Some(first) => (u64::from_le_bytes(*first) << (8 * missing)).to_le_bytes(),
-        None => {
-            let mut padded = [0; 8];
-            padded[missing..].copy_from_slice(head);
-            padded
-        }
+    let first = bytes.first_chunk().map_or_else(|| short_word(head), |first| u64::from_le_bytes(*first));
+    (first << (8 * (8 - head.len()))).to_le_bytes()
+}
+
+/// Fewer than eight bytes, the first lowest. They are read in parts that overlap: a copy would be a call.
+#[inline]
+fn short_word(bytes: &[u8]) -> u64 {
+    let word = |four: &[u8; 4]| u64::from(u32::from_le_bytes(*four));
+    let byte = |at: usize| u64::from(bytes[at]) << (8 * at);
+    match (bytes.first_chunk(), bytes.last_chunk(), bytes.len()) {
+        (Some(first), Some(last), len) => word(first) | word(last) << (8 * (len - 4)),
+        (.., 0) => 0,
+        (.., len) => byte(0) | byte(len / 2) | byte(len - 1),
     }
 }
 

@@ -56,6 +56,8 @@ const SCRIPTS_MAX: usize = 256;
 /// Short runs after which an unknown script counts as short; twice as many after each time that this was wrong.
 const RUNS_NEEDED: u16 = 2;
 const RUNS_NEEDED_MAX: u16 = 4096;
+/// Short runs after which a script's first slow run is forgotten. That was timed by the wall clock, and may have been interrupted.
+const RUNS_FORGIVING: u16 = 512;
 /// Between two attempts when all long commands wait for slots or for the gate.
 const PAUSE: Duration = Duration::from_millis(1);
 /// Arguments of a command that runs in line: some hundred microseconds for those that cost most.
@@ -202,7 +204,10 @@ impl LongCommands {
         }
         known.stays_aside |= last.has_acted && last.may_loop || last.has_waited;
         if us < SHORT_US {
-            known.short = (known.short + 1).min(known.needed);
+            known.short = known.short.saturating_add(1);
+            if known.needed == 2 * RUNS_NEEDED && known.short >= RUNS_FORGIVING {
+                known.needed = RUNS_NEEDED;
+            }
             return;
         }
         if known.short >= known.needed {
@@ -732,6 +737,20 @@ mod tests {
             assert!(is_short(&long_commands, 7));
             long_commands.judge(7, SHORT_US, LastRun::default());
         }
+    }
+
+    #[test]
+    fn one_slow_run_is_forgotten_and_two_are_not() {
+        let needed_after = |slow_runs: usize| {
+            let mut long_commands = LongCommands::default();
+            for _ in 0..slow_runs {
+                (0..10).for_each(|_| long_commands.judge(7, 10, LastRun::default()));
+                long_commands.judge(7, SHORT_US, LastRun::default());
+            }
+            (0..RUNS_FORGIVING).for_each(|_| long_commands.judge(7, 10, LastRun::default()));
+            long_commands.known[place(7)].needed
+        };
+        assert_eq!([1, 2].map(needed_after), [RUNS_NEEDED, 4 * RUNS_NEEDED]);
     }
 
     #[test]

@@ -6,7 +6,6 @@
 use super::debug::Debugger;
 use crate::{Args, Error};
 use proto::Mono;
-use smallvec::SmallVec;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
@@ -25,21 +24,19 @@ pub struct Running {
     /// It came with a primary's stream or from the log.
     pub is_replayed: bool,
     pub started: Mono,
-    /// The arguments of the command that runs it, one after the other, and their lengths.
-    command: (SmallVec<[u8; 128]>, SmallVec<[usize; 8]>),
+    /// The command that runs it.
+    pub command: Vec<Vec<u8>>,
     phase: AtomicU8,
     is_stopped: AtomicBool,
 }
 
 impl Running {
     pub fn new(name: Arc<str>, is_eval: bool, is_replayed: bool, started: Mono, command: Args) -> Running {
-        // Only FUNCTION STATS tells it.
-        let args = if is_eval { &[] } else { command };
-        let mut command = (SmallVec::with_capacity(args.iter().map(|arg| arg.len()).sum()), SmallVec::new());
-        for arg in args {
-            command.0.extend_from_slice(arg);
-            command.1.push(arg.len());
-        }
+        let command = match is_eval {
+            // Only FUNCTION STATS tells it.
+            true => Vec::new(),
+            false => command.iter().map(|a| a.to_vec()).collect(),
+        };
         Running {
             name,
             is_eval,
@@ -49,11 +46,6 @@ impl Running {
             phase: AtomicU8::new(READING),
             is_stopped: AtomicBool::new(false),
         }
-    }
-    /// The command that runs a function. Of a script it is empty.
-    pub fn command(&self) -> impl ExactSizeIterator<Item = &[u8]> {
-        let mut rest = &self.command.0[..];
-        self.command.1.iter().map(move |len| rest.split_off(..*len).expect("it was copied"))
     }
     /// It is about to write. False: it has been killed.
     pub fn begin_writing(&self) -> bool {
@@ -423,11 +415,5 @@ mod tests {
             assert!(reply.starts_with("-ERR Script killed by user with SCRIPT KILL... script: "), "{reply}");
             assert_eq!(r.eval("return 1"), ":1\r\n");
         }
-    }
-
-    #[test]
-    fn a_function_keeps_its_command() {
-        let args: &[&[u8]] = &[b"FCALL", b"f", b"", &[7; 300]];
-        assert!(Running::new("f".into(), false, false, Mono(0), args).command().eq(args.iter().copied()));
     }
 }

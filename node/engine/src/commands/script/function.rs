@@ -282,7 +282,7 @@ fn stats(cx: &mut EngineCx<'_, '_>) -> Result<(), Error> {
             None => out.null(),
             Some(script) => out.fields(|f| {
                 f.text("name", script.name.as_bytes());
-                f.list("command", script.command(), |out, arg| out.bulk(arg));
+                f.list("command", script.command.iter(), |out, arg| out.bulk(arg));
                 f.int("duration_ms", Control::ms(&script, now) as i64);
             }),
         }

@@ -40,14 +40,16 @@ const HASH_SEED: u64 = 0xadc8_3b19;
 /// The header is right but not what follows it.
 const CORRUPT: Error = Error::text("INVALIDOBJ Corrupted HLL object detected");
 
-/// One register a byte, each at its [`position`].
+/// One register a byte.
 pub type Registers = [u8; REGISTERS];
+/// The same, each at its [`position`].
+pub(crate) type Quarters = Registers;
 const QUARTER: usize = REGISTERS / 4;
 
-/// Where a register stands in [`Registers`]. A dense value has four in three bytes, and each of the four goes to a quarter of its own:
+/// Where a register stands in [`Quarters`]. A dense value has four in three bytes, and each of the four goes to a quarter of its own:
 /// so the compiler converts 32 at a time.
 #[inline]
-pub fn position(index: usize) -> usize {
+pub(crate) fn position(index: usize) -> usize {
     index % 4 * QUARTER + index / 4
 }
 
@@ -295,7 +297,7 @@ fn merge(hll: &mut Vec<u8>, mut at: usize) {
 }
 
 /// Raises `registers` to those of a value.
-pub fn merge_into(registers: &mut Registers, hll: &[u8]) -> Result<(), Error> {
+pub(super) fn merge_into_quarters(registers: &mut Quarters, hll: &[u8]) -> Result<(), Error> {
     if is_sparse(hll) {
         return sparse_runs(hll, |first, len, value| {
             for at in (first..first + len).take_while(|_| value > 0).map(position) {
@@ -319,7 +321,7 @@ pub fn merge_into(registers: &mut Registers, hll: &[u8]) -> Result<(), Error> {
 }
 
 /// Gives a dense value these registers.
-pub fn dense_set_all(hll: &mut [u8], registers: &Registers) {
+pub(super) fn dense_set_quarters(hll: &mut [u8], registers: &Quarters) {
     let [p, q, r, s] = registers.as_chunks::<QUARTER>().0 else { unreachable!("four quarters") };
     let threes = &mut hll[HEADER..].as_chunks_mut().0[..QUARTER];
     with_wide_registers(
@@ -332,8 +334,23 @@ pub fn dense_set_all(hll: &mut [u8], registers: &Registers) {
     );
 }
 
+/// Raises each register to that of a value.
+pub fn merge_into(registers: &mut Registers, hll: &[u8]) -> Result<(), Error> {
+    let mut quarters = [0; REGISTERS];
+    merge_into_quarters(&mut quarters, hll)?;
+    raised(&quarters).for_each(|(index, count)| registers[index] = count.max(registers[index]));
+    Ok(())
+}
+
+/// Gives a dense value these registers.
+pub fn dense_set_all(hll: &mut [u8], registers: &Registers) {
+    let mut quarters = [0; REGISTERS];
+    registers.iter().enumerate().for_each(|(index, count)| quarters[position(index)] = *count);
+    dense_set_quarters(hll, &quarters);
+}
+
 /// The registers that are not 0, with their indexes, which ascend.
-pub(super) fn raised(registers: &Registers) -> impl Iterator<Item = (usize, u8)> {
+pub(super) fn raised(registers: &Quarters) -> impl Iterator<Item = (usize, u8)> {
     // Registers that follow each other, of which each quarter has one word.
     const PART: usize = 32;
     let is_used =
@@ -458,12 +475,16 @@ mod tests {
                 raise(&mut one, index, count, 3000).unwrap();
                 dense_raise(&mut all, index, count);
             }
-            merge_into(&mut registers, &one).unwrap();
+            merge_into_quarters(&mut registers, &one).unwrap();
             let plain = (0..REGISTERS).map(|index| (index, dense_get(&all[HEADER..], index)));
             assert!(raised(&registers).eq(plain.filter(|(_, count)| *count > 0)));
             let mut written = vec![0xFF; DENSE_BYTES];
-            dense_set_all(&mut written, &registers);
+            dense_set_quarters(&mut written, &registers);
             assert!(written[HEADER..] == all[HEADER..]);
+            let mut in_order = [0; REGISTERS];
+            merge_into(&mut in_order, &all).unwrap();
+            dense_set_all(&mut written, &in_order);
+            assert!(written[HEADER..] == all[HEADER..] && in_order[5] == dense_get(&all[HEADER..], 5));
         }
     }
 
@@ -478,7 +499,7 @@ mod tests {
                 let estimate = count(&any).unwrap();
                 assert_eq!(count(&dense), Ok(estimate));
                 let mut registers = [0; REGISTERS];
-                merge_into(&mut registers, &any).unwrap();
+                merge_into_quarters(&mut registers, &any).unwrap();
                 assert_eq!(count_registers(&registers), estimate);
                 let error = estimate.abs_diff(n) as f64 / n as f64;
                 assert!(error < 0.05, "{estimate} for {n}");
@@ -511,7 +532,7 @@ mod tests {
             assert!(is_hll(&bytes));
             assert_eq!(count(&bytes), Err(CORRUPT), "{runs:?}");
             assert_eq!(make_dense(&mut bytes.clone()), Err(CORRUPT));
-            assert_eq!(merge_into(&mut [0; REGISTERS], &bytes), Err(CORRUPT));
+            assert_eq!(merge_into_quarters(&mut [0; REGISTERS], &bytes), Err(CORRUPT));
         }
     }
 
@@ -521,7 +542,7 @@ mod tests {
         for _ in 0..2000 {
             let runs: Vec<u8> = (0..rng.below(40)).map(|_| rng.next_u64() as u8).collect();
             let mut bytes = [&empty()[..HEADER], &runs].concat();
-            let _ = (count(&bytes), describe(&bytes), merge_into(&mut [0; REGISTERS], &bytes));
+            let _ = (count(&bytes), describe(&bytes), merge_into_quarters(&mut [0; REGISTERS], &bytes));
             for _ in 0..20 {
                 let _ = raise(&mut bytes, rng.below(REGISTERS as u64) as usize, 1 + rng.below(51) as u8, 60);
             }

@@ -1,6 +1,6 @@
 //! Counting different elements approximately: PFADD, PFCOUNT, PFMERGE and what tests use. The form is in [`super::hll`].
 
-use super::hll::{self, REGISTERS, Registers};
+use super::hll::{self, Quarters, REGISTERS};
 use crate::execute::command_context::Cx;
 use crate::keys::Keys;
 use crate::settings::notify;
@@ -104,12 +104,12 @@ fn pfcount(cx: &mut Cx) -> Result<(), Error> {
 }
 
 /// The highest registers of several values, and whether one of them is dense. Missing keys are empty.
-fn union(cx: &mut Cx, keys: &[&[u8]]) -> Result<(Box<Registers>, bool), Error> {
+fn union(cx: &mut Cx, keys: &[&[u8]]) -> Result<(Box<Quarters>, bool), Error> {
     let (mut registers, mut is_dense) = (Box::new([0; REGISTERS]), false);
     for key in keys {
         if let Some(hll) = read(cx.keys, key)? {
             is_dense |= !hll::is_sparse(hll);
-            hll::merge_into(&mut registers, hll)?;
+            hll::merge_into_quarters(&mut registers, hll)?;
         }
     }
     Ok((registers, is_dense))
@@ -136,7 +136,7 @@ fn pfmerge(cx: &mut Cx) -> Result<(), Error> {
     if is_dense {
         hll::make_dense(&mut value)?;
         // The target is one of the sources.
-        hll::dense_set_all(&mut value, &registers);
+        hll::dense_set_quarters(&mut value, &registers);
     } else {
         for (index, count) in hll::raised(&registers) {
             hll::raise(&mut value, index, count, cx.settings.hll_sparse_max_bytes)?;
@@ -171,7 +171,7 @@ fn pfdebug(cx: &mut Cx) -> Result<(), Error> {
     match () {
         () if is(b"GETREG") => {
             let mut registers = Box::new([0; REGISTERS]);
-            hll::merge_into(&mut registers, hll)?;
+            hll::merge_into_quarters(&mut registers, hll)?;
             if is_sparse {
                 store_dense(cx.keys, key)?;
             }
