@@ -146,7 +146,7 @@ impl<E: Env> Persist<E> {
                 () = &mut next_tick => {
                     self.refuse_if_busy().await;
                     self.tick();
-                    next_tick.set(tokio::time::sleep(TICK));
+                    next_tick.set(tokio::time::sleep(self.shared.env.until_next(TICK)));
                 }
             }
         }

@@ -80,7 +80,9 @@ async fn rounds<E: Env>(shared: &Arc<Shared<E>>) {
         let pause = {
             let state = shared.replication.state();
             let wait = state.acks.next_deadline().map(|at| at.since(now));
-            wait.into_iter().chain(failover::due_in(&state, now)).fold(ROUND, Duration::min)
+            wait.into_iter()
+                .chain(failover::due_in(&state, now))
+                .fold(shared.env.until_next(ROUND), Duration::min)
         };
         tokio::select! {
             biased;
