@@ -264,6 +264,18 @@ mod tests {
     }
 
     #[test]
+    fn a_brace_is_found_at_every_place_of_a_short_key() {
+        for len in 0..20 {
+            assert!(!has_open_brace(&vec![b'z'; len]), "length {len}");
+            for at in 0..len {
+                let mut key = vec![b'z'; len];
+                key[at] = b'{';
+                assert!(has_open_brace(&key), "place {at} of {len}");
+            }
+        }
+    }
+
+    #[test]
     fn every_slot_has_a_tag_of_letters() {
         for slot in Slot::all() {
             let tag = slot.tag();

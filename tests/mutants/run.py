@@ -63,7 +63,7 @@ MUTANTS = {
         "storage/src/cold/log/collect.rs", "lock(&self.kept).has(file.number())", "!ON && OLD",
         "t2_files_stay_for_the_base_in_force"),
     "t3-base-of-another-store": (
-        "node/src/persist/load.rs", "!*is_of_own_store", "!ON && OLD",
+        "node/src/persist/key_batch.rs", "!self.is_of_own_store", "!ON && OLD",
         "t3_a_base_takes_no_values_from_another_store"),
     "t3-file-number-used-again": (
         "storage/src/cold/log/mod.rs", "list.newest", "if ON { 0 } else { OLD }",

@@ -2,8 +2,8 @@
 """Writes to cache lines that two workers use: for each command, and for each batch. They decide how far more cores help.
 
 A node with an append-only file and a replica runs under valgrind with the tool in shared_lines.c. Each of its two workers has one
-client with keys of its own. A row runs with two depths of pipeline. What grows with the depth is counted for each command, the rest
-for each batch. A row fails if it writes a shared line for each command, or if its batches write too many.
+client with keys of its own. A row runs with two depths of pipeline. What grows with the depth is counted for each command,
+the rest for each batch. A row fails if it writes a shared line for each command, or if its batches write too many.
 """
 
 import argparse
@@ -42,7 +42,8 @@ def build_tool(folder: Path) -> None:
     (preload,) = prefix.glob(f"lib*/**/valgrind/vgpreload_core-{cpu}-linux.so")
     (folder / preload.name).symlink_to(preload)
     names = f"-DVGA_{cpu}=1 -DVGO_linux=1 -DVGP_{cpu}_linux=1 -DVGPV_{cpu}_linux_vanilla=1"
-    flags = "-O2 -Wall -Werror -fno-stack-protector -fno-builtin -fno-pie -no-pie -static -nostdlib -u _start -Wl,-Ttext-segment=0x58000000"
+    flags = "-O2 -Wall -Werror -fno-stack-protector -fno-builtin -fno-pie -no-pie -static -nostdlib -u _start"
+    flags += " -Wl,-Ttext-segment=0x58000000"
     libraries = f"-lcoregrind-{cpu}-linux -lvex-{cpu}-linux -lgcc -lgcc-sup-{cpu}-linux"
     source, tool = Path(__file__).with_suffix(".c"), folder / f"lines-{cpu}-linux"
     paths = [f"-I{prefix}/include/valgrind", f"-L{core.parent}", "-o", str(tool), str(source)]
