@@ -340,9 +340,8 @@ impl Env for Real {
         }
         socket.set_nonblocking(true)?;
         socket.bind(&addr.into())?;
+        socket::set_inherited(&socket)?;
         socket.listen(self.backlog)?;
-        // Connections inherit it.
-        socket.set_tcp_nodelay(true)?;
         // SAFETY: a listener owns its descriptor, and nothing replaces it.
         Ok(Listener::Tcp(unsafe { AsyncFd::register_with_interest(socket.into(), Interest::READABLE) }?))
     }

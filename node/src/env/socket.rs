@@ -16,6 +16,9 @@ use tokio::net::{TcpStream, UnixStream};
 /// What a client of a Unix socket has for an address: loopback, and no port, which no connection over TCP has.
 pub const UNIX_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
+/// The default of `tcp-keepalive`.
+const INHERITED_KEEPALIVE_S: u32 = 300;
+
 /// A connection, bound to a thread.
 pub enum Stream {
     Tcp(TcpStream),
@@ -58,18 +61,31 @@ impl Listener {
     }
 }
 
+/// Sets what the connections of a listener inherit, so that the usual ones need no system call for it.
+pub(super) fn set_inherited(listener: &socket2::Socket) -> io::Result<()> {
+    listener.set_tcp_nodelay(true)?;
+    set_keepalive(listener, INHERITED_KEEPALIVE_S)
+}
+
+/// As Redis: three more looks, a third of that time apart. 0: none.
+fn set_keepalive(socket: &socket2::Socket, seconds: u32) -> io::Result<()> {
+    if seconds == 0 {
+        return socket.set_keepalive(false);
+    }
+    let time = |seconds: u32| std::time::Duration::from_secs(seconds.max(1).into());
+    socket.set_tcp_keepalive(
+        &TcpKeepalive::new().with_time(time(seconds)).with_interval(time(seconds / 3)).with_retries(3),
+    )
+}
+
 impl Socket {
-    /// See [`super::Env::keep_alive`]. As Redis: three more looks, a third of that time apart.
+    /// See [`super::Env::keep_alive`]. For a connection that was just accepted.
     pub fn keep_alive(&self, seconds: u32) {
         let (Socket::Tcp(stream) | Socket::Tls(stream, _)) = self else { return };
-        if seconds == 0 {
-            return;
-        }
-        let time = |seconds: u32| std::time::Duration::from_secs(seconds.max(1).into());
-        let looks =
-            TcpKeepalive::new().with_time(time(seconds)).with_interval(time(seconds / 3)).with_retries(3);
-        if let Err(error) = SockRef::from(stream).set_tcp_keepalive(&looks) {
-            tracing::debug!(%error, "a connection is not looked after");
+        if seconds != INHERITED_KEEPALIVE_S
+            && let Err(error) = set_keepalive(&SockRef::from(stream), seconds)
+        {
+            tracing::debug!(%error, "tcp-keepalive could not be set for a connection");
         }
     }
     pub fn adopt(self) -> io::Result<Stream> {
@@ -360,5 +376,23 @@ mod tests {
         let (Socket::Tcp(served), peer, own) = listener.accept().await.unwrap() else { unreachable!() };
         assert_eq!((peer, own), (client.local_addr().unwrap(), client.peer_addr().unwrap()));
         assert!(served.nodelay().unwrap() && SockRef::from(&served).nonblocking().unwrap());
+    }
+
+    #[tokio::test]
+    async fn an_accepted_connection_has_the_keepalive_that_is_asked_for() {
+        use crate::env::{Env, Real};
+        let env = Real::new(std::sync::Arc::new(storage::MemDisk::new()));
+        let listener = env.listen("127.0.0.1", 0).await.unwrap();
+        let Listener::Tcp(tcp) = &listener else { unreachable!() };
+        for (seconds, expected) in [(300, Some((300, 100))), (60, Some((60, 20))), (0, None)] {
+            let _client = TcpStream::connect(tcp.get_ref().local_addr().unwrap()).await.unwrap();
+            let (socket, ..) = listener.accept().await.unwrap();
+            socket.keep_alive(seconds);
+            let Socket::Tcp(served) = &socket else { unreachable!() };
+            let served = SockRef::from(served);
+            let (time, interval) =
+                (served.tcp_keepalive_time().unwrap(), served.tcp_keepalive_interval().unwrap());
+            assert_eq!(served.keepalive().unwrap().then_some((time.as_secs(), interval.as_secs())), expected);
+        }
     }
 }
