@@ -31,7 +31,8 @@ impl Env for WithoutSockets {
     }
     async fn accept(&self, (): &()) -> io::Result<(Peer, SocketAddr, SocketAddr)> {
         let address = SocketAddr::from(([127, 0, 0, 1], 1));
-        Ok((self.incoming.lock().await.recv().await.expect("the benchmark goes on"), address, address))
+        let Some(peer) = self.incoming.lock().await.recv().await else { return std::future::pending().await };
+        Ok((peer, address, address))
     }
     fn adopt(&self, socket: Peer) -> io::Result<Peer> {
         Ok(socket)

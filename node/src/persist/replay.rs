@@ -29,6 +29,9 @@ use storage::aof::Units;
 
 /// Longest unit of a stream, in bytes. Choice: near what spans can say. What a primary carried out has no other limit here.
 const UNIT_BYTES_MAX: usize = 3 << 30;
+/// A plan begins with room for units of this size, in so many bytes of a stream at most.
+const USUAL_UNIT_BYTES: usize = 64;
+const PLANNED_BYTES_MAX: usize = 256 * 1024;
 /// Errors that are all logged. Of the rest ever fewer are, and all are counted.
 const ERRORS_LOGGED_MAX: u64 = 20;
 
@@ -147,7 +150,7 @@ impl<E: Env> Applier<E> {
     pub fn push(&mut self, bytes: &[u8], each: &mut dyn FnMut(&Applied<'_>)) -> Result<(), ApplyError> {
         self.buffer.extend_from_slice(bytes);
         let buffer = std::mem::take(&mut self.buffer);
-        let mut plan = Plan::default();
+        let mut plan = Plan::with_capacity(bytes.len().min(PLANNED_BYTES_MAX) / USUAL_UNIT_BYTES);
         plan.stream = &buffer;
         let parsed = self.parse(&buffer, &mut plan);
         let result = self.run(&plan, each).and(parsed);
@@ -226,7 +229,7 @@ impl<E: Env> Applier<E> {
 
     /// Applies units of the append-only file in order, whose keys are looked up together.
     pub fn apply_units(&mut self, units: &Units<'_>) -> Result<(), ApplyError> {
-        let (mut plan, engine) = (Plan::default(), &self.shared.engine);
+        let (mut plan, engine) = (Plan::with_capacity(units.iter().size_hint().0), &self.shared.engine);
         let planned = units.iter().try_for_each(|unit| match unit.len() {
             1 => plan.push(engine, unit.commands().flatten(), unit.raw()),
             _ => plan.push_transaction(engine, unit.commands(), b""),

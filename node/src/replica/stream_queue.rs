@@ -5,6 +5,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Notify, oneshot};
 
+/// Reads that wait are joined up to this size. A piece that grew further would be copied again and again, into new pages.
+const JOINED_BYTES_MAX: usize = 256 * 1024;
+
 /// What the thread is to do, in order.
 pub(super) enum Order {
     /// A stream begins: that of this link, in this database.
@@ -40,7 +43,9 @@ impl StreamQueue {
         let mut orders = lock(&self.orders);
         match (order, orders.back_mut()) {
             // Of many small reads there is one piece of memory.
-            (Order::Bytes { bytes, round }, Some(Order::Bytes { bytes: before, round: last })) => {
+            (Order::Bytes { bytes, round }, Some(Order::Bytes { bytes: before, round: last }))
+                if before.len() + bytes.len() <= JOINED_BYTES_MAX =>
+            {
                 self.waiting_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
                 before.extend_from_slice(&bytes);
                 *last = round;

@@ -33,6 +33,12 @@ pub(super) struct Unit<'a> {
 }
 
 impl<'a> Plan<'a> {
+    /// With room for about so many units.
+    pub fn with_capacity(units: usize) -> Plan<'a> {
+        let (args, keys) = (Vec::with_capacity(3 * units), Vec::with_capacity(units));
+        Plan { units: Vec::with_capacity(units), args, keys, ..Plan::default() }
+    }
+
     /// Adds one command. `Err`: no unit was added.
     pub fn push(
         &mut self,
