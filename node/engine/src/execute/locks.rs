@@ -697,7 +697,7 @@ mod tests {
             assert!(!locks.try_take(&mut places, 0) && locks.is_empty());
             keyspace.lock(*slot).expect("free").state_mut().ownership = Ownership::Serving;
         }
-        assert!(locks.try_take(&mut places));
+        assert!(locks.try_take(&mut places, 0));
         assert_eq!(locks.len(), slots.len());
         locks.release();
         assert!(Locks::take(&keyspace, &slots).is_ok());
@@ -712,7 +712,7 @@ mod tests {
         let (mut places, slots) = places(&keyspace, &args);
         assert_eq!(places.common_slot(), None);
         let mut locks = Locks::none(&keyspace);
-        assert!(locks.try_take(&mut places));
+        assert!(locks.try_take(&mut places, 0));
         // One more behind them, wherever it belongs.
         let other = Slot::default();
         assert!(!slots.contains(&other) && !locks.holds(other) && locks.try_extend(&[other]));

@@ -375,12 +375,24 @@ pub fn count(hll: &[u8]) -> Result<u64, Error> {
 
 /// The estimate for registers of a byte each.
 pub fn count_registers(registers: &Registers) -> u64 {
+    // Up to millions of elements nearly all registers are below 16, and two of these are counted as one byte.
     // Neighbours count in tables of their own: most are equal, and each addition would wait for the one before.
-    let mut tables = [[0u32; 64]; 8];
+    let (mut histogram, mut pairs) = ([0u32; 64], [[0u16; 256]; 4]);
     for eight in registers.as_chunks::<8>().0 {
-        tables.iter_mut().zip(eight).for_each(|(table, register)| table[*register as usize & 63] += 1);
+        let word = u64::from_le_bytes(*eight);
+        if word & 0xF0F0_F0F0_F0F0_F0F0 == 0 {
+            let four = ((word | word >> 28) as u32).to_le_bytes();
+            pairs.iter_mut().zip(four).for_each(|(table, pair)| table[usize::from(pair)] += 1);
+        } else {
+            eight.iter().for_each(|register| histogram[usize::from(register & 63)] += 1);
+        }
     }
-    estimate(&std::array::from_fn(|value| tables.iter().map(|table| table[value]).sum()))
+    for pair in 0..256 {
+        let count = u32::from(pairs.iter().map(|table| table[pair]).sum::<u16>());
+        histogram[pair & 15] += count;
+        histogram[pair >> 4] += count;
+    }
+    estimate(&histogram)
 }
 
 fn estimate(histogram: &[u32; 64]) -> u64 {
@@ -448,6 +460,17 @@ mod tests {
     fn add(hll: &mut Vec<u8>, element: &[u8]) -> bool {
         let (index, count) = place(element);
         raise(hll, index, count, 3000).unwrap()
+    }
+
+    #[test]
+    fn small_and_large_registers_are_counted_alike() {
+        let mut rng = crate::Rng::new(1);
+        for most in [1, 16, 17, 30] {
+            let registers: Registers = std::array::from_fn(|_| rng.below(most) as u8);
+            let mut histogram = [0; 64];
+            registers.iter().for_each(|register| histogram[usize::from(*register)] += 1);
+            assert_eq!(count_registers(&registers), estimate(&histogram), "below {most}");
+        }
     }
 
     #[test]

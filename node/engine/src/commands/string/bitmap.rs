@@ -5,7 +5,7 @@ use crate::execute::command_context::Cx;
 use crate::settings::notify;
 use crate::spec::{Arg, Command, Group, Handler, KeySpec, flag, key};
 use crate::text::number::parse_i64;
-use storage::Value;
+use storage::Expiry;
 
 const BASE: Command = Command { group: Group::Bitmap, ..Command::BASE };
 
@@ -391,7 +391,7 @@ fn bitop(cx: &mut Cx) -> Result<(), Error> {
         if is_rewritten {
             cx.replay(&[b"SET", target, &result]);
         }
-        cx.keys.store(target, Value::Str(result.into_boxed_slice()), None);
+        cx.keys.store_str(target, &result, Expiry::None);
         cx.keys.changed(target, notify::STRING, "set");
     } else {
         cx.keys.delete(target);
