@@ -2,7 +2,7 @@
 """Server processor time of each command, beside Redis 8.8 and Valkey 9.1.
 
 Every command in Shoal's command table has a row in sweep_rows.py, or a reason there why it has none. Shoal runs with one worker.
-The servers share one core, and the load has another. Four connections send pipelines of 16, unless the scene says otherwise.
+The servers share one core, and the load has another. Twelve connections send pipelines of 16, unless the scene says otherwise.
 A figure is for one repetition of all commands in its row. A dash means that the peer refuses the row.
 """
 

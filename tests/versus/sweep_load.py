@@ -14,7 +14,7 @@ from sweep_rows import FIXTURES, SCRIPTS, WORDS
 
 from harness import TextClient, check, encode, free_port, wait
 
-CONNECTIONS = 4
+CONNECTIONS = 12
 # `$i` begins again after this many. By then SPOP has taken nearly every old member from a set of 1,000, so it keeps its size.
 NUMBERS = 4800
 LOGGED = "--appendonly yes --repl-diskless-sync-delay 0"

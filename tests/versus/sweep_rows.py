@@ -54,7 +54,7 @@ FIXTURES = {
     "large": "SET @ $bytes100000",
     "queue": "XGROUP CREATE @ g 0 MKSTREAM",
     "keys": series(100, "SET @:{0} v EX 10000;"),
-    "many_keys": series(25_000, "SET @:{0} v EX 10000;"),
+    "many_keys": series(8334, "SET @:{0} v EX 10000;"),  # 100,000 on all connections
     "half": "SADD @ m1 m3 m5 m7 m9 a b c d e",
     "sparse": "PFADD @ " + series(10, "m{0}"),
     "dense": "PFADD @ " + series(5000, "m{0}"),
