@@ -1,5 +1,6 @@
 //! The city's own checks: a seed decides a run, and runs of some seeds keep every promise.
 
+use sim::city::{Fault, Plan, run};
 use std::process::Command;
 
 fn city(args: &[&str]) -> String {
@@ -26,14 +27,27 @@ fn connections_move_between_two_workers() {
     assert!(!told.contains(" 0 moves,"), "{told}");
 }
 
+/// Runs the plans of one seed after another on nodes that lack a rule, until one has this finding. With the rule that plan has none.
+fn assert_noticed(rule: &'static str, finding: &str, plan_of: impl Fn(u64) -> Plan) {
+    let finds = |plan: &Plan| {
+        run(&Plan { mutation: Some(rule), ..plan.clone() })
+            .failures
+            .iter()
+            .any(|text| text.starts_with(finding))
+    };
+    let plan =
+        (1..=60).map(plan_of).find(finds).unwrap_or_else(|| panic!("no seed notices that {rule} is missing"));
+    println!("{plan:?}");
+    assert_eq!(run(&plan).failures, [""; 0]);
+}
+
 #[test]
 fn a_search_that_does_not_check_its_slots_is_noticed() {
-    let seed = ["--seed", "1512", "--plain"];
-    city(&seed);
-    let output =
-        Command::new(env!("CARGO_BIN_EXE_city")).args(seed).args(["--mutation", "Q1"]).output().unwrap();
-    let told = String::from_utf8_lossy(&output.stdout);
-    assert!(told.contains("FAILED: search at"), "another seed is needed: {told}");
+    assert_noticed("Q1", "search at", |seed| {
+        let plan = Plan::plain(seed);
+        let faults = (0..8).map(|turn| (100, Fault::MoveSlots { from: turn % plan.shards })).collect();
+        Plan { faults, has_searches: true, flash: None, latency_ms_max: 20, ..plan }
+    });
 }
 
 /// Seeds that once failed, with what they found.
@@ -91,10 +105,5 @@ fn a_watch_that_has_waited_for_an_owner_belongs_to_its_transaction() {
 
 #[test]
 fn a_transaction_that_holds_no_slots_is_noticed() {
-    let seed = ["--seed", "41", "--plain"];
-    assert!(!city(&seed).contains("bank_rounds: 0"), "another seed is needed");
-    let output =
-        Command::new(env!("CARGO_BIN_EXE_city")).args(seed).args(["--mutation", "F10"]).output().unwrap();
-    let told = String::from_utf8_lossy(&output.stdout);
-    assert!(told.contains("FAILED: bank-"), "another seed is needed: {told}");
+    assert_noticed("F10", "bank-", Plan::plain);
 }
