@@ -9,6 +9,7 @@
 
 mod host;
 mod lanes;
+mod parse;
 mod plan;
 mod run;
 mod side_threads;
@@ -18,9 +19,10 @@ use crate::env::Env;
 use crate::shared::Shared;
 use engine::{Local, Session};
 use host::Failures;
+use parse::Parser;
 use plan::Plan;
 use proto::Slot;
-use proto::resp::{Limits, Partial, Reply, Request, Span, parse_request};
+use proto::resp::Reply;
 use side_threads::SideThreads;
 use std::fmt;
 use std::sync::Arc;
@@ -29,9 +31,8 @@ use storage::aof::Units;
 
 /// Longest unit of a stream, in bytes. Choice: near what spans can say. What a primary carried out has no other limit here.
 const UNIT_BYTES_MAX: usize = 3 << 30;
-/// A plan begins with room for units of this size, in so many bytes of a stream at most.
-const USUAL_UNIT_BYTES: usize = 64;
-const PLANNED_BYTES_MAX: usize = 256 * 1024;
+/// Units of the append-only file that one thread plans at least. Choice: they take longer than it takes to wake it.
+const PART_UNITS_MIN: usize = 512;
 /// Errors that are all logged. Of the rest ever fewer are, and all are counted.
 const ERRORS_LOGGED_MAX: u64 = 20;
 
@@ -87,11 +88,7 @@ pub struct Applier<E: Env> {
     out: Reply,
     /// The stream from the begin of the unit that is not whole yet.
     pub(super) buffer: Vec<u8>,
-    /// Where the next command begins in `buffer`.
-    pub(super) at: usize,
-    partial: Option<Box<Partial>>,
-    /// Commands since an open MULTI.
-    open: Option<Vec<Vec<Span>>>,
+    pub(super) parser: Parser,
     errors: Failures,
     /// The link whose stream this is. Nothing is carried out once that has ended.
     link: Option<u64>,
@@ -109,9 +106,7 @@ impl<E: Env> Applier<E> {
             session: Session::for_replay(),
             out: Reply::new(false),
             buffer: Vec::new(),
-            at: 0,
-            partial: None,
-            open: None,
+            parser: Parser::default(),
             errors: Failures::new(&shared),
             link: None,
             side_threads: SideThreads::new(),
@@ -150,73 +145,15 @@ impl<E: Env> Applier<E> {
     pub fn push(&mut self, bytes: &[u8], each: &mut dyn FnMut(&Applied<'_>)) -> Result<(), ApplyError> {
         self.buffer.extend_from_slice(bytes);
         let buffer = std::mem::take(&mut self.buffer);
-        let mut plan = Plan::with_capacity(bytes.len().min(PLANNED_BYTES_MAX) / USUAL_UNIT_BYTES);
-        plan.stream = &buffer;
-        let parsed = self.parse(&buffer, &mut plan);
-        let result = self.run(&plan, each).and(parsed);
-        let done: usize = plan.units.iter().map(|unit| unit.raw.len()).sum();
-        self.buffer = buffer;
-        if done > 0 {
-            self.buffer.drain(..done);
-            self.at -= done;
-            self.open.iter_mut().flatten().flatten().for_each(|span| span.start -= done as u32);
+        let (plan, parsed) = self.plan(&buffer, bytes.len());
+        for (why, is_transaction) in self.parser.unknown.drain(..) {
+            report_unknown(&mut self.errors, &why, is_transaction);
         }
+        let result = self.run(&plan, each).and(parsed);
+        self.buffer = buffer;
+        self.parser.forget_units(&mut self.buffer);
         result?;
         if self.buffer.len() > UNIT_BYTES_MAX { Err(ApplyError::TooLong) } else { Ok(()) }
-    }
-
-    /// Adds the units that are whole to the plan.
-    fn parse<'a>(&mut self, buffer: &'a [u8], plan: &mut Plan<'a>) -> Result<(), ApplyError> {
-        let (engine, limits) = (&self.shared.engine, Limits::authenticated(UNIT_BYTES_MAX));
-        let (mut spans, mut begin) = (Vec::new(), 0);
-        loop {
-            spans.clear();
-            let request = parse_request(buffer, self.at, &limits, &mut spans, &mut self.partial);
-            self.at = match request.map_err(|e| ApplyError::Protocol(e.0))? {
-                Request::Incomplete => return Ok(()),
-                Request::Command { end } => end,
-                // An empty line is a sign of life.
-                Request::Inline { args, end } if args.is_empty() => end,
-                Request::Inline { .. } => return Err(ApplyError::Protocol("expected '*'".into())),
-            };
-            let (raw, of) = (&buffer[begin..self.at], |span: &Span| span.of(buffer));
-            let name: &[u8] = spans.first().map_or(b"", of);
-            let pushed = match &mut self.open {
-                Some(open) if name.eq_ignore_ascii_case(b"EXEC") => {
-                    plan.push_transaction(engine, open.iter().map(|spans| spans.iter().map(of)), raw)
-                }
-                Some(open) => {
-                    open.push(spans.clone());
-                    continue;
-                }
-                None if name.eq_ignore_ascii_case(b"MULTI") => {
-                    self.open = Some(Vec::new());
-                    continue;
-                }
-                None if is_link_command(name) => {
-                    plan.push_passed(spans.iter().map(of), raw);
-                    Ok(())
-                }
-                None => plan.push(engine, spans.iter().map(of), raw),
-            };
-            let transaction = self.open.take();
-            begin = self.at;
-            match pushed {
-                // A stream goes on behind commands of a later release, as in Redis.
-                Err(ApplyError::Unknown(why)) => {
-                    report_unknown(&mut self.errors, &why, transaction.is_some());
-                    // What follows a dropped transaction is meant for the database that it has selected.
-                    let is_select = |spans: &&Vec<Span>| matches!(&spans[..], [name, _] if of(name).eq_ignore_ascii_case(b"SELECT"));
-                    match transaction.iter().flatten().rfind(is_select) {
-                        Some(select) => {
-                            plan.push_transaction(engine, [select.iter().map(of)].into_iter(), raw)?
-                        }
-                        None => plan.push_passed(std::iter::empty(), raw),
-                    }
-                }
-                pushed => pushed?,
-            }
-        }
     }
 
     /// Applies one unit that was parsed elsewhere: all of it or none.
@@ -229,11 +166,28 @@ impl<E: Env> Applier<E> {
 
     /// Applies units of the append-only file in order, whose keys are looked up together.
     pub fn apply_units(&mut self, units: &Units<'_>) -> Result<(), ApplyError> {
-        let (mut plan, engine) = (Plan::with_capacity(units.iter().size_hint().0), &self.shared.engine);
-        let planned = units.iter().try_for_each(|unit| match unit.len() {
-            1 => plan.push(engine, unit.commands().flatten(), unit.raw()),
-            _ => plan.push_transaction(engine, unit.commands(), b""),
-        });
+        let (len, len_min) = (units.iter().size_hint().0, self.shared.env.scale().of(PART_UNITS_MIN));
+        let Applier { shared, pool, .. } = self;
+        let part_len = len.div_ceil(shared.inboxes.len()).max(len_min);
+        let plan_part = |_, start: &usize| {
+            let mut plan = Plan::with_capacity(if *start == 0 { len } else { part_len });
+            let planned = units.iter().skip(*start).take(part_len).try_for_each(|unit| match unit.len() {
+                1 => plan.push(&shared.engine, unit.commands().flatten(), unit.raw()),
+                _ => plan.push_transaction(&shared.engine, unit.commands(), b""),
+            });
+            (plan, planned)
+        };
+        let (plan, planned) = match len > part_len {
+            false => plan_part(0, &0),
+            true => {
+                let parts = pool.map(shared, &Vec::from_iter((0..len).step_by(part_len)), plan_part);
+                let joined = parts.into_iter().reduce(|(mut plan, planned), (more, more_planned)| {
+                    let planned = planned.map(|()| plan.append(more)).and(more_planned);
+                    (plan, planned)
+                });
+                joined.expect("at least two")
+            }
+        };
         self.run(&plan, &mut |_| {}).and(planned)
     }
 }
@@ -245,11 +199,6 @@ fn report_unknown(errors: &mut Failures, why: &str, is_transaction: bool) {
             "== CRITICAL == This replica is sending an error to its master: '{why}' (unexpected error {count}). What the {what} wrote is missing here: let this replica sync anew with a release that knows it"
         );
     }
-}
-
-/// Commands that two nodes exchange and that are no part of the data.
-fn is_link_command(name: &[u8]) -> bool {
-    name.is_empty() || name.eq_ignore_ascii_case(b"PING") || name.eq_ignore_ascii_case(b"REPLCONF")
 }
 
 pub(super) fn selected(args: &[&[u8]], databases: u16) -> Option<u16> {

@@ -5,7 +5,7 @@ use crate::env::Env;
 use crate::shared::Shared;
 use rayon_core::{ThreadBuilder, ThreadPoolBuilder};
 use std::io;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The threads are made when they are first needed, and end when this is dropped.
 #[derive(Default)]
@@ -23,14 +23,15 @@ impl ThreadPool {
         tasks: &[T],
         work: impl Fn(usize, &T) -> R + Sync,
     ) -> Vec<R> {
-        let next = AtomicUsize::new(0);
-        let take_tasks = |thread: usize, done: &mut Vec<(usize, R)>| loop {
-            let number = next.fetch_add(1, Ordering::Relaxed);
-            let Some(task) = tasks.get(number) else { return };
-            done.push((number, work(thread, task)));
+        let count = shared.inboxes.len().min(tasks.len()).max(1);
+        let is_taken: Vec<_> = tasks.iter().map(|_| AtomicBool::new(false)).collect();
+        // A thread begins with the same tasks in each call, whose data its cache may still have. Then it helps the others.
+        let take_tasks = |thread: usize, done: &mut Vec<(usize, R)>| {
+            let numbers = (thread..tasks.len()).step_by(count).chain((0..tasks.len()).rev());
+            let untaken = numbers.filter(|number| !is_taken[*number].swap(true, Ordering::Relaxed));
+            done.extend(untaken.map(|number| (number, work(thread, &tasks[number]))));
         };
-        let mut done: Vec<_> =
-            (0..shared.inboxes.len().min(tasks.len()).max(1)).map(|_| Vec::new()).collect();
+        let mut done: Vec<_> = (0..count).map(|_| Vec::new()).collect();
         let (own, others) = done.split_first_mut().expect("at least one");
         match self.threads.get_or_insert_with(|| start(shared)) {
             None => take_tasks(0, own),

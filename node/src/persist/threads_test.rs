@@ -1,11 +1,12 @@
 //! Several threads that load a file, or apply a stream, come to the same data as one.
 
 use super::tests::{node_of, run, stream};
-use super::{Applied, Applier, LoadError, LoadRule, RdbLoader, load};
+use super::{Applied, Applier, ApplyError, LoadError, LoadRule, RdbLoader, load};
 use crate::commands::debug_digest;
 use crate::env::{Env, Real};
 use crate::shared::Shared;
 use engine::Rng;
+use proto::resp::encode_command;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use storage::ValueRef;
@@ -67,6 +68,38 @@ fn a_stream_in_lanes_gives_the_same_data_and_is_relayed_as_it_came() {
             (state(&shared), applier.db(), questions)
         });
         assert_eq!(one, three, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_stream_is_parsed_the_same_in_parts_although_values_look_like_commands() {
+    let decoy = [b"\r\n".as_slice(), &stream(&["SET decoy 1", "MULTI", "FLUSHALL", "EXEC"])].concat();
+    for seed in 0..8 {
+        let (mut rng, mut bytes) = (Rng::new(seed), Vec::new());
+        for i in 0..8000 {
+            let key = format!("s{}", rng.below(500));
+            match rng.below(40) {
+                0 => bytes.extend(stream(&["NO-SUCH-COMMAND"])),
+                1..10 => bytes.extend(stream(&["MULTI", &format!("APPEND {key} {i}"), "INCR count", "EXEC"])),
+                10..14 => encode_command(&[b"APPEND", key.as_bytes(), &decoy], &mut bytes),
+                _ => bytes.extend(stream(&[&format!("APPEND {key} {i}")])),
+            }
+        }
+        let whole = bytes.len();
+        bytes.extend([b"no command\r\n".as_slice(), &stream(&["SET behind 1"; 2000])].concat());
+        let piece_len = 70_000 + rng.below(100_000) as usize;
+        let [one, four] = [1, 4].map(|workers| {
+            let (shared, mut relayed) = (node_of(workers), Vec::new());
+            let mut applier = follow(&shared);
+            let mut each = |unit: &Applied| relayed.extend_from_slice(unit.raw);
+            let pushed = bytes.chunks(piece_len).try_for_each(|piece| applier.push(piece, &mut each));
+            assert!(
+                matches!(pushed, Err(ApplyError::Protocol(_))) && relayed == bytes[..whole],
+                "seed {seed}"
+            );
+            (state(&shared), applier.errors())
+        });
+        assert_eq!(one, four, "seed {seed}");
     }
 }
 

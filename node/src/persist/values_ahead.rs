@@ -27,7 +27,7 @@ impl<E: Env> Applier<E> {
     /// the bytes may be pushed now: at least one.
     pub async fn fetch_ahead_up_to(&mut self, bytes: &[u8], value_bytes_max: u64) -> (HeldValues, usize) {
         let is_any = self.shared.engine.keyspace.tier().is_some_and(|tier| tier.keys() > 0);
-        let (begun, mut held) = (&self.buffer[self.at..], HeldValues::default());
+        let (begun, mut held) = (&self.buffer[self.parser.at..], HeldValues::default());
         if !is_any || begun.len() > BEGUN_MAX {
             return (held, bytes.len());
         }

@@ -51,7 +51,19 @@ impl Keyspace {
         KeyAhead { slot, hash: self.hash(key) }
     }
 
-    /// The stages behind it, for several keys at a time: asks for the segments, then for the places in them that point to
+    /// As [`Keyspace::key_ahead`], and asks for nothing: the key is looked up much later, or by another thread.
+    #[inline]
+    pub fn key_for_later(&self, key: &[u8]) -> KeyAhead {
+        KeyAhead { slot: Slot::of_key(key), hash: self.hash(key) }
+    }
+
+    /// All stages for keys of [`Keyspace::key_for_later`].
+    pub fn prefetch_with_slots(&self, db: u16, keys: &[KeyAhead]) {
+        keys.iter().for_each(|key| prefetch((&raw const *self.line(key.slot)).cast()));
+        self.prefetch(db, keys);
+    }
+
+    /// The stages behind the first, for several keys at a time: asks for the segments, then for the places in them that point to
     /// entries, then for the entries. Leaves out what is in locked slots.
     pub fn prefetch(&self, db: u16, keys: &[KeyAhead]) {
         /// Slots that are locked together: what a worker runs at a time.

@@ -27,6 +27,8 @@ use storage::KeyAhead;
 const LANE_UNITS: usize = 128;
 /// Lanes for each thread: one that comes late leaves its lanes to the others.
 const LANES_EACH: usize = 4;
+/// Slots in a row that go to the same lane: their counters share cache lines.
+const NEIGHBOURS: u16 = 16;
 /// The longest unit for which clients wait.
 const UNIT_BYTES_MAX: usize = 64 * 1024;
 /// Stretches that run on one thread after a long command has kept the global lock from being taken. Each attempt holds clients up.
@@ -128,7 +130,7 @@ fn lanes(plan: &Plan<'_>, units: Range<usize>, count: usize) -> Vec<Vec<usize>> 
         .collect();
     let mut lanes: Vec<_> = (0..count).map(|_| Vec::with_capacity(2 * units.len() / count)).collect();
     for (at, slot) in units.zip(slots) {
-        lanes[usize::from(groups.root(slot)) % count].push(at);
+        lanes[usize::from(groups.root(slot) / NEIGHBOURS) % count].push(at);
     }
     lanes
 }
@@ -171,7 +173,7 @@ fn run_lane<E: Env>(
     for together in lane.chunks(PREFETCHED) {
         keys.clear();
         together.iter().for_each(|at| keys.extend_from_slice(plan.keys(*at..at + 1)));
-        shared.engine.keyspace.prefetch(dbs[together[0]], &keys);
+        shared.engine.keyspace.prefetch_with_slots(dbs[together[0]], &keys);
         for at in together.iter().copied() {
             let (Some(spec), failed) = (plan.units[at].spec, stats.errors.get()) else { continue };
             if session.db != dbs[at] {

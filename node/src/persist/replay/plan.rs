@@ -48,7 +48,7 @@ impl<'a> Plan<'a> {
     ) -> Result<(), ApplyError> {
         let ((spec, args), first) = (self.resolve(engine, args)?, self.keys.len());
         let own = &self.args[args.clone()];
-        spec.keys_ahead(own.len()).each(|at| self.keys.push(engine.keyspace.key_ahead(own[at])));
+        spec.keys_ahead(own.len()).each(|at| self.keys.push(engine.keyspace.key_for_later(own[at])));
         let slot = match spec.is_single_key {
             true => Some(self.keys[first].slot),
             false => common(spec.slots(own).into_iter().flatten()),
@@ -88,6 +88,21 @@ impl<'a> Plan<'a> {
     pub fn push_passed(&mut self, args: impl Iterator<Item = &'a [u8]>, raw: &'a [u8]) {
         let (args, keys) = (self.add_args(args), self.keys.len()..self.keys.len());
         self.units.push(Unit { raw, spec: None, slot: None, args, queued: None, keys });
+    }
+
+    /// Adds the units of a plan that follows this one.
+    pub fn append(&mut self, next: Plan<'a>) {
+        let (args, queued, keys) = (self.args.len(), self.queued.len(), self.keys.len());
+        let behind = |range: Range<usize>, len: usize| range.start + len..range.end + len;
+        self.units.extend(next.units.into_iter().map(|unit| Unit {
+            args: behind(unit.args, args),
+            queued: unit.queued.map(|range| behind(range, queued)),
+            keys: behind(unit.keys, keys),
+            ..unit
+        }));
+        self.queued.extend(next.queued.into_iter().map(|(spec, range)| (spec, behind(range, args))));
+        self.args.extend(next.args);
+        self.keys.extend(next.keys);
     }
 
     fn add_args(&mut self, args: impl Iterator<Item = &'a [u8]>) -> Range<usize> {

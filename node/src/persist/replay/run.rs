@@ -135,7 +135,8 @@ impl<E: Env> Applier<E> {
         while let Some(unit) = plan.units[..end].get(progress.next()) {
             let at = progress.next();
             if at.is_multiple_of(PREFETCHED) {
-                keyspace.prefetch(session.db, plan.keys(at..plan.units.len().min(at + PREFETCHED)));
+                keyspace
+                    .prefetch_with_slots(session.db, plan.keys(at..plan.units.len().min(at + PREFETCHED)));
             }
             // So that no half of a transaction runs, and nothing overtakes a long command that fails.
             if has_losses && needs_lost_value(&shared.engine, session.db, unit.raw) {
