@@ -24,7 +24,7 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 #[global_allocator]
 static ALLOCATOR: Jemalloc = Jemalloc;
 
-const ROUNDS: usize = 5;
+const ROUNDS: usize = 7;
 const KEYS: u64 = 100_000;
 /// Keys of the files that are loaded.
 const LOADED_KEYS: u64 = 1_000_000;
@@ -46,7 +46,10 @@ const SERVED: [(&str, &[&str]); 6] = [
     ("script-set", &["EVAL", SET_SCRIPT, "1", "KEY", VALUE]),
     ("publish", &["PUBLISH", "KEY", VALUE]),
 ];
-const OTHERS: [&str; 4] = ["replica", "load-strings", "load-hashes", "load-log"];
+const OTHERS: [&str; 6] =
+    ["replica-set", "replica-zincrby", "load-strings", "load-hashes", "log-set", "log-zincrby"];
+/// `BOARD` stands for one of so many sorted sets.
+const BOARDS: u64 = 200;
 
 fn main() {
     let args: Vec<String> = std::env::args().skip(1).filter(|arg| arg != "--bench").collect();
@@ -65,7 +68,7 @@ fn main() {
     let named: Vec<&str> =
         args.iter().filter(|arg| arg.parse::<usize>().is_err()).map(String::as_str).collect();
     assert!(named.iter().all(|name| all.contains(name)), "the rows are {all:?}");
-    println!("{:14}{}", "workers", counts.iter().map(|count| format!("{count:>16}")).collect::<String>());
+    println!("{:16}{}", "workers", counts.iter().map(|count| format!("{count:>16}")).collect::<String>());
     for row in if named.is_empty() { all } else { named } {
         let round = |_| counts.iter().map(|workers| in_process(row, *workers)).collect();
         let rounds: Vec<Vec<f64>> = (0..ROUNDS).map(round).collect();
@@ -74,7 +77,7 @@ fn main() {
                 (median(&rounds, |rates| rates[at]), median(&rounds, |rates| rates[at] / rates[0]));
             format!("{:9.2} ({ratio:.2})", rate / 1e6)
         };
-        println!("{row:14}{}", (0..counts.len()).map(cell).collect::<String>());
+        println!("{row:16}{}", (0..counts.len()).map(cell).collect::<String>());
     }
 }
 
@@ -99,11 +102,13 @@ fn in_process(row: &str, workers: usize) -> f64 {
 fn measure(row: &str, workers: usize, dir: &Path) -> f64 {
     let write = |name: &str, bytes: &[u8]| std::fs::write(dir.join(name), bytes).expect("room on the disk");
     let load = |options: &str| LOADED_KEYS as f64 / start(workers, dir, options, None).1.as_secs_f64();
-    let (string, set) = (Value::str(VALUE.as_bytes()), ["SET", "KEY", VALUE]);
+    let string = Value::str(VALUE.as_bytes());
+    let replayed: &[&str] =
+        if row.ends_with("-set") { &["SET", "KEY", VALUE] } else { &["ZINCRBY", "BOARD", "7", "KEY"] };
     let mut rng = Rng::new(1);
     match row {
-        "replica" => {
-            let (stream, count) = (commands(&set, KEYS as usize, || rng.below(KEYS)), Count::default());
+        "replica-set" | "replica-zincrby" => {
+            let (stream, count) = (commands(replayed, KEYS as usize, || rng.below(KEYS)), Count::default());
             let primary = Peer::primary(snapshot(KEYS, &string), stream.clone(), count.clone());
             let _node = start(workers, dir, "--replicaof primary 1", Some(primary));
             // The node reads no faster than it applies, once its queue is full.
@@ -121,8 +126,8 @@ fn measure(row: &str, workers: usize, dir: &Path) -> f64 {
             write("dump.rdb", &snapshot(LOADED_KEYS, &Value::Hash(hash)));
             load("")
         }
-        "load-log" => {
-            write("appendonly.aof", &commands(&set, LOADED_KEYS as usize, || rng.below(LOADED_KEYS)));
+        "log-set" | "log-zincrby" => {
+            write("appendonly.aof", &commands(replayed, LOADED_KEYS as usize, || rng.below(LOADED_KEYS)));
             load("--appendonly yes --appendfsync no")
         }
         _ => {
@@ -208,8 +213,14 @@ fn rate(counts: &[Count]) -> f64 {
 fn commands(words: &[&str], count: usize, mut next_key: impl FnMut() -> u64) -> Bytes {
     let mut out = Vec::new();
     for _ in 0..count {
-        let key = format!("key:{}", next_key());
-        let args: Vec<&str> = words.iter().map(|word| if *word == "KEY" { &key } else { *word }).collect();
+        let number = next_key();
+        let (key, board) = (format!("key:{number}"), format!("board:{}", number % BOARDS));
+        let filled = words.iter().map(|word| match *word {
+            "KEY" => &key,
+            "BOARD" => &board,
+            word => word,
+        });
+        let args: Vec<&str> = filled.collect();
         encode_command(&args, &mut out);
     }
     out.into()
