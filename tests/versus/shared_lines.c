@@ -1,8 +1,8 @@
 /* A tool for valgrind that counts the writes of workers to cache lines that several of them use. shared_lines.py builds it.
  *
- * A thread counts as a worker once it has run LOLWUT. Each LOLWUT prints the lines that were shared since the one before:
- * "line CHANGES WRITES FUNCTION" for each, with how often its user changed and the function that wrote last; and then "=====".
- * A line counts only if two workers use the same word of it. Which other objects are neighbours differs from run to run. */
+ * It follows each word of eight bytes, since the objects that are neighbours in a line differ from run to run.
+ * A thread counts as a worker once it has run LOLWUT. Each LOLWUT prints the words that were shared since the one before:
+ * "word CHANGES WRITES FUNCTION" for each, with how often its user changed and the function that wrote last; and then "=====". */
 
 #include "pub_tool_basics.h"
 #include "pub_tool_debuginfo.h"
@@ -14,20 +14,19 @@
 #include "pub_tool_threadstate.h"
 #include "pub_tool_tooliface.h"
 
-#define LINE_BYTES 64
+#define WORD_BYTES 8
 #define MARKER "node::commands::lolwut::lolwut"
 
-typedef struct Line {
-    struct Line *next; /* The table wants these two first. */
+typedef struct Use {
+    struct Use *next; /* The table wants these two first. */
     UWord number;
-    ThreadId user, first_user;
-    UChar words[2]; /* One bit for each that the first user has used, and that others have. */
+    ThreadId user;
     ULong changes;
     ULong writes;
     Addr writer;
-} Line;
+} Use;
 
-static VgHashTable *lines;
+static VgHashTable *words;
 static ULong workers; /* One bit for each thread. */
 
 static ULong own_bit(void) { return 1ULL << VG_(get_running_tid)() % 64; }
@@ -35,30 +34,28 @@ static ULong own_bit(void) { return 1ULL << VG_(get_running_tid)() % 64; }
 /* `writer` is the address of the instruction, or 0 for a read. */
 static void on_access(Addr address, Addr writer) {
     if (!(workers & own_bit())) return;
-    Line *line = VG_(HT_lookup)(lines, address / LINE_BYTES);
-    if (!line) {
-        line = VG_(calloc)("line", 1, sizeof(Line));
-        line->number = address / LINE_BYTES;
-        line->first_user = VG_(get_running_tid)();
-        VG_(HT_add_node)(lines, line);
+    Use *word = VG_(HT_lookup)(words, address / WORD_BYTES);
+    if (!word) {
+        word = VG_(calloc)("word", 1, sizeof(Use));
+        word->number = address / WORD_BYTES;
+        VG_(HT_add_node)(words, word);
     }
-    line->words[line->first_user != VG_(get_running_tid)()] |= 1 << address % LINE_BYTES / 8;
-    line->changes += line->user && line->user != VG_(get_running_tid)();
-    line->user = VG_(get_running_tid)();
-    if (writer) line->writes++, line->writer = writer;
+    word->changes += word->user && word->user != VG_(get_running_tid)();
+    word->user = VG_(get_running_tid)();
+    if (writer) word->writes++, word->writer = writer;
 }
 
 static void on_marker(void) {
     const HChar *name;
-    VG_(HT_ResetIter)(lines);
-    for (Line *line; (line = VG_(HT_Next)(lines));) {
-        if (!line->writes || !(line->words[0] & line->words[1])) continue;
-        Bool is_named = VG_(get_fnname)(VG_(current_DiEpoch)(), line->writer, &name);
-        VG_(printf)("line %llu %llu %s\n", line->changes, line->writes, is_named ? name : "?");
+    VG_(HT_ResetIter)(words);
+    for (Use *word; (word = VG_(HT_Next)(words));) {
+        if (!word->writes || !word->changes) continue;
+        Bool is_named = VG_(get_fnname)(VG_(current_DiEpoch)(), word->writer, &name);
+        VG_(printf)("word %llu %llu %s\n", word->changes, word->writes, is_named ? name : "?");
     }
     VG_(printf)("=====\n");
-    VG_(HT_destruct)(lines, VG_(free));
-    lines = VG_(HT_construct)("lines");
+    VG_(HT_destruct)(words, VG_(free));
+    words = VG_(HT_construct)("words");
     workers |= own_bit();
 }
 
@@ -70,6 +67,16 @@ static void add_access(IRSB *block, IRExpr *address, Addr writer) {
     add_call(block, "on_access", on_access, mkIRExprVec_2(address, mkIRExpr_HWord(writer)));
 }
 
+/* Behind a compare-and-swap, which counts if it succeeds. How often one fails while it waits for a lock depends on the machine. */
+static void add_swap(IRSB *block, const IRCAS *swap, Addr writer) {
+    IRType type = typeOfIRTemp(block->tyenv, swap->oldLo);
+    IROp is_equal = type == Ity_I8 ? Iop_CasCmpEQ8 : type == Ity_I16 ? Iop_CasCmpEQ16 : type == Ity_I32 ? Iop_CasCmpEQ32 : Iop_CasCmpEQ64;
+    IRTemp has_swapped = newIRTemp(block->tyenv, Ity_I1);
+    addStmtToIRSB(block, IRStmt_WrTmp(has_swapped, IRExpr_Binop(is_equal, IRExpr_RdTmp(swap->oldLo), swap->expdLo)));
+    add_access(block, swap->addr, writer);
+    block->stmts[block->stmts_used - 1]->Ist.Dirty.details->guard = IRExpr_RdTmp(has_swapped);
+}
+
 static IRSB *instrument(VgCallbackClosure *closure, IRSB *in, const VexGuestLayout *layout, const VexGuestExtents *extents,
                         const VexArchInfo *machine, IRType guest_word, IRType host_word) {
     IRSB *out = deepCopyIRSBExceptStmts(in);
@@ -78,11 +85,11 @@ static IRSB *instrument(VgCallbackClosure *closure, IRSB *in, const VexGuestLayo
     for (Int i = 0; i < in->stmts_used; i++) {
         IRStmt *statement = in->stmts[i];
         if (at && statement->tag == Ist_Store) add_access(out, statement->Ist.Store.addr, at);
-        if (at && statement->tag == Ist_CAS) add_access(out, statement->Ist.CAS.details->addr, at);
         if (at && statement->tag == Ist_LLSC) add_access(out, statement->Ist.LLSC.addr, statement->Ist.LLSC.storedata ? at : 0);
         if (at && statement->tag == Ist_WrTmp && statement->Ist.WrTmp.data->tag == Iex_Load)
             add_access(out, statement->Ist.WrTmp.data->Iex.Load.addr, 0);
         addStmtToIRSB(out, statement);
+        if (at && statement->tag == Ist_CAS) add_swap(out, statement->Ist.CAS.details, at);
         if (statement->tag != Ist_IMark) continue;
         at = statement->Ist.IMark.addr;
         if (VG_(get_fnname_if_entry)(VG_(current_DiEpoch)(), at, &name) && VG_(strcmp)(name, MARKER) == 0)
@@ -91,7 +98,7 @@ static IRSB *instrument(VgCallbackClosure *closure, IRSB *in, const VexGuestLayo
     return out;
 }
 
-static void begin(void) { lines = VG_(HT_construct)("lines"); }
+static void begin(void) { words = VG_(HT_construct)("words"); }
 static void end(Int code) {}
 
 static void describe(void) {

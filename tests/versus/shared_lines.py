@@ -63,7 +63,7 @@ def count(lines: list[Line], report: Path, row: str, depth: int) -> collections.
                     line.read()
     lines[0].call("LOLWUT", 1, 1)
     writes: collections.Counter[str] = collections.Counter()
-    for changes, times, function in re.findall(r"^line (\d+) (\d+) (.*)", report.read_text().split("=====")[-2], re.MULTILINE):
+    for changes, times, function in re.findall(r"^word (\d+) (\d+) (.*)", report.read_text().split("=====")[-2], re.MULTILINE):
         # Memory that is freed and used again changes its worker too, but not in every turn.
         if int(changes) >= TURNS:
             writes[function] += int(times) / TURNS / len(lines)
