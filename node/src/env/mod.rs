@@ -343,7 +343,7 @@ impl Env for Real {
         socket::set_inherited(&socket)?;
         socket.listen(self.backlog)?;
         // SAFETY: a listener owns its descriptor, and nothing replaces it.
-        Ok(Listener::Tcp(unsafe { AsyncFd::register_with_interest(socket.into(), Interest::READABLE) }?))
+        Ok(Listener::BareTcp(unsafe { AsyncFd::register_with_interest(socket.into(), Interest::READABLE) }?))
     }
 
     async fn accept(&self, on: &Self::Listener) -> io::Result<(Self::Socket, SocketAddr, SocketAddr)> {

@@ -35,8 +35,10 @@ pub enum Socket {
 }
 
 pub enum Listener {
-    /// Not tokio's own, which registers each connection with the event loop of the thread that accepts it.
-    Tcp(AsyncFd<std::net::TcpListener>),
+    /// For programs that bring a listener of their own. tokio registers each connection with the thread that accepts it.
+    Tcp(tokio::net::TcpListener),
+    /// The node's own, whose connections are registered only with their workers.
+    BareTcp(AsyncFd<std::net::TcpListener>),
     Unix(tokio::net::UnixListener),
 }
 
@@ -45,6 +47,12 @@ impl Listener {
     pub async fn accept(&self) -> io::Result<(Socket, SocketAddr, SocketAddr)> {
         match self {
             Listener::Tcp(listener) => {
+                let (stream, peer) = listener.accept().await?;
+                let own = stream.local_addr()?;
+                set_inherited(&SockRef::from(&stream))?;
+                Ok((Socket::Tcp(stream.into_std()?), peer, own))
+            }
+            Listener::BareTcp(listener) => {
                 let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
                 let accept = |listener: &_| Ok(rustix::net::acceptfrom_with(listener, flags)?);
                 let (stream, peer) = listener.async_io(Interest::READABLE, accept).await?;
@@ -371,7 +379,7 @@ mod tests {
         use crate::env::{Env, Real};
         let env = Real::new(std::sync::Arc::new(storage::MemDisk::new()));
         let listener = env.listen("127.0.0.1", 0).await.unwrap();
-        let Listener::Tcp(tcp) = &listener else { unreachable!() };
+        let Listener::BareTcp(tcp) = &listener else { unreachable!() };
         let client = TcpStream::connect(tcp.get_ref().local_addr().unwrap()).await.unwrap();
         let (Socket::Tcp(served), peer, own) = listener.accept().await.unwrap() else { unreachable!() };
         assert_eq!((peer, own), (client.local_addr().unwrap(), client.peer_addr().unwrap()));
@@ -383,7 +391,7 @@ mod tests {
         use crate::env::{Env, Real};
         let env = Real::new(std::sync::Arc::new(storage::MemDisk::new()));
         let listener = env.listen("127.0.0.1", 0).await.unwrap();
-        let Listener::Tcp(tcp) = &listener else { unreachable!() };
+        let Listener::BareTcp(tcp) = &listener else { unreachable!() };
         for (seconds, expected) in [(300, Some((300, 100))), (60, Some((60, 20))), (0, None)] {
             let _client = TcpStream::connect(tcp.get_ref().local_addr().unwrap()).await.unwrap();
             let (socket, ..) = listener.accept().await.unwrap();
