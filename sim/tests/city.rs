@@ -1,6 +1,6 @@
 //! The city's own checks: a seed decides a run, and runs of some seeds keep every promise.
 
-use sim::city::{Fault, Plan, run};
+use sim::city::{Coverage, Fault, Plan, run};
 use std::process::Command;
 
 fn city(args: &[&str]) -> String {
@@ -28,7 +28,8 @@ fn connections_move_between_two_workers() {
 }
 
 /// Runs the plans of one seed after another on nodes that lack a rule, until one has this finding. With the rule that plan has none.
-fn assert_noticed(rule: &'static str, finding: &str, plan_of: impl Fn(u64) -> Plan) {
+/// Returns what the run with the rule has covered.
+fn assert_noticed(rule: &'static str, finding: &str, plan_of: impl Fn(u64) -> Plan) -> Coverage {
     let finds = |plan: &Plan| {
         run(&Plan { mutation: Some(rule), ..plan.clone() })
             .failures
@@ -38,7 +39,9 @@ fn assert_noticed(rule: &'static str, finding: &str, plan_of: impl Fn(u64) -> Pl
     let plan =
         (1..=60).map(plan_of).find(finds).unwrap_or_else(|| panic!("no seed notices that {rule} is missing"));
     println!("{plan:?}");
-    assert_eq!(run(&plan).failures, [""; 0]);
+    let report = run(&plan);
+    assert_eq!(report.failures, [""; 0]);
+    report.coverage
 }
 
 #[test]
@@ -105,5 +108,5 @@ fn a_watch_that_has_waited_for_an_owner_belongs_to_its_transaction() {
 
 #[test]
 fn a_transaction_that_holds_no_slots_is_noticed() {
-    assert_noticed("F10", "bank-", Plan::plain);
+    assert_ne!(assert_noticed("F10", "bank-", Plan::plain).bank_rounds, 0);
 }
