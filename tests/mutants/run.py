@@ -77,6 +77,63 @@ MUTANTS = {
     "copy-from-between-two-swaps": (
         "storage/src/keyspace/repair.rs", "tier.losses.swaps.load(Ordering::SeqCst) != *swaps", "!ON && OLD",
         "a_copy_replaces_a_lost_value_only_if_the_key_has_had_no_other"),
+    "r1-clock-ignores-what-comes": (
+        "replication/regions/src/receive.rs", "self.progress.observe(batch.newest());", "if !ON { OLD }",
+        "regions_agree_after_any_history"),
+    "r2-totals-not-merged": (
+        "replication/regions/src/item.rs", "own.seen.join_by(&other.seen, |total| (total.first, total.last));", "if !ON { OLD }",
+        "every_row_holds_in_both_orders_with_and_without_records"),
+    "r3-one-region-not-awaited": (
+        "replication/regions/src/progress.rs", "members.others.iter().map(|region| self.reports.of(region))",
+        "OLD.skip(usize::from(ON))",
+        "regions_agree_after_any_history"),
+    "r3-totals-forgotten": (
+        "replication/regions/src/ledger.rs", "record.item.added().is_none()", "(ON || OLD)",
+        "sums_are_exact_after_any_history"),
+    "r4-cut-goes-back": (
+        "replication/regions/src/progress.rs", "self.cut.max(reports", "(if ON { Stamp::default() } else { self.cut }).max(reports",
+        "regions_agree_after_any_history"),
+    "r5-position-before-the-end": (
+        "replication/regions/src/send.rs", "return Some(batch);",
+        "if ON { batch.report = Some(self.report(members, cursor)); } OLD",
+        "regions_agree_after_any_history"),
+    "r6-sent-before-replicated": (
+        "replication/regions/src/model/world.rs", "self.replicate(from); // R6", "if !ON { self.replicate(from); }",
+        "regions_agree_after_any_history"),
+    "r7-position-not-looked-at": (
+        "replication/regions/src/receive.rs", "self.progress.has(members.me, change)", "!ON && OLD",
+        "regions_agree_after_any_history"),
+    "r7-former-connection-counts": (
+        "replication/regions/src/model/world.rs", "site.primary = site.replica.clone();", "OLD if ON { return; }",
+        "regions_agree_after_any_history"),
+    "r8-detour-beyond-own-position": (
+        "replication/regions/src/send.rs", "region == members.me", "ON || OLD",
+        "regions_agree_after_any_history"),
+    "r10-removal-before-the-cut": (
+        "replication/regions/src/item.rs", "self.stamp == Stamp::default()", "!ON && OLD",
+        "regions_agree_after_any_history"),
+    "r11-clear-not-kept": (
+        "replication/regions/src/ledger.rs", "item.merge_version(clear)", "if !ON { OLD }",
+        "regions_agree_after_any_history"),
+    "r12-each-keeps-its-type": (
+        "replication/regions/src/receive.rs", "let (winner, loser) = (newest.max(others), newest.min(others));",
+        "OLD let others = if ON { newest } else { others };",
+        "every_row_holds_in_both_orders_with_and_without_records"),
+    "r13-new-key-without-expiry": (
+        "replication/regions/src/write.rs", "None => self.note_expiry(&key, None),", "None if ON => {} OLD",
+        "regions_agree_after_any_history"),
+    "r13-expiry-goes-with-the-key": (
+        "replication/regions/src/ledger.rs", "expiry_ms.is_some()", "!ON && OLD",
+        "every_row_holds_in_both_orders_with_and_without_records"),
+    "r14-no-revival": (
+        "replication/regions/src/receive.rs", "stamp > known", "!ON && OLD",
+        "every_row_holds_in_both_orders_with_and_without_records"),
+    "r15-lost-region-not-passed-on": (
+        "replication/regions/src/send.rs", "detours.union(members.lost)", "(if ON { detours } else { OLD })",
+        "regions_agree_after_any_history"),
+    "r15-cut-before-all-is-passed-on": (
+        "replication/regions/src/progress.rs", "members.others.iter().all(has_passed_on)", "ON || OLD",
+        "regions_agree_after_any_history"),
 }
 
 

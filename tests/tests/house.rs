@@ -7,7 +7,7 @@ pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tests is in the workspace").to_path_buf()
 }
 
-const CRATES: [(&str, &str); 15] = [
+const CRATES: [(&str, &str); 16] = [
     ("proto", "proto"),
     ("storage", "storage"),
     ("engine", "node/engine"),
@@ -16,6 +16,7 @@ const CRATES: [(&str, &str); 15] = [
     ("gossip", "gossip"),
     ("replication", "replication"),
     ("migration", "replication/migration"),
+    ("regions", "replication/regions"),
     ("node", "node"),
     ("cli", "cli"),
     ("sim", "sim"),
@@ -51,6 +52,7 @@ fn crates_import_only_what_they_may() {
         ("gossip", &["proto"]),
         ("replication", &["proto"]),
         ("migration", &["proto", "replication"]),
+        ("regions", &["proto"]),
         ("node", &["proto", "storage", "engine", "search", "gossip", "replication", "migration", "trust"]),
         ("cli", &["proto", "trust"]),
         (
@@ -135,6 +137,7 @@ fn the_cores_read_no_clock_and_start_no_thread() {
         "gossip/src",
         "replication/src",
         "replication/migration/src",
+        "replication/regions/src",
     ] {
         sources(&root().join(folder), &mut |path, text| {
             for word in banned {

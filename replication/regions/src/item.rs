@@ -1,0 +1,168 @@
+//! The state of one item, and how two of its states merge (R2).
+//!
+//! An item shows its written value, plus what regions have added to it and no write or removal has seen.
+
+use crate::region::ByRegion;
+use crate::{Region, Stamp};
+
+/// A sum of increments. Whole numbers are kept apart, so that their sums are exact.
+#[derive(Clone, Copy, PartialEq, Debug, Default)]
+pub struct Amount {
+    pub whole: i128,
+    pub float: f64,
+}
+
+impl Amount {
+    fn plus(self, other: Amount) -> Amount {
+        Amount { whole: self.whole.wrapping_add(other.whole), float: self.float + other.float }
+    }
+    fn minus(self, other: Amount) -> Amount {
+        Amount { whole: self.whole.wrapping_sub(other.whole), float: self.float - other.float }
+    }
+}
+
+/// Of two states the one with the greater version counts.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub(crate) struct Version {
+    /// Of the last write. The default: all regions have that write, or there was none.
+    pub stamp: Stamp,
+    /// Removals and revivals since then. Odd: it is removed.
+    pub turns: u32,
+    /// The region of the last revival, so that two that revive an item at once agree on its value.
+    pub reviver: Option<Region>,
+}
+
+impl Version {
+    pub fn written(stamp: Stamp) -> Version {
+        Version { stamp, ..Version::default() }
+    }
+    /// Right behind this version, and so before every later write (R10).
+    pub fn removed(self, cut: Stamp) -> Version {
+        let stamp = if self.stamp == Stamp::default() { cut } else { self.stamp };
+        Version { stamp, turns: self.turns | 1, reviver: None }
+    }
+    /// Right behind this removal (R14).
+    pub fn revived(self, by: Region) -> Version {
+        Version { stamp: self.stamp, turns: self.turns.saturating_add(1), reviver: Some(by) }
+    }
+    pub fn is_removed(self) -> bool {
+        self.turns % 2 == 1
+    }
+}
+
+/// What one region has added to an item.
+#[derive(Clone, Copy, PartialEq, Debug)]
+struct Total {
+    /// Of the first increment. A region begins a new total when it has forgotten the last one.
+    first: Stamp,
+    last: Stamp,
+    sum: Amount,
+}
+
+#[derive(Clone, PartialEq, Debug, Default)]
+struct Counter {
+    totals: ByRegion<Total>,
+    /// The totals as a write or a removal has seen them.
+    seen: ByRegion<Total>,
+}
+
+impl Counter {
+    /// For each region that has added more than was seen: when it did so last, and how much more.
+    fn unseen(&self) -> impl Iterator<Item = (Stamp, Amount)> {
+        self.totals.iter().filter_map(|(region, total)| match self.seen.get(region) {
+            Some(seen) if (seen.first, seen.last) >= (total.first, total.last) => None,
+            Some(seen) if seen.first == total.first => Some((total.last, total.sum.minus(seen.sum))),
+            _ => Some((total.last, total.sum)),
+        })
+    }
+}
+
+#[derive(Clone, PartialEq, Debug, Default)]
+pub(crate) struct Item {
+    pub version: Version,
+    /// The written value. A ledger leaves it out wherever the keyspace has it: see [`Item::is_in_keyspace`].
+    pub value: Option<Vec<u8>>,
+    /// Whether there is a written value.
+    pub is_written: bool,
+    /// For a removal by expiry: the stamp of the expiry time that its region knew.
+    pub expired: Option<Stamp>,
+    /// The last change in each region.
+    pub changes: ByRegion<Stamp>,
+    counter: Option<Box<Counter>>,
+}
+
+impl Item {
+    /// An item that has no record: all regions have this value, or none.
+    pub fn settled(value: Option<Vec<u8>>) -> Item {
+        Item { is_written: value.is_some(), value, ..Item::default() }
+    }
+
+    /// The increments on top of the written value, summed in the order of the regions' numbers. `None`: there are none.
+    pub fn added(&self) -> Option<Amount> {
+        self.unseen().map(|(_, amount)| amount).reduce(Amount::plus)
+    }
+    fn unseen(&self) -> impl Iterator<Item = (Stamp, Amount)> {
+        self.counter.iter().flat_map(|counter| counter.unseen())
+    }
+    pub fn is_live(&self) -> bool {
+        self.is_written || self.added().is_some()
+    }
+    /// Whether the keyspace shows the written value as it is.
+    pub fn is_in_keyspace(&self) -> bool {
+        self.is_written && self.added().is_none()
+    }
+    /// The stamp of the last write or increment that the item shows.
+    pub fn newest(&self) -> Stamp {
+        let written = self.is_written.then_some(self.version.stamp);
+        self.unseen().map(|(stamp, _)| stamp).chain(written).max().unwrap_or_default()
+    }
+
+    /// A write in this region. `value`: `None` if the keyspace has it.
+    pub fn write(&mut self, version: Version, value: Option<Vec<u8>>, stamp: Stamp) {
+        (self.version, self.value, self.is_written, self.expired) = (version, value, true, None);
+        self.see_totals(stamp);
+    }
+    /// A removal in this region.
+    pub fn remove(&mut self, cut: Stamp, expired: Option<Stamp>, stamp: Stamp) {
+        (self.version, self.value, self.is_written) = (self.version.removed(cut), None, false);
+        self.expired = expired;
+        self.see_totals(stamp);
+    }
+    fn see_totals(&mut self, stamp: Stamp) {
+        if let Some(counter) = &mut self.counter {
+            counter.seen = counter.totals.clone();
+        }
+        self.changes.set(stamp.region(), stamp);
+    }
+    /// An increment in this region.
+    pub fn add(&mut self, amount: Amount, stamp: Stamp) {
+        let totals = &mut self.counter.get_or_insert_default().totals;
+        let total = match totals.get(stamp.region()) {
+            Some(total) => Total { last: stamp, sum: total.sum.plus(amount), ..total },
+            None => Total { first: stamp, last: stamp, sum: amount },
+        };
+        totals.set(stamp.region(), total);
+        self.changes.set(stamp.region(), stamp);
+    }
+
+    /// Takes the version of another state with its value, if that is greater.
+    pub fn merge_version(&mut self, other: &Item) {
+        if other.version > self.version {
+            (self.version, self.is_written, self.expired) = (other.version, other.is_written, other.expired);
+            self.value.clone_from(&other.value);
+        } else if other.version == self.version {
+            // A removal by a command cannot be refused.
+            self.expired = self.expired.zip(other.expired).map(|(own, other)| own.max(other));
+        }
+    }
+
+    pub fn merge(&mut self, other: &Item) {
+        self.merge_version(other);
+        self.changes.join(&other.changes);
+        if let Some(other) = &other.counter {
+            let own = self.counter.get_or_insert_default();
+            own.totals.join_by(&other.totals, |total| (total.first, total.last));
+            own.seen.join_by(&other.seen, |total| (total.first, total.last));
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! What a slot remembers of recent changes, and when it forgets them.
+//!
+//! Invariant: an item without a record has the same value in all regions, unless a change of it is on its way here.
+//! Invariant: in the log a clear stands before the live items of its collection. So none of them loses its record while the clear has one.
+//! Invariant: the keyspace shows each live record, and none that is not.
+
+use crate::address::{Address, Part};
+use crate::item::Item;
+use crate::progress::Progress;
+use crate::values::value_of;
+use crate::{Kind, Members, Region, Stamp, Values};
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::Arc;
+
+/// The records of one slot. It holds none for values that all regions have, except for counters.
+#[derive(Clone, Debug, Default)]
+pub struct RegionLedger {
+    records: BTreeMap<Address, Record>,
+    /// The records that the cut has not passed, in the order of their last changes here.
+    log: BTreeMap<u64, Logged>,
+    log_end: u64,
+    pub(crate) progress: Progress,
+}
+
+#[derive(Clone, Debug)]
+struct Record {
+    item: Item,
+    /// Its number in the log. `None`: the cut has passed it.
+    place: Option<u64>,
+}
+
+#[derive(Clone, Debug)]
+struct Logged {
+    address: Address,
+    /// The slot's clock at that time.
+    clock: Stamp,
+}
+
+impl RegionLedger {
+    pub fn len(&self) -> usize {
+        self.records.len()
+    }
+    pub fn is_empty(&self) -> bool {
+        self.records.is_empty()
+    }
+    /// Records that some region may still lack.
+    pub fn unsettled(&self) -> usize {
+        self.log.len()
+    }
+    /// All regions have all changes up to this stamp.
+    pub fn cut(&self) -> Stamp {
+        self.progress.cut()
+    }
+
+    /// The ledger for a new region that gets the slot's values of the same instant from this one, which is `source`.
+    /// All regions must count the new one by then (R9).
+    pub fn copy_for_new_region(&self, source: Region) -> RegionLedger {
+        RegionLedger { progress: self.progress.copied(source), ..self.clone() }
+    }
+
+    /// Moves the cut, and forgets up to `records_max` records that it has passed (R3). Returns whether there are more of them.
+    pub fn forget(&mut self, members: &Members, records_max: usize) -> bool {
+        self.progress.renew_cut(members);
+        let cut = self.cut();
+        for _ in 0..records_max {
+            let Some(first) = self.log.first_entry().filter(|first| first.get().clock <= cut) else { break };
+            let address = first.remove().address;
+            let record = self.records.get_mut(&address).expect("the log names records");
+            record.place = None;
+            if record.item.added().is_none() {
+                self.records.remove(&address);
+            }
+        }
+        self.log.first_key_value().is_some_and(|(_, first)| first.clock <= cut)
+    }
+
+    pub(crate) fn record(&self, address: &Address) -> Option<&Item> {
+        self.records.get(address).map(|record| &record.item)
+    }
+    fn clear(&self, key: &Arc<[u8]>, kind: Kind) -> Option<&Item> {
+        self.record(&Address::clear(key, kind))
+    }
+
+    /// The records of the items of one kind at a key.
+    pub(crate) fn items(&self, key: &Arc<[u8]>, kind: Kind) -> impl Iterator<Item = (&Address, &Item)> {
+        let is_own = move |address: &Address| {
+            address.key == *key && matches!(address.part, Part::Item(own, _) if own == kind)
+        };
+        let all = self.records.range(Address::item(key, kind, b"")..);
+        all.take_while(move |(address, _)| is_own(address)).map(|(address, record)| (address, &record.item))
+    }
+
+    /// The records behind a place in the log, with their places.
+    pub(crate) fn logged_after(&self, place: u64) -> impl Iterator<Item = (u64, &Address, &Item)> {
+        let rest = self.log.range((Bound::Excluded(place), Bound::Unbounded));
+        rest.map(|(place, logged)| (*place, &logged.address, &self.records[&logged.address].item))
+    }
+    pub(crate) fn log_end(&self) -> u64 {
+        self.log_end
+    }
+
+    /// The state of an item, a clear or an expiry time with its written value, whether it has a record or not.
+    pub(crate) fn state(&self, address: &Address, values: &dyn Values) -> Item {
+        let (record, key) = (self.record(address), &address.key);
+        let Part::Item(kind, name) = &address.part else { return record.cloned().unwrap_or_default() };
+        let shown = || value_of(values, key, *kind, name);
+        let mut item = record.cloned().unwrap_or_else(|| Item::settled(shown()));
+        if item.is_in_keyspace() && record.is_some() {
+            item.value = Some(shown().expect("the keyspace shows a live record"));
+        }
+        self.clear(key, *kind).into_iter().for_each(|clear| item.merge_version(clear));
+        item
+    }
+
+    /// Changes a record, which is made if there is none, and puts it at the end of the log.
+    pub(crate) fn change(&mut self, address: Address, change: impl FnOnce(&mut Item)) {
+        self.log_end += 1;
+        self.log.insert(self.log_end, Logged { address: address.clone(), clock: self.progress.clock() });
+        let is_item = matches!(address.part, Part::Item(..));
+        let record = self.records.entry(address).or_insert(Record { item: Item::default(), place: None });
+        if let Some(before) = record.place.replace(self.log_end) {
+            self.log.remove(&before);
+        }
+        change(&mut record.item);
+        if is_item && record.item.is_in_keyspace() {
+            record.item.value = None;
+        }
+    }
+
+    /// The expiry time of a key as its record has it. `None`: it has no record.
+    pub(crate) fn recorded_expiry(&self, key: &Arc<[u8]>) -> Option<Option<i64>> {
+        self.record(&Address::expiry(key)).map(|item| decode_expiry(item.value.as_deref()))
+    }
+
+    /// Keeps the expiry time of a key that is gone, for items that other regions have added meanwhile (R13).
+    pub(crate) fn keep_expiry(&mut self, key: &Arc<[u8]>, expiry_ms: Option<i64>) {
+        let expiry_ms = self.recorded_expiry(key).unwrap_or(expiry_ms);
+        if expiry_ms.is_some() {
+            self.change(Address::expiry(key), |item| item.value = encode_expiry(expiry_ms));
+        }
+    }
+}
+
+pub(crate) fn encode_expiry(at_ms: Option<i64>) -> Option<Vec<u8>> {
+    at_ms.map(|at| at.to_le_bytes().into())
+}
+
+fn decode_expiry(value: Option<&[u8]>) -> Option<i64> {
+    Some(i64::from_le_bytes(value?.try_into().ok()?))
+}

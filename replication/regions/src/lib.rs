@@ -1,0 +1,51 @@
+//! The rules by which regions that write at the same time come to hold the same data. The node does not use them yet.
+//!
+//! Of two writes of the same item the later wins. A removal removes what its region had seen, and nothing newer. Increments add up.
+//!
+//! The keyspace stays as it is. Each slot has a [`RegionLedger`] beside it, with a record for each item that some region may still
+//! lack. Regions exchange these records, not commands, so a key that was written a million times is sent once.
+//!
+//! | rule | |
+//! |---|---|
+//! | R1 | The stamps of a slot only grow, and stand above all that the slot has received. |
+//! | R2 | A merge takes the greater version with its value, and the later of each region's totals. Order and repetition do not matter. |
+//! | R3 | A record is forgotten when the *cut* has passed it: every region has reported that it has it. Counters keep theirs. |
+//! | R4 | A region reports what it has only behind all that it wrote before. The cut never goes back. |
+//! | R5 | A position covers all changes up to it. So it moves only with the batch that leaves nothing to send. |
+//! | R6 | A batch leaves a region only when the state that it was made from survives a failover there. The caller sees to that. |
+//! | R7 | A record that brings nothing above the receiver's positions is ignored. The caller drops batches of former connections. |
+//! | R8 | A region that passes on another's changes claims no more than its own position. |
+//! | R9 | A new region is filled only after all others count it. The caller sees to that. |
+//! | R10 | A removal stands right behind the write that it has seen, and at the cut if that has no record. |
+//! | R11 | A *clear* removes all items of a collection that have no record, and all that were written up to its cut. |
+//! | R12 | Of two types at one key the one that was written later stays. The region that notices removes the other. |
+//! | R13 | The expiry time is an item of its key. A new key writes it. It outlives the key until the cut has passed the key's end. |
+//! | R14 | A region that has prolonged a key refuses its expiry elsewhere, and writes its items again. |
+//! | R15 | A lost region stops holding the cut back when all others have passed on what they have of it. |
+//! | R16 | A slot's ledger and values change in one unit. The caller sees to that. |
+//!
+//! Invariant: nothing here does I/O, reads a clock or draws a random number.
+
+#![forbid(unsafe_code)]
+
+mod address;
+mod item;
+mod ledger;
+#[cfg(test)]
+mod model;
+mod progress;
+mod receive;
+mod region;
+mod send;
+mod stamp;
+mod values;
+mod write;
+
+pub use item::Amount;
+pub use ledger::RegionLedger;
+pub use receive::{Conflict, Received, Refusal};
+pub use region::{Members, Region, RegionSet};
+pub use send::{Batch, Cursor, Positions};
+pub use stamp::Stamp;
+pub use values::{Kind, Values};
+pub use write::Write;

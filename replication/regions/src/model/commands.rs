@@ -1,0 +1,98 @@
+//! A few of Redis's commands, for a region and for a plain server.
+
+use super::maps::{Maps, number};
+use super::world::START_MS;
+use crate::{Amount, Kind, Values};
+
+const STRING: Kind = Kind::Whole(0);
+const SET: Kind = Kind::Collection(1);
+const HASH: Kind = Kind::Collection(2);
+const ZSET: Kind = Kind::Collection(3);
+
+/// One change of a key.
+#[derive(Clone, Debug)]
+pub enum Change {
+    Put(Kind, Vec<u8>, Vec<u8>),
+    Add(Kind, Vec<u8>, Amount),
+    Remove(Kind, Vec<u8>),
+    Delete,
+    Expiry(Option<i64>),
+}
+
+/// What a line changes, key by key. Nothing where Redis refuses it, or finds nothing to do. Times count from the model's start.
+pub fn changes(maps: &Maps, line: &str) -> Vec<(Vec<u8>, Change)> {
+    let words: Vec<&str> = line.split(' ').collect();
+    let key = words.get(1).map_or(&[][..], |key| key.as_bytes());
+    let of_key = |changes: Vec<Change>| changes.into_iter().map(|change| (key.to_vec(), change)).collect();
+    let own = maps.kind(key);
+    match words[..] {
+        ["FLUSHALL"] => maps.0.keys().map(|key| (key.clone(), Change::Delete)).collect(),
+        ["SET", _, value] => {
+            let delete = own.filter(|own| *own != STRING).map(|_| Change::Delete);
+            let put = [Change::Put(STRING, vec![], value.into()), Change::Expiry(None)];
+            of_key(delete.into_iter().chain(put).collect())
+        }
+        ["DEL" | "EXPIREAT" | "PERSIST" | "RENAME", ..] if own.is_none() => vec![],
+        ["DEL", _] => of_key(vec![Change::Delete]),
+        ["EXPIREAT", _, at] => of_key(vec![Change::Expiry(Some(START_MS + at.parse::<i64>().unwrap()))]),
+        ["PERSIST", _] => of_key(maps.expiry(key).map(|_| Change::Expiry(None)).into_iter().collect()),
+        ["RENAME", _, target] => {
+            let entry = &maps.0[key];
+            let puts =
+                entry.items.iter().map(|(name, value)| Change::Put(entry.kind, name.clone(), value.clone()));
+            let made = [Change::Delete].into_iter().chain(puts).chain([Change::Expiry(entry.expiry_ms)]);
+            [(key.to_vec(), Change::Delete)]
+                .into_iter()
+                .chain(made.map(|change| (target.into(), change)))
+                .collect()
+        }
+        _ => of_key(change_of_item(maps, &words).into_iter().collect()),
+    }
+}
+
+fn change_of_item(maps: &Maps, words: &[&str]) -> Option<Change> {
+    let amount = |text: &str| match text.parse() {
+        Ok(whole) => Amount { whole, float: 0.0 },
+        Err(_) => Amount { whole: 0, float: text.parse().unwrap() },
+    };
+    let change = match *words {
+        ["INCRBY", _, by] => Change::Add(STRING, vec![], amount(by)),
+        ["SADD", _, member] => Change::Put(SET, member.into(), vec![]),
+        ["SREM", _, member] => Change::Remove(SET, member.into()),
+        ["HSET", _, field, value] => Change::Put(HASH, field.into(), value.into()),
+        ["HDEL", _, field] => Change::Remove(HASH, field.into()),
+        ["HINCRBY", _, field, by] => Change::Add(HASH, field.into(), amount(by)),
+        ["ZADD", _, score, member] => Change::Put(ZSET, member.into(), score.into()),
+        ["ZREM", _, member] => Change::Remove(ZSET, member.into()),
+        ["ZINCRBY", _, by, member] => Change::Add(ZSET, member.into(), amount(by)),
+        _ => panic!("{words:?} is no command of the model"),
+    };
+    let (Change::Put(kind, name, _) | Change::Add(kind, name, _) | Change::Remove(kind, name)) = &change
+    else {
+        unreachable!()
+    };
+    let entry = maps.0.get(words[1].as_bytes());
+    let old = entry.and_then(|entry| entry.items.get(name));
+    let does_something = match &change {
+        Change::Put(kind, _, value) => *kind == HASH || old != Some(value),
+        Change::Add(..) => old.is_none_or(|old| number(old).is_some()),
+        _ => old.is_some(),
+    };
+    (does_something && entry.is_none_or(|entry| entry.kind == *kind)).then_some(change)
+}
+
+/// Runs a line at a server that knows nothing of regions.
+pub fn run_plain(maps: &mut Maps, line: &str) {
+    for (key, change) in changes(maps, line) {
+        match change {
+            Change::Put(kind, name, value) => maps.set(&key, kind, &name, &value),
+            Change::Add(kind, name, amount) => {
+                let old = maps.kind(&key).and_then(|_| maps.get(&key, &name));
+                maps.set(&key, kind, &name, &maps.sum(kind, old.as_deref(), amount));
+            }
+            Change::Remove(_, name) => maps.remove(&key, &name),
+            Change::Delete => _ = maps.0.remove(&key),
+            Change::Expiry(at_ms) => maps.set_expiry(&key, at_ms),
+        }
+    }
+}

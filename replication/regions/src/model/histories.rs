@@ -1,0 +1,306 @@
+//! Random histories: links that delay, repeat and break, wrong clocks, failovers, a region that joins and one that is lost.
+//!
+//! `REGIONS_SEED` is the first seed and `REGIONS_SEEDS` their number. The output of a failed test has the steps of its history.
+
+use super::commands::run_plain;
+use super::maps::Maps;
+use super::world::{Counts, World, region};
+use crate::RegionSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+/// Follows SplitMix64.
+struct Rng(u64);
+
+impl Rng {
+    fn below(&mut self, bound: usize) -> usize {
+        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
+        let mixed = (self.0 ^ self.0 >> 30).wrapping_mul(0xBF58_476D_1CE4_E5B9);
+        let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94D0_49BB_1331_11EB);
+        ((mixed ^ mixed >> 31) % bound as u64) as usize
+    }
+    fn percent(&mut self, chance: usize) -> bool {
+        self.below(100) < chance
+    }
+    fn pick<T: Clone>(&mut self, all: &[T]) -> T {
+        all[self.below(all.len())].clone()
+    }
+}
+
+// K is a key, M a name, N a small number, U a number that is used once, and T a time.
+const STRINGS: &[&str] = &["SET K U", "SET K text", "INCRBY K N", "INCRBY K 0.1"];
+const SETS: &[&str] = &["SADD K M", "SADD K M", "SREM K M"];
+const HASHES: &[&str] = &["HSET K M U", "HDEL K M", "HINCRBY K M N"];
+const ZSETS: &[&str] = &["ZADD K N M", "ZREM K M", "ZINCRBY K N M"];
+const REMOVALS: &[&str] = &["DEL K", "DEL K", "FLUSHALL", "RENAME a b", "RENAME b a"];
+const EXPIRIES: &[&str] = &["EXPIREAT K T", "EXPIREAT K T", "PERSIST K"];
+
+struct History {
+    world: World,
+    rng: Rng,
+    commands: Vec<&'static str>,
+    keys: &'static [&'static str],
+    steps: Vec<String>,
+    /// A command has removed these items, which are members with unique names, having seen them.
+    removed: BTreeSet<Vec<u8>>,
+}
+
+/// Prints a history that has failed.
+impl Drop for History {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            println!("{}", self.steps.join("\n"));
+        }
+    }
+}
+
+impl History {
+    /// `commands`: `None` for a random choice of them.
+    fn new(seed: u64, commands: Option<&[&'static str]>) -> History {
+        let mut rng = Rng(seed.wrapping_mul(0xD134_2543_DE82_EF95));
+        let mut drawn = rng.pick(&[STRINGS, SETS, HASHES, ZSETS]).to_vec();
+        for (more, chance) in
+            [(STRINGS, 20), (SETS, 10), (HASHES, 10), (REMOVALS, 30), (&["DEL K"], 40), (EXPIRIES, 40)]
+        {
+            drawn.extend(more.iter().filter(|_| rng.percent(chance)));
+        }
+        let mut world = World::new(rng.pick(&[2, 3, 3, 4]));
+        world.sites.values_mut().for_each(|site| site.skew_ms = rng.pick(&[0, 0, 3, 30, 300]));
+        History {
+            world,
+            commands: commands.map_or(drawn, <[_]>::to_vec),
+            keys: rng.pick(&[&["a"][..], &["a", "b"]]),
+            rng,
+            steps: vec![format!("REGIONS_SEED={seed} REGIONS_SEEDS=1")],
+            removed: BTreeSet::new(),
+        }
+    }
+
+    fn line(&mut self) -> String {
+        let (rng, unique) = (&mut self.rng, self.steps.len());
+        let words = rng.pick(&self.commands).split(' ').map(|word| match word {
+            "K" => rng.pick(self.keys).into(),
+            "M" => rng.pick(&["x", "y", "z"]).into(),
+            "N" => rng.pick(&["1", "2", "-3"]).into(),
+            "U" => unique.to_string(),
+            "T" => (self.world.now_ms + rng.pick(&[20, 100, 400, 100_000])).to_string(),
+            word => word.to_string(),
+        });
+        words.collect::<Vec<String>>().join(" ")
+    }
+
+    fn command(&mut self, at: u8) -> String {
+        let members = |world: &World| -> BTreeSet<Vec<u8>> {
+            world.sites[&at].primary.maps.0.values().flat_map(|entry| entry.items.keys().cloned()).collect()
+        };
+        let (line, before) = (self.line(), members(&self.world));
+        let lines = self.world.site(at).primary.lines.len();
+        self.world.run(at, &line);
+        self.removed.extend(before.difference(&members(&self.world)).cloned());
+        let has_changed = self.world.site(at).primary.lines.len() > lines;
+        format!("{line} in {at}{}", if has_changed { "" } else { " changes nothing" })
+    }
+
+    fn detours(&mut self) -> RegionSet {
+        if self.rng.percent(20) { (0..5).map(region).collect() } else { RegionSet::default() }
+    }
+
+    /// All links work for a moment, or all but one.
+    fn flow(&mut self) -> String {
+        let pairs = self.world.pairs();
+        let slow = self.rng.percent(50).then(|| self.rng.pick(&pairs));
+        for _ in 0..1 + self.rng.below(3) {
+            for (from, to) in pairs.iter().copied().filter(|pair| Some(*pair) != slow) {
+                let detours = self.detours();
+                self.world.flow(from, to, detours);
+            }
+        }
+        let forgetting: Vec<u8> = self.world.numbers().into_iter().filter(|_| self.rng.percent(60)).collect();
+        forgetting.iter().for_each(|at| self.world.forget(*at, usize::MAX));
+        format!("all links but {slow:?} work, and {forgetting:?} forget")
+    }
+
+    fn step(&mut self, commands_percent: usize, flows_percent: usize) {
+        self.world.now_ms += self.rng.pick(&[0, 1, 5, 20]);
+        let (from, to) = self.rng.pick(&self.world.pairs());
+        let step = match self.rng.below(30) {
+            _ if self.rng.percent(commands_percent) => self.command(from),
+            _ if self.rng.percent(flows_percent) => self.flow(),
+            0 => {
+                self.world.fail_over(from);
+                self.world.site(from).skew_ms = self.rng.pick(&[0, 3, 300]);
+                format!("failover in {from}")
+            }
+            1 | 2 => {
+                self.world.disconnect(from, to);
+                format!("{from} to {to} breaks")
+            }
+            3 => {
+                self.world.expire(from);
+                format!("keys expire in {from}")
+            }
+            4..8 => {
+                self.world.forget(from, self.rng.pick(&[1, 100]));
+                format!("{from} forgets")
+            }
+            8..14 => {
+                let (detours, bytes_max) = (self.detours(), self.rng.pick(&[1, 70, 1000]));
+                self.world.send(from, to, detours, bytes_max);
+                format!("{from} sends {to} {bytes_max} bytes with {detours:?}")
+            }
+            14..22 => {
+                let (detours, bytes_max) = (self.detours(), self.rng.pick(&[1, 70, 1000]));
+                self.world.send(from, to, detours, bytes_max);
+                self.world.deliver(from, to, false);
+                format!("{from} sends {to} {bytes_max} bytes with {detours:?}, and a batch arrives")
+            }
+            _ => {
+                self.world.deliver(from, to, self.rng.percent(15));
+                format!("a batch from {from} arrives at {to}")
+            }
+        };
+        self.note(step);
+    }
+
+    fn note(&mut self, step: String) {
+        let texts =
+            self.world.sites.values().map(|site| self.keys.iter().map(|key| site.primary.maps.text(key)));
+        let texts: Vec<Vec<String>> = texts.map(Iterator::collect).collect();
+        self.steps.push(format!("{} ms: {step} {texts:?}", self.world.now_ms));
+    }
+
+    /// Runs a history until all has settled. Returns the lines of the regions that are left, and those of a lost one.
+    fn run(&mut self) -> (Vec<String>, Vec<String>) {
+        let (commands_percent, flows_percent) = (self.rng.pick(&[15, 30, 50]), self.rng.pick(&[0, 15, 35]));
+        let steps = self.rng.pick(&[7, 20, 40]);
+        let go_on = |history: &mut History, most: usize| {
+            (0..history.rng.below(most + 1)).for_each(|_| history.step(commands_percent, flows_percent));
+        };
+        go_on(self, steps);
+        if self.rng.percent(25) {
+            let (new, old) = (self.world.sites.len() as u8, self.world.numbers());
+            for at in &old {
+                let members = &mut self.world.site(*at).members;
+                members.others = members.others.with(region(new));
+                go_on(self, 3);
+            }
+            let source = self.rng.pick(&old);
+            self.world.fill(new, source);
+            self.note(format!("{new} is filled from {source}"));
+        }
+        go_on(self, 2 * steps);
+        let mut lost_lines = Vec::new();
+        while self.world.sites.len() > 2 && self.rng.percent(30) {
+            let lost = self.rng.pick(&self.world.numbers());
+            lost_lines.extend(self.world.lose(lost).primary.lines);
+            self.note(format!("{lost} is lost"));
+            for at in self.world.numbers() {
+                go_on(self, 6);
+                self.world.give_up(at, lost);
+                self.note(format!("{at} gives {lost} up"));
+            }
+            go_on(self, steps);
+        }
+        self.world.settle(true);
+        self.world.agreed();
+        self.world.now_ms += 1000;
+        self.world.numbers().into_iter().for_each(|at| self.world.expire(at));
+        self.world.settle(true);
+        self.note("all has settled".into());
+        for site in self.world.sites.values() {
+            let items = site.primary.maps.0.values().map(|entry| entry.items.len()).sum();
+            let has_counters = self.commands.iter().any(|command| command.contains("INCRBY"));
+            assert_eq!(site.primary.ledger.unsettled(), 0);
+            assert!(
+                site.primary.ledger.len() <= if has_counters { items } else { 0 },
+                "{:?}",
+                site.primary.ledger
+            );
+        }
+        (self.world.sites.values().flat_map(|site| site.primary.lines.clone()).collect(), lost_lines)
+    }
+}
+
+fn seeds(count: u64) -> Range<u64> {
+    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().expect("a number"));
+    let first = number("REGIONS_SEED", 0);
+    first..first + number("REGIONS_SEEDS", count)
+}
+
+#[test]
+fn regions_agree_after_any_history() {
+    let (mut all, seeds) = (Counts::default(), seeds(20_000));
+    for seed in seeds.clone() {
+        let mut history = History::new(seed, None);
+        history.run();
+        history.world.agreed();
+        let counts = &history.world.counts;
+        all.forgotten += counts.forgotten;
+        all.conflicts += counts.conflicts;
+        all.type_conflicts += counts.type_conflicts;
+        all.revived += counts.revived;
+        all.records_sent += counts.records_sent;
+    }
+    println!("{all:?}");
+    let least = seeds.count() / 1000;
+    assert!(
+        [all.forgotten, all.conflicts, all.type_conflicts, all.revived].iter().all(|n| *n >= least),
+        "{all:?}"
+    );
+}
+
+#[test]
+fn sums_are_exact_after_any_history() {
+    for seed in seeds(3000) {
+        let mut history = History::new(seed, Some(&["INCRBY K U"]));
+        let (lines, lost_lines) = history.run();
+        let sums = |lines: &[String]| {
+            let mut sums = BTreeMap::from([("a".to_string(), 0), ("b".to_string(), 0)]);
+            for words in lines.iter().map(|line| Vec::from_iter(line.split(' '))) {
+                *sums.get_mut(words[1]).unwrap() += words[2].parse::<i64>().unwrap();
+            }
+            sums
+        };
+        for (key, sum) in sums(&lines) {
+            let shown = history.world.agreed().text(&key).parse().unwrap_or(0);
+            assert!((sum..=sum + sums(&lost_lines)[&key]).contains(&shown), "{key} is {shown}, not {sum}");
+        }
+    }
+}
+
+#[test]
+fn a_member_is_there_unless_a_region_has_removed_it() {
+    for seed in seeds(3000) {
+        let mut history = History::new(seed, Some(&["SADD K U", "SADD K U", "SADD K U", "DEL K"]));
+        let (lines, _) = history.run();
+        for words in
+            lines.iter().map(|line| Vec::from_iter(line.split(' '))).filter(|words| words[0] == "SADD")
+        {
+            let is_there = history.world.agreed().text(words[1]).split(' ').any(|member| member == words[2]);
+            assert!(is_there || history.removed.contains(words[2].as_bytes()), "{words:?} is lost");
+        }
+    }
+}
+
+#[test]
+fn regions_that_see_everything_are_one_plain_server() {
+    for seed in seeds(2000) {
+        let (mut history, mut plain) = (History::new(seed, None), Maps::default());
+        // Floating-point sums depend on their order.
+        history.commands.retain(|command| !command.contains('.'));
+        history.world.sites.values_mut().for_each(|site| site.skew_ms = 0);
+        for _ in 0..25 {
+            history.world.now_ms += history.rng.pick(&[0, 1, 30]);
+            let (at, line) = (history.rng.pick(&history.world.numbers()), history.line());
+            let now_ms = super::world::START_MS + history.world.now_ms;
+            plain.0.retain(|_, entry| entry.expiry_ms.is_none_or(|at| at > now_ms));
+            run_plain(&mut plain, &line);
+            history.world.run(at, &line);
+            history.world.settle(history.rng.percent(50));
+            history.note(format!("{line} in {at}"));
+            assert_eq!(*history.world.agreed(), plain);
+        }
+        let counts = &history.world.counts;
+        assert_eq!((counts.conflicts, counts.type_conflicts, counts.revived), (0, 0, 0));
+    }
+}

@@ -1,0 +1,200 @@
+//! What happens when two regions write at once, row by row.
+
+use super::world::{World, region};
+use crate::{Cursor, Refusal, RegionSet};
+use proto::WallMs;
+
+/// What was written before, what one region writes, what another writes later without having seen it, and what `k` is then.
+/// `WAIT` lets 100 ms pass.
+const ROWS: &[(&str, &str, &str, &str)] = &[
+    ("", "SET k a", "SET k b", "b"),
+    ("SET k 10", "INCRBY k 7", "INCRBY k 3", "20"),
+    ("", "INCRBY k 1.5", "INCRBY k -0.25", "1.25"),
+    ("INCRBY k 1", "SET k 100", "INCRBY k 5", "105"),
+    ("INCRBY k 1", "INCRBY k 5", "SET k 100", "105"),
+    ("", "SET k text", "INCRBY k 5", "text"),
+    ("SET k a", "DEL k", "SET k b", "b"),
+    ("SET k a", "SET k b", "DEL k", "b"),
+    ("SET k a", "DEL k", "SET other b", "-"),
+    ("SET k 10", "DEL k", "INCRBY k 5", "5"),
+    ("INCRBY k 10", "INCRBY k 5", "DEL k", "5"),
+    ("SET k a", "EXPIREAT k 9000", "EXPIREAT k 5000", "a until 5000"),
+    ("SET k a; EXPIREAT k 9000", "EXPIREAT k 5000", "PERSIST k", "a"),
+    ("SET k a; EXPIREAT k 50", "EXPIREAT k 5000", "WAIT", "a until 5000"),
+    ("SET k a; EXPIREAT k 50", "SET k b", "WAIT", "b"),
+    ("INCRBY k 4; EXPIREAT k 50", "PERSIST k", "WAIT", "4"),
+    ("INCRBY k 4; EXPIREAT k 50", "PERSIST k", "WAIT; INCRBY k 1", "5"),
+    ("HSET k f 1; HINCRBY k g 2; EXPIREAT k 50", "PERSIST k", "WAIT", "f=1 g=2"),
+    ("HSET k f 1; EXPIREAT k 50", "SET other b", "WAIT; HSET k g 2", "g=2"),
+    ("HSET k f 1; EXPIREAT k 5000", "DEL k", "HSET k g 2", "g=2 until 5000"),
+    ("SADD k a; EXPIREAT k 5000", "SADD k b", "SREM k a", "b until 5000"),
+    ("", "SADD k m", "SET k v", "v"),
+    ("", "SET k v", "SADD k m; SADD k n", "m n"),
+    ("SADD k a", "SET k v", "SET other b", "v"),
+    ("SADD k a; SADD other b", "RENAME other k", "SADD k c", "b c"),
+    ("SADD k a", "SADD k b", "FLUSHALL", "b"),
+    ("SADD k m", "SREM k m; SADD k m", "SREM k m", "m"),
+    ("SADD k m", "SREM k m", "SADD k m", "-"),
+    ("", "HSET k f a", "HSET k f b", "f=b"),
+    ("", "HSET k f a", "HSET k g b", "f=a g=b"),
+    ("HSET k f a", "HSET k f b", "HDEL k f", "f=b"),
+    ("HSET k f 10; HSET k g 1", "DEL k", "HINCRBY k f 2", "f=2"),
+    ("HSET k f 10", "DEL k; HINCRBY k f 2", "SET other b", "f=2"),
+    ("", "ZADD k 1 m", "ZADD k 2 m", "m=2"),
+    ("ZADD k 1 m", "ZADD k 10 m", "ZINCRBY k 2 m", "m=12"),
+    ("ZADD k 1 m", "ZREM k m", "ZINCRBY k 2 m", "m=2"),
+];
+
+fn run_all(world: &mut World, at: u8, lines: &str) {
+    for line in lines.split("; ").filter(|line| !line.is_empty()) {
+        world.now_ms += if line == "WAIT" { 100 } else { 1 };
+        if line == "WAIT" { world.expire(at) } else { world.run(at, line) }
+    }
+}
+
+#[test]
+fn every_row_holds_in_both_orders_with_and_without_records() {
+    for (before, first, second, expected) in ROWS {
+        for (one, other, forgets) in [(0, 1, false), (0, 1, true), (1, 0, false), (1, 0, true)] {
+            let mut world = World::new(3);
+            run_all(&mut world, 2, before);
+            world.settle(forgets);
+            run_all(&mut world, one, first);
+            run_all(&mut world, other, second);
+            world.settle(true);
+            let row = format!("{before} | {first} in {one} | {second} in {other}, forgets: {forgets}");
+            assert_eq!(world.agreed().text("k"), *expected, "{row}");
+        }
+    }
+}
+
+#[test]
+fn a_write_behind_one_from_a_clock_that_is_ahead_wins() {
+    let mut world = World::new(2);
+    world.site(0).skew_ms = 600_000;
+    world.run(0, "SET k first");
+    world.send(0, 1, RegionSet::default(), usize::MAX);
+    world.deliver(0, 1, false);
+    world.run(1, "SET k second");
+    world.settle(true);
+    assert_eq!(world.agreed().text("k"), "second");
+}
+
+#[test]
+fn a_field_that_a_removal_has_not_seen_keeps_its_record_as_long_as_the_removal() {
+    let mut world = World::new(2);
+    world.run(0, "HSET k old 1");
+    world.settle(true);
+    run_all(&mut world, 0, "DEL k");
+    run_all(&mut world, 1, "HSET k f 10");
+    world.flow(1, 0, RegionSet::default());
+    run_all(&mut world, 1, "SET other 1");
+    world.flow(0, 1, RegionSet::default());
+    world.forget(1, usize::MAX);
+    run_all(&mut world, 1, "HINCRBY k f 1");
+    world.settle(true);
+    assert_eq!(world.agreed().text("k"), "f=11");
+}
+
+#[test]
+fn only_writes_that_have_not_seen_each_other_are_conflicts() {
+    let mut world = World::new(2);
+    for (at, forgets) in [(0, false), (1, false), (0, true), (1, true), (0, false)] {
+        world.run(at, &format!("SET k {at}"));
+        world.run(at, if forgets { "SADD other m" } else { "SET other v" });
+        world.run(at, "DEL other");
+        world.settle(forgets);
+    }
+    assert_eq!((world.counts.conflicts, world.counts.type_conflicts), (0, 0));
+    world.run(0, "SET k a");
+    world.run(1, "SET k b");
+    world.settle(true);
+    assert_eq!(world.counts.conflicts, 1);
+}
+
+#[test]
+fn a_key_that_was_written_often_is_sent_once_and_leaves_no_record() {
+    let mut world = World::new(2);
+    (0..1000).for_each(|n| world.run(0, &format!("SET k {n}")));
+    world.settle(true);
+    // The value and its expiry time.
+    assert_eq!((world.counts.records_sent, world.agreed().text("k")), (2, "999".into()));
+    assert!(world.sites.values().all(|site| site.primary.ledger.is_empty()));
+}
+
+#[test]
+fn a_change_or_the_removal_of_a_large_collection_is_one_record() {
+    let mut world = World::new(2);
+    (0..1000).for_each(|n| world.run(0, &format!("SADD k {n}")));
+    for line in ["SADD k new", "DEL k"] {
+        world.settle(true);
+        let before = world.counts.records_sent;
+        world.run(1, line);
+        world.settle(true);
+        assert_eq!(world.counts.records_sent - before, 1, "{line}");
+    }
+    assert_eq!(world.agreed().text("k"), "-");
+}
+
+#[test]
+fn batches_keep_to_their_size() {
+    let mut world = World::new(2);
+    (0..1000).for_each(|n| world.run(0, &format!("HSET k {n} {}", "v".repeat(100))));
+    let (site, mut cursor) = (&world.sites[&0], Cursor::new(Default::default()));
+    let next = || {
+        site.primary.ledger.next_batch(
+            &site.primary.maps,
+            &site.members,
+            &mut cursor,
+            RegionSet::default(),
+            1000,
+        )
+    };
+    let batches: Vec<_> = std::iter::from_fn(next).collect();
+    assert!(batches.iter().all(|batch| batch.records() <= 10));
+    assert_eq!(batches.iter().map(|batch| batch.records()).sum::<usize>(), 1001);
+    assert_eq!(batches.iter().position(|batch| batch.is_last()), Some(batches.len() - 1));
+}
+
+#[test]
+fn changes_go_round_a_link_that_is_cut() {
+    let mut world = World::new(3);
+    world.run(0, "SET k a");
+    world.flow(0, 1, RegionSet::default());
+    world.flow(1, 2, RegionSet::default());
+    assert_eq!(world.sites[&2].primary.maps.text("k"), "-");
+    world.flow(1, 2, RegionSet::default().with(region(0)));
+    assert_eq!(world.agreed().text("k"), "a");
+}
+
+#[test]
+fn nothing_is_forgotten_while_a_region_is_away_and_not_given_up() {
+    let mut world = World::new(3);
+    world.run(2, "SET told 1");
+    world.flow(2, 0, RegionSet::default());
+    world.lose(2);
+    world.run(1, "SET k a");
+    world.settle(true);
+    assert_eq!(world.counts.forgotten, 0);
+    (0..2).for_each(|at| world.give_up(at, 2));
+    world.settle(true);
+    assert_eq!(world.agreed().text("told"), "1");
+    assert!(world.sites.values().all(|site| site.primary.ledger.is_empty()));
+}
+
+#[test]
+fn batches_of_strangers_and_of_lost_regions_are_refused() {
+    let mut world = World::new(2);
+    world.run(1, "SET k a");
+    let (sender, mut cursor) = (world.lose(1), Cursor::new(Default::default()));
+    let (ledger, maps) = (&sender.primary.ledger, &sender.primary.maps);
+    let batch = ledger.next_batch(maps, &sender.members, &mut cursor, RegionSet::default(), 1000).unwrap();
+    world.site(0).members.others = RegionSet::default();
+    for refusal in [Refusal::Unknown, Refusal::Lost] {
+        let site = world.site(0);
+        let copy = &mut site.primary;
+        assert_eq!(copy.ledger.receive(&mut copy.maps, &site.members, &batch, WallMs(0)), Err(refusal));
+        assert!(copy.ledger.is_empty() && copy.maps.0.is_empty());
+        world.give_up(0, 1);
+    }
+}

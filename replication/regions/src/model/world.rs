@@ -1,0 +1,224 @@
+//! One slot in several regions, each with a second copy, and the links between them.
+
+use super::commands::{Change, changes};
+use super::maps::Maps;
+use crate::{Batch, Cursor, Members, Region, RegionLedger, RegionSet};
+use proto::WallMs;
+use std::collections::{BTreeMap, VecDeque};
+
+pub const START_MS: i64 = 1_800_000_000_000;
+
+#[derive(Clone, Default)]
+pub struct Copy {
+    pub ledger: RegionLedger,
+    pub maps: Maps,
+    /// The lines that have changed something here.
+    pub lines: Vec<String>,
+}
+
+pub struct Site {
+    pub members: Members,
+    pub primary: Copy,
+    /// What a failover goes back to.
+    replica: Copy,
+    /// How far its clock is ahead.
+    pub skew_ms: i64,
+}
+
+struct Link {
+    cursor: Cursor,
+    on_the_way: VecDeque<Batch>,
+}
+
+/// What has happened, so that a test knows that it has tried something.
+#[derive(Default, Debug)]
+pub struct Counts {
+    pub records_sent: usize,
+    pub forgotten: usize,
+    pub conflicts: usize,
+    pub type_conflicts: usize,
+    pub revived: usize,
+}
+
+pub struct World {
+    pub sites: BTreeMap<u8, Site>,
+    /// The connections that are open.
+    links: BTreeMap<(u8, u8), Link>,
+    pub now_ms: i64,
+    pub counts: Counts,
+}
+
+pub fn region(number: u8) -> Region {
+    Region::new(number).unwrap()
+}
+
+impl World {
+    pub fn new(count: u8) -> World {
+        let all: RegionSet = (0..count).map(region).collect();
+        let site = |number| Site {
+            members: Members {
+                me: region(number),
+                others: all.without(region(number)),
+                lost: RegionSet::default(),
+            },
+            primary: Copy::default(),
+            replica: Copy::default(),
+            skew_ms: 0,
+        };
+        let sites = (0..count).map(|number| (number, site(number))).collect();
+        World { sites, links: BTreeMap::new(), now_ms: 0, counts: Counts::default() }
+    }
+
+    pub fn site(&mut self, number: u8) -> &mut Site {
+        self.sites.get_mut(&number).unwrap()
+    }
+    pub fn numbers(&self) -> Vec<u8> {
+        self.sites.keys().copied().collect()
+    }
+    pub fn pairs(&self) -> Vec<(u8, u8)> {
+        let others = |from| self.sites.keys().filter(move |to| **to != from).map(move |to| (from, *to));
+        self.sites.keys().flat_map(|from| others(*from)).collect()
+    }
+    fn now(&self, at: u8) -> WallMs {
+        WallMs(START_MS + self.now_ms + self.sites[&at].skew_ms)
+    }
+
+    pub fn run(&mut self, at: u8, line: &str) {
+        self.expire(at);
+        let now = self.now(at);
+        let Copy { ledger, maps, lines } = &mut self.site(at).primary;
+        let changes = changes(maps, line);
+        lines.extend((!changes.is_empty()).then(|| line.to_string()));
+        let mut write = ledger.write(maps, region(at), now);
+        for (key, change) in changes {
+            match change {
+                Change::Put(kind, name, value) => write.put(&key, kind, &name, &value),
+                Change::Add(kind, name, amount) => _ = write.add(&key, kind, &name, amount),
+                Change::Remove(kind, name) => write.remove(&key, kind, &name),
+                Change::Delete => write.delete(&key),
+                Change::Expiry(at_ms) => write.set_expiry(&key, at_ms),
+            }
+        }
+    }
+
+    pub fn expire(&mut self, at: u8) {
+        let now = self.now(at);
+        let Copy { ledger, maps, .. } = &mut self.site(at).primary;
+        let due = maps.0.iter().filter(|(_, entry)| entry.expiry_ms.is_some_and(|at| at <= now.0));
+        let due: Vec<Vec<u8>> = due.map(|(key, _)| key.clone()).collect();
+        due.iter().for_each(|key| ledger.write(maps, region(at), now).expire(key));
+    }
+
+    pub fn forget(&mut self, at: u8, records_max: usize) {
+        let Site { primary, members, .. } = self.site(at);
+        let before = primary.ledger.len();
+        primary.ledger.forget(members, records_max);
+        self.counts.forgotten += before - self.sites[&at].primary.ledger.len();
+    }
+
+    /// Makes a region's state survive a failover.
+    pub fn replicate(&mut self, at: u8) {
+        let site = self.site(at);
+        site.replica = site.primary.clone();
+    }
+    pub fn fail_over(&mut self, at: u8) {
+        let site = self.site(at);
+        site.primary = site.replica.clone();
+        self.links.retain(|(from, to), _| *from != at && *to != at);
+    }
+    pub fn disconnect(&mut self, from: u8, to: u8) {
+        self.links.remove(&(from, to));
+    }
+
+    /// Puts a batch on its way, and connects first if need be. False: there was no news.
+    pub fn send(&mut self, from: u8, to: u8, detours: RegionSet, bytes_max: usize) -> bool {
+        let (sender, receiver) = (&self.sites[&from], &self.sites[&to]);
+        if !sender.members.others.contains(region(to)) {
+            return false;
+        }
+        let connect =
+            || Link { cursor: Cursor::new(receiver.primary.ledger.positions()), on_the_way: VecDeque::new() };
+        let link = self.links.entry((from, to)).or_insert_with(connect);
+        let Copy { ledger, maps, .. } = &sender.primary;
+        let detours = detours.without(region(to));
+        let Some(batch) = ledger.next_batch(maps, &sender.members, &mut link.cursor, detours, bytes_max)
+        else {
+            return false;
+        };
+        self.counts.records_sent += batch.records();
+        link.on_the_way.push_back(batch);
+        self.replicate(from); // R6
+        true
+    }
+
+    /// False: no batch was on its way. `is_repeated`: it stays on its way, and comes again.
+    pub fn deliver(&mut self, from: u8, to: u8, is_repeated: bool) -> bool {
+        let Some(link) = self.links.get_mut(&(from, to)) else { return false };
+        let batch = if is_repeated { link.on_the_way.front().cloned() } else { link.on_the_way.pop_front() };
+        let (Some(batch), now) = (batch, self.now(to)) else { return false };
+        let Site { primary, members, .. } = self.site(to);
+        match primary.ledger.receive(&mut primary.maps, members, &batch, now) {
+            Ok(received) => {
+                let of_types = received.conflicts.iter().filter(|conflict| conflict.name.is_none()).count();
+                self.counts.type_conflicts += of_types;
+                self.counts.conflicts += received.conflicts.len() - of_types;
+                self.counts.revived += received.revived;
+            }
+            Err(_) => self.disconnect(from, to),
+        }
+        true
+    }
+
+    /// Sends and delivers all that one region has for another. False: there was nothing.
+    pub fn flow(&mut self, from: u8, to: u8, detours: RegionSet) -> bool {
+        let is_sent = self.send(from, to, detours, usize::MAX);
+        std::iter::from_fn(|| self.deliver(from, to, false).then_some(())).count() > 0 || is_sent
+    }
+
+    /// Lets all links work until none has news. `forgets`: regions forget what they may.
+    pub fn settle(&mut self, forgets: bool) {
+        const ROUNDS_MAX: usize = 30;
+        for _ in 0..ROUNDS_MAX {
+            let flows = self
+                .pairs()
+                .into_iter()
+                .filter(|(from, to)| self.flow(*from, *to, RegionSet::default()))
+                .count();
+            self.numbers().into_iter().filter(|_| forgets).for_each(|at| self.forget(at, usize::MAX));
+            if flows == 0 {
+                return;
+            }
+        }
+        panic!("the regions never stop sending");
+    }
+
+    /// A new region gets the slot from `source`.
+    pub fn fill(&mut self, new: u8, source: u8) {
+        self.replicate(source);
+        let from = &self.sites[&source];
+        let ledger = from.primary.ledger.copy_for_new_region(region(source));
+        let copy = Copy { ledger, maps: from.primary.maps.clone(), lines: Vec::new() };
+        let others = from.members.others.with(region(source)).without(region(new));
+        let members = Members { me: region(new), others, lost: from.members.lost };
+        self.sites.insert(new, Site { members, primary: copy.clone(), replica: copy, skew_ms: 0 });
+    }
+
+    /// A region is gone with what it had not sent, and with what was on its way.
+    pub fn lose(&mut self, number: u8) -> Site {
+        self.links.retain(|(from, to), _| *from != number && *to != number);
+        self.sites.remove(&number).unwrap()
+    }
+    pub fn give_up(&mut self, at: u8, lost: u8) {
+        let members = &mut self.site(at).members;
+        (members.others, members.lost) =
+            (members.others.without(region(lost)), members.lost.with(region(lost)));
+    }
+
+    /// What all regions hold. Panics if they differ.
+    pub fn agreed(&self) -> &Maps {
+        let mut all = self.sites.iter().map(|(number, site)| (number, &site.primary.maps));
+        let (_, first) = all.next().unwrap();
+        all.for_each(|(number, maps)| assert_eq!(first, maps, "region {number} differs"));
+        first
+    }
+}

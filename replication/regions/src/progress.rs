@@ -1,0 +1,75 @@
+//! How far the regions are with one slot: its clock, the positions, and the cut.
+
+use crate::region::ByRegion;
+use crate::{Members, Region, RegionSet, Stamp};
+use proto::WallMs;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Progress {
+    /// No stamp that the slot has given or received is above it. Only changes move it, so an idle slot has nothing to report.
+    clock: Stamp,
+    /// The slot has all changes of each other region up to here.
+    positions: ByRegion<Stamp>,
+    /// Each other region has reported that it has the changes of all up to here.
+    reports: ByRegion<Stamp>,
+    /// The lost regions of which each other region has passed on all that it has.
+    passed_on: ByRegion<RegionSet>,
+    cut: Stamp,
+}
+
+impl Progress {
+    pub fn clock(&self) -> Stamp {
+        self.clock
+    }
+    pub fn cut(&self) -> Stamp {
+        self.cut
+    }
+    pub fn positions(&self) -> &ByRegion<Stamp> {
+        &self.positions
+    }
+
+    pub fn next_stamp(&mut self, me: Region, now: WallMs) -> Stamp {
+        let stamp = self.clock.next(me, now);
+        self.observe(stamp);
+        stamp
+    }
+    pub fn observe(&mut self, stamp: Stamp) {
+        self.clock = self.clock.max(stamp.closed());
+    }
+
+    /// Whether the slot has this change already, or a later one of the same item (R7).
+    pub fn has(&self, me: Region, change: Stamp) -> bool {
+        change.region() == me || change <= self.positions.of(change.region()).max(self.cut)
+    }
+
+    pub fn advance(&mut self, region: Region, position: Stamp) {
+        self.positions.raise(region, position);
+        self.observe(position);
+    }
+    pub fn take_report(&mut self, from: Region, has_all: Stamp, passed_on: RegionSet) {
+        self.reports.raise(from, has_all);
+        self.passed_on.set(from, self.passed_on.get(from).unwrap_or_default().union(passed_on));
+    }
+
+    /// The slot has the changes of all regions up to this stamp.
+    pub fn has_all(&self, members: &Members) -> Stamp {
+        let has_passed_on = |other| self.passed_on.get(other).unwrap_or_default().contains_all(members.lost);
+        let awaited = match members.others.iter().all(has_passed_on) {
+            true => members.others,
+            false => members.others.union(members.lost),
+        };
+        awaited.iter().map(|region| self.positions.of(region)).fold(self.clock, Stamp::min)
+    }
+
+    pub fn renew_cut(&mut self, members: &Members) {
+        let reports = members.others.iter().map(|region| self.reports.of(region));
+        self.cut = self.cut.max(reports.fold(self.has_all(members), Stamp::min));
+    }
+
+    /// For a copy of the slot in a new region. `source` has made it.
+    pub fn copied(&self, source: Region) -> Progress {
+        let mut positions = self.positions.clone();
+        positions.set(source, self.clock);
+        Progress { clock: self.clock, positions, cut: self.cut, ..Progress::default() }
+    }
+}

@@ -1,0 +1,191 @@
+//! Merges a batch from another region into the ledger and the keyspace.
+
+use crate::address::{Address, Part};
+use crate::item::Item;
+use crate::{Batch, Kind, Members, RegionLedger, Stamp, Values, Write};
+use proto::WallMs;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// What a batch has caused beside its changes.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Received {
+    pub conflicts: Vec<Conflict>,
+    /// Items that had expired elsewhere and were written again here.
+    pub revived: usize,
+}
+
+/// A write that has lost against one which had not seen it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Conflict {
+    pub key: Vec<u8>,
+    /// The name of the item. `None`: the key has got two types.
+    pub name: Option<Vec<u8>>,
+    pub winner: Stamp,
+    pub loser: Stamp,
+}
+
+/// Why a batch was not taken. Nothing has changed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Refusal {
+    /// This region does not count the sender yet. The sender is to connect again later.
+    Unknown,
+    /// The sender was given up. The others may have forgotten what it lacks.
+    Lost,
+}
+
+impl RegionLedger {
+    /// Takes the next batch of a connection. It may cause writes of this region.
+    pub fn receive(
+        &mut self,
+        values: &mut dyn Values,
+        members: &Members,
+        batch: &Batch,
+        now: WallMs,
+    ) -> Result<Received, Refusal> {
+        if !members.others.contains(batch.from) {
+            return Err(if members.lost.contains(batch.from) { Refusal::Lost } else { Refusal::Unknown });
+        }
+        self.progress.observe(batch.newest());
+        let mut by_key: BTreeMap<&Arc<[u8]>, Vec<(&Address, &Item)>> = BTreeMap::new();
+        for (address, item) in &batch.records {
+            if !item.changes.iter().all(|(_, change)| self.progress.has(members.me, change)) {
+                by_key.entry(&address.key).or_default().push((address, item));
+            }
+        }
+        let write = self.write(values, members.me, now);
+        let mut merge = Merge { write, senders_cut: batch.cut, received: Received::default() };
+        by_key.into_iter().for_each(|(key, records)| merge.key(key, &records));
+        let received = merge.received;
+        if let Some(report) = &batch.report {
+            report.positions.iter().for_each(|(region, position)| self.progress.advance(region, position));
+            self.progress.take_report(batch.from, report.has_all, report.passed_on);
+        }
+        Ok(received)
+    }
+}
+
+struct Merge<'a> {
+    write: Write<'a>,
+    senders_cut: Stamp,
+    received: Received,
+}
+
+impl Merge<'_> {
+    fn key(&mut self, key: &Arc<[u8]>, records: &[(&Address, &Item)]) {
+        let (kind_before, expiry_before) = (self.write.values.kind(key), self.write.values.expiry(key));
+        for (address, clear) in records {
+            if let Part::Clear(kind) = address.part {
+                self.clear(key, kind, clear);
+            }
+        }
+        // Items of the kind that the key has come first: they may be what removes it.
+        let mut by_kind: BTreeMap<(bool, Kind), Vec<(Address, Item)>> = BTreeMap::new();
+        for (address, item) in records {
+            if let Part::Item(kind, _) = address.part {
+                let merged = ((*address).clone(), self.merged(address, kind, item));
+                by_kind.entry((Some(kind) != kind_before, kind)).or_default().push(merged);
+            }
+        }
+        by_kind.into_iter().for_each(|((_, kind), items)| self.show(key, kind, items));
+        let Write { ledger, values, .. } = &mut self.write;
+        if let Some((address, expiry)) = records.iter().find(|(address, _)| address.part == Part::Expiry) {
+            ledger.change((*address).clone(), |own| own.merge(expiry));
+        }
+        match values.kind(key) {
+            Some(_) => values.set_expiry(key, ledger.recorded_expiry(key).unwrap_or(expiry_before)),
+            None => ledger.keep_expiry(key, expiry_before),
+        }
+    }
+
+    /// The state of an item here, merged with that from elsewhere.
+    fn merged(&mut self, address: &Address, kind: Kind, other: &Item) -> Item {
+        let mut own = self.write.ledger.state(address, self.write.values);
+        self.note_conflict(address, &own, other);
+        self.revive_if_prolonged(&address.key, kind, &mut own, other);
+        own.merge(other);
+        own
+    }
+
+    /// Writes an item again that `removal` would remove by an expiry time which this region has replaced (R14).
+    fn revive_if_prolonged(&mut self, key: &Arc<[u8]>, kind: Kind, own: &mut Item, removal: &Item) {
+        if own.is_live() && removal.version > own.version && self.has_prolonged(key, removal) {
+            let (shown, stamp) = (self.write.shown(kind, own), self.write.stamp());
+            own.write(removal.version.revived(self.write.me), shown, stamp);
+            self.received.revived += 1;
+        }
+    }
+
+    fn has_prolonged(&self, key: &Arc<[u8]>, removal: &Item) -> bool {
+        let Write { ledger, me, now, .. } = &self.write;
+        let Some(known) = removal.expired.filter(|_| removal.version.is_removed()) else { return false };
+        let written = ledger.record(&Address::expiry(key)).map(|expiry| expiry.version.stamp);
+        written.is_some_and(|stamp| stamp > known && stamp.region() == *me)
+            && ledger.recorded_expiry(key).flatten().is_none_or(|at_ms| at_ms > now.0)
+    }
+
+    fn note_conflict(&mut self, address: &Address, own: &Item, other: &Item) {
+        let (winner, loser) = if own.version > other.version { (own, other) } else { (other, own) };
+        let lost = loser.version.stamp;
+        let is_unseen =
+            lost > winner.changes.of(lost.region()).max(self.senders_cut).max(self.write.ledger.cut());
+        if is_unseen && own.is_written && other.is_written && own.value != other.value {
+            let (key, name) = (address.key.to_vec(), Some(address.name().to_vec()));
+            self.received.conflicts.push(Conflict { key, name, winner: winner.version.stamp, loser: lost });
+        }
+    }
+
+    /// R11. It takes as long as the key has records, unless it is refused.
+    fn clear(&mut self, key: &Arc<[u8]>, kind: Kind, clear: &Item) {
+        let is_here = self.write.values.kind(key) == Some(kind);
+        let mut addresses: Vec<Address> =
+            self.write.ledger.items(key, kind).map(|(address, _)| address.clone()).collect();
+        if is_here && self.has_prolonged(key, clear) {
+            let all = self.write.values.names(key).into_iter().map(|name| Address::item(key, kind, &name));
+            addresses.extend(all.filter(|address| self.write.ledger.record(address).is_none()));
+        }
+        let mut items = Vec::with_capacity(addresses.len());
+        for address in addresses {
+            let mut item = self.write.ledger.state(&address, self.write.values);
+            self.revive_if_prolonged(key, kind, &mut item, clear);
+            item.merge_version(clear);
+            items.push((address, item));
+        }
+        if is_here {
+            self.write.values.delete(key);
+        }
+        self.write.ledger.change(Address::clear(key, kind), |own| own.merge(clear));
+        self.show(key, kind, items);
+    }
+
+    /// Puts states of one kind into the ledger and the keyspace.
+    fn show(&mut self, key: &Arc<[u8]>, kind: Kind, items: Vec<(Address, Item)>) {
+        let newest = items.iter().filter(|(_, item)| item.is_live()).map(|(_, item)| item.newest()).max();
+        let has_lost = newest.is_some_and(|newest| self.loses_to_other_kind(key, kind, newest));
+        for (address, item) in items {
+            let shown = self.write.shown(kind, &item);
+            self.write.ledger.change(address.clone(), |own| *own = item);
+            match shown {
+                Some(_) if has_lost => self.write.note_removal(address, None),
+                Some(value) => self.write.values.set(key, kind, address.name(), &value),
+                None if self.write.values.kind(key) == Some(kind) => {
+                    self.write.values.remove(key, address.name())
+                }
+                None => {}
+            }
+        }
+    }
+
+    /// Whether the key has another kind that was written after `newest`. One that was written before is removed (R12).
+    fn loses_to_other_kind(&mut self, key: &Arc<[u8]>, kind: Kind, newest: Stamp) -> bool {
+        let Some(other) = self.write.values.kind(key).filter(|other| *other != kind) else { return false };
+        let others =
+            self.write.ledger.items(key, other).map(|(_, item)| item.newest()).max().unwrap_or_default();
+        let (winner, loser) = (newest.max(others), newest.min(others));
+        self.received.conflicts.push(Conflict { key: key.to_vec(), name: None, winner, loser });
+        if others < newest {
+            self.write.remove_key(key, None);
+        }
+        others >= newest
+    }
+}

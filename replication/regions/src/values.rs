@@ -1,0 +1,41 @@
+//! The keys of a slot as a ledger sees them.
+
+use crate::Amount;
+
+/// The type of a value. The numbers are the caller's.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Kind {
+    /// The value is one item with an empty name, such as a string.
+    Whole(u8),
+    /// Each field or member is an item.
+    Collection(u8),
+}
+
+/// The keys of one slot, expired ones included. A key has one kind, and is there for as long as it has an item.
+pub trait Values {
+    fn kind(&self, key: &[u8]) -> Option<Kind>;
+    /// The value of an item. The key is there.
+    fn get(&self, key: &[u8], name: &[u8]) -> Option<Vec<u8>>;
+    /// The names of all items. The key is there.
+    fn names(&self, key: &[u8]) -> Vec<Vec<u8>>;
+    /// Unix time in ms. `None`: the key does not expire, or is not there.
+    fn expiry(&self, key: &[u8]) -> Option<i64>;
+
+    /// The key is of this kind, or is not there.
+    fn set(&mut self, key: &[u8], kind: Kind, name: &[u8], value: &[u8]);
+    /// Removes an item, if it is there. The key is there.
+    fn remove(&mut self, key: &[u8], name: &[u8]);
+    /// Removes a key that is there.
+    fn delete(&mut self, key: &[u8]);
+    /// The key is there.
+    fn set_expiry(&mut self, key: &[u8], at_ms: Option<i64>);
+
+    /// What a written value shows with increments on top of it. `None` counts as 0, and a value that is no number stays as it is.
+    /// All regions must compute the same.
+    fn sum(&self, kind: Kind, written: Option<&[u8]>, added: Amount) -> Vec<u8>;
+}
+
+/// The value of an item, if the key is of this kind.
+pub(crate) fn value_of(values: &dyn Values, key: &[u8], kind: Kind, name: &[u8]) -> Option<Vec<u8>> {
+    if values.kind(key) == Some(kind) { values.get(key, name) } else { None }
+}
