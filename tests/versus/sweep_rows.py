@@ -21,11 +21,16 @@ SCRIPTS = {
     "limiter_with_for": "-- One counter for each user.\n" + LIMITER,
     "three_hsets": "for i = 1, 3 do redis.call('HSET', KEYS[1], 'm' .. i, i) end",
     "lrange100": "return redis.call('LRANGE', KEYS[1], 0, 99)",
+    "job": "local job = cjson.decode(ARGV[1]) redis.call('HSET', KEYS[1], 'name', job.name, 'data', cjson.encode(job))",
+    "packed": "return #cmsgpack.unpack(cmsgpack.pack({'mail', {tries = 3, delay = 1000}, KEYS[1], {1, 2, 3}}))",
+    "bits": "return bit.band(bit.lshift(struct.unpack('>I4', struct.pack('>I4', #KEYS[1])), 4), 0xFFF)",
+    "words": "local a, b = string.match(ARGV[1], '(%a+)\":(%d+)') return string.format('%s %d', a:sub(1, 3), tonumber(b))",
 }
 WORDS = {
     **{name: [text] for name, text in SCRIPTS.items()},
     **{f"sha_{name}": [hashlib.sha1(text.encode()).hexdigest()] for name, text in SCRIPTS.items()},
     **{f"bytes{size}": ["x" * size] for size in (100, 16_000, 100_000)},
+    "mail": ['{"name":"mail","to":"a@example.org","tries":3}'],
     "library": [
         f"#!lua name=sweep\nredis.register_function('limiter', function(KEYS) {LIMITER} end)\n"
         "redis.register_function{function_name='get', flags={'no-writes'},"
@@ -129,6 +134,7 @@ ARRING @a 100 v | AROP @array 0 99 SUM | ARGREP @array 0 99 EXACT 50 | VADD @vec
 VSIM @vectors $vector | {VCARD,VDIM,VINFO,VRANDMEMBER} @vectors | {VEMB,VGETATTR,VISMEMBER,VLINKS} @vectors m5
 VSETATTR @vectors m5 $json | VRANGE @vectors - + 10
 {EVAL $limiter,EVALSHA $sha_limiter,EVALSHA $sha_limiter_with_for,EVALSHA $sha_three_hsets,FCALL limiter} 1 @a
+EVALSHA {$sha_job,$sha_packed,$sha_bits,$sha_words} 1 @a $mail
 FCALL_RO get 1 @text | {EVALSHA $sha_lrange100,EVALSHA_RO $sha_lrange100,EVAL_RO $lrange100} 1 @list1000
 SCRIPT {LOAD $limiter,EXISTS $sha_limiter} | MULTI; INCR @a; INCR @b; GET @text; {EXEC,DISCARD}
 WATCH @a; {UNWATCH,MULTI; INCR @a; EXEC} | FUNCTION {LIST,STATS} | {PUBLISH,SPUBLISH} nobody v | SUBSCRIBE c; UNSUBSCRIBE c

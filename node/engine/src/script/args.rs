@@ -76,13 +76,6 @@ impl Args {
         self.values.get(index).unwrap_or(&Value::Nil)
     }
 
-    /// The same arguments and a nil behind them.
-    pub fn with_nil(&self) -> Args {
-        let mut values = self.values.clone();
-        values.push(Value::Nil);
-        Args { name: self.name, values }
-    }
-
     /// What is wrong with argument `index`.
     pub fn error<T>(&self, index: usize, what: &str) -> Result<T, Fail> {
         Fail::at(format!("bad argument #{} to '{}' ({what})", index + 1, self.name))
@@ -121,24 +114,26 @@ impl Args {
     }
 }
 
-/// A number, or a text that is one. Texts follow Lua: space around it, and hexadecimal.
+/// A number, or a text that is one.
 pub fn to_number(value: &Value) -> Option<f64> {
     match value {
         Value::Integer(n) => Some(*n as f64),
         Value::Number(n) => Some(*n),
-        Value::String(s) => {
-            let bytes = s.as_bytes();
-            let text = std::str::from_utf8(&bytes).ok()?.trim();
-            let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
-            if let Some(hex) = unsigned.strip_prefix("0x").or(unsigned.strip_prefix("0X")) {
-                let number = u64::from_str_radix(hex, 16).ok()? as f64;
-                return Some(if text.starts_with('-') { -number } else { number });
-            }
-            let is_number = |c: u8| c.is_ascii_digit() || matches!(c, b'.' | b'e' | b'E' | b'+' | b'-');
-            text.bytes().all(is_number).then(|| text.parse().ok())?
-        }
+        Value::String(s) => number_of(&s.as_bytes()),
         _ => None,
     }
+}
+
+/// The number that a text is. Follows Lua: space around it, and hexadecimal.
+pub fn number_of(text: &[u8]) -> Option<f64> {
+    let text = std::str::from_utf8(text).ok()?.trim();
+    let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
+    if let Some(hex) = unsigned.strip_prefix("0x").or(unsigned.strip_prefix("0X")) {
+        let number = u64::from_str_radix(hex, 16).ok()? as f64;
+        return Some(if text.starts_with('-') { -number } else { number });
+    }
+    let is_number = |c: u8| c.is_ascii_digit() || matches!(c, b'.' | b'e' | b'E' | b'+' | b'-');
+    text.bytes().all(is_number).then(|| text.parse().ok())?
 }
 
 /// The bytes of a string, or of a number as Lua writes it.

@@ -2,10 +2,12 @@
 //!
 //! Settings that scripts change hold for the interpreter, as in Redis; each worker has its own.
 
-use super::args::{Answer, Args, Fail, function, one, to_number, type_name};
+use super::args::{Answer, Args, Fail, function, one};
+use super::direct::{self, Results, Seen, SharedResults, Stack, Step, Stop};
 use super::format::format_g;
 use super::pack::BYTES_MAX;
 use mlua::{Lua, MultiValue, Table, Value};
+use smallvec::SmallVec;
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -50,13 +52,11 @@ impl Default for Settings {
 /// Tables inside one another, unless a script sets it otherwise.
 const DEPTH_MAX: i64 = 1000;
 
-pub fn library(lua: &Lua) -> mlua::Result<Table> {
+pub fn library(lua: &Lua, results: &SharedResults) -> mlua::Result<Table> {
     let table = lua.create_table()?;
     let settings = Rc::new(RefCell::new(Settings::default()));
     type Setter = fn(&Lua, &Args, &mut Settings) -> Answer;
-    let functions: [(&'static str, Setter); 9] = [
-        ("encode", |lua, a, s| encode(lua, a, s)),
-        ("decode", |lua, a, s| decode(lua, a, s)),
+    let functions: [(&'static str, Setter); 7] = [
         ("encode_sparse_array", |lua, a, s| {
             at_most(a, 3)?;
             set_flag(a, 0, &mut s.converts_sparse)?;
@@ -102,16 +102,20 @@ pub fn library(lua: &Lua) -> mlua::Result<Table> {
     ];
     for (name, f) in functions {
         let settings = settings.clone();
-        // A setter changes a copy: `encode` may come back here through nothing, but a borrow must not outlive an error.
-        let run = move |lua: &Lua, args: &Args| {
-            let mut copy = *settings.borrow();
-            let answer = f(lua, args, &mut copy);
-            *settings.borrow_mut() = copy;
-            answer
-        };
+        let run = move |lua: &Lua, args: &Args| f(lua, args, &mut settings.borrow_mut());
         table.raw_set(name, function(lua, name, run)?)?;
     }
-    table.raw_set("new", function(lua, "new", |lua, _| one(lua, library(lua)?))?)?;
+    type Coder = fn(&mut Stack, &mut Results, &Settings) -> Result<(), Stop>;
+    for (name, f) in [("encode", encode as Coder), ("decode", decode)] {
+        let settings = settings.clone();
+        let run = move |stack: &mut Stack, results: &mut Results| match stack.args() {
+            1 => f(stack, results, &settings.borrow()),
+            _ => stack.bad_arg(0, "expected 1 argument"),
+        };
+        table.raw_set(name, direct::function(lua, results, name, run)?)?;
+    }
+    let results = results.clone();
+    table.raw_set("new", function(lua, "new", move |lua, _| one(lua, library(lua, &results)?))?)?;
     table.raw_set("null", Value::NULL)?;
     table.raw_set("_NAME", "cjson")?;
     table.raw_set("_VERSION", "2.1.0")?;
@@ -123,10 +127,6 @@ fn at_most(args: &Args, count: usize) -> Result<(), Fail> {
         true => args.error(count, "found too many arguments"),
         false => Ok(()),
     }
-}
-
-fn exactly_one(args: &Args) -> Result<(), Fail> {
-    if args.len() == 1 { Ok(()) } else { args.error(0, "expected 1 argument") }
 }
 
 fn set_number(args: &Args, index: usize, setting: &mut i64, min: i64) -> Result<(), Fail> {
@@ -174,120 +174,103 @@ fn encode_invalid(lua: &Lua, args: &Args, settings: &mut Settings) -> Answer {
 
 // Encoding.
 
-fn encode(lua: &Lua, args: &Args, settings: &mut Settings) -> Answer {
-    exactly_one(args)?;
-    let mut out = Vec::new();
-    put(&mut out, args.value(0), settings)?;
-    one(lua, lua.create_string(out)?)
+fn encode(stack: &mut Stack, results: &mut Results, settings: &Settings) -> Result<(), Stop> {
+    let value = stack.arg(0)?;
+    put(&mut results.bytes, stack, value, settings)?;
+    results.push(Step::String(results.bytes.len()))
 }
 
-fn refuse<T>(value: &Value, reason: &str) -> Result<T, Fail> {
-    Fail::at(format!("Cannot serialise {}: {reason}", type_name(value)))
+fn refuse<T>(value: Seen, reason: &str) -> Result<T, Stop> {
+    Stop::at(format!("Cannot serialise {}: {reason}", value.type_name()))
 }
 
 /// A table that is being written.
-enum Open {
-    Array { table: Table, next: i64, len: i64 },
-    Object { pairs: std::vec::IntoIter<(Value, Value)>, is_first: bool },
+struct Open {
+    table: direct::Table,
+    /// `None`: it is an object.
+    len: Option<i64>,
+    written: i64,
 }
 
 /// Writes a value. Tables inside one another stand in a list, not on the thread's stack.
-fn put(out: &mut Vec<u8>, value: &Value, settings: &Settings) -> Result<(), Fail> {
-    let mut open = Vec::new();
-    begin(out, value, settings, &mut open)?;
-    while let Some(last) = open.last_mut() {
+fn put(out: &mut Vec<u8>, stack: &mut Stack, value: Seen, settings: &Settings) -> Result<(), Stop> {
+    let mut open = SmallVec::<[Open; 8]>::new();
+    open.extend(begin(out, stack, value, settings, 1)?);
+    while let Some(Open { table, len, written }) = open.last_mut() {
         // A table may stand in another many times over.
         if out.len() > BYTES_MAX {
-            return Fail::at("not enough memory");
+            return Stop::at("not enough memory");
         }
-        let value = match last {
-            Open::Array { table, next, len } if *next <= *len => {
-                if *next > 1 {
-                    out.push(b',');
-                }
-                *next += 1;
-                table.raw_get(*next - 1)?
-            }
-            Open::Array { .. } => {
-                out.push(b']');
-                open.pop();
-                continue;
-            }
-            Open::Object { pairs, is_first } => match pairs.next() {
-                Some((key, value)) => {
-                    if !std::mem::take(is_first) {
-                        out.push(b',');
-                    }
-                    put_key(out, &key, settings)?;
-                    value
-                }
-                None => {
-                    out.push(b'}');
-                    open.pop();
-                    continue;
-                }
-            },
+        *written += 1;
+        let next = match *len {
+            Some(len) if *written > len => None,
+            Some(_) => Some((None, stack.element(*table, *written)?)),
+            None => stack.next_pair(*table)?.map(|(key, value)| (Some(key), value)),
         };
-        begin(out, &value, settings, &mut open)?;
+        let Some((key, value)) = next else {
+            out.push(if len.is_some() { b']' } else { b'}' });
+            open.pop();
+            continue;
+        };
+        if *written > 1 {
+            out.push(b',');
+        }
+        if let Some(key) = key {
+            put_key(out, key, settings)?;
+        }
+        if let Some(inner) = begin(out, stack, value, settings, open.len() as i64 + 1)? {
+            open.push(inner);
+        }
     }
     Ok(())
 }
 
 /// Writes a value that is no table, or the beginning of one.
-fn begin(out: &mut Vec<u8>, value: &Value, settings: &Settings, open: &mut Vec<Open>) -> Result<(), Fail> {
+fn begin(
+    out: &mut Vec<u8>,
+    stack: &mut Stack,
+    value: Seen,
+    settings: &Settings,
+    depth: i64,
+) -> Result<Option<Open>, Stop> {
     match value {
-        Value::String(s) => put_string(out, &s.as_bytes()),
-        Value::Integer(_) | Value::Number(_) => put_number(out, value, settings)?,
-        Value::Boolean(b) => out.extend_from_slice(if *b { b"true" } else { b"false" }),
-        Value::Nil => out.extend_from_slice(b"null"),
-        Value::Table(table) => {
-            let depth = open.len() as i64 + 1;
-            if depth > settings.encode_depth_max {
-                return Fail::at(format!("Cannot serialise, excessive nesting ({depth})"));
-            }
-            match array_len(table, settings)? {
-                Some(len) if len > 0 => {
-                    out.push(b'[');
-                    open.push(Open::Array { table: table.clone(), next: 1, len });
-                }
-                _ => {
-                    out.push(b'{');
-                    let pairs: mlua::Result<Vec<_>> = table.pairs::<Value, Value>().collect();
-                    open.push(Open::Object { pairs: pairs?.into_iter(), is_first: true });
-                }
-            }
+        Seen::String(bytes) => put_string(out, bytes),
+        Seen::Number(number) => put_number(out, number, settings)?,
+        Seen::Boolean(b) => out.extend_from_slice(if b { b"true" } else { b"false" }),
+        Seen::Nil | Seen::Null => out.extend_from_slice(b"null"),
+        Seen::Table(_) if depth > settings.encode_depth_max => {
+            return Stop::at(format!("Cannot serialise, excessive nesting ({depth})"));
         }
-        Value::LightUserData(data) if data.0.is_null() => out.extend_from_slice(b"null"),
-        _ => return refuse(value, "type not supported"),
+        Seen::Table(table) => {
+            let len = array_len(stack, table, settings)?.filter(|len| *len > 0);
+            out.push(if len.is_some() { b'[' } else { b'{' });
+            return Ok(Some(Open { table, len, written: 0 }));
+        }
+        Seen::Other(_) => return refuse(value, "type not supported"),
     }
-    Ok(())
+    Ok(None)
 }
 
-fn put_key(out: &mut Vec<u8>, key: &Value, settings: &Settings) -> Result<(), Fail> {
+fn put_key(out: &mut Vec<u8>, key: Seen, settings: &Settings) -> Result<(), Stop> {
     match key {
-        Value::Integer(_) | Value::Number(_) => {
+        Seen::Number(number) => {
             out.push(b'"');
-            put_number(out, key, settings)?;
-            out.extend_from_slice(b"\":");
+            put_number(out, number, settings)?;
+            out.push(b'"');
         }
-        Value::String(s) => {
-            put_string(out, &s.as_bytes());
-            out.push(b':');
-        }
+        Seen::String(bytes) => put_string(out, bytes),
         _ => return refuse(key, "table key must be a number or string"),
     }
+    out.push(b':');
     Ok(())
 }
 
 /// Length of a table that is an array; `None`: an object.
-fn array_len(table: &Table, settings: &Settings) -> Result<Option<i64>, Fail> {
+fn array_len(stack: &mut Stack, table: direct::Table, settings: &Settings) -> Result<Option<i64>, Stop> {
     let (mut max, mut items) = (0i64, 0i64);
-    for pair in table.pairs::<Value, Value>() {
-        match pair?.0 {
-            Value::Integer(key) if key >= 1 => max = max.max(key),
-            _ => return Ok(None),
-        }
-        items += 1;
+    while let Some((key, _)) = stack.next_pair(table)? {
+        let Some(index) = key.index() else { return stack.rewind(table).map(|()| None) };
+        (max, items) = (max.max(index), items + 1);
     }
     let is_sparse = settings.sparse_ratio > 0
         && max > items.saturating_mul(settings.sparse_ratio)
@@ -295,15 +278,14 @@ fn array_len(table: &Table, settings: &Settings) -> Result<Option<i64>, Fail> {
     match (is_sparse, settings.converts_sparse) {
         (false, _) => Ok(Some(max)),
         (true, true) => Ok(None),
-        (true, false) => Fail::at("Cannot serialise table: excessively sparse array"),
+        (true, false) => Stop::at("Cannot serialise table: excessively sparse array"),
     }
 }
 
-fn put_number(out: &mut Vec<u8>, value: &Value, settings: &Settings) -> Result<(), Fail> {
-    let number = to_number(value).expect("a number");
+fn put_number(out: &mut Vec<u8>, number: f64, settings: &Settings) -> Result<(), Stop> {
     if !number.is_finite() {
         match settings.encode_invalid {
-            Invalid::Refused => return refuse(value, "must not be NaN or Inf"),
+            Invalid::Refused => return refuse(Seen::Number(number), "must not be NaN or Inf"),
             Invalid::Null => {
                 out.extend_from_slice(b"null");
                 return Ok(());
@@ -341,17 +323,15 @@ fn put_string(out: &mut Vec<u8>, bytes: &[u8]) {
 
 // Decoding.
 
-fn decode(lua: &Lua, args: &Args, settings: &mut Settings) -> Answer {
-    exactly_one(args)?;
-    let text = args.bytes(0)?;
+fn decode(stack: &mut Stack, results: &mut Results, settings: &Settings) -> Result<(), Stop> {
+    let text = stack.bytes(0)?;
     if text.len() >= 2 && (text[0] == 0 || text[1] == 0) {
-        return Fail::at("JSON parser does not support UTF-16 or UTF-32");
+        return Stop::at("JSON parser does not support UTF-16 or UTF-32");
     }
-    let mut reader = Reader { lua, text: &text, at: 0, start: 0, settings };
-    let token = reader.token();
-    let value = reader.value(token)?;
+    let mut reader = Reader { results, text: &text, at: 0, start: 0, settings };
+    reader.value()?;
     match reader.token() {
-        Token::End => Ok(MultiValue::from_iter([value])),
+        Token::End => Ok(()),
         token => reader.unexpected("the end", &token),
     }
 }
@@ -361,7 +341,8 @@ enum Token {
     ObjectEnd,
     ArrayBegin,
     ArrayEnd,
-    String(Vec<u8>),
+    /// So many bytes were added to the results.
+    String(usize),
     Number(f64),
     Boolean(bool),
     Null,
@@ -391,7 +372,7 @@ impl Token {
 }
 
 struct Reader<'a> {
-    lua: &'a Lua,
+    results: &'a mut Results,
     text: &'a [u8],
     at: usize,
     /// Where the last token began, or where it went wrong.
@@ -408,8 +389,8 @@ impl Reader<'_> {
         self.start = self.at;
         Token::Error(what)
     }
-    fn unexpected<T>(&self, expected: &str, found: &Token) -> Result<T, Fail> {
-        Fail::at(format!("Expected {expected} but found {} at character {}", found.name(), self.start + 1))
+    fn unexpected<T>(&self, expected: &str, found: &Token) -> Result<T, Stop> {
+        Stop::at(format!("Expected {expected} but found {} at character {}", found.name(), self.start + 1))
     }
 
     fn token(&mut self) -> Token {
@@ -482,12 +463,12 @@ impl Reader<'_> {
 
     fn string(&mut self) -> Token {
         self.at += 1;
-        let mut out = Vec::new();
+        let start = self.results.bytes.len();
         loop {
             // What needs no attention goes at once.
             let rest = &self.text[self.at..];
             let plain = rest.iter().position(|c| matches!(c, b'"' | b'\\' | 0)).unwrap_or(rest.len());
-            out.extend_from_slice(&rest[..plain]);
+            self.results.bytes.extend_from_slice(&rest[..plain]);
             self.at += plain;
             match self.peek(0) {
                 b'"' => break,
@@ -504,7 +485,7 @@ impl Reader<'_> {
                 b'u' => match self.escape() {
                     Some((point, len)) => {
                         let mut buf = [0; 4];
-                        out.extend_from_slice(point.encode_utf8(&mut buf).as_bytes());
+                        self.results.bytes.extend_from_slice(point.encode_utf8(&mut buf).as_bytes());
                         self.at += len;
                         continue;
                     }
@@ -512,11 +493,11 @@ impl Reader<'_> {
                 },
                 _ => return self.error("invalid escape code"),
             };
-            out.push(plain);
+            self.results.bytes.push(plain);
             self.at += 2;
         }
         self.at += 1;
-        Token::String(out)
+        Token::String(self.results.bytes.len() - start)
     }
 
     /// The character of `\uXXXX` here, or of two of them, and their length.
@@ -537,92 +518,73 @@ impl Reader<'_> {
         Some((char::from_u32(point)?, 12))
     }
 
-    /// The value that begins with a token. Tables inside one another stand in a list, not on the thread's stack.
-    fn value(&mut self, token: Token) -> Result<Value, Fail> {
-        let mut open: Vec<Partial> = Vec::new();
-        let mut token = token;
+    /// Reads the next value. Tables inside one another stand in a list, not on the thread's stack.
+    fn value(&mut self) -> Result<(), Stop> {
+        // For each table that is open: the step that puts its next value into it.
+        let mut open = SmallVec::<[Step; 8]>::new();
+        let mut token = self.token();
         loop {
-            let mut value = match token {
-                Token::String(bytes) => Value::String(self.lua.create_string(bytes)?),
-                Token::Number(number) => Value::Number(number),
-                Token::Boolean(value) => Value::Boolean(value),
-                Token::Null => Value::NULL,
+            match token {
+                Token::String(len) => self.results.push(Step::String(len))?,
+                Token::Number(number) => self.results.push(Step::Number(number))?,
+                Token::Boolean(value) => self.results.push(Step::Boolean(value))?,
+                Token::Null => self.results.push(Step::Null)?,
                 Token::ObjectBegin | Token::ArrayBegin => {
                     let is_object = matches!(token, Token::ObjectBegin);
-                    let table = self.descend(open.len() as i64 + 1)?;
+                    self.descend(open.len() as i64 + 1)?;
                     token = self.token();
                     match (is_object, &token) {
-                        (true, Token::ObjectEnd) | (false, Token::ArrayEnd) => Value::Table(table),
+                        (true, Token::ObjectEnd) | (false, Token::ArrayEnd) => {}
                         (true, _) => {
-                            let key = self.key(token)?;
-                            open.push(Partial { table, key: Some(key), len: 0 });
+                            self.key(token)?;
+                            open.push(Step::SetPair);
                             token = self.token();
                             continue;
                         }
                         (false, _) => {
-                            open.push(Partial { table, key: None, len: 0 });
+                            open.push(Step::SetElement(1));
                             continue;
                         }
                     }
                 }
                 token => return self.unexpected("value", &token),
-            };
+            }
             // It belongs into the table that is open, and may end it, and so on.
             loop {
-                let Some(mut last) = open.pop() else { return Ok(value) };
-                last.add(value)?;
-                match (self.token(), last.key.is_some()) {
-                    (Token::Comma, true) => {
+                let Some(last) = open.last_mut() else { return Ok(()) };
+                self.results.push(*last)?;
+                match (self.token(), last) {
+                    (Token::Comma, Step::SetElement(index)) => *index += 1,
+                    (Token::Comma, _) => {
                         let token = self.token();
-                        last.key = Some(self.key(token)?);
+                        self.key(token)?;
                     }
-                    (Token::Comma, false) => {}
-                    (Token::ObjectEnd, true) | (Token::ArrayEnd, false) => {
-                        value = Value::Table(last.table);
+                    (Token::ObjectEnd, Step::SetPair) | (Token::ArrayEnd, Step::SetElement(_)) => {
+                        open.pop();
                         continue;
                     }
-                    (other, true) => return self.unexpected("comma or object end", &other),
-                    (other, false) => return self.unexpected("comma or array end", &other),
+                    (other, Step::SetPair) => return self.unexpected("comma or object end", &other),
+                    (other, _) => return self.unexpected("comma or array end", &other),
                 }
-                open.push(last);
                 break;
             }
             token = self.token();
         }
     }
 
-    fn descend(&self, depth: i64) -> Result<Table, Fail> {
+    fn descend(&mut self, depth: i64) -> Result<(), Stop> {
         if depth > self.settings.decode_depth_max {
             let at = self.at;
-            return Fail::at(format!("Found too many nested data structures ({depth}) at character {at}"));
+            return Stop::at(format!("Found too many nested data structures ({depth}) at character {at}"));
         }
-        Ok(self.lua.create_table()?)
+        self.results.push(Step::Table)
     }
 
-    fn key(&mut self, token: Token) -> Result<mlua::LuaString, Fail> {
-        let Token::String(key) = token else { return self.unexpected("object key string", &token) };
+    fn key(&mut self, token: Token) -> Result<(), Stop> {
+        let Token::String(len) = token else { return self.unexpected("object key string", &token) };
         match self.token() {
-            Token::Colon => Ok(self.lua.create_string(key)?),
+            Token::Colon => self.results.push(Step::String(len)),
             other => self.unexpected("colon", &other),
-        }
-    }
-}
-
-/// A table that is being read; an object has the key of its next value.
-struct Partial {
-    table: Table,
-    key: Option<mlua::LuaString>,
-    len: i64,
-}
-
-impl Partial {
-    fn add(&mut self, value: Value) -> mlua::Result<()> {
-        match &self.key {
-            Some(key) => self.table.raw_set(key, value),
-            None => {
-                self.len += 1;
-                self.table.raw_set(self.len, value)
-            }
         }
     }
 }

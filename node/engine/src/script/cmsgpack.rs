@@ -2,18 +2,20 @@
 //!
 //! Invariant: no length that the input claims makes room for anything; depth is bounded both ways.
 
-use super::args::{Answer, Args, Fail, function, one};
+use super::direct::{self, Results, Seen, SharedResults, Stack, Step, Stop};
 use super::pack::{BYTES_MAX, RESULTS_MAX};
-use mlua::{Lua, MultiValue, Table, Value};
+use mlua::{Lua, Table};
 
-pub fn library(lua: &Lua) -> mlua::Result<Table> {
-    let table = lua.create_table()?;
-    table.raw_set("pack", function(lua, "pack", pack)?)?;
-    table.raw_set("unpack", function(lua, "unpack", |lua, a| unpack(lua, &a.bytes(0)?, 0, 0))?)?;
-    let one_from = |lua: &Lua, a: &Args| unpack(lua, &a.bytes(0)?, 1, a.integer_or(1, 0)?);
-    table.raw_set("unpack_one", function(lua, "unpack_one", one_from)?)?;
-    let some = |lua: &Lua, a: &Args| unpack(lua, &a.bytes(0)?, a.integer(1)?, a.integer_or(2, 0)?);
-    table.raw_set("unpack_limit", function(lua, "unpack_limit", some)?)?;
+pub fn library(lua: &Lua, results: &SharedResults) -> mlua::Result<Table> {
+    let functions: [(&'static str, direct::Run); 4] = [
+        ("pack", pack),
+        ("unpack", |s, results| unpack(results, &s.bytes(0)?, 0, 0)),
+        ("unpack_one", |s, results| unpack(results, &s.bytes(0)?, 1, s.integer(1, Some(0))?)),
+        ("unpack_limit", |s, results| {
+            unpack(results, &s.bytes(0)?, s.integer(1, None)?, s.integer(2, Some(0))?)
+        }),
+    ];
+    let table = direct::library(lua, results, &functions)?;
     for (name, text) in [
         ("_NAME", "cmsgpack"),
         ("_VERSION", "lua-cmsgpack 0.4.0"),
@@ -30,58 +32,54 @@ const PACK_DEPTH_MAX: usize = 16;
 /// Values inside one another that are unpacked. Choice: some times what can be packed, and safe for the thread's stack.
 const UNPACK_DEPTH_MAX: usize = 100;
 
-fn pack(lua: &Lua, args: &Args) -> Answer {
-    if args.len() == 0 {
-        return Fail::at("bad argument #0 to 'pack' (MessagePack pack needs input.)");
+fn pack(stack: &mut Stack, results: &mut Results) -> Result<(), Stop> {
+    if stack.args() == 0 {
+        return Stop::at("bad argument #0 to 'pack' (MessagePack pack needs input.)");
     }
-    let mut out = Vec::new();
-    for value in args.all() {
-        put(&mut out, value, 0)?;
+    for index in 0..stack.args() {
+        let value = stack.arg(index)?;
+        put(&mut results.bytes, stack, value, 0)?;
     }
-    one(lua, lua.create_string(out)?)
+    results.push(Step::String(results.bytes.len()))
 }
 
-fn put(out: &mut Vec<u8>, value: &Value, depth: usize) -> Result<(), Fail> {
+fn put(out: &mut Vec<u8>, stack: &mut Stack, value: Seen, depth: usize) -> Result<(), Stop> {
     // A table may stand in another many times over.
     if out.len() > BYTES_MAX {
-        return Fail::at("not enough memory");
+        return Stop::at("not enough memory");
     }
     match value {
-        Value::String(s) => put_bytes(out, &s.as_bytes()),
-        Value::Boolean(b) => out.push(if *b { 0xC3 } else { 0xC2 }),
-        Value::Integer(n) => put_integer(out, *n),
-        Value::Number(n) => match *n == (*n as i64) as f64 && *n != 9223372036854775808.0 {
-            true => put_integer(out, *n as i64),
-            false => put_double(out, *n),
+        Seen::String(bytes) => put_bytes(out, bytes),
+        Seen::Boolean(b) => out.push(if b { 0xC3 } else { 0xC2 }),
+        Seen::Number(n) => match n == (n as i64) as f64 && n != 9223372036854775808.0 {
+            true => put_integer(out, n as i64),
+            false => put_double(out, n),
         },
-        Value::Table(table) if depth < PACK_DEPTH_MAX => put_table(out, table, depth)?,
+        Seen::Table(table) if depth < PACK_DEPTH_MAX => put_table(out, stack, table, depth)?,
         _ => out.push(0xC0),
     }
     Ok(())
 }
 
-fn put_table(out: &mut Vec<u8>, table: &Table, depth: usize) -> Result<(), Fail> {
+fn put_table(out: &mut Vec<u8>, stack: &mut Stack, table: direct::Table, depth: usize) -> Result<(), Stop> {
     // An array: whole numbers from 1 without a hole.
-    let (mut count, mut max, mut is_array) = (0usize, 0i64, true);
-    for pair in table.pairs::<Value, Value>() {
-        match pair?.0 {
-            Value::Integer(n) if n > 0 => max = max.max(n),
-            _ => is_array = false,
-        }
+    let (mut count, mut max) = (0usize, Some(0i64));
+    while let Some((key, _)) = stack.next_pair(table)? {
+        max = max.zip(key.index()).map(|(max, index)| max.max(index));
         count += 1;
     }
-    if is_array && max == count as i64 {
+    if max == Some(count as i64) {
         put_header(out, count, (0x90, 0xDC, 0xDD));
-        for i in 1..=count as i64 {
-            put(out, &table.raw_get(i)?, depth + 1)?;
+        for index in 1..=count as i64 {
+            let element = stack.element(table, index)?;
+            put(out, stack, element, depth + 1)?;
         }
         return Ok(());
     }
     put_header(out, count, (0x80, 0xDE, 0xDF));
-    for pair in table.pairs::<Value, Value>() {
-        let (key, value) = pair?;
-        put(out, &key, depth + 1)?;
-        put(out, &value, depth + 1)?;
+    while let Some((key, value)) = stack.next_pair(table)? {
+        put(out, stack, key, depth + 1)?;
+        put(out, stack, value, depth + 1)?;
     }
     Ok(())
 }
@@ -160,135 +158,118 @@ fn put_double(out: &mut Vec<u8>, n: f64) {
     }
 }
 
-fn unpack(lua: &Lua, data: &[u8], limit: i64, offset: i64) -> Answer {
+fn unpack(results: &mut Results, data: &[u8], limit: i64, offset: i64) -> Result<(), Stop> {
     let len = data.len();
     let is_all = limit == 0 && offset == 0;
     if offset < 0 || limit < 0 {
-        return Fail::at(format!("Invalid request to unpack with offset of {offset} and limit of {len}."));
+        return Stop::at(format!("Invalid request to unpack with offset of {offset} and limit of {len}."));
     }
     if offset > len as i64 {
-        return Fail::at(format!("Start offset {offset} greater than input length {len}."));
+        return Stop::at(format!("Start offset {offset} greater than input length {len}."));
     }
     let limit = if is_all { i64::MAX } else { limit };
-    let mut input = Input { data, at: offset as usize };
-    let mut results = Vec::new();
-    while input.at < len && (results.len() as i64) < limit {
-        if results.len() >= RESULTS_MAX {
-            return Fail::at(
+    let (mut input, mut count) = (Input { data, at: offset as usize, results }, 0);
+    while input.at < len && (count as i64) < limit {
+        if count >= RESULTS_MAX {
+            return Stop::at(
                 "stack overflow (too many return values at once; use unpack_one or unpack_limit instead.)",
             );
         }
-        results.push(input.value(lua, 0)?);
+        input.value(0)?;
+        count += 1;
     }
     if !is_all {
-        let next = if input.at == len { -1 } else { input.at as i64 };
-        results.insert(0, Value::Integer(next));
+        let next = if input.at == len { -1.0 } else { input.at as f64 };
+        results.steps.insert(0, Step::Number(next));
     }
-    Ok(MultiValue::from_vec(results))
+    Ok(())
 }
 
 struct Input<'a> {
     data: &'a [u8],
     at: usize,
+    results: &'a mut Results,
 }
 
 impl<'a> Input<'a> {
-    fn take(&mut self, len: usize) -> Result<&'a [u8], Fail> {
+    fn take(&mut self, len: usize) -> Result<&'a [u8], Stop> {
         let bytes = self.at.checked_add(len).and_then(|end| self.data.get(self.at..end));
-        let bytes = bytes.ok_or(Fail::At("Missing bytes in input.".into()))?;
+        let Some(bytes) = bytes else { return Stop::at("Missing bytes in input.") };
         self.at += len;
         Ok(bytes)
     }
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], Fail> {
+    fn array<const N: usize>(&mut self) -> Result<[u8; N], Stop> {
         Ok(self.take(N)?.try_into().expect("as many as were taken"))
     }
-    fn len16(&mut self) -> Result<usize, Fail> {
+    fn len16(&mut self) -> Result<usize, Stop> {
         Ok(u16::from_be_bytes(self.array()?).into())
     }
-    fn len32(&mut self) -> Result<usize, Fail> {
+    fn len32(&mut self) -> Result<usize, Stop> {
         Ok(u32::from_be_bytes(self.array()?) as usize)
     }
 
-    fn value(&mut self, lua: &Lua, depth: usize) -> Result<Value, Fail> {
+    fn value(&mut self, depth: usize) -> Result<(), Stop> {
         if depth > UNPACK_DEPTH_MAX {
-            return Fail::at("Bad data format in input.");
+            return Stop::at("Bad data format in input.");
         }
         let [kind] = self.array()?;
-        Ok(match kind {
-            0x00..=0x7F => Value::Integer(kind.into()),
-            0xE0..=0xFF => Value::Integer((kind as i8).into()),
-            0x80..=0x8F => self.map(lua, (kind & 0xF).into(), depth)?,
-            0x90..=0x9F => self.list(lua, (kind & 0xF).into(), depth)?,
-            0xA0..=0xBF => self.string(lua, (kind & 0x1F).into())?,
-            0xC0 => Value::Nil,
-            0xC2 => Value::Boolean(false),
-            0xC3 => Value::Boolean(true),
-            0xCA => Value::Number(f32::from_be_bytes(self.array()?).into()),
-            0xCB => Value::Number(f64::from_be_bytes(self.array()?)),
-            0xCC => Value::Integer(u8::from_be_bytes(self.array()?).into()),
-            0xCD => Value::Integer(u16::from_be_bytes(self.array()?).into()),
-            0xCE => Value::Integer(u32::from_be_bytes(self.array()?).into()),
+        let step = match kind {
+            0x00..=0x7F | 0xE0..=0xFF => Step::Number((kind as i8).into()),
+            0x80..=0x8F => return self.map((kind & 0xF).into(), depth),
+            0x90..=0x9F => return self.list((kind & 0xF).into(), depth),
+            0xA0..=0xBF => self.string((kind & 0x1F).into())?,
+            0xC0 => Step::Nil,
+            0xC2 => Step::Boolean(false),
+            0xC3 => Step::Boolean(true),
+            0xCA => Step::Number(f32::from_be_bytes(self.array()?).into()),
+            0xCB => Step::Number(f64::from_be_bytes(self.array()?)),
+            0xCC => Step::Number(u8::from_be_bytes(self.array()?).into()),
+            0xCD => Step::Number(u16::from_be_bytes(self.array()?).into()),
+            0xCE => Step::Number(u32::from_be_bytes(self.array()?).into()),
             // The library has no unsigned integers.
-            0xCF => Value::Number(i64::from_be_bytes(self.array()?) as f64),
-            0xD0 => Value::Integer(i8::from_be_bytes(self.array()?).into()),
-            0xD1 => Value::Integer(i16::from_be_bytes(self.array()?).into()),
-            0xD2 => Value::Integer(i32::from_be_bytes(self.array()?).into()),
-            0xD3 => Value::Number(i64::from_be_bytes(self.array()?) as f64),
-            0xD9 => {
-                let [len] = self.array()?;
-                self.string(lua, len.into())?
-            }
-            0xDA => {
-                let len = self.len16()?;
-                self.string(lua, len)?
-            }
-            0xDB => {
-                let len = self.len32()?;
-                self.string(lua, len)?
-            }
-            0xDC => {
-                let len = self.len16()?;
-                self.list(lua, len, depth)?
-            }
-            0xDD => {
-                let len = self.len32()?;
-                self.list(lua, len, depth)?
-            }
-            0xDE => {
-                let len = self.len16()?;
-                self.map(lua, len, depth)?
-            }
-            0xDF => {
-                let len = self.len32()?;
-                self.map(lua, len, depth)?
-            }
-            _ => return Fail::at("Bad data format in input."),
-        })
+            0xCF | 0xD3 => Step::Number(i64::from_be_bytes(self.array()?) as f64),
+            0xD0 => Step::Number(i8::from_be_bytes(self.array()?).into()),
+            0xD1 => Step::Number(i16::from_be_bytes(self.array()?).into()),
+            0xD2 => Step::Number(i32::from_be_bytes(self.array()?).into()),
+            0xD9 => self.array().and_then(|[len]| self.string(len.into()))?,
+            0xDA => self.len16().and_then(|len| self.string(len))?,
+            0xDB => self.len32().and_then(|len| self.string(len))?,
+            0xDC => return self.len16().and_then(|len| self.list(len, depth)),
+            0xDD => return self.len32().and_then(|len| self.list(len, depth)),
+            0xDE => return self.len16().and_then(|len| self.map(len, depth)),
+            0xDF => return self.len32().and_then(|len| self.map(len, depth)),
+            _ => return Stop::at("Bad data format in input."),
+        };
+        self.results.push(step)
     }
 
-    fn string(&mut self, lua: &Lua, len: usize) -> Result<Value, Fail> {
-        Ok(Value::String(lua.create_string(self.take(len)?)?))
+    fn string(&mut self, len: usize) -> Result<Step, Stop> {
+        let bytes = self.take(len)?;
+        self.results.bytes.extend_from_slice(bytes);
+        Ok(Step::String(len))
     }
 
-    fn list(&mut self, lua: &Lua, len: usize, depth: usize) -> Result<Value, Fail> {
-        let table = lua.create_table()?;
-        for i in 1..=len {
-            table.raw_set(i, self.value(lua, depth + 1)?)?;
+    fn list(&mut self, len: usize, depth: usize) -> Result<(), Stop> {
+        self.results.push(Step::Table)?;
+        for index in 1..=len {
+            self.value(depth + 1)?;
+            self.results.push(Step::SetElement(index as i64))?;
         }
-        Ok(Value::Table(table))
+        Ok(())
     }
 
-    fn map(&mut self, lua: &Lua, len: usize, depth: usize) -> Result<Value, Fail> {
-        let table = lua.create_table()?;
+    fn map(&mut self, len: usize, depth: usize) -> Result<(), Stop> {
+        self.results.push(Step::Table)?;
         for _ in 0..len {
-            let key = self.value(lua, depth + 1)?;
-            let value = self.value(lua, depth + 1)?;
-            match key {
-                Value::Nil => return Fail::at("table index is nil"),
-                Value::Number(n) if n.is_nan() => return Fail::at("table index is NaN"),
-                key => table.raw_set(key, value)?,
+            let key = self.results.steps.len();
+            self.value(depth + 1)?;
+            self.value(depth + 1)?;
+            match self.results.steps[key] {
+                Step::Nil => return Stop::at("table index is nil"),
+                Step::Number(n) if n.is_nan() => return Stop::at("table index is NaN"),
+                _ => self.results.push(Step::SetPair)?,
             }
         }
-        Ok(Value::Table(table))
+        Ok(())
     }
 }

@@ -44,6 +44,7 @@ mod cmsgpack;
 pub mod control;
 mod convert;
 pub mod debug;
+mod direct;
 mod exclusion;
 mod format;
 mod interpreter;

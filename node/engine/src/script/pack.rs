@@ -2,15 +2,12 @@
 //!
 //! Invariant: no length of a format makes anything larger than what the format's values need.
 
-use super::args::{Answer, Args, Fail, function, one, to_number};
-use mlua::{Lua, MultiValue, Table, Value};
+use super::args::number_of;
+use super::direct::{self, Results, SharedResults, Stack, Step, Stop};
+use mlua::{Lua, Table};
 
-pub fn library(lua: &Lua) -> mlua::Result<Table> {
-    let table = lua.create_table()?;
-    table.raw_set("pack", function(lua, "pack", pack)?)?;
-    table.raw_set("unpack", function(lua, "unpack", unpack)?)?;
-    table.raw_set("size", function(lua, "size", size)?)?;
-    Ok(table)
+pub fn library(lua: &Lua, results: &SharedResults) -> mlua::Result<Table> {
+    direct::library(lua, results, &[("pack", pack), ("unpack", unpack), ("size", size)])
 }
 
 /// Longest integer, in bytes.
@@ -40,7 +37,7 @@ impl<'a> Format<'a> {
         Some(*first)
     }
 
-    fn number(&mut self, default: usize) -> Result<usize, Fail> {
+    fn number(&mut self, default: usize) -> Result<usize, Stop> {
         let digits = self.text.iter().take_while(|c| c.is_ascii_digit()).count();
         if digits == 0 {
             return Ok(default);
@@ -48,11 +45,11 @@ impl<'a> Format<'a> {
         let (number, rest) = self.text.split_at(digits);
         self.text = rest;
         let value = std::str::from_utf8(number).ok().and_then(|n| n.parse::<i32>().ok());
-        value.map(|n| n as usize).ok_or(Fail::At("integral size overflow".into()))
+        value.map(|n| n as usize).ok_or_else(|| Stop::Error("integral size overflow".into()))
     }
 
     /// Bytes of an option's value; 0 where that depends on the value, and for what is no value.
-    fn size(&mut self, option: u8) -> Result<usize, Fail> {
+    fn size(&mut self, option: u8) -> Result<usize, Stop> {
         Ok(match option {
             b'b' | b'B' | b'x' => 1,
             b'h' | b'H' => 2,
@@ -61,7 +58,7 @@ impl<'a> Format<'a> {
             b'c' => self.number(1)?,
             b'i' | b'I' => match self.number(4)? {
                 size if size > INTEGER_BYTES_MAX => {
-                    return Fail::at(format!(
+                    return Stop::at(format!(
                         "integral size {size} is larger than limit of {INTEGER_BYTES_MAX}"
                     ));
                 }
@@ -81,7 +78,7 @@ impl<'a> Format<'a> {
     }
 
     /// An option that is no value.
-    fn control(&mut self, args: &Args, option: u8) -> Result<(), Fail> {
+    fn control(&mut self, args: &Stack, option: u8) -> Result<(), Stop> {
         match option {
             b' ' => {}
             b'>' => self.is_big = true,
@@ -89,11 +86,11 @@ impl<'a> Format<'a> {
             b'!' => {
                 let align = self.number(ALIGN_NATIVE)?;
                 if !align.is_power_of_two() {
-                    return Fail::at(format!("alignment {align} is not a power of 2"));
+                    return Stop::at(format!("alignment {align} is not a power of 2"));
                 }
                 self.align = align;
             }
-            _ => return args.error(0, &format!("invalid format option '{}'", option as char)),
+            _ => return args.bad_arg(0, &format!("invalid format option '{}'", option as char)),
         }
         Ok(())
     }
@@ -114,11 +111,11 @@ fn to_bits(number: f64) -> u64 {
     if number < u64::MAX as f64 { number as u64 } else { 0 }
 }
 
-fn pack(lua: &Lua, args: &Args) -> Answer {
-    let args = &args.with_nil();
+fn pack(args: &mut Stack, results: &mut Results) -> Result<(), Stop> {
+    args.fill_with_nil();
     let text = args.bytes(0)?;
     let mut format = Format::new(&text);
-    let mut out: Vec<u8> = Vec::new();
+    let out = &mut results.bytes;
     let mut next = 1;
     let mut take = || {
         next += 1;
@@ -142,7 +139,7 @@ fn pack(lua: &Lua, args: &Args) -> Answer {
                 let size = if size == 0 { bytes.len() } else { size };
                 match bytes.get(..size) {
                     Some(bytes) => out.extend_from_slice(bytes),
-                    None => return args.error(index + 1, "string too short"),
+                    None => return args.bad_arg(index + 1, "string too short"),
                 }
                 if option == b's' {
                     out.push(0);
@@ -151,10 +148,10 @@ fn pack(lua: &Lua, args: &Args) -> Answer {
             _ => format.control(args, option)?,
         }
         if out.len() > BYTES_MAX {
-            return Fail::at("result too long");
+            return Stop::at("result too long");
         }
     }
-    one(lua, lua.create_string(out)?)
+    results.push(Step::String(results.bytes.len()))
 }
 
 fn integer(bytes: &[u8], is_big: bool, is_signed: bool) -> f64 {
@@ -169,15 +166,15 @@ fn integer(bytes: &[u8], is_big: bool, is_signed: bool) -> f64 {
     ((value << spare) as i64 >> spare) as f64
 }
 
-fn unpack(lua: &Lua, args: &Args) -> Answer {
+fn unpack(args: &mut Stack, results: &mut Results) -> Result<(), Stop> {
     let text = args.bytes(0)?;
     let data = args.bytes(1)?;
-    let Some(mut at) = usize::try_from(args.integer_or(2, 1)?).ok().filter(|p| *p > 0).map(|p| p - 1) else {
-        return args.error(2, "offset must be 1 or greater");
+    let Some(mut at) = usize::try_from(args.integer(2, Some(1))?).ok().filter(|p| *p > 0).map(|p| p - 1)
+    else {
+        return args.bad_arg(2, "offset must be 1 or greater");
     };
     let mut format = Format::new(&text);
-    let mut results: Vec<Value> = Vec::new();
-    let short = || args.error::<&[u8]>(1, "data string too short");
+    let short = || args.bad_arg::<&[u8]>(1, "data string too short");
     let piece = |at: usize, size: usize| match at.checked_add(size).and_then(|end| data.get(at..end)) {
         Some(bytes) => Ok(bytes),
         None => short(),
@@ -187,52 +184,60 @@ fn unpack(lua: &Lua, args: &Args) -> Answer {
         at = at.saturating_add(format.padding(at, option, size));
         let bytes = piece(at, size)?;
         // Results stand on Lua's stack.
-        if results.len() >= RESULTS_MAX {
-            return Fail::at("stack overflow (too many results)");
+        if results.steps.len() >= RESULTS_MAX {
+            return Stop::at("stack overflow (too many results)");
         }
         match option {
             b'b' | b'B' | b'h' | b'H' | b'l' | b'L' | b'T' | b'i' | b'I' => {
-                results.push(Value::Number(integer(bytes, format.is_big, option.is_ascii_lowercase())));
+                results.push(Step::Number(integer(bytes, format.is_big, option.is_ascii_lowercase())))?;
             }
             b'x' => {}
             b'f' => {
                 let bytes = format.ordered(bytes.to_vec());
                 let value = f32::from_le_bytes(bytes.try_into().expect("four bytes"));
-                results.push(Value::Number(value.into()));
+                results.push(Step::Number(value.into()))?;
             }
             b'd' => {
                 let bytes = format.ordered(bytes.to_vec());
-                results.push(Value::Number(f64::from_le_bytes(bytes.try_into().expect("eight bytes"))));
+                results.push(Step::Number(f64::from_le_bytes(bytes.try_into().expect("eight bytes"))))?;
             }
             b'c' => {
                 if size == 0 {
-                    let Some(length) = results.pop().as_ref().and_then(to_number) else {
-                        return Fail::at("format 'c0' needs a previous size");
+                    let Some(length) = pop_number(results) else {
+                        return Stop::at("format 'c0' needs a previous size");
                     };
                     size = length as usize;
                 }
-                results.push(Value::String(lua.create_string(piece(at, size)?)?));
+                results.push_string(piece(at, size)?)?;
             }
             b's' => {
                 let rest = &data[at..];
                 let Some(end) = memchr::memchr(0, rest) else {
-                    return Fail::at("unfinished string in data");
+                    return Stop::at("unfinished string in data");
                 };
-                results.push(Value::String(lua.create_string(&rest[..end])?));
+                results.push_string(&rest[..end])?;
                 size = end + 1;
             }
             _ => format.control(args, option)?,
         }
         at += size;
     }
-    results.push(Value::Number((at + 1) as f64));
-    Ok(MultiValue::from_vec(results))
+    results.push(Step::Number((at + 1) as f64))
+}
+
+/// Takes the last result back. `None`: it is no number, or there is none.
+fn pop_number(results: &mut Results) -> Option<f64> {
+    match results.steps.pop()? {
+        Step::Number(number) => Some(number),
+        Step::String(len) => number_of(&results.bytes.split_off(results.bytes.len() - len)),
+        _ => None,
+    }
 }
 
 /// Results of one call. Below what Lua's stack takes.
 pub const RESULTS_MAX: usize = 7000;
 
-fn size(lua: &Lua, args: &Args) -> Answer {
+fn size(args: &mut Stack, results: &mut Results) -> Result<(), Stop> {
     let text = args.bytes(0)?;
     let mut format = Format::new(&text);
     let mut at = 0usize;
@@ -240,12 +245,12 @@ fn size(lua: &Lua, args: &Args) -> Answer {
         let size = format.size(option)?;
         at = at.saturating_add(format.padding(at, option, size));
         match option {
-            b's' => return args.error(0, "option 's' has no fixed size"),
-            b'c' if size == 0 => return args.error(0, "option 'c0' has no fixed size"),
+            b's' => return args.bad_arg(0, "option 's' has no fixed size"),
+            b'c' if size == 0 => return args.bad_arg(0, "option 'c0' has no fixed size"),
             _ if !option.is_ascii_alphanumeric() => format.control(args, option)?,
             _ => {}
         }
         at = at.saturating_add(size);
     }
-    one(lua, at as f64)
+    results.push(Step::Number(at as f64))
 }

@@ -168,15 +168,16 @@ impl Sandbox {
         let coroutine: Table = original.raw_get("coroutine")?;
         coroutine.raw_set("resume", native::resume(lua, watch, coroutine.raw_get("resume")?)?)?;
         let math: Table = original.raw_get("math")?;
+        let results = super::direct::SharedResults::default();
         for (name, library) in [
             ("table", table),
             ("string", string),
             ("coroutine", coroutine),
             ("math", math),
-            ("bit", bit::library(lua)?),
-            ("struct", pack::library(lua)?),
-            ("cmsgpack", cmsgpack::library(lua)?),
-            ("cjson", cjson::library(lua)?),
+            ("bit", bit::library(lua, &results)?),
+            ("struct", pack::library(lua, &results)?),
+            ("cmsgpack", cmsgpack::library(lua, &results)?),
+            ("cjson", cjson::library(lua, &results)?),
         ] {
             self.behind.raw_set(name, self.protect(lua, &library)?)?;
         }

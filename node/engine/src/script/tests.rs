@@ -581,12 +581,56 @@ mod libraries {
     }
 
     #[test]
+    fn tables_are_written_and_read_at_any_depth() {
+        let nested = |depth: usize, then: &str| {
+            eval(&format!(
+                "local t = 1 for i = 1, {depth} do t = i % 2 == 0 and {{t}} or {{k = t}} end {then}"
+            ))
+        };
+        let same = "local text = cjson.encode(t) return cjson.encode(cjson.decode(text)) == text and #text";
+        for depth in [6, 8, 10, 12, 126, 128, 130, 1000] {
+            assert_eq!(nested(depth, same), format!(":{}\r\n", 4 * depth + 1));
+        }
+        let packed = "return cjson.encode(cmsgpack.unpack(cmsgpack.pack(t))) == cjson.encode(t)";
+        assert_eq!(nested(16, packed), ":1\r\n");
+        assert!(
+            nested(9000, "local j = cjson.new() j.encode_max_depth(1e6) return j.encode(t)")
+                .contains("stack overflow")
+        );
+        assert!(
+            error(
+                "local j = cjson.new() j.decode_max_depth(1e6) j.decode(('['):rep(9000) .. (']'):rep(9000))"
+            )
+            .contains("stack overflow")
+        );
+    }
+
+    #[test]
+    fn message_pack_has_tables_as_keys_and_many_values() {
+        let script = "local k, v = next(cmsgpack.unpack(cmsgpack.pack({[{a = {1}}] = {b = {2}}}))) return {k.a[1], v.b[1]}";
+        assert_eq!(eval(script), "*2\r\n:1\r\n:2\r\n");
+        assert_eq!(eval("return select('#', cmsgpack.unpack(('\\1'):rep(5000)))"), ":5000\r\n");
+        assert_eq!(
+            eval("return {cmsgpack.unpack_limit('\\1\\2\\3\\4', '2', 1)}"),
+            "*3\r\n:3\r\n:2\r\n:3\r\n"
+        );
+    }
+
+    #[test]
+    fn a_function_of_cjson_outlives_its_library() {
+        let script = "local j = cjson.new() j.encode_number_precision(2) local encode = j.encode j = nil \
+            collectgarbage() collectgarbage() return encode(1.234)";
+        assert_eq!(eval(script), "$3\r\n1.2\r\n");
+    }
+
+    #[test]
     fn structures_both_ways() {
         assert_eq!(eval("return struct.pack('>I2s', 258, 'a')"), "$4\r\n\u{1}\u{2}a\0\r\n");
         assert_eq!(
             eval("return {struct.unpack('<hBc0', '\\255\\255\\1abc')}"),
             "*3\r\n:-1\r\n$1\r\na\r\n:5\r\n"
         );
+        assert_eq!(eval("return {struct.unpack('c1c1c0', 'a2bcd')}"), "*3\r\n$1\r\na\r\n$2\r\nbc\r\n:5\r\n");
         assert_eq!(eval("return struct.size('!8 Bd')"), ":16\r\n");
         assert_eq!(
             error("struct.unpack('c2147483647','x')"),
