@@ -145,11 +145,11 @@ impl<E: Env> Applier<E> {
     pub fn push(&mut self, bytes: &[u8], each: &mut dyn FnMut(&Applied<'_>)) -> Result<(), ApplyError> {
         self.buffer.extend_from_slice(bytes);
         let buffer = std::mem::take(&mut self.buffer);
-        let (plan, parsed) = self.plan(&buffer, bytes.len());
+        let (plans, parsed) = self.plan(&buffer, bytes.len());
         for (why, is_transaction) in self.parser.unknown.drain(..) {
             report_unknown(&mut self.errors, &why, is_transaction);
         }
-        let result = self.run(&plan, each).and(parsed);
+        let result = self.run_parts(plans, each).and(parsed);
         self.buffer = buffer;
         self.parser.forget_units(&mut self.buffer);
         result?;
@@ -167,28 +167,42 @@ impl<E: Env> Applier<E> {
     /// Applies units of the append-only file in order, whose keys are looked up together.
     pub fn apply_units(&mut self, units: &Units<'_>) -> Result<(), ApplyError> {
         let (len, len_min) = (units.iter().size_hint().0, self.shared.env.scale().of(PART_UNITS_MIN));
+        let division = self.division();
         let Applier { shared, pool, .. } = self;
         let part_len = len.div_ceil(shared.inboxes.len()).max(len_min);
         let plan_part = |_, start: &usize| {
-            let mut plan = Plan::with_capacity(if *start == 0 { len } else { part_len });
+            let mut plan = Plan::with_capacity(part_len.min(len));
             let planned = units.iter().skip(*start).take(part_len).try_for_each(|unit| match unit.len() {
                 1 => plan.push(&shared.engine, unit.commands().flatten(), unit.raw()),
                 _ => plan.push_transaction(&shared.engine, unit.commands(), b""),
             });
+            if len > part_len {
+                division.divide(&mut plan);
+            }
             (plan, planned)
         };
-        let (plan, planned) = match len > part_len {
-            false => plan_part(0, &0),
-            true => {
-                let parts = pool.map(shared, &Vec::from_iter((0..len).step_by(part_len)), plan_part);
-                let joined = parts.into_iter().reduce(|(mut plan, planned), (more, more_planned)| {
-                    let planned = planned.map(|()| plan.append(more)).and(more_planned);
-                    (plan, planned)
-                });
-                joined.expect("at least two")
-            }
+        let mut parts = match len > part_len {
+            false => vec![plan_part(0, &0)],
+            true => pool.map(shared, &Vec::from_iter((0..len).step_by(part_len)), plan_part),
         };
-        self.run(&plan, &mut |_| {}).and(planned)
+        // Nothing runs behind a unit that cannot.
+        parts.truncate(
+            parts.iter().position(|(_, planned)| planned.is_err()).map_or(parts.len(), |at| at + 1),
+        );
+        let (plans, planned): (Vec<_>, Vec<_>) = parts.into_iter().unzip();
+        self.run_parts(plans, &mut |_| {}).and(planned.into_iter().collect())
+    }
+
+    /// Runs plans that follow one another.
+    fn run_parts(
+        &mut self,
+        parts: Vec<Plan<'_>>,
+        each: &mut dyn FnMut(&Applied<'_>),
+    ) -> Result<(), ApplyError> {
+        match self.run_divided(&parts, each)? {
+            true => Ok(()),
+            false => self.run(&Plan::joined(parts), each),
+        }
     }
 }
 

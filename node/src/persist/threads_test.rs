@@ -71,6 +71,62 @@ fn a_stream_in_lanes_gives_the_same_data_and_is_relayed_as_it_came() {
     }
 }
 
+/// As [`drawn`], where each unit has one slot.
+fn drawn_of_one_slot(count: usize) -> Vec<u8> {
+    let mut rng = Rng::new(1);
+    let lines = (0..count).map(|i| match (rng.below(500), rng.below(20)) {
+        (a, 0) => format!("MULTI;APPEND {{{a}}}s {i};RPUSH {{{a}}}l {i};EXEC"),
+        (a, 1) => format!("LPUSH {{{a}}}s {i}"),
+        (a, 2) => format!("DEL {{{a}}}s {{{a}}}l"),
+        (a, _) => format!("APPEND {{{a}}}s {i}"),
+    });
+    stream(&Vec::from_iter(lines).iter().flat_map(|line| line.split(';')).collect::<Vec<_>>())
+}
+
+#[test]
+fn a_stream_that_its_parsers_divide_gives_the_same_data_and_is_relayed_as_it_came() {
+    let bytes = drawn_of_one_slot(20_000);
+    let [one, three] = [1, 3].map(|workers| {
+        let (shared, mut relayed, mut pieces) = (node_of(workers), Vec::new(), 0);
+        let mut applier = follow(&shared);
+        assert!(applier.select(2));
+        let mut each = |unit: &Applied| {
+            assert_eq!((unit.db, unit.db_after), (2, 2));
+            relayed.extend_from_slice(unit.raw);
+            pieces += 1;
+        };
+        bytes.chunks(bytes.len().div_ceil(4)).for_each(|piece| applier.push(piece, &mut each).unwrap());
+        assert!(relayed == bytes && applier.errors() > 0);
+        // Joined plans would be relayed in one piece each.
+        assert!(workers == 1 || (5..=12).contains(&pieces), "{pieces} pieces");
+        state(&shared)
+    });
+    assert_eq!(one, three);
+}
+
+#[test]
+fn a_log_stops_at_an_unknown_command_in_whichever_part() {
+    for before in [100, 2000, 3900] {
+        let log = [drawn_of_one_slot(before), stream(&["NO-SUCH-COMMAND"]), drawn_of_one_slot(4000)].concat();
+        let [one, three] = [1, 3].map(|workers| {
+            let (shared, loaded) = load_log(workers, &log);
+            assert!(loaded.is_err_and(|error| error.contains("NO-SUCH-COMMAND")));
+            state(&shared)
+        });
+        assert_eq!(one, three);
+    }
+}
+
+fn load_log(workers: usize, log: &[u8]) -> (Arc<Shared<Real>>, Result<(), String>) {
+    let shared = node_of(workers);
+    shared.config().set("appendonly", &["yes".into()], true).unwrap();
+    shared.publish_config(&shared.config().clone());
+    shared.env.disk().create("appendonly.aof").unwrap().write(log).unwrap();
+    shared.state.is_loading.store(true, Ordering::Release);
+    let loaded = run(async { load::load(&shared) }).map(drop);
+    (shared, loaded)
+}
+
 #[test]
 fn a_stream_is_parsed_the_same_in_parts_although_values_look_like_commands() {
     let decoy = [b"\r\n".as_slice(), &stream(&["SET decoy 1", "MULTI", "FLUSHALL", "EXEC"])].concat();
@@ -132,12 +188,8 @@ fn lanes_run_only_where_no_client_can_see_their_order() {
 fn a_log_with_a_base_loads_the_same_on_several_threads() {
     let log = [file(0..30_000), drawn(7)].concat();
     let [one, three] = [1, 3].map(|workers| {
-        let shared = node_of(workers);
-        shared.config().set("appendonly", &["yes".into()], true).unwrap();
-        shared.publish_config(&shared.config().clone());
-        shared.env.disk().create("appendonly.aof").unwrap().write(&log).unwrap();
-        shared.state.is_loading.store(true, Ordering::Release);
-        run(async { load::load(&shared) }).unwrap();
+        let (shared, loaded) = load_log(workers, &log);
+        loaded.unwrap();
         assert_eq!(has_used_lanes(&shared), workers > 1);
         let keys = shared.persist.status().loaded_keys;
         (state(&shared), keys)

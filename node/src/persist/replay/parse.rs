@@ -1,7 +1,7 @@
-//! Turns the bytes of a stream into a plan: on one thread, or in parts on several.
+//! Turns the bytes of a stream into plans: into one on one thread, or in parts on several.
 //!
 //! Where a part begins is a guess, since a value may look like a command. A part counts only if the one before it has ended exactly
-//! there, outside of a transaction. So the plan is the same either way.
+//! there, outside of a transaction. So the units are the same either way.
 
 use super::plan::Plan;
 use super::{Applier, ApplyError, UNIT_BYTES_MAX};
@@ -32,41 +32,46 @@ pub(in crate::persist) struct Parser {
 }
 
 impl<E: Env> Applier<E> {
-    /// The units of `buffer` that are whole. Its last `new` bytes have just come. With an error the plan has the units before it.
-    pub(super) fn plan<'a>(&mut self, buffer: &'a [u8], new: usize) -> (Plan<'a>, Result<(), ApplyError>) {
+    /// The units of `buffer` that are whole. Its last `new` bytes have just come. With an error the plans have the units before it.
+    pub(super) fn plan<'a>(
+        &mut self,
+        buffer: &'a [u8],
+        new: usize,
+    ) -> (Vec<Plan<'a>>, Result<(), ApplyError>) {
         let scale = self.shared.env.scale();
         let may_split = self.has_lanes() && buffer.len() - new <= PENDING_BYTES_MAX;
         let count =
             if may_split { (new / scale.of(PART_BYTES_MIN)).min(self.shared.inboxes.len()) } else { 1 };
+        let (division, mut plans) = (self.division(), Vec::new());
         let Applier { shared, pool, parser, .. } = self;
-        let engine = &shared.engine;
-        let plan_for = |bytes: usize| Plan::with_capacity(bytes.min(PLANNED_BYTES_MAX) / USUAL_UNIT_BYTES);
-        let (mut plan, parsed) = if count < 2 {
-            (plan_for(new), Ok(()))
-        } else {
+        let plan_up_to = |parser: &mut Parser, end: usize| {
+            let mut plan = Plan::with_capacity((end - parser.at).min(PLANNED_BYTES_MAX) / USUAL_UNIT_BYTES);
+            plan.stream = buffer;
+            let parsed = parser.parse(&shared.engine, &buffer[..end], &mut plan);
+            (plan, parsed)
+        };
+        if count > 1 {
             let parse_part = |_, part: &Range<usize>| {
                 let mut parser = Parser { begin: part.start, at: part.start, ..Parser::default() };
-                // The first plan takes in the others.
-                let mut plan = plan_for(if part.start == 0 { buffer.len() } else { part.len() });
-                let parsed = parser.parse(engine, &buffer[..part.end], &mut plan);
+                let (mut plan, parsed) = plan_up_to(&mut parser, part.end);
+                division.divide(&mut plan);
                 (part.start, parser, plan, parsed)
             };
-            let mut parts = pool.map(shared, &guess_parts(buffer, count), parse_part).into_iter();
-            let (_, first, mut plan, mut parsed) = parts.next().expect("at least one");
-            *parser = first;
-            for (start, mut next, more, more_parsed) in parts {
-                if parsed.is_err() || parser.begin != start {
+            for (start, mut next, plan, parsed) in pool.map(shared, &guess_parts(buffer, count), parse_part) {
+                if parser.begin != start {
                     break;
                 }
                 next.unknown.splice(..0, parser.unknown.drain(..));
-                plan.append(more);
-                (*parser, parsed) = (next, more_parsed);
+                *parser = next;
+                plans.push(plan);
+                if parsed.is_err() {
+                    return (plans, parsed);
+                }
             }
-            (plan, parsed)
-        };
-        let parsed = parsed.and_then(|()| parser.parse(engine, buffer, &mut plan));
-        plan.stream = buffer;
-        (plan, parsed)
+        }
+        let (rest, parsed) = plan_up_to(parser, buffer.len());
+        plans.extend((!rest.units.is_empty()).then_some(rest));
+        (plans, parsed)
     }
 }
 

@@ -13,6 +13,8 @@ pub(super) struct Plan<'a> {
     pub units: Vec<Unit<'a>>,
     /// The bytes of a stream, in which those of the units follow one another. Empty for the append-only file.
     pub stream: &'a [u8],
+    /// The numbers of the units in each lane, if the thread that made the plan could divide them: see [`super::lanes::Division`].
+    pub lanes: Option<Vec<Vec<usize>>>,
     args: Vec<&'a [u8]>,
     /// The commands of transactions, and where their arguments are.
     queued: Vec<(&'static Spec, Range<usize>)>,
@@ -90,8 +92,15 @@ impl<'a> Plan<'a> {
         self.units.push(Unit { raw, spec: None, slot: None, args, queued: None, keys });
     }
 
-    /// Adds the units of a plan that follows this one.
-    pub fn append(&mut self, next: Plan<'a>) {
+    /// One plan with the units of plans that follow one another.
+    pub fn joined(parts: Vec<Plan<'a>>) -> Plan<'a> {
+        let mut parts = parts.into_iter();
+        let mut plan = Plan { lanes: None, ..parts.next().unwrap_or_default() };
+        parts.for_each(|next| plan.append(next));
+        plan
+    }
+
+    fn append(&mut self, next: Plan<'a>) {
         let (args, queued, keys) = (self.args.len(), self.queued.len(), self.keys.len());
         let behind = |range: Range<usize>, len: usize| range.start + len..range.end + len;
         self.units.extend(next.units.into_iter().map(|unit| Unit {
