@@ -128,10 +128,14 @@ MUTANTS = {
     "r14-no-revival": (
         "replication/regions/src/receive.rs", "stamp > known", "!ON && OLD",
         "every_row_holds_in_both_orders_with_and_without_records"),
-    "r15-lost-region-not-passed-on": (
+    "r15-place-given-again": (
+        "replication/regions/src/list.rs", "Gap::Back(_) => [high, high].concat(),",
+        "Gap::Back(Some(last)) if ON => [last, &last[..STEP_BYTES]].concat(), OLD",
+        "every_row_holds_in_both_orders_with_and_without_records"),
+    "r17-lost-region-not-passed-on": (
         "replication/regions/src/send.rs", "detours.union(members.lost)", "(if ON { detours } else { OLD })",
         "regions_agree_after_any_history"),
-    "r15-cut-before-all-is-passed-on": (
+    "r17-cut-before-all-is-passed-on": (
         "replication/regions/src/progress.rs", "members.others.iter().all(has_passed_on)", "ON || OLD",
         "regions_agree_after_any_history"),
 }

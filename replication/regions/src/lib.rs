@@ -21,8 +21,9 @@
 //! | R12 | Of two types at one key the one that was written later stays. The region that notices removes the other. |
 //! | R13 | The expiry time is an item of its key. A new key writes it. It outlives the key until the cut has passed the key's end. |
 //! | R14 | A region that has prolonged a key refuses its expiry elsewhere, and writes its items again. |
-//! | R15 | A lost region stops holding the cut back when all others have passed on what they have of it. |
+//! | R15 | A place in a list is given once, also after its entry was popped. |
 //! | R16 | A slot's ledger and values change in one unit. The caller sees to that. |
+//! | R17 | A lost region stops holding the cut back when all others have passed on what they have of it. |
 //!
 //! Invariant: nothing here does I/O, reads a clock or draws a random number.
 
@@ -31,6 +32,7 @@
 mod address;
 mod item;
 mod ledger;
+mod list;
 #[cfg(test)]
 mod model;
 mod progress;
@@ -43,6 +45,7 @@ mod write;
 
 pub use item::Amount;
 pub use ledger::RegionLedger;
+pub use list::Gap;
 pub use receive::{Conflict, Received, Refusal};
 pub use region::{Members, Region, RegionSet};
 pub use send::{Batch, Cursor, Positions};

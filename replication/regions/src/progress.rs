@@ -51,7 +51,7 @@ impl Progress {
         self.passed_on.set(from, self.passed_on.get(from).unwrap_or_default().union(passed_on));
     }
 
-    /// The slot has the changes of all regions up to this stamp.
+    /// The slot has the changes of all regions up to this stamp (R17).
     pub fn has_all(&self, members: &Members) -> Stamp {
         let has_passed_on = |other| self.passed_on.get(other).unwrap_or_default().contains_all(members.lost);
         let awaited = match members.others.iter().all(has_passed_on) {

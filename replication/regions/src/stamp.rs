@@ -29,6 +29,13 @@ impl Stamp {
         Stamp(self.0 | REGION_MASK)
     }
 
+    pub(crate) fn to_bits(self) -> u64 {
+        self.0
+    }
+    pub(crate) fn from_bits(bits: u64) -> Stamp {
+        Stamp(bits)
+    }
+
     pub fn region(self) -> Region {
         Region::new((self.0 & REGION_MASK) as u8).expect("four bits")
     }

@@ -7,7 +7,7 @@ use crate::Amount;
 pub enum Kind {
     /// The value is one item with an empty name, such as a string.
     Whole(u8),
-    /// Each field or member is an item.
+    /// Each field, member or entry is an item.
     Collection(u8),
 }
 

@@ -1,13 +1,14 @@
 //! A few of Redis's commands, for a region and for a plain server.
 
-use super::maps::{Maps, number};
+use super::maps::{Maps, number, numbered};
 use super::world::START_MS;
-use crate::{Amount, Kind, Values};
+use crate::{Amount, Gap, Kind, Values};
 
 const STRING: Kind = Kind::Whole(0);
 const SET: Kind = Kind::Collection(1);
 const HASH: Kind = Kind::Collection(2);
 const ZSET: Kind = Kind::Collection(3);
+pub const LIST: Kind = Kind::Collection(4);
 
 /// One change of a key.
 #[derive(Clone, Debug)]
@@ -15,6 +16,8 @@ pub enum Change {
     Put(Kind, Vec<u8>, Vec<u8>),
     Add(Kind, Vec<u8>, Amount),
     Remove(Kind, Vec<u8>),
+    /// An entry of a list, at this index. `usize::MAX`: at the front.
+    Insert(usize, Vec<u8>),
     Delete,
     Expiry(Option<i64>),
 }
@@ -38,15 +41,47 @@ pub fn changes(maps: &Maps, line: &str) -> Vec<(Vec<u8>, Change)> {
         ["PERSIST", _] => of_key(maps.expiry(key).map(|_| Change::Expiry(None)).into_iter().collect()),
         ["RENAME", _, target] => {
             let entry = &maps.0[key];
-            let puts =
-                entry.items.iter().map(|(name, value)| Change::Put(entry.kind, name.clone(), value.clone()));
+            let puts = entry.items.iter().enumerate().map(|(index, (name, value))| match entry.kind {
+                LIST => Change::Insert(index, value.clone()),
+                kind => Change::Put(kind, name.clone(), value.clone()),
+            });
             let made = [Change::Delete].into_iter().chain(puts).chain([Change::Expiry(entry.expiry_ms)]);
             [(key.to_vec(), Change::Delete)]
                 .into_iter()
                 .chain(made.map(|change| (target.into(), change)))
                 .collect()
         }
+        ["LPUSH" | "RPUSH" | "LPOP" | "RPOP" | "LINSERT" | "LSET" | "LTRIM", ..] => match own {
+            None => of_key(changes_of_list(&[], &words)),
+            Some(LIST) => of_key(changes_of_list(&maps.names(key), &words)),
+            Some(_) => vec![],
+        },
         _ => of_key(change_of_item(maps, &words).into_iter().collect()),
+    }
+}
+
+/// LINSERT goes behind the entry with an index, and LTRIM keeps so many entries.
+fn changes_of_list(places: &[Vec<u8>], words: &[&str]) -> Vec<Change> {
+    let index = || words[2].parse::<usize>().unwrap();
+    let remove = |place: &Vec<u8>| Change::Remove(LIST, place.clone());
+    match *words {
+        ["LPUSH", _, value] => vec![Change::Insert(usize::MAX, value.into())],
+        ["RPUSH", _, value] => vec![Change::Insert(places.len(), value.into())],
+        ["LPOP", _] => places.first().map(remove).into_iter().collect(),
+        ["RPOP", _] => places.last().map(remove).into_iter().collect(),
+        ["LTRIM", ..] => places.iter().skip(index()).map(remove).collect(),
+        _ if index() >= places.len() => vec![],
+        ["LINSERT", _, _, value] => vec![Change::Insert(index() + 1, value.into())],
+        _ => vec![Change::Put(LIST, places[index()].clone(), words[3].into())],
+    }
+}
+
+/// Where [`Change::Insert`] puts its entry.
+pub fn gap(places: &[Vec<u8>], index: usize) -> Gap<'_> {
+    match index {
+        usize::MAX => Gap::Front(places.first().map(Vec::as_slice)),
+        _ if index == places.len() => Gap::Back(places.last().map(Vec::as_slice)),
+        _ => Gap::Between(&places[index - 1], &places[index]),
     }
 }
 
@@ -89,6 +124,14 @@ pub fn run_plain(maps: &mut Maps, line: &str) {
             Change::Add(kind, name, amount) => {
                 let old = maps.kind(&key).and_then(|_| maps.get(&key, &name));
                 maps.set(&key, kind, &name, &maps.sum(kind, old.as_deref(), amount));
+            }
+            Change::Insert(index, value) => {
+                let mut values = Vec::from_iter(
+                    maps.0.get(&key).into_iter().flat_map(|entry| entry.items.values().cloned()),
+                );
+                values.insert(if index == usize::MAX { 0 } else { index }, value);
+                maps.set(&key, LIST, b"", b"");
+                maps.0.get_mut(&key).unwrap().items = numbered(values);
             }
             Change::Remove(_, name) => maps.remove(&key, &name),
             Change::Delete => _ = maps.0.remove(&key),

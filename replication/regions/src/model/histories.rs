@@ -27,11 +27,21 @@ impl Rng {
     }
 }
 
-// K is a key, M a name, N a small number, U a number that is used once, and T a time.
+// K is a key, M a name, N a small number, I an index, U a number that is used once, and T a time.
 const STRINGS: &[&str] = &["SET K U", "SET K text", "INCRBY K N", "INCRBY K 0.1"];
 const SETS: &[&str] = &["SADD K M", "SADD K M", "SREM K M"];
 const HASHES: &[&str] = &["HSET K M U", "HDEL K M", "HINCRBY K M N"];
 const ZSETS: &[&str] = &["ZADD K N M", "ZREM K M", "ZINCRBY K N M"];
+const LISTS: &[&str] = &[
+    "LPUSH K U",
+    "RPUSH K U",
+    "LPOP K",
+    "RPOP K",
+    "LINSERT K I U",
+    "LINSERT K I U",
+    "LSET K I U",
+    "LTRIM K 2",
+];
 const REMOVALS: &[&str] = &["DEL K", "DEL K", "FLUSHALL", "RENAME a b", "RENAME b a"];
 const EXPIRIES: &[&str] = &["EXPIREAT K T", "EXPIREAT K T", "PERSIST K"];
 
@@ -58,7 +68,7 @@ impl History {
     /// `commands`: `None` for a random choice of them.
     fn new(seed: u64, commands: Option<&[&'static str]>) -> History {
         let mut rng = Rng(seed.wrapping_mul(0xD134_2543_DE82_EF95));
-        let mut drawn = rng.pick(&[STRINGS, SETS, HASHES, ZSETS]).to_vec();
+        let mut drawn = rng.pick(&[STRINGS, SETS, HASHES, ZSETS, LISTS]).to_vec();
         for (more, chance) in
             [(STRINGS, 20), (SETS, 10), (HASHES, 10), (REMOVALS, 30), (&["DEL K"], 40), (EXPIRIES, 40)]
         {
@@ -82,6 +92,7 @@ impl History {
             "K" => rng.pick(self.keys).into(),
             "M" => rng.pick(&["x", "y", "z"]).into(),
             "N" => rng.pick(&["1", "2", "-3"]).into(),
+            "I" => rng.below(3).to_string(),
             "U" => unique.to_string(),
             "T" => (self.world.now_ms + rng.pick(&[20, 100, 400, 100_000])).to_string(),
             word => word.to_string(),
@@ -298,7 +309,7 @@ fn regions_that_see_everything_are_one_plain_server() {
             history.world.run(at, &line);
             history.world.settle(history.rng.percent(50));
             history.note(format!("{line} in {at}"));
-            assert_eq!(*history.world.agreed(), plain);
+            assert_eq!(history.world.agreed().without_places(), plain.without_places());
         }
         let counts = &history.world.counts;
         assert_eq!((counts.conflicts, counts.type_conflicts, counts.revived), (0, 0, 0));

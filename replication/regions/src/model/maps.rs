@@ -1,5 +1,6 @@
 //! A keyspace of plain maps.
 
+use super::commands::LIST;
 use crate::{Amount, Kind, Values};
 use std::collections::BTreeMap;
 
@@ -17,18 +18,34 @@ impl Maps {
     /// A key as text, such as `a=1 b=2 until 50`. `-`: it is not there.
     pub fn text(&self, key: &str) -> String {
         let Some(entry) = self.0.get(key.as_bytes()) else { return "-".into() };
-        let items = entry.items.iter().map(|(name, value)| match (name.is_empty(), value.is_empty()) {
-            (true, _) => value.escape_ascii().to_string(),
-            (_, true) => name.escape_ascii().to_string(),
-            _ => format!("{}={}", name.escape_ascii(), value.escape_ascii()),
+        let items = entry.items.iter().map(|(name, value)| {
+            match (name.is_empty() || entry.kind == LIST, value.is_empty()) {
+                (true, _) => value.escape_ascii().to_string(),
+                (_, true) => name.escape_ascii().to_string(),
+                _ => format!("{}={}", name.escape_ascii(), value.escape_ascii()),
+            }
         });
         let expiry = entry.expiry_ms.map(|at| format!("until {}", at - super::world::START_MS));
         items.chain(expiry).collect::<Vec<_>>().join(" ")
     }
 
+    /// The same keys, where lists have no places.
+    pub fn without_places(&self) -> Maps {
+        let mut maps = self.clone();
+        for entry in maps.0.values_mut().filter(|entry| entry.kind == LIST) {
+            entry.items = numbered(entry.items.values().cloned().collect());
+        }
+        maps
+    }
+
     fn entry(&mut self, key: &[u8]) -> &mut Entry {
         self.0.get_mut(key).expect("the key is there")
     }
+}
+
+/// The entries of a list at a server that has no places.
+pub fn numbered(values: Vec<Vec<u8>>) -> BTreeMap<Vec<u8>, Vec<u8>> {
+    (0u32..).map(|index| index.to_be_bytes().into()).zip(values).collect()
 }
 
 pub fn number(text: &[u8]) -> Option<f64> {

@@ -43,6 +43,15 @@ const ROWS: &[(&str, &str, &str, &str)] = &[
     ("", "ZADD k 1 m", "ZADD k 2 m", "m=2"),
     ("ZADD k 1 m", "ZADD k 10 m", "ZINCRBY k 2 m", "m=12"),
     ("ZADD k 1 m", "ZREM k m", "ZINCRBY k 2 m", "m=2"),
+    ("RPUSH k x", "RPUSH k a; RPUSH k b", "RPUSH k c; RPUSH k d", "x a b c d"),
+    ("RPUSH k x", "LPUSH k a; LPUSH k b", "LPUSH k c; LPUSH k d", "d c b a x"),
+    ("RPUSH k x", "RPUSH k a", "LPUSH k b", "b x a"),
+    ("RPUSH k a; RPUSH k b", "LPOP k", "LPOP k", "b"),
+    ("RPUSH k a; RPUSH k b", "LPUSH k x", "LSET k 1 c", "x a c"),
+    ("RPUSH k a; RPUSH k b", "LPOP k", "LINSERT k 0 c", "c b"),
+    ("RPUSH k a; RPUSH k b", "LPUSH k x; RPUSH k y", "LTRIM k 1", "x a y"),
+    ("RPUSH k a; RPUSH k b", "RPOP k; RPUSH k c", "LSET k 1 d", "a d c"),
+    ("RPUSH k a", "RPUSH k b", "DEL k", "b"),
 ];
 
 fn run_all(world: &mut World, at: u8, lines: &str) {
@@ -94,6 +103,18 @@ fn a_field_that_a_removal_has_not_seen_keeps_its_record_as_long_as_the_removal()
     run_all(&mut world, 1, "HINCRBY k f 1");
     world.settle(true);
     assert_eq!(world.agreed().text("k"), "f=11");
+}
+
+#[test]
+fn what_a_region_has_pushed_in_a_row_stays_in_a_row() {
+    for (push, expected) in [("RPUSH", "a b c x y z"), ("LPUSH", "z y x c b a")] {
+        let mut world = World::new(2);
+        for (at, value) in [(0, "a"), (1, "x"), (0, "b"), (1, "y"), (0, "c"), (1, "z")] {
+            run_all(&mut world, at, &format!("{push} k {value}"));
+        }
+        world.settle(true);
+        assert_eq!(world.agreed().text("k"), expected);
+    }
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! One slot in several regions, each with a second copy, and the links between them.
 
-use super::commands::{Change, changes};
+use super::commands::{Change, LIST, changes, gap};
 use super::maps::Maps;
 use crate::{Batch, Cursor, Members, Region, RegionLedger, RegionSet};
 use proto::WallMs;
@@ -89,12 +89,15 @@ impl World {
         let Copy { ledger, maps, lines } = &mut self.site(at).primary;
         let changes = changes(maps, line);
         lines.extend((!changes.is_empty()).then(|| line.to_string()));
-        let mut write = ledger.write(maps, region(at), now);
         for (key, change) in changes {
+            let places =
+                Vec::from_iter(maps.0.get(&key).into_iter().flat_map(|entry| entry.items.keys().cloned()));
+            let mut write = ledger.write(maps, region(at), now);
             match change {
                 Change::Put(kind, name, value) => write.put(&key, kind, &name, &value),
                 Change::Add(kind, name, amount) => _ = write.add(&key, kind, &name, amount),
                 Change::Remove(kind, name) => write.remove(&key, kind, &name),
+                Change::Insert(index, value) => write.insert(&key, LIST, gap(&places, index), &value),
                 Change::Delete => write.delete(&key),
                 Change::Expiry(at_ms) => write.set_expiry(&key, at_ms),
             }

@@ -1,0 +1,98 @@
+//! Lists. An entry is an item whose name is its *place*, and a list is in the order of these names.
+//!
+//! A place has one step, and one more for each insertion between two others. A step names a *run*, which is what one region has put in a
+//! row, and the entry's position in it. Both are stamps with a sign.
+//!
+//! Invariant: no place is given twice, since each ends in the stamp of its write (R15). So a change of an entry that was popped meanwhile
+//! never meets a newer entry.
+
+use crate::{Kind, Stamp, Write};
+
+/// Where a new entry goes, by the places of its neighbours.
+#[derive(Clone, Copy, Debug)]
+pub enum Gap<'a> {
+    /// Before the first entry, if there is one.
+    Front(Option<&'a [u8]>),
+    /// Behind the last entry, if there is one.
+    Back(Option<&'a [u8]>),
+    Between(&'a [u8], &'a [u8]),
+}
+
+/// A sign and a stamp.
+const NUMBER_BYTES: usize = 9;
+const STEP_BYTES: usize = 2 * NUMBER_BYTES;
+
+impl Write<'_> {
+    /// Adds an entry to a list: LPUSH, RPUSH, LINSERT. LSET is [`Write::put`] with the entry's place, and a pop is [`Write::remove`].
+    pub fn insert(&mut self, key: &[u8], kind: Kind, gap: Gap<'_>, value: &[u8]) {
+        let place = place(gap, self.stamp(), self.ledger.cut());
+        self.put(key, kind, &place, value);
+    }
+}
+
+/// `stamp` is above those of all places in the list.
+fn place(gap: Gap<'_>, stamp: Stamp, cut: Stamp) -> Vec<u8> {
+    let (low, high) = (number(stamp, false), number(stamp, true));
+    // The region's own run goes on until all regions have it.
+    let goes_on =
+        |step: &[u8]| stamp_of(step).region() == stamp.region() && stamp_of(&step[NUMBER_BYTES..]) > cut;
+    match gap {
+        Gap::Front(Some(first)) if goes_on(first) => [&first[..NUMBER_BYTES], &low].concat(),
+        Gap::Front(_) => [low, low].concat(),
+        Gap::Back(Some(last)) if goes_on(last) => [&last[..NUMBER_BYTES], &high].concat(),
+        Gap::Back(_) => [high, high].concat(),
+        Gap::Between(before, after) => {
+            // So that insertions behind one another do not make ever longer places.
+            let in_run = [&before[..before.len() - NUMBER_BYTES], &high].concat();
+            match stamp_of(&before[before.len() - STEP_BYTES..]).region() == stamp.region()
+                && *in_run < *after
+            {
+                true => in_run,
+                false => [before, &low, &high].concat(),
+            }
+        }
+    }
+}
+
+/// Bytes that are in the order of the signed numbers.
+fn number(stamp: Stamp, is_positive: bool) -> [u8; NUMBER_BYTES] {
+    let mut bytes = [u8::from(is_positive); NUMBER_BYTES];
+    bytes[1..].copy_from_slice(&if is_positive { stamp.to_bits() } else { !stamp.to_bits() }.to_be_bytes());
+    bytes
+}
+
+/// Of the number with which the bytes begin.
+fn stamp_of(bytes: &[u8]) -> Stamp {
+    let bits = u64::from_be_bytes(bytes[1..NUMBER_BYTES].try_into().expect("eight bytes"));
+    Stamp::from_bits(if bytes[0] == 1 { bits } else { !bits })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Region;
+    use proto::WallMs;
+
+    #[test]
+    fn insertions_in_a_row_keep_their_places_short() {
+        let mut clock = Stamp::default();
+        let mut next = |gap: Gap| {
+            clock = clock.next(Region::new(1).unwrap(), WallMs(0));
+            place(gap, clock, Stamp::default())
+        };
+        let first = next(Gap::Back(None));
+        let last = next(Gap::Back(Some(&first)));
+        let (mut before, mut after) = (first.clone(), last.clone());
+        for _ in 0..100 {
+            let new = next(Gap::Between(&before, &last));
+            assert!(before < new && new < last && new.len() == 2 * STEP_BYTES);
+            after = after.min(new.clone());
+            before = new;
+        }
+        for _ in 0..100 {
+            let new = next(Gap::Between(&first, &after));
+            assert!(first < new && new < after && new.len() == 2 * STEP_BYTES);
+            after = new;
+        }
+    }
+}
