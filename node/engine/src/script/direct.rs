@@ -21,6 +21,9 @@ use std::rc::Rc;
 /// Places on the stack that a function has at its first, second and third run. Lua gives the first, and 8000 at most.
 const ROOM: [c_int; 3] = [ffi::LUA_MINSTACK, 256, 7000];
 
+/// Room of the results that is kept between calls.
+const KEPT_BYTES: usize = 64 * 1024;
+
 /// Why a function has no results.
 #[derive(Debug)]
 pub enum Stop {
@@ -258,8 +261,11 @@ impl Results {
         self.push(Step::String(bytes.len()))
     }
 
+    fn is_large(&self) -> bool {
+        self.bytes.capacity().max(self.steps.capacity() * size_of::<Step>()) > KEPT_BYTES
+    }
+
     fn clear(&mut self) {
-        const KEPT_BYTES: usize = 64 * 1024;
         self.steps.clear();
         self.steps.shrink_to(KEPT_BYTES / size_of::<Step>());
         self.bytes.clear();
@@ -345,12 +351,16 @@ unsafe extern "C-unwind" fn direct_c(l: *mut lua_State) -> c_int {
             });
             let results = direct.results.as_ptr();
             match outcome {
-                Outcome::Done => {
+                Outcome::Done if (*results).is_large() => {
+                    // They are freed also if Lua has no memory for them.
                     ffi::lua_settop(l, 0);
-                    push_results(l, &*results);
+                    ffi::lua_pushcfunction(l, push_results_c);
+                    ffi::lua_pushlightuserdata(l, results.cast());
+                    let status = ffi::lua_pcall(l, 1, ffi::LUA_MULTRET, 0);
                     (*results).clear();
-                    return ffi::lua_gettop(l);
+                    return if status == 0 { ffi::lua_gettop(l) } else { ffi::lua_error(l) };
                 }
+                Outcome::Done => return push_results(l, &*results),
                 Outcome::Failed => raise(l, &(*results).bytes),
                 Outcome::Room => ffi::lua_settop(l, args),
             }
@@ -359,9 +369,18 @@ unsafe extern "C-unwind" fn direct_c(l: *mut lua_State) -> c_int {
     }
 }
 
+unsafe extern "C-unwind" fn push_results_c(l: *mut lua_State) -> c_int {
+    // SAFETY: the argument is the address of the results.
+    unsafe { push_results(l, &*ffi::lua_touserdata(l, 1).cast::<Results>()) }
+}
+
+/// Puts the results in the place of all that is on the stack. Returns their number.
+///
 /// # Safety
 /// In a C function, none of whose locals has a destructor.
-unsafe fn push_results(l: *mut lua_State, results: &Results) {
+unsafe fn push_results(l: *mut lua_State, results: &Results) -> c_int {
+    // SAFETY: as the caller's.
+    unsafe { ffi::lua_settop(l, 0) };
     let (mut bytes, mut room) = (&results.bytes[..], ffi::LUA_MINSTACK);
     for step in &results.steps {
         // SAFETY: there is room for one value, and what is taken for a table is one.
@@ -396,6 +415,8 @@ unsafe fn push_results(l: *mut lua_State, results: &Results) {
             }
         }
     }
+    // SAFETY: as the caller's.
+    unsafe { ffi::lua_gettop(l) }
 }
 
 /// Raises an error with the script's position before it.

@@ -617,6 +617,13 @@ mod libraries {
     }
 
     #[test]
+    fn results_for_which_there_is_no_memory_are_an_error() {
+        let script = "local text = '[' .. ('[],'):rep(6e6) .. '1]' \
+            local _, error = pcall(cjson.decode, text) collectgarbage() return {error, cjson.decode('[7]')[1]}";
+        assert_eq!(eval(script), "*2\r\n$17\r\nnot enough memory\r\n:7\r\n");
+    }
+
+    #[test]
     fn a_function_of_cjson_outlives_its_library() {
         let script = "local j = cjson.new() j.encode_number_precision(2) local encode = j.encode j = nil \
             collectgarbage() collectgarbage() return encode(1.234)";
