@@ -59,6 +59,8 @@ def replica_in_sync(run):
     time.sleep(plan.during_s)
     replica.end(plan.end)
     load.stop()
+    if "Writes do not stop" in replica.log():
+        raise Failure("the replica went on with its primary's writes while it synced its log for the last time")
     replica.start()
     return Outcome.of(load, judge(load, read(replica.connect())), whole, whole)
 

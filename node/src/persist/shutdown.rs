@@ -83,7 +83,7 @@ impl<E: Env> Persist<E> {
                 return true;
             }
             shared.state.is_shutting_down.store(false, Ordering::Relaxed);
-            shared.state.set_throttle(throttle::SHUTDOWN, false);
+            shared.state.set_throttle(throttle::SHUTDOWN | throttle::LAST_FILES, false);
             if end == End::Later {
                 state.begin();
                 self.asked = Some(asked);
@@ -185,6 +185,8 @@ impl<E: Env> Persist<E> {
         if has_log {
             tracing::info!("Calling fsync() on the AOF file.");
         }
+        // Not earlier: the replies of a primary that has just taken over may wait for this node.
+        shared.state.set_throttle(throttle::LAST_FILES, true);
         let mut rounds = 0;
         loop {
             let at = shared.feed.end().0;

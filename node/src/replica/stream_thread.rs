@@ -10,7 +10,7 @@ use crate::cold::loading::wait_for_room;
 use crate::config::Durability;
 use crate::env::{Env, ThreadMain};
 use crate::persist::{Applied, Applier, ApplyError};
-use crate::shared::Shared;
+use crate::shared::{Shared, throttle};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -119,11 +119,12 @@ async fn carry_out<E: Env>(shared: &Arc<Shared<E>>, applier: &mut Option<Applier
     }
 }
 
-/// Redis: a paused replica takes what its primary sends, and does not carry it out. Nor does one that loads its log anew. True:
-/// the link has ended meanwhile.
+/// Redis: a paused replica takes what its primary sends, and does not carry it out. Nor does one that loads its log anew, or
+/// writes its last files. True: the link has ended meanwhile.
 async fn hold<E: Env>(shared: &Shared<E>) -> bool {
     let is_loading = || shared.state.is_loading.load(Ordering::Acquire);
-    while shared.pause.holds_writes(shared.env.now().mono) || is_loading() {
+    let is_ending = || shared.state.throttle.load(Ordering::Acquire) & throttle::LAST_FILES != 0;
+    while shared.pause.holds_writes(shared.env.now().mono) || is_loading() || is_ending() {
         if shared.replication.stream.is_end_awaited() {
             return true;
         }

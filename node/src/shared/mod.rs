@@ -148,6 +148,8 @@ pub mod throttle {
     pub const MIGRATION: u32 = 1 << 2;
     /// The node is about to end.
     pub const SHUTDOWN: u32 = 1 << 3;
+    /// The node writes its last files. A primary's stream waits as well.
+    pub const LAST_FILES: u32 = 1 << 4;
 }
 
 impl State {
