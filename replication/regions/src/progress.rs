@@ -44,7 +44,6 @@ impl Progress {
 
     pub fn advance(&mut self, region: Region, position: Stamp) {
         self.positions.raise(region, position);
-        self.observe(position);
     }
     pub fn take_report(&mut self, from: Region, has_all: Stamp, passed_on: RegionSet) {
         self.reports.raise(from, has_all);
