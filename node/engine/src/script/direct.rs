@@ -1,7 +1,7 @@
 //! Library functions that read their arguments on Lua's stack, and describe their results in a list.
 //!
 //! Why not closures: `mlua` makes a reference for each string and table that it hands over, and a protected call for each that it makes.
-//! That made short scripts with `cjson` or `bit` nearly twice as slow as in Redis.
+//! With those, a short script that uses `cjson` or `bit` takes nearly twice as long as in Redis.
 //!
 //! Invariant: Lua raises no error while a function runs, since [`Stack`] allocates nothing. Its results are made after it has returned.
 #![allow(unsafe_code)]
