@@ -13,10 +13,12 @@ pub struct Amount {
 }
 
 impl Amount {
-    fn plus(self, other: Amount) -> Amount {
+    #[must_use]
+    pub fn plus(self, other: Amount) -> Amount {
         Amount { whole: self.whole.wrapping_add(other.whole), float: self.float + other.float }
     }
-    fn minus(self, other: Amount) -> Amount {
+    #[must_use]
+    pub fn minus(self, other: Amount) -> Amount {
         Amount { whole: self.whole.wrapping_sub(other.whole), float: self.float - other.float }
     }
 }
@@ -52,18 +54,18 @@ impl Version {
 
 /// What one region has added to an item.
 #[derive(Clone, Copy, PartialEq, Debug)]
-struct Total {
+pub(crate) struct Total {
     /// Of the first increment. A region begins a new total when it has forgotten the last one.
-    first: Stamp,
-    last: Stamp,
-    sum: Amount,
+    pub first: Stamp,
+    pub last: Stamp,
+    pub sum: Amount,
 }
 
 #[derive(Clone, PartialEq, Debug, Default)]
-struct Counter {
-    totals: ByRegion<Total>,
+pub(crate) struct Counter {
+    pub totals: ByRegion<Total>,
     /// The totals as a write or a removal has seen them.
-    seen: ByRegion<Total>,
+    pub seen: ByRegion<Total>,
 }
 
 impl Counter {
@@ -88,7 +90,7 @@ pub(crate) struct Item {
     pub expired: Option<Stamp>,
     /// The last change in each region.
     pub changes: ByRegion<Stamp>,
-    counter: Option<Box<Counter>>,
+    pub counter: Option<Box<Counter>>,
 }
 
 impl Item {
@@ -115,6 +117,11 @@ impl Item {
     pub fn newest(&self) -> Stamp {
         let written = self.is_written.then_some(self.version.stamp);
         self.unseen().map(|(stamp, _)| stamp).chain(written).max().unwrap_or_default()
+    }
+
+    /// Its memory outside the record.
+    pub fn outside_bytes(&self) -> usize {
+        self.value.as_ref().map_or(0, Vec::len) + self.counter.as_ref().map_or(0, |_| size_of::<Counter>())
     }
 
     /// A write in this region. `value`: `None` if the keyspace has it.

@@ -9,7 +9,7 @@ use crate::item::Item;
 use crate::progress::Progress;
 use crate::values::value_of;
 use crate::{Kind, Members, Region, Stamp, Values};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -20,6 +20,8 @@ pub struct RegionLedger {
     /// The records that the cut has not passed, in the order of their last changes here.
     log: BTreeMap<u64, Logged>,
     log_end: u64,
+    /// Of the names and values in records.
+    outside_bytes: usize,
     pub(crate) progress: Progress,
 }
 
@@ -48,6 +50,15 @@ impl RegionLedger {
     pub fn unsettled(&self) -> usize {
         self.log.len()
     }
+    /// The keys of those records.
+    pub fn unsettled_keys(&self) -> BTreeSet<&[u8]> {
+        self.log.values().map(|logged| &*logged.address.key).collect()
+    }
+    /// An estimate of its memory: B-trees are two thirds full.
+    pub fn bytes(&self) -> usize {
+        let records = self.records.len() * size_of::<(Address, Record)>();
+        (records + self.log.len() * size_of::<(u64, Logged)>()) * 3 / 2 + self.outside_bytes
+    }
     /// All regions have all changes up to this stamp.
     pub fn cut(&self) -> Stamp {
         self.progress.cut()
@@ -61,7 +72,15 @@ impl RegionLedger {
 
     /// Moves the cut, and forgets up to `records_max` records that it has passed (R3). Returns whether there are more of them.
     pub fn forget(&mut self, members: &Members, records_max: usize) -> bool {
+        self.renew_cut(members);
+        self.forget_passed(records_max)
+    }
+    /// The first half of [`RegionLedger::forget`].
+    pub fn renew_cut(&mut self, members: &Members) {
         self.progress.renew_cut(members);
+    }
+    /// The second half.
+    pub fn forget_passed(&mut self, records_max: usize) -> bool {
         let cut = self.cut();
         for _ in 0..records_max {
             let Some(first) = self.log.first_entry().filter(|first| first.get().clock <= cut) else { break };
@@ -69,6 +88,7 @@ impl RegionLedger {
             let record = self.records.get_mut(&address).expect("the log names records");
             record.place = None;
             if record.item.added().is_none() {
+                self.outside_bytes -= address.bytes() + record.item.outside_bytes();
                 self.records.remove(&address);
             }
         }
@@ -96,6 +116,16 @@ impl RegionLedger {
         let rest = self.log.range((Bound::Excluded(place), Bound::Unbounded));
         rest.map(|(place, logged)| (*place, &logged.address, &self.records[&logged.address].item))
     }
+    /// The same records, with the slot's clock at their last change.
+    pub(crate) fn changed_after(&self, place: u64) -> impl Iterator<Item = (Stamp, &Address, &Item)> {
+        let rest = self.log.range((Bound::Excluded(place), Bound::Unbounded));
+        rest.map(|(_, Logged { address, clock })| (*clock, address, &self.records[address].item))
+    }
+    /// The records of counters that the cut has passed.
+    pub(crate) fn settled(&self) -> impl Iterator<Item = (&Address, &Item)> {
+        let settled = self.records.iter().filter(|(_, record)| record.place.is_none());
+        settled.map(|(address, record)| (address, &record.item))
+    }
     pub(crate) fn log_end(&self) -> u64 {
         self.log_end
     }
@@ -107,7 +137,11 @@ impl RegionLedger {
         let shown = || value_of(values, key, *kind, name);
         let mut item = record.cloned().unwrap_or_else(|| Item::settled(shown()));
         if item.is_in_keyspace() && record.is_some() {
-            item.value = Some(shown().expect("the keyspace shows a live record"));
+            item.value = shown();
+            // A value that cannot be read must not end the node. The caller knows of it, and sends nothing.
+            item.is_written = item.value.is_some();
+            #[cfg(test)]
+            assert!(item.is_written, "the keyspace shows a live record");
         }
         self.clear(key, *kind).into_iter().for_each(|clear| item.merge_version(clear));
         item
@@ -115,17 +149,32 @@ impl RegionLedger {
 
     /// Changes a record, which is made if there is none, and puts it at the end of the log.
     pub(crate) fn change(&mut self, address: Address, change: impl FnOnce(&mut Item)) {
-        self.log_end += 1;
-        self.log.insert(self.log_end, Logged { address: address.clone(), clock: self.progress.clock() });
-        let is_item = matches!(address.part, Part::Item(..));
-        let record = self.records.entry(address).or_insert(Record { item: Item::default(), place: None });
-        if let Some(before) = record.place.replace(self.log_end) {
+        self.change_at(Some(self.progress.clock()), address, change);
+    }
+    /// Puts in a record of another copy of the slot. `clock`: `None` if the cut has passed it.
+    pub(crate) fn restore(&mut self, clock: Option<Stamp>, (address, item): (Address, Item)) {
+        self.change_at(clock, address, |own| *own = item);
+    }
+    fn change_at(&mut self, clock: Option<Stamp>, address: Address, change: impl FnOnce(&mut Item)) {
+        let place = clock.map(|clock| {
+            self.log_end += 1;
+            self.log.insert(self.log_end, Logged { address: address.clone(), clock });
+            self.log_end
+        });
+        let (is_item, name_bytes) = (matches!(address.part, Part::Item(..)), address.bytes());
+        let record = self.records.entry(address).or_insert_with(|| {
+            self.outside_bytes += name_bytes;
+            Record { item: Item::default(), place: None }
+        });
+        if let Some(before) = std::mem::replace(&mut record.place, place) {
             self.log.remove(&before);
         }
+        self.outside_bytes -= record.item.outside_bytes();
         change(&mut record.item);
         if is_item && record.item.is_in_keyspace() {
             record.item.value = None;
         }
+        self.outside_bytes += record.item.outside_bytes();
     }
 
     /// The expiry time of a key as its record has it. `None`: it has no record.

@@ -1,4 +1,4 @@
-//! The rules by which regions that write at the same time come to hold the same data. The node does not use them yet.
+//! The rules by which regions that write at the same time come to hold the same data.
 //!
 //! Of two writes of the same item the later wins. A removal removes what its region had seen, and nothing newer. Increments add up.
 //!
@@ -13,7 +13,7 @@
 //! | R4 | A region reports what it has only behind all that it wrote before. The cut never goes back. |
 //! | R5 | A position covers all changes up to it. So it moves only with the batch that leaves nothing to send. |
 //! | R6 | A batch leaves a region only when the state that it was made from survives a failover there. The caller sees to that. |
-//! | R7 | A record that brings nothing above the receiver's positions is ignored. The caller drops batches of former connections. |
+//! | R7 | A record that brings nothing above the receiver's positions is ignored. [`Tenure`] refuses batches that do not follow each other. |
 //! | R8 | A region that passes on another's changes claims no more than its own position. |
 //! | R9 | A new region is filled only after all others count it. The caller sees to that. |
 //! | R10 | A removal stands right behind the write that it has seen, and at the cut if that has no record. |
@@ -24,31 +24,44 @@
 //! | R15 | A place in a list is given once, also after its entry was popped. |
 //! | R16 | A slot's ledger and values change in one unit. The caller sees to that. |
 //! | R17 | A lost region stops holding the cut back when all others have passed on what they have of it. |
+//! | R18 | Two sketches that have not seen each other are united. The region that notices writes the union. |
 //!
 //! Invariant: nothing here does I/O, reads a clock or draws a random number.
 
 #![forbid(unsafe_code)]
 
 mod address;
+mod hidden;
 mod item;
 mod ledger;
 mod list;
 #[cfg(test)]
 mod model;
+mod places;
 mod progress;
 mod receive;
 mod region;
+mod registry;
 mod send;
+mod slot;
 mod stamp;
+mod tenure;
 mod values;
+mod wire;
 mod write;
 
+pub use hidden::HiddenItems;
 pub use item::Amount;
 pub use ledger::RegionLedger;
-pub use list::Gap;
+pub use list::{Gap, is_place};
+pub use places::ListPlaces;
 pub use receive::{Conflict, Received, Refusal};
 pub use region::{Members, Region, RegionSet};
-pub use send::{Batch, Cursor, Positions};
+pub use registry::{Member, Phase, Registry, SETTING_PREFIX, Setting, is_region_name};
+pub use send::{Batch, Cursor, Positions, SentItem};
+pub use slot::{Extras, SlotLedger};
 pub use stamp::Stamp;
+pub use tenure::Tenure;
 pub use values::{Kind, Values};
+pub use wire::{Damaged, WIRE_VERSION};
 pub use write::Write;

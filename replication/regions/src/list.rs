@@ -20,14 +20,29 @@ pub enum Gap<'a> {
 
 /// A sign and a stamp.
 const NUMBER_BYTES: usize = 9;
-const STEP_BYTES: usize = 2 * NUMBER_BYTES;
+pub(crate) const STEP_BYTES: usize = 2 * NUMBER_BYTES;
 
 impl Write<'_> {
     /// Adds an entry to a list: LPUSH, RPUSH, LINSERT. LSET is [`Write::put`] with the entry's place, and a pop is [`Write::remove`].
-    pub fn insert(&mut self, key: &[u8], kind: Kind, gap: Gap<'_>, value: &[u8]) {
+    /// Returns its place.
+    pub fn insert(&mut self, key: &[u8], kind: Kind, gap: Gap<'_>, value: &[u8]) -> Vec<u8> {
         let place = place(gap, self.stamp(), self.ledger.cut());
         self.put(key, kind, &place, value);
+        place
     }
+}
+
+/// Whether a name from elsewhere has the form of a place.
+pub fn is_place(name: &[u8]) -> bool {
+    !name.is_empty() && name.len().is_multiple_of(STEP_BYTES)
+}
+
+/// The place of an entry of a list that is older than its region: in a run that no write has begun.
+pub(crate) fn first_place(index: usize) -> [u8; STEP_BYTES] {
+    let mut place = [0; STEP_BYTES];
+    place[..NUMBER_BYTES].copy_from_slice(&number(Stamp::default(), true));
+    place[NUMBER_BYTES..].copy_from_slice(&number(Stamp::from_bits(index as u64), true));
+    place
 }
 
 /// `stamp` is above those of all places in the list.

@@ -1,6 +1,7 @@
 //! How far the regions are with one slot: its clock, the positions, and the cut.
 
 use crate::region::ByRegion;
+use crate::wire::{Damaged, In, Out};
 use crate::{Members, Region, RegionSet, Stamp};
 use proto::WallMs;
 
@@ -15,6 +16,8 @@ pub(crate) struct Progress {
     /// The lost regions of which each other region has passed on all that it has.
     passed_on: ByRegion<RegionSet>,
     cut: Stamp,
+    /// It has changed since the slot's other copies were told.
+    pub has_moved: bool,
 }
 
 impl Progress {
@@ -28,13 +31,20 @@ impl Progress {
         &self.positions
     }
 
+    /// What a region has reported last.
+    pub fn report_of(&self, region: Region) -> (Stamp, RegionSet) {
+        (self.reports.of(region), self.passed_on.get(region).unwrap_or_default())
+    }
+
     pub fn next_stamp(&mut self, me: Region, now: WallMs) -> Stamp {
         let stamp = self.clock.next(me, now);
         self.observe(stamp);
         stamp
     }
     pub fn observe(&mut self, stamp: Stamp) {
-        self.clock = self.clock.max(stamp.closed());
+        if stamp != Stamp::default() {
+            (self.clock, self.has_moved) = (self.clock.max(stamp.closed()), true);
+        }
     }
 
     /// Whether the slot has this change already, or a later one of the same item (R7).
@@ -46,6 +56,7 @@ impl Progress {
         self.positions.raise(region, position);
     }
     pub fn take_report(&mut self, from: Region, has_all: Stamp, passed_on: RegionSet) {
+        self.has_moved = true;
         self.reports.raise(from, has_all);
         self.passed_on.set(from, self.passed_on.get(from).unwrap_or_default().union(passed_on));
     }
@@ -62,7 +73,9 @@ impl Progress {
 
     pub fn renew_cut(&mut self, members: &Members) {
         let reports = members.others.iter().map(|region| self.reports.of(region));
+        let before = self.cut;
         self.cut = self.cut.max(reports.fold(self.has_all(members), Stamp::min));
+        self.has_moved |= self.cut != before;
     }
 
     /// For a copy of the slot in a new region. `source` has made it.
@@ -70,5 +83,22 @@ impl Progress {
         let mut positions = self.positions.clone();
         positions.set(source, self.clock);
         Progress { clock: self.clock, positions, cut: self.cut, ..Progress::default() }
+    }
+
+    pub fn write(&self, out: &mut Out<'_>) {
+        out.stamp(self.clock);
+        out.stamp(self.cut);
+        out.stamps(&self.positions);
+        out.stamps(&self.reports);
+        out.each_region(&self.passed_on, |out, lost| out.number(lost.to_bits()));
+    }
+    /// Takes what another copy of the slot has written. Nothing goes back: a long command and a short one may change places.
+    pub fn read(&mut self, input: &mut In<'_>) -> Result<(), Damaged> {
+        self.observe(input.stamp()?);
+        self.cut = self.cut.max(input.stamp()?);
+        self.positions.join(&input.stamps()?);
+        self.reports.join(&input.stamps()?);
+        self.passed_on.join_by(&input.each_region(In::regions)?, RegionSet::to_bits);
+        Ok(())
     }
 }

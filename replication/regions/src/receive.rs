@@ -1,7 +1,7 @@
 //! Merges a batch from another region into the ledger and the keyspace.
 
 use crate::address::{Address, Part};
-use crate::item::Item;
+use crate::item::{Item, Version};
 use crate::{Batch, Kind, Members, RegionLedger, Stamp, Values, Write};
 use proto::WallMs;
 use std::collections::BTreeMap;
@@ -13,6 +13,8 @@ pub struct Received {
     pub conflicts: Vec<Conflict>,
     /// Items that had expired elsewhere and were written again here.
     pub revived: usize,
+    /// The merge has made writes of this region: revivals, unions, or the removal of a type that has lost.
+    pub has_written: bool,
 }
 
 /// A write that has lost against one which had not seen it.
@@ -32,6 +34,10 @@ pub enum Refusal {
     Unknown,
     /// The sender was given up. The others may have forgotten what it lacks.
     Lost,
+    /// A batch before it has not arrived. The sender is to connect again.
+    Gap,
+    /// This region has lost changes that it had reported, and the sender has forgotten them.
+    Behind,
 }
 
 impl RegionLedger {
@@ -53,10 +59,12 @@ impl RegionLedger {
                 by_key.entry(&address.key).or_default().push((address, item));
             }
         }
+        let clock = self.progress.clock();
         let write = self.write(values, members.me, now);
         let mut merge = Merge { write, senders_cut: batch.cut, received: Received::default() };
         by_key.into_iter().for_each(|(key, records)| merge.key(key, &records));
-        let received = merge.received;
+        let mut received = merge.received;
+        received.has_written = self.progress.clock() > clock;
         if let Some(report) = &batch.report {
             report.positions.iter().for_each(|(region, position)| self.progress.advance(region, position));
             self.progress.take_report(batch.from, report.has_all, report.passed_on);
@@ -101,9 +109,13 @@ impl Merge<'_> {
     /// The state of an item here, merged with that from elsewhere.
     fn merged(&mut self, address: &Address, kind: Kind, other: &Item) -> Item {
         let mut own = self.write.ledger.state(address, self.write.values);
-        self.note_conflict(address, &own, other);
+        let union = self.note_conflict(address, kind, &own, other);
         self.revive_if_prolonged(&address.key, kind, &mut own, other);
         own.merge(other);
+        if union.is_some() && union != own.value {
+            let stamp = self.write.stamp();
+            own.write(Version::written(stamp), union, stamp);
+        }
         own
     }
 
@@ -124,15 +136,20 @@ impl Merge<'_> {
             && ledger.recorded_expiry(key).flatten().is_none_or(|at_ms| at_ms > now.0)
     }
 
-    fn note_conflict(&mut self, address: &Address, own: &Item, other: &Item) {
+    /// Counts a write that loses unseen. Where two such values can be united, it returns their union instead (R18).
+    fn note_conflict(&mut self, address: &Address, kind: Kind, own: &Item, other: &Item) -> Option<Vec<u8>> {
         let (winner, loser) = if own.version > other.version { (own, other) } else { (other, own) };
         let lost = loser.version.stamp;
         let is_unseen =
             lost > winner.changes.of(lost.region()).max(self.senders_cut).max(self.write.ledger.cut());
-        if is_unseen && own.is_written && other.is_written && own.value != other.value {
+        let (kept, other) =
+            winner.value.as_ref().zip(loser.value.as_ref()).filter(|(a, b)| is_unseen && a != b)?;
+        let union = self.write.values.union(kind, kept, other);
+        if union.is_none() {
             let (key, name) = (address.key.to_vec(), Some(address.name().to_vec()));
             self.received.conflicts.push(Conflict { key, name, winner: winner.version.stamp, loser: lost });
         }
+        union
     }
 
     /// R11. It takes as long as the key has records, unless it is refused.

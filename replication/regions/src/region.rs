@@ -23,6 +23,16 @@ impl Region {
 pub struct RegionSet(u16);
 
 impl RegionSet {
+    /// Bit n stands for region n.
+    pub fn from_bits(bits: u16) -> RegionSet {
+        RegionSet(bits)
+    }
+    pub fn to_bits(self) -> u16 {
+        self.0
+    }
+    pub fn is_empty(self) -> bool {
+        self.0 == 0
+    }
     pub fn contains(self, region: Region) -> bool {
         self.0 >> region.0 & 1 != 0
     }
@@ -42,7 +52,8 @@ impl RegionSet {
         RegionSet(self.0 | others.0)
     }
     pub fn iter(self) -> impl Iterator<Item = Region> {
-        (0..Region::COUNT).map(Region).filter(move |region| self.contains(*region))
+        let rests = std::iter::successors(Some(self.0), |bits| Some(bits & bits.checked_sub(1)?));
+        rests.take_while(|bits| *bits != 0).map(|bits| Region(bits.trailing_zeros() as u8))
     }
 }
 

@@ -15,7 +15,7 @@ const START_MS: i64 = 1_577_836_800_000;
 /// A clock beyond the year 2150 counts as being there, so that the counter has room for ever.
 const MS_MAX: i64 = 130 * 365 * 24 * 3_600_000;
 
-const _: () = assert!(Region::COUNT as u64 == REGION_MASK + 1 && MS_MAX < 1 << (64 - MS_SHIFT));
+const _: () = assert!(Region::COUNT as u64 == REGION_MASK + 1 && MS_MAX + MS_MAX / 15 < 1 << (64 - MS_SHIFT));
 
 impl Stamp {
     /// The stamp of a region's next write: above this one, and not before the clock (R1).
@@ -34,6 +34,11 @@ impl Stamp {
     }
     pub(crate) fn from_bits(bits: u64) -> Stamp {
         Stamp(bits)
+    }
+
+    /// Whether stamps can follow it for ever. That holds for all that a region gives.
+    pub(crate) fn has_room(self) -> bool {
+        self.0 >> MS_SHIFT <= (MS_MAX + MS_MAX / 16) as u64
     }
 
     pub fn region(self) -> Region {

@@ -33,6 +33,10 @@ pub trait Values {
     /// What a written value shows with increments on top of it. `None` counts as 0, and a value that is no number stays as it is.
     /// All regions must compute the same.
     fn sum(&self, kind: Kind, written: Option<&[u8]>, added: Amount) -> Vec<u8>;
+    /// A value with all elements of two, such as two HyperLogLogs: `later` itself if it has them. `None`: they are not of that sort.
+    fn union(&self, _kind: Kind, _later: &[u8], _earlier: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
 }
 
 /// The value of an item, if the key is of this kind.

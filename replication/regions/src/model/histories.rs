@@ -221,11 +221,11 @@ impl History {
         for site in self.world.sites.values() {
             let items = site.primary.maps.0.values().map(|entry| entry.items.len()).sum();
             let has_counters = self.commands.iter().any(|command| command.contains("INCRBY"));
-            assert_eq!(site.primary.ledger.unsettled(), 0);
+            assert_eq!(site.primary.slot.ledger.unsettled(), 0);
             assert!(
-                site.primary.ledger.len() <= if has_counters { items } else { 0 },
+                site.primary.slot.ledger.len() <= if has_counters { items } else { 0 },
                 "{:?}",
-                site.primary.ledger
+                site.primary.slot.ledger
             );
         }
         (self.world.sites.values().flat_map(|site| site.primary.lines.clone()).collect(), lost_lines)

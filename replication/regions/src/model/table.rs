@@ -140,7 +140,7 @@ fn a_key_that_was_written_often_is_sent_once_and_leaves_no_record() {
     world.settle(true);
     // The value and its expiry time.
     assert_eq!((world.counts.records_sent, world.agreed().text("k")), (2, "999".into()));
-    assert!(world.sites.values().all(|site| site.primary.ledger.is_empty()));
+    assert!(world.sites.values().all(|site| site.primary.slot.ledger.is_empty()));
 }
 
 #[test]
@@ -161,9 +161,9 @@ fn a_change_or_the_removal_of_a_large_collection_is_one_record() {
 fn batches_keep_to_their_size() {
     let mut world = World::new(2);
     (0..1000).for_each(|n| world.run(0, &format!("HSET k {n} {}", "v".repeat(100))));
-    let (site, mut cursor) = (&world.sites[&0], Cursor::new(Default::default()));
+    let (site, mut cursor) = (&world.sites[&0], Cursor::new(Default::default(), 1));
     let next = || {
-        site.primary.ledger.next_batch(
+        site.primary.slot.ledger.next_batch(
             &site.primary.maps,
             &site.members,
             &mut cursor,
@@ -200,22 +200,22 @@ fn nothing_is_forgotten_while_a_region_is_away_and_not_given_up() {
     (0..2).for_each(|at| world.give_up(at, 2));
     world.settle(true);
     assert_eq!(world.agreed().text("told"), "1");
-    assert!(world.sites.values().all(|site| site.primary.ledger.is_empty()));
+    assert!(world.sites.values().all(|site| site.primary.slot.ledger.is_empty()));
 }
 
 #[test]
 fn batches_of_strangers_and_of_lost_regions_are_refused() {
     let mut world = World::new(2);
     world.run(1, "SET k a");
-    let (sender, mut cursor) = (world.lose(1), Cursor::new(Default::default()));
-    let (ledger, maps) = (&sender.primary.ledger, &sender.primary.maps);
+    let (sender, mut cursor) = (world.lose(1), Cursor::new(Default::default(), 1));
+    let (ledger, maps) = (&sender.primary.slot.ledger, &sender.primary.maps);
     let batch = ledger.next_batch(maps, &sender.members, &mut cursor, RegionSet::default(), 1000).unwrap();
     world.site(0).members.others = RegionSet::default();
     for refusal in [Refusal::Unknown, Refusal::Lost] {
         let site = world.site(0);
         let copy = &mut site.primary;
-        assert_eq!(copy.ledger.receive(&mut copy.maps, &site.members, &batch, WallMs(0)), Err(refusal));
-        assert!(copy.ledger.is_empty() && copy.maps.0.is_empty());
+        assert_eq!(copy.slot.ledger.receive(&mut copy.maps, &site.members, &batch, WallMs(0)), Err(refusal));
+        assert!(copy.slot.ledger.is_empty() && copy.maps.0.is_empty());
         world.give_up(0, 1);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::commands::{Change, LIST, changes, gap};
 use super::maps::Maps;
-use crate::{Batch, Cursor, Members, Region, RegionLedger, RegionSet};
+use crate::{Batch, Cursor, Members, Positions, Refusal, Region, RegionSet, SlotLedger, Tenure};
 use proto::WallMs;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,7 +10,7 @@ pub const START_MS: i64 = 1_800_000_000_000;
 
 #[derive(Clone, Default)]
 pub struct Copy {
-    pub ledger: RegionLedger,
+    pub slot: SlotLedger,
     pub maps: Maps,
     /// The lines that have changed something here.
     pub lines: Vec<String>,
@@ -21,6 +21,9 @@ pub struct Site {
     pub primary: Copy,
     /// What a failover goes back to.
     replica: Copy,
+    /// The pieces that the replica has yet to take.
+    pieces: Vec<Vec<u8>>,
+    tenure: Tenure,
     /// How far its clock is ahead.
     pub skew_ms: i64,
 }
@@ -44,6 +47,7 @@ pub struct World {
     pub sites: BTreeMap<u8, Site>,
     /// The connections that are open.
     links: BTreeMap<(u8, u8), Link>,
+    connections: u64,
     pub now_ms: i64,
     pub counts: Counts,
 }
@@ -52,21 +56,26 @@ pub fn region(number: u8) -> Region {
     Region::new(number).unwrap()
 }
 
+impl Site {
+    fn new(members: Members, copy: Copy) -> Site {
+        let tenure = Tenure::new(&copy.slot.ledger);
+        Site { members, primary: copy.clone(), replica: copy, pieces: Vec::new(), tenure, skew_ms: 0 }
+    }
+    /// Ends a unit.
+    fn stage(&mut self) {
+        let mut piece = Vec::new();
+        self.primary.slot.take_changes(Some(&mut piece));
+        self.pieces.push(piece);
+    }
+}
+
 impl World {
     pub fn new(count: u8) -> World {
         let all: RegionSet = (0..count).map(region).collect();
-        let site = |number| Site {
-            members: Members {
-                me: region(number),
-                others: all.without(region(number)),
-                lost: RegionSet::default(),
-            },
-            primary: Copy::default(),
-            replica: Copy::default(),
-            skew_ms: 0,
-        };
-        let sites = (0..count).map(|number| (number, site(number))).collect();
-        World { sites, links: BTreeMap::new(), now_ms: 0, counts: Counts::default() }
+        let members = |me| Members { me, others: all.without(me), lost: RegionSet::default() };
+        let sites =
+            (0..count).map(|number| (number, Site::new(members(region(number)), Copy::default()))).collect();
+        World { sites, links: BTreeMap::new(), connections: 0, now_ms: 0, counts: Counts::default() }
     }
 
     pub fn site(&mut self, number: u8) -> &mut Site {
@@ -86,7 +95,7 @@ impl World {
     pub fn run(&mut self, at: u8, line: &str) {
         self.expire(at);
         let now = self.now(at);
-        let Copy { ledger, maps, lines } = &mut self.site(at).primary;
+        let Copy { slot: SlotLedger { ledger, .. }, maps, lines } = &mut self.site(at).primary;
         let changes = changes(maps, line);
         lines.extend((!changes.is_empty()).then(|| line.to_string()));
         for (key, change) in changes {
@@ -97,7 +106,7 @@ impl World {
                 Change::Put(kind, name, value) => write.put(&key, kind, &name, &value),
                 Change::Add(kind, name, amount) => _ = write.add(&key, kind, &name, amount),
                 Change::Remove(kind, name) => write.remove(&key, kind, &name),
-                Change::Insert(index, value) => write.insert(&key, LIST, gap(&places, index), &value),
+                Change::Insert(index, value) => _ = write.insert(&key, LIST, gap(&places, index), &value),
                 Change::Delete => write.delete(&key),
                 Change::Expiry(at_ms) => write.set_expiry(&key, at_ms),
             }
@@ -106,26 +115,32 @@ impl World {
 
     pub fn expire(&mut self, at: u8) {
         let now = self.now(at);
-        let Copy { ledger, maps, .. } = &mut self.site(at).primary;
+        let Copy { slot: SlotLedger { ledger, .. }, maps, .. } = &mut self.site(at).primary;
         let due = maps.0.iter().filter(|(_, entry)| entry.expiry_ms.is_some_and(|at| at <= now.0));
         let due: Vec<Vec<u8>> = due.map(|(key, _)| key.clone()).collect();
         due.iter().for_each(|key| ledger.write(maps, region(at), now).expire(key));
     }
 
     pub fn forget(&mut self, at: u8, records_max: usize) {
-        let Site { primary, members, .. } = self.site(at);
-        let before = primary.ledger.len();
-        primary.ledger.forget(members, records_max);
-        self.counts.forgotten += before - self.sites[&at].primary.ledger.len();
+        let site = self.site(at);
+        let before = site.primary.slot.ledger.len();
+        site.primary.slot.ledger.renew_cut(&site.members);
+        site.stage();
+        site.primary.slot.ledger.forget_passed(records_max);
+        self.counts.forgotten += before - self.sites[&at].primary.slot.ledger.len();
     }
 
     /// Makes a region's state survive a failover.
     pub fn replicate(&mut self, at: u8) {
         let site = self.site(at);
-        site.replica = site.primary.clone();
+        site.stage();
+        let mut slot = std::mem::take(&mut site.replica.slot);
+        site.pieces.drain(..).for_each(|piece| slot.take_piece(&piece).unwrap());
+        site.replica = Copy { slot, maps: site.primary.maps.clone(), lines: site.primary.lines.clone() };
     }
     pub fn fail_over(&mut self, at: u8) {
         let site = self.site(at);
+        (site.tenure, site.pieces) = (Tenure::new(&site.replica.slot.ledger), Vec::new());
         site.primary = site.replica.clone();
         self.links.retain(|(from, to), _| *from != at && *to != at);
     }
@@ -139,17 +154,27 @@ impl World {
         if !sender.members.others.contains(region(to)) {
             return false;
         }
-        let connect =
-            || Link { cursor: Cursor::new(receiver.primary.ledger.positions()), on_the_way: VecDeque::new() };
+        let connect = || {
+            let mut bytes = Vec::new();
+            receiver.primary.slot.ledger.positions(region(from)).encode(&mut bytes);
+            let positions = Positions::decode(&bytes).unwrap();
+            assert!(!sender.tenure.has_lost(region(from), &positions), "a false alarm");
+            self.connections += 1;
+            Link { cursor: Cursor::new(positions, self.connections), on_the_way: VecDeque::new() }
+        };
         let link = self.links.entry((from, to)).or_insert_with(connect);
-        let Copy { ledger, maps, .. } = &sender.primary;
+        let Copy { slot: SlotLedger { ledger, .. }, maps, .. } = &sender.primary;
         let detours = detours.without(region(to));
         let Some(batch) = ledger.next_batch(maps, &sender.members, &mut link.cursor, detours, bytes_max)
         else {
             return false;
         };
         self.counts.records_sent += batch.records();
-        link.on_the_way.push_back(batch);
+        let mut bytes = Vec::new();
+        batch.encode(&mut bytes);
+        link.on_the_way.push_back(Batch::decode(&bytes).unwrap());
+        let Site { tenure, primary, .. } = self.site(from);
+        tenure.claim(&primary.slot.ledger);
         self.replicate(from); // R6
         true
     }
@@ -159,9 +184,12 @@ impl World {
         let Some(link) = self.links.get_mut(&(from, to)) else { return false };
         let batch = if is_repeated { link.on_the_way.front().cloned() } else { link.on_the_way.pop_front() };
         let (Some(batch), now) = (batch, self.now(to)) else { return false };
-        let Site { primary, members, .. } = self.site(to);
-        match primary.ledger.receive(&mut primary.maps, members, &batch, now) {
+        let Site { primary, members, tenure, .. } = self.site(to);
+        let admitted = tenure.admit(&primary.slot.ledger, &batch);
+        assert!(admitted != Err(Refusal::Behind) || !members.others.contains(region(from)), "a false alarm");
+        match admitted.and_then(|()| primary.slot.ledger.receive(&mut primary.maps, members, &batch, now)) {
             Ok(received) => {
+                tenure.follow(&batch);
                 let of_types = received.conflicts.iter().filter(|conflict| conflict.name.is_none()).count();
                 self.counts.type_conflicts += of_types;
                 self.counts.conflicts += received.conflicts.len() - of_types;
@@ -198,12 +226,15 @@ impl World {
     /// A new region gets the slot from `source`.
     pub fn fill(&mut self, new: u8, source: u8) {
         self.replicate(source);
-        let from = &self.sites[&source];
-        let ledger = from.primary.ledger.copy_for_new_region(region(source));
-        let copy = Copy { ledger, maps: from.primary.maps.clone(), lines: Vec::new() };
+        let from = self.site(source);
+        from.tenure.claim(&from.primary.slot.ledger);
+        let mut slot = SlotLedger::default();
+        let pieces = from.primary.slot.copy_for_new_region(region(source)).pieces(&[]);
+        pieces.iter().for_each(|piece| slot.take_piece(piece).unwrap());
+        let copy = Copy { slot, maps: from.primary.maps.clone(), lines: Vec::new() };
         let others = from.members.others.with(region(source)).without(region(new));
         let members = Members { me: region(new), others, lost: from.members.lost };
-        self.sites.insert(new, Site { members, primary: copy.clone(), replica: copy, skew_ms: 0 });
+        self.sites.insert(new, Site::new(members, copy));
     }
 
     /// A region is gone with what it had not sent, and with what was on its way.

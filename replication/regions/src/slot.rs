@@ -1,0 +1,153 @@
+//! All that a region keeps beside the keys of one slot, and how its other copies get it: replicas, files, the target of a slot move.
+//!
+//! They get *pieces*. A piece holds what has changed, or a part of everything. It follows the commands that have changed the keys, in
+//! the same unit (R16).
+//!
+//! Invariant: a copy that has taken a piece has forgotten all that the slot had forgotten by then.
+
+use crate::hidden::write_hidden;
+use crate::places::write_place;
+use crate::wire::{Damaged, In, Out};
+use crate::{HiddenItems, ListPlaces, Region, RegionLedger};
+
+/// Bytes of a piece of everything, about. Choice: far below what a command may have.
+const PIECE_BYTES: usize = 1 << 20;
+
+// What follows in a piece.
+/// The slot begins anew.
+const RESET: u8 = 0;
+const PROGRESS: u8 = 1;
+/// A record that the cut has not passed, behind the slot's clock at its last change.
+const LOGGED: u8 = 2;
+const SETTLED: u8 = 3;
+const PLACE: u8 = 4;
+const FILLED: u8 = 5;
+const HIDDEN: u8 = 6;
+
+/// What the values of a slot have beyond what the keyspace holds. Unlike records it stays for as long as they do.
+#[derive(Clone, Debug, Default)]
+pub struct Extras {
+    pub lists: ListPlaces,
+    pub hidden: HiddenItems,
+}
+
+impl Extras {
+    /// The key is gone.
+    pub fn delete(&mut self, key: &[u8]) {
+        self.lists.delete(key);
+        self.hidden.delete(key);
+    }
+}
+
+/// See the module's head.
+#[derive(Clone, Debug, Default)]
+pub struct SlotLedger {
+    pub ledger: RegionLedger,
+    pub extras: Extras,
+    /// Another region has sent the keys that the slot had there.
+    is_filled: bool,
+    /// The other copies have the log up to here.
+    told: u64,
+}
+
+impl SlotLedger {
+    /// The piece that makes a copy of the slot forget everything.
+    pub const RESET: &[u8] = &[RESET];
+
+    pub fn is_filled(&self) -> bool {
+        self.is_filled
+    }
+    /// An estimate of its memory.
+    pub fn bytes(&self) -> usize {
+        size_of::<SlotLedger>() + self.ledger.bytes() + self.extras.lists.bytes() + self.extras.hidden.bytes()
+    }
+
+    /// As [`RegionLedger::copy_for_new_region`].
+    pub fn copy_for_new_region(&self, source: Region) -> SlotLedger {
+        let ledger = self.ledger.copy_for_new_region(source);
+        SlotLedger { ledger, extras: self.extras.clone(), is_filled: true, told: self.told }
+    }
+
+    /// Whether there is something for [`SlotLedger::take_changes`].
+    pub fn has_changes(&self) -> bool {
+        self.ledger.log_end() > self.told
+            || self.ledger.progress.has_moved
+            || self.extras.lists.has_edits()
+            || self.extras.hidden.has_edits()
+    }
+
+    /// Appends the piece with what has changed since the last call. `None`: nobody needs it.
+    pub fn take_changes(&mut self, bytes: Option<&mut Vec<u8>>) {
+        if let Some(mut out) = bytes.map(Out::new) {
+            out.number(PROGRESS);
+            self.ledger.progress.write(&mut out);
+            for (clock, address, item) in self.ledger.changed_after(self.told) {
+                out.number(LOGGED);
+                out.stamp(clock);
+                out.record(address, item);
+            }
+            self.extras.lists.write_edits(PLACE, &mut out);
+            self.extras.hidden.write_edits(HIDDEN, &mut out);
+        }
+        (self.told, self.ledger.progress.has_moved) = (self.ledger.log_end(), false);
+        self.extras.lists.forget_edits();
+        self.extras.hidden.forget_edits();
+    }
+
+    /// The pieces that make a copy of all of it. Each begins with `head`.
+    pub fn pieces(&self, head: &[u8]) -> Vec<Vec<u8>> {
+        let (mut logged, mut settled) = (self.ledger.changed_after(0), self.ledger.settled());
+        let (mut places, mut hidden) = (self.extras.lists.all(), self.extras.hidden.all());
+        let (mut pieces, mut is_last) = (Vec::new(), false);
+        while !is_last {
+            let mut piece = head.to_vec();
+            let mut out = Out::new(&mut piece);
+            if pieces.is_empty() {
+                out.number(RESET);
+                out.number(PROGRESS);
+                self.ledger.progress.write(&mut out);
+            }
+            while !is_last && out.len() < PIECE_BYTES {
+                if let Some((clock, address, item)) = logged.next() {
+                    out.number(LOGGED);
+                    out.stamp(clock);
+                    out.record(address, item);
+                } else if let Some((address, item)) = settled.next() {
+                    out.number(SETTLED);
+                    out.record(address, item);
+                } else if let Some(place) = places.next() {
+                    write_place(PLACE, place, &mut out);
+                } else if let Some(item) = hidden.next() {
+                    write_hidden(HIDDEN, item, &mut out);
+                } else {
+                    is_last = true;
+                }
+            }
+            if is_last && self.is_filled {
+                out.number(FILLED);
+            }
+            pieces.push(piece);
+        }
+        pieces
+    }
+
+    /// Takes a piece of another copy, without its head. `Err`: a part of it may have been taken.
+    pub fn take_piece(&mut self, piece: &[u8]) -> Result<(), Damaged> {
+        let mut input = In::new(piece);
+        while !input.is_at_end() {
+            match input.number()? {
+                RESET => *self = SlotLedger::default(),
+                PROGRESS => self.ledger.progress.read(&mut input)?,
+                LOGGED => self.ledger.restore(Some(input.stamp()?), input.record()?),
+                SETTLED => self.ledger.restore(None, input.record()?),
+                PLACE => self.extras.lists.read_edit(&mut input)?,
+                HIDDEN => self.extras.hidden.read_edit(&mut input)?,
+                FILLED => self.is_filled = true,
+                _ => return Err(Damaged),
+            }
+        }
+        self.ledger.forget_passed(usize::MAX);
+        (self.told, self.ledger.progress.has_moved) = (self.ledger.log_end(), false);
+        Ok(())
+    }
+}

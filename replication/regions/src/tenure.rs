@@ -1,0 +1,56 @@
+//! What a primary knows of a slot since it has taken it over: from a file, from its former primary, or from another shard.
+//!
+//! With that it notices batches that do not follow each other (R7), and that its region has lost what it had sent or reported (R6). That
+//! happens when a node starts from an old file, or when a replica that was far behind is promoted.
+
+use crate::region::ByRegion;
+use crate::{Batch, Positions, Refusal, Region, RegionLedger, Stamp};
+
+/// See the module's head. It is not stored.
+#[derive(Clone, Debug, Default)]
+pub struct Tenure {
+    /// The slot's clock at the start.
+    inherited: Stamp,
+    /// The first position above that which another region was told.
+    first_claim: Option<Stamp>,
+    /// For each region whose last batch was not complete: its link, and how many batches it has brought.
+    parts: ByRegion<(u64, u32)>,
+}
+
+impl Tenure {
+    pub fn new(ledger: &RegionLedger) -> Tenure {
+        Tenure { inherited: ledger.progress.clock(), ..Tenure::default() }
+    }
+
+    /// Another region may be told that it has all of this ledger.
+    pub fn claim(&mut self, ledger: &RegionLedger) {
+        self.first_claim = self.first_claim.or(Some(ledger.progress.clock()).filter(|c| *c > self.inherited));
+    }
+
+    /// Whether a region with these positions has changes of this one, `me`, which the slot has lost.
+    pub fn has_lost(&self, me: Region, theirs: &Positions) -> bool {
+        let position = theirs.of.of(me);
+        position > self.inherited && self.first_claim.is_none_or(|claim| position < claim)
+    }
+
+    /// Checks a batch before it is received.
+    pub fn admit(&self, ledger: &RegionLedger, batch: &Batch) -> Result<(), Refusal> {
+        let progress = &ledger.progress;
+        // A region that has just been filled has the cut of its source.
+        let has = progress.positions().get(batch.from).unwrap_or(progress.clock());
+        if batch.cut > has.max(progress.cut()) {
+            return Err(Refusal::Behind);
+        }
+        let bases = batch.report.iter().flat_map(|report| report.bases.iter());
+        let has_gap = bases.into_iter().any(|(region, base)| base > progress.positions().of(region))
+            || batch.parts_before > 0 && self.parts.of(batch.from) != (batch.link, batch.parts_before);
+        if has_gap { Err(Refusal::Gap) } else { Ok(()) }
+    }
+
+    /// The batch was received.
+    pub fn follow(&mut self, batch: &Batch) {
+        if !batch.is_last() {
+            self.parts.set(batch.from, (batch.link, batch.parts_before.saturating_add(1)));
+        }
+    }
+}
