@@ -16,6 +16,7 @@ pub mod error;
 pub mod execute;
 pub mod histogram;
 pub mod keys;
+pub mod regions;
 mod reusable;
 pub mod script;
 pub mod settings;

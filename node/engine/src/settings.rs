@@ -55,6 +55,8 @@ pub struct Settings {
     pub busy_reply_threshold_ms: u64,
     /// All clients are told of a slow script, not only those that would have to wait for it.
     pub is_busy_for_all: bool,
+    /// Changes from another region wait while they are further in the future than this.
+    pub region_clock_max_ms: u64,
 }
 
 impl Default for Settings {
@@ -85,6 +87,7 @@ impl Default for Settings {
             active_expire_effort: 1,
             busy_reply_threshold_ms: 5000,
             is_busy_for_all: false,
+            region_clock_max_ms: 60_000,
         }
     }
 }

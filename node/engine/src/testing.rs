@@ -115,8 +115,11 @@ impl Default for Runner {
 impl Runner {
     /// An engine that has all values in memory.
     pub fn hot() -> Runner {
+        Runner::with_table(Table::new(crate::commands::all()))
+    }
+    /// The same with other commands.
+    pub fn with_table(table: Table) -> Runner {
         let feed = Arc::new(Recorder::default());
-        let table = Table::new(crate::commands::all());
         let letters = Arc::new(Letters::default());
         let mut local = Local::new(42, letters.clone());
         local.reserves_keys = std::env::var_os("SHOAL_TEST_LONG").is_some();
@@ -158,7 +161,11 @@ impl Runner {
     }
     /// As [`Runner::with_store`], on an empty disk that the test keeps.
     pub fn with_store_on(disk: &MemDisk) -> Runner {
-        let runner = Runner::hot();
+        Runner::hot().storing_on(disk)
+    }
+    /// The same engine, which has no keys yet, with a store.
+    pub fn storing_on(self, disk: &MemDisk) -> Runner {
+        let runner = self;
         let log = Log::open(Arc::new(disk.clone())).expect("an empty disk");
         let seed = runner.settings.thresholds.hash_seed;
         runner.engine.keyspace.set_tier(Arc::new(Tier::new(Arc::new(log), seed)));

@@ -6,7 +6,7 @@ use crate::acl::Context;
 use crate::keys::{Keys, evict};
 use crate::spec::table::Spec;
 use crate::spec::{Handler, flag};
-use crate::{Args, Error, ExecContext, Session, Settings};
+use crate::{Args, Error, ExecContext, Session, Settings, regions};
 use proto::view::{ClusterView, Role};
 use proto::{NodeId, Slot};
 use std::sync::atomic::Ordering;
@@ -15,8 +15,9 @@ use std::sync::atomic::Ordering;
 /// per command.
 pub fn watched(status: &Status, settings: &Settings) -> u64 {
     let is_stale = status.is_replica && !status.is_link_up && !settings.replica_serve_stale_data;
-    if status.is_loading || is_stale || status.is_paused_for_all || status.is_changing_role || status.is_busy
-    {
+    let is_closed =
+        status.is_loading || status.is_paused_for_all || status.is_changing_role || status.is_busy;
+    if is_closed || is_stale || status.is_region_closed {
         return flag::ANY;
     }
     let is_write_watched = status.is_replica
@@ -99,9 +100,9 @@ pub fn admit_as(
     }
     if status.is_busy && spec.command.flags & flag::ALLOW_BUSY == 0 {
         // It may have ended meanwhile.
-        return context.busy_script().map_or(Ok(()), Err);
+        context.busy_script().map_or(Ok(()), Err)?;
     }
-    Ok(())
+    if status.is_region_closed { regions::admit(context, session, spec, args) } else { Ok(()) }
 }
 
 /// Whether a client that takes redirects has to ask the primary: for writes, and for reads unless it said READONLY.
@@ -165,7 +166,7 @@ pub(crate) fn may_write(context: &ExecContext, spec: &Spec) -> Result<(), Error>
     if status.is_short_of_copies {
         return Err(Error::text("NOREPLICAS Not enough in-sync copies to write."));
     }
-    Ok(())
+    if status.is_region_closed { regions::admit_write(context, spec) } else { Ok(()) }
 }
 
 /// Where a command with keys may run.

@@ -87,6 +87,8 @@ pub struct Status {
     pub is_short_of_copies: bool,
     /// A slow script runs, and all clients are told so.
     pub is_busy: bool,
+    /// The node's region is being filled, or takes no writes.
+    pub is_region_closed: bool,
 }
 
 impl ExecContext<'_> {

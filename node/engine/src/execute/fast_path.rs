@@ -152,6 +152,7 @@ impl<'g> FastPath<'g> {
             false => keys.take_places(places),
         }
         if self.keys.lacks_values(spec, args) {
+            self.keys.record_notes(false);
             execute::settle(context, session, &mut self.keys, &[]);
             return Some(Outcome::Cold);
         }

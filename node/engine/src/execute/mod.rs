@@ -531,7 +531,7 @@ fn run_placed(
     keys.may_reply_unlocked = true;
     keys.locks.give_way();
     let unfinished = run_one(context, spec, args, raw, out, &mut keys, waiting);
-    if unfinished.is_none() && mirror::is_of_all(&mut keys, slots) {
+    if unfinished.is_none() && mirror::is_of_all(&mut keys, slots) && !spec.has(flag::ADMIN) {
         // A second system's reply is compared with it.
         keys.unlocked_reply.take().into_iter().for_each(|write| write(out));
         mirror::tell(context, &mut keys, spec, args, &out.since(start), slots);
@@ -608,6 +608,7 @@ pub(crate) fn keys<'g>(context: &mut ExecContext<'g>, session: &Session, locks: 
     // The source of a slot that arrives has carried the commands out, as a primary has.
     keys.is_replayed = session.is_primary_link || session.importing.is_some();
     keys.may_expire &= !keys.is_replayed;
+    keys.regions = keys.regions.filter(|_| !keys.is_replayed);
     keys.sees_expired = keys.is_replayed || session.is_import_source && context.settings.is_importing;
     keys.is_no_touch = session.is_no_touch;
     keys.is_for_all_nodes = session.face != Face::Cluster;
@@ -637,6 +638,7 @@ pub(crate) fn run_one(
     if let Err(Error::NeedsGate | Error::Elsewhere | Error::Cold) = result {
         assert!(keys.effects.dirty == dirty, "{} gives up although it has changed something", spec.full_name);
         out.truncate(start);
+        keys.record_notes(false);
         if !matches!(result, Err(Error::Cold)) {
             keys.effects.guests.take_wanted();
         }
@@ -662,6 +664,9 @@ pub(crate) fn run_one(
     let is_as_is = replay == Replay::AsIs && spec.has(flag::WRITE | flag::MAY_REPLICATE);
     if keys.effects.dirty > dirty && is_as_is && context.engine.feed.is_attached() {
         push(keys, args, raw);
+    }
+    if keys.regions.is_some() {
+        keys.record_notes(keys.effects.dirty > dirty);
     }
     unfinished
 }
@@ -722,6 +727,10 @@ pub(crate) fn conclude<'g>(
     keys: &mut Keys<'g>,
     slots: &[Slot],
 ) {
+    if keys.regions.is_some() {
+        // Keys expire outside of commands too, as for WATCH.
+        keys.record_notes(false);
+    }
     settle(context, session, keys, slots);
     keys.give_back(context);
 }

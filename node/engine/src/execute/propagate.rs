@@ -2,6 +2,7 @@
 
 use super::locks::Locks;
 use crate::Engine;
+use crate::regions::Regions;
 use proto::resp::encode_command;
 use proto::{SharedBytes, Slot};
 
@@ -140,6 +141,10 @@ pub trait Feed: Send + Sync {
     }
     /// Appends what waits in a stage.
     fn commit(&self, _stage: usize) {}
+    /// Where writes are noted for other regions. `None`: this engine cannot be in one.
+    fn regions(&self) -> Option<&Regions> {
+        None
+    }
 }
 
 /// From here on [`crate::Session::written`] is no offset: the unit waits in a stage, and the worker puts the offset in when it commits that.

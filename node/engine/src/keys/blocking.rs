@@ -148,6 +148,7 @@ fn is_any_moving(keys: &mut Keys<'_>, slots: &[Slot]) -> bool {
 fn lacks_values(keys: &mut Keys<'_>, waiter: &Waiter, args: Args) -> bool {
     let db = std::mem::replace(&mut keys.db, waiter.db);
     let is_lacking = keys.lacks_values(waiter.spec, args);
+    keys.record_notes(false);
     keys.db = db;
     if is_lacking {
         // Its own thread asks for them.
@@ -169,6 +170,7 @@ fn run_for(keys: &mut Keys<'_>, rng: &mut Rng, waiter: &Waiter, args: Args) -> O
     cx.is_resumed = true;
     let result: Result<(), Error> = run(&mut cx);
     let (is_waiting, replay) = (cx.unfinished.is_some(), cx.replay);
+    keys.record_notes(keys.effects.dirty > dirty);
     keys.db = db;
     if let Err(error) = result {
         if !waiter.ends_on_error {

@@ -25,6 +25,8 @@ pub struct Effects {
     pub(super) is_flushed: bool,
     /// All databases were emptied.
     pub(super) is_emptied: bool,
+    /// What the command has changed, for other regions.
+    pub(crate) notes: crate::regions::notes::Notes,
     /// Values from the store.
     pub guests: Guests,
     /// There is more than the lists say: `is_emptied`, or there are guests.

@@ -101,10 +101,12 @@ fn evict(context: &mut ExecContext, victim: &Candidate) {
     let Ok(locks) = Locks::take_for(context, &[victim.slot]) else { return };
     let mut keys = Keys::new(context, locks, victim.db);
     keys.sees_expired = true;
-    if may_remove_from(context.cluster, keys.locks.guard(victim.slot)) && keys.delete_quietly(&victim.key) {
+    let may_remove = may_remove_from(context.cluster, keys.locks.guard(victim.slot));
+    if may_remove && !Keys::is_unfilled(context.engine, victim.slot) && keys.delete_quietly(&victim.key) {
         keys.stats.evicted.add(1);
         keys.changed(&victim.key, notify::EVICTED, "evicted");
         keys.unit.push(victim.db, &[b"DEL".as_slice(), &victim.key]);
+        keys.record_notes(true);
         propagate(context.engine, Some(victim.slot), &keys.unit, Cause::Eviction);
     }
     keys.give_back(context);

@@ -114,7 +114,7 @@ fn expire_part(context: &mut ExecContext, slot: Slot, db: u16, segment: u64) -> 
     let keyspace = &*context.engine.keyspace;
     let now_ms = context.now.wall.0;
     let mut locks = Locks::take(keyspace, &[slot]).ok()?;
-    if !may_remove_from(context.cluster, locks.guard(slot)) {
+    if !may_remove_from(context.cluster, locks.guard(slot)) || Keys::is_unfilled(context.engine, slot) {
         return None;
     }
     let read = locks.guard(slot).db(db);
@@ -142,6 +142,7 @@ fn expire_part(context: &mut ExecContext, slot: Slot, db: u16, segment: u64) -> 
             }
         };
     }
+    keys.record_notes(false);
     if !keys.unit.is_empty() {
         propagate(context.engine, Some(slot), &keys.unit, Cause::Expiry);
     }

@@ -19,7 +19,7 @@ pub mod size_limit;
 pub mod slot_delete;
 pub mod survey;
 #[cfg(test)]
-mod touched;
+pub(crate) mod touched;
 pub mod waiters;
 pub mod watched;
 
@@ -31,6 +31,8 @@ use watched::Presence;
 use crate::execute::exec_context::{ChangedKey, ExecContext, Host, YieldPoint};
 use crate::execute::locks::{At, Locks, Place, Places};
 use crate::execute::propagate::Unit;
+use crate::regions::Regions;
+use crate::regions::notes::Opening;
 use crate::settings::{Settings, notify};
 use crate::stats::Stats;
 pub use budget::Budget;
@@ -63,6 +65,11 @@ pub(crate) fn may_remove_from(cluster: Option<&ClusterView>, guard: &SlotGuard<'
             && view.hint(guard.slot()).is_none_or(|hint| hint.to != view.myself)
     };
     guard.state().ownership != Ownership::Paused && !cluster.is_some_and(is_of_another)
+}
+
+#[inline]
+fn regions_of(engine: &Engine) -> Option<&Regions> {
+    engine.feed.regions().filter(|regions| regions.is_on())
 }
 
 /// A change that notifications tell of.
@@ -112,6 +119,8 @@ pub struct Keys<'g> {
     is_tracked: bool,
     /// Somebody wants to know which keys change: those clients, or an index.
     is_noted: bool,
+    /// Where changes are noted for other regions. `None`: the node is in no region, or another node has noted what runs here.
+    pub(crate) regions: Option<&'g Regions>,
     /// The user may read keys that the command's arguments do not name.
     pub may_read_any: bool,
     /// The node is part of a cluster: what a command uses is in one slot.
@@ -235,6 +244,7 @@ impl<'g> Keys<'g> {
             is_no_touch: false,
             is_tracked: context.is_tracked,
             is_noted: context.is_tracked || context.engine.search.is_on(),
+            regions: regions_of(context.engine),
             may_read_any: true,
             cluster: context.cluster,
             is_for_all_nodes: false,
@@ -256,6 +266,12 @@ impl<'g> Keys<'g> {
     #[inline]
     pub(crate) fn look_again(&mut self) {
         self.is_noted = self.is_tracked || self.engine.search.is_on();
+        self.regions = regions_of(self.engine).filter(|_| !self.is_replayed);
+    }
+
+    /// Whether the slot waits for the keys of other regions. Until then none of its keys expires or is evicted.
+    pub(crate) fn is_unfilled(engine: &Engine, slot: Slot) -> bool {
+        regions_of(engine).is_some_and(|regions| regions.is_unfilled(slot))
     }
 
     /// Ends a command: unlocks; what was removed and what is to be told goes to the host. Others may follow.
@@ -311,9 +327,9 @@ impl<'g> Keys<'g> {
     }
 
     /// Whether a read may keep what it has worked out beside the value: not on a replica, whose values are those of its
-    /// primary.
+    /// primary, and not in a region, where that would be a write.
     pub fn may_cache(&self) -> bool {
-        self.may_expire || self.sees_expired
+        (self.may_expire || self.sees_expired) && self.regions.is_none()
     }
 
     /// Takes the places of the command that runs next.
@@ -440,6 +456,7 @@ impl<'g> Keys<'g> {
 
     /// Removes a key whose time has come, as a write of its own.
     pub fn expire(&mut self, key: &[u8]) {
+        self.note_opening(key, Opening::Expired);
         let (mut db, hash) = self.db_mut(key);
         let value = db.remove(key, hash);
         value.into_iter().for_each(|value| self.discard(value));
@@ -483,6 +500,7 @@ impl<'g> Keys<'g> {
     /// Says that fields of the hash at a key have expired and are gone; the event has been told.
     pub fn fields_expired(&mut self, key: &[u8], fields: &[Vec<u8>]) {
         self.stats.expired_fields.add(fields.len() as u64);
+        self.note_written(key, fields);
         self.touched(key);
         if let Some(change) = self.effects.changed.last_mut() {
             change.is_own = false;
@@ -575,6 +593,7 @@ impl<'g> Keys<'g> {
         if self.may_be_due(at) && !self.exists(key) {
             return Ok(None);
         }
+        self.note_opening(key, Opening::Value);
         let Keys { locks, settings, db, now_ms, clock, is_no_touch, effects, engine, .. } = self;
         let Some(mut entry) = locks.guard_at(at).db_mut(*db).into_entry(key, at.hash) else {
             return Ok(None);
@@ -596,6 +615,11 @@ impl<'g> Keys<'g> {
         if self.may_be_due(at) && !self.exists(key) {
             return None;
         }
+        self.locks.read(at, self.db, key, |_| {})
+    }
+    /// The entry of a key, whether it has expired or not.
+    pub(crate) fn stored(&mut self, key: &[u8]) -> Option<Entry<'_>> {
+        let at = self.place(key);
         self.locks.read(at, self.db, key, |_| {})
     }
     /// As [`Keys::peek`], with the value. What the command has read before is there.
@@ -667,6 +691,7 @@ impl<'g> Keys<'g> {
 
     /// Removes the collection at a key, of which nothing is to be left. The caller has said [`Keys::changed`].
     pub fn drop_all(&mut self, key: &[u8]) {
+        self.note_opening(key, Opening::Value);
         let (mut db, hash) = self.db_mut(key);
         if let Some(value) = db.remove(key, hash) {
             self.discard(value);
@@ -676,6 +701,7 @@ impl<'g> Keys<'g> {
 
     /// Puts a string at a key, whatever was there. The caller says [`Keys::changed`].
     pub fn store_str(&mut self, key: &[u8], value: &[u8], expiry: Expiry) {
+        self.note_opening(key, if matches!(expiry, Expiry::Keep) { Opening::Value } else { Opening::Both });
         self.note_if_new(key);
         let shared = self.shared(value);
         let (mut db, hash) = self.db_mut(key);
@@ -745,6 +771,7 @@ impl<'g> Keys<'g> {
 
     /// Puts a value at a key, whatever was there. The caller says [`Keys::changed`].
     pub fn store(&mut self, key: &[u8], value: Value, expire_ms: Option<i64>) {
+        self.note_opening(key, Opening::Both);
         self.note_if_new(key);
         let (mut db, hash) = self.db_mut(key);
         if let Some(old) = db.insert(key, hash, value, expire_ms) {
@@ -790,6 +817,7 @@ impl<'g> Keys<'g> {
         if !self.exists(key) {
             return false;
         }
+        self.note_opening(key, Opening::Value);
         let (mut db, hash) = self.db_mut(key);
         let value = db.remove(key, hash).expect("it is there");
         self.discard(value);
@@ -816,6 +844,9 @@ impl<'g> Keys<'g> {
             // Readers of groups learn that their stream is gone.
             let waited = self.side(slot).waited_keys(&all);
             self.effects.ready.extend(waited);
+        }
+        if all.contains(&0) {
+            self.record_flush(slots_by(|from| keyspace.next_occupied(0, from)));
         }
         for db in all {
             for slot in slots_by(|from| keyspace.next_occupied(db, from)) {
@@ -883,6 +914,7 @@ impl<'g> Keys<'g> {
 
     /// Sets or removes (`None`) the expiry time of a key. False: no such key.
     pub fn set_expire(&mut self, key: &[u8], at_ms: Option<i64>) -> bool {
+        self.note_opening(key, Opening::Expiry);
         let (mut db, hash) = self.db_mut(key);
         db.set_expire(key, hash, at_ms)
     }

@@ -27,10 +27,11 @@ pub fn delete_keys_telling(
     take_keys(engine, slot, keys_max).iter().inspect(|(key, _)| told(key)).count()
 }
 
-/// As [`delete_keys`], and hands over what was there.
+/// As [`delete_keys`], and hands over what was there. The slot's ledger goes when no key is left.
 pub fn take_keys(engine: &Engine, slot: Slot, keys_max: usize) -> Taken {
     let mut guard = engine.keyspace.lock_wait(slot);
     let Some(db) = (0..engine.keyspace.databases()).find(|db| !guard.db(*db).is_empty()) else {
+        crate::regions::piece::drop_ledger(engine, slot);
         return Vec::new();
     };
     let mut keys: Vec<Vec<u8>> = Vec::new();

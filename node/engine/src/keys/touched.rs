@@ -29,7 +29,7 @@ pub fn allow(key: &[u8]) {
 }
 
 /// Words that are an option in one place, and a key, an operand or a number in another.
-pub(super) struct Words {
+pub(crate) struct Words {
     pub rng: Rng,
     pub options: Vec<&'static str>,
 }
@@ -108,7 +108,7 @@ impl Words {
     }
 }
 
-pub(super) fn tokens(args: &[Arg], out: &mut Vec<&'static str>) {
+pub(crate) fn tokens(args: &[Arg], out: &mut Vec<&'static str>) {
     for arg in args {
         out.extend(arg.token.filter(|token| !token.contains('"')));
         tokens(arg.children, out);
@@ -116,7 +116,7 @@ pub(super) fn tokens(args: &[Arg], out: &mut Vec<&'static str>) {
 }
 
 /// A server with a key of each type; the options of a command are keys as well.
-pub(super) fn filled(mut runner: Runner, options: &[&str], rng: &mut Rng) -> Runner {
+pub(crate) fn filled(mut runner: Runner, options: &[&str], rng: &mut Rng) -> Runner {
     let fill = |runner: &mut Runner, key: &str, kind: usize| {
         runner.run(&match kind {
             0 => format!("SET {key} 1"),

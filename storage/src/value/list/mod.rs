@@ -200,6 +200,16 @@ impl List {
     /// Removes entries equal to `value`: all if `count` is 0, else at most that many from the front (or, if negative, from the back).
     /// Returns how many were removed.
     pub fn remove_equal(&mut self, value: &[u8], count: i64) -> usize {
+        let found = self.indexes_of(value, count);
+        // From the back, so that the numbers of those still to be removed stay true.
+        for &index in found.iter().rev() {
+            self.remove_range(index, 1);
+        }
+        found.len()
+    }
+
+    /// The entries that [`List::remove_equal`] would remove, ascending.
+    pub fn indexes_of(&self, value: &[u8], count: i64) -> Vec<usize> {
         let max = if count == 0 { usize::MAX } else { count.unsigned_abs() as usize };
         let mut found: Vec<usize> = if count >= 0 {
             self.iter().enumerate().filter(|(_, v)| *v == value).map(|(i, _)| i).take(max).collect()
@@ -213,12 +223,8 @@ impl List {
                 .take(max)
                 .collect()
         };
-        // From the back, so that the numbers of those still to be removed stay true.
         found.sort_unstable();
-        for &index in found.iter().rev() {
-            self.remove_range(index, 1);
-        }
-        found.len()
+        found
     }
 
     /// Lets a snapshot take the entries in pieces. False: it takes all of this list at a time.

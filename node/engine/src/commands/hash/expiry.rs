@@ -98,6 +98,7 @@ fn set_times(cx: &mut Cx, fields: &[&[u8]], at_ms: i64, condition: Condition) ->
         .iter()
         .any(|field| hash.live(seen_at).contains(field) && condition.allows(hash.expiry(field), at_ms));
     if is_any {
+        cx.keys.will_change(key, fields)?;
         changed(cx.keys, key, notify::HASH, if is_past { "hdel" } else { "hexpire" }, 1);
     }
     let apply = |hash: &mut Hash| -> Vec<Outcome> {
@@ -147,6 +148,7 @@ fn persist(cx: &mut Cx, fields: &[&[u8]]) -> Result<Vec<Option<bool>>, Error> {
     let kept: Vec<&[u8]> =
         fields.iter().zip(&outcomes).filter(|(_, o)| **o == Some(true)).map(|(field, _)| *field).collect();
     if !kept.is_empty() {
+        cx.keys.note_written(key, &kept);
         changed(cx.keys, key, notify::HASH, "hpersist", kept.len());
         let count = kept.len().to_string();
         let head = [b"HPERSIST".as_slice(), key, b"FIELDS", count.as_bytes()];
@@ -372,6 +374,7 @@ fn hgetdel(cx: &mut Cx) -> Result<(), Error> {
         |i: usize| hash.is_some_and(|hash| hash.contains(fields[i])) && !fields[..i].contains(&fields[i]);
     let deleted: Vec<&[u8]> = (0..fields.len()).filter(|i| is_deleted(*i)).map(|i| fields[i]).collect();
     if !deleted.is_empty() {
+        cx.keys.note_written(key, &deleted);
         changed(cx.keys, key, notify::HASH, "hdel", deleted.len());
         cx.keys.update(key, |hash: &mut Hash| deleted.iter().for_each(|field| _ = hash.remove(field)))?;
         cx.replay(&[&[b"HDEL".as_slice(), key], &deleted[..]].concat());
@@ -502,6 +505,7 @@ fn hsetex(cx: &mut Cx) -> Result<(), Error> {
             }
         }
     })?;
+    cx.keys.note_written(key, &fields);
     changed(cx.keys, key, notify::HASH, "hset", fields.len());
     match request.at_ms {
         Some(_) if is_past => {

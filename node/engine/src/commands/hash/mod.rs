@@ -115,6 +115,7 @@ fn set_pairs(cx: &mut Cx) -> Result<usize, Error> {
         pairs.chunks_exact(2).filter(|pair| hash.set(pair[0], pair[1], thresholds)).count()
     })?;
     gone(cx, &expired);
+    cx.keys.note_written(key, pairs.iter().step_by(2));
     changed(cx.keys, key, notify::HASH, "hset", pairs.len() / 2);
     Ok(created)
 }
@@ -141,6 +142,7 @@ fn hsetnx(cx: &mut Cx) -> Result<(), Error> {
     })?;
     gone(cx, &expired);
     if is_set {
+        cx.keys.note_written(key, [field]);
         cx.keys.changed(key, notify::HASH, "hset");
     }
     cx.out.int(is_set as i64);
@@ -220,6 +222,7 @@ fn hdel(cx: &mut Cx) -> Result<(), Error> {
         cx.out.int(0);
         return Ok(());
     }
+    cx.keys.will_change(key, fields)?;
     cx.keys.changed(key, notify::HASH, "hdel");
     let deleted = cx.keys.update(key, |hash: &mut Hash| fields.iter().filter(|f| hash.remove(f)).count())?;
     let deleted = deleted.unwrap_or(0);
@@ -360,6 +363,7 @@ fn hincrbyfloat(cx: &mut Cx) -> Result<(), Error> {
 /// Sets the field in argument 2, which goes on expiring if it does.
 fn set_field(cx: &mut Cx, value: &[u8]) -> Result<(), Error> {
     let (field, thresholds) = (cx.args[2], &cx.settings.thresholds);
+    cx.keys.will_add(cx.args[1], field)?;
     cx.keys.update_or_new(cx.args[1], |hash: &mut Hash| hash.set_keeping_expiry(field, value, thresholds))?;
     Ok(())
 }

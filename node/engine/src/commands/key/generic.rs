@@ -2,6 +2,7 @@
 
 use crate::Error;
 use crate::execute::command_context::Cx;
+use crate::regions::ONE_DATABASE;
 use crate::settings::{Settings, notify};
 use crate::spec::{Arg, Command, Group, Handler, KeySpec, acl, flag, key};
 use crate::text::number::{self, parse_within};
@@ -198,6 +199,9 @@ pub fn copy_of(value: ValueRef<'_>) -> Value {
 /// A database number among the arguments.
 fn db_index(cx: &Cx, index: usize) -> Result<u16, Error> {
     let number = parse_within(cx.args[index], i32::MIN.into()..=i32::MAX.into())?;
+    if number != 0 && cx.keys.regions.is_some() {
+        return Err(ONE_DATABASE);
+    }
     u16::try_from(number)
         .ok()
         .filter(|db| *db < cx.settings.databases)
@@ -437,6 +441,9 @@ pub const SWAPDB: Command = Command {
 fn swapdb(cx: &mut Cx) -> Result<(), Error> {
     if cx.keys.cluster.is_some() {
         return Err(Error::text("ERR SWAPDB is not allowed in cluster mode"));
+    }
+    if cx.keys.regions.is_some() {
+        return Err(ONE_DATABASE);
     }
     let number = |i: usize| parse_within(cx.args[i], i32::MIN.into()..=i32::MAX.into());
     let first = number(1).map_err(|_| Error::text("ERR invalid first DB index"))?;

@@ -7,6 +7,7 @@ use super::collection::{at_least, changed, held, index_range, pop_count, wrong_a
 use crate::Error;
 use crate::execute::command_context::Cx;
 use crate::keys::Keys;
+use crate::regions::notes::ListEdit;
 use crate::settings::notify;
 use crate::spec::{Arg, Command, Deprecated, Group, Handler, KeySpec, flag, key};
 use crate::text::number::parse_i64;
@@ -36,6 +37,14 @@ impl End {
             End::Left => list.push_front(value, thresholds),
             End::Right => list.push_back(value, thresholds),
         }
+    }
+
+    fn pushed(self, count: usize) -> ListEdit {
+        if self == End::Left { ListEdit::PushedFront(count) } else { ListEdit::PushedBack(count) }
+    }
+    /// `len`: entries before.
+    fn popped(self, len: usize, count: usize) -> ListEdit {
+        ListEdit::Removed(if self == End::Left { 0 } else { len - count }, count)
     }
 
     fn pop(self, list: &mut List) -> Option<Vec<u8>> {
@@ -127,6 +136,7 @@ fn push(cx: &mut Cx, end: End, may_create: bool) -> Result<(), Error> {
     };
     let len = if may_create { Some(cx.keys.update_or_new(key, add)?) } else { cx.keys.update(key, add)? };
     if len.is_some() {
+        cx.keys.note_list(key, end.pushed(values.len()));
         changed(cx.keys, key, notify::LIST, end.push_event(), values.len());
     }
     cx.out.int(len.unwrap_or(0) as i64);
@@ -190,6 +200,7 @@ pub(super) fn pop(
     if count == 0 {
         return Ok(Some(Vec::new()));
     }
+    keys.note_list(key, end.popped(len, count));
     changed(keys, key, notify::LIST, end.pop_event(), count);
     keys.update(key, |list: &mut List| match end {
         _ if count == 1 => end.pop(list).into_iter().collect(),
@@ -273,6 +284,7 @@ fn lset(cx: &mut Cx) -> Result<(), Error> {
     let index = place(index?, len).ok_or(Error::OutOfRange)?;
     let thresholds = &cx.settings.thresholds;
     cx.keys.update(key, |list: &mut List| list.set(index, value, thresholds))?;
+    cx.keys.note_list(key, ListEdit::Set(index));
     cx.keys.changed(key, notify::LIST, "lset");
     cx.out.ok();
     Ok(())
@@ -307,12 +319,13 @@ fn linsert(cx: &mut Cx) -> Result<(), Error> {
     let len = cx.keys.update(key, |list: &mut List| {
         let at = list.iter().position(|v| v == pivot)?;
         list.insert(at + behind, value, thresholds);
-        Some(list.len())
+        Some((at + behind, list.len()))
     })?;
-    if let Some(Some(_)) = len {
+    if let Some(Some((index, _))) = len {
+        cx.keys.note_list(key, ListEdit::Inserted(index));
         cx.keys.changed(key, notify::LIST, "linsert");
     }
-    cx.out.int(len.map_or(0, |len| len.map_or(-1, |len| len as i64)));
+    cx.out.int(len.map_or(0, |len| len.map_or(-1, |(_, len)| len as i64)));
     Ok(())
 }
 
@@ -375,6 +388,9 @@ fn ltrim(cx: &mut Cx) -> Result<(), Error> {
             _ => changed(cx.keys, key, notify::LIST, "ltrim", removed),
         }
         cx.keys.update(key, |list: &mut List| list.trim(from, to))?;
+        for (start, count) in [(to, len - to), (0, from)].into_iter().filter(|(_, count)| *count > 0) {
+            cx.keys.note_list(key, ListEdit::Removed(start, count));
+        }
     }
     cx.out.ok();
     Ok(())
@@ -398,6 +414,11 @@ fn lrem(cx: &mut Cx) -> Result<(), Error> {
     let is_any = held::<List>(cx.keys, key)?.is_some_and(|list| list.iter().any(|v| v == value));
     let mut removed = 0;
     if is_any {
+        if cx.keys.regions.is_some() {
+            let found =
+                held::<List>(cx.keys, key)?.map(|list| list.indexes_of(value, count)).unwrap_or_default();
+            found.into_iter().rev().for_each(|index| cx.keys.note_list(key, ListEdit::Removed(index, 1)));
+        }
         cx.keys.changed(key, notify::LIST, "lrem");
         removed = cx.keys.update(key, |list: &mut List| list.remove_equal(value, count))?.unwrap_or(0);
         cx.keys.effects.dirty += removed as u64 - 1;
@@ -535,10 +556,10 @@ pub(super) fn move_element(cx: &mut Cx, from: End, to: End) -> Result<Option<Vec
     let (source, target) = (cx.args[1], cx.args[2]);
     let thresholds = &cx.settings.thresholds;
     let first = held::<List>(cx.keys, source)?.and_then(|list| match from {
-        End::Left => list.get(0).map(<[u8]>::to_vec),
-        End::Right => list.get(list.len() - 1).map(<[u8]>::to_vec),
+        End::Left => Some((list.get(0)?.to_vec(), list.len())),
+        End::Right => Some((list.get(list.len() - 1)?.to_vec(), list.len())),
     });
-    let Some(value) = first else { return Ok(None) };
+    let Some((value, len)) = first else { return Ok(None) };
     if source == target {
         cx.keys.update(source, |list: &mut List| {
             from.pop(list);
@@ -547,6 +568,8 @@ pub(super) fn move_element(cx: &mut Cx, from: End, to: End) -> Result<Option<Vec
     } else {
         cx.keys.update_or_new(target, |list: &mut List| to.push(list, &value, thresholds))?;
     }
+    cx.keys.note_list(source, from.popped(len, 1));
+    cx.keys.note_list(target, to.pushed(1));
     // The order of Redis: the element arrives before it leaves.
     cx.keys.touched(target);
     cx.keys.event(target, notify::LIST, to.push_event());

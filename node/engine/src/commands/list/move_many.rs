@@ -8,6 +8,7 @@ use crate::Error;
 use crate::commands::collection::{at_least, held};
 use crate::execute::command_context::Cx;
 use crate::keys::waiters::{Nothing, WaitRequest};
+use crate::regions::notes::ListEdit;
 use crate::settings::notify;
 use crate::spec::{Arg, Command, Handler};
 use storage::List;
@@ -119,6 +120,8 @@ impl Request {
         } else {
             cx.keys.update_or_new(target, push)?;
         }
+        cx.keys.note_list(source, ListEdit::Removed(place, count));
+        cx.keys.note_list(target, self.to.pushed(count));
         // The order of Redis: the elements arrive before they leave.
         cx.keys.touched(target);
         cx.keys.event(target, notify::LIST, self.to.push_event());

@@ -29,6 +29,7 @@ pub const SADD: Command = Command {
 fn sadd(cx: &mut Cx) -> Result<(), Error> {
     let (key, members) = (cx.args[1], &cx.args[2..]);
     let thresholds = &cx.settings.thresholds;
+    cx.keys.will_change(key, members)?;
     let added = cx.keys.update_or_new(key, |set: &mut Set| {
         members.iter().filter(|member| set.insert(member, thresholds)).count()
     })?;
@@ -58,6 +59,7 @@ fn srem(cx: &mut Cx) -> Result<(), Error> {
     let is_any = held::<Set>(cx.keys, key)?.is_some_and(|set| members.iter().any(|m| set.contains(m)));
     let mut removed = 0;
     if is_any {
+        cx.keys.will_change(key, members)?;
         cx.keys.changed(key, notify::SET, "srem");
         removed = cx
             .keys
@@ -89,6 +91,7 @@ fn smove(cx: &mut Cx) -> Result<(), Error> {
     };
     held::<Set>(cx.keys, target)?;
     if is_there && source != target {
+        [source, target].into_iter().try_for_each(|key| cx.keys.will_change(key, [member]))?;
         cx.keys.changed(source, notify::SET, "srem");
         cx.keys.update(source, |set: &mut Set| set.remove(member))?;
         let thresholds = &cx.settings.thresholds;
@@ -219,6 +222,7 @@ fn spop(cx: &mut Cx) -> Result<(), Error> {
     if members.is_empty() {
         return Ok(());
     }
+    cx.keys.note_written(key, &members);
     changed(cx.keys, key, notify::SET, "spop", members.len());
     cx.keys.update(key, |set: &mut Set| members.iter().for_each(|m| _ = set.remove(m)))?;
     // Replayed as what went, since chance would choose otherwise elsewhere.

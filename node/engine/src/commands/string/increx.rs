@@ -224,6 +224,7 @@ fn increx(cx: &mut Cx) -> Result<(), Error> {
         }
     }
     if !sum.is_refused {
+        cx.keys.will_add(key, b"")?;
         store(cx, key, &options, expire_ms, &sum.value);
     }
     Ok(())

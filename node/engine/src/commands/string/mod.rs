@@ -622,6 +622,7 @@ pub const DECRBY: Command = Command {
 };
 fn add(cx: &mut Cx, by: i64) -> Result<(), Error> {
     let key = cx.args[1];
+    cx.keys.will_add(key, b"")?;
     let mut digits = itoa::Buffer::new();
     let sum = |old: i64| old.checked_add(by).ok_or(Error::IncrementOverflow);
     let added = cx.keys.write(key)?.map(|mut entry| {
@@ -658,6 +659,7 @@ fn incrbyfloat(cx: &mut Cx) -> Result<(), Error> {
         return Err(Error::NotFloat);
     }
     let text = crate::text::long_double::add(&old, cx.args[2]).ok_or(Error::IncrementNanOrInfinity)?;
+    cx.keys.will_add(key, b"")?;
     cx.keys.store_str(key, text.as_bytes(), Expiry::Keep);
     cx.keys.changed(key, notify::STRING, "incrbyfloat");
     cx.replay(&[b"SET".as_slice(), key, text.as_bytes(), b"KEEPTTL"]);

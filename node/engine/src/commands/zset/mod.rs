@@ -120,6 +120,10 @@ impl Add {
     /// Adds `pairs` to the set at argument 1.
     pub fn run(self, cx: &mut Cx, pairs: &[(f64, &[u8])]) -> Result<Added, Error> {
         let (key, thresholds) = (cx.args[1], &cx.settings.thresholds);
+        match pairs {
+            [(_, member)] if self.is_increment => cx.keys.will_add(key, member)?,
+            _ => cx.keys.will_change(key, pairs.iter().map(|(_, member)| member))?,
+        }
         let done = cx.keys.update_or_new(key, |set: &mut ZSet| {
             let mut done = Added::default();
             for (score, member) in pairs {
@@ -217,6 +221,7 @@ fn zrem(cx: &mut Cx) -> Result<(), Error> {
         held::<ZSet>(cx.keys, key)?.is_some_and(|set| members.iter().any(|m| set.score(m).is_some()));
     let mut removed = 0;
     if is_any {
+        cx.keys.will_change(key, members)?;
         cx.keys.changed(key, notify::ZSET, "zrem");
         let remove = |set: &mut ZSet| members.iter().filter(|m| set.remove(m).is_some()).count();
         removed = cx.keys.update(key, remove)?.unwrap_or(0);

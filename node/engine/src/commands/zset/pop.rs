@@ -55,6 +55,7 @@ fn pop(keys: &mut Keys<'_>, key: &[u8], end: End, count: usize) -> Result<Option
         set.remove_range(start, start + count, &mut |member, score| popped.push((member.to_vec(), score)));
         popped
     })?;
+    keys.note_written(key, popped.iter().flatten().map(|(member, _)| member));
     Ok(popped.map(|mut popped| {
         if end == End::Max {
             popped.reverse();

@@ -492,6 +492,11 @@ fn remove(cx: &mut Cx, by: By, event: &'static str) -> Result<(), Error> {
     let kept = len - (end - start);
     cx.keys.size_limit.check((end - start).min(kept * BUILT))?;
     if start < end {
+        if cx.keys.regions.is_some() && kept > 0 {
+            let members = held::<ZSet>(cx.keys, key)?.into_iter().flat_map(|set| set.range(start, end));
+            let members: Vec<Vec<u8>> = members.map(|(member, _)| member.to_vec()).collect();
+            cx.keys.note_written(key, members);
+        }
         changed(cx.keys, key, notify::ZSET, event, end - start);
         if kept == 0 {
             cx.keys.drop_all(key);

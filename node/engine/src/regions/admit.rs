@@ -1,0 +1,51 @@
+//! What a node of a region refuses.
+
+use crate::execute::admission::route;
+use crate::spec::flag;
+use crate::{Args, Error, ExecContext, Session, Spec};
+use regions::Phase;
+
+pub const NO_REGION: Error = Error::text("ERR This node belongs to no region");
+pub const ONE_DATABASE: Error = Error::text("ERR With regions there is one database");
+/// A slot's ledger does not follow single keys.
+pub const NO_KEY_BY_KEY: Error =
+    Error::text("ERR With regions keys leave a node only with their slot: use CLUSTER MIGRATESLOTS");
+
+/// Refuses a command that may use a slot which is not filled yet.
+#[cold]
+pub(crate) fn admit(context: &ExecContext, session: &Session, spec: &Spec, args: Args) -> Result<(), Error> {
+    let Some(regions) = context.engine.feed.regions().filter(|regions| regions.is_filling()) else {
+        return Ok(());
+    };
+    if spec.has(flag::ADMIN) || session.importing.is_some() {
+        return Ok(());
+    }
+    let (flags, slots) = match session.multi.as_ref().filter(|_| spec.has(flag::NOT_QUEUED)) {
+        Some(multi) if spec.full_name == "exec" => (multi.flags(), multi.slots().to_vec()),
+        _ => (spec.command.flags, spec.slots(args).unwrap_or_default().to_vec()),
+    };
+    let uses_any = flags & (flag::WHOLE_DB | flag::SCRIPT | flag::ANY_KEY) != 0;
+    let is_unfilled = uses_any || slots.iter().any(|slot| regions.is_unfilled(*slot));
+    // A client that is at the wrong node is told so.
+    if !is_unfilled || route(context, session, &slots, flags).is_err() {
+        return Ok(());
+    }
+    let registry = regions.registry().ok_or(NO_REGION)?;
+    let source = registry.source().map_or("?", |source| registry.name(source));
+    Err(Error::Text(format!("TRYAGAIN This slot is still being filled from region {source}").into()))
+}
+
+/// Refuses a write that no other region would get.
+#[cold]
+pub(crate) fn admit_write(context: &ExecContext, spec: &Spec) -> Result<(), Error> {
+    let regions = context.engine.feed.regions().filter(|regions| !regions.takes_writes());
+    let Some(registry) = regions.filter(|_| !spec.has(flag::ADMIN)).and_then(|regions| regions.registry())
+    else {
+        return Ok(());
+    };
+    let name = &registry.own().name;
+    Err(Error::Text(match registry.phase {
+        Phase::Behind => format!("ERR Region {name} lacks changes that the other regions count on, and takes no writes. See REGION STATUS"),
+        phase => format!("TRYAGAIN Region {name} is {}", phase.name()),
+    }.into()))
+}

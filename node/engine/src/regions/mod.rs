@@ -1,0 +1,32 @@
+//! The engine's part in regions that write at the same time. The crate `regions` has the rules.
+//!
+//! A command says what it changes (`notes.rs`), and when it ends that goes into the ledgers of its slots (`record.rs`). The node takes
+//! batches from the ledgers (`send.rs`), and another region's node carries them out as a command (`receive.rs`). `types/` says what the
+//! items of each type are.
+//!
+//! Invariant: a ledger changes only while its slot is locked, and its piece is in the same unit as the change of the keys.
+//! Invariant: a command that says nothing of its items counts as having replaced the whole value. That is coarse, and never wrong.
+
+mod admit;
+mod fill;
+pub(crate) mod notes;
+pub mod piece;
+mod receive;
+mod record;
+pub mod send;
+mod slot_set;
+mod state;
+#[cfg(test)]
+mod tests;
+mod types;
+mod values;
+
+pub use admit::{NO_KEY_BY_KEY, NO_REGION, ONE_DATABASE};
+pub(crate) use admit::{admit, admit_write};
+pub use fill::LOAD;
+pub use receive::{APPLY, CLOCK_ERROR};
+pub use slot_set::SlotSet;
+pub use state::{Ledgers, NotedConflict, Regions, Totals};
+
+/// With regions there is one database.
+const DB: u16 = 0;

@@ -1,0 +1,187 @@
+//! What a command says of its changes while the node is in a region. Elsewhere each of these calls is one branch.
+//!
+//! [`Keys`] itself notes each key that is opened for a change. A command on a collection or a counter names the items too.
+
+use super::DB;
+use super::types::{Item, kind_of, rule_of};
+use crate::Error;
+use crate::keys::Keys;
+use proto::Slot;
+use regions::{Extras, Kind, Members, SlotLedger};
+use std::ops::Range;
+
+/// The notes of one command, in order.
+#[derive(Default)]
+pub struct Notes {
+    pub(super) list: Vec<Noted>,
+    /// Keys and names.
+    pub(super) bytes: Vec<u8>,
+    /// Room for a piece.
+    pub(super) piece: Vec<u8>,
+}
+
+pub(super) struct Noted {
+    pub slot: Slot,
+    pub key: Range<usize>,
+    pub note: Note,
+}
+
+pub(super) enum Note {
+    Opened(Opening, Before),
+    /// The command names all items that it changes, which may be none.
+    HasItems,
+    /// The item was written or removed.
+    Written(Range<usize>),
+    /// The same, unless it still has this value.
+    Had(Range<usize>, Option<Vec<u8>>),
+    /// The item has this value, and a number is about to be added.
+    Adds(Range<usize>, Option<Vec<u8>>),
+    /// A hidden item gets this value, or none.
+    Hidden(Range<usize>, Option<Vec<u8>>),
+    List(ListEdit),
+}
+
+/// Why a key is opened.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Opening {
+    /// Its value may change.
+    Value,
+    /// It gets a new value with a new expiry time.
+    Both,
+    Expiry,
+    /// Its time has come.
+    Expired,
+}
+
+/// A key before its change.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Before {
+    pub kind: Option<Kind>,
+    pub expiry_ms: Option<i64>,
+    pub len: usize,
+}
+
+/// A change of a list, by indexes.
+#[derive(Clone, Copy)]
+pub(crate) enum ListEdit {
+    PushedFront(usize),
+    PushedBack(usize),
+    /// An entry has got this index.
+    Inserted(usize),
+    Set(usize),
+    /// So many entries from an index on.
+    Removed(usize, usize),
+}
+
+impl Notes {
+    fn keep(&mut self, bytes: &[u8]) -> Range<usize> {
+        self.bytes.extend_from_slice(bytes);
+        self.bytes.len() - bytes.len()..self.bytes.len()
+    }
+    fn add(&mut self, key: &[u8], note: Note) {
+        let (slot, key) = match self.list.last().filter(|last| self.bytes[last.key.clone()] == *key) {
+            Some(last) => (last.slot, last.key.clone()),
+            None => (Slot::of_key(key), self.keep(key)),
+        };
+        self.list.push(Noted { slot, key, note });
+    }
+}
+
+impl Keys<'_> {
+    /// Before a key changes.
+    #[inline(always)]
+    pub(crate) fn note_opening(&mut self, key: &[u8], opening: Opening) {
+        if self.regions.is_some() {
+            self.note_before(key, opening);
+        }
+    }
+    #[cold]
+    fn note_before(&mut self, key: &[u8], opening: Opening) {
+        if self.db == DB {
+            let before = self.stored(key).map_or_else(Before::default, |entry| Before {
+                kind: Some(kind_of(entry.kind())),
+                expiry_ms: entry.expire_ms(),
+                len: entry.value().elements() as usize,
+            });
+            self.effects.notes.add(key, Note::Opened(opening, before));
+        }
+    }
+
+    /// These items have been written or removed, be it with the value that they had.
+    #[inline]
+    pub(crate) fn note_written<N: AsRef<[u8]>>(&mut self, key: &[u8], names: impl IntoIterator<Item = N>) {
+        if self.regions.is_some() {
+            let notes = &mut self.effects.notes;
+            notes.add(key, Note::HasItems);
+            for name in names {
+                let name = notes.keep(name.as_ref());
+                notes.add(key, Note::Written(name));
+            }
+        }
+    }
+
+    /// These items may be about to change. Those that keep their value are not written.
+    #[inline]
+    pub(crate) fn will_change<N: AsRef<[u8]>>(
+        &mut self,
+        key: &[u8],
+        names: impl IntoIterator<Item = N>,
+    ) -> Result<(), Error> {
+        if self.regions.is_some() {
+            names.into_iter().try_for_each(|name| self.note_value(key, name.as_ref(), Note::Had))?;
+        }
+        Ok(())
+    }
+
+    /// A number may be about to be added to an item. The name of a string is empty.
+    #[inline]
+    pub(crate) fn will_add(&mut self, key: &[u8], name: &[u8]) -> Result<(), Error> {
+        if self.regions.is_some() { self.note_value(key, name, Note::Adds) } else { Ok(()) }
+    }
+
+    #[cold]
+    fn note_value(
+        &mut self,
+        key: &[u8],
+        name: &[u8],
+        note: fn(Range<usize>, Option<Vec<u8>>) -> Note,
+    ) -> Result<(), Error> {
+        let item = Item { key, name, extras: &Extras::default() };
+        // Of another type the command will say WRONGTYPE.
+        let has_names = |kind| rule_of(kind).has_named_items();
+        let value = match self.peek(key).is_some_and(|entry| has_names(entry.kind())) {
+            true => self.peek_value(key)?.and_then(|entry| rule_of(entry.kind()).get(entry.value(), &item)),
+            false => None,
+        };
+        let name = self.effects.notes.keep(name);
+        self.effects.notes.add(key, note(name, value));
+        Ok(())
+    }
+
+    /// Writes or removes an item that the value has no room for. [`Keys::with_ledger`] shows it once the command has ended.
+    pub(crate) fn note_hidden(&mut self, key: &[u8], name: &[u8], value: Option<&[u8]>) {
+        if self.regions.is_some() {
+            let name = self.effects.notes.keep(name);
+            self.effects.notes.add(key, Note::Hidden(name, value.map(<[u8]>::to_vec)));
+        }
+    }
+
+    /// Looks at the ledger of a key's slot, which is locked, and at the regions. `None`: the node is in no region.
+    pub(crate) fn with_ledger<T>(
+        &self,
+        key: &[u8],
+        look: impl FnOnce(&SlotLedger, Members) -> T,
+    ) -> Option<T> {
+        let regions = self.regions?;
+        let cell = regions.cell(Slot::of_key(key));
+        Some(look(cell.ledger.as_deref().unwrap_or(&SlotLedger::default()), regions.members()))
+    }
+
+    /// A list has changed, or is about to. Its edits are noted in their order.
+    #[inline]
+    pub(crate) fn note_list(&mut self, key: &[u8], edit: ListEdit) {
+        if self.regions.is_some() {
+            self.effects.notes.add(key, Note::List(edit));
+        }
+    }
+}

@@ -1,0 +1,157 @@
+//! REGION APPLY: a batch from another region. It is a write like any other, so it is routed, waits, and is made durable like one.
+
+use super::record::conclude;
+use super::types::{Change, rule_of_kind};
+use super::values::Target;
+use super::{DB, NO_REGION, Regions};
+use crate::Error;
+use crate::execute::command_context::Cx;
+use crate::keys::Keys;
+use crate::spec::{Arg, Command, Group, Handler, KeySpec, flag, key};
+use proto::{Slot, WallMs};
+use regions::{Batch, Refusal, SlotLedger};
+use std::cell::RefCell;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// How the refusal of a batch from the future begins.
+pub const CLOCK_ERROR: &str = "TRYAGAIN The clock";
+
+/// Of a batch: a choice, for small records, which take longest.
+const BYTES_PER_ELEMENT: usize = 32;
+
+/// What REGION APPLY and REGION LOAD share. Their key stands for its slot, all of which they may change.
+pub(super) const BASE: Command = Command {
+    group: Group::Server,
+    since: "7.0.0",
+    complexity: "O(N) where N is the number of items.",
+    flags: flag::WRITE | flag::DENYOOM | flag::ADMIN | flag::NOSCRIPT | flag::NO_MULTI | flag::ANY_KEY,
+    keys: &[KeySpec::one(2, key::RW | key::ACCESS | key::UPDATE | key::DELETE)],
+    is_secret: Some(|_, index| index > 2),
+    ..Command::BASE
+};
+
+pub const APPLY: Command = Command {
+    name: "apply",
+    summary: "An internal command: changes of one slot from another region.",
+    arity: 5,
+    args: &[Arg::key("slot-tag", 0), Arg::string("region-id"), Arg::string("batch")],
+    run: Handler::Keys(apply),
+    ..BASE
+};
+
+/// The regions of a node that a link's command is meant for, and the slot of that command.
+pub(super) fn addressed<'g>(cx: &Cx<'_, 'g>) -> Result<(&'g Regions, Slot), Error> {
+    let regions = cx.keys.regions.ok_or(NO_REGION)?;
+    if cx.args[3] != regions.id().to_be_bytes() || cx.keys.db != DB {
+        return Err(Error::text("ERR This node belongs to another region"));
+    }
+    if !cx.keys.may_read_any {
+        return Err(Error::text("NOPERM The user of a region's links must have all keys"));
+    }
+    Ok((regions, Slot::of_key(cx.args[2])))
+}
+
+/// Runs `change` as a replica would: nothing expires, and nothing is noted for other regions.
+pub(super) fn as_replayed<'g, T>(keys: &mut Keys<'g>, change: impl FnOnce(&mut Keys<'g>) -> T) -> T {
+    let before = (keys.regions.take(), keys.is_replayed, keys.sees_expired, keys.may_expire);
+    (keys.is_replayed, keys.sees_expired, keys.may_expire) = (true, true, false);
+    let result = change(keys);
+    (keys.regions, keys.is_replayed, keys.sees_expired, keys.may_expire) = before;
+    result
+}
+
+fn apply(cx: &mut Cx) -> Result<(), Error> {
+    let (regions, slot) = addressed(cx)?;
+    cx.keys.size_limit.check(cx.args[4].len() / BYTES_PER_ELEMENT)?;
+    let batch = Batch::decode(cx.args[4]).ok().filter(|batch| is_valid(batch, slot, cx));
+    let batch = batch.ok_or(Error::text("ERR The batch is damaged, or is of a later release"))?;
+    if regions.is_unfilled(slot) {
+        return Err(Error::text("TRYAGAIN This slot is still being filled"));
+    }
+    check_clock(regions, &batch, cx)?;
+    as_replayed(cx.keys, |keys| {
+        bring_values(keys, &batch)?;
+        merge(keys, regions, slot, &batch)
+    })?;
+    regions.received_bytes[usize::from(batch.sender().number())].fetch_add(cx.args[4].len() as u64, Relaxed);
+    cx.replay_nothing();
+    cx.out.ok();
+    Ok(())
+}
+
+fn is_valid(batch: &Batch, slot: Slot, cx: &Cx) -> bool {
+    batch.keys().all(|key| Slot::of_key(key) == slot)
+        && batch
+            .items()
+            .all(|item| rule_of_kind(item.kind).is_some_and(|rule| rule.is_valid(&item, cx.settings)))
+}
+
+/// Writes from the future would win against all that is written here until then, so they wait.
+fn check_clock(regions: &Regions, batch: &Batch, cx: &Cx) -> Result<(), Error> {
+    let ahead_ms = (batch.newest().time().0 - cx.keys.now_ms).max(0);
+    regions.ahead_ms[usize::from(batch.sender().number())].store(ahead_ms, Relaxed);
+    match ahead_ms as u64 > cx.settings.region_clock_max_ms {
+        true => Err(Error::Text(
+            format!("{CLOCK_ERROR} of the sender is {} s ahead, more than region-clock-max", ahead_ms / 1000)
+                .into(),
+        )),
+        false => Ok(()),
+    }
+}
+
+/// Has the values of all keys in memory, so that the merge cannot fail.
+fn bring_values(keys: &mut Keys<'_>, batch: &Batch) -> Result<(), Error> {
+    if keys.engine.keyspace.tier().is_none() {
+        return Ok(());
+    }
+    // All that are on flash are asked for at once.
+    batch.keys().map(|key| keys.peek_value(key).map(drop)).fold(Ok(()), Result::and)?;
+    let gives_up = keys.set_gives_up(false);
+    let warmed = batch.keys().try_for_each(|key| keys.write(key).map(drop));
+    keys.set_gives_up(gives_up);
+    warmed
+}
+
+fn merge(keys: &mut Keys<'_>, regions: &Regions, slot: Slot, batch: &Batch) -> Result<(), Error> {
+    let (members, now) = (regions.members(), WallMs(keys.now_ms));
+    let mut cell = regions.cell_to_use(slot);
+    let (own, tenure) = cell.open();
+    let is_member = members.others.contains(batch.sender());
+    let admitted = if is_member { tenure.admit(&own.ledger, batch) } else { Err(Refusal::Unknown) };
+    let received = admitted.and_then(|()| {
+        let SlotLedger { ledger, extras, .. } = own;
+        let mut target = Target(RefCell::new(Change::new(keys, extras)));
+        batch.keys().for_each(|key| target.0.get_mut().open_list(key));
+        let received = ledger.receive(&mut target, &members, batch, now);
+        target.0.get_mut().end_run();
+        received
+    });
+    let received = received.map_err(|refusal| refused(regions, refusal))?;
+    tenure.follow(batch);
+    match received.has_written {
+        true => regions.mark_written(slot, members.others),
+        false => regions.mark_received(slot, members.others),
+    }
+    regions.count(received, now);
+    let mut piece = Vec::new();
+    conclude(
+        regions,
+        &members,
+        slot,
+        own,
+        &mut keys.unit,
+        keys.engine.feed.is_attached().then_some(&mut piece),
+    );
+    Ok(())
+}
+
+fn refused(regions: &Regions, refusal: Refusal) -> Error {
+    Error::text(match refusal {
+        Refusal::Unknown | Refusal::Lost => "ERR This region takes nothing from the sender",
+        Refusal::Gap => "TRYAGAIN A batch before this one has not arrived",
+        Refusal::Behind => {
+            regions.is_behind.store(true, Relaxed);
+            "ERR This region has lost changes that it had acknowledged"
+        }
+    })
+}

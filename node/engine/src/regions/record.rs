@@ -1,0 +1,354 @@
+//! Puts the notes of a command that has ended into the ledgers of its slots, which are still locked.
+
+use super::notes::{Before, ListEdit, Note, Noted, Opening};
+use super::types::{Item, kind_of, rule_of, rule_of_kind};
+use super::{DB, Regions, piece};
+use crate::Unit;
+use crate::keys::Keys;
+use proto::{Slot, WallMs};
+use regions::{Amount, Extras, Gap, Kind, Members, Region, RegionLedger, SlotLedger, Values, Write};
+use std::collections::BTreeSet;
+use storage::Entry;
+
+/// Records that are forgotten under one lock, beyond those of the command itself. Choice: some hundred microseconds.
+pub(super) const FORGOTTEN_MAX: usize = 2048;
+/// Room for notes that is kept for the next command.
+const KEPT: usize = 4096;
+
+impl Keys<'_> {
+    /// Ends a command. `has_changed`: false if it has only met what had expired.
+    #[cold]
+    pub(crate) fn record_notes(&mut self, has_changed: bool) {
+        let Some(regions) = self.regions.filter(|_| !self.effects.notes.list.is_empty()) else { return };
+        let mut notes = std::mem::take(&mut self.effects.notes);
+        let (bytes, members) = (&notes.bytes, regions.members());
+        let key_of = |noted: &Noted| (noted.slot, &bytes[noted.key.clone()]);
+        notes.list.sort_by_key(key_of);
+        let has_db = self.db == DB;
+        for of_slot in notes.list.chunk_by(|a, b| a.slot == b.slot).filter(|_| has_db) {
+            let slot = of_slot[0].slot;
+            // A long command locks the slot again for this. Who holds a ledger never waits for a slot.
+            self.locks.guard(slot);
+            let mut cell = regions.cell_to_use(slot);
+            let own = cell.open().0;
+            for of_key in of_slot.chunk_by(|a, b| key_of(a) == key_of(b)) {
+                let (key, now) = (key_of(&of_key[0]).1, WallMs(self.now_ms));
+                let mut recorder = Recorder::new(own, members.me, now, key);
+                recorder.all(of_key, bytes, self.stored(key), has_changed);
+            }
+            if own.has_changes() {
+                regions.mark_written(slot, members.others);
+                let piece = self.engine.feed.is_attached().then_some(&mut notes.piece);
+                conclude(regions, &members, slot, own, &mut self.unit, piece);
+            }
+        }
+        notes.list.clear();
+        notes.list.shrink_to(KEPT);
+        for room in [&mut notes.bytes, &mut notes.piece] {
+            room.clear();
+            room.shrink_to(16 * KEPT);
+        }
+        self.effects.notes = notes;
+    }
+
+    /// Notes the removal of all keys, before they are removed. Under the exclusive global lock.
+    #[cold]
+    pub(crate) fn record_flush(&mut self, slots: impl Iterator<Item = Slot>) {
+        let Some(regions) = self.regions else { return };
+        let (members, mut piece) = (regions.members(), Vec::new());
+        for slot in slots {
+            let guard = self.locks.guard(slot);
+            let mut cell = regions.cell_to_use(slot);
+            let (own, mut cursor) = (cell.open().0, 0);
+            loop {
+                cursor = guard.db(DB).scan(cursor, &mut |entry| {
+                    let mut recorder = Recorder::new(own, members.me, WallMs(self.now_ms), entry.key());
+                    recorder.key_is(Before {
+                        kind: Some(kind_of(entry.kind())),
+                        expiry_ms: entry.expire_ms(),
+                        len: 0,
+                    });
+                    recorder.delete();
+                });
+                if cursor == 0 {
+                    break;
+                }
+            }
+            regions.mark_written(slot, members.others);
+            conclude(
+                regions,
+                &members,
+                slot,
+                own,
+                &mut self.unit,
+                self.engine.feed.is_attached().then_some(&mut piece),
+            );
+        }
+    }
+}
+
+/// Ends a change of a ledger: adds its piece to the unit, and forgets what all regions have. `piece`: room for it, if anybody reads it.
+pub(super) fn conclude(
+    regions: &Regions,
+    members: &Members,
+    slot: Slot,
+    own: &mut SlotLedger,
+    unit: &mut Unit,
+    piece: Option<&mut Vec<u8>>,
+) {
+    own.ledger.renew_cut(members);
+    match piece.filter(|_| own.has_changes()) {
+        Some(piece) => {
+            piece.clear();
+            piece.extend_from_slice(&piece::head(slot.number()));
+            own.take_changes(Some(piece));
+            piece::push(unit, piece);
+        }
+        None => own.take_changes(None),
+    }
+    if own.ledger.forget_passed(FORGOTTEN_MAX) {
+        regions.mark_untidy(slot);
+    }
+}
+
+/// Makes the changes of one key again, for the ledger alone.
+struct Recorder<'a> {
+    ledger: &'a mut RegionLedger,
+    extras: &'a mut Extras,
+    me: Region,
+    now: WallMs,
+    key: &'a [u8],
+    shadow: Shadow,
+}
+
+/// The key as it was at the step that is being recorded. The keyspace has all steps already.
+#[derive(Default)]
+struct Shadow {
+    kind: Option<Kind>,
+    expiry_ms: Option<i64>,
+    /// Of the item that is added to.
+    value: Option<Vec<u8>>,
+    /// The key goes with the next item that is removed.
+    is_last: bool,
+}
+
+impl<'a> Recorder<'a> {
+    fn new(own: &'a mut SlotLedger, me: Region, now: WallMs, key: &'a [u8]) -> Recorder<'a> {
+        Recorder { ledger: &mut own.ledger, extras: &mut own.extras, me, now, key, shadow: Shadow::default() }
+    }
+    fn write(&mut self) -> Write<'_> {
+        self.ledger.write(&mut self.shadow, self.me, self.now)
+    }
+    fn key_is(&mut self, before: Before) {
+        self.shadow = Shadow { kind: before.kind, expiry_ms: before.expiry_ms, ..Shadow::default() };
+    }
+    fn delete(&mut self) {
+        let key = self.key;
+        self.write().delete(key);
+        self.extras.delete(key);
+    }
+
+    /// `after`: the key as it is now.
+    fn all(&mut self, notes: &[Noted], bytes: &[u8], after: Option<Entry<'_>>, has_changed: bool) {
+        let (key, mut notes) = (self.key, notes);
+        if let Some(at) =
+            notes.iter().position(|noted| matches!(noted.note, Note::Opened(Opening::Expired, _)))
+        {
+            self.key_is(before(notes).expect("it was opened"));
+            self.write().expire(key);
+            self.extras.delete(key);
+            notes = &notes[at + 1..];
+        }
+        let Some(before) = before(notes) else { return };
+        self.key_is(before);
+        let opened =
+            |wanted| notes.iter().any(|noted| matches!(noted.note, Note::Opened(why, _) if why == wanted));
+        let kind = after.map(|entry| kind_of(entry.kind()));
+        let has_items = notes.iter().any(|noted| !matches!(noted.note, Note::Opened(..)));
+        let mut writes_expiry = opened(Opening::Expiry);
+        match before.kind.or(kind) {
+            None => return,
+            Some(own) if has_items && kind.is_none_or(|kind| kind == own) => {
+                self.edit_list(own, before.len, notes, after.is_none());
+                self.items(
+                    own,
+                    notes.iter().filter(|noted| has_changed || matches!(noted.note, Note::Written(_))),
+                    bytes,
+                    after,
+                );
+            }
+            Some(_) if has_changed && (opened(Opening::Value) || opened(Opening::Both)) => {
+                self.replace(after);
+                writes_expiry |= opened(Opening::Both) && before.kind == kind;
+            }
+            Some(_) => {}
+        }
+        if let Some(at_ms) = after.map(|entry| entry.expire_ms())
+            && (at_ms != self.shadow.expiry_ms || writes_expiry && has_changed)
+        {
+            self.write().set_expiry(key, at_ms);
+        }
+    }
+
+    /// The key has a new value, or none.
+    fn replace(&mut self, after: Option<Entry<'_>>) {
+        let (key, kind) = (self.key, after.map(|entry| kind_of(entry.kind())));
+        if self.shadow.kind != kind || matches!(kind, Some(Kind::Collection(_))) {
+            self.delete();
+        }
+        let Some((entry, kind)) = after.zip(kind) else { return };
+        match (kind, entry.kind()) {
+            (Kind::Whole(_), _) => self.write().put(key, kind, b"", b""),
+            (_, storage::Kind::List) => (0..entry.value().elements()).for_each(|_| self.insert(kind, None)),
+            (_, own) => {
+                rule_of(own).hide(entry.value(), key, self.me, self.extras);
+                let names = rule_of(own).names(entry.value(), key, self.extras);
+                names.iter().for_each(|name| self.write().put(key, kind, name, b""));
+            }
+        }
+    }
+
+    /// Items by their names. Those that are gone come last, since the key may go with them.
+    fn items<'n>(
+        &mut self,
+        kind: Kind,
+        notes: impl Iterator<Item = &'n Noted>,
+        bytes: &[u8],
+        after: Option<Entry<'_>>,
+    ) {
+        let (key, mut gone) = (self.key, BTreeSet::new());
+        for noted in notes {
+            let (Note::Written(name) | Note::Had(name, _) | Note::Adds(name, _) | Note::Hidden(name, _)) =
+                &noted.note
+            else {
+                continue;
+            };
+            if let Note::Hidden(_, value) = &noted.note {
+                self.extras.hidden.set(key, &bytes[name.clone()], value.as_deref());
+            }
+            let item = Item { key, name: &bytes[name.clone()], extras: self.extras };
+            let (name, rule) =
+                (&bytes[name.clone()], after.map(|entry| (rule_of(entry.kind()), entry.value())));
+            let value = || rule.and_then(|(rule, value)| rule.get(value, &item));
+            let is_there = match &noted.note {
+                Note::Had(_, old) => match value() {
+                    new if new == *old => continue,
+                    new => new.is_some(),
+                },
+                Note::Adds(_, old) => match value() {
+                    new if new == *old => continue,
+                    Some(new) if self.add(kind, name, old, &new) => continue,
+                    new => new.is_some(),
+                },
+                _ => rule.is_some_and(|(rule, value)| rule.has(value, &item)),
+            };
+            match is_there {
+                true => self.write().put(key, kind, name, b""),
+                false => _ = gone.insert(name),
+            }
+        }
+        for (number, name) in gone.iter().enumerate() {
+            self.shadow.is_last = after.is_none() && number + 1 == gone.len();
+            self.write().remove(key, kind, name);
+        }
+        if after.is_none() {
+            self.extras.delete(key);
+        }
+    }
+
+    /// False: other regions would not come to `new` by adding, so it is to be written.
+    fn add(&mut self, kind: Kind, name: &[u8], old: &Option<Vec<u8>>, new: &[u8]) -> bool {
+        let Some(amount) = rule_of_kind(kind).and_then(|rule| rule.difference(old.as_deref(), new)) else {
+            return false;
+        };
+        self.shadow.value.clone_from(old);
+        let key = self.key;
+        self.write().add(key, kind, name, amount) == new
+    }
+
+    /// `len`: entries before the first edit.
+    fn edit_list(&mut self, kind: Kind, len: usize, notes: &[Noted], is_gone: bool) {
+        let key = self.key;
+        let edits = notes
+            .iter()
+            .filter_map(|noted| if let Note::List(edit) = noted.note { Some(edit) } else { None });
+        for (number, edit) in edits.enumerate() {
+            if number == 0 {
+                self.extras.lists.open(key, len);
+            }
+            let place_at = |extras: &Extras, index| extras.lists.at(key, index).map(<[u8]>::to_vec);
+            match edit {
+                ListEdit::PushedFront(count) => (0..count).for_each(|_| self.insert(kind, Some(0))),
+                ListEdit::PushedBack(count) => (0..count).for_each(|_| self.insert(kind, None)),
+                ListEdit::Inserted(index) => self.insert(kind, Some(index)),
+                ListEdit::Set(index) => {
+                    place_at(self.extras, index)
+                        .into_iter()
+                        .for_each(|place| self.write().put(key, kind, &place, b""));
+                }
+                ListEdit::Removed(start, count) => {
+                    for index in start..start + count {
+                        self.shadow.is_last = is_gone && index - start + 1 == self.extras.lists.len(key);
+                        place_at(self.extras, index)
+                            .into_iter()
+                            .for_each(|place| self.write().remove(key, kind, &place));
+                    }
+                    self.extras.lists.remove(key, start, count);
+                }
+            }
+        }
+    }
+
+    /// `index`: `None` for the end.
+    fn insert(&mut self, kind: Kind, index: Option<usize>) {
+        let Recorder { ledger, extras, me, now, key, shadow } = self;
+        let at = index.unwrap_or(extras.lists.len(key));
+        let gap = match (
+            at.checked_sub(1).and_then(|before| extras.lists.at(key, before)),
+            extras.lists.at(key, at),
+        ) {
+            (Some(before), Some(after)) => Gap::Between(before, after),
+            (None, after) if index.is_some() => Gap::Front(after),
+            (before, _) => Gap::Back(before),
+        };
+        let place = ledger.write(shadow, *me, *now).insert(key, kind, gap, b"");
+        extras.lists.insert(key, &place);
+    }
+}
+
+/// The key as it was when it was first opened.
+fn before(notes: &[Noted]) -> Option<Before> {
+    notes.iter().find_map(|noted| if let Note::Opened(_, before) = noted.note { Some(before) } else { None })
+}
+
+impl Values for Shadow {
+    fn kind(&self, _key: &[u8]) -> Option<Kind> {
+        self.kind
+    }
+    fn get(&self, _key: &[u8], _name: &[u8]) -> Option<Vec<u8>> {
+        self.value.clone()
+    }
+    fn names(&self, _key: &[u8]) -> Vec<Vec<u8>> {
+        unreachable!("only a merge asks for them")
+    }
+    fn expiry(&self, _key: &[u8]) -> Option<i64> {
+        self.expiry_ms
+    }
+    fn set(&mut self, _key: &[u8], kind: Kind, _name: &[u8], _value: &[u8]) {
+        self.kind = Some(kind);
+    }
+    fn remove(&mut self, key: &[u8], _name: &[u8]) {
+        if self.is_last {
+            self.delete(key);
+        }
+    }
+    fn delete(&mut self, _key: &[u8]) {
+        *self = Shadow::default();
+    }
+    fn set_expiry(&mut self, _key: &[u8], at_ms: Option<i64>) {
+        self.expiry_ms = at_ms;
+    }
+    fn sum(&self, kind: Kind, written: Option<&[u8]>, added: Amount) -> Vec<u8> {
+        super::values::sum(kind, written, added)
+    }
+}

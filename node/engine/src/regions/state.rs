@@ -1,0 +1,285 @@
+//! What all threads of a node know of regions: which there are, the ledgers of the slots, and which of these have news.
+
+use super::slot_set::{Marks, SlotSet};
+use proto::{Slot, WallMs};
+use regions::{
+    Conflict, Members, Phase, Positions, Received, Region, RegionSet, Registry, SlotLedger, Tenure,
+};
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+/// Conflicts that are kept for REGION CONFLICTS, and the bytes of each key and item there.
+const CONFLICTS_MAX: usize = 128;
+const CONFLICT_NAME_BYTES_MAX: usize = 256;
+
+/// See the module's head. It takes memory only once the node has been in a region.
+#[derive(Default)]
+pub struct Regions {
+    registry: Mutex<Option<Arc<Registry>>>,
+    /// What commands need of the registry: see [`Regions::set_registry`].
+    members: AtomicU64,
+    id: AtomicU64,
+    slots: OnceLock<Box<Slots>>,
+    /// Some slot has a ledger.
+    has_ledgers: AtomicBool,
+    /// A slot has lost changes that another region counts on.
+    pub is_behind: AtomicBool,
+    pub conflicts: AtomicU64,
+    pub type_conflicts: AtomicU64,
+    pub revived: AtomicU64,
+    last_conflicts: Mutex<VecDeque<NotedConflict>>,
+    /// By region: the bytes of its batches, and how far the last one was ahead of this node's clock.
+    pub received_bytes: [AtomicU64; Region::COUNT as usize],
+    pub ahead_ms: [AtomicI64; Region::COUNT as usize],
+}
+
+struct Slots {
+    cells: Box<[Mutex<Cell>]>,
+    /// By region: slots with writes for it, and slots that have only something to report or to pass on.
+    written: [Marks; Region::COUNT as usize],
+    received: [Marks; Region::COUNT as usize],
+    /// Slots that may have records to forget.
+    untidy: Marks,
+}
+
+/// What belongs to one slot.
+#[derive(Default)]
+pub(super) struct Cell {
+    /// Snapshots share it.
+    pub ledger: Option<Arc<SlotLedger>>,
+    /// `None`: it begins when the ledger is next used by a primary.
+    tenure: Option<Box<Tenure>>,
+    /// Counts the pieces that it has taken. A cursor holds for as long as this stays.
+    pub generation: u64,
+    /// The connection that fills it.
+    pub filler: u64,
+}
+
+impl Cell {
+    /// For the slot's primary, to read.
+    pub fn tenure(&mut self) -> (&SlotLedger, &mut Tenure) {
+        let slot = self.ledger.get_or_insert_default();
+        (slot, self.tenure.get_or_insert_with(|| Box::new(Tenure::new(&slot.ledger))))
+    }
+    /// For the slot's primary, to change.
+    pub fn open(&mut self) -> (&mut SlotLedger, &mut Tenure) {
+        let slot = Arc::make_mut(self.ledger.get_or_insert_default());
+        let tenure = self.tenure.get_or_insert_with(|| Box::new(Tenure::new(&slot.ledger)));
+        (slot, tenure)
+    }
+    pub fn replace(&mut self, ledger: Option<Arc<SlotLedger>>) -> Option<Arc<SlotLedger>> {
+        (self.tenure, self.generation) = (None, self.generation + 1);
+        std::mem::replace(&mut self.ledger, ledger)
+    }
+    pub fn is_filled(&self) -> bool {
+        self.ledger.as_ref().is_some_and(|slot| slot.is_filled())
+    }
+}
+
+/// The ledgers of one instant.
+pub type Ledgers = Vec<(Slot, Arc<SlotLedger>)>;
+
+/// Figures of all ledgers.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct Totals {
+    pub items: u64,
+    pub unsettled: u64,
+    pub bytes: u64,
+}
+
+#[derive(Clone, Debug)]
+pub struct NotedConflict {
+    pub at: WallMs,
+    pub conflict: Conflict,
+}
+
+// The bits of `members` above the three fields of `Members`.
+const ON: u64 = 1 << 40;
+const FILLING: u64 = 1 << 41;
+const TAKES_NO_WRITES: u64 = 1 << 42;
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Regions {
+    pub fn registry(&self) -> Option<Arc<Registry>> {
+        lock(&self.registry).clone()
+    }
+
+    /// On a primary only under the exclusive global lock.
+    pub fn set_registry(&self, registry: Option<Registry>) {
+        let bits = registry.as_ref().map_or(0, |registry| {
+            let Members { me, others, lost } = registry.members();
+            // Alone it keeps no records.
+            let [others, lost] =
+                [others, lost].map(|set| if registry.exchanges() { set.to_bits().into() } else { 0u64 });
+            let phase = match registry.phase {
+                Phase::Online => 0,
+                Phase::Filling(_) => FILLING,
+                Phase::Joining | Phase::Leaving | Phase::Behind => TAKES_NO_WRITES,
+            };
+            ON | phase | u64::from(me.number()) << 32 | lost << 16 | others
+        });
+        let mut current = lock(&self.registry);
+        self.id.store(registry.as_ref().map_or(0, |registry| registry.own().id), Relaxed);
+        if self.members.swap(bits, Relaxed) != bits && bits != 0 {
+            self.mark_all_untidy();
+        }
+        self.is_behind.fetch_and(bits != 0, Relaxed);
+        *current = registry.map(Arc::new);
+    }
+
+    #[inline]
+    pub fn is_on(&self) -> bool {
+        self.members.load(Relaxed) != 0
+    }
+    /// Whether some commands of clients are refused.
+    #[inline]
+    pub fn is_closed(&self) -> bool {
+        self.members.load(Relaxed) & (FILLING | TAKES_NO_WRITES) != 0
+    }
+    pub(super) fn takes_writes(&self) -> bool {
+        self.members.load(Relaxed) & TAKES_NO_WRITES == 0
+    }
+    pub(super) fn is_filling(&self) -> bool {
+        self.members.load(Relaxed) & FILLING != 0
+    }
+    /// Whether the slot waits for the keys that other regions have.
+    pub fn is_unfilled(&self, slot: Slot) -> bool {
+        self.is_filling() && !self.cell(slot).is_filled()
+    }
+    /// Of this region.
+    pub(super) fn id(&self) -> u64 {
+        self.id.load(Relaxed)
+    }
+    pub(super) fn members(&self) -> Members {
+        let bits = self.members.load(Relaxed);
+        let me = Region::new((bits >> 32) as u8).expect("it was one");
+        Members {
+            me,
+            others: RegionSet::from_bits(bits as u16),
+            lost: RegionSet::from_bits((bits >> 16) as u16),
+        }
+    }
+
+    fn slots(&self) -> &Slots {
+        self.slots.get_or_init(|| {
+            let cells = Slot::all().map(|_| Mutex::default()).collect();
+            Box::new(Slots {
+                cells,
+                written: Default::default(),
+                received: Default::default(),
+                untidy: Marks::default(),
+            })
+        })
+    }
+    pub(super) fn cell(&self, slot: Slot) -> MutexGuard<'_, Cell> {
+        lock(&self.slots().cells[slot.index()])
+    }
+    /// As [`Regions::cell`], for who may give the slot a ledger.
+    pub(super) fn cell_to_use(&self, slot: Slot) -> MutexGuard<'_, Cell> {
+        if !self.has_ledgers() {
+            self.has_ledgers.store(true, Relaxed);
+        }
+        self.cell(slot)
+    }
+    pub fn has_ledgers(&self) -> bool {
+        self.has_ledgers.load(Relaxed)
+    }
+    pub fn has_ledger(&self, slot: Slot) -> bool {
+        self.has_ledgers() && self.cell(slot).ledger.is_some()
+    }
+
+    /// The ledgers of some slots. Under the exclusive global lock they are those of one instant.
+    pub fn ledgers(&self, slots: impl Iterator<Item = Slot>) -> Ledgers {
+        let slots = slots.take_while(|_| self.has_ledgers());
+        slots.filter_map(|slot| Some((slot, self.cell(slot).ledger.clone()?))).collect()
+    }
+    /// The ledgers with which a new region is to begin. Under the exclusive global lock.
+    pub fn ledgers_for_new_region(&self, slots: impl Iterator<Item = Slot>) -> Ledgers {
+        let claimed = |slot| {
+            let mut cell = self.cell_to_use(slot);
+            let (own, tenure) = cell.tenure();
+            tenure.claim(&own.ledger);
+            (slot, cell.ledger.clone().expect("it has a tenure"))
+        };
+        slots.map(claimed).collect()
+    }
+    /// Puts the ledgers of another in the place of all, or none. Returns what was there.
+    pub fn replace_ledgers(&self, next: Option<&Regions>) -> Ledgers {
+        let next = next.filter(|next| next.has_ledgers());
+        if !self.has_ledgers.swap(next.is_some(), Relaxed) && next.is_none() {
+            return Vec::new();
+        }
+        let replaced = |slot| self.cell(slot).replace(next.and_then(|next| next.cell(slot).ledger.take()));
+        Slot::all().filter_map(|slot| Some((slot, replaced(slot)?))).collect()
+    }
+
+    pub fn totals(&self) -> Totals {
+        let mut totals = Totals::default();
+        for slot in Slot::all().take_while(|_| self.has_ledgers()) {
+            if let Some(own) = &self.cell(slot).ledger {
+                totals.items += own.ledger.len() as u64;
+                totals.unsettled += own.ledger.unsettled() as u64;
+                totals.bytes += own.bytes() as u64;
+            }
+        }
+        totals
+    }
+    /// What a slot tells a new connection of a region. `None`: it is not filled yet.
+    pub fn positions(&self, slot: Slot, sender: Region) -> Option<Positions> {
+        let positions = || self.cell(slot).ledger.as_ref().map(|own| own.ledger.positions(sender));
+        (!self.is_unfilled(slot)).then(|| positions().unwrap_or_default())
+    }
+    pub fn unsettled_keys(&self, slot: Slot) -> Vec<Vec<u8>> {
+        let cell = self.cell(slot);
+        cell.ledger.iter().flat_map(|own| own.ledger.unsettled_keys()).map(<[u8]>::to_vec).collect()
+    }
+
+    pub(super) fn mark_written(&self, slot: Slot, others: RegionSet) {
+        others.iter().for_each(|region| self.slots().written[usize::from(region.number())].mark(slot));
+    }
+    pub(super) fn mark_received(&self, slot: Slot, others: RegionSet) {
+        others.iter().for_each(|region| self.slots().received[usize::from(region.number())].mark(slot));
+    }
+    pub(super) fn mark_untidy(&self, slot: Slot) {
+        self.slots().untidy.mark(slot);
+    }
+    pub fn mark_all_untidy(&self) {
+        self.slots().untidy.mark_all();
+    }
+    /// Adds those of some slots to a set that have been written since the last call for this region.
+    pub fn take_written(&self, region: Region, of: &SlotSet, into: &mut SlotSet) {
+        self.slots().written[usize::from(region.number())].take(of, into);
+    }
+    /// The same for slots that have received something.
+    pub fn take_received(&self, region: Region, of: &SlotSet, into: &mut SlotSet) {
+        self.slots().received[usize::from(region.number())].take(of, into);
+    }
+    pub fn take_untidy(&self, of: &SlotSet, into: &mut SlotSet) {
+        self.slots().untidy.take(of, into);
+    }
+
+    pub(super) fn count(&self, received: Received, at: WallMs) {
+        if received.revived > 0 {
+            self.revived.fetch_add(received.revived as u64, Relaxed);
+        }
+        for mut conflict in received.conflicts {
+            (if conflict.name.is_some() { &self.conflicts } else { &self.type_conflicts })
+                .fetch_add(1, Relaxed);
+            for name in conflict.name.iter_mut().chain([&mut conflict.key]) {
+                name.truncate(CONFLICT_NAME_BYTES_MAX);
+                name.shrink_to_fit();
+            }
+            let mut last = lock(&self.last_conflicts);
+            last.truncate(CONFLICTS_MAX - 1);
+            last.push_front(NotedConflict { at, conflict });
+        }
+    }
+    /// The newest is the first.
+    pub fn last_conflicts(&self, count: usize) -> Vec<NotedConflict> {
+        lock(&self.last_conflicts).iter().take(count).cloned().collect()
+    }
+}

@@ -1,0 +1,54 @@
+//! A string is one item. Increments add up, and HyperLogLogs are united.
+
+use super::numbers::{decimal_difference, decimal_sum};
+use super::{Change, Item, Rule};
+use crate::Settings;
+use crate::commands::sketch::hll;
+use crate::settings::notify;
+use regions::{Amount, SentItem};
+use storage::{Expiry, ValueRef};
+
+pub(super) struct Strings;
+
+impl Rule for Strings {
+    fn is_collection(&self) -> bool {
+        false
+    }
+    fn get(&self, value: ValueRef<'_>, _item: &Item<'_>) -> Option<Vec<u8>> {
+        if let ValueRef::Str(bytes) = value { Some(bytes.to_vec()) } else { None }
+    }
+    fn is_valid(&self, _item: &SentItem<'_>, _settings: &Settings) -> bool {
+        true
+    }
+    fn set(&self, change: &mut Change<'_, '_>, key: &[u8], _name: &[u8], value: &[u8]) {
+        if !change
+            .keys
+            .stored(key)
+            .is_some_and(|entry| matches!(entry.value(), ValueRef::Str(own) if own == value))
+        {
+            change.replay(&[b"SET", key, value, b"KEEPTTL"]);
+            change.keys.store_str(key, value, Expiry::Keep);
+            change.keys.changed(key, notify::STRING, "set");
+        }
+    }
+
+    fn difference(&self, old: Option<&[u8]>, new: &[u8]) -> Option<Amount> {
+        decimal_difference(old, new)
+    }
+    fn sum(&self, written: Option<&[u8]>, added: Amount) -> Option<Vec<u8>> {
+        decimal_sum(written, added)
+    }
+
+    fn union(&self, later: &[u8], earlier: &[u8], settings: &Settings) -> Option<Vec<u8>> {
+        let registers = |sketch: &[u8]| {
+            let mut registers = Box::new([0; hll::REGISTERS]);
+            (hll::is_hll(sketch) && hll::merge_into(&mut registers, sketch).is_ok()).then_some(registers)
+        };
+        let (own, other, mut union) = (registers(later)?, registers(earlier)?, later.to_vec());
+        for (index, count) in other.iter().enumerate().filter(|(index, count)| **count > own[*index]) {
+            hll::raise(&mut union, index, *count, settings.hll_sparse_max_bytes).ok()?;
+            hll::invalidate(&mut union);
+        }
+        Some(union)
+    }
+}

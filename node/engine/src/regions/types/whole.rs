@@ -1,0 +1,43 @@
+//! A type without a finer rule: its value is one item, in the form that DUMP gives it.
+
+use super::{Change, Item, Rule};
+use crate::Settings;
+use crate::settings::notify;
+use regions::SentItem;
+use storage::rdb::{Format, dump, restore};
+use storage::{Kind, ValueRef};
+
+pub(super) struct Whole(pub Kind);
+
+/// The newest version leaves nothing of a value out.
+const FORMAT: Format = Format { version: 12, compress: false, checksum: true };
+
+impl Rule for Whole {
+    fn is_collection(&self) -> bool {
+        false
+    }
+    fn has_named_items(&self) -> bool {
+        false
+    }
+    fn get(&self, value: ValueRef<'_>, _item: &Item<'_>) -> Option<Vec<u8>> {
+        Some(dump(value, &FORMAT))
+    }
+    fn is_valid(&self, item: &SentItem<'_>, settings: &Settings) -> bool {
+        let is_value =
+            |payload| restore(payload, &settings.thresholds).is_ok_and(|value| value.kind() == self.0);
+        !item.is_counter && item.value.is_none_or(is_value)
+    }
+    fn set(&self, change: &mut Change<'_, '_>, key: &[u8], _name: &[u8], payload: &[u8]) {
+        let value = restore(payload, &change.keys.settings.thresholds).expect("it was checked, or made here");
+        let expiry_ms = change.keys.stored(key).and_then(|entry| entry.expire_ms());
+        if change.keys.engine.feed.is_attached() {
+            let (at, payload) = (
+                expiry_ms.unwrap_or(0).to_string(),
+                dump(value.as_ref(), &change.keys.engine.payload_format()),
+            );
+            change.replay(&[b"RESTORE", key, at.as_bytes(), &payload, b"REPLACE", b"ABSTTL"]);
+        }
+        change.keys.store(key, value, expiry_ms);
+        change.keys.changed(key, notify::GENERIC, "restore");
+    }
+}

@@ -1,0 +1,124 @@
+//! The keys of a locked slot as a ledger sees them: to be read for a batch that leaves, and to be changed by one that has come.
+
+use super::DB;
+use super::types::{Change, Item, kind_of, rule_of, rule_of_kind};
+use crate::keys::guests::in_memory;
+use crate::settings::notify;
+use regions::{Amount, Extras, Kind, Values};
+use std::cell::{Cell, RefCell};
+use storage::{Entry, Keyspace, SlotGuard};
+
+pub(super) fn sum(kind: Kind, written: Option<&[u8]>, added: Amount) -> Vec<u8> {
+    let sum = rule_of_kind(kind).and_then(|rule| rule.sum(written, added));
+    sum.unwrap_or_else(|| written.unwrap_or_default().to_vec())
+}
+
+/// For a batch that leaves.
+pub(super) struct Source<'a> {
+    pub keyspace: &'a Keyspace,
+    pub guard: &'a SlotGuard<'a>,
+    pub extras: &'a Extras,
+    /// A key whose value could not be read from flash.
+    pub unreadable: Cell<Option<Vec<u8>>>,
+    /// The last value that was read from there: the items of a collection follow each other.
+    pub fetched: RefCell<Option<(Vec<u8>, Option<storage::Fetched>)>>,
+}
+
+impl Source<'_> {
+    fn entry(&self, key: &[u8]) -> Option<Entry<'_>> {
+        self.guard.db(DB).get(key, self.keyspace.hash(key))
+    }
+}
+
+impl Values for Source<'_> {
+    fn kind(&self, key: &[u8]) -> Option<Kind> {
+        self.entry(key).map(|entry| kind_of(entry.kind()))
+    }
+    fn get(&self, key: &[u8], name: &[u8]) -> Option<Vec<u8>> {
+        let (mut entry, mut last) = (self.entry(key)?, self.fetched.borrow_mut());
+        if entry.cold().is_some() {
+            last.take_if(|(of, _)| of != key);
+            let (_, fetched) = last.get_or_insert_with(|| (key.to_vec(), None));
+            if fetched.is_none() && in_memory(self.keyspace, entry, fetched).is_err() {
+                self.unreadable.set(Some(key.to_vec()));
+            }
+            entry = fetched.as_mut()?.beside(entry);
+        }
+        rule_of(entry.kind()).get(entry.value(), &Item { key, name, extras: self.extras })
+    }
+    fn expiry(&self, key: &[u8]) -> Option<i64> {
+        self.entry(key)?.expire_ms()
+    }
+    fn sum(&self, kind: Kind, written: Option<&[u8]>, added: Amount) -> Vec<u8> {
+        sum(kind, written, added)
+    }
+    fn names(&self, _key: &[u8]) -> Vec<Vec<u8>> {
+        unreachable!("only a merge asks for them")
+    }
+    fn set(&mut self, _key: &[u8], _kind: Kind, _name: &[u8], _value: &[u8]) {
+        unreachable!("a batch is made without a change")
+    }
+    fn remove(&mut self, _key: &[u8], _name: &[u8]) {
+        unreachable!("a batch is made without a change")
+    }
+    fn delete(&mut self, _key: &[u8]) {
+        unreachable!("a batch is made without a change")
+    }
+    fn set_expiry(&mut self, _key: &[u8], _at_ms: Option<i64>) {
+        unreachable!("a batch is made without a change")
+    }
+}
+
+/// For a batch that has come. Its values are in memory, and its items have been checked. Each change is replayed as commands of Redis.
+pub(super) struct Target<'a, 'g>(pub RefCell<Change<'a, 'g>>);
+
+impl Values for Target<'_, '_> {
+    fn kind(&self, key: &[u8]) -> Option<Kind> {
+        self.0.borrow_mut().keys.stored(key).map(|entry| kind_of(entry.kind()))
+    }
+    fn get(&self, key: &[u8], name: &[u8]) -> Option<Vec<u8>> {
+        let Change { keys, extras, .. } = &mut *self.0.borrow_mut();
+        let entry = keys.stored(key)?;
+        rule_of(entry.kind()).get(entry.value(), &Item { key, name, extras })
+    }
+    fn names(&self, key: &[u8]) -> Vec<Vec<u8>> {
+        let Change { keys, extras, .. } = &mut *self.0.borrow_mut();
+        keys.stored(key)
+            .map_or_else(Vec::new, |entry| rule_of(entry.kind()).names(entry.value(), key, extras))
+    }
+    fn expiry(&self, key: &[u8]) -> Option<i64> {
+        self.0.borrow_mut().keys.stored(key)?.expire_ms()
+    }
+
+    fn set(&mut self, key: &[u8], kind: Kind, name: &[u8], value: &[u8]) {
+        rule_of_kind(kind).expect("it was checked").set(self.0.get_mut(), key, name, value);
+    }
+    fn remove(&mut self, key: &[u8], name: &[u8]) {
+        let change = self.0.get_mut();
+        if let Some(kind) = change.keys.stored(key).map(|entry| entry.kind()) {
+            rule_of(kind).remove(change, key, name);
+        }
+    }
+    fn delete(&mut self, key: &[u8]) {
+        self.0.get_mut().delete(key);
+    }
+    fn set_expiry(&mut self, key: &[u8], at_ms: Option<i64>) {
+        if self.expiry(key) == at_ms {
+            return;
+        }
+        let change = self.0.get_mut();
+        match at_ms {
+            Some(at) => change.replay(&[b"PEXPIREAT", key, at.to_string().as_bytes()]),
+            None => change.replay(&[b"PERSIST", key]),
+        }
+        change.keys.set_expire(key, at_ms);
+        change.keys.changed(key, notify::GENERIC, if at_ms.is_some() { "expire" } else { "persist" });
+    }
+
+    fn sum(&self, kind: Kind, written: Option<&[u8]>, added: Amount) -> Vec<u8> {
+        sum(kind, written, added)
+    }
+    fn union(&self, kind: Kind, later: &[u8], earlier: &[u8]) -> Option<Vec<u8>> {
+        rule_of_kind(kind)?.union(later, earlier, self.0.borrow().keys.settings)
+    }
+}
