@@ -23,6 +23,7 @@ pub mod observe;
 mod old_names;
 pub mod peer;
 pub mod persist;
+pub mod regions;
 pub mod replica;
 pub mod route;
 pub mod search;

@@ -15,7 +15,7 @@ use crate::sentinel::state::SentinelState;
 use crate::shared::{Counters, Shared, State};
 use crate::worker::Worker;
 use crate::worker::host::HostFns;
-use crate::writes::Writes;
+use crate::writes::{WithRegions, Writes};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use engine::Engine;
 use engine::stats::Stats;
@@ -92,6 +92,7 @@ pub async fn run_until<E: Env>(
     shared.cold.stop();
     shared.upstream.stop();
     shared.mirror.stop();
+    shared.regions.is_stopped.store(true, Ordering::Relaxed);
     result
 }
 
@@ -106,6 +107,7 @@ async fn cron<E: Env>(shared: Arc<Shared<E>>) {
             // In a cluster the control loop knows sooner.
             crate::sentinel::tell(&shared, |_, _| true);
         }
+        crate::regions::look(&shared);
         if shared.sentinel.follow.is_any() {
             crate::sentinel::tell_of_followed(&shared);
         }
@@ -145,6 +147,7 @@ async fn serve<E: Env>(
         shared.state.is_loading.store(false, Ordering::Release);
     }
     tokio::task::spawn_local(crate::mirror::run(shared.clone()));
+    tokio::task::spawn_local(crate::regions::run(shared.clone()));
     shared.env.has_started();
     tracing::info!("Ready to accept connections");
     persist.run().await;
@@ -209,6 +212,7 @@ pub(crate) fn build<E: Env>(env: E, config: Config, mut settings: NodeSettings, 
     keyspace.on_staged(move |mark| staged.commit_marked(mark));
     let table = commands::renamed(&config.renames).expect("the loader has tried");
     let mirror = Arc::new(MirrorState::new(&table));
+    let regions = Arc::<engine::regions::Regions>::default();
     let users = crate::acl::state::Users::new(&table);
     let sentinel = SentinelState::new(table.offering(&commands::sentinel::OFFERED));
     let (persist, persist_inbox) = PersistHandle::new();
@@ -223,7 +227,10 @@ pub(crate) fn build<E: Env>(env: E, config: Config, mut settings: NodeSettings, 
         engine: Engine {
             keyspace,
             table,
-            feed: Arc::new(Writes { stream: feed.clone(), listener: mirror.clone() }),
+            feed: Arc::new(WithRegions(
+                Writes { stream: feed.clone(), listener: mirror.clone() },
+                regions.clone(),
+            )),
             mirror: mirror.clone(),
             scripts: Default::default(),
             search: Arc::new(::search::Catalogue::with_clock(move || clock.now().mono)),
@@ -262,6 +269,7 @@ pub(crate) fn build<E: Env>(env: E, config: Config, mut settings: NodeSettings, 
         tls: ArcSwapOption::empty(),
         replication: ReplicationState::new(ReplId(random_id())),
         mirror,
+        regions: crate::regions::state::RegionState::new(regions),
         migrations: crate::cluster::migration::state::Migrations::default(),
         migrate_links: Default::default(),
         search_links: Default::default(),

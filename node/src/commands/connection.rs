@@ -34,6 +34,9 @@ fn ping<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     if cx.args.len() > 2 {
         return Err(Error::Arity("ping".into()));
     }
+    if let Some(outcome) = super::region::take_moved_piece(cx) {
+        return outcome;
+    }
     let message = cx.args.get(1).copied();
     if cx.session.is_subscribed() && !cx.session.is_resp3 {
         cx.out.array(2);
@@ -73,6 +76,9 @@ fn select<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let number = cx.int(1)?;
     if i32::try_from(number).is_err() {
         return Err(Error::text("ERR value is out of range, value must between -2147483648 and 2147483647"));
+    }
+    if number != 0 {
+        super::region::refuse_in_region(cx, engine::regions::ONE_DATABASE)?;
     }
     let settings = cx.host.batch_state.settings;
     if settings.is_cluster && number != 0 && settings.engine.databases == 1 {

@@ -335,6 +335,10 @@ fn populate<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         5 => Some(positive(cx.int(4)?, POPULATE_BYTES_MAX as u64).ok_or(out_of_range)? as usize),
         _ => None,
     };
+    super::region::refuse_in_region(
+        cx,
+        Error::text("ERR With regions DEBUG POPULATE is not allowed: no other region would get the keys"),
+    )?;
     let (keyspace, db) = (&cx.host.shared.engine.keyspace, cx.session.db);
     for i in 0..count {
         let key = [prefix.as_slice(), format!(":{i}").as_bytes()].concat();

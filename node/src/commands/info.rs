@@ -32,7 +32,7 @@ struct Info<'a, E: Env> {
 
 type Section<E> = fn(&mut Info<'_, E>);
 
-fn sections<E: Env>() -> [(&'static str, bool, Section<E>); 15] {
+fn sections<E: Env>() -> [(&'static str, bool, Section<E>); 16] {
     // Name, shown by default, function.
     [
         ("server", true, server),
@@ -43,6 +43,7 @@ fn sections<E: Env>() -> [(&'static str, bool, Section<E>); 15] {
         ("stats", true, stats),
         ("replication", true, replication),
         ("mirror", true, mirror),
+        ("regions", true, regions),
         ("cpu", true, cpu),
         ("commandstats", false, command_stats),
         ("latencystats", false, latency_stats),
@@ -547,6 +548,20 @@ fn mirror<E: Env>(i: &mut Info<'_, E>) {
     i.line("mirror_different", different);
     i.line("mirror_unsure", unsure);
     i.line("mirror_refused", refused);
+}
+
+fn regions<E: Env>(i: &mut Info<'_, E>) {
+    let Some(status) = crate::regions::status::of(i.shared) else { return i.line("region_state", "off") };
+    i.line("region_state", status.state);
+    i.line("region_name", status.name);
+    status.numbers.into_iter().for_each(|(name, number)| i.named_line(&format!("region_{name}"), number));
+    i.line("region_ledger_limit", crate::regions::status::ledger_limit(i.shared));
+    for (index, other) in status.others.into_iter().enumerate() {
+        let numbers: String =
+            other.numbers.iter().map(|(name, number)| format!(",{name}={number}")).collect();
+        let text = format!("name={},state={},lag_ms={}{numbers}", other.name, other.state, other.lag_ms);
+        i.named_line(&format!("region{index}"), text);
+    }
 }
 
 fn cpu<E: Env>(i: &mut Info<'_, E>) {

@@ -161,6 +161,12 @@ fn parse<E: Env>(cx: &HostCx<E>) -> Result<Request, Error> {
 
 fn migrate<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let request = Arc::new(parse(cx)?);
+    if !request.is_copy {
+        super::region::refuse_in_region(
+            cx,
+            Error::text("ERR With regions MIGRATE needs COPY: DEL removes a key in all regions"),
+        )?;
+    }
     let shared = cx.shared().clone();
     if let Some(view) = cx.host.batch_state.view {
         let slots: std::collections::BTreeSet<Slot> = request.keys.iter().map(|k| Slot::of_key(k)).collect();

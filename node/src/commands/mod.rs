@@ -20,6 +20,7 @@ pub mod module;
 pub mod observe;
 pub mod pubsub;
 pub mod reference;
+mod region;
 pub mod replication;
 pub mod script;
 mod search;
@@ -52,6 +53,7 @@ pub fn declared() -> impl Iterator<Item = &'static Command> {
         hotkeys::COMMANDS,
         observe::COMMANDS,
         mirror::COMMANDS,
+        region::COMMANDS,
         lolwut::COMMANDS,
         module::COMMANDS,
         command::COMMANDS,
@@ -93,6 +95,7 @@ fn functions<E: Env>() -> impl Iterator<Item = (&'static str, HostFn<E>)> {
         hotkeys::functions::<E>(),
         observe::functions::<E>(),
         mirror::functions::<E>(),
+        region::functions::<E>(),
         lolwut::functions::<E>(),
         module::functions::<E>(),
         memory::functions::<E>(),

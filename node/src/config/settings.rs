@@ -20,6 +20,19 @@ pub struct MirrorSettings {
     pub queue_bytes: usize,
 }
 
+/// The directives for links to other regions.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RegionSettings {
+    pub user: String,
+    pub password: String,
+    pub is_tls: bool,
+    pub address_map: String,
+    pub batch: std::time::Duration,
+    pub window_bytes: usize,
+    /// 0: a tenth of the memory.
+    pub ledger_bytes_max: u64,
+}
+
 /// Which values leave memory for `cold-dir`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ColdSettings {
@@ -100,6 +113,7 @@ pub struct NodeSettings {
     pub masterauth: String,
     pub masteruser: String,
     pub mirror: MirrorSettings,
+    pub regions: RegionSettings,
     pub cold: ColdSettings,
     /// `router-upstream`.
     pub upstream: Option<(String, u16)>,
@@ -284,6 +298,7 @@ impl NodeSettings {
             active_expire_effort: int("active-expire-effort") as u8,
             busy_reply_threshold_ms: num("busy-reply-threshold"),
             is_busy_for_all: config.get("busy-reply-scope") == "node",
+            region_clock_max_ms: num("region-clock-max") * 1000,
         };
         NodeSettings {
             engine,
@@ -335,6 +350,15 @@ impl NodeSettings {
                 password: text("mirror-auth"),
                 percent: num("mirror-percent") as u8,
                 queue_bytes: num("mirror-queue-bytes") as usize,
+            },
+            regions: RegionSettings {
+                user: text("region-user"),
+                password: text("region-password"),
+                is_tls: flag("tls-region"),
+                address_map: text("region-address-map"),
+                batch: std::time::Duration::from_millis(num("region-batch-ms")),
+                window_bytes: num("region-window") as usize,
+                ledger_bytes_max: num("region-ledger-max"),
             },
             masteruser: text("masteruser"),
             is_protected: flag("protected-mode"),

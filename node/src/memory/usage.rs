@@ -25,6 +25,8 @@ pub struct Overhead {
     pub indexes: u64,
     /// Keys in the table of CLIENT TRACKING.
     pub tracking: u64,
+    /// What is kept for other regions.
+    pub ledgers: u64,
 }
 
 impl Overhead {
@@ -42,14 +44,15 @@ impl Overhead {
             functions: shared.engine.scripts.libraries.set().bytes() as u64,
             indexes: shared.engine.search.bytes() as u64,
             tracking: shared.tracking.bytes() as u64,
+            ledgers: shared.regions.ledger_bytes.load(Ordering::Relaxed),
         }
     }
     pub fn total(&self) -> u64 {
         self.counted() + self.not_counted()
     }
-    /// What `maxmemory` does not limit.
+    /// What `maxmemory` does not limit: evicting keys would make it grow.
     pub fn not_counted(&self) -> u64 {
-        self.replicas + self.log
+        self.replicas + self.log + self.ledgers
     }
     pub fn counted(&self) -> u64 {
         self.clients + self.backlog + self.tracking + self.texts()

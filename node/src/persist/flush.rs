@@ -15,6 +15,7 @@ use super::state::PersistRequest;
 use super::task::Persist;
 use crate::env::Env;
 use crate::shared::Shared;
+use engine::regions::Regions;
 use proto::Mono;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -109,7 +110,17 @@ impl<E: Env> Shared<E> {
         // Whoever brings other data brings their indexes.
         self.engine.search.on_emptied(self.settings().is_cluster);
         crate::shared::invalidate::invalidate_all(self);
-        before.into_iter().map(|table| Box::new(table) as Box<dyn std::any::Any + Send>).collect()
+        let tables = before.into_iter().map(|table| Box::new(table) as Box<dyn std::any::Any + Send>);
+        tables.chain(self.replace_regions(None)).collect()
+    }
+    /// Puts the ledgers that came with other data in the place of all, or none. A single server's registry is part of its data too.
+    /// Under the exclusive global lock. Returns what was there, if anything.
+    pub(crate) fn replace_regions(&self, next: Option<&Regions>) -> Option<Box<dyn std::any::Any + Send>> {
+        if !self.settings().is_cluster {
+            self.regions.data.set_registry(next.and_then(Regions::registry).map(Arc::unwrap_or_clone));
+        }
+        let before = self.regions.data.replace_ledgers(next);
+        (!before.is_empty()).then(|| Box::new(before) as _)
     }
 }
 

@@ -10,6 +10,7 @@ use super::thread_pool::ThreadPool;
 use crate::cold::loading::RoomMaker;
 use crate::env::Env;
 use crate::shared::Shared;
+use engine::regions::{Regions, piece};
 use proto::{Epoch, Offset, ReplId, Slot};
 use std::fmt;
 use std::io::Read;
@@ -52,6 +53,8 @@ pub enum LoadError {
     Library(String),
     /// `cold-dir` lacks values that a thin base names.
     Thin(String),
+    /// A part of what the file holds for regions cannot be read.
+    Regions(String),
     /// The node ends.
     Ended,
 }
@@ -66,6 +69,7 @@ impl fmt::Display for LoadError {
                 write!(f, "the file has keys in database {db}: raise 'databases'")
             }
             LoadError::Thin(what) => write!(f, "its base is thin and needs cold-dir, but {what}"),
+            LoadError::Regions(what) => write!(f, "{}", what.trim_start_matches("ERR ")),
             LoadError::Ended => write!(f, "the node ends"),
             LoadError::Library(error) => write!(f, "a function library does not load: {error}"),
             LoadError::Duplicate(key) => {
@@ -108,6 +112,7 @@ pub struct Beside {
     pub libraries: Vec<Vec<u8>>,
     /// Definitions of indexes.
     pub indexes: Vec<Vec<u8>>,
+    pub regions: Regions,
 }
 
 /// Takes the bytes of an RDB file as they come, and puts its keys into the keyspace, or into one beside it.
@@ -127,7 +132,12 @@ impl<E: Env> RdbLoader<E> {
         let keyspace = shared.engine.keyspace.beside();
         keyspace.set_clock(fresh_clock(shared));
         loader.keys.gate = None;
-        loader.keys.into.beside = Some(Beside { keyspace, libraries: Vec::new(), indexes: Vec::new() });
+        loader.keys.into.beside = Some(Beside {
+            keyspace,
+            libraries: Vec::new(),
+            indexes: Vec::new(),
+            regions: Regions::default(),
+        });
         loader
     }
     /// For a full sync, before any bytes: a checksum is verified whatever `rdbchecksum` says. A replica of a cluster may be promoted
@@ -338,6 +348,11 @@ impl Into {
             Event::Aux(name, value) if name == INDEX_AUX || name == search::files::GRAPH_AUX => {
                 self.has_own_indexes = true;
                 self.take_index(shared, value);
+            }
+            Event::Aux(name, value) if name == piece::AUX => {
+                let regions = self.beside.as_ref().map_or(&*shared.regions.data, |beside| &beside.regions);
+                let taken = regions.take_piece(&value, shared.settings().is_cluster);
+                taken.map_err(|error| LoadError::Regions(error.to_string()))?;
             }
             Event::Search(_) if self.has_own_indexes => {}
             Event::Search(data) => match search::files::definitions_of(&data) {
@@ -610,6 +625,7 @@ fn recover_offset<E: Env>(shared: &Arc<Shared<E>>, files: &LogFiles, base: Optio
 pub(super) fn clear<E: Env>(shared: &Shared<E>) {
     shared.engine.scripts.libraries.flush();
     shared.engine.search.on_emptied(shared.settings().is_cluster);
+    drop(shared.replace_regions(None));
     let keyspace = &shared.engine.keyspace;
     for slot in Slot::all() {
         let mut guard = keyspace.lock_wait(slot);

@@ -14,6 +14,8 @@ pub trait Restorer {
     fn begin(&mut self, start: &SnapshotStart);
     /// The next key's command.
     fn restore(&mut self, db: u16, args: &[&[u8]]);
+    /// A piece of a slot's ledger, if the node is in a region. They follow the keys.
+    fn ledger(&mut self, _piece: &[u8]) {}
     /// Sends what there is if it is enough, or if it `is_last` for now. An error ends the snapshot.
     fn send(&mut self, is_last: bool) -> impl Future<Output = io::Result<()>>;
 }
@@ -43,7 +45,15 @@ impl<'a, R: Restorer> SlotCopy<'a, R> {
     async fn decode(&mut self, next: fn(&mut Decoder) -> Result<Option<Event>, RdbError>) -> io::Result<()> {
         let broken = |error| io::Error::other(format!("own snapshot: {error}"));
         while let Some(event) = next(&mut self.decoder).map_err(broken)? {
-            let Event::Key(record) = event else { continue };
+            let record = match event {
+                Event::Key(record) => record,
+                Event::Aux(name, piece) if name == engine::regions::piece::AUX => {
+                    self.to.ledger(&piece);
+                    self.to.send(false).await?;
+                    continue;
+                }
+                _ => continue,
+            };
             match &record.value {
                 Value::Model(model) if self.load(&record, model).await? => {}
                 _ => self.restore(&record).await?,

@@ -14,9 +14,10 @@ use crate::env::Env;
 use crate::persist::{load, thin_base};
 use crate::shared::{Shared, throttle};
 use bytes::Bytes;
+use engine::regions::{Ledgers, piece};
 use engine::script::library::LibrarySet;
 use engine::settings::EvictionPolicy;
-use proto::{Offset, SlotRange};
+use proto::{Offset, Slot, SlotRange};
 use search::files::{GRAPH_AUX, Pieces, Saved};
 use std::future::Future;
 use std::sync::Arc;
@@ -141,15 +142,14 @@ pub(super) async fn snapshot_naming<E: Env>(
     mut named: Option<&mut Named>,
 ) -> Result<SnapshotDone, SnapshotError> {
     let _turn = shared.persist.snapshots.lock().await;
-    let (active, start) = {
+    let (mut active, start) = {
         let closed = closed_gate(shared).await;
         let (active, start) = begin(shared, request, &closed);
         sink.begin(&start);
         (active, start)
     };
     active.look();
-    let mut file =
-        File::new(shared, *active.snapshot.format(), &active.libraries, &active.indexes, request, &start);
+    let mut file = active.file(request, &start);
     loop {
         let keys = file.keys;
         let is_last = file.fill(&active);
@@ -210,9 +210,8 @@ pub fn snapshot_exclusive<E: Env>(
     _turn: &SnapshotTurn<'_>,
     write: &mut dyn FnMut(&[u8]) -> io::Result<()>,
 ) -> Result<SnapshotDone, SnapshotError> {
-    let (active, start) = begin(shared, request, closed);
-    let mut file =
-        File::new(shared, *active.snapshot.format(), &active.libraries, &active.indexes, request, &start);
+    let (mut active, start) = begin(shared, request, closed);
+    let mut file = active.file(request, &start);
     loop {
         let is_last = file.fill(&active);
         let blocks = ColdPart::read_all(file.take_cold(is_last))?;
@@ -272,7 +271,33 @@ fn begin<E: Env>(
     let start = instant(shared);
     let libraries = shared.engine.scripts.libraries.set();
     let indexes = indexes(shared, request);
-    (Active { shared: shared.clone(), snapshot, libraries, indexes }, start)
+    let regions = RegionParts::of(shared, request);
+    (Active { shared: shared.clone(), snapshot, libraries, indexes, regions }, start)
+}
+
+/// What a snapshot holds for regions.
+#[derive(Default)]
+struct RegionParts {
+    /// The piece with the registry of a single server.
+    registry: Option<Vec<u8>>,
+    ledgers: Ledgers,
+}
+
+impl RegionParts {
+    fn of<E: Env>(shared: &Shared<E>, request: &SnapshotRequest) -> RegionParts {
+        let regions = &shared.regions.data;
+        let registry =
+            regions.registry().filter(|_| request.slots.is_none() && !shared.settings().is_cluster);
+        let ledgers = match &request.slots {
+            None => regions.ledgers(Slot::all()),
+            Some(ranges) => regions.ledgers(ranges.iter().flat_map(|range| range.iter())),
+        };
+        RegionParts { registry: registry.map(|registry| piece::of_registry(Some(&registry))), ledgers }
+    }
+
+    fn into_pieces(self) -> Box<dyn Iterator<Item = Vec<u8>>> {
+        Box::new(self.registry.into_iter().chain(piece::of_ledgers(self.ledgers, None)))
+    }
 }
 
 /// A part of the slots goes to a node that has indexes of its own.
@@ -310,6 +335,8 @@ pub fn snapshot_empty<E: Env>(shared: &Shared<E>, _closed: &GateClosed<'_>) -> (
     let libraries = shared.engine.scripts.libraries.set();
     let indexes = indexes(shared, &request);
     let mut file = File::new(shared, format(shared, &request), &libraries, &indexes, &request, &start);
+    file.regions = RegionParts::of(shared, &request).into_pieces();
+    while file.add_region_piece() {}
     file.finish();
     (file.out, start)
 }
@@ -343,9 +370,16 @@ struct Active<E: Env> {
     libraries: Arc<LibrarySet>,
     /// Likewise.
     indexes: Saved,
+    regions: RegionParts,
 }
 
 impl<E: Env> Active<E> {
+    fn file(&mut self, request: &SnapshotRequest, start: &SnapshotStart) -> File {
+        let file =
+            File::new(&self.shared, *self.snapshot.format(), &self.libraries, &self.indexes, request, start);
+        File { regions: std::mem::take(&mut self.regions).into_pieces(), ..file }
+    }
+
     /// Lets writes wait, or go on.
     fn look(&self) {
         let part = self.shared.engine.keyspace.used_bytes() / QUEUE_PART;
@@ -387,6 +421,7 @@ struct File {
     writer: Option<RdbWriter>,
     /// They follow the keys.
     graphs: Pieces,
+    regions: Box<dyn Iterator<Item = Vec<u8>>>,
     out: Vec<u8>,
     /// What is to be read before it can be added.
     cold: Vec<ColdPart>,
@@ -442,6 +477,7 @@ impl File {
         File {
             writer: Some(writer),
             graphs: indexes.graphs.clone(),
+            regions: Box::new(std::iter::empty()),
             out,
             cold: Vec::new(),
             keys: 0,
@@ -482,6 +518,7 @@ impl File {
                         break;
                     }
                 }
+                None if is_walked && self.add_region_piece() => {}
                 None if is_walked => match (self.graphs.next(), &mut self.writer) {
                     (Some(piece), Some(writer)) => writer.aux(GRAPH_AUX, &piece, &mut self.out),
                     _ => return true,
@@ -511,6 +548,11 @@ impl File {
         } else {
             Vec::new()
         }
+    }
+    /// False: there is none left.
+    fn add_region_piece(&mut self) -> bool {
+        let next = self.regions.next().zip(self.writer.as_mut());
+        next.map(|(piece, writer)| writer.aux(piece::AUX, &piece, &mut self.out)).is_some()
     }
     fn add_all(&mut self, blocks: Vec<Block>) {
         blocks.iter().for_each(|block| self.add(block));

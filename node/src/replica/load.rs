@@ -316,6 +316,7 @@ fn swap<E: Env>(shared: &Arc<Shared<E>>, loaded: Beside, history: (ReplId, Offse
     let restored = shared.engine.scripts.libraries.restore(&loaded.libraries, RestorePolicy::Flush);
     restored.map_err(|error| LinkEnd::Protocol(format!("a function library does not load: {error}")))?;
     let before = shared.replace_all(Some(loaded.keyspace), &closed);
+    shared.replace_regions(Some(&loaded.regions));
     loaded.indexes.iter().for_each(|definition| crate::persist::load::load_index(shared, definition));
     begin_history(shared, history);
     drop(closed);

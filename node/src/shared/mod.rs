@@ -74,6 +74,7 @@ pub struct Shared<E: Env> {
     pub tls: ArcSwapOption<crate::tls::Tls>,
     pub replication: crate::replica::state::ReplicationState,
     pub mirror: Arc<crate::mirror::state::MirrorState>,
+    pub regions: crate::regions::state::RegionState,
     pub migrations: crate::cluster::migration::state::Migrations,
     pub migrate_links: Arc<crate::peer::pool::Links>,
     /// To all primaries, for searches.
@@ -134,7 +135,8 @@ pub struct State {
     pub is_expiring: AtomicBool,
     /// Counts moves that took slots from here: a batch that began before the last one knows the slots' owner wrongly.
     pub slots_left: AtomicU64,
-    /// Counts changes of the slots that move key by key: a batch that began before the last one could make a key that has left.
+    /// Counts changes of the slots that move key by key, and of the regions: a batch that began before the last one could make a key
+    /// that has left, or that no region gets.
     pub hints_changed: AtomicU64,
 }
 
@@ -223,6 +225,7 @@ impl<E: Env> Shared<E> {
             is_changing_role: s.is_changing_role(now),
             is_short_of_copies: load(&s.is_short_of_copies),
             is_busy: self.is_busy(&settings.engine, now),
+            is_region_closed: self.regions.data.is_closed(),
         }
     }
 

@@ -98,7 +98,7 @@ impl TlsSettings {
 }
 
 /// The directives by which this node speaks TLS with other servers.
-const TO_PEERS: [&str; 4] = ["tls-replication", "tls-cluster", "tls-mirror", "tls-upstream"];
+const TO_PEERS: [&str; 5] = ["tls-replication", "tls-cluster", "tls-mirror", "tls-region", "tls-upstream"];
 
 /// What new connections use.
 pub struct Tls {

@@ -3,6 +3,7 @@
 //! Invariant: a listener is called while the slots of the write are locked, so it hears the writes of one key in their order.
 
 use bytes::Bytes;
+use engine::regions::Regions;
 use engine::{Cause, Unit};
 use proto::Slot;
 use replication::feed::{ExactSizeOps, Feed};
@@ -74,6 +75,30 @@ impl<L: Listener> engine::Feed for Writes<L> {
     }
     fn commit(&self, stage: usize) {
         self.stream.commit(stage);
+    }
+}
+
+/// A feed whose engine can be in a region.
+pub struct WithRegions<F>(pub F, pub Arc<Regions>);
+
+impl<F: engine::Feed> engine::Feed for WithRegions<F> {
+    fn is_attached(&self) -> bool {
+        self.0.is_attached()
+    }
+    fn append(&self, slot: Option<Slot>, unit: &Unit) -> u64 {
+        self.0.append(slot, unit)
+    }
+    fn append_caused(&self, slot: Option<Slot>, unit: &Unit, cause: Cause) -> u64 {
+        self.0.append_caused(slot, unit, cause)
+    }
+    fn stage(&self, stage: usize, slot: Option<Slot>, unit: &Unit) -> Option<u16> {
+        self.0.stage(stage, slot, unit)
+    }
+    fn commit(&self, stage: usize) {
+        self.0.commit(stage);
+    }
+    fn regions(&self) -> Option<&Regions> {
+        Some(&self.1)
     }
 }
 

@@ -5,6 +5,7 @@
 
 pub mod directives;
 pub mod indexes;
+pub mod regions;
 mod voters;
 
 pub use voters::ask_voters;
@@ -19,20 +20,25 @@ enum Kind {
     Directive,
     /// An index, an alias or a dictionary.
     Search,
+    Region,
 }
 
 impl Kind {
-    const ALL: [Kind; 2] = [Kind::Directive, Kind::Search];
+    const ALL: [Kind; 3] = [Kind::Directive, Kind::Search, Kind::Region];
 
     /// Of a setting, by its name.
     fn of(name: &str) -> Kind {
-        if name.starts_with(SEARCH_SHARE.prefix) { Kind::Search } else { Kind::Directive }
+        match name {
+            _ if name.starts_with(SEARCH_SHARE.prefix) => Kind::Search,
+            _ if name.starts_with(::regions::SETTING_PREFIX) => Kind::Region,
+            _ => Kind::Directive,
+        }
     }
 
     /// What a client is told when there is no room for another.
     fn too_many(self) -> String {
         match self {
-            Kind::Directive => format!(
+            Kind::Directive | Kind::Region => format!(
                 "ERR The cluster has no room for another setting: it has {SETTINGS_MAX}. Drop indexes, aliases or dictionaries"
             ),
             Kind::Search => format!(
@@ -49,6 +55,7 @@ pub fn take_up<E: Env>(shared: &Shared<E>, topology: &Topology) {
         match kind {
             Kind::Directive => directives::take_up(shared, topology),
             Kind::Search => indexes::take_up(shared, topology),
+            Kind::Region => regions::take_up(shared, topology),
         }
     }
 }

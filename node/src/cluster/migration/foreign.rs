@@ -71,7 +71,8 @@ impl Foreign {
             if !is_foreign[slot.index()] || *is_empty {
                 continue;
             }
-            if shared.engine.keyspace.has_keys(slot) && !empty(shared, topology, slot, gate).await {
+            let has_any = shared.engine.keyspace.has_keys(slot) || shared.regions.data.has_ledger(slot);
+            if has_any && !empty(shared, topology, slot, gate).await {
                 return;
             }
             self.is_empty[slot.index()] = true;

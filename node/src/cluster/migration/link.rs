@@ -319,6 +319,10 @@ impl<E: Env> Restorer for Copy<'_, E> {
         self.out.progress.keys.set(self.out.progress.keys.get() + 1);
     }
 
+    fn ledger(&mut self, piece: &[u8]) {
+        self.out.command(&[b"PING", piece]);
+    }
+
     async fn send(&mut self, is_last: bool) -> io::Result<()> {
         match is_last || self.out.buf.len() >= CHUNK_BYTES {
             true => self.out.flush().await.map_err(io::Error::other),

@@ -1,6 +1,7 @@
 //! Which of the writes in the replication stream go to the target of a slot migration.
 
 use crate::mirror::changes::{Change, change_of};
+use engine::regions::piece;
 use engine::{Table, Unit};
 use proto::Slot;
 use proto::resp::{Limits, Request, Span, parse_request};
@@ -34,14 +35,17 @@ pub(super) fn moving_part(
     bytes: &[u8],
     is_moving: &dyn Fn(Slot) -> bool,
 ) -> Result<Vec<(u16, Vec<u8>)>, &'static str> {
-    let mut unit = Unit::default();
-    each_command(bytes, |args, bytes| match selected(args) {
-        Some(number) => db = number,
-        None => unit.push_raw(db, bytes),
+    let (mut unit, mut pieces) = (Unit::default(), Vec::new());
+    each_command(bytes, |args, bytes| {
+        match (selected(args), piece::of_command(args).and_then(piece::slot_of)) {
+            (Some(number), _) => db = number,
+            (None, Some(slot)) => pieces.extend(is_moving(slot).then(|| (db, bytes.to_vec()))),
+            (None, None) => unit.push_raw(db, bytes),
+        }
     });
     match change_of(table, &unit, false, is_moving) {
         Change::Parts { parts, lost } if lost.is_empty() => {
-            Ok(parts.into_iter().map(|(_, db, command)| (db, command)).collect())
+            Ok(parts.into_iter().map(|(_, db, command)| (db, command)).chain(pieces).collect())
         }
         Change::Everything => Err("the source was flushed"),
         Change::Parts { .. } | Change::Whole(_) => {

@@ -19,6 +19,9 @@ pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         4 => return Err(Error::Syntax),
         _ => return Err(cx.unknown_form()),
     }
+    let error =
+        Error::text("ERR With regions CLUSTER FLUSHSLOT is not allowed: DEL removes keys in all regions");
+    crate::commands::region::refuse_in_region(cx, error)?;
     if view.me().role != Role::Primary {
         return Err(Error::ReadOnlyReplica);
     }

@@ -8,6 +8,7 @@ use crate::env::Env;
 use crate::shared::Shared;
 use crate::shared::batch_state::BatchState;
 use engine::keys::waiters::Mailbox;
+use engine::regions::piece;
 use engine::spec::Handler;
 use engine::{Args, Error, Host, HostOutcome, Local, Session, Spec, Status};
 use proto::resp::Reply;
@@ -109,6 +110,10 @@ impl<E: Env> Host for StreamHost<'_, E> {
             }
             ("spublish", [_, channel, message]) => {
                 out.int(self.shared.publish(Space::Sharded, channel, message) as i64);
+            }
+            ("ping", _) if let Some(piece) = piece::of_command(args) => {
+                self.shared.regions.data.take_piece(piece, self.shared.settings().is_cluster)?;
+                out.ok();
             }
             // REPLCONF GETACK: a question of the primary, which stands in its stream.
             ("ping" | "replconf", _) => out.simple("PONG"),

@@ -7,6 +7,7 @@ use super::plan::Plan;
 use super::{Applier, ApplyError, UNIT_BYTES_MAX};
 use crate::env::Env;
 use engine::Engine;
+use engine::regions::piece;
 use proto::resp::{Limits, Partial, Request, Span, parse_request};
 use std::ops::Range;
 
@@ -117,7 +118,7 @@ impl Parser {
                     self.open = Some(Vec::new());
                     continue;
                 }
-                None if is_link_command(name) => {
+                None if is_link_command(name) && !is_piece(&spans, buffer) => {
                     plan.push_passed(spans.iter().map(of), raw);
                     Ok(())
                 }
@@ -157,4 +158,9 @@ impl Parser {
 /// Commands that two nodes exchange and that are no part of the data.
 fn is_link_command(name: &[u8]) -> bool {
     name.is_empty() || name.eq_ignore_ascii_case(b"PING") || name.eq_ignore_ascii_case(b"REPLCONF")
+}
+
+/// Whether a PING carries a piece of a region's ledger, which is part of the data.
+fn is_piece(spans: &[Span], buffer: &[u8]) -> bool {
+    matches!(spans, [name, argument] if piece::of_command(&[name.of(buffer), argument.of(buffer)]).is_some())
 }

@@ -1,0 +1,409 @@
+//! REGION: what operators ask of regions, and what regions ask of each other. See [`crate::regions`].
+
+use crate::config::host::is_host;
+use crate::env::Env;
+use crate::regions::directory::{self, is_serving};
+use crate::regions::membership::{self, Holdings};
+use crate::regions::{hello, positions, registry, status};
+use crate::shared::Shared;
+use crate::worker::host::{Functions, HostCx};
+use engine::regions::{APPLY, LOAD, NO_REGION, piece};
+use engine::spec::{Arg, Command, Group, Handler, flag};
+use engine::{Error, HostOutcome};
+use proto::Slot;
+use proto::resp::Reply;
+use regions::{Member, Phase, Region, Registry, WIRE_VERSION, is_region_name};
+use std::sync::Arc;
+use std::time::Duration;
+
+type Outcome = Result<HostOutcome, Error>;
+
+const SHOW: Command = Command {
+    group: Group::Server,
+    since: "7.0.0",
+    arity: 2,
+    flags: flag::NOSCRIPT | flag::STALE,
+    tips: &["nondeterministic_output"],
+    run: Handler::Host,
+    ..Command::BASE
+};
+const ADMIN: Command =
+    Command { flags: flag::ADMIN | flag::NOSCRIPT | flag::NO_MULTI | flag::STALE, tips: &[], ..SHOW };
+const OF_REGION: Command = Command { arity: 3, args: &[Arg::string("name")], ..ADMIN };
+const OF_LINK: Command =
+    Command { arity: 4, args: &[Arg::string("region-id"), Arg::integer("sender")], ..ADMIN };
+
+pub static COMMANDS: &[Command] = &[Command {
+    name: "region",
+    summary: "A container for commands about regions that hold the same data and all take writes.",
+    complexity: "Depends on subcommand.",
+    arity: -2,
+    flags: 0,
+    tips: &[],
+    run: Handler::Container,
+    subcommands: &[
+        Command {
+            name: "create",
+            summary: "Makes this cluster or server the first region. Its data stay.",
+            ..OF_REGION
+        },
+        Command {
+            name: "join",
+            summary: "Makes this empty cluster or server a region, which the one at this address fills.",
+            arity: 5,
+            args: &[Arg::string("name"), Arg::string("host"), Arg::integer("port")],
+            ..ADMIN
+        },
+        Command {
+            name: "leave",
+            summary: "Stops writes, sends the other regions what they lack, and goes on alone with the data.",
+            ..ADMIN
+        },
+        Command { name: "forget", summary: "Gives up another region for good.", ..OF_REGION },
+        Command { name: "pause", summary: "Stops sending to another region.", ..OF_REGION },
+        Command { name: "resume", summary: "Sends to another region again.", ..OF_REGION },
+        Command { name: "list", summary: "Returns all regions that have ever joined.", ..SHOW },
+        Command {
+            name: "status",
+            summary: "Returns this node's ledgers and conflicts, and how far each other region is behind it.",
+            ..SHOW
+        },
+        Command {
+            name: "wait",
+            summary: "Waits until so many other regions have all that was written here, and returns how many have.",
+            arity: 4,
+            flags: flag::NOSCRIPT | flag::NO_MULTI,
+            args: &[Arg::integer("numregions"), Arg::integer("timeout")],
+            tips: &["request_policy:all_shards", "response_policy:agg_min"],
+            ..SHOW
+        },
+        Command {
+            name: "conflicts",
+            summary: "Returns the last writes that lost against one which had not seen them. The newest is the first.",
+            complexity: "O(N) where N is the number of conflicts returned.",
+            arity: -2,
+            args: &[Arg::integer("count").optional()],
+            tips: SHOW.tips,
+            ..ADMIN
+        },
+        Command {
+            name: "unsettled",
+            summary: "Returns the keys of a slot with changes that some region may still lack.",
+            complexity: "O(N) where N is the number of these changes.",
+            arity: 3,
+            args: &[Arg::integer("slot")],
+            tips: SHOW.tips,
+            ..ADMIN
+        },
+        Command {
+            name: "hello",
+            summary: "An internal command: two regions tell each other which regions there are.",
+            arity: 4,
+            args: &[Arg::integer("version"), Arg::string("registry")],
+            ..ADMIN
+        },
+        Command {
+            name: "admit",
+            summary: "An internal command: a region that joins asks for its number.",
+            arity: -3,
+            args: &[Arg::integer("version"), Arg::string("member").optional().multiple()],
+            ..ADMIN
+        },
+        Command {
+            name: "prepare",
+            summary: "An internal command: the state and the keys of a node.",
+            ..ADMIN
+        },
+        Command {
+            name: "positions",
+            summary: "An internal command: how far each slot has each region's changes.",
+            ..OF_LINK
+        },
+        Command { name: "beat", summary: "An internal command: the sign of life of a link.", ..OF_LINK },
+        APPLY,
+        LOAD,
+        Command {
+            name: "help",
+            summary: "Returns helpful text about the different subcommands.",
+            flags: flag::LOADING | flag::STALE,
+            tips: &[],
+            ..SHOW
+        },
+    ],
+    ..SHOW
+}];
+
+pub fn functions<E: Env>() -> Functions<E> {
+    &[
+        ("region|create", |cx| {
+            let name = name(cx)?;
+            later(cx, |shared| membership::create(shared, name))
+        }),
+        ("region|join", join::<E>),
+        ("region|leave", |cx| later(cx, membership::leave)),
+        ("region|forget", |cx| with_other(cx, |own, other| own.forgotten = own.forgotten.with(other))),
+        ("region|pause", |cx| with_other(cx, |own, other| own.paused = own.paused.with(other))),
+        ("region|resume", |cx| with_other(cx, |own, other| own.paused = own.paused.without(other))),
+        ("region|list", list::<E>),
+        ("region|status", show_status::<E>),
+        ("region|wait", wait::<E>),
+        ("region|conflicts", conflicts::<E>),
+        ("region|unsettled", unsettled::<E>),
+        ("region|hello", answer_hello::<E>),
+        ("region|admit", admit::<E>),
+        ("region|prepare", |cx| {
+            let Holdings { phase, keys, other_keys } = Holdings::of(cx.shared());
+            cx.out.array(3);
+            cx.out.bulk(phase.as_bytes());
+            [keys, other_keys].into_iter().for_each(|count| cx.out.int(count as i64));
+            Ok(HostOutcome::Done)
+        }),
+        ("region|positions", |cx| {
+            let (registry, sender) = link_of(cx)?;
+            positions::write(cx.host.shared, &registry, sender, cx.out);
+            Ok(HostOutcome::Done)
+        }),
+        ("region|beat", |cx| {
+            let (registry, sender) = link_of(cx)?;
+            cx.out.int(status::beat(cx.host.shared, &registry, sender).to_bits().into());
+            Ok(HostOutcome::Done)
+        }),
+        ("region|help", |cx| cx.help()),
+    ]
+}
+
+/// A PING that brings a piece of a slot's ledger with the slot. `None`: it is any other PING.
+pub(super) fn take_moved_piece<E: Env>(cx: &mut HostCx<E>) -> Option<Outcome> {
+    let piece = piece::of_command(cx.args)
+        .filter(|piece| cx.session.importing.is_some() && piece::slot_of(piece).is_some())?;
+    let taken = engine::execute::admission::check_import(cx.session);
+    let taken = taken.and_then(|()| cx.shared().regions.data.take_piece(piece, true));
+    Some(taken.and_then(|()| cx.ok()).map(|_| HostOutcome::Replayed))
+}
+
+/// `Err`: the node belongs to a region.
+pub(super) fn refuse_in_region<E: Env>(cx: &HostCx<E>, error: Error) -> Result<(), Error> {
+    if cx.shared().regions.data.is_on() { Err(error) } else { Ok(()) }
+}
+
+fn registry<E: Env>(cx: &HostCx<E>) -> Result<Arc<Registry>, Error> {
+    cx.shared().regions.data.registry().ok_or(NO_REGION)
+}
+
+fn name_at<E: Env>(cx: &HostCx<E>, index: usize) -> Result<String, Error> {
+    const BAD_NAME: Error =
+        Error::text("ERR The name of a region has 1 to 32 letters, digits, '-', '_' or '.'");
+    Some(cx.text(index)).filter(|name| is_region_name(name)).ok_or(BAD_NAME)
+}
+
+fn name<E: Env>(cx: &HostCx<E>) -> Result<String, Error> {
+    name_at(cx, 2)
+}
+
+/// Has the control thread do `work`, and answers OK or its error.
+fn later<E: Env, F>(cx: &mut HostCx<E>, work: impl FnOnce(Arc<Shared<E>>) -> F + Send + 'static) -> Outcome
+where
+    F: Future<Output = Result<(), String>> + 'static,
+{
+    later_with(cx, work, |_, out| out.ok())
+}
+
+fn later_with<E: Env, F>(
+    cx: &mut HostCx<E>,
+    work: impl FnOnce(Arc<Shared<E>>) -> F + Send + 'static,
+    answer: fn(&Shared<E>, &mut Reply),
+) -> Outcome
+where
+    F: Future<Output = Result<(), String>> + 'static,
+{
+    let (reply, shared) = (cx.pending_reply(), cx.shared().clone());
+    cx.shared().regions.spawn(move || async move {
+        match work(shared.clone()).await {
+            Ok(()) => reply.answer(|out| answer(&shared, out)),
+            Err(why) => reply.answer(|out| out.error(&why)),
+        }
+    });
+    Ok(HostOutcome::Later)
+}
+
+fn join<E: Env>(cx: &mut HostCx<E>) -> Outcome {
+    let (name, host) = (name(cx)?, cx.text(3));
+    let port =
+        u16::try_from(cx.int(4)?).ok().filter(|port| *port > 0).ok_or(Error::text("ERR Invalid port"))?;
+    if !is_host(&host) {
+        return Err(Error::text("ERR Invalid host"));
+    }
+    later(cx, move |shared| membership::join(shared, name, directory::address(&host, port)))
+}
+
+fn with_other<E: Env>(cx: &mut HostCx<E>, change: fn(&mut Registry, Region)) -> Outcome {
+    let name = name(cx)?;
+    later(cx, move |shared| membership::with_other(shared, name, change))
+}
+
+fn list<E: Env>(cx: &mut HostCx<E>) -> Outcome {
+    let registry = registry(cx)?;
+    let own = directory::completed(
+        &directory::own_addresses(cx.shared()),
+        &cx.host.client.own.ip().to_canonical().to_string(),
+    );
+    cx.out.array(registry.regions.len());
+    for (number, member) in &registry.regions {
+        let (state, addresses) = match () {
+            () if *number == registry.me => ("myself", &own),
+            () if registry.forgotten.contains(*number) => ("forgotten", &member.addresses),
+            () => ("member", &member.addresses),
+        };
+        cx.out.fields(|f| {
+            f.text("name", &member.name);
+            f.int("number", number.number().into());
+            f.text("address", addresses.first().map_or("", String::as_str));
+            f.text("state", state);
+        });
+    }
+    Ok(HostOutcome::Done)
+}
+
+fn show_status<E: Env>(cx: &mut HostCx<E>) -> Outcome {
+    let status = status::of(cx.shared()).ok_or(NO_REGION)?;
+    cx.out.fields(|f| {
+        f.text("name", &status.name);
+        f.text("state", status.state);
+        status.numbers.into_iter().for_each(|(name, number)| f.int(name, number as i64));
+        let out = f.field("regions");
+        out.array(status.others.len());
+        for other in &status.others {
+            out.fields(|f| {
+                f.text("name", &other.name);
+                f.text("address", &other.address);
+                f.text("state", other.state);
+                f.int("lag_ms", other.lag_ms as i64);
+                other.numbers.into_iter().for_each(|(name, number)| f.int(name, number));
+                f.text("last_error", &other.last_error);
+            });
+        }
+    });
+    Ok(HostOutcome::Done)
+}
+
+fn wait<E: Env>(cx: &mut HostCx<E>) -> Outcome {
+    let (wanted, timeout_ms) = (cx.int(2)?.max(0) as usize, cx.int(3)?);
+    let timeout = Duration::from_millis(timeout_ms.try_into().map_err(|_| Error::TimeoutNegative)?);
+    registry(cx)?;
+    if cx.host.batch_state.status.is_replica {
+        return Err(Error::text("ERR REGION WAIT cannot be used with replica instances."));
+    }
+    let (reply, shared, client) = (cx.pending_reply(), cx.shared().clone(), cx.session.id);
+    let since = shared.env.now().mono;
+    cx.shared().regions.spawn(move || async move {
+        let is_gone = || shared.clients.get(client).is_none();
+        let count =
+            membership::wait(&shared, since, wanted, Some(timeout).filter(|_| timeout_ms > 0), &is_gone)
+                .await;
+        reply.answer(|out| out.int(count as i64));
+    });
+    Ok(HostOutcome::Later)
+}
+
+fn conflicts<E: Env>(cx: &mut HostCx<E>) -> Outcome {
+    let count = match cx.args.len() {
+        2 => usize::MAX,
+        3 => cx.int(2)?.try_into().map_err(|_| Error::text("ERR value is out of range, must be positive"))?,
+        _ => return Err(cx.unknown_form()),
+    };
+    let (registry, last) = (registry(cx)?, cx.shared().regions.data.last_conflicts(count));
+    // As in HOTKEYS, keys are for those who may read all of them.
+    let shows_keys = cx.session.may_read_any_key(cx.spec, cx.args);
+    let shown = |name: &[u8]| if shows_keys { name.to_vec() } else { b"(hidden)".to_vec() };
+    cx.out.array(last.len());
+    for noted in &last {
+        let conflict = &noted.conflict;
+        cx.out.fields(|f| {
+            f.int("time_ms", noted.at.0);
+            f.text("key", shown(&conflict.key));
+            f.text_or_null("item", conflict.name.as_deref().map(shown));
+            f.text("winner", registry.name(conflict.winner.region()));
+            f.text("loser", registry.name(conflict.loser.region()));
+        });
+    }
+    Ok(HostOutcome::Done)
+}
+
+fn unsettled<E: Env>(cx: &mut HostCx<E>) -> Outcome {
+    let slot = u16::try_from(cx.int(2)?)
+        .ok()
+        .and_then(Slot::new)
+        .ok_or(Error::text("ERR Invalid or out of range slot"))?;
+    registry(cx)?;
+    if !cx.session.may_read_any_key(cx.spec, cx.args) {
+        return Err(Error::text("NOPERM This command names keys, and needs the right to read all of them"));
+    }
+    let keys = cx.shared().regions.data.unsettled_keys(slot);
+    cx.out.array(keys.len());
+    keys.iter().for_each(|key| cx.out.bulk(key));
+    Ok(HostOutcome::Done)
+}
+
+/// The registry, for a command of another region that speaks this version.
+fn registry_for_peer<E: Env>(cx: &HostCx<E>) -> Result<Arc<Registry>, Error> {
+    match cx.int(2)? == i64::from(WIRE_VERSION) {
+        true => registry(cx),
+        false => Err(Error::err(&format!("This node speaks version {WIRE_VERSION} with other regions"))),
+    }
+}
+
+fn peer_host<E: Env>(cx: &HostCx<E>) -> String {
+    cx.host.client.peer.ip().to_canonical().to_string()
+}
+
+fn answer_hello<E: Env>(cx: &mut HostCx<E>) -> Outcome {
+    let known = registry_for_peer(cx)?;
+    if known.phase == Phase::Joining {
+        return Err(Error::Text(hello::JOINING.into()));
+    }
+    let other = hello::heard(cx.args[3], &peer_host(cx)).ok_or(Error::Syntax)?;
+    let mut wiser = Registry::clone(&known);
+    hello::learn(&mut wiser, &other).map_err(|why| Error::Text(why.into()))?;
+    if wiser == *known {
+        hello::greet(cx.host.shared, cx.out);
+        return Ok(HostOutcome::Done);
+    }
+    later_with(
+        cx,
+        |shared| async move { registry::change(&shared, |own| hello::learn(own, &other)).await },
+        hello::greet,
+    )
+}
+
+fn admit<E: Env>(cx: &mut HostCx<E>) -> Outcome {
+    registry_for_peer(cx)?;
+    if cx.args.len() < 6 {
+        hello::greet(cx.host.shared, cx.out);
+        return Ok(HostOutcome::Done);
+    }
+    let id = u64::from_str_radix(&cx.text(3), 16).map_err(|_| Error::Syntax)?;
+    let addresses = Vec::from_iter((5..cx.args.len()).map(|index| cx.text(index)));
+    let member =
+        Member { id, name: name_at(cx, 4)?, addresses: directory::completed(&addresses, &peer_host(cx)) };
+    later_with(
+        cx,
+        |shared| async move { registry::change(&shared, |own| membership::admit(own, member)).await },
+        hello::greet,
+    )
+}
+
+/// The registry, and the region of the link that a command has come by.
+fn link_of<E: Env>(cx: &HostCx<E>) -> Result<(Arc<Registry>, Region), Error> {
+    let registry = registry(cx)?;
+    let sender = u8::try_from(cx.int(3)?).ok().and_then(Region::new).ok_or(Error::NotInteger)?;
+    match () {
+        () if cx.args[2] != registry.own().id.to_be_bytes() => {
+            Err(Error::text("ERR This node belongs to another region"))
+        }
+        () if !registry.exchanges() || registry.forgotten.contains(sender) => {
+            Err(Error::text("ERR This region takes nothing from the sender"))
+        }
+        () if !is_serving(cx.shared()) => Err(Error::text("TRYAGAIN This node is not a primary that serves")),
+        () => Ok((registry, sender)),
+    }
+}

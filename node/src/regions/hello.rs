@@ -1,0 +1,152 @@
+//! REGION HELLO: the first command of each connection between regions. Both sides learn what the other knows of the regions, and make
+//! sure that they belong together.
+
+use super::directory::{self, Directory, call, completed, own_addresses, own_directory};
+use super::registry;
+use crate::config::host::host_and_port;
+use crate::env::Env;
+use crate::peer::Connection;
+use crate::shared::Shared;
+use engine::regions::NO_REGION;
+use proto::resp::{Reply, Value};
+use proto::{Slot, SlotRange};
+use regions::{Member, Phase, Region, Registry, WIRE_VERSION};
+use std::sync::Arc;
+
+/// The answer of a region that has got its number a moment ago, and does not know it yet.
+pub const JOINING: &str = "TRYAGAIN This region is joining";
+
+/// What a node says of its region.
+pub struct Greeting {
+    pub registry: Registry,
+    pub directory: Directory,
+}
+
+/// The registry as other regions are told it: with this region's addresses as they are now.
+pub fn told<E: Env>(shared: &Shared<E>, registry: &Registry) -> String {
+    let mut told = registry.clone();
+    told.regions.insert(registry.me, Member { addresses: own_addresses(shared), ..registry.own().clone() });
+    told.to_text()
+}
+
+/// Reads a registry that a node at `host` has told.
+pub fn heard(text: &[u8], host: &str) -> Option<Registry> {
+    let mut registry = Registry::from_text(str::from_utf8(text).ok()?)?;
+    registry.regions.values_mut().for_each(|member| member.addresses = completed(&member.addresses, host));
+    Some(registry)
+}
+
+/// Writes a [`Greeting`].
+pub fn greet<E: Env>(shared: &Shared<E>, out: &mut Reply) {
+    let Some(registry) = shared.regions.data.registry() else { return out.error(&NO_REGION.to_string()) };
+    let directory = own_directory(shared);
+    out.array(1 + directory.len());
+    out.bulk(told(shared, &registry).as_bytes());
+    for (address, ranges) in directory {
+        out.array(1 + 2 * ranges.len());
+        out.bulk(address.as_bytes());
+        ranges
+            .iter()
+            .flat_map(|range| [range.first, range.last])
+            .for_each(|slot| out.int(slot.number().into()));
+    }
+}
+
+impl Greeting {
+    /// Of the node at an address.
+    pub fn read(reply: &Value, address: &str) -> Result<Greeting, String> {
+        let slot = |value: &Value| Slot::new(value.as_int()?.try_into().ok()?);
+        let primary = |value: &Value| {
+            let (own, bounds) = value.as_list()?.split_first()?;
+            let ranges = bounds.chunks_exact(2).map(|pair| SlotRange::new(slot(&pair[0])?, slot(&pair[1])?));
+            let own = Some(own.as_text()?).filter(|own| !own.is_empty()).unwrap_or(address);
+            Some((own.to_string(), ranges.collect::<Option<_>>()?))
+        };
+        let read = || {
+            let (text, primaries) = reply.as_list()?.split_first()?;
+            let registry = heard(text.as_bytes()?, &host_and_port(address)?.0)?;
+            Some(Greeting { registry, directory: primaries.iter().map(primary).collect::<Option<_>>()? })
+        };
+        read().ok_or_else(|| format!("{address} does not answer as a node of a region"))
+    }
+}
+
+/// What this region learns of another's registry. `Err`: that is a stranger's.
+pub fn learn(own: &mut Registry, other: &Registry) -> Result<(), String> {
+    let agrees = |number: &Region| {
+        let [a, b] = [&*own, other].map(|registry| registry.regions.get(number).map(|member| member.id));
+        a.zip(b).is_none_or(|(a, b)| a == b)
+    };
+    if own.set_id != other.set_id || own.me == other.me || ![own.me, other.me].iter().all(agrees) {
+        return Err(format!(
+            "ERR Regions {} and {} do not belong to the same data set",
+            own.own().name,
+            other.own().name
+        ));
+    }
+    if other.forgotten.contains(other.me) {
+        // It leaves.
+        own.forgotten = own.forgotten.with(other.me);
+    } else if own.exchanges() && other.exchanges() && !own.forgotten.contains(other.me) {
+        own.learn(other);
+    }
+    Ok(())
+}
+
+/// Connects to a node of a region, and says `own` there.
+pub async fn say<E: Env>(
+    shared: &Arc<Shared<E>>,
+    own: &Registry,
+    to: Region,
+    address: &str,
+) -> Result<(Connection<E::Stream>, Greeting), String> {
+    let mut connection = directory::open(shared, address).await?;
+    let (version, text) = (WIRE_VERSION.to_string(), told(shared, own));
+    let reply = call(&mut connection, &[b"REGION", b"HELLO", version.as_bytes(), text.as_bytes()]).await;
+    let greeting = Greeting::read(&reply.map_err(|why| format!("{address}: {why}"))?, address)?;
+    match greeting.registry.me == to {
+        true => Ok((connection, greeting)),
+        false => Err(format!("{address} belongs to region {}", greeting.registry.own().name)),
+    }
+}
+
+/// As [`say`] of the present registry, which learns from the answer. `Err`: also if that region takes no batches.
+pub async fn open<E: Env>(
+    shared: &Arc<Shared<E>>,
+    to: Region,
+    address: &str,
+) -> Result<(Connection<E::Stream>, Directory), String> {
+    let own = shared.regions.data.registry().ok_or_else(|| NO_REGION.to_string())?;
+    let (connection, Greeting { mut registry, directory }) = say(shared, &own, to, address).await?;
+    // Its addresses are those that it names when it calls: only then is it seen where a single server is.
+    registry.regions.entry(to).and_modify(|member| member.addresses.clear());
+    registry::change(shared, |own| learn(own, &registry)).await?;
+    match registry.phase {
+        Phase::Behind => {
+            Err("it lacks changes that the other regions count on: REGION FORGET gives it up".into())
+        }
+        _ if registry.forgotten.contains(own.me) => Err("it has forgotten this region".into()),
+        _ => Ok((connection, directory)),
+    }
+}
+
+/// The primaries of a region, as the first of its nodes names them that knows some. `first`: addresses to try before the known ones.
+pub async fn discover<E: Env>(
+    shared: &Arc<Shared<E>>,
+    to: Region,
+    first: &[String],
+) -> Result<Directory, String> {
+    let registry = shared.regions.data.registry().ok_or_else(|| NO_REGION.to_string())?;
+    let known = registry.regions.get(&to).into_iter().flat_map(|member| &member.addresses);
+    let mut failure = String::from("no address of it is known");
+    for address in first.iter().chain(known.filter(|address| !first.contains(address))) {
+        failure = match open(shared, to, address).await {
+            Ok((_, directory)) if directory.iter().any(|(_, slots)| !slots.is_empty()) => {
+                return Ok(directory);
+            }
+            Ok(_) => format!("{address} knows no primary"),
+            Err(why) => why,
+        };
+    }
+    Err(failure)
+}

@@ -1,0 +1,367 @@
+//! One link: this primary sends a primary of another region the changes of the slots that both have.
+//!
+//! It asks for the positions of these slots, and then works in *rounds*. A round takes one batch from each slot that has news. Slots that
+//! have only something to report join a round twice a second. Any error ends the link, and the next one asks for the positions again.
+
+use super::directory::{is_serving, own_slots};
+use super::survive::{Instant, NOT_SERVING, survive};
+use super::{SILENCE, fill, hello, positions};
+use crate::env::Env;
+use crate::peer::{Connection, LinkEnd};
+use crate::shared::Shared;
+use engine::regions::send::{Hindrance, Progress, next_batch};
+use engine::regions::{NO_REGION, SlotSet};
+use proto::resp::{Value, encode_command};
+use proto::{Mono, Slot, SlotRange};
+use regions::{Batch, Region, RegionSet};
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use storage::GateReader;
+use tokio::sync::oneshot;
+
+/// Between two signs of life, and two rounds with reports. The cut is about three times as old.
+const BEAT: Duration = Duration::from_millis(500);
+/// Bytes that are sent at a time, about.
+const CHUNK_BYTES: usize = 256 * 1024;
+/// Slots that are looked at before other links have their turn.
+const SLOTS_PER_TURN: usize = 1024;
+
+/// What a link is for.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Route {
+    pub to: Region,
+    pub address: String,
+    pub slots: SlotSet,
+    /// All slots of this node. The link ends when they change.
+    pub own: Vec<SlotRange>,
+}
+
+/// Runs a link. Returns why it has ended.
+pub async fn run<E: Env>(shared: Arc<Shared<E>>, route: Route) -> String {
+    let Err(why) = async { Link::open(shared, route).await?.run().await }.await;
+    why
+}
+
+/// The replies that are to come, in order.
+enum Awaited {
+    Batches {
+        count: usize,
+        bytes: usize,
+    },
+    /// No reply: all before it were the last of a round that began then, and left nothing.
+    RoundEnd(Mono),
+    Beat(Mono),
+    Positions,
+}
+
+struct Link<E: Env> {
+    shared: Arc<Shared<E>>,
+    route: Route,
+    connection: Connection<E::Stream>,
+    gate: GateReader,
+    /// Of the receiver's region, of this one, and of this connection.
+    receiver_id: [u8; 8],
+    me: Region,
+    number: u64,
+    /// By slot. `None`: it is not of this link, or its positions are not known.
+    slots: Vec<Option<Box<SlotState>>>,
+    /// Slots whose positions are not known, since they are not filled over there.
+    waiting: SlotSet,
+    /// Tells how the filling has ended that this node has begun.
+    filling: Option<oneshot::Receiver<Result<(), String>>>,
+    /// Slots that are to be looked at.
+    due: SlotSet,
+    /// The regions that the receiver does not hear of, and those that are lost.
+    detours: RegionSet,
+    lost: RegionSet,
+    awaited: VecDeque<Awaited>,
+    unacked_bytes: usize,
+    /// When the last reply came, or the first question was asked.
+    heard_at: Mono,
+}
+
+struct SlotState {
+    /// The key that stands for it.
+    tag: [u8; 6],
+    progress: Progress,
+}
+
+/// Commands that are made and not sent.
+#[derive(Default)]
+struct Chunk {
+    bytes: Vec<u8>,
+    count: usize,
+    batch: Vec<u8>,
+}
+
+impl<E: Env> Link<E> {
+    async fn open(shared: Arc<Shared<E>>, route: Route) -> Result<Link<E>, String> {
+        let (connection, _) = hello::open(&shared, route.to, &route.address).await?;
+        let registry = shared.regions.data.registry().ok_or_else(|| NO_REGION.to_string())?;
+        Ok(Link {
+            connection,
+            gate: shared.engine.keyspace.gate().register(),
+            receiver_id: registry.regions.get(&route.to).map_or(0, |member| member.id).to_be_bytes(),
+            me: registry.me,
+            number: shared.env.rand(),
+            slots: Slot::all().map(|_| None).collect(),
+            waiting: route.slots.clone(),
+            filling: None,
+            due: SlotSet::default(),
+            detours: RegionSet::default(),
+            lost: registry.forgotten,
+            awaited: VecDeque::new(),
+            unacked_bytes: 0,
+            heard_at: shared.env.now().mono,
+            route,
+            shared,
+        })
+    }
+
+    async fn run(&mut self) -> Result<Infallible, String> {
+        let mut beat_at = Mono::default();
+        loop {
+            let now = self.shared.env.now().mono;
+            let (pause, window) =
+                (self.shared.settings().regions.batch, self.shared.settings().regions.window_bytes);
+            if now >= beat_at {
+                beat_at = now + BEAT;
+                self.beat(now).await?;
+            }
+            let has_room = self.unacked_bytes < window;
+            let has_more = has_room && self.round(now, window).await?;
+            self.listen(if has_more { now } else { now + pause }).await?;
+        }
+    }
+
+    /// Gives a sign of life, asks for the positions that are missing, and makes the slots due that have something to report.
+    async fn beat(&mut self, now: Mono) -> Result<(), String> {
+        let regions = &self.shared.regions.data;
+        regions.take_received(self.route.to, &self.route.slots, &mut self.due);
+        let lost = regions.registry().map_or(self.lost, |registry| registry.forgotten);
+        if std::mem::replace(&mut self.lost, lost) != lost {
+            self.due.add_all(&self.route.slots);
+        }
+        match self.filling.as_mut().map(oneshot::Receiver::try_recv) {
+            Some(Ok(result)) => self.filling = result.map(|()| None)?,
+            Some(Err(oneshot::error::TryRecvError::Closed)) => return Err("the node ends".into()),
+            Some(Err(oneshot::error::TryRecvError::Empty)) | None => {}
+        }
+        let is_asked = self.awaited.iter().any(|awaited| matches!(awaited, Awaited::Positions));
+        if !self.waiting.is_empty() && self.filling.is_none() && !is_asked {
+            self.ask(b"POSITIONS", Awaited::Positions).await?;
+        }
+        self.ask(b"BEAT", Awaited::Beat(now)).await
+    }
+
+    async fn ask(&mut self, word: &[u8], awaited: Awaited) -> Result<(), String> {
+        let (mut bytes, me) = (Vec::new(), self.me.number().to_string());
+        encode_command(&[b"REGION", word, &self.receiver_id, me.as_bytes()], &mut bytes);
+        self.send(&bytes, awaited).await
+    }
+
+    async fn send(&mut self, bytes: &[u8], awaited: Awaited) -> Result<(), String> {
+        self.connection.send(bytes).await.map_err(|end| self.ended(&end))?;
+        // A long command has taken its time.
+        if self.awaited.is_empty() || bytes.len() > CHUNK_BYTES {
+            self.heard_at = self.shared.env.now().mono;
+        }
+        self.awaited.push_back(awaited);
+        self.shared.regions.with_peer(self.route.to, |peer| peer.sent_bytes += bytes.len() as u64);
+        Ok(())
+    }
+
+    fn ended(&self, end: &LinkEnd) -> String {
+        format!("{}: {end}", self.route.address)
+    }
+
+    /// Sends a batch of each slot that is due. Returns whether some have more.
+    async fn round(&mut self, began: Mono, window: usize) -> Result<bool, String> {
+        self.shared.regions.data.take_written(self.route.to, &self.route.slots, &mut self.due);
+        let (due, mut has_more) = (Vec::from_iter(self.due.iter()), false);
+        let mut rest = &due[..];
+        while !rest.is_empty() && self.unacked_bytes < window {
+            let (term, mut chunk) = (self.shared.released().term, Chunk::default());
+            has_more |= self.make_chunk(&mut rest, &mut chunk)?;
+            if chunk.count > 0 {
+                survive(&self.shared, Instant { term, end: self.shared.feed.end() }).await?;
+                self.unacked_bytes += chunk.bytes.len();
+                self.send(&chunk.bytes, Awaited::Batches { count: chunk.count, bytes: chunk.bytes.len() })
+                    .await?;
+            }
+            if !rest.is_empty() {
+                self.shared.env.end_piece().await;
+                tokio::task::yield_now().await;
+            }
+        }
+        check_slots(&self.shared, &self.route)?;
+        if self.due.is_empty() && self.waiting.is_empty() {
+            self.awaited.pop_back_if(|last| matches!(last, Awaited::RoundEnd(_)));
+            self.awaited.push_back(Awaited::RoundEnd(began));
+        }
+        Ok(has_more)
+    }
+
+    /// Takes slots from the front of `rest` until the chunk is full. Returns whether one of them has more.
+    fn make_chunk(&mut self, rest: &mut &[Slot], chunk: &mut Chunk) -> Result<bool, String> {
+        let Link { shared, route, gate, slots, due, number, detours, receiver_id, .. } = self;
+        let (engine, _inside, mut has_more) = (&shared.engine, gate.enter_wait(), false);
+        // Keys of a slot that has left are deleted only after the global lock has been free.
+        check_slots(shared, route)?;
+        for slot in std::iter::from_fn(|| rest.split_off_first()).take(SLOTS_PER_TURN).copied() {
+            let Some(state) = &mut slots[slot.index()] else {
+                due.remove(slot);
+                continue;
+            };
+            // A slot that a long command holds stays due.
+            let Some(guard) = engine.keyspace.lock(slot) else { continue };
+            let batch =
+                next_batch(engine, &shared.regions.data, &guard, &mut state.progress, *number, *detours);
+            drop(guard);
+            let batch = batch.map_err(hindered)?;
+            match batch.as_ref().is_none_or(Batch::is_last) {
+                true => due.remove(slot),
+                false => has_more = true,
+            }
+            if let Some(batch) = batch {
+                chunk.batch.clear();
+                batch.encode(&mut chunk.batch);
+                encode_command(
+                    &[&b"REGION"[..], b"APPLY", &state.tag, receiver_id, &chunk.batch],
+                    &mut chunk.bytes,
+                );
+                chunk.count += 1;
+            }
+            if chunk.bytes.len() >= CHUNK_BYTES || engine.keyspace.gate().is_closed() {
+                break;
+            }
+        }
+        Ok(has_more)
+    }
+
+    /// Takes the replies that come until a time.
+    async fn listen(&mut self, until: Mono) -> Result<(), String> {
+        let mut pause = std::pin::pin!(tokio::time::sleep(until.since(self.shared.env.now().mono)));
+        loop {
+            self.take_replies()?;
+            tokio::select! {
+                biased;
+                read = self.connection.fill() => read.map(drop).map_err(|end| self.ended(&end))?,
+                () = &mut pause => break,
+            }
+        }
+        match !self.awaited.is_empty() && self.shared.env.now().mono.since(self.heard_at) > SILENCE {
+            true => Err(self.ended(&LinkEnd::TimedOut)),
+            false => Ok(()),
+        }
+    }
+
+    fn take_replies(&mut self) -> Result<(), String> {
+        let (now, mut acked_until, mut rtt) = (self.shared.env.now().mono, None, None);
+        while let Some(awaited) = self.awaited.front_mut() {
+            if let Awaited::RoundEnd(began) = awaited {
+                acked_until = Some(*began);
+                self.awaited.pop_front();
+                continue;
+            }
+            let reply = match self.connection.arrived() {
+                Ok(None) => break,
+                Ok(Some(Value::Error(text))) => return Err(self.ended(&LinkEnd::Refused(text))),
+                Ok(Some(reply)) => reply,
+                Err(end) => return Err(self.ended(&end)),
+            };
+            self.heard_at = now;
+            match awaited {
+                Awaited::Batches { count: count @ 2.., .. } => {
+                    *count -= 1;
+                    continue;
+                }
+                Awaited::Batches { bytes, .. } => self.unacked_bytes -= *bytes,
+                Awaited::Beat(sent) => {
+                    rtt = Some(now.since(*sent));
+                    self.take_detours(&reply);
+                }
+                Awaited::Positions | Awaited::RoundEnd(_) => self.take_positions(&reply)?,
+            }
+            self.awaited.pop_front();
+        }
+        self.publish(now, acked_until, rtt);
+        Ok(())
+    }
+
+    fn publish(&self, now: Mono, acked_until: Option<Mono>, rtt: Option<Duration>) {
+        if acked_until.is_none() && rtt.is_none() {
+            return;
+        }
+        self.shared.regions.with_peer(self.route.to, |peer| {
+            if let Some(rtt) = rtt {
+                (peer.rtt, peer.last_seen) = (rtt, Some(now));
+            }
+            if let Some(link) = peer.links.get_mut(&self.route.address) {
+                (link.is_up, link.is_filling) = (true, !self.waiting.is_empty());
+                link.acked_until = acked_until.unwrap_or(link.acked_until);
+            }
+            if peer.is_covered && peer.links.values().all(|link| link.acked_until > Mono::default()) {
+                peer.error.clear();
+            }
+            peer.renew_acked();
+        });
+        self.shared.regions.acknowledged.notify_waiters();
+    }
+
+    fn take_detours(&mut self, reply: &Value) {
+        let bits = reply.as_int().and_then(|bits| bits.try_into().ok()).unwrap_or_default();
+        let detours = RegionSet::from_bits(bits).without(self.route.to);
+        if !std::mem::replace(&mut self.detours, detours).contains_all(detours) {
+            self.due.add_all(&self.route.slots);
+        }
+    }
+
+    fn take_positions(&mut self, reply: &Value) -> Result<(), String> {
+        let address = &self.route.address;
+        let mut told = positions::read(reply)
+            .ok_or_else(|| format!("{address} names its positions in an unknown form"))?;
+        for slot in self.waiting.clone().iter() {
+            let own = told
+                .slots
+                .remove(&slot)
+                .ok_or_else(|| format!("{address} does not serve slot {slot} any more"))?;
+            if let Some(positions) = own {
+                self.slots[slot.index()] =
+                    Some(Box::new(SlotState { tag: slot.tag(), progress: Progress::new(positions) }));
+                self.waiting.remove(slot);
+                self.due.insert(slot);
+            }
+        }
+        if told.source == Some(self.me) && !self.waiting.is_empty() {
+            let route = Route { slots: self.waiting.clone(), ..self.route.clone() };
+            self.filling = Some(fill::start(&self.shared, route, self.receiver_id));
+        }
+        Ok(())
+    }
+}
+
+/// `Err`: this node is not the primary of exactly the slots that it had, or is to send nothing.
+pub fn check_slots<E: Env>(shared: &Shared<E>, route: &Route) -> Result<(), String> {
+    let is_paused = shared.regions.data.registry().is_none_or(|registry| registry.paused.contains(route.to));
+    match () {
+        () if !is_serving(shared) => Err(NOT_SERVING.into()),
+        () if is_paused => Err("it is paused".into()),
+        () if own_slots(shared) != route.own => Err("the slots of this node have changed".into()),
+        () => Ok(()),
+    }
+}
+
+fn hindered(hindrance: Hindrance) -> String {
+    match hindrance {
+        Hindrance::Behind => "it has changes of this region that this node has lost".into(),
+        Hindrance::Unreadable(key) => {
+            format!(
+                "the value of '{}' cannot be read from cold-dir: write or delete that key",
+                key.escape_ascii()
+            )
+        }
+    }
+}

@@ -1,0 +1,311 @@
+//! What operators ask of a region: to begin, to join, to leave, to forget another, to pause. Each `Err` is the text for the client.
+
+use super::directory::{self, call, is_serving, open_own, own_addresses, own_slots};
+use super::hello::{self, Greeting};
+use super::registry;
+use crate::env::Env;
+use crate::shared::Shared;
+use engine::regions::{NO_KEY_BY_KEY, NO_REGION, ONE_DATABASE};
+use proto::resp::Value;
+use proto::{Mono, Slot};
+use regions::{Member, Phase, Region, Registry, WIRE_VERSION};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a region that leaves waits until the others have its changes, in steps that a connection waits for.
+const DRAIN_STEP: Duration = Duration::from_secs(5);
+const DRAIN_STEPS: usize = 12;
+/// The nodes of a cluster have taken up a decision after so many looks.
+const LOOK: Duration = Duration::from_millis(20);
+const LOOKS_MAX: usize = 250;
+
+/// What a node tells the one that changes its region: REGION PREPARE.
+pub struct Holdings {
+    /// Empty: it belongs to no region.
+    pub phase: String,
+    /// Keys of its slots in database 0, and in the others.
+    pub keys: u64,
+    pub other_keys: u64,
+}
+
+impl Holdings {
+    pub fn of<E: Env>(shared: &Shared<E>) -> Holdings {
+        let phase = shared.regions.data.registry().map_or("", |registry| registry.phase.name()).into();
+        let (keyspace, has_slots) = (&shared.engine.keyspace, !own_slots(shared).is_empty());
+        let len = |db| if has_slots { keyspace.len(db) } else { 0 };
+        Holdings { phase, keys: len(0), other_keys: (1..keyspace.databases()).map(len).sum() }
+    }
+
+    fn read(reply: &Value) -> Option<Holdings> {
+        let [phase, keys, other_keys] = reply.as_list()? else { return None };
+        Some(Holdings {
+            phase: phase.as_text()?.into(),
+            keys: keys.as_int()? as u64,
+            other_keys: other_keys.as_int()? as u64,
+        })
+    }
+}
+
+/// The sum over all nodes of this cluster, once each is in this phase. A node of a release without regions makes it fail.
+async fn holdings<E: Env>(shared: &Shared<E>, phase: &str, only_primaries: bool) -> Result<Holdings, String> {
+    let failed = |why| format!("ERR All nodes of this cluster must be up and know regions: {why}");
+    let mut sum = Holdings::of(shared);
+    for (address, mut connection) in open_own(shared, only_primaries).await.map_err(failed)? {
+        for looks in 1.. {
+            let reply = call(&mut connection, &[b"REGION", b"PREPARE"])
+                .await
+                .map_err(|why| failed(format!("{address}: {why}")))?;
+            match Holdings::read(&reply).filter(|own| own.phase == phase) {
+                Some(own) => {
+                    (sum.keys, sum.other_keys) = (sum.keys + own.keys, sum.other_keys + own.other_keys);
+                    break;
+                }
+                None if looks == LOOKS_MAX => {
+                    return Err(failed(format!("{address} has not heard of the change")));
+                }
+                None => tokio::time::sleep(LOOK).await,
+            }
+        }
+    }
+    Ok(sum)
+}
+
+/// Checks that this cluster or server can become a region, and returns its registry as one that is alone.
+async fn alone<E: Env>(shared: &Shared<E>, name: &str) -> Result<(Registry, Holdings), String> {
+    refuse_member(shared.regions.data.registry().as_deref())?;
+    match shared.view.load().as_deref() {
+        Some(view) if view.slots_assigned() < Slot::COUNT => {
+            return Err("CLUSTERDOWN A region must serve all slots".into());
+        }
+        Some(view) if !view.hints.is_empty() => return Err(NO_KEY_BY_KEY.to_string()),
+        None if !is_serving(shared) => return Err(engine::Error::ReadOnlyReplica.to_string()),
+        _ => {}
+    }
+    let member = Member { id: shared.env.rand(), name: name.into(), addresses: Vec::new() };
+    Ok((Registry::first(shared.env.rand(), member), holdings(shared, "", false).await?))
+}
+
+fn refuse_member(registry: Option<&Registry>) -> Result<(), String> {
+    registry.map_or(Ok(()), |registry| Err(belongs_to(registry)))
+}
+
+pub fn belongs_to(registry: &Registry) -> String {
+    format!("ERR This node belongs to region {}", registry.own().name)
+}
+
+async fn begin<E: Env>(shared: &Arc<Shared<E>>, first: &Registry) -> Result<(), String> {
+    registry::replace(shared, |before| refuse_member(before.as_ref()).map(|()| Some(first.clone()))).await
+}
+
+/// REGION CREATE.
+pub async fn create<E: Env>(shared: Arc<Shared<E>>, name: String) -> Result<(), String> {
+    let (first, held) = alone(&shared, &name).await?;
+    if held.other_keys > 0 {
+        return Err(format!("{ONE_DATABASE}, and the others hold {} keys", held.other_keys));
+    }
+    begin(&shared, &first).await?;
+    holdings(&shared, first.phase.name(), true).await.map(drop)
+}
+
+/// REGION JOIN.
+pub async fn join<E: Env>(shared: Arc<Shared<E>>, name: String, address: String) -> Result<(), String> {
+    let refuse_keys = |held: Holdings| match held.keys + held.other_keys {
+        0 => Ok(()),
+        keys => Err(format!("ERR This cluster holds {keys} keys; a region joins empty")),
+    };
+    let (first, held) = alone(&shared, &name).await?;
+    refuse_keys(held)?;
+    let first = Registry { phase: Phase::Joining, ..first };
+    begin(&shared, &first).await?;
+    let admitted = async {
+        // No write comes between this count and the filling.
+        refuse_keys(holdings(&shared, first.phase.name(), true).await?)?;
+        ask_to_join(&shared, first.own(), &address).await.map_err(|why| format!("ERR Could not join: {why}"))
+    };
+    match admitted.await {
+        Ok(registry) => registry::replace(&shared, |_| Ok(Some(registry))).await,
+        Err(why) => registry::replace(&shared, |_| Ok(None)).await.and(Err(why)),
+    }
+}
+
+/// Gets a number from the region with the lowest one, so that no two regions get the same. Returns the registry to begin with.
+async fn ask_to_join<E: Env>(shared: &Shared<E>, own: &Member, address: &str) -> Result<Registry, String> {
+    let source = admit_at(shared, address, &[]).await?.registry;
+    let mut reached = vec![(source.me, address.to_string())];
+    for other in source.members().others.iter() {
+        let mut failure = String::from("no address of it is known");
+        for address in &source.regions[&other].addresses {
+            match admit_at(shared, address, &[]).await {
+                Ok(greeting) if greeting.registry.me == other => {
+                    reached.push((other, address.clone()));
+                    break;
+                }
+                Ok(_) => failure = format!("{address} belongs to another region"),
+                Err(why) => failure = why,
+            }
+        }
+        if reached.iter().all(|(number, _)| *number != other) {
+            return Err(format!("region {} must be up, or be forgotten: {failure}", source.name(other)));
+        }
+    }
+    let words = [vec![format!("{:x}", own.id), own.name.clone()], own_addresses(shared)].concat();
+    let (_, lowest) = reached.iter().min().expect("the source is there");
+    let admitting = admit_at(shared, lowest, &words).await?.registry;
+    let found = admitting.regions.iter().find(|(_, member)| member.id == own.id);
+    let me = *found.ok_or("the other region has not counted this one")?.0;
+    let mut registry =
+        Registry { me, phase: Phase::Filling(source.me), paused: Default::default(), ..admitting };
+    registry.regions.insert(me, own.clone());
+    registry.learn(&source);
+    for (number, address) in reached {
+        let addresses =
+            &mut registry.regions.get_mut(&number).ok_or("the regions do not know each other yet")?.addresses;
+        addresses.retain(|known| *known != address);
+        addresses.insert(0, address);
+    }
+    Ok(registry)
+}
+
+/// REGION ADMIT at a node. Without words it only greets.
+async fn admit_at<E: Env>(shared: &Shared<E>, address: &str, words: &[String]) -> Result<Greeting, String> {
+    let (mut connection, version) = (directory::open(shared, address).await?, WIRE_VERSION.to_string());
+    let args = ["REGION", "ADMIT", &version].into_iter().chain(words.iter().map(String::as_str));
+    let reply = call(&mut connection, &Vec::from_iter(args.map(str::as_bytes))).await;
+    let greeting = Greeting::read(&reply.map_err(|why| format!("{address}: {why}"))?, address)?;
+    match greeting.registry.phase {
+        Phase::Online => Ok(greeting),
+        phase => Err(format!("region {} is {}", greeting.registry.own().name, phase.name())),
+    }
+}
+
+/// The other side of [`ask_to_join`].
+pub fn admit(registry: &mut Registry, member: Member) -> Result<(), String> {
+    if registry.find(&member.name).is_some() {
+        return Err(format!("ERR There is a region {} already. REGION FORGET gives it up", member.name));
+    }
+    let full = || format!("ERR {} regions have joined, and no number is given twice", Region::COUNT);
+    registry.regions.insert(registry.free_number().ok_or_else(full)?, member);
+    Ok(())
+}
+
+async fn set_phase<E: Env>(shared: &Arc<Shared<E>>, from: Phase, to: Phase) -> Result<(), String> {
+    let change = |registry: &mut Registry| {
+        registry.phase = if registry.phase == from { to } else { registry.phase };
+        Ok(())
+    };
+    registry::change(shared, change).await
+}
+
+/// REGION LEAVE.
+pub async fn leave<E: Env>(shared: Arc<Shared<E>>) -> Result<(), String> {
+    let registry = shared.regions.data.registry().ok_or_else(|| NO_REGION.to_string())?;
+    let has_others = !registry.members().others.is_empty();
+    match registry.phase {
+        Phase::Filling(_) if has_others => {
+            return Err(
+                "ERR This region is still being filled. To give that up, say REGION FORGET in another region"
+                    .into(),
+            );
+        }
+        Phase::Online | Phase::Leaving if has_others => {
+            set_phase(&shared, Phase::Online, Phase::Leaving).await?;
+            if let Err(why) = drain(&shared, &registry).await {
+                return set_phase(&shared, Phase::Leaving, Phase::Online).await.and(Err(why));
+            }
+            say_goodbye(&shared, &registry)
+                .await
+                .map_err(|why| format!("ERR No other region could be told, try again: {why}"))?;
+        }
+        Phase::Behind if has_others => {
+            if let Err(why) = say_goodbye(&shared, &registry).await {
+                tracing::warn!(
+                    "No other region was told that this one leaves, so say REGION FORGET there: {why}"
+                );
+            }
+        }
+        _ => {}
+    }
+    registry::replace(&shared, |_| Ok(None)).await
+}
+
+/// Waits until all other regions have what all primaries have written.
+async fn drain<E: Env>(shared: &Arc<Shared<E>>, registry: &Registry) -> Result<(), String> {
+    holdings(shared, Phase::Leaving.name(), true).await?;
+    let wanted = registry.members().others.iter().count();
+    let (count, step_ms) = (wanted.to_string(), DRAIN_STEP.as_millis().to_string());
+    let mut primaries = open_own(shared, true).await.map_err(|why| format!("ERR {why}"))?;
+    for _ in 0..DRAIN_STEPS {
+        let now = shared.env.now().mono;
+        let mut is_drained = own_slots(shared).is_empty()
+            || wait(shared, now, wanted, Some(DRAIN_STEP), &|| false).await >= wanted;
+        for (address, connection) in primaries.iter_mut().take_while(move |_| is_drained) {
+            let reply = call(connection, &[b"REGION", b"WAIT", count.as_bytes(), step_ms.as_bytes()]).await;
+            is_drained &=
+                reply.map_err(|why| format!("ERR {address}: {why}"))?.as_int() >= Some(wanted as i64);
+        }
+        if is_drained {
+            return Ok(());
+        }
+    }
+    Err("ERR Another region lacks changes of this one. REGION STATUS says which, and REGION FORGET gives it up".into())
+}
+
+/// Tells the other regions to forget this one. One is enough, since they tell each other.
+async fn say_goodbye<E: Env>(shared: &Arc<Shared<E>>, registry: &Registry) -> Result<(), String> {
+    let gone = Registry { forgotten: registry.forgotten.with(registry.me), ..registry.clone() };
+    let mut told = Err(String::from("no address is known"));
+    for other in registry.members().others.iter() {
+        for address in &registry.regions[&other].addresses {
+            let said = hello::say(shared, &gone, other, address).await.map(drop);
+            let is_said = said.is_ok();
+            told = told.or(said);
+            if is_said {
+                break;
+            }
+        }
+    }
+    told
+}
+
+/// Changes the registry for the other region of this name.
+pub async fn with_other<E: Env>(
+    shared: Arc<Shared<E>>,
+    name: String,
+    change: fn(&mut Registry, Region),
+) -> Result<(), String> {
+    let change = |registry: &mut Registry| match registry.find(&name) {
+        Some(number) if number == registry.me => Err(format!("ERR {name} is this region")),
+        Some(number) => {
+            change(registry, number);
+            Ok(())
+        }
+        None => Err(format!("ERR There is no region {name}")),
+    };
+    registry::change(&shared, change).await
+}
+
+/// Waits until `wanted` regions have all that this node had written at `since`. Returns how many have.
+/// `is_gone`: nobody waits for the answer any more.
+pub async fn wait<E: Env>(
+    shared: &Shared<E>,
+    since: Mono,
+    wanted: usize,
+    timeout: Option<Duration>,
+    is_gone: &dyn Fn() -> bool,
+) -> usize {
+    /// Nothing rings when a region is forgotten.
+    const LOOK: Duration = Duration::from_millis(100);
+    loop {
+        let mut rung = std::pin::pin!(shared.regions.acknowledged.notified());
+        rung.as_mut().enable();
+        let others = shared.regions.data.registry().map(|registry| registry.members().others);
+        let has_all = |region: &Region| shared.regions.with_peer(*region, |peer| peer.has_all_before(since));
+        let count = others.unwrap_or_default().iter().filter(has_all).count();
+        let left = timeout.map_or(LOOK, |timeout| timeout.saturating_sub(shared.env.now().mono.since(since)));
+        if count >= wanted || left.is_zero() || others.is_none() || own_slots(shared).is_empty() || is_gone()
+        {
+            return count;
+        }
+        _ = tokio::time::timeout(left.min(LOOK), rung).await;
+    }
+}

@@ -1,0 +1,66 @@
+//! Regions: clusters or single servers that hold the same data, all take writes, and agree afterwards.
+//!
+//! The crate `regions` has the rules, and `engine::regions` notes writes and merges batches. This folder connects the nodes.
+//! Each primary keeps a link to each primary of another region with which it has slots in common (`links.rs`, `link.rs`). It is a
+//! client there, so routing, users, TLS and durability are those of any client. A region that has joined gets a snapshot first (`fill.rs`).
+//!
+//! Links run on a thread of their own. Changes of membership (`membership.rs`) and snapshots are jobs for the control thread.
+//!
+//! Invariant: no client waits for another region, unless it says REGION WAIT.
+//! Invariant: nothing leaves this region before it would survive a failover here (`survive.rs`).
+
+pub mod directory;
+mod fill;
+pub mod hello;
+mod link;
+mod links;
+pub mod membership;
+pub mod positions;
+pub mod registry;
+pub mod state;
+pub mod status;
+mod survive;
+mod upkeep;
+
+use crate::env::Env;
+use crate::shared::Shared;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// Longest silence of another region's node that owes an answer.
+const SILENCE: Duration = Duration::from_secs(10);
+
+/// Runs the jobs that other threads leave for the control thread.
+pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
+    let mut jobs = shared.regions.take_jobs();
+    while let Some(job) = jobs.recv().await {
+        tokio::task::spawn_local(job());
+    }
+}
+
+/// Starts the thread for links when the node first needs it.
+pub fn look<E: Env>(shared: &Arc<Shared<E>>) {
+    let regions = &shared.regions;
+    if (regions.data.is_on() || regions.data.has_ledgers())
+        && !regions.has_thread.swap(true, Ordering::Relaxed)
+    {
+        let own = shared.clone();
+        shared.env.spawn_thread("regions", Box::new(move || Box::pin(upkeep::run(own))));
+    }
+}
+
+/// A task that ends when this is dropped.
+struct Task<T>(tokio::task::JoinHandle<T>);
+
+impl<T: 'static> Task<T> {
+    fn spawn(future: impl Future<Output = T> + 'static) -> Task<T> {
+        Task(tokio::task::spawn_local(future))
+    }
+}
+
+impl<T> Drop for Task<T> {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}

@@ -1,0 +1,61 @@
+//! Changes the list of regions. In a cluster the voters decide it. A single server puts it into its replication stream.
+
+use super::survive::{Instant, survive};
+use crate::cluster::decided::{ask_voters, regions::adopt};
+use crate::env::Env;
+use crate::shared::Shared;
+use engine::regions::{NO_REGION, piece};
+use regions::{Registry, SETTING_PREFIX};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// Changes the registry of a node that is in a region. `Err`: the text for a client.
+pub async fn change<E: Env>(
+    shared: &Arc<Shared<E>>,
+    change: impl FnOnce(&mut Registry) -> Result<(), String>,
+) -> Result<(), String> {
+    replace(shared, |registry| {
+        let mut registry = registry.ok_or_else(|| NO_REGION.to_string())?;
+        change(&mut registry).map(|()| Some(registry))
+    })
+    .await
+}
+
+/// Puts what `next` makes of the registry in its place. `None`: the node belongs to no region.
+pub async fn replace<E: Env>(
+    shared: &Arc<Shared<E>>,
+    next: impl FnOnce(Option<Registry>) -> Result<Option<Registry>, String>,
+) -> Result<(), String> {
+    let _turn = shared.regions.turn.lock().await;
+    let before = shared.regions.data.registry().map(Arc::unwrap_or_clone);
+    let after = next(before.clone())?;
+    if after == before {
+        return Ok(());
+    }
+    let Some(topology) = shared.topology.load_full() else { return replace_alone(shared, after).await };
+    // A change that was cut off may have left settings behind, which no new region is to inherit.
+    let own = topology.settings.iter().filter(|(name, _)| name.starts_with(SETTING_PREFIX)).cloned();
+    let known = before.as_ref().map_or_else(|| own.collect(), Registry::settings);
+    for setting in Registry::changes(&known, after.as_ref()) {
+        let (sender, decided) = tokio::sync::oneshot::channel();
+        ask_voters(shared, vec![setting], move |result| _ = sender.send(result));
+        decided.await.map_err(|_| "ERR The node ends")??;
+    }
+    Ok(())
+}
+
+async fn replace_alone<E: Env>(shared: &Arc<Shared<E>>, next: Option<Registry>) -> Result<(), String> {
+    let instant = {
+        let closed = shared.close_gate();
+        if shared.state.is_replica.load(Ordering::Acquire) {
+            return Err(engine::Error::ReadOnlyReplica.to_string());
+        }
+        if shared.settings().is_cluster || shared.state.holds_writes() {
+            return Err("TRYAGAIN Writes are paused".into());
+        }
+        piece::append_registry(&shared.engine, next.as_ref());
+        adopt(shared, next, &closed);
+        Instant::now(shared)
+    };
+    survive(shared, instant).await.map_err(|why| format!("ERR {why}"))
+}

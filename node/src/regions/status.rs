@@ -1,0 +1,116 @@
+//! The figures of REGION STATUS and INFO regions.
+
+use super::directory::{each_slot, own_slots};
+use super::state::Peer;
+use crate::env::Env;
+use crate::shared::Shared;
+use engine::regions::CLOCK_ERROR;
+use proto::Mono;
+use regions::{Region, RegionSet, Registry};
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+/// A region that has not called for so long gets its changes here by way of the others.
+const DETOUR_AFTER: Duration = Duration::from_secs(5);
+
+/// This region, as this node sees it.
+pub struct Status {
+    pub name: String,
+    pub state: &'static str,
+    pub numbers: [(&'static str, u64); 11],
+    pub others: Vec<Other>,
+}
+
+/// Another region.
+pub struct Other {
+    pub name: String,
+    pub address: String,
+    pub state: &'static str,
+    /// Age of the oldest change here that it may lack.
+    pub lag_ms: u64,
+    pub numbers: [(&'static str, i64); 5],
+    pub last_error: String,
+}
+
+/// `None`: the node belongs to no region.
+pub fn of<E: Env>(shared: &Shared<E>) -> Option<Status> {
+    let (regions, now) = (&shared.regions.data, shared.env.now().mono);
+    let (registry, totals, own) = (regions.registry()?, regions.totals(), own_slots(shared));
+    let others = registry.members().others;
+    let ahead_ms =
+        others.iter().map(|region| regions.ahead_ms[usize::from(region.number())].load(Relaxed)).max();
+    let numbers = [
+        ("number", registry.me.number().into()),
+        ("count", 1 + others.iter().count() as u64),
+        ("slots", each_slot(&own).count() as u64),
+        ("slots_filled", each_slot(&own).filter(|slot| !regions.is_unfilled(*slot)).count() as u64),
+        ("ledger_items", totals.items),
+        ("ledger_unsettled", totals.unsettled),
+        ("ledger_bytes", totals.bytes),
+        ("conflicts", regions.conflicts.load(Relaxed)),
+        ("type_conflicts", regions.type_conflicts.load(Relaxed)),
+        ("revived", regions.revived.load(Relaxed)),
+        ("clock_ahead_ms", ahead_ms.unwrap_or(0) as u64),
+    ];
+    let others = others.iter().map(|region| other(shared, &registry, region, !own.is_empty(), now)).collect();
+    Some(Status { name: registry.own().name.clone(), state: registry.phase.name(), numbers, others })
+}
+
+fn other<E: Env>(
+    shared: &Shared<E>,
+    registry: &Registry,
+    region: Region,
+    is_primary: bool,
+    now: Mono,
+) -> Other {
+    let peer: Peer = shared.regions.with_peer(region, |peer| peer.clone());
+    let ms_since = |time| now.since(time).as_millis() as u64;
+    let state = match () {
+        () if !is_primary => "replica",
+        () if registry.paused.contains(region) => "paused",
+        () if peer.error.contains(CLOCK_ERROR) => "clock",
+        () if !peer.is_covered || peer.links.values().any(|link| !link.is_up) => "unreachable",
+        () if peer.links.values().any(|link| link.is_filling) => "filling",
+        () => "online",
+    };
+    let received_bytes = shared.regions.data.received_bytes[usize::from(region.number())].load(Relaxed);
+    let mut addresses = peer.links.iter().filter(|(_, link)| link.is_up).map(|(address, _)| address);
+    Other {
+        name: registry.name(region).into(),
+        address: addresses
+            .next()
+            .or(registry.regions[&region].addresses.first())
+            .cloned()
+            .unwrap_or_default(),
+        state,
+        lag_ms: peer.owed_since.map_or(0, |since| ms_since(since.max(peer.acked_until))),
+        numbers: [
+            ("number", region.number().into()),
+            ("rtt_ms", peer.rtt.as_millis() as i64),
+            ("sent_bytes", peer.sent_bytes as i64),
+            ("received_bytes", received_bytes as i64),
+            ("last_seen_ms", peer.last_seen.map_or(-1, |time| ms_since(time) as i64)),
+        ],
+        last_error: peer.error,
+    }
+}
+
+/// Notes that a link of a region has called. Returns the regions whose links have not for long.
+pub fn beat<E: Env>(shared: &Shared<E>, registry: &Registry, sender: Region) -> RegionSet {
+    let now = shared.env.now().mono;
+    shared.regions.with_peer(sender, |peer| peer.last_heard = Some(now));
+    let is_silent = |peer: &mut Peer| {
+        peer.last_heard.max(peer.owed_since).is_some_and(|time| now.since(time) > DETOUR_AFTER)
+    };
+    registry.members().others.iter().filter(|region| shared.regions.with_peer(*region, is_silent)).collect()
+}
+
+/// `region-ledger-max` in bytes. Without one it is a tenth of `maxmemory`, or of the machine's memory.
+pub fn ledger_limit<E: Env>(shared: &Shared<E>) -> u64 {
+    let settings = shared.settings();
+    match (settings.regions.ledger_bytes_max, settings.engine.maxmemory) {
+        (0, 0) => shared.process.get(&shared.env).system_bytes / 10,
+        (0, maxmemory) => maxmemory / 10,
+        (limit, _) => limit,
+    }
+}

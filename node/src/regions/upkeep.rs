@@ -1,0 +1,195 @@
+//! The main task of the thread for regions. It starts and ends links, has ledgers forget, and notices when this region is filled, has
+//! lost data, or keeps too much for another.
+
+use super::directory::{call, each_slot, is_serving, open_own, own_slots};
+use super::{Task, links, positions, registry, status};
+use crate::env::Env;
+use crate::memory::usage::Human;
+use crate::shared::Shared;
+use engine::regions::{SlotSet, piece, send};
+use proto::Slot;
+use regions::{Phase, Region, Registry};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use storage::GateReader;
+
+const LOOK: Duration = Duration::from_millis(50);
+/// Looks between two counts of the ledgers' memory.
+const LOOKS_PER_COUNT: u64 = 20;
+/// Slots that are tidied before the links have their turn.
+const SLOTS_PER_TURN: usize = 64;
+
+struct Upkeep<E: Env> {
+    shared: Arc<Shared<E>>,
+    gate: GateReader,
+    /// The id of the region whose links these are.
+    id: Option<u64>,
+    links: BTreeMap<Region, Task<()>>,
+    /// A change of the region's phase that is under way.
+    deciding: Option<Task<()>>,
+    untidy: SlotSet,
+    was_serving: bool,
+    is_too_large: bool,
+}
+
+/// Runs until the node ends.
+pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
+    let mut upkeep = Upkeep {
+        gate: shared.engine.keyspace.gate().register(),
+        shared: shared.clone(),
+        id: None,
+        links: BTreeMap::new(),
+        deciding: None,
+        untidy: SlotSet::default(),
+        was_serving: false,
+        is_too_large: false,
+    };
+    for looks in (0..).take_while(|_| !shared.regions.is_stopped.load(Ordering::Relaxed)) {
+        let (registry, is_serving) = (shared.regions.data.registry(), is_serving(&shared));
+        upkeep.renew_links(registry.as_deref());
+        match &registry {
+            Some(registry) if is_serving => {
+                upkeep.renew_phase(registry);
+                upkeep.tidy().await;
+            }
+            None if is_serving && shared.regions.data.has_ledgers() => drop_ledgers(&shared),
+            _ => {}
+        }
+        upkeep.was_serving = is_serving;
+        if looks % LOOKS_PER_COUNT == 0 {
+            upkeep.count_bytes();
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+}
+
+/// A node of no region has got them from a file, or from its former primary.
+fn drop_ledgers<E: Env>(shared: &Shared<E>) {
+    let _closed = shared.close_gate();
+    if !shared.regions.data.is_on() && is_serving(shared) && !shared.state.holds_writes() {
+        shared.dispose(vec![Box::new(piece::drop_ledgers(&shared.engine, &shared.regions.data))]);
+    }
+}
+
+impl<E: Env> Upkeep<E> {
+    fn renew_links(&mut self, registry: Option<&Registry>) {
+        let (shared, id) = (&self.shared, registry.map(|registry| registry.own().id));
+        if std::mem::replace(&mut self.id, id) != id {
+            self.links.clear();
+            shared.regions.peers().clear();
+        }
+        let Some(registry) = registry else { return };
+        let (is_primary, now) = (!own_slots(shared).is_empty(), shared.env.now().mono);
+        let others = registry.members().others;
+        let sends_to =
+            |to| is_primary && registry.exchanges() && others.contains(to) && !registry.paused.contains(to);
+        self.links.retain(|to, _| sends_to(*to));
+        for to in others.iter() {
+            shared
+                .regions
+                .with_peer(to, |peer| peer.owed_since = peer.owed_since.or(Some(now)).filter(|_| is_primary));
+            if sends_to(to) && is_serving(shared) {
+                self.links.entry(to).or_insert_with(|| Task::spawn(links::keep(shared.clone(), to)));
+            }
+        }
+    }
+
+    fn renew_phase(&mut self, registry: &Registry) {
+        if self.deciding.as_ref().is_some_and(|task| !task.0.is_finished()) {
+            return;
+        }
+        let (shared, regions) = (self.shared.clone(), &self.shared.regions.data);
+        if regions.is_behind.load(Ordering::Relaxed) && registry.exchanges() {
+            self.deciding = Some(Task::spawn(fall_behind(shared)));
+        } else if registry.source().is_some()
+            && !each_slot(&own_slots(&shared)).any(|slot| regions.is_unfilled(slot))
+        {
+            self.deciding = Some(Task::spawn(end_filling(shared, registry.clone())));
+        }
+    }
+
+    /// Has the slots forget that hear of no batch: after a change of the regions, or when there was too much at once.
+    async fn tidy(&mut self) {
+        let Upkeep { shared, gate, untidy, .. } = self;
+        let regions = &shared.regions.data;
+        if !self.was_serving {
+            regions.mark_all_untidy();
+        }
+        let own = own_slots(shared);
+        let mut owned = SlotSet::default();
+        own.iter().for_each(|range| owned.insert_range(*range));
+        regions.take_untidy(&owned, untidy);
+        for slots in Vec::from_iter(untidy.iter()).chunks(SLOTS_PER_TURN) {
+            let inside = gate.enter_wait();
+            if !is_serving(shared) || shared.state.holds_writes() || own_slots(shared) != own {
+                return;
+            }
+            for slot in slots {
+                let is_tidied = |guard| send::tidy(&shared.engine, regions, &guard);
+                if !owned.contains(*slot) || shared.engine.keyspace.lock(*slot).is_some_and(is_tidied) {
+                    untidy.remove(*slot);
+                }
+            }
+            drop(inside);
+            tokio::task::yield_now().await;
+        }
+    }
+
+    fn count_bytes(&mut self) {
+        let shared = &self.shared;
+        let (bytes, limit) = (shared.regions.data.totals().bytes, status::ledger_limit(shared));
+        shared.regions.ledger_bytes.store(bytes, Ordering::Relaxed);
+        if bytes > limit && !self.is_too_large {
+            let slowest = status::of(shared)
+                .and_then(|status| status.others.into_iter().max_by_key(|other| other.lag_ms));
+            let blame = slowest.map_or_else(String::new, |other| {
+                format!(
+                    " Region {} lacks the changes of {} s. REGION FORGET gives it up.",
+                    other.name,
+                    other.lag_ms / 1000
+                )
+            });
+            tracing::warn!(
+                "The ledgers for other regions take {}, more than region-ledger-max.{blame}",
+                Human(bytes)
+            );
+        }
+        // It is said again only after they have been much smaller.
+        self.is_too_large = bytes > if self.is_too_large { limit / 2 } else { limit };
+    }
+}
+
+async fn fall_behind<E: Env>(shared: Arc<Shared<E>>) {
+    let decided = registry::change(&shared, |registry| {
+        registry.phase = Phase::Behind;
+        Ok(())
+    });
+    if let Err(why) = decided.await {
+        tracing::warn!(
+            "This node has lost changes that other regions count on, and cannot tell its region: {why}"
+        );
+        tokio::time::sleep(LOOK * LOOKS_PER_COUNT as u32).await;
+    }
+}
+
+/// Declares the region filled if all slots are. One that is filled stays so, wherever it moves.
+async fn end_filling<E: Env>(shared: Arc<Shared<E>>, registry: Registry) {
+    let (id, me) = (registry.own().id.to_be_bytes(), registry.me.number().to_string());
+    let mut filled: SlotSet =
+        each_slot(&own_slots(&shared)).filter(|slot| !shared.regions.data.is_unfilled(*slot)).collect();
+    for (_, mut connection) in open_own(&shared, true).await.unwrap_or_default() {
+        let told = call(&mut connection, &[b"REGION", b"POSITIONS", &id, me.as_bytes()]).await;
+        let slots = told.ok().as_ref().and_then(positions::read).into_iter().flat_map(|told| told.slots);
+        slots.filter(|(_, positions)| positions.is_some()).for_each(|(slot, _)| filled.insert(slot));
+    }
+    let online = |own: &mut Registry| {
+        own.phase = if own.phase == registry.phase { Phase::Online } else { own.phase };
+        Ok(())
+    };
+    // Otherwise it is tried again, here or at the primary that is filled last.
+    if filled.len() < Slot::COUNT || registry::change(&shared, online).await.is_err() {
+        tokio::time::sleep(LOOK * 10).await;
+    }
+}
