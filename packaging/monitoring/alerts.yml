@@ -77,3 +77,33 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write its files, and may refuse writes"
           description: "Its log says why. Often the disk is full."
+
+      - alert: ShoalRegionLags
+        expr: shoal_region_lag_ms{job="shoal"} > 30000
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Region {{ $labels.region }} lacks changes of {{ $labels.instance }} that are {{ $value }} ms old"
+          description: "They are lost if this region is. shoal-cli region status says why."
+
+      - alert: ShoalRegionBehind
+        expr: shoal_region_state{job="shoal", state="behind"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The region of {{ $labels.instance }} lacks changes that the others count on, and takes no writes"
+
+      - alert: ShoalRegionLedgerLarge
+        expr: shoal_region_ledger_bytes{job="shoal"} > shoal_region_ledger_limit_bytes{job="shoal"}
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps {{ $value | humanize1024 }}B for other regions"
+          description: "That grows until they are back, or are forgotten. maxmemory does not limit it."
+
+      - alert: ShoalRegionClockAhead
+        expr: shoal_region_clock_ahead_ms{job="shoal"} > 1000
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Changes come to {{ $labels.instance }} from {{ $value }} ms in the future"
+          description: "The clock of one region is wrong. Of two writes that have not seen each other, the earlier one may win."

@@ -14,10 +14,12 @@ pub struct Seeds {
     pub mutation: Option<&'static str>,
     /// Whether the workload of everything runs; `None`: each seed decides.
     pub has_everything: Option<bool>,
+    /// The city has several regions.
+    pub has_regions: bool,
 }
 
 /// Rules that can be taken out of whole nodes.
-const MUTATIONS: [&str; 5] = ["F2", "F3", "F4", "F10", "Q1"];
+const MUTATIONS: [&str; 6] = ["F2", "F3", "F4", "F10", "Q1", "R6"];
 
 impl Seeds {
     /// Reads the command line of `binary`, and begins to log if that is asked for. Ends the process if the line is wrong.
@@ -29,6 +31,7 @@ impl Seeds {
             is_told: false,
             mutation: None,
             has_everything: None,
+            has_regions: false,
         };
         let mut words = std::env::args().skip(1);
         while let Some(word) = words.next() {
@@ -44,6 +47,7 @@ impl Seeds {
                 },
                 (None, "--trace") => seeds.is_trace = true,
                 (None, "--tell") => seeds.is_told = true,
+                (None, "--regions") => seeds.has_regions = true,
                 (None, "--everything") => seeds.has_everything = Some(true),
                 (None, "--plain") => seeds.has_everything = Some(false),
                 (None, "--mutation") => {
@@ -66,7 +70,7 @@ impl Seeds {
 
 fn refuse(binary: &str) -> ! {
     eprintln!(
-        "usage: {binary} [--seeds N] [--seed S] [--everything | --plain] [--mutation RULE] [--trace] [--tell]"
+        "usage: {binary} [--seeds N] [--seed S] [--everything | --plain] [--regions] [--mutation RULE] [--trace] [--tell]"
     );
     std::process::exit(2);
 }

@@ -77,7 +77,7 @@ def work(port):
 
 def run(folder, processes):
     log = os.path.join(folder, "cluster.log")
-    processes.append(start([SERVER, "--local-cluster", "3", "--dir", folder, "--maxmemory", "100mb"], log))
+    processes.append(start([SERVER, "--local-cluster", "3+1", "--dir", folder, "--maxmemory", "100mb"], log))
 
     def announced():
         with open(log) as file:

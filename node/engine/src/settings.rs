@@ -57,6 +57,8 @@ pub struct Settings {
     pub is_busy_for_all: bool,
     /// Changes from another region wait while they are further in the future than this.
     pub region_clock_max_ms: u64,
+    /// Patterns of keys, each with the name of the region that carries out their writes.
+    pub region_homes: Vec<(Vec<u8>, String)>,
 }
 
 impl Default for Settings {
@@ -88,6 +90,7 @@ impl Default for Settings {
             busy_reply_threshold_ms: 5000,
             is_busy_for_all: false,
             region_clock_max_ms: 60_000,
+            region_homes: Vec::new(),
         }
     }
 }

@@ -7,6 +7,7 @@ use crate::regions::membership::{self, Holdings};
 use crate::regions::{hello, positions, registry, status};
 use crate::shared::Shared;
 use crate::worker::host::{Functions, HostCx};
+use engine::regions::definitions::DEFINE;
 use engine::regions::{APPLY, LOAD, NO_REGION, piece};
 use engine::spec::{Arg, Command, Group, Handler, flag};
 use engine::{Error, HostOutcome};
@@ -120,8 +121,14 @@ pub static COMMANDS: &[Command] = &[Command {
             ..OF_LINK
         },
         Command { name: "beat", summary: "An internal command: the sign of life of a link.", ..OF_LINK },
+        Command {
+            name: "home",
+            summary: "An internal command: this connection brings commands on keys whose home is here.",
+            ..ADMIN
+        },
         APPLY,
         LOAD,
+        DEFINE,
         Command {
             name: "help",
             summary: "Returns helpful text about the different subcommands.",
@@ -165,8 +172,14 @@ pub fn functions<E: Env>() -> Functions<E> {
         }),
         ("region|beat", |cx| {
             let (registry, sender) = link_of(cx)?;
+            cx.out.array(2);
             cx.out.int(status::beat(cx.host.shared, &registry, sender).to_bits().into());
+            cx.out.bulk(cx.host.batch_state.settings.regions.homes.as_bytes());
             Ok(HostOutcome::Done)
+        }),
+        ("region|home", |cx| {
+            cx.session.is_from_region = true;
+            cx.ok()
         }),
         ("region|help", |cx| cx.help()),
     ]

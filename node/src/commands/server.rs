@@ -282,6 +282,7 @@ fn checked<E: Env>(cx: &HostCx<E>, config: &Config) -> Result<(Pairs, Config), E
             | Kind::Flags(_)
             | Kind::Primary
             | Kind::Save
+            | Kind::Homes
             | Kind::OutputLimits => value.split_whitespace().map(String::from).collect(),
             _ => vec![value],
         };

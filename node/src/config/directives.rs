@@ -954,6 +954,13 @@ pub static DIRECTIVES: &[Directive] = &[
         Any,
         "Seconds. Changes from another region wait while they are further in the future.",
     ),
+    cluster_wide(d(
+        "region-home",
+        Homes,
+        "",
+        Any,
+        "Patterns of keys, each with the region that carries out all writes of these keys. The same in all regions.",
+    )),
     d(
         "region-ledger-max",
         Memory(0, u64::MAX),
@@ -962,6 +969,13 @@ pub static DIRECTIVES: &[Directive] = &[
         "Memory of the changes kept for other regions above which the log warns; 0: a tenth of maxmemory, or of the RAM.",
     ),
     d("region-password", Secret, "", Any, "Password that other regions ask for."),
+    d(
+        "region-stream-ids",
+        Enum(&["strict", "any"]),
+        "strict",
+        Any,
+        "any: XADD takes full ids from clients, although two regions may get the same.",
+    ),
     d("region-user", Text, "", Any, "User that links to other regions log in as; empty: the default user."),
     d(
         "region-window",

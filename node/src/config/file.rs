@@ -276,7 +276,7 @@ fn lines(config: &Config, name: &'static str) -> Vec<String> {
         super::Kind::Save => per_line(2),
         super::Kind::OutputLimits => per_line(4),
         // `replicaof` without words is no line that Redis reads.
-        super::Kind::Words | super::Kind::Percentiles | super::Kind::Primary
+        super::Kind::Words | super::Kind::Percentiles | super::Kind::Primary | super::Kind::Homes
             if value.is_empty() && config.is_default(directive) =>
         {
             Vec::new()

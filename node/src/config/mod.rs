@@ -157,7 +157,7 @@ impl Config {
             Err(format!("ERR CONFIG SET failed (possibly related to argument '{shown}') - {reason}"))
         };
         if let Some(directive) = Config::directive(name)
-            && matches!(directive.kind, Kind::Save)
+            && matches!(directive.kind, Kind::Save | Kind::Homes)
         {
             self.clear(directive.name);
         }

@@ -27,6 +27,8 @@ pub struct RegionSettings {
     pub password: String,
     pub is_tls: bool,
     pub address_map: String,
+    /// `region-home`, as it is written.
+    pub homes: String,
     pub batch: std::time::Duration,
     pub window_bytes: usize,
     /// 0: a tenth of the memory.
@@ -299,6 +301,9 @@ impl NodeSettings {
             busy_reply_threshold_ms: num("busy-reply-threshold"),
             is_busy_for_all: config.get("busy-reply-scope") == "node",
             region_clock_max_ms: num("region-clock-max") * 1000,
+            region_homes: pairs(config.get("region-home"))
+                .map(|(pattern, home)| (to_bytes(pattern), home.into()))
+                .collect(),
         };
         NodeSettings {
             engine,
@@ -356,6 +361,7 @@ impl NodeSettings {
                 password: text("region-password"),
                 is_tls: flag("tls-region"),
                 address_map: text("region-address-map"),
+                homes: text("region-home"),
                 batch: std::time::Duration::from_millis(num("region-batch-ms")),
                 window_bytes: num("region-window") as usize,
                 ledger_bytes_max: num("region-ledger-max"),
@@ -456,6 +462,11 @@ impl NodeSettings {
             may_debug: config.get("enable-debug-command") != "no",
         }
     }
+}
+
+/// The words of a text, two by two.
+fn pairs(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    text.split_whitespace().step_by(2).zip(text.split_whitespace().skip(1).step_by(2))
 }
 
 /// Limits of normal clients, replicas and subscribers.

@@ -40,6 +40,8 @@ pub enum Kind {
     MemoryOrPercent,
     /// Several words, kept with a space between.
     Words,
+    /// Patterns of keys, each followed by the name of a region; each line adds some, `""` clears.
+    Homes,
     /// Pairs of seconds and changes; each line adds one, `""` clears.
     Save,
     /// Classes with three limits each.
@@ -53,7 +55,7 @@ pub enum Kind {
 impl Kind {
     /// Whether several lines of a file add up.
     pub fn is_accumulating(&self) -> bool {
-        matches!(self, Kind::Save | Kind::OutputLimits)
+        matches!(self, Kind::Save | Kind::OutputLimits | Kind::Homes)
     }
 
     /// Whether logs must not show its values.
@@ -116,6 +118,17 @@ impl Kind {
                         Err(_) => Err("Invalid master port".into()),
                     },
                     _ => Err("wrong number of arguments".into()),
+                }
+            }
+            Kind::Homes => {
+                let words: Vec<&str> = words.iter().flat_map(|w| w.split_whitespace()).collect();
+                match words
+                    .chunks(2)
+                    .all(|pair| pair.get(1).is_some_and(|name| regions::is_region_name(name)))
+                {
+                    true if words.is_empty() => Ok(String::new()),
+                    true => Ok(old.split_whitespace().chain(words).collect::<Vec<_>>().join(" ")),
+                    false => Err("each pattern of keys must be followed by the name of a region".into()),
                 }
             }
             Kind::Text | Kind::Secret => Ok(one()?.to_string()),

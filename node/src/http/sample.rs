@@ -87,6 +87,7 @@ fn totals<E: Env>(shared: &Shared<E>, ends: &mut StreamEnds) -> Totals {
             flash.live as f32,
             flash.disk as f32,
             shared.cold.readers.percentile_us(99.0) as f32,
+            crate::regions::status::greatest_lag_ms(shared) as f32 / 1000.0,
         ],
         times,
         ticks_per_us: load(&shared.counters.ticks_per_us),

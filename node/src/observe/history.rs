@@ -21,7 +21,7 @@ pub enum Join {
 }
 
 /// What a point consists of. The first [`COUNTERS`] are differences of counters, and the last two are made from a histogram.
-pub const METRICS: [(&str, Join); 29] = [
+pub const METRICS: [(&str, Join); 30] = [
     ("reads", Join::Sum),
     ("writes", Join::Sum),
     ("others", Join::Sum),
@@ -49,6 +49,7 @@ pub const METRICS: [(&str, Join); 29] = [
     ("cold_bytes", Join::Sum),
     ("cold_disk_bytes", Join::Sum),
     ("cold_p99_us", Join::Highest),
+    ("region_lag_s", Join::Highest),
     ("median_us", Join::Mean),
     ("p99_us", Join::Highest),
 ];

@@ -184,6 +184,18 @@ const FIELDS: &[(&str, &str, Kind)] = &[
     ("mirror_different", "shoal_mirror_different_total", C),
     ("mirror_unsure", "shoal_mirror_unsure_total", C),
     ("mirror_refused", "shoal_mirror_refused_total", C),
+    // Regions
+    ("region_count", "shoal_region_count", G),
+    ("region_slots", "shoal_region_slots", G),
+    ("region_slots_filled", "shoal_region_slots_filled", G),
+    ("region_ledger_items", "shoal_region_ledger_items", G),
+    ("region_ledger_unsettled", "shoal_region_ledger_unsettled", G),
+    ("region_ledger_bytes", "shoal_region_ledger_bytes", G),
+    ("region_ledger_limit", "shoal_region_ledger_limit_bytes", G),
+    ("region_conflicts", "shoal_region_conflicts_total", C),
+    ("region_type_conflicts", "shoal_region_type_conflicts_total", C),
+    ("region_revived", "shoal_region_revived_total", C),
+    ("region_clock_ahead_ms", "shoal_region_clock_ahead_ms", G),
     // Replication
     ("connected_slaves", "connected_slaves", G),
     ("slave_priority", "slave_priority", G),
@@ -336,6 +348,10 @@ impl Metrics {
                 "Cold" if *name == "cold_state" => {
                     self.add("shoal_cold_state", G, "INFO cold_state", &[("state", value)], 1)
                 }
+                "Regions" if *name == "region_state" => {
+                    self.add("shoal_region_state", G, "INFO region_state", &[("state", value)], 1)
+                }
+                "Regions" if !name.starts_with("region_") => self.add_region(value),
                 "Replication" if self.add_link(name, value, [get("master_host"), get("master_port")]) => {}
                 _ => self.add_field(name, value),
             }
@@ -428,6 +444,20 @@ impl Metrics {
         self.add("connected_slave_offset_bytes", G, "INFO replication", &labels, part(value, "offset"));
         self.add("connected_slave_lag_seconds", G, "INFO replication", &labels, part(value, "lag"));
         true
+    }
+
+    /// `value`: `name=us,state=online,lag_ms=84` and more, of another region.
+    fn add_region(&mut self, value: &str) {
+        let (region, from) = (("region", part(value, "name")), "INFO regions");
+        self.add("shoal_region_link_state", G, from, &[region, ("state", part(value, "state"))], 1);
+        for (field, name, kind) in [
+            ("lag_ms", "shoal_region_lag_ms", G),
+            ("rtt_ms", "shoal_region_rtt_ms", G),
+            ("sent_bytes", "shoal_region_sent_bytes_total", C),
+            ("received_bytes", "shoal_region_received_bytes_total", C),
+        ] {
+            self.add(name, kind, from, &[region], part(value, field));
+        }
     }
 
     /// `value`: `keys=1,expires=0,avg_ttl=0`; empty for a database without keys.

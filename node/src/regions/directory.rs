@@ -1,6 +1,7 @@
 //! Which nodes a region has, which slots they serve, and how they are called.
 
 use super::SILENCE;
+use super::state::Directory;
 use crate::config::NodeSettings;
 use crate::config::host::host_and_port;
 use crate::env::Env;
@@ -13,9 +14,6 @@ use std::sync::atomic::Ordering;
 
 /// Addresses of a region that the others keep. One that answers is enough.
 const ADDRESSES_MAX: usize = 8;
-
-/// The primaries of a region: the address of each, and its slots. A single server has no address: it is the one that was asked.
-pub type Directory = Vec<(String, Vec<SlotRange>)>;
 
 /// Whether this node may take writes as a primary.
 pub fn is_serving<E: Env>(shared: &Shared<E>) -> bool {

@@ -1,8 +1,9 @@
 //! REGION HELLO: the first command of each connection between regions. Both sides learn what the other knows of the regions, and make
 //! sure that they belong together.
 
-use super::directory::{self, Directory, call, completed, own_addresses, own_directory};
+use super::directory::{self, call, completed, own_addresses, own_directory};
 use super::registry;
+use super::state::Directory;
 use crate::config::host::host_and_port;
 use crate::env::Env;
 use crate::peer::Connection;

@@ -10,7 +10,7 @@ use crate::env::Env;
 use crate::peer::{Connection, LinkEnd};
 use crate::shared::Shared;
 use engine::regions::send::{Hindrance, Progress, next_batch};
-use engine::regions::{NO_REGION, SlotSet};
+use engine::regions::{NO_REGION, SlotSet, definitions};
 use proto::resp::{Value, encode_command};
 use proto::{Mono, Slot, SlotRange};
 use regions::{Batch, Region, RegionSet};
@@ -76,6 +76,8 @@ struct Link<E: Env> {
     /// The regions that the receiver does not hear of, and those that are lost.
     detours: RegionSet,
     lost: RegionSet,
+    /// Of indexes, as they were sent last.
+    definitions: Vec<Vec<u8>>,
     awaited: VecDeque<Awaited>,
     unacked_bytes: usize,
     /// When the last reply came, or the first question was asked.
@@ -112,6 +114,7 @@ impl<E: Env> Link<E> {
             due: SlotSet::default(),
             detours: RegionSet::default(),
             lost: registry.forgotten,
+            definitions: Vec::new(),
             awaited: VecDeque::new(),
             unacked_bytes: 0,
             heard_at: shared.env.now().mono,
@@ -153,7 +156,21 @@ impl<E: Env> Link<E> {
         if !self.waiting.is_empty() && self.filling.is_none() && !is_asked {
             self.ask(b"POSITIONS", Awaited::Positions).await?;
         }
+        self.send_definitions().await?;
         self.ask(b"BEAT", Awaited::Beat(now)).await
+    }
+
+    /// Sends the definitions of indexes if they have changed, and their slot is of this link.
+    async fn send_definitions(&mut self) -> Result<(), String> {
+        let Some(state) = &self.slots[definitions::SLOT.index()] else { return Ok(()) };
+        let all = definitions::shared(&self.shared.regions.data);
+        if all == self.definitions || all.is_empty() {
+            return Ok(());
+        }
+        let (head, mut bytes) = ([&b"REGION"[..], b"DEFINE", &state.tag, &self.receiver_id], Vec::new());
+        encode_command(&Vec::from_iter(head.into_iter().chain(all.iter().map(Vec::as_slice))), &mut bytes);
+        self.definitions = all;
+        self.send(&bytes, Awaited::Batches { count: 1, bytes: 0 }).await
     }
 
     async fn ask(&mut self, word: &[u8], awaited: Awaited) -> Result<(), String> {
@@ -281,7 +298,7 @@ impl<E: Env> Link<E> {
                 Awaited::Batches { bytes, .. } => self.unacked_bytes -= *bytes,
                 Awaited::Beat(sent) => {
                     rtt = Some(now.since(*sent));
-                    self.take_detours(&reply);
+                    self.take_beat(&reply);
                 }
                 Awaited::Positions | Awaited::RoundEnd(_) => self.take_positions(&reply)?,
             }
@@ -311,8 +328,20 @@ impl<E: Env> Link<E> {
         self.shared.regions.acknowledged.notify_waiters();
     }
 
-    fn take_detours(&mut self, reply: &Value) {
-        let bits = reply.as_int().and_then(|bits| bits.try_into().ok()).unwrap_or_default();
+    /// The reply names the regions that the receiver does not hear of, and its `region-home`.
+    fn take_beat(&mut self, reply: &Value) {
+        let Some([silent, homes]) = reply.as_list() else { return };
+        let differs = homes.as_bytes() != Some(self.shared.settings().regions.homes.as_bytes());
+        let is_new = self.shared.regions.with_peer(self.route.to, |peer| {
+            std::mem::replace(&mut peer.has_other_homes, differs) != differs
+        });
+        if differs && is_new {
+            tracing::warn!(
+                "The node at {} of another region has another region-home than this one",
+                self.route.address
+            );
+        }
+        let bits = silent.as_int().and_then(|bits| bits.try_into().ok()).unwrap_or_default();
         let detours = RegionSet::from_bits(bits).without(self.route.to);
         if !std::mem::replace(&mut self.detours, detours).contains_all(detours) {
             self.due.add_all(&self.route.slots);

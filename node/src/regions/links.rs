@@ -1,8 +1,8 @@
 //! Keeps this primary's links to one other region: one to each of its primaries that has some of the same slots.
 
-use super::directory::{Directory, each_slot, own_slots};
+use super::directory::{each_slot, own_slots};
 use super::link::{self, Route};
-use super::state::LinkState;
+use super::state::{Directory, LinkState};
 use super::{Task, hello};
 use crate::env::Env;
 use crate::shared::Shared;
@@ -60,6 +60,7 @@ impl<E: Env> Links<E> {
         let mut left: SlotSet = each_slot(own).collect();
         let mut before = std::mem::take(&mut self.running);
         let mut states = BTreeMap::new();
+        self.shared.regions.with_peer(self.to, |peer| peer.directory.clone_from(&directory));
         for (address, ranges) in directory {
             let slots: SlotSet = each_slot(&ranges).filter(|slot| left.contains(*slot)).collect();
             if slots.is_empty() || self.running.contains_key(&address) {

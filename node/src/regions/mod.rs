@@ -4,14 +4,17 @@
 //! Each primary keeps a link to each primary of another region with which it has slots in common (`links.rs`, `link.rs`). It is a
 //! client there, so routing, users, TLS and durability are those of any client. A region that has joined gets a snapshot first (`fill.rs`).
 //!
-//! Links run on a thread of their own. Changes of membership (`membership.rs`) and snapshots are jobs for the control thread.
+//! Links run on a thread of their own. Changes of membership (`membership.rs`), snapshots and commands for a key's home region (`home.rs`)
+//! are for the control thread.
 //!
-//! Invariant: no client waits for another region, unless it says REGION WAIT.
+//! Invariant: no client waits for another region, unless it says REGION WAIT or writes a key that has its home there.
 //! Invariant: nothing leaves this region before it would survive a failover here (`survive.rs`).
 
 pub mod directory;
 mod fill;
 pub mod hello;
+mod home;
+mod indexes;
 mod link;
 mod links;
 pub mod membership;
@@ -33,7 +36,8 @@ const SILENCE: Duration = Duration::from_secs(10);
 
 /// Runs the jobs that other threads leave for the control thread.
 pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
-    let mut jobs = shared.regions.take_jobs();
+    let (mut jobs, errands) = shared.regions.take_inboxes();
+    let _errands = Task::spawn(home::serve(shared.clone(), errands));
     while let Some(job) = jobs.recv().await {
         tokio::task::spawn_local(job());
     }

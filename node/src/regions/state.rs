@@ -1,7 +1,8 @@
 //! What the threads of a node see of its links to other regions.
 
-use engine::regions::Regions;
-use proto::Mono;
+use crate::client::inbox::PendingReply;
+use engine::regions::{Errand, Regions};
+use proto::{Mono, SlotRange};
 use regions::Region;
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -10,11 +11,23 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
 
+/// The primaries of a region: the address of each, and its slots. A single server has no address: it is the one that was asked.
+pub type Directory = Vec<(String, Vec<SlotRange>)>;
+
+/// Whose command goes to its home region.
+pub struct Sender {
+    pub client: u64,
+    pub is_resp3: bool,
+}
+
+/// Each client has one at most.
+pub type Errands<S> = mpsc::UnboundedReceiver<(Errand, Sender, PendingReply<S>)>;
+
 /// Work for the control thread. Each client has one at most, and so has each link.
 pub type Job = Box<dyn FnOnce() -> Pin<Box<dyn Future<Output = ()>>> + Send>;
 
 /// See the module's head.
-pub struct RegionState {
+pub struct RegionState<S> {
     /// Registry and ledgers.
     pub data: Arc<Regions>,
     /// Held while the registry is being changed from here.
@@ -27,7 +40,8 @@ pub struct RegionState {
     pub is_stopped: AtomicBool,
     peers: Mutex<BTreeMap<Region, Peer>>,
     jobs: mpsc::UnboundedSender<Job>,
-    inbox: Mutex<Option<mpsc::UnboundedReceiver<Job>>>,
+    pub errands: mpsc::UnboundedSender<(Errand, Sender, PendingReply<S>)>,
+    inboxes: Mutex<Option<(mpsc::UnboundedReceiver<Job>, Errands<S>)>>,
 }
 
 /// Another region, as this node's links see it.
@@ -41,6 +55,10 @@ pub struct Peer {
     pub links: BTreeMap<String, LinkState>,
     /// The links have all slots of this node.
     pub is_covered: bool,
+    /// Its primaries, as it has named them last.
+    pub directory: Directory,
+    /// Its `region-home` is not that of this node.
+    pub has_other_homes: bool,
     pub rtt: Duration,
     pub sent_bytes: u64,
     /// When one of its nodes last answered, and when one of its links last called.
@@ -64,14 +82,19 @@ impl Peer {
         let least = self.links.values().map(|link| link.acked_until).min().filter(|_| self.is_covered);
         self.acked_until = self.acked_until.max(least.unwrap_or_default());
     }
+    /// Age of the oldest change here that it may lack.
+    pub fn lag_ms(&self, now: Mono) -> u64 {
+        self.owed_since.map_or(0, |since| now.since(since.max(self.acked_until)).as_millis() as u64)
+    }
     pub fn has_all_before(&self, time: Mono) -> bool {
         self.acked_until > time
     }
 }
 
-impl RegionState {
-    pub fn new(data: Arc<Regions>) -> RegionState {
-        let (jobs, inbox) = mpsc::unbounded_channel();
+impl<S> RegionState<S> {
+    pub fn new(data: Arc<Regions>) -> RegionState<S> {
+        let ((jobs, job_inbox), (errands, errand_inbox)) =
+            (mpsc::unbounded_channel(), mpsc::unbounded_channel());
         RegionState {
             data,
             turn: Default::default(),
@@ -81,7 +104,8 @@ impl RegionState {
             is_stopped: Default::default(),
             peers: Mutex::default(),
             jobs,
-            inbox: Mutex::new(Some(inbox)),
+            errands,
+            inboxes: Mutex::new(Some((job_inbox, errand_inbox))),
         }
     }
 
@@ -97,7 +121,7 @@ impl RegionState {
         // Nobody takes it when the node ends.
         _ = self.jobs.send(Box::new(move || Box::pin(make())));
     }
-    pub(super) fn take_jobs(&self) -> mpsc::UnboundedReceiver<Job> {
-        self.inbox.lock().unwrap_or_else(PoisonError::into_inner).take().expect("one task runs the jobs")
+    pub(super) fn take_inboxes(&self) -> (mpsc::UnboundedReceiver<Job>, Errands<S>) {
+        self.inboxes.lock().unwrap_or_else(PoisonError::into_inner).take().expect("one task runs the jobs")
     }
 }

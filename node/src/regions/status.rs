@@ -5,6 +5,7 @@ use super::state::Peer;
 use crate::env::Env;
 use crate::shared::Shared;
 use engine::regions::CLOCK_ERROR;
+use gossip::explain::{Finding, Severity};
 use proto::Mono;
 use regions::{Region, RegionSet, Registry};
 use std::sync::atomic::Ordering::Relaxed;
@@ -83,7 +84,7 @@ fn other<E: Env>(
             .cloned()
             .unwrap_or_default(),
         state,
-        lag_ms: peer.owed_since.map_or(0, |since| ms_since(since.max(peer.acked_until))),
+        lag_ms: peer.lag_ms(now),
         numbers: [
             ("number", region.number().into()),
             ("rtt_ms", peer.rtt.as_millis() as i64),
@@ -91,8 +92,67 @@ fn other<E: Env>(
             ("received_bytes", received_bytes as i64),
             ("last_seen_ms", peer.last_seen.map_or(-1, |time| ms_since(time) as i64)),
         ],
-        last_error: peer.error,
+        last_error: if peer.error.is_empty() && peer.has_other_homes {
+            "its region-home is not that of this node".into()
+        } else {
+            peer.error
+        },
     }
+}
+
+/// Of the region that is furthest behind this node.
+pub fn greatest_lag_ms<E: Env>(shared: &Shared<E>) -> u64 {
+    let others = shared.regions.data.registry().map(|registry| registry.members().others).unwrap_or_default();
+    others
+        .iter()
+        .map(|region| shared.regions.with_peer(region, |peer| peer.lag_ms(shared.env.now().mono)))
+        .max()
+        .unwrap_or(0)
+}
+
+/// What CLUSTER EXPLAIN says of regions, as this node sees them.
+pub fn findings<E: Env>(shared: &Shared<E>) -> Vec<Finding> {
+    /// A link is not that far behind for as long as it works.
+    const LAG_MS_MAX: u64 = 10_000;
+    let Some(status) = of(shared) else { return Vec::new() };
+    let finding = |severity, code: &str, name: &str, text, remedy: &str| Finding {
+        severity,
+        code: code.into(),
+        subject: format!("region {name}"),
+        text,
+        since_ms: 0,
+        remedy: remedy.into(),
+    };
+    let own = match status.state {
+        "behind" => Some((
+            Severity::Error,
+            "It lacks changes that the other regions count on, and takes no writes.",
+            "REGION LEAVE",
+        )),
+        "joining" | "leaving" => {
+            Some((Severity::Error, "It takes no writes until it has joined or left.", "REGION LEAVE"))
+        }
+        "filling" => Some((Severity::Notice, "Some slots wait for the keys of another region.", "")),
+        _ => None,
+    };
+    let own = own.map(|(severity, text, remedy)| {
+        finding(severity, &format!("region-{}", status.state), &status.name, text.into(), remedy)
+    });
+    let lagging = status
+        .others
+        .iter()
+        .filter(|other| other.state != "filling" && other.lag_ms > LAG_MS_MAX)
+        .map(|other| {
+            let why = if other.last_error.is_empty() { other.state } else { &other.last_error };
+            let text = format!(
+                "It lacks this node's changes of the last {} s, which are lost if this region is: {why}.",
+                other.lag_ms / 1000
+            );
+            let remedy =
+                if other.state == "paused" { format!("REGION RESUME {}", other.name) } else { String::new() };
+            finding(Severity::Warning, "region-lags", &other.name, text, &remedy)
+        });
+    own.into_iter().chain(lagging).collect()
 }
 
 /// Notes that a link of a region has called. Returns the regions whose links have not for long.

@@ -31,6 +31,9 @@ impl Instant {
 
 /// Ends when the log and the replicas have the stream up to an instant. A replica that does not answer is dropped after `repl-timeout`.
 pub async fn survive<E: Env>(shared: &Shared<E>, instant: Instant) -> Result<(), String> {
+    if shared.env.lacks_rule("R6") {
+        return Ok(());
+    }
     for looks in 0.. {
         let (is_gated, released) = (shared.state.is_gated.load(Ordering::SeqCst), shared.released());
         let is_replicated = shared.replication.state().acks.bytes_behind(instant.end) == 0;

@@ -46,6 +46,7 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
         was_serving: false,
         is_too_large: false,
     };
+    let _indexes = Task::spawn(super::indexes::run(shared.clone()));
     for looks in (0..).take_while(|_| !shared.regions.is_stopped.load(Ordering::Relaxed)) {
         let (registry, is_serving) = (shared.regions.data.registry(), is_serving(&shared));
         upkeep.renew_links(registry.as_deref());

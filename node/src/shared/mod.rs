@@ -74,7 +74,7 @@ pub struct Shared<E: Env> {
     pub tls: ArcSwapOption<crate::tls::Tls>,
     pub replication: crate::replica::state::ReplicationState,
     pub mirror: Arc<crate::mirror::state::MirrorState>,
-    pub regions: crate::regions::state::RegionState,
+    pub regions: crate::regions::state::RegionState<E::Socket>,
     pub migrations: crate::cluster::migration::state::Migrations,
     pub migrate_links: Arc<crate::peer::pool::Links>,
     /// To all primaries, for searches.

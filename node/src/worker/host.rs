@@ -201,6 +201,11 @@ impl<E: Env> Host for NodeHost<'_, E> {
         }
         self.part = None;
     }
+    fn send_home(&mut self, errand: engine::regions::Errand, session: &Session) -> Result<(), Error> {
+        let sender = crate::regions::state::Sender { client: session.id, is_resp3: session.is_resp3 };
+        let sent = self.shared.regions.errands.send((errand, sender, self.pending_reply(session)));
+        sent.map_err(|_| Error::text("ERR The node ends"))
+    }
     fn dispose(&mut self, garbage: Vec<Box<dyn Any + Send>>) {
         self.shared.dispose_at(self.shared.inbox_of(self.client), garbage);
     }

@@ -1,15 +1,19 @@
-//! `cargo run -p sim --profile sim --bin city -- [--seeds N] [--seed S] [--everything | --plain] [--mutation F2] [--trace] [--tell]`
+//! `cargo run -p sim --profile sim --bin city -- [--seeds N] [--seed S] [--everything | --plain] [--regions] [--mutation F2] [--trace] [--tell]`
 //!
 //! Runs seeds S, S+1, ... and prints what each did; for a failure the line that repeats it. `--trace` prints the trace
 //! alone, for comparing two processes; `--mutation` takes a rule of the router or of search out; `--tell` prints what happens as it happens, the nodes' logs included.
-//! Half of the seeds run the workload of everything: with `--everything` all do, with `--plain` none.
+//! Half of the seeds run the workload of everything: with `--everything` all do, with `--plain` none. With `--regions` each seed runs
+//! several regions.
 
-use sim::city::{Plan, run};
+use sim::city::{Plan, regions, run};
 use sim::seeds::Seeds;
 use std::time::Instant;
 
 fn main() {
     let seeds = Seeds::from_args("city");
+    if seeds.has_regions {
+        std::process::exit(i32::from(seeds.all().filter(|seed| !run_regions(&seeds, *seed)).count() > 0));
+    }
     let (started, mut failed, mut sim_ms) = (Instant::now(), 0, 0);
     for seed in seeds.all() {
         let drawn = match seeds.has_everything {
@@ -59,4 +63,22 @@ fn main() {
         );
     }
     std::process::exit(i32::from(failed > 0));
+}
+
+/// Returns whether all was well.
+fn run_regions(seeds: &Seeds, seed: u64) -> bool {
+    let drawn = regions::Plan::from_seed(seed, seeds.has_everything);
+    let plan = regions::Plan { is_told: seeds.is_told, mutation: seeds.mutation, ..drawn };
+    let report = regions::run(&plan);
+    match seeds.is_trace {
+        true => println!("{:016x}", report.trace),
+        false => println!("{plan:?}\nseed {seed}: {report:?}"),
+    }
+    if !report.failures.is_empty() {
+        let kind = if plan.everything.is_some() { "everything" } else { "plain" };
+        println!(
+            "  FAILED. Repeat: cargo run -p sim --profile sim --bin city -- --regions --seed {seed} --{kind}"
+        );
+    }
+    report.failures.is_empty()
 }

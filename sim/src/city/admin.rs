@@ -60,7 +60,7 @@ async fn insist(client: &mut Client, node: IpAddr, words: &[&str]) {
     }
 }
 
-async fn form(client: &mut Client, ips: &[IpAddr], shards: usize) {
+pub(super) async fn form(client: &mut Client, ips: &[IpAddr], shards: usize) {
     // The one that is left over holds nothing.
     let bound = |i: usize| i * proto::Slot::COUNT / shards;
     for (i, ip) in ips.iter().enumerate().take(shards) {
@@ -85,7 +85,7 @@ async fn form(client: &mut Client, ips: &[IpAddr], shards: usize) {
 }
 
 /// Whether every node serves and follows, and a failover would succeed. Notes who is primary where.
-async fn is_whole(client: &mut Client, ips: &[IpAddr], shards: usize, stage: &Stage) -> bool {
+pub(super) async fn is_whole(client: &mut Client, ips: &[IpAddr], shards: usize, stage: &Stage) -> bool {
     let mut primaries: Vec<(u64, usize)> = Vec::new();
     let mut replicas = 0;
     for (i, ip) in ips.iter().enumerate() {

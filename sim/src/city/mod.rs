@@ -13,6 +13,7 @@ pub(crate) mod everything;
 pub(crate) mod flash;
 mod oracle;
 mod plan;
+pub mod regions;
 mod routed;
 mod run;
 mod searches;

@@ -211,7 +211,7 @@ pub(super) fn name(i: usize) -> String {
 }
 
 /// The command line of a server that keeps nothing on disk.
-fn single_server() -> Vec<String> {
+pub(super) fn single_server() -> Vec<String> {
     let port = PORT.to_string();
     ["--port", &port, "--bind", "0.0.0.0", "--save", "", "--protected-mode", "no"].map(String::from).into()
 }
@@ -239,7 +239,7 @@ fn directives(plan: &Plan) -> Vec<String> {
     words
 }
 
-fn host(sim: &mut Sim<'_>, i: usize, env: SimEnv, args: Vec<String>, stage: Rc<Stage>) {
+pub(super) fn host(sim: &mut Sim<'_>, i: usize, env: SimEnv, args: Vec<String>, stage: Rc<Stage>) {
     sim.host(name(i), move || {
         let (env, args, is_stranger) = (env.clone(), args.clone(), stage.stranger.get() == Some(i));
         async move {

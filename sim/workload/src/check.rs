@@ -48,13 +48,28 @@ impl Operator<'_> {
         workload.resume();
     }
 
-    async fn compare_all(&mut self) -> Result<Contents, String> {
-        let (shards, mut all) = (self.shards().await?, Contents::new());
-        for shard in &shards {
+    /// Waits until another region holds what this one does, at all its nodes. No client writes.
+    pub async fn compare_with_region(&mut self, other: &mut Operator<'_>) -> Result<(), String> {
+        eventually(async || {
+            let (own, others) = (self.all_contents().await?, other.all_contents().await?);
+            compare_copies(&own, &others).map_err(|what| format!("in two regions {what}"))
+        })
+        .await
+    }
+
+    /// The keys of all primaries, whose replicas have the same.
+    async fn all_contents(&mut self) -> Result<Contents, String> {
+        let mut all = Contents::new();
+        for shard in &self.shards().await? {
             let contents = self.contents(shard.primary).await?;
             self.compare_shard(shard, &contents).await?;
             all.extend(contents);
         }
+        Ok(all)
+    }
+
+    async fn compare_all(&mut self) -> Result<Contents, String> {
+        let (all, shards) = (self.all_contents().await?, self.shards().await?);
         self.compare_with_model(&all)?;
         // In a cluster the primaries answer, whichever node is asked.
         let own_indexes = shards[0].replicas.iter().filter(|_| !self.workload.setup.is_cluster);
@@ -128,7 +143,7 @@ impl Operator<'_> {
         model.expire(self.workload.now_ms());
         let keys: BTreeSet<&Vec<u8>> = model
             .known()
-            .chain(all.keys().filter(|key| is_of_workload(key)))
+            .chain(all.keys().filter(|key| is_of_workload(key, &self.workload.others)))
             .filter(|key| !model.is_in_doubt(key))
             .collect();
         for key in keys {

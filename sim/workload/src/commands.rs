@@ -8,6 +8,7 @@ pub fn is_drawn(spec: &Spec) -> bool {
     let name = spec.full_name.as_str();
     matches!(spec.command.run, Handler::Keys(_))
         && has_key(spec.command.args)
+        && !name.starts_with("region|")
         && !IN_SCENARIOS.contains(&name)
         && !LEFT_OUT.iter().any(|(names, _)| names.contains(&name))
 }
@@ -35,6 +36,7 @@ pub const IN_SCENARIOS: &[&str] = &[
     "shutdown", "info", "config|set", "mirror|reset", "cluster|addslotsrange", "cluster|meet",
     "cluster|replicate", "cluster|failover", "cluster|nodes", "cluster|migrateslots",
     "cluster|getslotmigrations", "cluster|setslot", "cluster|getkeysinslot", "cluster|cancelslotmigrations",
+    "region|create", "region|join", "region|forget",
 ];
 
 /// Commands that change no key. A client sends them to any node beside the others; the node has to survive them. The index `side`
@@ -112,7 +114,8 @@ CLUSTER DIGEST SLOTS 0 16383
 CLUSTER SAVECONFIG";
 
 /// Commands that no client sends, with the reason. The name of a container stands for its other subcommands.
-pub const LEFT_OUT: [(&[&str], &str); 7] = [
+pub const LEFT_OUT: [(&[&str], &str); 8] = [
+    (&["region"], "regions send them to each other, or they show or set up regions and use no key"),
     (
         &["psync", "replconf", "restore-asking", "cluster|syncslots"],
         "nodes send them to each other during full syncs and slot moves",

@@ -110,7 +110,12 @@ pub fn check(seed: u64, edits: &[Vec<Edit>], watch: impl Fn(&str, &mut dyn FnMut
     primary.take_replayed();
     replica.runner.session.is_primary_link = true;
     DOCUMENTS.lines().for_each(|line| assert!(!primary.run(&command(line)).is_error(), "{line}"));
-    let freedom = Freedom { mixes_slots: true, leaves_keys_undeclared: true, is_single_server: false };
+    let freedom = Freedom {
+        mixes_slots: true,
+        leaves_keys_undeclared: true,
+        is_single_server: false,
+        has_databases: false,
+    };
     let mut steps =
         Steps::new(seed, 0, Sizes { scale: Scale::halved(8), bytes_max: 4 << 10 }, freedom, &primary);
     let written: Vec<&str> =

@@ -19,9 +19,10 @@ pub(crate) fn slot_of_tag(seed: u64, tag: u64) -> Slot {
     Slot::of_key(tag_text(seed, tag).as_bytes())
 }
 
-/// A run may have other clients, whose keys have no tag.
-pub(crate) fn is_of_workload(key: &[u8]) -> bool {
-    key.contains(&b'{')
+/// A run may have other clients, whose keys have no tag, and workloads with the seeds `others` in other regions.
+pub(crate) fn is_of_workload(key: &[u8], others: &[u64]) -> bool {
+    let text = String::from_utf8_lossy(key);
+    text.contains('{') && !others.iter().any(|seed| (0..TAGS).any(|tag| text.contains(&tag_text(*seed, tag))))
 }
 
 /// The keys that a client uses now.

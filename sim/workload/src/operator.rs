@@ -59,6 +59,29 @@ impl<'a> Operator<'a> {
         eventually(async || self.links.ask(to, line).await).await
     }
 
+    /// As [`Operator::insist`]. An error with the words `done` says that an earlier attempt has worked.
+    pub async fn insist_unless(&mut self, to: SocketAddr, line: &str, done: &str) -> Result<(), String> {
+        eventually(async || match self.links.ask(to, line).await {
+            Err(error) if !error.contains(done) => Err(error),
+            _ => Ok(()),
+        })
+        .await
+    }
+
+    /// Waits until a field of INFO has this value at all nodes.
+    pub async fn wait_for_info(&mut self, section: &str, name: &str, value: &str) -> Result<(), String> {
+        for address in self.workload.setup.nodes.iter().map(|node| &node.address) {
+            eventually(async || {
+                let info = self.links.text(*address, &format!("INFO {section}")).await?;
+                (field(&info, name) == Some(value))
+                    .then_some(())
+                    .ok_or(format!("{name} is not {value} at {address}: {info}"))
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
     /// The shards with slots, once all nodes name the same.
     pub async fn shards(&mut self) -> Result<Vec<Shard>, String> {
         let setup = &self.workload.setup;
@@ -85,11 +108,7 @@ impl<'a> Operator<'a> {
     pub async fn create_indexes(&mut self) -> Result<(), String> {
         let to = self.shards().await?[0].primary;
         for line in INDEXES {
-            eventually(async || match self.links.ask(to, line).await {
-                Err(error) if !error.contains("already exists") => Err(error),
-                _ => Ok(()),
-            })
-            .await?;
+            self.insist_unless(to, line, "already exists").await?;
         }
         Ok(())
     }

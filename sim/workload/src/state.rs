@@ -69,6 +69,8 @@ pub struct Workload {
     pub(crate) drift_ms: Cell<i64>,
     /// While a slot moves: its tag, and one that stays with the source.
     pub(crate) parting: Cell<Option<Parting>>,
+    /// The seeds of the workloads in other regions, whose keys come here too.
+    pub(crate) others: Vec<u64>,
 }
 
 /// Two tags of one shard, of which one is about to leave it.
@@ -91,7 +93,12 @@ impl Workload {
             flushes: Cell::new(0),
             drift_ms: Cell::new(0),
             parting: Cell::new(None),
+            others: Vec::new(),
         }
+    }
+    /// The same in a region, beside workloads with these seeds in the others.
+    pub fn beside(self, others: Vec<u64>) -> Workload {
+        Workload { others, ..self }
     }
 
     pub fn pause(&self) {

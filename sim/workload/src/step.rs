@@ -121,8 +121,10 @@ pub struct Freedom {
     /// The keys of one step may be in several slots.
     pub mixes_slots: bool,
     pub leaves_keys_undeclared: bool,
-    /// There is no cluster: keys of any slots run together, and there are several databases.
+    /// There is no cluster: keys of any slots run together.
     pub is_single_server: bool,
+    /// It is in no region either, so there are several databases.
+    pub has_databases: bool,
 }
 
 /// Draws the steps of one client.
@@ -159,7 +161,7 @@ impl Steps {
         let special = match draw.rng.below(100) {
             0..12 => renewal(&mut draw),
             12..18 => Some(new_value(&mut draw, None)),
-            18 if freedom.is_single_server && draw.rng.chance(100) => return round_trip(&mut draw),
+            18 if freedom.has_databases && draw.rng.chance(100) => return round_trip(&mut draw),
             _ => None,
         };
         let commands = special.unwrap_or_else(|| drawn(&mut draw, &specs));

@@ -15,7 +15,12 @@ use storage::{Kind, Scale, Thresholds};
 const START_MS: i64 = 1_700_000_000_000;
 
 fn steps(seed: u64, model: &Model) -> Steps {
-    let freedom = Freedom { mixes_slots: true, leaves_keys_undeclared: true, is_single_server: true };
+    let freedom = Freedom {
+        mixes_slots: true,
+        leaves_keys_undeclared: true,
+        is_single_server: true,
+        has_databases: true,
+    };
     Steps::new(seed, 0, Sizes { scale: Scale::halved(8), bytes_max: 16 << 10 }, freedom, model)
 }
 

@@ -25,6 +25,7 @@ pub fn watched(status: &Status, settings: &Settings) -> u64 {
         || status.is_save_failing
         || status.is_paused
         || status.is_short_of_copies
+        || !settings.region_homes.is_empty()
         || settings.min_replicas_to_write > 0;
     let writes = if is_write_watched { flag::WRITE | flag::MAY_REPLICATE } else { 0 };
     let beside = if status.is_async_loading { flag::NO_ASYNC_LOADING } else { 0 };

@@ -172,6 +172,11 @@ fn run_queue<'g>(
             out.error(&error.to_string());
             continue;
         }
+        if let Err(error) = crate::regions::home::refuse_abroad(context, session, spec, &args) {
+            keys.stats.count_error(error.code());
+            out.error(&error.to_string());
+            continue;
+        }
         keys.note_rights(session, spec, &args);
         match spec.command.run {
             Handler::Keys(_) => {

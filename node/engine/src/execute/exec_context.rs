@@ -170,6 +170,10 @@ pub trait Host {
     fn run_later(&mut self, _queue: &[(&'static Spec, Vec<Vec<u8>>)], _session: &mut Session) {
         unreachable!("only clients of a node change its cluster");
     }
+    /// Has another region run a client's commands, whose reply comes later.
+    fn send_home(&mut self, _errand: crate::regions::Errand, _session: &Session) -> Result<(), Error> {
+        Err(Error::text("ERR The home of this key is another region"))
+    }
     /// The command has reserved its keys, and is about to run.
     fn has_reserved(&mut self) {}
     /// Takes what was removed from the keyspace and is too large to be freed here.

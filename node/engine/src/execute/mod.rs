@@ -266,6 +266,11 @@ fn run_resolved(
         admission::route(context, session, &spec.slots(args).unwrap_or_default(), spec.command.flags)?;
         return Ok(Outcome::again_later());
     }
+    if !context.settings.region_homes.is_empty()
+        && let Some(outcome) = crate::regions::home::send_home(context, session, spec, args)?
+    {
+        return Ok(outcome);
+    }
     match spec.command.run {
         Handler::Keys(_) => run_keys(context, session, spec, args, raw, out),
         Handler::Host => {

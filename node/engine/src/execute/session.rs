@@ -49,6 +49,8 @@ pub struct Session {
     /// CLIENT IMPORT-SOURCE: it sees expired keys while the server has `import-mode`.
     pub is_import_source: bool,
     pub is_no_evict: bool,
+    /// REGION HOME: it brings the commands of another region's clients.
+    pub is_from_region: bool,
     /// Applies the stream of a primary: neither refused as a write on a replica nor expired lazily.
     pub is_primary_link: bool,
     pub is_replica: bool,
@@ -136,6 +138,7 @@ impl Session {
             is_no_touch: false,
             is_import_source: false,
             is_no_evict: false,
+            is_from_region: false,
             is_primary_link: false,
             is_replica: false,
             is_monitor: false,
@@ -281,6 +284,7 @@ impl Session {
             is_no_touch: self.is_no_touch,
             is_import_source: self.is_import_source,
             is_no_evict: self.is_no_evict,
+            is_from_region: self.is_from_region,
             is_primary_link: self.is_primary_link,
             is_replica: self.is_replica,
             is_monitor: self.is_monitor,

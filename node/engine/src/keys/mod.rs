@@ -32,6 +32,7 @@ use crate::execute::exec_context::{ChangedKey, ExecContext, Host, YieldPoint};
 use crate::execute::locks::{At, Locks, Place, Places};
 use crate::execute::propagate::Unit;
 use crate::regions::Regions;
+use crate::regions::home::is_abroad;
 use crate::regions::notes::Opening;
 use crate::settings::{Settings, notify};
 use crate::stats::Stats;
@@ -437,7 +438,8 @@ impl<'g> Keys<'g> {
         if self.sees_expired || expire.is_none_or(|at| at > now_ms) {
             return true;
         }
-        if self.may_expire && may_remove_from(self.cluster, self.locks.guard_at(at)) {
+        let may_expire = self.may_expire && !is_abroad(self.engine, self.settings, key);
+        if may_expire && may_remove_from(self.cluster, self.locks.guard_at(at)) {
             self.expire(key);
         }
         false

@@ -8,7 +8,9 @@
 //! Invariant: a command that says nothing of its items counts as having replaced the whole value. That is coarse, and never wrong.
 
 mod admit;
+pub mod definitions;
 mod fill;
+pub(crate) mod home;
 pub(crate) mod notes;
 pub mod piece;
 mod receive;
@@ -24,6 +26,7 @@ mod values;
 pub use admit::{NO_KEY_BY_KEY, NO_REGION, ONE_DATABASE};
 pub(crate) use admit::{admit, admit_write};
 pub use fill::LOAD;
+pub use home::Errand;
 pub use receive::{APPLY, CLOCK_ERROR};
 pub use slot_set::SlotSet;
 pub use state::{Ledgers, NotedConflict, Regions, Totals};

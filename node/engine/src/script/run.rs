@@ -670,6 +670,7 @@ impl Run<'_, '_> {
             Err(_) => return refused("ERR Unknown Redis command called from script"),
         };
         let result = self.admit(spec, args).and_then(|()| {
+            crate::regions::home::refuse_abroad(self.context, &self.session, spec, args)?;
             let mut places = Places::of(&self.context.engine.keyspace, spec, args, &[]);
             let slots = places.number();
             let route = self.route(spec, &slots)?;

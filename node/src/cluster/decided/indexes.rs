@@ -22,6 +22,11 @@ pub fn changes(before: &Definitions, after: &Definitions) -> Vec<(String, Option
     gone.chain(changed.map(|(defined, text)| (name(defined), Some(value(text))))).collect()
 }
 
+/// Whether a setting can hold a definition.
+pub fn fits(defined: &Defined, text: &[u8]) -> bool {
+    name(defined).len().max(value(text).len()) <= gossip::topology::TEXT_BYTES_MAX
+}
+
 fn name(defined: &Defined) -> String {
     let (kind, name) = match defined {
         Defined::Index(name) => (INDEX, name),

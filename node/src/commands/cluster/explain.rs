@@ -7,7 +7,7 @@ use crate::env::Env;
 use crate::worker::host::HostCx;
 use engine::{Error, HostOutcome};
 use gossip::care::{Drained, drain_setting};
-use gossip::explain::{Finding, Question};
+use gossip::explain::{Finding, Question, Severity};
 use gossip::{Command, Outcome as Decided, Refusal, Request};
 use proto::resp::Reply;
 use proto::{ClusterView, ShardId};
@@ -23,14 +23,19 @@ pub fn explain<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         _ => return Err(Error::Syntax),
     };
     let (pending_reply, shared) = (cx.pending_reply(), cx.shared().clone());
+    let of_regions =
+        if question == Question::All { crate::regions::status::findings(&shared) } else { Vec::new() };
     let answer = Box::new(move |result: Result<Decided, Refusal>| {
-        pending_reply.answer(|out| match &result {
-            Ok(Decided::Explained(findings)) => {
+        pending_reply.answer(|out| match result {
+            Ok(Decided::Explained(mut findings)) => {
+                findings.retain(|finding| of_regions.is_empty() || finding.severity != Severity::Ok);
+                findings.extend(of_regions);
+                findings.sort_by_key(|finding| finding.severity);
                 out.array(findings.len());
                 findings.iter().for_each(|finding| write(out, finding));
             }
             Ok(_) => out.array(0),
-            Err(refusal) => out.error(&refused::text(refusal, shared.view.load().as_deref())),
+            Err(refusal) => out.error(&refused::text(&refusal, shared.view.load().as_deref())),
         });
     });
     cx.shared().control.ask(Command::Decide(Request::Explain(question)), answer);

@@ -1,0 +1,129 @@
+//! The administrator of all regions: forms them, carries out the faults that are commands, and judges the end.
+
+use super::plan::{Fault, Plan};
+use super::run::{Order, World};
+use crate::city::admin::{form, is_whole};
+use crate::city::client::{Client, PORT};
+use crate::city::run::Stage;
+use std::time::Duration;
+use workload::operator::Operator;
+
+const NAMES: [&str; 3] = ["eu", "us", "asia"];
+const LOOK: Duration = Duration::from_millis(50);
+
+struct Admin<'a> {
+    plan: &'a Plan,
+    world: &'a World,
+    operators: Vec<Operator<'a>>,
+}
+
+/// Runs until the end has been judged.
+pub(super) async fn administer(plan: &Plan, world: &World) {
+    let mut admin = Admin {
+        plan,
+        world,
+        operators: world.workloads.iter().map(|workload| Operator::new(workload)).collect(),
+    };
+    loop {
+        tokio::time::sleep(LOOK).await;
+        let Some(order) = world.order.get() else { continue };
+        world.stage.note(&format!("{order:?}"));
+        admin.carry_out(order).await.unwrap_or_else(|why| world.stage.fail(format!("{order:?}: {why}")));
+        world.order.set(None);
+    }
+}
+
+impl Admin<'_> {
+    async fn carry_out(&mut self, order: Order) -> Result<(), String> {
+        match order {
+            Order::Begin => self.begin().await?,
+            Order::Fault(Fault::Join(source)) => self.join(2, source).await?,
+            Order::Fault(Fault::Lose(told)) => self.insist(told, "REGION FORGET asia", "no region").await?,
+            Order::Fault(Fault::Crash { region, .. }) => self.wait_until_whole(region).await,
+            Order::Fault(Fault::Save(region)) => self.operators[region].save().await,
+            Order::Fault(Fault::HandOver(region)) => {
+                self.operators[region].hand_over_all().await?;
+                self.wait_until_whole(region).await;
+            }
+            Order::Fault(Fault::MoveSlots(region)) => {
+                let mv = self.operators[region].begin_move().await?;
+                let has_moved = self.operators[region].end_move(&mv).await?;
+                self.world.stage.coverage.borrow_mut().slot_moves += u64::from(has_moved);
+            }
+            Order::Fault(Fault::Cut { .. } | Fault::Repair) => {}
+            Order::Judge => self.judge().await?,
+        }
+        Ok(())
+    }
+
+    async fn begin(&mut self) -> Result<(), String> {
+        for (region, ips) in
+            self.plan.regions.iter().zip(&self.world.ips).filter(|(region, _)| region.shards > 0)
+        {
+            form(&mut Client::new(ips.clone()), ips, region.shards).await;
+        }
+        for region in 0..self.plan.regions.len() {
+            self.wait_until_whole(region).await;
+        }
+        if self.plan.everything.is_some() {
+            self.operators[0].create_indexes().await?;
+        }
+        // It has data before it is a region.
+        self.world.start_clients(0, self.plan);
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        self.insist(0, "REGION CREATE eu", "belongs to").await?;
+        self.join(1, 0).await
+    }
+
+    async fn wait_until_whole(&self, region: usize) {
+        let (ips, shards) = (&self.world.ips[region], self.plan.regions[region].shards);
+        let mut client = Client::new(ips.clone());
+        while shards > 0 && !is_whole(&mut client, ips, shards, &Stage::default()).await {
+            tokio::time::sleep(LOOK).await;
+        }
+    }
+
+    /// Sends a line to a region until it has worked. An error with the words `done` says that an earlier attempt has.
+    async fn insist(&mut self, region: usize, line: &str, done: &str) -> Result<(), String> {
+        self.operators[region].insist_unless((self.world.ips[region][0], PORT).into(), line, done).await
+    }
+
+    async fn join(&mut self, region: usize, source: usize) -> Result<(), String> {
+        let line = format!("REGION JOIN {} {} {PORT}", NAMES[region], self.world.ips[source][0]);
+        self.insist(region, &line, "belongs to region").await?;
+        // The other clients are told to try again while slots are filled.
+        self.world.members.borrow_mut().push(region);
+        self.operators[region].wait_for_info("regions", "region_state", "online").await?;
+        self.world.start_clients(region, self.plan);
+        Ok(())
+    }
+
+    async fn judge(&mut self) -> Result<(), String> {
+        let (world, members) = (self.world, self.world.members.borrow().clone());
+        world.tally.is_paused.set(true);
+        for region in &members {
+            world.workloads[*region].drain().await;
+        }
+        while world.tally.busy.get() > 0 {
+            tokio::time::sleep(LOOK).await;
+        }
+        let [first, others @ ..] = &mut self.operators[..members.len()] else {
+            unreachable!("there are two regions")
+        };
+        for other in others {
+            first.compare_with_region(other).await?;
+        }
+        for region in members {
+            world.tally.judge(world.ips[region].clone()).await?;
+            let operator = &mut self.operators[region];
+            // Nothing is kept that all have, also at replicas.
+            operator.wait_for_info("regions", "region_ledger_unsettled", "0").await?;
+            operator.wait_for_info("regions", "region_state", "online").await?;
+            if self.plan.everything.is_some() {
+                operator.check(None).await;
+                world.workloads[region].pause();
+            }
+        }
+        Ok(())
+    }
+}

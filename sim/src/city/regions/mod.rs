@@ -1,0 +1,12 @@
+//! Two or three regions of whole nodes, far from each other. Clients write in all of them while the lines between them are cut, nodes
+//! crash, slots move, a region joins, and one is lost.
+//!
+//! At the end all regions must hold the same, sums must be exact, and what an in-sync class has acknowledged in one must be in all.
+
+mod admin;
+mod plan;
+mod run;
+mod tally;
+
+pub use plan::{Fault, Plan, Region};
+pub use run::{Report, run};

@@ -1,0 +1,119 @@
+//! What a run consists of.
+
+use crate::city::{Durability, Everything};
+use gossip::rng::Rng;
+
+#[derive(Clone, Debug)]
+pub struct Plan {
+    pub seed: u64,
+    /// A third one joins by [`Fault::Join`].
+    pub regions: Vec<Region>,
+    /// One way between regions.
+    pub lag_ms: u64,
+    pub durability: Durability,
+    /// The workload of everything runs in each region too. Then the clocks are right.
+    pub everything: Option<Everything>,
+    pub has_flash: bool,
+    /// Each with the time before it, in ms.
+    pub faults: Vec<(u64, Fault)>,
+    pub is_told: bool,
+    /// A rule that the nodes lack.
+    pub mutation: Option<&'static str>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Region {
+    /// Of two nodes each. 0: it is a single server that syncs its log for each write.
+    pub shards: usize,
+    pub skew_ms: i64,
+}
+
+impl Region {
+    pub fn nodes(&self) -> usize {
+        (2 * self.shards).max(1)
+    }
+}
+
+/// The numbers are those of regions.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Fault {
+    /// It lasts until [`Fault::Repair`].
+    Cut {
+        from: usize,
+        to: usize,
+        is_one_way: bool,
+    },
+    Repair,
+    Crash {
+        region: usize,
+        node: usize,
+        down_ms: u64,
+    },
+    MoveSlots(usize),
+    HandOver(usize),
+    Save(usize),
+    /// The third region joins this one.
+    Join(usize),
+    /// The third region is gone for good, and this one is told to forget it.
+    Lose(usize),
+}
+
+impl Plan {
+    /// `has_everything`: `None` for half of the seeds.
+    pub fn from_seed(seed: u64, has_everything: Option<bool>) -> Plan {
+        let mut rng = Rng::new(seed ^ 0x4E61);
+        let has_everything = has_everything.unwrap_or(seed % 2 == 0);
+        // Within `region-clock-max` of each other.
+        let skews: &[i64] = if has_everything { &[0] } else { &[0, 0, 40, -3000, 25_000] };
+        let mut pick = |count: usize| rng.below(count as u64) as usize;
+        let regions: Vec<Region> = (0..[2, 3][pick(2)])
+            .map(|_| Region { shards: [0, 2, 2, 3][pick(4)], skew_ms: skews[pick(skews.len())] })
+            .collect();
+        Plan {
+            seed,
+            lag_ms: [2, 20, 80][pick(3)],
+            durability: if has_everything || pick(3) > 0 { Durability::InSync } else { Durability::Async },
+            has_flash: has_everything && pick(2) == 0,
+            everything: has_everything.then(|| Everything::draw(&mut rng, true)).map(|drawn| Everything {
+                clients: drawn.clients[1..5].into(),
+                save_delay_us: drawn.save_delay_us.min(1000),
+                ..drawn
+            }),
+            faults: faults(&mut rng, &regions),
+            regions,
+            is_told: false,
+            mutation: None,
+        }
+    }
+}
+
+fn faults(rng: &mut Rng, regions: &[Region]) -> Vec<(u64, Fault)> {
+    let (mut all, mut members) = (Vec::new(), 2);
+    let (joins_at, is_lost) = (rng.below(4), rng.chance(400));
+    for turn in 0..8 {
+        let region = rng.below(members) as usize;
+        if regions.len() == 3 && turn == joins_at {
+            all.extend([(0, Fault::Repair), (rng.between(100, 1500), Fault::Join(region))]);
+            members = 3;
+        } else if members == 3 && turn == 6 && is_lost {
+            all.push((rng.between(100, 1500), Fault::Lose(region % 2)));
+            members = 2;
+            continue;
+        }
+        let to = (region + 1 + rng.below(members - 1) as usize) % members as usize;
+        let (node, down_ms) =
+            (rng.below(regions[region].nodes() as u64) as usize, [10, 500, 3000][rng.below(3) as usize]);
+        let (gap_ms, fault) = match rng.below(10) {
+            0..3 => (100, Fault::Cut { from: region, to, is_one_way: rng.chance(300) }),
+            // Some cuts outlast the deadline of a link, and the time before a detour.
+            3 => ([100, 2000, 12_000][rng.below(3) as usize], Fault::Repair),
+            4 | 5 if regions[region].shards > 0 => (100, Fault::MoveSlots(region)),
+            6 if regions[region].shards > 0 => (100, Fault::HandOver(region)),
+            7 => (100, Fault::Save(region)),
+            _ => (100, Fault::Crash { region, node, down_ms }),
+        };
+        all.push((gap_ms + rng.below(1000), fault));
+    }
+    all.push((1000, Fault::Repair));
+    all
+}

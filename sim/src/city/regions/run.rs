@@ -1,0 +1,265 @@
+//! One run: the hosts, the clients, and the faults in their order.
+
+use super::admin::administer;
+use super::plan::{Fault, Plan, Region};
+use super::tally::Tally;
+use crate::city::env::SimEnv;
+use crate::city::run::{NODE_TIMEOUT_MS, ROUTER_PORT, Stage, host, name, single_server};
+use crate::city::{Durability, Everything};
+use gossip::rng::Rng;
+use std::cell::{Cell, RefCell};
+use std::net::IpAddr;
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::{Duration, UNIX_EPOCH};
+use turmoil::Sim;
+use workload::{Node, Setup, Workload};
+
+/// The administrator has carried an order out by then.
+const ORDER_MS_MAX: u64 = 300_000;
+
+/// What a run did.
+#[derive(Clone, Debug)]
+pub struct Report {
+    /// Changes whenever anything that a client saw, or when it saw it, changes.
+    pub trace: u64,
+    pub acknowledged: u64,
+    pub slot_moves: u64,
+    /// Values that the checks have compared.
+    pub compared: u64,
+    pub sim_ms: u64,
+    /// Broken promises; empty: all is well.
+    pub failures: Vec<String>,
+}
+
+/// What the administrator is to do.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Order {
+    Begin,
+    Fault(Fault),
+    Judge,
+}
+
+/// What clients, the administrator and the director share. All lists are by region.
+pub(super) struct World {
+    pub stage: Rc<Stage>,
+    pub ips: Vec<Vec<IpAddr>>,
+    pub workloads: Vec<Rc<Workload>>,
+    pub tally: Tally,
+    /// The regions in which clients write.
+    pub members: RefCell<Vec<usize>>,
+    pub order: Cell<Option<Order>>,
+}
+
+impl World {
+    pub fn start_clients(&self, region: usize, plan: &Plan) {
+        let mut members = self.members.borrow_mut();
+        if !members.contains(&region) {
+            members.push(region);
+        }
+        if plan.everything.is_some() {
+            self.workloads[region].resume();
+        }
+    }
+}
+
+/// Runs a plan to its end.
+pub fn run(plan: &Plan) -> Report {
+    let stage = Rc::new(Stage::default());
+    stage.is_told.set(plan.is_told);
+    let mut sim = turmoil::Builder::new()
+        .rng_seed(plan.seed)
+        .epoch(UNIX_EPOCH + Duration::from_secs(1_700_000_000))
+        .simulation_duration(Duration::from_secs(3600))
+        .tick_duration(Duration::from_millis(1))
+        .min_message_latency(Duration::from_millis(1))
+        .max_message_latency(Duration::from_millis(2))
+        .tcp_capacity(65_536)
+        .build();
+    let (mut envs, mut hosts) = (Vec::new(), Vec::new());
+    for region in &plan.regions {
+        hosts.push(envs.len()..envs.len() + region.nodes());
+        for i in envs.len()..envs.len() + region.nodes() {
+            let env = SimEnv::new(plan.seed.wrapping_mul(31) + i as u64 * 977 + 7, 0, region.skew_ms);
+            envs.push(
+                env.without(plan.mutation)
+                    .at_scale(plan.everything.as_ref().map(|everything| everything.scale)),
+            );
+            host(&mut sim, i, envs[i].clone(), directives(plan, region), stage.clone());
+        }
+    }
+    let ips: Vec<Vec<IpAddr>> =
+        hosts.iter().map(|own| own.clone().map(|i| sim.lookup(name(i))).collect()).collect();
+    let workloads = (0..ips.len()).map(|region| workload(plan, region, &ips[region], &stage)).collect();
+    let world = Rc::new(World {
+        stage,
+        ips,
+        workloads,
+        tally: Tally::default(),
+        members: Default::default(),
+        order: Cell::new(None),
+    });
+    add_clients(&mut sim, plan, &world);
+    Director { sim: &mut sim, plan, world: &world, envs, hosts }.direct();
+    let counts = || world.workloads.iter().map(|workload| workload.counts());
+    let found = world.workloads.iter().flat_map(|workload| workload.failures());
+    Report {
+        trace: world.stage.trace.get(),
+        acknowledged: world.tally.acknowledged() + counts().map(|counts| counts.acknowledged).sum::<u64>(),
+        slot_moves: world.stage.coverage.borrow().slot_moves,
+        compared: counts().map(|counts| counts.compared).sum(),
+        sim_ms: sim.elapsed().as_millis() as u64,
+        failures: found.chain(world.stage.failures.borrow().clone()).collect(),
+    }
+}
+
+fn directives(plan: &Plan, region: &Region) -> Vec<String> {
+    let mut line = String::from("--appendonly yes --workers 1 --repl-timeout 10 --region-stream-ids any");
+    line += &match region.shards {
+        0 => " --appendfsync always".to_string(),
+        _ => format!(
+            " --cluster-enabled yes --cluster-node-timeout {NODE_TIMEOUT_MS} --router-port {ROUTER_PORT} --durability {}",
+            plan.durability.name()
+        ),
+    };
+    if plan.has_flash {
+        line += " --cold-dir flash --maxmemory 256mb --cold-from 1 --cold-value-min 16";
+    }
+    let words = single_server().into_iter().chain(line.split(' ').map(String::from));
+    words.chain(plan.everything.iter().flat_map(Everything::directives)).collect()
+}
+
+/// Each region's clients have keys of their own. Without the workload of everything its operator alone is used.
+fn workload(plan: &Plan, region: usize, ips: &[IpAddr], stage: &Rc<Stage>) -> Rc<Workload> {
+    let everything = plan.everything.clone().unwrap_or_else(|| Everything::draw(&mut Rng::new(1), false));
+    let (stage, is_cluster, seed_of) =
+        (stage.clone(), plan.regions[region].shards > 0, |region| 3 * plan.seed + region as u64);
+    let alone =
+        everything.setup(seed_of(region), ips, move |what| stage.note(&format!("region {region}: {what}")));
+    let routed =
+        |node: &Node| Node { router: is_cluster.then(|| (node.address.ip(), ROUTER_PORT).into()), ..*node };
+    let workload =
+        Workload::new(Setup { nodes: alone.nodes.iter().map(routed).collect(), is_cluster, ..alone });
+    Rc::new(workload.beside((0..plan.regions.len()).filter(|other| *other != region).map(seed_of).collect()))
+}
+
+fn add_clients(sim: &mut Sim<'_>, plan: &Plan, world: &Rc<World>) {
+    for (region, own) in plan.regions.iter().enumerate() {
+        let (tallied, seed) = (world.clone(), plan.seed);
+        sim.client(format!("tally-{region}"), async move {
+            let may_write = || tallied.members.borrow().contains(&region);
+            tallied.tally.write(region, tallied.ips[region].clone(), seed, may_write).await;
+            Ok(())
+        });
+        for (number, mut role) in
+            plan.everything.iter().flat_map(|everything| everything.clients.clone()).enumerate()
+        {
+            role.is_routed &= own.shards > 0;
+            let workload = world.workloads[region].clone();
+            sim.client(format!("workload-{region}-{number}"), async move {
+                workload::client::run(&workload, number, role).await;
+                Ok(())
+            });
+        }
+    }
+    let (plan, world) = (plan.clone(), world.clone());
+    sim.client("admin", async move {
+        administer(&plan, &world).await;
+        Ok(())
+    });
+}
+
+struct Director<'a, 'b> {
+    sim: &'a mut Sim<'b>,
+    plan: &'a Plan,
+    world: &'a World,
+    envs: Vec<SimEnv>,
+    /// By region.
+    hosts: Vec<Range<usize>>,
+}
+
+impl Director<'_, '_> {
+    fn direct(&mut self) {
+        for (a, b) in self.far_pairs() {
+            self.sim.set_link_latency(name(a), name(b), Duration::from_millis(self.plan.lag_ms));
+        }
+        self.order(Order::Begin);
+        for (gap_ms, fault) in &self.plan.faults {
+            self.pass(*gap_ms, || false);
+            self.strike(*fault);
+            self.order(Order::Fault(*fault));
+        }
+        self.order(Order::Judge);
+    }
+
+    /// Hosts of different regions.
+    fn far_pairs(&self) -> Vec<(usize, usize)> {
+        let later = |own: &Range<usize>| own.end..self.envs.len();
+        self.hosts
+            .iter()
+            .flat_map(|own| own.clone().flat_map(move |a| later(own).map(move |b| (a, b))))
+            .collect()
+    }
+
+    fn strike(&mut self, fault: Fault) {
+        match fault {
+            Fault::Cut { from, to, is_one_way } => {
+                for (a, b) in self.hosts[from]
+                    .clone()
+                    .flat_map(|a| self.hosts[to].clone().map(move |b| (name(a), name(b))))
+                {
+                    if is_one_way { self.sim.partition_oneway(a, b) } else { self.sim.partition(a, b) }
+                }
+            }
+            Fault::Repair => {
+                self.far_pairs().into_iter().for_each(|(a, b)| self.sim.repair(name(a), name(b)))
+            }
+            Fault::Crash { region, node, down_ms } => {
+                let host = name(self.hosts[region].start + node);
+                self.sim.crash(host.clone());
+                self.pass(down_ms, || false);
+                self.sim.bounce(host);
+                if self.plan.durability == Durability::Async && self.plan.regions[region].shards > 0 {
+                    self.world.tally.doubt(region);
+                }
+            }
+            Fault::Lose(_) => {
+                self.world.members.borrow_mut().retain(|region| *region != 2);
+                self.world.workloads[2].pause();
+                self.hosts[2].clone().for_each(|i| self.sim.crash(name(i)));
+                self.pass(2000, || false);
+                self.world.tally.doubt(2);
+            }
+            Fault::MoveSlots(_) | Fault::HandOver(_) | Fault::Save(_) | Fault::Join(_) => {}
+        }
+    }
+
+    fn order(&mut self, order: Order) {
+        let world = self.world;
+        world.order.set(Some(order));
+        if !self.pass(ORDER_MS_MAX, || world.order.get().is_none()) && !self.has_failed() {
+            world.stage.fail(format!("{order:?} does not end"));
+        }
+    }
+
+    fn has_failed(&self) -> bool {
+        !self.world.stage.failures.borrow().is_empty()
+            || self.world.workloads.iter().any(|workload| workload.has_failed())
+    }
+
+    /// Lets time pass until `is_done`, which it returns, or the first failure.
+    fn pass(&mut self, ms: u64, is_done: impl Fn() -> bool) -> bool {
+        for _ in 0..ms {
+            if is_done() || self.has_failed() {
+                break;
+            }
+            if let Err(error) = self.sim.step() {
+                self.world.stage.fail(error.to_string());
+            }
+            if let Some(code) = self.envs.iter().find_map(SimEnv::take_exit) {
+                self.world.stage.fail(format!("a node has ended with {code}"));
+            }
+        }
+        is_done()
+    }
+}

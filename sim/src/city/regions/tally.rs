@@ -1,0 +1,163 @@
+//! Clients of all regions write the same few keys. What they add must be there exactly once; what else they do must end the same
+//! everywhere.
+
+use crate::city::client::{Answer, Client};
+use gossip::rng::Rng;
+use proto::resp::Value;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+/// Keys of each sort.
+const KEYS: u64 = 4;
+// K is a key that all fight over, M one of few names, and U a word that is used once.
+const FIGHTS: &[&str] = &[
+    "SET K U",
+    "SET K 5 PX 700",
+    "INCRBYFLOAT K 0.25",
+    "DEL K",
+    "PEXPIRE K 300",
+    "PERSIST K",
+    "HSET K M U",
+    "HDEL K M",
+    "SADD K M",
+    "SPOP K",
+    "ZINCRBY K 0.1 M",
+    "ZPOPMIN K",
+    "LPUSH K M",
+    "LINSERT K AFTER M U",
+    "RPOP K",
+    "PFADD K U",
+];
+
+/// One addition to a key.
+struct Addition {
+    region: usize,
+    key: String,
+    /// The amount, or the element.
+    number: i64,
+    is_acknowledged: bool,
+}
+
+/// All additions of a run, in the order in which each client has made them.
+#[derive(Default)]
+pub struct Tally {
+    additions: RefCell<Vec<Addition>>,
+    pub is_paused: Cell<bool>,
+    pub busy: Cell<usize>,
+}
+
+impl Tally {
+    pub fn acknowledged(&self) -> u64 {
+        self.additions.borrow().iter().filter(|addition| addition.is_acknowledged).count() as u64
+    }
+    /// A region may have lost what it has acknowledged so far.
+    pub fn doubt(&self, region: usize) {
+        let mut all = self.additions.borrow_mut();
+        all.iter_mut()
+            .filter(|addition| addition.region == region)
+            .for_each(|addition| addition.is_acknowledged = false);
+    }
+
+    /// Writes in one region for ever, while `may_write` says so.
+    pub async fn write(&self, region: usize, ips: Vec<IpAddr>, seed: u64, may_write: impl Fn() -> bool) {
+        let (mut client, mut rng) = (Client::new(ips), Rng::new(seed ^ (region as u64 + 1) << 32));
+        for serial in 0i64.. {
+            tokio::time::sleep(Duration::from_millis(rng.between(1, 20))).await;
+            if self.is_paused.get() || !may_write() {
+                continue;
+            }
+            let (number, unique) = (rng.below(KEYS), 3 * serial + region as i64);
+            let (line, added) = match rng.below(7) {
+                0 => (format!("INCRBY sum:{number} {}", serial + 1), Some(serial + 1)),
+                1 => (format!("HINCRBY fields:{number} f {}", serial + 1), Some(serial + 1)),
+                2 => (format!("SADD set:{number} {unique}"), Some(unique)),
+                3 => (format!("RPUSH list:{number} {unique}"), Some(unique)),
+                _ => (fight(&mut rng, number, unique), None),
+            };
+            let words: Vec<&str> = line.split(' ').collect();
+            self.busy.set(self.busy.get() + 1);
+            let (answer, _) = client.keyed(words[1], &words, rng.below(64)).await;
+            self.busy.set(self.busy.get() - 1);
+            if let Some(number) = added.filter(|_| !matches!(answer, Answer::Reply(Value::Error(_)))) {
+                let (key, is_acknowledged) = (words[1].to_string(), answer != Answer::Unknown);
+                self.additions.borrow_mut().push(Addition { region, key, number, is_acknowledged });
+            }
+        }
+    }
+
+    /// Holds what one region has against the additions.
+    pub async fn judge(&self, ips: Vec<IpAddr>) -> Result<(), String> {
+        let mut client = Client::new(ips);
+        let questions = ["GET sum:N", "HGET fields:N f", "SMEMBERS set:N", "LRANGE list:N 0 -1"];
+        for line in
+            (0..KEYS).flat_map(|number| questions.map(|line| line.replace(":N", &format!(":{number}"))))
+        {
+            let words: Vec<&str> = line.split(' ').collect();
+            let number = |value: &Value| value.as_text().and_then(|text| text.parse::<i64>().ok());
+            match client.keyed(words[1], &words, 0).await.0 {
+                Answer::Reply(Value::Array(all)) => {
+                    self.judge_elements(words[1], all.iter().filter_map(number).collect())?
+                }
+                Answer::Reply(value) if !value.is_error() => {
+                    self.judge_sum(words[1], number(&value).unwrap_or(0))?
+                }
+                other => return Err(format!("{line}: {other:?}")),
+            }
+        }
+        Ok(())
+    }
+
+    fn judge_sum(&self, key: &str, sum: i64) -> Result<(), String> {
+        let all = self.additions.borrow();
+        let own = || all.iter().filter(|addition| addition.key == key);
+        let least: i64 =
+            own().filter(|addition| addition.is_acknowledged).map(|addition| addition.number).sum();
+        let most: i64 = own().map(|addition| addition.number).sum();
+        (least..=most)
+            .contains(&sum)
+            .then_some(())
+            .ok_or(format!("{key} is {sum}, and not {least} to {most}"))
+    }
+
+    fn judge_elements(&self, key: &str, elements: Vec<i64>) -> Result<(), String> {
+        let (all, mut last) = (self.additions.borrow(), [None; 3]);
+        let mut indexes: BTreeMap<i64, usize> = elements.iter().copied().zip(0..).collect();
+        if indexes.len() < elements.len() {
+            return Err(format!("{key} has an element twice"));
+        }
+        for addition in all.iter().filter(|addition| addition.key == key) {
+            let index = indexes.remove(&addition.number);
+            if addition.is_acknowledged && index.is_none() {
+                return Err(format!(
+                    "{key} lacks {}, which region {} has acknowledged",
+                    addition.number, addition.region
+                ));
+            }
+            if addition.is_acknowledged
+                && key.starts_with("list")
+                && std::mem::replace(&mut last[addition.region], index) > index
+            {
+                return Err(format!(
+                    "{key} has {} before what its client had pushed earlier",
+                    addition.number
+                ));
+            }
+        }
+        indexes
+            .keys()
+            .next()
+            .map_or(Ok(()), |stranger| Err(format!("{key} has {stranger}, which nobody has added")))
+    }
+}
+
+fn fight(rng: &mut Rng, key: u64, unique: i64) -> String {
+    let words = FIGHTS[rng.below(FIGHTS.len() as u64) as usize].split(' ').map(|word| match word {
+        "K" => format!("fight:{key}"),
+        "M" => format!("m{}", rng.below(3)),
+        "U" => format!("u{unique}"),
+        word => word.into(),
+    });
+    words.collect::<Vec<_>>().join(" ")
+}
