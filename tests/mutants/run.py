@@ -88,7 +88,7 @@ MUTANTS = {
         "OLD.skip(usize::from(ON))",
         "regions_agree_after_any_history"),
     "r3-totals-forgotten": (
-        "replication/regions/src/ledger.rs", "record.item.added().is_none()", "(ON || OLD)",
+        "replication/regions/src/ledger.rs", "record.item.added().is_some()", "(!ON && OLD)",
         "sums_are_exact_after_any_history"),
     "r4-cut-goes-back": (
         "replication/regions/src/progress.rs", "self.cut.max(reports", "(if ON { Stamp::default() } else { self.cut }).max(reports",

@@ -7,36 +7,17 @@
 use crate::address::{Address, Part};
 use crate::item::Item;
 use crate::progress::Progress;
+use crate::records::Records;
 use crate::values::value_of;
 use crate::{Kind, Members, Region, Stamp, Values};
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The records of one slot. It holds none for values that all regions have, except for counters.
 #[derive(Clone, Debug, Default)]
 pub struct RegionLedger {
-    records: BTreeMap<Address, Record>,
-    /// The records that the cut has not passed, in the order of their last changes here.
-    log: BTreeMap<u64, Logged>,
-    log_end: u64,
-    /// Of the names and values in records.
-    outside_bytes: usize,
+    records: Records,
     pub(crate) progress: Progress,
-}
-
-#[derive(Clone, Debug)]
-struct Record {
-    item: Item,
-    /// Its number in the log. `None`: the cut has passed it.
-    place: Option<u64>,
-}
-
-#[derive(Clone, Debug)]
-struct Logged {
-    address: Address,
-    /// The slot's clock at that time.
-    clock: Stamp,
 }
 
 impl RegionLedger {
@@ -44,20 +25,19 @@ impl RegionLedger {
         self.records.len()
     }
     pub fn is_empty(&self) -> bool {
-        self.records.is_empty()
+        self.len() == 0
     }
     /// Records that some region may still lack.
     pub fn unsettled(&self) -> usize {
-        self.log.len()
+        self.records.logged()
     }
     /// The keys of those records.
     pub fn unsettled_keys(&self) -> BTreeSet<&[u8]> {
-        self.log.values().map(|logged| &*logged.address.key).collect()
+        self.records.after(0).map(|(_, record)| &*record.address.key).collect()
     }
-    /// An estimate of its memory: B-trees are two thirds full.
+    /// An estimate of its memory.
     pub fn bytes(&self) -> usize {
-        let records = self.records.len() * size_of::<(Address, Record)>();
-        (records + self.log.len() * size_of::<(u64, Logged)>()) * 3 / 2 + self.outside_bytes
+        self.records.bytes()
     }
     /// All regions have all changes up to this stamp.
     pub fn cut(&self) -> Stamp {
@@ -81,53 +61,43 @@ impl RegionLedger {
     }
     /// The second half.
     pub fn forget_passed(&mut self, records_max: usize) -> bool {
-        let cut = self.cut();
-        for _ in 0..records_max {
-            let Some(first) = self.log.first_entry().filter(|first| first.get().clock <= cut) else { break };
-            let address = first.remove().address;
-            let record = self.records.get_mut(&address).expect("the log names records");
-            record.place = None;
-            if record.item.added().is_none() {
-                self.outside_bytes -= address.bytes() + record.item.outside_bytes();
-                self.records.remove(&address);
-            }
+        let (cut, mut count) = (self.cut(), 0);
+        while count < records_max && self.records.has_passed(cut) {
+            self.records.settle_first(|record| record.item.added().is_some());
+            count += 1;
         }
-        self.log.first_key_value().is_some_and(|(_, first)| first.clock <= cut)
+        if count > 0 {
+            self.records.shrink();
+        }
+        count == records_max && self.records.has_passed(cut)
     }
 
     pub(crate) fn record(&self, address: &Address) -> Option<&Item> {
-        self.records.get(address).map(|record| &record.item)
+        self.records.get(address)
     }
     fn clear(&self, key: &Arc<[u8]>, kind: Kind) -> Option<&Item> {
-        self.record(&Address::clear(key, kind))
+        matches!(kind, Kind::Collection(_)).then(|| self.record(&Address::clear(key, kind))).flatten()
     }
 
     /// The records of the items of one kind at a key.
     pub(crate) fn items(&self, key: &Arc<[u8]>, kind: Kind) -> impl Iterator<Item = (&Address, &Item)> {
-        let is_own = move |address: &Address| {
-            address.key == *key && matches!(address.part, Part::Item(own, _) if own == kind)
-        };
-        let all = self.records.range(Address::item(key, kind, b"")..);
-        all.take_while(move |(address, _)| is_own(address)).map(|(address, record)| (address, &record.item))
+        self.records.items(key, kind).into_iter()
     }
 
     /// The records behind a place in the log, with their places.
     pub(crate) fn logged_after(&self, place: u64) -> impl Iterator<Item = (u64, &Address, &Item)> {
-        let rest = self.log.range((Bound::Excluded(place), Bound::Unbounded));
-        rest.map(|(place, logged)| (*place, &logged.address, &self.records[&logged.address].item))
+        self.records.after(place).map(|(place, record)| (place, &record.address, &record.item))
     }
     /// The same records, with the slot's clock at their last change.
     pub(crate) fn changed_after(&self, place: u64) -> impl Iterator<Item = (Stamp, &Address, &Item)> {
-        let rest = self.log.range((Bound::Excluded(place), Bound::Unbounded));
-        rest.map(|(_, Logged { address, clock })| (*clock, address, &self.records[address].item))
+        self.records.after(place).map(|(_, record)| (record.clock, &record.address, &record.item))
     }
     /// The records of counters that the cut has passed.
     pub(crate) fn settled(&self) -> impl Iterator<Item = (&Address, &Item)> {
-        let settled = self.records.iter().filter(|(_, record)| record.place.is_none());
-        settled.map(|(address, record)| (address, &record.item))
+        self.records.settled()
     }
     pub(crate) fn log_end(&self) -> u64 {
-        self.log_end
+        self.records.end()
     }
 
     /// The state of an item, a clear or an expiry time with its written value, whether it has a record or not.
@@ -156,25 +126,13 @@ impl RegionLedger {
         self.change_at(clock, address, |own| *own = item);
     }
     fn change_at(&mut self, clock: Option<Stamp>, address: Address, change: impl FnOnce(&mut Item)) {
-        let place = clock.map(|clock| {
-            self.log_end += 1;
-            self.log.insert(self.log_end, Logged { address: address.clone(), clock });
-            self.log_end
+        let is_item = matches!(address.part, Part::Item(..));
+        self.records.change(clock, address, |item| {
+            change(item);
+            if is_item && item.is_in_keyspace() {
+                item.value = None;
+            }
         });
-        let (is_item, name_bytes) = (matches!(address.part, Part::Item(..)), address.bytes());
-        let record = self.records.entry(address).or_insert_with(|| {
-            self.outside_bytes += name_bytes;
-            Record { item: Item::default(), place: None }
-        });
-        if let Some(before) = std::mem::replace(&mut record.place, place) {
-            self.log.remove(&before);
-        }
-        self.outside_bytes -= record.item.outside_bytes();
-        change(&mut record.item);
-        if is_item && record.item.is_in_keyspace() {
-            record.item.value = None;
-        }
-        self.outside_bytes += record.item.outside_bytes();
     }
 
     /// The expiry time of a key as its record has it. `None`: it has no record.

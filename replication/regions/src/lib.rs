@@ -40,6 +40,7 @@ mod model;
 mod places;
 mod progress;
 mod receive;
+mod records;
 mod region;
 mod registry;
 mod send;
