@@ -1,0 +1,111 @@
+//! `--local-cluster N`: a cluster of N separate processes on this machine, for trying things out. Half of them (at least
+//! one) are primaries, the others their replicas. Ends with all of them.
+//!
+//! Options go to every node. Of those that only one node can have, `--port`, `--http-port`, `--router-port` and
+//! `--sentinel-port` are those of the first node, and `--dir` is the folder in which each node has one of its own.
+
+mod launcher;
+mod plan;
+mod processes;
+
+use launcher::{LOOK, Launcher};
+use plan::Plan;
+use processes::{Node, start_all, stop_all};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+const NODES_MAX: usize = 50;
+/// Folders of launchers that were killed.
+const LEFT_BEHIND_MAX: usize = 10_000;
+
+/// Forms the cluster and stays until it is told to end. `args` are options of the nodes. `Err`: why it could not be formed.
+pub fn run(nodes: usize, args: &[String]) -> Result<(), String> {
+    if !(1..=NODES_MAX).contains(&nodes) {
+        return Err(format!("--local-cluster takes 1 to {NODES_MAX} nodes"));
+    }
+    let plan = Plan::of(args)?;
+    // Signals are caught before there is anything to leave behind.
+    let is_over = catch_signals().map_err(|e| e.to_string())?;
+    let dir = match &plan.dir {
+        Some(dir) => dir.clone(),
+        None => fresh_dir().map_err(|e| format!("no folder for temporary files: {e}"))?,
+    };
+    let launcher = Launcher { password: plan.password().map(String::from), is_over };
+    let result = start_all(nodes, &plan, &dir).and_then(|mut cluster| {
+        let result = launcher.form(&mut cluster).map(|()| {
+            announce(&cluster, &dir, plan.dir.is_none());
+            while !launcher.is_over() {
+                std::thread::sleep(LOOK);
+            }
+        });
+        println!("Stopping {nodes} nodes");
+        stop_all(&mut cluster);
+        result
+    });
+    if plan.dir.is_none() {
+        let _ = std::fs::remove_dir_all(&dir);
+    }
+    if launcher.is_over() { Ok(()) } else { result }
+}
+
+/// A temporary folder. One with the id of this process may be there already: in a container ids begin anew.
+fn fresh_dir() -> std::io::Result<PathBuf> {
+    for number in 0..LEFT_BEHIND_MAX {
+        let dir = std::env::temp_dir().join(format!("shoal-local-{}-{number}", std::process::id()));
+        match std::fs::create_dir(&dir) {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
+            result => return result.map(|()| dir),
+        }
+    }
+    Err(ErrorKind::AlreadyExists.into())
+}
+
+/// What is returned becomes true when the process is told to end.
+fn catch_signals() -> std::io::Result<Arc<AtomicBool>> {
+    use tokio::signal::unix::{SignalKind, signal};
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let [mut interrupt, mut terminate] = {
+        let _entered = runtime.enter();
+        [signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?]
+    };
+    let is_over = Arc::new(AtomicBool::new(false));
+    let flag = is_over.clone();
+    std::thread::spawn(move || {
+        runtime.block_on(async {
+            tokio::select! {
+                biased;
+                _ = interrupt.recv() => {}
+                _ = terminate.recv() => {}
+            }
+        });
+        flag.store(true, Ordering::Relaxed);
+    });
+    Ok(is_over)
+}
+
+fn announce(cluster: &[Node], dir: &Path, is_temporary: bool) {
+    let ports: Vec<String> = cluster.iter().map(|n| n.port.to_string()).collect();
+    let primaries = (cluster.len() / 2).max(1);
+    println!(
+        "A cluster of {primaries} primaries and {} replicas serves on 127.0.0.1, ports {}.",
+        cluster.len() - primaries,
+        ports.join(" ")
+    );
+    println!("Connect:   redis-cli -c -p {}     or     shoal-cli -p {}", ports[0], ports[0]);
+    for (which, name) in ["Routers:  ", "Sentinels:"].into_iter().enumerate() {
+        let ports = cluster.iter().map(|node| node.other_ports[which]).filter(|port| *port != 0);
+        let ports: Vec<String> = ports.map(|port| port.to_string()).collect();
+        if !ports.is_empty() {
+            println!("{name} ports {}", ports.join(" "));
+        }
+    }
+    println!("Look:      shoal-cli cluster check 127.0.0.1:{}", ports[0]);
+    if cluster[0].http_port != 0 {
+        println!("Page:      http://127.0.0.1:{}/", cluster[0].http_port);
+        println!("Metrics:   http://127.0.0.1:{}/metrics", cluster[0].http_port);
+    }
+    println!("Files:     {}", dir.display());
+    println!("Ctrl-C stops all nodes{}.", if is_temporary { " and removes their files" } else { "" });
+}
