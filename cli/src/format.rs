@@ -129,6 +129,12 @@ pub fn quoted(bytes: &[u8]) -> String {
     out
 }
 
+/// As [`quoted`], without the quotes.
+pub fn escaped(bytes: &[u8]) -> String {
+    let text = quoted(bytes);
+    text[1..text.len() - 1].to_string()
+}
+
 fn raw(value: &Value, out: &mut Vec<u8>) {
     match value {
         Value::Null => {}

@@ -1,4 +1,4 @@
-//! shoal-cli: one-shot commands, an interactive mode, and the administration of clusters.
+//! shoal-cli: one-shot commands, an interactive mode, and the administration of clusters and regions.
 //!
 //! Invariant: what a command prints to the standard output is its result; what is wrong goes to the standard error, and
 //! the exit code says so.
@@ -13,6 +13,7 @@ pub mod interactive;
 pub mod manual;
 pub mod options;
 pub mod password;
+pub mod region;
 pub mod script;
 pub mod tls;
 pub mod uri;

@@ -6,6 +6,7 @@ use cli::format::format;
 use cli::interactive::{self, Session};
 use cli::manual;
 use cli::options::Options;
+use cli::region;
 use cli::script::{self, End};
 use std::io::{IsTerminal, Read, Write};
 use std::path::Path;
@@ -36,9 +37,12 @@ fn main() -> ExitCode {
             return ExitCode::from(BAD_USAGE);
         }
     };
-    if let Some(words) = options.administration() {
-        let mode = cluster::Mode { is_json: options.json, is_dry_run: false };
-        return match cluster::run(words, mode, &login) {
+    let mode = cluster::Mode { is_json: options.json, is_dry_run: false };
+    let of_cluster = options.administration().map(|words| cluster::run(words, mode, &login));
+    let of_region =
+        || options.region_tool().map(|words| region::run(words, mode, &options.address(), &login));
+    if let Some(result) = of_cluster.or_else(of_region) {
+        return match result {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => {
                 eprintln!("{error}");

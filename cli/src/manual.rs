@@ -2,6 +2,7 @@
 
 use crate::cluster;
 use crate::options::Options;
+use crate::region;
 use clap::{CommandFactory, ValueEnum};
 use clap_complete::Shell;
 use clap_mangen::Man;
@@ -22,10 +23,11 @@ pub fn text(what: Printed) -> Vec<u8> {
         Printed::Manual => {
             let page = Man::new(Options::command());
             page.render(&mut text).expect("memory takes what is written");
-            let cluster = cluster::declaration();
-            add_section("shoal-cli cluster", &cluster, &mut text);
-            for command in cluster.get_subcommands() {
-                add_section(&format!("shoal-cli cluster {}", command.get_name()), command, &mut text);
+            for tool in [cluster::declaration(), region::declaration()] {
+                add_section(tool.get_name(), &tool, &mut text);
+                for command in tool.get_subcommands() {
+                    add_section(&format!("{} {}", tool.get_name(), command.get_name()), command, &mut text);
+                }
             }
             return text;
         }
@@ -33,7 +35,9 @@ pub fn text(what: Printed) -> Vec<u8> {
         Printed::Zsh => Shell::Zsh,
         Printed::Fish => Shell::Fish,
     };
-    let mut command = Options::command().subcommand(cluster::declaration().name("cluster"));
+    let mut command = Options::command()
+        .subcommand(cluster::declaration().name("cluster"))
+        .subcommand(region::declaration().name("region"));
     clap_complete::generate(shell, &mut command, "shoal-cli", &mut text);
     text
 }
@@ -65,6 +69,7 @@ mod tests {
             for name in cluster::names() {
                 assert!(text.contains(&name), "{what:?} lacks cluster {name}");
             }
+            assert!(text.contains("conflicts"), "{what:?} lacks the commands for regions");
             assert!(text.contains("use-empty-primaries"), "{what:?} lacks options of cluster commands");
         }
     }

@@ -4,6 +4,7 @@ use crate::client::{Address, Login};
 use crate::cluster;
 use crate::format::Style;
 use crate::manual::Printed;
+use crate::region;
 use crate::tls::{Tls, TlsOptions};
 use crate::uri::Uri;
 use clap::Parser;
@@ -115,8 +116,10 @@ pub struct Options {
 fn after_help() -> String {
     format!(
         "Administration of clusters: shoal-cli cluster COMMAND. With --help behind it a command says more.\n{}\n\
+         Administration of regions: shoal-cli region COMMAND.\n{}\n\
          Without a command: interactive mode. Exit codes: 0 done, 1 an error reply, 2 bad usage, 3 no connection.",
-        cluster::summary()
+        cluster::summary(&cluster::declaration()),
+        cluster::summary(&region::declaration())
     )
 }
 
@@ -181,6 +184,13 @@ impl Options {
         let is_misspelt = first == "cluster" && !is_word && has_address;
         (is_misspelt || is_word && (has_address || wants_help || needs_one)).then(|| &self.command[1..])
     }
+    /// The administration of regions, if the command is one: `region` and a command of the tool, both in lower case. All else goes to
+    /// the server.
+    pub fn region_tool(&self) -> Option<&[String]> {
+        let [first, word, ..] = self.command.as_slice() else { return None };
+        let is_ours = || word.starts_with("--") || region::declaration().find_subcommand(word).is_some();
+        (self.eval.is_none() && first == "region" && is_ours()).then(|| &self.command[1..])
+    }
 }
 
 #[cfg(test)]
@@ -213,6 +223,14 @@ mod tests {
         assert!(parse(&["cluster", "failover"]).administration().is_none());
         assert!(parse(&["--cluster", "check", "127.0.0.1:7000"]).administration().is_some());
         assert!(parse(&["cluster", "chekc", "127.0.0.1:7000"]).administration().is_some());
+    }
+
+    #[test]
+    fn the_region_tool_leaves_the_servers_commands_alone() {
+        assert!(parse(&["-p", "7000", "region", "status"]).region_tool().is_some());
+        assert!(parse(&["region", "--json", "check"]).region_tool().is_some());
+        assert!(parse(&["REGION", "STATUS"]).region_tool().is_none());
+        assert!(parse(&["region", "wait", "1", "100"]).region_tool().is_none());
     }
 
     #[test]

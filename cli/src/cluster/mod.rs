@@ -11,15 +11,15 @@ mod del_node;
 mod drain;
 mod explain;
 mod failover;
-mod fields;
+pub(crate) mod fields;
 mod fix;
-mod fleet;
-mod history;
+pub(crate) mod fleet;
+pub(crate) mod history;
 mod import;
 mod interrupt;
 mod moves;
 pub mod nodes;
-mod output;
+pub(crate) mod output;
 mod placement;
 mod rdb_server;
 mod rebalance;
@@ -27,7 +27,7 @@ mod reshard;
 mod restart;
 mod restore;
 mod table;
-mod verify;
+pub(crate) mod verify;
 mod watch;
 
 use crate::client::{Address, ClientError, Login};
@@ -87,7 +87,7 @@ impl From<ClientError> for AdminError {
     }
 }
 
-type Result<T> = std::result::Result<T, AdminError>;
+pub(crate) type Result<T> = std::result::Result<T, AdminError>;
 
 #[derive(Parser)]
 #[command(name = "shoal-cli cluster")]
@@ -341,7 +341,7 @@ enum Sub {
     },
 }
 
-fn address(text: &str) -> std::result::Result<Address, String> {
+pub(crate) fn address(text: &str) -> std::result::Result<Address, String> {
     Address::parse(text).ok_or_else(|| format!("{text} is no host:port"))
 }
 
@@ -355,31 +355,18 @@ pub fn names() -> Vec<String> {
     declaration().get_subcommands().map(|command| command.get_name().to_string()).collect()
 }
 
-/// A line for each command.
-pub fn summary() -> String {
+/// A line for each command of a tool.
+pub fn summary(tool: &clap::Command) -> String {
     let line = |command: &clap::Command| {
         let about = command.get_about().map(ToString::to_string).unwrap_or_default();
         format!("  {:<10} {}\n", command.get_name(), about.split(". ").next().unwrap_or_default())
     };
-    declaration().get_subcommands().map(line).collect()
+    tool.get_subcommands().map(line).collect()
 }
 
 /// Runs `create ...`, `check ...` and so on. `mode` holds what was asked for before the command.
 pub fn run(words: &[String], mode: Mode, login: &Login) -> Result<()> {
-    let args =
-        Args::try_parse_from(std::iter::once("shoal-cli cluster").chain(words.iter().map(String::as_str)));
-    let args = match args {
-        Ok(args) => args,
-        Err(error) if !error.use_stderr() => {
-            let _ = error.print();
-            return Ok(());
-        }
-        Err(error) => {
-            let is_json = mode.is_json || words.iter().any(|word| word == "--json");
-            let out = Output::new(Mode { is_json, is_dry_run: false });
-            return out.end(name(words), Err(AdminError::Usage(error.render().to_string())));
-        }
-    };
+    let Some(args) = parse::<Args>(words, mode)? else { return Ok(()) };
     let mode = Mode { is_json: mode.is_json || args.json, is_dry_run: mode.is_dry_run || args.dry_run };
     if let Sub::Plan { command } = &args.command {
         return run(command, Mode { is_dry_run: true, ..mode }, login);
@@ -389,8 +376,25 @@ pub fn run(words: &[String], mode: Mode, login: &Login) -> Result<()> {
     out.end(name(words), result)
 }
 
+/// The arguments of a tool. `None`: they ask for help, which was printed.
+pub(crate) fn parse<A: Parser>(words: &[String], mode: Mode) -> Result<Option<A>> {
+    let tool = A::command().get_name().to_string();
+    match A::try_parse_from(std::iter::once(&tool).chain(words)) {
+        Ok(args) => Ok(Some(args)),
+        Err(error) if !error.use_stderr() => {
+            let _ = error.print();
+            Ok(None)
+        }
+        Err(error) => {
+            let is_json = mode.is_json || words.iter().any(|word| word == "--json");
+            let out = Output::new(Mode { is_json, is_dry_run: false });
+            out.end(name(words), Err(AdminError::Usage(error.render().to_string()))).map(|()| None)
+        }
+    }
+}
+
 /// The command among its options.
-fn name(words: &[String]) -> &str {
+pub(crate) fn name(words: &[String]) -> &str {
     words.iter().find(|word| !word.starts_with('-')).map(String::as_str).unwrap_or_default()
 }
 
@@ -441,7 +445,7 @@ impl Sub {
 }
 
 /// Asks `is_done` until it says so.
-fn wait(what: &str, patience: Duration, mut is_done: impl FnMut() -> Result<bool>) -> Result<()> {
+pub(crate) fn wait(what: &str, patience: Duration, mut is_done: impl FnMut() -> Result<bool>) -> Result<()> {
     let deadline = Instant::now() + patience;
     while Instant::now() < deadline {
         if is_done()? {

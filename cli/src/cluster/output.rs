@@ -6,7 +6,7 @@
 use super::table::table;
 use super::{AdminError, Result};
 use crate::client::Address;
-use crate::format::harmless;
+use crate::format::{escaped, harmless};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Map, Value as Json, json};
 use std::cell::RefCell;
@@ -72,6 +72,14 @@ impl Output {
     pub fn item(&self, list: &str, fields: Fields, text: impl Display) {
         self.push(list, object(fields));
         self.say(text);
+    }
+
+    /// A list of the document, and its table.
+    pub fn table(&self, list: &str, rows: &[Vec<(&'static str, Json)>]) {
+        self.set(list, rows.iter().map(|row| object(row)).collect::<Vec<_>>());
+        if !rows.is_empty() {
+            self.say(table(rows).trim_end());
+        }
     }
 
     pub fn warn(&self, text: impl Display) {
@@ -195,6 +203,12 @@ impl From<&Address> for Json {
     fn from(address: &Address) -> Json {
         Json::String(address.to_string())
     }
+}
+
+/// The name of a key as escaped text, and its bytes.
+pub fn key_fields(name: &[u8]) -> [(&'static str, Json); 2] {
+    let hex: String = name.iter().map(|byte| format!("{byte:02x}")).collect();
+    [("key", escaped(name).into()), ("key_hex", hex.into())]
 }
 
 fn object(fields: Fields) -> Json {

@@ -5,14 +5,17 @@
 //!
 //! Invariant: it says OK only when a round finds nothing left to do, and nothing was given up.
 
+pub mod digests;
 mod indexes;
-mod peer;
+pub mod peer;
 mod replica;
 
 use super::nodes::{Node, Nodes};
+use super::output::key_fields;
 use super::{AdminError, Output, Result, fleet};
 use crate::client::{Address, Login};
 use crate::format::quoted;
+use digests::Key;
 use peer::{Peer, Trouble};
 use proto::Slot;
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,9 +58,6 @@ enum Finding {
         reason: String,
     },
 }
-
-/// Database and name.
-type Key = (u16, Vec<u8>);
 
 /// How far the comparison of two nodes is, or the check of one node's indexes.
 #[derive(Default)]
@@ -206,14 +206,8 @@ fn show_findings(jobs: &BTreeMap<JobId, Job>, out: &Output) -> (usize, usize) {
     ["differences", "undecided", "not_compared"].iter().for_each(|list| out.set(list, Vec::<String>::new()));
     for (node, key @ (db, name), finding) in jobs.values().flat_map(|job| &job.findings) {
         let (shown, slot) = (quoted(name), Slot::of_key(name).number());
-        let hex: String = name.iter().map(|byte| format!("{byte:02x}")).collect();
-        let mut fields = vec![
-            ("node", node.as_str().into()),
-            ("db", (*db).into()),
-            ("slot", slot.into()),
-            ("key", shown[1..shown.len() - 1].into()),
-            ("key_hex", hex.into()),
-        ];
+        let mut fields = vec![("node", node.as_str().into()), ("db", (*db).into()), ("slot", slot.into())];
+        fields.extend(key_fields(name));
         let text = match finding {
             Finding::Copy { primary, how } => {
                 fields.extend([("primary", primary.as_str().into()), ("how", (*how).into())]);

@@ -2,7 +2,7 @@
 
 use crate::client::{Client, ClientError, Login, is_passing};
 use crate::cluster::nodes::{Node, field};
-use proto::resp::Value;
+use proto::resp::{Value, encode_command};
 use std::time::Duration;
 
 /// Why a node was not compared.
@@ -42,7 +42,8 @@ impl<'n> Peer<'n> {
     pub fn connect(node: &'n Node, login: &Login, patience: Duration) -> Result<Peer<'n>> {
         let client = Client::connect_within(&node.address, login, patience)?;
         let mut peer = Peer { node, version: Value::Null, client };
-        if peer.call(&[b"CLUSTER", b"MYID"])?.as_text() != Some(&node.id) {
+        // A single server has no id.
+        if !node.id.is_empty() && peer.call(&[b"CLUSTER", b"MYID"])?.as_text() != Some(&node.id) {
             return Err(Trouble::Lasting(format!("another node answers at {}", node.address)));
         }
         peer.version = peer.digest(&[b"VERSION"])?;
@@ -54,6 +55,18 @@ impl<'n> Peer<'n> {
             Value::Error(text) => Err(self.refused(&text)),
             value => Ok(value),
         }
+    }
+
+    /// Sends all commands before it reads their replies. They must be few enough for the buffers of a socket.
+    pub fn call_all<const N: usize>(&mut self, commands: &[[&str; N]]) -> Result<Vec<Value>> {
+        let mut request = Vec::new();
+        commands.iter().for_each(|command| encode_command(command, &mut request));
+        self.client.send_encoded(&request)?;
+        let mut reply = || match self.client.receive()? {
+            Value::Error(text) => Err(self.refused(&text)),
+            value => Ok(value),
+        };
+        commands.iter().map(|_| reply()).collect()
     }
 
     /// CLUSTER DIGEST with these arguments.

@@ -4,6 +4,7 @@
 //! Invariant: only the last step names a key. The first two look at the nodes at different times, so a write may make them differ,
 //! or agree.
 
+use super::digests::{Digest, NO_KEY, of_keys, of_slots, parse_digest, parse_key};
 use super::peer::{Peer, Result, Trouble};
 use super::{Finding, Job, Key, Options, PAUSE};
 use proto::Slot;
@@ -20,10 +21,6 @@ const MARKS_AT_ONCE: usize = 256;
 const SUSPECTS_MAX: usize = 100_000;
 /// Between two looks whether the replica has come to the marks.
 const LOOK: Duration = Duration::from_millis(2);
-
-/// The 40 hex digits of a digest as two numbers, so that XOR adds up the parts of a slot. All zeros: there is no such key.
-type Digest = [u128; 2];
-const NO_KEY: Digest = [0; 2];
 
 struct Pair<'a, 'n> {
     primary: Peer<'n>,
@@ -71,8 +68,10 @@ impl Pair<'_, '_> {
         let (ours, theirs) = (of_slots(&mut self.primary, range)?, of_slots(&mut self.replica, range)?);
         let mut suspects = BTreeSet::new();
         for slot in differing(&ours, &theirs) {
-            suspects
-                .extend(differing(&of_keys(&mut self.primary, slot)?, &of_keys(&mut self.replica, slot)?));
+            suspects.extend(differing(
+                &of_keys(&mut self.primary, &[slot])?,
+                &of_keys(&mut self.replica, &[slot])?,
+            ));
             if suspects.len() >= SUSPECTS_MAX {
                 self.decide(&Vec::from_iter(std::mem::take(&mut suspects)))?;
             }
@@ -166,29 +165,6 @@ impl Pair<'_, '_> {
     }
 }
 
-/// Count and digest of the keys of each slot that has some.
-fn of_slots(peer: &mut Peer, [first, last]: [&[u8]; 2]) -> Result<HashMap<Slot, (u64, Digest)>> {
-    let mut sums = HashMap::new();
-    peer.each_row(&[b"SLOTS", first, last], |row| {
-        let [slot, count, digest] = row else { return None };
-        let (keys, sum) = sums.entry(Slot::new(slot.as_int()?.try_into().ok()?)?).or_insert((0, NO_KEY));
-        *keys += u64::try_from(count.as_int()?).ok()?;
-        sum.iter_mut().zip(parse_digest(digest)?).for_each(|(sum, half)| *sum ^= half);
-        Some(Ok(()))
-    })?;
-    Ok(sums)
-}
-
-fn of_keys(peer: &mut Peer, slot: Slot) -> Result<HashMap<Key, Digest>> {
-    let (slot, mut digests) = (slot.to_string(), HashMap::new());
-    peer.each_row(&[b"KEYS", slot.as_bytes(), slot.as_bytes()], |row| {
-        let [db, key, digest] = row else { return None };
-        digests.insert(parse_key(db, key)?, parse_digest(digest)?);
-        Some(Ok(()))
-    })?;
-    Ok(digests)
-}
-
 /// The next keys that the replica has noted since WATCH. None: these were all.
 fn written_keys(replica: &mut Peer) -> Result<Vec<Key>> {
     let parse = |row: &Value| if let [db, name] = row.as_list()? { parse_key(db, name) } else { None };
@@ -205,17 +181,8 @@ fn differing<K: Ord + Hash + Clone, V: PartialEq>(
     changed.chain(theirs.keys().filter(|key| !ours.contains_key(key))).cloned().collect()
 }
 
-fn parse_key(db: &Value, name: &Value) -> Option<Key> {
-    Some((db.as_int()?.try_into().ok()?, name.as_bytes()?.to_vec()))
-}
-
 /// Token and digest.
 fn parse_mark(reply: &Value) -> Option<(Vec<u8>, Digest)> {
     let [token, digest] = reply.as_list()? else { return None };
     Some((token.as_bytes()?.to_vec(), parse_digest(digest)?))
-}
-
-fn parse_digest(value: &Value) -> Option<Digest> {
-    let (high, low) = value.as_text().filter(|text| text.len() == 40)?.split_at_checked(20)?;
-    Some([u128::from_str_radix(high, 16).ok()?, u128::from_str_radix(low, 16).ok()?])
 }

@@ -1,0 +1,259 @@
+//! `region check`: goes through all slots, and compares each range between the primaries that have it in each region.
+//!
+//! A range is compared again if a node fails or its slots move meanwhile. A region that cannot be asked is given up, and the others are
+//! still compared.
+//!
+//! Invariant: it says OK only when each slot was compared between all regions.
+
+use super::compare::{self, Compared, compare};
+use super::primaries::Primaries;
+use super::status::Status;
+use crate::client::Address;
+use crate::cluster::nodes::Node;
+use crate::cluster::output::{Output, key_fields};
+use crate::cluster::verify::digests::{Digest, NO_KEY};
+use crate::cluster::verify::peer::{Peer, Trouble};
+use crate::cluster::{AdminError, Result, address, fleet};
+use crate::format::quoted;
+use proto::{Slot, SlotRange};
+use std::time::{Duration, Instant};
+
+/// Slots that are compared together. Choice: a question for each fits the buffer of a socket.
+const SLOTS_AT_ONCE: usize = 512;
+/// Between two attempts at a range.
+const PAUSE: Duration = Duration::from_millis(50);
+
+#[derive(clap::Args)]
+pub struct Options {
+    /// Where this machine reaches a node of another region, if not at the address that the regions use. Can be given several times.
+    #[arg(long, value_name = "NAME=HOST:PORT", value_parser = named_address)]
+    region: Vec<(String, Address)>,
+    /// Seconds to wait for a node that does not answer.
+    #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..))]
+    timeout: u32,
+    /// Keys to name. The rest is not compared then.
+    #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..))]
+    limit: u32,
+}
+
+fn named_address(text: &str) -> std::result::Result<(String, Address), String> {
+    let (name, node) = text.split_once('=').ok_or_else(|| format!("{text} is no name=host:port"))?;
+    Ok((name.into(), address(node)?))
+}
+
+struct Region {
+    name: String,
+    primaries: Primaries,
+}
+
+struct Check<'a> {
+    /// Those that are still compared.
+    regions: Vec<Region>,
+    given_up: usize,
+    keys: u64,
+    different: u64,
+    left_out: u64,
+    patience: Duration,
+    limit: u64,
+    out: &'a Output,
+}
+
+pub fn run(own: Primaries, options: &Options, out: &Output) -> Result<()> {
+    let (patience, limit) = (Duration::from_secs(options.timeout.into()), options.limit.into());
+    let mut check =
+        Check { regions: Vec::new(), given_up: 0, keys: 0, different: 0, left_out: 0, patience, limit, out };
+    ["differences", "not_compared"].iter().for_each(|list| out.set(list, Vec::<String>::new()));
+    check.find_regions(own, &options.region)?;
+    let bar = out.progress(Slot::COUNT as u64, "slots compared");
+    let mut next = Slot::new(0);
+    while let Some(first) = next.filter(|_| check.different < limit) {
+        let Some((range, compared)) = check.compare_from(first) else { break };
+        check.note(&compared);
+        bar.set_position(range.last.number().into());
+        next = Slot::new(range.last.number() + 1);
+    }
+    bar.finish_and_clear();
+    check.conclude()
+}
+
+impl Check<'_> {
+    fn find_regions(&mut self, own: Primaries, named: &[(String, Address)]) -> Result<()> {
+        let (status, login) = (Status::of_those_that_answer(&own)?.0, own.login.clone());
+        if let Some((name, _)) = named.iter().find(|(name, _)| status.links.iter().all(|l| l.name != *name)) {
+            return Err(AdminError::Usage(format!("No other region has the name {name}")));
+        }
+        self.admit(&status.name, Ok(own));
+        for link in &status.links {
+            let given = named.iter().find(|(name, _)| *name == link.name).map(|(_, node)| node.clone());
+            let node = given.map_or_else(|| address(&link.address).map_err(AdminError::Refused), Ok);
+            self.admit(&link.name, node.and_then(|node| Primaries::load(&node, &login)));
+        }
+        Ok(())
+    }
+
+    /// Takes a region into the comparison if it is the one that was meant, and has all its data.
+    fn admit(&mut self, name: &str, primaries: Result<Primaries>) {
+        match primaries.and_then(|primaries| Ok((Status::of_those_that_answer(&primaries)?.0, primaries))) {
+            Err(error) => self.give_up(name, &error.reason()),
+            Ok((status, _)) if status.name != name => {
+                self.give_up(name, &format!("region {} answers at its address", status.name))
+            }
+            Ok((status, _)) if ["filling", "behind"].contains(&status.state.as_str()) => {
+                self.give_up(name, &format!("it is {}", status.state))
+            }
+            Ok((_, primaries)) => self.regions.push(Region { name: name.into(), primaries }),
+        }
+    }
+
+    fn give_up(&mut self, name: &str, reason: &str) {
+        self.given_up += 1;
+        let fields = [("region", name.into()), ("reason", reason.into())];
+        self.out.item("not_compared", &fields, format!("Region {name} was not compared in full: {reason}"));
+    }
+
+    /// Compares the next range of slots. `None`: fewer than two regions are left.
+    fn compare_from(&mut self, first: Slot) -> Option<(SlotRange, Compared)> {
+        let mut failing_since = vec![None; self.regions.len()];
+        while self.regions.len() > 1 {
+            match self.attempt(first) {
+                Ok(compared) => return Some(compared),
+                Err((number, Trouble::Passing(_)))
+                    if failing_since[number].get_or_insert_with(Instant::now).elapsed() < self.patience =>
+                {
+                    std::thread::sleep(PAUSE);
+                    // If no node answers, the next attempt says so.
+                    let _ = self.regions[number].primaries.reload();
+                }
+                Err((number, Trouble::Passing(reason) | Trouble::Lasting(reason))) => {
+                    failing_since.remove(number);
+                    let region = self.regions.remove(number);
+                    self.give_up(&region.name, &reason);
+                }
+            }
+        }
+        None
+    }
+
+    fn attempt(&mut self, first: Slot) -> compare::Result<(SlotRange, Compared)> {
+        let owner = |(number, region): (usize, &Region)| {
+            let unserved = || (number, Trouble::Passing(format!("no primary has slot {first}")));
+            region.primaries.owner(first).cloned().ok_or_else(unserved)
+        };
+        let owners: Vec<Node> = self.regions.iter().enumerate().map(owner).collect::<compare::Result<_>>()?;
+        let range = shared_range(first, &owners);
+        let compared = compare(&mut self.connect(&owners)?, range)?;
+        // A node that has lost slots meanwhile has shown them as empty.
+        let reloads = fleet::at_once(&mut self.regions, |region| region.primaries.reload());
+        for (number, reload) in reloads.into_iter().enumerate() {
+            reload.map_err(|error| (number, Trouble::Passing(error.reason())))?;
+            let owner = |slot| self.regions[number].primaries.owner(slot).map(|node| &node.address);
+            if range.iter().any(|slot| owner(slot) != Some(&owners[number].address)) {
+                return Err((number, Trouble::Passing("its slots keep moving".into())));
+            }
+        }
+        Ok((range, compared))
+    }
+
+    fn connect<'n>(&self, owners: &'n [Node]) -> compare::Result<Vec<Peer<'n>>> {
+        let (login, patience) = (&self.regions[0].primaries.login, self.patience);
+        let peers = fleet::at_once(owners.iter().enumerate(), |(number, owner)| {
+            Peer::connect(owner, login, patience).map_err(|trouble| (number, trouble))
+        });
+        let peers: Vec<Peer> = peers.into_iter().collect::<compare::Result<_>>()?;
+        match peers.iter().position(|peer| peer.version != peers[0].version) {
+            Some(number) => Err((number, Trouble::Lasting("its release has other digests".into()))),
+            None => Ok(peers),
+        }
+    }
+
+    fn note(&mut self, compared: &Compared) {
+        self.keys += compared.keys;
+        self.left_out += compared.left_out;
+        for ((_, name), digests) in compared.different.iter().take((self.limit - self.different) as usize) {
+            self.different += 1;
+            let names = self.regions.iter().map(|region| region.name.as_str());
+            let (values, missing) = group(names.zip(digests.iter().copied()));
+            let mut parts: Vec<String> =
+                values.iter().map(|regions| format!("in {}", regions.join(", "))).collect();
+            parts.iter_mut().skip(1).for_each(|part| part.insert_str(0, "different "));
+            parts.extend((!missing.is_empty()).then(|| format!("missing in {}", missing.join(", "))));
+            let slot = Slot::of_key(name).number();
+            let mut fields =
+                vec![("slot", slot.into()), ("values", values.into()), ("missing", missing.into())];
+            fields.extend(key_fields(name));
+            self.out.item(
+                "differences",
+                &fields,
+                format!("{} (slot {slot}) is {}", quoted(name), parts.join("; ")),
+            );
+        }
+    }
+
+    fn conclude(&self) -> Result<()> {
+        let Check { given_up, keys, different, left_out, limit, out, .. } = *self;
+        let names: Vec<&str> = self.regions.iter().map(|region| region.name.as_str()).collect();
+        out.set("regions", names.as_slice());
+        out.set("keys", keys);
+        out.set("left_out", left_out);
+        if different >= limit {
+            out.warn(format!("The comparison has ended at --limit {limit}. More keys may differ."));
+        }
+        let left_out = format!("Left out, since they are on their way: {left_out}");
+        if different > 0 || given_up > 0 {
+            let text = format!(
+                "Keys that differ: {different}. Regions not compared in full: {given_up}. {left_out}"
+            );
+            return Err(AdminError::Refused(text));
+        }
+        out.done(match names[..] {
+            [name] => format!("Region {name} is the only one. There is nothing to compare."),
+            _ => format!("No difference between {}. Keys: {keys}. {left_out}.", names.join(", ")),
+        });
+        Ok(())
+    }
+}
+
+/// The slots from `first` on that all these nodes have, up to [`SLOTS_AT_ONCE`]. All have `first`.
+fn shared_range(first: Slot, owners: &[Node]) -> SlotRange {
+    let is_shared =
+        |slot: &Slot| owners.iter().all(|node| node.slots.iter().any(|range| range.contains(*slot)));
+    let last = Slot::all().skip(first.index()).take(SLOTS_AT_ONCE).take_while(is_shared).last();
+    SlotRange { first, last: last.expect("all have the first slot") }
+}
+
+/// The regions that have the same value of a key, for each value; and those that lack the key.
+fn group<'a>(digests: impl Iterator<Item = (&'a str, Digest)>) -> (Vec<Vec<&'a str>>, Vec<&'a str>) {
+    let (mut values, mut missing) = (Vec::<(Digest, Vec<&str>)>::new(), Vec::new());
+    for (name, digest) in digests {
+        match values.iter_mut().find(|(known, _)| *known == digest) {
+            Some((_, names)) => names.push(name),
+            None if digest == NO_KEY => missing.push(name),
+            None => values.push((digest, vec![name])),
+        }
+    }
+    (values.into_iter().map(|(_, names)| names).collect(), missing)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::nodes::parse_line;
+
+    #[test]
+    fn a_range_ends_where_any_region_has_another_primary() {
+        let asked = Address::parse("h:1").unwrap();
+        let node =
+            |slots: &str| parse_line(&format!("id h:1@2 master - 0 0 1 connected {slots}"), &asked).unwrap();
+        let range =
+            |first, slots: [&str; 2]| shared_range(Slot::new(first).unwrap(), &slots.map(node)).to_string();
+        assert_eq!(range(0, ["0-16383", "0-8191"]), "0-511");
+        assert_eq!(range(5120, ["0-5460 5462", "0-8191"]), "5120-5460");
+        assert_eq!(range(16383, ["0-16383", "16383"]), "16383");
+    }
+
+    #[test]
+    fn regions_are_grouped_by_their_value() {
+        let digests = [("eu", [1, 0]), ("us", NO_KEY), ("asia", [2, 0]), ("africa", [1, 0])];
+        assert_eq!(group(digests.into_iter()), (vec![vec!["eu", "africa"], vec!["asia"]], vec!["us"]));
+    }
+}

@@ -1,0 +1,115 @@
+//! `region create`, `join`, `leave`, `forget`, `pause` and `resume`. One primary gets the command, and its cluster decides it for all.
+
+use super::primaries::Primaries;
+use super::status::Status;
+use crate::client::Address;
+use crate::cluster::nodes::call;
+use crate::cluster::output::Output;
+use crate::cluster::{AdminError, Result, wait};
+use proto::Slot;
+use std::time::{Duration, Instant};
+
+/// For the reply to a change. The server gives REGION LEAVE a minute.
+const REPLY: Duration = Duration::from_secs(90);
+/// Until all primaries have heard of a decision.
+const SPREAD: Duration = Duration::from_secs(30);
+/// Between two looks at a region that is being filled.
+const LOOK: Duration = Duration::from_millis(100);
+/// What REGION STATUS answers outside a region.
+const NO_REGION: &str = "belongs to no region";
+
+pub fn create(mut primaries: Primaries, name: &str, out: &Output) -> Result<()> {
+    change(&primaries, &["REGION", "CREATE", name])?;
+    wait("all primaries to belong to the region", SPREAD, || {
+        Ok(primaries.reload().and_then(|()| Status::of_all(&primaries)).is_ok())
+    })?;
+    done(name, format!("Region {name} exists. Others can join it at {}.", primaries.all[0].address), out)
+}
+
+/// `patience`: how long it waits while no further slot is filled.
+pub fn join(
+    mut primaries: Primaries,
+    name: &str,
+    other: &Address,
+    patience: Duration,
+    out: &Output,
+) -> Result<()> {
+    if !Status::of_all(&primaries).is_ok_and(|status| status.name == name && status.state == "filling") {
+        change(&primaries, &["REGION", "JOIN", name, &other.host, &other.port.to_string()])?;
+    }
+    out.notice(format!(
+        "Region {name} has joined and is being filled. Each slot serves as soon as it is there."
+    ));
+    wait_until_filled(&mut primaries, patience, out)?;
+    done(name, format!("Region {name} is filled."), out)
+}
+
+/// A primary may fail meanwhile, so errors end it only when the patience is over.
+fn wait_until_filled(primaries: &mut Primaries, patience: Duration, out: &Output) -> Result<()> {
+    let bar = out.progress(Slot::COUNT as u64, "slots filled");
+    let (mut filled, mut since) = (0, Instant::now());
+    loop {
+        let trouble = match primaries.reload().and_then(|()| Status::of_all(primaries)) {
+            Ok(status) if status.state == "online" && status.slots_filled >= Slot::COUNT as i64 => {
+                bar.finish_and_clear();
+                return Ok(());
+            }
+            Ok(status) if !["online", "filling"].contains(&status.state.as_str()) => {
+                return Err(AdminError::Refused(format!("Region {} is {}", status.name, status.state)));
+            }
+            Ok(status) => {
+                if status.slots_filled > filled {
+                    (filled, since) = (status.slots_filled, Instant::now());
+                    bar.set_position(filled as u64);
+                }
+                status.links.into_iter().map(|link| link.last_error).find(|error| !error.is_empty())
+            }
+            Err(error) => Some(error.reason()),
+        };
+        if since.elapsed() > patience {
+            let trouble = trouble.map(|text| format!(" The last error: {text}")).unwrap_or_default();
+            let text =
+                format!("Only {filled} of {} slots are filled. Filling goes on.{trouble}", Slot::COUNT);
+            return Err(AdminError::Refused(text));
+        }
+        std::thread::sleep(LOOK);
+    }
+}
+
+pub fn leave(mut primaries: Primaries, out: &Output) -> Result<()> {
+    let name = Status::of_those_that_answer(&primaries)?.0.name;
+    change(&primaries, &["REGION", "LEAVE"])?;
+    let has_left =
+        |reply: &Result<_>| matches!(reply, Err(AdminError::Refused(text)) if text.contains(NO_REGION));
+    wait("all primaries to leave the region", SPREAD, || {
+        Ok(primaries.reload().is_ok() && primaries.ask_each(&["REGION", "STATUS"]).iter().all(has_left))
+    })?;
+    done(&name, format!("Region {name} has left. It keeps its data."), out)
+}
+
+pub fn forget(primaries: &Primaries, name: &str, out: &Output) -> Result<()> {
+    change(primaries, &["REGION", "FORGET", name])?;
+    done(name, format!("Region {name} is forgotten. It can only come back empty."), out)
+}
+
+pub fn pause(primaries: &Primaries, name: &str, out: &Output) -> Result<()> {
+    change(primaries, &["REGION", "PAUSE", name])?;
+    done(name, format!("This region sends nothing to {name}. Its ledger grows until it resumes."), out)
+}
+
+pub fn resume(primaries: &Primaries, name: &str, out: &Output) -> Result<()> {
+    change(primaries, &["REGION", "RESUME", name])?;
+    done(name, format!("This region sends to {name} again."), out)
+}
+
+fn change(primaries: &Primaries, command: &[&str]) -> Result<()> {
+    let mut client = primaries.any()?;
+    client.set_timeout(Some(REPLY));
+    call(&mut client, command).map(drop)
+}
+
+fn done(name: &str, text: String, out: &Output) -> Result<()> {
+    out.set("name", name);
+    out.done(text);
+    Ok(())
+}

@@ -1,0 +1,140 @@
+//! Administration of regions. A region is a cluster or a single server; all commands look at it through [`primaries::Primaries`].
+
+mod check;
+mod compare;
+mod conflicts;
+mod membership;
+mod primaries;
+mod status;
+
+use crate::client::{Address, Login};
+use crate::cluster::output::Output;
+use crate::cluster::{Mode, Result, address, name, parse};
+use clap::{CommandFactory, Parser, Subcommand};
+use primaries::Primaries;
+use std::time::Duration;
+
+/// Clusters or single servers that take writes to the same data. The options before `region` name any node of one of them.
+#[derive(Parser)]
+#[command(name = "shoal-cli region")]
+struct Args {
+    /// Print one JSON document.
+    #[arg(long, global = true)]
+    json: bool,
+    #[command(subcommand)]
+    command: Sub,
+}
+
+#[derive(Subcommand)]
+enum Sub {
+    /// Makes this cluster or server the first region. Its data stay.
+    Create {
+        name: String,
+        #[command(flatten)]
+        at: At,
+    },
+    /// Makes this empty cluster or server a further region, and waits until it is filled.
+    ///
+    /// Filling goes on if the command is interrupted. Run it again to go on waiting.
+    Join {
+        /// The name of the new region.
+        name: String,
+        /// Any node of a region that exists.
+        #[arg(value_parser = address, value_name = "OTHER:PORT")]
+        other: Address,
+        #[command(flatten)]
+        at: At,
+        /// Seconds to wait while no further slot is filled.
+        #[arg(long, default_value_t = 600, value_parser = clap::value_parser!(u32).range(1..))]
+        timeout: u32,
+    },
+    /// Shows this region, and how far behind the others are.
+    Status(At),
+    /// Compares all regions slot by slot. Names the keys that differ.
+    ///
+    /// Clients may go on writing: keys whose changes are on their way are left out. The exit code is 0 only if all regions were
+    /// compared and no other key differs.
+    Check {
+        #[command(flatten)]
+        at: At,
+        #[command(flatten)]
+        options: check::Options,
+    },
+    /// Shows the latest writes that lost against a write in another region.
+    Conflicts {
+        #[command(flatten)]
+        at: At,
+        /// Lines to show, the latest first.
+        #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
+        count: u32,
+    },
+    /// Sends what the others still lack, and takes this region out. It keeps its data.
+    Leave(At),
+    /// Gives up a region that is lost for good.
+    Forget {
+        name: String,
+        #[command(flatten)]
+        at: At,
+    },
+    /// Stops sending to another region. That region goes on sending.
+    Pause {
+        name: String,
+        #[command(flatten)]
+        at: At,
+    },
+    /// Sends to a paused region again.
+    Resume {
+        name: String,
+        #[command(flatten)]
+        at: At,
+    },
+}
+
+#[derive(clap::Args)]
+struct At {
+    /// Any node of this region; otherwise that of -h and -p, or -u.
+    #[arg(value_parser = address, value_name = "HOST:PORT")]
+    node: Option<Address>,
+}
+
+/// The declaration of all commands, for completions and the manual page.
+pub fn declaration() -> clap::Command {
+    Args::command()
+}
+
+/// Runs `create ...`, `status` and so on. `mode` and `server` hold what was asked for before the command.
+pub fn run(words: &[String], mode: Mode, server: &Address, login: &Login) -> Result<()> {
+    let Some(args) = parse::<Args>(words, mode)? else { return Ok(()) };
+    let out = Output::new(Mode { is_json: mode.is_json || args.json, ..mode });
+    let result = args.command.run(server, login, &out);
+    out.end(name(words), result)
+}
+
+impl Sub {
+    fn run(self, server: &Address, login: &Login, out: &Output) -> Result<()> {
+        let load = |at: At| Primaries::load(at.node.as_ref().unwrap_or(server), login);
+        match self {
+            Sub::Create { name, at } => membership::create(load(at)?, &name, out),
+            Sub::Join { name, other, at, timeout } => {
+                membership::join(load(at)?, &name, &other, Duration::from_secs(timeout.into()), out)
+            }
+            Sub::Status(at) => status::run(&load(at)?, out),
+            Sub::Check { at, options } => check::run(load(at)?, &options, out),
+            Sub::Conflicts { at, count } => conflicts::run(&load(at)?, count, out),
+            Sub::Leave(at) => membership::leave(load(at)?, out),
+            Sub::Forget { name, at } => membership::forget(&load(at)?, &name, out),
+            Sub::Pause { name, at } => membership::pause(&load(at)?, &name, out),
+            Sub::Resume { name, at } => membership::resume(&load(at)?, &name, out),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_commands_are_declared_soundly() {
+        Args::command().debug_assert();
+    }
+}
