@@ -69,11 +69,7 @@ fn print(what: &str) -> ExitCode {
 }
 
 fn local_cluster(args: &[String]) -> ExitCode {
-    let Some(nodes) = args.first().and_then(|n| n.parse().ok()) else {
-        eprintln!("--local-cluster needs the number of nodes");
-        return ExitCode::FAILURE;
-    };
-    match node::local_cluster::run(nodes, &args[1..]) {
+    match node::local_cluster::run(args) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("The local cluster could not be formed: {error}");

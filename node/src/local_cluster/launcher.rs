@@ -114,7 +114,7 @@ impl Launcher {
         .map_err(|e| format!("{e}: {last}"))
     }
 
-    fn poll(&self, what: &str, mut is_done: impl FnMut() -> Result<bool, String>) -> Result<(), String> {
+    pub fn poll(&self, what: &str, mut is_done: impl FnMut() -> Result<bool, String>) -> Result<(), String> {
         let deadline = Instant::now() + PATIENCE;
         while Instant::now() < deadline {
             if self.is_over() {
@@ -128,7 +128,7 @@ impl Launcher {
         Err(format!("waited in vain for {what}"))
     }
 
-    fn call(&self, port: u16, words: &[&str]) -> Result<Value, String> {
+    pub fn call(&self, port: u16, words: &[&str]) -> Result<Value, String> {
         let fail = |e: std::io::Error| format!("node {port}: {e}");
         let address = SocketAddr::from(([127, 0, 0, 1], port));
         let mut stream = TcpStream::connect_timeout(&address, CONNECT).map_err(fail)?;
@@ -174,6 +174,6 @@ fn last_lines(dir: &Path) -> String {
     lines[lines.len().saturating_sub(5)..].join("\n")
 }
 
-fn text(value: &Value) -> String {
+pub fn text(value: &Value) -> String {
     value.as_text().unwrap_or_default().to_string()
 }

@@ -1,5 +1,6 @@
 //! `--local-cluster N`: a cluster of N separate processes on this machine, for trying things out. Half of them (at least
-//! one) are primaries, the others their replicas. Ends with all of them.
+//! one) are primaries, the others their replicas. Ends with all of them. `--local-cluster N+M` starts such a cluster for each
+//! number, and makes them regions.
 //!
 //! Options go to every node. Of those that only one node can have, `--port`, `--http-port`, `--router-port` and
 //! `--sentinel-port` are those of the first node, and `--dir` is the folder in which each node has one of its own.
@@ -7,24 +8,24 @@
 mod launcher;
 mod plan;
 mod processes;
+mod regions;
+mod relay;
 
 use launcher::{LOOK, Launcher};
-use plan::Plan;
+use plan::{Plan, REGIONS, free_ports};
 use processes::{Node, start_all, stop_all};
+use regions::Delays;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-const NODES_MAX: usize = 50;
 /// Folders of launchers that were killed.
 const LEFT_BEHIND_MAX: usize = 10_000;
 
-/// Forms the cluster and stays until it is told to end. `args` are options of the nodes. `Err`: why it could not be formed.
-pub fn run(nodes: usize, args: &[String]) -> Result<(), String> {
-    if !(1..=NODES_MAX).contains(&nodes) {
-        return Err(format!("--local-cluster takes 1 to {NODES_MAX} nodes"));
-    }
+/// Forms the clusters and stays until it is told to end. `args`: the numbers of nodes, then options of the nodes. `Err`: why they
+/// could not be formed.
+pub fn run(args: &[String]) -> Result<(), String> {
     let plan = Plan::of(args)?;
     // Signals are caught before there is anything to leave behind.
     let is_over = catch_signals().map_err(|e| e.to_string())?;
@@ -33,21 +34,34 @@ pub fn run(nodes: usize, args: &[String]) -> Result<(), String> {
         None => fresh_dir().map_err(|e| format!("no folder for temporary files: {e}"))?,
     };
     let launcher = Launcher { password: plan.password().map(String::from), is_over };
-    let result = start_all(nodes, &plan, &dir).and_then(|mut cluster| {
-        let result = launcher.form(&mut cluster).map(|()| {
-            announce(&cluster, &dir, plan.dir.is_none());
-            while !launcher.is_over() {
-                std::thread::sleep(LOOK);
-            }
-        });
-        println!("Stopping {nodes} nodes");
-        stop_all(&mut cluster);
-        result
-    });
+    let result = serve(&launcher, &plan, &dir);
     if plan.dir.is_none() {
         let _ = std::fs::remove_dir_all(&dir);
     }
     if launcher.is_over() { Ok(()) } else { result }
+}
+
+fn serve(launcher: &Launcher, plan: &Plan, dir: &Path) -> Result<(), String> {
+    let ports = free_ports(plan)?;
+    let regions = plan.by_cluster(&ports);
+    let delays = Delays::start(&regions, plan.lag).map_err(|e| format!("no relay for the lag: {e}"))?;
+    let mut nodes = start_all(&ports, plan, dir, |port| delays.options(port))?;
+    let result =
+        form(launcher, plan, &mut nodes).and_then(|()| regions::unite(launcher, &regions)).map(|()| {
+            announce(plan, &nodes, dir);
+            while !launcher.is_over() {
+                std::thread::sleep(LOOK);
+            }
+        });
+    println!("Stopping {} nodes", nodes.len());
+    stop_all(&mut nodes);
+    result
+}
+
+fn form(launcher: &Launcher, plan: &Plan, mut nodes: &mut [Node]) -> Result<(), String> {
+    plan.sizes
+        .iter()
+        .try_for_each(|size| launcher.form(nodes.split_off_mut(..*size).expect("all were started")))
 }
 
 /// A temporary folder. One with the id of this process may be there already: in a container ids begin anew.
@@ -85,7 +99,24 @@ fn catch_signals() -> std::io::Result<Arc<AtomicBool>> {
     Ok(is_over)
 }
 
-fn announce(cluster: &[Node], dir: &Path, is_temporary: bool) {
+fn announce(plan: &Plan, nodes: &[Node], dir: &Path) {
+    for (cluster, name) in plan.by_cluster(nodes).into_iter().zip(REGIONS) {
+        if plan.has_regions() {
+            println!("Region {name}");
+        }
+        announce_cluster(cluster);
+        if plan.has_regions() {
+            println!("Regions:   shoal-cli -p {} region status\n", cluster[0].port);
+        }
+    }
+    if !plan.lag.is_zero() {
+        println!("Lag:       {} ms each way between regions", plan.lag.as_millis());
+    }
+    println!("Files:     {}", dir.display());
+    println!("Ctrl-C stops all nodes{}.", if plan.dir.is_none() { " and removes their files" } else { "" });
+}
+
+fn announce_cluster(cluster: &[Node]) {
     let ports: Vec<String> = cluster.iter().map(|n| n.port.to_string()).collect();
     let primaries = (cluster.len() / 2).max(1);
     println!(
@@ -106,6 +137,4 @@ fn announce(cluster: &[Node], dir: &Path, is_temporary: bool) {
         println!("Page:      http://127.0.0.1:{}/", cluster[0].http_port);
         println!("Metrics:   http://127.0.0.1:{}/metrics", cluster[0].http_port);
     }
-    println!("Files:     {}", dir.display());
-    println!("Ctrl-C stops all nodes{}.", if is_temporary { " and removes their files" } else { "" });
 }

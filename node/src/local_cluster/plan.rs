@@ -1,7 +1,13 @@
 //! What the command line says, and the ports that follow from it.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
+const NODES_MAX: usize = 50;
+/// The names of the regions, in the order of the command line.
+pub const REGIONS: [&str; 4] = ["eu", "us", "asia", "africa"];
+/// Choice: far more than any way around the earth, and links still come up within their deadlines.
+const LAG_MAX_MS: u64 = 1000;
 const FIRST_PORT: u16 = 7000;
 /// From a node's port to that of its bus, as in Redis.
 const BUS_PORT: u16 = 10_000;
@@ -12,6 +18,10 @@ pub const OTHER_PORTS: [(&str, u16); 2] = [("--router-port", 1000), ("--sentinel
 
 /// What the command line says.
 pub struct Plan {
+    /// The number of nodes of each cluster. Several clusters are regions.
+    pub sizes: Vec<usize>,
+    /// Of the links between regions, one way.
+    pub lag: Duration,
     first_port: Option<u16>,
     /// 0: none.
     first_http_port: Option<u16>,
@@ -23,15 +33,18 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// `args`: what follows `--local-cluster`.
     pub fn of(args: &[String]) -> Result<Plan, String> {
+        let mut args = args.iter();
         let mut plan = Plan {
+            sizes: sizes(args.next().map_or("", String::as_str))?,
+            lag: Duration::ZERO,
             first_port: None,
             first_http_port: None,
             first_other_ports: [None; 2],
             dir: None,
             options: Vec::new(),
         };
-        let mut args = args.iter();
         while let Some(arg) = args.next() {
             match arg.to_ascii_lowercase().as_str() {
                 "--port" => {
@@ -44,11 +57,22 @@ impl Plan {
                         Some(port.ok_or("--http-port needs the HTTP port of the first node")?);
                 }
                 "--dir" => plan.dir = Some(args.next().ok_or("--dir needs a folder")?.into()),
+                "--local-region-lag" if plan.has_regions() => {
+                    let ms = args.next().and_then(|ms| ms.parse().ok()).filter(|ms| *ms <= LAG_MAX_MS);
+                    let ms = ms.ok_or(format!("--local-region-lag takes 0 to {LAG_MAX_MS} milliseconds"))?;
+                    plan.lag = Duration::from_millis(ms);
+                }
+                "--local-region-lag" => {
+                    return Err("--local-region-lag needs regions, as in --local-cluster 3+3".into());
+                }
                 "--requirepass" => {
                     let password = args.next().ok_or("--requirepass needs a password")?;
                     // Replicas log in at their primaries.
                     let words = [arg.as_str(), password, "--masterauth", password];
                     plan.options.extend(words.map(String::from));
+                    if plan.has_regions() {
+                        plan.options.extend(["--region-password", password].map(String::from));
+                    }
                 }
                 name => match OTHER_PORTS.iter().position(|(known, _)| *known == name) {
                     Some(which) => {
@@ -61,6 +85,13 @@ impl Plan {
             }
         }
         Ok(plan)
+    }
+    pub fn has_regions(&self) -> bool {
+        self.sizes.len() > 1
+    }
+    /// What there is for each node, cluster by cluster.
+    pub fn by_cluster<'a, T>(&self, mut all: &'a [T]) -> Vec<&'a [T]> {
+        self.sizes.iter().map(|size| all.split_off(..*size).expect("there is one for each node")).collect()
     }
     /// The HTTP port of the node with this number and port; 0: none.
     pub fn http_port(&self, number: usize, port: u16) -> u16 {
@@ -86,13 +117,27 @@ impl Plan {
     }
 }
 
+/// Reads `3` or `3+3`.
+fn sizes(text: &str) -> Result<Vec<usize>, String> {
+    let sizes: Option<Vec<usize>> = text.split('+').map(|size| size.parse().ok()).collect();
+    let sizes = sizes.ok_or("--local-cluster needs the number of nodes, or that of each region as in 3+3")?;
+    if sizes.len() > REGIONS.len() {
+        return Err(format!("--local-cluster takes up to {} regions", REGIONS.len()));
+    }
+    if sizes.iter().any(|size| !(1..=NODES_MAX).contains(size)) || sizes.iter().sum::<usize>() > NODES_MAX {
+        return Err(format!("--local-cluster takes 1 to {NODES_MAX} nodes"));
+    }
+    Ok(sizes)
+}
+
 /// The kernel gives any port for 0.
 fn is_free(port: &u16) -> bool {
     std::net::TcpListener::bind(("127.0.0.1", *port)).is_ok()
 }
 
 /// Ports whose ports for the bus and HTTP are free as well, counted from 7000, or exactly those from `--port` on.
-pub fn free_ports(count: usize, plan: &Plan) -> Result<Vec<u16>, String> {
+pub fn free_ports(plan: &Plan) -> Result<Vec<u16>, String> {
+    let count = plan.sizes.iter().sum();
     let mut named =
         (0..count).flat_map(|number| plan.other_ports(number, 0).into_iter().zip(plan.first_other_ports));
     if let Some((port, _)) = named.find(|(port, first)| first.is_some() && !is_free(port)) {
@@ -127,16 +172,38 @@ mod tests {
     use std::path::Path;
 
     #[test]
+    fn each_part_is_a_region() {
+        let plan = |line: &str| Plan::of(&line.split(' ').map(String::from).collect::<Vec<_>>());
+        let regions = plan("2+1 --local-region-lag 80 --requirepass x").unwrap();
+        assert_eq!(regions.by_cluster(&[7, 8, 9]), [&[7, 8][..], &[9]]);
+        assert_eq!(regions.lag, Duration::from_millis(80));
+        assert_eq!(regions.options, ["--requirepass", "x", "--masterauth", "x", "--region-password", "x"]);
+        for line in [
+            "",
+            "3+",
+            "+3",
+            "3+0",
+            "30+30",
+            "1+1+1+1+1",
+            "3 --local-region-lag 5",
+            "1+1 --local-region-lag x",
+        ] {
+            assert!(plan(line).is_err(), "{line}");
+        }
+    }
+
+    #[test]
     fn options_of_one_node_are_taken_for_all() {
-        let words = ["--port", "8000", "--dir", "data", "--requirepass", "secret", "--hz", "20"];
+        let words = ["3", "--port", "8000", "--dir", "data", "--requirepass", "secret", "--hz", "20"];
         let plan = Plan::of(&words.map(String::from)).expect("all is there");
         assert_eq!((plan.first_port, plan.dir.as_deref()), (Some(8000), Some(Path::new("data"))));
         assert_eq!(plan.options, ["--requirepass", "secret", "--masterauth", "secret", "--hz", "20"]);
         assert_eq!(plan.password(), Some("secret"));
-        assert!(Plan::of(&["--port".into(), "none".into()]).is_err());
-        let plan =
-            |words: &[&str]| Plan::of(&words.iter().map(|w| w.to_string()).collect::<Vec<_>>()).unwrap();
-        assert!(free_ports(3, &plan(&["--port", "55534"])).is_err());
+        assert!(Plan::of(&["3".into(), "--port".into(), "none".into()]).is_err());
+        let plan = |words: &[&str]| {
+            Plan::of(&["3"].iter().chain(words).map(|w| w.to_string()).collect::<Vec<_>>()).unwrap()
+        };
+        assert!(free_ports(&plan(&["--port", "55534"])).is_err());
         assert_eq!(plan(&[]).http_port(2, 7002), 27_002);
         assert_eq!(plan(&[]).http_port(0, 50_000), 30_000);
         assert_eq!(plan(&["--http-port", "9121"]).http_port(2, 7002), 9123);

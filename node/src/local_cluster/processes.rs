@@ -1,6 +1,6 @@
 //! Starts and stops the processes of the nodes.
 
-use super::plan::{OTHER_PORTS, Plan, free_ports};
+use super::plan::{OTHER_PORTS, Plan};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -16,12 +16,18 @@ pub struct Node {
     pub dir: PathBuf,
 }
 
-pub fn start_all(nodes: usize, plan: &Plan, dir: &Path) -> Result<Vec<Node>, String> {
+/// Starts a node for each port. Each gets the options of the plan, and those that `more` has for its port.
+pub fn start_all(
+    ports: &[u16],
+    plan: &Plan,
+    dir: &Path,
+    more: impl Fn(u16) -> Vec<String>,
+) -> Result<Vec<Node>, String> {
     let program = std::env::current_exe().map_err(|e| format!("this binary cannot be found: {e}"))?;
     // The nodes have it as their working folder.
     let dir = std::path::absolute(dir).map_err(|e| e.to_string())?;
     let mut cluster = Vec::new();
-    for (number, port) in free_ports(nodes, plan)?.into_iter().enumerate() {
+    for (number, port) in ports.iter().copied().enumerate() {
         let dir = dir.join(port.to_string());
         let http_port = plan.http_port(number, port);
         let other_ports = plan.other_ports(number, port);
@@ -29,7 +35,7 @@ pub fn start_all(nodes: usize, plan: &Plan, dir: &Path) -> Result<Vec<Node>, Str
             .iter()
             .zip(other_ports)
             .flat_map(|((name, _), port)| [name.to_string(), port.to_string()]);
-        let options: Vec<String> = named.chain(plan.options.iter().cloned()).collect();
+        let options: Vec<String> = named.chain(more(port)).chain(plan.options.iter().cloned()).collect();
         match start(&program, [port, http_port], &options, dir.clone()) {
             Ok(process) => cluster.push(Node { port, http_port, other_ports, process, dir }),
             Err(error) => {
