@@ -1,12 +1,21 @@
-//! `shoal-cli cluster`, run to its end.
+//! `shoal-cli cluster` and `shoal-cli region`, run to their end.
 
 use crate::server::shoal_cli_binary;
 use std::process::{Command, Output};
 
 /// `options`: those that stand before `cluster`.
 pub fn cluster(options: &[&str], words: &[&str]) -> Command {
+    tool("cluster", options, words)
+}
+
+/// As [`cluster`], for `region`.
+pub fn region(options: &[&str], words: &[&str]) -> Command {
+    tool("region", options, words)
+}
+
+fn tool(name: &str, options: &[&str], words: &[&str]) -> Command {
     let mut command = Command::new(shoal_cli_binary());
-    command.args(options).arg("cluster").args(words);
+    command.args(options).arg(name).args(words);
     command
 }
 

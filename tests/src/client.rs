@@ -112,7 +112,8 @@ impl Client {
     }
 }
 
-fn flat(value: &Value) -> String {
+/// A reply as text, as [`Client::receive_text`] gives it.
+pub fn flat(value: &Value) -> String {
     match value {
         Value::Error(text) => text.clone(),
         Value::Array(items) => items.iter().map(flat).collect::<Vec<_>>().join(" "),

@@ -6,6 +6,8 @@ pub mod cluster;
 pub mod cluster_node;
 pub mod differential;
 mod peers;
+pub mod regions;
+pub mod relay;
 pub mod server;
 
 pub use client::{Client, Value};

@@ -1,0 +1,196 @@
+//! Regions of single servers: the tool, logins and TLS, restarts, leaving and forgetting, and what stock Redis makes of a region.
+
+use crate::certificates::Authority;
+use std::process::Command;
+use tests::regions::{self, apart, link, settle, status, tool, tool_fails, wait_for_link, wait_for_others};
+use tests::server::free_port;
+use tests::{Server, cli, eventually};
+
+fn write(server: &Server, lines: &[&str]) {
+    let mut client = server.client();
+    lines.iter().for_each(|line| _ = client.ok(line));
+}
+
+fn has(text: &str, part: &str) {
+    assert!(text.contains(part), "no '{part}' in:\n{text}");
+}
+
+#[test]
+fn the_tool_shows_links_and_conflicts() {
+    let [eu, us, replica] = [(); 3].map(|()| Server::shoal(&["--save", ""]));
+    replica.replicate(&eu);
+    has(&tool_fails(&eu, &["status"]), "belongs to no region");
+    write(&eu, &["SET before 1"]);
+    regions::unite(&[&eu, &us]);
+    assert_eq!(us.run("GET before"), "1");
+    wait_for_link(&eu, "us", "online");
+    has(&tool(&replica, &["status"]), "Region eu is online. 16384 of 16384 slots are filled.");
+    tool(&eu, &["pause", "us"]);
+    has(&tool(&eu, &["status", "--json"]), r#""state": "paused""#);
+    write(&eu, &["SET held 1"]);
+    assert_eq!([eu.run("REGION WAIT 1 100"), us.run("EXISTS held")], ["0", "0"]);
+    tool(&eu, &["resume", "us"]);
+    settle(&[&eu], 1);
+    assert_eq!(us.run("GET held"), "1");
+    apart([&eu, &us], || [&eu, &us].map(|server| server.run(&format!("HSET a\x1b[2J f\n {}", server.port))));
+    let conflicts = [&eu, &us].map(|server| tool(server, &["conflicts"])).concat();
+    has(&conflicts, r"a\x1b[2J  f\n");
+    tool_fails(&eu, &["pause", "nowhere"]);
+}
+
+#[test]
+fn check_compares_single_servers_and_leaves_out_what_is_on_its_way() {
+    let [eu, mut us] = regions::start(&[]);
+    write(&eu, &["MSET a 1 b 2"]);
+    settle(&[&eu], 1);
+    has(
+        &tool(&us, &["check"]),
+        "No difference between us, eu. Keys: 2. Left out, since they are on their way: 0",
+    );
+    apart([&eu, &us], || {
+        write(&eu, &["SET a 3"]);
+        write(&us, &["DEL b", "SET c 4"]);
+        has(&tool(&eu, &["check"]), "on their way: 3");
+    });
+    us.kill();
+    has(&tool_fails(&eu, &["check"]), "Region us was not compared in full");
+}
+
+#[test]
+fn links_use_tls_and_a_user_that_may_do_nothing_else() {
+    let authority = Authority::new("regions");
+    authority.issue("node");
+    let start = || {
+        let port = free_port().to_string();
+        let own = authority.server_args("node");
+        let mut args: Vec<&str> = own.iter().map(String::as_str).collect();
+        args.extend(["--tls-port", &port, "--tls-region", "yes", "--save", ""]);
+        let server =
+            Server::shoal(&[&args[..], &["--region-user", "link", "--region-password", "wrong"]].concat());
+        let mut client = server.client();
+        client.ok("ACL SETUSER link on >secret +region");
+        client.ok("ACL SETUSER operator on >word +region +info");
+        client.ok("ACL SETUSER reader on >word ~* +@read +info");
+        client.ok("CONFIG SET requirepass admin");
+        client.ok("AUTH admin");
+        (server, client, port)
+    };
+    let [(_eu, mut eu, eu_port), (_us, mut us, us_port)] = [start(), start()];
+    let [ca, cert, key] = ["ca.crt", "node.crt", "node.key"].map(|file| authority.path(file));
+    let tool = |port: &str, user: &str, words: &[&str]| {
+        let tls = ["--tls", "--cacert", &ca, "--cert", &cert, "--key", &key];
+        cli::region(&[&tls[..], &["-p", port, "--user", user, "-a", "word"]].concat(), words)
+    };
+    let refusal = |mut command: Command| cli::text(&command.output().expect("it runs"));
+    has(&refusal(tool(&eu_port, "reader", &["create", "eu"])), "NOPERM");
+    cli::succeeds(tool(&eu_port, "operator", &["create", "eu"]));
+    eu.ok("INCRBY count 7");
+    let join = ["join", "us", &format!("127.0.0.1:{eu_port}"), "--timeout", "30"];
+    has(&refusal(tool(&us_port, "operator", &join)), "WRONGPASS");
+    [&mut eu, &mut us].into_iter().for_each(|client| _ = client.ok("CONFIG SET region-password secret"));
+    cli::succeeds(tool(&us_port, "operator", &join));
+    us.ok("INCRBY count 3");
+    wait_for_others(&mut us, 1);
+    assert_eq!([eu.run("GET count"), us.run("GET count")], ["10", "10"]);
+    has(&cli::succeeds(tool(&eu_port, "operator", &["status"])), &format!("127.0.0.1:{us_port}"));
+}
+
+#[test]
+fn a_region_goes_on_from_its_log() {
+    let [eu, mut us] = regions::start(&["--appendonly", "yes", "--appendfsync", "always"]);
+    let add = |server: &Server, name: &str| write(server, &["INCR count", &format!("RPUSH list {name}")]);
+    add(&eu, "eu");
+    settle(&[&eu], 1);
+    for is_rewritten in [false, true] {
+        write(&us, &["REGION PAUSE eu"]);
+        add(&us, "us");
+        if is_rewritten {
+            write(&us, &["BGREWRITEAOF"]);
+            eventually("the log is rewritten", || us.info("aof_rewrite_in_progress") == "0");
+        }
+        us.kill();
+        add(&eu, "eu");
+        us.start_again();
+        write(&us, &["REGION RESUME eu"]);
+        settle(&[&eu, &us], 1);
+    }
+    for server in [&eu, &us] {
+        assert_eq!([server.run("GET count"), server.run("LRANGE list 0 -1")], ["5", "eu us eu us eu"]);
+        assert_eq!(status(server, "state"), "online");
+    }
+}
+
+#[test]
+fn a_region_that_leaves_sends_the_rest_and_keeps_its_data() {
+    let [eu, us] = regions::start(&[]);
+    write(&eu, &["INCRBY count 7"]);
+    settle(&[&eu], 1);
+    write(&us, &["INCRBY count 3"]);
+    has(&tool(&us, &["leave"]), "Region us has left");
+    assert_eq!([eu.run("GET count"), us.run("GET count")], ["10", "10"]);
+    wait_for_link(&eu, "us", "");
+    write(&us, &["SELECT 1", "SELECT 0", "INCRBY count 100"]);
+    write(&eu, &["INCR count"]);
+    eventually("eu waits for nobody", || status(&eu, "ledger_unsettled") == "0");
+    assert_eq!([eu.run("GET count"), us.run("GET count")], ["11", "110"]);
+    write(&us, &["FLUSHALL"]);
+    regions::join(&us, "us", &eu);
+    assert_eq!(us.run("GET count"), "11");
+}
+
+#[test]
+fn what_a_forgotten_region_had_sent_to_one_reaches_all() {
+    let [eu, us, mut asia] = regions::start(&[]);
+    settle(&[&eu, &us, &asia], 2);
+    tool(&asia, &["pause", "us"]);
+    write(&asia, &["INCRBY count 5"]);
+    eventually("eu has it", || eu.run("GET count") == "5");
+    asia.kill();
+    write(&eu, &["INCR count"]);
+    wait_for_link(&eu, "asia", "unreachable");
+    assert_ne!(status(&eu, "ledger_unsettled"), "0");
+    tool(&eu, &["forget", "asia"]);
+    for server in [&eu, &us] {
+        eventually("all know it", || server.run("REGION LIST").contains("forgotten"));
+        eventually("all have everything", || server.run("GET count") == "6");
+        eventually("nothing waits for asia", || status(server, "ledger_unsettled") == "0");
+    }
+    assert_eq!(link(&us, "eu", "state"), "online");
+}
+
+#[test]
+fn stock_redis_follows_a_region_and_reads_its_file() {
+    let (Some(redis), Some(check_rdb)) = (Server::redis(&[]), tests::installed("redis-check-rdb")) else {
+        return;
+    };
+    let [eu, us] = regions::start(&["--repl-diskless-sync-delay", "0"]);
+    let round = |server: &Server| {
+        let name = status(server, "name");
+        write(
+            server,
+            &[
+                "INCR count",
+                "HINCRBY hash f 2",
+                "ZINCRBY zset 1.5 m",
+                "RPUSH list e",
+                &format!("SADD set {name}"),
+            ],
+        );
+    };
+    apart([&eu, &us], || {
+        [&eu, &us].into_iter().for_each(round);
+        // The full sync has a ledger, and the stream has what is merged later.
+        redis.replicate(&eu);
+        redis.catch_up(&eu);
+        write(&eu, &["SAVE"]);
+    });
+    [&eu, &us].into_iter().for_each(round);
+    settle(&[&eu, &us], 1);
+    redis.catch_up(&eu);
+    let reads = ["GET count", "HGET hash f", "ZSCORE zset m", "LLEN list", "SCARD set", "DBSIZE"];
+    assert_eq!(reads.map(|line| redis.run(line)), ["4", "8", "6", "4", "2", "5"]);
+    assert_eq!(eu.info("sync_full"), "1");
+    let checked = cli::text(&Command::new(check_rdb).arg(eu.dir.join("dump.rdb")).output().expect("it runs"));
+    has(&checked, "RDB looks OK");
+    has(&checked, "5 keys read");
+}
