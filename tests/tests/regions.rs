@@ -2,7 +2,9 @@
 
 use crate::certificates::Authority;
 use std::process::Command;
+use std::time::Duration;
 use tests::regions::{self, apart, link, settle, status, tool, tool_fails, wait_for_link, wait_for_others};
+use tests::relay::Relay;
 use tests::server::free_port;
 use tests::{Server, cli, eventually};
 
@@ -57,6 +59,26 @@ fn check_compares_single_servers_and_leaves_out_what_is_on_its_way() {
 }
 
 #[test]
+fn slots_are_refused_until_they_are_filled() {
+    let ([eu], us) = (regions::start(&[]), Server::shoal(&["--save", ""]));
+    let relay = Relay::start(us.port, Duration::ZERO);
+    relay.cut();
+    write(
+        &eu,
+        &[
+            "SET k v",
+            &format!("CONFIG SET region-address-map 127.0.0.1:{}=127.0.0.1:{}", us.port, relay.port),
+        ],
+    );
+    let other = format!("127.0.0.1:{}", eu.port);
+    has(&tool_fails(&us, &["join", "us", &other, "--timeout", "1"]), "Only 0 of 16384 slots are filled");
+    assert_eq!(us.run("SET k w"), "TRYAGAIN This slot is still being filled from region eu");
+    has(&tool_fails(&eu, &["check"]), "Region us was not compared in full: it is filling");
+    relay.heal();
+    eventually("the slot is filled", || us.run("GET k") == "v");
+}
+
+#[test]
 fn links_use_tls_and_a_user_that_may_do_nothing_else() {
     let authority = Authority::new("regions");
     authority.issue("node");
@@ -68,7 +90,7 @@ fn links_use_tls_and_a_user_that_may_do_nothing_else() {
         let server =
             Server::shoal(&[&args[..], &["--region-user", "link", "--region-password", "wrong"]].concat());
         let mut client = server.client();
-        client.ok("ACL SETUSER link on >secret +region");
+        client.ok("ACL SETUSER link on >secret ~* +region|hello +region|admit +region|positions +region|beat +region|apply +region|load");
         client.ok("ACL SETUSER operator on >word +region +info");
         client.ok("ACL SETUSER reader on >word ~* +@read +info");
         client.ok("CONFIG SET requirepass admin");

@@ -225,6 +225,7 @@ fn what_regions_cannot_merge_is_refused() {
     assert_eq!(eu.run("SELECT 0"), "OK");
     let full = Server::shoal(&[]);
     (0..12).for_each(|number| _ = full.client().ok(&format!("SET {number} v")));
+    assert_eq!(eu.run(&format!("REPLICAOF 127.0.0.1 {}", full.port)), "ERR This node belongs to region eu");
     let refusal = full.run(&format!("REGION JOIN us 127.0.0.1 {}", eu.port));
     assert_eq!(refusal, "ERR This cluster holds 12 keys; a region joins empty");
     assert_eq!(full.run("REGION STATUS"), "ERR This node belongs to no region");
