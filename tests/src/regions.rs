@@ -63,6 +63,15 @@ pub fn wait_for_others(client: &mut Client, others: usize) {
     assert_eq!(reply, others.to_string(), "REGION WAIT: {}", client.run("REGION STATUS"));
 }
 
+/// Waits until each of these primaries knows that all regions have everything. A push then begins a new run of a list; before that it
+/// stays in a row with its region's last one.
+pub fn rest(primaries: &[&Server]) {
+    for primary in primaries {
+        let is_settled = || status(primary, "ledger_unsettled") == "0";
+        eventually_or("all changes are settled", is_settled, || primary.run("REGION STATUS"));
+    }
+}
+
 /// A field of REGION STATUS. Empty outside a region.
 pub fn status(server: &Server, name: &str) -> String {
     text(field(&server.client().call("REGION STATUS"), name))

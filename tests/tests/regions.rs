@@ -3,10 +3,12 @@
 use crate::certificates::Authority;
 use std::process::Command;
 use std::time::Duration;
-use tests::regions::{self, apart, link, settle, status, tool, tool_fails, wait_for_link, wait_for_others};
+use tests::regions::{
+    self, apart, link, rest, settle, status, tool, tool_fails, wait_for_link, wait_for_others,
+};
 use tests::relay::Relay;
 use tests::server::free_port;
-use tests::{Server, cli, eventually};
+use tests::{Cluster, Server, cli, eventually};
 
 fn write(server: &Server, lines: &[&str]) {
     let mut client = server.client();
@@ -79,6 +81,14 @@ fn slots_are_refused_until_they_are_filled() {
 }
 
 #[test]
+fn a_cluster_of_one_node_joins_without_knowing_its_own_address() {
+    let ([eu], us) = (regions::start(&[]), Cluster::new().start());
+    write(&eu, &["SET k v"]);
+    regions::join(&us[0].server, "us", &eu);
+    assert_eq!(us[0].server.run("GET k"), "v");
+}
+
+#[test]
 fn links_use_tls_and_a_user_that_may_do_nothing_else() {
     let authority = Authority::new("regions");
     authority.issue("node");
@@ -122,8 +132,8 @@ fn a_region_goes_on_from_its_log() {
     let [eu, mut us] = regions::start(&["--appendonly", "yes", "--appendfsync", "always"]);
     let add = |server: &Server, name: &str| write(server, &["INCR count", &format!("RPUSH list {name}")]);
     add(&eu, "eu");
-    settle(&[&eu], 1);
     for is_rewritten in [false, true] {
+        rest(&[&eu, &us]);
         write(&us, &["REGION PAUSE eu"]);
         add(&us, "us");
         if is_rewritten {
@@ -153,7 +163,7 @@ fn a_region_that_leaves_sends_the_rest_and_keeps_its_data() {
     wait_for_link(&eu, "us", "");
     write(&us, &["SELECT 1", "SELECT 0", "INCRBY count 100"]);
     write(&eu, &["INCR count"]);
-    eventually("eu waits for nobody", || status(&eu, "ledger_unsettled") == "0");
+    rest(&[&eu]);
     assert_eq!([eu.run("GET count"), us.run("GET count")], ["11", "110"]);
     write(&us, &["FLUSHALL"]);
     regions::join(&us, "us", &eu);
@@ -175,8 +185,8 @@ fn what_a_forgotten_region_had_sent_to_one_reaches_all() {
     for server in [&eu, &us] {
         eventually("all know it", || server.run("REGION LIST").contains("forgotten"));
         eventually("all have everything", || server.run("GET count") == "6");
-        eventually("nothing waits for asia", || status(server, "ledger_unsettled") == "0");
     }
+    rest(&[&eu, &us]);
     assert_eq!(link(&us, "eu", "state"), "online");
 }
 

@@ -1,7 +1,7 @@
 //! What two regions hold after both have written the same key without having seen the other's write, and what they refuse.
 
 use tests::client::flat;
-use tests::regions::{self, apart, settle};
+use tests::regions::{self, apart, rest, settle};
 use tests::{Client, Server, Value, eventually};
 
 /// What both regions have at first; what one does; what the other does later; and what holds in both afterwards.
@@ -31,6 +31,7 @@ const STRINGS: &[Row] = &[
     ["SET @ 10", "DEL @", "INCRBY @ 5", "GET @ -> 5"],
     ["INCRBY @ 10", "INCRBY @ 5", "DEL @", "GET @ -> 5"],
     ["SET @ s", "APPEND @ x", "APPEND @ y", "GET @ -> sy"],
+    ["", "PFADD @ a b", "PFADD @ c", "PFCOUNT @ -> 3"],
     ["", "SET @ a NX -> OK", "SET @ b NX -> OK", "GET @ -> b"],
     ["", "SETNX @ a -> 1", "SETNX @ b -> 1", "GET @ -> b"],
     ["", "WATCH @; MULTI; SET @ a; EXEC -> OK", "WATCH @; MULTI; SET @ b; EXEC -> OK", "GET @ -> b"],
@@ -91,7 +92,6 @@ const COLLECTIONS: &[Row] = &[
 const WHOLE: &[Row] = &[
     ["SET @ abc", "SETRANGE @ 0 x", "SETRANGE @ 2 y", "GET @ -> aby"],
     ["", "SETBIT @ 1 1", "SETBIT @ 9 1", "GETBIT @ 1 -> 0; GETBIT @ 9 -> 1"],
-    ["", "PFADD @ a b", "PFADD @ c", "PFCOUNT @ -> 1"],
     ["", "XADD @ * f a; XADD @ * f b", "XADD @ * f c", "XLEN @ -> 1"],
     ["", "JSON.SET @ $ [1]", "JSON.SET @ $ [2]", "JSON.GET @ -> [2]"],
     ["HSET @ f a", "HEXPIREAT @ 4000000000 FIELDS 1 f", "HSET @ f b", "HGET @ f -> b; HTTL @ FIELDS 1 f -> -1"],
@@ -142,7 +142,7 @@ fn writes_that_have_not_seen_each_other_are_merged() {
     let (rows, mut wrong) = ([STRINGS, KEYS, COLLECTIONS, WHOLE].concat(), Vec::new());
     for (prefix, [early, late]) in [("eu-first", [&eu, &us]), ("us-first", [&us, &eu])] {
         wrong.extend(run_column(&eu, &rows, 0, prefix));
-        settle(&[&eu, &us], 1);
+        rest(&[&eu, &us]);
         apart([&eu, &us], || {
             wrong.extend(run_column(early, &rows, 1, prefix));
             let_time_pass(early);

@@ -221,7 +221,8 @@ fn each_write_counts_once_after_a_cut_moves_failovers_and_a_join() {
     // The primary that is killed loses no write that it has acknowledged.
     let durable = [&args[..], &["--durability", "in-sync"]].concat();
     let mut us = Cluster::new().shards(3).replicas(1).args(&durable).start();
-    let mut asia = Cluster::new().args(&["--rdbchecksum", "no"]).start();
+    let mut asia =
+        Cluster::new().args(&["--rdbchecksum", "no", "--cluster-announce-ip", "127.0.0.1"]).start();
     let relay = |node: &ClusterNode| Relay::start(node.server.port, Duration::from_millis(10));
     let relays: Vec<Relay> = eu.iter().chain(&us).map(relay).collect();
     let (to_eu, to_us) = relays.split_at(eu.len());
