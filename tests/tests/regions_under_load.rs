@@ -282,4 +282,6 @@ fn each_write_counts_once_after_a_cut_moves_failovers_and_a_join() {
     let checked = tool_fails(&eu[0].server, &["check"]);
     let named = format!(r#""odd\nkey" (slot {}) is in eu, us; different in asia"#, Slot::of_key(b"odd\nkey"));
     assert!(checked.contains(&named) && checked.contains("Keys that differ: 1."), "{checked}");
+    let checked = tool_fails(&eu[0].server, &["check", "--json", "--limit", "1"]);
+    assert!(checked.contains(r#""key_hex": "6f64640a6b6579""#) && checked.contains("--limit 1"), "{checked}");
 }
