@@ -69,7 +69,7 @@ fn print(what: &str) -> ExitCode {
 }
 
 fn local_cluster(args: &[String]) -> ExitCode {
-    match node::local_cluster::run(args) {
+    match node::local_cluster::run_with(args) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("The local cluster could not be formed: {error}");

@@ -4,8 +4,11 @@ use crate::verify::{assert_equal, formed};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
-use tests::Server;
+use tests::cluster_node::ClusterNode;
+use tests::relay::Relay;
 use tests::server::free_port;
+use tests::{Server, regions};
+use tokio::task::{JoinHandle, LocalSet};
 use workload::client::{self, Role};
 use workload::operator::Operator;
 use workload::{Node, Scale, Setup, Stream, Workload};
@@ -46,16 +49,26 @@ fn setup(nodes: Vec<Node>, is_cluster: bool) -> Setup {
     }
 }
 
-/// Runs six clients while `plan` does its work, and checks everything at its end.
-fn run(setup: Setup, plan: impl AsyncFnOnce(&Workload, &mut Operator<'_>) -> Result<(), String>) {
-    let (seed, is_cluster) = (setup.seed, setup.is_cluster);
-    let (workload, tasks) = (Rc::new(Workload::new(setup)), tokio::task::LocalSet::new());
+fn add_clients(tasks: &LocalSet, workload: &Rc<Workload>, is_cluster: bool) -> Vec<JoinHandle<()>> {
     let clients = (0..6).map(|number| {
         let (workload, role) =
             (workload.clone(), Role { is_routed: is_cluster && number % 2 == 1, is_waiting: number >= 4 });
         tasks.spawn_local(async move { client::run(&workload, number, role).await })
     });
-    let clients: Vec<_> = clients.collect();
+    clients.collect()
+}
+
+fn with_router(node: &ClusterNode) -> Node {
+    let port = free_port();
+    node.client().ok(&format!("CONFIG SET router-port {port}"));
+    Node { address: local(node.server.port), router: Some(local(port)) }
+}
+
+/// Runs six clients while `plan` does its work, and checks everything at its end.
+fn run(setup: Setup, plan: impl AsyncFnOnce(&Workload, &mut Operator<'_>) -> Result<(), String>) {
+    let (seed, is_cluster) = (setup.seed, setup.is_cluster);
+    let (workload, tasks) = (Rc::new(Workload::new(setup)), LocalSet::new());
+    let clients = add_clients(&tasks, &workload, is_cluster);
     let aside = workload.clone();
     tasks.spawn_local(async move { client::run_aside(&aside).await });
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -101,11 +114,6 @@ fn a_single_server_and_its_replica_keep_everything() {
 fn a_cluster_keeps_everything_while_slots_move_and_primaries_change() {
     let args = [&FLASH[..], &["--workers", "2", "--workers-active", "2", "--appendonly", "yes"]].concat();
     let mut nodes = formed(3, &args);
-    let with_router = |node: &tests::cluster_node::ClusterNode| {
-        let port = free_port();
-        node.client().ok(&format!("CONFIG SET router-port {port}"));
-        Node { address: local(node.server.port), router: Some(local(port)) }
-    };
     run(setup(nodes.iter().map(with_router).collect(), true), async |workload, operator| {
         for _ in 0..2 {
             workload.wait_for_steps(400).await?;
@@ -122,4 +130,57 @@ fn a_cluster_keeps_everything_while_slots_move_and_primaries_change() {
         workload.wait_for_steps(200).await
     });
     assert_equal(&nodes[1]);
+}
+
+#[test]
+fn two_regions_keep_everything_through_a_cut_a_move_and_hand_overs() {
+    let args =
+        [&FLASH[..], &["--workers", "2", "--workers-active", "2", "--region-stream-ids", "any"]].concat();
+    let (nodes, single) = (formed(2, &args), Server::start(&[&args[..], &["--save", ""]].concat()));
+    let servers = Vec::from_iter(nodes.iter().map(|node| &node.server).chain([&single]));
+    let relays =
+        Vec::from_iter(servers.iter().map(|server| Relay::start(server.port, Duration::from_millis(10))));
+    let map =
+        Vec::from_iter(relays.iter().map(|relay| format!("{}={}", local(relay.target), local(relay.port))));
+    for server in &servers {
+        let reply = server.client().try_call(&["CONFIG", "SET", "region-address-map", &map.join(" ")]);
+        assert_eq!(reply.unwrap().as_text(), Some("OK"));
+    }
+    regions::unite(&[&nodes[0].server, &single]);
+
+    // A move of keys is refused in a region.
+    let first = Setup { moves_keys: false, ..setup(nodes.iter().map(with_router).collect(), true) };
+    let seeds = [first.seed, first.seed + 1];
+    let second =
+        Setup { seed: seeds[1], ..setup(vec![Node { address: local(single.port), router: None }], false) };
+    let [eu, us] = [(first, seeds[1]), (second, seeds[0])]
+        .map(|(setup, other)| Rc::new(Workload::new(setup).beside(vec![other])));
+    let tasks = LocalSet::new();
+    let clients = [add_clients(&tasks, &eu, true), add_clients(&tasks, &us, false)];
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let result = tasks.block_on(&runtime, async {
+        let (mut in_eu, mut in_us) = (Operator::new(&eu), Operator::new(&us));
+        in_eu.create_indexes().await?;
+        let decided = nodes[0].server.run("FT._LIST");
+        tests::eventually("both regions have the indexes", || single.run("FT._LIST") == decided);
+        [&eu, &us].into_iter().for_each(|workload| workload.resume());
+        eu.wait_for_steps(300).await?;
+        relays.iter().for_each(Relay::cut);
+        let mv = in_eu.begin_move().await?;
+        in_eu.end_move(&mv).await?;
+        us.wait_for_steps(300).await?;
+        relays.iter().for_each(Relay::heal);
+        in_eu.hand_over_all().await?;
+        eu.wait_for_steps(300).await?;
+        eu.drain().await;
+        us.drain().await;
+        in_eu.compare_with_region(&mut in_us).await?;
+        in_us.check(None).await;
+        us.drain().await;
+        in_eu.check(None).await;
+        Ok::<(), String>(())
+    });
+    assert!(!clients.iter().flatten().any(|client| client.is_finished()), "{seeds:?}: a client has panicked");
+    assert_eq!((eu.failures(), us.failures(), result), (vec![], vec![], Ok(())), "{seeds:?}");
+    assert!(eu.counts().compared > 0 && us.counts().compared > 0);
 }

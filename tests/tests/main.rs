@@ -44,6 +44,8 @@ mod own_copies;
 mod persistence;
 mod redirects;
 mod regions;
+mod regions_home;
+mod regions_indexes;
 mod regions_local;
 mod regions_merging;
 mod regions_under_load;

@@ -100,7 +100,7 @@ fn links_use_tls_and_a_user_that_may_do_nothing_else() {
         let server =
             Server::shoal(&[&args[..], &["--region-user", "link", "--region-password", "wrong"]].concat());
         let mut client = server.client();
-        client.ok("ACL SETUSER link on >secret ~* +region|hello +region|admit +region|positions +region|beat +region|apply +region|load");
+        client.ok("ACL SETUSER link on >secret ~* +region|hello +region|admit +region|positions +region|beat +region|apply +region|load +region|define");
         client.ok("ACL SETUSER operator on >word +region +info");
         client.ok("ACL SETUSER reader on >word ~* +@read +info");
         client.ok("CONFIG SET requirepass admin");
@@ -225,4 +225,37 @@ fn stock_redis_follows_a_region_and_reads_its_file() {
     let checked = cli::text(&Command::new(check_rdb).arg(eu.dir.join("dump.rdb")).output().expect("it runs"));
     has(&checked, "RDB looks OK");
     has(&checked, "5 keys read");
+}
+
+#[test]
+fn a_region_that_comes_back_with_an_old_file_takes_no_writes_until_it_has_joined_again() {
+    let [eu, mut us] = regions::start(&[]);
+    write(&us, &["INCRBY count 3", "SAVE", "INCRBY count 4"]);
+    settle(&[&eu, &us], 1);
+    rest(&[&eu, &us]);
+    us.kill();
+    us.restart(&["--save", ""]);
+    eventually("it knows that it lacks changes", || status(&us, "state") == "behind");
+    has(&us.run("INCR count"), "takes no writes");
+    assert_eq!([eu.run("GET count"), us.run("GET count")], ["7", "3"]);
+    write(&us, &["REGION LEAVE", "FLUSHALL"]);
+    regions::join(&us, "us", &eu);
+    assert_eq!(us.run("INCR count"), "8");
+}
+
+#[test]
+fn strangers_and_damaged_batches_change_nothing() {
+    let ([eu, us], [other]) = (regions::start(&[]), regions::start(&[]));
+    write(&other, &["SET k stranger"]);
+    let has_data = tool_fails(&other, &["join", "asia", &format!("127.0.0.1:{}", eu.port)]);
+    has(&has_data, "belongs to region");
+    write(&other, &["REGION LEAVE"]);
+    has(&tool_fails(&other, &["join", "asia", &format!("127.0.0.1:{}", eu.port)]), "keys");
+    let mut client = eu.client();
+    for line in ["HELLO 1 nonsense", "HELLO 99 x", "APPLY k 12345678 nonsense", "LOAD k 12345678 nonsense"] {
+        assert!(matches!(client.call(&format!("REGION {line}")), tests::Value::Error(_)), "{line}");
+    }
+    write(&us, &["SET k v"]);
+    settle(&[&us], 1);
+    assert_eq!([eu.run("GET k"), eu.run("DBSIZE")], ["v", "1"]);
 }

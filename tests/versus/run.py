@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Shoal beside its peers: cost, tails, memory, scaling. See README.md in this folder.
 
-usage: run.py [throughput|tail|large|copies|memory|scaling|persistence|all] [--rounds N] [--only SUBSTRING] [--json FILE] [--strict]
+usage: run.py [throughput|tail|large|copies|memory|scaling|persistence|regions|all] [--rounds N] [--only SUBSTRING] [--json FILE] [--strict]
 """
 
 import argparse
@@ -13,6 +13,7 @@ import copies
 import large
 import memory
 import persistence
+import regions
 import scaling
 import servers
 import table
@@ -20,7 +21,7 @@ import tail
 import throughput
 
 PARTS = {"throughput": throughput.run, "tail": tail.run, "large": large.run, "memory": memory.run, "scaling": scaling.run,
-         "copies": copies.run, "persistence": persistence.run}
+         "copies": copies.run, "persistence": persistence.run, "regions": regions.run}
 
 
 def main():

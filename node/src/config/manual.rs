@@ -7,6 +7,7 @@ use super::{Change, DIRECTIVES, Directive, Kind};
 pub const USAGE: &str = "\
 Usage: shoal-server [/path/to/shoal.conf] [--directive value ...] [-]
        shoal-server --local-cluster NODES [--directive value ...]
+       shoal-server --local-cluster NODES+NODES [--local-region-lag MS] [--directive value ...]
        shoal-server --print config|manual|commands|directives|bash|zsh|fish
        shoal-server --version | --help";
 
@@ -123,7 +124,8 @@ fn page() -> String {
          .SH DESCRIPTION\n\
          Reads a configuration file, then directives as options, and more lines from the standard input if the last argument is \\-.\n\
          .SH OPTIONS\n\
-         .TP\n\\fB\\-\\-local\\-cluster\\fR \\fINODES\\fR\nStarts a cluster on this machine, for a trial. Ctrl\\-C ends it.\n\
+         .TP\n\\fB\\-\\-local\\-cluster\\fR \\fINODES\\fR\nStarts a cluster on this machine, for a trial. Ctrl\\-C ends it. 3+3 starts two clusters as regions.\n\
+         .TP\n\\fB\\-\\-local\\-region\\-lag\\fR \\fIMS\\fR\nDelays what such regions send each other.\n\
          .TP\n\\fB\\-\\-print\\fR \\fIWHAT\\fR\nPrints a sample configuration, this page (as roff), all commands or directives (as Markdown), or completions for a shell.\n\
          .SH DIRECTIVES\n",
         env!("CARGO_PKG_VERSION"),
@@ -139,8 +141,9 @@ fn page() -> String {
     text
 }
 
-const OPTIONS: [(&str, &str); 4] = [
+const OPTIONS: [(&str, &str); 5] = [
     ("local-cluster", "Start a cluster on this machine."),
+    ("local-region-lag", "Delay what the regions on this machine send each other."),
     ("print", "Print a sample configuration, the manual page, a reference or completions."),
     ("version", "Print the version."),
     ("help", "Print how to call the server."),

@@ -23,9 +23,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// Folders of launchers that were killed.
 const LEFT_BEHIND_MAX: usize = 10_000;
 
+/// As [`run_with`], for one cluster. `args` are options of the nodes.
+pub fn run(nodes: usize, args: &[String]) -> Result<(), String> {
+    run_with(&[&[nodes.to_string()], args].concat())
+}
+
 /// Forms the clusters and stays until it is told to end. `args`: the numbers of nodes, then options of the nodes. `Err`: why they
 /// could not be formed.
-pub fn run(args: &[String]) -> Result<(), String> {
+pub fn run_with(args: &[String]) -> Result<(), String> {
     let plan = Plan::of(args)?;
     // Signals are caught before there is anything to leave behind.
     let is_over = catch_signals().map_err(|e| e.to_string())?;

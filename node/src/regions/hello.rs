@@ -60,7 +60,10 @@ impl Greeting {
         let primary = |value: &Value| {
             let (own, bounds) = value.as_list()?.split_first()?;
             let ranges = bounds.chunks_exact(2).map(|pair| SlotRange::new(slot(&pair[0])?, slot(&pair[1])?));
-            let own = Some(own.as_text()?).filter(|own| !own.is_empty()).unwrap_or(address);
+            // A single server names no address, and the only node of a cluster no host.
+            let own = Some(own.as_text()?)
+                .filter(|own| !own.is_empty() && !own.starts_with(':'))
+                .unwrap_or(address);
             Some((own.to_string(), ranges.collect::<Option<_>>()?))
         };
         let read = || {

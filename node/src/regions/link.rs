@@ -13,7 +13,7 @@ use engine::regions::send::{Hindrance, Progress, next_batch};
 use engine::regions::{NO_REGION, SlotSet, definitions};
 use proto::resp::{Value, encode_command};
 use proto::{Mono, Slot, SlotRange};
-use regions::{Batch, Region, RegionSet};
+use regions::{Batch, Region, RegionSet, WIRE_VERSION};
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -76,7 +76,8 @@ struct Link<E: Env> {
     /// The regions that the receiver does not hear of, and those that are lost.
     detours: RegionSet,
     lost: RegionSet,
-    /// Of indexes, as they were sent last.
+    /// The registry and the definitions of indexes, as they were sent last.
+    told: String,
     definitions: Vec<Vec<u8>>,
     awaited: VecDeque<Awaited>,
     unacked_bytes: usize,
@@ -100,8 +101,9 @@ struct Chunk {
 
 impl<E: Env> Link<E> {
     async fn open(shared: Arc<Shared<E>>, route: Route) -> Result<Link<E>, String> {
-        let (connection, _) = hello::open(&shared, route.to, &route.address).await?;
         let registry = shared.regions.data.registry().ok_or_else(|| NO_REGION.to_string())?;
+        let told = hello::told(&shared, &registry);
+        let (connection, _) = hello::open(&shared, route.to, &route.address).await?;
         Ok(Link {
             connection,
             gate: shared.engine.keyspace.gate().register(),
@@ -114,6 +116,7 @@ impl<E: Env> Link<E> {
             due: SlotSet::default(),
             detours: RegionSet::default(),
             lost: registry.forgotten,
+            told,
             definitions: Vec::new(),
             awaited: VecDeque::new(),
             unacked_bytes: 0,
@@ -156,8 +159,22 @@ impl<E: Env> Link<E> {
         if !self.waiting.is_empty() && self.filling.is_none() && !is_asked {
             self.ask(b"POSITIONS", Awaited::Positions).await?;
         }
+        self.send_registry().await?;
         self.send_definitions().await?;
         self.ask(b"BEAT", Awaited::Beat(now)).await
+    }
+
+    /// Says HELLO again if the regions have changed, or the addresses of this one.
+    async fn send_registry(&mut self) -> Result<(), String> {
+        let registry = self.shared.regions.data.registry().ok_or_else(|| NO_REGION.to_string())?;
+        let told = hello::told(&self.shared, &registry);
+        if told == self.told {
+            return Ok(());
+        }
+        let (version, mut bytes) = (WIRE_VERSION.to_string(), Vec::new());
+        encode_command(&["REGION", "HELLO", &version, &told], &mut bytes);
+        self.told = told;
+        self.send(&bytes, Awaited::Batches { count: 1, bytes: 0 }).await
     }
 
     /// Sends the definitions of indexes if they have changed, and their slot is of this link.

@@ -54,7 +54,8 @@ impl Records {
     }
     /// An estimate: B-trees are two thirds full.
     pub fn bytes(&self) -> usize {
-        let trees = self.index.len() * size_of::<(Address, u64)>() + self.settled.len() * size_of::<(Address, Item)>();
+        let trees = self.index.len() * size_of::<(Address, u64)>()
+            + self.settled.len() * size_of::<(Address, Item)>();
         self.log.capacity() * (size_of::<Entry>() + size_of::<u32>()) + trees * 3 / 2 + self.outside_bytes
     }
 
@@ -70,28 +71,36 @@ impl Records {
         if !self.index.is_empty() {
             return self.index.get(address).map(|place| self.count_before(*place));
         }
-        let is_it = |at: &usize| self.log[*at].record.as_ref().is_some_and(|record| record.address == *address);
+        let is_it =
+            |at: &usize| self.log[*at].record.as_ref().is_some_and(|record| record.address == *address);
         self.hashes.iter().enumerate().rev().filter(|(_, own)| **own == hash).map(|(at, _)| at).find(is_it)
     }
 
     /// The entries with a lower place.
     fn count_before(&self, place: u64) -> usize {
         // Places follow each other, unless gaps have been closed since.
-        let guess = usize::try_from((self.end + 1).saturating_sub(place)).ok().and_then(|rest| self.log.len().checked_sub(rest));
+        let guess = usize::try_from((self.end + 1).saturating_sub(place))
+            .ok()
+            .and_then(|rest| self.log.len().checked_sub(rest));
         let guess = guess.filter(|at| self.log.get(*at).is_none_or(|entry| entry.place == place));
         guess.unwrap_or_else(|| self.log.partition_point(|entry| entry.place < place))
     }
 
     /// The records of the items of one kind at a key, in the order of their names.
     pub fn items(&self, key: &Arc<[u8]>, kind: Kind) -> Vec<(&Address, &Item)> {
-        let is_own = |address: &Address| address.key == *key && matches!(address.part, Part::Item(own, _) if own == kind);
+        let is_own = |address: &Address| {
+            address.key == *key && matches!(address.part, Part::Item(own, _) if own == kind)
+        };
         let first = Address::item(key, kind, b"");
-        let mut all: Vec<_> = self.settled.range(&first..).take_while(|(address, _)| is_own(address)).collect();
+        let mut all: Vec<_> =
+            self.settled.range(&first..).take_while(|(address, _)| is_own(address)).collect();
         let indexed = self.index.range(&first..).take_while(|(address, _)| is_own(address));
         let indexed = indexed.map(|(_, place)| &self.log[self.count_before(*place)]);
         let scanned = self.log.iter().take_while(|_| self.index.is_empty());
         let records = indexed.chain(scanned).filter_map(|entry| entry.record.as_ref());
-        all.extend(records.filter(|record| is_own(&record.address)).map(|record| (&record.address, &record.item)));
+        all.extend(
+            records.filter(|record| is_own(&record.address)).map(|record| (&record.address, &record.item)),
+        );
         all.sort_by_key(|(address, _)| address.name());
         all
     }

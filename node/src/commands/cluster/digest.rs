@@ -35,7 +35,10 @@ pub const ARGS: &[Arg] = &[Arg::one_of(
 )];
 
 pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
-    view(cx)?;
+    // `shoal-cli region check` compares single servers too.
+    if !cx.shared().regions.data.is_on() || cx.host.batch_state.settings.is_cluster {
+        view(cx)?;
+    }
     match (cx.text(2).to_ascii_lowercase().as_str(), &cx.args[3..]) {
         ("version", []) => cx.out.int(VERSION.into()),
         ("slots", [_, _, cursor]) => {

@@ -1,0 +1,33 @@
+//! The checks of the simulation of several regions: a seed decides a run, and a broken promise is noticed.
+
+use sim::city::Durability;
+use sim::city::regions::{Fault, Plan, Region, run};
+
+#[test]
+fn a_seed_decides_a_run() {
+    let plan = Plan {
+        regions: vec![Region { shards: 0, skew_ms: 0 }, Region { shards: 0, skew_ms: 40 }],
+        faults: vec![(300, Fault::Cut { from: 0, to: 1, is_one_way: false }), (500, Fault::Repair)],
+        ..Plan::from_seed(1, Some(false))
+    };
+    let (first, second) = (run(&plan), run(&plan));
+    assert_eq!(first.failures, [""; 0]);
+    assert!(first.acknowledged > 0 && first.trace == second.trace);
+}
+
+/// R6: a primary sends only what its shard cannot lose any more.
+#[test]
+fn a_primary_that_sends_what_it_may_lose_is_noticed() {
+    let plan_of = |seed| Plan {
+        regions: vec![Region { shards: 0, skew_ms: 0 }; 2],
+        durability: Durability::InSync,
+        lag_ms: 2,
+        faults: (0..6)
+            .map(|turn| (50 + 7 * seed, Fault::Crash { region: turn % 2, node: 0, down_ms: 10 }))
+            .collect(),
+        ..Plan::from_seed(seed, Some(false))
+    };
+    let is_noticed = |plan: &Plan| !run(&Plan { mutation: Some("R6"), ..plan.clone() }).failures.is_empty();
+    let plan = (1..=10).map(plan_of).find(is_noticed).expect("a seed notices it");
+    assert_eq!(run(&plan).failures, [""; 0]);
+}
