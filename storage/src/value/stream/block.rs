@@ -63,17 +63,35 @@ impl Block {
             self.bytes.reserve_exact(need.max(self.bytes.len() / 4));
         }
         let is_own = !self.has_names(pairs);
-        put_head(&mut self.bytes, before, id, is_own);
-        if is_own {
-            put_varint(&mut self.bytes, pairs.len() as u64 / 2);
-        }
-        for pair in pairs.chunks_exact(2) {
-            if is_own {
-                part::put(&mut self.bytes, pair[0].as_ref());
-            }
-            part::put(&mut self.bytes, pair[1].as_ref());
-        }
+        put_entry(&mut self.bytes, before, id, is_own, pairs);
         self.live += 1;
+    }
+
+    /// Adds an entry at its place. Its id is not there, and is not below the base.
+    pub(super) fn insert<P: AsRef<[u8]>>(&mut self, base: StreamId, id: StreamId, pairs: &[P]) {
+        let before = self.cursor(base).map(|item| item.id).take_while(|own| *own < id).last().unwrap_or(base);
+        let next = self.cursor(base).find(|item| item.id > id).map(|item| (item.at, item.place()));
+        let Some((at, next)) = next else { return self.push(before, id, pairs) };
+        let mut bytes = Vec::new();
+        put_entry(&mut bytes, before, id, !self.has_names(pairs), pairs);
+        put_head(&mut bytes, id, next.id, next.is_own);
+        self.bytes.reserve_exact(bytes.len());
+        self.bytes.splice(at..next.body, bytes);
+        self.live += 1;
+    }
+
+    /// Takes the second half of at least two entries out. Returns it with its base.
+    pub(super) fn split(&mut self, base: StreamId) -> (StreamId, Block) {
+        let (kept, mut cursor) = (self.live / 2, self.cursor(base));
+        let mut bytes = self.bytes[..cursor.at].to_vec();
+        let first = cursor.nth(kept as usize).expect("it has two entries");
+        put_head(&mut bytes, first.id, first.id, first.is_own);
+        bytes.extend_from_slice(&self.bytes[first.body..]);
+        let (at, second) = (first.at, (first.id, Block { bytes, live: self.live - kept, deleted: 0 }));
+        self.bytes.truncate(at);
+        self.live = kept;
+        self.seal();
+        second
     }
 
     fn has_names<P: AsRef<[u8]>>(&self, pairs: &[P]) -> bool {
@@ -151,6 +169,20 @@ impl Block {
         if self.bytes.capacity() > 64 && self.bytes.len() < self.bytes.capacity() / 2 {
             self.bytes.shrink_to_fit();
         }
+    }
+}
+
+#[inline]
+fn put_entry<P: AsRef<[u8]>>(out: &mut Vec<u8>, before: StreamId, id: StreamId, is_own: bool, pairs: &[P]) {
+    put_head(out, before, id, is_own);
+    if is_own {
+        put_varint(out, pairs.len() as u64 / 2);
+    }
+    for pair in pairs.chunks_exact(2) {
+        if is_own {
+            part::put(out, pair[0].as_ref());
+        }
+        part::put(out, pair[1].as_ref());
     }
 }
 

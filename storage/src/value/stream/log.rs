@@ -71,6 +71,20 @@ const BLOCK_ENTRIES_MAX: usize = 1 << 16;
 /// Bytes that a sealed block takes in the tree (nodes of 11 places, 6 or 7 of them filled), and for its counts.
 const PLACE_BYTES: usize = 94;
 
+/// Bytes and entries at which a block is full.
+#[inline]
+fn block_limits(thresholds: &Thresholds) -> (usize, usize) {
+    let bytes_max = match thresholds.stream_node_max_bytes {
+        0 => UNLIMITED_BYTES,
+        n => n.min(BLOCK_BYTES_MAX),
+    };
+    let entries_max = match thresholds.stream_node_max_entries {
+        0 => BLOCK_ENTRIES_MAX,
+        n => n.min(BLOCK_ENTRIES_MAX),
+    };
+    (bytes_max, entries_max)
+}
+
 /// A block as it was, with its base.
 pub(crate) struct SharedBlock(StreamId, Arc<Block>);
 
@@ -155,16 +169,53 @@ impl Log {
         self.entries_added = self.entries_added.wrapping_add(1);
     }
 
+    /// Adds an entry at the place of its id, which may be below [`Log::last_id`]. Panics if the id is `0-0` or is there.
+    pub fn insert<P: AsRef<[u8]>>(&mut self, id: StreamId, pairs: &[P], thresholds: &Thresholds) {
+        if self.top_id().is_none_or(|top| id > top) {
+            let last_id = std::mem::take(&mut self.last_id);
+            self.append(id, pairs, thresholds);
+            self.last_id = last_id.max(id);
+            return;
+        }
+        assert!(id > StreamId::MIN && pairs.len().is_multiple_of(2) && !self.contains(id));
+        let is_tail = self.is_in_tail(id);
+        let (mut base, mut block) = self.take_block(id).unwrap_or_else(|| (id, Block::for_fields(pairs)));
+        block.insert(base, id, pairs);
+        let (bytes_max, entries_max) = block_limits(thresholds);
+        if block.live() > entries_max || block.live() > 1 && block.bytes() > bytes_max {
+            let second = block.split(base);
+            self.put_block(base, block, false);
+            (base, block) = second;
+        }
+        self.put_block(base, block, is_tail);
+        self.first_id = self.first_id.min(id);
+        self.len += 1;
+        self.entries_added = self.entries_added.wrapping_add(1);
+    }
+
+    /// Takes out the block that an id belongs into, with its base. `None`: the id is below all bases.
+    fn take_block(&mut self, id: StreamId) -> Option<(StreamId, Block)> {
+        if self.is_in_tail(id) {
+            self.block_bytes -= self.tail.heap_bytes();
+            return Some((self.tail_base, std::mem::take(&mut self.tail)));
+        }
+        let base = *self.sealed.range(..=id).next_back()?.0;
+        let block = self.sealed.remove(&base)?;
+        self.block_bytes -= block.heap_bytes();
+        Some((base, Arc::unwrap_or_clone(block)))
+    }
+
+    fn put_block(&mut self, base: StreamId, block: Block, is_tail: bool) {
+        self.block_bytes += block.heap_bytes();
+        match is_tail {
+            true => (self.tail_base, self.tail) = (base, block),
+            false => _ = self.sealed.insert(base, Arc::new(block)),
+        }
+    }
+
     // Redis 7.0: a node is full by its bytes with the new elements, or by the entries ever put into it.
     fn is_tail_full<P: AsRef<[u8]>>(&self, pairs: &[P], thresholds: &Thresholds) -> bool {
-        let bytes_max = match thresholds.stream_node_max_bytes {
-            0 => UNLIMITED_BYTES,
-            n => n.min(BLOCK_BYTES_MAX),
-        };
-        let entries_max = match thresholds.stream_node_max_entries {
-            0 => BLOCK_ENTRIES_MAX,
-            n => n.min(BLOCK_ENTRIES_MAX),
-        };
+        let (bytes_max, entries_max) = block_limits(thresholds);
         let added: usize = pairs.iter().map(|p| p.as_ref().len()).sum();
         self.tail.bytes() + added >= bytes_max || self.tail.used() >= entries_max
     }
@@ -253,7 +304,7 @@ impl Log {
     }
 
     /// As [`Log::trim`]; `removed` is told the ids of what goes, block by block.
-    pub(super) fn trim_telling(
+    pub fn trim_telling(
         &mut self,
         to: Trim,
         is_approximate: bool,

@@ -128,13 +128,25 @@ impl Stream {
             References::Delete => log.trim_telling(to, is_approximate, limit, &mut |ids| {
                 ids.for_each(|id| _ = acknowledge_everywhere(groups, group_bytes, id));
             }),
-            References::Acknowledged => {
-                // Behind that id every entry is still to be read by a group.
-                let read_by_all = groups.values().map(|group| group.last_id).min().unwrap_or(StreamId::MAX);
-                let may_go = |id| !is_referenced(groups, id);
-                log.trim_some(to, is_approximate, limit, read_by_all, &may_go)
-            }
+            References::Acknowledged => self.trim_acknowledged(to, is_approximate, limit, &|_| false),
         }
+    }
+
+    /// As [`Stream::trim`] with [`References::Acknowledged`]. Entries of which `is_unread` is true count as referenced too.
+    pub fn trim_acknowledged(
+        &mut self,
+        to: Trim,
+        is_approximate: bool,
+        limit: usize,
+        is_unread: &dyn Fn(StreamId) -> bool,
+    ) -> usize {
+        let Stream { log, groups, .. } = self;
+        // Behind that id every entry is still to be read by a group.
+        let Some(read_by_all) = groups.values().map(|group| group.last_id).min() else {
+            return log.trim(to, is_approximate, limit);
+        };
+        let may_go = |id| !is_referenced(groups, id) && !is_unread(id);
+        log.trim_some(to, is_approximate, limit, read_by_all, &may_go)
     }
 }
 

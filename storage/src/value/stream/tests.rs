@@ -11,6 +11,8 @@ type Pairs = Vec<Vec<u8>>;
 enum Op {
     /// Milliseconds and sequence above the last id, kind of fields, length of a value.
     Add(u64, u64, u8, usize),
+    /// An id that may be anywhere, kind of fields, length of a value.
+    Insert(u64, u64, u8, usize),
     /// An entry by its number, or an id that may not be there.
     Delete(usize),
     DeleteId(u64, u64),
@@ -26,7 +28,8 @@ fn op() -> impl Strategy<Value = Op> {
     let seq = prop_oneof![6 => Just(0u64), 2 => 1..400u64, 1 => Just(1u64 << 50)];
     let len = prop_oneof![5 => 0..12usize, 2 => 60..70usize, 1 => Just(5000usize)];
     prop_oneof![
-        30 => (ms.clone(), seq, 0..5u8, len).prop_map(|(m, s, k, l)| Op::Add(m, s, k, l)),
+        30 => (ms.clone(), seq, 0..5u8, len.clone()).prop_map(|(m, s, k, l)| Op::Add(m, s, k, l)),
+        10 => (0..200u64, 1..4u64, 0..5u8, len).prop_map(|(m, s, k, l)| Op::Insert(m, s, k, l)),
         6 => any::<usize>().prop_map(Op::Delete),
         1 => (0..100u64, 0..3u64).prop_map(|(m, s)| Op::DeleteId(m, s)),
         1 => (0..40usize, any::<bool>(), prop_oneof![Just(0usize), 1..30usize])
@@ -69,6 +72,14 @@ impl Model {
                 log.append(up, &pairs(kind, len, n), t);
                 self.entries.insert(up, pairs(kind, len, n));
                 self.last = up;
+            }
+            Op::Insert(ms, seq, kind, len) => {
+                let id = StreamId::new(ms, seq);
+                if !log.contains(id) {
+                    log.insert(id, &pairs(kind, len, n), t);
+                    self.entries.insert(id, pairs(kind, len, n));
+                    self.last = self.last.max(id);
+                }
             }
             Op::Delete(i) => {
                 if let Some(id) = self.nth(i) {
