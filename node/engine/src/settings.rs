@@ -59,6 +59,8 @@ pub struct Settings {
     pub region_clock_max_ms: u64,
     /// Patterns of keys, each with the name of the region that carries out their writes.
     pub region_homes: Vec<(Vec<u8>, String)>,
+    /// With regions XADD takes a full id from a client too.
+    pub is_region_stream_id_free: bool,
 }
 
 impl Default for Settings {
@@ -91,6 +93,7 @@ impl Default for Settings {
             is_busy_for_all: false,
             region_clock_max_ms: 60_000,
             region_homes: Vec::new(),
+            is_region_stream_id_free: false,
         }
     }
 }

@@ -30,6 +30,7 @@ pub use home::Errand;
 pub use receive::{APPLY, CLOCK_ERROR};
 pub use slot_set::SlotSet;
 pub use state::{Ledgers, NotedConflict, Regions, Totals};
+pub(crate) use types::stream::{Marks, StreamNotes};
 
 /// With regions there is one database.
 const DB: u16 = 0;

@@ -38,6 +38,8 @@ pub(super) enum Note {
     Adds(Range<usize>, Option<Vec<u8>>),
     /// A hidden item gets this value, or none.
     Hidden(Range<usize>, Option<Vec<u8>>),
+    /// The same of what stands among the hidden items and is no item: it stays in this region.
+    Local(Range<usize>, Option<Vec<u8>>),
     List(ListEdit),
 }
 
@@ -163,6 +165,14 @@ impl Keys<'_> {
         if self.regions.is_some() {
             let name = self.effects.notes.keep(name);
             self.effects.notes.add(key, Note::Hidden(name, value.map(<[u8]>::to_vec)));
+        }
+    }
+
+    /// As [`Keys::note_hidden`], but other regions are not told.
+    pub(crate) fn note_local(&mut self, key: &[u8], name: &[u8], value: Option<&[u8]>) {
+        if self.regions.is_some() {
+            let name = self.effects.notes.keep(name);
+            self.effects.notes.add(key, Note::Local(name, value.map(<[u8]>::to_vec)));
         }
     }
 

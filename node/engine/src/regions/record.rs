@@ -218,6 +218,9 @@ impl<'a> Recorder<'a> {
     ) {
         let (key, mut gone) = (self.key, BTreeSet::new());
         for noted in notes {
+            if let Note::Local(name, value) = &noted.note {
+                self.extras.hidden.set(key, &bytes[name.clone()], value.as_deref());
+            }
             let (Note::Written(name) | Note::Had(name, _) | Note::Adds(name, _) | Note::Hidden(name, _)) =
                 &noted.note
             else {

@@ -9,6 +9,7 @@ use super::removal::Removal;
 use super::{BASE, NewId, parse_id, parse_new_id, reply_id};
 use crate::commands::collection::{held, wrong_arity};
 use crate::execute::command_context::Cx;
+use crate::regions::{Marks, StreamNotes};
 use crate::settings::notify;
 use crate::spec::{Arg, Command, Handler, KeySpec, flag, key};
 use crate::{Args, Error};
@@ -182,14 +183,15 @@ impl<'a> Options<'a> {
     }
 
     /// Trims as asked.
-    fn trim(&self, stream: &mut Stream) -> Trimmed {
+    fn trim(&self, stream: &mut Stream, mut notes: Option<&mut StreamNotes>) -> Trimmed {
         let Some(to) = self.trim else { return Trimmed::default() };
-        let trim =
-            |stream: &mut Stream, references| stream.trim(to, self.is_approximate, self.limit, references);
+        let mut trim = |stream: &mut Stream| {
+            stream.log.trim_telling(to, self.is_approximate, self.limit, &mut |ids| {
+                notes.iter_mut().for_each(|notes| notes.entries(&mut *ids));
+            })
+        };
         match self.references.unwrap_or_default() {
-            References::Keep => {
-                Trimmed { count: trim(stream, References::Keep), removal: Removal::default() }
-            }
+            References::Keep => Trimmed { count: trim(stream), ..Trimmed::default() },
             References::Delete => {
                 // What goes is the beginning of the stream.
                 let ids = stream.log.range(StreamId::MIN, StreamId::MAX).map(|entry| entry.id);
@@ -198,27 +200,36 @@ impl<'a> Options<'a> {
                     true => may_go(to, stream, ids).enumerate().filter(|(_, id)| is_awaited(*id)).collect(),
                     false => Vec::new(),
                 };
-                let (count, mut removal) = (trim(stream, References::Keep), Removal::default());
+                let (count, mut removal) = (trim(stream), Removal::default());
                 let gone = awaited.iter().take_while(|(i, _)| *i < count);
                 gone.for_each(|(_, id)| removal.acknowledge_everywhere(stream, *id));
-                Trimmed { count, removal }
+                Trimmed { count, removal, has_new_tombstone: false }
             }
             References::Acknowledged => {
                 // Behind that id every entry is still to be read by a group.
                 let read = stream.groups().map(|(_, group)| group.last_id).min().unwrap_or(StreamId::MAX);
                 let ids = stream.log.range(StreamId::MIN, read).map(|entry| entry.id);
-                let free = ids.filter(|id| !stream.is_referenced(*id));
+                let marks = notes.as_ref().map_or(Marks::ALL, |notes| notes.read_by_all(stream));
+                let is_unread = |id| !marks.covers(id);
+                let free = ids.filter(|id| !stream.is_referenced(*id) && !is_unread(*id));
                 let free: Vec<StreamId> = may_go(to, stream, free).collect();
-                let (count, mut removal) = (trim(stream, References::Acknowledged), Removal::default());
+                let count = stream.trim_acknowledged(to, self.is_approximate, self.limit, &is_unread);
+                let mut removal = Removal::default();
+                notes.iter_mut().for_each(|notes| notes.entries(free[..count].iter().copied()));
                 let has_stayed = |last: &StreamId| !stream.log.is_empty() && stream.log.first_id() < *last;
                 if free[..count].last().is_some_and(has_stayed) {
                     removal.note_deleted(free[..count].iter().copied());
-                    // Replicas get XDEL, which leaves a tombstone. XSETID cannot set that back to 0-0, so all take the lowest id.
-                    stream.log.max_deleted_id = stream.log.max_deleted_id.max(StreamId::new(0, 1));
+                    leave_tombstone(&mut stream.log);
                 }
-                Trimmed { count, removal }
+                Trimmed { count, removal, has_new_tombstone: false }
             }
         }
+    }
+
+    /// What other regions are to be told of the command, if there are any.
+    #[inline]
+    fn notes(&self, cx: &mut Cx<'a, '_>) -> Result<Option<StreamNotes<'a>>, Error> {
+        StreamNotes::of_removal(cx.keys, cx.args[1], self.references.unwrap_or_default())
     }
 
     /// Whether the options as they came would do something else elsewhere, or nothing in an older version.
@@ -228,16 +239,20 @@ impl<'a> Options<'a> {
 
     /// Replays what was done. `id`: of the entry that was added.
     fn replay_exactly(&self, cx: &mut Cx, id: Option<StreamId>, trimmed: &Trimmed) -> Result<(), Error> {
-        let key = cx.args[1];
+        let (key, is_in_region) = (cx.args[1], cx.keys.regions.is_some());
         let Some(log) = held::<Stream>(cx.keys, key)?.map(|stream| &stream.log) else { return Ok(()) };
-        let exact_trim = self.exact_trim(cx.args, log, trimmed);
+        let mut exact_trim = self.exact_trim(cx.args, log, trimmed);
+        if is_in_region {
+            // Redis ends a trim by MINID at a deleted entry with a greater id, and a late entry stands behind such ones there.
+            exact_trim = exact_trim.map(|_| (&b"MAXLEN"[..], log.len().to_string().into_bytes()));
+        }
         let (last, added, tombstone) =
             (log.last_id.text(), log.entries_added.to_string(), log.max_deleted_id);
         if id.is_some() || exact_trim.is_some() {
             self.replay(cx, exact_trim, id.map(StreamId::text).as_deref());
         }
         trimmed.removal.replay(cx);
-        if trimmed.removal.has_deleted() {
+        if trimmed.removal.has_deleted() || trimmed.has_new_tombstone {
             // Trimming leaves no tombstones, as XDEL does.
             let tombstone = tombstone.text();
             let head = [b"XSETID".as_slice(), key, &last, b"ENTRIESADDED", added.as_bytes()];
@@ -287,6 +302,16 @@ struct Trimmed {
     count: usize,
     /// What is to be replayed beside a trim, or instead of one.
     removal: Removal,
+    /// See [`leave_tombstone`].
+    has_new_tombstone: bool,
+}
+
+/// For a stream whose replicas get XDEL for entries that do not count as deleted. XSETID cannot set the tombstone back to 0-0, so all
+/// take the lowest id. False: it has one already.
+fn leave_tombstone(log: &mut Log) -> bool {
+    let has_none = log.max_deleted_id == StreamId::MIN;
+    log.max_deleted_id = log.max_deleted_id.max(StreamId::new(0, 1));
+    has_none
 }
 
 fn is_any_awaited(stream: &Stream) -> bool {
@@ -319,6 +344,10 @@ fn xadd(cx: &mut Cx) -> Result<(), Error> {
     if new_id == NewId::Exact(StreamId::MIN) {
         return Err(Error::text("ERR The ID specified in XADD must be greater than 0-0"));
     }
+    if cx.keys.regions.is_some() && matches!(new_id, NewId::Exact(_)) && !cx.settings.is_region_stream_id_free
+    {
+        return Err(Error::text("ERR With regions the server chooses the end of an id; use * or ms-*"));
+    }
     if pairs.iter().map(|p| p.len()).sum::<usize>() > ENTRY_BYTES_MAX {
         return Err(Error::text("ERR Elements are too large to be stored"));
     }
@@ -335,21 +364,28 @@ fn xadd(cx: &mut Cx) -> Result<(), Error> {
     }
     let (now_ms, thresholds) = (cx.keys.now_ms.max(0) as u64, &cx.settings.thresholds);
     let new = cx.settings.stream_idmp;
+    let mut notes = options.notes(cx)?;
     // A new stream takes any id but 0-0, so no error leaves an empty one behind.
     let (id, trimmed) = cx.keys.update_or_new(key, |stream: &mut Stream| {
-        let id = choose_id(&stream.log, new_id, now_ms)?;
+        let id = choose_id(&stream.log, new_id, now_ms, notes.as_ref())?;
         stream.log.append(id, pairs, thresholds);
         if let Some((producer, name)) = message {
             produce::producers_of(stream, new).note(producer, name, id, now_ms as i64);
         }
-        Ok((id, options.trim(stream)))
+        let Some(notes) = &mut notes else { return Ok((id, options.trim(stream, None))) };
+        notes.added(id);
+        // Replicas get XDEL for the entries behind one that comes late.
+        let has_new_tombstone = notes.has_other_writers() && leave_tombstone(&mut stream.log);
+        Ok((id, Trimmed { has_new_tombstone, ..options.trim(stream, Some(notes)) }))
     })??;
+    let is_rewritten = options.is_rewritten() || notes.is_some();
+    trimmed.removal.tell(cx.keys, notes);
     cx.keys.changed(key, notify::STREAM, "xadd");
     if trimmed.count > 0 {
         cx.keys.event(key, notify::STREAM, "xtrim");
     }
     let is_chosen_here = !matches!(new_id, NewId::Exact(_));
-    if is_chosen_here || options.is_rewritten() {
+    if is_chosen_here || is_rewritten {
         options.replay_exactly(cx, Some(id), &trimmed)?;
     }
     if let Some((producer, name)) = message {
@@ -359,7 +395,7 @@ fn xadd(cx: &mut Cx) -> Result<(), Error> {
     Ok(())
 }
 
-fn choose_id(log: &Log, new_id: NewId, now_ms: u64) -> Result<StreamId, Error> {
+fn choose_id(log: &Log, new_id: NewId, now_ms: u64, notes: Option<&StreamNotes>) -> Result<StreamId, Error> {
     const TOO_SMALL: Error =
         Error::text("ERR The ID specified in XADD is equal or smaller than the target stream top item");
     let last = log.last_id;
@@ -374,16 +410,25 @@ fn choose_id(log: &Log, new_id: NewId, now_ms: u64) -> Result<StreamId, Error> {
         NewId::In(ms) => Some(StreamId::new(ms, 0)),
         NewId::Next => log.next_id(now_ms),
     };
+    let id = match (notes, new_id) {
+        (None, _) | (_, NewId::Exact(_)) => id,
+        (Some(notes), NewId::In(ms)) => id.and_then(|id| notes.own_id_from(id)).filter(|id| id.ms == ms),
+        (Some(notes), NewId::Next) => id.and_then(|id| notes.own_id_from(id)),
+    };
     id.filter(|id| *id > last).ok_or(TOO_SMALL)
 }
 
 fn xtrim(cx: &mut Cx) -> Result<(), Error> {
     let options = Options::parse(cx, false)?;
     let key = cx.args[1];
-    let trimmed = cx.keys.update(key, |stream: &mut Stream| options.trim(stream))?.unwrap_or_default();
+    let mut notes = options.notes(cx)?;
+    let trimmed =
+        cx.keys.update(key, |stream: &mut Stream| options.trim(stream, notes.as_mut()))?.unwrap_or_default();
     if trimmed.count > 0 {
+        let is_rewritten = options.is_rewritten() || notes.is_some();
+        trimmed.removal.tell(cx.keys, notes);
         crate::commands::collection::changed(cx.keys, key, notify::STREAM, "xtrim", trimmed.count);
-        if options.is_rewritten() {
+        if is_rewritten {
             options.replay_exactly(cx, None, &trimmed)?;
         }
     }

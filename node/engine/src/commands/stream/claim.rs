@@ -10,6 +10,7 @@ use super::{
 use crate::Error;
 use crate::commands::collection::held;
 use crate::execute::command_context::Cx;
+use crate::regions::StreamNotes;
 use crate::spec::{Arg, Command, Handler, KeySpec, flag, key};
 use crate::text::number::parse_i64;
 use proto::resp::Reply;
@@ -275,8 +276,15 @@ impl<'a> Claims<'a> {
     }
 
     /// Says and replays what was done.
-    fn finish(self, cx: &mut Cx, key: &[u8], group: &[u8]) {
+    fn finish(self, cx: &mut Cx, key: &[u8], group: &[u8], notes: Option<StreamNotes>) {
         cx.replay_nothing();
+        if let Some(mut notes) = notes {
+            if self.is_created {
+                notes.consumer(group, self.consumer);
+            }
+            notes.pending(group, self.replayed.iter().map(|claim| claim.id));
+            notes.end(cx.keys);
+        }
         if self.is_created {
             group_changed(cx.keys, key, "xgroup-createconsumer");
         }
@@ -363,11 +371,15 @@ fn xclaim(cx: &mut Cx) -> Result<(), Error> {
     check_repeated_ids(cx, key, &o)?;
     let mut claims = Claims::new(cx.args[3], cx.keys.now_ms);
     (claims.is_justid, claims.delivered_ms, claims.deliveries) = (o.is_justid, o.delivered_ms, o.deliveries);
+    let mut notes = StreamNotes::of_group(cx.keys, key, name)?;
     let out = &mut *cx.out;
     let moved = cx.keys.update(key, |stream: &mut Stream| {
         stream.with_group(name, |log, group| {
             let is_moved = o.last_id > group.last_id;
             group.last_id = group.last_id.max(o.last_id);
+            if let Some(notes) = notes.as_mut().filter(|_| is_moved) {
+                notes.skipped(name, group);
+            }
             claim_all(out, log, group, &o, &mut claims);
             is_moved.then_some((group.last_id, group.entries_read))
         })
@@ -378,7 +390,7 @@ fn xclaim(cx: &mut Cx) -> Result<(), Error> {
         replay_position(cx, key, name, last_id, entries_read);
         cx.keys.effects.dirty += 1;
     }
-    claims.finish(cx, key, name);
+    claims.finish(cx, key, name, notes);
     Ok(())
 }
 
@@ -462,6 +474,7 @@ fn xautoclaim(cx: &mut Cx) -> Result<(), Error> {
     let mut claims = Claims::new(cx.args[3], cx.keys.now_ms);
     claims.is_justid = o.is_justid;
     let mut found = Reply::new(cx.out.is_resp3());
+    let notes = StreamNotes::of_entries(cx.keys, key)?;
     let passed = cx.keys.update(key, |stream: &mut Stream| {
         stream.with_group(name, |log, group| auto_claim(&mut found, log, group, &o, &mut claims))
     })?;
@@ -472,7 +485,7 @@ fn xautoclaim(cx: &mut Cx) -> Result<(), Error> {
     cx.out.raw(found.as_bytes());
     cx.out.array(gone.len());
     gone.iter().for_each(|id| reply_id(cx.out, *id));
-    claims.finish(cx, key, name);
+    claims.finish(cx, key, name, notes);
     Ok(())
 }
 

@@ -6,6 +6,7 @@ use crate::Error;
 use crate::commands::collection::{changed, held};
 use crate::execute::command_context::Cx;
 use crate::keys::Keys;
+use crate::regions::{Marks, StreamNotes};
 use crate::settings::notify;
 use crate::spec::{Arg, Command, Handler, KeySpec, flag, key};
 use crate::text::number::parse_i64;
@@ -29,13 +30,15 @@ fn xdel(cx: &mut Cx) -> Result<(), Error> {
         cx.out.int(0);
         return Ok(());
     }
-    let ids = parse_ids(cx, 2)?;
-    let deleted = cx
-        .keys
-        .update(key, |stream: &mut Stream| ids.iter().filter(|id| stream.log.delete(**id)).count())?
-        .unwrap_or(0);
-    said_deleted(cx.keys, key, deleted);
-    cx.out.int(deleted as i64);
+    let mut ids = parse_ids(cx, 2)?;
+    let notes = StreamNotes::of_entries(cx.keys, key)?;
+    cx.keys.update(key, |stream: &mut Stream| ids.retain(|id| stream.log.delete(*id)))?;
+    if let Some(mut notes) = notes.filter(|_| !ids.is_empty()) {
+        notes.entries(ids.iter().copied());
+        notes.end(cx.keys);
+    }
+    said_deleted(cx.keys, key, ids.len());
+    cx.out.int(ids.len() as i64);
     Ok(())
 }
 
@@ -104,15 +107,18 @@ pub(crate) enum Fate {
     Referenced = 2,
 }
 
-/// Deletes an entry as asked. The second half: whether it was there.
+/// Deletes an entry as asked. `read`: what no group has still to get from another region. The second half: whether it was there.
 pub(super) fn delete_entry(
     stream: &mut Stream,
     id: StreamId,
     references: References,
+    read: Option<&Marks>,
     removal: &mut Removal,
 ) -> (Fate, bool) {
     match references {
-        References::Acknowledged if stream.is_referenced(id) => return (Fate::Referenced, false),
+        References::Acknowledged if stream.is_referenced(id) || read.is_some_and(|read| !read.covers(id)) => {
+            return (Fate::Referenced, false);
+        }
         References::Delete => removal.acknowledge_everywhere(stream, id),
         _ => {}
     }
@@ -135,10 +141,12 @@ fn xdelex(cx: &mut Cx) -> Result<(), Error> {
     let key = cx.args[1];
     let deletion = Deletion::parse(cx, 2)?;
     let mut removal = Removal::default();
+    let notes = StreamNotes::of_removal(cx.keys, key, deletion.references)?;
     let fates = cx.keys.update(key, |stream: &mut Stream| {
+        let read = notes.as_ref().map(|notes| notes.read_by_all(stream));
         let each = |id: &StreamId| {
             if stream.log.contains(*id) {
-                delete_entry(stream, *id, deletion.references, &mut removal).0
+                delete_entry(stream, *id, deletion.references, read.as_ref(), &mut removal).0
             } else {
                 Fate::NotThere
             }
@@ -146,6 +154,7 @@ fn xdelex(cx: &mut Cx) -> Result<(), Error> {
         deletion.ids.iter().map(each).collect::<Vec<Fate>>()
     })?;
     let fates = fates.unwrap_or_else(|| vec![Fate::NotThere; deletion.ids.len()]);
+    removal.tell(cx.keys, notes.filter(|_| removal.has_deleted()));
     said_deleted(cx.keys, key, fates.iter().filter(|fate| **fate == Fate::Deleted).count());
     cx.replay_nothing();
     removal.replay(cx);
@@ -205,6 +214,7 @@ fn xsetid(cx: &mut Cx) -> Result<(), Error> {
             "ERR The entries_added specified in XSETID is smaller than the target stream length",
         ));
     }
+    let notes = StreamNotes::of_entries(cx.keys, key)?;
     cx.keys.update(key, |stream: &mut Stream| {
         let log = &mut stream.log;
         log.last_id = id;
@@ -213,6 +223,9 @@ fn xsetid(cx: &mut Cx) -> Result<(), Error> {
             log.max_deleted_id = max_deleted;
         }
     })?;
+    if let Some(notes) = notes {
+        notes.end_with_new_counters(cx.keys);
+    }
     super::group_changed(cx.keys, key, "xsetid");
     cx.out.ok();
     Ok(())

@@ -6,6 +6,7 @@ use super::{BASE, group_changed, no_group_of_key, parse_id, parse_id_or_edge, pa
 use crate::Error;
 use crate::commands::collection::held;
 use crate::execute::command_context::Cx;
+use crate::regions::StreamNotes;
 use crate::settings::notify;
 use crate::spec::{Arg, Command, Handler, KeySpec, flag, key};
 use storage::value::stream::Group;
@@ -172,12 +173,16 @@ fn create(cx: &mut Cx) -> Result<(), Error> {
         return Err(wrong_subcommand(cx));
     }
     let id = if cx.args[4] == b"$" { None } else { Some(parse_id(cx.args[4], 0)?) };
+    let notes = StreamNotes::of_group(cx.keys, key, name)?;
     let is_added = cx.keys.update_or_new(key, |stream: &mut Stream| {
         let group = Group::new(id.unwrap_or(stream.log.last_id), options.entries_read);
         stream.add_group(name, group)
     })?;
     if !is_added {
         return Err(Error::text("BUSYGROUP Consumer Group name already exists"));
+    }
+    if let Some(notes) = notes {
+        notes.end_with_new_position(cx.keys, name, id.is_none());
     }
     if is_there {
         group_changed(cx.keys, key, "xgroup-create");
@@ -196,12 +201,16 @@ fn setid(cx: &mut Cx) -> Result<(), Error> {
     }
     let (key, name) = (cx.args[2], cx.args[3]);
     let id = if cx.args[4] == b"$" { None } else { Some(parse_id_or_edge(cx.args[4], 0)?) };
+    let notes = StreamNotes::of_group(cx.keys, key, name)?;
     cx.keys.update(key, |stream: &mut Stream| {
         stream.with_group(name, |log, group| {
             group.last_id = id.unwrap_or(log.last_id);
             group.entries_read = options.entries_read;
         })
     })?;
+    if let Some(notes) = notes {
+        notes.end_with_new_position(cx.keys, name, id.is_none());
+    }
     group_changed(cx.keys, key, "xgroup-setid");
     cx.out.ok();
     Ok(())
@@ -211,9 +220,14 @@ fn destroy(cx: &mut Cx) -> Result<(), Error> {
     const FREED_HERE_MAX: usize = 64 * 1024; // bytes, as for values
     stream_of(cx)?;
     let (key, name) = (cx.args[2], cx.args[3]);
+    let notes = StreamNotes::of_group(cx.keys, key, name)?;
     let group = cx.keys.update(key, |stream: &mut Stream| stream.remove_group(name))?.flatten();
     cx.out.int(group.is_some() as i64);
     let Some(group) = group else { return Ok(()) };
+    if let Some(mut notes) = notes {
+        notes.destroyed(name, &group);
+        notes.end(cx.keys);
+    }
     if group.heap_bytes() > FREED_HERE_MAX {
         cx.keys.effects.garbage.push(Box::new(group));
     }
@@ -226,11 +240,16 @@ fn destroy(cx: &mut Cx) -> Result<(), Error> {
 fn createconsumer(cx: &mut Cx) -> Result<(), Error> {
     need_group(cx)?;
     let (key, name, consumer, now_ms) = (cx.args[2], cx.args[3], cx.args[4], cx.keys.now_ms);
+    let notes = StreamNotes::of_entries(cx.keys, key)?;
     let created = cx.keys.update(key, |stream: &mut Stream| {
         stream.with_group(name, |_, group| group.add_consumer(consumer, now_ms).is_some())
     })?;
     let is_created = created.flatten() == Some(true);
     if is_created {
+        if let Some(mut notes) = notes {
+            notes.consumer(name, consumer);
+            notes.end(cx.keys);
+        }
         group_changed(cx.keys, key, "xgroup-createconsumer");
     }
     cx.out.int(is_created as i64);
@@ -240,11 +259,19 @@ fn createconsumer(cx: &mut Cx) -> Result<(), Error> {
 fn delconsumer(cx: &mut Cx) -> Result<(), Error> {
     need_group(cx)?;
     let (key, name, consumer) = (cx.args[2], cx.args[3], cx.args[4]);
+    let mut notes = StreamNotes::of_entries(cx.keys, key)?;
     let removed = cx.keys.update(key, |stream: &mut Stream| {
-        stream.with_group(name, |_, group| group.remove_consumer(consumer))
+        stream.with_group(name, |_, group| {
+            if let Some(notes) = &mut notes {
+                notes.pending(name, group.by_id(group.find(consumer)?).pending_from(StreamId::MIN));
+                notes.consumer(name, consumer);
+            }
+            group.remove_consumer(consumer)
+        })
     })?;
     let pending = removed.flatten().flatten();
     if pending.is_some() {
+        notes.into_iter().for_each(|notes| notes.end(cx.keys));
         group_changed(cx.keys, key, "xgroup-delconsumer");
     }
     cx.out.int(pending.unwrap_or(0) as i64);
@@ -268,11 +295,16 @@ fn xack(cx: &mut Cx) -> Result<(), Error> {
         cx.out.int(0);
         return Ok(());
     }
-    let ids = parse_ids(cx, 3)?;
-    let acknowledged = cx.keys.update(key, |stream: &mut Stream| {
-        stream.with_group(name, |_, group| ids.iter().filter(|id| group.acknowledge(**id)).count())
+    let mut ids = parse_ids(cx, 3)?;
+    let notes = StreamNotes::of_entries(cx.keys, key)?;
+    cx.keys.update(key, |stream: &mut Stream| {
+        stream.with_group(name, |_, group| ids.retain(|id| group.acknowledge(*id)))
     })?;
-    let acknowledged = acknowledged.flatten().unwrap_or(0);
+    let acknowledged = ids.len();
+    if let Some(mut notes) = notes.filter(|_| acknowledged > 0) {
+        notes.pending(name, ids);
+        notes.end(cx.keys);
+    }
     // Redis: no event, and no matter for WATCH.
     cx.keys.effects.dirty += acknowledged as u64;
     cx.out.int(acknowledged as i64);
@@ -303,12 +335,15 @@ fn xackdel(cx: &mut Cx) -> Result<(), Error> {
         return Ok(());
     }
     let (mut deleted, mut removal) = (0, Removal::default());
+    let notes = StreamNotes::of_removal(cx.keys, key, deletion.references)?;
     let fates = cx.keys.update(key, |stream: &mut Stream| {
+        let read = notes.as_ref().map(|notes| notes.read_by_all(stream));
         let mut each = |id: &StreamId| {
             if !removal.acknowledge(stream, name, *id) {
                 return Fate::NotThere;
             }
-            let (fate, was_there) = delete_entry(stream, *id, deletion.references, &mut removal);
+            let (fate, was_there) =
+                delete_entry(stream, *id, deletion.references, read.as_ref(), &mut removal);
             deleted += was_there as usize;
             fate
         };
@@ -318,6 +353,7 @@ fn xackdel(cx: &mut Cx) -> Result<(), Error> {
     said_deleted(cx.keys, key, deleted);
     let acknowledged = fates.iter().filter(|fate| **fate != Fate::NotThere).count();
     cx.keys.effects.dirty += acknowledged as u64;
+    removal.tell(cx.keys, notes.filter(|_| acknowledged > 0));
     cx.replay_nothing();
     removal.replay(cx);
     reply_fates(cx, &fates);

@@ -89,6 +89,11 @@ pub(super) fn is_sent_again(cx: &mut Cx, producer: &[u8], name: &[u8], id: NewId
     Ok(true)
 }
 
+/// What a stream remembers of producers is no item, so other regions are told nothing.
+fn stays_in_region(cx: &mut Cx, key: &[u8]) {
+    cx.keys.note_written(key, None::<&[u8]>);
+}
+
 pub const XCFGSET: Command = Command {
     name: "xcfgset",
     summary: "Sets for how long and how many messages of each producer a stream remembers.",
@@ -138,6 +143,7 @@ fn xcfgset(cx: &mut Cx) -> Result<(), Error> {
         let duration_s = duration_s.map_or(producers.duration_s, |s| s as u32);
         producers.configure(duration_s, names_max.map_or(producers.names_max, |n| n as usize))
     })?;
+    stays_in_region(cx, key);
     // Redis: no event, and no matter for WATCH.
     cx.keys.effects.dirty += u64::from(is_new == Some(true));
     cx.out.ok();
@@ -179,6 +185,7 @@ fn xidmprecord(cx: &mut Cx) -> Result<(), Error> {
         }
         before
     })?;
+    stays_in_region(cx, key);
     match noted.flatten() {
         None => cx.keys.effects.dirty += 1,
         Some(before) if before == id => {}

@@ -14,6 +14,7 @@ use crate::Error;
 use crate::commands::collection::{at_least, held};
 use crate::execute::command_context::{Cx, Waiting};
 use crate::keys::waiters::{Nothing, WaitRequest};
+use crate::regions::StreamNotes;
 use crate::spec::{Arg, Begin, Command, Find, Handler, KeySpec, flag, key};
 use crate::text::number::parse_i64;
 use proto::resp::Reply;
@@ -425,9 +426,11 @@ fn xreadgroup(cx: &mut Cx) -> Result<(), Error> {
         if budget.is_spent() {
             break;
         }
+        let notes = StreamNotes::of_group(cx.keys, key, group)?;
         let Some(stream) = held::<Stream>(cx.keys, key)? else { continue };
         let last = stream.group(group).map_or(StreamId::MAX, |g| g.last_id);
-        let has_new = stream.log.top_id().is_some_and(|top| top > last);
+        let has_new = stream.log.top_id().is_some_and(|top| top > last)
+            || notes.as_ref().is_some_and(|notes| notes.late(group, &stream.log).next().is_some());
         if want == Want::New && !has_new {
             match request.claim_ms.map(|min_idle_ms| idle_in(cx, key, group, min_idle_ms)).transpose()? {
                 Some(0) => {}
@@ -439,7 +442,7 @@ fn xreadgroup(cx: &mut Cx) -> Result<(), Error> {
             }
         }
         answer.stream(cx.out, key);
-        if !read_for(cx, key, group, consumer, want, &request, &mut budget)? {
+        if !read_for(cx, key, (group, consumer), want, &request, &mut budget, notes)? {
             answer.forget_stream(cx.out);
         }
     }
@@ -511,16 +514,17 @@ struct Delivered {
 fn read_for(
     cx: &mut Cx,
     key: &[u8],
-    group: &[u8],
-    consumer: &[u8],
+    (group, consumer): (&[u8], &[u8]),
     want: Want,
     request: &Request,
     budget: &mut Budget,
+    mut notes: Option<StreamNotes>,
 ) -> Result<bool, Error> {
     let (out, now_ms) = (&mut *cx.out, cx.keys.now_ms);
     let (mut is_any, mut delivered, mut new) = (true, Vec::new(), 0);
+    let (name, mut last_new) = (group, None);
     let effects = cx.keys.update(key, |stream: &mut Stream| {
-        stream.with_group(group, |log, group| {
+        stream.with_group(name, |log, group| {
             let found = group.find(consumer);
             let owner = found.or_else(|| group.add_consumer(consumer, now_ms)).expect("found or added");
             group.by_id_mut(owner).seen_ms = now_ms;
@@ -530,7 +534,11 @@ fn read_for(
                     let mut reading =
                         Reading { out, log, group, owner, now_ms, budget, delivered: &mut delivered };
                     let claimed = request.claim_ms.map_or(0, |ms| reading.claim(ms, request.count()));
-                    new = reading.read_new(request, request.count() - claimed);
+                    let count = request.count() - claimed;
+                    (new, last_new) = match &notes {
+                        None => reading.read_new(request, count, std::iter::empty()),
+                        Some(notes) => reading.read_new(request, count, notes.late(name, log)),
+                    };
                     is_any = claimed + new > 0;
                     out.array_at(mark, claimed + new);
                     group.by_id_mut(owner).active_ms = now_ms;
@@ -539,11 +547,19 @@ fn read_for(
                     is_any = read_history(out, log, group, owner, now_ms, after, request.count(), budget);
                 }
             }
+            if let Some(notes) = &mut notes {
+                if found.is_none() {
+                    notes.consumer(name, consumer);
+                }
+                notes.pending(name, delivered.iter().map(|delivered| delivered.id));
+                last_new.into_iter().for_each(|id| notes.has_read(name, group, log, id));
+            }
             let (last_id, entries_read) = (group.last_id, group.entries_read);
             Effects { is_created: found.is_none(), delivered, new, last_id, entries_read }
         })
     })?;
     let effects = effects.flatten().expect("the group was there");
+    notes.into_iter().for_each(|notes| notes.end(cx.keys));
     cx.keys.effects.dirty += 1;
     if effects.is_created {
         group_changed(cx.keys, key, "xgroup-createconsumer");
@@ -573,7 +589,7 @@ struct Reading<'r, 's> {
     delivered: &'r mut Vec<Delivered>,
 }
 
-impl Reading<'_, '_> {
+impl<'s> Reading<'_, 's> {
     /// Takes over at most `count` entries that have been idle for long enough; returns how many.
     fn claim(&mut self, min_idle_ms: i64, count: usize) -> usize {
         let until_ms = self.now_ms.saturating_sub(min_idle_ms);
@@ -593,23 +609,32 @@ impl Reading<'_, '_> {
         claimed
     }
 
-    /// Delivers at most `count` entries that the group has not got; returns how many.
-    fn read_new(&mut self, request: &Request, count: usize) -> usize {
-        let Some(from) = self.group.last_id.next() else { return 0 };
-        let mut new = 0;
-        for entry in self.log.range(from, StreamId::MAX).take(count) {
+    /// Delivers at most `count` entries that the group has not got; returns how many, and the last one.
+    /// `late`: those that have come from another region when the group had passed their place.
+    fn read_new(
+        &mut self,
+        request: &Request,
+        count: usize,
+        late: impl Iterator<Item = Entry<'s>>,
+    ) -> (usize, Option<StreamId>) {
+        let (log, mut new, mut last) = (self.log, 0, None);
+        let ahead = self.group.last_id.next().into_iter().flat_map(|from| log.range(from, StreamId::MAX));
+        for entry in late.chain(ahead).take(count) {
             let id = entry.id;
             if !self.reply_entry(entry, request.claim_ms.map(|_| (0, 0))) {
                 break;
             }
+            if id <= self.group.last_id {
+                self.group.entries_read = self.group.entries_read.map(|read| read.saturating_add(1));
+            }
             self.group.advance(self.log, id);
-            new += 1;
+            (new, last) = (new + 1, Some(id));
             if !request.is_noack {
                 // It may have an owner already: SETID sets groups back.
                 self.assign(id, 1);
             }
         }
-        new
+        (new, last)
     }
 
     fn reply(&mut self, id: StreamId, delivery: Option<(i64, u64)>) -> bool {

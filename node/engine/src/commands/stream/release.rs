@@ -6,6 +6,7 @@ use super::{BASE, no_group, parse_id};
 use crate::Error;
 use crate::commands::collection::held;
 use crate::execute::command_context::Cx;
+use crate::regions::StreamNotes;
 use crate::spec::{Arg, Command, Handler, KeySpec, flag, key};
 use crate::text::number::parse_i64;
 use storage::value::stream::{DELIVERIES_MAX, Group, Log, Pending};
@@ -117,6 +118,7 @@ fn xnack(cx: &mut Cx) -> Result<(), Error> {
     let stream = held::<Stream>(cx.keys, key)?;
     stream.and_then(|s| s.group(name)).ok_or_else(|| no_group(key, name, ""))?;
     let options = Options::parse(cx)?;
+    let notes = StreamNotes::of_entries(cx.keys, key)?;
     let released = cx.keys.update(key, |stream: &mut Stream| {
         stream.with_group(name, |log, group| {
             let mut release = |id: &StreamId| {
@@ -131,6 +133,10 @@ fn xnack(cx: &mut Cx) -> Result<(), Error> {
     cx.out.int(released.len() as i64);
     if released.is_empty() {
         return Ok(());
+    }
+    if let Some(mut notes) = notes {
+        notes.pending(name, released.iter().map(|(id, _)| *id));
+        notes.end(cx.keys);
     }
     // Redis: no event, and no matter for WATCH.
     cx.keys.effects.dirty += released.len() as u64;

@@ -3,6 +3,8 @@
 //! Redis 7.0 has neither XDELEX and XACKDEL nor trims that look at references. Its replicas get XACK and XDEL instead.
 
 use crate::execute::command_context::Cx;
+use crate::keys::Keys;
+use crate::regions::StreamNotes;
 use std::collections::BTreeMap;
 use storage::{Stream, StreamId};
 
@@ -48,6 +50,15 @@ impl Removal {
 
     pub fn has_deleted(&self) -> bool {
         !self.deleted.is_empty()
+    }
+
+    /// Ends the notes of a command with these changes.
+    #[inline]
+    pub fn tell(&self, keys: &mut Keys<'_>, notes: Option<StreamNotes>) {
+        let Some(mut notes) = notes else { return };
+        self.acknowledged.iter().for_each(|(group, ids)| notes.pending(group, ids.iter().copied()));
+        notes.entries(self.deleted.iter().copied());
+        notes.end(keys);
     }
 
     pub fn replay(&self, cx: &mut Cx) {

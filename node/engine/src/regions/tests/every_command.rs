@@ -30,6 +30,8 @@ fn every_write_reaches_the_other_region_and_the_replicas() {
     const LINES: usize = 60;
     let (table, mut changes) = (Runner::hot().engine.table, 0);
     let (mut world, mut plain) = (World::new(2), Runner::hot());
+    // The streams of `filled` have full ids.
+    world.runner(0).settings.is_region_stream_id_free = true;
     let writes = table.specs().iter().filter(|spec| spec.has(flag::WRITE | flag::MAY_REPLICATE));
     for spec in writes.filter(|spec| matches!(spec.command.run, Handler::Keys(_))) {
         let mut options = Vec::new();

@@ -2,6 +2,7 @@
 
 mod every_command;
 mod histories;
+mod streams;
 mod table;
 
 use super::send::{Progress, next_batch};

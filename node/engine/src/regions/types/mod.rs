@@ -6,6 +6,7 @@ mod hash;
 mod list;
 mod numbers;
 mod set;
+pub(super) mod stream;
 mod string;
 mod whole;
 mod zset;
@@ -76,7 +77,7 @@ pub(super) fn rule_of(kind: storage::Kind) -> &'static dyn Rule {
         Set => &set::Sets,
         ZSet => &zset::SortedSets,
         List => &list::Lists,
-        Stream => &whole::Whole(Stream),
+        Stream => &stream::Streams,
         Array => &whole::Whole(Array),
         Bloom => &whole::Whole(Bloom),
         Cuckoo => &whole::Whole(Cuckoo),
@@ -105,11 +106,13 @@ pub(super) struct Change<'a, 'g> {
     pub extras: &'a mut Extras,
     /// Changes of a list that are made, and not yet replayed.
     run: Option<list::Run>,
+    /// The same of a stream.
+    stream_run: Option<stream::Run>,
 }
 
 impl<'a, 'g> Change<'a, 'g> {
     pub fn new(keys: &'a mut Keys<'g>, extras: &'a mut Extras) -> Change<'a, 'g> {
-        Change { keys, extras, run: None }
+        Change { keys, extras, run: None, stream_run: None }
     }
 
     /// Adds a command for replicas and the log. To be called before the change that it stands for.
