@@ -35,6 +35,10 @@ impl RegionLedger {
     pub fn unsettled_keys(&self) -> BTreeSet<&[u8]> {
         self.records.after(0).map(|(_, record)| &*record.address.key).collect()
     }
+    /// The first name from `from` on of a live item that some region may still lack.
+    pub fn first_unsettled(&self, key: &[u8], kind: Kind, from: &[u8]) -> Option<&[u8]> {
+        self.records.first_live(&key.into(), kind, from)
+    }
     /// An estimate of its memory.
     pub fn bytes(&self) -> usize {
         self.records.bytes()

@@ -105,6 +105,20 @@ impl Records {
         all
     }
 
+    /// The first name from `from` on of a live item in the log.
+    pub fn first_live(&self, key: &Arc<[u8]>, kind: Kind, from: &[u8]) -> Option<&[u8]> {
+        let is_own = |address: &Address| {
+            address.key == *key && matches!(address.part, Part::Item(own, _) if own == kind)
+        };
+        let indexed = self.index.range(Address::item(key, kind, from)..);
+        let indexed = indexed.take_while(|(address, _)| is_own(address));
+        let mut indexed = indexed.filter_map(|(_, place)| self.log[self.count_before(*place)].record.as_ref());
+        let scanned = self.after(0).take_while(|_| self.index.is_empty()).map(|(_, record)| record);
+        let live = scanned.filter(|record| is_own(&record.address) && record.item.is_live());
+        let live = live.chain(indexed.find(|record| record.item.is_live()));
+        live.map(|record| record.address.name()).filter(|name| *name >= from).min()
+    }
+
     /// The records behind a place in the log, with their places.
     pub fn after(&self, place: u64) -> impl Iterator<Item = (u64, &Record)> {
         let rest = self.log.range(if place == 0 { 0 } else { self.count_before(place + 1) }..);

@@ -30,7 +30,7 @@ pub use home::Errand;
 pub use receive::{APPLY, CLOCK_ERROR};
 pub use slot_set::SlotSet;
 pub use state::{Ledgers, NotedConflict, Regions, Totals};
-pub(crate) use types::stream::{Marks, StreamNotes};
+pub(crate) use types::stream::{Marks, StreamNotes, settled_until};
 
 /// With regions there is one database.
 const DB: u16 = 0;

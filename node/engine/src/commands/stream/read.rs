@@ -5,6 +5,9 @@
 //!
 //! With CLAIM a consumer first gets what others have had for long, and then new entries. Nothing changes when an entry has
 //! been idle for long enough, so who waits for that runs the command again at the time when one will be.
+//!
+//! With regions XREAD takes SETTLED, and then ends before the first entry below which one may still arrive. An entry becomes settled
+//! without a change of its key, so who waits for that runs the command again from time to time too.
 
 use super::{
     BASE, Claim, group_changed, no_group, parse_id, replay_claim, replay_consumer, replay_position,
@@ -14,7 +17,7 @@ use crate::Error;
 use crate::commands::collection::{at_least, held};
 use crate::execute::command_context::{Cx, Waiting};
 use crate::keys::waiters::{Nothing, WaitRequest};
-use crate::regions::StreamNotes;
+use crate::regions::{StreamNotes, settled_until};
 use crate::spec::{Arg, Begin, Command, Find, Handler, KeySpec, flag, key};
 use crate::text::number::parse_i64;
 use proto::resp::Reply;
@@ -23,8 +26,16 @@ use storage::value::stream::{ConsumerId, Entry, Group, Log, Pending};
 use storage::{Stream, StreamId};
 
 /// Options before STREAMS and how many operands each has. The parsers below take exactly these.
-const OPTIONS: &[(&str, usize)] =
-    &[("BLOCK", 1), ("CLAIM", 1), ("COUNT", 1), ("GROUP", 2), ("MAXCOUNT", 1), ("MAXSIZE", 1), ("NOACK", 0)];
+const OPTIONS: &[(&str, usize)] = &[
+    ("BLOCK", 1),
+    ("CLAIM", 1),
+    ("COUNT", 1),
+    ("GROUP", 2),
+    ("MAXCOUNT", 1),
+    ("MAXSIZE", 1),
+    ("NOACK", 0),
+    ("SETTLED", 0),
+];
 
 const fn streams(start: i16) -> KeySpec {
     KeySpec {
@@ -86,6 +97,9 @@ pub const XREADGROUP: Command = Command {
 /// Entries of one stream that a client gets which waited without COUNT, as in Redis.
 const COUNT_AFTER_WAIT: usize = 1000;
 
+/// Time after which a client that waits with SETTLED looks again, in ms. Choice: below the round trip between two regions.
+const SETTLED_LOOK_MS: u64 = 50;
+
 /// The arguments of both commands.
 struct Request<'a> {
     /// `None`: do not wait.
@@ -102,6 +116,7 @@ struct Request<'a> {
     claim_ms: Option<i64>,
     group: Option<(&'a [u8], &'a [u8])>,
     is_noack: bool,
+    is_settled: bool,
     keys: &'a [&'a [u8]],
     ids: &'a [&'a [u8]],
 }
@@ -119,6 +134,7 @@ impl<'a> Request<'a> {
             claim_ms: None,
             group: None,
             is_noack: false,
+            is_settled: false,
             keys: &[],
             ids: &[],
         };
@@ -162,6 +178,8 @@ impl<'a> Request<'a> {
             } else if cx.is_word(i, "NOACK") {
                 only_of_groups("NOACK", is_group_command)?;
                 r.is_noack = true;
+            } else if cx.is_word(i, "SETTLED") && !is_group_command && cx.keys.regions.is_some() {
+                r.is_settled = true;
             } else {
                 return Err(Error::Syntax);
             }
@@ -329,6 +347,8 @@ fn xread(cx: &mut Cx) -> Result<(), Error> {
     for (key, text) in request.keys.iter().zip(request.ids) {
         let log = cx.keys.read_as::<Stream>(key)?.map(|stream| &stream.log);
         ids.push(match *text {
+            b"$" if request.is_settled => last_settled(cx, key)?,
+            b"+" if request.is_settled => last_settled(cx, key)?.prev().unwrap_or_default(),
             b"$" => log.map_or(StreamId::MIN, |log| log.last_id),
             // Redis 7.4: the last entry there is.
             b"+" => log.map_or(StreamId::MIN, |log| log.top_id().and_then(StreamId::prev).unwrap_or(log.last_id)),
@@ -347,12 +367,13 @@ fn xread(cx: &mut Cx) -> Result<(), Error> {
         if budget.is_spent() {
             break;
         }
+        let until = if request.is_settled { settled_until(cx.keys, key, *id) } else { StreamId::MAX };
         let Some(stream) = held::<Stream>(cx.keys, key)? else { continue };
         let from = id.next().filter(|_| stream.log.top_id().is_some_and(|top| top > *id));
         let Some(from) = from else { continue };
         answer.stream(cx.out, key);
         let (mark, mut n) = (cx.out.mark(), 0);
-        for entry in stream.log.range(from, StreamId::MAX).take(request.count()) {
+        for entry in stream.log.range(from, until).take(request.count()) {
             if !budget.write(cx.out, |out| reply_entry(out, entry)) {
                 break;
             }
@@ -365,9 +386,18 @@ fn xread(cx: &mut Cx) -> Result<(), Error> {
         }
     }
     if !answer.end(cx.out) {
-        request.wait(cx, Some(ids.iter().map(|id| id.text().to_vec()).collect()), None);
+        let look_ms = request.is_settled.then_some(SETTLED_LOOK_MS);
+        request.wait(cx, Some(ids.iter().map(|id| id.text().to_vec()).collect()), look_ms);
     }
     Ok(())
+}
+
+/// The last entry that XREAD with SETTLED would give; `0-0` where there is none.
+fn last_settled(cx: &mut Cx, key: &[u8]) -> Result<StreamId, Error> {
+    let until = settled_until(cx.keys, key, StreamId::MIN);
+    let last =
+        held::<Stream>(cx.keys, key)?.and_then(|stream| stream.log.range_rev(StreamId::MIN, until).next());
+    Ok(last.map_or(StreamId::MIN, |entry| entry.id))
 }
 
 /// A stream may stand in the reply as often as it is named.

@@ -5,7 +5,7 @@
 use super::super::types::rule_of;
 use super::super::values::Source;
 use super::{World, region};
-use crate::{Rng, Session};
+use crate::{Outcome, Rng, Session};
 use proto::Slot;
 use regions::{Cursor, Kind, RegionSet, SentItem};
 use std::collections::BTreeSet;
@@ -144,6 +144,27 @@ fn a_reader_that_waits_gets_a_late_entry() {
 }
 
 #[test]
+fn a_settled_read_ends_where_an_entry_may_still_arrive() {
+    let mut world = World::new(2);
+    world.say(0, "XADD s 1-* f a");
+    world.settle("");
+    world.say(1, "XADD s 2-* f b");
+    // So many that the ledger has an index.
+    (0..200).for_each(|_| _ = world.say(0, "XADD s 3-* f c"));
+    world.flow(0, 1);
+    for id in ["0", "+"] {
+        assert_eq!(words(&world.run(0, &format!("XREAD SETTLED STREAMS s {id}"))), "s 1-0 f a");
+    }
+    let (outcome, _) = world
+        .runner(0)
+        .answer(&Vec::from_iter("XREAD SETTLED BLOCK 0 STREAMS s $".split(' ').map(str::as_bytes)));
+    assert!(matches!(outcome, Outcome::Blocked(waiter) if waiter.runs_again));
+    world.settle("");
+    assert_eq!(words(&world.run(0, "XREAD SETTLED COUNT 2 STREAMS s 1-0")), "s 2-1 f b 3-0 f c");
+    assert_eq!(crate::testing::run(&["XREAD SETTLED STREAMS s 0"]), "-ERR syntax error\r\n");
+}
+
+#[test]
 fn a_key_that_is_named_twice_gives_each_entry_once() {
     let mut world = World::new(2);
     world.say(0, "XADD s 3-* f c; XGROUP CREATE s g 0; READ c >");
@@ -258,6 +279,8 @@ struct History {
     /// The words of the entries that nobody has removed, and of those that the group `g` has got.
     kept: BTreeSet<String>,
     delivered: BTreeSet<String>,
+    /// The last id that a reader with SETTLED has got in any region, and the words of all its entries.
+    settled: (String, BTreeSet<String>),
 }
 
 fn unique_words(reply: &str) -> BTreeSet<String> {
@@ -300,8 +323,16 @@ impl History {
         self.steps.push(format!("{line} in {at}: {reply}"));
     }
 
+    fn read_settled(&mut self, at: usize) {
+        let reply = self.world.runner(at).run(&format!("XREAD SETTLED STREAMS s {}", self.settled.0));
+        let is_id = |word: &&str| word.starts_with(|c: char| c.is_ascii_digit()) && word.contains('-');
+        self.settled.0 = reply.lines().rfind(is_id).unwrap_or(&self.settled.0).into();
+        self.settled.1.extend(unique_words(&reply));
+    }
+
     fn step(&mut self, commands: &[&str]) {
         let at = self.rng.below(3) as usize;
+        self.read_settled(at);
         let (to, records) = ((at + 1 + self.rng.below(2) as usize) % 3, 1 + self.rng.below(6));
         let step = match self.rng.below(100) {
             0..60 => {
@@ -350,6 +381,8 @@ impl History {
         let steps = self.steps.join("\n");
         assert_eq!(self.entries(at), self.kept, "{steps}");
         assert_eq!(self.kept.difference(&self.delivered).next(), None, "{steps}");
+        self.read_settled(at);
+        assert_eq!(self.kept.difference(&self.settled.1).next(), None, "{steps}");
         self.world.settle(&steps);
         assert_eq!(self.world.say((at + 1) % 3, "READ c >"), "", "{steps}");
     }
@@ -367,6 +400,7 @@ fn no_entry_is_lost_or_passed_over_in_any_history() {
             ids: vec!["1-1".into()],
             kept: BTreeSet::new(),
             delivered: BTreeSet::new(),
+            settled: ("0".into(), BTreeSet::new()),
         };
         history.run();
         assert_eq!(history.world.unsettled(), 0, "REGIONS_SEED={seed}");

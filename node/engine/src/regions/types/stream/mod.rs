@@ -20,11 +20,13 @@ mod name;
 mod notes;
 mod position;
 mod replay;
+mod settled;
 mod value;
 
 pub(crate) use notes::StreamNotes;
 pub(crate) use position::Marks;
 pub(super) use replay::Run;
+pub(crate) use settled::settled_until;
 
 use super::{Change, Item, Rule};
 use crate::Settings;
