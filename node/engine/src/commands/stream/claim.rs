@@ -384,7 +384,9 @@ fn xclaim(cx: &mut Cx) -> Result<(), Error> {
             is_moved.then_some((group.last_id, group.entries_read))
         })
     })?;
-    if let Some((last_id, entries_read)) = moved.flatten().flatten()
+    let moved = moved.flatten().flatten();
+    let notes = notes.filter(|_| moved.is_some() || !claims.replayed.is_empty());
+    if let Some((last_id, entries_read)) = moved
         && claims.replayed.is_empty()
     {
         replay_position(cx, key, name, last_id, entries_read);
@@ -485,6 +487,7 @@ fn xautoclaim(cx: &mut Cx) -> Result<(), Error> {
     cx.out.raw(found.as_bytes());
     cx.out.array(gone.len());
     gone.iter().for_each(|id| reply_id(cx.out, *id));
+    let notes = notes.filter(|_| !claims.replayed.is_empty());
     claims.finish(cx, key, name, notes);
     Ok(())
 }

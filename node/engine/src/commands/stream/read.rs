@@ -496,6 +496,8 @@ fn idle_in(cx: &mut Cx, key: &[u8], group: &[u8], min_idle_ms: i64) -> Result<u6
             group.deliveries().find(|(_, id)| log.contains(*id)).map(|(ms, _)| ms)
         })
     })?;
+    // It was opened for a change, and none of its items has changed.
+    cx.keys.note_written(key, None::<&[u8]>);
     let wait_ms = |ms: i64| (ms as u64).max(LOOK_MS);
     Ok(match first.flatten().flatten().map(|ms| ms.saturating_add(min_idle_ms).saturating_sub(now_ms)) {
         None => wait_ms(min_idle_ms),

@@ -174,6 +174,17 @@ fn a_key_that_is_named_twice_gives_each_entry_once() {
 }
 
 #[test]
+fn a_read_of_two_streams_leaves_the_one_alone_that_has_nothing() {
+    let mut world = World::new(2);
+    world.say(0, "XADD s 1-* f a; XGROUP CREATE s g $; XADD t 1-* f b; XGROUP CREATE t g 0");
+    world.settle("");
+    world.say(1, "DEL s");
+    assert_eq!(words(&world.run(0, "XREADGROUP GROUP g c CLAIM 9 STREAMS s t > >")), "t 1-0 f b :0 :0");
+    world.settle("");
+    assert_eq!(world.say(0, "EXISTS s"), ":0");
+}
+
+#[test]
 fn streams_that_are_older_than_their_regions_are_merged_too() {
     let mut world = World::new(2);
     for node in world.sites.iter_mut().flat_map(|site| [&mut site.primary, &mut site.replica]) {
@@ -296,7 +307,7 @@ impl History {
         match word {
             "G" => self.pick(&["g", "g", "h"]).into(),
             "C" => self.pick(&["c", "d"]).into(),
-            "I" => self.pick(&self.ids[self.ids.len().saturating_sub(8)..].to_vec()),
+            "I" => self.pick(&Vec::from_iter(self.ids.iter().rev().take(8).cloned())),
             "N" | "N-*" => word.replace('N', self.pick(&["1", "2", "5"])),
             "U" => format!("u.{}", self.steps.len()),
             word => word.into(),
