@@ -25,6 +25,8 @@
 //! | R16 | A slot's ledger and values change in one unit. The caller sees to that. |
 //! | R17 | A lost region stops holding the cut back when all others have passed on what they have of it. |
 //! | R18 | Two sketches that have not seen each other are united. The region that notices writes the union. |
+//! | R19 | Of items that cannot stand together, such as `a = 1` and `a.b = 2`, the later stays. The region that notices removes the other. |
+//! | R20 | An item that needs others beside it is removed where there are none. A region that has some writes it again. |
 //!
 //! Invariant: nothing here does I/O, reads a clock or draws a random number.
 
@@ -44,6 +46,7 @@ mod records;
 mod region;
 mod registry;
 mod send;
+mod shape;
 mod slot;
 mod stamp;
 mod tenure;
@@ -63,6 +66,6 @@ pub use send::{Batch, Cursor, Positions, SentItem};
 pub use slot::{Extras, SlotLedger};
 pub use stamp::Stamp;
 pub use tenure::Tenure;
-pub use values::{Kind, Values};
+pub use values::{Kind, Rivals, Values};
 pub use wire::{Damaged, WIRE_VERSION};
 pub use write::Write;

@@ -13,7 +13,7 @@ pub struct Received {
     pub conflicts: Vec<Conflict>,
     /// Items that had expired elsewhere and were written again here.
     pub revived: usize,
-    /// The merge has made writes of this region: revivals, unions, or the removal of a type that has lost.
+    /// The merge has made writes of this region: revivals, unions, or the removal of what has lost.
     pub has_written: bool,
 }
 
@@ -73,10 +73,10 @@ impl RegionLedger {
     }
 }
 
-struct Merge<'a> {
-    write: Write<'a>,
+pub(crate) struct Merge<'a> {
+    pub write: Write<'a>,
     senders_cut: Stamp,
-    received: Received,
+    pub received: Received,
 }
 
 impl Merge<'_> {
@@ -111,6 +111,7 @@ impl Merge<'_> {
         let mut own = self.write.ledger.state(address, self.write.values);
         let union = self.note_conflict(address, kind, &own, other);
         self.revive_if_prolonged(&address.key, kind, &mut own, other);
+        self.revive_if_attached(address, kind, &mut own, other);
         own.merge(other);
         if union.is_some() && union != own.value {
             let stamp = self.write.stamp();
@@ -176,9 +177,13 @@ impl Merge<'_> {
     }
 
     /// Puts states of one kind into the ledger and the keyspace.
-    fn show(&mut self, key: &Arc<[u8]>, kind: Kind, items: Vec<(Address, Item)>) {
+    fn show(&mut self, key: &Arc<[u8]>, kind: Kind, mut items: Vec<(Address, Item)>) {
+        let attached = self.take_attached(key, kind, &mut items);
         let newest = items.iter().filter(|(_, item)| item.is_live()).map(|(_, item)| item.newest()).max();
         let has_lost = newest.is_some_and(|newest| self.loses_to_other_kind(key, kind, newest));
+        if !has_lost && self.write.values.has_rivals(kind) {
+            return self.show_among_rivals(key, kind, items);
+        }
         for (address, item) in items {
             let shown = self.write.shown(kind, &item);
             self.write.ledger.change(address.clone(), |own| *own = item);
@@ -191,6 +196,7 @@ impl Merge<'_> {
                 None => {}
             }
         }
+        attached.into_iter().for_each(|attached| self.show_attached(key, kind, attached));
     }
 
     /// Whether the key has another kind that was written after `newest`. One that was written before is removed (R12).

@@ -11,6 +11,20 @@ pub enum Kind {
     Collection(u8),
 }
 
+/// The items that a value would have to give up for another (R19).
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Rivals {
+    /// Each before those that are within it.
+    Named(Vec<Vec<u8>>),
+    All,
+    /// The value is at a limit, so the new item is given up.
+    NoRoom,
+}
+
+impl Rivals {
+    pub const NONE: Rivals = Rivals::Named(Vec::new());
+}
+
 /// The keys of one slot, expired ones included. A key has one kind, and is there for as long as it has an item.
 pub trait Values {
     fn kind(&self, key: &[u8]) -> Option<Kind>;
@@ -35,6 +49,19 @@ pub trait Values {
     fn sum(&self, kind: Kind, written: Option<&[u8]>, added: Amount) -> Vec<u8>;
     /// A value with all elements of two, such as two HyperLogLogs: `later` itself if it has them. `None`: they are not of that sort.
     fn union(&self, _kind: Kind, _later: &[u8], _earlier: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
+
+    /// Whether [`Values::rivals`] is to be asked before an item of this kind is set.
+    fn has_rivals(&self, _kind: Kind) -> bool {
+        false
+    }
+    /// The other items that cannot stay if this one is set. The key is of this kind, or is not there.
+    fn rivals(&self, _key: &[u8], _kind: Kind, _name: &[u8], _value: &[u8]) -> Rivals {
+        Rivals::NONE
+    }
+    /// The name of an item that makes no key, and goes with the last of the others (R20). A kind with rivals has none.
+    fn attached(&self, _kind: Kind) -> Option<&'static [u8]> {
         None
     }
 }

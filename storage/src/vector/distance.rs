@@ -30,7 +30,7 @@ pub enum Quant {
 }
 
 /// Bytes before the dimensions: the length that the vector had, and what 127 stands for.
-pub(super) const HEAD: usize = 8;
+pub const HEAD: usize = 8;
 
 impl Quant {
     /// As files name them.
@@ -104,13 +104,18 @@ impl<'a> Code<'a> {
     }
 }
 
-/// Scales a vector to length 1, and writes it as [`Code`] reads it. Follows Redis 8 to the last digit.
-pub fn encode(vector: &[f32], quant: Quant) -> Vec<u8> {
-    let mut sum = 0.0;
+/// The length of a vector, summed in the order of Redis 8.
+pub(super) fn length(vector: &[f32]) -> f32 {
+    let mut sum = 0.0f32;
     let (fours, rest) = vector.as_chunks::<4>();
     fours.iter().for_each(|[a, b, c, d]| sum += a * a + b * b + c * c + d * d);
     rest.iter().for_each(|a| sum += a * a);
-    let norm = if sum == 0.0 { 1.0 } else { sum.sqrt() };
+    sum.sqrt()
+}
+
+/// Scales a vector to length 1, and writes it as [`Code`] reads it. Follows Redis 8 to the last digit.
+pub fn encode(vector: &[f32], quant: Quant) -> Vec<u8> {
+    let norm = Some(length(vector)).filter(|length| *length != 0.0).unwrap_or(1.0);
     let scaled = || vector.iter().map(|a| a / norm);
     let mut code = Vec::with_capacity(HEAD + quant.bytes(vector.len() as u32));
     code.extend_from_slice(&norm.to_le_bytes());

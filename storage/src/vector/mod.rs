@@ -18,6 +18,7 @@ mod restore;
 pub mod rows;
 pub mod search;
 mod seen;
+mod source;
 mod sums;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -26,3 +27,4 @@ pub use distance::{Code, Metric, Quant};
 pub use graph::Graph;
 pub use link::Neighbours;
 pub use search::{Found, Search};
+pub use source::source;

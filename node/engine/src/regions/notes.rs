@@ -3,12 +3,14 @@
 //! [`Keys`] itself notes each key that is opened for a change. A command on a collection or a counter names the items too.
 
 use super::DB;
-use super::types::{Item, kind_of, rule_of};
+use super::types::{Item, array, kind_of, rule_of};
 use crate::Error;
 use crate::keys::Keys;
 use proto::Slot;
 use regions::{Extras, Kind, Members, SlotLedger};
 use std::ops::Range;
+use storage::value::json::Json;
+use storage::{Array, Collection};
 
 /// The notes of one command, in order.
 #[derive(Default)]
@@ -41,6 +43,8 @@ pub(super) enum Note {
     /// The same of what stands among the hidden items and is no item: it stays in this region.
     Local(Range<usize>, Option<Vec<u8>>),
     List(ListEdit),
+    /// The document was this one. What differs from it has changed.
+    Document(Json),
 }
 
 /// Why a key is opened.
@@ -185,6 +189,50 @@ impl Keys<'_> {
         let regions = self.regions?;
         let cell = regions.cell(Slot::of_key(key));
         Some(look(cell.ledger.as_deref().unwrap_or(&SlotLedger::default()), regions.members()))
+    }
+
+    /// These elements of an array have been written.
+    #[inline]
+    pub(crate) fn note_indexes(&mut self, key: &[u8], indexes: impl IntoIterator<Item = u64>) {
+        self.note_written(key, indexes.into_iter().map(array::text_of));
+    }
+    /// The index of an array's last insertion has been written. To be said behind its elements.
+    #[inline]
+    pub(crate) fn note_inserted(&mut self, key: &[u8]) {
+        self.note_written(key, [array::INSERTED]);
+    }
+    /// The elements of an array within these bounds are about to be removed.
+    #[inline]
+    pub(crate) fn will_remove_indexes(
+        &mut self,
+        key: &[u8],
+        bounds: impl Iterator<Item = (u64, u64)>,
+    ) -> Result<(), Error> {
+        if self.regions.is_none() {
+            return Ok(());
+        }
+        let Some(own) = self.peek_value(key)?.and_then(|entry| Array::of(entry.value())) else {
+            return Ok(());
+        };
+        let (mut bounds, mut indexes) = (Vec::from_iter(bounds), Vec::new());
+        bounds.sort_unstable();
+        for (low, high) in bounds {
+            let low = indexes.last().map_or(low, |last: &u64| low.max(last + 1));
+            indexes.extend(own.range(low, high).map(|(index, _)| index));
+        }
+        // The removal of all is that of the key.
+        if (indexes.len() as u64) < own.count() {
+            self.note_indexes(key, indexes);
+        }
+        Ok(())
+    }
+
+    /// A part of this document is about to change.
+    #[inline]
+    pub(crate) fn note_document(&mut self, key: &[u8], old: &Json) {
+        if self.regions.is_some() {
+            self.effects.notes.add(key, Note::Document(old.clone()));
+        }
     }
 
     /// A list has changed, or is about to. Its edits are noted in their order.

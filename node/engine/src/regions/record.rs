@@ -1,6 +1,7 @@
 //! Puts the notes of a command that has ended into the ledgers of its slots, which are still locked.
 
 use super::notes::{Before, ListEdit, Note, Noted, Opening};
+use super::types::json::Difference;
 use super::types::{Item, kind_of, rule_of, rule_of_kind};
 use super::{DB, Regions, piece};
 use crate::Unit;
@@ -8,7 +9,8 @@ use crate::keys::Keys;
 use proto::{Slot, WallMs};
 use regions::{Amount, Extras, Gap, Kind, Members, Region, RegionLedger, SlotLedger, Values, Write};
 use std::collections::BTreeSet;
-use storage::Entry;
+use storage::value::json::Json;
+use storage::{Collection, Entry};
 
 /// Records that are forgotten under one lock, beyond those of the command itself. Choice: some hundred microseconds.
 pub(super) const FORGOTTEN_MAX: usize = 2048;
@@ -170,6 +172,7 @@ impl<'a> Recorder<'a> {
             None => return,
             Some(own) if has_items && kind.is_none_or(|kind| kind == own) => {
                 self.edit_list(own, before.len, notes, after.is_none());
+                self.edit_document(own, notes, after);
                 self.items(
                     own,
                     notes.iter().filter(|noted| has_changed || matches!(noted.note, Note::Written(_))),
@@ -267,6 +270,18 @@ impl<'a> Recorder<'a> {
         self.shadow.value.clone_from(old);
         let key = self.key;
         self.write().add(key, kind, name, amount) == new
+    }
+
+    fn edit_document(&mut self, kind: Kind, notes: &[Noted], after: Option<Entry<'_>>) {
+        let old = notes
+            .iter()
+            .find_map(|noted| if let Note::Document(old) = &noted.note { Some(old) } else { None });
+        let Some(old) = old else { return };
+        let (key, new) =
+            (self.key, after.and_then(|entry| Json::of(entry.value())).expect("a part has changed"));
+        let difference = Difference::of(old, new, key, self.extras);
+        difference.removed.iter().for_each(|name| self.write().remove(key, kind, name));
+        difference.written.iter().for_each(|name| self.write().put(key, kind, name, b""));
     }
 
     /// `len`: entries before the first edit.

@@ -4,7 +4,7 @@ use super::DB;
 use super::types::{Change, Item, kind_of, rule_of, rule_of_kind};
 use crate::keys::guests::in_memory;
 use crate::settings::notify;
-use regions::{Amount, Extras, Kind, Values};
+use regions::{Amount, Extras, Kind, Rivals, Values};
 use std::cell::{Cell, RefCell};
 use storage::{Entry, Keyspace, SlotGuard};
 
@@ -120,5 +120,17 @@ impl Values for Target<'_, '_> {
     }
     fn union(&self, kind: Kind, later: &[u8], earlier: &[u8]) -> Option<Vec<u8>> {
         rule_of_kind(kind)?.union(later, earlier, self.0.borrow().keys.settings)
+    }
+
+    fn has_rivals(&self, kind: Kind) -> bool {
+        rule_of_kind(kind).is_some_and(|rule| rule.has_rivals())
+    }
+    fn rivals(&self, key: &[u8], _kind: Kind, name: &[u8], value: &[u8]) -> Rivals {
+        let Change { keys, extras, .. } = &mut *self.0.borrow_mut();
+        let Some(entry) = keys.stored(key) else { return Rivals::NONE };
+        rule_of(entry.kind()).rivals(entry.value(), &Item { key, name, extras }, value)
+    }
+    fn attached(&self, kind: Kind) -> Option<&'static [u8]> {
+        rule_of_kind(kind)?.attached()
     }
 }

@@ -56,6 +56,7 @@ impl Text {
 #[derive(Clone)]
 pub struct Projection {
     input_dim: u32,
+    is_usual: bool,
     /// For each dimension of the result a row of floats, as files have them.
     matrix: Arc<[u8]>,
 }
@@ -66,17 +67,24 @@ impl Projection {
 
     /// The rows are those of a Hadamard matrix, as in Redis 8: their signs are known, and they are at right angles.
     pub fn new(input_dim: u32, dim: u32) -> Projection {
+        Projection { input_dim, is_usual: true, matrix: Projection::usual(input_dim, dim).collect() }
+    }
+    fn usual(input_dim: u32, dim: u32) -> impl Iterator<Item = u8> {
         let scale = 1.0 / (input_dim as f32).sqrt();
         let signs =
-            (0..dim).flat_map(|row| (0..input_dim).map(move |column| (row & column).count_ones() % 2));
-        let numbers = signs.flat_map(|sign| (if sign == 0 { scale } else { -scale }).to_le_bytes());
-        Projection { input_dim, matrix: numbers.collect() }
+            (0..dim).flat_map(move |row| (0..input_dim).map(move |column| (row & column).count_ones() % 2));
+        signs.flat_map(move |sign| (if sign == 0 { scale } else { -scale }).to_le_bytes())
     }
     /// As a file has it. `None`: it does not fit.
     pub fn from_parts(input_dim: u64, dim: u32, matrix: &[u8]) -> Option<Projection> {
         let fits = (u64::from(dim)..=u64::from(crate::vector::graph::DIM_MAX)).contains(&input_dim)
             && matrix.len() as u64 == 4 * input_dim * u64::from(dim);
-        fits.then(|| Projection { input_dim: input_dim as u32, matrix: matrix.into() })
+        let is_usual = fits && Projection::usual(input_dim as u32, dim).eq(matrix.iter().copied());
+        fits.then(|| Projection { input_dim: input_dim as u32, is_usual, matrix: matrix.into() })
+    }
+    /// Whether it is the one that [`Projection::new`] makes. A file may have any.
+    pub fn is_usual(&self) -> bool {
+        self.is_usual
     }
     pub fn input_dim(&self) -> u32 {
         self.input_dim

@@ -88,10 +88,11 @@ pub const ARSET: Command = Command {
 fn arset(cx: &mut Cx) -> Result<(), Error> {
     let (key, first, values) = (cx.args[1], parse_index(cx.args[2])?, &cx.args[3..]);
     let last = first.checked_add(values.len() as u64 - 1).filter(|last| *last <= Array::INDEX_MAX);
-    last.ok_or(Error::text("ERR array index overflow"))?;
+    let last = last.ok_or(Error::text("ERR array index overflow"))?;
     let new = cx.keys.update_or_new(key, |array: &mut Array| {
         (first..).zip(values).filter(|(index, value)| array.set(*index, value)).count()
     })?;
+    cx.keys.note_indexes(key, first..=last);
     changed(cx.keys, key, notify::ARRAY, "arset", values.len());
     cx.out.int(new as i64);
     Ok(())
@@ -121,6 +122,7 @@ fn armset(cx: &mut Cx) -> Result<(), Error> {
     let new = cx.keys.update_or_new(key, |array: &mut Array| {
         indexes.iter().zip(values).filter(|(index, value)| array.set(**index, value)).count()
     })?;
+    cx.keys.note_indexes(key, indexes.iter().copied());
     changed(cx.keys, key, notify::ARRAY, "armset", indexes.len());
     cx.out.int(new as i64);
     Ok(())
@@ -265,6 +267,7 @@ fn ardel(cx: &mut Cx) -> Result<(), Error> {
         cx.out.int(0);
         return Ok(());
     }
+    cx.keys.will_remove_indexes(key, indexes.iter().map(|index| (*index, *index)))?;
     cx.keys.changed(key, notify::ARRAY, "ardel");
     let remove = |array: &mut Array| indexes.iter().filter(|index| array.remove(**index)).count();
     let removed = cx.keys.update(key, remove)?.unwrap_or(0);
@@ -306,6 +309,9 @@ fn ardelrange(cx: &mut Cx) -> Result<(), Error> {
     };
     let (count, first) = (array.count(), array.iter().next().map_or(0, |(index, _)| index));
     let is_whole = ranges.iter().any(|(low, high)| *low <= first && *high >= array.end() - 1);
+    if !is_whole {
+        cx.keys.will_remove_indexes(key, ranges.iter().copied())?;
+    }
     cx.keys.changed(key, notify::ARRAY, "ardelrange");
     let removed = if is_whole {
         cx.keys.delete_quietly(key);

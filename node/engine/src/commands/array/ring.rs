@@ -31,6 +31,8 @@ fn arinsert(cx: &mut Cx) -> Result<(), Error> {
         (first..).zip(values).for_each(|(index, value)| _ = array.set(index, value));
         array.set_inserted(Some(last));
     })?;
+    cx.keys.note_indexes(key, first..=last);
+    cx.keys.note_inserted(key);
     changed(cx.keys, key, notify::ARRAY, "arinsert", values.len());
     reply_u64(cx.out, last);
     Ok(())
@@ -54,8 +56,9 @@ fn arring(cx: &mut Cx) -> Result<(), Error> {
         Some(size @ 1..) => size as u64,
         Some(_) => return Err(Error::text("ERR size must be positive")),
     };
-    let last = cx.keys.update_or_new(key, |array: &mut Array| {
-        if let Some(keep) = kept_of_resized(array, size) {
+    let (last, is_resized) = cx.keys.update_or_new(key, |array: &mut Array| {
+        let kept = kept_of_resized(array, size);
+        if let Some(keep) = kept {
             *array = latest(array, keep);
         }
         for value in values {
@@ -63,8 +66,12 @@ fn arring(cx: &mut Cx) -> Result<(), Error> {
             array.set(index, value);
             array.set_inserted(Some(index));
         }
-        array.inserted().unwrap_or(0)
+        (array.inserted().unwrap_or(0), kept.is_some())
     })?;
+    if !is_resized {
+        cx.keys.note_indexes(key, (0..size.min(values.len() as u64)).map(|back| (last + size - back) % size));
+        cx.keys.note_inserted(key);
+    }
     changed(cx.keys, key, notify::ARRAY, "arring", values.len());
     reply_u64(cx.out, last);
     Ok(())
@@ -146,6 +153,7 @@ fn arseek(cx: &mut Cx) -> Result<(), Error> {
     let is_there =
         cx.keys.update(key, |array: &mut Array| array.set_inserted(index.checked_sub(1)))?.is_some();
     if is_there {
+        cx.keys.note_inserted(key);
         cx.keys.changed(key, notify::ARRAY, "arseek");
     }
     cx.out.int(is_there.into());

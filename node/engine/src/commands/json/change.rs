@@ -14,6 +14,9 @@ const CHANGE_NS: usize = 100;
 
 /// What becomes of a document.
 pub enum Update {
+    /// Another document takes its place.
+    Root(Json),
+    /// It is written anew, with some values changed.
     Whole(Json),
     Patch(Patch),
 }
@@ -49,24 +52,28 @@ impl Update {
 
     pub fn apply(self, json: &mut Json) {
         match self {
-            Update::Whole(new) => *json = new,
+            Update::Root(new) | Update::Whole(new) => *json = new,
             Update::Patch(patch) => json.apply(patch),
         }
     }
 
     /// The document of a key that had none.
     pub fn into_new(self) -> Json {
-        let Update::Whole(json) = self else { unreachable!("a patch is made of a document") };
+        let (Update::Root(json) | Update::Whole(json)) = self else {
+            unreachable!("a patch is made of a document")
+        };
         json
     }
 
     /// Carries it out at a key. `old`: what was read there. It goes first, or the document would have to be copied.
     pub fn store(self, cx: &mut Cx, key: &[u8], old: Option<Json>, event: &'static str) {
         let is_new = old.is_none();
-        drop(old);
+        if let Some(old) = old.filter(|_| !matches!(self, Update::Root(_))) {
+            cx.keys.note_document(key, &old);
+        }
         match self {
             update if is_new => cx.keys.store(key, update.into_new().into_value(), None),
-            Update::Whole(new) => replace(cx, key, new),
+            Update::Root(new) | Update::Whole(new) => replace(cx, key, new),
             Update::Patch(patch) => apply(cx, key, patch),
         }
         cx.keys.changed(key, notify::MODULE, event);

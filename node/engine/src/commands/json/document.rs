@@ -9,7 +9,7 @@ use crate::keys::Budget;
 use crate::settings::notify;
 use crate::spec::{Arg, Command, Handler, KeySpec, flag, key};
 use crate::text::json_path::{Items, New, Path};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use storage::value::json::{Change, Item, Json, View, Writer};
 
 const NOT_STATIC: Error = Error::text("Err wrong static path");
@@ -103,7 +103,7 @@ fn set_in(
 
 fn set_root(old: Option<&Json>, value: Json, only: Option<Only>) -> Option<Update> {
     let is = if old.is_some() { Only::Old } else { Only::New };
-    only.is_none_or(|only| only == is).then_some(Update::Whole(value))
+    only.is_none_or(|only| only == is).then_some(Update::Root(value))
 }
 
 fn set_within(
@@ -227,7 +227,7 @@ fn mset(cx: &mut Cx) -> Result<(), Error> {
     check_texts(cx)?;
     // All or nothing: what is wrong shows before anything is stored.
     let mut documents: BTreeMap<&[u8], (Option<Json>, Option<Json>)> = BTreeMap::new();
-    let budget = cx.keys.budget();
+    let (budget, mut replaced) = (cx.keys.budget(), BTreeSet::new());
     for [key, path, text] in triplets {
         budget.allow_for(text.len());
         let path = Path::parse(path).map_err(error)?;
@@ -245,6 +245,7 @@ fn mset(cx: &mut Cx) -> Result<(), Error> {
         let update = set_in(json.as_ref(), &path, &value, &budget)
             .or_else(|_| set_in(old.as_ref(), &path, &value, &budget).map(|_| None))?;
         budget.verdict()?;
+        replaced.extend(path.is_root().then_some(*key));
         match (update, json) {
             (None, _) => {}
             (Some(update), Some(json)) => update.apply(json),
@@ -255,7 +256,8 @@ fn mset(cx: &mut Cx) -> Result<(), Error> {
         documents.clear();
     }
     for (key, (old, json)) in documents {
-        Update::Whole(json.expect("it was there or set")).store(cx, key, old, "json.mset");
+        let update = if replaced.contains(key) { Update::Root } else { Update::Whole };
+        update(json.expect("it was there or set")).store(cx, key, old, "json.mset");
     }
     cx.out.ok();
     Ok(())

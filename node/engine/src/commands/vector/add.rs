@@ -48,7 +48,7 @@ struct Options<'a> {
 }
 
 /// How many near vectors are looked at for the links of a new one, where VADD does not say.
-const EFFORT: usize = 200;
+pub(crate) const EFFORT: usize = 200;
 
 fn options<'a>(cx: &Cx<'a, '_>, mut at: usize) -> Result<Options<'a>, Error> {
     let mut options = Options { quant: Quant::Q8, effort: EFFORT, m: M_DEFAULT, attributes: None };
@@ -114,6 +114,7 @@ fn add(cx: &mut Cx) -> Result<(), Error> {
             true
         }
     };
+    cx.keys.note_written(key, [name]);
     cx.keys.touched(key);
     cx.keys.effects.dirty += 1;
     cx.out.bool(is_new);

@@ -42,6 +42,7 @@ fn rem(cx: &mut Cx) -> Result<(), Error> {
     } else {
         cx.keys.update(key, |set: &mut VectorSet| set.remove(name))?;
     }
+    cx.keys.note_written(key, [name]);
     cx.keys.touched(key);
     cx.keys.effects.dirty += 1;
     cx.out.bool(true);
@@ -94,6 +95,7 @@ fn setattr(cx: &mut Cx) -> Result<(), Error> {
     let place = element(cx.keys, cx.args)?.map(|(_, place)| place);
     if let Some(place) = place {
         cx.keys.update(key, |set: &mut VectorSet| set.set_attributes(place, attributes))?;
+        cx.keys.note_written(key, [cx.args[2]]);
         cx.keys.touched(key);
         cx.keys.effects.dirty += 1;
     }

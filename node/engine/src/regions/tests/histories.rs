@@ -4,8 +4,11 @@
 
 use super::World;
 use crate::Rng;
+use std::ops::Range;
+use std::sync::Arc;
+use storage::{Keyspace, MemDisk, Scale};
 
-// K is a key, M a name, N a small number, I an index, U a word that is used once, and T some milliseconds.
+// K is a key, M a name, N a small number, I an index, U a word that is used once, T some milliseconds, P a path and J a document.
 const FAMILIES: &[&[&str]] = &[
     &[
         "SET K N",
@@ -49,8 +52,46 @@ const FAMILIES: &[&[&str]] = &[
     &["PFADD K U", "PFMERGE K a b", "PFCOUNT K"],
     &["XADD K * f U", "XTRIM K MAXLEN 2", "JSON.SET K $ {}", "JSON.SET K .M N", "BF.ADD K U", "ARSET K I U"],
     &[
+        "ARSET K I U",
+        "ARMSET K I U I N",
+        "ARDEL K I",
+        "ARDELRANGE K I I",
+        "ARINSERT K U",
+        "ARRING K 3 U",
+        "ARSEEK K I",
+    ],
+    &[
+        "VADD K VALUES 3 N N 0.3 M",
+        "VADD K VALUES 3 N 0.7 N M SETATTR U",
+        "VADD K VALUES 2 N 0.1 M NOQUANT",
+        "VADD K REDUCE 2 VALUES 3 N N 1 M BIN",
+        "VSETATTR K M U",
+        "VREM K M",
+    ],
+    &[
+        "JSON.SET K $ J",
+        "JSON.SET K $ {} NX",
+        "JSON.SET K P J",
+        "JSON.SET K P J",
+        "JSON.SET K P N",
+        "JSON.DEL K P",
+        "JSON.MERGE K $ J",
+        "JSON.CLEAR K P",
+        "JSON.NUMINCRBY K $..x N",
+        "JSON.ARRAPPEND K P N",
+        "JSON.MSET a P J b P N",
+    ],
+    &[
         "EVAL \"redis.pcall('DEL', KEYS[1]) redis.pcall('RPUSH', KEYS[1], 1, 2) redis.pcall('LPOP', KEYS[1])\" 1 K",
     ],
+];
+const PATHS: &[&str] = &["$.x", "$.y", "$.z", "$.x.x", "$.x.y", "$.y.z", "$.x.y.z", "$.*.x"];
+const DOCUMENTS: &[&str] = &[
+    "{}",
+    "[1]",
+    r#"'{"y":1.5,"x":{}}'"#,
+    r#"'{"x":{"y":{"z":1},"x":2},"z":[{"x":1}],"y":{}}'"#,
+    r#"'{"z":null,"":{"a\"b":1},"y":{"z":"text"}}'"#,
 ];
 const REMOVALS: &[&str] = &["DEL K", "DEL K", "FLUSHALL", "RENAME a b", "COPY b a REPLACE"];
 const EXPIRIES: &[&str] = &["PEXPIRE K T", "PEXPIRE K T", "PERSIST K"];
@@ -67,6 +108,8 @@ fn line(rng: &mut Rng, pattern: &str, unique: usize) -> String {
         "I" => rng.below(3).to_string(),
         "U" => format!("u{unique}.{place}"),
         "T" => pick(rng, &["5", "20", "100", "100000"]).to_string(),
+        "P" => pick(rng, PATHS).to_string(),
+        "J" => pick(rng, DOCUMENTS).to_string(),
         word => word.into(),
     };
     pattern.split(' ').enumerate().map(word).collect::<Vec<_>>().join(" ")
@@ -88,7 +131,10 @@ fn history(world: &mut World, seed: u64) {
                 let line = line(rng, pattern, number);
                 format!("{line} in {at}: {}", world.run(at, &line).trim_end())
             }
-            55..88 => format!("{at} sends to {to}: {}", world.flow(at, to)),
+            55..65 => {
+                format!("{at} sends a part to {to}: {}", world.flow_up_to(at, to, 1 + rng.below(4) as usize))
+            }
+            65..88 => format!("{at} sends to {to}: {}", world.flow(at, to)),
             88..90 => format!("all agree: {:?}", world.settle(&steps.join("\n"))),
             90..91 => format!("failover in {at}: {:?}", world.fail_over(at)),
             91..94 => {
@@ -104,12 +150,62 @@ fn history(world: &mut World, seed: u64) {
     world.settle(&steps.join("\n"));
 }
 
-#[test]
-fn regions_and_their_replicas_agree_after_any_history() {
+fn seeds() -> Range<u64> {
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
     let first = number("REGIONS_SEED", 0);
-    for seed in first..first + number("REGIONS_SEEDS", 300) {
-        let mut world = World::new(3);
+    first..first + number("REGIONS_SEEDS", 300)
+}
+
+/// Three regions. With an odd seed each batch has one record.
+fn world_for(seed: u64) -> World {
+    let mut world = World::new(3);
+    for node in world
+        .sites
+        .iter_mut()
+        .flat_map(|site| [&mut site.primary, &mut site.replica])
+        .filter(|_| seed % 2 == 1)
+    {
+        node.runner.engine.keyspace = Arc::new(Keyspace::new(16, [1, 2]).at_scale(Scale::halved(20)));
+        node.runner = std::mem::take(&mut node.runner).storing_on(&MemDisk::new());
+    }
+    world
+}
+
+/// Whoever writes has all earlier writes, while the third region gets them in any order.
+#[test]
+fn writes_that_have_seen_each_other_come_to_what_one_server_has() {
+    let has_models = |family: &&&[&str]| {
+        ["ARSET", "VADD", "JSON", "BF", "HSET"].iter().any(|own| family[0].starts_with(own))
+    };
+    let families: Vec<_> = FAMILIES.iter().filter(has_models).collect();
+    for seed in seeds() {
+        let (mut world, mut plain, mut at) = (world_for(seed), super::Node::new(0, 1), 0);
+        plain.stream.regions.set_registry(None);
+        let (rng, mut steps) =
+            (&mut Rng::new(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) << 1), format!("REGIONS_SEED={seed}"));
+        let commands = [**pick(rng, &families), &["DEL K"]].concat();
+        for number in 0..40 {
+            let pattern = pick(rng, &commands).replace(" T ", " 100000 ");
+            let line = line(rng, &pattern, number);
+            steps += &format!("\n{line} in {at}");
+            plain.runner.now_ms += 1;
+            assert_eq!(world.run(at, &line), plain.runner.run(&line), "{steps}");
+            let (from, to) = *pick(rng, &[(0, 2), (1, 2), (2, 0), (2, 1)]);
+            world.flow_up_to(from, to, rng.below(5) as usize);
+            if rng.below(3) == 0 {
+                world.flow(at, 1 - at);
+                at = 1 - at;
+            }
+        }
+        world.settle(&steps);
+        assert_eq!(world.sites[0].primary.digests(), plain.digests(), "{steps}");
+    }
+}
+
+#[test]
+fn regions_and_their_replicas_agree_after_any_history() {
+    for seed in seeds() {
+        let mut world = world_for(seed);
         history(&mut world, seed);
         assert_eq!(world.unsettled(), 0, "REGIONS_SEED={seed}");
     }

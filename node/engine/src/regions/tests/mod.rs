@@ -3,6 +3,7 @@
 mod every_command;
 mod histories;
 mod streams;
+mod models;
 mod table;
 
 use super::send::{Progress, next_batch};
@@ -152,6 +153,9 @@ impl World {
 
     /// One region sends another all that it has. False: there was nothing.
     fn flow(&mut self, from: usize, to: usize) -> bool {
+        self.flow_up_to(from, to, usize::MAX)
+    }
+    fn flow_up_to(&mut self, from: usize, to: usize, batches_max: usize) -> bool {
         let mut used = std::mem::take(&mut self.used);
         self.regions(from).take_written(region(to), &SlotSet::all(), &mut used);
         let mut batches = Vec::new();
@@ -162,8 +166,9 @@ impl World {
             let progress = self.links.entry((from, to, slot)).or_insert_with(positions);
             let Node { runner: Runner { engine, .. }, stream } = &self.sites[from].primary;
             let guard = engine.keyspace.lock_wait(slot);
-            while let Some(batch) =
-                next_batch(engine, &stream.regions, &guard, progress, 1, RegionSet::default()).unwrap()
+            while batches.len() < batches_max
+                && let Some(batch) =
+                    next_batch(engine, &stream.regions, &guard, progress, 1, RegionSet::default()).unwrap()
             {
                 batches.push((slot, batch));
             }

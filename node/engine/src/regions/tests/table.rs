@@ -5,7 +5,7 @@ use crate::Session;
 use proto::Slot;
 
 /// `before` is in both regions. Then one runs `here` and the other `there`, which is later. Returns what both answer to `question`.
-fn outcome(before: &str, here: &str, there: &str, question: &str) -> String {
+pub(super) fn outcome(before: &str, here: &str, there: &str, question: &str) -> String {
     let mut world = World::new(2);
     let run = |world: &mut World, at, lines: &str| {
         lines.split_terminator("; ").for_each(|line| _ = world.run(at, line))

@@ -105,9 +105,10 @@ impl Change<'_, '_> {
         }
     }
 
-    /// Replays the run that has been made.
+    /// Replays what has been made and not yet replayed.
     pub fn end_run(&mut self) {
         self.end_stream_run();
+        self.replay_stale();
         let Some(run) = self.run.take().filter(|_| self.keys.engine.feed.is_attached()) else { return };
         // No client knows the keyed hash, so no entry is equal to the marker.
         let marker = format!("shoal-region-{:016x}", self.keys.engine.keyspace.hash(b"marker"));

@@ -2,12 +2,15 @@
 //!
 //! Invariant: names and values of items are part of what regions exchange and store. Their layout is frozen with the wire's version.
 
+pub(super) mod array;
 mod hash;
+pub(super) mod json;
 mod list;
 mod numbers;
 mod set;
 pub(super) mod stream;
 mod string;
+mod vector;
 mod whole;
 mod zset;
 
@@ -15,7 +18,7 @@ use super::DB;
 use crate::Settings;
 use crate::keys::Keys;
 use crate::settings::notify;
-use regions::{Amount, Extras, Kind, Region, SentItem};
+use regions::{Amount, Extras, Kind, Region, Rivals, SentItem};
 use storage::{Collection, ValueRef};
 
 /// One item of a key.
@@ -55,6 +58,19 @@ pub(super) trait Rule: Sync {
         change.delete(key);
     }
 
+    /// See [`regions::Values::has_rivals`].
+    fn has_rivals(&self) -> bool {
+        false
+    }
+    /// See [`regions::Values::rivals`]. `new`: a valid value for the item.
+    fn rivals(&self, _value: ValueRef<'_>, _item: &Item<'_>, _new: &[u8]) -> Rivals {
+        Rivals::NONE
+    }
+    /// See [`regions::Values::attached`].
+    fn attached(&self) -> Option<&'static [u8]> {
+        None
+    }
+
     /// What an increment has added. `None`: that cannot be said exactly.
     fn difference(&self, _old: Option<&[u8]>, _new: &[u8]) -> Option<Amount> {
         None
@@ -78,14 +94,14 @@ pub(super) fn rule_of(kind: storage::Kind) -> &'static dyn Rule {
         ZSet => &zset::SortedSets,
         List => &list::Lists,
         Stream => &stream::Streams,
-        Array => &whole::Whole(Array),
+        Array => &array::Arrays,
         Bloom => &whole::Whole(Bloom),
         Cuckoo => &whole::Whole(Cuckoo),
         CountMin => &whole::Whole(CountMin),
         TopK => &whole::Whole(TopK),
         TDigest => &whole::Whole(TDigest),
-        Json => &whole::Whole(Json),
-        VectorSet => &whole::Whole(VectorSet),
+        Json => &json::Documents,
+        VectorSet => &vector::VectorSets,
         Suggestions => &whole::Whole(Suggestions),
     }
 }
@@ -108,11 +124,13 @@ pub(super) struct Change<'a, 'g> {
     run: Option<list::Run>,
     /// The same of a stream.
     stream_run: Option<stream::Run>,
+    /// A key that replicas are to get as a whole, once its changes are made.
+    stale: Option<Vec<u8>>,
 }
 
 impl<'a, 'g> Change<'a, 'g> {
     pub fn new(keys: &'a mut Keys<'g>, extras: &'a mut Extras) -> Change<'a, 'g> {
-        Change { keys, extras, run: None, stream_run: None }
+        Change { keys, extras, run: None, stream_run: None, stale: None }
     }
 
     /// Adds a command for replicas and the log. To be called before the change that it stands for.
@@ -141,6 +159,24 @@ impl<'a, 'g> Change<'a, 'g> {
         self.keys.update_or_new(key, f).expect("it is of this type, and in memory");
         // Who watches the key has seen it as it was.
         self.keys.touched(key);
+    }
+
+    /// The same for a type without notifications. `new` makes the value if there is none.
+    fn update_model<C: Collection + 'static>(
+        &mut self,
+        key: &[u8],
+        new: impl FnOnce() -> C,
+        f: impl FnOnce(&mut C),
+    ) {
+        if self.held::<C>(key).is_some() {
+            self.keys.update(key, f).expect("it is in memory");
+        } else {
+            let mut value = new();
+            f(&mut value);
+            self.keys.store(key, value.into_value(), None);
+        }
+        self.keys.touched(key);
+        self.keys.effects.dirty += 1;
     }
 
     fn held<C: Collection + 'static>(&mut self, key: &[u8]) -> Option<&C> {

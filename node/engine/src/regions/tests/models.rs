@@ -1,0 +1,134 @@
+//! Arrays, vector sets, JSON documents and filters: what single cases come to, and what they send.
+
+use super::World;
+use super::table::outcome;
+use crate::Rng;
+use storage::vector::distance::{Code, encode};
+use storage::vector::{Quant, source};
+
+fn check(rows: &[(&str, &str, &str, &str, &str)]) {
+    for (before, here, there, question, expected) in rows {
+        assert_eq!(outcome(before, here, there, question), *expected, "{here} beside {there}");
+    }
+}
+
+#[test]
+fn arrays_are_merged_by_index() {
+    check(&[
+        ("", "ARSET k 0 a b", "ARSET k 1 c d", "ARGETRANGE k 0 2", "a c d"),
+        ("ARSET k 0 a b c", "ARDEL k 0", "ARDELRANGE k 2 9", "ARSCAN k 0 9", ":1 b"),
+        ("ARSET k 0 a b", "ARSET k 1 c", "DEL k", "ARSCAN k 0 9", ":1 c"),
+        ("ARINSERT k a", "ARINSERT k b", "ARINSERT k c", "ARGETRANGE k 0 1", "a c"),
+        ("ARINSERT k a", "ARINSERT k b", "ARSET k 7 c", "ARNEXT k", ":2"),
+        ("ARINSERT k a b", "ARDEL k 0", "ARDEL k 1", "EXISTS k", ":0"),
+        ("ARINSERT k a", "DEL k", "ARSEEK k 5", "EXISTS k", ":0"),
+    ]);
+}
+
+#[test]
+fn the_place_of_the_next_insertion_may_arrive_before_all_elements() {
+    let mut world = World::new(3);
+    world.run(0, "ARSET k 0 a");
+    world.flow(0, 1);
+    world.run(1, "ARSEEK k 5");
+    world.flow(1, 2);
+    world.flow(2, 0);
+    world.flow(2, 1);
+    world.settle("");
+    assert_eq!(world.run(2, "ARNEXT k"), ":5\r\n");
+}
+
+#[test]
+fn vector_sets_are_merged_by_element() {
+    let (one, all) = ("VADD k VALUES 2 1 2 a", "VRANGE k - +");
+    check(&[
+        ("", one, "VADD k VALUES 2 3 1 b", all, "a b"),
+        (one, "VADD k VALUES 2 3 1 b", "VREM k a", all, "b"),
+        (one, "VSETATTR k a 1", "VSETATTR k a 2", "VGETATTR k a", "2"),
+        (one, "VSETATTR k a 1", "DEL k", "VGETATTR k a", "1"),
+        ("", one, "VADD k VALUES 3 3 1 1 b; VADD k VALUES 3 3 1 2 c", all, "b c"),
+        ("", one, "VADD k VALUES 2 3 1 b BIN", all, "b"),
+        ("", "VADD k REDUCE 2 VALUES 3 1 2 3 a", "VADD k REDUCE 2 VALUES 3 3 2 1 b", all, "a b"),
+    ]);
+}
+
+#[test]
+fn nearly_every_vector_can_be_replayed_by_itself() {
+    let rng = &mut Rng::new(1);
+    for quant in [Quant::F32, Quant::Q8, Quant::Bin] {
+        for dim in [1, 2, 3, 17, 300] {
+            let is_missed = |_: &u32| {
+                let vector: Vec<f32> = (0..dim).map(|_| rng.below(2_000_001) as f32 / 7e5 - 1.4).collect();
+                source(Code::of(&encode(&vector, quant)), quant, dim).is_none()
+            };
+            let missed = (0..2000).filter(is_missed).count();
+            assert!(missed <= 10, "{missed} of {quant:?} with {dim} dimensions");
+        }
+    }
+}
+
+#[test]
+fn documents_are_merged_by_member() {
+    let before = r#"JSON.SET k $ '{"z":1,"a":{"x":1},"l":[1]}'"#;
+    for (here, there, expected) in [
+        ("JSON.SET k $.z 2", "JSON.SET k $.a.x 3", r#"{"z":2,"a":{"x":3},"l":[1]}"#),
+        ("JSON.SET k $.z 2", "JSON.SET k $.z 3", r#"{"z":3,"a":{"x":1},"l":[1]}"#),
+        ("JSON.SET k $.n 2", "JSON.SET k $.m 3", r#"{"z":1,"a":{"x":1},"l":[1],"m":3,"n":2}"#),
+        ("JSON.DEL k $.z; JSON.SET k $.z 2", "JSON.DEL k $.l", r#"{"a":{"x":1},"z":2}"#),
+        ("JSON.ARRAPPEND k $.l 2", "JSON.ARRAPPEND k $.l 3", r#"{"z":1,"a":{"x":1},"l":[1,3]}"#),
+        ("JSON.SET k $.a.y 2", "JSON.DEL k $.a", r#"{"a":{"y":2},"z":1,"l":[1]}"#),
+        ("JSON.SET k $.a.y 2", "JSON.SET k $.a 5", r#"{"z":1,"a":5,"l":[1]}"#),
+        ("JSON.SET k $.a 5", "JSON.SET k $.a.y 2", r#"{"a":{"y":2},"z":1,"l":[1]}"#),
+        ("JSON.SET k $.a.y 2", "JSON.SET k $.a {}", r#"{"z":1,"a":{"y":2},"l":[1]}"#),
+        ("JSON.SET k $.a.y 2", "DEL k", r#"{"a":{"y":2}}"#),
+        (r#"JSON.SET k $ '{"b":1,"c":1}'"#, r#"JSON.SET k $ '{"b":2}'"#, r#"{"b":2,"c":1}"#),
+        ("JSON.SET k $.z 2", "JSON.SET k $ 7", "7"),
+    ] {
+        assert_eq!(outcome(before, here, there, "JSON.GET k"), expected, "{here} beside {there}");
+    }
+}
+
+/// The bytes that a line in region 1 sends to region 0, and those that this sends its replica.
+fn cost(world: &mut World, line: &str) -> (usize, usize) {
+    let before = world.sent_bytes;
+    assert!(!world.run(1, line).starts_with('-'), "{line}");
+    world.flow(1, 0);
+    let replayed = world.sites[0].primary.stream.commands.lock().unwrap().iter().map(Vec::len).sum();
+    world.settle(line);
+    (world.sent_bytes - before, replayed)
+}
+
+#[test]
+fn a_small_change_of_a_large_value_sends_little() {
+    let mut world = World::new(2);
+    world.run(0, "JSON.SET j $ {}");
+    for number in 0..500 {
+        for line in ["ARINSERT a N", "VADD v VALUES 3 N 7 -2 eN", r#"JSON.SET j $.mN '{"a":N,"b":"text"}'"#] {
+            world.run(
+                0,
+                &line
+                    .replace(" N", &format!(" {number}"))
+                    .replace("eN", &format!("e{number}"))
+                    .replace("mN", &format!("m{number}"))
+                    .replace(":N", ":1"),
+            );
+        }
+    }
+    world.settle("filling");
+    for line in [
+        "ARSET a 7 x",
+        "ARINSERT a x",
+        "ARDELRANGE a 10 12",
+        "VADD v VALUES 3 0.3 0.1 9 new",
+        "VSETATTR v e7 {}",
+        "VREM v e8",
+        "JSON.SET j $.m7.a 2",
+        "JSON.SET j $.new 2",
+        "JSON.DEL j $.m3",
+        "JSON.NUMINCRBY j $.m400.a 2",
+        r#"JSON.MERGE j $ '{"m9":{"c":1}}'"#,
+    ] {
+        let (sent, replayed) = cost(&mut world, line);
+        assert!((1..400).contains(&sent) && replayed < 800, "{line}: {sent}, {replayed}");
+    }
+}
