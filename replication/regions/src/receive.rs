@@ -182,7 +182,7 @@ impl Merge<'_> {
         let newest = items.iter().filter(|(_, item)| item.is_live()).map(|(_, item)| item.newest()).max();
         let has_lost = newest.is_some_and(|newest| self.loses_to_other_kind(key, kind, newest));
         if !has_lost && self.write.values.has_rivals(kind) {
-            return self.show_among_rivals(key, kind, items);
+            self.show_among_rivals(key, kind, std::mem::take(&mut items));
         }
         for (address, item) in items {
             let shown = self.write.shown(kind, &item);

@@ -85,7 +85,8 @@ impl Merge<'_> {
         let names = match rivals {
             Rivals::Named(names) => names,
             Rivals::All | Rivals::NoRoom => {
-                let names = self.write.values.names(key);
+                let mut names = self.write.values.names(key);
+                names.retain(|name| Some(&name[..]) != self.write.values.attached(kind));
                 self.write.values.delete(key);
                 names
             }

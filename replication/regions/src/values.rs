@@ -60,7 +60,7 @@ pub trait Values {
     fn rivals(&self, _key: &[u8], _kind: Kind, _name: &[u8], _value: &[u8]) -> Rivals {
         Rivals::NONE
     }
-    /// The name of an item that makes no key, and goes with the last of the others (R20). A kind with rivals has none.
+    /// The name of an item that makes no key, and goes with the last of the others (R20). It is no rival.
     fn attached(&self, _kind: Kind) -> Option<&'static [u8]> {
         None
     }

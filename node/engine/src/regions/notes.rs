@@ -3,6 +3,7 @@
 //! [`Keys`] itself notes each key that is opened for a change. A command on a collection or a counter names the items too.
 
 use super::DB;
+use super::types::bloom::layout;
 use super::types::{Item, array, kind_of, rule_of};
 use crate::Error;
 use crate::keys::Keys;
@@ -10,7 +11,7 @@ use proto::Slot;
 use regions::{Extras, Kind, Members, SlotLedger};
 use std::ops::Range;
 use storage::value::json::Json;
-use storage::{Array, Collection};
+use storage::{Array, Bloom, Collection};
 
 /// The notes of one command, in order.
 #[derive(Default)]
@@ -225,6 +226,25 @@ impl Keys<'_> {
             self.note_indexes(key, indexes);
         }
         Ok(())
+    }
+
+    /// These elements were new to a Bloom filter, and have been added. `is_new`: so was the filter.
+    #[inline]
+    pub(crate) fn note_added(&mut self, key: &[u8], elements: &[&[u8]], is_new: bool) {
+        if self.regions.is_some() {
+            self.note_bits(key, elements, is_new);
+        }
+    }
+    #[cold]
+    fn note_bits(&mut self, key: &[u8], elements: &[&[u8]], is_new: bool) {
+        let bloom = self.stored(key).and_then(|entry| Bloom::of(entry.value()));
+        let Some(changed) = bloom.and_then(|bloom| layout::changed_by(bloom, elements)) else { return };
+        for (name, count) in changed.counts {
+            let name = self.effects.notes.keep(&name);
+            self.effects.notes.add(key, Note::Adds(name, (count > 0).then(|| count.to_string().into())));
+        }
+        self.note_written(key, changed.pieces);
+        self.note_written(key, is_new.then_some(layout::SETTINGS));
     }
 
     /// A part of this document is about to change.

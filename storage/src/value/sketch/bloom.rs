@@ -70,7 +70,7 @@ const TIGHTENING: f64 = 0.5;
 const LN_2: f64 = 0.693147180559945;
 const LN_2_SQUARED: f64 = 0.480453013918201;
 /// Filters in a chain. The capacity of one that grows at all is beyond every memory long before; RedisBloom loads no more.
-const FILTERS_MAX: usize = 1000;
+pub const FILTERS_MAX: usize = 1000;
 
 /// What a new filter is made of.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -217,6 +217,15 @@ impl Bloom {
     /// Whether an item was added, or others that set the same bits.
     pub fn contains(&self, item: &[u8]) -> bool {
         self.has(self.hash(item))
+    }
+
+    /// As [`Bloom::contains`], of one filter of the chain.
+    pub fn filter_has(&self, number: usize, item: &[u8]) -> bool {
+        self.0.filters[number].has(self.hash(item))
+    }
+    /// The bits that stand for an item in one filter of the chain.
+    pub fn bits_in(&self, number: usize, item: &[u8]) -> impl Iterator<Item = u64> + use<> {
+        self.0.filters[number].bits_of(self.hash(item))
     }
 
     /// Adds an item. If the chain has to grow, `room` says how many bytes the next filter may take.

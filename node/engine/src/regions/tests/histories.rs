@@ -82,6 +82,13 @@ const FAMILIES: &[&[&str]] = &[
         "JSON.MSET a P J b P N",
     ],
     &[
+        "BF.ADD K U",
+        "BF.MADD K M U U",
+        "BF.RESERVE K 0.01 2",
+        "BF.RESERVE K 0.1 2000 EXPANSION 4",
+        "BF.INSERT K CAPACITY 3 NONSCALING ITEMS U U",
+    ],
+    &[
         "EVAL \"redis.pcall('DEL', KEYS[1]) redis.pcall('RPUSH', KEYS[1], 1, 2) redis.pcall('LPOP', KEYS[1])\" 1 K",
     ],
 ];

@@ -88,6 +88,46 @@ fn documents_are_merged_by_member() {
     }
 }
 
+#[test]
+fn bloom_filters_are_united() {
+    let both = "BF.MEXISTS k a b c";
+    check(&[
+        ("", "BF.ADD k a", "BF.ADD k b", both, ":1 :1 :0"),
+        ("BF.ADD k c", "BF.ADD k a", "BF.ADD k b", "BF.CARD k", ":3"),
+        ("", "BF.ADD k a", "BF.RESERVE k 0.001 5000 EXPANSION 4; BF.ADD k b", both, ":1 :1 :0"),
+        ("", "BF.ADD k a", "BF.RESERVE k 0.001 5000 EXPANSION 4", "BF.INFO k EXPANSION", ":4"),
+        ("BF.ADD k c", "BF.ADD k a", "DEL k", "BF.EXISTS k a", ":1"),
+    ]);
+}
+
+#[test]
+fn a_filter_that_grows_in_all_regions_misses_nothing() {
+    for seed in 0..20 {
+        let (mut world, mut rng) = (World::new(3), Rng::new(seed));
+        world.run(0, "BF.RESERVE k 0.000001 8");
+        for number in 0..150 {
+            let at = rng.below(3) as usize;
+            world.run(at, &format!("BF.ADD k e{number}"));
+            if rng.below(3) == 0 {
+                world.flow(at, (at + 1 + rng.below(2) as usize) % 3);
+            }
+        }
+        world.settle(&format!("seed {seed}"));
+        (0..150).for_each(|number| assert_eq!(world.run(0, &format!("BF.EXISTS k e{number}")), ":1\r\n"));
+    }
+}
+
+#[test]
+fn an_element_of_a_large_filter_sends_little() {
+    let mut world = World::new(2);
+    world.run(0, "BF.RESERVE k 0.01 200000");
+    world.settle("");
+    for line in ["BF.ADD k a", "BF.ADD k b"] {
+        let (sent, replayed) = cost(&mut world, line);
+        assert!(sent < 2000 && replayed < 4000, "{line}: {sent}, {replayed}");
+    }
+}
+
 /// The bytes that a line in region 1 sends to region 0, and those that this sends its replica.
 fn cost(world: &mut World, line: &str) -> (usize, usize) {
     let before = world.sent_bytes;

@@ -3,6 +3,7 @@
 //! Invariant: names and values of items are part of what regions exchange and store. Their layout is frozen with the wire's version.
 
 pub(super) mod array;
+pub(super) mod bloom;
 mod hash;
 pub(super) mod json;
 mod list;
@@ -95,7 +96,7 @@ pub(super) fn rule_of(kind: storage::Kind) -> &'static dyn Rule {
         List => &list::Lists,
         Stream => &stream::Streams,
         Array => &array::Arrays,
-        Bloom => &whole::Whole(Bloom),
+        Bloom => &bloom::BloomFilters,
         Cuckoo => &whole::Whole(Cuckoo),
         CountMin => &whole::Whole(CountMin),
         TopK => &whole::Whole(TopK),

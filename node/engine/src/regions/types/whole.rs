@@ -11,7 +11,7 @@ use storage::{Kind, ValueRef};
 pub(super) struct Whole(pub Kind);
 
 /// The newest version leaves nothing of a value out.
-const FORMAT: Format = Format { version: 12, compress: false, checksum: true };
+pub(super) const FORMAT: Format = Format { version: 12, compress: false, checksum: true };
 
 impl Rule for Whole {
     fn is_collection(&self) -> bool {
