@@ -27,6 +27,7 @@
 //! | R18 | Two sketches that have not seen each other are united. The region that notices writes the union. |
 //! | R19 | Of items that cannot stand together, such as `a = 1` and `a.b = 2`, the later stays. The region that notices removes the other. |
 //! | R20 | An item that needs others beside it is removed where there are none. A region that has some writes it again. |
+//! | R21 | Of an item with its own expiry time, the later value and the later time stay. The region that notices writes both. |
 //!
 //! Invariant: nothing here does I/O, reads a clock or draws a random number.
 
@@ -50,6 +51,7 @@ mod shape;
 mod slot;
 mod stamp;
 mod tenure;
+mod timed;
 mod values;
 mod wire;
 mod write;

@@ -75,7 +75,7 @@ impl RegionLedger {
 
 pub(crate) struct Merge<'a> {
     pub write: Write<'a>,
-    senders_cut: Stamp,
+    pub senders_cut: Stamp,
     pub received: Received,
 }
 
@@ -109,6 +109,11 @@ impl Merge<'_> {
     /// The state of an item here, merged with that from elsewhere.
     fn merged(&mut self, address: &Address, kind: Kind, other: &Item) -> Item {
         let mut own = self.write.ledger.state(address, self.write.values);
+        self.keep_sum_if_retimed(kind, &mut own, other);
+        if self.join_in_time(kind, &mut own, other) {
+            own.merge(other);
+            return own;
+        }
         let union = self.note_conflict(address, kind, &own, other);
         self.revive_if_prolonged(&address.key, kind, &mut own, other);
         self.revive_if_attached(address, kind, &mut own, other);

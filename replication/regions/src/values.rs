@@ -52,6 +52,11 @@ pub trait Values {
         None
     }
 
+    /// A value with the expiry time of another (R21). `None` counts as 0.
+    fn with_time_of(&self, _kind: Kind, _value: Option<&[u8]>, timed: &[u8]) -> Vec<u8> {
+        timed.to_vec()
+    }
+
     /// Whether [`Values::rivals`] is to be asked before an item of this kind is set.
     fn has_rivals(&self, _kind: Kind) -> bool {
         false

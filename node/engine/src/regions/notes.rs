@@ -39,6 +39,8 @@ pub(super) enum Note {
     Had(Range<usize>, Option<Vec<u8>>),
     /// The item has this value, and a number is about to be added.
     Adds(Range<usize>, Option<Vec<u8>>),
+    /// The item has this value, and its expiry time may be about to change.
+    Timed(Range<usize>, Option<Vec<u8>>),
     /// A hidden item gets this value, or none.
     Hidden(Range<usize>, Option<Vec<u8>>),
     /// The same of what stands among the hidden items and is no item: it stays in this region.
@@ -136,6 +138,15 @@ impl Keys<'_> {
     ) -> Result<(), Error> {
         if self.regions.is_some() {
             names.into_iter().try_for_each(|name| self.note_value(key, name.as_ref(), Note::Had))?;
+        }
+        Ok(())
+    }
+
+    /// These items may be about to get another expiry time, or to be removed.
+    #[inline]
+    pub(crate) fn will_retime(&mut self, key: &[u8], names: &[&[u8]]) -> Result<(), Error> {
+        if self.regions.is_some() {
+            names.iter().try_for_each(|name| self.note_value(key, name, Note::Timed))?;
         }
         Ok(())
     }

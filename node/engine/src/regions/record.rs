@@ -226,6 +226,11 @@ impl<'a> Recorder<'a> {
             }
             let (Note::Written(name) | Note::Had(name, _) | Note::Adds(name, _) | Note::Hidden(name, _)) =
                 &noted.note
+            let (Note::Written(name)
+            | Note::Had(name, _)
+            | Note::Adds(name, _)
+            | Note::Timed(name, _)
+            | Note::Hidden(name, _)) = &noted.note
             else {
                 continue;
             };
@@ -240,6 +245,14 @@ impl<'a> Recorder<'a> {
                 Note::Had(_, old) => match value() {
                     new if new == *old => continue,
                     new => new.is_some(),
+                },
+                Note::Timed(_, old) => match value() {
+                    new if new == *old => continue,
+                    Some(new) => {
+                        self.write().retime(key, kind, name, &new);
+                        continue;
+                    }
+                    None => false,
                 },
                 Note::Adds(_, old) => match value() {
                     new if new == *old => continue,
@@ -365,6 +378,9 @@ impl Values for Shadow {
     }
     fn set_expiry(&mut self, _key: &[u8], at_ms: Option<i64>) {
         self.expiry_ms = at_ms;
+    }
+    fn with_time_of(&self, kind: Kind, value: Option<&[u8]>, timed: &[u8]) -> Vec<u8> {
+        super::values::with_time_of(kind, value, timed)
     }
     fn sum(&self, kind: Kind, written: Option<&[u8]>, added: Amount) -> Vec<u8> {
         super::values::sum(kind, written, added)

@@ -13,6 +13,10 @@ pub(super) fn sum(kind: Kind, written: Option<&[u8]>, added: Amount) -> Vec<u8> 
     sum.unwrap_or_else(|| written.unwrap_or_default().to_vec())
 }
 
+pub(super) fn with_time_of(kind: Kind, value: Option<&[u8]>, timed: &[u8]) -> Vec<u8> {
+    rule_of_kind(kind).and_then(|rule| rule.with_time_of(value, timed)).unwrap_or_else(|| timed.to_vec())
+}
+
 /// For a batch that leaves.
 pub(super) struct Source<'a> {
     pub keyspace: &'a Keyspace,
@@ -117,6 +121,9 @@ impl Values for Target<'_, '_> {
 
     fn sum(&self, kind: Kind, written: Option<&[u8]>, added: Amount) -> Vec<u8> {
         sum(kind, written, added)
+    }
+    fn with_time_of(&self, kind: Kind, value: Option<&[u8]>, timed: &[u8]) -> Vec<u8> {
+        with_time_of(kind, value, timed)
     }
     fn union(&self, kind: Kind, later: &[u8], earlier: &[u8]) -> Option<Vec<u8>> {
         rule_of_kind(kind)?.union(later, earlier, self.0.borrow().keys.settings)

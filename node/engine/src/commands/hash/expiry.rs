@@ -98,7 +98,7 @@ fn set_times(cx: &mut Cx, fields: &[&[u8]], at_ms: i64, condition: Condition) ->
         .iter()
         .any(|field| hash.live(seen_at).contains(field) && condition.allows(hash.expiry(field), at_ms));
     if is_any {
-        cx.keys.will_change(key, fields)?;
+        cx.keys.will_retime(key, fields)?;
         changed(cx.keys, key, notify::HASH, if is_past { "hdel" } else { "hexpire" }, 1);
     }
     let apply = |hash: &mut Hash| -> Vec<Outcome> {
@@ -144,11 +144,11 @@ fn persist(cx: &mut Cx, fields: &[&[u8]]) -> Result<Vec<Option<bool>>, Error> {
         };
         fields.iter().map(apply_one).collect()
     };
+    cx.keys.will_retime(key, fields)?;
     let outcomes = cx.keys.update(key, apply)?.unwrap_or_else(|| vec![None; fields.len()]);
     let kept: Vec<&[u8]> =
         fields.iter().zip(&outcomes).filter(|(_, o)| **o == Some(true)).map(|(field, _)| *field).collect();
     if !kept.is_empty() {
-        cx.keys.note_written(key, &kept);
         changed(cx.keys, key, notify::HASH, "hpersist", kept.len());
         let count = kept.len().to_string();
         let head = [b"HPERSIST".as_slice(), key, b"FIELDS", count.as_bytes()];

@@ -27,6 +27,9 @@ const FAMILIES: &[&[&str]] = &[
         "HINCRBY K M N",
         "HINCRBYFLOAT K M 0.5",
         "HPEXPIRE K T FIELDS 1 M",
+        "HPEXPIRE K 100000 FIELDS 2 M M",
+        "HPERSIST K FIELDS 1 M",
+        "HSETEX K PX T FIELDS 1 M N",
         "HSETNX K M N",
     ],
     &[

@@ -1,4 +1,4 @@
-//! Arrays, vector sets, JSON documents and filters: what single cases come to, and what they send.
+//! Arrays, vector sets, JSON documents, filters and times of fields: what single cases come to, and what they send.
 
 use super::World;
 use super::table::outcome;
@@ -125,6 +125,23 @@ fn an_element_of_a_large_filter_sends_little() {
     for line in ["BF.ADD k a", "BF.ADD k b"] {
         let (sent, replayed) = cost(&mut world, line);
         assert!(sent < 2000 && replayed < 4000, "{line}: {sent}, {replayed}");
+    }
+}
+
+#[test]
+fn the_value_and_the_time_of_a_field_are_decided_each_for_itself() {
+    let (expire, add) = ("HEXPIRE k 50 FIELDS 1 f", "HINCRBY k f 1; HEXPIRE k 50 FIELDS 1 f");
+    for (before, here, there, value, time) in [
+        ("HSET k f a", "HSET k f b", expire, "b", ":50"),
+        ("HSET k f a", expire, "HSET k f b", "b", ":-1"),
+        ("HSET k f a", "HSET k f b; HEXPIRE k 9 FIELDS 1 f", expire, "b", ":50"),
+        ("HSET k f a", "HSET k f b", "HSET k f c; HEXPIRE k 50 FIELDS 1 f", "c", ":50"),
+        ("HSETEX k EX 9 FIELDS 1 f a", "HSETEX k EX 9 FIELDS 1 f b", "HPERSIST k FIELDS 1 f", "b", ":-1"),
+        ("HSET k f a", "HDEL k f", expire, "a", ":50"),
+        ("", add, add, "2", ":50"),
+        ("HINCRBY k f 5", "HDEL k f", expire, "5", ":50"),
+    ] {
+        check(&[(before, here, there, "HGET k f", value), (before, here, there, "HTTL k FIELDS 1 f", time)]);
     }
 }
 

@@ -70,6 +70,9 @@ impl Rule for Hashes {
     fn difference(&self, old: Option<&[u8]>, new: &[u8]) -> Option<Amount> {
         decimal_difference(old.and_then(split).map(|(value, _)| value), split(new)?.0)
     }
+    fn with_time_of(&self, value: Option<&[u8]>, timed: &[u8]) -> Option<Vec<u8>> {
+        Some(joined(value.and_then(split).map_or(b"0", |(value, _)| value), split(timed)?.1))
+    }
     fn sum(&self, written: Option<&[u8]>, added: Amount) -> Option<Vec<u8>> {
         let (value, expiry_ms) = written.and_then(split).unzip();
         Some(joined(&decimal_sum(value, added)?, expiry_ms.flatten()))

@@ -80,6 +80,10 @@ pub(super) trait Rule: Sync {
     fn sum(&self, _written: Option<&[u8]>, _added: Amount) -> Option<Vec<u8>> {
         None
     }
+    /// See [`regions::Values::with_time_of`]. `None`: its items have no times.
+    fn with_time_of(&self, _value: Option<&[u8]>, _timed: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
     /// See [`regions::Values::union`].
     fn union(&self, _later: &[u8], _earlier: &[u8], _settings: &Settings) -> Option<Vec<u8>> {
         None

@@ -1,0 +1,82 @@
+//! Items that hold a value and its own expiry time, such as the fields of a hash. The later value and the later time stay (R21).
+//!
+//! A new time is a write, so it survives the item's expiry elsewhere. Its version also says when the value was written: by its turns,
+//! which are the greater the later that was. So a version with the same time and a later value is a greater one.
+
+use crate::address::Address;
+use crate::item::{Item, Version};
+use crate::receive::Merge;
+use crate::{Kind, Stamp, Write};
+
+/// The turns of a new time for a value that all regions have. Removals and revivals never come near it.
+const SETTLED: u32 = 1 << 30;
+/// Values that are older than their time by more count as equally old. It is six days.
+const AGE_MAX_MS: i64 = 1 << 29;
+
+/// The version of a time that was written at `stamp`, for a value of `value_ms`.
+fn retimed(stamp: Stamp, value_ms: Option<i64>) -> Version {
+    let youth = value_ms.map_or(0, |at_ms| 1 + AGE_MAX_MS - (stamp.time().0 - at_ms).clamp(0, AGE_MAX_MS));
+    Version { turns: SETTLED + 2 * youth as u32, ..Version::written(stamp) }
+}
+
+fn is_retimed(version: Version) -> bool {
+    version.turns >= SETTLED && !version.is_removed()
+}
+
+/// When the value of a version was written. `None`: all regions have it.
+fn value_ms(version: Version) -> Option<i64> {
+    let time_ms = (version.stamp != Stamp::default()).then(|| version.stamp.time().0)?;
+    match version.turns.checked_sub(SETTLED).map(|turns| i64::from(turns / 2)) {
+        None => Some(time_ms),
+        Some(0) => None,
+        Some(youth) => Some(time_ms - (1 + AGE_MAX_MS - youth)),
+    }
+}
+
+impl Write<'_> {
+    /// Gives an item that is there another time: HEXPIRE, HPERSIST. `value`: what it shows then. Increments stay on top of it.
+    pub fn retime(&mut self, key: &[u8], kind: Kind, name: &[u8], value: &[u8]) {
+        let (address, stamp) = (Address::item(&key.into(), kind, name), self.stamp());
+        self.values.set(key, kind, name, value);
+        let values = &*self.values;
+        self.ledger.change(address, |item| {
+            item.value = item.added().map(|_| values.with_time_of(kind, item.value.as_deref(), value));
+            (item.version, item.is_written, item.expired) =
+                (retimed(stamp, value_ms(item.version)), true, None);
+            item.changes.set(stamp.region(), stamp);
+        });
+    }
+}
+
+impl Merge<'_> {
+    /// Before two states are merged: gives `own` the later time with the later value, if no state has both. True: it has done so.
+    pub(crate) fn join_in_time(&mut self, kind: Kind, own: &mut Item, other: &Item) -> bool {
+        let (winner, loser) = if own.version > other.version { (&*own, other) } else { (other, &*own) };
+        if !is_retimed(winner.version) || !self.has_missed(winner, loser) {
+            return false;
+        }
+        let version = retimed(winner.version.stamp, value_ms(loser.version));
+        let values = loser.value.as_deref().zip(winner.value.as_deref()).filter(|_| version > winner.version);
+        let Some((value, timed)) = values else { return false };
+        let (value, stamp) = (self.write.values.with_time_of(kind, Some(value), timed), self.write.stamp());
+        (own.version, own.value, own.is_written, own.expired) = (version, Some(value), true, None);
+        own.changes.set(stamp.region(), stamp);
+        true
+    }
+
+    /// A removal takes the increments that it has seen. Where this region has prolonged the item meanwhile, it writes their sum.
+    pub(crate) fn keep_sum_if_retimed(&mut self, kind: Kind, own: &mut Item, removal: &Item) {
+        let is_mine = is_retimed(own.version) && own.version.stamp.region() == self.write.me;
+        let is_refused = removal.version.is_removed() && removal.version < own.version;
+        if is_mine && is_refused && own.added().is_some() && self.has_missed(own, removal) {
+            let (shown, stamp) = (self.write.shown(kind, own), self.write.stamp());
+            own.write(retimed(stamp, value_ms(own.version)), shown, stamp);
+        }
+    }
+
+    /// Whether `other` has a change that `one` has not seen.
+    fn has_missed(&self, one: &Item, other: &Item) -> bool {
+        let cut = self.senders_cut.max(self.write.ledger.cut());
+        other.changes.iter().any(|(region, change)| change > one.changes.of(region).max(cut))
+    }
+}
