@@ -239,23 +239,22 @@ impl Keys<'_> {
         Ok(())
     }
 
-    /// These elements were new to a Bloom filter, and have been added. `is_new`: so was the filter.
+    /// These elements were new to a Bloom filter, and have been added.
     #[inline]
-    pub(crate) fn note_added(&mut self, key: &[u8], elements: &[&[u8]], is_new: bool) {
+    pub(crate) fn note_added(&mut self, key: &[u8], elements: &[&[u8]]) {
         if self.regions.is_some() {
-            self.note_bits(key, elements, is_new);
+            self.note_bits(key, elements);
         }
     }
     #[cold]
-    fn note_bits(&mut self, key: &[u8], elements: &[&[u8]], is_new: bool) {
+    fn note_bits(&mut self, key: &[u8], elements: &[&[u8]]) {
         let bloom = self.stored(key).and_then(|entry| Bloom::of(entry.value()));
         let Some(changed) = bloom.and_then(|bloom| layout::changed_by(bloom, elements)) else { return };
         for (name, count) in changed.counts {
             let name = self.effects.notes.keep(&name);
             self.effects.notes.add(key, Note::Adds(name, (count > 0).then(|| count.to_string().into())));
         }
-        self.note_written(key, changed.pieces);
-        self.note_written(key, is_new.then_some(layout::SETTINGS));
+        self.note_written(key, changed.written);
     }
 
     /// A part of this document is about to change.

@@ -125,7 +125,7 @@ fn insert_items(cx: &mut Cx, items: &[&[u8]], params: Option<&BloomParams>) -> R
         .map(|(item, _)| *item)
         .collect();
     if !new.is_empty() {
-        cx.keys.note_added(key, &new, created.is_some());
+        cx.keys.note_added(key, &new);
         changed(cx, key, new.len());
         if created.is_some() || results.contains(&Added::TooLarge) {
             replay_insertion(cx, &new, created);

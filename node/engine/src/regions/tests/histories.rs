@@ -203,7 +203,8 @@ fn writes_that_have_seen_each_other_come_to_what_one_server_has() {
             let (from, to) = *pick(rng, &[(0, 2), (1, 2), (2, 0), (2, 1)]);
             world.flow_up_to(from, to, rng.below(5) as usize);
             if rng.below(3) == 0 {
-                world.flow(at, 1 - at);
+                // R20 may take an answer.
+                while world.flow(at, 1 - at) | world.flow(1 - at, at) {}
                 at = 1 - at;
             }
         }

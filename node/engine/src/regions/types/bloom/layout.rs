@@ -1,5 +1,6 @@
 //! The names of a Bloom filter's items.
 
+use super::{USUAL, settings_of};
 use std::cmp::Reverse;
 use storage::Bloom;
 use storage::value::pages::Pages;
@@ -10,7 +11,7 @@ use storage::value::sketch::bloom::{Filter, option};
 pub(super) const PIECE_BYTES: u64 = 128;
 
 /// The name of the item with the growth and the options of the chain.
-pub(in crate::regions) const SETTINGS: &[u8] = b"";
+pub(super) const SETTINGS: &[u8] = b"";
 /// The name of the one item for all filters of a chain that is not [`is_regular`].
 pub(super) const IRREGULAR: &[u8] = b"*";
 
@@ -134,9 +135,10 @@ pub(in crate::regions) fn changed_by(bloom: &Bloom, elements: &[&[u8]]) -> Optio
     pieces.sort_unstable();
     pieces.dedup();
     let counts = geometries.iter().zip(bloom.filters()).zip(added).filter(|(_, added)| *added > 0);
+    let pieces = pieces.into_iter().map(|(number, at)| geometries[number].name(Part::Piece(at)));
     Some(Changed {
         counts: counts.map(|((own, filter), added)| (own.name(Part::Count), filter.items - added)).collect(),
-        pieces: pieces.into_iter().map(|(number, at)| geometries[number].name(Part::Piece(at))).collect(),
+        written: pieces.chain((settings_of(bloom) != USUAL).then(|| SETTINGS.into())).collect(),
     })
 }
 
@@ -144,6 +146,6 @@ pub(in crate::regions) fn changed_by(bloom: &Bloom, elements: &[&[u8]]) -> Optio
 pub(in crate::regions) struct Changed {
     /// Each with its value before.
     pub counts: Vec<(Vec<u8>, u64)>,
-    /// Also those whose bits were set already: so the elements stay beside a DEL that had not seen them.
-    pub pieces: Vec<Vec<u8>>,
+    /// All that the elements need, whether it has changed or not: so they stay beside a DEL that had not seen them.
+    pub written: Vec<Vec<u8>>,
 }
