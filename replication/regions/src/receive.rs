@@ -186,7 +186,8 @@ impl Merge<'_> {
         let attached = self.take_attached(key, kind, &mut items);
         let newest = items.iter().filter(|(_, item)| item.is_live()).map(|(_, item)| item.newest()).max();
         let has_lost = newest.is_some_and(|newest| self.loses_to_other_kind(key, kind, newest));
-        if !has_lost && self.write.values.has_rivals(kind) {
+        let is_beside_other = self.write.values.kind(key).is_some_and(|own| own != kind);
+        if !is_beside_other && self.write.values.has_rivals(kind) {
             self.show_among_rivals(key, kind, std::mem::take(&mut items));
         }
         for (address, item) in items {

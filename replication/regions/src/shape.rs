@@ -22,6 +22,11 @@ pub(crate) struct Attached {
 impl Merge<'_> {
     /// Shows states of a kind whose items may have rivals. The key is of this kind, or is not there.
     pub(crate) fn show_among_rivals(&mut self, key: &Arc<[u8]>, kind: Kind, items: Vec<(Address, Item)>) {
+        if self.show_at_once(key, kind, &items) {
+            return items
+                .into_iter()
+                .for_each(|(address, item)| self.write.ledger.change(address, |own| *own = item));
+        }
         let (mut live, mut gone): (Vec<_>, Vec<_>) = items.into_iter().partition(|(_, item)| item.is_live());
         // What is within another item has a longer name, and goes before it.
         gone.sort_by_key(|(address, _)| Reverse(address.name().len()));
@@ -29,13 +34,20 @@ impl Merge<'_> {
         live.sort_by_key(|(_, item)| item.newest());
         // An item gets a second try, since a later one may remove its rivals.
         let beaten: Vec<_> = live.into_iter().filter_map(|own| self.contest(key, kind, own).err()).collect();
-        for (own, _) in beaten {
-            if let Err(((address, item), conflict)) = self.contest(key, kind, own) {
-                self.received.conflicts.push(*conflict);
+        for first_try in beaten {
+            if let Err(beaten) = self.contest(key, kind, first_try.0) {
+                let ((address, item), conflict) = *beaten;
+                self.received.conflicts.push(conflict);
                 self.write.ledger.change(address.clone(), |own| *own = item);
                 self.give_up(key, kind, address);
             }
         }
+    }
+
+    fn show_at_once(&mut self, key: &[u8], kind: Kind, items: &[State]) -> bool {
+        let shown: Vec<_> = items.iter().map(|(_, item)| self.write.shown(kind, item)).collect();
+        let named = items.iter().zip(&shown).map(|((address, _), value)| (address.name(), value.as_deref()));
+        items.is_empty() || self.write.values.show_all(key, kind, &Vec::from_iter(named))
     }
 
     /// Shows a live item in the place of its rivals. `Err`: one of them is later, and nothing has changed.
@@ -47,7 +59,7 @@ impl Merge<'_> {
             let (winner, loser) = (other.max(item.newest()), other.min(item.newest()));
             let conflict = Conflict { key: key.to_vec(), name, winner, loser };
             if other >= item.newest() {
-                return Err(((address, item), Box::new(conflict)));
+                return Err(Box::new(((address, item), conflict)));
             }
             self.received.conflicts.push(conflict);
             self.remove_rivals(key, kind, rivals);
@@ -91,7 +103,14 @@ impl Merge<'_> {
                 names
             }
         };
-        names.iter().rev().for_each(|name| self.give_up(key, kind, Address::item(key, kind, name)));
+        let are_gone = self.write.values.show_all(
+            key,
+            kind,
+            &Vec::from_iter(names.iter().map(|name| (&name[..], None))),
+        );
+        for address in names.iter().rev().map(|name| Address::item(key, kind, name)) {
+            if are_gone { self.write.note_removal(address, None) } else { self.give_up(key, kind, address) }
+        }
     }
 
     /// Removes an item, as a write of this region.
@@ -162,4 +181,4 @@ impl Merge<'_> {
 }
 
 type State = (Address, Item);
-type Beaten = (State, Box<Conflict>);
+type Beaten = Box<(State, Conflict)>;

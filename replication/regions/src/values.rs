@@ -65,6 +65,11 @@ pub trait Values {
     fn rivals(&self, _key: &[u8], _kind: Kind, _name: &[u8], _value: &[u8]) -> Rivals {
         Rivals::NONE
     }
+    /// Sets and removes items of a kind with rivals at once, where that is quicker. The key is of this kind, or is not there.
+    /// False: nothing has changed, since rivals would be left or the kind has no such way.
+    fn show_all(&mut self, _key: &[u8], _kind: Kind, _items: &[(&[u8], Option<&[u8]>)]) -> bool {
+        false
+    }
     /// The name of an item that makes no key, and goes with the last of the others (R20). It is no rival.
     fn attached(&self, _kind: Kind) -> Option<&'static [u8]> {
         None

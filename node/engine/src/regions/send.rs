@@ -62,8 +62,14 @@ pub fn next_batch(
     let (cursor, _) =
         progress.cursor.get_or_insert_with(|| (Cursor::new(progress.positions.clone(), link), generation));
     let (keyspace, extras) = (&*engine.keyspace, &own.extras);
-    let source =
-        Source { keyspace, guard, extras, unreadable: Default::default(), fetched: Default::default() };
+    let source = Source {
+        keyspace,
+        guard,
+        extras,
+        unreadable: Default::default(),
+        fetched: Default::default(),
+        reader: Default::default(),
+    };
     let batch = own.ledger.next_batch(&source, &members, cursor, detours, keyspace.scale().of(BATCH_BYTES));
     if let Some(key) = source.unreadable.take() {
         return Err(Hindrance::Unreadable(key));

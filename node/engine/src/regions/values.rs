@@ -1,6 +1,7 @@
 //! The keys of a locked slot as a ledger sees them: to be read for a batch that leaves, and to be changed by one that has come.
 
 use super::DB;
+use super::types::json::Reader;
 use super::types::{Change, Item, kind_of, rule_of, rule_of_kind};
 use crate::keys::guests::in_memory;
 use crate::settings::notify;
@@ -26,6 +27,7 @@ pub(super) struct Source<'a> {
     pub unreadable: Cell<Option<Vec<u8>>>,
     /// The last value that was read from there: the items of a collection follow each other.
     pub fetched: RefCell<Option<(Vec<u8>, Option<storage::Fetched>)>>,
+    pub reader: RefCell<Reader>,
 }
 
 impl Source<'_> {
@@ -41,14 +43,21 @@ impl Values for Source<'_> {
     fn get(&self, key: &[u8], name: &[u8]) -> Option<Vec<u8>> {
         let (mut entry, mut last) = (self.entry(key)?, self.fetched.borrow_mut());
         if entry.cold().is_some() {
-            last.take_if(|(of, _)| of != key);
+            if last.take_if(|(of, _)| of != key).is_some() {
+                // A document that is read again may have its members at other bytes.
+                self.reader.take();
+            }
             let (_, fetched) = last.get_or_insert_with(|| (key.to_vec(), None));
             if fetched.is_none() && in_memory(self.keyspace, entry, fetched).is_err() {
                 self.unreadable.set(Some(key.to_vec()));
             }
             entry = fetched.as_mut()?.beside(entry);
         }
-        rule_of(entry.kind()).get(entry.value(), &Item { key, name, extras: self.extras })
+        rule_of(entry.kind()).get_next(
+            entry.value(),
+            &Item { key, name, extras: self.extras },
+            &mut self.reader.borrow_mut(),
+        )
     }
     fn expiry(&self, key: &[u8]) -> Option<i64> {
         self.entry(key)?.expire_ms()
@@ -81,9 +90,9 @@ impl Values for Target<'_, '_> {
         self.0.borrow_mut().keys.stored(key).map(|entry| kind_of(entry.kind()))
     }
     fn get(&self, key: &[u8], name: &[u8]) -> Option<Vec<u8>> {
-        let Change { keys, extras, .. } = &mut *self.0.borrow_mut();
+        let Change { keys, extras, reader, .. } = &mut *self.0.borrow_mut();
         let entry = keys.stored(key)?;
-        rule_of(entry.kind()).get(entry.value(), &Item { key, name, extras })
+        rule_of(entry.kind()).get_next(entry.value(), &Item { key, name, extras }, reader)
     }
     fn names(&self, key: &[u8]) -> Vec<Vec<u8>> {
         let Change { keys, extras, .. } = &mut *self.0.borrow_mut();
@@ -136,6 +145,9 @@ impl Values for Target<'_, '_> {
         let Change { keys, extras, .. } = &mut *self.0.borrow_mut();
         let Some(entry) = keys.stored(key) else { return Rivals::NONE };
         rule_of(entry.kind()).rivals(entry.value(), &Item { key, name, extras }, value)
+    }
+    fn show_all(&mut self, key: &[u8], kind: Kind, items: &[(&[u8], Option<&[u8]>)]) -> bool {
+        rule_of_kind(kind).is_some_and(|rule| rule.show_all(self.0.get_mut(), key, items))
     }
     fn attached(&self, kind: Kind) -> Option<&'static [u8]> {
         rule_of_kind(kind)?.attached()

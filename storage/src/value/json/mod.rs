@@ -103,6 +103,21 @@ impl Json {
     pub fn root(&self) -> Item<'_> {
         Item { bytes: self.0.bytes(), at: 0, names: self.0.names().map(|names| &**names) }
     }
+    /// The value that begins at a place; see [`Item::at`].
+    pub fn item_at(&self, at: usize) -> Item<'_> {
+        Item { at, ..self.root() }
+    }
+    /// Another document. `bytes`: one value, which may hold values of this one.
+    pub fn with_root(&self, bytes: &[u8]) -> Json {
+        /// Choice: numbers for names count in small documents, of which there are many.
+        const SHARING_BYTES_MAX: usize = 16 << 10;
+        let Some(names) = self.0.names().filter(|_| bytes.len() <= SHARING_BYTES_MAX) else {
+            return Json(Buffer::new(&[bytes], self.0.names().cloned()));
+        };
+        let mut writer = Writer { out: Vec::with_capacity(bytes.len()) };
+        writer.item_among(Item { bytes, at: 0, names: Some(names) }, names);
+        Json(Buffer::new(&[&writer.out], Some(names.clone())))
+    }
     pub fn bytes(&self) -> usize {
         self.0.bytes().len()
     }

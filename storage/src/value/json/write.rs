@@ -143,6 +143,10 @@ impl Writer {
     pub fn item(&mut self, item: Item<'_>) {
         self.out.extend_from_slice(item.as_bytes());
     }
+    /// The same, by its bytes.
+    pub fn written(&mut self, bytes: &[u8]) {
+        self.out.extend_from_slice(bytes);
+    }
 
     pub fn array<'a>(&mut self, items: impl Iterator<Item = Item<'a>>) {
         let mark = self.begin();

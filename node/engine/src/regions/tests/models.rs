@@ -1,8 +1,11 @@
 //! Arrays, vector sets, JSON documents, filters and times of fields: what single cases come to, and what they send.
 
+use super::super::types::{kind_of, rule_of};
 use super::World;
 use super::table::outcome;
-use crate::Rng;
+use crate::{Rng, Session, Settings};
+use regions::SentItem;
+use storage::Kind;
 use storage::vector::distance::{Code, encode};
 use storage::vector::{Quant, source};
 
@@ -89,6 +92,23 @@ fn documents_are_merged_by_member() {
 }
 
 #[test]
+fn wide_objects_are_merged_by_member() {
+    let mut world = World::new(2);
+    let object = |step: usize, value: &str| {
+        let members: Vec<_> =
+            (0..3000).step_by(step).map(|number| format!(r#""m{number}":{value}"#)).collect();
+        format!("{{{}}}", members.join(","))
+    };
+    world.run(0, &format!("JSON.SET k $ '{}'", object(1, r#"{"a":0}"#)));
+    world.settle("made");
+    world.run(0, &format!("JSON.MERGE k $ '{}'", object(7, "null")));
+    world.run(1, &format!("JSON.MERGE k $ '{}'", object(5, r#"{"b":1}"#)));
+    world.settle("changed");
+    assert_eq!(world.run(0, "JSON.OBJLEN k"), format!(":{}\r\n", 3000 - 429 + 86));
+    assert!(world.run(1, "JSON.GET k m5").contains(r#"{"a":0,"b":1}"#));
+}
+
+#[test]
 fn bloom_filters_are_united() {
     let both = "BF.MEXISTS k a b c";
     check(&[
@@ -142,6 +162,77 @@ fn the_value_and_the_time_of_a_field_are_decided_each_for_itself() {
         ("HINCRBY k f 5", "HDEL k f", expire, "5", ":50"),
     ] {
         check(&[(before, here, there, "HGET k f", value), (before, here, there, "HTTL k FIELDS 1 f", time)]);
+    }
+}
+
+#[test]
+fn values_that_are_older_than_their_regions_are_merged_too() {
+    let mut world = World::new(2);
+    for node in world.sites.iter_mut().flat_map(|site| [&mut site.primary, &mut site.replica]) {
+        for line in [r#"JSON.SET j $ '{"z":1,"y":2,"x":3}'"#, "BF.ADD b old"] {
+            node.runner.run_as(&mut Session::for_replay(), line);
+        }
+    }
+    for (at, line) in [(0, "JSON.DEL j $.z"), (1, "JSON.SET j $.a 4"), (0, "BF.ADD b 0"), (1, "BF.ADD b 1")] {
+        world.run(at, line);
+    }
+    world.settle("");
+    assert!(world.run(0, "JSON.GET j").contains(r#"{"y":2,"x":3,"a":4}"#));
+    assert_eq!(world.run(0, "BF.MEXISTS b old 0 1"), "*3\r\n:1\r\n:1\r\n:1\r\n");
+}
+
+#[test]
+fn a_chain_whose_filters_are_out_of_order_is_decided_as_a_whole() {
+    let mut world = World::new(2);
+    world.run(0, "BF.RESERVE own 0.01 100");
+    let reply = world.runner(0).answer(&[b"BF.SCANDUMP", b"own", b"0"]).1;
+    let head =
+        proto::resp::decode(&reply).unwrap().unwrap().0.as_list().unwrap()[1].as_bytes().unwrap().to_vec();
+    let twice = [&head[..8], &2u32.to_le_bytes(), &head[12..], &head[20..]].concat();
+    world.run(1, "BF.ADD k earlier");
+    world.wait(1);
+    assert_eq!(world.runner(0).run_args(&[b"BF.LOADCHUNK", b"k", b"1", &twice]), "+OK\r\n");
+    world.settle("loaded");
+    world.run(1, "BF.ADD k a");
+    world.settle("added");
+    assert_eq!(world.run(0, "BF.MEXISTS k earlier a"), "*2\r\n:0\r\n:1\r\n");
+}
+
+#[test]
+fn items_that_could_not_be_shown_are_refused() {
+    let json = |rank: u64, text: &str| [&rank.to_le_bytes(), text.as_bytes()].concat();
+    let vector =
+        |numbers: [u32; 5], bytes| [numbers.map(u32::to_le_bytes).as_flattened(), &vec![0; bytes]].concat();
+    let filter = |bytes: u64| {
+        let numbers = [0.01f64.to_bits(), 1, 1f64.to_bits(), 64, bytes].map(u64::to_le_bytes);
+        [numbers.as_flattened(), &[1, 0, 0, 1]].concat()
+    };
+    let piece = |number: u32| [&filter(8)[..], &number.to_be_bytes()].concat();
+    for (kind, name, value, is_valid) in [
+        (Kind::Array, &b"7"[..], vec![], true),
+        (Kind::Array, b"07", vec![], false),
+        (Kind::Array, b"18446744073709551615", vec![], false),
+        (Kind::Array, b"", b"18446744073709551615".into(), false),
+        (Kind::Json, b"\xffa", json(1, "[]"), true),
+        (Kind::Json, b"a", json(1, "1"), false),
+        (Kind::Json, b"\xff\xfe", json(1, "1"), false),
+        (Kind::Json, b"\xffa", json(u64::MAX, "1"), false),
+        (Kind::Json, b"\xffa", json(1, r#"{"b":1}"#), false),
+        (Kind::Json, &[0xFF; 127], json(1, "[]"), false),
+        (Kind::VectorSet, b"a", vector([1, 2, 16, 0, 0], 10), true),
+        (Kind::VectorSet, b"a", vector([1, 2, 16, 0, 0], 9), false),
+        (Kind::VectorSet, b"a", vector([1, 0, 16, 0, 0], 10), false),
+        (Kind::VectorSet, b"a", vector([1, 2, 16, 3, 4], 14), false),
+        (Kind::VectorSet, b"a", vector([1, 2, 16, u32::MAX, 0], 10), false),
+        (Kind::Bloom, &filter(8), b"3".into(), true),
+        (Kind::Bloom, &filter(1 << 60), b"3".into(), false),
+        (Kind::Bloom, &filter(1), b"3".into(), false),
+        (Kind::Bloom, &piece(0), vec![0xFF; 9], true),
+        (Kind::Bloom, &piece(0), vec![0xFF; 10], false),
+        (Kind::Bloom, &piece(1), vec![0xFF; 9], false),
+    ] {
+        let item = SentItem { kind: kind_of(kind), name, value: Some(&value), is_counter: false };
+        assert_eq!(rule_of(kind).is_valid(&item, &Settings::default()), is_valid, "{name:?} {value:?}");
     }
 }
 

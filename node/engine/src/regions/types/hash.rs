@@ -1,4 +1,6 @@
 //! Each field of a hash is an item. Its value is the field's, and then a 0, or the expiry time in eight bytes and a 1.
+//!
+//! The two are decided each for itself (R21).
 
 use super::numbers::{decimal_difference, decimal_sum};
 use super::{Change, Item, Rule};

@@ -40,6 +40,10 @@ pub(super) trait Rule: Sync {
         true
     }
     fn get(&self, value: ValueRef<'_>, item: &Item<'_>) -> Option<Vec<u8>>;
+    /// The same, for one of many items that are read in a row.
+    fn get_next(&self, value: ValueRef<'_>, item: &Item<'_>, _reader: &mut json::Reader) -> Option<Vec<u8>> {
+        self.get(value, item)
+    }
     fn has(&self, value: ValueRef<'_>, item: &Item<'_>) -> bool {
         self.get(value, item).is_some()
     }
@@ -66,6 +70,10 @@ pub(super) trait Rule: Sync {
     /// See [`regions::Values::rivals`]. `new`: a valid value for the item.
     fn rivals(&self, _value: ValueRef<'_>, _item: &Item<'_>, _new: &[u8]) -> Rivals {
         Rivals::NONE
+    }
+    /// See [`regions::Values::show_all`].
+    fn show_all(&self, _change: &mut Change<'_, '_>, _key: &[u8], _items: &[(&[u8], Option<&[u8]>)]) -> bool {
+        false
     }
     /// See [`regions::Values::attached`].
     fn attached(&self) -> Option<&'static [u8]> {
@@ -125,6 +133,7 @@ pub(super) fn rule_of_kind(kind: Kind) -> Option<&'static dyn Rule> {
 pub(super) struct Change<'a, 'g> {
     pub keys: &'a mut Keys<'g>,
     pub extras: &'a mut Extras,
+    pub reader: json::Reader,
     /// Changes of a list that are made, and not yet replayed.
     run: Option<list::Run>,
     /// The same of a stream.
@@ -135,7 +144,7 @@ pub(super) struct Change<'a, 'g> {
 
 impl<'a, 'g> Change<'a, 'g> {
     pub fn new(keys: &'a mut Keys<'g>, extras: &'a mut Extras) -> Change<'a, 'g> {
-        Change { keys, extras, run: None, stream_run: None, stale: None }
+        Change { keys, extras, reader: Default::default(), run: None, stream_run: None, stale: None }
     }
 
     /// Adds a command for replicas and the log. To be called before the change that it stands for.

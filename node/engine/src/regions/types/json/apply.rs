@@ -1,214 +1,123 @@
-//! Writes and removes items of a document, and replays that as JSON.SET and JSON.DEL.
+//! Writes and removes items of a document, any number of them in one pass.
 
 use super::super::Change;
-use super::places::{self, Node, Place, Places};
-use super::{OBJECT, child, parent, steps};
+use super::places::{self, Edit, Node, Place, Places};
+use super::{OBJECT, STEP, child, replay, split, steps};
 use crate::settings::notify;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 use storage::Collection;
-use storage::value::json::{self, Json, Writer};
+use storage::value::json::{Json, Writer};
 
-/// JSON.SET adds a member at the end, so those behind its place are replayed again. Choice: up to so many bytes of them. Beyond
-/// that replicas get the whole document, once for a batch.
-const MOVED_BYTES_MAX: usize = 16 * 1024;
+/// The name of an item, and its valid value or none.
+type Shown<'a> = (&'a [u8], Option<&'a [u8]>);
 
-const SET: &str = "json.set";
-const DEL: &str = "json.del";
+/// A value that is no object would have members.
+struct HasRivals;
 
-/// The document at a key, or none.
-pub(super) struct Document<'c, 'a, 'g> {
-    pub change: &'c mut Change<'a, 'g>,
-    pub key: &'c [u8],
-}
-
-/// What is at a path.
-#[derive(Clone, Copy)]
-struct Found {
-    at: usize,
-    place: Place,
-    /// `None`: it is no object.
-    members: Option<usize>,
-}
-
-impl Document<'_, '_, '_> {
-    /// The item has no rivals.
-    pub fn set(&mut self, path: &[u8], rank: u64, text: &[u8]) {
-        match self.find(path) {
-            None => self.add(path, Place::at(rank), text),
-            Some(own) => {
-                let is_object = own.members.is_some();
-                if is_object != (text == OBJECT) || !is_object && self.text(path) != text {
-                    self.replace(path, own.at, text);
-                }
-                if own.place != Place::at(rank) {
-                    self.move_to(path, Place::at(rank));
-                }
-            }
-        }
-    }
-
-    pub fn remove(&mut self, path: &[u8]) {
-        match self.find(path).filter(|own| !own.place.is_implied).map(|own| own.members) {
-            None => {}
-            Some(Some(1..)) => self.move_to(path, Place::IMPLIED),
-            Some(_) => self.prune(path),
-        }
-    }
-
-    /// Removes what has no members, and the implied objects that hold nothing else.
-    fn prune(&mut self, path: &[u8]) {
-        let Some((above, _)) = parent(path) else { return self.change.delete(self.key) };
-        self.take_out(path);
-        if self.find(above).is_some_and(|own| own.place.is_implied && own.members == Some(0)) {
-            self.prune(above);
-        }
-    }
-
-    /// Adds what is not there, and the objects around it.
-    fn add(&mut self, path: &[u8], place: Place, text: &[u8]) {
-        let Some((above, _)) = parent(path) else { return self.create(place, text) };
-        if self.find(above).is_none() {
-            self.add(above, Place::IMPLIED, OBJECT);
-        }
-        self.insert(path, place, text);
-    }
-
-    fn create(&mut self, place: Place, text: &[u8]) {
-        let names = self.change.keys.engine.keyspace.json_names();
-        let new = Json::parse_among(text, Some(names)).expect("it was checked");
-        self.change.replay_whole(self.key);
-        self.change.update(self.key, (notify::MODULE, SET), |json: &mut Json| *json = new);
-        self.keep(&[places::root_edit(place.is_implied)]);
-    }
-
-    fn replace(&mut self, path: &[u8], at: usize, text: &[u8]) {
-        self.replay(b"JSON.SET", path, &[text]);
-        self.patch(at, json::Change::Replace(parse(text).into_bytes()), SET);
-    }
-
-    fn move_to(&mut self, path: &[u8], place: Place) {
-        let Some((above, name)) = parent(path) else {
-            return self.keep(&[places::root_edit(place.is_implied)]);
-        };
-        let in_place = self.look(above, |places, object| {
-            let with_place = |own: Node<'_>| if own.name == name { place } else { own.place };
-            let row = || places.members(above, object).map(|own| (own.name, with_place(own)));
-            row().is_sorted_by_key(|(name, place)| (place.rank, name)).then(|| places.edits(above, row()))
-        });
-        if let Some(edits) = in_place.flatten() {
-            return self.keep(&edits);
-        }
-        let text = self.text(path);
-        self.take_out(path);
-        self.insert(path, place, &text);
-    }
-
-    /// Puts a new member into an object. The places within it stay as they are.
-    fn insert(&mut self, path: &[u8], place: Place, text: &[u8]) {
-        let ((above, name), value) = (parent(path).expect("it is a member"), parse(text));
-        let planned = self.look(above, |places, object| {
-            let row: Vec<Node<'_>> = places.members(above, object).collect();
-            let index = row.partition_point(|own| (own.place.rank, own.name) < (place.rank, name));
-            let (before, behind) = row.split_at(index);
-            let all = before.iter().map(named).chain([(name, place)]).chain(behind.iter().map(named));
-            let new = [(name, value.root())].into_iter();
-            let splice = object.members().expect("it has no rivals").splice(index..index, new);
-            (object.value.at(), splice, places.edits(above, all), texts_if_short(behind))
-        });
-        let (at, splice, edits, behind) = planned.expect("its object is there");
-        self.replay_insertion(path, text, behind);
-        self.patch(at, splice, SET);
-        self.keep(&edits);
-    }
-
-    fn replay_insertion(&mut self, path: &[u8], text: &[u8], behind: Option<Texts>) {
-        let Some(((above, _), behind)) = parent(path).zip(behind) else {
-            return self.change.replay_whole(self.key);
-        };
-        self.replay(b"JSON.SET", path, &[text]);
-        for (name, text) in behind {
-            self.replay(b"JSON.DEL", &child(above, &name), &[]);
-            self.replay(b"JSON.SET", &child(above, &name), &[&text]);
-        }
-    }
-
-    /// Takes a member out of its object. The places within it stay as they are.
-    fn take_out(&mut self, path: &[u8]) {
-        let ((above, name), own) = parent(path).zip(self.find(path)).expect("it is a member");
-        let planned = self.look(above, |places, object| {
-            let others = places.members(above, object).filter(|own| own.name != name);
-            (places.edits(above, others.map(|own| named(&own))), object.members().map_or(0, |all| all.len()))
-        });
-        let (edits, count) = planned.expect("its object is there");
-        match above.is_empty() && count == 1 {
-            // So that it does not matter whether a replica keeps a document that JSON.DEL has emptied.
-            true => self.replay(b"JSON.SET", above, &[OBJECT]),
-            false => self.replay(b"JSON.DEL", path, &[]),
-        }
-        self.patch(own.at, json::Change::Remove, DEL);
-        self.keep(&edits);
-    }
-
-    fn patch(&mut self, at: usize, edit: json::Change, event: &'static str) {
-        self.change.update(self.key, (notify::MODULE, event), |json: &mut Json| {
-            let patch = json.patch(at, edit).expect("its depth and its room were checked");
-            json.apply(patch);
-        });
-    }
-
-    fn keep(&mut self, edits: &[places::Edit]) {
-        places::carry_out(edits, self.key, self.change.extras);
-    }
-
-    fn replay(&mut self, command: &[u8], path: &[u8], rest: &[&[u8]]) {
-        match json_path(path) {
-            Some(path) => self.change.replay_part(self.key, &[&[command, self.key, &path], rest].concat()),
-            None => self.change.replay_whole(self.key),
-        }
-    }
-
-    fn look<T>(&mut self, path: &[u8], look: impl FnOnce(Places<'_>, Node<'_>) -> T) -> Option<T> {
-        let json = Json::of(self.change.keys.stored(self.key)?.value())?;
-        let places = Places::of(self.change.extras, self.key);
-        Some(look(places, places.find(json, path)?))
-    }
-    fn find(&mut self, path: &[u8]) -> Option<Found> {
-        self.look(path, |_, own| Found {
-            at: own.value.at(),
-            place: own.place,
-            members: own.members().map(|all| all.len()),
-        })
-    }
-    fn text(&mut self, path: &[u8]) -> Vec<u8> {
-        self.look(path, |_, own| own.value.to_text()).unwrap_or_default()
-    }
-}
-
-/// Names and texts of members.
-type Texts = Vec<(Vec<u8>, Vec<u8>)>;
-
-fn texts_if_short(members: &[Node<'_>]) -> Option<Texts> {
-    /// What two commands take beside the name and the value.
-    const COMMAND_BYTES: usize = 128;
-    let bytes: usize =
-        members.iter().map(|own| COMMAND_BYTES + own.name.len() + own.value.as_bytes().len()).sum();
-    (bytes <= MOVED_BYTES_MAX)
-        .then(|| members.iter().map(|own| (own.name.to_vec(), own.value.to_text())).collect())
-}
-
-fn named<'j>(node: &Node<'j>) -> (&'j [u8], Place) {
-    (node.name, node.place)
-}
-
-fn parse(text: &[u8]) -> Writer {
-    Writer::parse(text).expect("it was checked, or made here")
-}
-
-/// `None`: a name would need escapes, which versions of Redis read differently.
-fn json_path(path: &[u8]) -> Option<Vec<u8>> {
-    let is_plain = |name: &[u8]| {
-        !name.is_empty() && !name.iter().any(|byte| matches!(byte, ..b' ' | b'"' | b'\'' | b'\\'))
+/// False: there are rivals, or the document would grow beyond `bytes_max`. Nothing has changed then.
+pub(super) fn show(change: &mut Change<'_, '_>, key: &[u8], items: &[Shown<'_>], bytes_max: usize) -> bool {
+    let old = change.keys.stored(key).and_then(|entry| Json::of(entry.value())).cloned();
+    let (mut items, places) = (items.to_vec(), Places::of(change.extras, key));
+    items.sort_by(|a, b| steps(a.0).cmp(steps(b.0)));
+    let mut builder = Builder { places, edits: Vec::new() };
+    let Ok(root) = builder.node(b"", old.as_ref().map(|old| places.root(old)), &items) else { return false };
+    let Some((place, bytes)) = root else {
+        old.iter().for_each(|_| change.delete(key));
+        return true;
     };
-    steps(path).try_fold(b"$".to_vec(), |text, name| {
-        is_plain(name).then(|| [&text[..], b"[\"", name, b"\"]"].concat())
-    })
+    if bytes.len() > bytes_max {
+        return false;
+    }
+    let (new, mut edits) = (old.clone().unwrap_or_default().with_root(&bytes), builder.edits);
+    edits.push(places::root_edit(place.is_implied));
+    places::carry_out(&edits, key, change.extras);
+    change.reader = Default::default();
+    if replay::difference(change, key, old.as_ref(), &new) {
+        let event = if items.iter().all(|(_, value)| value.is_none()) { "json.del" } else { "json.set" };
+        change.update(key, (notify::MODULE, event), |json: &mut Json| *json = new);
+    }
+    true
+}
+
+struct Builder<'a> {
+    places: Places<'a>,
+    edits: Vec<Edit>,
+}
+
+/// A value as a document keeps it.
+type Built<'j> = (Place, Cow<'j, [u8]>);
+
+impl Builder<'_> {
+    /// What becomes of a path. `items`: those at it and below it, in order.
+    fn node<'j>(
+        &mut self,
+        path: &[u8],
+        old: Option<Node<'j>>,
+        items: &[Shown<'j>],
+    ) -> Result<Option<Built<'j>>, HasRivals> {
+        let (own, within) = items.split_at(items.partition_point(|(name, _)| *name == path));
+        let (place, leaf) = match (own.last(), old) {
+            (Some((_, Some(value))), _) => parse(value),
+            (None, Some(old)) => (old.place, old.members().is_none().then(|| old.value.as_bytes().into())),
+            (Some((_, None)), _) | (None, None) => (Place::IMPLIED, None),
+        };
+        let members = self.members(path, old, within)?;
+        match leaf {
+            Some(_) if !members.is_empty() => Err(HasRivals),
+            Some(leaf) => Ok(Some((place, leaf))),
+            None if place.is_implied && members.is_empty() => Ok(None),
+            None => Ok(Some((place, object(&members).into()))),
+        }
+    }
+
+    fn members<'j>(
+        &mut self,
+        path: &[u8],
+        old: Option<Node<'j>>,
+        items: &[Shown<'j>],
+    ) -> Result<Vec<(&'j [u8], Built<'j>)>, HasRivals> {
+        if items.is_empty() && old.is_none_or(|old| old.members().is_none()) {
+            return Ok(Vec::new());
+        }
+        let name_of = |item: &Shown<'j>| {
+            item.0[path.len() + 1..].split(|byte| *byte == STEP).next().unwrap_or_default()
+        };
+        let mut changed: BTreeMap<_, _> =
+            items.chunk_by(|a, b| name_of(a) == name_of(b)).map(|own| (name_of(&own[0]), own)).collect();
+        let (places, mut row) = (self.places, Vec::new());
+        for old in old.into_iter().flat_map(|old| places.members(path, old)) {
+            let new = match changed.remove(old.name) {
+                Some(items) => self.node(&child(path, old.name), Some(old), items)?,
+                None => Some((old.place, old.value.as_bytes().into())),
+            };
+            row.extend(new.map(|new| (old.name, new)));
+        }
+        for (name, items) in changed {
+            row.extend(self.node(&child(path, name), None, items)?.map(|new| (name, new)));
+        }
+        row.sort_by_key(|(name, (place, _))| (place.rank, *name));
+        self.edits.extend(places.edits(path, row.iter().map(|(name, (place, _))| (*name, *place))));
+        Ok(row)
+    }
+}
+
+/// The place of an item, and its value unless that is an object.
+fn parse<'j>(value: &[u8]) -> (Place, Option<Cow<'j, [u8]>>) {
+    let (rank, text) = split(value).expect("it was checked");
+    (
+        Place::at(rank),
+        (text != OBJECT).then(|| Writer::parse(text).expect("it was checked").into_bytes().into()),
+    )
+}
+
+fn object(members: &[(&[u8], Built<'_>)]) -> Vec<u8> {
+    let mut writer = Writer::default();
+    let mark = writer.begin();
+    for (name, (_, bytes)) in members {
+        writer.name(name);
+        writer.written(bytes);
+    }
+    writer.end(mark, true, members.len());
+    writer.into_bytes()
 }

@@ -6,8 +6,11 @@
 mod apply;
 mod difference;
 mod places;
+mod reader;
+mod replay;
 
 pub(in crate::regions) use difference::Difference;
+pub(in crate::regions) use reader::Reader;
 
 use super::{Change, Item, Rule};
 use crate::Settings;
@@ -28,10 +31,6 @@ fn steps(path: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 fn child(path: &[u8], name: &[u8]) -> Vec<u8> {
     [path, &[STEP], name].concat()
-}
-/// The path of the object that has a member, and the member's name. `None`: it is the root.
-fn parent(path: &[u8]) -> Option<(&[u8], &[u8])> {
-    path.iter().rposition(|byte| *byte == STEP).map(|at| (&path[..at], &path[at + 1..]))
 }
 
 /// The rank and the text.
@@ -66,7 +65,10 @@ impl Rule for Documents {
         false
     }
     fn get(&self, value: ValueRef<'_>, item: &Item<'_>) -> Option<Vec<u8>> {
-        let node = Places::of(item.extras, item.key).find(Json::of(value)?, item.name)?;
+        self.get_next(value, item, &mut Reader::default())
+    }
+    fn get_next(&self, value: ValueRef<'_>, item: &Item<'_>, reader: &mut Reader) -> Option<Vec<u8>> {
+        let node = reader.find(Places::of(item.extras, item.key), item.key, Json::of(value)?, item.name)?;
         let text = if node.members().is_some() { OBJECT.into() } else { node.value.to_text() };
         (!node.place.is_implied).then(|| [&node.place.rank.to_le_bytes()[..], &text].concat())
     }
@@ -96,11 +98,13 @@ impl Rule for Documents {
         if has_room(json, item.name, text, replaced) { Rivals::Named(names) } else { Rivals::NoRoom }
     }
 
+    fn show_all(&self, change: &mut Change<'_, '_>, key: &[u8], items: &[(&[u8], Option<&[u8]>)]) -> bool {
+        apply::show(change, key, items, BYTES_MAX)
+    }
     fn set(&self, change: &mut Change<'_, '_>, key: &[u8], path: &[u8], value: &[u8]) {
-        let (rank, text) = split(value).expect("it was checked");
-        apply::Document { change, key }.set(path, rank, text);
+        assert!(apply::show(change, key, &[(path, Some(value))], usize::MAX), "its rivals have gone");
     }
     fn remove(&self, change: &mut Change<'_, '_>, key: &[u8], path: &[u8]) {
-        apply::Document { change, key }.remove(path);
+        apply::show(change, key, &[(path, None)], usize::MAX);
     }
 }

@@ -111,9 +111,6 @@ impl<'a> Places<'a> {
         }
         (len, node)
     }
-    pub fn find<'j>(self, json: &'j Json, path: &[u8]) -> Option<Node<'j>> {
-        Some(self.nearest(json, path)).filter(|(len, _)| *len == path.len()).map(|(_, node)| node)
-    }
 
     /// Adds the names of the items at a path and below it, each before those within it.
     pub fn list(self, path: &[u8], node: Node<'_>, names: &mut Vec<Vec<u8>>) {
