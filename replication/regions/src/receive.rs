@@ -109,6 +109,11 @@ impl Merge<'_> {
     /// The state of an item here, merged with that from elsewhere.
     fn merged(&mut self, address: &Address, kind: Kind, other: &Item) -> Item {
         let mut own = self.write.ledger.state(address, self.write.values);
+        if self.stays_removed(address, kind, &own, other) {
+            own.merge(other);
+            own.remove(self.write.ledger.cut(), None, self.write.stamp());
+            return own;
+        }
         self.keep_sum_if_retimed(kind, &mut own, other);
         if self.join_in_time(kind, &mut own, other) {
             own.merge(other);

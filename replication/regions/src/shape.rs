@@ -160,6 +160,16 @@ impl Merge<'_> {
         }
     }
 
+    /// Whether a command has removed an attached item in one state, while the other has only gone or come back by R20. The command counts.
+    pub(crate) fn stays_removed(&self, address: &Address, kind: Kind, own: &Item, other: &Item) -> bool {
+        let (winner, loser) = if own.version > other.version { (own, other) } else { (other, own) };
+        (winner.version.reviver.is_some() || winner.expired == alone())
+            && loser.version.is_removed()
+            && loser.expired.is_none()
+            && self.write.values.attached(kind) == Some(address.name())
+            && self.has_missed(winner, loser)
+    }
+
     /// Writes an attached item again that another region has removed since it had nothing beside it.
     pub(crate) fn revive_if_attached(
         &mut self,

@@ -75,7 +75,7 @@ impl Merge<'_> {
     }
 
     /// Whether `other` has a change that `one` has not seen.
-    fn has_missed(&self, one: &Item, other: &Item) -> bool {
+    pub(crate) fn has_missed(&self, one: &Item, other: &Item) -> bool {
         let cut = self.senders_cut.max(self.write.ledger.cut());
         other.changes.iter().any(|(region, change)| change > one.changes.of(region).max(cut))
     }

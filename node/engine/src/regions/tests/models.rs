@@ -42,6 +42,21 @@ fn the_place_of_the_next_insertion_may_arrive_before_all_elements() {
 }
 
 #[test]
+fn a_place_of_insertion_that_was_written_again_does_not_outlive_its_array() {
+    let mut world = World::new(3);
+    world.run(0, "ARSET k 0 a");
+    world.flow(0, 1);
+    world.run(1, "ARSEEK k 5");
+    world.flow(1, 0);
+    world.flow(1, 2);
+    world.flow(2, 1);
+    world.run(0, "DEL k");
+    world.run(0, "ARSET k 0 b");
+    world.settle("");
+    assert_eq!(world.run(2, "ARNEXT k"), ":0\r\n");
+}
+
+#[test]
 fn vector_sets_are_merged_by_element() {
     let (one, all) = ("VADD k VALUES 2 1 2 a", "VRANGE k - +");
     check(&[
