@@ -301,6 +301,7 @@ impl NodeSettings {
             busy_reply_threshold_ms: num("busy-reply-threshold"),
             is_busy_for_all: config.get("busy-reply-scope") == "node",
             region_clock_max_ms: num("region-clock-max") * 1000,
+            is_region_stream_id_free: config.get("region-stream-ids") == "any",
             region_homes: pairs(config.get("region-home"))
                 .map(|(pattern, home)| (to_bytes(pattern), home.into()))
                 .collect(),

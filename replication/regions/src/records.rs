@@ -112,7 +112,8 @@ impl Records {
         };
         let indexed = self.index.range(Address::item(key, kind, from)..);
         let indexed = indexed.take_while(|(address, _)| is_own(address));
-        let mut indexed = indexed.filter_map(|(_, place)| self.log[self.count_before(*place)].record.as_ref());
+        let mut indexed =
+            indexed.filter_map(|(_, place)| self.log[self.count_before(*place)].record.as_ref());
         let scanned = self.after(0).take_while(|_| self.index.is_empty()).map(|(_, record)| record);
         let live = scanned.filter(|record| is_own(&record.address) && record.item.is_live());
         let live = live.chain(indexed.find(|record| record.item.is_live()));

@@ -224,8 +224,6 @@ impl<'a> Recorder<'a> {
             if let Note::Local(name, value) = &noted.note {
                 self.extras.hidden.set(key, &bytes[name.clone()], value.as_deref());
             }
-            let (Note::Written(name) | Note::Had(name, _) | Note::Adds(name, _) | Note::Hidden(name, _)) =
-                &noted.note
             let (Note::Written(name)
             | Note::Had(name, _)
             | Note::Adds(name, _)

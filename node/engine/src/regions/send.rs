@@ -4,6 +4,7 @@
 
 use super::Regions;
 use super::record::conclude;
+use super::types::kind_of;
 use super::values::Source;
 use crate::execute::propagate::{Cause, propagate};
 use crate::{Engine, Unit};
@@ -13,6 +14,8 @@ use storage::{Ownership, SlotGuard};
 
 /// A slot is locked for so many bytes of records and values, and for one more value.
 const BATCH_BYTES: usize = 64 * 1024;
+/// A batch with late entries of a stream costs its receiver all entries behind them. So batches grow while a stream catches up.
+const DOUBLINGS_MAX: u32 = 7;
 
 /// How far a connection has come with a slot.
 pub struct Progress {
@@ -20,11 +23,13 @@ pub struct Progress {
     positions: Positions,
     /// With the generation of the ledger that it is for.
     cursor: Option<(Cursor, u64)>,
+    /// Of the size of the next batch.
+    doublings: u32,
 }
 
 impl Progress {
     pub fn new(positions: Positions) -> Progress {
-        Progress { positions, cursor: None }
+        Progress { positions, cursor: None, doublings: 0 }
     }
 }
 
@@ -70,7 +75,11 @@ pub fn next_batch(
         fetched: Default::default(),
         reader: Default::default(),
     };
-    let batch = own.ledger.next_batch(&source, &members, cursor, detours, keyspace.scale().of(BATCH_BYTES));
+    let bytes_max = keyspace.scale().of(BATCH_BYTES) << progress.doublings;
+    let batch = own.ledger.next_batch(&source, &members, cursor, detours, bytes_max);
+    let stream = kind_of(storage::Kind::Stream);
+    let grows = batch.iter().any(|batch| !batch.is_last() && batch.items().any(|item| item.kind == stream));
+    progress.doublings = if grows { DOUBLINGS_MAX.min(progress.doublings + 1) } else { 0 };
     if let Some(key) = source.unreadable.take() {
         return Err(Hindrance::Unreadable(key));
     }

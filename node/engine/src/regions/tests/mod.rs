@@ -2,8 +2,8 @@
 
 mod every_command;
 mod histories;
-mod streams;
 mod models;
+mod streams;
 mod table;
 
 use super::send::{Progress, next_batch};
