@@ -78,10 +78,14 @@ fn read<'k>(keys: &'k mut Keys<'_>, key: &[u8]) -> Result<Option<Live<'k>>, Erro
 }
 
 /// Says that fields have expired that were removed while others were set.
-fn gone(cx: &mut Cx, fields: &[Vec<u8>]) {
+/// `were_all`: the hash had no others. Then the key's expiry time goes too, as on a replica, where HDEL removes the key.
+fn gone(cx: &mut Cx, fields: &[Vec<u8>], were_all: bool) {
     if !fields.is_empty() {
         cx.keys.event(cx.args[1], notify::HASH, "hexpired");
         cx.keys.fields_expired(cx.args[1], fields);
+        if were_all {
+            cx.keys.set_expire(cx.args[1], None);
+        }
     }
 }
 
@@ -107,14 +111,16 @@ fn set_pairs(cx: &mut Cx) -> Result<usize, Error> {
         return Err(wrong_arity(cx));
     }
     let (thresholds, at_ms, mut expired) = (&cx.settings.thresholds, cx.keys.fields_at(), Vec::new());
+    let mut were_all = false;
     let created = cx.keys.update_or_new(key, |hash: &mut Hash| {
         if hash.next_expiry().is_some_and(|at| at <= at_ms) {
             let fields: Vec<&[u8]> = pairs.iter().step_by(2).copied().collect();
             expired = take_due(hash, at_ms, &fields);
+            were_all = hash.is_empty();
         }
         pairs.chunks_exact(2).filter(|pair| hash.set(pair[0], pair[1], thresholds)).count()
     })?;
-    gone(cx, &expired);
+    gone(cx, &expired, were_all);
     cx.keys.note_written(key, pairs.iter().step_by(2));
     changed(cx.keys, key, notify::HASH, "hset", pairs.len() / 2);
     Ok(created)
@@ -136,11 +142,13 @@ pub const HSETNX: Command = Command {
 fn hsetnx(cx: &mut Cx) -> Result<(), Error> {
     let (key, field, value) = (cx.args[1], cx.args[2], cx.args[3]);
     let (thresholds, at_ms, mut expired) = (&cx.settings.thresholds, cx.keys.fields_at(), Vec::new());
+    let mut were_all = false;
     let is_set = cx.keys.update_or_new(key, |hash: &mut Hash| {
         expired = take_due(hash, at_ms, &[field]);
+        were_all = hash.is_empty();
         !hash.contains(field) && hash.set(field, value, thresholds)
     })?;
-    gone(cx, &expired);
+    gone(cx, &expired, were_all);
     if is_set {
         cx.keys.note_written(key, [field]);
         cx.keys.changed(key, notify::HASH, "hset");

@@ -181,6 +181,19 @@ fn the_value_and_the_time_of_a_field_are_decided_each_for_itself() {
 }
 
 #[test]
+fn a_hash_whose_fields_have_all_expired_begins_without_an_expiry_time() {
+    for line in ["HSET k g v", "HSETNX k g v"] {
+        let mut world = World::new(2);
+        world.run(0, "HSETEX k PX 5 FIELDS 1 f v");
+        world.run(0, "EXPIRE k 100");
+        world.wait(10);
+        world.run(0, line);
+        world.settle(line);
+        assert_eq!(world.run(1, "TTL k"), ":-1\r\n");
+    }
+}
+
+#[test]
 fn values_that_are_older_than_their_regions_are_merged_too() {
     let mut world = World::new(2);
     for node in world.sites.iter_mut().flat_map(|site| [&mut site.primary, &mut site.replica]) {
