@@ -252,6 +252,8 @@ pub struct Done {
     pub(crate) emptied: Option<Emptied>,
     /// The command has not run, and the router is to send it on.
     pub(crate) unrun: Option<proto::SharedBytes>,
+    /// The command has not run, and is for its home region.
+    pub(crate) errand: Option<engine::regions::Errand>,
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! What the threads of a node see of its links to other regions.
 
 use crate::client::inbox::PendingReply;
+use engine::Session;
 use engine::regions::{Errand, Regions};
 use proto::{Mono, SlotRange};
 use regions::Region;
@@ -40,7 +41,7 @@ pub struct RegionState<S> {
     pub is_stopped: AtomicBool,
     peers: Mutex<BTreeMap<Region, Peer>>,
     jobs: mpsc::UnboundedSender<Job>,
-    pub errands: mpsc::UnboundedSender<(Errand, Sender, PendingReply<S>)>,
+    errands: mpsc::UnboundedSender<(Errand, Sender, PendingReply<S>)>,
     inboxes: Mutex<Option<(mpsc::UnboundedReceiver<Job>, Errands<S>)>>,
 }
 
@@ -120,6 +121,11 @@ impl<S> RegionState<S> {
     pub fn spawn<F: Future<Output = ()> + 'static>(&self, make: impl FnOnce() -> F + Send + 'static) {
         // Nobody takes it when the node ends.
         _ = self.jobs.send(Box::new(move || Box::pin(make())));
+    }
+    /// Has the control thread take a client's command to its home region.
+    pub fn send_home(&self, errand: Errand, session: &Session, reply: PendingReply<S>) {
+        // It fails only while the node ends.
+        _ = self.errands.send((errand, Sender { client: session.id, is_resp3: session.is_resp3 }, reply));
     }
     pub(super) fn take_inboxes(&self) -> (mpsc::UnboundedReceiver<Job>, Errands<S>) {
         self.inboxes.lock().unwrap_or_else(PoisonError::into_inner).take().expect("one task runs the jobs")

@@ -30,6 +30,8 @@ pub struct NodeHost<'a, E: Env> {
     pub is_exclusive: bool,
     /// The command has emptied everything: this has to be written before its client is answered.
     pub emptied: Option<Emptied>,
+    /// On a side thread: the command is for a home region. The worker sends it, since the reply must not come before the session is back.
+    pub errand: Option<engine::regions::Errand>,
     /// The transaction that the command is in, and its place there, if its reply comes later.
     pub part: Option<(Arc<Together<E::Socket>>, usize)>,
     /// Where a command is noted that is looked at for HOTKEYS.
@@ -152,6 +154,7 @@ impl<'a, E: Env> NodeHost<'a, E> {
             batch_state,
             is_exclusive: false,
             emptied: None,
+            errand: None,
             part: None,
             sample: None,
         }
@@ -202,9 +205,11 @@ impl<E: Env> Host for NodeHost<'_, E> {
         self.part = None;
     }
     fn send_home(&mut self, errand: engine::regions::Errand, session: &Session) -> Result<(), Error> {
-        let sender = crate::regions::state::Sender { client: session.id, is_resp3: session.is_resp3 };
-        let sent = self.shared.regions.errands.send((errand, sender, self.pending_reply(session)));
-        sent.map_err(|_| Error::text("ERR The node ends"))
+        match self.connection {
+            Some(_) => self.shared.regions.send_home(errand, session, self.pending_reply(session)),
+            None => self.errand = Some(errand),
+        }
+        Ok(())
     }
     fn dispose(&mut self, garbage: Vec<Box<dyn Any + Send>>) {
         self.shared.dispose_at(self.shared.inbox_of(self.client), garbage);

@@ -22,7 +22,7 @@ use super::cold_values::GIVEN_UP_MAX;
 use super::connection::{Connection, Phase};
 use super::host::{HostFns, NodeHost};
 use super::{LONG_REPLY_BYTES, Worker};
-use crate::client::inbox::WorkerMessage;
+use crate::client::inbox::{PendingReply, WorkerMessage};
 use crate::client::registry::Client;
 use crate::cold::reads::HeldValues;
 use crate::env::Env;
@@ -449,6 +449,7 @@ impl<E: Env> Side<E> {
             has_ended: false,
             emptied: None,
             unrun: None,
+            errand: None,
         };
         if long_command.client.is_gone.load(Ordering::Relaxed) {
             return Done { is_void: true, has_ended: true, ..done };
@@ -544,6 +545,10 @@ impl<E: Env> Side<E> {
                 return true;
             }
             Outcome::Busy(_) | Outcome::Cold => return false,
+            Outcome::Later if host.errand.is_some() => {
+                (done.errand, done.script) = (host.errand.take(), 0);
+                return true;
+            }
             _ => unreachable!("{} answers", long_command.spec.full_name),
         }
         // W12: as for a worker's commands.
@@ -639,6 +644,7 @@ impl<E: Env> Worker<E> {
                 has_ended: true,
                 emptied: None,
                 unrun: None,
+                errand: None,
             };
             self.finish_long_command(done);
         }
@@ -674,6 +680,15 @@ impl<E: Env> Worker<E> {
             *connection.partial.borrow_mut() = None;
             connection.set_phase(Phase::Ready);
             return self.go_on(connection);
+        }
+        if let Some(errand) = done.errand {
+            let session = connection.session.borrow();
+            let reply = PendingReply::new(
+                self.shared.inbox_of(&connection.client).clone(),
+                session.id,
+                session.is_resp3,
+            );
+            return self.shared.regions.send_home(errand, &session, reply);
         }
         let state = &self.shared.state;
         let until = if !state.is_gated.load(Ordering::Acquire) {

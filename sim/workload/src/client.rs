@@ -31,7 +31,7 @@ pub async fn run(workload: &Workload, number: usize, role: Role) {
         mixes_slots: role.is_routed || !setup.is_cluster,
         leaves_keys_undeclared: !setup.moves_keys,
         is_single_server: !setup.is_cluster,
-        has_databases: !setup.is_cluster && workload.others.is_empty(),
+        is_in_region: !workload.others.is_empty(),
     };
     let sizes = Sizes { scale: setup.scale, bytes_max: setup.bytes_max };
     let mut steps = Steps::new(setup.seed, number, sizes, freedom, &workload.model.borrow());

@@ -114,7 +114,7 @@ pub fn check(seed: u64, edits: &[Vec<Edit>], watch: impl Fn(&str, &mut dyn FnMut
         mixes_slots: true,
         leaves_keys_undeclared: true,
         is_single_server: false,
-        has_databases: false,
+        is_in_region: false,
     };
     let mut steps =
         Steps::new(seed, 0, Sizes { scale: Scale::halved(8), bytes_max: 4 << 10 }, freedom, &primary);

@@ -123,8 +123,8 @@ pub struct Freedom {
     pub leaves_keys_undeclared: bool,
     /// There is no cluster: keys of any slots run together.
     pub is_single_server: bool,
-    /// It is in no region either, so there are several databases.
-    pub has_databases: bool,
+    /// There is one database then, and PFCOUNT does not change a value as it does in the model.
+    pub is_in_region: bool,
 }
 
 /// Draws the steps of one client.
@@ -141,6 +141,7 @@ impl Steps {
         let rng = Rng::new(seed ^ (client as u64 + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15));
         // Writes stand three times in the list.
         let drawn = model.table().specs().iter().filter(|spec| is_drawn(spec));
+        let drawn = drawn.filter(|spec| !freedom.is_in_region || spec.full_name != "pfcount");
         let specs = drawn.flat_map(|spec| vec![*spec; if spec.is_write() { 3 } else { 1 }]).collect();
         Steps { rng, keys: Keys::new(seed, client), sizes, freedom, specs }
     }
@@ -161,7 +162,9 @@ impl Steps {
         let special = match draw.rng.below(100) {
             0..12 => renewal(&mut draw),
             12..18 => Some(new_value(&mut draw, None)),
-            18 if freedom.has_databases && draw.rng.chance(100) => return round_trip(&mut draw),
+            18 if freedom.is_single_server && !freedom.is_in_region && draw.rng.chance(100) => {
+                return round_trip(&mut draw);
+            }
             _ => None,
         };
         let commands = special.unwrap_or_else(|| drawn(&mut draw, &specs));

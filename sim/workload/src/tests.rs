@@ -19,7 +19,7 @@ fn steps(seed: u64, model: &Model) -> Steps {
         mixes_slots: true,
         leaves_keys_undeclared: true,
         is_single_server: true,
-        has_databases: true,
+        is_in_region: false,
     };
     Steps::new(seed, 0, Sizes { scale: Scale::halved(8), bytes_max: 16 << 10 }, freedom, model)
 }
