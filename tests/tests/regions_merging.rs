@@ -87,15 +87,31 @@ const COLLECTIONS: &[Row] = &[
     ["ZADD @ 1 m", "ZADD @ GT 9 m", "ZADD @ GT 5 m", "ZSCORE @ m -> 5"],
 ];
 
-/// Of these the later write of the key or the field wins.
+#[rustfmt::skip]
+const MODELS: &[Row] = &[
+    ["HSET @ f a", "HEXPIREAT @ 4000000000 FIELDS 1 f", "HSET @ f b", "HGET @ f -> b; HTTL @ FIELDS 1 f -> -1"],
+    ["HSET @ f a", "HSET @ f b", "HEXPIREAT @ 4000000000 FIELDS 1 f", "HGET @ f -> b; HEXPIRETIME @ FIELDS 1 f -> 4000000000"],
+    ["HSET @ f a", "HDEL @ f", "HEXPIREAT @ 4000000000 FIELDS 1 f", "HGET @ f -> a"],
+    ["", "XADD @ * f a; XADD @ * f b", "XADD @ * f c", "XLEN @ -> 3"],
+    ["XADD @ * f a", "XADD @ * f b", "XTRIM @ MAXLEN 0", "XLEN @ -> 1"],
+    ["XADD @ * f a", "XADD @ * f b", "DEL @", "XLEN @ -> 1"],
+    ["", "JSON.SET @ $ [1]", "JSON.SET @ $ [2]", "JSON.GET @ -> [2]"],
+    [r#"JSON.SET @ $ {"z":0}"#, "JSON.SET @ $.a 1; JSON.SET @ $.z 1", "JSON.SET @ $.b 2; JSON.SET @ $.z 2", r#"JSON.GET @ -> {"z":2,"a":1,"b":2}"#],
+    [r#"JSON.SET @ $ {"a":{"x":1}}"#, "JSON.SET @ $.a.y 2", "JSON.DEL @ $.a", r#"JSON.GET @ -> {"a":{"y":2}}"#],
+    [r#"JSON.SET @ $ {"n":1}"#, "JSON.NUMINCRBY @ $.n 5", "JSON.NUMINCRBY @ $.n 2", r#"JSON.GET @ -> {"n":3}"#],
+    ["", "ARSET @ 0 a b", "ARSET @ 1 c d", "ARMGET @ 0 1 2 -> a c d"],
+    ["", "ARINSERT @ b", "ARINSERT @ c", "ARMGET @ 0 1 -> c (nil)"],
+    ["", "VADD @ VALUES 2 1 0 a", "VADD @ VALUES 2 0 1 b", "VCARD @ -> 2"],
+    ["", "VADD @ VALUES 2 1 0 a", "VADD @ VALUES 3 0 1 0 b", "VCARD @ -> 1; VDIM @ -> 3"],
+    ["", "BF.ADD @ a", "BF.ADD @ b", "BF.MEXISTS @ a b c -> 1 1 0; BF.CARD @ -> 2"],
+];
+
+/// Of these the later write of the key wins.
 #[rustfmt::skip]
 const WHOLE: &[Row] = &[
     ["SET @ abc", "SETRANGE @ 0 x", "SETRANGE @ 2 y", "GET @ -> aby"],
     ["", "SETBIT @ 1 1", "SETBIT @ 9 1", "GETBIT @ 1 -> 0; GETBIT @ 9 -> 1"],
-    ["", "XADD @ * f a; XADD @ * f b", "XADD @ * f c", "XLEN @ -> 1"],
-    ["", "JSON.SET @ $ [1]", "JSON.SET @ $ [2]", "JSON.GET @ -> [2]"],
-    ["HSET @ f a", "HEXPIREAT @ 4000000000 FIELDS 1 f", "HSET @ f b", "HGET @ f -> b; HTTL @ FIELDS 1 f -> -1"],
-    ["HSET @ f a", "HSET @ g b", "HEXPIREAT @ 4000000000 FIELDS 1 f", "HEXPIRETIME @ FIELDS 2 f g -> 4000000000 -1"],
+    ["", "CF.ADD @ a", "CF.ADD @ b", "CF.MEXISTS @ a b -> 0 1"],
 ];
 
 /// Runs one column of all rows. Returns what was not as it should be.
@@ -139,7 +155,7 @@ fn let_time_pass(server: &Server) {
 #[test]
 fn writes_that_have_not_seen_each_other_are_merged() {
     let [eu, us] = regions::start(&[]);
-    let (rows, mut wrong) = ([STRINGS, KEYS, COLLECTIONS, WHOLE].concat(), Vec::new());
+    let (rows, mut wrong) = ([STRINGS, KEYS, COLLECTIONS, MODELS, WHOLE].concat(), Vec::new());
     for (prefix, [early, late]) in [("eu-first", [&eu, &us]), ("us-first", [&us, &eu])] {
         wrong.extend(run_column(&eu, &rows, 0, prefix));
         rest(&[&eu, &us]);
@@ -229,4 +245,25 @@ fn what_regions_cannot_merge_is_refused() {
     let refusal = full.run(&format!("REGION JOIN us 127.0.0.1 {}", eu.port));
     assert_eq!(refusal, "ERR This cluster holds 12 keys; a region joins empty");
     assert_eq!(full.run("REGION STATUS"), "ERR This node belongs to no region");
+}
+
+#[test]
+fn readers_of_a_stream_miss_no_entry_that_comes_late() {
+    let [eu, us] = regions::start(&[]);
+    assert!(eu.run("XADD log 5-1 f v").contains("the server chooses the end of an id"));
+    eu.client().ok("XGROUP CREATE log all 0 MKSTREAM");
+    settle(&[&eu], 1);
+    let mut reader = eu.client();
+    apart([&eu, &us], || {
+        us.client().ok("XADD log 5-* from us");
+        eu.client().ok("XADD log 9-* from eu");
+        assert!(eu.run("XREADGROUP GROUP all one STREAMS log >").ends_with("from eu"));
+        reader.send(&["XREAD", "SETTLED", "COUNT", "1", "BLOCK", "0", "STREAMS", "log", "0"]).unwrap();
+        eventually("it waits", || eu.client().info("blocked_clients") == "1");
+    });
+    assert!(reader.receive_text().ends_with("from us"));
+    assert!(eu.run("XREADGROUP GROUP all one STREAMS log >").ends_with("from us"));
+    settle(&[&eu], 1);
+    assert!(us.run("XPENDING log all").starts_with("2 "));
+    assert_eq!(us.run("XREADGROUP GROUP all two STREAMS log >"), "(nil)");
 }
