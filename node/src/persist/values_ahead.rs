@@ -76,6 +76,7 @@ fn note_all(engine: &Engine, guests: &mut Guests, db: u16, input: &[u8]) {
 }
 
 /// Notes the values of one command after the other, until that `is_enough`. Returns how much of the input it has gone through.
+/// It does not end within a transaction: none of that would run, and its values would be read again and again.
 fn note_until(
     engine: &Engine,
     guests: &mut Guests,
@@ -83,7 +84,7 @@ fn note_until(
     input: &[u8],
     mut is_enough: impl FnMut(&mut Guests) -> bool,
 ) -> usize {
-    let mut at = 0;
+    let (mut at, mut is_queued) = (0, false);
     let (limits, mut spans) = (Limits::authenticated(usize::MAX), Vec::<Span>::new());
     while let Ok(Request::Command { end }) = parse_request(input, at, &limits, &mut spans, &mut None) {
         let args: SmallVec<[&[u8]; 8]> = spans.drain(..).map(|span| span.of(input)).collect();
@@ -93,12 +94,38 @@ fn note_until(
             Ok(spec) if spec.full_name == "select" => {
                 db = super::replay::selected(args, engine.keyspace.databases()).unwrap_or(db);
             }
+            Ok(spec) if spec.full_name == "multi" => is_queued = true,
+            Ok(spec) if spec.full_name == "exec" => is_queued = false,
             Ok(spec) => cold_ahead::note_for(engine, guests, db, spec, args),
             Err(_) => {}
         }
-        if is_enough(guests) {
+        if is_enough(guests) && !is_queued {
             return at;
         }
     }
     input.len()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use engine::testing::Runner;
+
+    #[test]
+    fn a_look_ahead_does_not_end_within_a_transaction() {
+        let mut runner = Runner::with_store();
+        runner.run("HSET h f v");
+        runner.engine.keyspace.chill_all().unwrap();
+        let end_of = |lines: &[&str]| {
+            let mut input = Vec::new();
+            lines
+                .iter()
+                .for_each(|line| proto::resp::encode_command(&Vec::from_iter(line.split(' ')), &mut input));
+            let end =
+                note_until(&runner.engine, &mut Guests::default(), 0, &input, |guests| guests.lacks_any());
+            input[..end].iter().filter(|byte| **byte == b'*').count()
+        };
+        assert_eq!(end_of(&["HSET h a 1", "HSET h b 2"]), 1);
+        assert_eq!(end_of(&["MULTI", "HSET h a 1", "HSET h b 2", "EXEC", "HSET h c 3"]), 4);
+    }
 }

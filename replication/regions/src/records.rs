@@ -157,8 +157,11 @@ impl Records {
         }
     }
 
-    /// Once they are half of the log.
+    /// Those at the front at once, since each look at the cut would pass them. The others once they are half of the log.
     fn close_gaps(&mut self) {
+        while self.log.pop_front_if(|entry| entry.record.is_none()).is_some() {
+            self.hashes.pop_front();
+        }
         if self.log.len() > 2 * self.logged + SCANNED_MAX / 16 {
             let mut is_kept = self.log.iter().map(|entry| entry.record.is_some());
             self.hashes.retain(|_| is_kept.next() == Some(true));
@@ -177,6 +180,7 @@ impl Records {
         let Some(record) = entries.find_map(|entry| entry.record) else { return };
         self.logged -= 1;
         self.index.remove(&record.address);
+        self.close_gaps();
         match is_kept(&record) {
             true => _ = self.settled.insert(record.address, record.item),
             false => self.outside_bytes -= record.address.bytes() + record.item.outside_bytes(),

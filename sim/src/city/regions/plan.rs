@@ -62,7 +62,7 @@ impl Plan {
     /// `has_everything`: `None` for half of the seeds.
     pub fn from_seed(seed: u64, has_everything: Option<bool>) -> Plan {
         let mut rng = Rng::new(seed ^ 0x4E61);
-        let has_everything = has_everything.unwrap_or(seed % 2 == 0);
+        let has_everything = has_everything.unwrap_or(seed.is_multiple_of(2));
         // Within `region-clock-max` of each other.
         let skews: &[i64] = if has_everything { &[0] } else { &[0, 0, 40, -3000, 25_000] };
         let mut pick = |count: usize| rng.below(count as u64) as usize;
