@@ -14,6 +14,9 @@ use std::time::Duration;
 /// A region that has not called for so long gets its changes here by way of the others.
 const DETOUR_AFTER: Duration = Duration::from_secs(5);
 
+/// A link is not that far behind for as long as it works.
+pub(super) const LAG_MS_MAX: u64 = 10_000;
+
 /// This region, as this node sees it.
 pub struct Status {
     pub name: String,
@@ -112,8 +115,6 @@ pub fn greatest_lag_ms<E: Env>(shared: &Shared<E>) -> u64 {
 
 /// What CLUSTER EXPLAIN says of regions, as this node sees them.
 pub fn findings<E: Env>(shared: &Shared<E>) -> Vec<Finding> {
-    /// A link is not that far behind for as long as it works.
-    const LAG_MS_MAX: u64 = 10_000;
     let Some(status) = of(shared) else { return Vec::new() };
     let finding = |severity, code: &str, name: &str, text, remedy: &str| Finding {
         severity,

@@ -144,7 +144,8 @@ impl<E: Env> Upkeep<E> {
         shared.regions.ledger_bytes.store(bytes, Ordering::Relaxed);
         if bytes > limit && !self.is_too_large {
             let slowest = status::of(shared)
-                .and_then(|status| status.others.into_iter().max_by_key(|other| other.lag_ms));
+                .and_then(|status| status.others.into_iter().max_by_key(|other| other.lag_ms))
+                .filter(|other| other.lag_ms > status::LAG_MS_MAX);
             let blame = slowest.map_or_else(String::new, |other| {
                 format!(
                     " Region {} lacks the changes of {} s. REGION FORGET gives it up.",
