@@ -18,16 +18,13 @@ fn a_seed_decides_a_run() {
 /// R6: a primary sends only what its shard cannot lose any more.
 #[test]
 fn a_primary_that_sends_what_it_may_lose_is_noticed() {
-    let plan_of = |seed| Plan {
-        regions: vec![Region { shards: 0, skew_ms: 0 }; 2],
-        durability: Durability::InSync,
+    let plan = Plan {
+        regions: vec![Region { shards: 2, skew_ms: 0 }, Region { shards: 0, skew_ms: 0 }],
+        durability: Durability::Async,
         lag_ms: 2,
-        faults: (0..6)
-            .map(|turn| (50 + 7 * seed, Fault::Crash { region: turn % 2, node: 0, down_ms: 10 }))
-            .collect(),
-        ..Plan::from_seed(seed, Some(false))
+        faults: vec![(300, Fault::Isolate { region: 0, node: 0, ms: 4000 }), (1000, Fault::Repair)],
+        ..Plan::from_seed(1, Some(false))
     };
-    let is_noticed = |plan: &Plan| !run(&Plan { mutation: Some("R6"), ..plan.clone() }).failures.is_empty();
-    let plan = (1..=10).map(plan_of).find(is_noticed).expect("a seed notices it");
+    assert_ne!(run(&Plan { mutation: Some("R6"), ..plan.clone() }).failures, [""; 0]);
     assert_eq!(run(&plan).failures, [""; 0]);
 }

@@ -32,7 +32,7 @@ fn text_under(folder: &Path) -> String {
     let paths = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     paths
         .filter(|path| !path.ends_with("commands.rs"))
-        .map(|path| std::fs::read_to_string(path).unwrap())
+        .map(|path| if path.is_dir() { text_under(&path) } else { std::fs::read_to_string(path).unwrap() })
         .collect()
 }
 

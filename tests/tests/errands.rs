@@ -69,6 +69,8 @@ fn a_script_without_end_holds_up_nobody_and_is_killed() {
 #[test]
 fn who_would_have_to_wait_for_a_slow_script_to_end_is_told_so() {
     let server = start();
+    // KEYS passes over a slot without keys.
+    server.client().ok("SET held x");
     let mut client = stuck(&server, FOREVER);
     let mut other = server.client();
     assert!(text(&other.call("EVAL return(1) 0")).contains("BUSY"));

@@ -974,7 +974,7 @@ pub static DIRECTIVES: &[Directive] = &[
         Enum(&["strict", "any"]),
         "strict",
         Any,
-        "any: XADD takes full ids from clients, although two regions may get the same.",
+        "With any, XADD takes full ids from clients, although two regions may get the same.",
     ),
     d("region-user", Text, "", Any, "User that links to other regions log in as; empty: the default user."),
     d(

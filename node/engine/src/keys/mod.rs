@@ -415,7 +415,8 @@ impl<'g> Keys<'g> {
         (self.locks.guard_at(at).db(self.db), at.hash)
     }
     #[inline(always)]
-    fn db_mut(&mut self, key: &[u8]) -> (DbMut<'_>, u64) {
+    fn db_mut(&mut self, key: &[u8], opening: Opening) -> (DbMut<'_>, u64) {
+        self.note_opening(key, opening);
         let at = self.place(key);
         (self.locks.guard_at(at).db_mut(self.db), at.hash)
     }
@@ -458,8 +459,7 @@ impl<'g> Keys<'g> {
 
     /// Removes a key whose time has come, as a write of its own.
     pub fn expire(&mut self, key: &[u8]) {
-        self.note_opening(key, Opening::Expired);
-        let (mut db, hash) = self.db_mut(key);
+        let (mut db, hash) = self.db_mut(key, Opening::Expired);
         let value = db.remove(key, hash);
         value.into_iter().for_each(|value| self.discard(value));
         let verb: &[u8] = if self.settings.lazyfree_lazy_expire { b"UNLINK" } else { b"DEL" };
@@ -693,8 +693,7 @@ impl<'g> Keys<'g> {
 
     /// Removes the collection at a key, of which nothing is to be left. The caller has said [`Keys::changed`].
     pub fn drop_all(&mut self, key: &[u8]) {
-        self.note_opening(key, Opening::Value);
-        let (mut db, hash) = self.db_mut(key);
+        let (mut db, hash) = self.db_mut(key, Opening::Value);
         if let Some(value) = db.remove(key, hash) {
             self.discard(value);
         }
@@ -703,10 +702,10 @@ impl<'g> Keys<'g> {
 
     /// Puts a string at a key, whatever was there. The caller says [`Keys::changed`].
     pub fn store_str(&mut self, key: &[u8], value: &[u8], expiry: Expiry) {
-        self.note_opening(key, if matches!(expiry, Expiry::Keep) { Opening::Value } else { Opening::Both });
         self.note_if_new(key);
         let shared = self.shared(value);
-        let (mut db, hash) = self.db_mut(key);
+        let (mut db, hash) =
+            self.db_mut(key, if matches!(expiry, Expiry::Keep) { Opening::Value } else { Opening::Both });
         let old = match shared {
             None => db.set_str(key, hash, value, expiry),
             Some(string) => db.set_shared_str(key, hash, string, expiry),
@@ -765,7 +764,7 @@ impl<'g> Keys<'g> {
             return Ok((f(entry.resize_str(len.max(len_min))), len < len_min));
         }
         self.note_if_new(key);
-        let (mut db, hash) = self.db_mut(key);
+        let (mut db, hash) = self.db_mut(key, Opening::Value);
         db.set_str(key, hash, b"", Expiry::None);
         let mut entry = db.get_mut(key, hash).expect("just made");
         Ok((f(entry.resize_str(len_min)), true))
@@ -773,9 +772,8 @@ impl<'g> Keys<'g> {
 
     /// Puts a value at a key, whatever was there. The caller says [`Keys::changed`].
     pub fn store(&mut self, key: &[u8], value: Value, expire_ms: Option<i64>) {
-        self.note_opening(key, Opening::Both);
         self.note_if_new(key);
-        let (mut db, hash) = self.db_mut(key);
+        let (mut db, hash) = self.db_mut(key, Opening::Both);
         if let Some(old) = db.insert(key, hash, value, expire_ms) {
             self.discard(old);
         }
@@ -801,7 +799,7 @@ impl<'g> Keys<'g> {
         if self.write(key)?.is_none() {
             return Ok(None);
         }
-        let (mut db, hash) = self.db_mut(key);
+        let (mut db, hash) = self.db_mut(key, Opening::Value);
         Ok(db.remove(key, hash))
     }
 
@@ -819,8 +817,7 @@ impl<'g> Keys<'g> {
         if !self.exists(key) {
             return false;
         }
-        self.note_opening(key, Opening::Value);
-        let (mut db, hash) = self.db_mut(key);
+        let (mut db, hash) = self.db_mut(key, Opening::Value);
         let value = db.remove(key, hash).expect("it is there");
         self.discard(value);
         true
@@ -916,8 +913,7 @@ impl<'g> Keys<'g> {
 
     /// Sets or removes (`None`) the expiry time of a key. False: no such key.
     pub fn set_expire(&mut self, key: &[u8], at_ms: Option<i64>) -> bool {
-        self.note_opening(key, Opening::Expiry);
-        let (mut db, hash) = self.db_mut(key);
+        let (mut db, hash) = self.db_mut(key, Opening::Expiry);
         db.set_expire(key, hash, at_ms)
     }
 

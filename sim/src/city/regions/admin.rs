@@ -39,7 +39,9 @@ impl Admin<'_> {
             Order::Begin => self.begin().await?,
             Order::Fault(Fault::Join(source)) => self.join(2, source).await?,
             Order::Fault(Fault::Lose(told)) => self.insist(told, "REGION FORGET asia", "no region").await?,
-            Order::Fault(Fault::Crash { region, .. }) => self.wait_until_whole(region).await,
+            Order::Fault(Fault::Crash { region, .. } | Fault::Isolate { region, .. }) => {
+                self.wait_until_whole(region).await
+            }
             Order::Fault(Fault::Save(region)) => self.operators[region].save().await,
             Order::Fault(Fault::HandOver(region)) => {
                 self.operators[region].hand_over_all().await?;

@@ -49,6 +49,12 @@ pub enum Fault {
         node: usize,
         down_ms: u64,
     },
+    /// For a while a node reaches the other regions alone.
+    Isolate {
+        region: usize,
+        node: usize,
+        ms: u64,
+    },
     MoveSlots(usize),
     HandOver(usize),
     Save(usize),

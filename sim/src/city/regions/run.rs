@@ -219,9 +219,15 @@ impl Director<'_, '_> {
                 self.sim.crash(host.clone());
                 self.pass(down_ms, || false);
                 self.sim.bounce(host);
-                if self.plan.durability == Durability::Async && self.plan.regions[region].shards > 0 {
-                    self.world.tally.doubt(region);
-                }
+                self.doubt_if_async(region);
+            }
+            Fault::Isolate { region, node, ms } => {
+                let host = self.hosts[region].start + node;
+                let others = self.hosts[region].clone().filter(move |other| *other != host);
+                others.clone().for_each(|other| self.sim.partition(name(host), name(other)));
+                self.pass(ms, || false);
+                others.for_each(|other| self.sim.repair(name(host), name(other)));
+                self.doubt_if_async(region);
             }
             Fault::Lose(_) => {
                 self.world.members.borrow_mut().retain(|region| *region != 2);
@@ -231,6 +237,12 @@ impl Director<'_, '_> {
                 self.world.tally.doubt(2);
             }
             Fault::MoveSlots(_) | Fault::HandOver(_) | Fault::Save(_) | Fault::Join(_) => {}
+        }
+    }
+
+    fn doubt_if_async(&self, region: usize) {
+        if self.plan.durability == Durability::Async && self.plan.regions[region].shards > 0 {
+            self.world.tally.doubt(region);
         }
     }
 

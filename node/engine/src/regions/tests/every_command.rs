@@ -60,6 +60,15 @@ fn every_write_reaches_the_other_region_and_the_replicas() {
             if !spec.is_arity(args.len()) || spec.has(flag::BLOCKING) && !spec.full_name.starts_with('x') {
                 continue;
             }
+            // Keys are looked up in another way while one of their slot is due.
+            if let Some(key) = first.first().and_then(|at| line.get(*at)).filter(|_| number % 2 == 1) {
+                let due = format!("{{{key}}}due");
+                for runner in [world.runner(0), &mut plain] {
+                    runner.answer(&[b"SET", due.as_bytes(), b"1", b"PX", b"1"]);
+                }
+                world.wait(2);
+                plain.now_ms += 2;
+            }
             if words.one_in(4) {
                 world
                     .sites
@@ -81,4 +90,15 @@ fn every_write_reaches_the_other_region_and_the_replicas() {
     }
     assert!(changes > 1000, "only {changes} lines changed something");
     assert_eq!(world.unsettled(), 0);
+}
+
+#[test]
+fn a_string_that_is_made_beside_a_due_key_is_sent() {
+    for line in ["SETBIT k 1 1", "SETRANGE k 3 x", "BITFIELD k SET u8 0 1"] {
+        let mut world = World::new(2);
+        world.run(0, "SET {k}due 1 PX 1");
+        world.wait(2);
+        world.run(0, line);
+        world.settle(line);
+    }
 }
