@@ -154,6 +154,10 @@ fn two_regions_keep_everything_through_a_cut_a_move_and_hand_overs() {
     let second =
         Setup { seed: seeds[1], ..setup(vec![Node { address: local(single.port), router: None }], false) };
     let [eu, us] = [(first, seeds[1]), (second, seeds[0])]
+        // Without a pause five servers on few cores would send less than their clients write, and never catch up.
+        .map(|(setup, other)| {
+            (Setup { bytes_max: 128 << 10, pause: Duration::from_millis(20), ..setup }, other)
+        })
         .map(|(setup, other)| Rc::new(Workload::new(setup).beside(vec![other])));
     let tasks = LocalSet::new();
     let clients = [add_clients(&tasks, &eu, true), add_clients(&tasks, &us, false)];

@@ -33,12 +33,15 @@ impl<E: Env> Applier<E> {
         }
         let input = if begun.is_empty() { Cow::Borrowed(bytes) } else { Cow::Owned([begun, bytes].concat()) };
         let (guests, mut wanted, mut value_bytes) = (&mut self.local.effects.guests, Vec::new(), 0);
-        let end = note_until(&self.shared.engine, guests, self.session.db, &input, |guests| {
+        let is_queued = self.parser.is_in_transaction();
+        let end = note_until(&self.shared.engine, guests, self.session.db, &input, is_queued, |guests| {
             let more = guests.take_wanted();
             value_bytes += bytes_of(&more);
             wanted.extend(more);
             value_bytes >= value_bytes_max
         });
+        // Those of a transaction that has not ended.
+        guests.take_wanted();
         self.shared.cold.readers.fetch_these(wanted, guests, &mut held).await;
         (held, end.saturating_sub(begun.len()).max(1))
     }
@@ -72,19 +75,21 @@ pub(super) fn needs_lost_value(engine: &Engine, db: u16, unit: &[u8]) -> bool {
 }
 
 fn note_all(engine: &Engine, guests: &mut Guests, db: u16, input: &[u8]) {
-    note_until(engine, guests, db, input, |_| false);
+    note_until(engine, guests, db, input, false, |_| false);
 }
 
 /// Notes the values of one command after the other, until that `is_enough`. Returns how much of the input it has gone through.
-/// It does not end within a transaction: none of that would run, and its values would be read again and again.
+/// It does not ask within a transaction: none of that would run, and its values would be read again and again. `is_queued`: the input
+/// begins in one.
 fn note_until(
     engine: &Engine,
     guests: &mut Guests,
     mut db: u16,
     input: &[u8],
+    mut is_queued: bool,
     mut is_enough: impl FnMut(&mut Guests) -> bool,
 ) -> usize {
-    let (mut at, mut is_queued) = (0, false);
+    let mut at = 0;
     let (limits, mut spans) = (Limits::authenticated(usize::MAX), Vec::<Span>::new());
     while let Ok(Request::Command { end }) = parse_request(input, at, &limits, &mut spans, &mut None) {
         let args: SmallVec<[&[u8]; 8]> = spans.drain(..).map(|span| span.of(input)).collect();
@@ -99,7 +104,7 @@ fn note_until(
             Ok(spec) => cold_ahead::note_for(engine, guests, db, spec, args),
             Err(_) => {}
         }
-        if is_enough(guests) && !is_queued {
+        if !is_queued && is_enough(guests) {
             return at;
         }
     }
@@ -116,16 +121,18 @@ mod tests {
         let mut runner = Runner::with_store();
         runner.run("HSET h f v");
         runner.engine.keyspace.chill_all().unwrap();
-        let end_of = |lines: &[&str]| {
+        let end_of = |is_queued, lines: &[&str]| {
             let mut input = Vec::new();
             lines
                 .iter()
                 .for_each(|line| proto::resp::encode_command(&Vec::from_iter(line.split(' ')), &mut input));
-            let end =
-                note_until(&runner.engine, &mut Guests::default(), 0, &input, |guests| guests.lacks_any());
+            let end = note_until(&runner.engine, &mut Guests::default(), 0, &input, is_queued, |guests| {
+                guests.lacks_any()
+            });
             input[..end].iter().filter(|byte| **byte == b'*').count()
         };
-        assert_eq!(end_of(&["HSET h a 1", "HSET h b 2"]), 1);
-        assert_eq!(end_of(&["MULTI", "HSET h a 1", "HSET h b 2", "EXEC", "HSET h c 3"]), 4);
+        assert_eq!(end_of(false, &["HSET h a 1", "HSET h b 2"]), 1);
+        assert_eq!(end_of(false, &["MULTI", "HSET h a 1", "HSET h b 2", "EXEC", "HSET h c 3"]), 4);
+        assert_eq!(end_of(true, &["HSET h a 1", "HSET h b 2", "EXEC", "HSET h c 3"]), 3);
     }
 }

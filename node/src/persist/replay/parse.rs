@@ -86,6 +86,11 @@ fn guess_parts(buffer: &[u8], count: usize) -> Vec<Range<usize>> {
 }
 
 impl Parser {
+    /// Whether the next command belongs to a transaction.
+    pub fn is_in_transaction(&self) -> bool {
+        self.open.is_some()
+    }
+
     /// Adds the units that are whole to the plan.
     fn parse<'a>(
         &mut self,
