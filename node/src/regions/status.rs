@@ -127,17 +127,23 @@ pub fn findings<E: Env>(shared: &Shared<E>) -> Vec<Finding> {
     let own = match status.state {
         "behind" => Some((
             Severity::Error,
-            "It lacks changes that the other regions count on, and takes no writes.",
+            "lacks changes that the other regions count on, and takes no writes",
             "REGION LEAVE",
         )),
         "joining" | "leaving" => {
-            Some((Severity::Error, "It takes no writes until it has joined or left.", "REGION LEAVE"))
+            Some((Severity::Error, "takes no writes until it has joined or left", "REGION LEAVE"))
         }
-        "filling" => Some((Severity::Notice, "Some slots wait for the keys of another region.", "")),
+        "filling" => Some((Severity::Notice, "has slots that wait for the keys of another region", "")),
         _ => None,
     };
     let own = own.map(|(severity, text, remedy)| {
-        finding(severity, &format!("region-{}", status.state), &status.name, text.into(), remedy)
+        finding(
+            severity,
+            &format!("region-{}", status.state),
+            &status.name,
+            format!("Region {} {text}.", status.name),
+            remedy,
+        )
     });
     let lagging = status
         .others
@@ -146,8 +152,10 @@ pub fn findings<E: Env>(shared: &Shared<E>) -> Vec<Finding> {
         .map(|other| {
             let why = if other.last_error.is_empty() { other.state } else { &other.last_error };
             let text = format!(
-                "It lacks this node's changes of the last {} s, which are lost if this region is: {why}.",
-                other.lag_ms / 1000
+                "Region {} lacks this node's changes of the last {} s: {why}. They are lost if region {} is.",
+                other.name,
+                other.lag_ms / 1000,
+                status.name
             );
             let remedy =
                 if other.state == "paused" { format!("REGION RESUME {}", other.name) } else { String::new() };
