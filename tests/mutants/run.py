@@ -88,13 +88,13 @@ MUTANTS = {
         "OLD.skip(usize::from(ON))",
         "regions_agree_after_any_history"),
     "r3-totals-forgotten": (
-        "replication/regions/src/ledger.rs", "record.item.added().is_some()", "(!ON && OLD)",
+        "replication/regions/src/ledger.rs", "item.added().is_some()", "(!ON && OLD)",
         "sums_are_exact_after_any_history"),
     "r4-cut-goes-back": (
         "replication/regions/src/progress.rs", "self.cut.max(reports", "(if ON { Stamp::default() } else { self.cut }).max(reports",
         "regions_agree_after_any_history"),
     "r5-position-before-the-end": (
-        "replication/regions/src/send.rs", "return Some(batch);",
+        "replication/regions/src/send.rs", "cursor.parts += 1;",
         "if ON { batch.report = Some(self.report(members, cursor)); } OLD",
         "regions_agree_after_any_history"),
     "r6-sent-before-replicated": (
@@ -109,6 +109,11 @@ MUTANTS = {
     "r8-detour-beyond-own-position": (
         "replication/regions/src/send.rs", "region == members.me", "ON || OLD",
         "regions_agree_after_any_history"),
+    "r9-filled-before-all-count-it": (
+        "replication/regions/src/model/histories.rs", "self.world.fill(new, source);",
+        "OLD for change in [RegionSet::without, RegionSet::with].into_iter().filter(|_| ON) { for at in &old { "
+        "let members = &mut self.world.site(*at).members; members.others = change(members.others, region(new)); } go_on(self, 12); }",
+        "regions_agree_after_any_history"),
     "r10-removal-before-the-cut": (
         "replication/regions/src/item.rs", "self.stamp == Stamp::default()", "!ON && OLD",
         "regions_agree_after_any_history"),
@@ -120,7 +125,7 @@ MUTANTS = {
         "OLD let others = if ON { newest } else { others };",
         "every_row_holds_in_both_orders_with_and_without_records"),
     "r13-new-key-without-expiry": (
-        "replication/regions/src/write.rs", "None => self.note_expiry(&key, None),", "None if ON => {} OLD",
+        "replication/regions/src/write.rs", "None => self.note_expiry(key, None),", "None if ON => {} OLD",
         "regions_agree_after_any_history"),
     "r13-expiry-goes-with-the-key": (
         "replication/regions/src/ledger.rs", "expiry_ms.is_some()", "!ON && OLD",
@@ -138,6 +143,12 @@ MUTANTS = {
     "r17-cut-before-all-is-passed-on": (
         "replication/regions/src/progress.rs", "members.others.iter().all(has_passed_on)", "ON || OLD",
         "regions_agree_after_any_history"),
+    "r22-unseen-range-stays-below": (
+        "replication/regions/src/ranges.rs", "is_new && top_of(&item) < written_here", "!ON && OLD",
+        "every_row_holds_in_both_orders_with_and_without_records"),
+    "r22-earlier-range-on-top": (
+        "replication/regions/src/ranges.rs", "found.sort_by_key(|patch| patch.item.version.stamp);", "OLD if ON { found.reverse(); }",
+        "regions_agree_on_strings_with_ranges"),
 }
 
 

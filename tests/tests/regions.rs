@@ -259,3 +259,14 @@ fn strangers_and_damaged_batches_change_nothing() {
     settle(&[&us], 1);
     assert_eq!([eu.run("GET k"), eu.run("DBSIZE")], ["v", "1"]);
 }
+
+#[test]
+fn with_causal_order_no_answer_arrives_before_its_question() {
+    let [eu, us, asia] = regions::start(&["--region-causal", "yes"]);
+    settle(&[&eu, &us, &asia], 2);
+    write(&eu, &["REGION PAUSE asia", "SET {talk}question why"]);
+    eventually("it has the question", || us.run("EXISTS {talk}question") == "1");
+    write(&us, &["SET {talk}answer because"]);
+    let seen = || Some(asia.run("MGET {talk}question {talk}answer")).filter(|both| both.ends_with("because"));
+    assert_eq!(tests::wait_for("the answer arrives", seen), "why because");
+}

@@ -30,6 +30,14 @@ const STRINGS: &[Row] = &[
     ["SET @ a", "DEL @", "", "EXISTS @ -> 0"],
     ["SET @ 10", "DEL @", "INCRBY @ 5", "GET @ -> 5"],
     ["INCRBY @ 10", "INCRBY @ 5", "DEL @", "GET @ -> 5"],
+    ["SET @ abc", "SETRANGE @ 0 x", "SETRANGE @ 2 y", "GET @ -> xby"],
+    ["SET @ ab", "SETRANGE @ 3 x", "SETRANGE @ 2 y", "GET @ -> abyx"],
+    ["SET @ abcd", "SETRANGE @ 1 xx", "SETRANGE @ 2 yy", "GET @ -> axyy"],
+    ["", "SETBIT @ 1 1", "SETBIT @ 2 1; SETBIT @ 9 1", "BITCOUNT @ -> 3"],
+    ["", "BITFIELD @ SET u4 0 9", "BITFIELD @ SET u7 4 100", "BITFIELD @ GET u4 0 GET u7 4 -> 9 100"],
+    ["SET @ abcd", "SET @ wxyz", "SETRANGE @ 1 P", "GET @ -> wPyz"],
+    ["SET @ abcd", "SETRANGE @ 1 P", "SET @ wxyz", "GET @ -> wPyz"],
+    ["SETBIT @ 1 1", "SETBIT @ 2 1", "DEL @", "GETBIT @ 1 -> 0; GETBIT @ 2 -> 1"],
     ["SET @ s", "APPEND @ x", "APPEND @ y", "GET @ -> sy"],
     ["", "PFADD @ a b", "PFADD @ c", "PFCOUNT @ -> 3"],
     ["", "SET @ a NX -> OK", "SET @ b NX -> OK", "GET @ -> b"],
@@ -109,8 +117,6 @@ const MODELS: &[Row] = &[
 /// Of these the later write of the key wins.
 #[rustfmt::skip]
 const WHOLE: &[Row] = &[
-    ["SET @ abc", "SETRANGE @ 0 x", "SETRANGE @ 2 y", "GET @ -> aby"],
-    ["", "SETBIT @ 1 1", "SETBIT @ 9 1", "GETBIT @ 1 -> 0; GETBIT @ 9 -> 1"],
     ["", "CF.ADD @ a", "CF.ADD @ b", "CF.MEXISTS @ a b -> 0 1"],
 ];
 

@@ -948,6 +948,13 @@ pub static DIRECTIVES: &[Directive] = &[
         "Longest time for which a change waits for others before it is sent to other regions.",
     ),
     d(
+        "region-causal",
+        Bool,
+        "no",
+        Any,
+        "Send other regions the changes of third ones too, so that in a slot none arrives before what it has seen.",
+    ),
+    d(
         "region-clock-max",
         Int(1, I32),
         "60",

@@ -31,6 +31,7 @@ pub struct RegionSettings {
     pub homes: String,
     pub batch: std::time::Duration,
     pub window_bytes: usize,
+    pub is_causal: bool,
     /// 0: a tenth of the memory.
     pub ledger_bytes_max: u64,
 }
@@ -365,6 +366,7 @@ impl NodeSettings {
                 homes: text("region-home"),
                 batch: std::time::Duration::from_millis(num("region-batch-ms")),
                 window_bytes: num("region-window") as usize,
+                is_causal: flag("region-causal"),
                 ledger_bytes_max: num("region-ledger-max"),
             },
             masteruser: text("masteruser"),

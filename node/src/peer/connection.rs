@@ -99,6 +99,16 @@ impl<S> Connection<S> {
         self.used += len.unwrap_or(0);
         Ok(len.map(|len| &rest[..len]))
     }
+    /// Takes the next replies that have arrived and are `+OK`, up to so many. Returns their number.
+    pub fn skip_oks(&mut self, count_max: usize) -> usize {
+        const OK: &[u8; 5] = b"+OK\r\n";
+        let (replies, _) = self.buf[self.used..].as_chunks();
+        let count = replies.iter().take(count_max).take_while(|reply| *reply == OK).count();
+        if count > 0 {
+            (self.used, self.end) = (self.used + count * OK.len(), Default::default());
+        }
+        count
+    }
     /// As [`Connection::arrived_bytes`], decoded.
     pub fn arrived(&mut self) -> Result<Option<Value>, LinkEnd> {
         let Some(bytes) = self.arrived_bytes()? else { return Ok(None) };

@@ -1,32 +1,37 @@
 //! One link: this primary sends a primary of another region the changes of the slots that both have.
 //!
 //! It asks for the positions of these slots, and then works in *rounds*. A round takes one batch from each slot that has news. Slots that
-//! have only something to report join a round twice a second. Any error ends the link, and the next one asks for the positions again.
+//! have only something to report join a round twice a second, or take turns (`reports.rs`).
+//! Any error ends the link, and the next one asks for the positions again.
 
 use super::directory::{is_serving, own_slots};
+use super::reports::Reports;
 use super::survive::{Instant, NOT_SERVING, survive};
 use super::{SILENCE, fill, hello, positions};
 use crate::env::Env;
 use crate::peer::{Connection, LinkEnd};
 use crate::shared::Shared;
-use engine::regions::send::{Hindrance, Progress, next_batch};
+use engine::regions::send::{Hindrance, Progress, write_batch};
 use engine::regions::{NO_REGION, SlotSet, definitions};
 use proto::resp::{Value, encode_command};
 use proto::{Mono, Slot, SlotRange};
-use regions::{Batch, Region, RegionSet, WIRE_VERSION};
+use regions::{Region, RegionSet, WIRE_VERSION, WrittenBatch};
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
-use storage::GateReader;
+use storage::{GateReader, KeyAhead, prefetch_from};
 use tokio::sync::oneshot;
 
-/// Between two signs of life, and two rounds with reports. The cut is about three times as old.
+/// Between two signs of life, and two rounds with reports. The cut is about three times as old, unless slots take turns.
 const BEAT: Duration = Duration::from_millis(500);
 /// Bytes that are sent at a time, about.
 const CHUNK_BYTES: usize = 256 * 1024;
 /// Slots that are looked at before other links have their turn.
 const SLOTS_PER_TURN: usize = 1024;
+/// Slots whose memory is asked for at a time.
+const SLOTS_AHEAD: usize = 8;
 
 /// What a link is for.
 #[derive(Clone, PartialEq, Eq)]
@@ -73,6 +78,10 @@ struct Link<E: Env> {
     filling: Option<oneshot::Receiver<Result<(), String>>>,
     /// Slots that are to be looked at.
     due: SlotSet,
+    reports: Reports,
+    /// Slots were written since the last beat.
+    has_written: bool,
+    chunk: Chunk,
     /// The regions that the receiver does not hear of, and those that are lost.
     detours: RegionSet,
     lost: RegionSet,
@@ -96,7 +105,9 @@ struct SlotState {
 struct Chunk {
     bytes: Vec<u8>,
     count: usize,
-    batch: Vec<u8>,
+    batch: WrittenBatch,
+    /// Room for [`prefetch`].
+    keys: Vec<KeyAhead>,
 }
 
 impl<E: Env> Link<E> {
@@ -114,6 +125,9 @@ impl<E: Env> Link<E> {
             waiting: route.slots.clone(),
             filling: None,
             due: SlotSet::default(),
+            reports: Reports::default(),
+            has_written: false,
+            chunk: Chunk::default(),
             detours: RegionSet::default(),
             lost: registry.forgotten,
             told,
@@ -146,6 +160,11 @@ impl<E: Env> Link<E> {
     async fn beat(&mut self, now: Mono) -> Result<(), String> {
         let regions = &self.shared.regions.data;
         regions.take_received(self.route.to, &self.route.slots, &mut self.due);
+        // Changes that go by way of this region do not wait for a turn.
+        let reportable = if self.detours.is_empty() { &mut self.reports.waiting } else { &mut self.due };
+        regions.take_reportable(self.route.to, &self.route.slots, reportable);
+        let received = regions.received_records.load(Ordering::Relaxed);
+        self.reports.take_turn(received, std::mem::take(&mut self.has_written), &mut self.due);
         let lost = regions.registry().map_or(self.lost, |registry| registry.forgotten);
         if std::mem::replace(&mut self.lost, lost) != lost {
             self.due.add_all(&self.route.slots);
@@ -213,17 +232,25 @@ impl<E: Env> Link<E> {
 
     /// Sends a batch of each slot that is due. Returns whether some have more.
     async fn round(&mut self, began: Mono, window: usize) -> Result<bool, String> {
-        self.shared.regions.data.take_written(self.route.to, &self.route.slots, &mut self.due);
+        let mut written = SlotSet::default();
+        self.shared.regions.data.take_written(self.route.to, &self.route.slots, &mut written);
+        self.has_written |= !written.is_empty();
+        self.due.add_all(&written);
         let (due, mut has_more) = (Vec::from_iter(self.due.iter()), false);
         let mut rest = &due[..];
         while !rest.is_empty() && self.unacked_bytes < window {
-            let (term, mut chunk) = (self.shared.released().term, Chunk::default());
+            let (term, mut chunk) = (self.shared.released().term, std::mem::take(&mut self.chunk));
             has_more |= self.make_chunk(&mut rest, &mut chunk)?;
             if chunk.count > 0 {
                 survive(&self.shared, Instant { term, end: self.shared.feed.end() }).await?;
                 self.unacked_bytes += chunk.bytes.len();
                 self.send(&chunk.bytes, Awaited::Batches { count: chunk.count, bytes: chunk.bytes.len() })
                     .await?;
+            }
+            // A large value does not leave its room behind.
+            if chunk.bytes.len() <= 2 * CHUNK_BYTES {
+                chunk.bytes.clear();
+                self.chunk = Chunk { count: 0, ..chunk };
             }
             if !rest.is_empty() {
                 self.shared.env.end_piece().await;
@@ -240,32 +267,42 @@ impl<E: Env> Link<E> {
 
     /// Takes slots from the front of `rest` until the chunk is full. Returns whether one of them has more.
     fn make_chunk(&mut self, rest: &mut &[Slot], chunk: &mut Chunk) -> Result<bool, String> {
-        let Link { shared, route, gate, slots, due, number, detours, receiver_id, .. } = self;
+        let Link { shared, route, gate, slots, due, reports, number, detours, receiver_id, .. } = self;
         let (engine, _inside, mut has_more) = (&shared.engine, gate.enter_wait(), false);
         // Keys of a slot that has left are deleted only after the global lock has been free.
         check_slots(shared, route)?;
-        for slot in std::iter::from_fn(|| rest.split_off_first()).take(SLOTS_PER_TURN).copied() {
+        // With `region-causal` all that this region has seen goes along, so nothing arrives before it.
+        let causes = shared.regions.data.registry().filter(|_| shared.settings().regions.is_causal);
+        let detours = causes.map_or(*detours, |registry| registry.members().others.without(route.to));
+        for number_in_turn in 0..SLOTS_PER_TURN {
+            if number_in_turn % SLOTS_AHEAD == 0 {
+                prefetch(shared, slots, rest, number_in_turn == 0, &mut chunk.keys);
+            }
+            let Some(&slot) = rest.split_off_first() else { break };
             let Some(state) = &mut slots[slot.index()] else {
                 due.remove(slot);
                 continue;
             };
             // A slot that a long command holds stays due.
             let Some(guard) = engine.keyspace.lock(slot) else { continue };
-            let batch =
-                next_batch(engine, &shared.regions.data, &guard, &mut state.progress, *number, *detours);
+            let Chunk { bytes, batch, .. } = chunk;
+            let written = write_batch(
+                engine,
+                &shared.regions.data,
+                &guard,
+                &mut state.progress,
+                *number,
+                detours,
+                batch,
+            );
             drop(guard);
-            let batch = batch.map_err(hindered)?;
-            match batch.as_ref().is_none_or(Batch::is_last) {
-                true => due.remove(slot),
+            let has_news = written.map_err(hindered)?;
+            match !has_news || batch.is_last() {
+                true => [&mut *due, &mut reports.waiting].into_iter().for_each(|slots| slots.remove(slot)),
                 false => has_more = true,
             }
-            if let Some(batch) = batch {
-                chunk.batch.clear();
-                batch.encode(&mut chunk.batch);
-                encode_command(
-                    &[&b"REGION"[..], b"APPLY", &state.tag, receiver_id, &chunk.batch],
-                    &mut chunk.bytes,
-                );
+            if has_news {
+                encode_command(&[&b"REGION"[..], b"APPLY", &state.tag, receiver_id, batch.bytes()], bytes);
                 chunk.count += 1;
             }
             if chunk.bytes.len() >= CHUNK_BYTES || engine.keyspace.gate().is_closed() {
@@ -299,6 +336,11 @@ impl<E: Env> Link<E> {
                 acked_until = Some(*began);
                 self.awaited.pop_front();
                 continue;
+            }
+            if let Awaited::Batches { count: count @ 2.., .. } = awaited
+                && let skipped @ 1.. = self.connection.skip_oks(*count - 1)
+            {
+                (*count, self.heard_at) = (*count - skipped, now);
             }
             let reply = match self.connection.arrived() {
                 Ok(None) => break,
@@ -387,6 +429,33 @@ impl<E: Env> Link<E> {
         }
         Ok(())
     }
+}
+
+/// Asks the CPU for what the next slots will read, in three stages: their cells, then their ledgers, then their keys. Each stage is one
+/// group of slots ahead of the next. `is_first`: no stage has run yet.
+fn prefetch<E: Env>(
+    shared: &Shared<E>,
+    states: &[Option<Box<SlotState>>],
+    rest: &[Slot],
+    is_first: bool,
+    keys: &mut Vec<KeyAhead>,
+) {
+    let (keyspace, regions) = (&shared.engine.keyspace, &shared.regions.data);
+    let group = |ahead: usize| {
+        let start = if is_first { 0 } else { ahead * SLOTS_AHEAD };
+        &rest[start.min(rest.len())..((ahead + 1) * SLOTS_AHEAD).min(rest.len())]
+    };
+    let with_states =
+        |ahead| group(ahead).iter().filter_map(|slot| Some((*slot, states[slot.index()].as_deref()?)));
+    regions.prefetch_cells(group(3));
+    for (slot, state) in with_states(2) {
+        keyspace.prefetch_slot(slot);
+        prefetch_from(std::ptr::from_ref(state).cast(), size_of::<SlotState>());
+    }
+    regions.prefetch(group(2), false);
+    keys.clear();
+    with_states(1).for_each(|(slot, state)| state.progress.keys_ahead(keyspace, regions, slot, keys));
+    keyspace.prefetch(0, keys);
 }
 
 /// `Err`: this node is not the primary of exactly the slots that it had, or is to send nothing.

@@ -20,6 +20,7 @@ mod links;
 pub mod membership;
 pub mod positions;
 pub mod registry;
+mod reports;
 pub mod state;
 pub mod status;
 mod survive;

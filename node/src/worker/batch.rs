@@ -5,8 +5,10 @@ use crate::env::Env;
 use arrayvec::ArrayVec;
 use engine::Spec;
 use engine::execute::fast_path::KEYS_PREFETCHED;
-use proto::SharedBytes;
+use engine::regions::{Regions, apply_ahead};
+use engine::spec::flag;
 use proto::resp::Span;
+use proto::{SharedBytes, Slot};
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -191,6 +193,30 @@ impl<E: Env> Batch<E> {
             }
         }
         place + items.len()
+    }
+
+    /// As [`Batch::prefetch`], and for the ledgers of the slots that clients or other regions are about to write.
+    #[inline(never)]
+    pub fn prefetch_in_region(&self, keyspace: &Keyspace, regions: &Regions, place: usize) -> usize {
+        let (mut slots, mut sent) =
+            (ArrayVec::<Slot, BATCH_MAX>::new(), ArrayVec::<KeyAhead, BATCH_MAX>::new());
+        for item in self.items[place..].iter().take(BATCH_MAX) {
+            let (keys, buf) = (self.keys(item), self.bytes(item.buffer));
+            if item.spec.is_some_and(|spec| spec.has(flag::WRITE)) && !keys.is_empty() {
+                slots.extend(keys.iter().take(slots.remaining_capacity()).map(|key| key.slot));
+            } else if let Ok(args) = <[Span; 5]>::try_from(item.args(&self.spans))
+                && let Some((slot, key)) = apply_ahead(args.map(|span| span.of(buf)))
+                && slots.try_push(slot).is_ok()
+            {
+                keyspace.prefetch_slot(slot);
+                sent.extend(key.map(|key| KeyAhead { slot, hash: keyspace.hash(key) }));
+            }
+        }
+        regions.prefetch_cells(&slots);
+        let end = self.prefetch(keyspace, place);
+        keyspace.prefetch(0, &sent);
+        regions.prefetch(&slots, true);
+        end
     }
 
     /// The element that a command names in the collection at its first key.

@@ -368,7 +368,11 @@ impl<E: Env> Worker<E> {
         ahead: &mut Ahead,
     ) -> bool {
         if place >= ahead.prefetched {
-            ahead.prefetched = batch.prefetch(&self.shared.engine.keyspace, place);
+            let (keyspace, regions) = (&self.shared.engine.keyspace, &self.shared.regions.data);
+            ahead.prefetched = match regions.is_on() {
+                true => batch.prefetch_in_region(keyspace, regions, place),
+                false => batch.prefetch(keyspace, place),
+            };
         }
         if place < sampler.next() {
             ahead.next = ahead.prefetched.min(sampler.next());

@@ -1,54 +1,106 @@
 //! What a record is about.
 
 use crate::Kind;
-use smallvec::SmallVec;
-use std::sync::Arc;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use std::cmp::Ordering;
+use xxhash_rust::xxh3::xxh3_64;
 
-/// A key, and a part of it. The items of one kind of a key are neighbours in this order.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct Address {
-    pub key: Arc<[u8]>,
+/// A key, and a part of it. The items of one kind of a key are neighbours in this order, and so are its ranges.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct Address<'a> {
+    pub key: &'a [u8],
     pub part: Part,
+    /// Of an item or a range. Empty for the other parts.
+    pub name: &'a [u8],
 }
 
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Part {
     /// The removal of all that a collection held up to a cut (R11).
     Clear(Kind),
-    /// Most names are short, and so is a place in a list.
-    Item(Kind, SmallVec<[u8; 24]>),
+    Item(Kind),
+    /// Some bits of a value of the kind [`Kind::Whole`] with this number (R22).
+    Range(u8),
     Expiry,
 }
 
-impl Address {
-    pub fn item(key: &Arc<[u8]>, kind: Kind, name: &[u8]) -> Address {
-        Address { key: key.clone(), part: Part::Item(kind, SmallVec::from_slice(name)) }
+impl<'a> Address<'a> {
+    pub fn item(key: &'a [u8], kind: Kind, name: &'a [u8]) -> Address<'a> {
+        Address { key, part: Part::Item(kind), name }
     }
-    pub fn clear(key: &Arc<[u8]>, kind: Kind) -> Address {
-        Address { key: key.clone(), part: Part::Clear(kind) }
+    pub fn clear(key: &'a [u8], kind: Kind) -> Address<'a> {
+        Address { key, part: Part::Clear(kind), name: &[] }
     }
-    pub fn expiry(key: &Arc<[u8]>) -> Address {
-        Address { key: key.clone(), part: Part::Expiry }
+    pub fn expiry(key: &'a [u8]) -> Address<'a> {
+        Address { key, part: Part::Expiry, name: &[] }
+    }
+    /// No address of the key is before it.
+    pub fn first(key: &'a [u8]) -> Address<'a> {
+        Address::clear(key, Kind::Whole(0))
     }
 
-    /// The name of the item; empty for the other parts.
-    pub fn name(&self) -> &[u8] {
-        match &self.part {
-            Part::Item(_, name) => name,
-            Part::Clear(_) | Part::Expiry => &[],
+    /// Equal addresses have the same, and those of one key have the same [`KEY_BITS`].
+    pub fn hash(self) -> u32 {
+        let of_key = xxh3_64(self.key) as u32;
+        if self.name.is_empty() { of_key } else { of_key ^ xxh3_64(self.name) as u32 & !KEY_BITS }
+    }
+}
+
+/// The bits of a hash that depend on the key alone.
+pub(crate) const KEY_BITS: u32 = 0xffff_0000;
+
+/// An address that a ledger or a batch keeps. Most need no memory of their own.
+#[derive(Clone, Debug)]
+pub(crate) enum OwnedAddress {
+    Short { part: Part, key_len: u8, len: u8, bytes: [u8; SHORT_BYTES] },
+    Long { part: Part, key_len: u32, bytes: Box<[u8]> },
+}
+
+const SHORT_BYTES: usize = 26;
+const _: () = assert!(size_of::<OwnedAddress>() == 32);
+
+impl OwnedAddress {
+    #[inline]
+    pub fn new(Address { key, part, name }: Address<'_>) -> OwnedAddress {
+        let len = key.len() + name.len();
+        if len > SHORT_BYTES {
+            let key_len = key.len().try_into().expect("a key has at most 512 MiB");
+            return OwnedAddress::Long { part, key_len, bytes: [key, name].concat().into() };
         }
+        let mut bytes = [0; SHORT_BYTES];
+        bytes[..key.len()].copy_from_slice(key);
+        bytes[key.len()..len].copy_from_slice(name);
+        OwnedAddress::Short { part, key_len: key.len() as u8, len: len as u8, bytes }
     }
-    /// Equal addresses have the same. Others may, which costs time alone.
-    pub fn hash(&self) -> u32 {
-        let part = match self.part {
-            Part::Clear(_) => 0,
-            Part::Item(..) => 1,
-            Part::Expiry => 2,
+
+    #[inline]
+    pub fn get(&self) -> Address<'_> {
+        let (part, (key, name)) = match self {
+            OwnedAddress::Short { part, key_len, len, bytes } => {
+                (*part, bytes[..usize::from(*len)].split_at(usize::from(*key_len)))
+            }
+            OwnedAddress::Long { part, key_len, bytes } => (*part, bytes.split_at(*key_len as usize)),
         };
-        xxh3_64_with_seed(self.name(), xxh3_64_with_seed(&self.key, part)) as u32
+        Address { key, part, name }
     }
-    pub fn bytes(&self) -> usize {
-        self.key.len() + self.name().len()
+
+    pub fn outside_bytes(&self) -> usize {
+        if let OwnedAddress::Long { bytes, .. } = self { bytes.len() } else { 0 }
+    }
+}
+
+impl PartialEq for OwnedAddress {
+    fn eq(&self, other: &OwnedAddress) -> bool {
+        self.get() == other.get()
+    }
+}
+impl Eq for OwnedAddress {}
+impl PartialOrd for OwnedAddress {
+    fn partial_cmp(&self, other: &OwnedAddress) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+impl Ord for OwnedAddress {
+    fn cmp(&self, other: &OwnedAddress) -> Ordering {
+        self.get().cmp(&other.get())
     }
 }

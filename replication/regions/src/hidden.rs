@@ -117,7 +117,7 @@ impl HiddenItems {
             DELETE => Edit::Delete,
             _ => return Err(Damaged),
         };
-        self.carry_out(&key, edit);
+        self.carry_out(key, edit);
         Ok(())
     }
 }

@@ -99,6 +99,21 @@ impl Item {
         Item { is_written: value.is_some(), value, ..Item::default() }
     }
 
+    /// A write with this stamp is all that is known of it.
+    pub fn written(stamp: Stamp, value: Option<Vec<u8>>) -> Item {
+        let mut item = Item::default();
+        item.write(Version::written(stamp), value, stamp);
+        item
+    }
+    /// The stamp of its change, if one region has changed it, and neither by increments nor by expiry.
+    pub fn only_change(&self) -> Option<Stamp> {
+        self.changes.only().filter(|_| self.counter.is_none() && self.expired.is_none())
+    }
+    /// The stamp for which it equals [`Item::written`].
+    pub fn only_write(&self) -> Option<Stamp> {
+        self.only_change().filter(|stamp| self.is_written && self.version == Version::written(*stamp))
+    }
+
     /// The increments on top of the written value, summed in the order of the regions' numbers. `None`: there are none.
     pub fn added(&self) -> Option<Amount> {
         self.unseen().map(|(_, amount)| amount).reduce(Amount::plus)
@@ -108,6 +123,14 @@ impl Item {
     }
     pub fn is_live(&self) -> bool {
         self.is_written || self.added().is_some()
+    }
+    /// Whether it has increments that another state lacks.
+    pub fn has_added_more_than(&self, other: &Item) -> bool {
+        let last_of = |region| other.counter.as_ref()?.totals.get(region).map(|total| total.last);
+        self.counter
+            .iter()
+            .flat_map(|own| own.totals.iter())
+            .any(|(region, own)| Some(own.last) > last_of(region))
     }
     /// Whether the keyspace shows the written value as it is.
     pub fn is_in_keyspace(&self) -> bool {
@@ -131,6 +154,10 @@ impl Item {
     }
     /// A removal in this region.
     pub fn remove(&mut self, cut: Stamp, expired: Option<Stamp>, stamp: Stamp) {
+        // Ranges have made a removed string anew (R22).
+        if self.version.is_removed() && self.is_written {
+            self.version = self.version.revived(stamp.region());
+        }
         (self.version, self.value, self.is_written) = (self.version.removed(cut), None, false);
         self.expired = expired;
         self.see_totals(stamp);

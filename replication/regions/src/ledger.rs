@@ -10,13 +10,14 @@ use crate::progress::Progress;
 use crate::records::Records;
 use crate::values::value_of;
 use crate::{Kind, Members, Region, Stamp, Values};
+use std::borrow::Cow;
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::ops::Range;
 
 /// The records of one slot. It holds none for values that all regions have, except for counters.
 #[derive(Clone, Debug, Default)]
 pub struct RegionLedger {
-    records: Records,
+    pub(crate) records: Records,
     pub(crate) progress: Progress,
 }
 
@@ -33,17 +34,24 @@ impl RegionLedger {
     }
     /// The keys of those records.
     pub fn unsettled_keys(&self) -> BTreeSet<&[u8]> {
-        self.records.after(0).map(|(_, record)| &*record.address.key).collect()
+        self.records.after(0).map(|entry| entry.address.get().key).collect()
     }
     /// The first name from `from` on of a live item that some region may still lack.
     pub fn first_unsettled(&self, key: &[u8], kind: Kind, from: &[u8]) -> Option<&[u8]> {
-        self.records.first_live(&key.into(), kind, from)
+        let mut all = self.records.logged_from(Address::item(key, kind, from));
+        all.find(|(_, item)| item.is_live()).map(|(address, _)| address.name)
     }
     /// An estimate of its memory.
     pub fn bytes(&self) -> usize {
         self.records.bytes()
     }
+    /// Memory beside its own that the next write will use: the end of the log, and what is searched before. For who asks the CPU for it.
+    #[inline]
+    pub fn memory_ahead(&self) -> (*const u8, Range<*const u8>) {
+        self.records.memory_ahead()
+    }
     /// All regions have all changes up to this stamp.
+    #[inline]
     pub fn cut(&self) -> Stamp {
         self.progress.cut()
     }
@@ -60,92 +68,82 @@ impl RegionLedger {
         self.forget_passed(records_max)
     }
     /// The first half of [`RegionLedger::forget`].
+    #[inline]
     pub fn renew_cut(&mut self, members: &Members) {
         self.progress.renew_cut(members);
     }
     /// The second half.
+    #[inline]
     pub fn forget_passed(&mut self, records_max: usize) -> bool {
-        let (cut, mut count) = (self.cut(), 0);
-        while count < records_max && self.records.has_passed(cut) {
-            self.records.settle_first(|record| record.item.added().is_some());
-            count += 1;
-        }
-        if count > 0 {
-            self.records.shrink();
-        }
-        count == records_max && self.records.has_passed(cut)
+        self.records.forget(self.cut(), records_max, |item| item.added().is_some())
     }
 
-    pub(crate) fn record(&self, address: &Address) -> Option<&Item> {
+    pub(crate) fn record(&self, address: Address<'_>) -> Option<Cow<'_, Item>> {
         self.records.get(address)
     }
-    fn clear(&self, key: &Arc<[u8]>, kind: Kind) -> Option<&Item> {
-        matches!(kind, Kind::Collection(_)).then(|| self.record(&Address::clear(key, kind))).flatten()
+    fn clear(&self, key: &[u8], kind: Kind) -> Option<Cow<'_, Item>> {
+        matches!(kind, Kind::Collection(_)).then(|| self.record(Address::clear(key, kind))).flatten()
     }
 
     /// The records of the items of one kind at a key.
-    pub(crate) fn items(&self, key: &Arc<[u8]>, kind: Kind) -> impl Iterator<Item = (&Address, &Item)> {
+    pub(crate) fn items(&self, key: &[u8], kind: Kind) -> impl Iterator<Item = (Address<'_>, Cow<'_, Item>)> {
         self.records.items(key, kind).into_iter()
-    }
-
-    /// The records behind a place in the log, with their places.
-    pub(crate) fn logged_after(&self, place: u64) -> impl Iterator<Item = (u64, &Address, &Item)> {
-        self.records.after(place).map(|(place, record)| (place, &record.address, &record.item))
-    }
-    /// The same records, with the slot's clock at their last change.
-    pub(crate) fn changed_after(&self, place: u64) -> impl Iterator<Item = (Stamp, &Address, &Item)> {
-        self.records.after(place).map(|(_, record)| (record.clock, &record.address, &record.item))
-    }
-    /// The records of counters that the cut has passed.
-    pub(crate) fn settled(&self) -> impl Iterator<Item = (&Address, &Item)> {
-        self.records.settled()
     }
     pub(crate) fn log_end(&self) -> u64 {
         self.records.end()
     }
 
     /// The state of an item, a clear or an expiry time with its written value, whether it has a record or not.
-    pub(crate) fn state(&self, address: &Address, values: &dyn Values) -> Item {
-        let (record, key) = (self.record(address), &address.key);
-        let Part::Item(kind, name) = &address.part else { return record.cloned().unwrap_or_default() };
-        let shown = || value_of(values, key, *kind, name);
-        let mut item = record.cloned().unwrap_or_else(|| Item::settled(shown()));
-        if item.is_in_keyspace() && record.is_some() {
+    pub(crate) fn state(&self, address: Address<'_>, values: &dyn Values) -> Item {
+        self.state_of(address, self.record(address), values)
+    }
+    /// The same, for who has its record.
+    pub(crate) fn state_of(
+        &self,
+        address: Address<'_>,
+        record: Option<Cow<'_, Item>>,
+        values: &dyn Values,
+    ) -> Item {
+        let Address { key, part: Part::Item(kind), name } = address else {
+            return record.unwrap_or_default().into_owned();
+        };
+        let (shown, has_record) = (|| value_of(values, key, kind, name), record.is_some());
+        let mut item = record.map_or_else(|| Item::settled(shown()), Cow::into_owned);
+        if item.is_in_keyspace() && has_record {
             item.value = shown();
             // A value that cannot be read must not end the node. The caller knows of it, and sends nothing.
             item.is_written = item.value.is_some();
             #[cfg(test)]
             assert!(item.is_written, "the keyspace shows a live record");
         }
-        self.clear(key, *kind).into_iter().for_each(|clear| item.merge_version(clear));
+        self.clear(key, kind).iter().for_each(|clear| item.merge_version(clear));
         item
     }
 
     /// Changes a record, which is made if there is none, and puts it at the end of the log.
-    pub(crate) fn change(&mut self, address: Address, change: impl FnOnce(&mut Item)) {
+    pub(crate) fn change(&mut self, address: Address<'_>, change: impl FnOnce(&mut Item)) {
         self.change_at(Some(self.progress.clock()), address, change);
     }
     /// Puts in a record of another copy of the slot. `clock`: `None` if the cut has passed it.
-    pub(crate) fn restore(&mut self, clock: Option<Stamp>, (address, item): (Address, Item)) {
+    pub(crate) fn restore(&mut self, clock: Option<Stamp>, address: Address<'_>, item: Item) {
         self.change_at(clock, address, |own| *own = item);
     }
-    fn change_at(&mut self, clock: Option<Stamp>, address: Address, change: impl FnOnce(&mut Item)) {
-        let is_item = matches!(address.part, Part::Item(..));
+    fn change_at(&mut self, clock: Option<Stamp>, address: Address<'_>, change: impl FnOnce(&mut Item)) {
         self.records.change(clock, address, |item| {
             change(item);
-            if is_item && item.is_in_keyspace() {
+            if matches!(address.part, Part::Item(_)) && item.is_in_keyspace() {
                 item.value = None;
             }
         });
     }
 
     /// The expiry time of a key as its record has it. `None`: it has no record.
-    pub(crate) fn recorded_expiry(&self, key: &Arc<[u8]>) -> Option<Option<i64>> {
-        self.record(&Address::expiry(key)).map(|item| decode_expiry(item.value.as_deref()))
+    pub(crate) fn recorded_expiry(&self, key: &[u8]) -> Option<Option<i64>> {
+        self.record(Address::expiry(key)).map(|item| decode_expiry(item.value.as_deref()))
     }
 
     /// Keeps the expiry time of a key that is gone, for items that other regions have added meanwhile (R13).
-    pub(crate) fn keep_expiry(&mut self, key: &Arc<[u8]>, expiry_ms: Option<i64>) {
+    pub(crate) fn keep_expiry(&mut self, key: &[u8], expiry_ms: Option<i64>) {
         let expiry_ms = self.recorded_expiry(key).unwrap_or(expiry_ms);
         if expiry_ms.is_some() {
             self.change(Address::expiry(key), |item| item.value = encode_expiry(expiry_ms));
@@ -153,10 +151,21 @@ impl RegionLedger {
     }
 }
 
+/// The stamp and the expiry time of a write that has left exactly these two records, as SET does.
+pub(crate) fn replacement(
+    value: (Address<'_>, &Item),
+    expiry: (Address<'_>, &Item),
+) -> Option<(Kind, Stamp, Option<i64>)> {
+    let Part::Item(kind @ Kind::Whole(_)) = value.0.part else { return None };
+    let stamp = value.1.only_write().filter(|stamp| expiry.1.only_write() == Some(*stamp))?;
+    (expiry.0 == Address::expiry(value.0.key))
+        .then(|| (kind, stamp, decode_expiry(expiry.1.value.as_deref())))
+}
+
 pub(crate) fn encode_expiry(at_ms: Option<i64>) -> Option<Vec<u8>> {
     at_ms.map(|at| at.to_le_bytes().into())
 }
 
-fn decode_expiry(value: Option<&[u8]>) -> Option<i64> {
+pub(crate) fn decode_expiry(value: Option<&[u8]>) -> Option<i64> {
     Some(i64::from_le_bytes(value?.try_into().ok()?))
 }

@@ -28,12 +28,14 @@
 //! | R19 | Of items that cannot stand together, such as `a = 1` and `a.b = 2`, the later stays. The region that notices removes the other. |
 //! | R20 | An item that needs others beside it is removed where there are none. A region that has some writes it again. |
 //! | R21 | Of an item with its own expiry time, the later value and the later time stay. The region that notices writes both. |
+//! | R22 | Overwritten bits of a string stand on top of each write or removal of it that has not seen them. Of the same bits the later stay. |
 //!
 //! Invariant: nothing here does I/O, reads a clock or draws a random number.
 
 #![forbid(unsafe_code)]
 
 mod address;
+mod entry;
 mod hidden;
 mod item;
 mod ledger;
@@ -42,6 +44,7 @@ mod list;
 mod model;
 mod places;
 mod progress;
+mod ranges;
 mod receive;
 mod records;
 mod region;
@@ -61,10 +64,11 @@ pub use item::Amount;
 pub use ledger::RegionLedger;
 pub use list::{Gap, is_place};
 pub use places::ListPlaces;
+pub use ranges::Bits;
 pub use receive::{Conflict, Received, Refusal};
 pub use region::{Members, Region, RegionSet};
 pub use registry::{Member, Phase, Registry, SETTING_PREFIX, Setting, is_region_name};
-pub use send::{Batch, Cursor, Positions, SentItem};
+pub use send::{Batch, Cursor, Positions, SentItem, WrittenBatch};
 pub use slot::{Extras, SlotLedger};
 pub use stamp::Stamp;
 pub use tenure::Tenure;

@@ -130,7 +130,7 @@ impl ListPlaces {
     }
     /// Carries out an edit of another copy of the slot.
     pub(crate) fn read_edit(&mut self, input: &mut In<'_>) -> Result<(), Damaged> {
-        let key = input.key()?;
+        let key = Arc::from(input.key()?);
         let edit = match input.number()? {
             INSERT => Edit::Insert(Place::new(input.bytes()?)),
             REMOVE => Edit::Remove(input.number()?, input.number()?),

@@ -1,11 +1,14 @@
 //! Merges a batch from another region into the ledger and the keyspace.
 
-use crate::address::{Address, Part};
+use crate::address::{Address, OwnedAddress, Part};
 use crate::item::{Item, Version};
+use crate::ledger::replacement;
+use crate::ranges::time_of;
+use crate::shape::State;
 use crate::{Batch, Kind, Members, RegionLedger, Stamp, Values, Write};
 use proto::WallMs;
+use smallvec::SmallVec;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 /// What a batch has caused beside its changes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -53,16 +56,17 @@ impl RegionLedger {
             return Err(if members.lost.contains(batch.from) { Refusal::Lost } else { Refusal::Unknown });
         }
         self.progress.observe(batch.newest());
-        let mut by_key: BTreeMap<&Arc<[u8]>, Vec<(&Address, &Item)>> = BTreeMap::new();
+        let mut news: SmallVec<[(Address<'_>, &Item); 8]> = SmallVec::new();
         for (address, item) in &batch.records {
             if !item.changes.iter().all(|(_, change)| self.progress.has(members.me, change)) {
-                by_key.entry(&address.key).or_default().push((address, item));
+                news.push((address.get(), item));
             }
         }
+        news.sort_by_key(|(address, _)| address.key);
         let clock = self.progress.clock();
         let write = self.write(values, members.me, now);
         let mut merge = Merge { write, senders_cut: batch.cut, received: Received::default() };
-        by_key.into_iter().for_each(|(key, records)| merge.key(key, &records));
+        news.chunk_by(|a, b| a.0.key == b.0.key).for_each(|records| merge.key(records[0].0.key, records));
         let mut received = merge.received;
         received.has_written = self.progress.clock() > clock;
         if let Some(report) = &batch.report {
@@ -80,25 +84,31 @@ pub(crate) struct Merge<'a> {
 }
 
 impl Merge<'_> {
-    fn key(&mut self, key: &Arc<[u8]>, records: &[(&Address, &Item)]) {
-        let (kind_before, expiry_before) = (self.write.values.kind(key), self.write.values.expiry(key));
+    fn key(&mut self, key: &[u8], records: &[(Address<'_>, &Item)]) {
+        let kind_before = self.write.values.kind(key);
+        if self.replace(key, kind_before, records) {
+            return;
+        }
+        let expiry_before = self.write.values.expiry(key);
         for (address, clear) in records {
             if let Part::Clear(kind) = address.part {
                 self.clear(key, kind, clear);
             }
         }
+        let strings = self.patched_strings(key, records);
         // Items of the kind that the key has come first: they may be what removes it.
-        let mut by_kind: BTreeMap<(bool, Kind), Vec<(Address, Item)>> = BTreeMap::new();
+        let mut by_kind: BTreeMap<(bool, Kind), Vec<State<'_>>> = BTreeMap::new();
         for (address, item) in records {
-            if let Part::Item(kind, _) = address.part {
-                let merged = ((*address).clone(), self.merged(address, kind, item));
+            if let Part::Item(kind) = address.part {
+                let merged = (*address, self.merged(*address, kind, item));
                 by_kind.entry((Some(kind) != kind_before, kind)).or_default().push(merged);
             }
         }
         by_kind.into_iter().for_each(|((_, kind), items)| self.show(key, kind, items));
+        strings.into_iter().for_each(|string| self.show_patched(key, string));
         let Write { ledger, values, .. } = &mut self.write;
         if let Some((address, expiry)) = records.iter().find(|(address, _)| address.part == Part::Expiry) {
-            ledger.change((*address).clone(), |own| own.merge(expiry));
+            ledger.change(*address, |own| own.merge(expiry));
         }
         match values.kind(key) {
             Some(_) => values.set_expiry(key, ledger.recorded_expiry(key).unwrap_or(expiry_before)),
@@ -106,8 +116,26 @@ impl Merge<'_> {
         }
     }
 
+    /// Carries out a SET that meets nothing but earlier writes of its own region, as most do. False: nothing has changed.
+    fn replace(&mut self, key: &[u8], kind_before: Option<Kind>, records: &[(Address<'_>, &Item)]) -> bool {
+        let ([value, expiry], Write { ledger, values, .. }) = (records, &mut self.write) else {
+            return false;
+        };
+        let Some(((kind, stamp, at_ms), value)) = replacement(*value, *expiry).zip(value.1.value.as_ref())
+        else {
+            return false;
+        };
+        let is_done = kind_before.is_none_or(|own| own == kind)
+            && ledger.records.replace(ledger.progress.clock(), key, kind, stamp, at_ms);
+        if is_done {
+            values.set(key, kind, b"", value);
+            values.set_expiry(key, at_ms);
+        }
+        is_done
+    }
+
     /// The state of an item here, merged with that from elsewhere.
-    fn merged(&mut self, address: &Address, kind: Kind, other: &Item) -> Item {
+    fn merged(&mut self, address: Address<'_>, kind: Kind, other: &Item) -> Item {
         let mut own = self.write.ledger.state(address, self.write.values);
         if self.stays_removed(address, kind, &own, other) {
             own.merge(other);
@@ -120,9 +148,14 @@ impl Merge<'_> {
             return own;
         }
         let union = self.note_conflict(address, kind, &own, other);
-        self.revive_if_prolonged(&address.key, kind, &mut own, other);
+        self.revive_if_prolonged(address.key, kind, &mut own, other);
         self.revive_if_attached(address, kind, &mut own, other);
+        let time = time_of(&own);
         own.merge(other);
+        if own.version.is_removed() && time_of(&own) > time && other.version != Version::default() {
+            // Ranges may have made it anew since an earlier removal (R22).
+            (own.value, own.is_written) = (None, false);
+        }
         if union.is_some() && union != own.value {
             let stamp = self.write.stamp();
             own.write(Version::written(stamp), union, stamp);
@@ -131,24 +164,34 @@ impl Merge<'_> {
     }
 
     /// Writes an item again that `removal` would remove by an expiry time which this region has replaced (R14).
-    fn revive_if_prolonged(&mut self, key: &Arc<[u8]>, kind: Kind, own: &mut Item, removal: &Item) {
+    fn revive_if_prolonged(&mut self, key: &[u8], kind: Kind, own: &mut Item, removal: &Item) {
         if own.is_live() && removal.version > own.version && self.has_prolonged(key, removal) {
             let (shown, stamp) = (self.write.shown(kind, own), self.write.stamp());
-            own.write(removal.version.revived(self.write.me), shown, stamp);
+            // A string that is made of ranges alone has no write to go back to (R22).
+            let is_patched = own.version.is_removed() && own.is_written;
+            let version =
+                if is_patched { Version::written(stamp) } else { removal.version.revived(self.write.me) };
+            own.write(version, shown, stamp);
             self.received.revived += 1;
         }
     }
 
-    fn has_prolonged(&self, key: &Arc<[u8]>, removal: &Item) -> bool {
+    fn has_prolonged(&self, key: &[u8], removal: &Item) -> bool {
         let Write { ledger, me, now, .. } = &self.write;
         let Some(known) = removal.expired.filter(|_| removal.version.is_removed()) else { return false };
-        let written = ledger.record(&Address::expiry(key)).map(|expiry| expiry.version.stamp);
+        let written = ledger.record(Address::expiry(key)).map(|expiry| expiry.version.stamp);
         written.is_some_and(|stamp| stamp > known && stamp.region() == *me)
             && ledger.recorded_expiry(key).flatten().is_none_or(|at_ms| at_ms > now.0)
     }
 
     /// Counts a write that loses unseen. Where two such values can be united, it returns their union instead (R18).
-    fn note_conflict(&mut self, address: &Address, kind: Kind, own: &Item, other: &Item) -> Option<Vec<u8>> {
+    fn note_conflict(
+        &mut self,
+        address: Address<'_>,
+        kind: Kind,
+        own: &Item,
+        other: &Item,
+    ) -> Option<Vec<u8>> {
         let (winner, loser) = if own.version > other.version { (own, other) } else { (other, own) };
         let lost = loser.version.stamp;
         let is_unseen =
@@ -157,24 +200,26 @@ impl Merge<'_> {
             winner.value.as_ref().zip(loser.value.as_ref()).filter(|(a, b)| is_unseen && a != b)?;
         let union = self.write.values.union(kind, kept, other);
         if union.is_none() {
-            let (key, name) = (address.key.to_vec(), Some(address.name().to_vec()));
+            let (key, name) = (address.key.to_vec(), Some(address.name.to_vec()));
             self.received.conflicts.push(Conflict { key, name, winner: winner.version.stamp, loser: lost });
         }
         union
     }
 
     /// R11. It takes as long as the key has records, unless it is refused.
-    fn clear(&mut self, key: &Arc<[u8]>, kind: Kind, clear: &Item) {
+    fn clear(&mut self, key: &[u8], kind: Kind, clear: &Item) {
         let is_here = self.write.values.kind(key) == Some(kind);
-        let mut addresses: Vec<Address> =
-            self.write.ledger.items(key, kind).map(|(address, _)| address.clone()).collect();
+        let mut addresses =
+            Vec::from_iter(self.write.ledger.items(key, kind).map(|(own, _)| OwnedAddress::new(own)));
         if is_here && self.has_prolonged(key, clear) {
-            let all = self.write.values.names(key).into_iter().map(|name| Address::item(key, kind, &name));
-            addresses.extend(all.filter(|address| self.write.ledger.record(address).is_none()));
+            let names = self.write.values.names(key);
+            let all = names.iter().map(|name| Address::item(key, kind, name));
+            addresses
+                .extend(all.filter(|own| self.write.ledger.record(*own).is_none()).map(OwnedAddress::new));
         }
         let mut items = Vec::with_capacity(addresses.len());
-        for address in addresses {
-            let mut item = self.write.ledger.state(&address, self.write.values);
+        for address in addresses.iter().map(OwnedAddress::get) {
+            let mut item = self.write.ledger.state(address, self.write.values);
             self.revive_if_prolonged(key, kind, &mut item, clear);
             item.merge_version(clear);
             items.push((address, item));
@@ -187,7 +232,7 @@ impl Merge<'_> {
     }
 
     /// Puts states of one kind into the ledger and the keyspace.
-    fn show(&mut self, key: &Arc<[u8]>, kind: Kind, mut items: Vec<(Address, Item)>) {
+    fn show(&mut self, key: &[u8], kind: Kind, mut items: Vec<State<'_>>) {
         let attached = self.take_attached(key, kind, &mut items);
         let newest = items.iter().filter(|(_, item)| item.is_live()).map(|(_, item)| item.newest()).max();
         let has_lost = newest.is_some_and(|newest| self.loses_to_other_kind(key, kind, newest));
@@ -197,12 +242,12 @@ impl Merge<'_> {
         }
         for (address, item) in items {
             let shown = self.write.shown(kind, &item);
-            self.write.ledger.change(address.clone(), |own| *own = item);
+            self.write.ledger.change(address, |own| *own = item);
             match shown {
                 Some(_) if has_lost => self.write.note_removal(address, None),
-                Some(value) => self.write.values.set(key, kind, address.name(), &value),
+                Some(value) => self.write.values.set(key, kind, address.name, &value),
                 None if self.write.values.kind(key) == Some(kind) => {
-                    self.write.values.remove(key, address.name())
+                    self.write.values.remove(key, address.name)
                 }
                 None => {}
             }
@@ -211,10 +256,10 @@ impl Merge<'_> {
     }
 
     /// Whether the key has another kind that was written after `newest`. One that was written before is removed (R12).
-    fn loses_to_other_kind(&mut self, key: &Arc<[u8]>, kind: Kind, newest: Stamp) -> bool {
+    pub(crate) fn loses_to_other_kind(&mut self, key: &[u8], kind: Kind, newest: Stamp) -> bool {
         let Some(other) = self.write.values.kind(key).filter(|other| *other != kind) else { return false };
-        let others =
-            self.write.ledger.items(key, other).map(|(_, item)| item.newest()).max().unwrap_or_default();
+        let others = self.write.ledger.items(key, other).map(|(_, item)| item.newest());
+        let others = others.fold(self.write.ledger.newest_range(key, other), Stamp::max);
         let (winner, loser) = (newest.max(others), newest.min(others));
         self.received.conflicts.push(Conflict { key: key.to_vec(), name: None, winner, loser });
         if others < newest {

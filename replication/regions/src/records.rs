@@ -1,45 +1,42 @@
 //! The records of one slot: a log in the order of their last changes, and beside it the counters that the cut has passed.
 //!
 //! A record that changes moves to the log's end and leaves a gap. Most logs are short, and are searched by the hashes of their
-//! addresses. A long one has an index.
+//! addresses. A long one has an index, and so has one with ranges of strings.
+//!
+//! A node has thousands of logs, so each entry that is read is a miss of the processor's cache. A write reads none but those of its key.
 
-use crate::address::{Address, Part};
+use crate::address::{Address, KEY_BITS, OwnedAddress, Part};
+use crate::entry::{Entry, Expiry, State};
 use crate::item::Item;
 use crate::{Kind, Stamp};
+use smallvec::SmallVec;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
+use std::ops::Range;
 
-/// A log with more entries has an index. Choice: their hashes fill eight cache lines.
-const SCANNED_MAX: usize = if cfg!(test) { 6 } else { 128 };
+/// A log with more entries has an index. Choice: their hashes fill sixteen cache lines.
+const SCANNED_MAX: usize = if cfg!(test) { 6 } else { 256 };
+/// A short log keeps so many gaps more than it has records.
+const GAPS_MAX: usize = SCANNED_MAX / 16;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Records {
     log: VecDeque<Entry>,
-    /// Of each entry's address.
+    /// Of each entry's address; 0 for a gap.
     hashes: VecDeque<u32>,
-    /// The places of the records in the log; empty while that is short.
-    index: BTreeMap<Address, u64>,
+    /// The places of the entries; empty while the log is short.
+    index: BTreeMap<OwnedAddress, u64>,
+    /// Records in the log, ranges among them, and its entries that are no gaps.
     logged: usize,
+    ranges: usize,
+    filled: usize,
     /// The last place that was given.
     end: u64,
-    settled: BTreeMap<Address, Item>,
+    /// No entry has an earlier clock.
+    oldest: Stamp,
+    settled: BTreeMap<OwnedAddress, Item>,
     /// Of the names and values in records.
     outside_bytes: usize,
-}
-
-#[derive(Clone, Debug)]
-struct Entry {
-    place: u64,
-    /// `None`: a gap.
-    record: Option<Record>,
-}
-
-#[derive(Clone, Debug)]
-pub(crate) struct Record {
-    pub address: Address,
-    pub item: Item,
-    /// The slot's clock at its last change.
-    pub clock: Stamp,
 }
 
 impl Records {
@@ -49,31 +46,80 @@ impl Records {
     pub fn logged(&self) -> usize {
         self.logged
     }
+    pub fn has_ranges(&self) -> bool {
+        self.ranges > 0
+    }
     pub fn end(&self) -> u64 {
         self.end
     }
     /// An estimate: B-trees are two thirds full.
     pub fn bytes(&self) -> usize {
-        let trees = self.index.len() * size_of::<(Address, u64)>()
-            + self.settled.len() * size_of::<(Address, Item)>();
+        let trees = self.index.len() * size_of::<(OwnedAddress, u64)>()
+            + self.settled.len() * size_of::<(OwnedAddress, Item)>();
         self.log.capacity() * (size_of::<Entry>() + size_of::<u32>()) + trees * 3 / 2 + self.outside_bytes
     }
+    /// Where the log ends, and the hashes that a write will scan.
+    pub fn memory_ahead(&self) -> (*const u8, Range<*const u8>) {
+        let ((front, back), (first, second)) = (self.log.as_slices(), self.hashes.as_slices());
+        let tail = if back.is_empty() { front } else { back }.as_ptr_range().end;
+        // The second part of a ring stands before the first.
+        let start = if second.is_empty() { first } else { second }.as_ptr();
+        let end = if self.index.is_empty() { first.as_ptr_range().end } else { start };
+        (tail.cast(), start.cast()..end.cast())
+    }
 
-    pub fn get(&self, address: &Address) -> Option<&Item> {
+    pub fn get(&self, address: Address<'_>) -> Option<Cow<'_, Item>> {
         match self.find(address, address.hash()) {
-            Some(at) => self.log[at].record.as_ref().map(|record| &record.item),
-            None => self.settled.get(address),
+            Some(at) => Some(self.log[at].item(address.part)),
+            None if self.settled.is_empty() => None,
+            None => self.settled.get(&OwnedAddress::new(address)).map(Cow::Borrowed),
         }
     }
 
     /// Where a record is in the log.
-    fn find(&self, address: &Address, hash: u32) -> Option<usize> {
-        if !self.index.is_empty() {
-            return self.index.get(address).map(|place| self.count_before(*place));
+    fn find(&self, address: Address<'_>, hash: u32) -> Option<usize> {
+        let holds = |at: &usize| self.log[*at].holds(address);
+        if self.index.is_empty() {
+            return self.scan(hash, u32::MAX).into_iter().find(holds);
         }
-        let is_it =
-            |at: &usize| self.log[*at].record.as_ref().is_some_and(|record| record.address == *address);
-        self.hashes.iter().enumerate().rev().filter(|(_, own)| **own == hash).map(|(at, _)| at).find(is_it)
+        let own = self.index.get(&OwnedAddress::new(address)).map(|place| self.count_before(*place));
+        own.or_else(|| {
+            // An expiry time may stand in the entry of its key's value.
+            let first = Some(Address::item(address.key, Kind::Whole(0), b""))
+                .filter(|_| address.part == Part::Expiry)?;
+            let is_whole = |own: Address<'_>| matches!(own.part, Part::Item(Kind::Whole(_)));
+            self.indexed(first).take_while(|(own, _)| is_whole(*own)).map(|(_, at)| at).find(holds)
+        })
+    }
+
+    /// Where in a short log the hashes have these bits. Gaps may be among them.
+    #[inline]
+    fn scan(&self, hash: u32, bits: u32) -> SmallVec<[usize; 4]> {
+        let (mut found, (first, second)) = (SmallVec::new(), self.hashes.as_slices());
+        let is_it = |own: &u32| (own ^ hash) & bits == 0;
+        for (start, hashes) in [(0, first), (first.len(), second)] {
+            // Without a branch for each, so that several are compared at a time.
+            let (chunks, rest) = hashes.as_chunks::<16>();
+            for (number, chunk) in chunks.iter().enumerate() {
+                if chunk.iter().fold(false, |any, own| any | is_it(own)) {
+                    found.extend((0..16).filter(|at| is_it(&chunk[*at])).map(|at| start + 16 * number + at));
+                }
+            }
+            for at in (0..rest.len()).filter(|at| is_it(&rest[*at])) {
+                found.push(start + 16 * chunks.len() + at);
+            }
+        }
+        found
+    }
+
+    /// The entries of a key in a log with an index, from an address on.
+    fn indexed<'s, 'a>(
+        &'s self,
+        from: Address<'a>,
+    ) -> impl Iterator<Item = (Address<'s>, usize)> + use<'s, 'a> {
+        let all = self.index.range(OwnedAddress::new(from)..).map(|(address, place)| (address.get(), *place));
+        all.take_while(move |(own, _)| own.key == from.key)
+            .map(|(own, place)| (own, self.count_before(place)))
     }
 
     /// The entries with a lower place.
@@ -86,116 +132,187 @@ impl Records {
         guess.unwrap_or_else(|| self.log.partition_point(|entry| entry.place < place))
     }
 
+    /// The records in the log that have the key and the part of an address, from its name on and in the order of their names.
+    pub fn logged_from<'s, 'a>(
+        &'s self,
+        from: Address<'a>,
+    ) -> impl Iterator<Item = (Address<'s>, Cow<'s, Item>)> + use<'s, 'a> {
+        let mut scanned =
+            if self.index.is_empty() { self.scan(from.hash(), KEY_BITS) } else { SmallVec::new() };
+        scanned.retain(|at| {
+            let own = self.log[*at].address.get();
+            !self.log[*at].is_gap() && (own.part, own.key) == (from.part, from.key) && own.name >= from.name
+        });
+        scanned.sort_by_key(|at| self.log[*at].address.get().name);
+        let indexed = self.indexed(from).take_while(move |(own, _)| own.part == from.part).map(|(_, at)| at);
+        indexed.chain(scanned).map(|at| (self.log[at].address.get(), self.log[at].state.item()))
+    }
+
     /// The records of the items of one kind at a key, in the order of their names.
-    pub fn items(&self, key: &Arc<[u8]>, kind: Kind) -> Vec<(&Address, &Item)> {
-        let is_own = |address: &Address| {
-            address.key == *key && matches!(address.part, Part::Item(own, _) if own == kind)
-        };
+    pub fn items(&self, key: &[u8], kind: Kind) -> Vec<(Address<'_>, Cow<'_, Item>)> {
         let first = Address::item(key, kind, b"");
-        let mut all: Vec<_> =
-            self.settled.range(&first..).take_while(|(address, _)| is_own(address)).collect();
-        let indexed = self.index.range(&first..).take_while(|(address, _)| is_own(address));
-        let indexed = indexed.map(|(_, place)| &self.log[self.count_before(*place)]);
-        let scanned = self.log.iter().take_while(|_| self.index.is_empty());
-        let records = indexed.chain(scanned).filter_map(|entry| entry.record.as_ref());
-        all.extend(
-            records.filter(|record| is_own(&record.address)).map(|record| (&record.address, &record.item)),
-        );
-        all.sort_by_key(|(address, _)| address.name());
+        let settled = self.settled.range(OwnedAddress::new(first)..);
+        let settled = settled.map(|(address, item)| (address.get(), Cow::Borrowed(item)));
+        let settled = settled.take_while(|(own, _)| (own.part, own.key) == (first.part, key));
+        let mut all = Vec::from_iter(settled.chain(self.logged_from(first)));
+        all.sort_by_key(|(address, _)| address.name);
         all
     }
 
-    /// The first name from `from` on of a live item in the log.
-    pub fn first_live(&self, key: &Arc<[u8]>, kind: Kind, from: &[u8]) -> Option<&[u8]> {
-        let is_own = |address: &Address| {
-            address.key == *key && matches!(address.part, Part::Item(own, _) if own == kind)
-        };
-        let indexed = self.index.range(Address::item(key, kind, from)..);
-        let indexed = indexed.take_while(|(address, _)| is_own(address));
-        let mut indexed =
-            indexed.filter_map(|(_, place)| self.log[self.count_before(*place)].record.as_ref());
-        let scanned = self.after(0).take_while(|_| self.index.is_empty()).map(|(_, record)| record);
-        let live = scanned.filter(|record| is_own(&record.address) && record.item.is_live());
-        let live = live.chain(indexed.find(|record| record.item.is_live()));
-        live.map(|record| record.address.name()).filter(|name| *name >= from).min()
+    /// The entries behind a place in the log.
+    pub fn after(&self, place: u64) -> impl Iterator<Item = &Entry> {
+        self.log
+            .range(if place == 0 { 0 } else { self.count_before(place + 1) }..)
+            .filter(|entry| !entry.is_gap())
     }
-
-    /// The records behind a place in the log, with their places.
-    pub fn after(&self, place: u64) -> impl Iterator<Item = (u64, &Record)> {
-        let rest = self.log.range(if place == 0 { 0 } else { self.count_before(place + 1) }..);
-        rest.filter_map(|entry| Some((entry.place, entry.record.as_ref()?)))
-    }
-    pub fn settled(&self) -> impl Iterator<Item = (&Address, &Item)> {
-        self.settled.iter()
+    pub fn settled(&self) -> impl Iterator<Item = (Address<'_>, &Item)> {
+        self.settled.iter().map(|(address, item)| (address.get(), item))
     }
 
     /// Changes a record, which is made if there is none, and puts it at the end of the log. Without a clock it is settled.
-    pub fn change(&mut self, clock: Option<Stamp>, address: Address, change: impl FnOnce(&mut Item)) {
-        let hash = address.hash();
-        let before = match self.find(&address, hash) {
-            Some(at) => self.log[at].record.take().inspect(|_| self.logged -= 1).map(|record| record.item),
-            None => self.settled.remove(&address),
+    pub fn change(&mut self, clock: Option<Stamp>, address: Address<'_>, change: impl FnOnce(&mut Item)) {
+        let (hash, owned) = (address.hash(), OwnedAddress::new(address));
+        let mut item = match self.find(address, hash) {
+            Some(at) => self.edit(at, |entry| entry.take(address.part)),
+            None => self.take_settled(&owned).unwrap_or_default(),
         };
-        self.outside_bytes -= before.as_ref().map_or(0, |item| address.bytes() + item.outside_bytes());
-        let mut item = before.unwrap_or_default();
         change(&mut item);
-        self.outside_bytes += address.bytes() + item.outside_bytes();
-        let Some(clock) = clock else {
-            self.index.remove(&address);
-            self.settled.insert(address, item);
-            return self.close_gaps();
+        match clock {
+            Some(clock) => self.push(clock, hash, owned, State::new(address.part, item)),
+            None => self.settle(owned, item),
+        }
+    }
+
+    /// Notes a write of a key's whole value and of its expiry time, in one entry. False: nothing has changed, since the key has records
+    /// that this write must be merged with.
+    pub fn replace(
+        &mut self,
+        clock: Stamp,
+        key: &[u8],
+        kind: Kind,
+        stamp: Stamp,
+        at_ms: Option<i64>,
+    ) -> bool {
+        let address = Address::item(key, kind, b"");
+        let (hash, owned) = (address.hash(), OwnedAddress::new(address));
+        let mut before = match self.index.is_empty() {
+            true => self.scan(hash, KEY_BITS),
+            // A third is neither of the two.
+            false => self.indexed(Address::first(key)).take(3).map(|(_, at)| at).collect(),
         };
-        (self.end, self.logged) = (self.end + 1, self.logged + 1);
+        before.retain(|at| !self.log[*at].is_gap() && self.log[*at].address.get().key == key);
+        if !before.iter().all(|at| self.log[*at].is_outdated_by(kind, stamp))
+            || self.settled.contains_key(&owned)
+        {
+            return false;
+        }
+        for at in &before {
+            self.edit(*at, |entry| entry.state = State::Gap);
+        }
+        self.push(clock, hash, owned, State::Replaced(stamp, Expiry::new(at_ms)));
+        true
+    }
+
+    /// Changes an entry that is no gap, so that it holds less.
+    #[inline]
+    fn edit<T>(&mut self, at: usize, edit: impl FnOnce(&mut Entry) -> T) -> T {
+        let (entry, has_index) = (&mut self.log[at], !self.index.is_empty());
+        if has_index {
+            self.index.remove(&entry.address);
+        }
+        self.ranges -= usize::from(self.ranges > 0 && matches!(entry.address.get().part, Part::Range(_)));
+        let before = (entry.len(), entry.outside_bytes());
+        let result = edit(entry);
+        self.logged -= before.0 - entry.len();
+        self.outside_bytes -= before.1 - entry.outside_bytes();
+        if entry.is_gap() {
+            (self.hashes[at], self.filled) = (0, self.filled - 1);
+        } else if has_index {
+            self.index.insert(entry.address.clone(), entry.place);
+        }
+        result
+    }
+
+    #[inline]
+    fn push(&mut self, clock: Stamp, hash: u32, address: OwnedAddress, state: State) {
+        if self.log.len() > 2 * self.filled + GAPS_MAX {
+            self.close_gaps();
+        }
+        self.end += 1;
+        let entry = Entry { place: self.end, clock, address, state };
+        self.oldest = if self.filled == 0 { clock } else { self.oldest.min(clock) };
+        (self.logged, self.filled) = (self.logged + entry.len(), self.filled + 1);
+        self.ranges += usize::from(matches!(entry.address.get().part, Part::Range(_)));
+        self.outside_bytes += entry.outside_bytes();
         if !self.index.is_empty() {
-            self.index.insert(address.clone(), self.end);
+            self.index.insert(entry.address.clone(), self.end);
         }
-        self.close_gaps();
-        self.log.push_back(Entry { place: self.end, record: Some(Record { address, item, clock }) });
+        self.log.push_back(entry);
         self.hashes.push_back(hash);
-        if self.log.len() > SCANNED_MAX && self.index.is_empty() {
-            self.index = self.after(0).map(|(place, record)| (record.address.clone(), place)).collect();
+        if (self.log.len() > SCANNED_MAX || self.ranges > 0) && self.index.is_empty() {
+            self.index = self.after(0).map(|entry| (entry.address.clone(), entry.place)).collect();
         }
     }
 
-    /// Those at the front at once, since each look at the cut would pass them. The others once they are half of the log.
+    #[cold]
     fn close_gaps(&mut self) {
-        while self.log.pop_front_if(|entry| entry.record.is_none()).is_some() {
+        let mut is_kept = self.log.iter().map(|entry| !entry.is_gap());
+        self.hashes.retain(|_| is_kept.next() == Some(true));
+        self.outside_bytes -=
+            self.log.iter().filter(|entry| entry.is_gap()).map(Entry::outside_bytes).sum::<usize>();
+        self.log.retain(|entry| !entry.is_gap());
+    }
+
+    fn settle(&mut self, address: OwnedAddress, item: Item) {
+        self.outside_bytes += address.outside_bytes() + item.outside_bytes();
+        self.settled.insert(address, item);
+    }
+    fn take_settled(&mut self, address: &OwnedAddress) -> Option<Item> {
+        self.settled
+            .remove(address)
+            .inspect(|item| self.outside_bytes -= address.outside_bytes() + item.outside_bytes())
+    }
+
+    /// Takes the first entries out of the log that have not changed since `cut`, until `records_max` records have left it. Those for
+    /// which `is_kept` holds stay as settled ones. Returns whether there are more.
+    pub fn forget(&mut self, cut: Stamp, records_max: usize, is_kept: impl Fn(&Item) -> bool) -> bool {
+        if self.oldest > cut || self.log.is_empty() {
+            return false;
+        }
+        let least = self.logged.saturating_sub(records_max);
+        while let Some(entry) =
+            self.log.pop_front_if(|first| first.is_gap() || first.clock <= cut && self.logged > least)
+        {
             self.hashes.pop_front();
+            self.outside_bytes -= entry.outside_bytes();
+            if entry.is_gap() {
+                continue;
+            }
+            (self.logged, self.filled) = (self.logged - entry.len(), self.filled - 1);
+            if !self.index.is_empty() {
+                self.ranges -= usize::from(matches!(entry.address.get().part, Part::Range(_)));
+                self.index.remove(&entry.address);
+            }
+            if let State::Other(item) = entry.state
+                && is_kept(&item)
+            {
+                self.settle(entry.address, *item);
+            }
         }
-        if self.log.len() > 2 * self.logged + SCANNED_MAX / 16 {
-            let mut is_kept = self.log.iter().map(|entry| entry.record.is_some());
-            self.hashes.retain(|_| is_kept.next() == Some(true));
-            self.log.retain(|entry| entry.record.is_some());
-        }
-    }
-
-    /// Whether the log's first record has not changed since this stamp.
-    pub fn has_passed(&self, cut: Stamp) -> bool {
-        self.after(0).next().is_some_and(|(_, first)| first.clock <= cut)
-    }
-
-    /// Takes the first record out of the log. It stays as a settled one if `is_kept` says so.
-    pub fn settle_first(&mut self, is_kept: impl FnOnce(&Record) -> bool) {
-        let mut entries = std::iter::from_fn(|| self.hashes.pop_front().and(self.log.pop_front()));
-        let Some(record) = entries.find_map(|entry| entry.record) else { return };
-        self.logged -= 1;
-        self.index.remove(&record.address);
-        self.close_gaps();
-        match is_kept(&record) {
-            true => _ = self.settled.insert(record.address, record.item),
-            false => self.outside_bytes -= record.address.bytes() + record.item.outside_bytes(),
-        }
+        self.oldest = self.log.front().map_or(cut, |first| first.clock);
+        self.shrink();
+        self.oldest <= cut && self.filled > 0
     }
 
     /// Gives back memory that a longer log has needed.
-    pub fn shrink(&mut self) {
-        if self.logged == 0 {
-            (self.log, self.hashes, self.index) = Default::default();
-        } else if self.log.capacity() > SCANNED_MAX.max(4 * self.log.len()) {
+    fn shrink(&mut self) {
+        if self.log.is_empty() {
+            (self.log, self.hashes) = Default::default();
+        } else if self.log.capacity() > (SCANNED_MAX / 4).max(4 * self.log.len()) {
             self.log.shrink_to(2 * self.log.len());
             self.hashes.shrink_to(2 * self.log.len());
         }
-        if self.log.len() <= SCANNED_MAX / 2 {
+        if self.log.len() <= SCANNED_MAX / 2 && self.ranges == 0 {
             self.index.clear();
         }
     }

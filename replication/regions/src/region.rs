@@ -88,13 +88,18 @@ impl<T: Copy> ByRegion<T> {
         self.iter().find(|(own, _)| *own == region).map(|(_, value)| value)
     }
     pub fn set(&mut self, region: Region, value: T) {
-        match self.0.binary_search_by_key(&region, |(own, _)| *own) {
-            Ok(place) => self.0[place].1 = value,
-            Err(place) => self.0.insert(place, (region, value)),
+        match self.0.iter().position(|(own, _)| *own >= region) {
+            None => self.0.push((region, value)),
+            Some(place) if self.0[place].0 == region => self.0[place].1 = value,
+            Some(place) => self.0.insert(place, (region, value)),
         }
     }
     pub fn iter(&self) -> impl Iterator<Item = (Region, T)> {
         self.0.iter().copied()
+    }
+    /// The value, if there is exactly one.
+    pub fn only(&self) -> Option<T> {
+        if let [(_, value)] = self.0[..] { Some(value) } else { None }
     }
     /// For each region, keeps the value that ranks higher.
     pub fn join_by<R: Ord>(&mut self, other: &ByRegion<T>, rank: impl Fn(T) -> R) {

@@ -3,12 +3,14 @@
 //! The receiver alone remembers positions. A new connection asks for them, so resuming, catching up after an hour and going on after a
 //! failover are the same.
 
-use crate::address::{Address, Part};
+use crate::address::{Address, OwnedAddress, Part};
+use crate::entry::{Entry, State};
 use crate::item::Item;
 use crate::region::ByRegion;
-use crate::{Kind, Members, Region, RegionLedger, RegionSet, Stamp, Values};
+use crate::wire::Out;
+use crate::{Bits, Kind, Members, Region, RegionLedger, RegionSet, Stamp, Values};
 
-/// What a record counts in a batch beside its names and its value. Choice: about its size on a link.
+/// What an entry counts in a batch beside its bytes, also if it is passed over. Choice: about the time that so many bytes take.
 const RECORD_BYTES: usize = 32;
 
 /// How far a slot has the changes of each other region.
@@ -40,13 +42,24 @@ impl Cursor {
         let Positions { of, reported } = positions;
         Cursor { positions: of, place: 0, origins: RegionSet::default(), reported, link, parts: 0 }
     }
+
+    /// Whether an entry has a change that this connection is to bring.
+    fn lacks(&self, entry: &Entry) -> bool {
+        let is_news = |change: Stamp| {
+            self.origins.contains(change.region()) && change > self.positions.of(change.region())
+        };
+        match &entry.state {
+            State::Other(item) => item.changes.iter().any(|(_, change)| is_news(change)),
+            state => state.only_change().is_some_and(is_news),
+        }
+    }
 }
 
 /// Changes of one slot. The batches of a connection must be received in order, and without a gap.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Batch {
     pub(crate) from: Region,
-    pub(crate) records: Vec<(Address, Item)>,
+    pub(crate) records: Vec<(OwnedAddress, Item)>,
     /// The sender's cut. It has forgotten which writes it has seen up to there.
     pub(crate) cut: Stamp,
     /// `None`: more records follow.
@@ -54,6 +67,31 @@ pub struct Batch {
     /// Its connection, and the batches without a report that have come by that just before it.
     pub(crate) link: u64,
     pub(crate) parts_before: u32,
+}
+
+/// A batch as bytes. One is used again and again, so that a batch takes no new memory.
+#[derive(Default)]
+pub struct WrittenBatch {
+    bytes: Vec<u8>,
+    records: Vec<u8>,
+    /// The collections that it has items of, each once.
+    kinds: Vec<Kind>,
+    is_last: bool,
+}
+
+impl WrittenBatch {
+    /// As [`Batch::encode`] writes them.
+    pub fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+    /// As [`Batch::is_last`].
+    pub fn is_last(&self) -> bool {
+        self.is_last
+    }
+    /// Whether it has an item of this kind of collection.
+    pub fn has_items_of(&self, kind: Kind) -> bool {
+        self.kinds.contains(&kind)
+    }
 }
 
 /// An item in a batch, for who checks it.
@@ -82,17 +120,19 @@ impl Batch {
     }
     /// The key of each record.
     pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
-        self.records.iter().map(|(address, _)| &*address.key)
+        self.records.iter().map(|(address, _)| address.get().key)
     }
     pub fn items(&self) -> impl Iterator<Item = SentItem<'_>> {
         self.records.iter().filter_map(|(address, item)| {
-            let Part::Item(kind, name) = &address.part else { return None };
-            Some(SentItem {
-                kind: *kind,
-                name,
-                value: item.value.as_deref(),
-                is_counter: item.counter.is_some(),
-            })
+            let Address { part: Part::Item(kind), name, .. } = address.get() else { return None };
+            Some(SentItem { kind, name, value: item.value.as_deref(), is_counter: item.counter.is_some() })
+        })
+    }
+    /// The ranges that it overwrites, with the kinds of their values.
+    pub fn ranges(&self) -> impl Iterator<Item = (Kind, Bits)> {
+        self.records.iter().filter_map(|(address, _)| {
+            let Address { part: Part::Range(number), name, .. } = address.get() else { return None };
+            Some((Kind::Whole(number), Bits::of_name(name)?))
         })
     }
     pub fn records(&self) -> usize {
@@ -115,9 +155,13 @@ impl RegionLedger {
         Positions { of: self.progress.positions().clone(), reported: self.progress.report_of(sender) }
     }
 
-    /// The next batch for a connection. It looks at records of about `bytes_max` bytes, and at one at least. `None`: there is no news.
-    ///
-    /// `detours`: regions that cannot reach the receiver, whose changes go along. Those of lost regions always do.
+    /// Shows `look` the keys that the next batch will read, of so many entries at most. For who asks the CPU for their memory.
+    pub fn keys_ahead(&self, cursor: &Cursor, entries_max: usize, look: &mut dyn FnMut(&[u8])) {
+        let entries = self.records.after(cursor.place).take(entries_max);
+        entries.filter(|entry| cursor.lacks(entry)).for_each(|entry| look(entry.address.get().key));
+    }
+
+    /// As [`RegionLedger::write_batch`], decoded.
     pub fn next_batch(
         &self,
         values: &dyn Values,
@@ -126,6 +170,23 @@ impl RegionLedger {
         detours: RegionSet,
         bytes_max: usize,
     ) -> Option<Batch> {
+        let mut batch = WrittenBatch::default();
+        self.write_batch(values, members, cursor, detours, bytes_max, &mut batch)
+            .then(|| Batch::decode(batch.bytes()).expect("it was written here"))
+    }
+
+    /// Writes the next batch for a connection. It looks at records of about `bytes_max` bytes, and at one at least. False: there is no news.
+    ///
+    /// `detours`: regions that cannot reach the receiver, whose changes go along. Those of lost regions always do.
+    pub fn write_batch(
+        &self,
+        values: &dyn Values,
+        members: &Members,
+        cursor: &mut Cursor,
+        detours: RegionSet,
+        bytes_max: usize,
+        into: &mut WrittenBatch,
+    ) -> bool {
         let origins = detours.union(members.lost).with(members.me);
         if !cursor.origins.contains_all(origins) {
             cursor.place = 0;
@@ -134,29 +195,64 @@ impl RegionLedger {
         let (from, link, parts_before) = (members.me, cursor.link, cursor.parts);
         let mut batch =
             Batch { from, records: Vec::new(), cut: self.cut(), report: None, link, parts_before };
-        let mut bytes = 0;
-        for (place, address, item) in self.logged_after(cursor.place) {
-            if bytes >= bytes_max.max(1) {
-                cursor.parts += 1;
-                return Some(batch);
+        let WrittenBatch { bytes, records, kinds, is_last } = into;
+        records.clear();
+        kinds.clear();
+        let (mut out, mut count, mut looked_at) = (Out::new(records), 0, 0);
+        *is_last = true;
+        for entry in self.records.after(cursor.place) {
+            if out.len() + looked_at * RECORD_BYTES >= bytes_max.max(1) {
+                *is_last = false;
+                break;
             }
-            cursor.place = place;
-            bytes += RECORD_BYTES;
-            let is_news = |(region, change)| origins.contains(region) && change > cursor.positions.of(region);
-            if item.changes.iter().any(is_news) {
-                let item = self.state(address, values);
-                bytes += address.bytes() + item.value.as_ref().map_or(0, Vec::len);
-                batch.records.push((address.clone(), item));
+            (cursor.place, looked_at) = (entry.place, looked_at + 1);
+            if cursor.lacks(entry) {
+                count += self.write_entry(entry, values, &mut out);
+                if let Part::Item(kind @ Kind::Collection(_)) = entry.address.get().part
+                    && !kinds.contains(&kind)
+                {
+                    kinds.push(kind);
+                }
             }
         }
-        cursor.place = self.log_end();
-        let report = self.report(members, cursor);
-        let said = (report.has_all, report.passed_on);
-        let has_news =
-            !batch.records.is_empty() || report.positions != ByRegion::default() || cursor.reported != said;
-        cursor.positions.join(&report.positions);
-        (cursor.reported, cursor.parts, batch.report) = (said, 0, Some(report));
-        has_news.then_some(batch)
+        if *is_last {
+            cursor.place = self.log_end();
+            let report = self.report(members, cursor);
+            let said = (report.has_all, report.passed_on);
+            let has_news = count > 0 || report.positions.iter().next().is_some() || cursor.reported != said;
+            cursor.positions.join(&report.positions);
+            (cursor.reported, cursor.parts, batch.report) = (said, 0, Some(report));
+            if !has_news {
+                return false;
+            }
+        } else {
+            cursor.parts += 1;
+        }
+        bytes.clear();
+        batch.encode_with(count, records, bytes);
+        true
+    }
+
+    /// Writes the records of an entry with their values. Returns their number.
+    fn write_entry<'a>(&self, entry: &'a Entry, values: &dyn Values, out: &mut Out<'a>) -> usize {
+        let (address, start) = (entry.address.get(), out.len());
+        if let (State::Replaced(stamp, expiry), Part::Item(kind)) = (&entry.state, address.part) {
+            values.read_whole(address.key, kind, &mut |value| out.written(address, *stamp, Some(value)));
+            if out.len() > start {
+                let at = expiry.at_ms().map(i64::to_le_bytes);
+                out.written(Address::expiry(address.key), *stamp, at.as_ref().map(|at| &at[..]));
+                return entry.len();
+            }
+        }
+        for (address, mut record) in entry.records() {
+            // What ranges have made of a removed string is no write (R22).
+            if record.version.is_removed() && record.is_written {
+                let removal = record.to_mut();
+                (removal.value, removal.is_written) = (None, false);
+            }
+            out.record(address, &self.state_of(address, Some(record), values));
+        }
+        entry.len()
     }
 
     /// For a receiver that gets all records up to the end of the log (R4, R5).

@@ -5,10 +5,13 @@
 //!
 //! Invariant: a copy that has taken a piece has forgotten all that the slot had forgotten by then.
 
+use crate::address::Part;
+use crate::entry::Entry;
 use crate::hidden::write_hidden;
+use crate::ledger::replacement;
 use crate::places::write_place;
-use crate::wire::{Damaged, In, Out};
-use crate::{HiddenItems, ListPlaces, Region, RegionLedger};
+use crate::wire::{Damaged, In, Out, require};
+use crate::{HiddenItems, Kind, ListPlaces, Region, RegionLedger};
 
 /// Bytes of a piece of everything, about. Choice: far below what a command may have.
 const PIECE_BYTES: usize = 1 << 20;
@@ -69,6 +72,7 @@ impl SlotLedger {
     }
 
     /// Whether there is something for [`SlotLedger::take_changes`].
+    #[inline]
     pub fn has_changes(&self) -> bool {
         self.ledger.log_end() > self.told
             || self.ledger.progress.has_moved
@@ -81,22 +85,20 @@ impl SlotLedger {
         if let Some(mut out) = bytes.map(Out::new) {
             out.number(PROGRESS);
             self.ledger.progress.write(&mut out);
-            for (clock, address, item) in self.ledger.changed_after(self.told) {
-                out.number(LOGGED);
-                out.stamp(clock);
-                out.record(address, item);
-            }
+            self.ledger.records.after(self.told).for_each(|entry| write_entry(entry, &mut out));
             self.extras.lists.write_edits(PLACE, &mut out);
             self.extras.hidden.write_edits(HIDDEN, &mut out);
         }
         (self.told, self.ledger.progress.has_moved) = (self.ledger.log_end(), false);
-        self.extras.lists.forget_edits();
-        self.extras.hidden.forget_edits();
+        if self.extras.lists.has_edits() || self.extras.hidden.has_edits() {
+            self.extras.lists.forget_edits();
+            self.extras.hidden.forget_edits();
+        }
     }
 
     /// The pieces that make a copy of all of it. Each begins with `head`.
     pub fn pieces(&self, head: &[u8]) -> Vec<Vec<u8>> {
-        let (mut logged, mut settled) = (self.ledger.changed_after(0), self.ledger.settled());
+        let (mut logged, mut settled) = (self.ledger.records.after(0), self.ledger.records.settled());
         let (mut places, mut hidden) = (self.extras.lists.all(), self.extras.hidden.all());
         let (mut pieces, mut is_last) = (Vec::new(), false);
         while !is_last {
@@ -108,10 +110,8 @@ impl SlotLedger {
                 self.ledger.progress.write(&mut out);
             }
             while !is_last && out.len() < PIECE_BYTES {
-                if let Some((clock, address, item)) = logged.next() {
-                    out.number(LOGGED);
-                    out.stamp(clock);
-                    out.record(address, item);
+                if let Some(entry) = logged.next() {
+                    write_entry(entry, &mut out);
                 } else if let Some((address, item)) = settled.next() {
                     out.number(SETTLED);
                     out.record(address, item);
@@ -138,8 +138,12 @@ impl SlotLedger {
             match input.number()? {
                 RESET => *self = SlotLedger::default(),
                 PROGRESS => self.ledger.progress.read(&mut input)?,
-                LOGGED => self.ledger.restore(Some(input.stamp()?), input.record()?),
-                SETTLED => self.ledger.restore(None, input.record()?),
+                LOGGED => self.take_logged(&mut input)?,
+                SETTLED => {
+                    let (address, item) = input.record()?;
+                    require(matches!(address.part, Part::Item(_)))?;
+                    self.ledger.restore(None, address, item);
+                }
                 PLACE => self.extras.lists.read_edit(&mut input)?,
                 HIDDEN => self.extras.hidden.read_edit(&mut input)?,
                 FILLED => self.is_filled = true,
@@ -149,5 +153,33 @@ impl SlotLedger {
         self.ledger.forget_passed(usize::MAX);
         (self.told, self.ledger.progress.has_moved) = (self.ledger.log_end(), false);
         Ok(())
+    }
+
+    /// The two records of a SET become one entry, as they are at the copy that has written them.
+    fn take_logged(&mut self, input: &mut In<'_>) -> Result<(), Damaged> {
+        let (clock, (address, item)) = (input.stamp()?, input.record()?);
+        let mut ahead = input.clone();
+        let is_followed = matches!(address.part, Part::Item(Kind::Whole(_)))
+            && !ahead.is_at_end()
+            && ahead.number() == Ok(LOGGED)
+            && ahead.stamp() == Ok(clock);
+        if is_followed
+            && let Ok(next) = ahead.record()
+            && let Some((kind, stamp, at_ms)) = replacement((address, &item), (next.0, &next.1))
+            && self.ledger.records.replace(clock, address.key, kind, stamp, at_ms)
+        {
+            *input = ahead;
+        } else {
+            self.ledger.restore(Some(clock), address, item);
+        }
+        Ok(())
+    }
+}
+
+fn write_entry<'a>(entry: &'a Entry, out: &mut Out<'a>) {
+    for (address, item) in entry.records() {
+        out.number(LOGGED);
+        out.stamp(entry.clock);
+        out.record(address, &item);
     }
 }

@@ -14,7 +14,7 @@ pub struct Tenure {
     /// The first position above that which another region was told.
     first_claim: Option<Stamp>,
     /// For each region whose last batch was not complete: its link, and how many batches it has brought.
-    parts: ByRegion<(u64, u32)>,
+    parts: Option<Box<ByRegion<(u64, u32)>>>,
 }
 
 impl Tenure {
@@ -43,14 +43,18 @@ impl Tenure {
         }
         let bases = batch.report.iter().flat_map(|report| report.bases.iter());
         let has_gap = bases.into_iter().any(|(region, base)| base > progress.positions().of(region))
-            || batch.parts_before > 0 && self.parts.of(batch.from) != (batch.link, batch.parts_before);
+            || batch.parts_before > 0
+                && self.parts.as_ref().and_then(|parts| parts.get(batch.from))
+                    != Some((batch.link, batch.parts_before));
         if has_gap { Err(Refusal::Gap) } else { Ok(()) }
     }
 
     /// The batch was received.
     pub fn follow(&mut self, batch: &Batch) {
         if !batch.is_last() {
-            self.parts.set(batch.from, (batch.link, batch.parts_before.saturating_add(1)));
+            self.parts
+                .get_or_insert_default()
+                .set(batch.from, (batch.link, batch.parts_before.saturating_add(1)));
         }
     }
 }

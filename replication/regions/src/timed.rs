@@ -36,7 +36,7 @@ fn value_ms(version: Version) -> Option<i64> {
 impl Write<'_> {
     /// Gives an item that is there another time: HEXPIRE, HPERSIST. `value`: what it shows then. Increments stay on top of it.
     pub fn retime(&mut self, key: &[u8], kind: Kind, name: &[u8], value: &[u8]) {
-        let (address, stamp) = (Address::item(&key.into(), kind, name), self.stamp());
+        let (address, stamp) = (Address::item(key, kind, name), self.stamp());
         self.values.set(key, kind, name, value);
         let values = &*self.values;
         self.ledger.change(address, |item| {

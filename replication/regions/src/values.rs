@@ -1,6 +1,6 @@
 //! The keys of a slot as a ledger sees them.
 
-use crate::Amount;
+use crate::{Amount, Bits};
 
 /// The type of a value. The numbers are the caller's.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -30,6 +30,12 @@ pub trait Values {
     fn kind(&self, key: &[u8]) -> Option<Kind>;
     /// The value of an item. The key is there.
     fn get(&self, key: &[u8], name: &[u8]) -> Option<Vec<u8>>;
+    /// Shows `read` the value of a key of a kind [`Kind::Whole`], without a copy where that can be done. Nothing, if there is none.
+    fn read_whole(&self, key: &[u8], kind: Kind, read: &mut dyn FnMut(&[u8])) {
+        if self.kind(key) == Some(kind) {
+            self.get(key, b"").iter().for_each(|value| read(value));
+        }
+    }
     /// The names of all items. The key is there.
     fn names(&self, key: &[u8]) -> Vec<Vec<u8>>;
     /// Unix time in ms. `None`: the key does not expire, or is not there.
@@ -37,6 +43,13 @@ pub trait Values {
 
     /// The key is of this kind, or is not there.
     fn set(&mut self, key: &[u8], kind: Kind, name: &[u8], value: &[u8]);
+    /// Overwrites bits of a whole value, which is made or grows by zeros as need be (R22). `bytes`: see [`Bits::copy`].
+    fn set_bits(&mut self, key: &[u8], kind: Kind, bits: Bits, bytes: &[u8]) {
+        let mut value = self.kind(key).and_then(|_| self.get(key, b"")).unwrap_or_default();
+        value.resize(value.len().max(bits.bytes().end), 0);
+        bits.copy(bytes, &mut value[bits.bytes()]);
+        self.set(key, kind, b"", &value);
+    }
     /// Removes an item, if it is there. The key is there.
     fn remove(&mut self, key: &[u8], name: &[u8]);
     /// Removes a key that is there.

@@ -3,14 +3,14 @@
 //! Invariant: the layout is frozen with [`WIRE_VERSION`], since ledgers stand in files. A test holds its bytes.
 //! Invariant: whatever is decoded can be merged without a panic, and no length that the bytes claim reserves memory.
 
-use crate::address::{Address, Part};
+use crate::address::{Address, OwnedAddress, Part};
 use crate::item::{Counter, Item, Total, Version};
+use crate::ranges::is_range;
 use crate::region::ByRegion;
 use crate::send::Report;
 use crate::{Amount, Batch, Kind, Positions, Region, RegionSet, Stamp};
 use minicbor::data::Type;
 use minicbor::{Decoder, Encoder};
-use std::sync::Arc;
 
 /// Of everything that regions exchange and store.
 pub const WIRE_VERSION: u8 = 1;
@@ -32,14 +32,22 @@ pub(crate) fn require(holds: bool) -> Result<(), Damaged> {
 impl Batch {
     /// Appends the batch, and a CRC32C of it.
     pub fn encode(&self, bytes: &mut Vec<u8>) {
+        let mut records = Vec::new();
+        let mut out = Out::new(&mut records);
+        self.records.iter().for_each(|(address, item)| out.record(address.get(), item));
+        self.encode_with(self.records.len(), &records, bytes);
+    }
+
+    /// The same with other records than its own, which are encoded already.
+    pub(crate) fn encode_with(&self, count: usize, records: &[u8], bytes: &mut Vec<u8>) {
         let start = bytes.len();
         let mut out = Out::new(bytes);
         out.number(self.from.number());
         out.stamp(self.cut);
         out.number(self.parts_before);
         out.number(if self.parts_before > 0 || !self.is_last() { self.link } else { 0 });
-        out.number(self.records.len() as u64);
-        self.records.iter().for_each(|(address, item)| out.record(address, item));
+        out.number(count as u64);
+        out.cbor.writer_mut().0.extend_from_slice(records);
         if let Some(report) = &self.report {
             out.stamps(&report.bases);
             out.stamps(&report.positions);
@@ -48,6 +56,13 @@ impl Batch {
         }
         let checksum = crc32c::crc32c(&bytes[start..]);
         bytes.extend_from_slice(&checksum.to_le_bytes());
+    }
+
+    /// The key of the first record of an encoded batch, for who asks the CPU for its memory. Nothing is checked.
+    pub fn first_key(bytes: &[u8]) -> Option<&[u8]> {
+        let mut input = In::new(bytes);
+        let count = (0..5).try_fold(0, |_, _| input.number::<u64>()).ok()?;
+        input.bytes().ok().filter(|_| count > 0)
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Batch, Damaged> {
@@ -60,7 +75,8 @@ impl Batch {
         for _ in 0..input.number::<u64>()? {
             let (address, item) = input.record()?;
             require(item.is_written == item.value.is_some() || address.part == Part::Expiry)?;
-            batch.records.push((address, item));
+            require(!(item.is_written && item.version.is_removed()))?;
+            batch.records.push((OwnedAddress::new(address), item));
         }
         if !input.is_at_end() {
             let (bases, positions, has_all) = (input.stamps()?, input.stamps()?, input.stamp()?);
@@ -102,19 +118,34 @@ const EXPIRY: u16 = 0;
 const WHOLE: u16 = 1;
 const ITEM: u16 = 2;
 const CLEAR: u16 = 3;
+/// In the number of an item's kind: it is a range of a whole value. A release without ranges knows no such kind, and refuses the batch.
+const RANGE: u8 = 1 << 7;
+
+/// The library's own writer for vectors is not inlined, so each number would take two calls of `memmove`.
+struct Appender<'a>(&'a mut Vec<u8>);
+
+impl minicbor::encode::Write for Appender<'_> {
+    type Error = std::convert::Infallible;
+
+    #[inline(always)]
+    fn write_all(&mut self, bytes: &[u8]) -> Result<(), Self::Error> {
+        self.0.extend_from_slice(bytes);
+        Ok(())
+    }
+}
 
 pub(crate) struct Out<'a> {
-    cbor: Encoder<&'a mut Vec<u8>>,
+    cbor: Encoder<Appender<'a>>,
     /// The last key that was written. The same key is not written again.
     key: Option<&'a [u8]>,
 }
 
 impl<'a> Out<'a> {
     pub fn new(bytes: &'a mut Vec<u8>) -> Out<'a> {
-        Out { cbor: Encoder::new(bytes), key: None }
+        Out { cbor: Encoder::new(Appender(bytes)), key: None }
     }
     pub fn len(&self) -> usize {
-        self.cbor.writer().len()
+        self.cbor.writer().0.len()
     }
     pub fn number(&mut self, number: impl Into<u64>) {
         self.cbor.u64(number.into()).expect("memory takes all");
@@ -139,26 +170,36 @@ impl<'a> Out<'a> {
         }
     }
 
-    pub fn record(&mut self, address: &'a Address, item: &Item) {
-        self.key(&address.key);
-        let numbered = |part: u16, number: u8| u16::from(number) << 2 | part;
-        match &address.part {
-            Part::Expiry => self.number(EXPIRY),
-            Part::Clear(Kind::Whole(number) | Kind::Collection(number)) => {
-                self.number(numbered(CLEAR, *number))
-            }
-            Part::Item(Kind::Whole(number), _) => self.number(numbered(WHOLE, *number)),
-            Part::Item(Kind::Collection(number), name) => {
-                self.number(numbered(ITEM, *number));
-                self.bytes(name);
-            }
-        }
+    pub fn record(&mut self, address: Address<'a>, item: &Item) {
+        self.address(address);
         self.item(item);
+    }
+    /// As [`Out::record`] of [`Item::written`].
+    pub fn written(&mut self, address: Address<'a>, stamp: Stamp, value: Option<&[u8]>) {
+        self.address(address);
+        self.number(if value.is_some() { has::WRITTEN | has::VALUE } else { has::WRITTEN });
+        self.stamp(stamp);
+        value.into_iter().for_each(|value| self.bytes(value));
+    }
+
+    fn address(&mut self, address: Address<'a>) {
+        self.key(address.key);
+        let (part, number) = match address.part {
+            Part::Expiry => (EXPIRY, 0),
+            Part::Clear(Kind::Whole(number) | Kind::Collection(number)) => (CLEAR, number),
+            Part::Item(Kind::Whole(number)) => (WHOLE, number),
+            Part::Item(Kind::Collection(number)) => (ITEM, number),
+            Part::Range(number) => (ITEM, number | RANGE),
+        };
+        self.number(u16::from(number) << 2 | part);
+        if part == ITEM {
+            self.bytes(address.name);
+        }
     }
 
     fn item(&mut self, item: &Item) {
         let Version { stamp, turns, reviver } = item.version;
-        let has_changes = !item.changes.iter().eq([(stamp.region(), stamp)]);
+        let has_changes = item.changes.only() != Some(stamp);
         let fields = [
             (has::WRITTEN, item.is_written),
             (has::VALUE, item.value.is_some()),
@@ -193,9 +234,10 @@ impl<'a> Out<'a> {
     }
 }
 
+#[derive(Clone)]
 pub(crate) struct In<'a> {
     cbor: Decoder<'a>,
-    key: Option<Arc<[u8]>>,
+    key: Option<&'a [u8]>,
 }
 
 impl<'a> In<'a> {
@@ -233,26 +275,31 @@ impl<'a> In<'a> {
     pub fn stamps(&mut self) -> Result<ByRegion<Stamp>, Damaged> {
         self.each_region(In::stamp)
     }
-    pub fn key(&mut self) -> Result<Arc<[u8]>, Damaged> {
+    pub fn key(&mut self) -> Result<&'a [u8], Damaged> {
         match self.cbor.datatype()? {
             Type::Null => self.cbor.null()?,
-            _ => self.key = Some(self.bytes()?.into()),
+            _ => self.key = Some(self.bytes()?),
         }
-        self.key.clone().ok_or(Damaged)
+        self.key.ok_or(Damaged)
     }
 
-    pub fn record(&mut self) -> Result<(Address, Item), Damaged> {
+    pub fn record(&mut self) -> Result<(Address<'a>, Item), Damaged> {
         let (key, about) = (self.key()?, self.number::<u16>()?);
         let number = u8::try_from(about >> 2).map_err(|_| Damaged)?;
         let address = match about & 3 {
-            WHOLE => Address::item(&key, Kind::Whole(number), b""),
-            ITEM => Address::item(&key, Kind::Collection(number), self.bytes()?),
-            CLEAR => Address::clear(&key, Kind::Collection(number)),
-            _ => Address::expiry(&key),
+            WHOLE => Address::item(key, Kind::Whole(number), b""),
+            ITEM if number & RANGE != 0 => {
+                Address { key, part: Part::Range(number & !RANGE), name: self.bytes()? }
+            }
+            ITEM => Address::item(key, Kind::Collection(number), self.bytes()?),
+            CLEAR => Address::clear(key, Kind::Collection(number)),
+            _ => Address::expiry(key),
         };
         let item = self.item()?;
         require(match address.part {
-            Part::Item(..) => !(item.is_written && item.version.is_removed()),
+            Part::Item(Kind::Whole(_)) => true,
+            Part::Item(Kind::Collection(_)) => !(item.is_written && item.version.is_removed()),
+            Part::Range(_) => is_range(address.name, &item),
             Part::Clear(_) => item.version.is_removed() && !item.is_written && item.counter.is_none(),
             Part::Expiry => item.counter.is_none() && item.value.as_ref().is_none_or(|at| at.len() == 8),
         })?;

@@ -1,11 +1,10 @@
 //! Writes in this region: each changes the keyspace and the ledger together.
 
-use crate::address::{Address, Part};
+use crate::address::{Address, OwnedAddress, Part};
 use crate::item::{Item, Version};
 use crate::ledger::encode_expiry;
 use crate::{Amount, Kind, Region, RegionLedger, Stamp, Values};
 use proto::WallMs;
-use std::sync::Arc;
 
 /// The changes of one command or transaction in one slot. The caller has checked the types: an item is written to a key of its kind, or
 /// to none.
@@ -21,70 +20,96 @@ impl RegionLedger {
     pub fn write<'a>(&'a mut self, values: &'a mut dyn Values, me: Region, now: WallMs) -> Write<'a> {
         Write { ledger: self, values, me, now }
     }
+
+    /// The ledger's half of [`Write::replace`], for who has changed the keyspace already.
+    pub fn note_replaced(&mut self, key: &[u8], kind: Kind, at_ms: Option<i64>, me: Region, now: WallMs) {
+        assert!(matches!(kind, Kind::Whole(_)), "a collection is deleted, and its items are written");
+        let stamp = self.progress.next_stamp(me, now);
+        if !self.records.replace(self.progress.clock(), key, kind, stamp, at_ms) {
+            for (address, value) in
+                [(Address::item(key, kind, b""), None), (Address::expiry(key), encode_expiry(at_ms))]
+            {
+                self.change(address, |item| item.write(Version::written(stamp), value, stamp));
+            }
+        }
+    }
 }
 
 impl Write<'_> {
     /// Writes an item: SET, HSET, SADD of a new member, ZADD. The key keeps its expiry time.
     pub fn put(&mut self, key: &[u8], kind: Kind, name: &[u8], value: &[u8]) {
-        let key = self.open(key, kind);
-        let stamp = self.stamp();
-        self.values.set(&key, kind, name, value);
-        self.ledger
-            .change(Address::item(&key, kind, name), |item| item.write(Version::written(stamp), None, stamp));
+        self.open(key, kind);
+        self.values.set(key, kind, name, value);
+        self.note_write(Address::item(key, kind, name));
+    }
+
+    /// Writes a value of a kind [`Kind::Whole`] together with the key's expiry time: SET without KEEPTTL.
+    pub fn replace(&mut self, key: &[u8], kind: Kind, value: &[u8], at_ms: Option<i64>) {
+        self.values.set(key, kind, b"", value);
+        self.values.set_expiry(key, at_ms);
+        self.ledger.note_replaced(key, kind, at_ms, self.me, self.now);
     }
 
     /// Adds to an item: INCRBY, HINCRBY, ZINCRBY. The amount is finite. Returns what the item shows then.
     pub fn add(&mut self, key: &[u8], kind: Kind, name: &[u8], amount: Amount) -> Vec<u8> {
         assert!(amount.float.is_finite(), "an infinite score is written, not added");
-        let key = self.open(key, kind);
-        let address = Address::item(&key, kind, name);
-        let mut item = self.ledger.state(&address, self.values);
+        self.open(key, kind);
+        let address = Address::item(key, kind, name);
+        let mut item = self.ledger.state(address, self.values);
+        let is_patched = self.is_patched(key, kind, &item);
         item.add(amount, self.stamp());
         let shown = self.shown(kind, &item).expect("it has an increment");
-        self.values.set(&key, kind, name, &shown);
-        self.ledger.change(address, |record| *record = item);
+        self.values.set(key, kind, name, &shown);
+        if is_patched {
+            self.note_write(address)
+        } else {
+            self.ledger.change(address, |record| *record = item)
+        }
         shown
     }
 
     /// Removes an item that is there: HDEL, SREM, ZREM.
     pub fn remove(&mut self, key: &[u8], kind: Kind, name: &[u8]) {
-        let (key, expiry_ms) = (Arc::from(key), self.values.expiry(key));
-        self.values.remove(&key, name);
-        self.note_removal(Address::item(&key, kind, name), None);
-        if self.values.kind(&key).is_none() {
-            self.ledger.keep_expiry(&key, expiry_ms);
+        let expiry_ms = self.values.expiry(key);
+        self.values.remove(key, name);
+        self.note_removal(Address::item(key, kind, name), None);
+        if self.values.kind(key).is_none() {
+            self.ledger.keep_expiry(key, expiry_ms);
         }
     }
 
     /// Removes a key, if it is there: DEL, eviction, and the first half of whatever replaces a value of another kind or a collection.
     pub fn delete(&mut self, key: &[u8]) {
-        self.remove_key(&key.into(), None);
+        self.remove_key(key, None);
     }
 
     /// Removes a key whose time has come. A region that has prolonged it meanwhile brings it back (R14).
     pub fn expire(&mut self, key: &[u8]) {
-        let key = Arc::from(key);
-        let recorded = self.ledger.record(&Address::expiry(&key)).map(|item| item.version.stamp);
-        self.remove_key(&key, Some(recorded.unwrap_or_default().max(self.ledger.cut())));
+        let recorded = self.ledger.record(Address::expiry(key)).map(|item| item.version.stamp);
+        self.remove_key(key, Some(recorded.unwrap_or_default().max(self.ledger.cut())));
     }
 
     /// Sets the expiry time of a key that is there: EXPIRE, PERSIST, and SET without KEEPTTL.
     pub fn set_expiry(&mut self, key: &[u8], at_ms: Option<i64>) {
         self.values.set_expiry(key, at_ms);
-        self.note_expiry(&key.into(), at_ms);
+        self.note_expiry(key, at_ms);
     }
 
     /// Before an item is written. A new key writes that it does not expire (R13).
-    fn open(&mut self, key: &[u8], kind: Kind) -> Arc<[u8]> {
-        let key = Arc::from(key);
-        match self.values.kind(&key) {
-            None => self.note_expiry(&key, None),
+    pub(crate) fn open(&mut self, key: &[u8], kind: Kind) {
+        match self.values.kind(key) {
+            None => self.note_expiry(key, None),
             Some(own) => assert_eq!(own, kind, "the caller has checked the type"),
         }
-        key
     }
 
-    fn note_expiry(&mut self, key: &Arc<[u8]>, at_ms: Option<i64>) {
+    /// The keyspace has a new value of an item.
+    pub(crate) fn note_write(&mut self, address: Address<'_>) {
+        let stamp = self.stamp();
+        self.ledger.change(address, |item| item.write(Version::written(stamp), None, stamp));
+    }
+
+    fn note_expiry(&mut self, key: &[u8], at_ms: Option<i64>) {
         let stamp = self.stamp();
         self.ledger.change(Address::expiry(key), |item| {
             item.write(Version::written(stamp), encode_expiry(at_ms), stamp)
@@ -92,7 +117,7 @@ impl Write<'_> {
     }
 
     /// `expired`: see [`Item::expired`].
-    pub(crate) fn remove_key(&mut self, key: &Arc<[u8]>, expired: Option<Stamp>) {
+    pub(crate) fn remove_key(&mut self, key: &[u8], expired: Option<Stamp>) {
         let Some(kind) = self.values.kind(key) else { return };
         let expiry_ms = self.values.expiry(key);
         self.values.delete(key);
@@ -103,14 +128,14 @@ impl Write<'_> {
                 clear.remove(self.ledger.cut(), expired, stamp);
                 self.ledger.change(Address::clear(key, kind), |record| record.merge(&clear));
                 let live = self.ledger.items(key, kind).filter(|(_, item)| item.is_live());
-                let live: Vec<Address> = live.map(|(address, _)| address.clone()).collect();
-                live.into_iter().for_each(|address| self.note_removal(address, expired));
+                let live = Vec::from_iter(live.map(|(address, _)| OwnedAddress::new(address)));
+                live.iter().for_each(|address| self.note_removal(address.get(), expired));
             }
         }
         self.ledger.keep_expiry(key, expiry_ms);
     }
 
-    pub(crate) fn note_removal(&mut self, address: Address, expired: Option<Stamp>) {
+    pub(crate) fn note_removal(&mut self, address: Address<'_>, expired: Option<Stamp>) {
         debug_assert!(matches!(address.part, Part::Item(..)));
         let (stamp, cut) = (self.stamp(), self.ledger.cut());
         self.ledger.change(address, |item| item.remove(cut, expired, stamp));

@@ -59,8 +59,13 @@ impl Keyspace {
 
     /// All stages for keys of [`Keyspace::key_for_later`].
     pub fn prefetch_with_slots(&self, db: u16, keys: &[KeyAhead]) {
-        keys.iter().for_each(|key| prefetch((&raw const *self.line(key.slot)).cast()));
+        keys.iter().for_each(|key| self.prefetch_slot(key.slot));
         self.prefetch(db, keys);
+    }
+    /// Asks for the line with a slot's lock.
+    #[inline]
+    pub fn prefetch_slot(&self, slot: Slot) {
+        prefetch((&raw const *self.line(slot)).cast());
     }
 
     /// The stages behind the first, for several keys at a time: asks for the segments, then for the places in them that point to

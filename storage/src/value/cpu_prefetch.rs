@@ -25,7 +25,7 @@ pub(crate) fn prefetch_bytes(bytes: &[u8]) {
 }
 /// The same for so many bytes from `start` on, which need not be valid.
 #[inline]
-pub(crate) fn prefetch_from(start: *const u8, len: usize) {
+pub fn prefetch_from(start: *const u8, len: usize) {
     const LINE: usize = 64;
     let before = start.addr() % LINE;
     (0..before + len.min(16 * LINE))

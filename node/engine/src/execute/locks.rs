@@ -403,7 +403,7 @@ fn look_ahead<'a>(db: u16, keys: impl Iterator<Item = (&'a SlotGuard<'a>, u64)>)
 const PREFETCHED: usize = 64;
 
 /// Where a key is.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct At {
     pub slot: Slot,
     /// Which of the guards of the command's keys is the slot's. Only a hint: locks are added and released.

@@ -389,7 +389,7 @@ impl<'g> Keys<'g> {
 
     /// Where a key is.
     #[inline(always)] // nearly all it does is two comparisons
-    fn place(&mut self, key: &[u8]) -> At {
+    pub(crate) fn place(&mut self, key: &[u8]) -> At {
         #[cfg(test)]
         touched::note(key);
         match self.places.find_only(key) {
@@ -622,6 +622,11 @@ impl<'g> Keys<'g> {
     /// The entry of a key, whether it has expired or not.
     pub(crate) fn stored(&mut self, key: &[u8]) -> Option<Entry<'_>> {
         let at = self.place(key);
+        self.stored_at(key, at)
+    }
+    /// The same, for who knows its place.
+    #[inline]
+    pub(crate) fn stored_at(&mut self, key: &[u8], at: At) -> Option<Entry<'_>> {
         self.locks.read(at, self.db, key, |_| {})
     }
     /// As [`Keys::peek`], with the value. What the command has read before is there.

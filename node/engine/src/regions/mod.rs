@@ -27,7 +27,7 @@ pub use admit::{NO_KEY_BY_KEY, NO_REGION, ONE_DATABASE};
 pub(crate) use admit::{admit, admit_write};
 pub use fill::LOAD;
 pub use home::Errand;
-pub use receive::{APPLY, CLOCK_ERROR};
+pub use receive::{APPLY, CLOCK_ERROR, apply_ahead};
 pub use slot_set::SlotSet;
 pub use state::{Ledgers, NotedConflict, Regions, Totals};
 pub(crate) use types::stream::{Marks, StreamNotes, settled_until};

@@ -6,9 +6,10 @@ use super::DB;
 use super::types::bloom::layout;
 use super::types::{Item, array, kind_of, rule_of};
 use crate::Error;
+use crate::execute::locks::At;
 use crate::keys::Keys;
 use proto::Slot;
-use regions::{Extras, Kind, Members, SlotLedger};
+use regions::{Bits, Extras, Kind, Members, SlotLedger};
 use std::ops::Range;
 use storage::value::json::Json;
 use storage::{Array, Bloom, Collection};
@@ -19,6 +20,8 @@ pub struct Notes {
     pub(super) list: Vec<Noted>,
     /// Keys and names.
     pub(super) bytes: Vec<u8>,
+    /// Of the key that was opened last.
+    pub(super) last: At,
     /// Room for a piece.
     pub(super) piece: Vec<u8>,
 }
@@ -45,6 +48,8 @@ pub(super) enum Note {
     Hidden(Range<usize>, Option<Vec<u8>>),
     /// The same of what stands among the hidden items and is no item: it stays in this region.
     Local(Range<usize>, Option<Vec<u8>>),
+    /// These bits of a string were written.
+    Bits(Bits),
     List(ListEdit),
     /// The document was this one. What differs from it has changed.
     Document(Json),
@@ -88,9 +93,12 @@ impl Notes {
         self.bytes.len() - bytes.len()..self.bytes.len()
     }
     fn add(&mut self, key: &[u8], note: Note) {
+        self.add_in(|| Slot::of_key(key), key, note);
+    }
+    fn add_in(&mut self, slot: impl FnOnce() -> Slot, key: &[u8], note: Note) {
         let (slot, key) = match self.list.last().filter(|last| self.bytes[last.key.clone()] == *key) {
             Some(last) => (last.slot, last.key.clone()),
-            None => (Slot::of_key(key), self.keep(key)),
+            None => (slot(), self.keep(key)),
         };
         self.list.push(Noted { slot, key, note });
     }
@@ -107,12 +115,14 @@ impl Keys<'_> {
     #[cold]
     fn note_before(&mut self, key: &[u8], opening: Opening) {
         if self.db == DB {
-            let before = self.stored(key).map_or_else(Before::default, |entry| Before {
+            let at = self.place(key);
+            let before = self.stored_at(key, at).map_or_else(Before::default, |entry| Before {
                 kind: Some(kind_of(entry.kind())),
                 expiry_ms: entry.expire_ms(),
                 len: entry.value().elements() as usize,
             });
-            self.effects.notes.add(key, Note::Opened(opening, before));
+            self.effects.notes.add_in(|| at.slot, key, Note::Opened(opening, before));
+            self.effects.notes.last = at;
         }
     }
 
@@ -201,6 +211,18 @@ impl Keys<'_> {
         let regions = self.regions?;
         let cell = regions.cell(Slot::of_key(key));
         Some(look(cell.ledger.as_deref().unwrap_or(&SlotLedger::default()), regions.members()))
+    }
+
+    /// These bits of a string have been written. If they are very many, the whole string counts as written.
+    #[inline]
+    pub(crate) fn note_range(&mut self, key: &[u8], bits: Range<u64>) {
+        /// A record holds its bits, and a piece with it must be far shorter than an argument may be.
+        const BYTES_MAX: usize = 64 << 20;
+        if self.regions.is_some()
+            && let Some(bits) = Bits::new(bits).filter(|bits| bits.bytes().len() <= BYTES_MAX)
+        {
+            self.effects.notes.add(key, Note::Bits(bits));
+        }
     }
 
     /// These elements of an array have been written.

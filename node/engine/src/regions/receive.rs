@@ -1,12 +1,13 @@
 //! REGION APPLY: a batch from another region. It is a write like any other, so it is routed, waits, and is made durable like one.
 
 use super::record::conclude;
-use super::types::{Change, rule_of_kind};
+use super::types::{Change, kind_of, rule_of_kind};
 use super::values::Target;
 use super::{DB, NO_REGION, Regions};
 use crate::Error;
 use crate::execute::command_context::Cx;
 use crate::keys::Keys;
+use crate::keys::size_limit::SizeLimit;
 use crate::spec::{Arg, Command, Group, Handler, KeySpec, flag, key};
 use proto::{Slot, WallMs};
 use regions::{Batch, Refusal, SlotLedger};
@@ -39,6 +40,12 @@ pub const APPLY: Command = Command {
     ..BASE
 };
 
+/// Of a command that may be REGION APPLY: its slot, and the key that it changes first. For who asks the CPU for their memory.
+pub fn apply_ahead<'a>(args: [&'a [u8]; 5]) -> Option<(Slot, Option<&'a [u8]>)> {
+    let [b"REGION", b"APPLY", tag, _, batch] = args else { return None };
+    Some((Slot::of_key(tag), Batch::first_key(batch)))
+}
+
 /// The regions of a node that a link's command is meant for, and the slot of that command.
 pub(super) fn addressed<'g>(cx: &Cx<'_, 'g>) -> Result<(&'g Regions, Slot), Error> {
     let regions = cx.keys.regions.ok_or(NO_REGION)?;
@@ -70,17 +77,27 @@ fn apply(cx: &mut Cx) -> Result<(), Error> {
     }
     check_clock(regions, &batch, cx)?;
     as_replayed(cx.keys, |keys| {
+        check_ranges(keys, &batch)?;
         bring_values(keys, &batch)?;
-        merge(keys, regions, slot, &batch)
+        let limit = std::mem::replace(&mut keys.size_limit, SizeLimit::NONE);
+        let merged = merge(keys, regions, slot, &batch);
+        keys.size_limit = limit;
+        merged
     })?;
     regions.received_bytes[usize::from(batch.sender().number())].fetch_add(cx.args[4].len() as u64, Relaxed);
+    regions.received_records.fetch_add(batch.records() as u64, Relaxed);
     cx.replay_nothing();
     cx.out.ok();
     Ok(())
 }
 
 fn is_valid(batch: &Batch, slot: Slot, cx: &Cx) -> bool {
-    batch.keys().all(|key| Slot::of_key(key) == slot)
+    let mut last = None;
+    let is_string = |kind| kind == kind_of(storage::Kind::Str);
+    batch.keys().all(|key| last.replace(key) == Some(key) || Slot::of_key(key) == slot)
+        && batch
+            .ranges()
+            .all(|(kind, bits)| is_string(kind) && bits.bytes().end <= cx.settings.proto_max_bulk_len)
         && batch
             .items()
             .all(|item| rule_of_kind(item.kind).is_some_and(|rule| rule.is_valid(&item, cx.settings)))
@@ -99,6 +116,14 @@ fn check_clock(regions: &Regions, batch: &Batch, cx: &Cx) -> Result<(), Error> {
     }
 }
 
+/// A string that others still read is copied before a range of it changes. That may be too long for a worker.
+fn check_ranges(keys: &mut Keys<'_>, batch: &Batch) -> Result<(), Error> {
+    let limit = keys.size_limit;
+    let mut keys_to_check = batch.ranges().next().into_iter().flat_map(|_| batch.keys());
+    keys_to_check
+        .try_for_each(|key| limit.check_bytes(keys.stored(key).map_or(0, |entry| entry.bytes_shared())))
+}
+
 /// Has the values of all keys in memory, so that the merge cannot fail.
 fn bring_values(keys: &mut Keys<'_>, batch: &Batch) -> Result<(), Error> {
     if keys.engine.keyspace.tier().is_none() {
@@ -115,6 +140,8 @@ fn bring_values(keys: &mut Keys<'_>, batch: &Batch) -> Result<(), Error> {
 fn merge(keys: &mut Keys<'_>, regions: &Regions, slot: Slot, batch: &Batch) -> Result<(), Error> {
     let (members, now) = (regions.members(), WallMs(keys.now_ms));
     let mut cell = regions.cell_to_use(slot);
+    cell.has_streams |= batch.items().any(|item| item.kind == kind_of(storage::Kind::Stream));
+    let has_streams = cell.has_streams;
     let (own, tenure) = cell.open();
     let is_member = members.others.contains(batch.sender());
     let admitted = if is_member { tenure.admit(&own.ledger, batch) } else { Err(Refusal::Unknown) };
@@ -130,7 +157,8 @@ fn merge(keys: &mut Keys<'_>, regions: &Regions, slot: Slot, batch: &Batch) -> R
     tenure.follow(batch);
     match received.has_written {
         true => regions.mark_written(slot, members.others),
-        false => regions.mark_received(slot, members.others),
+        false if has_streams => regions.mark_received(slot, members.others),
+        false => regions.mark_reportable(slot, members.others),
     }
     regions.count(received, now);
     let mut piece = Vec::new();
@@ -142,6 +170,7 @@ fn merge(keys: &mut Keys<'_>, regions: &Regions, slot: Slot, batch: &Batch) -> R
         &mut keys.unit,
         keys.engine.feed.is_attached().then_some(&mut piece),
     );
+    regions.note_memory(slot, own);
     Ok(())
 }
 

@@ -7,10 +7,10 @@ use super::{DB, Regions, piece};
 use crate::Unit;
 use crate::keys::Keys;
 use proto::{Slot, WallMs};
-use regions::{Amount, Extras, Gap, Kind, Members, Region, RegionLedger, SlotLedger, Values, Write};
+use regions::{Amount, Bits, Extras, Gap, Kind, Members, Region, RegionLedger, SlotLedger, Values, Write};
 use std::collections::BTreeSet;
 use storage::value::json::Json;
-use storage::{Collection, Entry};
+use storage::{Collection, Entry, ValueRef};
 
 /// Records that are forgotten under one lock, beyond those of the command itself. Choice: some hundred microseconds.
 pub(super) const FORGOTTEN_MAX: usize = 2048;
@@ -20,29 +20,44 @@ const KEPT: usize = 4096;
 impl Keys<'_> {
     /// Ends a command. `has_changed`: false if it has only met what had expired.
     #[cold]
+    #[inline(never)]
     pub(crate) fn record_notes(&mut self, has_changed: bool) {
+        self.record_all(has_changed);
+    }
+    #[inline(never)] // within a cold function it would be compiled for size, and each write of a region runs it
+    fn record_all(&mut self, has_changed: bool) {
         let Some(regions) = self.regions.filter(|_| !self.effects.notes.list.is_empty()) else { return };
         let mut notes = std::mem::take(&mut self.effects.notes);
         let (bytes, members) = (&notes.bytes, regions.members());
         let key_of = |noted: &Noted| (noted.slot, &bytes[noted.key.clone()]);
-        notes.list.sort_by_key(key_of);
+        if notes.list.len() > 1 {
+            notes.list.sort_by_key(key_of);
+        }
         let has_db = self.db == DB;
         for of_slot in notes.list.chunk_by(|a, b| a.slot == b.slot).filter(|_| has_db) {
             let slot = of_slot[0].slot;
             // A long command locks the slot again for this. Who holds a ledger never waits for a slot.
             self.locks.guard(slot);
             let mut cell = regions.cell_to_use(slot);
-            let own = cell.open().0;
+            let (own, mut has_stream) = (cell.open().0, false);
             for of_key in of_slot.chunk_by(|a, b| key_of(a) == key_of(b)) {
                 let (key, now) = (key_of(&of_key[0]).1, WallMs(self.now_ms));
-                let mut recorder = Recorder::new(own, members.me, now, key);
-                recorder.all(of_key, bytes, self.stored(key), has_changed);
+                let at = if notes.list.len() == 1 && is_opening(&of_key[0]) {
+                    notes.last
+                } else {
+                    self.place(key)
+                };
+                let after = self.stored_at(key, at);
+                has_stream |= after.is_some_and(|entry| entry.kind() == storage::Kind::Stream);
+                Recorder::new(own, members.me, now, key).all(of_key, bytes, after, has_changed);
             }
             if own.has_changes() {
                 regions.mark_written(slot, members.others);
                 let piece = self.engine.feed.is_attached().then_some(&mut notes.piece);
                 conclude(regions, &members, slot, own, &mut self.unit, piece);
+                regions.note_memory(slot, own);
             }
+            cell.has_streams |= has_stream;
         }
         notes.list.clear();
         notes.list.shrink_to(KEPT);
@@ -153,6 +168,14 @@ impl<'a> Recorder<'a> {
     /// `after`: the key as it is now.
     fn all(&mut self, notes: &[Noted], bytes: &[u8], after: Option<Entry<'_>>, has_changed: bool) {
         let (key, mut notes) = (self.key, notes);
+        if let ([Noted { note: Note::Opened(Opening::Both, before), .. }], Some(entry), true) =
+            (notes, after, has_changed)
+            && let kind @ Kind::Whole(_) = kind_of(entry.kind())
+            && before.kind.is_none_or(|own| own == kind)
+        {
+            // SET: what follows comes to the same, in more time and memory.
+            return self.ledger.note_replaced(key, kind, entry.expire_ms(), self.me, self.now);
+        }
         if let Some(at) =
             notes.iter().position(|noted| matches!(noted.note, Note::Opened(Opening::Expired, _)))
         {
@@ -166,7 +189,7 @@ impl<'a> Recorder<'a> {
         let opened =
             |wanted| notes.iter().any(|noted| matches!(noted.note, Note::Opened(why, _) if why == wanted));
         let kind = after.map(|entry| kind_of(entry.kind()));
-        let has_items = notes.iter().any(|noted| !matches!(noted.note, Note::Opened(..)));
+        let has_items = !notes.iter().all(is_opening);
         let mut writes_expiry = opened(Opening::Expiry);
         match before.kind.or(kind) {
             None => return,
@@ -221,6 +244,11 @@ impl<'a> Recorder<'a> {
     ) {
         let (key, mut gone) = (self.key, BTreeSet::new());
         for noted in notes {
+            if let (Note::Bits(bits), Some(ValueRef::Str(string))) =
+                (&noted.note, after.map(|entry| entry.value()))
+            {
+                self.write().set_bits(key, kind, *bits, &string[bits.bytes()]);
+            }
             if let Note::Local(name, value) = &noted.note {
                 self.extras.hidden.set(key, &bytes[name.clone()], value.as_deref());
             }
@@ -345,6 +373,10 @@ impl<'a> Recorder<'a> {
     }
 }
 
+fn is_opening(noted: &Noted) -> bool {
+    matches!(noted.note, Note::Opened(..))
+}
+
 /// The key as it was when it was first opened.
 fn before(notes: &[Noted]) -> Option<Before> {
     notes.iter().find_map(|noted| if let Note::Opened(_, before) = noted.note { Some(before) } else { None })
@@ -364,6 +396,9 @@ impl Values for Shadow {
         self.expiry_ms
     }
     fn set(&mut self, _key: &[u8], kind: Kind, _name: &[u8], _value: &[u8]) {
+        self.kind = Some(kind);
+    }
+    fn set_bits(&mut self, _key: &[u8], kind: Kind, _bits: Bits, _bytes: &[u8]) {
         self.kind = Some(kind);
     }
     fn remove(&mut self, key: &[u8], _name: &[u8]) {

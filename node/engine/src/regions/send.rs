@@ -8,9 +8,10 @@ use super::types::kind_of;
 use super::values::Source;
 use crate::execute::propagate::{Cause, propagate};
 use crate::{Engine, Unit};
-use regions::{Batch, Cursor, Positions, RegionSet};
+use proto::Slot;
+use regions::{Batch, Cursor, Positions, RegionSet, WrittenBatch};
 use std::sync::atomic::Ordering::Relaxed;
-use storage::{Ownership, SlotGuard};
+use storage::{KeyAhead, Keyspace, Ownership, SlotGuard};
 
 /// A slot is locked for so many bytes of records and values, and for one more value.
 const BATCH_BYTES: usize = 64 * 1024;
@@ -31,6 +32,20 @@ impl Progress {
     pub fn new(positions: Positions) -> Progress {
         Progress { positions, cursor: None, doublings: 0 }
     }
+
+    /// Adds the first keys that the slot's next batch will read. The slot need not be locked.
+    pub fn keys_ahead(&self, keyspace: &Keyspace, regions: &Regions, slot: Slot, into: &mut Vec<KeyAhead>) {
+        /// Choice: those of sixteen slots fit into the first-level cache.
+        const ENTRIES_MAX: usize = 8;
+        if let Some((cursor, _)) = &self.cursor
+            && let Some(cell) = regions.cell_if_free(slot)
+            && let Some(own) = &cell.ledger
+        {
+            own.ledger.keys_ahead(cursor, ENTRIES_MAX, &mut |key| {
+                into.push(KeyAhead { slot, hash: keyspace.hash(key) })
+            });
+        }
+    }
 }
 
 /// Why a slot sends nothing.
@@ -42,7 +57,7 @@ pub enum Hindrance {
     Unreadable(Vec<u8>),
 }
 
-/// The next batch for the connection with the number `link`. `None`: there is no news. After an error `progress` is of no use.
+/// As [`write_batch`], decoded. `None`: there is no news.
 pub fn next_batch(
     engine: &Engine,
     regions: &Regions,
@@ -51,11 +66,26 @@ pub fn next_batch(
     link: u64,
     detours: RegionSet,
 ) -> Result<Option<Batch>, Hindrance> {
+    let mut batch = WrittenBatch::default();
+    let has_news = write_batch(engine, regions, guard, progress, link, detours, &mut batch)?;
+    Ok(has_news.then(|| Batch::decode(batch.bytes()).expect("it was written here")))
+}
+
+/// Writes the next batch for the connection with the number `link`. False: there is no news. After an error `progress` is of no use.
+pub fn write_batch(
+    engine: &Engine,
+    regions: &Regions,
+    guard: &SlotGuard<'_>,
+    progress: &mut Progress,
+    link: u64,
+    detours: RegionSet,
+    batch: &mut WrittenBatch,
+) -> Result<bool, Hindrance> {
     let (members, is_filling) = (regions.members(), regions.is_filling());
     let mut cell = regions.cell(guard.slot());
     if is_filling && !cell.is_filled() || cell.ledger.is_none() && progress.positions == Positions::default()
     {
-        return Ok(None);
+        return Ok(false);
     }
     let generation = cell.generation;
     let (own, tenure) = cell.tenure();
@@ -76,15 +106,14 @@ pub fn next_batch(
         reader: Default::default(),
     };
     let bytes_max = keyspace.scale().of(BATCH_BYTES) << progress.doublings;
-    let batch = own.ledger.next_batch(&source, &members, cursor, detours, bytes_max);
-    let stream = kind_of(storage::Kind::Stream);
-    let grows = batch.iter().any(|batch| !batch.is_last() && batch.items().any(|item| item.kind == stream));
+    let has_news = own.ledger.write_batch(&source, &members, cursor, detours, bytes_max, batch);
+    let grows = !batch.is_last() && batch.has_items_of(kind_of(storage::Kind::Stream));
     progress.doublings = if grows { DOUBLINGS_MAX.min(progress.doublings + 1) } else { 0 };
     if let Some(key) = source.unreadable.take() {
         return Err(Hindrance::Unreadable(key));
     }
     tenure.claim(&own.ledger);
-    Ok(batch)
+    Ok(has_news)
 }
 
 /// Moves the slot's cut as far as the regions allow that there are now, and forgets some records. False: the slot is paused.

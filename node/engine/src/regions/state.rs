@@ -6,8 +6,9 @@ use regions::{
     Conflict, Members, Phase, Positions, Received, Region, RegionSet, Registry, SlotLedger, Tenure,
 };
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicPtr, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use storage::prefetch_from;
 
 /// Conflicts that are kept for REGION CONFLICTS, and the bytes of each key and item there.
 const CONFLICTS_MAX: usize = 128;
@@ -29,19 +30,34 @@ pub struct Regions {
     pub type_conflicts: AtomicU64,
     pub revived: AtomicU64,
     last_conflicts: Mutex<VecDeque<NotedConflict>>,
+    /// Records in the batches of all regions.
+    pub received_records: AtomicU64,
     /// By region: the bytes of its batches, and how far the last one was ahead of this node's clock.
     pub received_bytes: [AtomicU64; Region::COUNT as usize],
     pub ahead_ms: [AtomicI64; Region::COUNT as usize],
 }
 
 struct Slots {
-    cells: Box<[Mutex<Cell>]>,
-    /// By region: slots with writes for it, and slots that have only something to report or to pass on.
+    lines: Box<[Line]>,
+    /// By region: slots with writes for it; slots that have only something to report or to pass on; and those of the latter for whose
+    /// cut nobody waits.
     written: [Marks; Region::COUNT as usize],
     received: [Marks; Region::COUNT as usize],
+    reportable: [Marks; Region::COUNT as usize],
     /// Slots that may have records to forget.
     untidy: Marks,
 }
+
+#[derive(Default)]
+#[repr(align(128))]
+struct Line {
+    cell: Mutex<Cell>,
+    /// Where the ledger was after its last change: itself, the end of its log, and the start and the end of what a write searches.
+    /// Nobody reads through them.
+    memory: [AtomicPtr<u8>; 4],
+}
+
+const _: () = assert!(size_of::<Line>() == 128);
 
 /// What belongs to one slot.
 #[derive(Default)]
@@ -49,23 +65,25 @@ pub(super) struct Cell {
     /// Snapshots share it.
     pub ledger: Option<Arc<SlotLedger>>,
     /// `None`: it begins when the ledger is next used by a primary.
-    tenure: Option<Box<Tenure>>,
+    tenure: Option<Tenure>,
     /// Counts the pieces that it has taken. A cursor holds for as long as this stays.
     pub generation: u64,
     /// The connection that fills it.
     pub filler: u64,
+    /// A stream was written in it, so readers may wait for its cut.
+    pub has_streams: bool,
 }
 
 impl Cell {
     /// For the slot's primary, to read.
     pub fn tenure(&mut self) -> (&SlotLedger, &mut Tenure) {
         let slot = self.ledger.get_or_insert_default();
-        (slot, self.tenure.get_or_insert_with(|| Box::new(Tenure::new(&slot.ledger))))
+        (slot, self.tenure.get_or_insert_with(|| Tenure::new(&slot.ledger)))
     }
     /// For the slot's primary, to change.
     pub fn open(&mut self) -> (&mut SlotLedger, &mut Tenure) {
         let slot = Arc::make_mut(self.ledger.get_or_insert_default());
-        let tenure = self.tenure.get_or_insert_with(|| Box::new(Tenure::new(&slot.ledger)));
+        let tenure = self.tenure.get_or_insert_with(|| Tenure::new(&slot.ledger));
         (slot, tenure)
     }
     pub fn replace(&mut self, ledger: Option<Arc<SlotLedger>>) -> Option<Arc<SlotLedger>> {
@@ -166,17 +184,56 @@ impl Regions {
 
     fn slots(&self) -> &Slots {
         self.slots.get_or_init(|| {
-            let cells = Slot::all().map(|_| Mutex::default()).collect();
             Box::new(Slots {
-                cells,
+                lines: Slot::all().map(|_| Line::default()).collect(),
                 written: Default::default(),
                 received: Default::default(),
+                reportable: Default::default(),
                 untidy: Marks::default(),
             })
         })
     }
     pub(super) fn cell(&self, slot: Slot) -> MutexGuard<'_, Cell> {
-        lock(&self.slots().cells[slot.index()])
+        lock(&self.slots().lines[slot.index()].cell)
+    }
+    pub(super) fn cell_if_free(&self, slot: Slot) -> Option<MutexGuard<'_, Cell>> {
+        self.slots().lines[slot.index()].cell.try_lock().ok()
+    }
+
+    /// Keeps in mind where a ledger is that has changed, for [`Regions::prefetch`].
+    pub(super) fn note_memory(&self, slot: Slot, own: &SlotLedger) {
+        let (tail, searched) = own.ledger.memory_ahead();
+        let places = [std::ptr::from_ref(own).cast(), tail, searched.start, searched.end];
+        let memory = &self.slots().lines[slot.index()].memory;
+        memory.iter().zip(places).for_each(|(kept, place)| kept.store(place.cast_mut(), Relaxed));
+    }
+    /// The first stage of [`Regions::prefetch`].
+    pub fn prefetch_cells(&self, slots: &[Slot]) {
+        let lines = &self.slots().lines;
+        for slot in slots {
+            prefetch_from(std::ptr::from_ref(&lines[slot.index()]).cast(), size_of::<Line>());
+        }
+    }
+    /// Asks the CPU for what is read of these slots' ledgers when they are written, or else when their last changes are sent.
+    pub fn prefetch(&self, slots: &[Slot], are_written: bool) {
+        /// An entry of a log, about.
+        const ENTRY: usize = 72;
+        let lines = &self.slots().lines;
+        for slot in slots {
+            let [own, tail, start, end] =
+                lines[slot.index()].memory.each_ref().map(|kept| kept.load(Relaxed));
+            if own.is_null() {
+                continue;
+            }
+            // The counts of its `Arc` stand before it.
+            prefetch_from(own.wrapping_sub(16), 16 + size_of::<SlotLedger>());
+            if are_written {
+                prefetch_from(tail, ENTRY);
+                prefetch_from(start, end.addr().saturating_sub(start.addr()) + 1);
+            } else {
+                prefetch_from(tail.wrapping_sub(2 * ENTRY), 2 * ENTRY);
+            }
+        }
     }
     /// As [`Regions::cell`], for who may give the slot a ledger.
     pub(super) fn cell_to_use(&self, slot: Slot) -> MutexGuard<'_, Cell> {
@@ -244,6 +301,9 @@ impl Regions {
     pub(super) fn mark_received(&self, slot: Slot, others: RegionSet) {
         others.iter().for_each(|region| self.slots().received[usize::from(region.number())].mark(slot));
     }
+    pub(super) fn mark_reportable(&self, slot: Slot, others: RegionSet) {
+        others.iter().for_each(|region| self.slots().reportable[usize::from(region.number())].mark(slot));
+    }
     pub(super) fn mark_untidy(&self, slot: Slot) {
         self.slots().untidy.mark(slot);
     }
@@ -257,6 +317,10 @@ impl Regions {
     /// The same for slots that have received something.
     pub fn take_received(&self, region: Region, of: &SlotSet, into: &mut SlotSet) {
         self.slots().received[usize::from(region.number())].take(of, into);
+    }
+    /// The same for those whose reports may wait: they only let regions forget.
+    pub fn take_reportable(&self, region: Region, of: &SlotSet, into: &mut SlotSet) {
+        self.slots().reportable[usize::from(region.number())].take(of, into);
     }
     pub fn take_untidy(&self, of: &SlotSet, into: &mut SlotSet) {
         self.slots().untidy.take(of, into);

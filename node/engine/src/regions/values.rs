@@ -5,9 +5,9 @@ use super::types::json::Reader;
 use super::types::{Change, Item, kind_of, rule_of, rule_of_kind};
 use crate::keys::guests::in_memory;
 use crate::settings::notify;
-use regions::{Amount, Extras, Kind, Rivals, Values};
+use regions::{Amount, Bits, Extras, Kind, Rivals, Values};
 use std::cell::{Cell, RefCell};
-use storage::{Entry, Keyspace, SlotGuard};
+use storage::{Entry, Keyspace, SlotGuard, ValueRef};
 
 pub(super) fn sum(kind: Kind, written: Option<&[u8]>, added: Amount) -> Vec<u8> {
     let sum = rule_of_kind(kind).and_then(|rule| rule.sum(written, added));
@@ -59,6 +59,13 @@ impl Values for Source<'_> {
             &mut self.reader.borrow_mut(),
         )
     }
+    fn read_whole(&self, key: &[u8], kind: Kind, read: &mut dyn FnMut(&[u8])) {
+        match self.entry(key).filter(|entry| kind_of(entry.kind()) == kind).map(|entry| entry.value()) {
+            Some(ValueRef::Str(string)) => read(string),
+            Some(_) => self.get(key, b"").iter().for_each(|value| read(value)),
+            None => {}
+        }
+    }
     fn expiry(&self, key: &[u8]) -> Option<i64> {
         self.entry(key)?.expire_ms()
     }
@@ -105,6 +112,9 @@ impl Values for Target<'_, '_> {
 
     fn set(&mut self, key: &[u8], kind: Kind, name: &[u8], value: &[u8]) {
         rule_of_kind(kind).expect("it was checked").set(self.0.get_mut(), key, name, value);
+    }
+    fn set_bits(&mut self, key: &[u8], _kind: Kind, bits: Bits, bytes: &[u8]) {
+        self.0.get_mut().set_bits(key, bits, bytes);
     }
     fn remove(&mut self, key: &[u8], name: &[u8]) {
         let change = self.0.get_mut();

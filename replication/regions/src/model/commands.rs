@@ -2,9 +2,9 @@
 
 use super::maps::{Maps, number, numbered};
 use super::world::START_MS;
-use crate::{Amount, Gap, Kind, Values};
+use crate::{Amount, Bits, Gap, Kind, Values};
 
-const STRING: Kind = Kind::Whole(0);
+pub const STRING: Kind = Kind::Whole(0);
 const SET: Kind = Kind::Collection(1);
 const HASH: Kind = Kind::Collection(2);
 const ZSET: Kind = Kind::Collection(3);
@@ -14,6 +14,9 @@ pub const LIST: Kind = Kind::Collection(4);
 #[derive(Clone, Debug)]
 pub enum Change {
     Put(Kind, Vec<u8>, Vec<u8>),
+    /// A string without an expiry time.
+    Replace(Vec<u8>),
+    SetBits(Bits, Vec<u8>),
     Add(Kind, Vec<u8>, Amount),
     Remove(Kind, Vec<u8>),
     /// An entry of a list, at this index. `usize::MAX`: at the front.
@@ -32,8 +35,22 @@ pub fn changes(maps: &Maps, line: &str) -> Vec<(Vec<u8>, Change)> {
         ["FLUSHALL"] => maps.0.keys().map(|key| (key.clone(), Change::Delete)).collect(),
         ["SET", _, value] => {
             let delete = own.filter(|own| *own != STRING).map(|_| Change::Delete);
-            let put = [Change::Put(STRING, vec![], value.into()), Change::Expiry(None)];
-            of_key(delete.into_iter().chain(put).collect())
+            of_key(delete.into_iter().chain([Change::Replace(value.into())]).collect())
+        }
+        ["SETRANGE" | "SETBIT", ..] if own.is_some_and(|own| own != STRING) => vec![],
+        ["SETRANGE", _, offset, text] => {
+            let start = 8 * offset.parse::<u64>().unwrap();
+            of_key(vec![Change::SetBits(
+                Bits::new(start..start + 8 * text.len() as u64).unwrap(),
+                text.into(),
+            )])
+        }
+        ["SETBIT", _, offset, bit] => {
+            let start = offset.parse().unwrap();
+            of_key(vec![Change::SetBits(
+                Bits::new(start..start + 1).unwrap(),
+                vec![if bit == "1" { 0xff } else { 0 }],
+            )])
         }
         ["DEL" | "EXPIREAT" | "PERSIST" | "RENAME", ..] if own.is_none() => vec![],
         ["DEL", _] => of_key(vec![Change::Delete]),
@@ -121,6 +138,11 @@ pub fn run_plain(maps: &mut Maps, line: &str) {
     for (key, change) in changes(maps, line) {
         match change {
             Change::Put(kind, name, value) => maps.set(&key, kind, &name, &value),
+            Change::Replace(value) => {
+                maps.set(&key, STRING, b"", &value);
+                maps.set_expiry(&key, None);
+            }
+            Change::SetBits(bits, bytes) => maps.set_bits(&key, STRING, bits, &bytes),
             Change::Add(kind, name, amount) => {
                 let old = maps.kind(&key).and_then(|_| maps.get(&key, &name));
                 maps.set(&key, kind, &name, &maps.sum(kind, old.as_deref(), amount));

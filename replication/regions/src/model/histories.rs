@@ -29,6 +29,7 @@ impl Rng {
 
 // K is a key, M a name, N a small number, I an index, U a number that is used once, and T a time.
 const STRINGS: &[&str] = &["SET K U", "SET K text", "INCRBY K N", "INCRBY K 0.1"];
+const RANGES: &[&str] = &["SET K U", "SETRANGE K I U", "SETRANGE K I U", "SETBIT K 14 1", "SETBIT K 6 0"];
 const SETS: &[&str] = &["SADD K M", "SADD K M", "SREM K M"];
 const HASHES: &[&str] = &["HSET K M U", "HDEL K M", "HINCRBY K M N"];
 const ZSETS: &[&str] = &["ZADD K N M", "ZREM K M", "ZINCRBY K N M"];
@@ -68,10 +69,16 @@ impl History {
     /// `commands`: `None` for a random choice of them.
     fn new(seed: u64, commands: Option<&[&'static str]>) -> History {
         let mut rng = Rng(seed.wrapping_mul(0xD134_2543_DE82_EF95));
-        let mut drawn = rng.pick(&[STRINGS, SETS, HASHES, ZSETS, LISTS]).to_vec();
-        for (more, chance) in
-            [(STRINGS, 20), (SETS, 10), (HASHES, 10), (REMOVALS, 30), (&["DEL K"], 40), (EXPIRIES, 40)]
-        {
+        let mut drawn = rng.pick(&[STRINGS, RANGES, SETS, HASHES, ZSETS, LISTS]).to_vec();
+        for (more, chance) in [
+            (STRINGS, 20),
+            (RANGES, 10),
+            (SETS, 10),
+            (HASHES, 10),
+            (REMOVALS, 30),
+            (&["DEL K"], 40),
+            (EXPIRIES, 40),
+        ] {
             drawn.extend(more.iter().filter(|_| rng.percent(chance)));
         }
         let mut world = World::new(rng.pick(&[2, 3, 3, 4]));
@@ -258,6 +265,20 @@ fn regions_agree_after_any_history() {
         [all.forgotten, all.conflicts, all.type_conflicts, all.revived].iter().all(|n| *n >= least),
         "{all:?}"
     );
+}
+
+#[test]
+fn regions_agree_on_strings_with_ranges() {
+    for seed in seeds(6000) {
+        let more = [
+            &[][..],
+            &["DEL K"],
+            &["DEL K", "EXPIREAT K T", "PERSIST K"],
+            &["DEL K", "INCRBY K N"],
+            &["DEL K", "SADD K M"],
+        ];
+        History::new(seed, Some(&[RANGES, more[seed as usize % more.len()]].concat())).run();
+    }
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! One slot in several regions, each with a second copy, and the links between them.
 
-use super::commands::{Change, LIST, changes, gap};
+use super::commands::{Change, LIST, STRING, changes, gap};
 use super::maps::Maps;
 use crate::{Batch, Cursor, Members, Positions, Refusal, Region, RegionSet, SlotLedger, Tenure};
 use proto::WallMs;
@@ -104,6 +104,8 @@ impl World {
             let mut write = ledger.write(maps, region(at), now);
             match change {
                 Change::Put(kind, name, value) => write.put(&key, kind, &name, &value),
+                Change::Replace(value) => write.replace(&key, STRING, &value, None),
+                Change::SetBits(bits, bytes) => write.set_bits(&key, STRING, bits, &bytes),
                 Change::Add(kind, name, amount) => _ = write.add(&key, kind, &name, amount),
                 Change::Remove(kind, name) => write.remove(&key, kind, &name),
                 Change::Insert(index, value) => _ = write.insert(&key, LIST, gap(&places, index), &value),

@@ -29,6 +29,8 @@ const FIGHTS: &[&str] = &[
     "LINSERT K AFTER M U",
     "RPOP K",
     "PFADD K U",
+    "SETRANGE K 2 U",
+    "SETBIT K 70 1",
 ];
 
 /// One addition to a key.

@@ -232,6 +232,11 @@ fn bitfield(cx: &mut Cx) -> Result<(), Error> {
             None => cx.out.null(),
         }
     }
+    for ((field, action), (_, change)) in steps.iter().zip(&results) {
+        if *change == Some(true) || has_grown && !matches!(action, Action::Get) {
+            cx.keys.note_range(cx.args[1], field.offset..field.offset + u64::from(field.width));
+        }
+    }
     let changes = results.iter().filter(|(_, change)| change.is_some_and(|is| is || has_grown)).count();
     // A string may have grown although nothing fitted: copies of it grow too.
     if changes > 0 || has_grown {

@@ -53,6 +53,7 @@ fn setbit(cx: &mut Cx) -> Result<(), Error> {
         was_on
     })?;
     if has_grown || was_on != is_on {
+        cx.keys.note_range(key, offset..offset + 1);
         cx.keys.changed(key, notify::STRING, "setbit");
     }
     cx.out.int(was_on as i64);

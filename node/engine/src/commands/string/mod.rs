@@ -534,6 +534,7 @@ fn setrange(cx: &mut Cx) -> Result<(), Error> {
     let end = (offset as usize).checked_add(patch.len()).ok_or(Error::StringTooLong)?;
     check_length(cx, end)?;
     cx.keys.overwrite_str(key, offset as usize, patch)?;
+    cx.keys.note_range(key, 8 * offset as u64..8 * end as u64);
     cx.keys.changed(key, notify::STRING, "setrange");
     cx.out.int(end.max(len) as i64);
     Ok(())

@@ -20,6 +20,14 @@ const FAMILIES: &[&[&str]] = &[
         "MSET a U b N",
         "GETDEL K",
     ],
+    &[
+        "SETBIT K I 1",
+        "SETBIT K 30 0",
+        "SETRANGE K I U",
+        "BITFIELD K SET u5 6 N INCRBY i9 20 N",
+        "SET K U",
+        "BITOP XOR K a b",
+    ],
     &["SADD K M M", "SREM K M", "SPOP K", "SMOVE a b M", "SUNIONSTORE K a b"],
     &[
         "HSET K M U",

@@ -1,11 +1,11 @@
-//! A string is one item. Increments add up, and HyperLogLogs are united.
+//! A string is one item. Increments add up, overwritten ranges stand on top of it, and HyperLogLogs are united.
 
 use super::numbers::{decimal_difference, decimal_sum};
 use super::{Change, Item, Rule};
 use crate::Settings;
 use crate::commands::sketch::hll;
 use crate::settings::notify;
-use regions::{Amount, SentItem};
+use regions::{Amount, Bits, SentItem};
 use storage::{Expiry, ValueRef};
 
 pub(super) struct Strings;
@@ -50,5 +50,25 @@ impl Rule for Strings {
             hll::invalidate(&mut union);
         }
         Some(union)
+    }
+}
+
+impl Change<'_, '_> {
+    /// See [`regions::Values::set_bits`]. The key is a string, or is not there.
+    pub fn set_bits(&mut self, key: &[u8], bits: Bits, bytes: &[u8]) {
+        let string = match self.keys.stored(key).map(|entry| entry.value()) {
+            Some(ValueRef::Str(string)) => string,
+            _ => &[],
+        };
+        let (start, end) = (bits.bytes().start, bits.bytes().end);
+        let old = &string[start.min(string.len())..end.min(string.len())];
+        let mut new = old.to_vec();
+        new.resize(end - start, 0);
+        bits.copy(bytes, &mut new);
+        if new != old {
+            self.replay(&[b"SETRANGE", key, itoa::Buffer::new().format(start).as_bytes(), &new]);
+            self.keys.overwrite_str(key, start, &new).expect("it is a string, and in memory");
+            self.keys.changed(key, notify::STRING, "setrange");
+        }
     }
 }

@@ -1,0 +1,279 @@
+//! Parts of a string that a command has overwritten: SETBIT, SETRANGE, BITFIELD (R22).
+//!
+//! Each range is a record with its bits. The keyspace shows the string's last whole value, with the *visible* ranges on top of it. Of
+//! the same bits the later range counts. A range is visible if it is later than that value, or than the string's removal. A region that
+//! receives a range from before its own write of the string had not seen it, and makes it visible: [`Item::expired`] of a range is the
+//! write that it stands on top of.
+//!
+//! A removed string that has visible ranges is *written* in the ledger alone. Batches tell only of its removal.
+//!
+//! Invariant: in the log a string's record stands behind its ranges. So who gets a value that has ranges in it has their records.
+
+use crate::address::{Address, Part};
+use crate::item::{Item, Version};
+use crate::receive::Merge;
+use crate::{Kind, RegionLedger, Stamp, Write};
+use std::borrow::Cow;
+use std::ops::Range;
+
+/// Some bits of a string, counted from the highest of its first byte.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Bits {
+    start: u64,
+    end: u64,
+}
+
+/// A name begins with the class of its length, so that the ranges at a place are found without reading the others.
+type Name = [u8; 13];
+const CLASSES: u8 = 11;
+const END_MAX: u64 = 1 << 40;
+
+/// The longest range of a class.
+fn bits_max(class: u8) -> u64 {
+    1 << (4 * class)
+}
+
+impl Bits {
+    /// `None`: there is no bit in it, or it ends beyond every string.
+    pub fn new(Range { start, end }: Range<u64>) -> Option<Bits> {
+        (start < end && end <= END_MAX).then_some(Bits { start, end })
+    }
+    /// The bytes of the string that hold them.
+    pub fn bytes(self) -> Range<usize> {
+        (self.start / 8) as usize..self.end.div_ceil(8) as usize
+    }
+    /// Copies the bits. Both slices are the [`Bits::bytes`] of a string.
+    pub fn copy(self, from: &[u8], to: &mut [u8]) {
+        let (last, kept) = (to.len() - 1, (to[0], to[to.len() - 1]));
+        to.copy_from_slice(from);
+        let (before, behind) = (!(0xff >> (self.start % 8)), 0x7f >> ((self.end - 1) % 8));
+        to[0] = to[0] & !before | kept.0 & before;
+        to[last] = to[last] & !behind | kept.1 & behind;
+    }
+
+    fn shared_with(self, other: Bits) -> Option<Bits> {
+        Bits::new(self.start.max(other.start)..self.end.min(other.end))
+    }
+    fn name(self) -> Name {
+        let class = (0..CLASSES).find(|class| self.end - self.start <= bits_max(*class));
+        name(class.expect("the last class has all"), self.start, self.end)
+    }
+    pub(crate) fn of_name(name: &[u8]) -> Option<Bits> {
+        let number =
+            |at: usize| Some(name.get(at..at + 6)?.iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte)));
+        Bits::new(number(1)?..number(7)?).filter(|bits| bits.name() == name)
+    }
+}
+
+fn name(class: u8, start: u64, end: u64) -> Name {
+    let mut name = [class; 13];
+    name[1..7].copy_from_slice(&start.to_be_bytes()[2..]);
+    name[7..].copy_from_slice(&end.to_be_bytes()[2..]);
+    name
+}
+
+fn address<'a>(key: &'a [u8], kind: Kind, name: &'a [u8]) -> Address<'a> {
+    let (Kind::Whole(number) | Kind::Collection(number)) = kind;
+    Address { key, part: Part::Range(number), name }
+}
+
+/// The time of a whole value or of its removal. Ranges from before it are not visible.
+pub(crate) fn time_of(whole: &Item) -> Stamp {
+    if whole.version.is_removed() { whole.changes.greatest() } else { whole.version.stamp }
+}
+
+/// The latest time of a whole value on top of which a range is visible.
+fn top_of(range: &Item) -> Stamp {
+    range.version.stamp.max(range.expired.unwrap_or_default())
+}
+
+/// A range with its record.
+struct Patch<'a> {
+    bits: Bits,
+    item: Cow<'a, Item>,
+}
+
+impl RegionLedger {
+    /// The ranges of a string, from a name on.
+    fn ranges<'s, 'a>(
+        &'s self,
+        key: &'a [u8],
+        kind: Kind,
+        from: &'a [u8],
+    ) -> impl Iterator<Item = Patch<'s>> + use<'s, 'a> {
+        let has_any = self.records.has_ranges() && matches!(kind, Kind::Whole(_));
+        let all = has_any.then(|| self.records.logged_from(address(key, kind, from))).into_iter().flatten();
+        all.map(|(address, item)| Patch { bits: Bits::of_name(address.name).expect("it was checked"), item })
+    }
+    fn has_ranges(&self, key: &[u8], kind: Kind) -> bool {
+        self.records.has_ranges() && self.ranges(key, kind, b"").next().is_some()
+    }
+    pub(crate) fn newest_range(&self, key: &[u8], kind: Kind) -> Stamp {
+        self.ranges(key, kind, b"").map(|patch| patch.item.version.stamp).max().unwrap_or_default()
+    }
+
+    /// The ranges that have some of these bits, in the order of their stamps.
+    fn ranges_at(&self, key: &[u8], kind: Kind, bits: Bits) -> Vec<Patch<'_>> {
+        let (mut found, mut next) = (Vec::new(), 0);
+        // Classes without ranges are passed over.
+        while let Some(class) = self.ranges(key, kind, &[next]).next().map(|first| first.bits.name()[0]) {
+            let from = name(class, (bits.start + 1).saturating_sub(bits_max(class)), 0);
+            let near = self.ranges(key, kind, &from);
+            let near = near.take_while(|patch| patch.bits.name()[0] == class && patch.bits.start < bits.end);
+            found.extend(near.filter(|patch| patch.bits.end > bits.start));
+            next = class + 1;
+        }
+        found.sort_by_key(|patch| patch.item.version.stamp);
+        found
+    }
+}
+
+impl Write<'_> {
+    /// Overwrites bits of a string, which is made or grows as need be. `bytes`: its [`Bits::bytes`] afterwards.
+    pub fn set_bits(&mut self, key: &[u8], kind: Kind, bits: Bits, bytes: &[u8]) {
+        self.open(key, kind);
+        self.values.set_bits(key, kind, bits, bytes);
+        if self.ledger.record(Address::item(key, kind, b"")).is_some_and(|whole| whole.counter.is_some()) {
+            return self.note_write(Address::item(key, kind, b""));
+        }
+        let stamp = self.stamp();
+        self.ledger.change(address(key, kind, &bits.name()), |item| {
+            item.write(Version::written(stamp), Some(bytes.to_vec()), stamp);
+        });
+        self.follow_ranges(key, kind);
+    }
+
+    /// Moves the record of a string that is there behind those of its ranges.
+    fn follow_ranges(&mut self, key: &[u8], kind: Kind) {
+        let whole = Address::item(key, kind, b"");
+        if self.ledger.record(whole).is_some() {
+            self.ledger.change(whole, |item| item.is_written = true);
+        }
+    }
+
+    /// Whether a string is made of ranges that not all regions have, so that an increment must be a write of its whole value.
+    pub(crate) fn is_patched(&self, key: &[u8], kind: Kind, whole: &Item) -> bool {
+        whole.version.is_removed() && whole.is_written || self.ledger.has_ranges(key, kind)
+    }
+}
+
+/// A string with ranges that a batch changes.
+pub(crate) struct Patched {
+    kind: Kind,
+    /// The ranges that the batch has.
+    taken: Vec<Bits>,
+    /// The batch has the record of its whole value too.
+    is_replaced: bool,
+    /// The batch brings increments that this region did not have.
+    is_added_to: bool,
+}
+
+impl Merge<'_> {
+    /// Takes the ranges among the records of a key into the ledger, before its items are merged.
+    pub(crate) fn patched_strings(&mut self, key: &[u8], records: &[(Address<'_>, &Item)]) -> Vec<Patched> {
+        let mut strings = Vec::new();
+        for kind in strings_of(records) {
+            let (taken, whole) = (self.take_ranges(key, kind, records), Address::item(key, kind, b""));
+            let own = self.write.ledger.record(whole).unwrap_or_default();
+            if self.write.is_patched(key, kind, &own) {
+                let sent = records.iter().find(|(address, _)| *address == whole).map(|(_, item)| item);
+                let is_added_to = sent.is_some_and(|sent| sent.has_added_more_than(&own));
+                strings.push(Patched { kind, taken, is_replaced: sent.is_some(), is_added_to });
+            }
+        }
+        strings
+    }
+
+    /// After the items of the key are merged.
+    pub(crate) fn show_patched(
+        &mut self,
+        key: &[u8],
+        Patched { kind, taken, is_replaced, is_added_to }: Patched,
+    ) {
+        let whole = Address::item(key, kind, b"");
+        let is_counter = self.write.ledger.record(whole).is_some_and(|item| item.counter.is_some());
+        self.show_ranges(key, kind, &taken, is_replaced);
+        // Increments and ranges are not merged with each other: the region that notices writes what it shows.
+        match self.write.values.kind(key) == Some(kind) {
+            _ if !is_counter || taken.is_empty() && !is_added_to => {}
+            true => self.write.note_write(whole),
+            false => self.write.note_removal(whole, None),
+        }
+    }
+
+    /// Returns the bits of the ranges.
+    fn take_ranges(&mut self, key: &[u8], kind: Kind, records: &[(Address<'_>, &Item)]) -> Vec<Bits> {
+        let whole = self.write.ledger.record(Address::item(key, kind, b""));
+        let written_here = whole.map(|whole| whole.changes.of(self.write.me)).unwrap_or_default();
+        let mut taken = Vec::new();
+        for (own, other) in records.iter().filter(|(own, _)| own.part == address(key, kind, b"").part) {
+            let mut item = self.write.ledger.record(*own).unwrap_or_default().into_owned();
+            let (is_new, kept) = (other.version > item.version, item.expired.max(other.expired));
+            item.merge(other);
+            item.expired = kept;
+            if is_new && top_of(&item) < written_here {
+                item.expired = Some(written_here);
+                item.changes.set(self.write.me, self.write.stamp());
+            }
+            self.write.ledger.change(*own, |record| *record = item);
+            taken.extend(Bits::of_name(own.name));
+        }
+        taken
+    }
+
+    /// Puts ranges into the keyspace: those at some bits, or all if the string has got another value or has been removed.
+    fn show_ranges(&mut self, key: &[u8], kind: Kind, taken: &[Bits], is_replaced: bool) {
+        let (whole, ledger) = (Address::item(key, kind, b""), &*self.write.ledger);
+        let time = ledger.record(whole).map(|whole| time_of(&whole)).unwrap_or_default();
+        // What the cut has passed is in every value that arrives.
+        let is_due = |patch: &Patch<'_>| top_of(&patch.item) >= time && top_of(&patch.item) > ledger.cut();
+        let mut due: Vec<Patch<'_>> = match is_replaced {
+            true => ledger.ranges(key, kind, b"").filter(is_due).collect(),
+            false => {
+                taken.iter().flat_map(|bits| ledger.ranges_at(key, kind, *bits)).filter(is_due).collect()
+            }
+        };
+        due.sort_by_key(|patch| patch.item.version.stamp);
+        due.dedup_by_key(|patch| (patch.bits, patch.item.version.stamp));
+        let Some(newest) = due.last().map(|patch| patch.item.version.stamp) else { return };
+        let due = Vec::from_iter(due.into_iter().map(|patch| (patch.bits, patch.item.version.stamp)));
+        if self.loses_to_other_kind(key, kind, newest) {
+            return self.write.note_removal(whole, None);
+        }
+        let Write { ledger, values, .. } = &mut self.write;
+        for (bits, stamp) in due {
+            for patch in
+                ledger.ranges_at(key, kind, bits).iter().filter(|patch| patch.item.version.stamp >= stamp)
+            {
+                let (shared, start) =
+                    (bits.shared_with(patch.bits).expect("it is there"), patch.bits.bytes().start);
+                let bytes = patch.item.value.as_deref().expect("it was checked");
+                values.set_bits(
+                    key,
+                    kind,
+                    shared,
+                    &bytes[shared.bytes().start - start..shared.bytes().end - start],
+                );
+            }
+        }
+        self.write.follow_ranges(key, kind);
+    }
+}
+
+/// The kinds of the strings that these records are about, or whose ranges they are.
+fn strings_of(records: &[(Address<'_>, &Item)]) -> Vec<Kind> {
+    let kind_of = |(address, _): &(Address<'_>, &Item)| match address.part {
+        Part::Range(number) | Part::Item(Kind::Whole(number)) => Some(Kind::Whole(number)),
+        _ => None,
+    };
+    let mut kinds = Vec::from_iter(records.iter().filter_map(kind_of));
+    kinds.sort_unstable();
+    kinds.dedup();
+    kinds
+}
+
+/// Whether a record from elsewhere is one of a range.
+pub(crate) fn is_range(name: &[u8], item: &Item) -> bool {
+    let len = Bits::of_name(name).map(|bits| bits.bytes().len());
+    len.is_some() && len == item.value.as_ref().map(Vec::len) && item.counter.is_none() && item.is_written
+}
