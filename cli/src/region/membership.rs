@@ -54,7 +54,8 @@ fn wait_until_filled(primaries: &mut Primaries, patience: Duration, out: &Output
                 bar.finish_and_clear();
                 return Ok(());
             }
-            Ok(status) if !["online", "filling"].contains(&status.state.as_str()) => {
+            // A primary is `joining` until it hears of the decision.
+            Ok(status) if !["online", "filling", "joining"].contains(&status.state.as_str()) => {
                 return Err(AdminError::Refused(format!("Region {} is {}", status.name, status.state)));
             }
             Ok(status) => {
