@@ -48,6 +48,7 @@ mod regions_home;
 mod regions_indexes;
 mod regions_local;
 mod regions_merging;
+mod regions_shards;
 mod regions_under_load;
 mod replicas_first;
 mod replication;

@@ -85,3 +85,16 @@ fn a_home_that_is_out_of_reach_is_an_error_for_its_keys_alone() {
     assert!(refusal.starts_with("HOMEDOWN The home of this key, region eu, cannot be reached"), "{refusal}");
     assert_eq!(["GET eu:lock", "INCR us:n", "INCR n"].map(|line| us.run(line)), ["held", "1", "1"]);
 }
+
+#[test]
+fn wait_covers_what_went_home() {
+    let [eu, us, asia] = regions::start(&["--region-home", "eu:* eu"]);
+    settle(&[&eu, &us, &asia], 2);
+    eu.client().ok("REGION PAUSE asia");
+    let mut client = us.client();
+    client.ok("SET eu:lock held");
+    assert_ne!(client.run("REGION WAIT 2 300"), "2");
+    eu.client().ok("REGION RESUME asia");
+    regions::wait_for_others(&mut client, 2);
+    assert_eq!(asia.run("GET eu:lock"), "held");
+}

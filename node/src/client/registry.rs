@@ -73,6 +73,8 @@ pub struct Client {
     pub waits_away: AtomicBool,
     /// It is another node's router, which hears events and changes of keys for its clients. It is no subscriber of what they publish.
     pub is_listener: AtomicBool,
+    /// The home regions to which commands of it were sent, a bit for each.
+    pub homes: AtomicU16,
 }
 
 /// Which port a client has connected to. What the server shows it follows from this, never from guessing what it is.
@@ -253,6 +255,7 @@ impl Clients {
             has_hung_up: AtomicBool::new(false),
             waits_away: AtomicBool::new(false),
             is_listener: AtomicBool::new(false),
+            homes: AtomicU16::new(0),
             routed_bytes: AtomicUsize::new(0),
         });
         self.lock().insert(id, client.clone());

@@ -4,17 +4,20 @@ use crate::config::host::is_host;
 use crate::env::Env;
 use crate::regions::directory::{self, is_serving};
 use crate::regions::membership::{self, Holdings};
+use crate::regions::wait::Wait;
 use crate::regions::{hello, positions, registry, status};
 use crate::shared::Shared;
 use crate::worker::host::{Functions, HostCx};
+use engine::execute::session::Face;
 use engine::regions::definitions::DEFINE;
 use engine::regions::{APPLY, LOAD, NO_REGION, piece};
 use engine::spec::{Arg, Command, Group, Handler, flag};
 use engine::{Error, HostOutcome};
 use proto::Slot;
 use proto::resp::Reply;
-use regions::{Member, Phase, Region, Registry, WIRE_VERSION, is_region_name};
+use regions::{Member, Phase, Region, RegionSet, Registry, WIRE_VERSION, is_region_name};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 type Outcome = Result<HostOutcome, Error>;
@@ -302,18 +305,37 @@ fn show_status<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 fn wait<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let (wanted, timeout_ms) = (cx.int(2)?.max(0) as usize, cx.int(3)?);
     let timeout = Duration::from_millis(timeout_ms.try_into().map_err(|_| Error::TimeoutNegative)?);
-    registry(cx)?;
-    if cx.host.batch_state.status.is_replica {
+    let (registry, is_part) = (registry(cx)?, cx.session.face == Face::Hop);
+    let is_routed = cx.session.has_router && !cx.session.is_from_region;
+    if cx.host.batch_state.status.is_replica && !is_part && !(is_routed && cx.shared().settings().is_cluster)
+    {
         return Err(Error::text("ERR REGION WAIT cannot be used with replica instances."));
     }
-    let (reply, shared, client) = (cx.pending_reply(), cx.shared().clone(), cx.session.id);
-    let since = shared.env.now().mono;
+    let (reply, shared) = (cx.pending_reply(), cx.shared().clone());
+    let mut homes = RegionSet::from_bits(cx.host.client.homes.load(Ordering::Relaxed));
+    // Other nodes send the commands of a router's client home.
+    if is_routed {
+        let names = cx.host.batch_state.settings.regions.homes.split_whitespace().skip(1).step_by(2);
+        homes = homes.union(names.filter_map(|name| registry.find(name)).collect());
+    }
+    let wait = Wait {
+        client: cx.session.id,
+        user: cx.session.user().map_or(&b"default"[..], |user| &user.name).to_vec(),
+        since: shared.env.now().mono,
+        wanted,
+        timeout: Some(timeout).filter(|_| timeout_ms > 0),
+        is_of_all_shards: is_routed || cx.session.is_from_region,
+        homes: homes.iter().filter(|home| registry.members().others.contains(*home)).collect(),
+    };
+    let slots = directory::own_slots(&shared);
     cx.shared().regions.spawn(move || async move {
-        let is_gone = || shared.clients.get(client).is_none();
-        let count =
-            membership::wait(&shared, since, wanted, Some(timeout).filter(|_| timeout_ms > 0), &is_gone)
-                .await;
-        reply.answer(|out| out.int(count as i64));
+        if is_part {
+            return reply.answer(wait.part(&shared, slots).await);
+        }
+        match wait.count(&shared).await {
+            Ok(count) => reply.answer(|out| out.int(count as i64)),
+            Err(why) => reply.answer(|out| out.error(&why)),
+        }
     });
     Ok(HostOutcome::Later)
 }

@@ -7,7 +7,7 @@ use crate::env::Env;
 use crate::shared::Shared;
 use crate::shared::connect::connect;
 use engine::Error;
-use proto::resp::{Refusal, Value};
+use proto::resp::{Refusal, Value, encode_command};
 use proto::view::{Health, NodeView};
 use proto::{ClusterView, NodeId, SlotRange};
 use std::sync::Arc;
@@ -62,6 +62,14 @@ pub(crate) async fn with_retries<E: Env, T, F: Future<Output = Result<T, Failure
         tokio::time::sleep(wait).await;
         wait = (wait * 2).min(WAIT_MAX);
     }
+}
+
+/// The two commands by which a node runs `words` with the rights of a user, and answers in RESP3.
+pub(crate) fn on_behalf_of(user: &[u8], words: &[&[u8]]) -> Arc<Vec<u8>> {
+    let mut commands = Vec::new();
+    encode_command(&[b"CLUSTER", &b"ROUTE"[..], user, b"3"], &mut commands);
+    encode_command(words, &mut commands);
+    Arc::new(commands)
 }
 
 /// Sends the chosen nodes two commands, one of which is CLUSTER ROUTE, and returns what `read` makes of each node's replies. The first

@@ -46,25 +46,30 @@ pub fn greet<E: Env>(shared: &Shared<E>, out: &mut Reply) {
     for (address, ranges) in directory {
         out.array(1 + 2 * ranges.len());
         out.bulk(address.as_bytes());
-        ranges
-            .iter()
-            .flat_map(|range| [range.first, range.last])
-            .for_each(|slot| out.int(slot.number().into()));
+        write_ranges(&ranges, out);
     }
+}
+
+/// Two numbers for each range.
+pub(super) fn write_ranges(ranges: &[SlotRange], out: &mut Reply) {
+    ranges.iter().flat_map(|range| [range.first, range.last]).for_each(|slot| out.int(slot.number().into()));
+}
+
+pub(super) fn read_ranges(bounds: &[Value]) -> Option<Vec<SlotRange>> {
+    let slot = |value: &Value| Slot::new(value.as_int()?.try_into().ok()?);
+    bounds.chunks_exact(2).map(|pair| SlotRange::new(slot(&pair[0])?, slot(&pair[1])?)).collect()
 }
 
 impl Greeting {
     /// Of the node at an address.
     pub fn read(reply: &Value, address: &str) -> Result<Greeting, String> {
-        let slot = |value: &Value| Slot::new(value.as_int()?.try_into().ok()?);
         let primary = |value: &Value| {
             let (own, bounds) = value.as_list()?.split_first()?;
-            let ranges = bounds.chunks_exact(2).map(|pair| SlotRange::new(slot(&pair[0])?, slot(&pair[1])?));
             // A single server names no address, and the only node of a cluster no host.
             let own = Some(own.as_text()?)
                 .filter(|own| !own.is_empty() && !own.starts_with(':'))
                 .unwrap_or(address);
-            Some((own.to_string(), ranges.collect::<Option<_>>()?))
+            Some((own.to_string(), read_ranges(bounds)?))
         };
         let read = || {
             let (text, primaries) = reply.as_list()?.split_first()?;

@@ -11,11 +11,12 @@ use crate::shared::Shared;
 use engine::regions::{Errand, NO_REGION};
 use proto::Mono;
 use proto::resp::encode_command;
-use regions::Region;
+use regions::{Region, RegionSet};
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Between two looks whether the client and the home are still there.
@@ -64,6 +65,9 @@ async fn run<E: Env>(
     let (mut moved_to, mut refusal) = (None, String::new());
     for _ in 0..ATTEMPTS {
         let (to, known) = locate(shared, errand)?;
+        if let Some(client) = shared.clients.get(sender.client) {
+            client.homes.fetch_or(RegionSet::default().with(to).to_bits(), Ordering::Relaxed);
+        }
         let home = Home { to, address: moved_to.take().unwrap_or(known), is_resp3: sender.is_resp3 };
         let mut connection =
             connect(shared, idle, &home).await.map_err(|why| format!("cannot be reached: {why}"))?;

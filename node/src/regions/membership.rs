@@ -3,11 +3,12 @@
 use super::directory::{self, call, is_serving, open_own, own_addresses, own_slots};
 use super::hello::{self, Greeting};
 use super::registry;
+pub use super::wait::wait;
 use crate::env::Env;
 use crate::shared::Shared;
 use engine::regions::{NO_KEY_BY_KEY, NO_REGION, ONE_DATABASE};
+use proto::Slot;
 use proto::resp::Value;
-use proto::{Mono, Slot};
 use regions::{Member, Phase, Region, Registry, WIRE_VERSION};
 use std::sync::Arc;
 use std::time::Duration;
@@ -282,30 +283,4 @@ pub async fn with_other<E: Env>(
         None => Err(format!("ERR There is no region {name}")),
     };
     registry::change(&shared, change).await
-}
-
-/// Waits until `wanted` regions have all that this node had written at `since`. Returns how many have.
-/// `is_gone`: nobody waits for the answer any more.
-pub async fn wait<E: Env>(
-    shared: &Shared<E>,
-    since: Mono,
-    wanted: usize,
-    timeout: Option<Duration>,
-    is_gone: &dyn Fn() -> bool,
-) -> usize {
-    /// Nothing rings when a region is forgotten.
-    const LOOK: Duration = Duration::from_millis(100);
-    loop {
-        let mut rung = std::pin::pin!(shared.regions.acknowledged.notified());
-        rung.as_mut().enable();
-        let others = shared.regions.data.registry().map(|registry| registry.members().others);
-        let has_all = |region: &Region| shared.regions.with_peer(*region, |peer| peer.has_all_before(since));
-        let count = others.unwrap_or_default().iter().filter(has_all).count();
-        let left = timeout.map_or(LOOK, |timeout| timeout.saturating_sub(shared.env.now().mono.since(since)));
-        if count >= wanted || left.is_zero() || others.is_none() || own_slots(shared).is_empty() || is_gone()
-        {
-            return count;
-        }
-        _ = tokio::time::timeout(left.min(LOOK), rung).await;
-    }
 }

@@ -12,6 +12,7 @@
 
 pub mod directory;
 mod fill;
+pub mod findings;
 pub mod hello;
 mod home;
 mod indexes;
@@ -25,6 +26,7 @@ pub mod state;
 pub mod status;
 mod survive;
 mod upkeep;
+pub mod wait;
 
 use crate::env::Env;
 use crate::shared::Shared;

@@ -40,9 +40,17 @@ pub struct RegionState<S> {
     pub has_thread: AtomicBool,
     pub is_stopped: AtomicBool,
     peers: Mutex<BTreeMap<Region, Peer>>,
+    known_slots: Mutex<KnownSlots>,
     jobs: mpsc::UnboundedSender<Job>,
     errands: mpsc::UnboundedSender<(Errand, Sender, PendingReply<S>)>,
     inboxes: Mutex<Option<(mpsc::UnboundedReceiver<Job>, Errands<S>)>>,
+}
+
+/// This node's slots at the last look, and the wall clock when some were last found to have left.
+#[derive(Default)]
+pub(super) struct KnownSlots {
+    pub slots: Vec<SlotRange>,
+    pub departure_ms: i64,
 }
 
 /// Another region, as this node's links see it.
@@ -104,6 +112,7 @@ impl<S> RegionState<S> {
             has_thread: Default::default(),
             is_stopped: Default::default(),
             peers: Mutex::default(),
+            known_slots: Mutex::default(),
             jobs,
             errands,
             inboxes: Mutex::new(Some((job_inbox, errand_inbox))),
@@ -112,6 +121,9 @@ impl<S> RegionState<S> {
 
     pub fn peers(&self) -> MutexGuard<'_, BTreeMap<Region, Peer>> {
         self.peers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+    pub(super) fn known_slots(&self) -> MutexGuard<'_, KnownSlots> {
+        self.known_slots.lock().unwrap_or_else(PoisonError::into_inner)
     }
     pub fn with_peer<T>(&self, region: Region, f: impl FnOnce(&mut Peer) -> T) -> T {
         f(self.peers().entry(region).or_default())

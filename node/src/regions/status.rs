@@ -5,11 +5,13 @@ use super::state::Peer;
 use crate::env::Env;
 use crate::shared::Shared;
 use engine::regions::CLOCK_ERROR;
-use gossip::explain::{Finding, Severity};
 use proto::Mono;
 use regions::{Region, RegionSet, Registry};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
+
+// An old path, for programs that use this crate as a library.
+pub use super::findings::findings;
 
 /// A region that has not called for so long gets its changes here by way of the others.
 const DETOUR_AFTER: Duration = Duration::from_secs(5);
@@ -111,57 +113,6 @@ pub fn greatest_lag_ms<E: Env>(shared: &Shared<E>) -> u64 {
         .map(|region| shared.regions.with_peer(region, |peer| peer.lag_ms(shared.env.now().mono)))
         .max()
         .unwrap_or(0)
-}
-
-/// What CLUSTER EXPLAIN says of regions, as this node sees them.
-pub fn findings<E: Env>(shared: &Shared<E>) -> Vec<Finding> {
-    let Some(status) = of(shared) else { return Vec::new() };
-    let finding = |severity, code: &str, name: &str, text, remedy: &str| Finding {
-        severity,
-        code: code.into(),
-        subject: format!("region {name}"),
-        text,
-        since_ms: 0,
-        remedy: remedy.into(),
-    };
-    let own = match status.state {
-        "behind" => Some((
-            Severity::Error,
-            "lacks changes that the other regions count on, and takes no writes",
-            "REGION LEAVE",
-        )),
-        "joining" | "leaving" => {
-            Some((Severity::Error, "takes no writes until it has joined or left", "REGION LEAVE"))
-        }
-        "filling" => Some((Severity::Notice, "has slots that wait for the keys of another region", "")),
-        _ => None,
-    };
-    let own = own.map(|(severity, text, remedy)| {
-        finding(
-            severity,
-            &format!("region-{}", status.state),
-            &status.name,
-            format!("Region {} {text}.", status.name),
-            remedy,
-        )
-    });
-    let lagging = status
-        .others
-        .iter()
-        .filter(|other| other.state != "filling" && other.lag_ms > LAG_MS_MAX)
-        .map(|other| {
-            let why = if other.last_error.is_empty() { other.state } else { &other.last_error };
-            let text = format!(
-                "Region {} lacks this node's changes of the last {} s: {why}. They are lost if region {} is.",
-                other.name,
-                other.lag_ms / 1000,
-                status.name
-            );
-            let remedy =
-                if other.state == "paused" { format!("REGION RESUME {}", other.name) } else { String::new() };
-            finding(Severity::Warning, "region-lags", &other.name, text, &remedy)
-        });
-    own.into_iter().chain(lagging).collect()
 }
 
 /// Notes that a link of a region has called. Returns the regions whose links have not for long.

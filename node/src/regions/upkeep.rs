@@ -49,6 +49,7 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
     let _indexes = Task::spawn(super::indexes::run(shared.clone()));
     for looks in (0..).take_while(|_| !shared.regions.is_stopped.load(Ordering::Relaxed)) {
         let (registry, is_serving) = (shared.regions.data.registry(), is_serving(&shared));
+        super::wait::last_departure_ms(&shared);
         upkeep.renew_links(registry.as_deref());
         match &registry {
             Some(registry) if is_serving => {

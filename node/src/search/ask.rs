@@ -1,11 +1,11 @@
 //! A search command for all primaries.
 
 use crate::env::Env;
-use crate::peer::scatter::{Failure, ask_primaries, with_retries};
+use crate::peer::scatter::{Failure, ask_primaries, on_behalf_of, with_retries};
 use crate::shared::Shared;
 use crate::worker::host::HostCx;
 use proto::SlotRange;
-use proto::resp::{Value, encode_command};
+use proto::resp::Value;
 use std::sync::Arc;
 
 // An old path, for programs that use this crate as a library. Nothing in the workspace uses it.
@@ -20,13 +20,10 @@ pub struct Question {
 impl Question {
     pub fn of<E: Env>(cx: &HostCx<E>) -> Question {
         let user = cx.session.user().map_or(&b"default"[..], |user| &user.name);
-        let mut commands = Vec::new();
-        encode_command(&[b"CLUSTER", &b"ROUTE"[..], user, b"3"], &mut commands);
         // As it is declared: this node may call it otherwise.
         let words: Vec<&[u8]> =
             std::iter::once(cx.spec.full_name.as_bytes()).chain(cx.args[1..].iter().copied()).collect();
-        encode_command(&words, &mut commands);
-        Question { commands: Arc::new(commands) }
+        Question { commands: on_behalf_of(user, &words) }
     }
 }
 

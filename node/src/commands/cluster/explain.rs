@@ -2,8 +2,10 @@
 
 use super::change::note;
 use super::{Outcome, node_arg, slot_arg, view};
+use crate::client::inbox::PendingReply;
 use crate::cluster::refused;
 use crate::env::Env;
+use crate::shared::Shared;
 use crate::worker::host::HostCx;
 use engine::{Error, HostOutcome};
 use gossip::care::{Drained, drain_setting};
@@ -11,6 +13,7 @@ use gossip::explain::{Finding, Question, Severity};
 use gossip::{Command, Outcome as Decided, Refusal, Request};
 use proto::resp::Reply;
 use proto::{ClusterView, ShardId};
+use std::sync::Arc;
 
 /// CLUSTER EXPLAIN [SHARD slot|shard-id|node-id | LOSS node-id | LOSS ZONE zone].
 pub fn explain<E: Env>(cx: &mut HostCx<E>) -> Outcome {
@@ -23,8 +26,25 @@ pub fn explain<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         _ => return Err(Error::Syntax),
     };
     let (pending_reply, shared) = (cx.pending_reply(), cx.shared().clone());
-    let of_regions =
-        if question == Question::All { crate::regions::status::findings(&shared) } else { Vec::new() };
+    let user = cx.session.user().map_or(&b"default"[..], |user| &user.name).to_vec();
+    tokio::task::spawn_local(async move {
+        let of_regions = match question {
+            Question::All => crate::regions::findings::of_all_primaries(&shared, &user).await,
+            _ => Vec::new(),
+        };
+        ask(&shared, question, of_regions, pending_reply);
+    });
+    Ok(HostOutcome::Later)
+}
+
+/// Answers with the findings of the cluster and with those of regions.
+fn ask<E: Env>(
+    node: &Arc<Shared<E>>,
+    question: Question,
+    of_regions: Vec<Finding>,
+    pending_reply: PendingReply<E::Socket>,
+) {
+    let shared = node.clone();
     let answer = Box::new(move |result: Result<Decided, Refusal>| {
         pending_reply.answer(|out| match result {
             Ok(Decided::Explained(mut findings)) => {
@@ -38,8 +58,7 @@ pub fn explain<E: Env>(cx: &mut HostCx<E>) -> Outcome {
             Err(refusal) => out.error(&refused::text(&refusal, shared.view.load().as_deref())),
         });
     });
-    cx.shared().control.ask(Command::Decide(Request::Explain(question)), answer);
-    Ok(HostOutcome::Later)
+    node.control.ask(Command::Decide(Request::Explain(question)), answer);
 }
 
 fn write(out: &mut Reply, finding: &Finding) {

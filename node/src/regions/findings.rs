@@ -1,0 +1,136 @@
+//! What CLUSTER EXPLAIN says of regions. Each primary has links of its own, so all are asked.
+
+use super::status::{self, LAG_MS_MAX};
+use crate::env::Env;
+use crate::peer::scatter::{Failure, ask_nodes, on_behalf_of};
+use crate::shared::Shared;
+use gossip::explain::{Finding, Severity};
+use proto::resp::Value;
+use proto::view::{Health, NodeView};
+use proto::{ClusterView, NodeId};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// For the answer of another primary. Choice: the command is asked when something is wrong, and must not hang.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+fn finding(severity: Severity, code: &str, region: &str, text: String, remedy: &str) -> Finding {
+    Finding {
+        severity,
+        code: code.into(),
+        subject: format!("region {region}"),
+        text,
+        since_ms: 0,
+        remedy: remedy.into(),
+    }
+}
+
+/// The state of this region, and the regions that lag behind this node.
+pub fn findings<E: Env>(shared: &Shared<E>) -> Vec<Finding> {
+    let Some(status) = status::of(shared) else { return Vec::new() };
+    let own = match status.state {
+        "behind" => Some((
+            Severity::Error,
+            "lacks changes that the other regions count on, and takes no writes",
+            "REGION LEAVE",
+        )),
+        "joining" | "leaving" => {
+            Some((Severity::Error, "takes no writes until it has joined or left", "REGION LEAVE"))
+        }
+        "filling" => Some((Severity::Notice, "has slots that wait for the keys of another region", "")),
+        _ => None,
+    };
+    let own = own.map(|(severity, text, remedy)| {
+        let text = format!("Region {} {text}.", status.name);
+        finding(severity, &format!("region-{}", status.state), &status.name, text, remedy)
+    });
+    let links = status.others.iter().map(|other| Link {
+        to: &other.name,
+        state: other.state,
+        lag_ms: other.lag_ms,
+        last_error: &other.last_error,
+    });
+    own.into_iter().chain(links.filter_map(|link| link.finding("this node", &status.name))).collect()
+}
+
+/// The same with the regions that lag behind other primaries, which are asked with the rights of `user`.
+pub async fn of_all_primaries<E: Env>(shared: &Arc<Shared<E>>, user: &[u8]) -> Vec<Finding> {
+    let mut all = findings(shared);
+    let Some((registry, view)) = shared.regions.data.registry().zip(shared.view.load_full()) else {
+        return all;
+    };
+    let (commands, region) = (on_behalf_of(user, &[b"REGION", b"STATUS"]), &registry.own().name);
+    let is_asked =
+        |node: &&NodeView| node.id != view.myself && node.serves_slots() && node.health != Health::Failed;
+    let asked = view.nodes.iter().filter(is_asked).map(|node| {
+        (
+            node.client_address(),
+            tokio::task::spawn_local(ask(shared.clone(), view.clone(), node.id, commands.clone())),
+        )
+    });
+    for (address, answer) in Vec::from_iter(asked) {
+        match answer.await.unwrap_or_else(|error| Err(error.to_string())) {
+            Ok(status) => {
+                let links = field(&status, "regions").and_then(Value::as_list).unwrap_or_default();
+                all.extend(links.iter().filter_map(|link| Link::read(link)?.finding(&address, region)));
+            }
+            Err(why) => {
+                let text =
+                    format!("It is not known whether other regions have the changes of {address}: {why}.");
+                all.push(finding(Severity::Notice, "region-unknown", region, text, ""));
+            }
+        }
+    }
+    all
+}
+
+async fn ask<E: Env>(
+    shared: Arc<Shared<E>>,
+    view: Arc<ClusterView>,
+    id: NodeId,
+    commands: Arc<Vec<u8>>,
+) -> Result<Value, String> {
+    let asked = ask_nodes(&shared, &view, |node| node.id == id, &commands, |replies| replies);
+    match tokio::time::timeout(PATIENCE, asked).await.map(|asked| asked.map(|mut all| all.pop())) {
+        Ok(Ok(Some([_, Value::Error(why)])) | Err(Failure::ForNow(why) | Failure::Final(why))) => Err(why),
+        Ok(Ok(Some([_, status]))) => Ok(status),
+        Ok(Ok(None)) | Err(_) => Err("it does not answer".into()),
+    }
+}
+
+fn field<'v>(map: &'v Value, name: &str) -> Option<&'v Value> {
+    let Value::Map(pairs) = map else { return None };
+    pairs.iter().find(|(own, _)| own.as_text() == Some(name)).map(|(_, value)| value)
+}
+
+/// A primary's links to one region.
+struct Link<'a> {
+    to: &'a str,
+    state: &'a str,
+    lag_ms: u64,
+    last_error: &'a str,
+}
+
+impl Link<'_> {
+    /// From REGION STATUS.
+    fn read(map: &Value) -> Option<Link<'_>> {
+        let text = |name| field(map, name)?.as_text();
+        let lag_ms = field(map, "lag_ms")?.as_int()?.try_into().ok()?;
+        Some(Link { to: text("name")?, state: text("state")?, lag_ms, last_error: text("last_error")? })
+    }
+
+    /// `node`: the primary, of the region `from`.
+    fn finding(&self, node: &str, from: &str) -> Option<Finding> {
+        let Link { to, state, lag_ms, last_error } = *self;
+        let is_stopped = matches!(state, "paused" | "clock");
+        (is_stopped || state != "filling" && lag_ms > LAG_MS_MAX).then(|| {
+            let why = if last_error.is_empty() { state } else { last_error };
+            let text = format!(
+                "Region {to} lacks what {node} has changed in the last {} s: {why}. That is lost if region {from} is.",
+                lag_ms / 1000
+            );
+            let remedy = if state == "paused" { format!("REGION RESUME {to}") } else { String::new() };
+            finding(Severity::Warning, "region-lags", to, text, &remedy)
+        })
+    }
+}
