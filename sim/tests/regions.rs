@@ -28,3 +28,22 @@ fn a_primary_that_sends_what_it_may_lose_is_noticed() {
     assert_ne!(run(&Plan { mutation: Some("R6"), ..plan.clone() }).failures, [""; 0]);
     assert_eq!(run(&plan).failures, [""; 0]);
 }
+
+#[test]
+#[ignore = "it takes minutes; .ci/long runs it"]
+fn nothing_is_lost_in_a_cut_of_an_hour() {
+    const HALF_MS: u64 = 30 * 60 * 1000;
+    let plan = Plan {
+        regions: vec![Region { shards: 0, skew_ms: 0 }, Region { shards: 0, skew_ms: -3000 }],
+        faults: vec![
+            (300, Fault::Cut { from: 0, to: 1, is_one_way: false }),
+            (HALF_MS, Fault::Crash { region: 0, node: 0, down_ms: 3000 }),
+            (HALF_MS, Fault::Repair),
+        ],
+        ..Plan::from_seed(1, Some(false))
+    };
+    let report = run(&plan);
+    println!("{report:?}");
+    assert_eq!(report.failures, [""; 0]);
+    assert!(report.acknowledged > 10_000);
+}

@@ -133,11 +133,12 @@ fn a_cluster_keeps_everything_while_slots_move_and_primaries_change() {
 }
 
 #[test]
-fn two_regions_keep_everything_through_a_cut_a_move_and_hand_overs() {
+fn three_regions_keep_everything_through_a_cut_a_move_hand_overs_and_a_join() {
     let args =
         [&FLASH[..], &["--workers", "2", "--workers-active", "2", "--region-stream-ids", "any"]].concat();
-    let (nodes, single) = (formed(2, &args), Server::start(&[&args[..], &["--save", ""]].concat()));
-    let servers = Vec::from_iter(nodes.iter().map(|node| &node.server).chain([&single]));
+    let nodes = formed(2, &args);
+    let [single, third] = [(); 2].map(|()| Server::start(&[&args[..], &["--save", ""]].concat()));
+    let servers = Vec::from_iter(nodes.iter().map(|node| &node.server).chain([&single, &third]));
     let relays =
         Vec::from_iter(servers.iter().map(|server| Relay::start(server.port, Duration::from_millis(10))));
     let map =
@@ -150,20 +151,23 @@ fn two_regions_keep_everything_through_a_cut_a_move_and_hand_overs() {
 
     // A move of keys is refused in a region.
     let first = Setup { moves_keys: false, ..setup(nodes.iter().map(with_router).collect(), true) };
-    let seeds = [first.seed, first.seed + 1];
-    let second =
-        Setup { seed: seeds[1], ..setup(vec![Node { address: local(single.port), router: None }], false) };
-    let [eu, us] = [(first, seeds[1]), (second, seeds[0])]
-        // Without a pause five servers on few cores would send less than their clients write, and never catch up.
-        .map(|(setup, other)| {
-            (Setup { bytes_max: 128 << 10, pause: Duration::from_millis(20), ..setup }, other)
-        })
-        .map(|(setup, other)| Rc::new(Workload::new(setup).beside(vec![other])));
+    let seeds = [first.seed, first.seed + 1, first.seed + 2];
+    let alone = |server: &Server, seed| Setup {
+        seed,
+        ..setup(vec![Node { address: local(server.port), router: None }], false)
+    };
+    let [eu, us, asia] = [first, alone(&single, seeds[1]), alone(&third, seeds[2])].map(|setup| {
+        let others = seeds.into_iter().filter(|seed| *seed != setup.seed).collect();
+        // Without a pause six servers on few cores would send less than their clients write, and never catch up.
+        let setup = Setup { bytes_max: 128 << 10, pause: Duration::from_millis(20), ..setup };
+        Rc::new(Workload::new(setup).beside(others))
+    });
     let tasks = LocalSet::new();
-    let clients = [add_clients(&tasks, &eu, true), add_clients(&tasks, &us, false)];
+    let clients =
+        [add_clients(&tasks, &eu, true), add_clients(&tasks, &us, false), add_clients(&tasks, &asia, false)];
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let result = tasks.block_on(&runtime, async {
-        let (mut in_eu, mut in_us) = (Operator::new(&eu), Operator::new(&us));
+        let [mut in_eu, mut in_us, mut in_asia] = [&eu, &us, &asia].map(|workload| Operator::new(workload));
         in_eu.create_indexes().await?;
         let decided = nodes[0].server.run("FT._LIST");
         tests::eventually("both regions have the indexes", || single.run("FT._LIST") == decided);
@@ -174,17 +178,32 @@ fn two_regions_keep_everything_through_a_cut_a_move_and_hand_overs() {
         in_eu.end_move(&mv).await?;
         us.wait_for_steps(300).await?;
         relays.iter().for_each(Relay::heal);
+        third.client().ok(&format!("REGION JOIN asia 127.0.0.1 {}", single.port));
         in_eu.hand_over_all().await?;
-        eu.wait_for_steps(300).await?;
+        eu.wait_for_steps(100).await?;
         eu.drain().await;
         us.drain().await;
+        let is_filled = || regions::status(&third, "state") == "online" && third.run("FT._LIST") == decided;
+        tests::eventually("the third region is filled", is_filled);
+        [&eu, &us, &asia].into_iter().for_each(|workload| workload.resume());
+        asia.wait_for_steps(150).await?;
+        for workload in [&eu, &us, &asia] {
+            workload.drain().await;
+        }
         in_eu.compare_with_region(&mut in_us).await?;
+        in_us.compare_with_region(&mut in_asia).await?;
+        in_asia.check(None).await;
+        asia.drain().await;
         in_us.check(None).await;
         us.drain().await;
         in_eu.check(None).await;
         Ok::<(), String>(())
     });
     assert!(!clients.iter().flatten().any(|client| client.is_finished()), "{seeds:?}: a client has panicked");
-    assert_eq!((eu.failures(), us.failures(), result), (vec![], vec![], Ok(())), "{seeds:?}");
-    assert!(eu.counts().compared > 0 && us.counts().compared > 0);
+    assert_eq!(
+        ([&eu, &us, &asia].map(|workload| workload.failures()).concat(), result),
+        (vec![], Ok(())),
+        "{seeds:?}"
+    );
+    assert!([eu, us, asia].iter().all(|workload| workload.counts().compared > 0));
 }

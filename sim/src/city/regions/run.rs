@@ -70,7 +70,7 @@ pub fn run(plan: &Plan) -> Report {
     let mut sim = turmoil::Builder::new()
         .rng_seed(plan.seed)
         .epoch(UNIX_EPOCH + Duration::from_secs(1_700_000_000))
-        .simulation_duration(Duration::from_secs(3600))
+        .simulation_duration(Duration::from_secs(2 * 3600))
         .tick_duration(Duration::from_millis(1))
         .min_message_latency(Duration::from_millis(1))
         .max_message_latency(Duration::from_millis(2))
