@@ -105,6 +105,9 @@ impl RegionLedger {
         let all = has_any.then(|| self.records.logged_from(address(key, kind, from))).into_iter().flatten();
         all.map(|(address, item)| Patch { bits: Bits::of_name(address.name).expect("it was checked"), item })
     }
+    fn range(&self, key: &[u8], kind: Kind, bits: Bits) -> Option<Patch<'_>> {
+        Some(Patch { bits, item: self.record(address(key, kind, &bits.name()))? })
+    }
     fn has_ranges(&self, key: &[u8], kind: Kind) -> bool {
         self.records.has_ranges() && self.ranges(key, kind, b"").next().is_some()
     }
@@ -192,10 +195,18 @@ impl Merge<'_> {
     ) {
         let whole = Address::item(key, kind, b"");
         let is_counter = self.write.ledger.record(whole).is_some_and(|item| item.counter.is_some());
+        // Increments and ranges are not merged with each other.
+        let is_mixed = is_counter && (is_added_to || !taken.is_empty());
+        // A lost region has made a range visible that the cut has passed here. Later ones on top of it may be forgotten.
+        let ledger = &*self.write.ledger;
+        let is_late = taken
+            .iter()
+            .filter_map(|bits| ledger.range(key, kind, *bits))
+            .any(|patch| patch.item.version.stamp <= ledger.cut());
         self.show_ranges(key, kind, &taken, is_replaced);
-        // Increments and ranges are not merged with each other: the region that notices writes what it shows.
+        // In both cases the region that notices writes what it shows.
         match self.write.values.kind(key) == Some(kind) {
-            _ if !is_counter || taken.is_empty() && !is_added_to => {}
+            _ if !is_mixed && !is_late => {}
             true => self.write.note_write(whole),
             false => self.write.note_removal(whole, None),
         }
@@ -225,16 +236,15 @@ impl Merge<'_> {
     fn show_ranges(&mut self, key: &[u8], kind: Kind, taken: &[Bits], is_replaced: bool) {
         let (whole, ledger) = (Address::item(key, kind, b""), &*self.write.ledger);
         let time = ledger.record(whole).map(|whole| time_of(&whole)).unwrap_or_default();
-        // What the cut has passed is in every value that arrives.
-        let is_due = |patch: &Patch<'_>| top_of(&patch.item) >= time && top_of(&patch.item) > ledger.cut();
+        let is_visible = |patch: &Patch<'_>| top_of(&patch.item) >= time;
+        // A value that the cut has passed has the ranges that it has passed too. Later ones on top of these may be forgotten.
+        let is_due =
+            |patch: &Patch<'_>| is_visible(patch) && time.max(patch.item.version.stamp) > ledger.cut();
         let mut due: Vec<Patch<'_>> = match is_replaced {
             true => ledger.ranges(key, kind, b"").filter(is_due).collect(),
-            false => {
-                taken.iter().flat_map(|bits| ledger.ranges_at(key, kind, *bits)).filter(is_due).collect()
-            }
+            false => taken.iter().filter_map(|bits| ledger.range(key, kind, *bits)).filter(is_due).collect(),
         };
         due.sort_by_key(|patch| patch.item.version.stamp);
-        due.dedup_by_key(|patch| (patch.bits, patch.item.version.stamp));
         let Some(newest) = due.last().map(|patch| patch.item.version.stamp) else { return };
         let due = Vec::from_iter(due.into_iter().map(|patch| (patch.bits, patch.item.version.stamp)));
         if self.loses_to_other_kind(key, kind, newest) {
@@ -242,8 +252,10 @@ impl Merge<'_> {
         }
         let Write { ledger, values, .. } = &mut self.write;
         for (bits, stamp) in due {
-            for patch in
-                ledger.ranges_at(key, kind, bits).iter().filter(|patch| patch.item.version.stamp >= stamp)
+            for patch in ledger
+                .ranges_at(key, kind, bits)
+                .iter()
+                .filter(|patch| patch.item.version.stamp >= stamp && is_visible(patch))
             {
                 let (shared, start) =
                     (bits.shared_with(patch.bits).expect("it is there"), patch.bits.bytes().start);

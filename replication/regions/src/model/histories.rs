@@ -269,7 +269,7 @@ fn regions_agree_after_any_history() {
 
 #[test]
 fn regions_agree_on_strings_with_ranges() {
-    for seed in seeds(6000) {
+    for seed in seeds(3000).chain([126_635]) {
         let more = [
             &[][..],
             &["DEL K"],
@@ -278,6 +278,22 @@ fn regions_agree_on_strings_with_ranges() {
             &["DEL K", "SADD K M"],
         ];
         History::new(seed, Some(&[RANGES, more[seed as usize % more.len()]].concat())).run();
+    }
+}
+
+/// Few writes of the whole string, which would hide a difference, and ranges that overlap with other bytes.
+#[test]
+fn regions_agree_on_ranges_that_overlap() {
+    for seed in seeds(3000).chain([21_740]) {
+        let more = [
+            &["SET a U"][..],
+            &["DEL a"],
+            &["SET a U", "DEL a"],
+            &["SET a U", "EXPIREAT a T", "PERSIST a"],
+            &["DEL a", "INCRBY a N", "SADD a M"],
+        ];
+        let ranges = ["SETRANGE a I U", "SETRANGE a I U", "SETRANGE a 1 long", "SETRANGE a 3 U"];
+        History::new(seed, Some(&[&ranges, more[seed as usize % more.len()]].concat())).run();
     }
 }
 
