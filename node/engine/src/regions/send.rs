@@ -15,7 +15,8 @@ use storage::{KeyAhead, Keyspace, Ownership, SlotGuard};
 
 /// A slot is locked for so many bytes of records and values, and for one more value.
 const BATCH_BYTES: usize = 64 * 1024;
-/// A batch with late entries of a stream costs its receiver all entries behind them. So batches grow while a stream catches up.
+/// A batch costs its receiver all entries of a stream behind a late one, and all of a document. So batches grow while these catch up.
+const GROWING: [storage::Kind; 2] = [storage::Kind::Stream, storage::Kind::Json];
 const DOUBLINGS_MAX: u32 = 7;
 
 /// How far a connection has come with a slot.
@@ -107,7 +108,7 @@ pub fn write_batch(
     };
     let bytes_max = keyspace.scale().of(BATCH_BYTES) << progress.doublings;
     let has_news = own.ledger.write_batch(&source, &members, cursor, detours, bytes_max, batch);
-    let grows = !batch.is_last() && batch.has_items_of(kind_of(storage::Kind::Stream));
+    let grows = !batch.is_last() && GROWING.into_iter().any(|kind| batch.has_items_of(kind_of(kind)));
     progress.doublings = if grows { DOUBLINGS_MAX.min(progress.doublings + 1) } else { 0 };
     if let Some(key) = source.unreadable.take() {
         return Err(Hindrance::Unreadable(key));

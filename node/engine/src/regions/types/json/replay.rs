@@ -4,12 +4,15 @@ use super::super::Change;
 use super::places::members_of;
 use storage::value::json::{Item, Json};
 
+/// Each command takes a replica time in proportion to the document. Choice: with more, it parses the whole text sooner.
+const COMMANDS_MAX: usize = 64;
+
 /// To be called before the change. False: they are the same.
 pub(super) fn difference(change: &mut Change<'_, '_>, key: &[u8], old: Option<&Json>, new: &Json) -> bool {
     let mut commands = Vec::new();
-    match old {
-        Some(old) => compare(b"$", old.root(), new.root(), &mut commands),
-        None => commands.push((b"$".into(), Some(new.root()))),
+    old.into_iter().for_each(|old| compare(b"$", old.root(), new.root(), &mut commands));
+    if old.is_none() || commands.len() > COMMANDS_MAX {
+        commands = vec![(b"$".into(), Some(new.root()))];
     }
     for (path, value) in commands.iter().filter(|_| change.replays_parts(key)).collect::<Vec<_>>() {
         match value {
