@@ -3,7 +3,10 @@
 import contextlib
 import statistics
 import time
+from collections import defaultdict
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import servers as s
 from copies import sync
@@ -15,6 +18,7 @@ from throughput import KEYS, RANDOM, X64, run_benchmark
 LOADS = [(1, 100_000, 0.95), (16, 1_000_000, 0.75)]
 ALONE = "alone"
 LAG_PROBES = 300
+GET, SET = f"GET key:{{r:{KEYS}}}", f"SET key:{{r:{KEYS}}} {{x:64}}"
 
 
 @contextlib.contextmanager
@@ -42,16 +46,26 @@ def settle(server: s.Server) -> None:
         until(lambda: server.info("region_ledger_unsettled") == "0")
 
 
-def cost(server: s.Server, pipeline: int, operations: int) -> list[float]:
-    """CPU-seconds per million SETs, with all that follows from them, and per million GETs."""
-    costs = []
+def cpu_ns(server: s.Server) -> tuple[int, int]:
+    """Of all threads, and of all but the one for links."""
+    links = (task for task in Path(f"/proc/{server.process.pid}/task").iterdir() if (task / "comm").read_text() == "regions\n")
+    whole = server.cpu_ns()
+    return whole, whole - sum(int((task / "schedstat").read_text().split()[0]) for task in links)
+
+
+def cost(server: s.Server, pipeline: int, operations: int) -> dict[str, float]:
+    """CPU-seconds per million operations, with all that follows from them."""
+    times = [cpu_ns(server)]
     for command in (["SET", RANDOM, X64], ["GET", RANDOM]):
-        before = server.cpu_ns()
         run_benchmark(server, operations, pipeline, command)
         if server.name != ALONE:
             settle(server)
-        costs.append((server.cpu_ns() - before) / operations / 1e3)
-    return costs
+        times.append(cpu_ns(server))
+    return {
+        "SET": (times[1][0] - times[0][0]) / operations / 1e3,
+        "SET and GET": (times[2][0] - times[0][0]) / operations / 2e3,
+        "  without the thread for links": (times[2][1] - times[0][1]) / operations / 2e3,
+    }
 
 
 def costs_of(found: dict[str, str], rounds: int) -> list[Table]:
@@ -73,9 +87,9 @@ def costs_of(found: dict[str, str], rounds: int) -> list[Table]:
         table = Table("Cost", [server.name for server in started], "CPU-seconds of the first server per million operations")
         for pipeline, operations, at_least in LOADS:
             results = [{server.name: cost(server, pipeline, operations) for server in started} for _ in range(rounds)]
-            sets = {name: [result[name][0] for result in results] for name in results[0]}
-            mixed = {name: [statistics.mean(result[name]) for result in results] for name in results[0]}
-            for label, values, at_most in (("SET", sets, None), ("SET and GET", mixed, round(1 / at_least, 2))):
+            for label in results[0][ALONE]:
+                values = {name: [result[name][label] for result in results] for name in results[0]}
+                at_most = round(1 / at_least, 2) if label == "SET and GET" else None
                 ratio = statistics.median(ours / own for ours, own in zip(values[s.OURS], values[ALONE], strict=True))
                 table.ratio(f"{label} P{pipeline}", medians(values), at_most, ratio)
         table.note("the ratio is that of a region to the same server alone; a peer has one replica")
@@ -91,26 +105,47 @@ def lags_ms(first: s.Server, second: s.Server) -> list[float]:
         first.call("SET", "probe", number)
         begun = time.monotonic()
         while second.call("GET", "probe") != str(number):
-            pass
+            time.sleep(0.0001)
         lags.append((time.monotonic() - begun) * 1000)
     return lags
 
 
+def lags_at_half_load_ms(first: s.Server, second: s.Server) -> list[float]:
+    """Beside SETs and GETs at half the rate at which the first takes SETs one at a time."""
+    rate = int(run_benchmark(first, 100_000, 1, ["SET", RANDOM, X64])["rate"] * 1000 / 2)
+    with ThreadPoolExecutor() as pool:
+        load = pool.submit(first.load, "rate", rate, 8, 50, SET, GET)
+        lags = lags_ms(first, second)
+        assert not load.done(), "the probes have outlasted the load"
+        assert not load.result()["errors"]
+    return lags
+
+
+def get_p99_us(server: s.Server) -> float:
+    return float(server.load("rate", 10_000, 1, 10, GET)["p99_us"])
+
+
+def cut(server: s.Server) -> None:
+    """However long a cut is, what is left to send is the last write of each key."""
+    server.call("REGION", "PAUSE", "us")
+    for _ in range(2):
+        server.fill(KEYS, "SET cut:{i} {x:64}")
+
+
 def times_of(path: str, rounds: int) -> list[Table]:
-    results: dict[str, list[float]] = {"p50": [], "p99": [], "cut": [], "bytes": [], "kept": [], "hot": []}
+    results: dict[str, list[float]] = defaultdict(list)
     for _ in range(rounds):
         with pair(s.OURS, path, (None, None)) as (first, second):
-            quantiles = statistics.quantiles(lags_ms(first, second), n=100)
-            results["p50"].append(quantiles[49])
-            results["p99"].append(quantiles[98])
+            for name, measure in (("", lags_ms), ("loaded ", lags_at_half_load_ms)):
+                quantiles = statistics.quantiles(measure(first, second), n=100)
+                results[f"{name}p50"].append(quantiles[49])
+                results[f"{name}p99"].append(quantiles[98])
+            settle(first)
             before = sent_bytes(first)
             run_benchmark(first, 1_000_000, 16, ["INCR", RANDOM], None, 100)
             settle(first)
             results["hot"].append((sent_bytes(first) - before) / 1_000_000)
-            # However long a cut is, what is left to send is the last write of each key.
-            first.call("REGION", "PAUSE", "us")
-            for _ in range(2):
-                first.fill(KEYS, "SET cut:{i} {x:64}")
+            cut(first)
             results["kept"].append(int(first.info("region_ledger_bytes")) / KEYS)
             before, begun = sent_bytes(first), time.monotonic()
             first.call("REGION", "RESUME", "us")
@@ -118,13 +153,21 @@ def times_of(path: str, rounds: int) -> list[Table]:
             results["cut"].append(time.monotonic() - begun)
             results["bytes"].append((sent_bytes(first) - before) / KEYS)
             assert second.call("DBSIZE") == first.call("DBSIZE")
+            cut(first)
+            results["get"].append(get_p99_us(first))
+            first.call("REGION", "RESUME", "us")
+            results["get beside"].append(get_p99_us(first))
     table = Table("Between two regions on one machine", [s.OURS], "medians")
     for key, label, at_most in (
         ("p50", "lag without load, p50, ms", 10),
         ("p99", "lag without load, p99, ms", 50),
+        ("loaded p50", "lag at half load, p50, ms", 10),
+        ("loaded p99", "lag at half load, p99, ms", 50),
         ("cut", "a million changed keys after a cut, s", 10),
         ("kept", "  bytes kept for each meanwhile", None),
         ("bytes", "  bytes sent for each (value: 64)", None),
+        ("get", "  GET p99 during the cut, us", None),
+        ("get beside", "  GET p99 in the second after it, us", None),
         ("hot", "bytes sent for an INCR of 100 counters", None),
     ):
         table.absolute(label, {s.OURS: statistics.median(results[key])}, at_most)
