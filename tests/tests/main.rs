@@ -5,11 +5,14 @@
 #[path = "../src/certificates.rs"]
 mod certificates;
 
+mod addresses;
 mod backup;
 mod busy_replicas;
 mod clients;
 mod cluster_commands;
+mod cluster_secret;
 mod cluster_tool;
+mod containers;
 mod debugger;
 mod durability;
 mod errands;
@@ -42,6 +45,7 @@ mod operators;
 mod order;
 mod own_copies;
 mod persistence;
+mod readiness;
 mod redirects;
 mod regions;
 mod regions_home;
@@ -58,11 +62,15 @@ mod rolling_restart;
 mod router;
 mod search;
 mod search_in_cluster;
+mod seeds;
 mod sentinel;
 mod service;
+mod shared_functions;
+mod shared_users;
 mod sketches;
 mod strangers;
 mod tls;
+mod tls_ports;
 mod upstream;
 mod valkey_words;
 mod vectors;
