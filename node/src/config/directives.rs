@@ -758,7 +758,7 @@ pub static DIRECTIVES: &[Directive] = &[
     ),
     d(
         "cluster-seeds",
-        Text,
+        Words,
         "",
         Any,
         "Names or addresses at which nodes of this cluster are found, each as host or host:port.",

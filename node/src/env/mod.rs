@@ -63,6 +63,10 @@ pub trait Env: Clone + Send + Sync + 'static {
     /// Frees a connection from this thread. None of TLS, which has state of its own.
     fn release(&self, stream: Self::Stream) -> io::Result<Self::Socket>;
     fn connect(&self, host: &str, port: u16) -> impl Future<Output = io::Result<Self::Stream>>;
+    /// All addresses of a host. Without a name service only an address has one.
+    fn resolve(&self, host: &str) -> impl Future<Output = io::Result<Vec<std::net::IpAddr>>> {
+        std::future::ready(host.parse().map(|ip| vec![ip]).map_err(|_| io::ErrorKind::NotFound.into()))
+    }
     /// As [`Env::connect`], from an address of ours; empty: from any.
     fn connect_from(
         &self,
@@ -376,6 +380,10 @@ impl Env for Real {
         let stream = tokio::net::TcpStream::connect(&threads::resolve(host, port).await?[..]).await?;
         stream.set_nodelay(true)?;
         Ok(Stream::Tcp(stream))
+    }
+
+    async fn resolve(&self, host: &str) -> io::Result<Vec<std::net::IpAddr>> {
+        Ok(threads::resolve(host, 0).await?.iter().map(SocketAddr::ip).collect())
     }
 
     async fn connect_from(&self, own: &str, host: &str, port: u16) -> io::Result<Self::Stream> {
