@@ -147,7 +147,7 @@ pub async fn answer<E: Env, B: Body>(
         Route::Live => Page::sentence(StatusCode::OK, "The server runs."),
         Route::Ready => match ready::obstacle(shared) {
             None => Page::sentence(StatusCode::OK, "The server is ready for clients."),
-            Some(why) => Page::sentence(StatusCode::SERVICE_UNAVAILABLE, why),
+            Some(why) => Page::sentence(StatusCode::SERVICE_UNAVAILABLE, &why),
         },
         Route::Metrics => Page::ok("text/plain; version=0.0.4; charset=utf-8", metrics::text(shared)),
         Route::Site => Page::site(),

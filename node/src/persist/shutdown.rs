@@ -324,7 +324,8 @@ impl<E: Env> Persist<E> {
         waiting.await.is_some()
     }
 
-    /// The leader of the voters names its successor, so that the next hand-over need not wait for an election.
+    /// Tells the others that this process ends. The leader of the voters names its successor, so that the next hand-over need not wait
+    /// for an election.
     async fn resign(&mut self, asked: &mut Asked<E::Socket>) {
         /// For the control loop to answer, and for its messages to leave.
         const PATIENCE: Duration = Duration::from_millis(200);
@@ -336,8 +337,8 @@ impl<E: Env> Persist<E> {
         self.shared.control.ask(gossip::Command::Resign, Box::new(move |result| drop(done.send(result))));
         if let Ok(Ok(Ok(_))) = tokio::time::timeout(PATIENCE, answer).await {
             tracing::info!("Another voter leads from now on.");
-            self.hear(asked, SENDING).await;
         }
+        self.hear(asked, SENDING).await;
     }
 
     /// Releases that know no log of the topology read the file alone.
