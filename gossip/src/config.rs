@@ -2,6 +2,7 @@
 
 use crate::care::Heal;
 use crate::topology::{Address, Topology};
+use crate::wire::envelope::Shape;
 use proto::{NodeId, StoreId};
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,6 +47,8 @@ pub struct Config {
     pub has_guests: bool,
     /// What tells a node of the cluster from a stranger (A14): hashes of passwords.
     pub passwords: Vec<Vec<u8>>,
+    /// What a node with `cluster-seeds` asks for (G3); `None`: it has no seeds.
+    pub shape: Option<Shape>,
     /// First topology of a node that has no record; a chain of its own when absent.
     pub initial: Option<Arc<Topology>>,
     /// Puts a known bug back. For the simulator's tests of itself; never set in a node.
@@ -72,6 +75,7 @@ impl Default for Config {
             is_spare: false,
             has_guests: false,
             passwords: Vec::new(),
+            shape: None,
             initial: None,
             mutation: None,
         }
@@ -135,6 +139,30 @@ pub enum Mutation {
     V6,
     /// Care acts however many nodes are ill.
     V7,
+    /// Packets go only to the address that was decided.
+    H1,
+    /// A packet counts for whoever gets it.
+    H2,
+    /// Nobody passes on where it has heard a member.
+    H3,
+    /// A process at another address is accepted at once.
+    H4,
+    /// A process at another address ends the lease of the one before.
+    H5,
+    /// A twin goes on trying.
+    H6,
+    /// A node with an older folder goes on as it is.
+    H7,
+    /// A node is ready as soon as it runs.
+    H8,
+    /// Empty nodes pass over a cluster at their seeds.
+    G1,
+    /// A cluster forms although a seed has not answered.
+    G3,
+    /// No new node takes the place of a lost one.
+    G5,
+    /// No shard is added.
+    G6,
 }
 
 impl Mutation {
@@ -165,6 +193,18 @@ impl Mutation {
         Mutation::V5,
         Mutation::V6,
         Mutation::V7,
+        Mutation::H1,
+        Mutation::H2,
+        Mutation::H3,
+        Mutation::H4,
+        Mutation::H5,
+        Mutation::H6,
+        Mutation::H7,
+        Mutation::H8,
+        Mutation::G1,
+        Mutation::G3,
+        Mutation::G5,
+        Mutation::G6,
     ];
 }
 

@@ -6,13 +6,16 @@ use crate::admin::{Command, Meets, Submissions};
 use crate::care::Vitals;
 use crate::config::{Config, DataClass, Mutation, Times};
 use crate::effect::{Effect, Event, Peer};
-use crate::marks::Marks;
+use crate::hosts::Hosts;
+use crate::marks::{Mark, Marks};
 use crate::membership::{Mail, Membership};
 use crate::promises::Promises;
 use crate::quorum::{Ack, Draining, Role, Spread, Tenure, Vote};
 use crate::record::Record;
 use crate::rng::Rng;
-use crate::topology::{Address, Ballot, ClusterId, Member, PROMISE_SETTING, Primary, Topology};
+use crate::seeds::Seeds;
+use crate::topology::{Address, Ballot, ClusterId, Member, PROMISE_SETTING, Primary, Topology, Voter};
+use crate::wire::envelope::Envelope;
 use crate::wire::v3::Position;
 use crate::wire::{Message, Packet};
 use proto::{Boot, Epoch, Generation, Mono, NodeId, Now, Offset, ShardId, SlotRange, StoreId};
@@ -41,6 +44,8 @@ pub struct Core {
     pub(crate) membership: Membership,
     pub(crate) submissions: Submissions,
     pub(crate) meets: Meets,
+    pub(crate) hosts: Hosts,
+    pub(crate) seeds: Seeds,
     pub(crate) position: Position,
     /// Until when our copy is known to have followed its primary in this life of the process (D19).
     pub(crate) followed: Option<Mono>,
@@ -96,6 +101,8 @@ impl Core {
             membership,
             submissions: Submissions::new(record.boot),
             meets: Meets::default(),
+            hosts: Hosts::new(Rng::new(!start.seed).draw(), now.mono),
+            seeds: Seeds::default(),
             position,
             followed: None,
             void_term: None,
@@ -137,17 +144,18 @@ impl Core {
     }
 
     /// Voters learn the new boot at once, so that they need not wait for the old one's lease (W10).
-    fn say_hello(&mut self, out: &mut Vec<Effect>) {
+    pub(crate) fn say_hello(&self, out: &mut Vec<Effect>) {
         for voter in self.record.topology.voters.clone() {
             if voter.node != self.record.node {
-                let news =
-                    crate::wire::v3::News { incarnation: self.record.boot.0 << 32, ..Default::default() };
-                self.send(voter.node, Message::Ping { seq: 0, news }, out);
+                self.ping(voter.node, 0, out);
             }
         }
     }
 
     pub fn step(&mut self, now: Now, event: Event, out: &mut Vec<Effect>) {
+        if self.is_halted() {
+            return self.step_halted(now, event, out);
+        }
         match event {
             Event::Tick => {}
             Event::Packet { from_ip, packet } => self.on_packet(now, from_ip, packet, out),
@@ -165,8 +173,12 @@ impl Core {
             Event::Drained { to, generation } => self.on_drained(now, to, generation, out),
             Event::DrainFailed => self.on_drain_failed(out),
             Event::Stand => self.stand(now, out),
+            Event::Lookup(lookup) => self.seeds.lookup = lookup,
+            Event::Ending => self.on_ending(out),
         }
-        self.tick(now, out);
+        if !self.is_halted() {
+            self.tick(now, out);
+        }
         self.assert_invariants();
     }
 
@@ -175,6 +187,8 @@ impl Core {
         self.tick_vote(now, out);
         self.tick_role(now, out);
         self.tick_submissions(now, out);
+        self.tick_hosts(now, out);
+        self.tick_seeds(now, out);
         self.tick_meets(now, out);
         self.tick_self_check(now, out);
         self.tick_vitals(now, out);
@@ -188,6 +202,9 @@ impl Core {
 
     /// When [`Event::Tick`] is due at the latest; it may lie in the past.
     pub fn next_deadline(&self) -> Mono {
+        if self.is_halted() {
+            return self.next_self_check;
+        }
         let mut due = self.membership.next_deadline(&self.times).min(self.next_self_check);
         due = due.min(self.vote_deadline()).min(self.role_deadline());
         // Without a leader there is nobody to tell.
@@ -201,15 +218,35 @@ impl Core {
 
     fn on_packet(&mut self, now: Now, from_ip: Option<String>, packet: Box<Packet>, out: &mut Vec<Effect>) {
         let is_own = packet.from == self.record.node;
-        if is_own && (packet.boot, packet.store) != (self.record.boot, self.record.store) {
+        let run = packet.envelope.as_ref().map_or(self.hosts.run, |envelope| envelope.run);
+        if is_own && (packet.boot, packet.store, run) != (self.record.boot, self.record.store, self.hosts.run)
+        {
             return;
         }
+        if self.is_gathering() {
+            self.note_greeting(now.mono, from_ip.as_deref(), &packet);
+        }
         if packet.cluster != self.record.cluster() {
+            self.follow_voter_out(now, &packet, out);
             self.on_stranger(now, from_ip, *packet, out);
             return;
         }
         let from = packet.from;
         let is_member = self.record.topology.member(from).is_some();
+        if is_member && !is_own {
+            self.learn_address(now, &packet);
+            if !self.admit(now.mono, from_ip.as_deref(), &packet) {
+                return;
+            }
+            self.heed_verdict(now, &packet, out);
+            if self.is_halted() {
+                return;
+            }
+        }
+        if packet.addressee().is_some_and(|to| to.node != self.record.node) && !self.mutated(Mutation::H2) {
+            // H2: for the node that had our address before.
+            return self.marks.hit(Mark::H2Misdelivered);
+        }
         if is_member {
             if self.promises.hear(from, packet.store, packet.boot) {
                 self.vote.mask_dirty = true;
@@ -233,7 +270,7 @@ impl Core {
         let Packet { from, boot, store, ver, lineage, speaks, .. } = *packet;
         // What belongs to an instance is judged at the same version only (A5).
         let is_same = (lineage, ver) == self.record.topology.order();
-        let voter = crate::topology::Voter { node: from, store };
+        let voter = Voter { node: from, store };
         let process = Primary { node: from, boot, store };
         let mut mail = Mail::new();
         match packet.message {
@@ -297,7 +334,11 @@ impl Core {
 
     // --- what all parts use ---
 
+    /// For whoever listens where it is sent.
     pub(crate) fn packet(&self, message: Message) -> Box<Packet> {
+        self.packet_in(self.envelope(None), message)
+    }
+    pub(crate) fn packet_in(&self, envelope: Envelope, message: Message) -> Box<Packet> {
         let (lineage, ver) = self.record.topology.order();
         Box::new(Packet {
             cluster: self.record.cluster(),
@@ -308,10 +349,12 @@ impl Core {
             ver,
             speaks: 3,
             message,
+            envelope: Some(envelope),
         })
     }
     pub(crate) fn send(&self, to: NodeId, message: Message, out: &mut Vec<Effect>) {
-        out.push(Effect::Send { to: Peer::Node(to), packet: self.packet(message) });
+        let packet = self.packet_in(self.envelope(Some(self.addressee(to))), message);
+        out.push(Effect::Send { to: Peer::Node(to), packet });
     }
     pub(crate) fn post(&self, mail: Mail, out: &mut Vec<Effect>) {
         mail.into_iter().for_each(|(to, message)| self.send(to, message, out));
@@ -500,14 +543,19 @@ impl Core {
     /// without any one of them.
     pub fn can_fail_over(&self) -> bool {
         let topo = &self.record.topology;
-        let answering = topo.voters.iter().filter(|v| self.membership.is_online(v.node)).count();
+        let answering = topo.voters.iter().filter(|v| self.can_vote(v)).count();
         topo.voters.len() >= 3 && answering > topo.majority().saturating_sub(1) && answering >= 2
     }
     /// Whether a majority of the voters is known to answer.
     pub fn has_quorum(&self) -> bool {
         let topo = &self.record.topology;
-        let answering = topo.voters.iter().filter(|v| self.membership.is_online(v.node)).count();
+        let answering = topo.voters.iter().filter(|v| self.can_vote(v)).count();
         answering >= topo.majority()
+    }
+    /// Whether a voter answers, and with the store that has the vote (A8).
+    pub(crate) fn can_vote(&self, voter: &Voter) -> bool {
+        self.membership.is_online(voter.node)
+            && self.promises.seen(voter.node).is_none_or(|(store, _)| store == voter.store)
     }
     pub fn position(&self) -> Position {
         self.position

@@ -35,16 +35,18 @@ pub enum Event {
     DrainFailed,
     /// Stand for leadership at once. Harmless at any time, and how the simulator makes duels.
     Stand,
+    /// What names resolve to now. To be said again and again while [`crate::Core::is_searching`].
+    Lookup(crate::Lookup),
+    /// The process is about to end (H4).
+    Ending,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Peer {
+    /// [`Packet::addressee`] says where a member is.
     Node(NodeId),
     /// A node whose name is not known yet.
-    Address {
-        ip: String,
-        bus_port: u16,
-    },
+    Address { ip: String, bus_port: u16 },
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -68,6 +70,8 @@ pub enum Effect {
     },
     /// To be told to operators at all nodes: what was seen, what is done about it, and by which rule.
     Tell(String),
+    /// To be told to the operator at this node alone.
+    Log(String),
     Answer {
         token: u64,
         result: Result<Outcome, Refusal>,

@@ -59,6 +59,24 @@ marks! {
     PlannedFailover,
     Failover,
     VotersChanged,
+    /// A packet for another node was dropped.
+    H2Misdelivered,
+    /// A process at another address was accepted for a member.
+    H4Moved,
+    /// A twin has stopped taking part.
+    H6Halted,
+    /// A node has learned that its folder is an older one.
+    H7Outdated,
+    /// A node has left a cluster without slots.
+    G2Left,
+    /// A cluster was to form.
+    G3Formed,
+    /// A node was to take another's place, or to lose its own.
+    G5Mended,
+    /// A shard was to be added.
+    G6Grown,
+    /// A new shard was to get slots.
+    G7Filled,
 }
 
 /// How often each mark was passed.

@@ -15,6 +15,8 @@ pub struct Promises {
     released: BTreeMap<Primary, Epoch>,
     blanket_until: Mono,
     seen: BTreeMap<NodeId, (StoreId, Boot)>,
+    /// The start number with which each node has last come from another address (H5).
+    moved: BTreeMap<NodeId, Boot>,
     condemned: Option<Condemned>,
 }
 
@@ -32,6 +34,11 @@ impl Promises {
             Some((s, b)) if *s == store && *b >= boot => false,
             _ => self.seen.insert(node, (store, boot)).is_some(),
         }
+    }
+    /// H5: this process speaks for its node from now on, but those before it may still run.
+    pub fn hear_elsewhere(&mut self, process: Primary) {
+        self.seen.insert(process.node, (process.store, process.boot));
+        self.moved.insert(process.node, process.boot);
     }
     pub fn seen(&self, node: NodeId) -> Option<(StoreId, Boot)> {
         self.seen.get(&node).copied()
@@ -77,7 +84,7 @@ impl Promises {
     pub fn is_released(&self, primary: Primary, tenure: Epoch) -> bool {
         self.released.get(&primary) == Some(&tenure)
     }
-    /// W10: a later life of the same store has spoken, so the process is dead.
+    /// W10: a later life of the same store has spoken, so the process counts no more.
     pub fn is_dead(&self, primary: Primary) -> bool {
         self.seen.get(&primary.node).is_some_and(|(s, b)| *s == primary.store && *b > primary.boot)
     }
@@ -85,7 +92,11 @@ impl Promises {
     /// When this shard's primary may be replaced as far as this voter is concerned; `now` or earlier: at once.
     pub fn free_at(&self, shard: &Shard) -> Mono {
         let is_nobody = shard.primary.boot == Primary::NOBODY;
-        if is_nobody || self.is_dead(shard.primary) || self.is_released(shard.primary, shard.epoch) {
+        let may_run = self.moved.get(&shard.primary.node).is_some_and(|boot| shard.primary.boot < *boot);
+        if is_nobody
+            || self.is_dead(shard.primary) && !may_run
+            || self.is_released(shard.primary, shard.epoch)
+        {
             return Mono(0);
         }
         self.until.get(&shard.primary).copied().unwrap_or_default().max(self.blanket_until)

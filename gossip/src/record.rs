@@ -179,13 +179,16 @@ impl Record {
 }
 
 /// A mark, the length of an archive (4), and the archive.
-fn section(mark: &[u8; 12], archive: &[u8]) -> Vec<u8> {
+pub(crate) fn section(mark: &[u8; 12], archive: &[u8]) -> Vec<u8> {
     let len = u32::try_from(archive.len()).expect("a topology is bounded");
     [&mark[..], &len.to_le_bytes(), archive].concat()
 }
 
 /// The archive of a section, if one begins here, and what follows it.
-fn take_section<'a>(mark: &[u8; 12], bytes: &'a [u8]) -> Result<(Option<&'a [u8]>, &'a [u8]), RecordError> {
+pub(crate) fn take_section<'a>(
+    mark: &[u8; 12],
+    bytes: &'a [u8],
+) -> Result<(Option<&'a [u8]>, &'a [u8]), RecordError> {
     let Some(rest) = bytes.strip_prefix(mark) else { return Ok((None, bytes)) };
     let (len, rest) = rest.split_first_chunk::<4>().ok_or(RecordError::Malformed)?;
     let (archive, rest) =

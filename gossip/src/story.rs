@@ -121,7 +121,7 @@ impl World {
                     let id = self.nodes[to].config.id.unwrap();
                     self.step(i, Event::Drained { to: id, generation });
                 }
-                Effect::Tell(line) => self.tells.push(line),
+                Effect::Tell(line) | Effect::Log(line) => self.tells.push(line),
                 Effect::Adopted(_) | Effect::Publish => {}
             }
         }

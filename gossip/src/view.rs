@@ -65,7 +65,7 @@ fn node(core: &Core, member: &Member) -> NodeView {
 fn is_ok(core: &Core, view: &ClusterView, now: Mono) -> bool {
     let topo = core.topology();
     // A shard that waits for a node is not served, however healthy its nodes are.
-    if topo.seal.is_some() || core.waits(now).iter().any(|w| topo.has_slots(w.shard)) {
+    if core.is_halted() || topo.seal.is_some() || core.waits(now).iter().any(|w| topo.has_slots(w.shard)) {
         return false;
     }
     let wants_all = topo.setting("cluster-require-full-coverage") != Some("no");

@@ -45,6 +45,10 @@ impl Meets {
         let open = self.open.iter().map(|m| m.next_try.min(m.deadline));
         open.chain(self.next_ask).min().unwrap_or(Mono(u64::MAX))
     }
+    /// Whether a client's MEET has this node join.
+    pub fn is_joining(&self) -> bool {
+        self.open.iter().any(|meet| meet.is_joining)
+    }
     pub fn clear(&mut self) -> Vec<u64> {
         self.next_ask = None;
         std::mem::take(&mut self.open).into_iter().map(|m| m.token).collect()
@@ -198,7 +202,11 @@ impl Core {
                 self.send_to(peer(&address), reply, out);
             }
             Message::HelloAck { nonce, address, seen_ip, members } => {
-                self.learn_own_ip(seen_ip);
+                // A member learns its address by H1, and nobody from a seed that is the node itself.
+                let is_new = self.record.topology.members.len() == 1 && from != self.record.node;
+                if is_new || !crate::seeds::is_greeting(nonce) {
+                    self.learn_own_ip(seen_ip);
+                }
                 // Releases before version 3 join alone.
                 let members = if speaks >= 3 || members == 1 { Some(members) } else { None };
                 self.on_hello_ack(now, from, nonce, seen_at(address, from_ip), members, out);
@@ -251,7 +259,7 @@ impl Core {
     }
 
     /// Step 1: decided in our own chain, durable, and only then asked.
-    fn seal_for(&mut self, now: Now, ip: String, bus_port: u16, out: &mut Vec<Effect>) {
+    pub(crate) fn seal_for(&mut self, now: Now, ip: String, bus_port: u16, out: &mut Vec<Effect>) {
         let topo = &self.record.topology;
         if topo.seal.is_some() || ip.is_empty() {
             return;
@@ -288,6 +296,9 @@ impl Core {
                 ..entry.clone()
             },
         };
+        // G1: the seed that was asked first may be gone.
+        let seed = self.cluster_to_join().filter(|_| part.is_none() && !self.meets.is_joining());
+        let (ip, bus_port) = seed.map_or((seal.ip.clone(), seal.bus_port), |seed| (seed.ip, seed.port));
         let join = Join {
             member,
             part,
@@ -296,9 +307,9 @@ impl Core {
             shard: crate::topology::Shard { primary: self.me(), ..shard.clone() },
             slots: topo.slots_of(shard.id),
             ver: topo.ver,
-            seen_ip: seal.ip.clone(),
+            seen_ip: ip.clone(),
         };
-        let to = Peer::Address { ip: seal.ip.clone(), bus_port: seal.bus_port };
+        let to = Peer::Address { ip, bus_port };
         self.send_to(to, Message::JoinAsk { join: Box::new(join) }, out);
     }
 
@@ -412,7 +423,7 @@ impl Core {
         }
     }
 
-    fn send_to(&self, to: Peer, message: Message, out: &mut Vec<Effect>) {
+    pub(crate) fn send_to(&self, to: Peer, message: Message, out: &mut Vec<Effect>) {
         out.push(Effect::Send { to, packet: self.packet(message) });
     }
 }

@@ -3,12 +3,14 @@
 use super::{Outcome, Refusal, Request};
 use crate::core::{Core, fresh_chain};
 use crate::effect::Effect;
+use crate::hosts::Hosts;
 use crate::membership::Membership;
 use crate::promises::Promises;
 use crate::quorum::{Role, Spread, Vote};
+use crate::seeds::REPLACED_SETTING;
 use crate::topology::{Ballot, REMOVED_SETTING};
 use crate::wire::Message;
-use proto::{Boot, Epoch, Generation, NodeId, Now, StoreId};
+use proto::{Boot, Generation, NodeId, Now, StoreId};
 use std::sync::Arc;
 
 impl Core {
@@ -43,8 +45,13 @@ impl Core {
 
     /// Our cluster has decided that we are no part of it.
     pub(crate) fn on_removed(&mut self, now: Now, out: &mut Vec<Effect>) {
-        let ver = self.record.topology.ver;
-        self.begin_anew(now, false, Some(ver), out);
+        let (topo, me) = (&self.record.topology, self.record.node);
+        // G5: a node that was replaced while it was away joins again. One that an operator has removed does not.
+        let setting = match self.config.shape.is_some() && topo.replaced().any(|node| node == me) {
+            true => (REPLACED_SETTING, me.to_string()),
+            false => (REMOVED_SETTING, topo.ver.to_string()),
+        };
+        self.begin_anew(now, false, Some(setting), out);
     }
 
     /// A node that no other answers may have been removed while it was away. Who has removed it does not know where it is:
@@ -63,12 +70,23 @@ impl Core {
         }
     }
 
-    /// A chain of its own. The store's name changes: what this store promised to the old chain is forgotten (A8).
-    fn begin_anew(&mut self, now: Now, is_hard: bool, removed_at: Option<Epoch>, out: &mut Vec<Effect>) {
+    /// Ends all that clients wait for.
+    pub(crate) fn refuse_all(&mut self, refusal: Refusal, out: &mut Vec<Effect>) {
         for token in self.submissions.clear().into_iter().chain(self.meets.clear()) {
-            out.push(Effect::Answer { token, result: Err(Refusal::WasReset) });
+            out.push(Effect::Answer { token, result: Err(refusal.clone()) });
         }
         self.end_draining(out);
+    }
+
+    /// A chain of its own. The store's name changes: what this store promised to the old chain is forgotten (A8).
+    pub(crate) fn begin_anew(
+        &mut self,
+        now: Now,
+        is_hard: bool,
+        setting: Option<(&str, String)>,
+        out: &mut Vec<Effect>,
+    ) {
+        self.refuse_all(Refusal::WasReset, out);
         if is_hard {
             self.record.node = NodeId(self.rng.id());
         }
@@ -80,9 +98,8 @@ impl Core {
         let names = (self.record.node, self.record.store);
         let (boot, generation) = (self.record.boot, self.record.generation);
         let mut topology = fresh_chain(&self.config, &self.address, names, boot, generation, &mut self.rng);
-        if let Some(ver) = removed_at {
-            topology.settings.push((REMOVED_SETTING.into(), ver.to_string()));
-            topology.settings.sort();
+        if let Some((name, value)) = setting {
+            topology.set(name, Some(value));
         }
         self.hash = topology.hash();
         self.record.topology = Arc::new(topology);
@@ -95,6 +112,7 @@ impl Core {
 
     /// Forgets everything volatile that belonged to another chain, and takes up this one.
     pub(crate) fn start_over(&mut self, now: Now, out: &mut Vec<Effect>) {
+        self.hosts = Hosts::new(self.hosts.run, now.mono);
         self.spread = Spread::default();
         self.promises = Promises::default();
         self.promises.hear(self.record.node, self.record.store, self.record.boot);

@@ -49,9 +49,7 @@ pub(crate) fn replicate(topo: &Topology, node: NodeId, target: NodeId, ctx: &Con
             return Err(Refusal::LastCopy);
         }
     }
-    let own = topo.zone_of(node);
-    let is_beside = !own.is_empty() && topo.zone_of(target) == own;
-    if ctx.is_placement_strict && is_beside && topo.has_other_zone(own) {
+    if ctx.is_placement_strict && topo.is_needlessly_beside(node, target) {
         return Err(Refusal::SameZone);
     }
     let to = to.id;

@@ -3,6 +3,7 @@
 //!
 //! Invariant: it reads the functions that decide, so that it cannot say otherwise than they do.
 
+mod hosts;
 mod loss;
 mod shards;
 mod unserved;
@@ -89,7 +90,10 @@ impl Core {
 
     /// What the leader has said, with what this node alone knows.
     pub fn explain_more(&self, now: Now, found: Vec<Finding>) -> Vec<Finding> {
-        self.report(now, found, |report| report.own_shard())
+        self.report(now, found, |report| {
+            report.own_process();
+            report.own_shard();
+        })
     }
 
     fn report(&self, now: Now, found: Vec<Finding>, add: impl FnOnce(&mut Report)) -> Vec<Finding> {
@@ -109,6 +113,7 @@ impl Report<'_> {
     fn answer(&mut self, question: &Question) {
         match question {
             Question::All => {
+                self.hosts();
                 self.voters();
                 self.members();
                 self.shards();

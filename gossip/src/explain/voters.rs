@@ -18,8 +18,7 @@ impl Report<'_> {
             return;
         }
         let (count, needed) = (topo.voters.len(), topo.majority());
-        let silent: Vec<NodeId> =
-            topo.voters.iter().map(|v| v.node).filter(|v| !core.membership().is_online(*v)).collect();
+        let silent: Vec<NodeId> = topo.voters.iter().filter(|v| !core.can_vote(v)).map(|v| v.node).collect();
         let answering = count - silent.len();
         if answering < needed {
             let text = format!(

@@ -306,7 +306,9 @@ impl Core {
             match verdict {
                 Ok(Change::Next(value, outcome)) => {
                     pending.outcome = outcome;
-                    self.ask_to_step_aside(&topo, &value, &pending.request, out);
+                    if matches!(pending.request, Request::Forget { .. } | Request::Replicate { .. }) {
+                        self.ask_to_step_aside(&topo, &value, out);
+                    }
                     self.propose(now, Arc::new(*value), vec![pending], out);
                     return true;
                 }
@@ -334,11 +336,9 @@ impl Core {
     }
 
     /// A forgotten primary without slots gives its lease back, so that no node waits for it.
-    fn ask_to_step_aside(&self, topo: &Topology, next: &Topology, request: &Request, out: &mut Vec<Effect>) {
-        if matches!(request, Request::Forget { .. } | Request::Replicate { .. }) {
-            for shard in topo.replaced_by(next) {
-                self.send(shard.primary.node, Message::StepAside { tenure: shard.epoch }, out);
-            }
+    pub(crate) fn ask_to_step_aside(&self, topo: &Topology, next: &Topology, out: &mut Vec<Effect>) {
+        for shard in topo.replaced_by(next) {
+            self.send(shard.primary.node, Message::StepAside { tenure: shard.epoch }, out);
         }
     }
 

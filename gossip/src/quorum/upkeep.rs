@@ -101,6 +101,10 @@ impl Core {
         if self.leave_out_news(now, &topo, ballot, out) || self.make_guests_members(now, &topo, ballot, out) {
             return;
         }
+        // G2: nodes that gather keep their one voter.
+        if self.give_roles(now, &topo, ballot, out) || self.is_gathering() {
+            return;
+        }
         self.migrate_replica(now, &topo, out);
         let Role::Leader(leader) = &mut self.role else { return };
         let is_settled = now.mono >= leader.members_changed + period;

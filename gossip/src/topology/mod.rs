@@ -356,6 +356,11 @@ impl Topology {
     pub fn has_other_zone(&self, zone: &str) -> bool {
         self.zones().iter().any(|other| *other != zone)
     }
+    /// P3: both stand in one zone, and there is another.
+    pub(crate) fn is_needlessly_beside(&self, node: NodeId, primary: NodeId) -> bool {
+        let own = self.zone_of(node);
+        !own.is_empty() && self.zone_of(primary) == own && self.has_other_zone(own)
+    }
     /// The highest join of `node` that is void.
     pub fn departed_join(&self, node: NodeId) -> Option<u64> {
         self.departed.iter().find(|d| d.node == node).map(|d| d.join)

@@ -2,6 +2,7 @@
 //!
 //! Invariant: bytes that were not made by a holder of the cluster's secret never reach a core.
 
+pub mod envelope;
 mod frame;
 pub mod v2;
 pub mod v3;

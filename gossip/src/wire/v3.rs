@@ -3,6 +3,7 @@
 //! Invariant: the layout of these types, and of the topology's, is frozen with this version; a test holds its bytes.
 //! A change makes a `v4` beside it, and leaves what has changed here as `v2` has it for the version before.
 
+use super::envelope::{Addressee, Envelope};
 use crate::admin::{Outcome, Refusal, Request};
 use crate::topology::{Address, Ballot, ClusterId, Delta, Member, Shard, Topology};
 use proto::{Boot, Epoch, Generation, Mono, NodeId, Offset, ShardId, SlotRange, StoreId};
@@ -20,6 +21,9 @@ pub struct Packet {
     /// The highest wire version that the sender reads.
     pub speaks: u8,
     pub message: Message,
+    /// It travels in front of the archive. `None` from earlier releases.
+    #[rkyv(with = rkyv::with::Skip)]
+    pub envelope: Option<Envelope>,
 }
 
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
@@ -249,12 +253,17 @@ pub struct Join {
 
 impl Packet {
     pub fn to_bytes(&self) -> Vec<u8> {
-        rkyv::to_bytes::<rkyv::rancor::Error>(self).expect("a packet can be archived").into_vec()
+        let archive = rkyv::to_bytes::<rkyv::rancor::Error>(self).expect("a packet can be archived");
+        [&Envelope::encode(self.envelope.as_ref()), &archive[..]].concat()
+    }
+    /// For whom it is, and where it is sent. `None`: the sender does not say.
+    pub fn addressee(&self) -> Option<&Addressee> {
+        self.envelope.as_ref()?.to.as_ref()
     }
     /// `None` for bytes that are no packet, or one that breaks a topology's rules.
     pub fn from_bytes(bytes: &[u8]) -> Option<Packet> {
         let packet = rkyv::from_bytes::<Packet, rkyv::rancor::Error>(bytes).ok()?;
-        packet.message.is_sound().then_some(packet)
+        packet.message.is_sound().then_some(Packet { envelope: Envelope::decode(bytes)?, ..packet })
     }
 }
 
@@ -303,6 +312,7 @@ mod tests {
             ver: Epoch(1),
             speaks: 3,
             message,
+            envelope: None,
         }
     }
 
@@ -349,6 +359,21 @@ mod tests {
     fn packets_round_trip() {
         for packet in samples().into_iter().chain(news()) {
             assert_eq!(Packet::from_bytes(&packet.to_bytes()), Some(packet));
+        }
+    }
+
+    #[test]
+    fn an_envelope_travels_in_both_versions_and_earlier_releases_pass_over_it() {
+        for bare in samples() {
+            let packet = Packet { envelope: Some(crate::wire::envelope::tests::envelope()), ..bare.clone() };
+            let (new, old) = (packet.to_bytes(), v2::Packet::of(packet.clone()).unwrap().to_bytes());
+            assert_eq!(Packet::from_bytes(&new), Some(packet.clone()));
+            assert_eq!(v2::Packet::read(&old), Some(packet));
+            assert_eq!(
+                rkyv::from_bytes::<v2::Packet, rkyv::rancor::Error>(&old).ok(),
+                v2::Packet::of(bare.clone())
+            );
+            assert_eq!(rkyv::from_bytes::<Packet, rkyv::rancor::Error>(&new).ok(), Some(bare));
         }
     }
 

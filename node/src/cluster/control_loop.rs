@@ -1,6 +1,8 @@
 //! The loop itself. It waits for the disk when it saves its record, which is rare: leases are not saved.
 
 use super::bus::{Bus, Inbound};
+use super::lookup::Resolver;
+use super::readiness::Readiness;
 use super::record_files::RecordFiles;
 use super::recovery::{cluster_file, lock, read_record, recovered, stream_file};
 use super::roles::Roles;
@@ -68,8 +70,8 @@ struct Driver<E: Env> {
     status_at: Mono,
     /// As the core was told.
     followed: Option<Mono>,
-    /// Where nodes were heard from last, for those whose address is not in the topology yet.
-    heard: BTreeMap<NodeId, String>,
+    resolver: Resolver,
+    readiness: Readiness,
     /// Where nodes are that are no members, as they were or as they say: those that were removed must hear of it.
     strangers: BTreeMap<NodeId, (String, u16)>,
     /// The highest wire version that each node reads.
@@ -137,7 +139,8 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>, inbox: ControlInbox) -> Result<
         roles,
         status_at: Mono(0),
         followed: None,
-        heard: BTreeMap::new(),
+        resolver: Resolver::default(),
+        readiness: Readiness::default(),
         strangers: BTreeMap::new(),
         speaks: BTreeMap::new(),
         settings,
@@ -181,6 +184,10 @@ fn core_config(settings: &NodeSettings) -> Config {
         has_role_balance: settings.has_role_balance,
         is_placement_strict: settings.is_placement_strict,
         is_across_regions: settings.is_across_regions,
+        shape: (!settings.cluster_seeds.trim().is_empty()).then_some(gossip::Shape {
+            shards: settings.cluster_shards as u16,
+            replicas: settings.cluster_replicas as u8,
+        }),
         ..Config::default()
     }
 }
@@ -235,6 +242,9 @@ impl<E: Env> Driver<E> {
             }
             self.look_at_settings(&mut effects);
             self.say_position(&mut effects);
+            if let Some(lookup) = self.resolver.look(&shared, &self.core) {
+                self.step(Event::Lookup(lookup), &mut effects);
+            }
             if let Some(vitals) = self.vitals.look(&shared, self.shared.env.now().mono) {
                 self.step(Event::Vitals(vitals), &mut effects);
             }
@@ -296,6 +306,9 @@ impl<E: Env> Driver<E> {
                 if self.pending.len() >= PENDING_MAX {
                     return answer(Err(Refusal::Busy));
                 }
+                if command == gossip::Command::Resign {
+                    self.step(Event::Ending, effects);
+                }
                 let token = self.next_token;
                 self.next_token += 1;
                 self.pending.insert(token, answer);
@@ -307,7 +320,6 @@ impl<E: Env> Driver<E> {
     fn on_inbound(&mut self, inbound: Inbound, effects: &mut Vec<Effect>) {
         match inbound {
             Inbound::Packet { from_ip, packet } => {
-                self.heard.insert(packet.from, from_ip.clone());
                 self.speaks.insert(packet.from, packet.speaks);
                 if let gossip::Message::Hello { address, .. } = &packet.message {
                     let ip = if address.ip.is_empty() { &from_ip } else { &address.ip };
@@ -322,6 +334,9 @@ impl<E: Env> Driver<E> {
 
     /// Sends data to the other nodes, or to those of our shard: what it is, then its parts with their lengths.
     fn spread(&self, kind: u8, parts: &[&[u8]], is_wide: bool) {
+        if self.core.is_halted() {
+            return;
+        }
         let mut body = vec![kind];
         for part in parts {
             body.extend_from_slice(&(part.len() as u32).to_le_bytes());
@@ -335,8 +350,10 @@ impl<E: Env> Driver<E> {
         let topo = self.core.topology().clone();
         let shard = topo.shard_of(self.core.id()).map(|s| s.id);
         for member in topo.members.iter().filter(|m| m.id != self.core.id()) {
-            if is_wide || topo.shard_of(member.id).map(|s| s.id) == shard {
-                self.bus.send(&member.address.ip, member.address.bus_port, frame.clone());
+            if (is_wide || topo.shard_of(member.id).map(|s| s.id) == shard)
+                && let Some(at) = self.core.bus_address(member.id)
+            {
+                self.bus.send(&at.ip, at.port, frame.clone());
             }
         }
     }
@@ -437,15 +454,23 @@ impl<E: Env> Driver<E> {
                     self.save_stream_epoch().await?;
                     super::decided::take_up(&self.shared, &topology);
                     self.tell_mirror(&topology);
+                    // Before the view: who misses a node there must find it here.
+                    self.shared.control.status().departed =
+                        topology.departed.iter().map(|d| d.node).collect();
                     self.publish_view();
                     self.shared.topology.store(Some(topology));
                     self.shared.adopted.notify_one();
                 }
                 Effect::Publish => {
+                    if self.core.is_halted() {
+                        // H6: the primary would count what a twin acknowledges for the node itself.
+                        crate::replica::follow(&self.shared, None);
+                    }
                     self.publish_lease();
                     self.publish_view();
                 }
                 Effect::Drain { to } => self.roles.drain(to, self.shared.env.now().mono),
+                Effect::Log(line) => self.tell(line),
                 Effect::Tell(line) => self.tell_all(line),
                 Effect::Answer { token, result } => self.answer(token, result),
             }
@@ -532,10 +557,9 @@ impl<E: Env> Driver<E> {
         match to {
             Peer::Address { ip, bus_port } => self.bus.send(&ip, bus_port, frame),
             Peer::Node(id) => {
-                if let Some(member) = self.core.topology().member(id) {
-                    let heard = self.heard.get(&id).map_or("", |ip| ip.as_str());
-                    let ip = if member.address.ip.is_empty() { heard } else { &member.address.ip };
-                    self.bus.send(ip, member.address.bus_port, frame);
+                let named = packet.addressee().map(|to| to.address.clone()).filter(|at| !at.ip.is_empty());
+                if let Some(at) = named.or_else(|| self.core.bus_address(id)) {
+                    self.bus.send(&at.ip, at.port, frame);
                 } else if let Some((ip, bus_port)) = self.strangers.get(&id) {
                     self.bus.send(ip, *bus_port, frame);
                 }
@@ -680,6 +704,8 @@ impl<E: Env> Driver<E> {
     }
 
     fn show(&self, view: ClusterView) {
+        let unready = self.readiness.obstacle(&self.shared, &self.core);
+        self.shared.control.status().unready = unready;
         let view = Arc::new(view);
         let before = self.shared.view.swap(Some(view.clone()));
         if before.as_ref().is_some_and(|before| before.is_ok) != view.is_ok {
@@ -732,7 +758,6 @@ impl<E: Env> Driver<E> {
         status.leader = self.core.leader();
         status.failure_reports = reports;
         status.moves.clone_from(&topo.moves);
-        status.departed = topo.departed.iter().map(|d| d.node).collect();
         status.links = addresses
             .into_iter()
             .map(|(ip, bus_port)| LinkInfo {

@@ -31,6 +31,10 @@ pub(super) async fn read_record<E: Env>(
     let bytes = bytes.map_err(|e| format!("Can't read the cluster configuration file {file}: {e}"))?;
     match bytes {
         None => Ok(None),
+        Some(bytes) if is_of_redis(&bytes) => Err(format!(
+            "The cluster configuration file {file} is that of a Redis or Valkey node. Keep it: that cluster needs it. Shoal cannot \
+             join such a cluster. Start Shoal in an empty folder, and copy the data with shoal-cli cluster import."
+        )),
         Some(bytes) => {
             let record = Record::decode(&bytes).map_err(|e| unreadable(file, e))?;
             if Record::is_of_earlier_release(&bytes) {
@@ -46,6 +50,11 @@ pub async fn was_replica<E: Env>(shared: &Shared<E>) -> Result<bool, String> {
     let (disk, file) = cluster_file(&shared.env, &shared.settings().cluster_config_file);
     let record = read_record(shared, &disk, &file, &Arc::new(Mutex::new(RecordFiles::new(&file)))).await?;
     Ok(record.is_some_and(|r| r.topology.shard_of(r.node).is_some_and(|shard| shard.primary.node != r.node)))
+}
+
+/// Redis writes the lines of CLUSTER NODES, each of which begins with a node's id.
+fn is_of_redis(bytes: &[u8]) -> bool {
+    bytes.split(|byte| *byte == b' ').next().and_then(proto::NodeId::from_hex).is_some()
 }
 
 fn unreadable(file: &str, error: RecordError) -> String {

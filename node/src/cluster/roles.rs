@@ -111,7 +111,7 @@ impl<E: Env> Roles<E> {
         let Some(shard) = topology.shard_of(core.id()).filter(|s| s.primary.node != core.id()) else {
             return;
         };
-        let Some(member) = topology.member(shard.primary.node) else { return };
+        let Some(member) = topology.member(shard.primary.node).filter(|_| !core.is_halted()) else { return };
         let target = replica::state::Target {
             host: member.address.ip.clone(),
             port: member.address.port_for(self.shared.settings().is_replication_tls),

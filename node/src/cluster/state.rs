@@ -42,7 +42,9 @@ pub struct ControlStatus {
     pub moves: Vec<gossip::topology::Move>,
     /// Shards that no node may serve: a sentence for each.
     pub unserved: Vec<String>,
-    /// Nodes that were forgotten, for tools that ask every node to forget them.
+    /// Why the next node may not be stopped yet (H8).
+    pub unready: Option<String>,
+    /// Nodes that were forgotten.
     pub departed: Vec<proto::NodeId>,
 }
 
@@ -68,7 +70,10 @@ impl ControlHandle {
             is_cluster,
             link_count: Arc::default(),
             is_file_late: AtomicBool::new(false),
-            status: Mutex::default(),
+            status: Mutex::new(ControlStatus {
+                unready: Some("This node is starting".into()),
+                ..ControlStatus::default()
+            }),
             history: Mutex::default(),
         };
         (handle, inbox)

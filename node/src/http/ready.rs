@@ -1,35 +1,42 @@
-//! Whether a balancer should send clients here.
+//! Whether a balancer should send clients here, and whether a rollout may stop the next node.
 
 use crate::env::Env;
 use crate::shared::Shared;
 use std::sync::atomic::Ordering;
 
 /// Why clients are better served elsewhere; `None`: this node serves them.
-pub fn obstacle<E: Env>(shared: &Shared<E>) -> Option<&'static str> {
+pub fn obstacle<E: Env>(shared: &Shared<E>) -> Option<String> {
     let now = shared.env.now().mono;
     let status = shared.status(now);
     let is_ending = shared.state.is_shutting_down.load(Ordering::Relaxed);
     if is_ending || shared.persist.shutdown.remaining_ms(now).is_some() {
-        return Some("The server is shutting down.");
+        return Some("The server is shutting down.".into());
     }
     if status.is_loading {
-        return Some("The server is loading its data.");
+        return Some("The server is loading its data.".into());
     }
     let settings = shared.settings();
     if settings.is_cluster {
         if shared.topology.load().as_ref().is_some_and(|topology| topology.removed_at().is_some()) {
-            return Some("This node was removed from its cluster.");
+            return Some("This node was removed from its cluster.".into());
         }
         let view = shared.view.load();
+        // A node without seeds that has no cluster yet waits for nothing but its operator.
+        let has_cluster = view.as_ref().is_some_and(|view| view.is_ok || view.nodes.len() > 1);
+        if let Some(why) = &shared.control.status().unready
+            && (has_cluster || !settings.cluster_seeds.is_empty())
+        {
+            return Some(format!("{why}."));
+        }
         let Some(view) = view.as_ref().filter(|view| view.is_ok) else {
-            return Some("The state of the cluster is not ok.");
+            return Some("The state of the cluster is not ok.".into());
         };
         if view.resting.contains(&view.myself) {
-            return Some("The cluster takes all roles from this node: it is ill or is being drained.");
+            return Some("The cluster takes all roles from this node: it is ill or is being drained.".into());
         }
     }
     if status.is_replica && !status.is_link_up && !settings.engine.replica_serve_stale_data {
-        return Some("This replica has no link to its primary, and must not serve old data.");
+        return Some("This replica has no link to its primary, and must not serve old data.".into());
     }
     None
 }

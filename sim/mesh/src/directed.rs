@@ -202,6 +202,7 @@ fn late_release_of_old_tenure() {
             store: w.core(0).store(),
             ver: w.ver(0),
             speaks: 3,
+            envelope: None,
             message: Message::Release { boot: w.core(0).boot(), tenure: old },
         };
         w.command(1, Command::Failover(FailoverMode::Default));

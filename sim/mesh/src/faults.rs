@@ -39,7 +39,7 @@ impl World {
         let (low, high) = self.plan.outage_us;
         self.fault_rng.between(low, high)
     }
-    fn downtime(&mut self) -> u64 {
+    pub(super) fn downtime(&mut self) -> u64 {
         let (low, high) = self.plan.restart_us;
         self.fault_rng.between(low, high)
     }
@@ -115,6 +115,12 @@ impl World {
             }
             Fault::Takeover => self.take_over(target),
             Fault::Upgrade => self.upgrade(target, down),
+            Fault::Relocate => self.relocate(&[target], false),
+            Fault::SwapAddresses => self.relocate(&[target, other], true),
+            Fault::RelocateAll | Fault::SwapAll => {
+                self.relocate(&Vec::from_iter(0..count), kind == Fault::SwapAll)
+            }
+            Fault::LoseVolume => self.lose_early_volume(target),
             Fault::FallIll => self.fall_ill(target),
             Fault::Drain => self.drain(target),
             Fault::Force => self.command(other, Command::Failover(FailoverMode::Force)),

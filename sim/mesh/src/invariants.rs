@@ -2,6 +2,7 @@
 
 use super::node::SimNode;
 use gossip::Topology;
+use gossip::topology::ClusterId;
 use proto::{Epoch, ShardId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,27 +11,36 @@ use std::sync::Arc;
 #[derive(Default)]
 pub struct Ledger {
     /// A1..A8: one value per version.
-    values: BTreeMap<(u64, Epoch), Arc<Topology>>,
+    values: BTreeMap<(ClusterId, (u64, Epoch)), Arc<Topology>>,
     /// At most one process per (shard, epoch), over all time.
-    tenures: BTreeMap<(ShardId, Epoch), gossip::topology::Primary>,
+    tenures: BTreeMap<(ClusterId, ShardId, Epoch), gossip::topology::Primary>,
+    /// G3: one cluster has slots.
+    formed: Option<ClusterId>,
     pub newest: Option<(u64, Epoch)>,
 }
 
 impl Ledger {
+    pub fn is_formed(&self) -> bool {
+        self.formed.is_some()
+    }
+
     /// Checks a version that a node has taken up. True when nobody had it before.
     pub fn on_adopted(&mut self, topo: &Arc<Topology>) -> Result<bool, String> {
-        match self.values.get(&topo.order()) {
+        match self.values.get(&(topo.cluster, topo.order())) {
             // Equal to what was checked.
             Some(known) if known == topo => return Ok(false),
             Some(_) => return Err(format!("two values for version {:?}", topo.order())),
-            None => self.values.insert(topo.order(), topo.clone()),
+            None => self.values.insert((topo.cluster, topo.order()), topo.clone()),
         };
         topo.check().map_err(|e| format!("unsound topology: {e}"))?;
         for shard in &topo.shards {
-            let known = *self.tenures.entry((shard.id, shard.epoch)).or_insert(shard.primary);
+            let known = *self.tenures.entry((topo.cluster, shard.id, shard.epoch)).or_insert(shard.primary);
             if known != shard.primary {
                 return Err(format!("two primaries of {:?} at epoch {}", shard.id, shard.epoch));
             }
+        }
+        if topo.is_formed() && *self.formed.get_or_insert(topo.cluster) != topo.cluster {
+            return Err("a second cluster has formed".into());
         }
         self.newest = self.newest.max(Some(topo.order()));
         Ok(true)
@@ -59,7 +69,8 @@ pub fn one_server(nodes: &[SimNode], stepped: usize, now: u64) -> Result<(), Str
 pub fn disk_is_monotonic(node: &SimNode, record: &gossip::Record) -> Result<(), String> {
     let (lineage, ver) = record.topology.order();
     let old = node.disk_order;
-    if (lineage, ver) < (old.0, old.1) || record.boot < old.2 {
+    let is_same_cluster = node.disk.as_ref().is_none_or(|disk| disk.cluster() == record.cluster());
+    if is_same_cluster && (lineage, ver) < (old.0, old.1) || record.boot < old.2 {
         return Err(format!(
             "disk of {} went back from {old:?} to {:?} {}",
             node.index,
@@ -76,6 +87,9 @@ pub fn healed(nodes: &[SimNode], now: u64) -> Result<(), String> {
     let Some(topo) = newest else { return Err("nobody lives".into()) };
     for node in nodes {
         let core = node.core.as_ref().ok_or(format!("{} is down", node.index))?;
+        if topo.member(node.id).is_none_or(|member| member.address.ip != node.config.address.ip) {
+            return Err(format!("{} is not listed at its address", node.index));
+        }
         if core.topology().order() != topo.order() {
             return Err(format!(
                 "{} is at {:?}, not {:?}",

@@ -7,6 +7,8 @@ mod batch;
 mod care;
 mod data;
 mod faults;
+mod forming;
+mod hosts;
 mod invariants;
 pub mod linearize;
 mod net;
@@ -20,6 +22,8 @@ mod directed;
 mod directed_care;
 #[cfg(test)]
 mod directed_data;
+#[cfg(test)]
+mod directed_hosts;
 #[cfg(test)]
 mod directed_operators;
 #[cfg(test)]

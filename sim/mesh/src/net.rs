@@ -16,10 +16,12 @@ pub struct Net {
 
 impl Net {
     pub fn new(plan: &Plan) -> Net {
+        // With room for those that come later.
+        let nodes = plan.nodes * 4;
         Net {
             rng: Rng::new(plan.seed ^ 0x4E45_5400),
-            nodes: plan.nodes,
-            cut_until: vec![0; plan.nodes * plan.nodes],
+            nodes,
+            cut_until: vec![0; nodes * nodes],
             loss_per_mille: plan.loss_per_mille,
             dup_per_mille: plan.dup_per_mille,
             delay_us: plan.delay_us,

@@ -47,7 +47,7 @@ pub struct SimNode {
 }
 
 impl SimNode {
-    pub fn new(index: usize, plan: &Plan, initial: &Arc<Topology>) -> SimNode {
+    pub fn new(index: usize, plan: &Plan, initial: Option<Arc<Topology>>) -> SimNode {
         let id = node_id(index);
         let config = Config {
             id: Some(id),
@@ -61,7 +61,8 @@ impl SimNode {
             data_class: plan.data_class,
             validity: plan.is_async.then(|| Duration::from_millis(plan.validity_ms)),
             migration_barrier: plan.has_replica_migration.then_some(1),
-            initial: Some(initial.clone()),
+            initial,
+            shape: plan.shape,
             mutation: plan.mutant.quorum(),
             ..Config::default()
         };
@@ -209,7 +210,7 @@ mod tests {
         let mut plan = Plan::from_seed(Profile::R, 1);
         for drift in [-20_000, -1, 0, 7, 20_000] {
             plan.drift_ppm[0] = drift;
-            let node = SimNode::new(0, &plan, &Arc::new(initial_topology(&plan)));
+            let node = SimNode::new(0, &plan, None);
             for t in [0, 1, 999, 1_000_000, 12_345_678] {
                 let mono = node.clock(t).mono;
                 let back = node.true_time(mono);

@@ -1,7 +1,7 @@
 //! What a run will be like, all of it drawn from the seed. Swarm style: each run has only some of the faults.
 
 use gossip::rng::Rng;
-use gossip::{DataClass, Mutation};
+use gossip::{DataClass, Mutation, Shape};
 
 /// Which kind of weather.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -18,12 +18,16 @@ pub enum Profile {
     O,
     /// Nodes that fall ill, in zones, with `heal yes`; operators who drain nodes and zones.
     C,
+    /// R with nodes that come back at other addresses.
+    H,
+    /// Empty nodes that form a cluster from their configuration, mend it and grow it.
+    G,
 }
 
 impl Profile {
     pub fn parse(name: &str) -> Option<Profile> {
         use Profile::*;
-        let all = [("R", R), ("Q", Q), ("D", D), ("S", S), ("O", O), ("C", C)];
+        let all = [("R", R), ("Q", Q), ("D", D), ("S", S), ("O", O), ("C", C), ("H", H), ("G", G)];
         all.into_iter().find(|(n, _)| n.eq_ignore_ascii_case(name)).map(|(_, p)| p)
     }
 }
@@ -126,6 +130,14 @@ pub enum Fault {
     FallIll,
     /// An operator drains a node or a zone, or ends that.
     Drain,
+    /// A node comes back at a new address.
+    Relocate,
+    RelocateAll,
+    /// Two nodes end, and may come back at each other's addresses.
+    SwapAddresses,
+    SwapAll,
+    /// A node comes back empty and with another id, before the cluster has formed.
+    LoseVolume,
 }
 
 impl Fault {
@@ -195,6 +207,10 @@ pub struct Plan {
     pub has_replica_migration: bool,
     /// No upkeep of the voter set.
     pub has_fixed_voters: bool,
+    /// So many of the first nodes are seeds.
+    pub seeds: usize,
+    /// The nodes begin empty, and ask for this.
+    pub shape: Option<Shape>,
     pub wait_ms: u64,
     pub lease_percent: u32,
     /// Parts per million, per node; within 2 %.
@@ -250,6 +266,8 @@ impl Plan {
             has_care: false,
             has_replica_migration: false,
             has_fixed_voters: r.chance(300),
+            seeds: 0,
+            shape: None,
             wait_ms: 300,
             lease_percent: 95,
             drift_ppm: drifts(r, nodes),
@@ -269,6 +287,8 @@ impl Plan {
         match profile {
             Profile::Q => plan.make_quorum_stress(r),
             Profile::R | Profile::O => plan.make_data(r),
+            Profile::H => plan.make_moves(r),
+            Profile::G => plan.make_forming(r),
             Profile::C => plan.make_care(r),
             Profile::D | Profile::S => plan.make_data_stress(r),
         }
@@ -287,7 +307,7 @@ impl Plan {
     /// Half of the runs have operators, who do some of what operators do.
     fn add_operators(&mut self, mut r: Rng) {
         let is_their_day = self.profile == Profile::O;
-        if self.profile == Profile::C || !is_their_day && !r.chance(500) {
+        if matches!(self.profile, Profile::C | Profile::H | Profile::G) || !is_their_day && !r.chance(500) {
             return;
         }
         if is_their_day {
@@ -337,6 +357,39 @@ impl Plan {
         self.clients = 5;
         self.faults_until_us = 7000 * MS;
         self.end_us = 12_000 * MS;
+    }
+
+    fn make_moves(&mut self, r: &mut Rng) {
+        self.make_data(r);
+        self.seeds = if r.chance(500) { 1 } else { usize::MAX };
+        self.faults.retain(|_| r.chance(500));
+        self.faults.extend([Fault::Relocate, Fault::RelocateAll, Fault::SwapAddresses, Fault::SwapAll]);
+    }
+
+    /// One node more than is needed in half of the runs, but never enough for two clusters (G3).
+    fn make_forming(&mut self, r: &mut Rng) {
+        use Fault::*;
+        let (shards, replicas) = [(1, 2), (2, 1), (3, 0), (3, 1), (2, 2)][r.below(5) as usize];
+        let shape = Shape { shards, replicas };
+        (self.shape, self.nodes) = (Some(shape), shape.nodes() + r.below(2) as usize);
+        self.seeds = [1, 3, usize::MAX, usize::MAX][r.below(4) as usize];
+        self.drift_ppm = drifts(r, self.nodes);
+        let faults = [
+            Crash,
+            CrashMidStep,
+            CrashAll,
+            Freeze,
+            CutPair,
+            CutOneWay,
+            Isolate,
+            Split,
+            Relocate,
+            SwapAll,
+            LoseVolume,
+        ];
+        self.faults = faults.into_iter().filter(|_| r.chance(500)).collect();
+        self.fault_gap_us = (20 * MS, r.between(100, 700) * MS);
+        (self.faults_from_us, self.faults_until_us, self.end_us) = (0, 5000 * MS, 5500 * MS);
     }
 
     /// Mild weather, and long enough for a node to fall ill, rest, and come back.

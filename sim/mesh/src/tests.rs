@@ -29,6 +29,14 @@ fn fresh_seeds_hold() {
     assert!(q.failures.is_empty(), "{:#?}", q.failures);
 }
 
+#[test]
+fn clusters_move_form_and_grow() {
+    for profile in [Profile::H, Profile::G] {
+        let runs = batch(profile, 0..12, Mutant::None);
+        assert!(runs.failures.is_empty(), "{:#?}", runs.failures);
+    }
+}
+
 /// Runs seeds until one is violated. `from` only saves time: it stands shortly before a seed that is known to show the
 /// mutant, and any change of a rule moves such seeds.
 fn assert_caught(profile: Profile, mutant: Mutant, from: u64) {
@@ -62,6 +70,11 @@ fn mutants_of_the_quorum_are_caught() {
         (Profile::C, Mutation::V5, 15),
         (Profile::C, Mutation::V6, 0),
         (Profile::C, Mutation::V7, 0),
+        (Profile::H, Mutation::H1, 0),
+        (Profile::G, Mutation::G1, 0),
+        (Profile::G, Mutation::G3, 0),
+        (Profile::G, Mutation::G5, 0),
+        (Profile::G, Mutation::G6, 0),
     ] {
         assert_caught(profile, Mutant::Quorum(mutation), from);
     }
@@ -125,8 +138,14 @@ fn rare_branches_are_taken() {
     // Only an operator's TAKEOVER or a lost strict set makes `Lossy`; a late release and a leader that gives way need
     // directed schedules. Replicas migrate in profile O, and nodes are cared for in profile C.
     let care = [V3Rests, V3StandIn, V4Replaced, V8Returned, V9Spare];
+    // Profiles H and G, and `directed_hosts`.
+    let hosts =
+        [H2Misdelivered, H4Moved, H6Halted, H7Outdated, G2Left, G3Formed, G5Mended, G6Grown, G7Filled];
     let rare = [Lossy, W11Late, A10Noop, A13GaveWay, ReplicaMigration];
-    let missing: Vec<_> =
-        q.unmarked().into_iter().filter(|m| !rare.contains(m) && !care.contains(m)).collect();
+    let missing: Vec<_> = q
+        .unmarked()
+        .into_iter()
+        .filter(|m| !rare.contains(m) && !care.contains(m) && !hosts.contains(m))
+        .collect();
     assert!(missing.is_empty(), "never passed: {missing:?}");
 }

@@ -4,7 +4,7 @@ use super::care::Watch;
 use super::data::{Client, ClientReply, DataMsg, History, TICK_US};
 use super::invariants::{self, Ledger};
 use super::net::Net;
-use super::node::{SimNode, initial_topology, node_id};
+use super::node::{SimNode, initial_topology};
 use super::plan::Plan;
 use gossip::marks::{Mark, Marks};
 use gossip::rng::Rng;
@@ -136,6 +136,7 @@ pub(super) enum Happening {
         node: usize,
         stands: bool,
     },
+    Lookup,
     Fault,
     Heal,
 }
@@ -210,6 +211,9 @@ pub fn run(plan: &Plan, is_traced: bool) -> Outcome {
     world.schedule(plan.faults_from_us, Happening::Fault);
     world.schedule(plan.faults_until_us, Happening::Heal);
     world.run_until(plan.end_us);
+    if let Some(shape) = plan.shape {
+        world.live_on(shape);
+    }
     // Whoever is not done by now gets a little longer before it counts as stuck.
     for _ in 0..8 {
         if world.violation.is_some() || world.healed().is_ok() {
@@ -228,8 +232,8 @@ pub fn run(plan: &Plan, is_traced: bool) -> Outcome {
 
 impl World {
     pub(super) fn new(plan: &Plan, is_traced: bool) -> World {
-        let initial = Arc::new(initial_topology(plan));
-        let nodes = (0..plan.nodes).map(|i| SimNode::new(i, plan, &initial)).collect();
+        let initial = plan.shape.is_none().then(|| Arc::new(initial_topology(plan)));
+        let nodes = (0..plan.nodes).map(|i| SimNode::new(i, plan, initial.clone())).collect();
         let mut world = World {
             plan: plan.clone(),
             now: 0,
@@ -260,7 +264,17 @@ impl World {
             filter_data: None,
             replies: BTreeMap::new(),
         };
-        (0..plan.nodes).for_each(|i| world.start(i));
+        for node in 0..plan.nodes {
+            if plan.shape.is_none() {
+                world.start(node);
+            } else {
+                let at = world.fault_rng.below(plan.outage_us.1 * 2);
+                world.schedule(at, Happening::Restart { node, life: 0 });
+            }
+        }
+        if plan.seeds > 0 {
+            world.schedule(0, Happening::Lookup);
+        }
         if plan.has_data {
             (0..plan.nodes).for_each(|i| world.schedule(i as u64 * 331, Happening::DataTick { node: i }));
             world.start_clients();
@@ -268,7 +282,7 @@ impl World {
         world
     }
 
-    fn healed(&self) -> Result<(), String> {
+    pub(super) fn healed(&self) -> Result<(), String> {
         invariants::healed(&self.nodes, self.now)?;
         if self.plan.has_data { invariants::data_healed(&self.nodes) } else { Ok(()) }
     }
@@ -344,6 +358,7 @@ impl World {
                 self.crash_for(node, down);
             }
             Happening::Urge { node, stands } => self.urge(node, stands),
+            Happening::Lookup => self.on_lookup(),
             Happening::Fault => self.on_fault(),
             Happening::Heal => self.heal(),
             _ => {}
@@ -465,7 +480,7 @@ impl World {
                     Err(what) => self.fail(what),
                 },
                 Effect::Drain { to } => self.on_drain(i, to),
-                Effect::Tell(line) => self.note(|| format!("TELL n{i}: {line}")),
+                Effect::Tell(line) | Effect::Log(line) => self.note(|| format!("TELL n{i}: {line}")),
                 Effect::Answer { .. } | Effect::Publish => {}
             }
         }
@@ -511,8 +526,7 @@ impl World {
     }
 
     fn on_send(&mut self, from: usize, to: Peer, packet: Box<Packet>) {
-        let Peer::Node(id) = to else { return };
-        let Some(to) = self.index_of(id) else { return };
+        let Some(to) = self.receiver(from, &to, &packet) else { return };
         if let Message::Ask { request, .. } = &packet.message
             && let gossip::Request::Replicate { node, .. } = &**request
         {
@@ -539,7 +553,7 @@ impl World {
 
     pub(super) fn index_of(&self, id: NodeId) -> Option<usize> {
         let index = usize::from(id.0[0]).checked_sub(1)?;
-        (index < self.nodes.len() && node_id(index) == id).then_some(index)
+        (index < self.nodes.len() && self.nodes[index].id == id).then_some(index)
     }
 
     /// Schedules what is sent for each time at which a copy of it arrives.
@@ -566,7 +580,7 @@ impl World {
         }
         let said = gossip::wire::v2::Packet::of(*packet)?;
         let speaks = if self.nodes[from].is_old { 2 } else { 3 };
-        Some(Box::new(Packet { speaks, ..said.into() }))
+        Some(Box::new(Packet { speaks, envelope: None, ..said.into() }))
     }
 
     /// Power is lost: what was not synced is gone, what was being written may be either.

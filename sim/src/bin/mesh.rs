@@ -8,7 +8,7 @@ use std::time::Instant;
 fn main() {
     let args = Args::parse().unwrap_or_else(|what| {
         eprintln!(
-            "{what}\nusage: mesh [--seeds N] [--profile Q|R|D|S|O|C] [--seed S] [--mutation RULE] [--trace]"
+            "{what}\nusage: mesh [--seeds N] [--profile Q|R|D|S|O|C|H|G] [--seed S] [--mutation RULE] [--trace]"
         );
         std::process::exit(2);
     });

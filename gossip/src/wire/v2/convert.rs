@@ -4,6 +4,7 @@
 use super::{Address, Delta, Join, Member, Message, Packet, Position, Request, Topology};
 use crate::admin::{Refusal, Request as NowRequest};
 use crate::topology::{self as now, Delta as NowDelta, Topology as NowTopology};
+use crate::wire::envelope::Envelope;
 use crate::wire::v3::{self, Message as NowMessage};
 
 /// What every packet of ours begins with that is in version 2, so that a receiver which speaks version 3 answers in it.
@@ -117,26 +118,26 @@ impl From<v3::Join> for Join {
 
 impl From<Packet> for v3::Packet {
     fn from(p: Packet) -> Self {
-        let Packet { cluster, lineage, from, boot, store, ver, message } = p;
-        v3::Packet { cluster, lineage, from, boot, store, ver, speaks: 2, message: message.into() }
+        let Packet { cluster, lineage, from, boot, store, ver, message, envelope } = p;
+        v3::Packet { cluster, lineage, from, boot, store, ver, speaks: 2, message: message.into(), envelope }
     }
 }
 impl Packet {
     /// `None`: there is no such message in version 2, or it holds a value that version 2 has no words for.
     pub fn of(p: v3::Packet) -> Option<Packet> {
-        let v3::Packet { cluster, lineage, from, boot, store, ver, message, .. } = p;
-        Some(Packet { cluster, lineage, from, boot, store, ver, message: Message::of(message)? })
+        let v3::Packet { cluster, lineage, from, boot, store, ver, message, envelope, .. } = p;
+        Some(Packet { cluster, lineage, from, boot, store, ver, message: Message::of(message)?, envelope })
     }
     pub fn to_bytes(&self) -> Vec<u8> {
         let archive = rkyv::to_bytes::<rkyv::rancor::Error>(self).expect("a packet can be archived");
-        [&SPEAKS_3[..], &archive[..]].concat()
+        [&SPEAKS_3[..], &Envelope::encode(self.envelope.as_ref()), &archive[..]].concat()
     }
     /// `None` for bytes that are no packet of version 2, or one that breaks a topology's rules.
     pub fn read(bytes: &[u8]) -> Option<v3::Packet> {
         let packet = rkyv::from_bytes::<Packet, rkyv::rancor::Error>(bytes).ok()?;
         let mut packet = v3::Packet::from(packet);
-        if bytes.starts_with(&SPEAKS_3) {
-            packet.speaks = 3;
+        if let Some(rest) = bytes.strip_prefix(&SPEAKS_3) {
+            (packet.speaks, packet.envelope) = (3, Envelope::decode(rest)?);
         }
         packet.message.is_sound().then_some(packet)
     }

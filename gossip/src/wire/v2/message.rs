@@ -3,6 +3,7 @@
 use super::{Address, Delta, Member, Position, Topology};
 use crate::admin::{Outcome, Refusal};
 use crate::topology::{Ballot, ClusterId, Seal, Shard};
+use crate::wire::envelope::Envelope;
 use crate::wire::v3::News;
 use proto::{Boot, Epoch, Generation, Mono, NodeId, ShardId, Slot, SlotRange, StoreId};
 use rkyv::{Archive, Deserialize, Serialize};
@@ -16,6 +17,9 @@ pub struct Packet {
     pub store: StoreId,
     pub ver: Epoch,
     pub message: Message,
+    /// It travels in front of the archive. `None` from earlier releases.
+    #[rkyv(with = rkyv::with::Skip)]
+    pub envelope: Option<Envelope>,
 }
 
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
