@@ -6,7 +6,7 @@ use crate::core::Core;
 use crate::effect::Effect;
 use crate::marks::Mark;
 use crate::quorum::{Draining, Role};
-use crate::topology::{Ballot, InSync, Topology, Voter};
+use crate::topology::{Ballot, InSync, Member, Topology, Voter};
 use crate::wire::Message;
 use proto::{Epoch, Generation, NodeId, Now, ShardId};
 use std::sync::Arc;
@@ -215,7 +215,9 @@ impl Core {
             .iter()
             .filter(|m| m.id != own.node && !old.is_guest(m.id) && self.membership.is_online(m.id));
         let mut voters = vec![own];
-        voters.extend(online.map(|m| Voter { node: m.id, store: m.store }).take(TAKEOVER_VOTERS_MAX - 1));
+        // H7: a member may have a store that nobody could decide yet.
+        let store = |m: &Member| self.promises.seen(m.id).map_or(m.store, |(store, _)| store);
+        voters.extend(online.map(|m| Voter { node: m.id, store: store(m) }).take(TAKEOVER_VOTERS_MAX - 1));
         if voters.len() % 2 == 0 {
             voters.pop();
         }

@@ -34,6 +34,7 @@ impl Report<'_> {
         for (severity, code, text) in [
             (Severity::Error, "twin", core.own_twin(self.now.mono)),
             (Severity::Error, "forming", core.awaited()),
+            (Severity::Warning, "no-role", core.old_leader()),
             (Severity::Notice, "older-folder", restored),
         ] {
             if let Some(text) = text.filter(|text| self.found.iter().all(|found| found.text != *text)) {

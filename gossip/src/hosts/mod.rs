@@ -121,6 +121,10 @@ impl Core {
         if node == self.record.node { self.offered_shape() } else { self.hosts.accepted.get(&node)?.shape }
     }
 
+    pub(crate) fn lacks_envelopes(&self, node: NodeId) -> bool {
+        self.hosts.accepted.get(&node).is_some_and(|process| process.run.is_none())
+    }
+
     pub(crate) fn is_spare(&self, node: NodeId) -> bool {
         self.hosts
             .accepted

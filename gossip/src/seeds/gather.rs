@@ -8,30 +8,30 @@ use crate::effect::Effect;
 use crate::marks::Mark;
 use crate::topology::Primary;
 use crate::wire::Packet;
-use crate::wire::envelope::BusAddress;
+use crate::wire::envelope::{BusAddress, Shape};
 use proto::{Mono, Now};
 
 impl Core {
-    /// Whether this node has seeds, and no cluster with slots yet. Nodes that an operator has brought together are left to him.
+    /// Whether this node has seeds, and no cluster with slots yet. Nodes that an operator has brought together are left alone.
     pub(crate) fn is_gathering(&self) -> bool {
         let topo = &self.record.topology;
         let is_meant = self.config.shape.is_some_and(|shape| shape.shards > 0 || topo.members.len() == 1);
         is_meant && !topo.is_formed() && topo.removed_at().is_none()
     }
 
-    /// G1: a role would delete them. Those of a node that was replaced are an old copy.
-    fn has_own_keys(&self) -> bool {
+    /// What this node offers to others. `None`: it takes no role.
+    pub(crate) fn offered_shape(&self) -> Option<Shape> {
         let topo = &self.record.topology;
-        self.seeds.lookup.has_keys
-            && topo.members.len() == 1
-            && !topo.replaced().any(|node| node == self.record.node)
+        let shape = self.config.shape.filter(|_| topo.removed_at().is_none())?;
+        if !self.is_alone_with_keys() {
+            return Some(shape);
+        }
+        // G1: a role would delete them. The old copy of a node that was replaced may go, but not into a new cluster.
+        topo.replaced().any(|node| node == self.record.node).then_some(Shape { shards: 0, ..shape })
     }
 
-    /// Whether others may gather here, and this node may be given a role.
-    pub(crate) fn offered_shape(&self) -> Option<crate::wire::envelope::Shape> {
-        let is_held =
-            self.has_own_keys() && self.is_gathering() || self.record.topology.removed_at().is_some();
-        self.config.shape.filter(|_| !is_held)
+    fn is_alone_with_keys(&self) -> bool {
+        self.seeds.lookup.has_keys && self.record.topology.members.len() == 1 && self.is_gathering()
     }
 
     pub(super) fn gather(&mut self, now: Now, out: &mut Vec<Effect>) {
@@ -54,7 +54,9 @@ impl Core {
 
     /// G1, G2: where a cluster answers that goes before ours. All nodes order them alike.
     pub(crate) fn cluster_to_join(&self) -> Option<BusAddress> {
-        let shape = self.offered_shape().filter(|_| self.is_gathering())?;
+        // Before the first lookup it is not known whether this node has keys.
+        let has_looked = self.seeds.lookup != super::Lookup::default();
+        let shape = self.offered_shape().filter(|_| has_looked && self.is_gathering())?;
         let may_gather = shape.shards > 0 && self.unanswered().is_none();
         let is_open = |answer: &Answer| match answer.is_formed {
             true => !self.mutated(Mutation::G1),
@@ -128,7 +130,7 @@ impl Core {
     /// What a node with seeds waits for until its cluster has slots.
     pub(crate) fn awaited(&self) -> Option<String> {
         let shape = self.config.shape.filter(|_| self.is_gathering())?;
-        if self.has_own_keys() {
+        if self.offered_shape().is_none() {
             let text = "This node holds keys, and joins no cluster by itself since that would delete them. Start it with an empty \
                         folder, or send it FLUSHALL";
             return Some(text.into());
@@ -140,6 +142,7 @@ impl Core {
             .filter(|m| !m.is_spare && !topo.is_guest(m.id) && self.membership.is_online(m.id));
         let (count, needed) = (able.count(), shape.nodes());
         let what = match self.doubt() {
+            _ if self.is_alone_with_keys() => "its cluster, in which another node has taken its place".into(),
             _ if shape.shards == 0 && self.cluster_to_join().is_none() => self
                 .unanswered()
                 .unwrap_or_else(|| "a cluster at its seeds. With cluster-shards 0 it forms none".into()),

@@ -198,7 +198,10 @@ impl Core {
             let is_heard = self.membership.is_online(*node) && self.promises.seen(*node).is_some();
             is_heard && topo.shard_of(*node).is_some_and(|shard| shard.primary.node == *node)
         };
-        if let Some(back) = topo.replaced().find(is_back) {
+        // A node alone keeps the mark, which lets it join with its old copy.
+        if let Some(back) =
+            topo.replaced().find(is_back).filter(|_| topo.members.len() > 1 || !self.seeds.lookup.has_keys)
+        {
             next.set_replaced(topo.replaced().filter(|node| *node != back));
             return Some((Mark::G5Mended, format!("{} is back (G5)", topo.place_of(back))));
         }
@@ -248,6 +251,17 @@ impl Core {
         let living =
             |shard: &Shard| shard.members.iter().filter(|node| self.membership.is_online(**node)).count();
         topo.shards_in_use().any(|shard| living(shard) < shape.copies())
+    }
+
+    /// For CLUSTER EXPLAIN: this node has no role, and the leader knows no seeds.
+    pub(crate) fn old_leader(&self) -> Option<String> {
+        let topo = &self.record.topology;
+        let is_waiting = self.config.shape.is_some() && topo.is_idle(self.record.node);
+        let leader = self.leader().filter(|leader| is_waiting && self.lacks_envelopes(*leader))?;
+        Some(format!(
+            "This node gets no role while {} leads, which is of an earlier release. Upgrade all nodes",
+            topo.place_of(leader)
+        ))
     }
 
     /// For CLUSTER EXPLAIN: members that have no role, and what would give them one.

@@ -139,7 +139,8 @@ impl<E: Env> Roles<E> {
     }
     /// The shard that this version gives to this replica, and who served it before. To be asked before [`Roles::adopt`].
     pub fn promoted_over<'a>(&self, core: &Core, topology: &'a Topology) -> Option<(&'a Shard, NodeId)> {
-        let (former, _) = self.followed?;
+        // A replica that was removed is a primary of nothing.
+        let (former, _) = self.followed.filter(|(former, _)| topology.member(*former).is_some())?;
         let shard = topology.shard_of(core.id()).filter(|s| s.primary.node == core.id())?;
         core.tenure().map(|_| (shard, former))
     }

@@ -3,7 +3,7 @@
 use super::plan::{Mutant, Plan, Profile};
 use super::world::World;
 use gossip::explain::Question;
-use gossip::{Event, Mutation};
+use gossip::{Command, Event, FailoverMode, Mutation};
 
 const SEEDS: u64 = 30;
 const ALL: [usize; 6] = [0, 1, 2, 3, 4, 5];
@@ -132,6 +132,26 @@ fn h7_a_node_with_an_older_folder_is_a_new_copy_and_takes_over() {
         let is_new = w.core(1).store() != snapshot.store && w.core(1).generation() != snapshot.generation;
         is_new && w.leased(1) && w.finds(1, "older-folder")
     });
+}
+
+#[test]
+fn h7_most_voters_with_older_folders_go_on_after_a_takeover() {
+    let mut w = six(0, None);
+    let snapshots = [1, 2, 3].map(|i| (i, w.nodes[i].disk.clone()));
+    for (i, _) in &snapshots {
+        w.crash_for(*i, 1000);
+        w.pass(500);
+    }
+    snapshots.iter().for_each(|(i, _)| w.crash(*i));
+    for (i, snapshot) in snapshots {
+        (w.nodes[i].disk, w.nodes[i].disk_order) = (snapshot, Default::default());
+        w.start(i);
+        w.pass(1000);
+    }
+    assert!(w.finds(0, "no-majority"));
+    w.command(0, Command::Failover(FailoverMode::Takeover));
+    w.pass(3000);
+    assert_eq!(w.healed(), Ok(()));
 }
 
 #[test]
