@@ -38,5 +38,8 @@ pub fn obstacle<E: Env>(shared: &Shared<E>) -> Option<String> {
     if status.is_replica && !status.is_link_up && !settings.engine.replica_serve_stale_data {
         return Some("This replica has no link to its primary, and must not serve old data.".into());
     }
+    if status.is_replica && !settings.is_cluster && !shared.replication.has_copy() {
+        return Some("This replica has not finished a sync with its primary.".into());
+    }
     None
 }

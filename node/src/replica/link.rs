@@ -127,6 +127,7 @@ async fn follow_once<E: Env>(shared: &Arc<Shared<E>>, number: u64, target: &Targ
         let mut state = shared.replication.state();
         state.link.stage = LinkStage::Connected;
         state.link.down_since = None;
+        state.has_synced = true;
         shared.state.is_link_up.store(true, Ordering::Release);
     }
     shared.replication.acknowledged.notify_one();

@@ -59,6 +59,8 @@ pub struct State {
     pub history: History,
     /// The data is that of the history up to the feed's end; not so in and after a full sync that did not finish.
     pub has_history: bool,
+    /// This process has been in sync with a primary.
+    pub has_synced: bool,
     /// The history comes from a snapshot. What we write ourselves is no part of it: the stream may have gone on
     /// elsewhere, or here before a crash.
     pub(super) is_history_loaded: bool,
@@ -162,6 +164,7 @@ impl ReplicationState {
         let state = State {
             history: History::new(replid),
             has_history: true,
+            has_synced: false,
             is_history_loaded: false,
             recovered: None,
             info: ReplInfo::default(),
@@ -264,6 +267,11 @@ impl ReplicationState {
     /// The data is that of a history; not so in and after a full sync that did not finish.
     pub fn has_history(&self) -> bool {
         self.state().has_history
+    }
+    /// This process has finished a sync, and has not given up that copy since.
+    pub fn has_copy(&self) -> bool {
+        let state = self.state();
+        state.has_synced && state.has_history
     }
 
     /// The link to the primary that is to be.
