@@ -15,7 +15,7 @@ use crate::record::Record;
 use crate::rng::Rng;
 use crate::seeds::Seeds;
 use crate::topology::{Address, Ballot, ClusterId, Member, PROMISE_SETTING, Primary, Topology, Voter};
-use crate::wire::envelope::Envelope;
+use crate::wire::envelope::{Envelope, Stage};
 use crate::wire::v3::Position;
 use crate::wire::{Message, Packet};
 use proto::{Boot, Epoch, Generation, Mono, NodeId, Now, Offset, ShardId, SlotRange, StoreId};
@@ -174,7 +174,8 @@ impl Core {
             Event::DrainFailed => self.on_drain_failed(out),
             Event::Stand => self.stand(now, out),
             Event::Lookup(lookup) => self.seeds.lookup = lookup,
-            Event::Ending => self.on_ending(out),
+            Event::Ending => self.tell_stage(Stage::Ending, out),
+            Event::Staying => self.tell_stage(Stage::Accepted, out),
         }
         if !self.is_halted() {
             self.tick(now, out);
@@ -554,8 +555,10 @@ impl Core {
     }
     /// Whether a voter answers, and with the store that has the vote (A8).
     pub(crate) fn can_vote(&self, voter: &Voter) -> bool {
-        self.membership.is_online(voter.node)
-            && self.promises.seen(voter.node).is_none_or(|(store, _)| store == voter.store)
+        self.membership.is_online(voter.node) && self.has_its_store(voter)
+    }
+    pub(crate) fn has_its_store(&self, voter: &Voter) -> bool {
+        self.promises.seen(voter.node).is_none_or(|(store, _)| store == voter.store)
     }
     pub fn position(&self) -> Position {
         self.position

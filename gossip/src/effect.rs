@@ -39,6 +39,8 @@ pub enum Event {
     Lookup(crate::Lookup),
     /// The process is about to end (H4).
     Ending,
+    /// It goes on after all.
+    Staying,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -417,6 +417,18 @@ fn a_voter_that_was_away_does_not_end_the_leadership() {
 
 /// A17
 #[test]
+fn a_primary_that_ends_waits_for_no_heir_when_all_nodes_end() {
+    let mut world = World::created(1, 2);
+    world.step(0, Event::Command { token: 99, command: Command::ShutDown });
+    for i in [1, 2] {
+        world.step(i, Event::Ending);
+        world.kill(i);
+    }
+    world.run(10);
+    assert_eq!(world.answers.get(&99), Some(&Err(Refusal::Changed)));
+}
+
+#[test]
 fn a_leader_that_ends_has_a_successor_at_once() {
     let mut world = World::created(3, 3);
     let leader = (0..6).find(|i| world.core(*i).is_leader()).unwrap();

@@ -139,6 +139,18 @@ impl Core {
         if self.draining.as_ref().is_some_and(|d| !d.is_done && now.mono >= d.deadline) {
             self.on_drain_failed(out);
         }
+        if self.draining.as_ref().is_some_and(|d| d.is_done && d.token.is_some()) && self.is_left_alone() {
+            let token = self.draining.as_mut().and_then(|d| d.token.take());
+            out.extend(token.map(|token| Effect::Answer { token, result: Err(Refusal::Changed) }));
+        }
+    }
+
+    /// All replicas end as well, or most voters: no hand-over will be decided.
+    fn is_left_alone(&self) -> bool {
+        let (topo, me) = (&self.record.topology, self.record.node);
+        let has_heir =
+            topo.shard_of(me).is_some_and(|s| s.members.iter().any(|m| *m != me && !self.is_ending(*m)));
+        !has_heir || topo.voters.iter().filter(|v| !self.is_ending(v.node)).count() < topo.majority()
     }
 
     /// Another term has begun: a hand-over of ours has come to its end.

@@ -101,7 +101,9 @@ impl Core {
         let has_ended = known.stage == Stage::Ending && now >= known.heard + self.times.leader_period;
         let is_gone = has_ended || is_silent(known.heard);
         let is_chosen = address.is(listed) && !known.address.is(listed);
-        if packet.store != known.store || packet.boot > known.boot {
+        let is_new_store =
+            packet.store != known.store && !self.hosts.retired.contains(&(packet.from, packet.store));
+        if is_new_store || packet.boot > known.boot {
             return match is_in_place {
                 true => Judgement::Stays,
                 false if is_gone || is_chosen => Judgement::Moved,
@@ -127,7 +129,13 @@ impl Core {
         let envelope = packet.envelope.as_ref();
         let (run, stage) = (envelope.map(|e| e.run), envelope.map(|e| e.stage).unwrap_or_default());
         let is_settled = address.is(listed) && stage != Stage::Ending;
-        self.answer_claims(packet.from, run, is_settled.then_some(&packet.message));
+        let claim = run.and_then(|run| self.hosts.claims.remove(&(packet.from, run)));
+        if let Some(Claim { store, .. }) = claim
+            && store != packet.store
+        {
+            self.hosts.retired.insert((packet.from, store));
+        }
+        self.answer_claims(packet.from, is_settled.then_some(&packet.message));
         let knew_us = self.hosts.accepted.get(&packet.from).is_some_and(|p| p.run == run && p.knows_us);
         let process = Process {
             store: packet.store,
@@ -148,10 +156,7 @@ impl Core {
     }
 
     /// The accepted process was heard. H6: if it answers a ping that was sent because of a claim, both processes run.
-    fn answer_claims(&mut self, node: NodeId, run: Option<u64>, message: Option<&Message>) {
-        if let Some(run) = run {
-            self.hosts.claims.remove(&(node, run));
-        }
+    fn answer_claims(&mut self, node: NodeId, message: Option<&Message>) {
         for (_, claim) in self.hosts.claims.range_mut((node, 0)..=(node, u64::MAX)) {
             claim.rounds_unanswered = 0;
             if matches!(message, Some(Message::Pong { seq, .. }) if *seq == claim.seq) {
@@ -174,6 +179,7 @@ impl Core {
             return;
         }
         let claim = claims.entry(key).or_insert_with(|| Claim {
+            store: packet.store,
             address: BusAddress::default(),
             source: source.map(String::from),
             heard: now,

@@ -20,6 +20,7 @@ impl Core {
         self.hosts
             .claims
             .retain(|(node, _), claim| topo.member(*node).is_some() && now.mono < claim.heard + patience);
+        self.hosts.retired.retain(|(node, _)| topo.member(*node).is_some());
         self.log_twins(out);
         self.question_claims(out);
         for (node, address) in std::mem::take(&mut self.hosts.rumoured) {
@@ -69,9 +70,9 @@ impl Core {
         }
     }
 
-    /// H4: the others need not wait for this process when the next one speaks from elsewhere.
-    pub(crate) fn on_ending(&mut self, out: &mut Vec<Effect>) {
-        self.hosts.stage = Stage::Ending;
+    /// H4: the others need not wait for a process that ends.
+    pub(crate) fn tell_stage(&mut self, stage: Stage, out: &mut Vec<Effect>) {
+        self.hosts.stage = stage;
         self.others().for_each(|node| self.ping(node, 0, out));
     }
 

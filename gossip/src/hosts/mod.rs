@@ -12,7 +12,7 @@ use crate::config::Mutation;
 use crate::core::Core;
 use crate::wire::envelope::{Addressee, BusAddress, Envelope, Shape, Stage, Verdict};
 use proto::{Boot, Mono, NodeId, StoreId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, Default)]
 pub(crate) struct Hosts {
@@ -24,6 +24,8 @@ pub(crate) struct Hosts {
     accepted: BTreeMap<NodeId, Process>,
     /// By node and run.
     claims: BTreeMap<(NodeId, u64), Claim>,
+    /// Stores that members have given up by H7. The same snapshot may be put back again.
+    retired: BTreeSet<(NodeId, StoreId)>,
     /// Where others have heard members; greeted in the next round.
     rumoured: BTreeMap<NodeId, BusAddress>,
     next_round: Mono,
@@ -58,6 +60,7 @@ struct Process {
 /// Another process that says it is the member.
 #[derive(Debug)]
 struct Claim {
+    store: StoreId,
     address: BusAddress,
     source: Option<String>,
     heard: Mono,
@@ -149,6 +152,12 @@ impl Core {
         self.hosts.stage == Stage::Halted
     }
 
+    /// Whether the process of a member has said that it ends.
+    pub fn is_ending(&self, node: NodeId) -> bool {
+        let own = (node == self.record.node).then_some(self.hosts.stage);
+        own.or_else(|| Some(self.hosts.accepted.get(&node)?.stage)) == Some(Stage::Ending)
+    }
+
     /// Members that this process has not heard yet, or that do not answer.
     pub fn missed(&self) -> impl Iterator<Item = NodeId> {
         self.others()
@@ -165,6 +174,7 @@ impl Core {
 
     fn is_known_to_voters(&self) -> bool {
         let topo = &self.record.topology;
-        topo.voters.iter().filter(|voter| self.knows_us(voter.node)).count() >= topo.majority()
+        topo.voters.iter().filter(|voter| self.knows_us(voter.node) && self.has_its_store(voter)).count()
+            >= topo.majority()
     }
 }

@@ -2,13 +2,16 @@
 
 use crate::admin::{Command, Outcome, Refusal, Request};
 use crate::config::Mutation;
-use crate::core::{Core, first_generation};
+use crate::core::Core;
 use crate::effect::{Effect, Event};
 use crate::marks::Mark;
 use crate::quorum::Role;
 use crate::wire::Packet;
 use crate::wire::envelope::{BusAddress, Stage, Verdict};
 use proto::{Boot, Mono, NodeId, Now, StoreId};
+
+/// Choice: each generation costs a full sync, and no process makes a million.
+const GENERATIONS_PER_START_MAX: u64 = 1 << 20;
 
 impl Core {
     /// What the sender says of this very process.
@@ -85,16 +88,17 @@ impl Core {
         self.marks.hit(Mark::H7Outdated);
         self.hosts.restored = Some(now.mono);
         self.refuse_all(Refusal::Changed, out);
-        let store = StoreId(self.rng.draw());
         // Nobody could give the only voter its vote back.
         if !self.is_only_voter() {
-            (self.record.store, self.record.accepted) = (store, None);
+            (self.record.store, self.record.accepted) = (StoreId(self.rng.draw()), None);
         }
         let own = std::mem::replace(&mut self.record.boot, Boot(heard.0.min(u32::MAX.into()) + 1));
         (self.tenure, self.next_self_check) = (None, now.mono);
         self.step_down(now);
         self.promises.hear(self.record.node, self.record.store, self.record.boot);
-        self.record.generation = first_generation(store);
+        // A primary takes a lower generation for an earlier one.
+        let skipped = self.record.boot.0.saturating_sub(own.0) * GENERATIONS_PER_START_MAX;
+        self.record.generation.0 = self.record.generation.0.wrapping_add(skipped);
         self.end_generation(out);
         out.push(Effect::Adopted(self.record.topology.clone()));
         out.push(Effect::Tell(format!(

@@ -199,9 +199,7 @@ impl Core {
             is_heard && topo.shard_of(*node).is_some_and(|shard| shard.primary.node == *node)
         };
         // A node alone keeps the mark, which lets it join with its old copy.
-        if let Some(back) =
-            topo.replaced().find(is_back).filter(|_| topo.members.len() > 1 || !self.seeds.lookup.has_keys)
-        {
+        if let Some(back) = topo.replaced().find(is_back).filter(|_| topo.members.len() > 1) {
             next.set_replaced(topo.replaced().filter(|node| *node != back));
             return Some((Mark::G5Mended, format!("{} is back (G5)", topo.place_of(back))));
         }

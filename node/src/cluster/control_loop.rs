@@ -240,6 +240,9 @@ impl<E: Env> Driver<E> {
                     Err(_) => break,
                 }
             }
+            if self.core.is_ending(self.core.id()) && !shared.state.is_shutting_down.load(Ordering::Relaxed) {
+                self.step(Event::Staying, &mut effects);
+            }
             self.look_at_settings(&mut effects);
             self.say_position(&mut effects);
             if let Some(lookup) = self.resolver.look(&shared, &self.core) {

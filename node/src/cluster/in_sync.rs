@@ -71,8 +71,8 @@ pub struct InSync<E: Env> {
     high_water_at: Mono,
     /// The mark belongs to a generation: the next one begins without.
     marked: Generation,
-    /// The version of the topology that was looked at last.
-    seen: (u64, Epoch),
+    /// The version of the topology that was looked at last, and the replicas that were ending then.
+    seen: ((u64, Epoch), Vec<NodeId>),
 }
 
 impl<E: Env> InSync<E> {
@@ -196,11 +196,14 @@ impl<E: Env> InSync<E> {
             return;
         }
         let mut out = Vec::new();
-        let order = core.topology().order();
-        if std::mem::replace(&mut self.seen, order) != order {
+        let seen = (core.topology().order(), ending(core, shard));
+        if self.seen != seen {
+            self.seen = seen;
             let state = self.state_of(core, shard);
             if state != *primary.shard() {
-                tracing::info!("In-sync set at version {}: {} copies", shard.rev, shard.in_sync.len());
+                if state.rev != primary.shard().rev {
+                    tracing::info!("In-sync set at version {}: {} copies", shard.rev, shard.in_sync.len());
+                }
                 primary.step(now, Event::Topology(state), &mut out);
             }
         }
@@ -276,10 +279,11 @@ impl<E: Env> InSync<E> {
     }
 
     fn state_of(&self, core: &Core, shard: &Shard) -> ShardState {
-        let unwanted = match self.shared.settings().is_across_regions {
+        let mut unwanted = match self.shared.settings().is_across_regions {
             true => Vec::new(),
             false => core.topology().too_far_for_in_sync(shard),
         };
+        unwanted.extend(ending(core, shard));
         ShardState {
             id: shard.id,
             epoch: shard.epoch,
@@ -323,6 +327,16 @@ impl<E: Env> InSync<E> {
 
 fn own_shard(core: &Core) -> Option<&Shard> {
     core.topology().shard_of(core.id())
+}
+
+/// Replicas that have said that they end. Writes need not wait until they are missed (D2).
+fn ending(core: &Core, shard: &Shard) -> Vec<NodeId> {
+    shard
+        .members
+        .iter()
+        .copied()
+        .filter(|node| *node != shard.primary.node && core.is_ending(*node))
+        .collect()
 }
 
 #[cfg(test)]

@@ -52,7 +52,7 @@ impl Resolver {
             seeds: seeds.iter().flat_map(|(_, seed)| addresses(*seed)).collect(),
             unresolved: unresolved.map(|(word, _)| word.to_string()).collect(),
             named: named.iter().flat_map(|name| addresses(Some(*name))).collect(),
-            has_keys: !seeds.is_empty() && !core.topology().is_formed() && !shared.engine.keyspace.is_empty(),
+            has_keys: !seeds.is_empty() && !shared.engine.keyspace.is_empty(),
         })
     }
 

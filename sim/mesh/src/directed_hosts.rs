@@ -119,17 +119,20 @@ fn h7_a_node_with_an_older_folder_is_a_new_copy_and_takes_over() {
             w.crash_for(1, 1000);
             w.pass(300);
         }
-        w.crash(1);
-        (w.nodes[1].disk, w.nodes[1].disk_order) = (Some(snapshot.clone()), Default::default());
-        if w.plan.seed.is_multiple_of(2) {
-            w.give_new_address(1);
-        }
-        w.start(1);
-        w.pass(2500);
+        let is_new = (0..2).all(|_| {
+            let before = w.core(1).generation();
+            w.crash(1);
+            (w.nodes[1].disk, w.nodes[1].disk_order) = (Some(snapshot.clone()), Default::default());
+            if w.plan.seed.is_multiple_of(2) {
+                w.give_new_address(1);
+            }
+            w.start(1);
+            w.pass(2500);
+            w.core(1).store() != snapshot.store && w.core(1).generation() > before
+        });
         w.stand_in_for_data();
         w.crash(0);
         w.pass(1500);
-        let is_new = w.core(1).store() != snapshot.store && w.core(1).generation() != snapshot.generation;
         is_new && w.leased(1) && w.finds(1, "older-folder")
     });
 }

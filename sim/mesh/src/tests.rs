@@ -62,11 +62,11 @@ fn mutants_of_the_quorum_are_caught() {
         (Profile::R, Mutation::W1NoLease, 0),
         (Profile::Q, Mutation::W2, 0),
         (Profile::R, Mutation::W3, 0),
-        (Profile::Q, Mutation::W4, 225),
+        (Profile::Q, Mutation::W4, 265),
         (Profile::O, Mutation::W14, 50),
         (Profile::O, Mutation::D18, 0),
         (Profile::O, Mutation::D19, 105),
-        (Profile::C, Mutation::V4, 15),
+        (Profile::C, Mutation::V4, 75),
         (Profile::C, Mutation::V5, 15),
         (Profile::C, Mutation::V6, 0),
         (Profile::C, Mutation::V7, 0),
@@ -86,14 +86,14 @@ fn mutants_of_data_and_moves_are_caught() {
     use replication::insync::Mutation as Sets;
     for (profile, mutant, from) in [
         (Profile::D, Mutant::InSync(Sets::D1NoWait), 0),
-        (Profile::D, Mutant::InSync(Sets::D1NoPending), 490),
+        (Profile::D, Mutant::InSync(Sets::D1NoPending), 890),
         (Profile::D, Mutant::InSync(Sets::D2), 0),
         (Profile::S, Mutant::InSync(Sets::D3), 0),
         (Profile::D, Mutant::Quorum(Mutation::D6), 0),
         (Profile::D, Mutant::D14, 0),
         (Profile::D, Mutant::Move(Moves::S1), 0),
-        (Profile::S, Mutant::Quorum(Mutation::S3), 205),
-        (Profile::D, Mutant::Move(Moves::S4), 360),
+        (Profile::S, Mutant::Quorum(Mutation::S3), 305),
+        (Profile::D, Mutant::Move(Moves::S4), 428),
     ] {
         assert_caught(profile, mutant, from);
     }
