@@ -41,7 +41,7 @@ impl Server {
 
     /// As [`Server::start`], for a process that may have `soft` files open, and raise that to `hard` itself.
     pub fn start_with_open_files(soft: u64, hard: u64, args: &[&str]) -> Server {
-        let mut server = Server::new(shoal_binary().to_path_buf(), fresh_dir(), true);
+        let mut server = Server::stopped();
         server.open_files = Some((soft, hard));
         server.restart(args);
         server
@@ -60,6 +60,11 @@ impl Server {
         let mut server = Server::new(binary.to_path_buf(), self.dir.clone(), false);
         server.restart(args);
         server
+    }
+
+    /// An empty folder and a port, for [`Server::restart`].
+    pub fn stopped() -> Server {
+        Server::new(shoal_binary().to_path_buf(), fresh_dir(), true)
     }
 
     fn new(binary: PathBuf, dir: PathBuf, owns_dir: bool) -> Server {

@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use tests::cluster_node::ClusterNode;
+use tests::http::exchange;
 use tests::server::{free_port, shoal_binary};
 use tests::{DEADLINE, Server, wait_for};
 
@@ -30,15 +31,6 @@ impl Site {
     fn get(&self, path: &str, headers: &str) -> String {
         self.exchange(format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n{headers}\r\n").as_bytes())
     }
-}
-
-fn exchange(port: u16, request: &[u8]) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect(("127.0.0.1", port))?;
-    stream.set_read_timeout(Some(DEADLINE))?;
-    stream.write_all(request)?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    Ok(answer)
 }
 
 fn status(answer: &str) -> u16 {
@@ -340,6 +332,18 @@ fn ready_waits_for_the_data() {
 }
 
 #[test]
+fn a_replica_is_ready_from_its_first_sync_on() {
+    let mut primary = Server::stopped();
+    let site = Site::start(&["--replicaof", "127.0.0.1", &primary.port.to_string()]);
+    assert_eq!(sentence(&site.get("/ready", "")), "This replica has not finished a sync with its primary");
+    primary.restart(&[]);
+    site.server.catch_up(&primary);
+    primary.kill();
+    tests::eventually("the link is down", || site.server.info("master_link_status") == "down");
+    assert_eq!(status(&site.get("/ready", "")), 200);
+}
+
+#[test]
 fn a_node_without_a_cluster_is_not_ready() {
     let site = Site::start(&["--cluster-enabled", "yes"]);
     let answer = site.get("/ready", "");
@@ -402,8 +406,9 @@ fn a_local_cluster_says_where_its_page_is() {
         let text = std::fs::read_to_string(&log).ok()?;
         text.split_once("Page:      http://127.0.0.1:")?.1.split_once("/\n")?.0.parse().ok()
     });
-    let answer = exchange(http_port, b"GET /ready HTTP/1.1\r\nHost: localhost\r\n\r\n").expect("it listens");
-    assert_eq!(status(&answer), 200, "{answer}");
+    let probe =
+        || exchange(http_port, b"GET /ready HTTP/1.1\r\nHost: localhost\r\n\r\n").expect("it listens");
+    tests::eventually_or("it is ready", || status(&probe()) == 200, probe);
     // SAFETY: kill has no preconditions. The id is of a child that was not waited for.
     assert_eq!(unsafe { libc::kill(launcher.id() as libc::pid_t, libc::SIGTERM) }, 0);
     assert!(launcher.wait().expect("it is ours").success());

@@ -48,6 +48,8 @@ fn what_refusals_say_leads_to_a_cluster_that_serves() {
                 text.contains("CLUSTER FAILOVER TAKEOVER to a replica of a lost primary, or to any primary")
             );
             first.client().ok("CLUSTER FAILOVER TAKEOVER");
+            // The shard has been silent for so long by now that DELSLOTS would succeed (S9).
+            return Some(());
         }
         text.contains("shoal-cli cluster fix").then_some(())
     });
