@@ -2,8 +2,9 @@
 //! compared: nodes are known by address, and a holder of a certificate of the authority is trusted.
 //!
 //! Two kinds are trusted that webpki refuses and OpenSSL takes: a certificate that is itself among the authorities, and
-//! one of version 1 that an authority signed.
+//! the chains of `lenient.rs`.
 
+use crate::lenient::Chain;
 use crate::x509;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -16,6 +17,7 @@ use rustls::{
     SignatureScheme,
 };
 use std::sync::Arc;
+use webpki::{EndEntityCert, KeyUsage};
 
 /// The authorities.
 #[derive(Debug)]
@@ -58,14 +60,12 @@ impl Trust {
     fn second_look(
         &self,
         certificate: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        usage: KeyUsage,
         now: UnixTime,
         error: Error,
     ) -> Result<(), Error> {
         let Some(outline) = x509::outline(certificate) else { return Err(error) };
-        let is_authority = self.certificates.iter().any(|c| c.as_ref() == certificate.as_ref());
-        if !is_authority && !outline.is_v1 {
-            return Err(error);
-        }
         let now_s = now.as_secs() as i64;
         if now_s < outline.not_before_s {
             return Err(CertificateError::NotValidYet.into());
@@ -73,33 +73,24 @@ impl Trust {
         if now_s > outline.not_after_s {
             return Err(CertificateError::Expired.into());
         }
-        match is_authority || self.has_signed(&outline) {
-            true => Ok(()),
-            false => Err(CertificateError::UnknownIssuer.into()),
+        if self.certificates.iter().any(|authority| authority.as_ref() == certificate.as_ref()) {
+            return Ok(());
         }
-    }
-
-    fn has_signed(&self, certificate: &x509::Outline<'_>) -> bool {
-        self.roots.roots.iter().filter(|r| r.subject.as_ref() == certificate.issuer).any(|root| {
-            let Some((kind, key)) = x509::key_parts(&root.subject_public_key_info) else { return false };
-            // Names are not looked at here, so that an authority for some names only is none.
-            root.name_constraints.is_none()
-                && self.algorithms.all.iter().any(|a| {
-                    a.signature_alg_id().as_ref() == certificate.algorithm
-                        && a.public_key_alg_id().as_ref() == kind
-                        && a.verify_signature(key, certificate.signed, certificate.signature).is_ok()
-                })
+        let Some(chain) = Chain::new(certificate, others) else { return Err(error) };
+        chain.verify(&self.roots.roots, self.algorithms.all, usage, now).map_err(|why| match why {
+            webpki::Error::UnknownIssuer => CertificateError::UnknownIssuer.into(),
+            why => CertificateError::Other(rustls::OtherError(Arc::new(why))).into(),
         })
     }
 
-    /// The signature of the handshake, by the key of a certificate of version 1; `otherwise`: of any other.
+    /// The signature of the handshake, also by the key of a certificate that webpki cannot read.
     fn verify_12(
         &self,
         message: &[u8],
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let Some(outline) = x509::outline(certificate).filter(|o| o.is_v1) else {
+        let Some(outline) = unreadable_to_webpki(certificate) else {
             return rustls::crypto::verify_tls12_signature(message, certificate, signed, &self.algorithms);
         };
         let parts = x509::sequence(outline.key).and_then(x509::key_parts);
@@ -122,7 +113,7 @@ impl Trust {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        match x509::outline(certificate).filter(|o| o.is_v1) {
+        match unreadable_to_webpki(certificate) {
             None => rustls::crypto::verify_tls13_signature(message, certificate, signed, &self.algorithms),
             Some(outline) => {
                 let key = SubjectPublicKeyInfoDer::from(outline.key);
@@ -130,6 +121,10 @@ impl Trust {
             }
         }
     }
+}
+
+fn unreadable_to_webpki<'a>(certificate: &'a CertificateDer<'_>) -> Option<x509::Outline<'a>> {
+    EndEntityCert::try_from(certificate).err().and_then(|_| x509::outline(certificate))
 }
 
 #[derive(Debug)]
@@ -152,7 +147,9 @@ impl ClientCertVerifier for OfClients {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         self.webpki.verify_client_cert(certificate, others, now).or_else(|error| {
-            self.trust.second_look(certificate, now, error).map(|()| ClientCertVerified::assertion())
+            self.trust
+                .second_look(certificate, others, KeyUsage::client_auth(), now, error)
+                .map(|()| ClientCertVerified::assertion())
         })
     }
     fn verify_tls12_signature(
@@ -197,9 +194,10 @@ impl ServerCertVerifier for OfServers {
             | Err(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
             )) => Ok(ServerCertVerified::assertion()),
-            Err(error) => {
-                self.trust.second_look(certificate, now, error).map(|()| ServerCertVerified::assertion())
-            }
+            Err(error) => self
+                .trust
+                .second_look(certificate, others, KeyUsage::server_auth(), now, error)
+                .map(|()| ServerCertVerified::assertion()),
         }
     }
     fn verify_tls12_signature(
