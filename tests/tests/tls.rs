@@ -14,14 +14,18 @@ use tests::server::{free_port, shoal_cli_binary};
 use tests::{DEADLINE, Server, wait_for};
 
 /// A client over TLS.
-struct TlsClient {
-    stream: StreamOwned<ClientConnection, TcpStream>,
+pub struct TlsClient {
+    pub stream: StreamOwned<ClientConnection, TcpStream>,
     input: Vec<u8>,
 }
 
 impl TlsClient {
     /// Trusts `authority`; shows what `by` issued under that name.
-    fn connect(port: u16, authority: &Authority, own: Option<(&Authority, &str)>) -> io::Result<TlsClient> {
+    pub fn connect(
+        port: u16,
+        authority: &Authority,
+        own: Option<(&Authority, &str)>,
+    ) -> io::Result<TlsClient> {
         let mut roots = RootCertStore::empty();
         let ca = CertificateDer::from_pem_file(authority.path("ca.crt")).expect("it was written");
         roots.add(ca).expect("it is an authority");
@@ -65,7 +69,7 @@ impl TlsClient {
         }
     }
 
-    fn call(&mut self, line: &str) -> io::Result<String> {
+    pub fn call(&mut self, line: &str) -> io::Result<String> {
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
         self.send(&words)?;
         let value = self.receive()?;
@@ -73,19 +77,19 @@ impl TlsClient {
     }
 
     /// What the server showed of itself.
-    fn server_certificate(&self) -> Vec<u8> {
+    pub fn server_certificate(&self) -> Vec<u8> {
         self.stream.conn.peer_certificates().expect("the handshake is over")[0].to_vec()
     }
 }
 
 /// A server with a port for TLS beside its plain one.
-fn start(authority: &Authority, more: &[&str]) -> (Server, u16) {
+pub fn start(authority: &Authority, more: &[&str]) -> (Server, u16) {
     authority.issue("server");
     start_as(authority, "server", more)
 }
 
 /// The same with the certificate `name`.
-fn start_as(authority: &Authority, name: &str, more: &[&str]) -> (Server, u16) {
+pub fn start_as(authority: &Authority, name: &str, more: &[&str]) -> (Server, u16) {
     let port = free_port();
     let text = port.to_string();
     let own = authority.server_args(name);
@@ -94,7 +98,7 @@ fn start_as(authority: &Authority, name: &str, more: &[&str]) -> (Server, u16) {
     (Server::start(&args), port)
 }
 
-fn ping(port: u16, authority: &Authority, own: Option<(&Authority, &str)>) -> io::Result<String> {
+pub fn ping(port: u16, authority: &Authority, own: Option<(&Authority, &str)>) -> io::Result<String> {
     TlsClient::connect(port, authority, own)?.call("PING")
 }
 
@@ -160,7 +164,7 @@ fn who_does_not_speak_tls_is_closed_without_a_word() {
 #[test]
 fn certificates_are_replaced_without_a_restart() {
     let house = Authority::new("reload");
-    let (server, port) = start(&house, &["--tls-auth-clients", "no"]);
+    let (server, port) = start(&house, &["--tls-auth-clients", "no", "--tls-auto-reload-interval", "0"]);
     let mut old = TlsClient::connect(port, &house, None).unwrap();
     assert_eq!(old.call("PING").unwrap(), "PONG");
     house.issue("server");

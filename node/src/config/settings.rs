@@ -90,6 +90,11 @@ pub struct NodeSettings {
     pub is_mirror_tls: bool,
     pub is_upstream_tls: bool,
     pub is_cluster_tls: bool,
+    pub is_http_tls: bool,
+    pub is_router_tls: bool,
+    pub is_sentinel_tls: bool,
+    /// `tls-auto-reload-interval`.
+    pub tls_reload_s: u64,
     pub bind: Vec<String>,
     pub workers: usize,
     /// 0: as many as is best.
@@ -320,6 +325,10 @@ impl NodeSettings {
             is_mirror_tls: flag("tls-mirror"),
             is_upstream_tls: flag("tls-upstream"),
             is_cluster_tls: flag("tls-cluster"),
+            is_http_tls: flag("tls-http"),
+            is_router_tls: flag("tls-router"),
+            is_sentinel_tls: flag("tls-sentinel"),
+            tls_reload_s: num("tls-auto-reload-interval"),
             bind: config.get("bind").split_whitespace().map(String::from).collect(),
             workers: int("workers") as usize,
             workers_active: int("workers-active") as usize,

@@ -33,7 +33,49 @@ pub fn warnings(config: &Config, default_user: &User) -> Vec<&'static str> {
             "The cluster bus takes connections from all machines, also where protected-mode keeps clients out: whoever reaches its port can join the cluster. Set cluster-secret, tls-cluster or bind",
         );
     }
+    found.extend(plain_beside_tls(config));
     found
+}
+
+/// Ports and links without encryption, at a node that offers TLS to clients.
+fn plain_beside_tls(config: &Config) -> Vec<&'static str> {
+    let is_on = |name: &str| !matches!(config.get(name), "" | "0" | "no");
+    if !["tls-port", "tls-router", "tls-sentinel"].into_iter().any(is_on) {
+        return Vec::new();
+    }
+    let lacks = |used: &str, tls: &str| is_on(used) && !is_on(tls);
+    let traps = [
+        (is_on("port"), "Clients can avoid TLS: 'port' is open in plain text. Set port 0"),
+        (
+            lacks("router-port", "tls-router"),
+            "Clients can avoid TLS: router-port is open in plain text. Set tls-router yes",
+        ),
+        (
+            lacks("sentinel-port", "tls-sentinel"),
+            "Clients can avoid TLS: sentinel-port is open in plain text. Set tls-sentinel yes",
+        ),
+        (
+            lacks("http-port", "tls-http"),
+            "Clients can avoid TLS: http-port is open in plain text. Set tls-http yes",
+        ),
+        (
+            lacks("cluster-enabled", "tls-cluster"),
+            "Clients have TLS, but the cluster bus is in plain text. Set tls-cluster yes",
+        ),
+        (
+            lacks("cluster-enabled", "tls-replication") || lacks("replicaof", "tls-replication"),
+            "Clients have TLS, but replication is in plain text. Set tls-replication yes",
+        ),
+        (
+            lacks("mirror-target", "tls-mirror"),
+            "Clients have TLS, but the link to mirror-target is in plain text. Set tls-mirror yes",
+        ),
+        (
+            lacks("router-upstream", "tls-upstream"),
+            "Clients have TLS, but links to router-upstream are in plain text. Set tls-upstream yes",
+        ),
+    ];
+    traps.into_iter().filter_map(|(is_met, text)| is_met.then_some(text)).collect()
 }
 
 #[cfg(test)]
@@ -51,6 +93,22 @@ mod tests {
         let mut user = reader.default_user();
         reader.apply_all(&mut user, rules).unwrap();
         warnings(&config, &user).len()
+    }
+
+    #[test]
+    fn plain_text_is_named_only_beside_tls() {
+        assert_eq!(count(&[("tls-port", "1")], &[]), 1);
+        for (used, value, tls) in [
+            ("router-port", "2", "tls-router"),
+            ("sentinel-port", "2", "tls-sentinel"),
+            ("http-port", "2", "tls-http"),
+            ("replicaof", "a 2", "tls-replication"),
+            ("mirror-target", "a:2", "tls-mirror"),
+            ("router-upstream", "a:2", "tls-upstream"),
+        ] {
+            let all = [("port", "0"), (used, value), ("tls-port", "1"), (tls, "yes")];
+            assert_eq!([2, 3, 4].map(|len| count(&all[..len], &[])), [0, 1, 0], "{used}");
+        }
     }
 
     #[test]

@@ -12,7 +12,7 @@ mod supervisor;
 pub mod threads;
 
 use crate::config::bytes::to_path;
-use crate::tls::{Acceptor, Connector, Tls, TlsSettings};
+use crate::tls::{Acceptor, Connector, Stamp, Tls, TlsSettings};
 use bytes::BufMut;
 use proto::{Mono, Now, WallMs};
 use socket::{Listener, Socket, Stream};
@@ -114,6 +114,14 @@ pub trait Env: Clone + Send + Sync + 'static {
     /// Reads certificates and keys. `Err`: the line for the log.
     fn load_tls(&self, _settings: &TlsSettings) -> Result<Tls, String> {
         Err("TLS is not supported here".into())
+    }
+    /// The state of the files that [`Env::load_tls`] would read.
+    fn tls_stamp(&self, _settings: &TlsSettings) -> Stamp {
+        Stamp::default()
+    }
+    /// Finishes the TLS handshake, if there is one. True: the peer has shown a trusted certificate.
+    fn is_peer_certified(&self, _stream: &mut Self::Stream) -> impl Future<Output = io::Result<bool>> {
+        std::future::ready(Ok(false))
     }
     /// What the peer of an accepted connection sends first is a TLS handshake.
     fn secure_accepted(&self, _socket: Self::Socket, _with: &Acceptor) -> io::Result<Self::Socket> {
@@ -456,6 +464,17 @@ impl Env for Real {
 
     fn load_tls(&self, settings: &TlsSettings) -> Result<Tls, String> {
         Tls::load(settings)
+    }
+
+    fn tls_stamp(&self, settings: &TlsSettings) -> Stamp {
+        Stamp::of(settings)
+    }
+
+    async fn is_peer_certified(&self, stream: &mut Stream) -> io::Result<bool> {
+        match stream {
+            Stream::Tls(stream) => stream.is_peer_certified().await,
+            _ => Ok(false),
+        }
     }
 
     fn secure_accepted(&self, socket: Socket, with: &Acceptor) -> io::Result<Socket> {

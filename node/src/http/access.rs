@@ -11,9 +11,18 @@ use hyper::{Request, StatusCode, Version};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+/// Where a request comes from.
+#[derive(Clone, Copy)]
+pub struct Origin {
+    pub peer: SocketAddr,
+    pub is_tls: bool,
+    /// The client has shown a trusted certificate.
+    pub is_certified: bool,
+}
+
 /// What holds for all pages. `Err`: the answer.
-pub fn admit<E: Env, B>(shared: &Shared<E>, peer: SocketAddr, request: &Request<B>) -> Result<(), Page> {
-    if shared.is_protected_from(peer) {
+pub fn admit<E: Env, B>(shared: &Shared<E>, origin: Origin, request: &Request<B>) -> Result<(), Page> {
+    if shared.is_protected_from(origin.peer) {
         return Err(Page::sentence(
             StatusCode::FORBIDDEN,
             "Protected mode is on: give the default user a password, or set protected-mode to no.",
@@ -28,7 +37,8 @@ pub fn admit<E: Env, B>(shared: &Shared<E>, peer: SocketAddr, request: &Request<
     if hosts.next().is_some() || host.is_none() && request.version() != Version::HTTP_10 {
         return Err(Page::sentence(StatusCode::BAD_REQUEST, "The request needs one Host header."));
     }
-    match host.is_none_or(|host| is_own_name(shared, host)) {
+    // Over TLS the browser has compared the name with the certificate.
+    match origin.is_tls || host.is_none_or(|host| is_own_name(shared, host)) {
         true => Ok(()),
         false => Err(Page::sentence(
             StatusCode::MISDIRECTED_REQUEST,
@@ -66,10 +76,16 @@ pub struct Visitor {
 /// Logs the client in, and looks whether the user may run this command. `Err`: the answer.
 pub fn check<E: Env>(
     shared: &Shared<E>,
-    peer: SocketAddr,
+    Origin { peer, is_tls, is_certified }: Origin,
     headers: &HeaderMap,
     command: &str,
 ) -> Result<Visitor, Page> {
+    if is_tls && !is_certified && shared.config().get("tls-auth-clients") == "yes" {
+        return Err(Page::sentence(
+            StatusCode::FORBIDDEN,
+            "This page needs a client certificate, because tls-auth-clients is yes.",
+        ));
+    }
     let visitor = log_in(shared, peer, headers)?;
     let user = &visitor.user;
     let spec = shared.engine.table.declared(command.as_bytes()).expect("a command of ours");

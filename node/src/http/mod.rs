@@ -81,7 +81,11 @@ async fn run<E: Env>(shared: Arc<Shared<E>>, mut inbox: HttpInbox<E::Socket>) {
 /// Answers one request.
 async fn serve<E: Env>(shared: Arc<Shared<E>>, peers: Rc<Peers>, visit: Visit<E::Socket>) {
     let Visit { socket, peer, is_over_limit, place: _place } = visit;
-    let Ok(stream) = shared.env.adopt(socket) else { return };
+    let Ok(mut stream) = shared.env.adopt(socket) else { return };
+    let Ok(Ok(is_certified)) = timeout(HEADERS_TIME, shared.env.is_peer_certified(&mut stream)).await else {
+        return;
+    };
+    let origin = access::Origin { peer, is_tls: shared.env.is_secure(&stream), is_certified };
     let is_asked = Cell::new(false);
     let (shared, peers) = (&shared, &peers);
     let service = service_fn(|request: hyper::Request<Incoming>| {
@@ -89,7 +93,7 @@ async fn serve<E: Env>(shared: Arc<Shared<E>>, peers: Rc<Peers>, visit: Visit<E:
         Box::pin(async move {
             let page = match is_over_limit {
                 true => Page::sentence(StatusCode::SERVICE_UNAVAILABLE, "All connections are in use."),
-                false => pages::answer(shared, peers, peer, &request).await,
+                false => pages::answer(shared, peers, origin, &request).await,
             };
             Ok::<_, Infallible>(page.into_response())
         })

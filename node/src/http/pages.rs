@@ -13,7 +13,6 @@ use hyper::header::{
     HeaderValue, WWW_AUTHENTICATE,
 };
 use hyper::{Method, Request, Response, StatusCode, Uri};
-use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -121,10 +120,10 @@ impl Route {
 pub async fn answer<E: Env, B: Body>(
     shared: &Arc<Shared<E>>,
     peers: &Rc<Peers>,
-    peer: SocketAddr,
+    origin: access::Origin,
     request: &Request<B>,
 ) -> Page {
-    if let Err(refusal) = access::admit(shared, peer, request) {
+    if let Err(refusal) = access::admit(shared, origin, request) {
         return refusal;
     }
     let Some(route) = Route::of(shared, request.uri()) else {
@@ -138,7 +137,7 @@ pub async fn answer<E: Env, B: Body>(
             ..Page::sentence(StatusCode::METHOD_NOT_ALLOWED, "Only GET and HEAD are answered.")
         };
     }
-    let visitor = route.command().map(|command| access::check(shared, peer, request.headers(), command));
+    let visitor = route.command().map(|command| access::check(shared, origin, request.headers(), command));
     let visitor = match visitor.transpose() {
         Ok(visitor) => visitor,
         Err(refusal) => return refusal,

@@ -1,11 +1,12 @@
 //! Where clients connect: listeners on the configured addresses, in plain TCP and over TLS, which CONFIG SET may change,
 //! and the acceptor.
 
+mod renewal;
 pub mod state;
 
 use crate::client::inbox::WorkerMessage;
 use crate::client::registry::Door;
-use crate::config::Config;
+use crate::config::{Config, NodeSettings};
 use crate::env::Env;
 use crate::shared::Shared;
 use crate::tls::{Tls, TlsSettings};
@@ -49,6 +50,15 @@ impl Kind {
             Kind::Plain | Kind::Tls | Kind::Http => Door::Node,
             Kind::Router => Door::Router,
             Kind::Sentinel => Door::Sentinel,
+        }
+    }
+    fn is_tls(self, settings: &NodeSettings) -> bool {
+        match self {
+            Kind::Plain => false,
+            Kind::Tls => true,
+            Kind::Http => settings.is_http_tls,
+            Kind::Router => settings.is_router_tls,
+            Kind::Sentinel => settings.is_sentinel_tls,
         }
     }
     /// The directive with the addresses.
@@ -113,7 +123,18 @@ impl<E: Env> Listening<E> {
 
     /// Serves requests until the node ends.
     pub async fn run(mut self) {
-        while let Some(request) = self.inbox.recv().await {
+        let mut renewal = renewal::Renewal::default();
+        loop {
+            let request = tokio::select! {
+                biased;
+                request = self.inbox.recv() => request,
+                // In this task, so that it never undoes a CONFIG SET.
+                () = renewal::due(&self.shared) => {
+                    renewal.look(&self.shared).await;
+                    continue;
+                }
+            };
+            let Some(request) = request else { return };
             match request {
                 Request::Relisten(Relisten { pending_reply, pairs }) => match self.change(&pairs).await {
                     Ok(()) => pending_reply.answer(|out| out.ok()),
@@ -188,8 +209,11 @@ impl<E: Env> Listening<E> {
                 }
             }
         }
-        for (kind, listeners) in fresh {
+        for kind in moved {
             self.stop(kind).await;
+        }
+        // Nothing waits from here on: no client is accepted before the new settings of TLS hold.
+        for (kind, listeners) in fresh {
             self.accept_from(kind, listeners);
         }
         Ok(())
@@ -316,16 +340,20 @@ async fn accept<E: Env>(shared: Arc<Shared<E>>, listener: E::Listener, kind: Kin
     let (refusals, mut logged_at) = (Arc::new(AtomicUsize::new(0)), None);
     loop {
         match shared.env.accept(&listener).await {
-            Ok((socket, peer, _)) if kind == Kind::Http => shared.http.take(socket, peer),
+            Ok((socket, peer, _)) if kind == Kind::Http => {
+                if let Some(socket) = secured(&shared, socket, kind) {
+                    shared.http.take(socket, peer);
+                }
+            }
             Ok((socket, peer, own)) => {
                 shared.clients.accepted.fetch_add(1, Ordering::Relaxed);
                 shared.env.keep_alive(&socket, shared.settings().keepalive_s);
                 let Some(socket) = secured(&shared, socket, kind) else { continue };
                 if let Err(text) = admit(&shared, peer) {
                     shared.clients.rejected.fetch_add(1, Ordering::Relaxed);
-                    match kind {
-                        Kind::Tls => refuse_later(&shared, socket, text, &refusals),
-                        _ => refuse(&shared, socket, text).await,
+                    match kind.is_tls(&shared.settings()) {
+                        true => refuse_later(&shared, socket, text, &refusals),
+                        false => refuse(&shared, socket, text).await,
                     }
                     continue;
                 }
@@ -353,14 +381,12 @@ async fn accept<E: Env>(shared: Arc<Shared<E>>, listener: E::Listener, kind: Kin
 
 /// The connection as it is spoken on this port, with what is configured now.
 fn secured<E: Env>(shared: &Shared<E>, socket: E::Socket, kind: Kind) -> Option<E::Socket> {
-    match kind {
-        Kind::Tls => {
-            let tls = shared.tls.load();
-            let acceptor = &tls.as_ref().expect("nobody listens before it is configured").clients;
-            shared.env.secure_accepted(socket, acceptor).ok()
-        }
-        _ => Some(socket),
+    if !kind.is_tls(&shared.settings()) {
+        return Some(socket);
     }
+    let tls = shared.tls.load();
+    let tls = tls.as_ref().expect("nobody listens before it is configured");
+    shared.env.secure_accepted(socket, if kind == Kind::Http { &tls.http } else { &tls.clients }).ok()
 }
 
 /// Over TLS nothing can be said before the handshake, which this task does not wait for.

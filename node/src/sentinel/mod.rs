@@ -64,6 +64,7 @@ fn of_cluster(
         is_link_up: node.health == Health::Online,
         priority: if is_no_heir(node.id) { 0 } else { PRIORITY },
     };
+    let port_of = |node: &NodeView| node.client_port(settings.is_sentinel_tls);
     let others = view.nodes.iter().filter(|node| node.sentinel_port != 0 && node.id != view.myself);
     let is_online = |id: &&NodeId| view.node(id).is_some_and(|node| node.health == Health::Online);
     let watchers = Arc::new(Watchers {
@@ -76,7 +77,7 @@ fn of_cluster(
     let group = |name: String, primary: &NodeView, port: u16| Group {
         name,
         primary: instance(primary, port),
-        replicas: view.replicas_of(primary.id).map(|node| instance(node, node.client_port(false))).collect(),
+        replicas: view.replicas_of(primary.id).map(|node| instance(node, port_of(node))).collect(),
         epoch: primary.config_epoch.0,
         is_followed: false,
         watchers: watchers.clone(),
@@ -86,7 +87,7 @@ fn of_cluster(
     let mut primaries: Vec<&NodeView> = view.nodes.iter().filter(is_serving).collect();
     primaries.sort_by_key(lowest);
     let whole = primaries.first().map(|node| {
-        let port = if node.router_port != 0 { node.router_port } else { node.client_port(false) };
+        let port = if node.router_port != 0 { node.router_port } else { port_of(node) };
         let mut whole = group(settings.sentinel_name.clone(), node, port);
         // These clients follow no redirect: a replica is named by a port that answers for all keys.
         if primaries.len() > 1 || node.router_port != 0 && !settings.is_port_plain {
@@ -95,8 +96,7 @@ fn of_cluster(
         }
         whole
     });
-    let shards =
-        primaries.iter().map(|node| group(node.shard.to_string()[..8].into(), node, node.client_port(false)));
+    let shards = primaries.iter().map(|node| group(node.shard.to_string()[..8].into(), node, port_of(node)));
     whole.into_iter().chain(shards).collect()
 }
 
@@ -121,7 +121,8 @@ fn of_server<E: Env>(shared: &Shared<E>, settings: &NodeSettings, own_ip: &str) 
         priority: PRIORITY,
     };
     let announced = |port: u16, own: u16| if port == 0 { own } else { port };
-    let own_port = if settings.port != 0 { settings.port } else { settings.tls_port };
+    let is_tls = settings.port == 0 || settings.is_sentinel_tls && settings.tls_port != 0;
+    let own_port = if is_tls { settings.tls_port } else { settings.port };
     let ip = if settings.replica_announce_ip.is_empty() { own_ip } else { &settings.replica_announce_ip };
     let myself =
         instance(shared.run_id.clone(), ip, announced(settings.replica_announce_port, own_port), true);

@@ -4,7 +4,7 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use rustls::sign::CertifiedKey;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use trust::x509;
 
 /// A certificate with the chain behind it and its key. `Err`: the line for the log.
@@ -64,10 +64,7 @@ pub fn authorities(file: &str, folder: &str) -> Result<Vec<CertificateDer<'stati
         }
     }
     if !folder.is_empty() {
-        let entries = std::fs::read_dir(folder).map_err(|e| fail(folder, e.to_string()))?;
-        let mut paths: Vec<_> = entries.filter_map(|e| e.ok().map(|e| e.path())).collect();
-        paths.sort();
-        for path in paths {
+        for path in in_folder(folder).map_err(|e| fail(folder, e.to_string()))? {
             // Such folders hold keys and links as well.
             found.extend(read_certificates(&path).unwrap_or_default());
         }
@@ -75,6 +72,13 @@ pub fn authorities(file: &str, folder: &str) -> Result<Vec<CertificateDer<'stati
     found.sort_by(|a, b| a.as_ref().cmp(b.as_ref()));
     found.dedup();
     Ok(found)
+}
+
+/// What a folder holds, in order of name.
+pub fn in_folder(folder: &str) -> std::io::Result<Vec<PathBuf>> {
+    let mut paths: Vec<_> = std::fs::read_dir(folder)?.filter_map(|e| e.ok().map(|e| e.path())).collect();
+    paths.sort();
+    Ok(paths)
 }
 
 fn read_certificates(path: &Path) -> Option<Vec<CertificateDer<'static>>> {

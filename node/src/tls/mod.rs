@@ -6,8 +6,10 @@
 mod ciphers;
 mod files;
 mod sessions;
+mod stamp;
 mod stream;
 
+pub use stamp::Stamp;
 pub use stream::TlsStream;
 
 use crate::config::Config;
@@ -49,7 +51,7 @@ struct KeyFiles {
     password: String,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum AuthClients {
     No,
     Optional,
@@ -93,12 +95,16 @@ impl TlsSettings {
 
     /// Whether the configuration speaks TLS anywhere.
     pub fn is_wanted(config: &Config) -> bool {
-        config.get("tls-port") != "0" || TO_PEERS.iter().any(|name| config.get(name) == "yes")
+        config.get("tls-port") != "0"
+            || TO_PEERS.iter().chain(&AT_PORTS).any(|name| config.get(name) == "yes")
     }
 }
 
 /// The directives by which this node speaks TLS with other servers.
 const TO_PEERS: [&str; 5] = ["tls-replication", "tls-cluster", "tls-mirror", "tls-region", "tls-upstream"];
+
+/// The directives by which ports other than `tls-port` speak TLS.
+const AT_PORTS: [&str; 3] = ["tls-http", "tls-router", "tls-sentinel"];
 
 /// What new connections use.
 pub struct Tls {
@@ -106,7 +112,11 @@ pub struct Tls {
     pub clients: Acceptor,
     /// For the bus, where both sides show who they are.
     pub bus: Acceptor,
+    /// For `http-port`. Probes have no certificate, so it is the pages that demand one.
+    pub http: Acceptor,
     pub connector: Connector,
+    /// The files, just before they were read.
+    pub stamp: Stamp,
 }
 
 /// One side of a connection that a peer opens.
@@ -123,6 +133,7 @@ pub struct Connector(Arc<ClientConfig>);
 impl Tls {
     /// Reads the files. `Err`: the line for the log, as Redis words it where it has one.
     pub fn load(settings: &TlsSettings) -> Result<Tls, String> {
+        let stamp = Stamp::of(settings);
         let needs_authorities = settings.auth_clients != AuthClients::No || settings.has_peers;
         if settings.certificate.certificate.is_empty() {
             return Err("No tls-cert-file configured!".into());
@@ -136,9 +147,6 @@ impl Tls {
         let protocols = ciphers::protocols(&settings.protocols)?;
         let ciphers = ciphers::ciphers(&settings.ciphers)?;
         let suites = ciphers::suites(&settings.suites)?;
-        for name in protocols.unknown.iter().chain(&ciphers.unknown).chain(&suites.unknown) {
-            tracing::warn!("TLS: {name} is not supported and is passed over");
-        }
         let provider = Arc::new(CryptoProvider {
             cipher_suites: [suites.chosen, ciphers.chosen].concat(),
             ..rustls::crypto::aws_lc_rs::default_provider()
@@ -151,7 +159,8 @@ impl Tls {
             false => load(&settings.client)?,
         };
         let authorities = files::authorities(&settings.ca_file, &settings.ca_dir)?;
-        if needs_authorities && authorities.is_empty() {
+        let has_authorities = !authorities.is_empty();
+        if needs_authorities && !has_authorities {
             return Err(format!(
                 "Failed to configure CA certificate(s) file/directory: {}: there is no certificate in it",
                 settings.ca_dir
@@ -160,6 +169,9 @@ impl Tls {
         let trust = Trust::new(authorities, provider.clone());
         let trust =
             trust.map_err(|e| format!("Failed to configure CA certificate(s) file/directory: {e}"))?;
+        for name in protocols.unknown.iter().chain(&ciphers.unknown).chain(&suites.unknown) {
+            tracing::warn!("TLS: {name} is not supported and is passed over");
+        }
         let make = Make { settings, provider, versions: protocols.chosen, trust: Arc::new(trust) };
         let complaints = Arc::new(Complaints::default());
         let acceptor = |auth: AuthClients| -> Result<Acceptor, String> {
@@ -170,7 +182,9 @@ impl Tls {
         Ok(Tls {
             clients: acceptor(settings.auth_clients)?,
             bus: acceptor(on_bus)?,
-            connector: Connector(make.client(as_client, needs_authorities)?),
+            http: acceptor(settings.auth_clients.min(AuthClients::Optional))?,
+            connector: Connector(make.client(as_client, has_authorities)?),
+            stamp,
         })
     }
 }
@@ -217,7 +231,6 @@ impl Make<'_> {
             false => builder.with_root_certificates(rustls::RootCertStore::empty()),
         }
         .with_client_cert_resolver(resolver);
-        config.enable_sni = false;
         // Each link to a peer proves again who is there.
         config.resumption = Resumption::disabled();
         Ok(Arc::new(config))

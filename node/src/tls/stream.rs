@@ -48,9 +48,9 @@ impl TlsStream {
 
     /// Puts TLS on a connection of ours; on return the handshake is over.
     pub async fn connected(tcp: TcpStream, connector: &Connector, host: &str) -> io::Result<TlsStream> {
-        // Only certificates' names would be compared with it, and they are not.
-        let name = ServerName::try_from(host.to_string())
-            .unwrap_or_else(|_| ServerName::try_from("node.invalid").expect("it is a name"));
+        // A name is sent (SNI), since gateways choose the server by it. An address is not.
+        let name =
+            ServerName::try_from(host.to_string()).unwrap_or_else(|_| std::net::Ipv4Addr::UNSPECIFIED.into());
         let tls = ClientConnection::new(connector.0.clone(), name).map_err(io::Error::other)?;
         let mut stream = TlsStream::new(tcp, tls.into(), None);
         poll_fn(|cx| stream.shake_hands(cx)).await?;
@@ -66,6 +66,12 @@ impl TlsStream {
 
     pub fn tcp(&self) -> &TcpStream {
         &self.tcp
+    }
+
+    /// Finishes the handshake. True: the peer has shown a certificate, which is trusted.
+    pub async fn is_peer_certified(&mut self) -> io::Result<bool> {
+        poll_fn(|cx| self.shake_hands(cx)).await?;
+        Ok(self.tls.peer_certificates().is_some_and(|chain| !chain.is_empty()))
     }
 
     fn shake_hands(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

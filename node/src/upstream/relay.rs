@@ -132,9 +132,10 @@ async fn connect<E: Env>(shared: &Arc<Shared<E>>, is_here: bool) -> io::Result<E
     Ok(connection.map_err(|end| io::Error::other(end.to_string()))?.into_parts().0)
 }
 
-/// This node's `port`, or `router-upstream` if there is one. Clients log in there by themselves.
+/// This node's `port` or else its `tls-port`; or `router-upstream` if there is one. Clients log in there by themselves.
 pub fn server(settings: &NodeSettings, is_here: bool) -> Option<Target> {
     match is_here {
+        true if settings.port == 0 => Some(Target::new(own_host(settings), settings.tls_port, true)),
         true => Some(Target::new(own_host(settings), settings.port, false)),
         false => {
             settings.upstream.as_ref().map(|(host, port)| Target::new(host, *port, settings.is_upstream_tls))
