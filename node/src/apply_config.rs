@@ -2,6 +2,7 @@
 
 use crate::config::{Config, NodeSettings};
 use crate::env::Env;
+use crate::memory::process::limit_bytes;
 use crate::shared::Shared;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,7 +20,10 @@ impl<E: Env> Shared<E> {
     }
 
     /// Puts a changed configuration in force.
-    pub fn replace_config(&self, next: Config) {
+    pub fn replace_config(&self, mut next: Config) {
+        if next.has_memory_share() {
+            next.set_memory_limit(limit_bytes(&self.env));
+        }
         let mut config = self.config();
         if config.get("loglevel") != next.get("loglevel") {
             crate::observe::log_format::set_level(next.get("loglevel"));
@@ -42,6 +46,24 @@ impl<E: Env> Shared<E> {
         }
         self.persist.request(crate::persist::state::PersistRequest::ConfigChanged);
         self.apply_config();
+    }
+
+    /// Keeps `maxmemory` at its share when the container is resized.
+    pub(crate) fn follow_memory_limit(&self) {
+        if !self.config().has_memory_share() {
+            return;
+        }
+        let limit = limit_bytes(&self.env);
+        let mut config = self.config();
+        if config.set_memory_limit(limit) {
+            tracing::info!(
+                "The memory limit is {limit} bytes now, so maxmemory is {}",
+                config.get("maxmemory")
+            );
+            self.publish_config(&config);
+            drop(config);
+            self.apply_config();
+        }
     }
 
     /// Gives the process its title, where it is this node's.

@@ -39,7 +39,7 @@ pub struct EndSignal {
     pub directive: &'static str,
 }
 
-/// How many workers a node has with this value of `workers`.
+/// How many workers a node has with this value of `workers`. The standard library heeds the CPU quota of a container.
 pub fn worker_count(configured: usize) -> usize {
     match configured {
         0 => std::thread::available_parallelism().map_or(1, |n| n.get()),
@@ -50,10 +50,18 @@ pub fn worker_count(configured: usize) -> usize {
 /// As [`run`]; `signals` end it as well.
 pub async fn run_until<E: Env>(
     env: E,
-    config: Config,
+    mut config: Config,
     signals: tokio::sync::mpsc::UnboundedReceiver<EndSignal>,
 ) -> Result<(), String> {
+    let limit = crate::memory::process::limit_bytes(&env);
+    config.set_memory_limit(limit);
     let settings = NodeSettings::from(&config);
+    if settings.engine.maxmemory > limit {
+        tracing::warn!(
+            "maxmemory is {} bytes, but this process may use only {limit}. Set a share, such as 'maxmemory 75%'",
+            settings.engine.maxmemory
+        );
+    }
     let workers = worker_count(settings.workers);
     let (shared, persist_inbox, control_inbox) = build(env, config, settings, workers);
     crate::cold::open(&shared)?;
@@ -323,6 +331,7 @@ async fn sample<E: Env>(shared: Arc<Shared<E>>) {
             .ticks_per_us
             .store((ticks.wrapping_sub(ticks_before) / micros).max(1), Ordering::Relaxed);
         shared.renew_observe();
+        shared.follow_memory_limit();
         crate::memory::usage::renew_peak(
             &shared,
             crate::memory::usage::used_bytes(&shared, &crate::memory::usage::Overhead::of(&shared)),

@@ -57,11 +57,11 @@ groups:
           description: "With maxmemory-policy noeviction, writes are refused at 100%. Otherwise keys are evicted."
 
       - alert: ShoalMachineMemoryShort
-        expr: redis_memory_used_rss_bytes{job="shoal"} / redis_total_system_memory_bytes{job="shoal"} > 0.9
+        expr: redis_memory_used_rss_bytes{job="shoal"} / (shoal_memory_limit_bytes{job="shoal"} or redis_total_system_memory_bytes{job="shoal"}) > 0.9
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} takes {{ $value | humanizePercentage }} of the memory of its machine"
+          summary: "{{ $labels.instance }} takes {{ $value | humanizePercentage }} of the memory of its container or machine"
 
       - alert: ShoalClientLimitNear
         expr: redis_connected_clients{job="shoal"} / redis_config_maxclients{job="shoal"} > 0.9

@@ -1,1 +1,58 @@
+//! What a container or a service manager sets around the server: limits of memory and processors, scheduling, addresses.
 
+use std::fs;
+use std::process::Command;
+use tests::server::{free_port, shoal_binary};
+use tests::{Server, eventually, skip};
+
+/// A server that the shell starts with `line` before its command, in the server's folder. The second one owns that folder.
+fn start_behind(line: &str, args: &[&str]) -> (Server, Server) {
+    let mut owner = Server::start(&[]);
+    owner.kill();
+    let script = format!("#!/bin/sh -e\ncd {:?}\n{line} {:?} \"$@\"\n", owner.dir, shoal_binary());
+    fs::write(owner.dir.join("text"), script).unwrap();
+    // Another process writes the program: a child of another test could inherit the open file, and keep it from running.
+    assert!(
+        Command::new("install").args(["text", "start"]).current_dir(&owner.dir).status().unwrap().success()
+    );
+    (owner.follow(&owner.dir.join("start"), args), owner)
+}
+
+/// As [`start_behind`], in a mount namespace where plain files stand for a control group with 400 MB and one processor.
+fn start_limited(args: &[&str]) -> Option<(Server, Server)> {
+    const LINE: &str = r#"
+        mkdir -p group proc/self
+        touch group/cgroup.controllers
+        echo 400000000 > group/memory.max
+        echo 100000 100000 > group/cpu.max
+        echo 0::/ > proc/self/cgroup
+        echo 2 1 0:2 / /sys/fs/cgroup rw - cgroup2 cgroup2 rw > proc/self/mountinfo
+        exec unshare --mount sh -ec 'mount --bind group /sys/fs/cgroup; mount --bind proc /proc; exec "$@"' sh"#;
+    match Command::new("unshare").args(["--mount", "true"]).output().is_ok_and(|end| end.status.success()) {
+        true => Some(start_behind(LINE, args)),
+        false => skip("there is no right to make a mount namespace"),
+    }
+}
+
+#[test]
+fn memory_and_workers_follow_the_limits_of_the_container() {
+    let Some((server, _folder)) = &start_limited(&["--maxmemory", "75%"]) else { return };
+    let shown = ["memory_limit", "maxmemory", "workers"].map(|field| server.info(field));
+    assert_eq!(shown, ["400000000", "300000000", "1"]);
+    server.client().ok("CONFIG SET maxmemory 50%");
+    assert_eq!(server.run("CONFIG GET maxmemory"), "maxmemory 200000000");
+    server.client().ok("SETRANGE large 3000000 x");
+    fs::write(server.dir.join("group/memory.max"), "4000000\n").unwrap();
+    eventually("maxmemory follows the new limit", || server.info("maxmemory") == "2000000");
+    eventually("writes are refused", || server.run("SET k v").contains("OOM"));
+    fs::write(server.dir.join("group/memory.max"), "max\n").unwrap();
+    eventually("the machine is the limit", || {
+        server.info("memory_limit") == server.info("total_system_memory")
+    });
+}
+
+#[test]
+fn maxmemory_above_the_limit_gets_a_warning() {
+    let Some((server, _folder)) = &start_limited(&["--maxmemory", "1gb"]) else { return };
+    assert!(server.log().contains("may use only 400000000"));
+}

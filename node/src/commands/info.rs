@@ -255,7 +255,7 @@ fn memory_section<E: Env>(i: &mut Info<'_, E>) {
     let beside = Overhead::of(i.shared);
     let used = usage::used_bytes(i.shared, &beside);
     let peak = usage::renew_peak(i.shared, used);
-    let Process { resident_bytes, system_bytes: system, allocator, slab } =
+    let Process { resident_bytes, system_bytes: system, limit_bytes, allocator, slab } =
         i.shared.process.get(&i.shared.env);
     let rss = resident_bytes.unwrap_or(used);
     let limit = i.shared.settings().engine.maxmemory;
@@ -277,6 +277,8 @@ fn memory_section<E: Env>(i: &mut Info<'_, E>) {
     scripts(i);
     i.line("total_system_memory", system);
     i.line("total_system_memory_human", Human(system));
+    i.line("memory_limit", limit_bytes);
+    i.line("memory_limit_human", Human(limit_bytes));
     i.line("maxmemory", limit);
     i.line("maxmemory_human", Human(limit));
     i.line("maxmemory_policy", policy);

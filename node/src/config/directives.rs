@@ -406,7 +406,7 @@ pub static DIRECTIVES: &[Directive] = &[
     d("masteruser", Secret, "", Any, "User for the primary."),
     idle("max-new-connections-per-cycle", Int(1, 1000), "10", Any, "Connections are accepted as they come."),
     d("maxclients", Int(1, U32), "10000", Any, "Clients at one time."),
-    d("maxmemory", Memory(0, u64::MAX), "0", Any, "Bytes of keys and values; 0: no limit."),
+    d("maxmemory", MemoryOrShare, "0", Any, "Bytes of keys and values; 0: no limit."),
     d("maxmemory-clients", MemoryOrPercent, "0", Any, "Bytes of client buffers; 0: no limit."),
     idle(
         "maxmemory-eviction-tenacity",

@@ -265,7 +265,7 @@ pub fn rewrite(config: &Config, old: &str, is_full: bool, users: &[String]) -> S
 }
 
 fn lines(config: &Config, name: &'static str) -> Vec<String> {
-    let value = config.get(name);
+    let value = &*config.written(name);
     let directive = Config::directive(name).expect("declared");
     let per_line = |n: usize| {
         let words: Vec<&str> = value.split_whitespace().collect();

@@ -40,6 +40,9 @@ fn values(kind: &Kind) -> String {
         Kind::Int(min, max) => format!("{min} to {max}"),
         Kind::Memory(..) => "bytes; kb, mb and gb may follow".into(),
         Kind::MemoryOrPercent => "bytes, or a percentage of maxmemory".into(),
+        Kind::MemoryOrShare => {
+            "bytes (kb, mb and gb may follow), or a percentage of the container's or machine's memory".into()
+        }
         Kind::Enum(names) => names.join(", "),
         Kind::Flags(names) => format!("some of {}", names.join(", ")),
         _ => String::new(),

@@ -21,6 +21,7 @@ pub use settings::{DisklessLoad, Durability, Fsync, MirrorSettings, NodeSettings
 pub use value::{Kind, parse_memory};
 
 use engine::text::glob;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 // Old paths, for programs that use this crate as a library. Nothing in the workspace uses them.
@@ -68,6 +69,10 @@ pub struct Config {
     pub renames: Vec<[String; 2]>,
     /// File that CONFIG REWRITE changes.
     pub path: Option<String>,
+    /// `maxmemory`, if it was given in per cent. `values` has the bytes, since clients and tools expect a number.
+    memory_percent: Option<u64>,
+    /// Bytes of which that is a share.
+    memory_limit: u64,
 }
 
 /// Why a directive was not set. Nothing was changed.
@@ -85,6 +90,8 @@ impl Default for Config {
             users: Vec::new(),
             renames: Vec::new(),
             path: None,
+            memory_percent: None,
+            memory_limit: 0,
         }
     }
 }
@@ -106,7 +113,25 @@ impl Config {
         DIRECTIVES.iter().filter(is_set).map(|d| format!("{} has no effect here. {}", d.name, d.doc))
     }
     pub fn is_default(&self, directive: &Directive) -> bool {
-        self.get(directive.name) == directive.default
+        self.written(directive.name) == directive.default
+    }
+    /// The text of a directive for a file, in which a share of the memory stays a share.
+    fn written(&self, name: &str) -> Cow<'_, str> {
+        match self.memory_percent {
+            Some(percent) if name == "maxmemory" => format!("{percent}%").into(),
+            _ => self.get(name).into(),
+        }
+    }
+    /// Whether `maxmemory` was given in per cent.
+    pub fn has_memory_share(&self) -> bool {
+        self.memory_percent.is_some()
+    }
+    /// Says how many bytes the process may use. True: `maxmemory` is a share of them, and has changed.
+    pub fn set_memory_limit(&mut self, bytes: u64) -> bool {
+        self.memory_limit = bytes;
+        let Some(percent) = self.memory_percent else { return false };
+        let share = (u128::from(bytes) * u128::from(percent) / 100).to_string();
+        self.values.insert("maxmemory", share.clone()) != Some(share)
     }
 
     /// As [`Config::try_matching`], however long the patterns take.
@@ -182,7 +207,11 @@ impl Config {
         if directive.change == Change::Repeatable && !at_start && text != old {
             return Err(SetError::Immutable);
         }
+        if matches!(directive.kind, Kind::MemoryOrShare) {
+            self.memory_percent = text.strip_suffix('%').and_then(|percent| percent.parse().ok());
+        }
         self.values.insert(directive.name, text);
+        self.set_memory_limit(self.memory_limit);
         Ok(())
     }
 }
@@ -230,6 +259,21 @@ mod tests {
         assert_eq!(set(&mut config, "workers", &["3"]), Err(SetError::Immutable));
         assert_eq!(set(&mut config, "slave-read-only", &["no"]), Ok(()));
         assert_eq!(config.get("replica-read-only"), "no");
+    }
+
+    #[test]
+    fn a_share_of_the_memory_is_shown_as_bytes_and_written_as_a_share() {
+        let mut config = Config::default();
+        let file = |config: &Config| rewrite(config, "maxmemory 1\n", false, &[]);
+        set(&mut config, "maxmemory", &["75%"]).unwrap();
+        assert!(config.set_memory_limit(1000) && !config.set_memory_limit(1000));
+        for bad in ["0%", "101%", "7.5%", "%", "-1%"] {
+            assert!(set(&mut config, "maxmemory", &[bad]).is_err(), "{bad}");
+        }
+        assert_eq!((config.get("maxmemory"), &*file(&config)), ("750", "maxmemory 75%\n"));
+        set(&mut config, "maxmemory", &["750"]).unwrap();
+        assert!(!config.set_memory_limit(2000));
+        assert_eq!(file(&config), "maxmemory 750\n");
     }
 
     #[test]

@@ -38,6 +38,8 @@ pub enum Kind {
     Fraction,
     /// Bytes, or so many per cent (0 to 100) of `maxmemory`.
     MemoryOrPercent,
+    /// Bytes, or so many per cent (1 to 100) of the memory that the process may use.
+    MemoryOrShare,
     /// Several words, kept with a space between.
     Words,
     /// Patterns of keys, each followed by the name of a region; each line adds some, `""` clears.
@@ -163,6 +165,11 @@ impl Kind {
                 _ => Err("argument must be a number above 0 and below 1".into()),
             },
             Kind::MemoryOrPercent => memory_or_percent(one()?),
+            Kind::MemoryOrShare => match one()?.strip_suffix('%').map(str::parse::<u64>) {
+                Some(Ok(percent @ 1..=100)) => Ok(format!("{percent}%")),
+                Some(_) => Err("percentage argument must be a whole number from 1 to 100".into()),
+                None => Kind::Memory(0, u64::MAX).canonical(words, old),
+            },
             Kind::Words => Ok(words.iter().flat_map(|w| w.split_whitespace()).collect::<Vec<_>>().join(" ")),
             Kind::Save => save(words, old),
             Kind::OutputLimits => output_limits(words, old),

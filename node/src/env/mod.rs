@@ -4,6 +4,7 @@
 //! Invariant: nothing else in the node names a socket type, a clock, a random source or a file system.
 
 pub mod allocator;
+mod cgroup;
 pub mod open_files;
 pub mod process_title;
 pub mod rewritten;
@@ -221,6 +222,10 @@ pub trait Env: Clone + Send + Sync + 'static {
     fn ticks(&self) -> fn() -> u64;
     /// Whether so much of the allocator's memory is free here and there that compacting it pays.
     fn is_memory_sparse(&self) -> bool;
+    /// Bytes of memory that the process's container or service may use, if that is limited.
+    fn memory_limit(&self) -> Option<u64> {
+        None
+    }
     /// Which allocator this is, and what it counts; `None` where it is not the process's own.
     fn allocator(&self) -> Option<(&'static str, allocator::Memory)>;
     /// Makes the allocator give back what it keeps for later.
@@ -602,6 +607,10 @@ impl Env for Real {
 
     fn is_memory_sparse(&self) -> bool {
         storage::slab::usage().is_sparse()
+    }
+
+    fn memory_limit(&self) -> Option<u64> {
+        cgroup::memory_limit()
     }
 
     fn allocator(&self) -> Option<(&'static str, allocator::Memory)> {

@@ -16,6 +16,8 @@ pub(crate) struct Process {
     pub resident_bytes: Option<u64>,
     /// Memory of the machine.
     pub system_bytes: u64,
+    /// See [`limit_bytes`].
+    pub limit_bytes: u64,
     /// See [`Env::allocator`].
     pub allocator: Option<(&'static str, Memory)>,
     pub slab: slab::Usage,
@@ -30,6 +32,7 @@ impl Recent {
         self.get_or(env.now().mono, || Process {
             resident_bytes: resident_bytes(),
             system_bytes: system_bytes(),
+            limit_bytes: limit_bytes(env),
             allocator: env.allocator(),
             slab: slab::usage(),
         })
@@ -47,6 +50,11 @@ impl Recent {
     fn lock(&self) -> MutexGuard<'_, Option<(Mono, Process)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Memory that the process may use: the limit of its container, or else what the machine has.
+pub(crate) fn limit_bytes<E: Env>(env: &E) -> u64 {
+    env.memory_limit().unwrap_or(u64::MAX).min(system_bytes())
 }
 
 fn system_bytes() -> u64 {
@@ -74,6 +82,7 @@ mod tests {
             let ask = || Process {
                 resident_bytes: None,
                 system_bytes: ms,
+                limit_bytes: 0,
                 allocator: None,
                 slab: Default::default(),
             };

@@ -56,6 +56,7 @@ const FIELDS: &[(&str, &str, Kind)] = &[
     ("number_of_functions", "number_of_functions", G),
     ("number_of_libraries", "number_of_libraries", G),
     ("total_system_memory", "total_system_memory_bytes", G),
+    ("memory_limit", "shoal_memory_limit_bytes", G),
     ("maxmemory", "memory_max_bytes", G),
     ("mem_fragmentation_ratio", "mem_fragmentation_ratio", G),
     ("mem_fragmentation_bytes", "mem_fragmentation_bytes", G),
