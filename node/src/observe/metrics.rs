@@ -399,7 +399,10 @@ impl Metrics {
     /// `value`: `p50=1.5,p99=3`. `runs`: how often the command ran, as `commandstats` says it.
     fn add_percentiles(&mut self, command: &str, value: &str, runs: &str) {
         let (name, from) = ("latency_percentiles_usec", "INFO latencystats");
-        for (percent, time) in value.split(',').filter_map(|part| part.split_once('=')) {
+        // The directive may name a percentile twice, but a series must be there once.
+        let mut seen = std::collections::BTreeSet::new();
+        let parts = value.split(',').filter_map(|part| part.split_once('='));
+        for (percent, time) in parts.filter(|(percent, _)| seen.insert(*percent)) {
             // The exporter has percentages here, and boards ask for them.
             let quantile = percent.strip_prefix('p').unwrap_or(percent);
             self.add(name, Kind::Summary, from, &[("cmd", command), ("quantile", quantile)], time);
@@ -542,6 +545,13 @@ mod tests {
             assert!(text.lines().any(|l| l == line), "{line}\n{text}");
         }
         assert!(!text.contains("unserved") && !text.contains("leader"), "{text}");
+    }
+
+    #[test]
+    fn a_percentile_that_is_named_twice_is_one_series() {
+        let mut metrics = Metrics::default();
+        metrics.add_percentiles("get", "p50=1,p99=2,p50=1", "calls=1,usec=1");
+        assert_eq!(metrics.text().matches("quantile=").count(), 2);
     }
 
     #[test]
