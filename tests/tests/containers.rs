@@ -56,3 +56,34 @@ fn maxmemory_above_the_limit_gets_a_warning() {
     let Some((server, _folder)) = &start_limited(&["--maxmemory", "1gb"]) else { return };
     assert!(server.log().contains("may use only 400000000"));
 }
+
+#[test]
+fn threads_keep_the_scheduling_that_the_process_was_given() {
+    let (server, _folder) =
+        &start_behind("exec chrt --batch 0 nice -n 7", &["--http-port", &free_port().to_string()]);
+    let process = server.info("process_id");
+    // The nice value and the policy are fields 19 and 41, see proc(5).
+    let of = |thread: &str| {
+        let mut tasks = fs::read_dir(format!("/proc/{process}/task")).unwrap();
+        tasks.find_map(|task| {
+            let stat = fs::read_to_string(task.ok()?.path().join("stat")).ok()?;
+            let fields: Vec<&str> = stat.split_once(&format!("({thread}) "))?.1.split(' ').collect();
+            Some([19, 41].map(|number| fields[number - 3].parse::<i32>().unwrap()))
+        })
+    };
+    let [nice, _] = of("shoal-server").unwrap();
+    eventually("background work steps back", || of("http") == Some([(nice + 5).min(19), libc::SCHED_BATCH]));
+    assert_eq!(of("worker-0"), Some([nice, libc::SCHED_BATCH]));
+}
+
+#[test]
+fn a_dash_excuses_a_missing_address_but_not_a_port_in_use() {
+    // No machine has this address (RFC 5737).
+    let mut server = Server::start(&["--bind", "127.0.0.1", "-192.0.2.1"]);
+    server.kill();
+    let (status, log) = server.restart_to_fail(&["--bind", "-192.0.2.1"]);
+    assert!(!status.success() && log.contains("Configured to not listen anywhere"), "{log}");
+    let _other = std::net::TcpListener::bind(("127.0.0.2", server.port)).unwrap();
+    let (status, log) = server.restart_to_fail(&["--bind", "127.0.0.1", "-127.0.0.2"]);
+    assert!(!status.success() && log.contains("Address already in use"), "{log}");
+}

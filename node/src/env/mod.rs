@@ -551,7 +551,8 @@ impl Env for Real {
     fn step_back(&self) {
         // A quarter of the core is left to this thread where the others want all of it: it may hold what they wait for.
         const NICE: i32 = 5;
-        schedule(NICE);
+        // SAFETY: no pointers. The first thread keeps the value that the process was given.
+        schedule(unsafe { libc::getpriority(libc::PRIO_PROCESS, std::process::id()) } + NICE);
     }
 
     fn busy_us(&self) -> u64 {
@@ -737,9 +738,12 @@ fn ask_for_slices(nice: i32) {
         period: u64,
     }
     const { assert!(size_of::<Attributes>() == 48) };
+    // SAFETY: no pointers; 0 is the calling thread.
+    let policy = unsafe { libc::sched_getscheduler(0) };
+    // A real-time policy stays too: the kernel refuses it with priority 0.
     let attributes = Attributes {
         size: size_of::<Attributes>() as u32,
-        policy: libc::SCHED_OTHER as u32,
+        policy: policy as u32,
         flags: 0,
         nice,
         priority: 0,

@@ -114,9 +114,12 @@ impl<E: Env> Listening<E> {
             let listeners = listen_at(shared, &kind.bind(&config), kind.port(&config)).await?;
             listening.accept_from(kind, listeners);
         }
+        let is_asked_for = |kind: &Kind| kind.port(&config) != 0 && !kind.bind(&config).is_empty();
         if let Some(listener) = listen_unix(shared)? {
             // Not among those that CONFIG SET may end.
             tokio::task::spawn_local(accept(shared.clone(), listener, Kind::Plain));
+        } else if listening.acceptors.iter().all(Vec::is_empty) && Kind::ALL.iter().any(is_asked_for) {
+            return Err("Configured to not listen anywhere, exiting.".into());
         }
         Ok(listening)
     }
@@ -324,7 +327,9 @@ async fn listen_at<E: Env>(
         };
         match shared.env.listen(host, port).await {
             Ok(listener) => listeners.push(listener),
-            Err(error) if is_optional => tracing::debug!(%error, "not listening on {address}"),
+            Err(error) if is_excused(&error, is_optional) => {
+                tracing::debug!(%error, "not listening on {address}")
+            }
             Err(error) => {
                 tracing::warn!("Failed listening on port {} (tcp), aborting: {error}", port);
                 return Err(format!("Could not create server TCP listening socket {host}:{port}: {error}"));
@@ -332,6 +337,18 @@ async fn listen_at<E: Env>(
         }
     }
     Ok(listeners)
+}
+
+/// Whether the node goes on without an address. As in Redis, a dash excuses only one that the machine lacks, and a protocol
+/// that the kernel lacks needs no dash.
+fn is_excused(error: &std::io::Error, is_optional: bool) -> bool {
+    use libc::{EADDRNOTAVAIL, EAFNOSUPPORT, ENOPROTOOPT, EPFNOSUPPORT, EPROTONOSUPPORT, ESOCKTNOSUPPORT};
+    match error.raw_os_error() {
+        Some(EAFNOSUPPORT | EPFNOSUPPORT | EPROTONOSUPPORT | ESOCKTNOSUPPORT | ENOPROTOOPT) => true,
+        // A name that does not resolve has no number.
+        Some(EADDRNOTAVAIL) | None => is_optional,
+        Some(_) => false,
+    }
 }
 
 /// Hands each new connection to the worker with the fewest, of those that serve.
@@ -441,4 +458,15 @@ async fn refuse<E: Env>(shared: &Shared<E>, socket: E::Socket, text: &str) {
 pub async fn load<E: Env>(env: &E, config: &Config) -> Result<Arc<Tls>, String> {
     let (settings, env_) = (TlsSettings::from(config), env.clone());
     env.blocking(move || env_.load_tls(&settings)).await.map(Arc::new)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_missing_protocol_needs_no_dash() {
+        let errors = [libc::EAFNOSUPPORT, libc::EADDRNOTAVAIL].map(std::io::Error::from_raw_os_error);
+        assert_eq!(errors.map(|error| is_excused(&error, false)), [true, false]);
+    }
 }
