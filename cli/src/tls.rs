@@ -7,6 +7,7 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{
     ClientConfig, ClientConnection, DigitallySignedStruct, RootCertStore, SignatureScheme, StreamOwned,
 };
@@ -69,7 +70,15 @@ impl Tls {
             (Some(certificate), Some(key)) => {
                 let in_key = |e: &dyn std::fmt::Display| format!("{}: {e}", key.display());
                 let secret = PrivateKeyDer::from_pem_file(key).map_err(|e| in_key(&e))?;
-                builder.with_client_auth_cert(certificates(certificate)?, secret).map_err(|e| in_key(&e))?
+                let secret = builder.crypto_provider().key_provider.load_private_key(secret);
+                let (chain, secret) = (certificates(certificate)?, secret.map_err(|e| in_key(&e))?);
+                // rustls would compare them too, but cannot read all certificates that servers accept.
+                let certified = chain.first().and_then(|own| trust::x509::outline(own)).map(|own| own.key);
+                if secret.public_key().as_deref() != certified {
+                    return Err(in_key(&"it is not the key of the certificate"));
+                }
+                let own = SingleCertAndKey::from(CertifiedKey::new(chain, secret));
+                builder.with_client_cert_resolver(Arc::new(own))
             }
             _ => return Err("--cert and --key go together".into()),
         };
