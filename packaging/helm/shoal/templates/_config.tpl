@@ -1,0 +1,42 @@
+{{/* The directives whose change restarts the pods. */}}
+{{- define "shoal.config" -}}
+dir /var/lib/shoal
+appendonly {{ ternary "yes" "no" .Values.persistence.enabled }}
+save ""
+cluster-enabled yes
+cluster-seeds {{ include "shoal.nodes" . }}:6379
+cluster-share-users-and-functions {{ ternary "yes" "no" .Values.shareUsersAndFunctions }}
+http-port 9121
+http-bind * -::*
+{{- range $name, $port := omit (include "shoal.clientPorts" . | fromYaml) "redis" }}
+{{ $name }}-port {{ $port }}
+{{- end }}
+{{- if .Values.tls.enabled }}
+port 0
+tls-port 6379
+tls-cert-file /etc/shoal-tls/tls.crt
+tls-key-file /etc/shoal-tls/tls.key
+tls-ca-cert-file /etc/shoal-tls/ca.crt
+tls-auth-clients {{ ternary "yes" "no" .Values.tls.authClients }}
+{{- range list "cluster" "replication" "router" "sentinel" "http" }}
+tls-{{ . }} yes
+{{- end }}
+# A certificate cannot name the addresses of pods.
+cluster-preferred-endpoint-type hostname
+{{- end }}
+{{- range $name, $value := .Values.config }}
+{{- range ternary $value (list $value) (kindIs "slice" $value) }}
+{{- if not (kindIs "invalid" .) }}
+{{ $name }} {{ include "shoal.value" . }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* YAML reads yes as true, and Helm would print 1000000 as 1e+06. */}}
+{{- define "shoal.value" -}}
+{{- if kindIs "bool" . }}{{ ternary "yes" "no" . }}
+{{- else if and (kindIs "string" .) . }}{{ . }}
+{{- else }}{{ toJson . }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,97 @@
+# See docs/kubernetes.md.
+
+image:
+  # Where you have pushed the image of packaging/Containerfile. Required.
+  repository: ""
+  # Empty: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# There are shards * (1 + replicas) pods, and at least three.
+shards: 3
+replicas: 1
+# An upgrade to fewer pods is refused without this, because it could remove all copies of a shard.
+allowFewerPods: false
+
+auth:
+  # A Secret with the keys password and cluster-secret, and perhaps cluster-secret-also and metrics-password.
+  existingSecret: ""
+  # Without one, the chart makes it from these. The first two are required then.
+  password: ""
+  clusterSecret: ""
+  clusterSecretAlso: ""
+  metricsPassword: ""
+
+# ACL SETUSER and FUNCTION LOAD at one pod hold at all pods.
+shareUsersAndFunctions: true
+
+# Directives. A value is the rest of the line, and a list gives several lines.
+config:
+  maxmemory: 75%
+  durability: in-sync
+  cluster-node-timeout: 5000
+
+persistence:
+  # false: no append-only file and no snapshots. A new pod gets its data from the other copies.
+  enabled: true
+  size: 8Gi
+  # Empty: the default class.
+  storageClass: ""
+
+router:
+  # Port 6380 shows the cluster as one server.
+  enabled: true
+sentinel:
+  # Port 26379 answers clients of Redis Sentinel.
+  enabled: false
+
+tls:
+  # TLS on all ports and links.
+  enabled: false
+  # A Secret with tls.crt, tls.key and ca.crt.
+  existingSecret: ""
+  # Or an issuer of cert-manager, such as {name: shoal-ca, kind: Issuer}.
+  issuerRef: {}
+  # Clients must show a certificate.
+  authClients: false
+
+podMonitor:
+  # For the Prometheus Operator. It needs the password for metrics.
+  enabled: false
+  interval: 15s
+  labels: {}
+
+service:
+  type: ClusterIP
+  annotations: {}
+clusterDomain: cluster.local
+
+# Without a CPU limit there is a worker for each core of the machine.
+resources:
+  requests: {cpu: 500m, memory: 1Gi}
+  limits: {cpu: 2, memory: 1Gi}
+
+# DoNotSchedule keeps a pod waiting where ScheduleAnyway accepts an uneven spread. Set zones to null if the machines have no zones.
+spread:
+  zones: ScheduleAnyway
+  machines: ScheduleAnyway
+affinity: {}
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podAnnotations: {}
+podLabels: {}
+
+# Any ids will do. Set the three to null where the platform assigns them.
+podSecurityContext:
+  runAsUser: 100
+  runAsGroup: 101
+  fsGroup: 101
+  fsGroupChangePolicy: OnRootMismatch
+  runAsNonRoot: true
+  seccompProfile: {type: RuntimeDefault}
+
+# A pod that is to end serves this much longer, until the Service sends it no new clients.
+preStopSeconds: 5
+terminationGracePeriodSeconds: 120
