@@ -1,7 +1,7 @@
 """What the Python checks and benchmarks share: paths, ports, servers, a client, clusters and peers.
 
 Each folder of scripts has a symbolic link to this package. Python finds it there, so a script needs no install step. The
-package uses the standard library alone, and talks to 127.0.0.1 only.
+package uses the standard library alone, and talks to 127.0.0.1 unless a script has a network of its own.
 """
 
 from .checks import PATIENCE_S, Failure, check, wait

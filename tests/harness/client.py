@@ -1,6 +1,7 @@
 """A connection to a server, with replies as bytes or as text."""
 
 import socket
+import ssl
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Sequence
 from typing import Generic, Self, TypeVar
@@ -15,8 +16,10 @@ R = TypeVar("R")
 class Connection(ABC, Generic[R]):
     """Sends commands and reads replies of type `R`. A reply that takes longer than `reply_s` raises `TimeoutError`."""
 
-    def __init__(self, port: int, reply_s: float = PATIENCE_S) -> None:
-        self._socket = socket.create_connection((HOST, port), reply_s)
+    def __init__(self, port: int, reply_s: float = PATIENCE_S, host: str = HOST, tls: ssl.SSLContext | None = None) -> None:
+        self._socket = socket.create_connection((host, port), reply_s)
+        if tls:
+            self._socket = tls.wrap_socket(self._socket, server_hostname=host)
         self._stream = self._socket.makefile("rb")
 
     def __enter__(self) -> Self:

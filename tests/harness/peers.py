@@ -31,10 +31,10 @@ def installed(program: str) -> str | None:
     return path
 
 
-def conda_server(package: str) -> str | None:
-    """The path of a server from conda-forge, such as "valkey-server=9.1"."""
+def conda_server(package: str, program: str | None = None) -> str | None:
+    """The path of a server from conda-forge, such as "valkey-server=9.1". `program`: its name, if not the package's."""
     folder = PEERS / package
-    server = folder / "bin" / package.partition("=")[0]
+    server = folder / "bin" / (program or package.partition("=")[0])
     if not server.exists():
         error = _error_of("micromamba", "create", "-y", "-q", "-p", str(folder), "-c", "conda-forge", package)
         if error:
