@@ -5,6 +5,16 @@ use proto::limits::VOTERS_MAX;
 use std::collections::BTreeSet;
 
 impl Topology {
+    /// The setting that names the users, libraries and scripts of the cluster. Its first word counts its changes.
+    pub const SHARED_SETTING: &str = "shared-users-and-functions";
+
+    /// Whether a setting may take this value next. Of two changes that were made from one value, only the first is decided.
+    pub fn is_next_value(&self, name: &str, value: Option<&str>) -> bool {
+        let number = |value: Option<&str>| value?.split(' ').next()?.parse::<u64>().ok();
+        name != Self::SHARED_SETTING
+            || number(value) == number(self.setting(name)).unwrap_or(0).checked_add(1)
+    }
+
     /// `Err` names the first rule that is broken. Cost: one pass.
     pub fn check(&self) -> Result<(), &'static str> {
         self.check_bounds()?;
@@ -82,6 +92,15 @@ impl Topology {
 #[cfg(test)]
 mod tests {
     use super::super::tests::{cluster, node};
+
+    #[test]
+    fn shared_users_change_one_number_at_a_time() {
+        let (mut topo, name) = (cluster(&[&[1]], &[1]), super::Topology::SHARED_SETTING);
+        assert!(topo.is_next_value(name, Some("1 a")) && topo.is_next_value("other", Some("7")));
+        topo.set(name, Some("1 a".into()));
+        let values = [Some("1 b"), Some("2 b"), Some("3 b"), Some("b"), None];
+        assert_eq!(values.map(|value| topo.is_next_value(name, value)), [false, true, false, false, false]);
+    }
 
     #[test]
     fn each_rule_is_checked() {
