@@ -179,6 +179,9 @@ fn setting(topo: &Topology, name: &str, value: Option<&str>, ctx: &Context<'_>) 
     if topo.setting(name) == value {
         return Ok(Change::Nothing(Outcome::Done));
     }
+    if !topo.is_next_value(name, value) {
+        return Err(Refusal::Changed);
+    }
     let mut next = successor(topo, ctx.ballot);
     next.set(name, value.map(str::to_owned));
     let is_passed = |share: &Share| {
