@@ -59,14 +59,50 @@ pub fn delete<E: Env>(shared: &Shared<E>, name: &[u8]) -> bool {
     let removed = shared.users.lock().by_name.remove(name);
     let Some(user) = removed else { return false };
     shared.users.changed();
-    disconnect(shared, &BTreeSet::from([user.id]));
+    disconnect(shared, &BTreeSet::from([user.id]), None);
     true
 }
 
-/// Ends the connections of users that are no more.
-fn disconnect<E: Env>(shared: &Shared<E>, ids: &BTreeSet<u64>) {
+/// Makes these the only users; the default user is among them. Users that stay keep their connections, and so does the client `spared`.
+pub(crate) fn replace_all<E: Env>(shared: &Shared<E>, users: &[User], spared: Option<u64>) {
+    let names: BTreeSet<&[u8]> = users.iter().map(|user| &user.name[..]).collect();
+    let mut table = shared.users.lock();
+    let mut old = table.by_name.clone();
+    table.by_name.retain(|name, _| name == DEFAULT || names.contains(&name[..]));
+    users.iter().for_each(|user| table.put(user.clone()));
+    drop(table);
+    shared.users.changed();
+    for new in users {
+        old.remove(&new.name).iter().for_each(|old| disconnect_listeners(shared, old, new));
+    }
+    disconnect(shared, &old.values().map(|user| user.id).collect(), spared);
+    recheck_waiting(shared);
+}
+
+/// Ends the connection that [`replace_all`] has spared.
+pub(crate) fn disconnect_if_gone<E: Env>(shared: &Shared<E>, user: &User) {
+    if shared.users.get(&user.name).is_none_or(|now| now.id != user.id) {
+        disconnect(shared, &BTreeSet::from([user.id]), None);
+    }
+}
+
+/// For a node that has had these users for too long: ends connections that may have logged in with what was no longer valid.
+pub(crate) fn disconnect_outdated<E: Env>(shared: &Shared<E>, before: &[Arc<User>]) {
+    let is_outdated =
+        |old: &&Arc<User>| shared.users.get(&old.name).is_some_and(|new| has_lost_login(old, &new));
+    disconnect(shared, &before.iter().filter(is_outdated).map(|user| user.id).collect(), None);
+}
+
+/// Whether some login is accepted for `old` and not for `new`.
+pub(crate) fn has_lost_login(old: &User, new: &User) -> bool {
+    let keeps_passwords = !old.is_nopass && old.passwords().iter().all(|hash| new.passwords().contains(hash));
+    old.is_enabled && !(new.is_enabled && (new.is_nopass || keeps_passwords))
+}
+
+/// Ends the connections of these users.
+fn disconnect<E: Env>(shared: &Shared<E>, ids: &BTreeSet<u64>, spared: Option<u64>) {
     for client in shared.clients.all() {
-        if ids.contains(&client.user_id.load(Ordering::Relaxed)) {
+        if ids.contains(&client.user_id.load(Ordering::Relaxed)) && spared != Some(client.id) {
             client.kill();
             shared.tell(&client, ClientMessage::Kill { is_soft: true });
         }
@@ -150,8 +186,8 @@ fn load_lines<E: Env>(shared: &Shared<E>, lines: &[Vec<String>]) -> Result<(), S
     Ok(())
 }
 
-/// ACL LOAD: takes the users of the file, all or none. All connections but the default user's are closed.
-pub fn load_file<E: Env>(shared: &Shared<E>) -> Result<(), String> {
+/// The users of the ACL file, with the default user.
+pub(crate) fn users_of_file<E: Env>(shared: &Shared<E>) -> Result<Vec<User>, String> {
     let path = shared.config().get("aclfile").to_string();
     let text = std::fs::read(to_path(&path))
         .map_err(|e| format!("Error loading ACLs, opening file '{path}': {}", os_text(&e)))?;
@@ -160,6 +196,12 @@ pub fn load_file<E: Env>(shared: &Shared<E>) -> Result<(), String> {
     if !loaded.iter().any(|u| u.name == DEFAULT) {
         loaded.push(rules.default_user());
     }
+    Ok(loaded)
+}
+
+/// ACL LOAD: takes the users of the file, all or none. All connections but the default user's are closed.
+pub fn load_file<E: Env>(shared: &Shared<E>) -> Result<(), String> {
+    let loaded = users_of_file(shared)?;
     let mut table = shared.users.lock();
     let mut old = std::mem::take(&mut table.by_name);
     if let Some(user) = old.remove(DEFAULT) {
@@ -168,7 +210,7 @@ pub fn load_file<E: Env>(shared: &Shared<E>) -> Result<(), String> {
     loaded.into_iter().for_each(|user| table.put(user));
     drop(table);
     shared.users.changed();
-    disconnect(shared, &old.values().map(|u| u.id).collect());
+    disconnect(shared, &old.values().map(|u| u.id).collect(), None);
     recheck_waiting(shared);
     Ok(())
 }
@@ -200,6 +242,11 @@ fn read_file(rules: &Rules, path: &str, text: &[u8]) -> Result<Vec<User>, String
         return Ok(users);
     }
     Err(errors + "WARNING: ACL errors detected, no change to the previously active ACL rules was performed")
+}
+
+/// The user of a line of ACL LIST.
+pub(crate) fn read_user(rules: &Rules, line: &[u8]) -> Result<User, String> {
+    read_line(rules, line, &[]).map_err(|(LineError::Duplicate(text) | LineError::Other(text))| text)
 }
 
 enum LineError {

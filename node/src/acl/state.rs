@@ -129,13 +129,16 @@ impl Users {
     pub fn set_default_password(&self, rules: &Rules, password: &[u8]) {
         let mut table = self.lock();
         let mut user = User::clone(table.default_user());
-        let rule = [b">", password].concat();
-        let words: [&[u8]; 2] = [b"resetpass", if password.is_empty() { b"nopass" } else { &rule }];
-        words.iter().for_each(|w| rules.apply(&mut user, w).expect("a known rule"));
+        password_rules(password).iter().for_each(|w| rules.apply(&mut user, w).expect("a known rule"));
         table.put(user);
         drop(table);
         self.changed();
     }
+}
+
+/// The rules that make this a user's only password; empty: it needs none.
+pub(crate) fn password_rules(password: &[u8]) -> [Vec<u8>; 2] {
+    [b"resetpass".to_vec(), if password.is_empty() { b"nopass".to_vec() } else { [b">", password].concat() }]
 }
 
 #[cfg(test)]

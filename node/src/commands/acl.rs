@@ -1,7 +1,9 @@
 //! ACL: users and their rights.
 
+use super::sharing;
 use crate::acl::change;
 use crate::acl::state::Renewed;
+use crate::cluster::decided::sharing::state::Edit;
 use crate::env::Env;
 use crate::worker::host::{Functions, HostCx};
 use engine::acl::{DEFAULT, Selector, has_spaces};
@@ -21,6 +23,7 @@ const SUB: Command = Command {
     ..Command::BASE
 };
 const ADMIN: Command = Command { flags: SUB.flags | flag::ADMIN, ..SUB };
+const CHANGE: Command = Command { flags: ADMIN.flags | flag::SHARED, ..ADMIN };
 /// With thousands of users these take milliseconds.
 const OF_ALL_USERS: Command = Command { flags: ADMIN.flags | flag::LONG, ..ADMIN };
 const USERNAME: Arg = Arg::string("username");
@@ -48,7 +51,7 @@ pub static COMMANDS: &[Command] = &[Command {
             arity: -3,
             args: &[USERNAME.multiple()],
             tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
-            ..ADMIN
+            ..CHANGE
         },
         Command {
             name: "dryrun",
@@ -100,7 +103,7 @@ pub static COMMANDS: &[Command] = &[Command {
             name: "load",
             summary: "Reloads the rules from the configured ACL file.",
             arity: 2,
-            ..ADMIN
+            ..CHANGE
         },
         Command {
             name: "log",
@@ -132,7 +135,7 @@ pub static COMMANDS: &[Command] = &[Command {
                 ("6.2.0", "Added Pub/Sub channel patterns."),
                 ("7.0.0", "Added selectors and key based permissions."),
             ],
-            ..ADMIN
+            ..CHANGE
         },
         Command { name: "users", summary: "Lists all ACL users.", arity: 2, ..ADMIN },
         Command {
@@ -176,6 +179,9 @@ fn set_user<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     if has_spaces(cx.args[2]) {
         return Err(Error::text("ERR Usernames can't contain spaces or null characters"));
     }
+    if sharing::is_on(cx) {
+        return sharing::change(cx, Edit::SetUser);
+    }
     change::set(cx.shared(), cx.args[2], &cx.args[3..]).map_err(|text| Error::err(&text))?;
     cx.out.ok();
     Ok(renew_own(cx))
@@ -199,6 +205,9 @@ fn del_user<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let names = &cx.args[2..];
     if names.contains(&DEFAULT) {
         return Err(Error::text("ERR The 'default' user cannot be removed"));
+    }
+    if sharing::is_on(cx) {
+        return sharing::change(cx, Edit::DeleteUsers);
     }
     let deleted = names.iter().filter(|name| change::delete(cx.host.shared, name)).count();
     cx.out.int(deleted as i64);
@@ -283,6 +292,10 @@ fn check_has_file<E: Env>(cx: &HostCx<E>) -> Result<(), Error> {
 
 fn load<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     check_has_file(cx)?;
+    if sharing::is_on(cx) {
+        let users = change::users_of_file(cx.shared()).map_err(|text| Error::err(&text))?;
+        return sharing::change(cx, Edit::ReplaceUsers(users));
+    }
     change::load_file(cx.shared()).map_err(|text| Error::err(&text))?;
     cx.out.ok();
     Ok(renew_own(cx))

@@ -26,6 +26,7 @@ pub mod script;
 mod search;
 pub mod sentinel;
 pub mod server;
+mod sharing;
 mod side_link;
 pub mod slowlog;
 
@@ -132,7 +133,7 @@ mod tests {
         let declared: BTreeSet<&str> = table
             .specs()
             .iter()
-            .filter(|s| matches!(s.command.run, Handler::Host) || s.has(flag::SCATTERED))
+            .filter(|s| matches!(s.command.run, Handler::Host) || s.has(flag::SCATTERED | flag::SHARED))
             .map(|s| s.full_name.as_str())
             .collect();
         let named: Vec<&str> = functions::<Real>().map(|(name, _)| name).collect();

@@ -1,5 +1,8 @@
-//! SCRIPT DEBUG, which belongs to a connection. The other subcommands are the engine's.
+//! SCRIPT DEBUG, which belongs to a connection. The other subcommands of SCRIPT and FUNCTION are the engine's, unless the
+//! cluster shares what they change.
 
+use super::sharing::change;
+use crate::cluster::decided::sharing::state::Edit;
 use crate::env::Env;
 use crate::worker::host::{Functions, HostCx};
 use crate::worker::lua_debugger::Mode;
@@ -21,5 +24,13 @@ fn debug<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 }
 
 pub fn functions<E: Env>() -> Functions<E> {
-    &[("script|debug", debug::<E>)]
+    &[
+        ("script|debug", debug::<E>),
+        ("script|load", |cx| change(cx, Edit::LoadScript)),
+        ("script|flush", |cx| change(cx, Edit::FlushScripts)),
+        ("function|load", |cx| change(cx, Edit::Libraries)),
+        ("function|restore", |cx| change(cx, Edit::Libraries)),
+        ("function|delete", |cx| change(cx, Edit::Libraries)),
+        ("function|flush", |cx| change(cx, Edit::Libraries)),
+    ]
 }

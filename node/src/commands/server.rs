@@ -1,6 +1,7 @@
 //! The server as a whole: CONFIG, INFO, saving, ending.
 
-use super::cluster;
+use super::{cluster, sharing};
+use crate::cluster::decided::sharing::state::Edit;
 use crate::config::bytes::{from_bytes, to_bytes, to_path};
 use crate::config::{Config, Kind, rewrite, user_line};
 use crate::env::Env;
@@ -204,13 +205,15 @@ fn config_set<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         })?;
     }
     let wide: Vec<_> = pairs.iter().filter(|(name, _)| cluster::settings::is_decided(name)).collect();
+    if sharing::is_on(cx) && pairs.iter().any(|(name, _)| *name == "requirepass") {
+        return match is_concerned || !wide.is_empty() {
+            true => Err(not_alone("requirepass")),
+            false => set_shared_password(cx, next.get("requirepass").to_string(), pairs),
+        };
+    }
     if shared.settings().is_cluster && cx.host.batch_state.view.is_some() && !wide.is_empty() {
         if is_concerned {
-            let reason = "is decided for the whole cluster, set it alone";
-            return Err(Error::err(&format!(
-                "CONFIG SET failed (possibly related to argument '{}') - {reason}",
-                wide[0].0
-            )));
+            return Err(not_alone(wide[0].0));
         }
         let values = wide.iter().map(|(name, _)| (*name, next.get(name).to_string())).collect();
         let own: Pairs =
@@ -239,6 +242,23 @@ fn config_set<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 }
 
 type Pairs = Vec<(&'static str, Vec<String>)>;
+
+fn not_alone(name: &str) -> Error {
+    Error::err(&format!(
+        "CONFIG SET failed (possibly related to argument '{name}') - is decided for the whole cluster, set it alone"
+    ))
+}
+
+/// Gives the default user of all nodes a password, and then sets the directives at this one.
+fn set_shared_password<E: Env>(cx: &mut HostCx<E>, password: String, pairs: Pairs) -> Outcome {
+    let shared = cx.shared().clone();
+    sharing::ask(cx, Some(Edit::DefaultPassword(to_bytes(&password))), move |reply, _| {
+        // First and by itself, so that the user is not changed again here.
+        shared.config().reset_and_set("requirepass", &[password]).expect("it was valid a moment ago");
+        set_now(&shared, &pairs);
+        reply.answer(|out| out.ok());
+    })
+}
 
 /// Sets what was checked before.
 fn set_now<E: Env>(shared: &crate::shared::Shared<E>, pairs: &Pairs) {

@@ -138,6 +138,7 @@ pub struct State {
     /// Counts changes of the slots that move key by key, and of the regions: a batch that began before the last one could make a key
     /// that has left, or that no region gets.
     pub hints_changed: AtomicU64,
+    pub(crate) sharing: crate::cluster::decided::sharing::state::SharingState,
 }
 
 /// Causes for writes to wait: a reader that must keep what they bring is behind.
@@ -226,6 +227,10 @@ impl<E: Env> Shared<E> {
             is_short_of_copies: load(&s.is_short_of_copies),
             is_busy: self.is_busy(&settings.engine, now),
             is_region_closed: self.regions.data.is_closed(),
+            sharing: match settings.are_users_and_functions_shared && settings.is_cluster {
+                true => s.sharing.at(now),
+                false => engine::execute::sharing::Sharing::Off,
+            },
         }
     }
 

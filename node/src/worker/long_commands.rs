@@ -145,6 +145,7 @@ impl LongCommands {
             && may_leave
             && answers
             && !spec.has(flag::BLOCKING)
+            && !(spec.has(flag::SHARED) && shared.status(shared.env.now().mono).sharing.decides(spec))
             && !session.is_primary_link
             && session.importing.is_none()
             && (!session.is_subscribed() || session.is_resp3)

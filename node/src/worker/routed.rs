@@ -243,6 +243,9 @@ impl<E: Env> Worker<E> {
         if session.in_multi() && !spec.has(flag::NOT_QUEUED) {
             return Way::Here;
         }
+        if batch_state.status.sharing.decides(spec) {
+            return Way::Alone;
+        }
         // It is refused here, as any client's. So no part of it has run anywhere.
         if session.check(spec, &args).is_err() {
             let is_exec = matches!(spec.command.run, Handler::Flow(FlowCommand::Exec));

@@ -2,6 +2,7 @@
 
 use super::exec_context::Status;
 use super::session::Face;
+use super::sharing::{self, Sharing};
 use crate::acl::Context;
 use crate::keys::{Keys, evict};
 use crate::spec::table::Spec;
@@ -17,7 +18,7 @@ pub fn watched(status: &Status, settings: &Settings) -> u64 {
     let is_stale = status.is_replica && !status.is_link_up && !settings.replica_serve_stale_data;
     let is_closed =
         status.is_loading || status.is_paused_for_all || status.is_changing_role || status.is_busy;
-    if is_closed || is_stale || status.is_region_closed {
+    if is_closed || is_stale || status.is_region_closed || status.sharing.is_closed() {
         return flag::ANY;
     }
     let is_write_watched = status.is_replica
@@ -61,6 +62,9 @@ pub fn admit_as(
         context.host.denied(&denied, acl_context, spec, args, session);
         return Err(denied.error(session.denied_user(), spec));
     }
+    if context.status.sharing != Sharing::Off && !context.status.is_loading {
+        sharing::admit(context, session, spec)?;
+    }
     if is_for_primary(context, session, spec, flags)
         && let Some(address) = context.host.primary_address()
     {
@@ -76,7 +80,7 @@ pub fn admit_as(
         evict::make_room(context)?;
     }
     let is_write = (flags | queued_flags(session, spec)) & flag::WRITE != 0;
-    if is_write {
+    if is_write && !context.status.sharing.decides(spec) {
         may_write(context, spec)?;
     }
     if session.is_subscribed() && !session.is_resp3 && !spec.has(flag::SUBSCRIBED) {

@@ -89,6 +89,7 @@ pub struct Status {
     pub is_busy: bool,
     /// The node's region is being filled, or takes no writes.
     pub is_region_closed: bool,
+    pub sharing: super::sharing::Sharing,
 }
 
 impl ExecContext<'_> {

@@ -33,6 +33,7 @@ pub(super) fn is_for_router(context: &ExecContext, session: &Session, spec: &Spe
     let is_about_data = match spec.command.run {
         Handler::Flow(command) => command == FlowCommand::Exec,
         Handler::Host | Handler::Container => false,
+        _ if context.status.sharing.decides(spec) => false,
         _ => !session.in_multi() && !spec.is_routed && !spec.has(flag::SCATTERED),
     };
     let is_routed =

@@ -16,6 +16,7 @@ pub mod propagate;
 #[cfg(test)]
 mod reserved_test;
 pub mod session;
+pub mod sharing;
 pub mod transaction;
 
 use crate::keys::waiters::Waiter;
@@ -214,6 +215,9 @@ fn run_resolved(
         if context.status.is_loading_new && error.code() == "LOADING" {
             return Ok(Outcome::again_later());
         }
+        if context.status.sharing == sharing::Sharing::Awaited && error == sharing::UNCONFIRMED {
+            return Ok(Outcome::again_later());
+        }
         if error == Error::Oom && context.status.is_room_coming {
             return Ok(Outcome::again_later());
         }
@@ -244,6 +248,9 @@ fn run_resolved(
         session.multi.as_mut().expect("in a transaction").push_as(spec, args, flags);
         out.raw(b"+QUEUED\r\n");
         return Ok(Outcome::Done);
+    }
+    if context.status.sharing.decides(spec) && !session.is_primary_link {
+        return run_host(context, session, spec, args, out).map(|(outcome, _)| outcome);
     }
     if spec.has(flag::SCATTERED) && context.cluster.is_some() && !session.is_primary_link {
         match session.face {

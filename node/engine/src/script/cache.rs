@@ -294,6 +294,10 @@ impl Cache {
     pub fn get(&self, sha: &Sha) -> Option<Arc<Script>> {
         self.read().by_sha.get(sha).cloned()
     }
+    /// The scripts that came with SCRIPT LOAD.
+    pub fn kept(&self) -> Vec<Arc<Script>> {
+        self.read().by_sha.values().filter(|script| script.is_kept.load(Ordering::Relaxed)).cloned().collect()
+    }
     pub fn len(&self) -> usize {
         self.read().by_sha.len()
     }

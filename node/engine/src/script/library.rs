@@ -142,6 +142,33 @@ impl LibrarySet {
         Ok(next)
     }
 
+    pub(crate) fn without(&self, name: &[u8]) -> Result<LibrarySet, Error> {
+        let mut next = self.clone();
+        let is_found = std::str::from_utf8(name).is_ok_and(|name| next.unlink(name));
+        is_found.then_some(next).ok_or(Error::text("ERR Library not found"))
+    }
+
+    /// The libraries of these texts alone. Those that this set has are not compiled again.
+    pub fn with_only<'t>(&self, texts: impl Iterator<Item = &'t [u8]>) -> Result<LibrarySet, Error> {
+        let mut next = LibrarySet::default();
+        for text in texts {
+            let header = Header::parse(text)?;
+            next.check_new(&header.name)?;
+            next.link(match self.libraries.get(&header.name).filter(|known| known.text == text) {
+                Some(known) => known.clone(),
+                None => Arc::new(header.run(text)?),
+            })?;
+        }
+        Ok(next)
+    }
+
+    /// Whether both have the same texts.
+    pub fn is_like(&self, other: &LibrarySet) -> bool {
+        let mut pairs = self.libraries.values().zip(other.libraries.values());
+        self.libraries.len() == other.libraries.len()
+            && pairs.all(|(a, b)| Arc::ptr_eq(a, b) || a.text == b.text)
+    }
+
     fn check_new(&self, name: &str) -> Result<(), Error> {
         match self.libraries.contains_key(name) {
             true => Err(Error::err(&format!("Library '{name}' already exists"))),
@@ -154,6 +181,8 @@ impl LibrarySet {
 #[derive(Default, Debug)]
 pub struct Libraries {
     set: RwLock<Arc<LibrarySet>>,
+    /// Those that a cluster shares. They hide `set`, which files and a primary's stream go on changing.
+    decided: RwLock<Option<Arc<LibrarySet>>>,
     changes: AtomicU64,
 }
 
@@ -166,31 +195,38 @@ pub enum RestorePolicy {
 }
 
 impl Libraries {
+    /// Those that clients call.
     pub fn set(&self) -> Arc<LibrarySet> {
+        let decided = self.decided.read().unwrap_or_else(PoisonError::into_inner).clone();
+        decided.unwrap_or_else(|| self.of_data())
+    }
+    /// Has clients call the libraries of the cluster; `None`: those of the data again.
+    pub fn set_decided(&self, set: Option<Arc<LibrarySet>>) {
+        *self.decided.write().unwrap_or_else(PoisonError::into_inner) = set;
+        self.changes.fetch_add(1, Ordering::AcqRel);
+    }
+    /// Those that files and the replication stream have brought.
+    pub fn of_data(&self) -> Arc<LibrarySet> {
         self.set.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
     /// Changes whenever the libraries do.
     pub fn changes(&self) -> u64 {
         self.changes.load(Ordering::Acquire)
     }
-    pub(super) fn replace(&self, set: LibrarySet) {
+    pub(crate) fn replace(&self, set: LibrarySet) {
         *self.set.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(set);
         self.changes.fetch_add(1, Ordering::AcqRel);
     }
 
     /// Loads a library's text; returns its name. Nothing is changed on an error.
     pub fn load(&self, text: &[u8], is_replace: bool) -> Result<String, Error> {
-        let (set, name) = self.set().with_loaded(text, is_replace)?;
+        let (set, name) = self.of_data().with_loaded(text, is_replace)?;
         self.replace(set);
         Ok(name)
     }
 
     pub fn delete(&self, name: &[u8]) -> Result<(), Error> {
-        let mut set = (*self.set()).clone();
-        match std::str::from_utf8(name).is_ok_and(|name| set.unlink(name)) {
-            true => self.replace(set),
-            false => return Err(Error::text("ERR Library not found")),
-        }
+        self.replace(self.of_data().without(name)?);
         Ok(())
     }
 
@@ -200,7 +236,7 @@ impl Libraries {
 
     /// Loads the texts of several libraries: all or none.
     pub fn restore(&self, texts: &[Vec<u8>], policy: RestorePolicy) -> Result<(), Error> {
-        self.replace(self.set().with_restored(texts, policy)?);
+        self.replace(self.of_data().with_restored(texts, policy)?);
         Ok(())
     }
 }

@@ -29,7 +29,7 @@ pub(crate) fn apply(context: &mut ExecContext, args: Args, change: Change) -> Re
 }
 
 fn take_or_make(context: &mut ExecContext, args: Args, change: Change) -> Prepared {
-    let before = context.engine.scripts.libraries.set();
+    let before = context.engine.scripts.libraries.of_data();
     match context.local.scripts.prepared.take() {
         Some(known) if Arc::ptr_eq(&known.before, &before) && known.args == args => known,
         _ => Prepared {

@@ -153,7 +153,8 @@ fn find_script(engine: &Engine, text: &[u8], is_sha: bool) -> Result<Arc<Script>
     }
 }
 
-fn new_script(engine: &Engine, text: &[u8]) -> Result<Arc<Script>, Error> {
+/// A script that is neither compiled nor in the cache.
+pub fn new_script(engine: &Engine, text: &[u8]) -> Result<Arc<Script>, Error> {
     let names_whole_db =
         |word: &[u8]| engine.table.by_name(word).is_some_and(|s| s.has(flag::EXCLUSIVE | flag::WHOLE_DB));
     Script::new(text, names_whole_db).map(Arc::new).map_err(|text| Error::err(&text))
@@ -166,10 +167,18 @@ fn compile(
     is_kept: bool,
 ) -> Result<(Arc<Script>, Compiled), Error> {
     let vm = context.local.scripts.vm(Kind::Eval, &context.engine.scripts);
-    let function = vm
-        .compile(&script)
-        .map_err(|text| Error::err(&format!("Error compiling script (new function): {text}")))?;
+    let function = vm.compile(&script).map_err(not_compiled)?;
     Ok((context.engine.scripts.cache.insert(script, is_kept), function))
+}
+
+fn not_compiled(text: impl std::fmt::Display) -> Error {
+    Error::err(&format!("Error compiling script (new function): {text}"))
+}
+
+/// Whether SCRIPT LOAD would take this text. Nothing changes.
+pub fn check_text(engine: &Engine, text: &[u8]) -> Result<(), Error> {
+    let script = new_script(engine, text)?;
+    super::Interpreter::new(Kind::Eval).compile(&script).map(drop).map_err(not_compiled)
 }
 
 /// SCRIPT LOAD: returns the SHA-1.

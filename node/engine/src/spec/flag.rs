@@ -79,6 +79,9 @@ pub const OFTEN_SHORT: u64 = 1 << 39;
 /// A write whose time grows with its arguments alone, although Redis does not call it FAST.
 pub const SHORT: u64 = 1 << 40;
 
+/// It changes users, libraries or scripts. Where a cluster shares them, the node has the voters decide the change.
+pub const SHARED: u64 = 1 << 41;
+
 /// Counts as set on every command.
 pub const ANY: u64 = 1 << 31;
 /// While its answer is made elsewhere, its client counts as blocked.

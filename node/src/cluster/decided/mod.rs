@@ -2,10 +2,12 @@
 //! [`SETTINGS_MAX`] settings, with those that the cluster keeps for itself: guests, and nodes that are ill or drained.
 //!
 //! A new kind needs a file here, a variant of [`Kind`], and a row in [`gossip::topology::SHARES`] if users can make many of it.
+//! What does not fit a setting is decided by its digest, as in `sharing/`.
 
 pub mod directives;
 pub mod indexes;
 pub mod regions;
+pub(crate) mod sharing;
 mod voters;
 
 pub use voters::ask_voters;

@@ -2,8 +2,10 @@
 
 use super::change::note;
 use super::{Outcome, view};
+use crate::client::inbox::PendingReply;
 pub use crate::cluster::decided::ask_voters;
 use crate::cluster::decided::directives::decided;
+use crate::cluster::decided::sharing;
 use crate::config::bytes::{from_bytes, to_bytes};
 use crate::config::{Config, DIRECTIVES};
 use crate::env::Env;
@@ -23,16 +25,22 @@ pub fn decide<E: Env>(
     then: impl FnOnce() + Send + 'static,
 ) -> Outcome {
     note(cx);
-    let is_nested = cx.is_nested();
-    let reply = if is_nested { cx.reply_to_nobody() } else { cx.pending_reply() };
+    let (is_nested, shared) = (cx.is_nested(), cx.shared().clone());
+    let begins_sharing = values.iter().any(|(name, value)| *name == sharing::DIRECTIVE && value == "yes");
     let values = values.into_iter().map(|(name, value)| (name.to_string(), Some(value))).collect();
-    ask_voters(cx.shared(), values, move |result| match result {
-        Ok(()) => {
-            then();
-            reply.answer(|out| out.ok());
-        }
-        Err(text) => reply.answer(|out| out.error(&text)),
-    });
+    let ask = move |reply: PendingReply<E::Socket>| {
+        ask_voters(&shared, values, move |result| match result {
+            Ok(()) => {
+                then();
+                reply.answer(|out| out.ok());
+            }
+            Err(text) => reply.answer(|out| out.error(&text)),
+        })
+    };
+    if begins_sharing {
+        return crate::commands::sharing::ask(cx, None, move |reply, _| ask(reply));
+    }
+    ask(if is_nested { cx.reply_to_nobody() } else { cx.pending_reply() });
     if is_nested { cx.ok() } else { Ok(HostOutcome::Later) }
 }
 

@@ -2,12 +2,14 @@
 
 use super::scripting::{FLUSH_MODE, RUN, RUN_RO, SUB, help, is_flush_mode, kill};
 use crate::execute::command_context::EngineCx;
+use crate::execute::propagate::{Cause, Unit, propagate};
 use crate::script::control::{Control, busy_error};
 use crate::script::library::{LibraryFunction, LibrarySet, RestorePolicy};
 use crate::script::prepared::{self, Change, Changed};
 use crate::spec::{Arg, Command, Handler, ScriptCommand, flag};
 use crate::text::glob;
-use crate::{Args, Error};
+use crate::{Args, Engine, Error};
+use storage::GateClosed;
 use storage::rdb::{dump_functions, restore_functions};
 
 const CALL_ARGS: &[Arg] = &[
@@ -38,7 +40,7 @@ pub const FCALL_RO: Command = Command {
 
 const FUNCTION_SUB: Command = Command { since: "7.0.0", ..SUB };
 /// Changes the libraries: under the exclusive global lock, so that they have an order with all else that is replicated.
-const CHANGE: u64 = flag::NOSCRIPT | flag::WRITE | flag::EXCLUSIVE;
+const CHANGE: u64 = flag::NOSCRIPT | flag::WRITE | flag::EXCLUSIVE | flag::SHARED;
 const COMPILE: u64 = CHANGE | flag::DENYOOM | flag::LONG;
 const ON_SHARDS: &[&str] = &["request_policy:all_shards", "response_policy:all_succeeded"];
 
@@ -56,7 +58,7 @@ pub const FUNCTION: Command = Command {
             flags: CHANGE,
             args: &[Arg::string("library-name")],
             tips: ON_SHARDS,
-            run: Handler::Engine(delete),
+            run: Handler::Engine(|cx| change(cx, delete)),
             ..FUNCTION_SUB
         },
         Command {
@@ -74,7 +76,7 @@ pub const FUNCTION: Command = Command {
             flags: CHANGE,
             args: &[FLUSH_MODE],
             tips: ON_SHARDS,
-            run: Handler::Engine(flush),
+            run: Handler::Engine(|cx| change(cx, flush)),
             ..FUNCTION_SUB
         },
         Command {
@@ -168,6 +170,25 @@ fn change(cx: &mut EngineCx<'_, '_>, change: Change) -> Result<(), Error> {
     Ok(())
 }
 
+/// What FUNCTION LOAD, RESTORE, DELETE or FLUSH makes of these libraries, and for LOAD the name of the new one.
+pub fn changed(libraries: &LibrarySet, args: Args) -> Result<(LibrarySet, Option<String>), Error> {
+    match &args[1].to_ascii_lowercase()[..] {
+        b"load" => load(libraries, args),
+        b"restore" => restore(libraries, args),
+        b"delete" => delete(libraries, args),
+        b"flush" => flush(libraries, args),
+        _ => Err(wrong_count(args)),
+    }
+}
+
+/// Makes the libraries of the cluster a part of a primary's data, so that its log and its replicas have them.
+pub fn write_decided(engine: &Engine, _closed: &GateClosed<'_>) {
+    let mut unit = Unit::default();
+    unit.push(0, &[&b"FUNCTION"[..], b"RESTORE", &payload(engine), b"FLUSH"]);
+    engine.scripts.libraries.replace(LibrarySet::clone(&engine.scripts.libraries.set()));
+    propagate(engine, None, &unit, Cause::Command);
+}
+
 fn load(libraries: &LibrarySet, args: Args) -> Changed {
     let (code, options) = args[2..].split_last().expect("the arity demands it");
     for option in options {
@@ -179,31 +200,29 @@ fn load(libraries: &LibrarySet, args: Args) -> Changed {
     libraries.with_loaded(code, !options.is_empty()).map(|(libraries, name)| (libraries, Some(name)))
 }
 
-fn delete(cx: &mut EngineCx<'_, '_>) -> Result<(), Error> {
-    cx.context.engine.scripts.libraries.delete(cx.args[2])?;
-    cx.has_changed = true;
-    cx.out.ok();
-    Ok(())
+fn delete(libraries: &LibrarySet, args: Args) -> Changed {
+    Ok((libraries.without(args[2])?, None))
 }
 
-fn flush(cx: &mut EngineCx<'_, '_>) -> Result<(), Error> {
-    if cx.args.len() > 3 {
-        return Err(wrong_count(cx.args));
+fn flush(_: &LibrarySet, args: Args) -> Changed {
+    if args.len() > 3 {
+        return Err(wrong_count(args));
     }
-    if !is_flush_mode(cx.args) {
+    if !is_flush_mode(args) {
         return Err(Error::text("ERR FUNCTION FLUSH only supports SYNC|ASYNC option"));
     }
-    cx.context.engine.scripts.libraries.flush();
-    cx.has_changed = true;
-    cx.out.ok();
-    Ok(())
+    Ok((LibrarySet::default(), None))
 }
 
 fn dump(cx: &mut EngineCx<'_, '_>) -> Result<(), Error> {
-    let set = cx.context.engine.scripts.libraries.set();
-    let texts: Vec<&[u8]> = set.libraries.values().map(|l| l.text.as_slice()).collect();
-    cx.out.bulk(&dump_functions(&texts, &cx.context.engine.payload_format()));
+    cx.out.bulk(&payload(cx.context.engine));
     Ok(())
+}
+
+fn payload(engine: &Engine) -> Vec<u8> {
+    let set = engine.scripts.libraries.set();
+    let texts: Vec<&[u8]> = set.libraries.values().map(|l| l.text.as_slice()).collect();
+    dump_functions(&texts, &engine.payload_format())
 }
 
 fn restore(libraries: &LibrarySet, args: Args) -> Changed {

@@ -107,6 +107,7 @@ pub const SCRIPT: Command = Command {
             summary: "Removes all server-side Lua scripts from the script cache.",
             complexity: "O(N) with N being the number of scripts in cache",
             arity: -2,
+            flags: flag::NOSCRIPT | flag::SHARED,
             args: &[FLUSH_MODE],
             history: &[("6.2.0", "Added the `ASYNC` and `SYNC` flushing mode modifiers.")],
             tips: ON_ALL,
@@ -134,7 +135,7 @@ pub const SCRIPT: Command = Command {
             summary: "Loads a server-side Lua script to the script cache.",
             complexity: "O(N) with N being the length in bytes of the script body.",
             arity: 3,
-            flags: flag::NOSCRIPT | flag::STALE,
+            flags: flag::NOSCRIPT | flag::STALE | flag::SHARED,
             args: &[Arg::string("script")],
             tips: ON_ALL,
             run: Handler::Engine(load),
@@ -190,10 +191,13 @@ fn exists(cx: &mut EngineCx<'_, '_>) -> Result<(), Error> {
     Ok(())
 }
 
+/// Checks the arguments of SCRIPT FLUSH.
+pub fn check_flush(args: Args) -> Result<(), Error> {
+    is_flush_mode(args).then_some(()).ok_or(Error::text("ERR SCRIPT FLUSH only support SYNC|ASYNC option"))
+}
+
 fn flush(cx: &mut EngineCx<'_, '_>) -> Result<(), Error> {
-    if !is_flush_mode(cx.args) {
-        return Err(Error::text("ERR SCRIPT FLUSH only support SYNC|ASYNC option"));
-    }
+    check_flush(cx.args)?;
     cx.context.engine.scripts.cache.flush();
     cx.out.ok();
     Ok(())
