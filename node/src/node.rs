@@ -67,6 +67,7 @@ pub async fn run_until<E: Env>(
     crate::cold::open(&shared)?;
     let _supply = shared.env.has_side_threads().then(|| crate::memory::huge_pages::start(&shared));
     crate::acl::change::load_at_start(&shared)?;
+    crate::cluster::decided::sharing::load_users(&shared)?;
     crate::sentinel::follow::load(&shared)?;
     let warnings = crate::config::traps::warnings(&shared.config(), &shared.users.default_user());
     warnings.iter().for_each(|text| tracing::warn!("{text}"));

@@ -1,6 +1,7 @@
 //! The loop itself. It waits for the disk when it saves its record, which is rare: leases are not saved.
 
 use super::bus::{Bus, Inbound};
+use super::decided::sharing::{self, Sharer};
 use super::lookup::Resolver;
 use super::readiness::Readiness;
 use super::record_files::RecordFiles;
@@ -46,6 +47,7 @@ struct Driver<E: Env> {
     shared: Arc<Shared<E>>,
     core: Core,
     bus: Rc<Bus<E>>,
+    sharer: Rc<Sharer<E>>,
     /// Where `file` stands.
     disk: Arc<dyn Disk>,
     file: String,
@@ -120,6 +122,7 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>, inbox: ControlInbox) -> Result<
     let stream_epoch = recovered.map_or(Epoch(0), |(epoch, _)| epoch);
     let roles = Roles::new(shared.clone(), core.id(), stream_epoch);
     let mut driver = Driver {
+        sharer: Sharer::start(&shared, &bus, &core),
         shared,
         files,
         unsaved: None,
@@ -370,6 +373,7 @@ impl<E: Env> Driver<E> {
         let space = match body.first() {
             Some(0) => Space::Channel,
             Some(2) => Space::Sharded,
+            Some(&sharing::BUS_DATA) => return self.sharer.hear(&body[1..]),
             Some(&NOTE) => {
                 let line = part(1).and_then(|(line, _)| std::str::from_utf8(line).ok());
                 return line.into_iter().for_each(|line| self.tell(line.to_string()));
@@ -455,6 +459,7 @@ impl<E: Env> Driver<E> {
                         shard.is_some() && topology.owner(slot) == shard
                     });
                     self.save_stream_epoch().await?;
+                    self.sharer.take_up(self.core.id(), &topology);
                     super::decided::take_up(&self.shared, &topology);
                     self.tell_mirror(&topology);
                     // Before the view: who misses a node there must find it here.

@@ -31,6 +31,9 @@ pub fn obstacle<E: Env>(shared: &Shared<E>) -> Option<String> {
         let Some(view) = view.as_ref().filter(|view| view.is_ok) else {
             return Some("The state of the cluster is not ok.".into());
         };
+        if status.sharing.is_closed() {
+            return Some("This node may lack the latest users and functions of its cluster.".into());
+        }
         if view.resting.contains(&view.myself) {
             return Some("The cluster takes all roles from this node: it is ill or is being drained.".into());
         }

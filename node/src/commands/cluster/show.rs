@@ -42,6 +42,7 @@ pub fn info_text<E: Env>(shared: &Shared<E>, view: &ClusterView) -> String {
         ("cluster_can_lose_a_zone", yes_or_no(view.can_lose_a_zone())),
         ("cluster_leader", status.leader.as_ref().map_or(&"-", |leader| leader)),
         ("cluster_bus_open", yes_or_no(is_bus_open(shared))),
+        ("cluster_shares_users_and_functions", &crate::cluster::decided::sharing::condition(shared)),
         ("cluster_guests", &view.guests.len()),
         ("cluster_unserved_shards", &status.unserved.len()),
     ];
