@@ -3,6 +3,7 @@
 //! and replaced. Frames may be lost with a link; the protocols above expect that. With `tls-cluster` links are under TLS,
 //! and both sides show certificates.
 
+use crate::config::NodeSettings;
 use crate::env::Env;
 use crate::shared::Shared;
 use gossip::Packet;
@@ -39,7 +40,6 @@ pub enum Inbound {
 /// See the module's head.
 pub struct Bus<E: Env> {
     shared: Arc<Shared<E>>,
-    secret: Option<Vec<u8>>,
     /// Longest time that a frame may go without being acknowledged.
     silence: Cell<Duration>,
     links: RefCell<BTreeMap<(String, u16), mpsc::Sender<Rc<Vec<u8>>>>>,
@@ -69,15 +69,10 @@ impl Drop for Stranger<'_> {
 }
 
 impl<E: Env> Bus<E> {
-    pub fn new(
-        shared: Arc<Shared<E>>,
-        secret: &str,
-        silence: Duration,
-    ) -> (Rc<Bus<E>>, mpsc::Receiver<Inbound>) {
+    pub fn new(shared: Arc<Shared<E>>, silence: Duration) -> (Rc<Bus<E>>, mpsc::Receiver<Inbound>) {
         let (inbound, receiver) = mpsc::channel(INBOUND_MAX);
         let bus = Bus {
             shared,
-            secret: (!secret.is_empty()).then(|| secret.as_bytes().to_vec()),
             silence: Cell::new(silence),
             links: RefCell::default(),
             inbound,
@@ -92,14 +87,14 @@ impl<E: Env> Bus<E> {
 
     /// For a node that reads wire versions up to `speaks`; `None`: that version has no words for it.
     pub fn encode(&self, packet: &Packet, speaks: u8) -> Option<Rc<Vec<u8>>> {
-        wire::encode_for(packet, speaks, self.secret.as_deref()).map(Rc::new)
+        wire::encode_for(packet, speaks, signing_secret(&self.shared.settings())).map(Rc::new)
     }
     pub fn set_silence(&self, silence: Duration) {
         self.silence.set(silence);
     }
     /// A frame of the node's own kind.
     pub fn encode_data(&self, cluster: ClusterId, body: &[u8]) -> Rc<Vec<u8>> {
-        Rc::new(wire::encode_body(KIND_DATA, cluster, body, self.secret.as_deref()))
+        Rc::new(wire::encode_body(KIND_DATA, cluster, body, signing_secret(&self.shared.settings())))
     }
 
     /// Queues a frame for an address; dropped when too many wait already.
@@ -224,8 +219,15 @@ impl<E: Env> Bus<E> {
         loop {
             let before = count;
             loop {
-                match wire::decode_body(&buf, self.secret.as_deref()) {
+                let frame = decode_frame(&self.shared.settings(), &buf);
+                match frame {
                     Err(FrameError::Incomplete) => break,
+                    Err(FrameError::Forged) => {
+                        return self.refuse(
+                            &from_ip,
+                            "its packets fit neither cluster-secret nor cluster-secret-also",
+                        );
+                    }
                     Err(error) => {
                         return self.refuse(&from_ip, &format!("bytes that are no frame of ours: {error:?}"));
                     }
@@ -267,6 +269,27 @@ impl<E: Env> Bus<E> {
             }
         }
     }
+}
+
+/// A node with `cluster-secret-also` alone signs with that and demands nothing. So it understands nodes with and without the secret.
+fn signing_secret(settings: &NodeSettings) -> Option<&[u8]> {
+    secret(&settings.cluster_secret).or(secret(&settings.cluster_secret_also))
+}
+
+/// As [`wire::decode_body`], with either secret.
+fn decode_frame<'b>(
+    settings: &NodeSettings,
+    bytes: &'b [u8],
+) -> Result<(wire::Header, &'b [u8], usize), FrameError> {
+    match (wire::decode_body(bytes, secret(&settings.cluster_secret)), secret(&settings.cluster_secret_also))
+    {
+        (Err(FrameError::Forged), Some(also)) => wire::decode_body(bytes, Some(also)),
+        (result, _) => result,
+    }
+}
+
+fn secret(text: &str) -> Option<&[u8]> {
+    (!text.is_empty()).then_some(text.as_bytes())
 }
 
 #[derive(Default)]

@@ -105,7 +105,7 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>, inbox: ControlInbox) -> Result<
     if settings.cluster_secret.is_empty() {
         tracing::debug!("cluster-secret is empty: packets of the bus are not authenticated");
     }
-    let (bus, inbound) = Bus::new(shared.clone(), &settings.cluster_secret, silence(&settings));
+    let (bus, inbound) = Bus::new(shared.clone(), silence(&settings));
     for listener in super::roles::listen(&shared, settings.cluster_port).await? {
         tokio::task::spawn_local(bus.clone().accept(listener));
     }
