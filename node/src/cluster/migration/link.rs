@@ -2,6 +2,7 @@
 
 use super::import::BEGUN;
 use super::writes::{each_command, moving_part, selected};
+use crate::cluster::decided::sharing;
 use crate::env::Env;
 use crate::peer::{self, Connection, LinkEnd, Target};
 use crate::persist::slot_copy::{Restorer, SlotCopy};
@@ -90,15 +91,43 @@ impl Wake for FeedWake {
 impl<E: Env> Sender<E> {
     pub(super) async fn run(self) -> Result<(), String> {
         let target = self.target().ok_or("the target's address is not known")?;
-        let (stream, _) = peer::open(&self.shared, &target, SILENCE)
-            .await
-            .map_err(|end| format!("connecting to {}:{}: {end}", target.host, target.port))?
-            .into_parts();
+        let failed = |end| match end {
+            LinkEnd::Refused(error) => refusal(&error),
+            end => format!("connecting to {}:{}: {end}", target.host, target.port),
+        };
+        let mut connection = peer::open(&self.shared, &target, SILENCE).await.map_err(failed)?;
+        self.send_libraries(&mut connection).await.map_err(failed)?;
+        let (stream, _) = connection.into_parts();
         let (reader, writer) = tokio::io::split(stream);
         let replies = tokio::task::spawn_local(read_replies(reader, self.progress.clone()));
         let result = self.send(writer).await;
         replies.abort();
         result
+    }
+
+    /// A shard gets the libraries with its first slots. Those that it has already stay as they are.
+    async fn send_libraries(&self, target: &mut Connection<E::Stream>) -> Result<(), LinkEnd> {
+        let has_slots =
+            self.shared.topology.load().as_ref().is_some_and(|topology| topology.has_slots(self.mv.to));
+        if has_slots || sharing::is_on(&self.shared) {
+            return Ok(());
+        }
+        for (name, library) in &self.shared.engine.scripts.libraries.set().libraries {
+            target.command(&[b"FUNCTION", b"LOAD", &library.text]).await?;
+            match target.any_reply().await? {
+                Value::Error(error) if error == format!("ERR Library '{name}' already exists") => {}
+                // Another attempt would not help, and the slots can move without it.
+                Value::Error(error) if error.starts_with("ERR ") || error.starts_with("NOPERM ") => {
+                    let (id, reason) = (self.mv.id, refusal(&error));
+                    self.shared
+                        .control
+                        .note(format!("Slot migration {id:016x} goes on without library {name}: {reason}"));
+                }
+                Value::Error(error) => return Err(LinkEnd::Refused(error)),
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     fn target(&self) -> Option<Target> {
@@ -343,7 +372,7 @@ async fn read_replies<S: tokio::io::AsyncRead>(reader: ReadHalf<S>, progress: Rc
             Err(end) => return progress.fail(format!("reading: {end}")),
         };
         if let Some(error) = first_error(&value) {
-            return progress.fail(format!("the target answered: {error}"));
+            return progress.fail(refusal(error));
         }
         if progress.acked.get() == 0 {
             progress.can_check.set(value.as_text() == Some(BEGUN));
@@ -354,6 +383,18 @@ async fn read_replies<S: tokio::io::AsyncRead>(reader: ReadHalf<S>, progress: Rc
         progress.acked.set(progress.acked.get() + 1);
         progress.changed.notify_one();
     }
+}
+
+/// An error of the target, and what helps if it is about the login.
+fn refusal(error: &str) -> String {
+    let advice = match error.split(' ').next() {
+        Some("NOAUTH" | "WRONGPASS") => {
+            " (the source logs in at the target: set masterauth at all nodes, and masteruser unless it is the default user)"
+        }
+        Some("NOPERM") => " (the source logs in as its masteruser, who needs +@all ~* &* to move slots)",
+        _ => "",
+    };
+    format!("the target answered: {error}{advice}")
 }
 
 /// An error of a command, or of one in a transaction.
