@@ -11,8 +11,9 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{
     ClientConfig, ClientConnection, DigitallySignedStruct, RootCertStore, SignatureScheme, StreamOwned,
 };
+use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -33,6 +34,8 @@ pub struct TlsOptions {
 pub struct Tls {
     config: Arc<ClientConfig>,
     name: Option<String>,
+    /// Of servers that are reached by their addresses.
+    names: BTreeMap<SocketAddr, String>,
 }
 
 /// A connection, with or without.
@@ -82,12 +85,21 @@ impl Tls {
             }
             _ => return Err("--cert and --key go together".into()),
         };
-        Ok(Tls { config: Arc::new(config), name: options.name.clone() })
+        Ok(Tls { config: Arc::new(config), name: options.name.clone(), names: BTreeMap::new() })
+    }
+
+    /// Asks the server at this address for this name, unless one name was given for all.
+    pub(crate) fn with_name_at(mut self, address: SocketAddr, name: &str) -> Tls {
+        self.names.insert(address, name.into());
+        self
     }
 
     /// Puts TLS on a connection. The handshake comes with the first bytes.
     pub fn begin(&self, tcp: TcpStream, host: &str) -> io::Result<Stream> {
-        let name = self.name.clone().unwrap_or_else(|| host.to_string());
+        let address =
+            host.parse().ok().zip(tcp.peer_addr().ok()).map(|(ip, peer)| SocketAddr::new(ip, peer.port()));
+        let name =
+            self.name.as_ref().or_else(|| self.names.get(&address?)).map_or(host, String::as_str).to_string();
         let name = ServerName::try_from(name).map_err(io::Error::other)?;
         let connection = ClientConnection::new(self.config.clone(), name).map_err(io::Error::other)?;
         Ok(Stream::Tls(Box::new(StreamOwned::new(connection, tcp))))

@@ -304,3 +304,115 @@ fn what_cannot_be_imported_changes_nothing_and_says_why() {
     assert!(fails(&["import", &at, "--from", &from, "--replace"], 3).contains(&from));
     assert_eq!(nodes[0].client().ok("DBSIZE"), Value::Int(1));
 }
+
+#[test]
+fn a_spare_gets_no_slots() {
+    let (nodes, spare) = (formed(1, 0), Node::start_with("", &["--spare", "yes"]));
+    assert!(succeeds(&["add-node", &spare.address(), &nodes[0].address()]).contains("has joined as a spare"));
+    let said = succeeds(&["rebalance", &nodes[0].address(), "--use-empty-primaries", "--yes"]);
+    assert!(said.contains("is a spare") && said.contains("Nothing to move"), "{said}");
+}
+
+#[test]
+fn nodes_of_one_image_are_named() {
+    let (mut first, mut copy) = (Node::start(""), Node::start(""));
+    first.server.kill();
+    copy.server.kill();
+    copy.server.files().iter().for_each(|name| std::fs::remove_file(copy.server.dir.join(name)).unwrap());
+    for name in first.server.files() {
+        std::fs::copy(first.server.dir.join(&name), copy.server.dir.join(&name)).unwrap();
+    }
+    first.start_again();
+    copy.start_again();
+    let (first, copy) = (first.address(), copy.address());
+    assert!(fails(&["create", &first, &copy, "--yes"], 1).contains("have the same id"));
+    assert!(fails(&["add-node", &copy, &first], 1).contains("have the same id"));
+}
+
+#[test]
+fn a_missing_login_or_right_is_named() {
+    let nodes = formed(2, 0);
+    let mut source = nodes[0].client();
+    nodes[1].client().ok("ACL SETUSER repl on >pw +psync +replconf +ping");
+    let reshard = ["reshard", &nodes[0].address(), "--to", &nodes[1].id, "--slots", "1", "--yes"];
+    for (password, advice) in
+        [("wrong", "set masterauth at all nodes"), ("pw", "masteruser, who needs +@all")]
+    {
+        source.ok(&format!("CONFIG SET masteruser repl masterauth {password}"));
+        let said = fails(&reshard, 1);
+        assert!(said.contains(advice), "{said}");
+    }
+    let said = text(
+        &cli::cluster(&["--user", "repl", "-a", "pw"], &["check", &nodes[1].address()]).output().unwrap(),
+    );
+    assert!(said.contains("the user needs +cluster|nodes"), "{said}");
+}
+
+#[test]
+fn restart_finds_nodes_that_come_back_at_other_ports() {
+    let mut nodes = formed(3, 2);
+    let restart = cluster(&["restart", &nodes[0].address(), "--yes", "--timeout", "30"]);
+    let tool = std::thread::spawn(move || cli::succeeds(restart));
+    let mut left: Vec<&mut Node> = nodes.iter_mut().collect();
+    while !left.is_empty() {
+        let ended = wait_for("a node to end", || {
+            left.iter().position(|node| Client::connect(node.server.port).is_err())
+        });
+        let node = left.remove(ended);
+        node.server.wait();
+        node.server.port = tests::server::free_port();
+        node.start_again();
+    }
+    let said = tool.join().unwrap();
+    assert!(
+        nodes.iter().all(|node| said.contains(&format!("has restarted at {}", node.address()))),
+        "{said}"
+    );
+    assert_eq!(nodes[0].client().info("role"), "master");
+}
+
+#[test]
+fn import_asks_nodes_that_are_listed_by_address_for_their_name() {
+    let (target, port) = (formed(1, 0), tests::server::free_port().to_string());
+    let made = rcgen::generate_simple_self_signed(["localhost".to_string()]).unwrap();
+    let [certificate, key] =
+        [("crt", made.cert.pem()), ("key", made.signing_key.serialize_pem())].map(|(name, pem)| {
+            let path = target[0].server.dir.join(name);
+            std::fs::write(&path, pem).unwrap();
+            path.display().to_string()
+        });
+    let files = ["--tls-cert-file", &certificate, "--tls-key-file", &key];
+    let args = [
+        &files[..],
+        &["--tls-port", &port, "--tls-auth-clients", "no", "--cluster-announce-ip", "127.0.0.1"],
+    ]
+    .concat();
+    let source = tests::Cluster::new().args(&args).start();
+    source[0].insist("SET k v");
+    let import = |host: &str, more: &[&str]| {
+        let mut import = cluster(&[
+            "import",
+            &target[0].address(),
+            "--replace",
+            "--from",
+            &format!("rediss://{host}:{port}"),
+        ]);
+        text(&import.args(more).env("SSL_CERT_FILE", &certificate).output().unwrap())
+    };
+    assert!(import("127.0.0.1", &[]).contains("certificate"));
+    for said in [import("localhost", &[]), import("127.0.0.1", &["--from-sni", "localhost"])] {
+        assert!(said.contains("1 keys copied"), "{said}");
+    }
+}
+
+#[test]
+fn links_of_the_bus_come_from_bind_source_addr() {
+    let nodes = formed(1, 0);
+    let other =
+        Node::start_with("", &["--bind", "127.0.0.1", "127.0.0.2", "--bind-source-addr", "127.0.0.2"]);
+    other.meet(&nodes[0]);
+    let listed = format!("{} 127.0.0.2:", other.id);
+    tests::eventually("it is known by that address", || {
+        nodes[0].client().text("CLUSTER NODES").contains(&listed)
+    });
+}

@@ -1,6 +1,6 @@
 //! `cluster add-node`: an empty node joins, as a primary without slots or as a replica.
 
-use super::nodes::{Node, Nodes, agree, call, connect, describe, text};
+use super::nodes::{Node, Nodes, agree, call, connect, describe, is_spare, text};
 use super::placement::Place;
 use super::{AdminError, Output, Result, wait};
 use crate::client::{Address, Login};
@@ -23,11 +23,15 @@ pub fn run(
         return Err(AdminError::Refused(format!("{new} is not empty: it knows other nodes or owns slots")));
     }
     let id = text(&mut client, &["CLUSTER", "MYID"])?;
+    if let Ok(member) = nodes.find(&id) {
+        return Err(super::create::same_id(&member.address, new, &id));
+    }
+    let is_spare = !is_replica && is_spare(&mut client, out)?;
     let via =
         nodes.all.iter().find(|n| !n.is_failed()).ok_or(AdminError::Timeout("a node that answers".into()))?;
     let primary = match (is_replica, of) {
         (false, _) => None,
-        (true, Some(id)) => Some(nodes.find(id)?),
+        (true, Some(id)) => Some(nodes.named(id)?),
         (true, None) => Some(neediest(&nodes, &Place::of(&mut client)?)?),
     };
     let fields = [
@@ -51,6 +55,8 @@ pub fn run(
             Ok(text(&mut client, &["INFO", "replication"])?.contains("master_link_status:up"))
         })?;
         out.done(format!("{new} ({id}) follows {}.", primary.address));
+    } else if is_spare {
+        out.done(format!("{new} ({id}) has joined as a spare. It waits for a shard that lacks a copy."));
     } else {
         out.done(format!(
             "{new} ({id}) has joined. Give it slots: shoal-cli cluster reshard {address} --to {id} --slots N"

@@ -39,7 +39,7 @@ pub fn check(address: &Address, login: &Login, out: &Output) -> Result<()> {
         show(node, out);
     }
     let found = look(&nodes)?;
-    found.warnings.iter().for_each(|w| out.warn(w));
+    found.warnings.iter().chain(&super::differences::find(&nodes)).for_each(|w| out.warn(w));
     out.set("problems", found.problems.clone());
     if found.problems.is_empty() {
         out.say("[OK] All nodes agree about slots configuration.");
@@ -64,7 +64,7 @@ pub fn look(nodes: &Nodes) -> Result<Findings> {
     let ours = signature(&nodes.all);
     // The leader of the voters knows them; several nodes may say the same.
     let mut unserved: std::collections::BTreeSet<String> = Default::default();
-    let mut is_bus_open = false;
+    let (mut is_bus_open, mut is_sharing_pending) = (false, false);
     let mut guests: std::collections::BTreeSet<String> = Default::default();
     for node in nodes.all.iter() {
         if node.is_failed() {
@@ -84,6 +84,10 @@ pub fn look(nodes: &Nodes) -> Result<Findings> {
                 unserved.extend(sentences(&state, "cluster_unserved_"));
                 guests.extend(sentences(&state, "cluster_guest_"));
                 is_bus_open |= state.contains("cluster_bus_open:yes");
+                is_sharing_pending |= state.contains("cluster_shares_users_and_functions:pending");
+                if state.contains("cluster_shares_users_and_functions:behind") {
+                    problems.push(format!("{} may lack the latest users and functions", node.address));
+                }
                 if state.contains("cluster_can_fail_over:no") {
                     problems
                         .push(format!("{}: a failed primary would not be replaced by itself", node.address));
@@ -102,6 +106,13 @@ pub fn look(nodes: &Nodes) -> Result<Findings> {
         warnings.push(
             "Clients need a password, but whoever reaches the cluster bus can join the cluster. Set cluster-secret or \
              tls-cluster."
+                .into(),
+        );
+    }
+    if is_sharing_pending {
+        warnings.push(
+            "Users and functions are not shared yet. CONFIG SET cluster-share-users-and-functions yes begins it, or says what is \
+             in the way."
                 .into(),
         );
     }

@@ -23,9 +23,14 @@ pub fn run(addresses: &[Address], replicas: usize, yes: bool, login: &Login, out
         )));
     }
     let (mut clients, mut places) = (Vec::new(), Vec::new());
+    let mut ids = std::collections::BTreeMap::new();
     for address in addresses {
         let mut client = connect(address, login)?;
         check_empty(&mut client)?;
+        let id = text(&mut client, &["CLUSTER", "MYID"])?;
+        if let Some(first) = ids.insert(id.clone(), address) {
+            return Err(same_id(first, address, &id));
+        }
         places.push(Place::of(&mut client)?);
         clients.push(client);
     }
@@ -106,6 +111,13 @@ pub fn run(addresses: &[Address], replicas: usize, yes: bool, login: &Login, out
     let replicas = addresses.len() - primaries;
     out.done(format!("A cluster of {primaries} primaries and {replicas} replicas serves."));
     Ok(())
+}
+
+pub fn same_id(first: &Address, second: &Address, id: &str) -> AdminError {
+    AdminError::Refused(format!(
+        "{first} and {second} have the same id, {id}. They are one node, or began with copies of one cluster-config-file. \
+         CLUSTER RESET HARD gives an empty node a new id"
+    ))
 }
 
 /// MEET takes an address, not a name.

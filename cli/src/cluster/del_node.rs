@@ -1,12 +1,12 @@
 //! `cluster del-node`: a node without slots leaves.
 
-use super::nodes::{Nodes, call};
+use super::nodes::{Nodes, call, check_id};
 use super::{AdminError, Output, Result};
 use crate::client::{Address, Login};
 
 pub fn run(address: &Address, id: &str, login: &Login, out: &Output) -> Result<()> {
     let nodes = Nodes::load(address, login)?;
-    let gone = nodes.find(id)?.clone();
+    let gone = nodes.named(id)?.clone();
     if gone.slot_count() > 0 && gone.is_failed() {
         return Err(AdminError::Refused(format!(
             "{} does not answer and owns {} slots. If it is lost for good: shoal-cli cluster fix {address}",
@@ -34,7 +34,10 @@ pub fn run(address: &Address, id: &str, login: &Login, out: &Output) -> Result<(
     let mut client = nodes.connect(other)?;
     call(&mut client, &["CLUSTER", "FORGET", &gone.id])?;
     // The node itself starts over, if it is there to be told.
-    let reset = nodes.connect(&gone).and_then(|mut c| call(&mut c, &["CLUSTER", "RESET", "SOFT"]));
+    let reset = nodes.connect(&gone).and_then(|mut client| {
+        check_id(&mut client, &gone.id)?;
+        call(&mut client, &["CLUSTER", "RESET", "SOFT"])
+    });
     match reset {
         Ok(_) => out.done(format!("{} has left and was reset.", gone.address)),
         Err(error) => out.done(format!("{} has left; it could not be reset: {error}", gone.address)),

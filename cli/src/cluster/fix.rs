@@ -110,7 +110,11 @@ fn plan<'n>(
     all: &[SlotRange],
     out: &Output,
 ) -> Result<Vec<(&'n Node, Vec<SlotRange>)>> {
-    let living: Vec<&Node> = nodes.primaries().filter(|n| !n.is_failed()).collect();
+    let mut living = nodes.primaries_for_slots(out)?;
+    if living.is_empty() {
+        // Spares are all that is left.
+        living.extend(nodes.primaries().filter(|n| !n.is_failed()));
+    }
     if living.is_empty() {
         return Err(AdminError::Refused("no primary answers".into()));
     }

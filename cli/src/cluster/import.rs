@@ -4,6 +4,7 @@
 //! the source had at one moment near the end, and that moment is printed.
 
 mod follower;
+mod names;
 
 use super::copy::functions::Functions;
 use super::copy::indexes::{Definitions, Maker};
@@ -56,6 +57,9 @@ pub struct Options {
     /// File with the authorities to trust at the source; otherwise those of the machine.
     #[arg(long, value_name = "FILE")]
     from_cacert: Option<PathBuf>,
+    /// Name that the source's nodes are asked for, and that their certificates must have.
+    #[arg(long, value_name = "NAME")]
+    from_sni: Option<String>,
     /// Do not check the source's certificate.
     #[arg(long)]
     from_insecure: bool,
@@ -88,6 +92,7 @@ pub fn run(address: &Address, import: &Options, login: &Login, out: &Output) -> 
         return restore::run(path, address, import.replace, login, out);
     }
     let (from, from_login) = import.source()?;
+    let from_login = names::with_node_names(&from, from_login)?;
     let source = source(&from, &from_login, import)?;
     refuse_itself(address, login, &source.servers)?;
     let mut cluster = Cluster::connect(address, login, import.replace)?;
@@ -165,6 +170,7 @@ impl Options {
             ca_file: self.from_cacert.clone(),
             certificate: self.from_cert.clone(),
             key: self.from_key.clone(),
+            name: self.from_sni.clone(),
             is_insecure: self.from_insecure,
             ..TlsOptions::default()
         };

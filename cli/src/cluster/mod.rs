@@ -8,6 +8,7 @@ mod check;
 mod copy;
 mod create;
 mod del_node;
+mod differences;
 mod drain;
 mod explain;
 mod failover;

@@ -1,6 +1,6 @@
 //! A cluster as its nodes describe it: CLUSTER NODES, read strictly.
 
-use super::{AdminError, Result};
+use super::{AdminError, Output, Result};
 use crate::client::{Address, Client, Login};
 use proto::resp::Value;
 use proto::{Slot, SlotRange};
@@ -113,10 +113,22 @@ pub fn call<A: AsRef<[u8]>>(client: &mut Client, args: &[A]) -> Result<Value> {
         Value::Error(text) => {
             let command: Vec<String> =
                 args.iter().take(3).map(|a| String::from_utf8_lossy(a.as_ref()).into_owned()).collect();
-            Err(AdminError::Refused(format!("{} at {}: {text}", command.join(" "), client.address)))
+            Err(AdminError::Refused(format!(
+                "{} at {}: {text}{}",
+                command.join(" "),
+                client.address,
+                advice(&text)
+            )))
         }
         value => Ok(value),
     }
+}
+
+/// Names the right that an error is about, as ACL SETUSER takes it.
+fn advice(error: &str) -> String {
+    let command =
+        error.strip_prefix("NOPERM ").and_then(|text| text.strip_suffix("' command")?.rsplit_once('\''));
+    command.map_or(String::new(), |(_, command)| format!(" (the user needs +{command})"))
 }
 
 /// A command's reply as text.
@@ -138,10 +150,29 @@ pub fn setting(client: &mut Client, name: &str) -> Result<String> {
     Ok(value.and_then(|v| v.as_text().map(String::from)).unwrap_or_default())
 }
 
+/// Whether a node has `spare yes`. A user without the right to CONFIG GET is told that this is not known.
+pub fn is_spare(client: &mut Client, out: &Output) -> Result<bool> {
+    match setting(client, "spare") {
+        Err(AdminError::Refused(reason)) => {
+            out.warn(format!("{} is not taken for a spare. {reason}", client.address));
+            Ok(false)
+        }
+        value => Ok(value? == "yes"),
+    }
+}
+
 /// CLUSTER MEET at a member: it agrees to a node that has joined by itself.
 pub fn agree(member: &mut Client, node: &Node) -> Result<()> {
     let (port, bus_port) = (node.address.port.to_string(), node.bus_port.to_string());
     call(member, &["CLUSTER", "MEET", &node.address.host, &port, &bus_port]).map(|_| ())
+}
+
+/// Refuses another node than the one that is meant: an address may have gone to another one.
+pub fn check_id(client: &mut Client, id: &str) -> Result<()> {
+    match describe(client)?.iter().any(|node| node.is("myself") && node.id == id) {
+        true => Ok(()),
+        false => Err(AdminError::Refused(format!("another node than {id} answers at {}", client.address))),
+    }
 }
 
 /// The nodes that one node describes.
@@ -200,6 +231,17 @@ impl Nodes {
             Some(node) => Ok(node),
             None => self.find(name),
         }
+    }
+    /// The primaries that answer, but for spares without slots: those wait for a shard that lacks a copy.
+    pub fn primaries_for_slots(&self, out: &Output) -> Result<Vec<&Node>> {
+        let mut found = Vec::new();
+        for node in self.primaries().filter(|node| !node.is_failed()) {
+            match node.slots.is_empty() && is_spare(&mut self.connect(node)?, out)? {
+                true => out.say(format!("{} is a spare.", node.address)),
+                false => found.push(node),
+            }
+        }
+        Ok(found)
     }
     pub fn connect(&self, node: &Node) -> Result<Client> {
         connect(&node.address, &self.login)

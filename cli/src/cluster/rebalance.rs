@@ -53,7 +53,8 @@ pub fn run(address: &Address, plan: &Plan, login: &Login, out: &Output) -> Resul
     let nodes = moves::settled(address, login, out)?;
     nodes.check_served()?;
     let primaries: Vec<&Node> = nodes.primaries().filter(|n| !n.is_failed()).collect();
-    let weights = weights(&nodes, &primaries, plan)?;
+    let takers = if plan.uses_empty { nodes.primaries_for_slots(out)? } else { Vec::new() };
+    let weights = weights(&nodes, &primaries, &takers, plan)?;
     let owned = measure(&nodes, &primaries, plan, out)?;
     let shares = shares(&owned, &weights);
     for (i, node) in primaries.iter().enumerate() {
@@ -106,10 +107,10 @@ impl By {
     }
 }
 
-/// As redis-cli: a primary without slots gets none, unless that is asked for.
-fn weights(nodes: &Nodes, primaries: &[&Node], plan: &Plan) -> Result<Vec<f64>> {
+/// As redis-cli: a primary without slots gets none, unless it is among `takers` or is given a weight.
+fn weights(nodes: &Nodes, primaries: &[&Node], takers: &[&Node], plan: &Plan) -> Result<Vec<f64>> {
     let mut weights: Vec<f64> =
-        primaries.iter().map(|n| if n.slots.is_empty() && !plan.uses_empty { 0.0 } else { 1.0 }).collect();
+        primaries.iter().map(|n| if n.slots.is_empty() && !takers.contains(n) { 0.0 } else { 1.0 }).collect();
     for (id, weight) in &plan.weights {
         let node = nodes.find(id)?;
         let Some(i) = primaries.iter().position(|n| n.id == node.id) else {

@@ -15,13 +15,13 @@ pub struct Plan {
 
 pub fn run(address: &Address, plan: &Plan, login: &Login, out: &Output) -> Result<()> {
     let nodes = moves::settled(address, login, out)?;
-    let target = nodes.find(&plan.to)?.clone();
+    let target = nodes.named(&plan.to)?.clone();
     if !target.is_primary() {
         return Err(AdminError::Usage(format!("{} is a replica; slots go to primaries", target.address)));
     }
     let sources: Vec<&Node> = match plan.from.as_str() {
         "all" => nodes.primaries().filter(|n| n.id != target.id && !n.slots.is_empty()).collect(),
-        ids => ids.split(',').map(|id| nodes.find(id)).collect::<Result<_>>()?,
+        ids => ids.split(',').map(|id| nodes.named(id)).collect::<Result<_>>()?,
     };
     if sources.iter().any(|source| source.id == target.id) {
         return Err(AdminError::Usage(format!(

@@ -4,11 +4,12 @@
 //! Invariant: no node ends while another one is away, or while `cluster check` finds a problem.
 
 use super::check::look;
-use super::nodes::{Node, Nodes, connect, field, ranges_text, setting, text};
+use super::nodes::{Node, Nodes, check_id, connect, field, ranges_text, setting, text};
 use super::{AdminError, Output, Result, wait};
-use crate::client::{Address, ClientError, Login, is_late};
+use crate::client::{Address, Client, ClientError, Login, is_late};
 use jiff::Timestamp;
 use proto::resp::Value;
+use std::cell::RefCell;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -33,7 +34,10 @@ struct Restart<'a> {
     login: &'a Login,
     plan: &'a Plan,
     out: &'a Output,
-    addresses: Vec<Address>,
+    /// As the user has named it.
+    entry: &'a Address,
+    /// As they were described last. A node may come back at another address.
+    known: RefCell<Vec<Node>>,
     /// `--since` for whoever has to go on with this.
     since: Timestamp,
 }
@@ -65,8 +69,7 @@ pub fn run(address: &Address, plan: &Plan, login: &Login, out: &Output) -> Resul
         return Ok(());
     }
     out.accept("Restart these nodes, one after the other?", plan.yes)?;
-    let addresses = nodes.all.iter().map(|n| n.address.clone()).collect();
-    let restart = Restart { login, plan, out, addresses, since };
+    let restart = Restart { login, plan, out, entry: address, known: RefCell::new(nodes.all.clone()), since };
     for node in &turn {
         restart.node(&node.id).map_err(|error| restart.how_to_go_on(node, error))?;
     }
@@ -130,16 +133,32 @@ fn copies_needed(nodes: &Nodes, node: &Node) -> Result<usize> {
 }
 
 impl Restart<'_> {
-    /// The cluster as the first node that answers describes it.
+    /// The cluster as the first member that answers describes it.
     fn nodes(&self) -> Result<Nodes> {
+        let known = self.known.borrow().clone();
+        let is_member = |node: &Node| node.is("myself") && known.iter().any(|member| member.id == node.id);
         let mut last = AdminError::Timeout("a node that answers".into());
-        for address in &self.addresses {
+        for address in known.iter().map(|node| &node.address).chain([self.entry]) {
             match Nodes::load(address, self.login) {
-                Ok(nodes) => return Ok(nodes),
+                Ok(nodes) if nodes.all.iter().any(is_member) => {
+                    let mut all = nodes.all.clone();
+                    // It is asked first next time: an address that has gone takes long to fail.
+                    all.sort_by_key(|node| !node.is("myself"));
+                    self.known.replace(all);
+                    return Ok(nodes);
+                }
+                Ok(_) => last = AdminError::Refused(format!("{address} is no node of this cluster any more")),
                 Err(error) => last = error,
             }
         }
         Err(last)
+    }
+
+    /// Connects to a node where the cluster lists it now.
+    fn connect(&self, id: &str) -> Result<Client> {
+        let mut client = connect(&self.nodes()?.find(id)?.address, self.login)?;
+        check_id(&mut client, id)?;
+        Ok(client)
     }
 
     /// Restarts a node, in the role that it has now.
@@ -154,6 +173,7 @@ impl Restart<'_> {
         // Nobody else has the data of a primary without replicas, and it may have no files yet.
         let is_alone = heir.is_none() && !node.slots.is_empty();
         let run_id = self.end(node, if is_alone { &["SHUTDOWN", "SAVE"] } else { &["SHUTDOWN"] })?;
+        self.known.borrow_mut().sort_by_key(|other| other.id == id);
         if let Some(command) = &self.plan.start {
             start(command, &node.address)?;
         }
@@ -167,11 +187,14 @@ impl Restart<'_> {
             None => String::new(),
         };
         let seconds = begun.elapsed().as_secs_f64();
-        let fields = [("node", (&node.address).into()), ("seconds", seconds.into())];
+        let address = self.address_of(node);
+        let moved = if address == node.address { String::new() } else { format!(" at {address}") };
+        let fields =
+            [("node", (&node.address).into()), ("now_at", (&address).into()), ("seconds", seconds.into())];
         self.out.item(
             "restarted",
             &fields,
-            format!("{} has restarted in {seconds:.1} s{meanwhile}", node.address),
+            format!("{} has restarted{moved} in {seconds:.1} s{meanwhile}", node.address),
         );
         Ok(())
     }
@@ -180,7 +203,7 @@ impl Restart<'_> {
     fn promote(&self, replica: &Node) -> Result<()> {
         let mut refusal = String::new();
         self.wait(&mut refusal, |refusal| {
-            let mut client = connect(&replica.address, self.login)?;
+            let mut client = self.connect(&replica.id)?;
             if text(&mut client, &["INFO", "replication"])?.contains("role:master") {
                 return Ok(true);
             }
@@ -195,7 +218,7 @@ impl Restart<'_> {
     /// Ends a node, to the last of its process. Returns the run id that it had.
     fn end(&self, node: &Node, words: &[&str]) -> Result<String> {
         let deadline = Instant::now() + self.plan.timeout;
-        let mut client = connect(&node.address, self.login)?;
+        let mut client = self.connect(&node.id)?;
         let run_id = run_id(&text(&mut client, &["INFO", "server"])?);
         // It may write all of its data first.
         client.set_timeout(Some(self.plan.timeout));
@@ -234,13 +257,19 @@ impl Restart<'_> {
                 ));
                 is_told = true;
             }
-            let mut client = connect(&node.address, self.login)?;
+            let mut client = connect(&self.address_of(node), self.login)?;
             is_told = true;
             let persistence = text(&mut client, &["INFO", "persistence"])?;
             let is_loading = field(&persistence, "loading") != Some("0");
             *reason = if is_loading { format!("{late}: it still loads its data") } else { late.clone() };
-            Ok(!is_loading && is_other(&mut client, run_id))
+            Ok(!is_loading && is_other(&mut client, run_id) && check_id(&mut client, &node.id).is_ok())
         })
+    }
+
+    /// Where the cluster lists a node now, or else where it was.
+    fn address_of(&self, node: &Node) -> Address {
+        let listed = self.nodes().and_then(|nodes| Ok(nodes.find(&node.id)?.address.clone()));
+        listed.unwrap_or_else(|_| node.address.clone())
     }
 
     fn wait_until_whole(&self) -> Result<()> {
@@ -281,13 +310,14 @@ impl Restart<'_> {
     }
 
     fn how_to_go_on(&self, node: &Node, error: AdminError) -> AdminError {
-        let other = self.addresses.iter().find(|a| **a != node.address).unwrap_or(&node.address);
+        let known = self.known.borrow();
+        let other = &known.iter().find(|other| other.id != node.id).unwrap_or(node).address;
+        let address = &known.iter().find(|now| now.id == node.id).unwrap_or(node).address;
         let role = match node.slots.is_empty() {
             true => String::new(),
-            false => format!(
-                "\nIt was a primary. To give it its role back: shoal-cli cluster failover {}",
-                node.address
-            ),
+            false => {
+                format!("\nIt was a primary. To give it its role back: shoal-cli cluster failover {address}")
+            }
         };
         AdminError::Refused(format!(
             "{}\nThe other nodes serve. When this one does too, go on with: shoal-cli cluster restart {other} --since \
@@ -303,7 +333,7 @@ fn run_id(info: &str) -> String {
 }
 
 /// Whether another process answers than the one with this run id.
-fn is_other(client: &mut crate::client::Client, old: &str) -> bool {
+fn is_other(client: &mut Client, old: &str) -> bool {
     text(client, &["INFO", "server"]).is_ok_and(|info| !info.is_empty() && run_id(&info) != old)
 }
 
