@@ -1,1 +1,73 @@
+//! `cluster-secret` is set, changed and removed while a cluster serves.
 
+use crate::shared_users::PATIENT;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use tests::cluster_node::ClusterNode as Node;
+use tests::{Cluster, eventually};
+
+/// `cluster-secret` and `cluster-secret-also`, as the manual has them: set, changed, removed.
+const STEPS: [(&str, &str); 7] =
+    [("", "one"), ("one", ""), ("one", "two"), ("two", "one"), ("two", ""), ("", "two"), ("", "")];
+const REFUSED: &str = "fit neither cluster-secret nor cluster-secret-also";
+
+fn set(node: &Node, (secret, also): (&str, &str)) {
+    node.client().ok(&format!("CONFIG SET cluster-secret {secret} cluster-secret-also {also}"));
+}
+
+/// Each node hears each other one, and none has refused a packet.
+fn all_hear_each_other(nodes: &[Node]) {
+    static ROUND: AtomicUsize = AtomicUsize::new(0);
+    let channel = ROUND.fetch_add(1, Ordering::Relaxed);
+    let mut listeners: Vec<_> = nodes.iter().map(Node::client).collect();
+    listeners.iter_mut().for_each(|listener| _ = listener.ok(&format!("SUBSCRIBE {channel}")));
+    for node in nodes {
+        for listener in &mut listeners {
+            // The first message after a restart may be lost with the old link.
+            eventually("a message crosses the bus", || {
+                node.client().ok(&format!("PUBLISH {channel} {}", node.id));
+                listener.send(&["PING"]).unwrap();
+                let heard = std::iter::repeat_with(|| listener.receive_text())
+                    .take_while(|text| !text.starts_with("pong"));
+                heard.filter(|text| text.ends_with(&node.id)).count() > 0
+            });
+        }
+    }
+    nodes.iter().for_each(|node| assert!(!node.server.log().contains(REFUSED), "{}", node.server.log()));
+}
+
+#[test]
+fn by_config_set() {
+    let nodes = Cluster::new().witnesses(2).args(&PATIENT).start();
+    for step in STEPS {
+        for node in &nodes {
+            set(node, step);
+            all_hear_each_other(&nodes);
+            nodes[0].client().ok("INCR served");
+        }
+    }
+}
+
+#[test]
+fn by_restarts() {
+    let mut nodes = Cluster::new().shards(2).start();
+    for (secret, also) in STEPS {
+        for i in 0..nodes.len() {
+            let bus = nodes[i].bus_port.to_string();
+            nodes[i].server.shut_down("NOSAVE NOW");
+            let cluster = ["--cluster-enabled", "yes", "--cluster-port", &bus, "--workers", "1"];
+            nodes[i].server.restart(
+                &[&cluster[..], &["--cluster-secret", secret, "--cluster-secret-also", also]].concat(),
+            );
+            all_hear_each_other(&nodes);
+        }
+    }
+}
+
+#[test]
+fn open_links_are_held_to_a_new_secret() {
+    for theirs in ["", "old"] {
+        let nodes = Cluster::new().shards(2).args(&["--cluster-secret", theirs]).start();
+        set(&nodes[0], ("new", "other"));
+        eventually("the other node is refused", || nodes[0].server.log().contains(REFUSED));
+    }
+}
