@@ -329,23 +329,24 @@ fn nodes_of_one_image_are_named() {
     assert!(fails(&["add-node", &copy, &first], 1).contains("have the same id"));
 }
 
+/// What `reshard` and `check` say when nodes and the tool log in as a user for replication, whose password is `pw`.
+fn said_with_masterauth(password: &str) -> String {
+    let nodes = formed(2, 0);
+    nodes[1].client().ok("ACL SETUSER repl on >pw +psync +replconf +ping");
+    nodes[0].client().ok(&format!("CONFIG SET masteruser repl masterauth {password}"));
+    let check = cli::cluster(&["--user", "repl", "-a", password], &["check", &nodes[1].address()]).output();
+    fails(&["reshard", &nodes[0].address(), "--to", &nodes[1].id, "--slots", "1", "--yes"], 1)
+        + &text(&check.unwrap())
+}
+
 #[test]
 fn a_missing_login_or_right_is_named() {
-    let nodes = formed(2, 0);
-    let mut source = nodes[0].client();
-    nodes[1].client().ok("ACL SETUSER repl on >pw +psync +replconf +ping");
-    let reshard = ["reshard", &nodes[0].address(), "--to", &nodes[1].id, "--slots", "1", "--yes"];
-    for (password, advice) in
-        [("wrong", "set masterauth at all nodes"), ("pw", "masteruser, who needs +@all")]
-    {
-        source.ok(&format!("CONFIG SET masteruser repl masterauth {password}"));
-        let said = fails(&reshard, 1);
-        assert!(said.contains(advice), "{said}");
-    }
-    let said = text(
-        &cli::cluster(&["--user", "repl", "-a", "pw"], &["check", &nodes[1].address()]).output().unwrap(),
-    );
-    assert!(said.contains("the user needs +cluster|nodes"), "{said}");
+    // Each waits for all attempts of its migration.
+    let wrong = std::thread::spawn(|| said_with_masterauth("wrong"));
+    let (limited, wrong) = (said_with_masterauth("pw"), wrong.join().unwrap());
+    assert!(wrong.contains("set masterauth at all nodes"), "{wrong}");
+    assert!(limited.contains("masteruser, who needs +@all"), "{limited}");
+    assert!(limited.contains("the user needs +cluster|nodes"), "{limited}");
 }
 
 #[test]

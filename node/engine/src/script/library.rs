@@ -3,7 +3,8 @@
 //! The node keeps each library's text; each worker's interpreter loads it when one of its functions is first called
 //! there. So what a library keeps in local variables is kept by each worker for itself.
 //!
-//! Invariant: libraries change only under the exclusive global lock, so that a snapshot has them as they were at its instant.
+//! Invariant: the libraries of the data change only under the exclusive global lock, so that a snapshot has them as they were at its
+//! instant. Those that a cluster shares change at any time, and follow in the replication stream as a whole.
 
 use super::args::{Answer, Args, Fail, to_bytes};
 use super::cache::ScriptFlags;

@@ -25,7 +25,7 @@ const SERVED_MAX: usize = 4096;
 const IGNORED_MS: i64 = 3000;
 const REPEAT_MAX: Duration = Duration::from_millis(800);
 
-/// `STATUS number`: see [`super::confirm::Status`].
+/// `STATUS number node-timeout-ms`: see [`super::confirm::Status`].
 pub const STATUS: &str = "STATUS";
 /// `HOLD id`: fetch a list from the sender, and write it.
 pub const HOLD: &str = "HOLD";
@@ -163,7 +163,10 @@ impl<E: Env> Sharer<E> {
             question.iter().map(|word| std::str::from_utf8(word).ok()).collect::<Option<_>>()?;
         let list = super::version::ListId::parse;
         Some(match words[..] {
-            [STATUS, number] => Ok(self.status_for(from, number.parse().ok()?).words()),
+            [STATUS, number, ms] => {
+                let timeout = Duration::from_millis(ms.parse::<u32>().ok()?.into());
+                Ok(self.status_for(from, number.parse().ok()?, timeout).words())
+            }
             [HOLD, id] => self.hold(&list(id)?, &[from]).await.map(|is_written| vec![word(is_written)]),
             [READ, id, offset] => self.piece(&list(id)?, offset.parse().ok()?).await.map(|piece| vec![piece]),
             [OWN] => Ok(self.offer_own().await),

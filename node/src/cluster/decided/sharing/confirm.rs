@@ -44,14 +44,20 @@ impl Status {
 }
 
 impl<E: Env> Sharer<E> {
-    pub(super) fn status_for(&self, asker: NodeId, number: u64) -> Status {
+    fn status_question(&self, number: u64) -> Words {
+        let timeout_ms = u32::try_from(self.node_timeout().as_millis()).unwrap_or(u32::MAX);
+        vec![word(STATUS), word(number), word(timeout_ms)]
+    }
+
+    /// `timeout`: the asker's, which may differ from this node's.
+    pub(super) fn status_for(&self, asker: NodeId, number: u64, timeout: Duration) -> Status {
         let (now, saved) = (self.now(), self.saved.borrow().as_ref().map_or(0, |version| version.number));
         // After a crash the topology may be older than what this node has said to have in force.
         let is_latest = number >= self.number().max(saved);
         let mut confirmed = self.confirmed.borrow_mut();
         confirmed.retain(|_, (_, until)| now < *until);
         if is_latest {
-            confirmed.insert(asker, (number, now + self.node_timeout()));
+            confirmed.insert(asker, (number, now + timeout));
         }
         Status {
             has_directive: self.shared.settings().are_users_and_functions_shared,
@@ -67,7 +73,7 @@ impl<E: Env> Sharer<E> {
 
     /// What all members that are not away say of a version.
     pub(super) async fn statuses(self: &Rc<Self>, number: u64) -> Result<BTreeMap<NodeId, Status>, String> {
-        let answers = self.call_all(&[word(STATUS), word(number)]).await?;
+        let answers = self.call_all(&self.status_question(number)).await?;
         Ok(answers.into_iter().filter_map(|(node, words)| Some((node, Status::parse(&words)?))).collect())
     }
 
@@ -108,7 +114,7 @@ impl<E: Env> Sharer<E> {
 
     async fn ask_voter(self: &Rc<Self>, voter: NodeId) -> NodeId {
         loop {
-            let answer = self.call(voter, &[word(STATUS), word(self.number())]).await;
+            let answer = self.call(voter, &self.status_question(self.number())).await;
             if answer.ok().and_then(|words| Status::parse(&words)).is_some_and(|status| status.is_latest) {
                 return voter;
             }

@@ -44,11 +44,12 @@ impl Files {
         self.remove_lists(|id| !version.keeps(id))
     }
 
-    /// Removes the files of a version that is in force no more.
-    pub fn end(&self, last: &Version) -> io::Result<()> {
+    /// Removes the files of a version that is in force no more. The lists of `decided` stay: after a crash this node may have
+    /// forgotten that sharing was turned on, and be one of the few that have them.
+    pub fn end(&self, last: &Version, decided: Option<&Version>) -> io::Result<()> {
         self.disk.remove(&self.path)?;
         self.disk.sync_dir(parent(&self.path))?;
-        self.remove_lists(|id| id.number <= last.number)
+        self.remove_lists(|id| id.number <= last.number && decided.is_none_or(|decided| !decided.keeps(id)))
     }
 
     fn remove_lists(&self, is_gone: impl Fn(&ListId) -> bool) -> io::Result<()> {

@@ -216,7 +216,8 @@ impl<E: Env> Sharer<E> {
     /// While nothing is shared.
     async fn stand_by(self: &Rc<Self>) -> Result<(), String> {
         if let Some(last) = self.saved.take() {
-            self.write(move |files| files.end(&last)).await;
+            let decided = Version::last(&self.topology());
+            self.write(move |files| files.end(&last, decided.as_ref())).await;
         }
         let is_due = self.shared.settings().are_users_and_functions_shared && self.turns_on_by_itself();
         match self.turn.try_lock() {
