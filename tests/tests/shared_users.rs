@@ -174,6 +174,16 @@ fn acl_load_gives_hundreds_of_users_to_all_and_to_a_node_that_joins() {
 }
 
 #[test]
+fn a_node_that_waits_for_its_seeds_takes_no_change() {
+    let seed = Node::start("");
+    let seeds = format!("{}@{}", seed.address(), seed.bus_port);
+    seed.server.freeze();
+    let node =
+        Node::start_with("", &["--cluster-share-users-and-functions", "yes", "--cluster-seeds", &seeds]);
+    assert!(node.server.run("ACL SETUSER app").starts_with("TRYAGAIN Nothing was changed"));
+}
+
+#[test]
 #[ignore = "needs an earlier release's server in SHOAL_BEFORE"]
 fn a_node_of_an_older_release_is_named() {
     let before = std::env::var_os("SHOAL_BEFORE").expect("SHOAL_BEFORE names a server");

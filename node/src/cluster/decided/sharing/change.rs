@@ -44,6 +44,13 @@ impl<E: Env> Sharer<E> {
         if self.topology().is_guest(self.me.get()) {
             return Err(crate::cluster::refused::text(&Refusal::Guest, self.shared.view.load().as_deref()));
         }
+        let is_alone = self.topology().members.len() == 1 && self.topology().owners.is_empty();
+        if is_alone && !self.shared.settings().cluster_seeds.trim().is_empty() {
+            // The change would be lost when it joins.
+            return Err(
+                "TRYAGAIN Nothing was changed: this node has not joined the cluster of its seeds yet".into(),
+            );
+        }
         let _turn = self.turn.lock().await;
         self.turn_on(edit.is_none()).await?;
         let Some(edit) = edit.map(Arc::new) else {
