@@ -1,6 +1,7 @@
 """Starts the services of packaging/compose.yaml, as Docker Compose itself reads that file."""
 
 import json
+import os
 
 from chart import PASSWORD
 from container import Container, Engine
@@ -14,8 +15,8 @@ USER = (100, 101)
 
 class Compose:
     def __init__(self, engine: Engine, program: str) -> None:
-        secrets = [f"SHOAL_PASSWORD={PASSWORD}", "SHOAL_CLUSTER_SECRET=of nodes"]
-        text = run("env", *secrets, program, "-f", f"{ROOT}/packaging/compose.yaml", "config", "--format", "json")
+        os.environ.update(SHOAL_PASSWORD=PASSWORD, SHOAL_CLUSTER_SECRET="of nodes")
+        text = run(program, "-f", f"{ROOT}/packaging/compose.yaml", "config", "--format", "json")
         project = json.loads(text.replace("$$", "$"))
         self.engine, self.services = engine, project["services"]
         self.volumes = {name: engine.new_volume(USER[1]) for name in project["volumes"]}

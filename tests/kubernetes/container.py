@@ -6,7 +6,9 @@ import shutil
 import subprocess
 import tempfile
 from dataclasses import dataclass
+from datetime import datetime
 from pathlib import Path
+from typing import TextIO
 
 from network import RESOLVER_FILES, Network
 
@@ -49,9 +51,13 @@ class Container:
     volumes: dict[str, Path]
 
     def start(self, command: list[str]) -> None:
-        with (self.engine.folder / f"{self.name}.log").open("a") as log:
-            print(f"--- starts at {self.ip}", file=log, flush=True)
+        self.note(f"starts at {self.ip}")
+        with self._log() as log:
             self.process = subprocess.Popen(self._inside(command), stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    def note(self, text: str) -> None:
+        with self._log() as log:
+            print(f"--- {datetime.now():%H:%M:%S.%f} {text.strip()}", file=log)
 
     def execute(self, *command: str) -> subprocess.CompletedProcess[str]:
         return subprocess.run(self._inside(list(command)), input="", capture_output=True, text=True, check=False)
@@ -69,6 +75,9 @@ class Container:
         self.engine.network.remove_host(self.ip)
         self.process.kill()
         self.process.wait()
+
+    def _log(self) -> TextIO:
+        return (self.engine.folder / f"{self.name}.log").open("a")
 
     def _inside(self, command: list[str]) -> list[str]:
         """The mounts exist only in the namespace that `ip netns exec` makes for this command."""

@@ -26,7 +26,8 @@ class Pod:
         self.template, self.name, self.ip = template, fields["metadata.name"], engine.network.add_host()
         [self._spec] = template["spec"]["containers"]
         self.ports: dict[str, int] = {port["name"]: port["containerPort"] for port in self._spec["ports"]}
-        self.is_ready, self.is_live, self.is_ending, self.said = False, True, False, ""
+        self.is_ready, self.is_live, self.is_ending = False, True, False
+        self.said: dict[str, str] = {}
         fields = fields | {"status.podIP": self.ip}
 
         def value(source: Object) -> str:
@@ -70,7 +71,10 @@ class Pod:
             link.close()
 
     def passes(self, probe: str) -> bool:
-        status, self.said = self.get(self._spec[probe]["httpGet"], self._spec[probe]["timeoutSeconds"], {}, PROBE_TLS)
+        status, text = self.get(self._spec[probe]["httpGet"], self._spec[probe]["timeoutSeconds"], {}, PROBE_TLS)
+        if text != self.said.get(probe) and not self.is_ending:
+            self.container.note(f"{probe}: {status} {text}")
+        self.said[probe] = text
         return status == 200
 
     def _watch(self) -> None:

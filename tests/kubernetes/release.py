@@ -2,7 +2,7 @@
 
 import base64
 import ssl
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
 from chart import NAMESPACE, Object, render
@@ -52,7 +52,6 @@ class Release:
         for ordinal in sorted(self.pods, reverse=True):
             if self.pods[ordinal].template != self.spec("StatefulSet")["template"]:
                 self.delete([ordinal])
-                self.reconcile()
 
     def reconcile(self) -> None:
         """Starts the pods that are missing, and waits until all are ready."""
@@ -64,10 +63,13 @@ class Release:
         self._wait_until_ready()
 
     def delete(self, ordinals: list[int]) -> None:
+        """Ends pods together. Each is replaced as soon as it has ended."""
         with ThreadPoolExecutor(len(ordinals)) as threads:
-            list(threads.map(Pod.terminate, [self.pods[ordinal] for ordinal in ordinals]))
-        for ordinal in ordinals:
-            del self.pods[ordinal]
+            ending = {threads.submit(self.pods[ordinal].terminate): ordinal for ordinal in ordinals}
+            for ended in as_completed(ending):
+                ended.result()
+                self.pods[ending[ended]] = self._start(ending[ended])
+        self._wait_until_ready()
 
     def uninstall(self) -> None:
         while self.pods:
@@ -83,7 +85,7 @@ class Release:
         try:
             wait("all pods to be ready", are_ready)
         except Failure as failure:
-            raise Failure("\n".join([str(failure), *(f"{pod.name}: {pod.said.strip()}" for pod in self.pods.values())])) from None
+            raise Failure("\n".join([str(failure), *(f"{pod.name}: {pod.said}" for pod in self.pods.values())])) from None
 
     def _start(self, ordinal: int) -> Pod:
         [stateful_set] = self.all("StatefulSet")

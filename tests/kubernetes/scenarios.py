@@ -54,7 +54,6 @@ def with_volumes(engine: Engine, helm: str) -> None:
     roll(release, clients)
     with clients.during("all pods deleted", may_see_errors=True):
         release.delete(list(release.pods))
-        release.reconcile()
     wait_for_shape(release, 3)
     with clients.during("a primary loses its machine and volume", may_see_errors=True):
         ordinal = next(ordinal for ordinal, pod in release.pods.items() if ask(release, pod, "ROLE")[0] == b"master")
