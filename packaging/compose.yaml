@@ -8,7 +8,7 @@ x-node: &node
   pull_policy: never
   command: >-
     --cluster-enabled yes --cluster-seeds shoal --cluster-shards 3 --cluster-replicas 1 --cluster-node-timeout 5000
-    --cluster-share-users-and-functions yes --appendonly yes --maxmemory 75% --router-port 6380
+    --cluster-share-users-and-functions yes --appendonly yes --maxmemory 75% --router-port 6380 --http-port 9121
   environment:
     SHOAL_PASSWORD: ${SHOAL_PASSWORD:?the password for clients}
     SHOAL_CLUSTER_SECRET: ${SHOAL_CLUSTER_SECRET:?the secret that nodes share}
@@ -18,7 +18,8 @@ x-node: &node
       # One name for all nodes.
       aliases: [shoal]
   healthcheck:
-    test: [CMD, sh, -c, "shoal-cli cluster info | grep -q cluster_state:ok"]
+    # The image has no curl.
+    test: [CMD, bash, -c, 'exec 3<> /dev/tcp/127.0.0.1/9121 && printf "GET /ready HTTP/1.0\r\n\r\n" >&3 && grep -q "^HTTP/1.. 200" <&3']
     interval: 2s
     start_period: 1m
   mem_limit: 1g
