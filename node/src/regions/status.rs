@@ -125,11 +125,11 @@ pub fn beat<E: Env>(shared: &Shared<E>, registry: &Registry, sender: Region) -> 
     registry.members().others.iter().filter(|region| shared.regions.with_peer(*region, is_silent)).collect()
 }
 
-/// `region-ledger-max` in bytes. Without one it is a tenth of `maxmemory`, or of the machine's memory.
+/// `region-ledger-max` in bytes. Without one it is a tenth of `maxmemory`, or of the memory that the process may use.
 pub fn ledger_limit<E: Env>(shared: &Shared<E>) -> u64 {
     let settings = shared.settings();
     match (settings.regions.ledger_bytes_max, settings.engine.maxmemory) {
-        (0, 0) => shared.process.get(&shared.env).system_bytes / 10,
+        (0, 0) => shared.process.get(&shared.env).limit_bytes / 10,
         (0, maxmemory) => maxmemory / 10,
         (limit, _) => limit,
     }
