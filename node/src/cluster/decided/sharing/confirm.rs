@@ -44,6 +44,12 @@ impl Status {
 }
 
 impl<E: Env> Sharer<E> {
+    /// A node that starts has forgotten whom it confirmed, so it counts all members for a node timeout.
+    pub(super) fn assume_all_confirmed(&self) {
+        let until = self.now() + self.node_timeout();
+        self.confirmed.replace(self.members().into_iter().map(|node| (node, (0, until))).collect());
+    }
+
     fn status_question(&self, number: u64) -> Words {
         let timeout_ms = u32::try_from(self.node_timeout().as_millis()).unwrap_or(u32::MAX);
         vec![word(STATUS), word(number), word(timeout_ms)]

@@ -118,6 +118,7 @@ impl<E: Env> Sharer<E> {
             disk_turn: Mutex::default(),
         });
         shared.state.sharing.current_until.store(sharer.now().0, Ordering::Release);
+        sharer.assume_all_confirmed();
         tokio::task::spawn_local(sharer.clone().follow());
         tokio::task::spawn_local(sharer.clone().stay_confirmed());
         tokio::task::spawn_local(sharer.clone().work());
