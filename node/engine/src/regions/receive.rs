@@ -41,7 +41,7 @@ pub const APPLY: Command = Command {
 };
 
 /// Of a command that may be REGION APPLY: its slot, and the key that it changes first. For who asks the CPU for their memory.
-pub fn apply_ahead<'a>(args: [&'a [u8]; 5]) -> Option<(Slot, Option<&'a [u8]>)> {
+pub fn apply_ahead(args: [&[u8]; 5]) -> Option<(Slot, Option<&[u8]>)> {
     let [b"REGION", b"APPLY", tag, _, batch] = args else { return None };
     Some((Slot::of_key(tag), Batch::first_key(batch)))
 }
