@@ -82,7 +82,9 @@ impl Topology {
 impl Core {
     /// Whether the driver should resolve names, again and again, and say what it finds in [`crate::Event::Lookup`].
     pub fn is_searching(&self) -> bool {
-        !self.is_halted() && (self.is_gathering() || self.missed().next().is_some())
+        // G1: an empty node that is the only seed learns of the cluster in no other way.
+        let is_calling = self.is_leader() && self.config.shape.is_some();
+        !self.is_halted() && (is_calling || self.is_gathering() || self.missed().next().is_some())
     }
 
     /// It has no deadline of its own: failure detection ticks often enough.
@@ -110,8 +112,7 @@ impl Core {
     fn greet_seeds(&self, out: &mut Vec<Effect>) {
         let missed: BTreeSet<NodeId> = self.missed().collect();
         let members = self.record.topology.members.iter().map(|member| member.id);
-        let found = members
-            .filter(|node| *node != self.record.node && !missed.contains(node) && !self.is_gathering());
+        let found = members.filter(|node| !missed.contains(node) && !self.is_gathering());
         let found: BTreeSet<BusAddress> = found.filter_map(|node| self.bus_address(node)).collect();
         let Lookup { seeds, named, .. } = &self.seeds.lookup;
         for address in seeds.union(named).filter(|address| !found.contains(address)) {

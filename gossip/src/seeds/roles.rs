@@ -200,7 +200,11 @@ impl Core {
         };
         // A node alone keeps the mark, which lets it join with its old copy.
         if let Some(back) = topo.replaced().find(is_back).filter(|_| topo.members.len() > 1) {
-            next.set_replaced(topo.replaced().filter(|node| *node != back));
+            // If it has become the primary of its old shard, another copy is one too many.
+            let members = topo.shard_of(back)?.members.iter().copied();
+            let mut replicas = members.filter(|node| topo.replaced().all(|replaced| replaced != *node));
+            let surplus = self.shape_of(back).and_then(|shape| replicas.nth(shape.replicas.into()));
+            next.set_replaced(topo.replaced().filter(|node| *node != back).chain(surplus));
             return Some((Mark::G5Mended, format!("{} is back (G5)", topo.place_of(back))));
         }
         self.config.shape.filter(|shape| shape.shards > 0)?;

@@ -123,6 +123,14 @@ fn seeds_that_once_failed() {
     }
 }
 
+/// A node that was replaced came back as the primary. The only seed lost its volume, and was replaced before anybody had greeted it.
+#[test]
+fn seeds_of_forming_that_once_failed() {
+    for seed in [90_057, 90_786, 90_447, 90_586, 90_697] {
+        assert_eq!(batch(Profile::G, seed..seed + 1, Mutant::None).failures, []);
+    }
+}
+
 #[test]
 fn replicas_migrate_to_shards_that_have_lost_theirs() {
     let runs = batch(Profile::O, 48..53, Mutant::None);
