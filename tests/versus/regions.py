@@ -142,7 +142,7 @@ def times_of(path: str, rounds: int) -> list[Table]:
                 results[f"{name}p99"].append(quantiles[98])
             settle(first)
             before = sent_bytes(first)
-            run_benchmark(first, 1_000_000, 16, ["INCR", RANDOM], None, 100)
+            run_benchmark(first, 1_000_000, 16, ["INCR", f"n{RANDOM}"], None, 100)
             settle(first)
             results["hot"].append((sent_bytes(first) - before) / 1_000_000)
             cut(first)
