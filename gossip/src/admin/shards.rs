@@ -54,13 +54,19 @@ pub(crate) fn replicate(topo: &Topology, node: NodeId, target: NodeId, ctx: &Con
     }
     let to = to.id;
     let mut next = successor(topo, ctx.ballot);
-    let ver = next.ver;
-    next.leave_shard(node, ver);
-    let shard = next.shard_mut(to).expect("not the shard that was left");
-    shard.members.push(node);
-    shard.members.sort();
-    shard.rev = ver;
+    next.add_replica(to, node);
     done(next)
+}
+
+impl Topology {
+    pub(crate) fn add_replica(&mut self, shard: ShardId, node: NodeId) {
+        let ver = self.ver;
+        self.leave_shard(node, ver);
+        let shard = self.shard_mut(shard).expect("not the shard that was left");
+        shard.members.push(node);
+        shard.members.sort();
+        shard.rev = ver;
+    }
 }
 
 fn follow_no_one(topo: &Topology, from: &Shard, node: NodeId, ctx: &Context<'_>) -> Verdict {

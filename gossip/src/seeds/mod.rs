@@ -113,7 +113,12 @@ impl Core {
         let missed: BTreeSet<NodeId> = self.missed().collect();
         let members = self.record.topology.members.iter().map(|member| member.id);
         let found = members.filter(|node| !missed.contains(node) && !self.is_gathering());
-        let found: BTreeSet<BusAddress> = found.filter_map(|node| self.bus_address(node)).collect();
+        // A seed may have taken the address at which this node is still listed.
+        let address_of = |node| match node == self.record.node {
+            true => Some(BusAddress::of(&self.address)),
+            false => self.bus_address(node),
+        };
+        let found: BTreeSet<BusAddress> = found.filter_map(address_of).collect();
         let Lookup { seeds, named, .. } = &self.seeds.lookup;
         for address in seeds.union(named).filter(|address| !found.contains(address)) {
             let hello = Message::Hello { nonce: nonce_for(address), address: self.address.clone() };

@@ -24,15 +24,6 @@ impl Topology {
         })
     }
 
-    fn add_replica(&mut self, shard: ShardId, node: NodeId) {
-        let ver = self.ver;
-        self.leave_shard(node, ver);
-        let shard = self.shard_mut(shard).expect("not the shard that was left");
-        shard.members.push(node);
-        shard.members.sort();
-        shard.rev = ver;
-    }
-
     fn set_replaced(&mut self, nodes: impl Iterator<Item = NodeId>) {
         let words: Vec<String> = nodes.map(|node| node.to_string()).collect();
         let kept = &words[words.len().saturating_sub(REPLACED_MAX)..];

@@ -123,6 +123,14 @@ fn seeds_that_once_failed() {
     }
 }
 
+/// The only seed came back at the former address of a node that had moved too.
+#[test]
+fn seeds_of_moving_that_once_failed() {
+    for seed in [500_086, 500_481] {
+        assert_eq!(batch(Profile::H, seed..seed + 1, Mutant::None).failures, []);
+    }
+}
+
 /// A node that was replaced came back as the primary. The only seed lost its volume, and was replaced before anybody had greeted it.
 #[test]
 fn seeds_of_forming_that_once_failed() {
