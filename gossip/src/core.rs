@@ -440,7 +440,9 @@ impl Core {
         if topo.seal.is_some() {
             return;
         }
-        if wanted != *entry {
+        // H1: the listed address may be an old one. A request with it could be decided after the one with the new address.
+        let may_have_moved = self.address.ip.is_empty() && !self.is_known_to_voters();
+        if wanted != *entry && !may_have_moved {
             self.submit_own(now, crate::admin::Request::Member(wanted), out);
         }
         if topo.is_guest(self.record.node) {

@@ -172,7 +172,7 @@ impl Core {
         node == self.record.node || self.hosts.accepted.get(&node).is_some_and(|process| process.knows_us)
     }
 
-    fn is_known_to_voters(&self) -> bool {
+    pub(crate) fn is_known_to_voters(&self) -> bool {
         let topo = &self.record.topology;
         topo.voters.iter().filter(|voter| self.knows_us(voter.node) && self.has_its_store(voter)).count()
             >= topo.majority()
