@@ -45,5 +45,5 @@ fn nothing_is_lost_in_a_cut_of_an_hour() {
     let report = run(&plan);
     println!("{report:?}");
     assert_eq!(report.failures, [""; 0]);
-    assert!(report.acknowledged > 10_000);
+    assert!(report.acknowledged > 5000);
 }

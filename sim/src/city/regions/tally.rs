@@ -11,6 +11,8 @@ use std::time::Duration;
 
 /// Keys of each sort.
 const KEYS: u64 = 4;
+/// A client slows down after so many: each sync of the simulated disk copies the whole file.
+const FAST_WRITES: i64 = 12_000;
 // K is a key that all fight over, M one of few names, and U a word that is used once.
 const FIGHTS: &[&str] = &[
     "SET K U",
@@ -66,7 +68,8 @@ impl Tally {
     pub async fn write(&self, region: usize, ips: Vec<IpAddr>, seed: u64, may_write: impl Fn() -> bool) {
         let (mut client, mut rng) = (Client::new(ips), Rng::new(seed ^ (region as u64 + 1) << 32));
         for serial in 0i64.. {
-            tokio::time::sleep(Duration::from_millis(rng.between(1, 20))).await;
+            let pause_ms_max = if serial < FAST_WRITES { 20 } else { 2000 };
+            tokio::time::sleep(Duration::from_millis(rng.between(1, pause_ms_max))).await;
             if self.is_paused.get() || !may_write() {
                 continue;
             }
