@@ -38,7 +38,7 @@ impl Operator<'_> {
         let checked = async {
             let all = eventually(async || self.compare_all().await).await?;
             match mirror {
-                Some(address) => self.compare_mirror(address, &all).await,
+                Some(address) => self.compare_mirror(address, all).await,
                 None => Ok(()),
             }
         };
@@ -179,7 +179,7 @@ impl Operator<'_> {
     }
 
     /// Lets the primaries fill the second system again, and compares it with them.
-    async fn compare_mirror(&mut self, second: SocketAddr, all: &Contents) -> Result<(), String> {
+    async fn compare_mirror(&mut self, second: SocketAddr, mut all: Contents) -> Result<(), String> {
         for shard in self.shards().await? {
             // No client writes now, and with the plan's delay the copy of some thousand keys would take minutes.
             self.insist(shard.primary, "CONFIG SET rdb-key-save-delay 0").await?;
@@ -193,8 +193,12 @@ impl Operator<'_> {
                     return Err(format!("{} does not fill its mirror: {info}", shard.primary));
                 }
             }
-            compare_copies(all, &self.contents(second).await?)
-                .map_err(|what| format!("the primaries and their mirror: {what}"))
+            let mirrored = self.contents(second).await?;
+            if compare_copies(&all, &mirrored).is_err() {
+                // A command without a reply may run late. What it changes or lets expire makes `all` out of date.
+                all = self.compare_all().await?;
+            }
+            compare_copies(&all, &mirrored).map_err(|what| format!("the primaries and their mirror: {what}"))
         })
         .await
     }
