@@ -34,4 +34,4 @@ pub use error::{Error, Result};
 pub use index::Index;
 pub use index::{document, linked};
 pub use matching::options;
-pub use results::{aggregate, hybrid, parts, profile, rows, search};
+pub use results::{aggregate, format, hybrid, parts, profile, rows, search};

@@ -206,6 +206,10 @@ impl Schema {
     pub fn field(&self, name: &[u8]) -> Option<&Field> {
         self.fields.iter().find(|field| field.name == name)
     }
+    /// Fields of a hash that say how it is indexed. A result has them only if it asks for them by name.
+    pub(crate) fn hidden_fields(&self) -> impl Iterator<Item = &Vec<u8>> {
+        [&self.language_field, &self.score_field, &self.payload_field].into_iter().flatten()
+    }
     pub fn covers(&self, key: &[u8]) -> bool {
         self.prefixes.iter().any(|prefix| key.starts_with(prefix))
     }
@@ -302,6 +306,8 @@ impl Field {
             }
         }
         while field.flag(args) {}
+        let keeps_case = is_json || matches!(field.kind, Kind::Tag { is_case_sensitive: true, .. });
+        field.is_unnormalised |= field.is_sortable && keeps_case;
         Ok(field)
     }
 

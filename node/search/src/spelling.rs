@@ -3,24 +3,33 @@
 use crate::args::{Args, integer};
 use crate::catalogue::Catalogue;
 use crate::error::{Error, Result, shown};
-use crate::index::Index;
-use crate::matching::options::{Defaults, Documents};
+use crate::index::{Generation, Index, postings};
+use crate::language::words::lower;
+use crate::matching::options::{Documents, Options as QueryOptions};
 use crate::matching::patterns::{distance_within, expand};
 use crate::query::Pattern;
 use crate::results::parts::codec::{Reader, put_bytes, put_float, put_len};
+use crate::schema::FieldSet;
 use crate::work::{Work, check_memory};
 use proto::resp::Reply;
 use std::collections::{BTreeMap, BTreeSet};
 
 struct Options {
     distance: usize,
+    /// For reading the query.
+    query: QueryOptions,
     included: BTreeSet<Vec<u8>>,
     excluded: BTreeSet<Vec<u8>>,
 }
 
 impl Options {
     fn parse(catalogue: &Catalogue, args: &mut Args<'_>, work: &Work<'_>) -> Result<Options> {
-        let mut options = Options { distance: 1, included: BTreeSet::new(), excluded: BTreeSet::new() };
+        let mut options = Options {
+            distance: 1,
+            query: QueryOptions::new(catalogue.defaults()),
+            included: BTreeSet::new(),
+            excluded: BTreeSet::new(),
+        };
         while !args.is_empty() {
             if args.word("DISTANCE") {
                 const WRONG: Error =
@@ -38,10 +47,12 @@ impl Options {
                 let words =
                     words.ok_or_else(|| Error::new(format!("Dict does not exist: {}", shown(name))))?;
                 work.spend(words.iter().map(|word| 200 + word.len()).sum())?;
-                if is_included { options.included.extend(words) } else { options.excluded.extend(words) }
-            } else if args.word("DIALECT") {
-                args.next();
-            } else {
+                if is_included {
+                    options.included.extend(words)
+                } else {
+                    options.excluded.extend(words.iter().map(|word| lower(word)))
+                }
+            } else if !options.query.read(args)? {
                 let place = args.place();
                 return Err(crate::args::unknown(args.peek().unwrap_or_default(), place));
             }
@@ -73,19 +84,17 @@ impl Checked {
         let mut args = Args::new(args);
         let text = args.next().ok_or(Error::text("No query string provided"))?;
         let options = Options::parse(catalogue, &mut args, work)?;
-        // A query that does not parse has no words.
         let (schema, mut words, mut seen) = (index.schema(), Vec::new(), BTreeSet::new());
-        crate::matching::options::Options::new(Defaults::default()).query(index, &schema, text, work)?;
-        schema.language.split(text, &mut |word| {
-            if !schema.stop_words.contains(&word.text) && seen.insert(word.text.clone()) {
-                words.push(word.text);
+        options.query.query(index, &schema, text, work)?.root.each_word(&mut |word, fields| {
+            if !word.is_empty() && seen.insert(word.to_vec()) {
+                words.push((word.to_vec(), schema.text_fields(fields)));
             }
         });
         let (mut answers, mut bytes) = (Vec::new(), 0);
-        for word in words {
+        for (word, fields) in words {
             let is_known = count(index, &word) > 0;
             if !is_known && !options.excluded.contains(&word) {
-                let suggestions = suggestions(index, &word, &options, work)?;
+                let suggestions = suggestions(index, &word, fields, &options, work)?;
                 bytes += suggestions.iter().map(|(_, word)| 64 + word.len()).sum::<usize>();
                 check_memory(bytes)?;
                 answers.push((word, suggestions));
@@ -182,10 +191,29 @@ fn count(index: &Index, word: &[u8]) -> usize {
     index.current().shelf().words.get(word).map_or(0, |list| list.len())
 }
 
+/// Whether a document has the word in one of these fields.
+fn is_in_fields(generation: &Generation, word: &[u8], fields: FieldSet, work: &Work<'_>) -> Result<bool> {
+    let (table, mut from) = (generation.table(), 0);
+    let reader =
+        generation.shelf().words.get(word).and_then(|list| postings::Reader::new(list, Some(fields)));
+    let Some(mut reader) = reader else { return Ok(false) };
+    while let Some(number) = reader.next_page().map(|next| next.max(from))
+        && let Some(page) = table.pages.get(number)
+    {
+        if !reader.read(number, &page.life.living).is_empty() {
+            return Ok(true);
+        }
+        work.spend(reader.cost_ns())?;
+        from = number + 1;
+    }
+    Ok(false)
+}
+
 /// The best first: what most documents have.
 fn suggestions(
     index: &Index,
     word: &[u8],
+    fields: FieldSet,
     options: &Options,
     work: &Work<'_>,
 ) -> Result<Vec<(f64, Vec<u8>)>> {
@@ -196,10 +224,12 @@ fn suggestions(
     let documents = generation.documents();
     let mut scores: BTreeMap<Vec<u8>, f64> = BTreeMap::new();
     for word in found {
-        let score = count(index, &word) as f64 / documents.max(1) as f64;
-        scores.insert(word, score);
+        if is_in_fields(&generation, &word, fields, work)? {
+            let score = count(index, &word) as f64 / documents.max(1) as f64;
+            scores.insert(word, score);
+        }
     }
-    let is_close = |other: &&Vec<u8>| distance_within(word, other, options.distance).is_some();
+    let is_close = |other: &&Vec<u8>| distance_within(word, &lower(other), options.distance).is_some();
     for other in options.included.iter().filter(is_close) {
         scores.entry(other.clone()).or_insert(0.0);
     }

@@ -27,7 +27,8 @@ const fn f(name: &'static str, args: RangeInclusive<usize>, run: Run) -> Functio
 }
 
 pub(super) static FUNCTIONS: &[Function] = &[
-    // These two need more than values: see `Evaluation::value`.
+    // These three need more than values: see `Evaluation::value`.
+    f("case", 3..=3, |_, _| Ok(Value::Null)),
     f("exists", 1..=1, |_, _| Ok(Value::Null)),
     f("matched_terms", 0..=1, |_, _| Ok(Value::Null)),
     f("log", 1..=1, |args, _| math(args, f64::ln)),
@@ -45,6 +46,8 @@ pub(super) static FUNCTIONS: &[Function] = &[
     f("substr", 3..=3, substring),
     f("format", 1..=usize::MAX, format),
     f("split", 1..=3, split),
+    f("to_number", 1..=1, to_number),
+    f("to_str", 1..=1, |args, _| Ok(Value::text(args[0].as_text()))),
     f("timefmt", 1..=2, timefmt),
     f("parsetime", 2..=2, parsetime),
     f("day", 1..=1, |args, _| moment(args, |t| t - t.rem_euclid(time::DAY))),
@@ -66,6 +69,11 @@ pub(super) static FUNCTIONS: &[Function] = &[
 
 fn math(args: &[Value], f: fn(f64) -> f64) -> Result<Value> {
     Ok(Value::Number(args[0].number().map_or(f64::NAN, f)))
+}
+
+fn to_number(args: &[Value], _: &Work<'_>) -> Result<Value> {
+    let wrong = || Error::new(format!("to_number: cannot convert string '{}'", shown(&args[0].as_text())));
+    args[0].number().map(Value::Number).ok_or_else(wrong)
 }
 
 fn text(args: &[Value], at: usize) -> Result<&[u8]> {
@@ -166,7 +174,7 @@ fn timefmt(args: &[Value], _: &Work<'_>) -> Result<Value> {
     let Some(seconds) = args[0].number().filter(|seconds| seconds.abs() < time::SECONDS_MAX) else {
         return Ok(Value::Null);
     };
-    Ok(time::write(seconds as i64, format).map_or(Value::Null, Value::text))
+    Ok(Value::text(time::write(seconds as i64, format)))
 }
 
 fn parsetime(args: &[Value], _: &Work<'_>) -> Result<Value> {
@@ -186,7 +194,7 @@ fn geodistance(args: &[Value], _: &Work<'_>) -> Result<Value> {
         let (longitude, latitude) = (args[at].number(), args.get(at + 1).and_then(Value::number));
         let (point, taken) = match (&args[at], longitude, latitude) {
             (Value::Text(text), None, _) => (Point::parse(text), 1),
-            (_, Some(longitude), Some(latitude)) => (Point::new(longitude, latitude), 2),
+            (_, Some(longitude), Some(latitude)) => (Point::anywhere(longitude, latitude), 2),
             _ => (None, 1),
         };
         let wrong = || Error::new(format!("Invalid geo string: {}", shown(&args[at].as_text())));

@@ -137,7 +137,19 @@ impl Evaluation<'_, '_> {
                 };
                 Value::from(is_there)
             }
-            Term::Call(function, _) if function.name == "matched_terms" => Value::list((subject.matched)()),
+            Term::Call(function, args) if function.name == "case" => {
+                self.value(&args[if self.operand(&args[0], held)?.is_true() { 1 } else { 2 }], held)?
+            }
+            Term::Call(function, args) if function.name == "matched_terms" => {
+                let most = args.first().map(|most| self.operand(most, held)).transpose()?;
+                let mut words = (subject.matched)();
+                words.truncate(
+                    most.and_then(|most| most.number())
+                        .filter(|n| *n >= 1.0)
+                        .map_or(usize::MAX, |n| n as usize),
+                );
+                if words.is_empty() { Value::Null } else { Value::list(words) }
+            }
             Term::Call(function, args) => self.call(function, args, held)?,
         })
     }
@@ -146,7 +158,7 @@ impl Evaluation<'_, '_> {
     fn operand(&self, term: &Term, held: usize) -> Result<Value> {
         let value = self.value(term, held)?;
         self.work.spend(TERM_NS + value.bytes() / 8)?;
-        Ok(value)
+        Ok(if let Value::Json(json) = &value { json.first.clone() } else { value })
     }
 
     fn call(&self, function: &Function, args: &[Term], held: usize) -> Result<Value> {
@@ -190,6 +202,9 @@ fn divide(left: f64, right: f64) -> f64 {
 }
 /// RediSearch: of integers.
 fn remainder(left: f64, right: f64) -> f64 {
+    if left.is_nan() {
+        return f64::NAN;
+    }
     (left as i64).checked_rem(right as i64).map_or(f64::NAN, |rest| rest as f64)
 }
 

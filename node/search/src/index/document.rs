@@ -4,7 +4,7 @@ use crate::args::float;
 use crate::index::Generation;
 use crate::index::text::Words;
 use crate::language::Language;
-use crate::language::words::lower;
+use crate::language::words::{folded, lower};
 use crate::schema::{Field, Kind};
 use crate::value::geo::Point;
 use crate::value::shape::Shape;
@@ -153,7 +153,8 @@ impl Input<'_> {
     pub fn vector(&self, field: &Field) -> Option<Box<[f32]>> {
         let mut first = None;
         self.each_vector(field, &mut |vector| _ = first.get_or_insert(vector)).ok()?;
-        first
+        let Kind::Vector(kind) = &field.kind else { return None };
+        first.map(|vector| vector[..kind.dimensions].into())
     }
     /// The least that `distance` says of its vectors. `None`: it has none.
     pub fn nearest(&self, field: &Field, distance: &dyn Fn(&[f32]) -> f32) -> Option<f32> {
@@ -175,28 +176,20 @@ impl Input<'_> {
         };
         let all = match values {
             [Json::Array(all)] if matches!(all[..], [Json::Array(_), ..]) && field.has_several() => all,
-            [Json::Number(_), _, ..] => {
-                return vector_of(kind, values).map(|vector| vector.into_iter().for_each(each));
-            }
+            [Json::Number(_), _, ..] => return vector_of(kind, values).map(each),
             values => values,
         };
         all.iter().try_for_each(|value| match value {
             Json::Null => Ok(()),
-            Json::Array(numbers) => {
-                vector_of(kind, numbers).map(|vector| vector.into_iter().for_each(&mut *each))
-            }
+            Json::Array(numbers) => vector_of(kind, numbers).map(&mut *each),
             _ => Err(Misfit),
         })
     }
 }
 
-/// `None`: there are no numbers.
-fn vector_of(kind: &VectorKind, values: &[Json<'_>]) -> Result<Option<Box<[f32]>>, Misfit> {
-    match numbers_of(values)? {
-        numbers if numbers.is_empty() => Ok(None),
-        numbers if numbers.len() != kind.dimensions => Err(Misfit),
-        numbers => Ok(Some(kind.prepared(numbers.iter().map(|number| *number as f32).collect()))),
-    }
+fn vector_of(kind: &VectorKind, values: &[Json<'_>]) -> Result<Box<[f32]>, Misfit> {
+    let numbers = numbers_of(values)?;
+    (numbers.len() == kind.dimensions).then(|| kind.of_doubles(numbers)).ok_or(Misfit)
 }
 
 /// Nulls are left out.
@@ -220,20 +213,29 @@ impl Entry {
             extra: Extra { payload: document.payload.map(Into::into), ..Extra::default() },
             ..Entry::default()
         };
-        let mut all_texts = SmallVec::<[_; 4]>::new();
+        let (mut all_texts, mut vectors_behind_text) = (SmallVec::<[_; 4]>::new(), 0);
         for (number, (field, input)) in schema.fields.iter().zip(&document.fields).enumerate() {
+            // A null or an empty array is there, although it has nothing to find.
+            entry
+                .missing
+                .extend((field.indexes_missing && matches!(input, Input::Missing)).then_some(number));
             if matches!(field.kind, Kind::Vector(_)) {
-                entry.add_vectors(number, field, input, generation)?;
+                let (coding, before) = (generation.coding(field.place), entry.vectors.len());
+                input.each_vector(field, &mut |vector| {
+                    entry.vectors.push((field.place, coding.encode(&vector)))
+                })?;
+                vectors_behind_text += u32::from(entry.vectors.len() > before);
                 continue;
             }
             let texts = Texts::of(field, input)?;
             entry.add_labelled(number, field, input, &texts);
             match &field.kind {
-                _ if matches!(texts, Texts::None) => {
-                    entry.missing.extend(field.indexes_missing.then_some(number))
-                }
+                _ if matches!(texts, Texts::None) => {}
                 Kind::Text { .. } | Kind::Tag { .. } if !field.is_indexed => {}
-                Kind::Text { .. } => all_texts.extend(texts.all().iter().map(|text| (field, *text))),
+                Kind::Text { .. } => {
+                    all_texts.extend(texts.all().iter().map(|text| (field, *text)));
+                    vectors_behind_text = 0;
+                }
                 Kind::Tag { .. } => entry.add_tags(field, &texts),
                 Kind::Numeric => entry.numbers.push((field.place, texts.numbers().ok_or(Misfit)?)),
                 Kind::Geo => {
@@ -252,27 +254,16 @@ impl Entry {
         entry.tags.dedup();
         let language = document.language.and_then(Language::named).unwrap_or(schema.language);
         entry.words = Words::of(generation, language, &all_texts);
+        // RediSearch counts these for the highest frequency, by which TFIDF divides.
+        entry.words.frequency_max = entry.words.frequency_max.saturating_add(vectors_behind_text);
         Ok(entry)
-    }
-
-    fn add_vectors(
-        &mut self,
-        number: usize,
-        field: &Field,
-        input: &Input<'_>,
-        generation: &Generation,
-    ) -> Result<(), Misfit> {
-        let (coding, before) = (generation.coding(field.place), self.vectors.len());
-        input.each_vector(field, &mut |vector| self.vectors.push((field.place, coding.encode(&vector))))?;
-        self.missing.extend((field.indexes_missing && self.vectors.len() == before).then_some(number));
-        Ok(())
     }
 
     /// A sortable field has its text without regard to case, unless the schema says otherwise. Other tags have it as it stands.
     fn add_labelled(&mut self, number: usize, field: &Field, input: &Input<'_>, texts: &Texts<'_>) {
         let value = match (input, texts.all().first()) {
             (_, Some(text)) if field.is_sortable && field.kind != Kind::Numeric => {
-                Some(if field.is_unnormalised { text.to_vec() } else { lower(text) })
+                Some(if field.is_unnormalised { text.to_vec() } else { folded(text) })
             }
             _ if field.is_sortable || !matches!(field.kind, Kind::Tag { .. }) => return,
             (Input::Missing, _) => return,
@@ -290,11 +281,13 @@ impl Entry {
                 tags.push((field.place, if is_case_sensitive { tag.to_vec() } else { lower(tag) }));
             }
         };
-        match (texts, separator) {
-            (Texts::One(text), Some(separator)) => {
-                text.split(|byte| *byte == separator).for_each(|tag| add(tag.trim_ascii()));
+        for text in texts.all() {
+            match separator {
+                Some(separator) => {
+                    text.split(|byte| *byte == separator).for_each(|tag| add(tag.trim_ascii()))
+                }
+                None => add(text),
             }
-            _ => texts.all().iter().for_each(|tag| add(tag)),
         }
     }
 }

@@ -11,6 +11,9 @@ use crate::language::words::Splitter;
 use crate::schema::{Field, Kind};
 use std::borrow::Cow;
 
+/// Positions that are left free between the texts of a JSON array, as in RediSearch. So a phrase lies within one text.
+const BETWEEN_VALUES: u32 = 99;
+
 /// The words of a document, ready to be appended to their lists.
 #[derive(Default)]
 pub struct Words {
@@ -117,10 +120,15 @@ type Batch<'a> = Vec<(Cow<'a, [u8]>, Rules)>;
 impl Reader<'_> {
     fn read(&mut self, texts: &[(&Field, &[u8])]) {
         let mut batch = Batch::with_capacity(AT_ONCE);
-        for (field, text) in texts {
+        for (at, (field, text)) in texts.iter().enumerate() {
+            if at > 0 && texts[at - 1].0.place == field.place {
+                self.add_all(&mut batch);
+                self.position += if self.position < u32::MAX / 2 { BETWEEN_VALUES } else { 0 };
+            }
             let (rules, mut splitter) = (Rules::of(field), Splitter::new(text));
             if text.is_empty() && field.indexes_empty {
                 let word = self.generation.shelf_mut().words.add(b"");
+                self.len = self.len.saturating_add(rules.weight);
                 self.push(word, Occurrence { position: 0, weight: rules.weight, field: rules.field });
             }
             if self.language.is_chinese() {
@@ -177,9 +185,10 @@ impl Reader<'_> {
     #[cold]
     fn add_forms(&mut self, text: &[u8], has_stem: bool, has_sound: bool, own: Occurrence) {
         let forms = [has_stem.then(|| stem_of(self.language, text)), has_sound.then(|| sound(text))];
-        for form in forms.into_iter().flatten().flatten() {
+        for (form, weight) in forms.into_iter().zip([1, own.weight]) {
+            let Some(Some(form)) = form else { continue };
             let word = self.generation.shelf_mut().words.add_form(&form);
-            self.push(word, Occurrence { weight: 1, ..own });
+            self.push(word, Occurrence { weight, ..own });
         }
     }
 

@@ -99,6 +99,13 @@ pub fn lower(text: &[u8]) -> Vec<u8> {
         _ => text.to_ascii_lowercase(),
     }
 }
+/// In lower case, and with the letters that Unicode's case folding spells otherwise. Texts are sorted by this form.
+pub fn folded(text: &[u8]) -> Vec<u8> {
+    match std::str::from_utf8(text) {
+        Ok(text) if !text.is_ascii() => text.to_lowercase().replace('ß', "ss").replace('ς', "σ").into_bytes(),
+        _ => text.to_ascii_lowercase(),
+    }
+}
 pub fn upper(text: &[u8]) -> Vec<u8> {
     match std::str::from_utf8(text) {
         Ok(text) if !text.is_ascii() => text.to_uppercase().into_bytes(),

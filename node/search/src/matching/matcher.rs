@@ -24,6 +24,8 @@ pub struct Matcher {
     pub weight: f64,
     /// Documents that it matches at most.
     pub size: usize,
+    /// What RediSearch takes for that. It orders the parts of an intersection, on which scores depend.
+    pub(crate) estimate: usize,
     /// What it has found in the last page. It holds for the documents that all matchers above it have found as well.
     pub bits: Bits,
     /// Only in a profiled query.
@@ -99,8 +101,21 @@ impl Rarity {
 impl MatcherKind {
     pub fn and(parts: Vec<Matcher>, slop: Option<u32>, in_order: bool) -> MatcherKind {
         let mut order: Vec<usize> = (0..parts.len()).collect();
-        order.sort_by_key(|part| parts[*part].size);
+        order.sort_by_key(|part| match &parts[*part].kind {
+            MatcherKind::And { parts: own, .. } => parts[*part].estimate / own.len(),
+            _ => parts[*part].estimate,
+        });
         MatcherKind::And { parts, order, slop, in_order }
+    }
+
+    /// What scorers take for a match. Words have a frequency of their own in each document.
+    pub(crate) fn frequency_and_rarity(&self) -> (f64, Option<Rarity>) {
+        match self {
+            MatcherKind::Word { rarity, .. } => (1.0, Some(*rarity)),
+            MatcherKind::All => (1.0, Some(Rarity { tf_idf: 1.0, bm25: 1.0 })),
+            MatcherKind::Not(_) | MatcherKind::Distances(..) | MatcherKind::Shape { .. } => (0.0, None),
+            _ => (1.0, None),
+        }
     }
 }
 
@@ -111,11 +126,16 @@ impl Matcher {
             MatcherKind::Empty => 0,
             MatcherKind::Word { reader, .. } => reader.len(),
             MatcherKind::Distances(distances, _) => distances.len(),
-            MatcherKind::And { parts, order, .. } => parts[order[0]].size,
+            MatcherKind::And { parts, .. } => parts.iter().map(|part| part.size).min().unwrap_or(0),
             MatcherKind::Or(parts) => parts.iter().map(|part| part.size).sum(),
             _ => documents,
         };
-        Matcher { kind, weight, size: size.min(documents), bits: Bits::NONE, trace: None }
+        let estimate = match &kind {
+            MatcherKind::And { parts, .. } => parts.iter().map(|part| part.estimate).min().unwrap_or(0),
+            MatcherKind::Or(parts) => parts.iter().map(|part| part.estimate).sum(),
+            _ => size,
+        };
+        Matcher { kind, weight, size: size.min(documents), estimate, bits: Bits::NONE, trace: None }
     }
 
     pub fn parts(&self) -> &[Matcher] {
@@ -124,6 +144,15 @@ impl Matcher {
             MatcherKind::Not(part) | MatcherKind::Maybe(part) => std::slice::from_ref(part),
             _ => &[],
         }
+    }
+
+    /// The parts in the order in which RediSearch measures how far neighbours stand apart.
+    pub(crate) fn scored_parts(&self) -> impl Iterator<Item = &Matcher> + Clone {
+        let order = match &self.kind {
+            MatcherKind::And { order, in_order: false, .. } => &order[..],
+            _ => &[],
+        };
+        (0..self.parts().len()).map(|at| &self.parts()[order.get(at).copied().unwrap_or(at)])
     }
 
     /// Goes back to the first page.
@@ -254,6 +283,12 @@ impl Matcher {
             MatcherKind::And { parts, .. } => parts[0].add_positions(place, out),
             _ => {}
         }
+    }
+
+    /// As [`Matcher::add_positions`], with all words of an intersection and optional ones.
+    pub(crate) fn add_all_positions(&self, place: usize, out: &mut Positions) {
+        self.each_leaf(Some(place), &mut |leaf| leaf.add_positions(place, out));
+        out.sort_unstable();
     }
 
     /// Calls `each` for the matchers without parts that have found a document, or that may find any.

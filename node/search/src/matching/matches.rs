@@ -1,6 +1,6 @@
 //! What matches a query at one instant, page by page, in the order in which the documents were indexed.
 
-use crate::bits::{Bits, PAGE};
+use crate::bits::{Bits, PAGE, locate};
 use crate::error::Result;
 use crate::index::document::Document;
 use crate::index::slots::Slots;
@@ -18,7 +18,7 @@ use crate::query::Query;
 use crate::watch::{Stage, Watch};
 use crate::work::Work;
 use smallvec::SmallVec;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub struct Matches {
@@ -68,7 +68,9 @@ impl Matches {
     ) -> Result<Matches> {
         let mut plan = Planner::plan(&generation, &table, &query, &options, work)?;
         plan.distances.extend(query.nearest.iter().map(|nearest| nearest.distance_as.clone()));
-        let scores = Scores::new(&options, &table);
+        plan.check_distances(&generation.schema)?;
+        let mut scores = Scores::new(&options, &table);
+        scores.is_of_filter = query.nearest.is_some();
         let (slots, nearest) = (None, None);
         Ok(Matches {
             generation,
@@ -196,6 +198,28 @@ impl Matches {
         self.nearest.is_none().then(|| Few::find(&self.plan.matcher, &self.table, formula, is_wanted))?
     }
 
+    /// Matches some results again, for what is only worth knowing of results. `look` gets the place of each in [`Matches::page`].
+    pub(crate) fn revisit<T>(
+        &mut self,
+        documents: impl Iterator<Item = u32>,
+        work: &Work<'_>,
+        mut look: impl FnMut(&Matches, usize) -> Result<T>,
+    ) -> Result<BTreeMap<u32, T>> {
+        let (mut documents, mut seen): (Vec<u32>, _) = (documents.collect(), BTreeMap::new());
+        documents.sort_unstable();
+        self.plan.matcher.rewind();
+        for of_page in documents.chunk_by(|a, b| locate(*a).0 == locate(*b).0) {
+            let (number, wanted) =
+                (locate(of_page[0]).0, of_page.iter().map(|document| locate(*document).1).collect());
+            self.plan.matcher.read(number, &self.table.pages[number], &wanted, work)?;
+            self.next = number + 1;
+            for document in of_page {
+                seen.insert(*document, look(self, locate(*document).1)?);
+            }
+        }
+        Ok(seen)
+    }
+
     fn rewind(&mut self, work: &Work<'_>) {
         work.watch(Watch::forget_counts);
         self.next = 0;
@@ -312,7 +336,12 @@ impl Matches {
         if wanted.fields.is_empty() && !wanted.has_all {
             return Ok(Some(Read::default()));
         }
-        work.read(&self.table.record(hit.document), wanted, &|document| self.judge(document))
+        let mut read =
+            work.read(&self.table.record(hit.document), wanted, &|document| self.judge(document))?;
+        for hidden in self.generation.schema.hidden_fields() {
+            read.iter_mut().for_each(|read| read.all.retain(|(name, _)| name != hidden));
+        }
+        Ok(read)
     }
 
     /// Whether a document that has changed since still matches.
@@ -332,7 +361,9 @@ impl Matches {
     pub(crate) fn words_at(&self, place: Option<usize>) -> Vec<Arc<[u8]>> {
         let mut words = Vec::new();
         self.plan.matcher.each_leaf(place, &mut |leaf: &Matcher| {
-            if let MatcherKind::Word { text, .. } = &leaf.kind {
+            if let MatcherKind::Word { text, .. } = &leaf.kind
+                && !text.is_empty()
+            {
                 words.push(text.clone());
             }
         });

@@ -1,6 +1,7 @@
 //! Which documents a query finds, and their scores.
 
 pub(crate) mod ahead;
+pub(crate) mod explanation;
 pub(crate) mod few;
 pub(crate) mod matcher;
 pub(crate) mod matches;

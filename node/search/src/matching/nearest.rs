@@ -341,16 +341,17 @@ impl<'a> Measure<'a> {
 
     /// Up to [`AHEAD`] candidates with their true distances. Those whose keys have no vector any more are left out.
     fn exactly<'c>(&self, some: &'c [Near], work: &Work<'_>) -> Result<impl Iterator<Item = Near> + use<'c>> {
-        let distances = if self.coding.is_exact {
+        let mut distances = [None; AHEAD];
+        if self.coding.is_exact && !self.coding.is_rounded {
             work.spend(50 * some.len())?;
-            std::array::from_fn(|at| some.get(at).map(|near| near.distance))
         } else {
             let distance = |vector: &[f32]| self.coding.distance(&self.exact, vector);
-            work.distances(self.table, some.iter().map(|near| near.document), self.field, distance)?
-        };
-        Ok(some
-            .iter()
-            .zip(distances)
-            .filter_map(|(near, distance)| Some(Near { distance: distance?, ..*near })))
+            distances =
+                work.distances(self.table, some.iter().map(|near| near.document), self.field, distance)?;
+        }
+        let has_floats = self.coding.is_exact;
+        Ok(some.iter().zip(distances).filter_map(move |(near, distance)| {
+            Some(Near { distance: distance.or(has_floats.then_some(near.distance))?, ..*near })
+        }))
     }
 }

@@ -183,6 +183,8 @@ impl Options {
         } else if args.word("EXPANDER") {
             // There is one.
             args.next().ok_or_else(|| bad("EXPANDER", "Expected an argument, but none provided"))?;
+        } else if args.word("WITHCOUNT") || args.word("WITHOUTCOUNT") {
+            // All matches are counted in any case.
         } else if args.word("TIMEOUT") {
             let time = integer(args.next().unwrap_or_default()).filter(|time| *time >= 0);
             self.timeout_ms = time.ok_or(Error::text("TIMEOUT requires a non negative integer"))? as u64;
@@ -218,10 +220,13 @@ impl Options {
                 };
                 float(taken[at]).ok_or_else(wrong)
             };
-            let point = crate::value::geo::Point::new(number(1, "lon")?, number(2, "lat")?);
+            let point = crate::value::geo::Point::anywhere(number(1, "lon")?, number(2, "lat")?);
             let point = point.ok_or(Error::text("Invalid GeoFilter lat/lon"))?;
             let metres = crate::value::geo::unit(taken[4]).ok_or(Error::text("Unknown distance unit"))?;
             let (radius, unit) = (number(3, "radius")? * metres, taken[4].to_vec());
+            if radius <= 0.0 {
+                return Err(Error::text("Invalid GeoFilter radius"));
+            }
             self.filters.push(Node::new(NodeKind::Near { field: taken[0].to_vec(), point, radius, unit }));
         } else {
             return Ok(false);

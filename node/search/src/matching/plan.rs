@@ -10,7 +10,7 @@ use crate::matching::nearest::Measure;
 use crate::matching::options::Options;
 use crate::matching::patterns::expand;
 use crate::query::{Node, NodeKind, Pattern, Query};
-use crate::schema::{Field, Kind};
+use crate::schema::{Field, Kind, Schema};
 use crate::value::shape::Shape;
 use crate::watch::Stage;
 use crate::work::{Work, check_memory};
@@ -22,6 +22,19 @@ pub struct Plan {
     /// Names of distances that it yields.
     pub distances: Vec<Vec<u8>>,
 }
+
+impl Plan {
+    /// A distance needs a name of its own.
+    pub(crate) fn check_distances(&self, schema: &Schema) -> Result<()> {
+        match self.distances.iter().find(|name| !name.is_empty() && schema.field(name).is_some()) {
+            Some(name) => Err(Error::new(format!("Property `{}` already exists in schema", shown(name)))),
+            None => Ok(()),
+        }
+    }
+}
+
+const NOT_INDEXED_EMPTY: Error =
+    Error::text("Use `INDEXEMPTY` in field creation in order to index and query for empty strings");
 
 pub(crate) struct Planner<'a, 'w> {
     generation: &'a Generation,
@@ -84,9 +97,7 @@ impl<'a> Planner<'a, '_> {
                 MatcherKind::Empty
             }
             NodeKind::Word { word, .. } if word.is_empty() && !self.has_empty_words(node) => {
-                return Err(Error::text(
-                    "Use `INDEXEMPTY` in field creation in order to index and query for empty strings",
-                ));
+                return Err(NOT_INDEXED_EMPTY);
             }
             NodeKind::Word { word, expansions } => {
                 let mut forms = self.words(std::iter::once(word).chain(expansions), fields)?;
@@ -95,8 +106,11 @@ impl<'a> Planner<'a, '_> {
                 return Ok(if forms.len() == 1 { forms.remove(0) } else { self.matcher(any(forms), 1.0) });
             }
             NodeKind::Pattern(pattern) => {
-                let words = expand(self.generation, None, pattern, self.options.expansions_max, self.work)?;
+                let words = self.expand(None, pattern)?;
                 any(self.words(&words, fields)?)
+            }
+            NodeKind::Phrase(words) if words.len() == 1 => {
+                return Ok(Matcher { weight, ..self.words(words, fields)?.remove(0) });
             }
             NodeKind::Phrase(words) => MatcherKind::and(
                 self.words(words, fields)?,
@@ -106,10 +120,17 @@ impl<'a> Planner<'a, '_> {
             NodeKind::And(nodes) => {
                 MatcherKind::and(self.nodes(nodes)?, attributes.slop, attributes.in_order.unwrap_or(false))
             }
-            NodeKind::Or(nodes) => any(self.nodes(nodes)?),
+            NodeKind::Or(nodes) => {
+                let mut parts = self.nodes(nodes)?;
+                parts.retain(|part| !matches!(part.kind, MatcherKind::Empty));
+                if parts.len() == 1 && weight == 1.0 {
+                    return Ok(parts.remove(0));
+                }
+                any(parts)
+            }
             NodeKind::Not(of) => MatcherKind::Not(Box::new(self.node(of)?)),
             NodeKind::Maybe(of) => MatcherKind::Maybe(Box::new(self.node(of)?)),
-            NodeKind::Missing { field } => self.missing(field)?,
+            NodeKind::Missing { field } => return self.missing(field).map(|kind| self.matcher(kind, 0.0)),
             NodeKind::Tags { field, .. }
             | NodeKind::Range { field, .. }
             | NodeKind::Near { field, .. }
@@ -150,6 +171,16 @@ impl<'a> Planner<'a, '_> {
         })
     }
 
+    /// See [`expand`]. A pattern below MINPREFIX would mean too many words, and means none.
+    fn expand(&self, tags: Option<usize>, pattern: &Pattern) -> Result<Vec<Vec<u8>>> {
+        match pattern {
+            Pattern::Prefix(text) | Pattern::Suffix(text) | Pattern::Infix(text) if text.len() < 2 => {
+                Ok(Vec::new())
+            }
+            _ => expand(self.generation, tags, pattern, self.options.expansions_max, self.work),
+        }
+    }
+
     /// Counts a matcher with so much memory of its own.
     fn take(&mut self, bytes: usize) -> Result<()> {
         self.bytes += size_of::<Matcher>() + bytes;
@@ -157,10 +188,11 @@ impl<'a> Planner<'a, '_> {
         check_memory(self.bytes)
     }
 
-    /// Whether the fields that a node is about have a word for empty text.
+    /// Whether a node may ask for empty text: it names no field, or one with INDEXEMPTY.
     fn has_empty_words(&self, node: &Node) -> bool {
-        let is_meant = |name: &Vec<u8>| node.fields.as_ref().is_none_or(|fields| fields.contains(name));
-        self.generation.schema.fields.iter().any(|field| field.indexes_empty && is_meant(&field.name))
+        let has_it =
+            |name: &Vec<u8>| self.generation.schema.field(name).is_some_and(|field| field.indexes_empty);
+        node.fields.as_ref().is_none_or(|names| names.iter().any(has_it))
     }
 
     /// `fields`: as of [`Reader::new`].
@@ -184,13 +216,14 @@ impl<'a> Planner<'a, '_> {
     }
 
     fn tags(&mut self, field: &Field, tags: &[Pattern]) -> Result<MatcherKind> {
-        let (mut found, most) = (BTreeSet::new(), self.options.expansions_max);
+        let mut found = BTreeSet::new();
         for tag in tags {
             match cased(tag, field) {
-                Pattern::Exact(tag) => drop(found.insert(tag)),
-                pattern => {
-                    found.extend(expand(self.generation, Some(field.place), &pattern, most, self.work)?)
+                Pattern::Exact(tag) if tag.is_empty() && !field.indexes_empty => {
+                    return Err(NOT_INDEXED_EMPTY);
                 }
+                Pattern::Exact(tag) => drop(found.insert(tag)),
+                pattern => found.extend(self.expand(Some(field.place), &pattern)?),
             }
         }
         let all = found.iter().map(|tag| self.list(None, |shelf| shelf.tags[field.place].get(tag)));

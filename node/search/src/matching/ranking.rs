@@ -30,6 +30,12 @@ pub struct Ranked {
     pub explanation: Option<Box<str>>,
 }
 
+impl Ranked {
+    fn bytes(&self) -> usize {
+        self.value.bytes() + self.explanation.as_deref().map_or(0, str::len)
+    }
+}
+
 pub struct Ranking {
     by: Order,
     wanted: usize,
@@ -176,15 +182,16 @@ impl Ranking {
             return Ok(());
         }
         if self.explains_scores {
-            let text = matches.scores.explain(ranked.hit.score, &matches.plan.matcher, matches.page(), place);
+            let text = matches.scores.explain(&matches.plan.matcher, matches.page(), place);
+            work.spend(4 * text.len())?;
             ranked.explanation = Some(text.into());
         }
         self.at_ceiling += usize::from(Some(ranked.hit.score) == self.ceiling);
-        self.bytes += ranked.value.bytes();
+        self.bytes += ranked.bytes();
         self.best.push(ranked);
         if self.best.len() == 2 * self.wanted {
             self.best.select_nth_unstable_by(self.wanted - 1, |a, b| self.by.compare(table, a, b));
-            self.bytes -= self.best.drain(self.wanted..).map(|ranked| ranked.value.bytes()).sum::<usize>();
+            self.bytes -= self.best.drain(self.wanted..).map(|ranked| ranked.bytes()).sum::<usize>();
             self.has_bar = true;
         }
         check_memory(self.bytes)

@@ -6,7 +6,6 @@ use crate::index::postings::Written;
 use crate::index::table::{Page, Table};
 use crate::matching::matcher::{Matcher, MatcherKind, Positions, Rarity};
 use crate::matching::options::Options;
-use std::fmt::Write;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Scorer {
@@ -53,10 +52,10 @@ impl Scorer {
 
 /// What a scorer makes of the words of a document.
 pub struct Formula {
-    scorer: Scorer,
+    pub(super) scorer: Scorer,
     /// Mean length of all documents.
-    len_mean: f64,
-    b: f64,
+    pub(super) len_mean: f64,
+    pub(super) b: f64,
     /// What BM25STD.NORM divides by.
     best: f64,
     /// PAYLOAD of the query.
@@ -77,7 +76,7 @@ impl Formula {
         match self.scorer {
             Scorer::TfIdf | Scorer::TfIdfDocNorm => weight * frequency * rarity.map_or(1.0, |r| r.tf_idf),
             Scorer::Bm25 => {
-                rarity.map_or(weight, |r| r.tf_idf) * frequency
+                rarity.filter(|_| weight > 0.0).map_or(weight, |r| r.tf_idf) * frequency
                     / (frequency + K1 * (1.0 - B + B * self.len_mean))
             }
             Scorer::Bm25Std | Scorer::Bm25StdNorm | Scorer::Bm25StdTanh => {
@@ -148,9 +147,9 @@ impl Formula {
                 matcher.parts().iter().for_each(|part| self.add(part, page, &bits, factor * weight, sums));
             }
             kind => {
-                let rarity = matches!(kind, MatcherKind::All).then_some(Rarity { tf_idf: 1.0, bm25: 1.0 });
+                let (frequency, rarity) = kind.frequency_and_rarity();
                 for place in bits.iter() {
-                    sums[place] += factor * self.of_leaf(page, place, 1.0, weight, rarity);
+                    sums[place] += factor * self.of_leaf(page, place, frequency, weight, rarity);
                 }
             }
         }
@@ -164,6 +163,8 @@ pub struct Scores {
     /// By place; empty until the first page.
     scores: Vec<f64>,
     page_max: f64,
+    /// The query is the filter of KNN. RediSearch does not divide its score by the distance of its words.
+    pub is_of_filter: bool,
 }
 
 impl Scores {
@@ -175,7 +176,7 @@ impl Scores {
             best: 1.0,
             payload: options.payload.clone(),
         };
-        Scores { formula, scores: Vec::new(), page_max: 0.0 }
+        Scores { formula, scores: Vec::new(), page_max: 0.0, is_of_filter: false }
     }
     pub fn set_best(&mut self, best: f64) {
         self.formula.best = best.max(f64::MIN_POSITIVE);
@@ -209,37 +210,23 @@ impl Scores {
         self.scores[place].max(0.0)
     }
     pub fn exact(&self, matcher: &Matcher, place: usize) -> f64 {
-        self.scores[place] / if self.formula.has_distance() { distance(matcher, place) } else { 1.0 }
+        self.scores[place] / self.distance(matcher, place)
+    }
+    fn distance(&self, matcher: &Matcher, place: usize) -> f64 {
+        if self.formula.has_distance() && !self.is_of_filter { distance(matcher, place) } else { 1.0 }
     }
 
-    /// The line of EXPLAINSCORE.
-    pub fn explain(&self, score: f64, matcher: &Matcher, page: &Page, place: usize) -> String {
-        let name =
-            SCORERS.iter().find(|(_, scorer)| *scorer == self.formula.scorer).expect("all are there").0;
-        let (columns, len) = (&page.columns, count(&page.columns.lens, place));
-        let mut text =
-            format!("Final {name} : {score:.2} = document score {:.2}", of_document(&columns.scores, place));
-        match self.formula.scorer {
-            Scorer::TfIdf => _ = write!(text, " / norm {}", count(&columns.frequencies_max, place)),
-            Scorer::TfIdfDocNorm => _ = write!(text, " / norm {len}"),
-            Scorer::Bm25Std => {
-                _ = write!(text, " / Doc Len {len} / Average Doc Len {:.2}", self.formula.len_mean)
-            }
-            _ => {}
-        }
-        if self.formula.has_distance() {
-            let _ = write!(text, " / slop {}", distance(matcher, place) as u64);
-        }
-        text
+    pub fn explain(&self, matcher: &Matcher, page: &Page, place: usize) -> String {
+        super::explanation::explain(&self.formula, matcher, page, place, self.distance(matcher, place))
     }
 }
 
 #[inline]
-fn count(column: &Counts, place: usize) -> u32 {
+pub(super) fn count(column: &Counts, place: usize) -> u32 {
     column.get(place) as u32
 }
 #[inline]
-fn of_document(scores: &[f32], place: usize) -> f64 {
+pub(super) fn of_document(scores: &[f32], place: usize) -> f64 {
     scores.get(place).map_or(1.0, |score| f64::from(*score))
 }
 
@@ -263,8 +250,11 @@ fn distance(matcher: &Matcher, place: usize) -> f64 {
     {
         return closest_bits(a, b).max(1).into();
     }
-    let parts = matcher.parts().iter().filter(|part| counts(part, place));
-    spread(parts, |part, positions| part.add_positions(place, positions))
+    if let MatcherKind::Maybe(part) = &matcher.kind {
+        return if part.bits.has(place) { distance(part, place) } else { 1.0 };
+    }
+    let parts = matcher.scored_parts().filter(|part| part.bits.has(place));
+    spread(parts, |part, positions| part.add_all_positions(place, positions))
 }
 
 /// The same for the words of one document.
@@ -296,14 +286,6 @@ fn spread<T>(parts: impl Iterator<Item = T> + Clone, add_positions: impl Fn(T, &
         }
     }
     if squares == 0 { (count - 1) as f64 } else { squares.isqrt() as f64 }
-}
-
-/// Optional parts that a document lacks have no place in it.
-fn counts(matcher: &Matcher, place: usize) -> bool {
-    match &matcher.kind {
-        MatcherKind::Maybe(part) => part.bits.has(place),
-        _ => matcher.bits.has(place),
-    }
 }
 
 /// As [`closest`], for places as bits.

@@ -2,7 +2,7 @@
 
 use super::parse::check_copied;
 use super::{Node, NodeKind};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::index::Synonyms;
 use crate::index::document::Stems;
 use crate::schema::{Kind, Schema};
@@ -35,8 +35,10 @@ pub(crate) fn expand_within(
             work.spend(
                 schema.fields.len() * (1 + node.fields.as_ref().map_or(0, Vec::len)) + 4 * word.len(),
             )?;
-            let is_meant = |name: &Vec<u8>| node.fields.as_ref().is_none_or(|fields| fields.contains(name));
-            let has_sounds = schema.fields.iter().any(|field| field.is_phonetic && is_meant(&field.name));
+            let has_sounds = has_sounds(schema, node.fields.as_deref());
+            if !has_sounds && node.attributes.is_phonetic == Some(true) {
+                return Err(Error::text("field does not support phonetics"));
+            }
             if has_sounds && node.attributes.is_phonetic != Some(false) {
                 expansions.extend(crate::language::sound::sound(word));
             }
@@ -48,13 +50,21 @@ pub(crate) fn expand_within(
         }
         NodeKind::And(nodes) | NodeKind::Or(nodes) => {
             for part in nodes {
-                part.attributes.is_phonetic = part.attributes.is_phonetic.or(node.attributes.is_phonetic);
+                part.attributes.is_phonetic =
+                    part.attributes.is_phonetic.or(node.attributes.is_phonetic.filter(|is| !is));
                 expand_within(part, schema, stems, synonyms, bytes, work)?;
             }
         }
         _ => {}
     }
     Ok(())
+}
+
+fn has_sounds(schema: &Schema, fields: Option<&[Vec<u8>]>) -> bool {
+    schema
+        .fields
+        .iter()
+        .any(|field| field.is_phonetic && fields.is_none_or(|names| names.contains(&field.name)))
 }
 
 fn is_number(word: &[u8]) -> bool {

@@ -153,6 +153,16 @@ impl Node {
             _ => {}
         }
     }
+    /// Calls `each` with each of its words that is no pattern, and the fields that it is about.
+    pub(crate) fn each_word(&self, each: &mut impl FnMut(&[u8], Option<&[Vec<u8>]>)) {
+        match &self.kind {
+            NodeKind::Word { word, .. } => each(word, self.fields.as_deref()),
+            NodeKind::Phrase(words) => words.iter().for_each(|word| each(word, self.fields.as_deref())),
+            NodeKind::And(nodes) | NodeKind::Or(nodes) => nodes.iter().for_each(|node| node.each_word(each)),
+            NodeKind::Not(node) | NodeKind::Maybe(node) => node.each_word(each),
+            _ => {}
+        }
+    }
     /// Makes it, and all within, about these fields only.
     pub fn set_fields(&mut self, names: &[Vec<u8>]) {
         let mut sorted: Vec<&Vec<u8>> = names.iter().collect();

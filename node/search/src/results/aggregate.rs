@@ -5,9 +5,11 @@ use crate::error::{Error, Result, shown};
 use crate::expression::Expression;
 use crate::index::{Generation, Index};
 use crate::matching::options::{Defaults, Documents, Matches, Options};
+use crate::results::format::Format;
 use crate::results::reduce::{Function, Reducer};
 use crate::results::search::read_limit;
 use crate::work::Work;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 #[derive(Clone, Debug)]
@@ -17,6 +19,7 @@ pub struct Aggregate {
     pub steps: Vec<Step>,
     pub has_scores: bool,
     pub cursor: Option<CursorOptions>,
+    pub format: Format,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -52,6 +55,10 @@ pub enum Step {
 /// Rows that a cursor gives at a time, where the command does not say it.
 const CURSOR_COUNT: usize = 1000;
 const STEPS_MAX: usize = 1024;
+/// Rows that SORTBY passes on, where neither MAX nor LIMIT says it.
+const SORTED_COUNT: usize = 10;
+const SORTED_TWICE: Error =
+    Error::text("Multiple SORTBY steps are not allowed. Sort multiple fields in a single step");
 
 /// `@name`, without the sign.
 fn property<'a>(name: &'a [u8], of: &str) -> Result<&'a [u8]> {
@@ -63,7 +70,14 @@ fn property<'a>(name: &'a [u8], of: &str) -> Result<&'a [u8]> {
 
 impl Aggregate {
     pub(crate) fn new(text: Vec<u8>, options: Options) -> Aggregate {
-        Aggregate { text, options: Arc::new(options), steps: Vec::new(), has_scores: false, cursor: None }
+        Aggregate {
+            text,
+            options: Arc::new(options),
+            steps: Vec::new(),
+            has_scores: false,
+            cursor: None,
+            format: Format::default(),
+        }
     }
 
     /// Reads the arguments behind the name of the index.
@@ -77,21 +91,8 @@ impl Aggregate {
                 return Err(unknown(args.peek().unwrap_or_default(), place));
             }
         }
-        aggregate.limit_sorted();
+        aggregate.steps = arranged(aggregate.steps)?;
         Ok(aggregate)
-    }
-
-    /// RediSearch: of what is sorted come ten rows, unless something else is said.
-    fn limit_sorted(&mut self) {
-        for place in 0..self.steps.len() {
-            let limit = match self.steps.get(place + 1) {
-                Some(Step::Limit(offset, count)) => offset + count,
-                _ => 10,
-            };
-            if let Step::Sort { most, .. } = &mut self.steps[place] {
-                most.get_or_insert(limit);
-            }
-        }
     }
 
     /// Reads an option or a step. False: the next argument begins none.
@@ -105,9 +106,7 @@ impl Aggregate {
             read_group(args)?
         } else if args.word("SORTBY") {
             if matches!(self.steps.last(), Some(Step::Sort { .. })) {
-                return Err(Error::text(
-                    "Multiple SORTBY steps are not allowed. Sort multiple fields in a single step",
-                ));
+                return Err(SORTED_TWICE);
             }
             read_sort(args)?
         } else if args.word("APPLY") {
@@ -130,8 +129,11 @@ impl Aggregate {
         } else if args.word("ADDSCORES") {
             self.has_scores = true;
             return Ok(true);
+        } else if args.word("FORMAT") {
+            self.format = Format::parse(args)?;
+            return Ok(true);
         } else {
-            return Ok(args.word("WITHCOUNT") || args.word("WITHOUTCOUNT"));
+            return Ok(false);
         };
         // A second limit behind the first takes its place.
         if matches!((&step, self.steps.last()), (Step::Limit(..), Some(Step::Limit(..)))) {
@@ -169,6 +171,72 @@ impl Aggregate {
     }
     pub fn dialect(&self) -> u8 {
         self.options.dialect
+    }
+}
+
+/// The SORTBY and the LIMIT between two GROUPBY. RediSearch carries them out together, where the first of them stands.
+#[derive(Default)]
+struct Arrangement {
+    place: usize,
+    by: Option<Vec<(Vec<u8>, bool)>>,
+    offset: Option<usize>,
+    /// Of LIMIT or MAX, whichever came last.
+    count: Option<usize>,
+}
+
+fn arranged(steps: Vec<Step>) -> Result<Vec<Step>> {
+    let (mut out, mut open) = (Vec::new(), None::<Arrangement>);
+    for step in steps {
+        if let Some(done) = open.take_if(|open| open.ends_before(&step, &out)) {
+            done.insert_into(&mut out);
+        }
+        let begin = || Arrangement { place: out.len(), ..Arrangement::default() };
+        match step {
+            Step::Sort { by, most } => {
+                let open = open.get_or_insert_with(begin);
+                open.count = most.or(open.count);
+                if open.by.replace(by).is_some() {
+                    return Err(SORTED_TWICE);
+                }
+            }
+            Step::Limit(offset, count) => {
+                let open = open.get_or_insert_with(begin);
+                (open.offset, open.count) = (Some(offset), Some(count));
+            }
+            step => out.push(step),
+        }
+    }
+    open.into_iter().for_each(|last| last.insert_into(&mut out));
+    Ok(out)
+}
+
+impl Arrangement {
+    /// Two pipelines that RediSearch refuses run in their order here: sorting the best rows again, and sorting by what was
+    /// computed behind a LIMIT.
+    fn ends_before(&self, step: &Step, before: &[Step]) -> bool {
+        match step {
+            Step::Sort { .. } if self.by.is_some() => self.count.is_some(),
+            Step::Sort { by, .. } => {
+                let names: BTreeSet<&Vec<u8>> = by.iter().map(|(name, _)| name).collect();
+                before[self.place..].iter().any(|step| match step {
+                    Step::Apply { name, .. } => names.contains(name),
+                    Step::Load(fields) => {
+                        fields.iter().any(|(path, name)| path != name && names.contains(name))
+                    }
+                    _ => false,
+                })
+            }
+            step => matches!(step, Step::Group { .. }),
+        }
+    }
+
+    fn insert_into(self, steps: &mut Vec<Step>) {
+        let (count, offset) = (self.count.unwrap_or(SORTED_COUNT), self.offset);
+        let sort = self.by.map(|by| Step::Sort { by, most: Some(count.saturating_add(offset.unwrap_or(0))) });
+        steps.splice(
+            self.place..self.place,
+            sort.into_iter().chain(offset.map(|offset| Step::Limit(offset, count))),
+        );
     }
 }
 

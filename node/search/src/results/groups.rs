@@ -9,8 +9,11 @@ use crate::value::Value;
 use crate::watch::Stage;
 use crate::work::{Work, check_memory};
 use hashbrown::HashTable;
+use smallvec::SmallVec;
 
 const GROUPS_MAX: usize = 1_000_000;
+/// To find one more group of a row.
+const COMBINATION_NS: usize = 50;
 
 /// Groups in the order in which they were met.
 pub(crate) struct Groups<'a> {
@@ -24,6 +27,10 @@ pub(crate) struct Group {
     pub key: Vec<u8>,
     pub values: Vec<Value>,
     pub states: Vec<State>,
+}
+
+fn too_many() -> Error {
+    Error::new(format!("SEARCH_OOM More than {GROUPS_MAX} groups"))
 }
 
 fn hash(key: &[u8]) -> u64 {
@@ -85,26 +92,50 @@ impl<'a> Groups<'a> {
         Ok(Some(groups))
     }
 
-    /// Returns the bytes that it has taken.
+    /// A row with lists belongs to a group for each combination of their values. Returns the bytes that it has taken.
     pub fn add(&mut self, item: &Item, work: &Work<'_>) -> Result<usize> {
-        let (by, reducers, before) = (self.by, self.reducers, self.groups.len());
-        let value = |name: &usize| item.get(*name).unwrap_or_default();
+        let lists: SmallVec<[&[Value]; 4]> =
+            self.by.iter().map(|name| item.value(*name).elements()).collect();
+        if lists.iter().fold(1, |count, list| list.len().max(1).saturating_mul(count)) > GROUPS_MAX {
+            return Err(too_many());
+        }
+        let (mut chosen, mut bytes) = (SmallVec::<[usize; 4]>::from_elem(0, lists.len()), 0);
+        loop {
+            let values = lists.iter().zip(&chosen).map(|(list, at)| list.get(*at).unwrap_or(&Value::Null));
+            bytes += self.add_to(values, item, work)?;
+            check_memory(bytes)?;
+            let Some(last) = (0..lists.len()).rfind(|of| chosen[*of] + 1 < lists[*of].len()) else {
+                return Ok(bytes);
+            };
+            chosen[last] += 1;
+            chosen[last + 1..].fill(0);
+            work.spend(COMBINATION_NS)?;
+        }
+    }
+
+    /// Adds a row to the group with these values.
+    fn add_to<'v>(
+        &mut self,
+        values: impl Iterator<Item = &'v Value> + Clone,
+        item: &Item,
+        work: &Work<'_>,
+    ) -> Result<usize> {
+        let (reducers, before) = (self.reducers, self.groups.len());
         let mut key = std::mem::take(&mut self.key);
         key.clear();
-        for name in by {
-            value(name).write_key(&mut key);
+        for value in values.clone() {
+            value.write_key(&mut key);
             check_memory(2 * key.len())?;
         }
         work.spend(key.len() / 4)?;
-        let place = self.place(&key, || by.iter().map(value).collect())?;
+        let place = self.place(&key, || values.cloned().collect())?;
         let mut bytes = match place == before {
             true => size_of::<Group>() + 2 * key.len() + reducers.len() * size_of::<State>(),
             false => 0,
         };
         self.key = key;
         for ((names, _), state) in reducers.iter().zip(&mut self.groups[place].states) {
-            let values: smallvec::SmallVec<[Option<Value>; 2]> =
-                names.iter().map(|name| item.get(*name)).collect();
+            let values: SmallVec<[Option<Value>; 2]> = names.iter().map(|name| item.get(*name)).collect();
             work.spend(10 + values.iter().flatten().map(Value::bytes).sum::<usize>() / 4)?;
             bytes += state.add(&values);
             check_memory(bytes)?;
@@ -129,7 +160,7 @@ impl<'a> Groups<'a> {
             return Ok(*place);
         }
         if groups.len() == GROUPS_MAX {
-            return Err(Error::new(format!("SEARCH_OOM More than {GROUPS_MAX} groups")));
+            return Err(too_many());
         }
         let states = reducers.iter().map(|(_, reducer)| reducer.function.begin()).collect();
         groups.push(Group { key: key.to_vec(), values: values(), states });

@@ -1,12 +1,14 @@
 //! HIGHLIGHT puts marks around the words that were found, SUMMARIZE leaves only what stands around them.
 
 use crate::args::Args;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, shown};
 use crate::index::document::Stems;
 use crate::language::Language;
 use crate::language::chinese::is_han;
+use crate::language::sound::sound;
+use crate::matching::matcher::MatcherKind;
 use crate::matching::options::Matches;
-use crate::schema::{Kind, Schema};
+use crate::schema::{Field, Kind, Schema};
 use crate::value::Value;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -45,8 +47,14 @@ pub struct Words {
 }
 
 impl Words {
-    pub fn of(matches: &Matches) -> Words {
-        let (mut words, mut phrases, language) = (matches.words(), Vec::new(), matches.language());
+    /// Those by which the query has found a document of [`Matches::page`].
+    pub fn of(matches: &Matches, place: usize) -> Words {
+        let (mut words, mut phrases) = (BTreeSet::new(), Vec::new());
+        matches.plan.matcher.each_leaf(Some(place), &mut |leaf| match &leaf.kind {
+            MatcherKind::Word { reader, text, .. } if !reader.is_tag() => _ = words.insert(text.to_vec()),
+            _ => {}
+        });
+        let language = matches.language();
         if language.is_chinese() {
             words.retain(|word| !is_han(word));
             matches.query.root.each_phrase(&mut |phrase| phrases.push(phrase.to_vec()));
@@ -55,8 +63,16 @@ impl Words {
         Words { words, phrases, language }
     }
 
+    pub fn bytes(&self) -> usize {
+        self.words
+            .iter()
+            .chain(self.phrases.iter().flatten())
+            .map(|word| size_of_val(word) + word.len())
+            .sum()
+    }
+
     /// Where each word of a text begins and ends, and whether the query finds it.
-    fn in_text(&self, text: &[u8]) -> Vec<(usize, usize, bool)> {
+    fn in_text(&self, field: &Field, text: &[u8]) -> Vec<(usize, usize, bool)> {
         let (mut words, mut all) = (Vec::new(), Vec::new());
         self.language.split(text, &mut |word| words.push(word));
         let mut rest = &words[..];
@@ -67,18 +83,20 @@ impl Words {
                 .phrases
                 .iter()
                 .find(is_here)
-                .map_or_else(|| (1, self.has(&first.text)), |phrase| (phrase.len(), true));
+                .map_or_else(|| (1, self.has(field, &first.text)), |phrase| (phrase.len(), true));
             all.push((first.start, rest[len - 1].end, is_found));
             rest = &rest[len..];
         }
         all
     }
-    fn has(&self, word: &[u8]) -> bool {
+    fn has(&self, field: &Field, word: &[u8]) -> bool {
         let has_stem = || {
-            let stem = Stems::of(self.language).stem(word).unwrap_or_else(|| word.to_vec());
-            self.words.contains(&[b"+", stem.as_slice()].concat())
+            let stem = Stems::of(self.language).stem(word);
+            stem.is_some_and(|stem| self.words.contains(&[b"+", stem.as_slice()].concat()))
         };
-        self.words.contains(word) || has_stem()
+        self.words.contains(word)
+            || matches!(field.kind, Kind::Text { is_stemmed: true, .. }) && has_stem()
+            || field.is_phonetic && sound(word).is_some_and(|code| self.words.contains(&code))
     }
 }
 
@@ -119,11 +137,13 @@ impl Summary {
     }
 
     /// The parts of a text with the most words that were found, each between two words of the text.
-    fn apply(&self, words: &Words, text: &[u8]) -> Vec<u8> {
-        let all = words.in_text(text);
+    fn apply(&self, words: &Words, field: &Field, text: &[u8]) -> Vec<u8> {
+        let all = words.in_text(field, text);
         let found: Vec<usize> = (0..all.len()).filter(|at| all[*at].2).collect();
         if found.is_empty() {
-            let end = all.get(self.words.min(all.len()).saturating_sub(1)).map_or(text.len(), |word| word.1);
+            let end = all
+                .get(self.words.saturating_mul(self.parts).min(all.len()).saturating_sub(1))
+                .map_or(text.len(), |word| word.1);
             return text[..end].to_vec();
         }
         let (mut parts, mut last) = (Vec::new(), 0);
@@ -154,18 +174,30 @@ impl Highlight {
         self.marks.is_some() || self.summary.is_some()
     }
 
+    /// FIELDS has to name fields of the index.
+    pub fn check(&self, schema: &Schema) -> Result<()> {
+        let marked = self.marks.iter().flat_map(|marks| &marks.fields);
+        let mut names = marked.chain(self.summary.iter().flat_map(|summary| &summary.fields));
+        match names.find(|name| schema.field(name).is_none()) {
+            Some(name) => Err(Error::new(format!("No such property `{}`", shown(name)))),
+            None => Ok(()),
+        }
+    }
+
     /// Changes the values of text fields.
     pub fn apply(&self, words: &Words, schema: &Schema, fields: &mut [(Vec<u8>, Value)]) {
         for (name, value) in fields {
-            let is_text = schema.field(name).is_some_and(|field| matches!(field.kind, Kind::Text { .. }));
-            let Value::Text(text) = value else { continue };
-            let is_meant = |of: &[Vec<u8>]| is_text && (of.is_empty() || of.contains(name));
+            let field = schema.field(name).filter(|field| matches!(field.kind, Kind::Text { .. }));
+            let (Some(field), Value::Text(text)) = (field, &value) else { continue };
+            let is_meant = |of: &[Vec<u8>]| of.is_empty() || of.contains(name);
             let mut changed = text.to_vec();
             if let Some(summary) = self.summary.as_ref().filter(|summary| is_meant(&summary.fields)) {
-                changed = summary.apply(words, &changed);
+                changed = summary.apply(words, field, &changed);
             }
-            if let Some(marks) = self.marks.as_ref().filter(|marks| is_meant(&marks.fields)) {
-                changed = marks.apply(words, &changed);
+            if let Some(marks) =
+                self.marks.as_ref().filter(|marks| field.is_indexed && is_meant(&marks.fields))
+            {
+                changed = marks.apply(words, field, &changed);
             }
             *value = Value::text(changed);
         }
@@ -173,9 +205,9 @@ impl Highlight {
 }
 
 impl Marks {
-    fn apply(&self, words: &Words, text: &[u8]) -> Vec<u8> {
+    fn apply(&self, words: &Words, field: &Field, text: &[u8]) -> Vec<u8> {
         let (mut out, mut last) = (Vec::new(), 0);
-        for (start, end, _) in words.in_text(text).into_iter().filter(|(.., is_found)| *is_found) {
+        for (start, end, _) in words.in_text(field, text).into_iter().filter(|(.., is_found)| *is_found) {
             [&text[last..start], &self.open, &text[start..end], &self.close]
                 .iter()
                 .for_each(|part| out.extend_from_slice(part));

@@ -2,10 +2,11 @@
 
 use crate::args::{Args, float, integer};
 use crate::error::{Error, Result, shown};
+use crate::matching::ranking::by_value;
 use crate::results::parts::codec::{Reader, put_bytes, put_float, put_len, put_option, put_value};
 use crate::value::Value;
-use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
+use xxhash_rust::xxh3::xxh3_64;
 
 #[derive(Clone, Debug)]
 pub struct Reducer {
@@ -24,6 +25,9 @@ pub struct Function {
 enum Kind {
     Count,
     CountDistinct,
+    /// HLL: the distinct values as a text that only HLL_SUM reads. It has a hash of each, so the sum is exact.
+    Hashes,
+    CountHashes,
     Sum,
     Min,
     Max,
@@ -31,12 +35,16 @@ enum Kind {
     Deviation,
     Quantile(f64),
     ToList,
-    First { is_descending: bool },
+    First {
+        is_descending: bool,
+    },
     Sample(usize),
 }
 
 /// Values that RANDOM_SAMPLE gives.
 const SAMPLE_MAX: i64 = 1000;
+/// The beginning of what HLL gives.
+const HASHES: &[u8] = b"HLL:";
 
 impl Function {
     pub fn parse(name: &[u8], args: &[&[u8]]) -> Result<Function> {
@@ -45,6 +53,8 @@ impl Function {
             "COUNT" if args.is_empty() => return Ok(Function { kind: Kind::Count, properties: Vec::new() }),
             "COUNT" => return Err(Error::text("Count accepts 0 values only")),
             "COUNT_DISTINCT" | "COUNT_DISTINCTISH" => Kind::CountDistinct,
+            "HLL" => Kind::Hashes,
+            "HLL_SUM" => Kind::CountHashes,
             "SUM" => Kind::Sum,
             "MIN" => Kind::Min,
             "MAX" => Kind::Max,
@@ -89,6 +99,11 @@ impl Function {
         }
     }
 
+    /// Whether its result has values of the rows as they are.
+    pub(crate) fn keeps_values(&self) -> bool {
+        matches!(self.kind, Kind::ToList | Kind::First { .. } | Kind::Sample(_))
+    }
+
     pub fn begin(&self) -> State {
         State {
             kind: self.kind,
@@ -125,21 +140,21 @@ struct Values {
 impl State {
     /// Adds a row: the values of the function's properties. Returns the bytes that it has taken.
     pub fn add(&mut self, values: &[Option<Value>]) -> usize {
-        let value = values.first().and_then(Option::as_ref).filter(|value| !value.is_null());
+        let value = values.first().and_then(Option::as_ref);
         match self.kind {
             Kind::Count => self.count += 1,
+            Kind::First { .. } if value.is_none() && values.len() > 1 => {}
             Kind::First { is_descending } => self.choose(value, values.get(1), is_descending),
-            Kind::CountDistinct | Kind::ToList => {
-                let Some(value) = value else { return 0 };
-                let mut key = Vec::new();
-                value.write_key(&mut key);
-                let bytes = key.len() + 64;
-                if self.values.seen.insert(key) {
-                    if self.kind == Kind::ToList {
-                        self.values.list.push(value.clone());
-                    }
-                    return bytes;
-                }
+            Kind::CountDistinct | Kind::Hashes => {
+                return value.filter(|value| !value.is_null()).map_or(0, |value| self.add_distinct(value));
+            }
+            Kind::ToList => {
+                return value.into_iter().flat_map(Value::elements).map(|of| self.add_distinct(of)).sum();
+            }
+            Kind::CountHashes => {
+                let Some(Value::Text(hashes)) = value else { return 0 };
+                let hashes = hashes.strip_prefix(HASHES).unwrap_or_default().chunks(size_of::<u64>());
+                return hashes.map(|hash| self.add_distinct(&Value::text(hash))).sum();
             }
             Kind::Sample(size) => {
                 let Some(value) = value else { return 0 };
@@ -154,6 +169,17 @@ impl State {
             _ => return value.and_then(Value::number).map_or(0, |number| self.add_number(number)),
         }
         0
+    }
+
+    fn add_distinct(&mut self, value: &Value) -> usize {
+        let mut key = Vec::new();
+        value.write_key(&mut key);
+        let bytes = key.len() + 64;
+        if !self.values.seen.insert(key) {
+            return 0;
+        }
+        self.values.list.extend((self.kind == Kind::ToList).then(|| value.clone()));
+        bytes
     }
 
     /// Adds what another node has seen of the same group.
@@ -171,8 +197,10 @@ impl State {
                 self.mean += between * others / (own + others);
                 self.squares += other.squares + between * between * own * others / (own + others);
             }
-            Kind::CountDistinct => self.values.seen.extend(other.values.seen),
-            Kind::ToList => other.values.list.into_iter().for_each(|value| _ = self.add(&[Some(value)])),
+            Kind::CountDistinct | Kind::Hashes | Kind::CountHashes => {
+                self.values.seen.extend(other.values.seen)
+            }
+            Kind::ToList => other.values.list.into_iter().for_each(|value| _ = self.add_distinct(&value)),
             Kind::Quantile(_) => self.values.numbers.extend(other.values.numbers),
             Kind::Sample(size) => {
                 for (mut place, value) in other.values.samples {
@@ -188,11 +216,7 @@ impl State {
             }
             Kind::First { is_descending } => {
                 if let Some((value, by)) = other.best {
-                    let by = (!by.is_null()).then_some(by);
-                    match by {
-                        None => _ = self.best.get_or_insert((value, Value::Null)),
-                        by => self.choose(Some(&value), Some(&by), is_descending),
-                    }
+                    self.choose(Some(&value), Some(&Some(by)), is_descending);
                 }
             }
         }
@@ -210,7 +234,7 @@ impl State {
         });
         let Values { seen, list, numbers, samples } = &self.values;
         match self.kind {
-            Kind::CountDistinct => {
+            Kind::CountDistinct | Kind::Hashes | Kind::CountHashes => {
                 put_len(seen.len(), out);
                 seen.iter().for_each(|key| put_bytes(key, out));
             }
@@ -240,7 +264,7 @@ impl State {
         (state.sum, state.mean, state.squares) = (reader.float()?, reader.float()?, reader.float()?);
         state.best = reader.option(|reader| Ok((reader.value()?, reader.value()?)))?;
         match state.kind {
-            Kind::CountDistinct => {
+            Kind::CountDistinct | Kind::Hashes | Kind::CountHashes => {
                 state.values.seen = reader.list(|reader| Ok(reader.bytes()?.to_vec()))?.into_iter().collect();
             }
             Kind::ToList => state.values.list = reader.list(Reader::value)?,
@@ -259,7 +283,7 @@ impl State {
     pub fn add_plain(&mut self, number: Option<f64>) -> usize {
         match self.kind {
             Kind::Count => self.count += 1,
-            Kind::CountDistinct | Kind::ToList | Kind::First { .. } | Kind::Sample(_) => {
+            Kind::CountDistinct | Kind::Hashes | Kind::ToList | Kind::First { .. } | Kind::Sample(_) => {
                 return self.add(&[number.map(Value::Number)]);
             }
             _ => return number.map_or(0, |number| self.add_number(number)),
@@ -293,16 +317,8 @@ impl State {
 
     fn choose(&mut self, value: Option<&Value>, by: Option<&Option<Value>>, is_descending: bool) {
         let value = value.cloned().unwrap_or(Value::Null);
-        let Some(by) = by else {
-            self.best.get_or_insert((value, Value::Null));
-            return;
-        };
-        let Some(by) = by.as_ref().filter(|by| !by.is_null()) else {
-            return;
-        };
-        let is_better = self.best.as_ref().is_none_or(|(_, best)| {
-            by.compare(best) == if is_descending { Ordering::Greater } else { Ordering::Less }
-        });
+        let by = by.and_then(Option::as_ref).unwrap_or(&Value::Null);
+        let is_better = self.best.as_ref().is_none_or(|(_, best)| by_value(by, best, is_descending).is_lt());
         if is_better {
             self.best = Some((value, by.clone()));
         }
@@ -311,7 +327,11 @@ impl State {
     pub fn finish(self) -> Value {
         match self.kind {
             Kind::Count => Value::Number(self.count as f64),
-            Kind::CountDistinct => Value::Number(self.values.seen.len() as f64),
+            Kind::CountDistinct | Kind::CountHashes => Value::Number(self.values.seen.len() as f64),
+            Kind::Hashes => {
+                let hashes = self.values.seen.iter().flat_map(|key| xxh3_64(key).to_le_bytes());
+                Value::text(HASHES.iter().copied().chain(hashes).collect::<Vec<u8>>())
+            }
             Kind::Sum => Value::Number(self.sum),
             Kind::Min | Kind::Max | Kind::Average => Value::Number(self.mean),
             Kind::Deviation if self.count < 2 => Value::Number(0.0),

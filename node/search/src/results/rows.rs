@@ -2,20 +2,20 @@
 //! sorted, or in groups.
 
 use crate::bits::Bits;
-use crate::error::{Error, Result, shown};
+use crate::error::{Error, Result};
 use crate::expression::{Expression, Subject};
-use crate::matching::options::{Documents, Hit, Matches, Stored, Wanted};
+use crate::matching::options::{Documents, Hit, Matches};
 use crate::matching::property::Source;
-use crate::matching::ranking::by_value;
-use crate::results::aggregate::{Aggregate, Step};
+use crate::results::aggregate::Aggregate;
+use crate::results::format::Format;
 use crate::results::groups::Groups;
 use crate::results::reduce::Reducer;
-use crate::results::search::{reply_fields, reply_head};
+use crate::results::scope::Scope;
 use crate::value::Value;
 use crate::watch::Stage;
 use crate::work::{Work, check_memory};
 use proto::resp::Reply;
-use std::collections::BTreeMap;
+use std::cmp::Ordering;
 
 /// To make a row, or to take it through a step.
 const ROW_NS: usize = 100;
@@ -32,13 +32,19 @@ pub struct Rows {
 
 impl Rows {
     pub fn reply(rows: &[Row], total: usize, out: &mut Reply) {
+        Rows::reply_as(Format::String, rows, total, out);
+    }
+    pub fn reply_as(format: Format, rows: &[Row], total: usize, out: &mut Reply) {
+        if format.is_refused(out) {
+            return;
+        }
         if out.is_resp3() {
-            reply_head(out, total, rows.len());
+            format.reply_head(total, rows.len(), out);
             for row in rows {
                 out.map(2);
                 out.bulk(b"extra_attributes");
                 out.map(row.len());
-                reply_fields(row, out);
+                format.reply_fields(row, out);
                 out.bulk(b"values");
                 out.array(0);
             }
@@ -50,7 +56,7 @@ impl Rows {
         out.int(total as i64);
         for row in rows {
             out.array(row.len() * 2);
-            reply_fields(row, out);
+            format.reply_fields(row, out);
         }
     }
 }
@@ -66,8 +72,11 @@ pub(crate) struct Item {
 }
 
 impl Item {
-    fn value(&self, name: usize) -> &Value {
-        self.values.get(name).and_then(Option::as_ref).unwrap_or(&Value::Null)
+    fn find(&self, name: usize) -> Option<&Value> {
+        self.values.get(name)?.as_ref()
+    }
+    pub fn value(&self, name: usize) -> &Value {
+        self.find(name).unwrap_or(&Value::Null)
     }
     pub fn get(&self, name: usize) -> Option<Value> {
         self.values.get(name).cloned().flatten()
@@ -85,141 +94,29 @@ impl Item {
     }
 }
 
-/// Names that steps know, and where their values come from until there are groups.
-#[derive(Default)]
-struct Scope {
-    names: Vec<Vec<u8>>,
-    /// Their places there.
-    numbers: BTreeMap<Vec<u8>, usize>,
-    /// Of properties of documents.
-    sources: Vec<(usize, Source)>,
-    wanted: Wanted,
-    /// Names of the wanted fields.
-    loaded: Vec<usize>,
-    has_groups: bool,
-}
-
 /// A step whose names are numbers.
 pub(crate) enum Ready {
-    Group { by: Vec<usize>, reducers: Vec<(Vec<usize>, Reducer)>, names: Vec<usize> },
-    Sort { by: Vec<(usize, bool)>, most: Option<usize> },
-    Apply { expression: Expression, names: Vec<usize>, name: usize },
-    Filter { expression: Expression, names: Vec<usize> },
+    Group {
+        by: Vec<usize>,
+        reducers: Vec<(Vec<usize>, Reducer)>,
+        names: Vec<usize>,
+    },
+    /// `misspelt`: the error if no row has the first name, which only LOAD * can have brought.
+    Sort {
+        by: Vec<(usize, bool)>,
+        most: Option<usize>,
+        misspelt: Option<Error>,
+    },
+    Apply {
+        expression: Expression,
+        names: Vec<usize>,
+        name: usize,
+    },
+    Filter {
+        expression: Expression,
+        names: Vec<usize>,
+    },
     Limit(usize, usize),
-}
-
-impl Scope {
-    fn number(&mut self, name: &[u8]) -> usize {
-        self.numbers.get(name).copied().unwrap_or_else(|| self.add(name))
-    }
-    /// Gives a name the next number. If it has one already, steps read the first.
-    fn add(&mut self, name: &[u8]) -> usize {
-        self.numbers.entry(name.to_vec()).or_insert(self.names.len());
-        self.names.push(name.to_vec());
-        self.names.len() - 1
-    }
-
-    fn load(&mut self, matches: &Matches, path: &[u8], name: &[u8]) {
-        let number = self.number(name);
-        let field = matches.generation.schema.field(path);
-        // Whether the index has the value as it stands in the document.
-        let is_as_stored = |source: &Source| match source {
-            Source::Key | Source::Score | Source::Distance(_) => true,
-            Source::Number(_) => !matches.generation.schema.is_json,
-            Source::Labelled(_) => field.is_some_and(|field| !field.is_sortable),
-            Source::Stored(_) => false,
-        };
-        match Source::find(matches, path).filter(is_as_stored) {
-            Some(known) => self.sources.push((number, known)),
-            None => {
-                let raw = || Stored { path: path.to_vec(), is_number: false };
-                self.wanted.fields.push(field.map_or_else(raw, Source::stored));
-                self.loaded.push(number);
-            }
-        }
-    }
-
-    /// The number of a name that a step reads. `wrong`: the error for one that nothing knows.
-    fn find(&mut self, matches: &Matches, name: &[u8], wrong: fn(&str) -> String) -> Result<usize> {
-        if let Some(number) = self.numbers.get(name) {
-            return Ok(*number);
-        }
-        let source = if self.has_groups { None } else { Source::find(matches, name) };
-        match source {
-            Some(Source::Stored(_)) => self.load(matches, name, name),
-            Some(known) => {
-                let number = self.number(name);
-                self.sources.push((number, known));
-            }
-            None if self.wanted.has_all && !self.has_groups => self.load(matches, name, name),
-            None => return Err(Error::new(wrong(&shown(name)))),
-        }
-        Ok(self.number(name))
-    }
-
-    fn expression(&mut self, matches: &Matches, expression: &Expression) -> Result<Vec<usize>> {
-        let find = |name: &Vec<u8>| {
-            self.find(matches, name, |name| format!("Property `{name}` not loaded nor in pipeline"))
-        };
-        expression.properties.iter().map(find).collect()
-    }
-
-    fn step(&mut self, matches: &Matches, step: &Step) -> Result<Option<Ready>> {
-        Ok(Some(match step {
-            Step::Load(fields) if !self.has_groups => {
-                fields.iter().for_each(|(path, name)| self.load(matches, path, name));
-                return Ok(None);
-            }
-            Step::LoadAll if !self.has_groups => {
-                self.wanted.has_all = true;
-                return Ok(None);
-            }
-            Step::Load(_) | Step::LoadAll => {
-                return Err(Error::text("LOAD cannot be applied after projectors or reducers"));
-            }
-            Step::Group { by, reducers } => {
-                let find_by =
-                    |name: &Vec<u8>| self.find(matches, name, |name| format!("No such property `{name}`"));
-                let from: Vec<usize> = by.iter().map(find_by).collect::<Result<_>>()?;
-                let mut ready = Vec::new();
-                for reducer in reducers {
-                    let find = |name: &Vec<u8>| {
-                        self.find(matches, name, |name| {
-                            format!("Property `{name}` not present in document or pipeline")
-                        })
-                    };
-                    let names = reducer.function.properties.iter().map(find).collect::<Result<_>>()?;
-                    ready.push((names, reducer.clone()));
-                }
-                // Nothing else is known of a group.
-                self.names.clear();
-                self.numbers.clear();
-                self.has_groups = true;
-                for name in by {
-                    self.number(name);
-                }
-                let names = reducers.iter().map(|reducer| self.number(&reducer.name)).collect();
-                Ready::Group { by: from, reducers: ready, names }
-            }
-            Step::Sort { by, most } => {
-                let mut names = Vec::new();
-                for (name, is_descending) in by {
-                    let wrong = |name: &str| format!("Property `{name}` not loaded nor in schema");
-                    names.push((self.find(matches, name, wrong)?, *is_descending));
-                }
-                Ready::Sort { by: names, most: *most }
-            }
-            Step::Apply { expression, name } => {
-                let names = self.expression(matches, expression)?;
-                Ready::Apply { expression: expression.clone(), names, name: self.number(name) }
-            }
-            Step::Filter(expression) => {
-                let names = self.expression(matches, expression)?;
-                Ready::Filter { expression: expression.clone(), names }
-            }
-            Step::Limit(offset, count) => Ready::Limit(*offset, *count),
-        }))
-    }
 }
 
 /// The steps of a query, ready for rows.
@@ -233,18 +130,13 @@ impl Prepared {
         &self.scope.names
     }
     pub fn rows(&self, items: Vec<Item>) -> Vec<Row> {
-        items.into_iter().map(|item| shape(&self.scope, item)).collect()
+        items.into_iter().map(|item| self.scope.row(item)).collect()
     }
 
     /// What is known of a document when its row begins. `None`: it is gone.
     pub fn item(&self, matches: &Matches, hit: &Hit, work: &Work<'_>) -> Result<Option<Item>> {
         let Some(read) = matches.read(hit, &self.scope.wanted, work)? else { return Ok(None) };
-        let mut item = Item { others: read.all, ..Item::default() };
-        let known = self.scope.sources.iter().map(|(name, source)| (name, source.value(&matches.table, hit)));
-        for (name, value) in known.chain(self.scope.loaded.iter().zip(read.values)) {
-            value.into_iter().for_each(|value| item.set(*name, value));
-        }
-        Ok(Some(item))
+        Ok(Some(self.scope.item(&matches.table, hit, read)))
     }
 
     /// The rows of all that match, one at a time, with their distances.
@@ -255,7 +147,7 @@ impl Prepared {
     ) -> Result<impl Iterator<Item = Result<(f32, Item)>>> {
         matches.start(self.scope.sources.iter().any(|(_, source)| matches!(source, Source::Score)), work)?;
         let (needs_words, mut bits, mut from) = (self.steps.iter().any(Ready::needs_words), Bits::NONE, 0);
-        let is_loaded = self.scope.wanted.has_all || !self.scope.loaded.is_empty();
+        let is_loaded = self.scope.wanted.has_all || !self.scope.wanted.fields.is_empty();
         let stage = if is_loaded { Stage::EarlyLoader } else { Stage::Index };
         let mut next = move || loop {
             let Some(place) = bits.next(from) else {
@@ -304,7 +196,7 @@ impl Prepared {
             return run.gather(&mut self.nearest(matches, work)?.into_iter().map(|(_, item)| Ok(item)), 0);
         }
         if let Some(Ready::Group { by, reducers, .. }) = run.steps.first()
-            && self.scope.loaded.is_empty()
+            && self.scope.wanted.fields.is_empty()
             && let Some(groups) = Groups::of_columns(by, reducers, &self.scope.sources, matches, work)?
         {
             return Ok(Gathered::Groups(groups));
@@ -320,36 +212,14 @@ impl Aggregate {
 
     /// `given`: names whose values the caller sets. They get the first numbers.
     pub(crate) fn prepare(&self, matches: &Matches, given: &[Vec<u8>]) -> Result<Prepared> {
-        let mut scope = Scope::default();
-        given.iter().for_each(|name| _ = scope.add(name));
-        scope.wanted.as_lists = self.dialect() >= 3;
-        for (number, name) in matches.plan.distances.iter().enumerate().filter(|(_, name)| !name.is_empty()) {
-            let place = scope.add(name);
-            scope.sources.push((place, Source::Distance(number)));
-        }
-        if self.has_scores {
-            let number = scope.number(b"__score");
-            scope.sources.push((number, Source::Score));
-        }
+        self.format.check(self.dialect(), matches.generation.schema.is_json)?;
+        let mut scope = Scope::new(matches, given, self.has_scores, self.format);
         let mut steps = Vec::new();
         for step in &self.steps {
             steps.extend(scope.step(matches, step)?);
         }
         Ok(Prepared { scope, steps })
     }
-}
-
-fn shape(Scope { names, numbers, .. }: &Scope, item: Item) -> Row {
-    let mut row: Row = Vec::with_capacity(names.len() + item.others.len());
-    for (name, value) in names.iter().zip(item.values) {
-        row.extend(value.map(|value| (name.clone(), value)));
-    }
-    for (name, value) in item.others {
-        if !numbers.contains_key(&name) {
-            row.push((name, value));
-        }
-    }
-    row
 }
 
 impl Ready {
@@ -401,22 +271,25 @@ impl<'a, 'w> Run<'a, 'w> {
         let mut passed: Vec<usize> = vec![0; through.len()];
         let (mut groups, order) = match &self.steps[barrier..] {
             [Ready::Group { by, reducers, .. }, ..] => (Some(Groups::new(by, reducers)), None),
-            [Ready::Sort { by, most }, ..] => (None, Some((by, most.unwrap_or(usize::MAX)))),
+            [Ready::Sort { by, most, .. }, ..] => (None, Some((by, most.unwrap_or(usize::MAX)))),
             _ => (None, None),
         };
         let (mut out, mut bytes, mut until_first, mut arrived) = (Vec::new(), 0, 0, 0);
-        'items: for item in items {
+        let is_full = |(step, passed): (&Ready, &usize)| matches!(step, Ready::Limit(offset, count @ 1..) if passed.saturating_sub(*offset) >= *count);
+        // A row behind a LIMIT is not even made, so it cannot fail.
+        'items: while !through.iter().zip(&passed).any(is_full)
+            && let Some(item) = items.next()
+        {
             let mut item = item?;
             self.work.spend(ROW_NS * (1 + through.len()))?;
             until_first += usize::from(arrived == 0);
             let mut held = bytes;
             for ((number, step), passed) in (from..).zip(through).zip(&mut passed) {
                 self.work.enter(Stage::Step(number));
-                match pass(step, &mut item, passed, &mut held, self.work)? {
-                    Passage::On => self.work.count(Stage::Step(number), 1),
-                    Passage::Out => continue 'items,
-                    Passage::End => break 'items,
+                if !passes(step, &mut item, passed, &mut held, self.work)? {
+                    continue 'items;
                 }
+                self.work.count(Stage::Step(number), 1);
             }
             arrived += 1;
             self.enter(barrier);
@@ -453,6 +326,11 @@ impl<'a, 'w> Run<'a, 'w> {
         loop {
             let items = match (self.steps.get(barrier), gathered) {
                 (None, Gathered::Rows(rows)) => return Ok(rows),
+                (Some(Ready::Sort { by, misspelt: Some(error), .. }), Gathered::Rows(rows))
+                    if rows.first().is_some_and(|first| first.find(by[0].0).is_none()) =>
+                {
+                    return Err(error.clone());
+                }
                 (Some(_), Gathered::Rows(rows)) => rows,
                 (Some(Ready::Group { names, .. }), Gathered::Groups(groups)) => {
                     self.total = groups.groups.len();
@@ -468,21 +346,14 @@ impl<'a, 'w> Run<'a, 'w> {
     }
 }
 
-enum Passage {
-    On,
-    Out,
-    /// No further row passes.
-    End,
-}
-
 /// `held`: bytes that the query has taken, with those that steps have added to this row.
-fn pass(
+fn passes(
     step: &Ready,
     item: &mut Item,
     passed: &mut usize,
     held: &mut usize,
     work: &Work<'_>,
-) -> Result<Passage> {
+) -> Result<bool> {
     let before = *held;
     let evaluate = |expression: &Expression, names: &[usize], item: &Item| {
         let subject =
@@ -495,34 +366,28 @@ fn pass(
             *held = (before + value.bytes()).saturating_sub(item.value(*name).bytes());
             check_memory(*held)?;
             item.set(*name, value);
+            Ok(true)
         }
-        Ready::Filter { expression, names } => {
-            if !evaluate(expression, names, item)?.is_true() {
-                return Ok(Passage::Out);
-            }
-        }
+        Ready::Filter { expression, names } => Ok(evaluate(expression, names, item)?.is_true()),
         Ready::Limit(offset, count) => {
             *passed += 1;
-            if *passed <= *offset {
-                return Ok(Passage::Out);
-            }
-            if *passed > offset + count {
-                return Ok(if *count == 0 { Passage::Out } else { Passage::End });
-            }
+            Ok(*passed > *offset && *count > 0)
         }
         Ready::Group { .. } | Ready::Sort { .. } => unreachable!("rows wait there"),
     }
-    Ok(Passage::On)
 }
 
-/// Rows without a value come last, whatever the direction. Equal ones stay in their order.
+/// Rows without a value come last, whatever the direction; null is the least value. Equal ones stay in their order.
 fn keep_first(items: &mut Vec<Item>, by: &[(usize, bool)], most: usize, work: &Work<'_>) -> Result<()> {
     const COMPARISON_NS: usize = 5;
     work.spend(items.len() * items.len().max(2).ilog2() as usize * by.len() * COMPARISON_NS)?;
     items.sort_by(|a, b| {
-        let mut orders =
-            by.iter().map(|(name, is_descending)| by_value(a.value(*name), b.value(*name), *is_descending));
-        orders.find(|order| order.is_ne()).unwrap_or(std::cmp::Ordering::Equal)
+        let order = |&(name, is_descending): &(usize, bool)| match (a.find(name), b.find(name)) {
+            (Some(a), Some(b)) if is_descending => b.compare(a),
+            (Some(a), Some(b)) => a.compare(b),
+            (a, b) => a.is_none().cmp(&b.is_none()),
+        };
+        by.iter().map(order).find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
     });
     items.truncate(most);
     Ok(())

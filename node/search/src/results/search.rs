@@ -1,20 +1,24 @@
 //! FT.SEARCH: the best documents, or those that come first by a property.
 
-use crate::args::{Args, bad, integer, unknown};
+use crate::args::{Args, integer, unknown};
 use crate::error::{Error, Result, shown};
 use crate::index::Index;
+use crate::matching::explanation;
 use crate::matching::options::{
     Defaults, Documents, Matches, Options, Pairs, RESULTS_MAX, Read, Stored, Wanted,
 };
 use crate::matching::property::Source;
 use crate::matching::ranking::{Order, Ranked, Ranking};
-use crate::results::highlight::{Highlight, Marks, Summary};
+use crate::results::format::Format;
+use crate::results::highlight::{Highlight, Marks, Summary, Words};
+use crate::schema::Schema;
 use crate::value::{Value, number_text};
 use crate::watch::Stage;
 use crate::work::{AHEAD, Work, check_memory};
 use proto::resp::Reply;
 use smallvec::SmallVec;
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 #[derive(Clone, Debug)]
@@ -32,6 +36,7 @@ pub struct Search {
     returned: Option<Vec<(Vec<u8>, Vec<u8>)>>,
     pub(crate) sorted_by: Option<(Vec<u8>, bool)>,
     highlight: Highlight,
+    format: Format,
 }
 
 pub struct Found {
@@ -63,9 +68,9 @@ impl FoundDocument {
         }
     }
     /// As a map, which in RESP2 is an array.
-    fn reply_fields(&self, out: &mut Reply) {
+    fn reply_fields(&self, format: Format, out: &mut Reply) {
         out.map(self.fields.len() + self.hash.len());
-        reply_fields(&self.fields, out);
+        format.reply_fields(&self.fields, out);
         self.hash.reply(out);
     }
 }
@@ -103,12 +108,16 @@ impl Search {
             returned: None,
             sorted_by: None,
             highlight: Highlight::default(),
+            format: Format::default(),
         };
         while !args.is_empty() {
             let place = args.place();
             if !search.option(&mut args)? {
                 return Err(unknown(args.peek().unwrap_or_default(), place));
             }
+        }
+        if search.explains_scores && !search.has_scores {
+            return Err(Error::text("EXPLAINSCORE must be accompanied with WITHSCORES"));
         }
         Ok(search)
     }
@@ -131,18 +140,17 @@ impl Search {
         } else if args.word("LIMIT") {
             self.limit = read_limit(args)?;
         } else if args.word("RETURN") {
-            self.returned = Some(read_returned(args)?);
+            self.returned.get_or_insert_default().extend(read_returned(args)?);
         } else if args.word("SORTBY") {
             let name = args.next().ok_or(Error::text("Bad SORTBY arguments"))?;
             let name = name.strip_prefix(b"@").unwrap_or(name).to_vec();
             let is_descending = args.word("DESC");
             let _ = !is_descending && args.word("ASC");
-            let _ = args.word("WITHCOUNT") || args.word("WITHOUTCOUNT");
-            self.sorted_by = Some((name, is_descending));
-        } else if args.word("FORMAT") {
-            if !args.word("STRING") {
-                return Err(bad("FORMAT", "only STRING is known"));
+            if self.sorted_by.replace((name, is_descending)).is_some() {
+                return Err(Error::text("Multiple SORTBY steps are not allowed"));
             }
+        } else if args.word("FORMAT") {
+            self.format = Format::parse(args)?;
         } else if args.word("HIGHLIGHT") {
             self.highlight.marks = Some(Marks::parse(args)?);
         } else if args.word("SUMMARIZE") {
@@ -183,6 +191,10 @@ impl Search {
                 "Cannot use highlight/summarize because NOOFSETS was specified at index level",
             ));
         }
+        if self.has_fields() {
+            self.highlight.check(&matches.generation.schema)?;
+        }
+        self.format.check(self.options.dialect, matches.generation.schema.is_json)?;
         let (offset, count) = self.limit_of(matches);
         let mut ranking = Ranking::new(self.order(matches)?, offset + count);
         ranking.has_scores |= self.has_scores;
@@ -193,7 +205,9 @@ impl Search {
             work.count(Stage::Pager, best.len());
         }
         let asked = best.len();
-        let results = if count > 0 { Reader::new(self, matches).results(best, work)? } else { Vec::new() };
+        let words = self.highlight.is_on().then(|| found_words(matches, &best, work)).transpose()?;
+        let results =
+            if count > 0 { Reader::new(self, matches, words).results(best, work)? } else { Vec::new() };
         // The others went, or were changed, since they were found.
         Ok(Found { total: total - (asked - results.len()), nearest: matches.nearest(), results })
     }
@@ -225,7 +239,11 @@ impl Search {
     }
 
     pub fn reply(&self, found: &Found, out: &mut Reply) {
-        if out.is_resp3() { self.reply_map(found, out) } else { self.reply_flat(found, out) }
+        if out.is_resp3() {
+            self.reply_map(found, out)
+        } else if !self.format.is_refused(out) {
+            self.reply_flat(found, out)
+        }
     }
 
     fn reply_flat(&self, found: &Found, out: &mut Reply) {
@@ -249,13 +267,13 @@ impl Search {
                 reply_sort_key(&result.sort_key, out);
             }
             if has_fields {
-                result.reply_fields(out);
+                result.reply_fields(self.format, out);
             }
         }
     }
 
     fn reply_map(&self, found: &Found, out: &mut Reply) {
-        reply_head(out, found.total, found.results.len());
+        self.format.reply_head(found.total, found.results.len(), out);
         let has_fields = self.has_fields();
         for result in &found.results {
             let flags = [self.has_scores, self.has_payloads, self.has_sort_keys, has_fields];
@@ -276,7 +294,7 @@ impl Search {
             }
             if has_fields {
                 out.bulk(b"extra_attributes");
-                result.reply_fields(out);
+                result.reply_fields(self.format, out);
             }
             out.bulk(b"values");
             out.array(0);
@@ -293,8 +311,7 @@ impl Search {
         if let Some(explanation) = &result.explanation {
             out.array(2);
             reply_double(result.score, out);
-            out.array(1);
-            out.bulk(explanation.as_bytes());
+            explanation::reply(&explanation.lines().collect::<Vec<_>>(), out);
         } else {
             reply_double(result.score, out);
         }
@@ -311,21 +328,10 @@ pub fn reply_double(score: f64, out: &mut Reply) {
 
 /// What stands before the results in RESP3.
 pub fn reply_head(out: &mut Reply, total: usize, results: usize) {
-    out.map(5);
-    out.bulk(b"attributes");
-    out.array(0);
-    out.bulk(b"total_results");
-    out.int(total as i64);
-    out.bulk(b"format");
-    out.bulk(b"STRING");
-    out.bulk(b"results");
-    out.array(results);
+    Format::String.reply_head(total, results, out);
 }
 pub fn reply_fields(fields: &[(Vec<u8>, Value)], out: &mut Reply) {
-    for (name, value) in fields {
-        out.bulk(name);
-        value.reply(out);
-    }
+    Format::String.reply_fields(fields, out);
 }
 fn reply_payload(result: &FoundDocument, out: &mut Reply) {
     match &result.payload {
@@ -355,6 +361,18 @@ fn read_returned(args: &mut Args<'_>) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
     Ok(returned)
 }
 
+/// For HIGHLIGHT and SUMMARIZE.
+fn found_words(matches: &mut Matches, results: &[Ranked], work: &Work<'_>) -> Result<BTreeMap<u32, Words>> {
+    let (mut bytes, mut leaves) = (0, 0);
+    matches.plan.matcher.each_leaf(None, &mut |_| leaves += 1);
+    matches.revisit(results.iter().map(|result| result.hit.document), work, |matches, place| {
+        let words = Words::of(matches, place);
+        bytes += words.bytes();
+        work.spend(5 * leaves + words.bytes())?;
+        check_memory(bytes).map(|()| words)
+    })
+}
+
 /// Reads what is answered of each result.
 struct Reader<'a> {
     search: &'a Search,
@@ -362,15 +380,28 @@ struct Reader<'a> {
     wanted: Wanted,
     /// Names of what is answered, with where it comes from: the index, or which of the wanted fields.
     fields: Vec<(Vec<u8>, Place)>,
-    words: Option<crate::results::highlight::Words>,
+    words: Option<BTreeMap<u32, Words>>,
 }
 enum Place {
     Known(Source),
-    Read(usize),
+    Read { number: usize, is_sortable: bool },
+    SortKey,
+}
+
+impl Place {
+    fn wanted(schema: &Schema, path: &[u8], wanted: &mut Wanted) -> Place {
+        let field = schema.field(path);
+        let raw = || Stored { path: path.to_vec(), is_number: false };
+        wanted.fields.push(field.map_or_else(raw, Source::stored));
+        Place::Read {
+            number: wanted.fields.len() - 1,
+            is_sortable: field.is_some_and(|field| field.is_sortable),
+        }
+    }
 }
 
 impl<'a> Reader<'a> {
-    fn new(search: &'a Search, matches: &'a Matches) -> Reader<'a> {
+    fn new(search: &'a Search, matches: &'a Matches, words: Option<BTreeMap<u32, Words>>) -> Reader<'a> {
         let schema = &matches.generation.schema;
         let mut wanted = Wanted { as_lists: search.options.dialect >= 3, ..Wanted::default() };
         let mut fields = Vec::new();
@@ -382,16 +413,11 @@ impl<'a> Reader<'a> {
                     if fields.iter().any(|(known, _)| known == name) {
                         continue;
                     }
-                    let field = schema.field(path);
                     let place = match Source::find(matches, path) {
                         Some(known @ (Source::Key | Source::Score | Source::Distance(_))) => {
                             Place::Known(known)
                         }
-                        _ => {
-                            let raw = || Stored { path: path.clone(), is_number: false };
-                            wanted.fields.push(field.map_or_else(raw, Source::stored));
-                            Place::Read(wanted.fields.len() - 1)
-                        }
+                        _ => Place::wanted(schema, path, &mut wanted),
                     };
                     fields.push((name.clone(), place));
                 }
@@ -400,17 +426,18 @@ impl<'a> Reader<'a> {
                 let distances =
                     matches.plan.distances.iter().enumerate().filter(|(_, name)| !name.is_empty());
                 fields.extend(distances.map(|(n, name)| (name.clone(), Place::Known(Source::Distance(n)))));
-                // A document of JSON is one field: what it is sorted by stands beside it.
-                if let Some((name, _)) = search.sorted_by.as_ref().filter(|_| schema.is_json)
-                    && let Some(known) = Source::find(matches, name)
-                    && !matches!(known, Source::Distance(_))
-                {
-                    fields.push((name.clone(), Place::Known(known)));
+                // What the results are sorted by comes too, unless it is among their fields by this name.
+                let sorted_by = search.sorted_by.as_ref().and_then(|(name, _)| schema.field(name));
+                if let Some(field) = sorted_by.filter(|field| schema.is_json || field.name != field.path) {
+                    let place = match matches.reads_lists() {
+                        true => Place::wanted(schema, &field.name, &mut wanted),
+                        false => Place::SortKey,
+                    };
+                    fields.push((field.name.clone(), place));
                 }
                 wanted.has_all = true;
             }
         }
-        let words = search.highlight.is_on().then(|| crate::results::highlight::Words::of(matches));
         Reader { search, matches, wanted, fields, words }
     }
 
@@ -455,7 +482,25 @@ impl<'a> Reader<'a> {
 
     /// Whether results are whole hashes, as they stand.
     fn copies_hashes(&self) -> bool {
-        self.wanted.has_all && self.words.is_none() && !self.matches.generation.schema.is_json
+        let schema = &self.matches.generation.schema;
+        self.wanted.has_all
+            && self.words.is_none()
+            && !schema.is_json
+            && schema.hidden_fields().next().is_none()
+    }
+
+    /// A value that was read from a document, as the reply has it.
+    fn shown(&self, value: Value, is_sortable: bool) -> Value {
+        match (self.search.format, is_sortable && self.matches.reads_lists()) {
+            (Format::Expand, true) => value.into_sortable(),
+            (Format::Expand, false) => value.into_matches(),
+            // Nodes of older releases know only text.
+            (Format::String, true) => match value.into_sortable() {
+                Value::Json(matches) => Value::Text(matches.text.clone()),
+                single => single,
+            },
+            (Format::String, false) => value,
+        }
     }
 
     /// `hash`: the document, if it was copied already. `None`: it is no result any more.
@@ -486,16 +531,23 @@ impl<'a> Reader<'a> {
         for (name, place) in &self.fields {
             let value = match place {
                 Place::Known(source) => source.value(&matches.table, &hit),
-                Place::Read(number) => read.values.get(*number).cloned().flatten(),
+                Place::Read { number, is_sortable } => {
+                    read.values.get(*number).cloned().flatten().map(|value| self.shown(value, *is_sortable))
+                }
+                Place::SortKey => Some(result.sort_key.clone()).filter(|key| !key.is_null()),
             };
             value.into_iter().for_each(|value| result.fields.push((name.clone(), value)));
         }
         if !read.all.is_empty() {
-            result.fields.extend(read.all);
+            result.fields.extend(read.all.into_iter().map(|(name, value)| (name, self.shown(value, false))));
         }
         if let Some(words) = &self.words {
             work.enter(Stage::Highlighter);
-            self.search.highlight.apply(words, &matches.generation.schema, &mut result.fields);
+            self.search.highlight.apply(
+                &words[&hit.document],
+                &matches.generation.schema,
+                &mut result.fields,
+            );
             work.count(Stage::Highlighter, 1);
         }
         Ok(Some(result))

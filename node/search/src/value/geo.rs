@@ -19,10 +19,15 @@ impl Point {
         let is_there = (-180.0..=180.0).contains(&longitude) && latitude.abs() <= LATITUDE_MAX;
         is_there.then_some(Point { longitude, latitude })
     }
-    /// As `longitude,latitude`.
+    /// Also near a pole, where no document can be.
+    pub fn anywhere(longitude: f64, latitude: f64) -> Option<Point> {
+        (longitude.abs() <= 180.0 && latitude.abs() <= 90.0).then_some(Point { longitude, latitude })
+    }
+    /// The longitude and the latitude, with a comma or a space between them.
     pub fn parse(text: &[u8]) -> Option<Point> {
-        let comma = text.iter().position(|byte| *byte == b',')?;
-        Point::new(float(&text[..comma])?, float(&text[comma + 1..])?)
+        let text = text.trim_ascii();
+        let between = memchr::memchr(b',', text).or_else(|| memchr::memchr(b' ', text))?;
+        Point::new(float(&text[..between])?, float(&text[between + 1..])?)
     }
     /// In metres.
     pub fn distance(self, to: Point) -> f64 {

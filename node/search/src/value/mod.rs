@@ -1,11 +1,13 @@
 //! Values of the fields of results: what APPLY, FILTER, SORTBY and reducers work with.
 
 pub(crate) mod geo;
+mod json;
 pub(crate) mod pairs;
 pub(crate) mod shape;
 pub(crate) mod vectors;
 
 use crate::args::float;
+pub use json::PathMatches;
 use proto::resp::{Reply, percent_g};
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -18,6 +20,7 @@ pub enum Value {
     Number(f64),
     Text(Arc<[u8]>),
     List(Arc<[Value]>),
+    Json(Arc<PathMatches>),
 }
 
 impl Value {
@@ -31,12 +34,18 @@ impl Value {
         matches!(self, Value::Null)
     }
 
+    /// Those of a list, or else the value itself.
+    pub(crate) fn elements(&self) -> &[Value] {
+        if let Value::List(values) = self { values } else { std::slice::from_ref(self) }
+    }
+
     /// The number that it is or says.
     pub fn number(&self) -> Option<f64> {
         match self {
             Value::Number(number) => Some(*number),
             Value::Text(text) => float(text),
             Value::List(values) => values.first()?.number(),
+            Value::Json(matches) => matches.first.number(),
             Value::Null => None,
         }
     }
@@ -47,6 +56,7 @@ impl Value {
             Value::Null => Cow::Borrowed(b""),
             Value::Number(number) => Cow::Owned(number_text(*number).into_bytes()),
             Value::Text(text) => Cow::Borrowed(text),
+            Value::Json(matches) => Cow::Borrowed(&matches.text),
             Value::List(values) => {
                 Cow::Owned(values.iter().map(Value::as_text).collect::<Vec<_>>().join(&b","[..]))
             }
@@ -59,13 +69,16 @@ impl Value {
             Value::Number(number) => *number != 0.0,
             Value::Text(text) => !text.is_empty(),
             Value::List(values) => !values.is_empty(),
+            Value::Json(matches) => matches.first.is_true(),
         }
     }
 
     /// The order of SORTBY: numbers by size, also where one of the two is text that says one; else by bytes.
     pub fn compare(&self, other: &Value) -> Ordering {
         match (self, other) {
-            (Value::Number(a), Value::Number(b)) => a.total_cmp(b),
+            // Both zeros are one number.
+            (Value::Number(a), Value::Number(b)) => (a + 0.0).total_cmp(&(b + 0.0)),
+            (Value::Json(_), _) | (_, Value::Json(_)) => self.plain().compare(other.plain()),
             (Value::Null, Value::Null) => Ordering::Equal,
             (Value::Null, _) => Ordering::Less,
             (_, Value::Null) => Ordering::Greater,
@@ -91,8 +104,9 @@ impl Value {
                 out.push(1);
                 out.extend_from_slice(&bits.to_le_bytes());
             }
-            Value::Text(text) => {
-                out.push(2);
+            Value::Text(_) | Value::Json(_) => {
+                let text = &*self.as_text();
+                out.push(if matches!(self, Value::Text(_)) { 2 } else { 4 });
                 out.extend_from_slice(&(text.len() as u64).to_le_bytes());
                 out.extend_from_slice(text);
             }
@@ -125,6 +139,7 @@ impl Value {
         size_of::<Value>()
             + match self {
                 Value::Text(text) => text.len(),
+                Value::Json(matches) => matches.text.len() + matches.first.bytes(),
                 Value::List(values) => values.iter().map(Value::bytes).sum(),
                 _ => 0,
             }

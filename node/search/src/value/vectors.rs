@@ -196,12 +196,29 @@ impl VectorKind {
         }
         Some(self.prepared(match self.element {
             Element::Float32 => each(blob, f32::from_le_bytes),
-            Element::Float64 => each(blob, |bytes| f64::from_le_bytes(bytes) as f32),
+            Element::Float64 => {
+                return Some(
+                    self.of_doubles(blob.as_chunks().0.iter().copied().map(f64::from_le_bytes).collect()),
+                );
+            }
             Element::BFloat16 => each(blob, |[low, high]| f32::from_le_bytes([0, 0, low, high])),
             Element::Float16 => each(blob, |bytes| half(u16::from_le_bytes(bytes))),
             Element::Int8 => each(blob, |[byte]| (byte as i8).into()),
             Element::Uint8 => each(blob, |[byte]| byte.into()),
         }))
+    }
+
+    /// The prepared vector. One of FLOAT64 is followed by what each of its numbers has lost by rounding to 32 bits.
+    pub fn of_doubles(&self, mut numbers: Vec<f64>) -> Box<[f32]> {
+        if self.element != Element::Float64 {
+            return self.prepared(numbers.iter().map(|number| *number as f32).collect());
+        }
+        let length = numbers.iter().map(|x| x * x).sum::<f64>().sqrt();
+        if self.metric == Metric::Cosine && length > 0.0 {
+            numbers.iter_mut().for_each(|x| *x /= length);
+        }
+        let lost = |x: &f64| if (*x as f32).is_finite() { x - f64::from(*x as f32) } else { 0.0 };
+        numbers.iter().copied().chain(numbers.iter().map(lost)).map(|x| x as f32).collect()
     }
 
     /// As it is kept: for angles all have the length 1.
@@ -237,6 +254,8 @@ fn normalise(vector: &mut [f32]) {
 #[derive(Clone, Copy)]
 pub struct Coding {
     pub is_exact: bool,
+    /// The keys have FLOAT64, of which floats lack some digits.
+    pub is_rounded: bool,
     metric: Metric,
     dimensions: u32,
     of_codes: Distance,
@@ -249,7 +268,14 @@ impl Coding {
         let is_exact = must_be_exact || !kind.has_graph() || kind.dimensions <= SHORT;
         let (metric, dimensions) = (kind.metric, kind.dimensions as u32);
         let (quant, of_codes) = Coding::measure(metric, is_exact);
-        Coding { is_exact, metric, dimensions, of_codes: Distance::of(quant, dimensions, of_codes) }
+        let is_rounded = kind.element == Element::Float64 && !must_be_exact;
+        Coding {
+            is_exact,
+            is_rounded,
+            metric,
+            dimensions,
+            of_codes: Distance::of(quant, dimensions, of_codes),
+        }
     }
     /// Between vectors of length 1 the cosine distance is half the squared one, in which near vectors suffer less from rounding.
     fn measure(metric: Metric, is_exact: bool) -> (Quant, vector::Metric) {
@@ -263,7 +289,7 @@ impl Coding {
         Graph::of(quant, self.dimensions, links, metric)
     }
     pub fn encode(&self, vector: &[f32]) -> Vec<u8> {
-        encode_unscaled(vector, self.is_exact)
+        encode_unscaled(&vector[..self.dimensions as usize], self.is_exact)
     }
     /// What it takes to compare two codes, about.
     #[inline]
@@ -273,7 +299,18 @@ impl Coding {
 
     /// The distance of two prepared vectors.
     pub fn distance(&self, a: &[f32], b: &[f32]) -> f32 {
-        if self.metric == Metric::L2 { squares_of(a, b) } else { product_of(a, b) }
+        let len = self.dimensions as usize;
+        if a.len() == len {
+            return if self.metric == Metric::L2 { squares_of(a, b) } else { product_of(a, b) };
+        }
+        let double =
+            |of: &[f32], at: usize| f64::from(of[at]) + of.get(len + at).map_or(0.0, |lost| f64::from(*lost));
+        let pairs = (0..len).map(|at| (double(a, at), double(b, at)));
+        let distance = match self.metric {
+            Metric::L2 => pairs.map(|(a, b)| (a - b) * (a - b)).sum::<f64>(),
+            _ => 1.0 - pairs.map(|(a, b)| a * b).sum::<f64>(),
+        };
+        if distance.is_nan() { f32::INFINITY } else { distance as f32 }
     }
     /// What a graph of this coding says of two codes.
     #[inline]
@@ -285,8 +322,13 @@ impl Coding {
     /// deviation of 0.29 steps: two steps are seven times that.
     #[inline]
     pub fn distance_min(&self, distance: f32, a: Code<'_>, b: Code<'_>) -> f32 {
-        if self.is_exact || distance.is_infinite() {
+        if self.is_exact && !self.is_rounded || distance.is_infinite() {
             return distance;
+        }
+        if self.is_exact {
+            let (a, b) = (a.norm(), b.norm());
+            let size = if self.metric == Metric::L2 { distance.sqrt() * (a + b) } else { 1.0 + a * b };
+            return distance - 8.0 * f32::EPSILON * size;
         }
         let (step_a, step_b) = (a.range() / 127.0, b.range() / 127.0);
         if self.metric == Metric::InnerProduct {

@@ -15,7 +15,7 @@ use search::value::Value;
 use search::work::{TIMED_OUT, check_memory};
 use std::sync::Arc;
 use std::time::Duration;
-use storage::value::json::{Item, Json, View};
+use storage::value::json::{Item, Json};
 use storage::{Entry, Hash};
 
 /// What a slice of a search counts for [`crate::keys::SizeLimit`]: a worker does eight, which is 400 microseconds.
@@ -234,12 +234,5 @@ fn at(json: &Json, path: &[u8], as_list: bool) -> Option<Value> {
         let texts: Vec<Vec<u8>> = items.into_iter().map(Item::to_text).collect();
         return Some(Value::text([b"[", texts.join(&b","[..]).as_slice(), b"]"].concat()));
     }
-    Some(match first.view() {
-        View::Null => Value::Null,
-        View::Bool(value) => Value::Number(value as u8 as f64),
-        View::Int(number) if number.unsigned_abs() < 1 << 53 => Value::Number(number as f64),
-        View::Float(number) => Value::Number(number),
-        View::String(text) => Value::text(text),
-        _ => Value::text(first.to_text()),
-    })
+    Some(Value::of_json(first))
 }

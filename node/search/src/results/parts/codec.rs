@@ -87,6 +87,7 @@ impl<'a> Reader<'a> {
             1 => Value::Number(self.float()?),
             2 => Value::text(self.bytes()?),
             3 if depth < DEPTH_MAX => Value::list(self.list(|reader| reader.value_in(depth + 1))?),
+            4 => Value::text(self.bytes()?).into_matches(),
             _ => return Err(BROKEN),
         })
     }
