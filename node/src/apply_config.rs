@@ -14,6 +14,7 @@ impl<E: Env> Shared<E> {
         settings.engine.thresholds.hash_seed = self.settings().engine.thresholds.hash_seed;
         self.clients.bytes_max.store(settings.clients_bytes_max, Ordering::Relaxed);
         self.engine.rdb_version.store(settings.rdb_version as u16, Ordering::Relaxed);
+        self.engine.search.set_defaults(crate::config::search::defaults(config));
         self.evict_clients();
         self.settings.store(Arc::new(settings));
         self.renew_observe();

@@ -64,6 +64,7 @@ pub async fn run_until<E: Env>(
     }
     let workers = worker_count(settings.workers);
     let (shared, persist_inbox, control_inbox) = build(env, config, settings, workers);
+    shared.engine.search.set_defaults(crate::config::search::defaults(&shared.config()));
     crate::cold::open(&shared)?;
     let _supply = shared.env.has_side_threads().then(|| crate::memory::huge_pages::start(&shared));
     crate::acl::change::load_at_start(&shared)?;

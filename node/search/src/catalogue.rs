@@ -19,9 +19,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 /// Indexes of a node.
 const INDEXES_MAX: usize = 10_000;
-/// Cursors of an index, as in RediSearch.
-const CURSORS_MAX: usize = 128;
-const CURSOR_IDLE_MS: u64 = 300_000;
 /// Memory of all cursors, whatever `maxmemory` says. Choice: sixteen of the largest.
 const CURSOR_BYTES_MAX: usize = 4 << 30;
 
@@ -134,6 +131,7 @@ impl Catalogue {
                 return Err(Error::new(format!("There are {INDEXES_MAX} indexes, which are the most")));
             }
             let index = Arc::new(Index::new(name, schema, seed));
+            index.set_stemmed_min(self.defaults().stemmed_min);
             index.used_ms.store(now_ms as u64, Ordering::Relaxed);
             let command = std::iter::once(&b"FT.CREATE"[..]).chain(args.iter().copied());
             index.define(command);
@@ -280,42 +278,18 @@ impl Catalogue {
     }
     /// Settings of FT.CONFIG.
     pub fn settings(&self) -> Vec<(&'static str, String)> {
-        let (number, defaults) = (|n: usize| n.to_string(), self.defaults());
-        vec![
-            ("CURSOR_MAX_IDLE", CURSOR_IDLE_MS.to_string()),
-            ("DEFAULT_DIALECT", defaults.dialect.to_string()),
-            ("MAXAGGREGATERESULTS", "unlimited".into()),
-            ("MAXEXPANSIONS", number(defaults.expansions_max)),
-            ("MAXPREFIXEXPANSIONS", number(defaults.expansions_max)),
-            ("MAXSEARCHRESULTS", number(crate::matching::options::RESULTS_MAX)),
-            ("MINPREFIX", number(2)),
-            ("MINSTEMLEN", number(4)),
-            ("ON_TIMEOUT", "fail".into()),
-            ("TIMEOUT", defaults.timeout_ms.to_string()),
-        ]
+        self.defaults().all()
     }
     pub fn set(&self, name: &[u8], value: &[u8]) -> Result<()> {
-        let number = crate::args::integer(value).and_then(|n| u64::try_from(n).ok());
-        let wrong = Error::text("Could not convert argument to expected type");
-        let defaults = || self.defaults.write().unwrap_or_else(PoisonError::into_inner);
-        match name.to_ascii_uppercase().as_slice() {
-            b"DEFAULT_DIALECT" => {
-                defaults().dialect = number.filter(|of| (1..=4).contains(of)).ok_or(wrong)? as u8
-            }
-            b"TIMEOUT" => defaults().timeout_ms = number.ok_or(wrong)?,
-            b"MAXEXPANSIONS" | b"MAXPREFIXEXPANSIONS" => {
-                defaults().expansions_max = number.filter(|most| *most > 0).ok_or(wrong)? as usize;
-            }
-            b"ON_TIMEOUT" if value.eq_ignore_ascii_case(b"FAIL") => {}
-            b"ON_TIMEOUT" => {
-                return Err(Error::text("ON_TIMEOUT is always FAIL: no query returns a part of its results"));
-            }
-            name if self.settings().iter().any(|(known, _)| known.as_bytes() == name) => {
-                return Err(Error::text("Not modifiable at runtime"));
-            }
-            _ => return Err(Error::text("Invalid option")),
+        let mut defaults = self.defaults();
+        defaults.set(name, value).map(|()| self.set_defaults(defaults))
+    }
+    pub fn set_defaults(&self, defaults: Defaults) {
+        let before =
+            std::mem::replace(&mut *self.defaults.write().unwrap_or_else(PoisonError::into_inner), defaults);
+        if before.stemmed_min != defaults.stemmed_min {
+            self.all().iter().for_each(|index| index.set_stemmed_min(defaults.stemmed_min));
         }
-        Ok(())
     }
 
     // Cursors.
@@ -343,12 +317,13 @@ impl Catalogue {
         now_ms: i64,
         out: &mut Reply,
     ) -> Result<()> {
+        let Defaults { cursors_max, cursor_idle_ms, .. } = self.defaults();
         let bytes: usize = rows.rows.iter().map(row_bytes).sum();
         let kept_bytes = bytes - rows.rows.iter().take(options.count).map(row_bytes).sum::<usize>();
         let mut cursors = lock(&self.cursors);
         cursors.open.retain(|_, cursor| !cursor.is_over(now_ms));
         let of_index = cursors.open.values().filter(|cursor| cursor.index == index.name).count();
-        if of_index >= CURSORS_MAX && rows.rows.len() > options.count {
+        if of_index >= cursors_max && rows.rows.len() > options.count {
             return Err(Error::text("Too many cursors allocated for index"));
         }
         let bytes_max =
@@ -363,7 +338,7 @@ impl Catalogue {
             bytes,
             rows: rows.rows.into_iter(),
             count: options.count,
-            idle_ms: options.idle_ms.unwrap_or(CURSOR_IDLE_MS).min(CURSOR_IDLE_MS),
+            idle_ms: options.idle_ms.unwrap_or(cursor_idle_ms).min(cursor_idle_ms),
             used_ms: now_ms,
         };
         cursors.given += 1;

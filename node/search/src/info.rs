@@ -110,7 +110,7 @@ pub fn reply(catalogue: &Catalogue, index: &Index, sums: &Sums, out: &mut Reply)
         f.field("cursor_stats").fields(|f| {
             f.int("global_idle", all as i64);
             f.int("global_total", all as i64);
-            f.int("index_capacity", 128);
+            f.int("index_capacity", catalogue.defaults().cursors_max as i64);
             f.int("index_total", own as i64);
         });
         if schema.has_own_stop_words {

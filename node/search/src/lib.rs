@@ -22,6 +22,7 @@ mod matching;
 pub mod query;
 mod results;
 pub mod schema;
+pub mod settings;
 pub mod spelling;
 #[cfg(test)]
 mod tests;

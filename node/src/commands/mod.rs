@@ -65,7 +65,10 @@ pub fn declared() -> impl Iterator<Item = &'static Command> {
         migrate::COMMANDS,
         sentinel::COMMANDS,
     ];
-    engine::commands::all().chain(own.into_iter().flatten())
+    let of_node = |command: &'static Command| {
+        if command.name == search::CONFIG.name { &search::CONFIG } else { command }
+    };
+    engine::commands::all().map(of_node).chain(own.into_iter().flatten())
 }
 
 /// The table of a node. SENTINEL is there for clients of `sentinel-port` alone.

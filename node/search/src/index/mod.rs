@@ -82,6 +82,8 @@ pub struct Failures {
 pub struct Generation {
     pub schema: Arc<Schema>,
     shelf: RwLock<Shelf>,
+    /// MINSTEMLEN for the documents that come next. All generations of an index share it.
+    stemmed_min: Arc<AtomicUsize>,
     /// By the place of a field among those of vectors.
     vectors: Vec<(Coding, Option<Linked>)>,
     /// Held by the thread that links vectors.
@@ -163,6 +165,10 @@ impl Generation {
         });
         Generation::with_vectors(schema.clone(), seed, vectors.collect())
     }
+    /// An empty one that is to take its place.
+    fn successor(&self, schema: Arc<Schema>, seed: u64) -> Arc<Generation> {
+        Arc::new(Generation { stemmed_min: self.stemmed_min.clone(), ..Generation::new(schema, seed) })
+    }
     /// One that belongs to no index. It has no keys to read vectors from, so it keeps them exactly.
     pub(crate) fn apart(schema: Arc<Schema>) -> Generation {
         let vectors = schema.fields.iter().filter_map(|field| match &field.kind {
@@ -176,6 +182,7 @@ impl Generation {
             shelf: RwLock::new(Shelf::new(&schema, seed)),
             vectors,
             schema,
+            stemmed_min: Arc::new(crate::settings::Defaults::default().stemmed_min.into()),
             linking: Mutex::default(),
             bytes: AtomicUsize::new(0),
             graph_bytes: AtomicUsize::new(0),
@@ -409,6 +416,9 @@ impl Index {
     pub(crate) fn defined_bytes(&self) -> usize {
         self.defined_bytes.load(Ordering::Relaxed)
     }
+    pub(crate) fn set_stemmed_min(&self, bytes: usize) {
+        self.state().current.stemmed_min.store(bytes, Ordering::Relaxed);
+    }
     pub fn synonyms(&self) -> Arc<Synonyms> {
         self.state().synonyms.clone()
     }
@@ -452,7 +462,7 @@ impl Index {
             }
             Some(next) => Some(next),
             None if state.current.is_worn() => {
-                let next = Arc::new(Generation::new(state.current.schema.clone(), self.seed));
+                let next = state.current.successor(state.current.schema.clone(), self.seed);
                 self.set(|state| state.next = Some(next.clone()));
                 Some(next)
             }
@@ -470,7 +480,7 @@ impl Index {
     /// Begins anew, with another schema or since keys have changed as a whole.
     pub fn reset(&self, schema: Option<Schema>) {
         let schema = schema.map_or_else(|| self.schema(), Arc::new);
-        let current = Arc::new(Generation::new(schema, self.seed));
+        let current = self.current().successor(schema, self.seed);
         self.set(|state| (state.current, state.next) = (current, None));
     }
 

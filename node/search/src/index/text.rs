@@ -3,13 +3,16 @@
 
 use crate::index::Generation;
 use crate::index::dictionary::{AT_ONCE, Known};
-use crate::index::document::Stems;
 use crate::index::postings::{FieldSet, Posting};
 use crate::language::Language;
 use crate::language::sound::sound;
 use crate::language::words::Splitter;
 use crate::schema::{Field, Kind};
 use std::borrow::Cow;
+use std::sync::atomic::Ordering;
+
+/// The dictionary knows no stems of shorter words: by default they have none.
+const KNOWN_STEM_MIN: usize = 4;
 
 /// The words of a document, ready to be appended to their lists.
 #[derive(Default)]
@@ -148,6 +151,7 @@ impl Reader<'_> {
         texts.iter_mut().zip(&*batch).for_each(|(text, (word, _))| *text = word);
         let all = self.generation.shelf().words.find_all(&texts[..batch.len()]);
         let (stop_words, is_usual) = (schema.stop_words.len(), self.language == schema.language);
+        let stemmed_min = self.generation.stemmed_min.load(Ordering::Relaxed);
         for ((text, rules), known) in batch.iter().zip(&all) {
             let Known { word, stem } = known.unwrap_or_else(|| self.learn(text));
             if (word as usize) < stop_words {
@@ -156,11 +160,13 @@ impl Reader<'_> {
             (self.position, self.len) = (self.position + 1, self.len.saturating_add(rules.weight));
             let own = Occurrence { position: self.position, weight: rules.weight, field: rules.field };
             self.push(word, own);
-            if let Some(stem) = stem.filter(|_| rules.is_stemmed && is_usual) {
+            let is_stemmed = rules.is_stemmed && text.len() >= stemmed_min;
+            if let Some(stem) = stem.filter(|_| is_stemmed && is_usual) {
                 self.push(stem, Occurrence { weight: 1, ..own });
             }
-            if rules.is_phonetic || !is_usual {
-                self.add_forms(text, rules.is_stemmed && !is_usual, rules.is_phonetic, own);
+            let lacks_stem = is_stemmed && (!is_usual || text.len() < KNOWN_STEM_MIN);
+            if rules.is_phonetic || lacks_stem {
+                self.add_forms(text, lacks_stem, rules.is_phonetic, own);
             }
         }
         batch.clear();
@@ -173,7 +179,7 @@ impl Reader<'_> {
         self.occurrences.push(occurrence);
     }
 
-    /// Adds what the dictionary does not know of a word: its stem in another language than that of the index, and its sound.
+    /// Adds what the dictionary does not know of a word: its sound, and its stem if it is short or of another language.
     #[cold]
     fn add_forms(&mut self, text: &[u8], has_stem: bool, has_sound: bool, own: Occurrence) {
         let forms = [has_stem.then(|| stem_of(self.language, text)), has_sound.then(|| sound(text))];
@@ -189,7 +195,8 @@ impl Reader<'_> {
         let schema = &self.generation.schema;
         let has_stems =
             schema.fields.iter().any(|field| matches!(field.kind, Kind::Text { is_stemmed: true, .. }));
-        let stem = has_stems.then(|| stem_of(schema.language, text)).flatten();
+        let stem =
+            (has_stems && text.len() >= KNOWN_STEM_MIN).then(|| stem_of(schema.language, text)).flatten();
         let words = &mut self.generation.shelf_mut().words;
         let (word, stem) = (words.add(text), stem.map(|stem| words.add_form(&stem)));
         stem.into_iter().for_each(|stem| words.list_mut(word).set_stem(stem));
@@ -199,5 +206,6 @@ impl Reader<'_> {
 
 /// In the dictionary stems begin with `+`.
 fn stem_of(language: Language, word: &[u8]) -> Option<Vec<u8>> {
-    Stems::of(language).stem(word).map(|stem| [b"+", stem.as_slice()].concat())
+    let stem = language.stem(std::str::from_utf8(word).ok()?);
+    (stem.as_bytes() != word).then(|| [b"+", stem.as_bytes()].concat())
 }

@@ -10,6 +10,7 @@ use crate::matching::score::Scorer;
 use crate::query::parse::parse;
 use crate::query::{Bound, Node, NodeKind, Parameters, Query, expand, explain};
 use crate::schema::{Field, Schema};
+pub use crate::settings::Defaults;
 use crate::value::Value;
 pub use crate::value::pairs::Pairs;
 use crate::watch::Stage;
@@ -17,23 +18,6 @@ pub use crate::work::RESULTS_MAX;
 use crate::work::Work;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// What the node has for options that a command leaves out.
-#[derive(Clone, Copy, Debug)]
-pub struct Defaults {
-    pub dialect: u8,
-    pub scorer: Scorer,
-    /// 0: none.
-    pub timeout_ms: u64,
-    /// Words or tags that a pattern may mean. More are left out, as in RediSearch.
-    pub expansions_max: usize,
-}
-
-impl Default for Defaults {
-    fn default() -> Defaults {
-        Defaults { dialect: 1, scorer: Scorer::default(), timeout_ms: 0, expansions_max: 200 }
-    }
-}
 
 /// The documents themselves, which the index does not have.
 pub trait Documents {
@@ -106,6 +90,7 @@ pub struct Options {
     /// 0: none.
     pub timeout_ms: u64,
     pub(crate) expansions_max: usize,
+    pub(crate) settings: Defaults,
     /// For FT.HYBRID: tags add nothing to scores, and lengths count more in BM25STD.
     pub(crate) scores_as_redis_8: bool,
     pub dialect: u8,
@@ -128,6 +113,7 @@ impl Options {
         Options {
             timeout_ms: defaults.timeout_ms,
             expansions_max: defaults.expansions_max,
+            settings: defaults,
             scores_as_redis_8: false,
             dialect: defaults.dialect,
             parameters: BTreeMap::new(),

@@ -40,9 +40,11 @@ const K1: f64 = 1.2f32 as f64;
 const K1_STD: f64 = 1.2;
 const B: f64 = 0.5;
 const B_REDIS_8: f64 = 0.75;
-const TANH_STRETCH: f64 = 4.0;
 
 impl Scorer {
+    pub fn name(self) -> &'static str {
+        SCORERS.iter().find(|(_, scorer)| *scorer == self).expect("all are there").0
+    }
     pub fn named(name: &[u8]) -> Option<Scorer> {
         SCORERS
             .iter()
@@ -57,6 +59,7 @@ pub struct Formula {
     /// Mean length of all documents.
     len_mean: f64,
     b: f64,
+    tanh_factor: f64,
     /// What BM25STD.NORM divides by.
     best: f64,
     /// PAYLOAD of the query.
@@ -99,7 +102,7 @@ impl Formula {
             Scorer::TfIdfDocNorm => own * sum / f64::from(count(&columns.lens, place).max(1)),
             Scorer::Bm25 => own * sum,
             Scorer::Bm25Std | Scorer::Bm25StdNorm => own * sum / self.best,
-            Scorer::Bm25StdTanh => (own * sum / TANH_STRETCH).tanh(),
+            Scorer::Bm25StdTanh => (own * sum / self.tanh_factor).tanh(),
             Scorer::DisMax => sum,
             Scorer::DocScore => own,
             Scorer::Hamming => {
@@ -172,6 +175,7 @@ impl Scores {
             scorer: options.scorer,
             len_mean: table.len_sum as f64 / table.living.max(1) as f64,
             b: if options.scores_as_redis_8 { B_REDIS_8 } else { B },
+            tanh_factor: options.settings.tanh_factor as f64,
             best: 1.0,
             payload: options.payload.clone(),
         };
@@ -214,8 +218,7 @@ impl Scores {
 
     /// The line of EXPLAINSCORE.
     pub fn explain(&self, score: f64, matcher: &Matcher, page: &Page, place: usize) -> String {
-        let name =
-            SCORERS.iter().find(|(_, scorer)| *scorer == self.formula.scorer).expect("all are there").0;
+        let name = self.formula.scorer.name();
         let (columns, len) = (&page.columns, count(&page.columns.lens, place));
         let mut text =
             format!("Final {name} : {score:.2} = document score {:.2}", of_document(&columns.scores, place));

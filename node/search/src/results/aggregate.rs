@@ -78,6 +78,10 @@ impl Aggregate {
             }
         }
         aggregate.limit_sorted();
+        let has_limit = aggregate.steps.iter().any(|step| matches!(step, Step::Limit(..)));
+        if !has_limit && defaults.rows_max < crate::settings::UNLIMITED {
+            aggregate.steps.push(Step::Limit(0, defaults.rows_max));
+        }
         Ok(aggregate)
     }
 
@@ -122,7 +126,7 @@ impl Aggregate {
             let text = args.next().ok_or_else(|| bad("FILTER", "Expected an argument, but none provided"))?;
             Step::Filter(Expression::parse(text)?)
         } else if args.word("LIMIT") {
-            let (offset, count) = read_limit(args)?;
+            let (offset, count) = self.options.settings.limit_of_rows(read_limit(args)?)?;
             Step::Limit(offset, count)
         } else if args.word("WITHCURSOR") {
             self.cursor = Some(read_cursor(args)?);

@@ -3,9 +3,7 @@
 use crate::args::{Args, bad, integer, unknown};
 use crate::error::{Error, Result, shown};
 use crate::index::Index;
-use crate::matching::options::{
-    Defaults, Documents, Matches, Options, Pairs, RESULTS_MAX, Read, Stored, Wanted,
-};
+use crate::matching::options::{Defaults, Documents, Matches, Options, Pairs, Read, Stored, Wanted};
 use crate::matching::property::Source;
 use crate::matching::ranking::{Order, Ranked, Ranking};
 use crate::results::highlight::{Highlight, Marks, Summary};
@@ -77,12 +75,6 @@ pub fn read_limit(args: &mut Args<'_>) -> Result<(usize, usize)> {
     let (Some(offset), Some(count)) = (number(0), number(1)) else {
         return Err(Error::text("LIMIT needs two numeric arguments"));
     };
-    if count > RESULTS_MAX {
-        return Err(Error::new(format!("LIMIT exceeds maximum of {RESULTS_MAX}")));
-    }
-    if offset > RESULTS_MAX {
-        return Err(Error::new(format!("OFFSET exceeds maximum of {RESULTS_MAX}")));
-    }
     Ok((offset, count))
 }
 
@@ -99,7 +91,7 @@ impl Search {
             explains_scores: false,
             has_payloads: false,
             has_sort_keys: false,
-            limit: (0, 10),
+            limit: (0, defaults.results_max.min(10)),
             returned: None,
             sorted_by: None,
             highlight: Highlight::default(),
@@ -129,7 +121,7 @@ impl Search {
         } else if args.word("WITHSORTKEYS") {
             self.has_sort_keys = true;
         } else if args.word("LIMIT") {
-            self.limit = read_limit(args)?;
+            self.limit = self.options.settings.limit_of_search(read_limit(args)?)?;
         } else if args.word("RETURN") {
             self.returned = Some(read_returned(args)?);
         } else if args.word("SORTBY") {

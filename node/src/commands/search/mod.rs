@@ -4,6 +4,9 @@
 //! A node that stands alone runs these commands in the engine.
 
 mod change;
+mod config;
+
+pub use config::CONFIG;
 
 use crate::env::Env;
 use crate::search::ask;
@@ -138,6 +141,9 @@ pub fn functions<E: Env>() -> Functions<E> {
         ("ft.tagvals", tag_values::<E>),
         ("ft.spellcheck", check_spelling::<E>),
         ("ft.info", describe::<E>),
+        ("ft.config|get", config::show::<E>),
+        ("ft.config|help", config::show::<E>),
+        ("ft.config|set", config::set::<E>),
         ("ft.create", change::run::<E>),
         ("ft.alter", change::run::<E>),
         ("ft.dropindex", change::run::<E>),

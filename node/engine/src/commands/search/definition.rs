@@ -164,36 +164,36 @@ pub const ALIASDEL: Command = Command {
     ..CHANGE
 };
 
+/// For an engine by itself. A server answers from its directives.
 pub const CONFIG: Command = Command {
     name: "ft.config",
     summary: "A container for the settings of searches.",
     complexity: "Depends on subcommand.",
     arity: -2,
     flags: 0,
-    subcommands: &[
-        Command {
-            name: "get",
-            summary: "Returns settings of searches.",
-            arity: 3,
-            args: &[Arg::pattern("pattern")],
-            run: Handler::Keys(get_config),
-            ..BASE
-        },
-        Command {
-            name: "set",
-            summary: "Changes a setting of searches on this node.",
-            arity: 4,
-            flags: flag::ADMIN | flag::WHOLE_DB,
-            args: &[Arg::string("setting"), Arg::string("value")],
-            run: Handler::Keys(|cx| {
-                cx.keys.engine.search.set(cx.args[2], cx.args[3]).map_err(error)?;
-                cx.out.ok();
-                Ok(())
-            }),
-            ..BASE
-        },
-    ],
+    subcommands: &[CONFIG_GET, CONFIG_SET],
     run: Handler::Container,
+    ..BASE
+};
+pub const CONFIG_GET: Command = Command {
+    name: "get",
+    summary: "Returns settings of searches.",
+    arity: 3,
+    args: &[Arg::pattern("pattern")],
+    run: Handler::Keys(get_config),
+    ..BASE
+};
+pub const CONFIG_SET: Command = Command {
+    name: "set",
+    summary: "Changes a setting of searches, in a cluster at all nodes.",
+    arity: 4,
+    flags: flag::ADMIN | flag::WHOLE_DB,
+    args: &[Arg::string("setting"), Arg::string("value")],
+    run: Handler::Keys(|cx| {
+        cx.keys.engine.search.set(cx.args[2], cx.args[3]).map_err(error)?;
+        cx.out.ok();
+        Ok(())
+    }),
     ..BASE
 };
 fn get_config(cx: &mut Cx) -> Result<(), Error> {
