@@ -174,7 +174,9 @@ impl<'a> Planner<'a, '_> {
     /// See [`expand`]. A pattern below MINPREFIX would mean too many words, and means none.
     fn expand(&self, tags: Option<usize>, pattern: &Pattern) -> Result<Vec<Vec<u8>>> {
         match pattern {
-            Pattern::Prefix(text) | Pattern::Suffix(text) | Pattern::Infix(text) if text.len() < 2 => {
+            Pattern::Prefix(text) | Pattern::Suffix(text) | Pattern::Infix(text)
+                if text.len() < self.options.settings.prefix_min =>
+            {
                 Ok(Vec::new())
             }
             _ => expand(self.generation, tags, pattern, self.options.expansions_max, self.work),

@@ -92,6 +92,10 @@ impl Aggregate {
             }
         }
         aggregate.steps = arranged(aggregate.steps)?;
+        let has_limit = aggregate.steps.iter().any(|step| matches!(step, Step::Limit(..)));
+        if !has_limit && defaults.rows_max < crate::settings::UNLIMITED {
+            aggregate.steps.push(Step::Limit(0, defaults.rows_max));
+        }
         Ok(aggregate)
     }
 
@@ -121,7 +125,7 @@ impl Aggregate {
             let text = args.next().ok_or_else(|| bad("FILTER", "Expected an argument, but none provided"))?;
             Step::Filter(Expression::parse(text)?)
         } else if args.word("LIMIT") {
-            let (offset, count) = read_limit(args)?;
+            let (offset, count) = self.options.settings.limit_of_rows(read_limit(args)?)?;
             Step::Limit(offset, count)
         } else if args.word("WITHCURSOR") {
             self.cursor = Some(read_cursor(args)?);
