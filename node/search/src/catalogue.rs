@@ -65,6 +65,7 @@ struct Cursor {
     /// What these take, about.
     bytes: usize,
     count: usize,
+    format: crate::format::Format,
     idle_ms: u64,
     used_ms: i64,
 }
@@ -317,6 +318,9 @@ impl Catalogue {
         now_ms: i64,
         out: &mut Reply,
     ) -> Result<()> {
+        if options.format.is_refused(out) {
+            return Ok(());
+        }
         let Defaults { cursors_max, cursor_idle_ms, .. } = self.defaults();
         let bytes: usize = rows.rows.iter().map(row_bytes).sum();
         let kept_bytes = bytes - rows.rows.iter().take(options.count).map(row_bytes).sum::<usize>();
@@ -338,6 +342,7 @@ impl Catalogue {
             bytes,
             rows: rows.rows.into_iter(),
             count: options.count,
+            format: options.format,
             idle_ms: options.idle_ms.unwrap_or(cursor_idle_ms).min(cursor_idle_ms),
             used_ms: now_ms,
         };
@@ -400,7 +405,7 @@ impl Cursor {
         let rows: Vec<Row> = self.rows.by_ref().take(self.count).collect();
         self.bytes -= rows.iter().map(row_bytes).sum::<usize>();
         out.array(2);
-        Rows::reply(&rows, total, out);
+        Rows::reply_as(self.format, &rows, total, out);
         out.int(if self.rows.len() > 0 { number as i64 } else { 0 });
     }
 }

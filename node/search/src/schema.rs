@@ -207,7 +207,7 @@ impl Schema {
         self.fields.iter().find(|field| field.name == name)
     }
     /// Fields of a hash that say how it is indexed. A result has them only if it asks for them by name.
-    pub(crate) fn hidden_fields(&self) -> impl Iterator<Item = &Vec<u8>> {
+    pub fn hidden_fields(&self) -> impl Iterator<Item = &Vec<u8>> {
         [&self.language_field, &self.score_field, &self.payload_field].into_iter().flatten()
     }
     pub fn covers(&self, key: &[u8]) -> bool {

@@ -64,6 +64,7 @@ FT.HYBRID hashes SEARCH @tag:{t1} VSIM @v $v PARAMS 2 v 0123456789abcdef
 FT.AGGREGATE hashes * LOAD 1 @n WITHCURSOR COUNT 2 MAXIDLE 100
 FT.CURSOR READ hashes 1
 FT.CURSOR DEL hashes 1
+FT.CURSOR GC hashes 0
 FT.CONFIG GET TIMEOUT
 FT.CONFIG HELP TIMEOUT
 FT.CONFIG SET MINPREFIX 2
@@ -115,7 +116,11 @@ CLUSTER DIGEST SLOTS 0 16383
 CLUSTER SAVECONFIG";
 
 /// Commands that no client sends, with the reason. The name of a container stands for its other subcommands.
-pub const LEFT_OUT: [(&[&str], &str); 8] = [
+pub const LEFT_OUT: [(&[&str], &str); 9] = [
+    (
+        &["ft.add", "ft.del", "ft.get", "ft.mget"],
+        "they are old names for HSET, DEL and HGETALL, and are replicated as these",
+    ),
     (&["region"], "regions send them to each other, or they show or set up regions and use no key"),
     (
         &["psync", "replconf", "restore-asking", "cluster|syncslots"],

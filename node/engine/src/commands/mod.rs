@@ -65,6 +65,7 @@ pub fn all() -> impl Iterator<Item = &'static Command> {
         vector::similar::COMMANDS,
         search::definition::COMMANDS,
         search::query::COMMANDS,
+        search::legacy::COMMANDS,
         search::suggest::COMMANDS,
         search::words::COMMANDS,
         geo::COMMANDS,

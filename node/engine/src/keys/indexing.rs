@@ -340,7 +340,15 @@ pub(crate) fn document<'a>(
 
 /// Whether the filter of the index lets a document in. One that lacks what the filter looks at stays out.
 fn passes(schema: &Schema, key: &[u8], content: Content<'_>) -> bool {
-    let Some((_, filter)) = &schema.filter else { return true };
+    schema.filter.as_ref().is_none_or(|(_, filter)| holds(filter, schema, key, content))
+}
+
+pub(crate) fn holds(
+    filter: &search::expression::Expression,
+    schema: &Schema,
+    key: &[u8],
+    content: Content<'_>,
+) -> bool {
     let property = |number: usize| {
         let name = filter.properties[number].as_slice();
         if name == b"__key" {

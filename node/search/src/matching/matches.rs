@@ -142,7 +142,8 @@ impl Matches {
         if self.query.nearest.is_some() {
             self.nearest = Some(self.find_nearest(is_all, work)?);
         }
-        self.has_scores = has_scores && !(is_all && self.nearest.is_some());
+        let needs_words = !matches!(self.options.scorer, Scorer::DocScore | Scorer::Hamming);
+        self.has_scores = has_scores && !(is_all && self.nearest.is_some() && needs_words);
         if self.has_scores && self.options.scorer == Scorer::Bm25StdNorm {
             let mut best = 0.0;
             while let Some(bits) = self.next_page(work)? {

@@ -28,6 +28,7 @@ pub struct CursorOptions {
     pub count: usize,
     /// For how long it is kept without being read, in ms.
     pub idle_ms: Option<u64>,
+    pub format: Format,
 }
 
 #[derive(Clone, Debug)]
@@ -92,6 +93,7 @@ impl Aggregate {
             }
         }
         aggregate.steps = arranged(aggregate.steps)?;
+        aggregate.cursor.iter_mut().for_each(|cursor| cursor.format = aggregate.format);
         let has_limit = aggregate.steps.iter().any(|step| matches!(step, Step::Limit(..)));
         if !has_limit && defaults.rows_max < crate::settings::UNLIMITED {
             aggregate.steps.push(Step::Limit(0, defaults.rows_max));
@@ -303,7 +305,7 @@ fn read_sort(args: &mut Args<'_>) -> Result<Step> {
 }
 
 fn read_cursor(args: &mut Args<'_>) -> Result<CursorOptions> {
-    let mut options = CursorOptions { count: CURSOR_COUNT, idle_ms: None };
+    let mut options = CursorOptions { count: CURSOR_COUNT, idle_ms: None, format: Format::default() };
     loop {
         let (is_count, name) = match () {
             () if args.word("COUNT") => (true, "COUNT"),

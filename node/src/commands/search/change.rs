@@ -8,7 +8,7 @@ use crate::route::dry_run::DryRun;
 use crate::search::ask;
 use crate::worker::host::HostCx;
 use ::search::Catalogue;
-use engine::commands::search::{check_deleting, check_user, error};
+use engine::commands::search::{check_deleting, check_fields, check_user, error};
 use engine::{Error, HostOutcome};
 use gossip::topology::TEXT_BYTES_MAX;
 use proto::resp::Reply;
@@ -27,6 +27,7 @@ pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     if let Some(user) = cx.session.user() {
         check_deleting(&next, user, cx.spec, cx.args, now_ms)?;
     }
+    check_fields(&next, cx.args, now_ms)?;
     let mut command = cx.args.to_vec();
     command[0] = cx.spec.full_name.as_bytes();
     let count = next.carry_out(&command, 0, now_ms, false).map_err(error)?;

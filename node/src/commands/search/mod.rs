@@ -89,7 +89,7 @@ fn aggregate<E: Env>(cx: &mut HostCx<E>) -> Outcome {
                 now_ms,
                 out,
             )?,
-            None => Rows::reply(&rows.rows, rows.total, out),
+            None => Rows::reply_as(aggregate.format, &rows.rows, rows.total, out),
         }
         Ok(())
     })

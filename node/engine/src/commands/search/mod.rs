@@ -5,6 +5,8 @@
 
 pub mod definition;
 pub mod documents;
+mod fields;
+pub mod legacy;
 pub mod part;
 mod prefetch;
 pub mod query;
@@ -17,6 +19,7 @@ use crate::execute::command_context::Cx;
 use crate::spec::key;
 use crate::spec::{Arg, Command, Group, flag};
 use crate::{Args, Spec};
+pub use fields::check_fields;
 use search::Catalogue;
 use search::Index;
 use std::sync::Arc;
@@ -74,7 +77,8 @@ pub fn check_deleting(
 /// As [`check`], for those that change which indexes there are.
 fn check_change(cx: &Cx) -> Result<(), Error> {
     part::check_alone(cx)?;
-    check(cx)
+    check(cx)?;
+    if cx.keys.is_replayed { Ok(()) } else { check_fields(&cx.keys.engine.search, cx.args, cx.keys.now_ms) }
 }
 
 /// As in Redis 8, an index is for the users who may read all keys with its prefixes.
@@ -99,5 +103,7 @@ pub const UNKNOWN: Error = Error::text("Unknown index name");
 /// So others of RediSearch's commands write it.
 pub const UNKNOWN_INDEX: Error = Error::text("Unknown Index name");
 
+#[cfg(test)]
+mod answer_tests;
 #[cfg(test)]
 mod tests;

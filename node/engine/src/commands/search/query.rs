@@ -108,7 +108,7 @@ fn profile_aggregate(
         .run(aggregate.timeout_ms(), |documents| {
             Profile::of_aggregate(&aggregate, index, now_ms, documents, &|| catalogue.now())
         })?;
-    Rows::reply(&rows.rows, rows.total, answer);
+    Rows::reply_as(aggregate.format, &rows.rows, rows.total, answer);
     Ok(profile)
 }
 
@@ -143,7 +143,7 @@ fn aggregate(cx: &mut Cx) -> Result<(), Error> {
             .open_cursor_within(cx.keys.settings.maxmemory, &index, rows, cursor, now_ms, cx.out)
             .map_err(error);
     }
-    Rows::reply(&rows.rows, rows.total, cx.out);
+    Rows::reply_as(aggregate.format, &rows.rows, rows.total, cx.out);
     Ok(())
 }
 
@@ -188,6 +188,20 @@ pub const CURSOR: Command = Command {
             arity: -4,
             args: &[INDEX, Arg::integer("cursor"), Arg::integer("count").token("COUNT").optional()],
             run: Handler::Keys(read_cursor),
+            ..BASE
+        },
+        Command {
+            name: "gc",
+            summary: "Frees the cursors that were idle for too long.",
+            arity: 4,
+            args: &[INDEX, Arg::integer("cursor")],
+            run: Handler::Keys(|cx| {
+                let catalogue = &cx.keys.engine.search;
+                let before = catalogue.open_cursors(cx.args[2]).1;
+                catalogue.close_idle_cursors(cx.keys.now_ms);
+                cx.out.int(before.saturating_sub(catalogue.open_cursors(cx.args[2]).1) as i64);
+                Ok(())
+            }),
             ..BASE
         },
         Command {
