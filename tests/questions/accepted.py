@@ -1,0 +1,178 @@
+"""Differences from Redis Stack 7.4 that Shoal keeps, each with its reason. docs/search.md lists them for users."""
+
+import re
+from collections.abc import Callable
+
+from answers import Difference
+from questions import Question
+
+Test = Callable[[Question, Difference], object]
+# Words that have other forms in the documents.
+STEMMED = "bik|run|wall|cit|kind"
+
+
+def reason(question: Question, difference: Difference) -> str | None:
+    return next((why for why, applies in ACCEPTED.items() if applies(question, difference)), None)
+
+
+def _peer_says(*texts: str) -> Test:
+    return lambda _, difference: difference.kind == "not refused" and any(text in str(difference.theirs) for text in texts)
+
+
+def _finds_others(question: Question, difference: Difference) -> bool:
+    """Whether other matches of the query can explain it. In an aggregation they can change anything."""
+    return question.has("FT.AGGREGATE", "HIGHLIGHT") or difference.kind in ("matches", "score", "explanation", "order")
+
+
+def _in_matches(test: Callable[[Question], object]) -> Test:
+    return lambda question, difference: _finds_others(question, difference) and test(question)
+
+
+def _in_scores(test: Callable[[Question], object]) -> Test:
+    return lambda question, difference: difference.kind in ("score", "explanation") and test(question)
+
+
+def _says(question: Question, pattern: str) -> bool:
+    return bool(re.search(pattern, " ".join(word for word in question.words if isinstance(word, str))))
+
+
+def _asks_only_unstemmed(question: Question) -> bool:
+    names = [one.name for one in question.fields() if one.has("NOSTEM")]
+    is_alone = len(names) == 2 or any(_says(question, f"@{name}:|INFIELDS 1 {name}") for name in names)
+    return is_alone and not question.has("VERBATIM") and _says(question, STEMMED)
+
+
+def _needs_positions(question: Question) -> bool:
+    return question.uses("phrase", "slop", "inorder") or question.has("SLOP", "INORDER")
+
+
+def _computes_with_arrays(question: Question, difference: Difference) -> bool:
+    """The peer takes the first value, the text of all or neither, by the dialect, the path and SORTABLE."""
+    steps = question.line().partition(question.query.text.replace("\\", "\\\\"))[2] or question.line()
+    if question.has("FT.SEARCH"):
+        steps = (question.sorted_by or "") * (difference.kind != "matches")
+    elif not question.has("SORTBY", "GROUPBY", "APPLY", "FILTER"):
+        return False
+    arrays = [one for one in question.index.fields.values() if one.is_array and one.name in steps]
+    return any(one.has("SORTABLE") or question.query.dialect > 2 or "*" not in one.path for one in arrays)
+
+
+def _has_odd_json(question: Question, difference: Difference) -> bool:
+    values = [document.get(one.member, "") for one in question.fields() for document in question.index.documents.values()]
+    return difference.kind != "matches" and any(value is None or value is True or value == [] for value in values)
+
+
+def _has_filters(question: Question) -> bool:
+    kinds = ("tags", "range", "comparison", "circle", "shape", "missing", "nearest", "within")
+    return question.uses(*kinds) or (question.has("FT.SEARCH") and question.has("FILTER", "GEOFILTER", "INKEYS"))
+
+
+def _has_forms_in_intersection(question: Question) -> bool:
+    has_forms = _says(question, STEMMED) or any(one.has("PHONETIC") for one in question.fields())
+    is_intersection = question.uses("and", "odd word", "within") or question.has("FILTER", "GEOFILTER", "INKEYS")
+    return is_intersection and (question.uses("or") or "|" in question.query.text or (has_forms and not question.has("VERBATIM")))
+
+
+def _has_empty_text(question: Question, difference: Difference) -> bool:
+    documents = question.index.documents
+    keys = [difference.key.decode()] if isinstance(difference.key, bytes) else documents
+    arrays = [one.member for one in question.fields() if one.kind == "TEXT" and one.is_array]
+    return any(isinstance(texts := documents[key].get(member), list) and "" in texts for key in keys for member in arrays)
+
+
+def _has_gaps(question: Question, *kinds: str) -> bool:
+    return any(one.has_gaps and one.kind in kinds for one in question.fields())
+
+
+def _is_closeness_unclear(question: Question) -> bool:
+    """Some parts of the query have no position, or may have the same one."""
+    stems = [word[:2].lower() for word in question.query.words]
+    is_plain = question.query.traits <= {"word", "and", "field", "attributes", "slop", "inorder", "weight"}
+    is_plain &= len(set(stems)) == len(stems) > 1 and not question.has("FILTER", "GEOFILTER", "INKEYS")
+    is_plain &= not question.index.synonyms and not {"kr", "ch"} <= set(stems)
+    return (question.uses("slop", "inorder") or question.has("SLOP", "INORDER")) and not is_plain
+
+
+def _peer_marks_others(question: Question, difference: Difference) -> bool:
+    """It marks one word of a pattern, cuts a word with a backslash, and is off by a word behind an empty field."""
+    if not question.has("HIGHLIGHT") or not isinstance(difference.key, bytes) or difference.kind in ("matches", "score"):
+        return False
+    texts = [one for one in question.index.fields.values() if one.kind == "TEXT"]
+    document = question.index.documents[difference.key.decode()]
+    is_odd = any(one.member != one.name or document.get(one.member) == "" for one in texts)
+    return is_odd or question.uses("pattern") or _says(question, r"wi\\-fi") or difference.kind == "sort key"
+
+
+ACCEPTED: dict[str, Test] = {
+    # Shoal answers what the peer cannot.
+    "SLOP and INORDER work on any path": _peer_says("undefined ordering"),
+    "functions of text take values of JSON in all dialects": _peer_says("Invalid type (9)"),
+    "HIGHLIGHT returns other fields as they are": _peer_says("is not in schema"),
+    "rows can be sorted again behind MAX or LIMIT": lambda q, d: _peer_says("Multiple SORTBY")(q, d) and q.has("MAX", "LIMIT"),
+    "rows can be sorted by what was computed behind LIMIT": lambda q, d: _peer_says("nor in schema")(q, d) and q.has("LIMIT"),
+    "a distance can be returned under another name": lambda _, d: d.kind == "fields" and re.search("as_(far|__ve)", str(d.ours)),
+    "options that change nothing are taken": _peer_says("non-hybrid query", "Invalid option", "not support phonetics"),
+    "empty text finds nothing where it is not indexed": lambda q, d: _peer_says("INDEXEMPTY")(q, d)
+    and (q.uses("odd word") or any(one.has("NOINDEX") for one in q.fields())),
+    "steps read fields and keys without LOAD": lambda q, d: any(_peer_says(f"`{name}`")(q, d) for name in (*q.index.fields, "__key")) and "more than once" not in str(d.theirs),
+    "a mistake is refused although it would not matter": lambda q, d: q.mistake and d.kind == "refused",
+    "a path may lack its $": lambda _, d: re.search("Invalid JSONPath '[^$]", str(d.theirs)),
+    # Matching.
+    "short words have no sound": _in_matches(lambda q: _says(q, r"\b(of|x|40)\b") and any(one.has("PHONETIC") for one in q.fields())),
+    "shapes can be joined with each other": _in_matches(lambda q: q.query.text.count("@sh") > 1),
+    "a stop word leaves the other alternatives": _in_matches(lambda q: q.query.dialect > 1 and {"or", "stop word"} <= q.query.traits),
+    "SLOP and INORDER count the words, each at a position of its own": _in_matches(_is_closeness_unclear),
+    "SLOP and INORDER see all forms of a word": _in_matches(lambda q: q.has("SLOP", "INORDER") and _says(q, STEMMED) and not q.has("VERBATIM")),
+    "a phrase works with FILTER, GEOFILTER and INKEYS": _in_matches(
+        lambda q: q.uses("phrase") and q.has("FT.SEARCH") and q.has("FILTER", "GEOFILTER", "INKEYS")
+    ),
+    "a field with NOINDEX leaves the rest of the query alone": _in_matches(
+        lambda q: any(one.has("NOINDEX") and _says(q, f"@{one.name}:|INFIELDS 1 {one.name}") for one in q.fields() if one.kind == "TEXT")
+    ),
+    "INDEXEMPTY of one field says nothing of another": lambda q, d: d.kind == "refused"
+    and "INDEXEMPTY" in str(d.ours)
+    and (q.has("INFIELDS") or any(one.has("INDEXEMPTY") for one in q.index.fields.values())),
+    "HIGHLIGHT marks all words that were found": _peer_marks_others,
+    "a word is not stemmed for NOSTEM fields": _in_matches(_asks_only_unstemmed),
+    "NOFIELDS and NOOFFSETS lose nothing": _in_matches(
+        lambda q: (q.index.has("NOFIELDS") and _says(q, "@t[12][:|]|INFIELDS")) or (q.index.has("NOOFFSETS") and _needs_positions(q))
+    ),
+    # Scores.
+    "all words of a pattern count for the score": _in_scores(lambda q: q.uses("pattern")),
+    "a synonym scores as the word that it is": _in_scores(lambda q: q.index.synonyms),
+    "NOFREQS and NOOFFSETS change no score": _in_scores(lambda q: q.index.has("NOFREQS") or q.index.has("NOOFFSETS")),
+    "a document without words has a finite score": lambda q, d: d.kind == "score" and re.search("inf|nan", str(d.theirs)),
+    "$weight counts once, on any part and for any scorer": _in_scores(
+        lambda q: q.uses("weight") and (q.has("BM25STD") or not q.query.traits <= {"word", "attributes", "weight", "field"})
+    ),
+    "an optional part counts where it matches, and leaves the others alone": _in_scores(lambda q: q.uses("optional")),
+    "only words have a distance from each other": _in_scores(lambda q: _has_filters(q) and not q.has("BM25STD", "DISMAX", "DOCSCORE") and (q.uses("and", "or") or q.has("FILTER", "GEOFILTER", "INKEYS"))),
+    "EXPLAINSCORE has one line for a filter": lambda q, d: d.kind == "explanation" and _has_filters(q),
+    "results of SORTBY have their scores": lambda q, d: d.kind == "score" and q.has("SORTBY") and re.search("score.?': (b'0'|0.0[,}])", str(d.theirs)),
+    "all forms of a word count in an intersection": _in_scores(_has_forms_in_intersection),
+    "an empty text has no position": lambda q, d: d.kind in ("score", "explanation") and _has_empty_text(q, d),
+    "a tag that is named twice counts once": _in_scores(lambda q: len(set(q.query.tags)) < len(q.query.tags)),
+    # Values.
+    "AVG leaves out rows without a number": lambda q, _: q.has("AVG") and _has_gaps(q, "NUMERIC"),
+    "COUNT_DISTINCTISH is exact": lambda q, _: q.has("COUNT_DISTINCTISH"),
+    "upper() knows all letters": lambda q, d: _says(q, "upper") and "\\xc3" in str(d.theirs),
+    "null does not exist": lambda q, _: _says(q, "(GROUPBY|APPLY).*exists"),
+    "empty text is a value of its own in GROUPBY": lambda q, d: _says(q, "GROUPBY @\\w+ @") and "b''" in str(d.ours),
+    "TOLIST joins lists, wherever they come from": lambda q, _: _says(q, "(split|matched_terms).*TOLIST"),
+    "what is no number equals nothing": lambda q, d: _says(q, r"(log2?|sqrt|abs\(@[tg]|\^| / ).*( [<>!=]=? | % |SORTBY|GROUPBY|\(abs\()") or "-nan" in str(d.theirs),
+    "APPLY copies a value": lambda q, _: _says(q, r"APPLY @\w+ AS .*(SORTBY|REDUCE)|(to_str|substr)\(@(\w+).*( AS \3|GROUPBY|SORTBY|LOAD)"),
+    "matched_terms() has all words, in any step": lambda q, _: _says(q, "matched_terms") and (q.has("SORTBY") or q.uses("and", "or", "pattern", "optional")),
+    "sort keys of numbers begin with #": lambda _, d: d.kind == "sort key" and "b'#" in str(d.ours) and "b'$" in str(d.theirs),
+    "empty text is not 0": lambda q, d: q.uses("text as number") or "string ''" in str(d.ours),
+    "matched_terms() names synonyms, not their group": lambda q, _: _says(q, "matched_terms") and q.index.synonyms,
+    "texts of JSON are compared in all dialects": lambda q, _: q.index.is_json
+    and q.query.dialect > 2
+    and _says(q, r"(FILTER|APPLY) .* [<>!=]=? @"),
+    "steps compute with the first value of an array": _computes_with_arrays,
+    "null, true and [] of JSON are returned whether a field is SORTABLE or not": _has_odd_json,
+    "LOAD * keeps numbers and aliases": lambda q, _: not q.index.is_json and _says(q, r"LOAD \* .*@") and any(one.kind == "NUMERIC" or one.name != one.member for one in q.fields()),
+    "LOAD * gives the text of the document": lambda q, _: _says(q, r"LOAD \* .*@(\w+).* AS \1"),
+    "the payload can be loaded by its name": lambda q, _: q.index.has("PAYLOAD_FIELD") and q.has("@note", "note"),
+    "stems are not suggested": lambda q, d: q.has("FT.SPELLCHECK") and re.search("b'[+<]", str(d.theirs)),
+    "FT.TAGVALS has the empty tag only with INDEXEMPTY": lambda q, d: q.has("FT.TAGVALS") and "b''" in str(d.theirs),
+}
