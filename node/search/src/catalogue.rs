@@ -167,7 +167,8 @@ impl Catalogue {
         let mut schema = (*index.schema()).clone();
         schema.add_fields(&mut rest)?;
         index.reset(Some(schema));
-        let command = std::iter::once(&b"FT.ALTER"[..]).chain(args.iter().copied());
+        // Not under an alias, which a file has behind its index.
+        let command = [b"FT.ALTER", index.name.as_slice()].into_iter().chain(args[1..].iter().copied());
         index.define(command);
         Ok(index)
     }

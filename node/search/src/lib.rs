@@ -27,6 +27,7 @@ pub mod spelling;
 #[cfg(test)]
 mod tests;
 pub mod value;
+pub mod variants;
 mod watch;
 pub mod work;
 

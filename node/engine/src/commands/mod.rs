@@ -66,6 +66,7 @@ pub fn all() -> impl Iterator<Item = &'static Command> {
         search::definition::COMMANDS,
         search::query::COMMANDS,
         search::suggest::COMMANDS,
+        search::variants::COMMANDS,
         search::words::COMMANDS,
         geo::COMMANDS,
         geo::search::COMMANDS,

@@ -23,12 +23,13 @@ pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let before = decided_about(&topology, &cx.args[1..cx.args.len().min(3)]);
     let (now_ms, next) = (shared.env.now().wall.0, Catalogue::default());
     next.become_defined(&before, 0, now_ms);
-    let has_documents = cx.spec.full_name == "ft.dropindex" && cx.is_word(2, "DD");
+    let has_documents = ::search::variants::deletes_documents(&cx.spec.full_name, cx.args);
     if let Some(user) = cx.session.user() {
         check_deleting(&next, user, cx.spec, cx.args, now_ms)?;
     }
-    let mut command = cx.args.to_vec();
-    command[0] = cx.spec.full_name.as_bytes();
+    let Some(command) = next.usual_command(&cx.spec.full_name, cx.args, now_ms).map_err(error)? else {
+        return cx.ok();
+    };
     let count = next.carry_out(&command, 0, now_ms, false).map_err(error)?;
     if next.all().iter().any(|index| index.schema().temporary_s.is_some()) {
         return Err(Error::text("ERR A cluster has no TEMPORARY indexes"));

@@ -25,9 +25,7 @@ pub const CREATE: Command = Command {
 };
 fn create(cx: &mut Cx) -> Result<(), Error> {
     check_change(cx)?;
-    if cx.keys.db != DB {
-        return Err(Error::text("Cannot create index on db != 0"));
-    }
+    check_db(cx)?;
     let engine = cx.keys.engine;
     // Keyed, so that nobody can choose documents whose digests are the same.
     let seed = engine.keyspace.hash(b"search");
@@ -35,7 +33,14 @@ fn create(cx: &mut Cx) -> Result<(), Error> {
     changed(cx)
 }
 
-fn changed(cx: &mut Cx) -> Result<(), Error> {
+pub(super) fn check_db(cx: &Cx) -> Result<(), Error> {
+    if cx.keys.db != DB {
+        return Err(Error::text("Cannot create index on db != 0"));
+    }
+    Ok(())
+}
+
+pub(super) fn changed(cx: &mut Cx) -> Result<(), Error> {
     cx.keys.effects.dirty += 1;
     cx.out.ok();
     Ok(())
@@ -73,10 +78,13 @@ pub const DROPINDEX: Command = Command {
 };
 fn drop_index(cx: &mut Cx) -> Result<(), Error> {
     check_change(cx)?;
+    drop_named(cx, cx.is_word(2, "DD"))
+}
+pub(super) fn drop_named(cx: &mut Cx, deletes_documents: bool) -> Result<(), Error> {
     let part = if cx.keys.is_hop { Part::begin(cx)? } else { None };
     let name = cx.args[1];
     let index = find(cx, name, || UNKNOWN_INDEX)?;
-    if cx.is_word(2, "DD") {
+    if deletes_documents {
         check_deleter(&index, |prefix| cx.keys.may_delete_all_with(prefix))?;
         cx.keys.fill(&index)?;
         let db = std::mem::replace(&mut cx.keys.db, DB);

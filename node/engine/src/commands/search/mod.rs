@@ -9,6 +9,7 @@ pub mod part;
 mod prefetch;
 pub mod query;
 pub mod suggest;
+pub mod variants;
 pub mod words;
 
 use crate::Error;
@@ -61,9 +62,7 @@ pub fn check_deleting(
     args: Args,
     now_ms: i64,
 ) -> Result<(), Error> {
-    let is_deleting = spec.full_name == definition::DROPINDEX.name
-        && args.get(2).is_some_and(|word| word.eq_ignore_ascii_case(b"DD"));
-    if !is_deleting {
+    if !search::variants::deletes_documents(&spec.full_name, args) {
         return Ok(());
     }
     check_user(user.may_use_any_key(spec, args, key::ACCESS))?;
