@@ -5,8 +5,9 @@
 
 use crate::args::Args;
 use crate::error::{Error, Result};
-use crate::index::{Index, Synonyms};
+use crate::index::{Common, Index, Room, Synonyms};
 use crate::matching::options::Defaults;
+use crate::prefixes::{Covering, Prefixes};
 use crate::results::parts::leaving::Leaving;
 use crate::results::rows::{Row, Rows};
 use crate::schema::Schema;
@@ -14,8 +15,8 @@ use crate::value::Value;
 use proto::Mono;
 use proto::resp::Reply;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
 /// Indexes of a node.
 const INDEXES_MAX: usize = 10_000;
@@ -26,7 +27,12 @@ const CURSOR_BYTES_MAX: usize = 4 << 30;
 pub struct Catalogue {
     /// There is an index: who changes a key has to say so.
     is_on: AtomicBool,
+    /// A bit for each byte that a covered key may begin with. Most other keys are told by that, without a lock.
+    first_bytes: [AtomicU64; 4],
     names: RwLock<Names>,
+    common: Arc<Common>,
+    /// The place among all indexes of the one that background work is at. Held during a step.
+    turn: Mutex<usize>,
     cursors: Mutex<Cursors>,
     defaults: RwLock<Defaults>,
     /// For timeouts. Without one time stands still.
@@ -44,8 +50,33 @@ pub(crate) struct Names {
     pub dictionaries: BTreeMap<Vec<u8>, BTreeSet<Vec<u8>>>,
     /// What the dictionaries take, about.
     word_bytes: usize,
-    /// The indexes, for those who change keys.
-    all: Arc<[Arc<Index>]>,
+    /// Made when it is first asked for.
+    all: OnceLock<Arc<[Arc<Index>]>>,
+    prefixes: Prefixes,
+    /// The names of TEMPORARY indexes.
+    temporary: BTreeSet<Vec<u8>>,
+}
+
+impl Names {
+    fn all(&self) -> Arc<[Arc<Index>]> {
+        self.all.get_or_init(|| self.indexes.values().cloned().collect()).clone()
+    }
+    fn add(&mut self, index: &Arc<Index>) {
+        self.indexes.insert(index.name.clone(), index.clone());
+        self.prefixes.add(index);
+        self.temporary.extend(index.schema().temporary_s.map(|_| index.name.clone()));
+        self.all.take();
+    }
+    /// With its aliases.
+    fn remove(&mut self, name: &[u8]) -> Option<Arc<Index>> {
+        let index = self.indexes.remove(name)?;
+        self.aliases.retain(|_, of| of != name);
+        self.prefixes.remove(&index);
+        self.temporary.remove(name);
+        self.all.take();
+        index.retire();
+        Some(index)
+    }
 }
 
 /// Rows that wait to be read.
@@ -95,14 +126,59 @@ impl Catalogue {
     fn change<R>(&self, change: impl FnOnce(&mut Names) -> R) -> R {
         let mut names = self.names.write().unwrap_or_else(PoisonError::into_inner);
         let result = change(&mut names);
-        names.all = names.indexes.values().cloned().collect();
+        if names.indexes.is_empty() {
+            self.first_bytes.iter().for_each(|bits| bits.store(0, Ordering::Relaxed));
+        }
         self.is_on.store(!names.indexes.is_empty(), Ordering::Relaxed);
         result
     }
 
     pub fn all(&self) -> Arc<[Arc<Index>]> {
-        self.names().all.clone()
+        self.names().all()
     }
+    /// False: no index covers the key.
+    #[inline]
+    pub fn may_cover(&self, key: &[u8]) -> bool {
+        let first = key.first().map_or(0, |byte| usize::from(*byte));
+        self.first_bytes[first / 64].load(Ordering::Relaxed) >> (first % 64) & 1 == 1
+    }
+    fn note_first_bytes(&self, schema: &Schema) {
+        for first in
+            schema.prefixes.iter().flat_map(|prefix| prefix.first().map_or(0..=u8::MAX, |byte| *byte..=*byte))
+        {
+            self.first_bytes[usize::from(first) / 64].fetch_or(1 << (first % 64), Ordering::Relaxed);
+        }
+    }
+    /// The indexes with a prefix of the key.
+    pub fn covering(&self, key: &[u8]) -> Covering {
+        if self.may_cover(key) { self.names().prefixes.covering(key) } else { Covering::new() }
+    }
+
+    /// Offers `step` the indexes that may have background work, until it has done some. It says so with `Some(true)`, and with
+    /// `Some(false)` that there is none until the index changes. The turn stays with an index until its walk is over: so those that are
+    /// made meanwhile share the next one.
+    pub fn work_on_due(&self, mut step: impl FnMut(&Index) -> Option<bool>) -> bool {
+        self.work_on(usize::MAX, |index| {
+            if !index.is_due.load(Ordering::Relaxed) || !index.is_due.swap(false, Ordering::AcqRel) {
+                return false;
+            }
+            let has_worked = step(index);
+            index.is_due.fetch_or(has_worked != Some(false), Ordering::Release);
+            has_worked == Some(true)
+        })
+    }
+    /// Offers `step` up to `most` indexes, until it returns true. One thread at a time has the turn.
+    pub fn work_on(&self, most: usize, mut step: impl FnMut(&Index) -> bool) -> bool {
+        let (all, mut turn) = (self.all(), lock(&self.turn));
+        (0..all.len().min(most)).any(|_| {
+            let index = &all[*turn % all.len()];
+            let has_worked = step(index);
+            let stays = has_worked && (index.is_renewed() || !index.current().is_filled());
+            *turn = (*turn + usize::from(!stays)) % all.len();
+            has_worked
+        })
+    }
+
     /// An index by its name or an alias.
     pub fn find(&self, name: &[u8], now_ms: i64) -> Option<Arc<Index>> {
         let names = self.names();
@@ -118,11 +194,14 @@ impl Catalogue {
             args.split_first().ok_or(Error::text("ERR wrong number of arguments for 'FT.CREATE' command"))?;
         let schema = Schema::parse(rest)?;
         self.change(|names| {
-            names.indexes.retain(|_, index| !is_over(index, now_ms));
+            let over = names.temporary.iter().filter(|name| is_over(&names.indexes[*name], now_ms));
+            for name in Vec::from_iter(over.cloned()) {
+                names.remove(&name);
+            }
             if is_replayed
                 && names.indexes.get(*name).is_some_and(|index| index.schema().temporary_s.is_some())
             {
-                names.indexes.remove(*name);
+                names.remove(name);
             }
             if names.indexes.contains_key(*name) || names.aliases.contains_key(*name) {
                 return Err(Error::text("Index already exists"));
@@ -130,12 +209,12 @@ impl Catalogue {
             if names.indexes.len() == INDEXES_MAX {
                 return Err(Error::new(format!("There are {INDEXES_MAX} indexes, which are the most")));
             }
-            let index = Arc::new(Index::new(name, schema, seed));
-            index.set_stemmed_min(self.defaults().stemmed_min);
+            self.note_first_bytes(&schema);
+            let index = Arc::new(Index::among(&self.common, name, schema, seed));
             index.used_ms.store(now_ms as u64, Ordering::Relaxed);
             let command = std::iter::once(&b"FT.CREATE"[..]).chain(args.iter().copied());
             index.define(command);
-            names.indexes.insert(name.to_vec(), index.clone());
+            names.add(&index);
             // An earlier index of this name may have been for other users.
             lock(&self.cursors).open.retain(|_, cursor| cursor.index != *name);
             Ok(index)
@@ -146,8 +225,7 @@ impl Catalogue {
     pub fn remove(&self, name: &[u8]) -> Option<Arc<Index>> {
         self.change(|names| {
             let name = names.aliases.get(name).cloned().unwrap_or_else(|| name.to_vec());
-            names.aliases.retain(|_, of| *of != name);
-            names.indexes.remove(&name)
+            names.remove(&name)
         })
     }
 
@@ -156,8 +234,8 @@ impl Catalogue {
         const ARITY: Error = Error::text("ERR wrong number of arguments for 'FT.ALTER' command");
         let index = self.find(args.first().ok_or(ARITY)?, now_ms).ok_or(NO_INDEX)?;
         let mut rest = Args::new(&args[1..]);
-        // Documents are read again in any case: what they lack counts as missing.
-        rest.word("SKIPINITIALSCAN");
+        // Its own documents are read again in any case: what they lack counts as missing.
+        let skips_scan = rest.word("SKIPINITIALSCAN");
         if !(rest.word("SCHEMA") && rest.word("ADD")) {
             return Err(Error::text("ALTER must be followed by SCHEMA"));
         }
@@ -166,7 +244,11 @@ impl Catalogue {
         }
         let mut schema = (*index.schema()).clone();
         schema.add_fields(&mut rest)?;
-        index.reset(Some(schema));
+        if skips_scan {
+            index.reset_without_scan(schema)
+        } else {
+            index.reset(Some(schema))
+        }
         // Not under an alias, which a file has behind its index.
         let command = [b"FT.ALTER", index.name.as_slice()].into_iter().chain(args[1..].iter().copied());
         index.define(command);
@@ -249,7 +331,9 @@ impl Catalogue {
     /// Forgets all but settings. Returns the indexes, which take time to be freed.
     pub fn clear(&self) -> Arc<[Arc<Index>]> {
         *lock(&self.cursors) = Cursors::default();
-        self.change(std::mem::take).all
+        let all = self.change(std::mem::take).all();
+        all.iter().for_each(|index| index.retire());
+        all
     }
     /// All keys are gone. As in RediSearch the indexes go as well, but those of a cluster stay: all its nodes have the same, whatever
     /// their keys. Returns what [`Catalogue::clear`] does.
@@ -263,7 +347,16 @@ impl Catalogue {
     }
     /// Bytes that all indexes take, with their synonyms, the dictionaries and the cursors, about.
     pub fn bytes(&self) -> usize {
-        let indexes: usize = self.all().iter().map(|index| index.bytes() + index.defined_bytes()).sum();
+        self.room().held + self.bytes_beside_documents()
+    }
+    /// The part of that for documents. It takes no time.
+    #[inline]
+    pub fn room(&self) -> Room {
+        self.common.total.room()
+    }
+    /// The other part.
+    pub fn bytes_beside_documents(&self) -> usize {
+        let indexes: usize = self.all().iter().map(|index| index.defined_bytes()).sum();
         let words = self.names().word_bytes;
         indexes + words + lock(&self.cursors).bytes()
     }
@@ -286,11 +379,8 @@ impl Catalogue {
         defaults.set(name, value).map(|()| self.set_defaults(defaults))
     }
     pub fn set_defaults(&self, defaults: Defaults) {
-        let before =
-            std::mem::replace(&mut *self.defaults.write().unwrap_or_else(PoisonError::into_inner), defaults);
-        if before.stemmed_min != defaults.stemmed_min {
-            self.all().iter().for_each(|index| index.set_stemmed_min(defaults.stemmed_min));
-        }
+        *self.defaults.write().unwrap_or_else(PoisonError::into_inner) = defaults;
+        self.common.stemmed_min.store(defaults.stemmed_min, Ordering::Relaxed);
     }
 
     // Cursors.

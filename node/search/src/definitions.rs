@@ -64,13 +64,11 @@ impl Catalogue {
             // Vectors whose links cannot be read are linked anew.
             return self.load_graph(piece).or(Ok(()));
         }
-        self.replay(text, seed, now_ms)?;
-        // Also what skipped the documents that were there at first has them all by now.
-        self.reset();
-        Ok(())
+        self.replay(text, seed, now_ms, true)
     }
 
-    fn replay(&self, mut text: &[u8], seed: u64, now_ms: i64) -> Result<()> {
+    /// `is_loaded`: the keys come from a file, which does not say which of them SKIPINITIALSCAN has left out. So all are indexed.
+    fn replay(&self, mut text: &[u8], seed: u64, now_ms: i64, is_loaded: bool) -> Result<()> {
         const BROKEN: Error = Error::text("the definition of an index is no command");
         while !text.is_empty() {
             let (command, len) = decode(text).ok().flatten().ok_or(BROKEN)?;
@@ -79,6 +77,13 @@ impl Catalogue {
                 command.as_list().map(|list| list.iter().filter_map(Resp::as_bytes).collect());
             let words = words.filter(|words| !words.is_empty()).ok_or(BROKEN)?;
             self.carry_out(&words, seed, now_ms, true)?;
+            if is_loaded
+                && words[0].eq_ignore_ascii_case(b"FT.CREATE")
+                && let Some(index) = self.find(words[1], now_ms)
+                && index.schema().skips_initial_scan
+            {
+                index.reset(None);
+            }
         }
         Ok(())
     }
@@ -140,7 +145,7 @@ impl Catalogue {
         let left = self.defined();
         for (defined, text) in wanted {
             let known = left.get(defined).map_or(0, Vec::len);
-            errors.extend(self.replay(&text[known..], seed, now_ms).err());
+            errors.extend(self.replay(&text[known..], seed, now_ms, false).err());
         }
         self.load_early_graphs();
         (gone, errors)

@@ -1,11 +1,13 @@
 //! The reply of FT.INFO.
 
-use crate::catalogue::Catalogue;
+use crate::catalogue::{Catalogue, lock};
 use crate::error::Result;
 use crate::index::Index;
+use crate::index::statistics::{MISFIT, Misfits, Renewals};
 use crate::results::parts::codec::{Reader, put_bytes, put_float, put_len};
 use crate::schema::{Field, Kind, Schema};
 use proto::resp::{Fields, Reply};
+use std::collections::BTreeMap;
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 
@@ -23,12 +25,18 @@ pub struct Sums {
     last_key: Vec<u8>,
     /// The part of the keys that was looked at.
     progress: f64,
+    /// By dialect.
+    queries: [u64; 4],
+    renewals: Renewals,
+    /// By field.
+    misfits: BTreeMap<usize, Misfits>,
 }
 
 impl Sums {
     pub fn of(index: &Index) -> Sums {
         let generation = index.current();
         let last_key = index.failures.last_key.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let (statistics, renewals) = (&index.statistics, *lock(&index.statistics.renewals));
         let (bytes, shelf) = (index.bytes() as u64, generation.shelf());
         Sums {
             living: shelf.table.living as u64,
@@ -41,6 +49,9 @@ impl Sums {
             failures: index.failures.count.load(Ordering::Relaxed),
             last_key,
             progress: if generation.is_filled() { 1.0 } else { generation.progress() },
+            queries: statistics.queries.each_ref().map(|count| count.load(Ordering::Relaxed)),
+            renewals,
+            misfits: lock(&statistics.misfits).clone(),
         }
     }
 
@@ -52,6 +63,16 @@ impl Sums {
         self.numbers().iter().for_each(|number| put_len(**number as usize, out));
         put_bytes(&self.last_key, out);
         put_float(self.progress, out);
+        let Renewals { count, freed_bytes, total_us, last_us } = self.renewals;
+        self.queries
+            .iter()
+            .chain(&[count, freed_bytes, total_us, last_us])
+            .for_each(|number| put_len(*number as usize, out));
+        put_len(self.misfits.len(), out);
+        for (field, Misfits { count, last_key, last_error }) in &self.misfits {
+            [*field, *count as usize].into_iter().for_each(|number| put_len(number, out));
+            [last_key, last_error].into_iter().for_each(|text| put_bytes(text, out));
+        }
     }
     /// Those of several nodes. All are as far as the slowest.
     pub fn join(parts: &[&[u8]]) -> Result<Sums> {
@@ -66,8 +87,29 @@ impl Sums {
                 sums.last_key = last_key.to_vec();
             }
             sums.progress = sums.progress.min(reader.float()?);
+            // The part of an earlier release ends here.
+            if !reader.rest().is_empty() {
+                sums.add_statistics(&mut reader)?;
+            }
         }
         Ok(sums)
+    }
+    fn add_statistics(&mut self, reader: &mut Reader<'_>) -> Result<()> {
+        // Each query is one of all nodes.
+        for count in &mut self.queries {
+            *count = reader.number()?.max(*count);
+        }
+        let Renewals { count, freed_bytes, total_us, last_us } = &mut self.renewals;
+        for number in [count, freed_bytes, total_us] {
+            *number += reader.number()?;
+        }
+        *last_us = reader.number()?.max(*last_us);
+        for _ in 0..reader.count()? {
+            let misfits = self.misfits.entry(reader.number()? as usize).or_default();
+            misfits.count += reader.number()?;
+            (misfits.last_key, misfits.last_error) = (reader.bytes()?.to_vec(), reader.bytes()?.to_vec());
+        }
+        Ok(())
     }
 }
 
@@ -104,8 +146,9 @@ pub fn reply(catalogue: &Catalogue, index: &Index, sums: &Sums, out: &mut Reply)
         f.double("total_indexing_time", 0.0);
         f.int("indexing", !is_filled as i64);
         f.double("percent_indexed", sums.progress);
-        f.int("number_of_uses", 1);
+        f.int("number_of_uses", 1 + sums.queries.iter().sum::<u64>() as i64);
         f.int("cleaning", 0);
+        f.field("gc_stats").fields(|f| renewals(&sums.renewals, f));
         let (own, all) = catalogue.open_cursors(&index.name);
         f.field("cursor_stats").fields(|f| {
             f.int("global_idle", all as i64);
@@ -116,14 +159,47 @@ pub fn reply(catalogue: &Catalogue, index: &Index, sums: &Sums, out: &mut Reply)
         if schema.has_own_stop_words {
             f.list("stopwords_list", schema.stop_words.iter(), |out, word| out.bulk(word));
         }
-        f.field("Index Errors").fields(|f| {
-            f.int("indexing failures", failures as i64);
-            f.text(
-                "last indexing error",
-                if failures > 0 { "A value does not fit its field" } else { "N/A" },
-            );
-            f.text("last indexing error key", if failures > 0 { &sums.last_key[..] } else { b"N/A" });
+        statistics(schema, sums, f);
+    });
+}
+
+fn renewals(renewals: &Renewals, f: &mut Fields) {
+    let (count, total_ms) = (renewals.count as f64, (renewals.total_us / 1000) as f64);
+    f.double("bytes_collected", renewals.freed_bytes as f64);
+    f.double("total_ms_run", total_ms);
+    f.double("total_cycles", count);
+    f.double("average_cycle_time_ms", total_ms / count.max(1.0));
+    f.double("last_run_time_ms", (renewals.last_us / 1000) as f64);
+    // A renewal leaves nothing out.
+    f.double("gc_numeric_trees_missed", 0.0);
+    f.double("gc_blocks_denied", 0.0);
+}
+
+fn statistics(schema: &Schema, sums: &Sums, f: &mut Fields) {
+    f.field("dialect_stats").fields(|f| {
+        for (name, count) in
+            ["dialect_1", "dialect_2", "dialect_3", "dialect_4"].into_iter().zip(sums.queries)
+        {
+            f.int(name, i64::from(count > 0));
+        }
+    });
+    let last = sums.misfits.values().find(|misfits| misfits.last_key == sums.last_key);
+    let last_error = last.map_or(MISFIT.into(), |misfits| misfits.last_error.clone());
+    errors(&Misfits { count: sums.failures, last_key: sums.last_key.clone(), last_error }, f);
+    f.list("field statistics", schema.fields.iter().enumerate(), |out, (number, field)| {
+        out.fields(|f| {
+            f.text("identifier", &field.path);
+            f.text("attribute", &field.name);
+            errors(sums.misfits.get(&number).unwrap_or(&Misfits::default()), f);
         });
+    });
+}
+
+fn errors(Misfits { count, last_key, last_error }: &Misfits, f: &mut Fields) {
+    f.field("Index Errors").fields(|f| {
+        f.int("indexing failures", *count as i64);
+        f.text("last indexing error", if *count > 0 { &last_error[..] } else { b"N/A" });
+        f.text("last indexing error key", if *count > 0 { &last_key[..] } else { b"N/A" });
     });
 }
 

@@ -19,6 +19,7 @@ pub mod index;
 pub mod info;
 mod language;
 mod matching;
+mod prefixes;
 pub mod query;
 mod results;
 pub mod schema;

@@ -85,6 +85,12 @@ pub fn used_bytes<E: Env>(shared: &Shared<E>, beside: &Overhead) -> u64 {
 /// What counts for `maxmemory` beside keys and values, for a batch: scripts and libraries as they were at the last cron run.
 #[inline]
 pub fn counted<E: Env>(shared: &Shared<E>) -> u64 {
+    counted_beside_documents(shared) + shared.engine.search.room().held as u64
+}
+
+/// The same without the documents in indexes, which the engine counts as they come and go.
+#[inline]
+pub(crate) fn counted_beside_documents<E: Env>(shared: &Shared<E>) -> u64 {
     let feed = &shared.feed;
     let backlog = feed.held_bytes().saturating_sub(feed.surplus_bytes());
     let texts = shared.counters.text_bytes.load(Ordering::Relaxed);
@@ -95,7 +101,11 @@ pub fn counted<E: Env>(shared: &Shared<E>) -> u64 {
 pub fn renew<E: Env>(shared: &Shared<E>) {
     shared.engine.search.close_idle_cursors(shared.env.now().wall.0);
     if shared.settings().engine.maxmemory > 0 {
-        shared.counters.text_bytes.store(Overhead::of(shared).texts(), Ordering::Relaxed);
+        let indexes = shared.engine.search.bytes_beside_documents() as u64;
+        shared
+            .counters
+            .text_bytes
+            .store(Overhead { indexes, ..Overhead::of(shared) }.texts(), Ordering::Relaxed);
     }
 }
 

@@ -103,7 +103,7 @@ impl<'a> BatchState<'a> {
             view,
             now,
             status,
-            beside_bytes: if has_limit { crate::memory::usage::counted(shared) } else { 0 },
+            beside_bytes: if has_limit { crate::memory::usage::counted_beside_documents(shared) } else { 0 },
             watched,
             report_ticks: shared.observe.report_ticks(),
             large_bytes: shared.observe.large_bytes(),
@@ -139,7 +139,8 @@ impl<'a> BatchState<'a> {
     #[inline]
     pub(crate) fn is_short_of_memory<E: Env>(&self, shared: &Shared<E>) -> bool {
         let limit = self.settings.engine.maxmemory;
-        limit > 0 && shared.engine.keyspace.used_bytes() + self.beside_bytes > limit
+        let beside_bytes = || self.beside_bytes + shared.engine.search.room().held as u64;
+        limit > 0 && shared.engine.keyspace.used_bytes() + beside_bytes() > limit
     }
 
     pub fn exec_context<'t, E: Env>(

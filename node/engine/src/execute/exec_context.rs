@@ -26,7 +26,7 @@ pub struct ExecContext<'a> {
     /// What [`super::admission::watched`] says of status and settings.
     pub watched: u64,
     pub now: Now,
-    /// What takes memory beside keys and values and counts for `maxmemory`, in bytes; 0 while there is no limit.
+    /// What takes memory beside keys, values and the documents in indexes and counts for `maxmemory`, in bytes; 0 while there is no limit.
     pub beside_bytes: u64,
     /// A counter for measuring commands, such as the cycle counter; constant in simulation.
     pub ticks: fn() -> u64,

@@ -2,12 +2,16 @@
 //! node says it takes beside keys and values counts as well ([`ExecContext::beside_bytes`]), but not what replicas are behind by: each
 //! eviction is a write, and would make that more.
 //!
+//! An evicted document keeps its room in an index until that is renewed, so no further key goes for that room. Keys go earlier
+//! instead, as far as a renewal would pass the limit by more than a quarter. Then the number of keys is steady.
+//!
 //! The access clock of an entry is 24 bits: seconds for LRU; minutes (16 bits) and a logarithmic counter (8) for LFU.
 //!
 //! Invariant: no lock is held when this begins, and one slot is locked at a time.
 
 pub use super::lru::{fresh, idle_s, lfu_decayed, plain_clock, touched};
 
+use super::index_filling::renew_some;
 use super::{Keys, may_remove_from};
 use crate::execute::locks::Locks;
 use crate::execute::propagate::{Cause, propagate};
@@ -27,23 +31,60 @@ const SLOTS_PER_SAMPLE_MAX: usize = 64;
 /// More is used than `maxmemory` allows.
 pub fn is_over(context: &ExecContext) -> bool {
     let limit = context.settings.maxmemory;
-    limit > 0 && context.engine.keyspace.used_bytes() + context.beside_bytes > limit
+    limit > 0 && {
+        let room = context.engine.search.room();
+        bytes_with(context, if is_cache(context) { room.needed } else { room.held }) > limit
+    }
+}
+
+fn is_cache(context: &ExecContext) -> bool {
+    context.settings.maxmemory_policy != EvictionPolicy::NoEviction && !context.status.is_room_coming
+}
+
+/// What counts for the limit if the documents in indexes take so many bytes.
+fn bytes_with(context: &ExecContext, index_bytes: usize) -> u64 {
+    context.engine.keyspace.used_bytes() + context.beside_bytes + index_bytes as u64
+}
+
+/// Whether keys are to go, if there are any that may.
+fn wants_room(context: &ExecContext) -> bool {
+    let (limit, peak) = (context.settings.maxmemory, context.engine.search.room().peak());
+    is_over(context)
+        || peak > 0 && is_cache(context) && bytes_with(context, peak) > limit.saturating_add(limit / 4)
+}
+
+/// Whether the room of ended documents is needed. A cache does not wait until the new generation has no place beside the old one.
+fn wants_renewal(context: &ExecContext) -> bool {
+    let (limit, room) = (context.settings.maxmemory, context.engine.search.room());
+    room.is_wasted()
+        && match is_cache(context) {
+            true => bytes_with(context, room.held + room.needed) > limit.saturating_add(limit / 8),
+            false => is_over(context),
+        }
 }
 
 /// Evicts until the limit is kept. `Err`: the policy forbids it or nothing can go; or values leave memory, which is waited for
 /// ([`Status::is_room_coming`]).
 pub fn make_room(context: &mut ExecContext) -> Result<(), Error> {
-    if !is_over(context) || !may_evict(context) {
+    if context.settings.maxmemory == 0 || !may_evict(context) {
         return Ok(());
     }
-    if context.settings.maxmemory_policy == EvictionPolicy::NoEviction || context.status.is_room_coming {
+    if wants_renewal(context) {
+        renew_some(context);
+    }
+    if !wants_room(context) {
+        return Ok(());
+    }
+    if !is_cache(context) {
         return Err(Error::Oom);
     }
     let dbs = dbs_with_victims(context);
     for _ in 0..EVICTIONS_PER_COMMAND_MAX {
-        let victim = best_of_sample(context, &dbs).ok_or(Error::Oom)?;
+        let Some(victim) = best_of_sample(context, &dbs) else {
+            return if is_over(context) { Err(Error::Oom) } else { Ok(()) };
+        };
         evict(context, &victim);
-        if !is_over(context) {
+        if !wants_room(context) {
             break;
         }
     }

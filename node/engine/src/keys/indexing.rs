@@ -1,18 +1,23 @@
 //! What indexes know of keys. A command notes the keys that it changes; before their slots are unlocked the indexes have them as they
 //! stand. So nobody sees a change that a search does not find.
 
+pub use super::index_filling::fill_some;
+
 use super::guests::in_memory;
+use super::index_filling::{Filler, KEYS_AT_ONCE};
 use super::{Keys, SizeLimit};
 use crate::acl::covers;
 use crate::execute::locks::Locks;
 use crate::spec::{Group, key};
 use crate::text::json_path::Path;
-use crate::{Args, Engine, Error, ExecContext, Session, Spec};
+use crate::{Args, Engine, Error, Session, Spec};
 use proto::Slot;
 use search::document::{Document, Input, Json as Value, NEVER};
 use search::expression::Subject;
-use search::index::{Generation, Index, Update};
+use search::index::{Index, Update};
 use search::schema::Schema;
+use smallvec::SmallVec;
+use std::sync::Arc;
 use storage::value::json::{Item, Json, View};
 use storage::{Collection, Entry, Hash, Keyspace, Kind, ValueRef};
 
@@ -42,7 +47,7 @@ impl Keys<'_> {
     }
 
     pub(super) fn note_indexed(&mut self, key: &[u8]) {
-        if self.db == DB && self.engine.search.is_on() {
+        if self.db == DB && self.engine.search.may_cover(key) {
             self.effects.indexed.push(key.to_vec());
         }
     }
@@ -57,17 +62,11 @@ impl Keys<'_> {
         let mut changed = std::mem::take(&mut self.effects.indexed);
         changed.sort_unstable();
         changed.dedup();
-        for index in self.engine.search.all().iter() {
-            let mut update = index.begin_update();
-            for key in &changed {
-                let (slot, hash) = (Slot::of_key(key), self.engine.keyspace.hash(key));
-                if update.schema().covers(key) {
-                    let entry = self.locks.guard(slot).db(DB).get(key, hash);
-                    put(&self.engine.keyspace, &mut update, slot, key, entry, self.now_ms);
-                }
-            }
-            update.finish();
-        }
+        update_covering(self.engine, &changed, |update, key| {
+            let (slot, hash) = (Slot::of_key(key), self.engine.keyspace.hash(key));
+            let entry = self.locks.guard(slot).db(DB).get(key, hash);
+            put(&self.engine.keyspace, update, slot, key, entry, self.now_ms);
+        });
         changed.clear();
         self.effects.indexed = changed;
     }
@@ -90,24 +89,37 @@ impl Keys<'_> {
     }
     /// One step of [`Keys::fill`]. False: the index is complete.
     pub fn fill_next(&mut self, index: &Index) -> Result<bool, Error> {
+        // While a long search had let go of the global lock. No walk fills it any more.
+        if index.is_dropped() {
+            return Err(Error::text("The index was dropped before the query could be executed"));
+        }
         let generation = index.current();
         if generation.is_filled() {
             return Ok(false);
         }
         self.size_limit.check(self.engine.keyspace.len(DB) as usize * INDEXED)?;
-        fill_segment(&mut self.locks, &self.engine.keyspace, index, &generation, self.now_ms).map(|_| true)
+        let filler = Filler { engine: self.engine, index, generation: &generation, now_ms: self.now_ms };
+        filler.step(&mut self.locks, KEYS_AT_ONCE).map(|_| true)
     }
 }
 
 /// Takes keys out of the indexes that no command has deleted. Their slot is locked.
 pub(super) fn forget(engine: &Engine, slot: Slot, db: u16, keys: &[&[u8]]) {
-    for index in engine.search.all().iter().filter(|_| db == DB) {
-        let mut update = index.begin_update();
-        for key in keys {
-            if update.schema().covers(key) {
-                update.remove(slot, key);
-            }
-        }
+    if db == DB {
+        update_covering(engine, keys, |update, key| update.remove(slot, key));
+    }
+}
+
+/// Makes one update of each index that covers some of the keys, and calls `each` with these.
+fn update_covering(engine: &Engine, keys: &[impl AsRef<[u8]>], mut each: impl FnMut(&mut Update<'_>, &[u8])) {
+    let mut pairs = SmallVec::<[(Arc<Index>, &[u8]); 2]>::new();
+    for key in keys.iter().map(AsRef::as_ref) {
+        pairs.extend(engine.search.covering(key).into_iter().map(|index| (index, key)));
+    }
+    pairs.sort_by(|a, b| a.0.name.cmp(&b.0.name));
+    for of_index in pairs.chunk_by(|a, b| Arc::ptr_eq(&a.0, &b.0)) {
+        let mut update = of_index[0].0.begin_update();
+        of_index.iter().for_each(|(_, key)| each(&mut update, key));
         update.finish();
     }
 }
@@ -115,83 +127,8 @@ pub(super) fn forget(engine: &Engine, slot: Slot, db: u16, keys: &[&[u8]]) {
 /// What it costs to index a document, in elements of [`SizeLimit`].
 const INDEXED: usize = 32;
 
-/// Goes on filling indexes and linking vectors, for some hundred microseconds. True: there is more to do. Called in the background,
-/// under the global lock.
-pub fn fill_some(context: &mut ExecContext) -> bool {
-    const KEYS_MIN: usize = 32;
-    const VECTORS_MAX: usize = 2;
-    let (keyspace, now_ms) = (&context.engine.keyspace, context.now.wall.0);
-    context.engine.search.all().iter().any(|index| {
-        let Some(generation) = index.unfilled() else { return index.link_some(VECTORS_MAX) };
-        let (mut locks, mut keys) = (Locks::none(keyspace), 0);
-        while keys < KEYS_MIN && !generation.is_filled() {
-            match fill_segment(&mut locks, keyspace, index, &generation, now_ms) {
-                Ok(count) => keys += count.max(1),
-                // It is tried again at the next tick. Searches fail until the value is read or its key is deleted.
-                Err(Error::Unreadable) => return false,
-                Err(_) => break,
-            }
-        }
-        true
-    })
-}
-
-/// The next slot with keys that a generation lacks.
-fn next_slot(keyspace: &Keyspace, generation: &Generation) -> Option<Slot> {
-    let from = generation.next_slot()?;
-    let next = keyspace.next_occupied(DB, from);
-    match next {
-        None => generation.set_all_filled(),
-        Some(next) if next > from => {
-            generation.set_filled(Slot::new(next.number() - 1).expect("it is behind another"));
-        }
-        Some(_) => {}
-    }
-    next
-}
-
-/// Puts the keys of the next segment of a table in, up to 62. Returns what that has cost, in keys that are in memory.
-/// `Err`: the segment is still to be done.
-fn fill_segment(
-    locks: &mut Locks<'_>,
-    keyspace: &Keyspace,
-    index: &Index,
-    generation: &Generation,
-    now_ms: i64,
-) -> Result<usize, Error> {
-    const ON_FLASH: usize = 16;
-    let Some(slot) = next_slot(keyspace, generation) else { return Ok(0) };
-    let (mut count, mut on_flash) = (0, Vec::new());
-    let next = locks.visit(slot, |guard| {
-        let mut update = index.begin_update();
-        let next = guard.db(DB).scan(generation.place_in(slot), &mut |entry| {
-            count += 1;
-            match update.schema() {
-                schema if !schema.covers(entry.key()) => {}
-                schema if is_on_flash(schema, &entry) => on_flash.push(entry.key().to_vec()),
-                _ => put(keyspace, &mut update, slot, entry.key(), Some(entry), now_ms),
-            }
-        });
-        update.finish();
-        next
-    })?;
-    for key in &on_flash {
-        with_entry(locks, keyspace, SizeLimit::NONE, key, |entry| {
-            let mut update = index.begin_update();
-            put(keyspace, &mut update, slot, key, Some(entry), now_ms);
-            update.finish();
-        })?;
-    }
-    if next == 0 {
-        generation.set_filled(slot)
-    } else {
-        generation.stop_in(slot, next)
-    }
-    Ok(count + ON_FLASH * on_flash.len())
-}
-
 /// Whether a value has to be read before it is indexed. Of a store only hashes are read.
-fn is_on_flash(schema: &Schema, entry: &Entry<'_>) -> bool {
+pub(super) fn is_on_flash(schema: &Schema, entry: &Entry<'_>) -> bool {
     entry.cold().is_some() && !schema.is_json && entry.kind() == Kind::Hash
 }
 
@@ -224,7 +161,7 @@ pub(crate) fn with_entry<R>(
     })?
 }
 
-fn put(
+pub(super) fn put(
     keyspace: &Keyspace,
     update: &mut Update<'_>,
     slot: Slot,

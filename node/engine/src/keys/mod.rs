@@ -11,6 +11,7 @@ pub mod evict;
 pub mod expire;
 pub mod guests;
 pub mod index_check;
+mod index_filling;
 pub mod indexing;
 pub mod lru;
 mod page_cache;

@@ -212,6 +212,15 @@ fn numbers_of(values: &[Json<'_>]) -> Result<Vec<f64>, Misfit> {
 impl Entry {
     /// Reads a document. `Err`: it is to be left out.
     pub fn of(generation: &Generation, document: &Document<'_>, digest: u64) -> Result<Entry, Misfit> {
+        Entry::read(generation, document, digest, &mut 0)
+    }
+    /// As [`Entry::of`]. After an `Err`, `last` is the number of the field that does not fit.
+    pub(crate) fn read(
+        generation: &Generation,
+        document: &Document<'_>,
+        digest: u64,
+        last: &mut usize,
+    ) -> Result<Entry, Misfit> {
         let schema = &generation.schema;
         let mut entry = Entry {
             record: Record { key: document.key.into(), digest },
@@ -222,6 +231,7 @@ impl Entry {
         };
         let mut all_texts = SmallVec::<[_; 4]>::new();
         for (number, (field, input)) in schema.fields.iter().zip(&document.fields).enumerate() {
+            *last = number;
             if matches!(field.kind, Kind::Vector(_)) {
                 entry.add_vectors(number, field, input, generation)?;
                 continue;

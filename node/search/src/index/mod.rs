@@ -3,8 +3,8 @@
 //! A writer prepares its documents first, and holds the lock exclusively only to append them, all of a command at once. A query holds
 //! it shared for moments: to take the table of its instant, and each of its lists.
 //!
-//! Nothing is cleaned in place. When more documents have ended than live, a new generation is filled from the keys beside the old one,
-//! as after a change of the schema. Filling is walking over the keys: there is one way in.
+//! Nothing is cleaned in place. When more documents have ended than live, or sooner if memory is short, the index is *renewed*: a new
+//! generation is filled from the keys beside the old one.
 //!
 //! Invariant: the lock of a shelf is taken last, after those of slots, and never twice.
 
@@ -12,21 +12,29 @@ mod check;
 pub(crate) mod counts;
 pub(crate) mod dictionary;
 pub mod document;
+mod filling;
 pub mod linked;
 pub(crate) mod lookup;
 pub(crate) mod numbers;
 pub(crate) mod postings;
+mod room;
 pub(crate) mod shelf;
 pub(crate) mod slots;
+pub(crate) mod statistics;
 pub(crate) mod table;
 pub(crate) mod text;
 
 pub use check::Mismatch;
+pub use filling::NextKeys;
+pub use room::Room;
 
 use crate::index::document::{Document, Entry, Record};
+use crate::index::filling::{Listed, Walk};
 use crate::index::linked::{GRAPH_MIN, Linked};
 use crate::index::postings::Reader;
+use crate::index::room::{Role, Total};
 use crate::index::shelf::Shelf;
+use crate::index::statistics::Statistics;
 use crate::index::table::Table;
 use crate::schema::{Kind, Schema};
 use crate::value::vectors::Coding;
@@ -53,9 +61,27 @@ pub struct Index {
     /// What those and the synonyms take, about.
     defined_bytes: AtomicUsize,
     pub failures: Failures,
+    pub(crate) statistics: Statistics,
     changes: AtomicU64,
+    /// There may be background work for it.
+    pub(crate) is_due: AtomicBool,
     /// When it was last used, for one that is temporary.
     pub used_ms: AtomicU64,
+}
+
+/// What the indexes of a node share.
+pub(crate) struct Common {
+    /// MINSTEMLEN for the documents that come next.
+    pub stemmed_min: AtomicUsize,
+    pub total: Total,
+    next_walk: Mutex<Arc<Walk>>,
+}
+
+impl Default for Common {
+    fn default() -> Common {
+        let stemmed_min = crate::settings::Defaults::default().stemmed_min.into();
+        Common { stemmed_min, total: Total::default(), next_walk: Mutex::default() }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -66,6 +92,15 @@ struct State {
     next: Option<Arc<Generation>>,
     /// Groups of synonyms by word.
     synonyms: Arc<Synonyms>,
+}
+
+impl State {
+    fn newest(&self) -> &Arc<Generation> {
+        self.next.as_ref().unwrap_or(&self.current)
+    }
+    fn generations(&self) -> impl Iterator<Item = &Arc<Generation>> {
+        std::iter::once(&self.current).chain(&self.next)
+    }
 }
 
 pub type Synonyms = BTreeMap<Vec<u8>, BTreeSet<Vec<u8>>>;
@@ -82,8 +117,7 @@ pub struct Failures {
 pub struct Generation {
     pub schema: Arc<Schema>,
     shelf: RwLock<Shelf>,
-    /// MINSTEMLEN for the documents that come next. All generations of an index share it.
-    stemmed_min: Arc<AtomicUsize>,
+    common: Arc<Common>,
     /// By the place of a field among those of vectors.
     vectors: Vec<(Coding, Option<Linked>)>,
     /// Held by the thread that links vectors.
@@ -91,11 +125,11 @@ pub struct Generation {
     /// Of the shelf, and of the graphs.
     bytes: AtomicUsize,
     graph_bytes: AtomicUsize,
-    /// Slots before this one are in the index.
-    filled: AtomicUsize,
-    is_filled: AtomicBool,
-    /// Where background work stopped within a slot that has very many keys.
-    stopped: Mutex<(u16, u64)>,
+    /// What the total of all indexes has of it.
+    counted: Mutex<(Role, Room)>,
+    walk: Arc<Walk>,
+    listed: Mutex<Listed>,
+    has_listed: AtomicBool,
 }
 
 /// A change of one key, ready to be made.
@@ -122,9 +156,9 @@ impl Update<'_> {
     }
     pub fn put(&mut self, slot: Slot, document: &Document<'_>) {
         let Update { index, state, changes, next_changes } = self;
-        changes.extend(state.current.change(slot, index.seed, document, &index.failures));
+        changes.extend(state.current.change(slot, index.seed, document, Some(index)));
         if let Some(next) = &state.next {
-            next_changes.extend(next.change(slot, index.seed, document, &Failures::default()));
+            next_changes.extend(next.change(slot, index.seed, document, None));
         }
     }
     /// The key is no document of the index.
@@ -135,10 +169,25 @@ impl Update<'_> {
             next_changes.extend(next.removal(key));
         }
     }
+    /// A renewal that has begun since this update does not know its keys.
+    fn list_for_newer(&self, now: &State) {
+        if Arc::ptr_eq(now.newest(), self.state.newest()) {
+            return;
+        }
+        for change in &self.changes {
+            if let Change::Insert(_, entry) = change {
+                now.generations()
+                    .filter(|of| !Arc::ptr_eq(of, &self.state.current))
+                    .for_each(|of| of.list_key(&entry.record.key));
+            }
+        }
+    }
     pub fn finish(self) {
+        let now = self.index.state();
+        self.list_for_newer(&now);
         if !self.changes.is_empty() {
             self.state.current.apply(self.changes);
-            self.index.changes.fetch_add(1, Ordering::Release);
+            self.index.note_change();
         }
         if let Some(next) = self.state.next.filter(|_| !self.next_changes.is_empty()) {
             next.apply(self.next_changes);
@@ -157,17 +206,16 @@ impl std::fmt::Debug for Generation {
 }
 
 impl Generation {
-    fn new(schema: Arc<Schema>, seed: u64) -> Generation {
+    /// `walks`: it needs a walk over all keys.
+    fn new(schema: Arc<Schema>, seed: u64, common: &Arc<Common>, walks: bool) -> Arc<Generation> {
         let vectors = schema.fields.iter().filter_map(|field| {
             let Kind::Vector(kind) = &field.kind else { return None };
             let coding = Coding::of(kind, false);
             Some((coding, Linked::new(kind, &coding)))
         });
-        Generation::with_vectors(schema.clone(), seed, vectors.collect())
-    }
-    /// An empty one that is to take its place.
-    fn successor(&self, schema: Arc<Schema>, seed: u64) -> Arc<Generation> {
-        Arc::new(Generation { stemmed_min: self.stemmed_min.clone(), ..Generation::new(schema, seed) })
+        let walk = if walks { Walk::join(&common.next_walk) } else { Walk::ended() };
+        let empty = Generation::with_vectors(schema.clone(), seed, vectors.collect());
+        Arc::new(Generation { common: common.clone(), walk, ..empty })
     }
     /// One that belongs to no index. It has no keys to read vectors from, so it keeps them exactly.
     pub(crate) fn apart(schema: Arc<Schema>) -> Generation {
@@ -182,13 +230,14 @@ impl Generation {
             shelf: RwLock::new(Shelf::new(&schema, seed)),
             vectors,
             schema,
-            stemmed_min: Arc::new(crate::settings::Defaults::default().stemmed_min.into()),
+            common: Arc::default(),
             linking: Mutex::default(),
             bytes: AtomicUsize::new(0),
             graph_bytes: AtomicUsize::new(0),
-            filled: AtomicUsize::new(0),
-            is_filled: AtomicBool::new(false),
-            stopped: Mutex::default(),
+            counted: Mutex::default(),
+            walk: Walk::ended(),
+            listed: Mutex::default(),
+            has_listed: AtomicBool::new(false),
         }
     }
 
@@ -248,7 +297,7 @@ impl Generation {
         self.graph_bytes.fetch_add(graph.bytes().wrapping_sub(before), Ordering::Relaxed);
         let mut shelf = self.shelf_mut();
         shelf.table_mut().unlinked[place].forget(until);
-        self.bytes.store(shelf.bytes(), Ordering::Relaxed);
+        self.count_bytes(&shelf);
         true
     }
 
@@ -290,38 +339,14 @@ impl Generation {
         tags
     }
 
-    /// Whether all keys that were there are in the index.
-    pub fn is_filled(&self) -> bool {
-        self.is_filled.load(Ordering::Acquire)
-    }
-    /// The slot whose keys are to be put in next.
-    pub fn next_slot(&self) -> Option<Slot> {
-        Slot::new(u16::try_from(self.filled.load(Ordering::Acquire)).ok()?)
-    }
-    /// Slots up to this one are in the index.
-    pub fn set_filled(&self, slot: Slot) {
-        self.filled.fetch_max(slot.index() + 1, Ordering::AcqRel);
-        if slot.index() + 1 >= Slot::COUNT {
-            self.is_filled.store(true, Ordering::Release);
-        }
-    }
-    /// Where to go on in a slot; 0: at its begin.
-    pub fn place_in(&self, slot: Slot) -> u64 {
-        let (of, place) = *lock(&self.stopped);
-        if of == slot.number() { place } else { 0 }
-    }
-    pub fn stop_in(&self, slot: Slot, place: u64) {
-        *lock(&self.stopped) = (slot.number(), place);
-    }
-    pub fn set_all_filled(&self) {
-        self.set_filled(Slot::new(Slot::COUNT as u16 - 1).expect("the last slot"));
-    }
-    pub fn progress(&self) -> f64 {
-        self.filled.load(Ordering::Acquire) as f64 / Slot::COUNT as f64
-    }
-
-    /// What is to be changed so that a key is in the index as it stands. `None`: nothing.
-    fn change(&self, slot: Slot, seed: u64, document: &Document<'_>, failures: &Failures) -> Option<Change> {
+    /// What is to be changed so that a key is in the index as it stands. `None`: nothing. `counting`: the index that counts a failure.
+    fn change(
+        &self,
+        slot: Slot,
+        seed: u64,
+        document: &Document<'_>,
+        counting: Option<&Index>,
+    ) -> Option<Change> {
         let (digest, shelf) = (document.digest(seed), self.shelf());
         let before = shelf.document(document.key);
         if let Some(same) = before.filter(|before| shelf.table.digest(*before) == digest) {
@@ -330,11 +355,11 @@ impl Generation {
                 .then_some(Change::Expire(same, document.expire_ms));
         }
         drop(shelf);
-        match Entry::of(self, document, digest) {
+        let mut field = 0;
+        match Entry::read(self, document, digest, &mut field) {
             Ok(entry) => Some(Change::Insert(slot, Box::new(entry))),
             Err(_) => {
-                failures.count.fetch_add(1, Ordering::Relaxed);
-                *lock(&failures.last_key) = document.key.to_vec();
+                counting.inspect(|index| index.count_misfit(&self.schema, document, field));
                 before.map(|_| Change::Remove(document.key.into()))
             }
         }
@@ -353,7 +378,7 @@ impl Generation {
                 Change::Expire(document, expire_ms) => shelf.table_mut().set_expiry(document, expire_ms),
             }
         }
-        self.bytes.store(shelf.bytes(), Ordering::Relaxed);
+        self.count_bytes(&shelf);
     }
 
     fn is_worn(&self) -> bool {
@@ -365,11 +390,11 @@ impl Generation {
 
 impl Index {
     pub fn new(name: &[u8], schema: Schema, seed: u64) -> Index {
-        let skips = schema.skips_initial_scan;
-        let current = Arc::new(Generation::new(Arc::new(schema), seed));
-        if skips {
-            current.set_all_filled();
-        }
+        Index::among(&Arc::default(), name, schema, seed)
+    }
+    pub(crate) fn among(common: &Arc<Common>, name: &[u8], schema: Schema, seed: u64) -> Index {
+        let walks = !schema.skips_initial_scan;
+        let current = Generation::new(Arc::new(schema), seed, common, walks);
         Index {
             name: name.to_vec(),
             seed,
@@ -377,7 +402,9 @@ impl Index {
             definition: Mutex::default(),
             defined_bytes: AtomicUsize::new(0),
             failures: Failures::default(),
+            statistics: Statistics::default(),
             changes: AtomicU64::new(0),
+            is_due: AtomicBool::new(true),
             used_ms: AtomicU64::new(0),
         }
     }
@@ -390,7 +417,11 @@ impl Index {
     }
     fn set(&self, change: impl FnOnce(&mut State)) {
         change(&mut self.state.write().unwrap_or_else(PoisonError::into_inner));
+        self.note_change();
+    }
+    fn note_change(&self) {
         self.changes.fetch_add(1, Ordering::Release);
+        self.is_due.store(true, Ordering::Release);
     }
     pub fn current(&self) -> Arc<Generation> {
         self.state().current.clone()
@@ -415,9 +446,6 @@ impl Index {
     }
     pub(crate) fn defined_bytes(&self) -> usize {
         self.defined_bytes.load(Ordering::Relaxed)
-    }
-    pub(crate) fn set_stemmed_min(&self, bytes: usize) {
-        self.state().current.stemmed_min.store(bytes, Ordering::Relaxed);
     }
     pub fn synonyms(&self) -> Arc<Synonyms> {
         self.state().synonyms.clone()
@@ -453,21 +481,44 @@ impl Index {
             // Queries stay with the old graphs until the new ones are as far.
             Some(next) if next.is_filled() && next.unlinked() > state.current.unlinked() => None,
             Some(next) if next.is_filled() => {
-                self.set(|state| {
-                    if let Some(next) = state.next.take() {
-                        state.current = next;
-                    }
-                });
+                self.set(|state| self.end_renewal(state));
                 None
             }
             Some(next) => Some(next),
-            None if state.current.is_worn() => {
-                let next = state.current.successor(state.current.schema.clone(), self.seed);
-                self.set(|state| state.next = Some(next.clone()));
-                Some(next)
-            }
+            None if state.current.is_worn() => self.begin_renewal(),
             None => None,
         }
+    }
+
+    /// For a node that is short of memory: begins a renewal if that is worth it. False: none is under way.
+    pub fn hasten_renewal(&self) -> bool {
+        let State { current, next, .. } = self.state().clone();
+        next.is_some() || current.is_filled() && current.room().is_wasted() && self.begin_renewal().is_some()
+    }
+    /// Whether a generation is filled beside the one that queries see.
+    pub fn is_renewed(&self) -> bool {
+        self.state().next.is_some()
+    }
+    fn begin_renewal(&self) -> Option<Arc<Generation>> {
+        self.set(|State { current, next, .. }| {
+            next.get_or_insert_with(|| {
+                let next = Generation::new(current.schema.clone(), self.seed, &current.common, false);
+                next.set_role(Role::Next);
+                next.list_keys_of(current);
+                lock(&self.statistics.renewals).last_us = 0;
+                next
+            });
+        });
+        self.state().next.clone()
+    }
+    fn end_renewal(&self, state: &mut State) {
+        let Some(next) = state.next.take_if(|next| next.is_filled()) else { return };
+        let mut renewals = lock(&self.statistics.renewals);
+        renewals.count += 1;
+        renewals.freed_bytes += state.current.bytes().saturating_sub(next.bytes()) as u64;
+        state.current.set_role(Role::Gone);
+        next.set_role(Role::Current);
+        state.current = next;
     }
 
     /// Goes on linking vectors, `most` at a time. False: there is nothing to do.
@@ -480,16 +531,34 @@ impl Index {
     /// Begins anew, with another schema or since keys have changed as a whole.
     pub fn reset(&self, schema: Option<Schema>) {
         let schema = schema.map_or_else(|| self.schema(), Arc::new);
-        let current = self.current().successor(schema, self.seed);
+        self.replace(Generation::new(schema, self.seed, &self.current().common, true));
+    }
+    /// Begins anew with another schema, and takes only the keys that it has or was about to get.
+    pub(crate) fn reset_without_scan(&self, schema: Schema) {
+        let before = self.current();
+        let current = Generation::new(Arc::new(schema), self.seed, &before.common, !before.has_walked());
+        if before.has_walked() {
+            current.list_keys_of(&before);
+        }
+        self.replace(current);
+    }
+    fn replace(&self, current: Arc<Generation>) {
+        self.retire();
         self.set(|state| (state.current, state.next) = (current, None));
+    }
+    pub fn is_dropped(&self) -> bool {
+        self.state().current.is_gone()
+    }
+    /// Its generations count for `maxmemory` no more.
+    pub(crate) fn retire(&self) {
+        self.state().generations().for_each(|generation| generation.set_role(Role::Gone));
     }
 
     /// An index of one document alone, to look whether a query finds it.
     pub fn of_one(schema: &Arc<Schema>, document: &Document<'_>) -> Option<Arc<Generation>> {
         let generation = Generation::apart(schema.clone());
         let slot = Slot::of_key(document.key);
-        generation.apply(vec![generation.change(slot, 0, document, &Failures::default())?]);
-        generation.set_all_filled();
+        generation.apply(vec![generation.change(slot, 0, document, None)?]);
         Some(Arc::new(generation))
     }
 }

@@ -151,7 +151,7 @@ impl Reader<'_> {
         texts.iter_mut().zip(&*batch).for_each(|(text, (word, _))| *text = word);
         let all = self.generation.shelf().words.find_all(&texts[..batch.len()]);
         let (stop_words, is_usual) = (schema.stop_words.len(), self.language == schema.language);
-        let stemmed_min = self.generation.stemmed_min.load(Ordering::Relaxed);
+        let stemmed_min = self.generation.common.stemmed_min.load(Ordering::Relaxed);
         for ((text, rules), known) in batch.iter().zip(&all) {
             let Known { word, stem } = known.unwrap_or_else(|| self.learn(text));
             if (word as usize) < stop_words {

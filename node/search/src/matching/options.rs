@@ -235,6 +235,7 @@ impl Options {
     ) -> Result<Query> {
         const BYTE_NS: usize = 20;
         work.spend(text.len() * BYTE_NS)?;
+        index.count_query(self.dialect);
         let none = BTreeSet::new();
         let stop_words = if self.keeps_stop_words { &none } else { &schema.stop_words };
         let options =
