@@ -8,7 +8,7 @@ use crate::work::RESULTS_MAX;
 pub const UNLIMITED: usize = 1 << 31;
 
 /// What the node has for options that a command leaves out, and its limits.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Defaults {
     pub dialect: u8,
     pub scorer: Scorer,

@@ -6,12 +6,14 @@
 use crate::error::{Error, Result};
 use crate::index::document::Record;
 use crate::index::table::Table;
+use crate::matching::figures::Round;
 use crate::matching::options::{Documents, Judge, Pairs, Read, Wanted};
 use crate::schema::Field;
 use crate::watch::{Stage, Watch};
 use proto::Mono;
 use smallvec::SmallVec;
 use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 use std::sync::Arc;
 
 pub const TIMED_OUT: Error = Error::text("Timeout limit was reached");
@@ -44,11 +46,13 @@ pub(crate) struct Work<'a> {
     /// Slices that it may still have, if it has no timeout.
     slices_left: Cell<Option<usize>>,
     watch: Option<RefCell<Watch<'a>>>,
+    /// See [`Documents::round`].
+    pub round: Option<Rc<Round>>,
 }
 
 impl<'a> Work<'a> {
     pub fn new(documents: &'a mut dyn Documents) -> Work<'a> {
-        Work { documents: Some(RefCell::new(documents)), ..Work::default() }
+        Work { round: documents.round(), documents: Some(RefCell::new(documents)), ..Work::default() }
     }
     pub fn watched(documents: &'a mut dyn Documents, watch: Watch<'a>) -> Work<'a> {
         Work { watch: Some(RefCell::new(watch)), ..Work::new(documents) }

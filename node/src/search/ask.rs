@@ -19,11 +19,16 @@ pub struct Question {
 
 impl Question {
     pub fn of<E: Env>(cx: &HostCx<E>) -> Question {
-        let user = cx.session.user().map_or(&b"default"[..], |user| &user.name);
         // As it is declared: this node may call it otherwise.
         let words: Vec<&[u8]> =
             std::iter::once(cx.spec.full_name.as_bytes()).chain(cx.args[1..].iter().copied()).collect();
-        Question { commands: on_behalf_of(user, &words) }
+        Question::new(Question::user(cx), &words)
+    }
+    pub(crate) fn new(user: &[u8], words: &[&[u8]]) -> Question {
+        Question { commands: on_behalf_of(user, words) }
+    }
+    pub(crate) fn user<'a, E: Env>(cx: &'a HostCx<E>) -> &'a [u8] {
+        cx.session.user().map_or(b"default", |user| &user.name)
     }
 }
 

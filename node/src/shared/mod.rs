@@ -138,6 +138,8 @@ pub struct State {
     /// Counts changes of the slots that move key by key, and of the regions: a batch that began before the last one could make a key
     /// that has left, or that no region gets.
     pub hints_changed: AtomicU64,
+    /// Until when searches ask as an earlier release does, in microseconds of the monotonic clock.
+    pub(crate) plain_searches_until: AtomicU64,
     pub(crate) sharing: crate::cluster::decided::sharing::state::SharingState,
 }
 

@@ -137,16 +137,22 @@ impl Matches {
     pub(crate) fn start(&mut self, has_scores: bool, work: &Work<'_>) -> Result<()> {
         work.enter(Stage::Index);
         let is_all = matches!(self.plan.matcher.kind, MatcherKind::All);
+        let has_scores = has_scores && !(is_all && self.query.nearest.is_some());
+        if let Some(round) = work.round.as_ref().filter(|_| has_scores)
+            && let Some(mean) = round.len_mean(self.options.scorer, &self.generation, &self.table, work)?
+        {
+            self.scores.set_len_mean(mean);
+        }
         if self.query.nearest.is_some() {
             self.nearest = Some(self.find_nearest(is_all, work)?);
         }
-        self.has_scores = has_scores && !(is_all && self.nearest.is_some());
+        self.has_scores = has_scores;
         if self.has_scores && self.options.scorer == Scorer::Bm25StdNorm {
             let mut best = 0.0;
             while let Some(bits) = self.next_page(work)? {
                 best = bits.iter().map(|place| self.score_max(place)).fold(best, f64::max);
             }
-            self.scores.set_best(best);
+            self.scores.set_best(work.round.as_ref().map_or(Ok(best), |round| round.best(best))?);
             self.rewind(work);
         }
         self.count(&Bits::NONE, work);

@@ -2,6 +2,7 @@
 
 pub(crate) mod ahead;
 pub(crate) mod few;
+pub(crate) mod figures;
 pub(crate) mod matcher;
 pub(crate) mod matches;
 pub(crate) mod nearest;

@@ -5,6 +5,7 @@ use crate::error::{Error, Result};
 use crate::index::document::{Document, Record, Stems};
 use crate::index::{Generation, Index};
 use crate::language::Language;
+use crate::matching::figures::Round;
 pub use crate::matching::matches::{Hit, Matches};
 use crate::matching::score::Scorer;
 use crate::query::parse::parse;
@@ -17,6 +18,7 @@ use crate::watch::Stage;
 pub use crate::work::RESULTS_MAX;
 use crate::work::Work;
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 use std::sync::Arc;
 
 /// The documents themselves, which the index does not have.
@@ -50,6 +52,10 @@ pub trait Documents {
         for (key, least) in keys.iter().zip(least) {
             *least = self.vector(key, field).map(|vector| distance(&vector));
         }
+    }
+    /// `None`: these are all documents, or the asking node wants no figures.
+    fn round(&self) -> Option<Rc<Round>> {
+        None
     }
     /// Called after each [`crate::work::SLICE_NS`] of work. False: the query is to fail.
     fn go_on(&mut self) -> bool;

@@ -62,6 +62,7 @@ pub fn expand(
         }
     }
     found.truncate(most);
+    work.round.iter().for_each(|round| round.limit_words(&mut found));
     Ok(found)
 }
 

@@ -2,9 +2,9 @@
 
 use crate::error::{Error, Result, shown};
 use crate::index::Generation;
-use crate::index::postings::{FieldSet, List, Reader};
-use crate::index::shelf::Shelf;
+use crate::index::postings::{FieldSet, Reader};
 use crate::index::table::Table;
+use crate::matching::figures::Among;
 use crate::matching::matcher::{Matcher, MatcherKind, Rarity};
 use crate::matching::nearest::Measure;
 use crate::matching::options::Options;
@@ -164,14 +164,17 @@ impl<'a> Planner<'a, '_> {
     }
 
     /// `fields`: as of [`Reader::new`].
-    fn list(&mut self, fields: Option<FieldSet>, find: impl Fn(&Shelf) -> Option<&List>) -> Result<Matcher> {
-        let found = find(&self.generation.shelf())
+    fn list(&mut self, fields: Option<FieldSet>, among: Among, word: &[u8]) -> Result<Matcher> {
+        let of_all = self.work.round.as_ref().and_then(|round| round.look_up(among, word));
+        let found = among
+            .list(&self.generation.shelf(), word)
             .and_then(|list| Some((Reader::new(list, fields)?, list.word().into())));
         let Some((reader, text)) = found else { return Ok(self.matcher(MatcherKind::Empty, 1.0)) };
         self.take(reader.bytes())?;
+        let (documents, with_word) = of_all.unwrap_or((self.table.living, reader.len()));
         let rarity = match reader.is_tag() && self.options.scores_as_redis_8 {
             true => Rarity { tf_idf: 0.0, bm25: 0.0 },
-            false => Rarity::of(self.table.living, reader.len()),
+            false => Rarity::of(documents, with_word),
         };
         Ok(self.matcher(MatcherKind::Word { reader, text, rarity }, 1.0))
     }
@@ -180,7 +183,7 @@ impl<'a> Planner<'a, '_> {
         words: impl IntoIterator<Item = &'t Vec<u8>>,
         fields: FieldSet,
     ) -> Result<Vec<Matcher>> {
-        words.into_iter().map(|word| self.list(Some(fields), |shelf| shelf.words.get(word))).collect()
+        words.into_iter().map(|word| self.list(Some(fields), Among::Words, word)).collect()
     }
 
     fn tags(&mut self, field: &Field, tags: &[Pattern]) -> Result<MatcherKind> {
@@ -193,7 +196,7 @@ impl<'a> Planner<'a, '_> {
                 }
             }
         }
-        let all = found.iter().map(|tag| self.list(None, |shelf| shelf.tags[field.place].get(tag)));
+        let all = found.iter().map(|tag| self.list(None, Among::Tags(field.place), tag));
         let mut all: Vec<Matcher> = all.collect::<Result<_>>()?;
         Ok(if all.len() == 1 { all.remove(0).kind } else { any(all) })
     }
@@ -205,7 +208,7 @@ impl<'a> Planner<'a, '_> {
             let name = shown(name);
             Error::new(format!("'ismissing' requires field '{name}' to be defined with 'INDEXMISSING'"))
         })?;
-        Ok(self.list(None, |shelf| Some(&shelf.missing[number]))?.kind)
+        Ok(self.list(None, Among::Missing(number), b"")?.kind)
     }
 }
 

@@ -15,9 +15,10 @@ use std::cmp::Ordering;
 
 /// What results are ordered by.
 pub enum Order {
-    /// Equal ones stand by their distances, and then as they were indexed.
+    /// Equal ones stand by their distances, and then as they were indexed. In a part they stand by their keys, as they do when
+    /// parts are joined: else pages would repeat some and lack others.
     Score,
-    /// Equal ones stand as they were indexed.
+    /// Equal ones stand in the same way.
     Distance,
     /// With whether the highest comes first. Equal ones stand by their keys.
     Property(Source, bool),
@@ -70,7 +71,7 @@ impl Ranking {
         self.ceiling = matches
             .scores
             .ceiling(&matches.plan.matcher, &matches.table)
-            .filter(|_| self.is_by_score(matches));
+            .filter(|_| self.is_by_score(matches) && !matches.is_part());
         if let (Order::Property(Source::Number(field), is_descending), 1..) = (&self.by, self.wanted) {
             self.number_bar = matches.bar_of_all(*field, *is_descending, self.wanted);
         }
@@ -85,7 +86,7 @@ impl Ranking {
             self.add_pages(matches, stage, work)?
         };
         work.enter(stage);
-        self.best.sort_unstable_by(|a, b| self.by.compare(&matches.table, a, b));
+        self.best.sort_unstable_by(|a, b| self.by.compare(matches, a, b));
         self.best.truncate(self.wanted);
         work.count(stage, if self.wanted > 0 { self.best.len() } else { 1 });
         Ok((total, self.best))
@@ -106,7 +107,7 @@ impl Ranking {
     fn add_few(&mut self, matches: &Matches, mut few: Few, work: &Work<'_>) -> Result<usize> {
         let total = few.len();
         work.spend(total * MATCH_NS)?;
-        if self.is_by_score(matches) {
+        if self.is_by_score(matches) && !matches.is_part() {
             few.keep_best(self.wanted);
         }
         self.add_hits(matches, few.hits(), work).map(|_| total)
@@ -138,7 +139,11 @@ impl Ranking {
 
     fn add_page(&mut self, matches: &Matches, mut bits: Bits, work: &Work<'_>) -> Result<()> {
         let is_by_score = self.is_by_score(matches);
-        let score_min = |ranking: &Ranking| ranking.bar().filter(|_| is_by_score).map(|bar| bar.hit.score);
+        // What a match has to exceed.
+        let score_min = |ranking: &Ranking| {
+            let score = ranking.bar().filter(|_| is_by_score)?.hit.score;
+            Some(if matches.is_part() { score.next_down() } else { score })
+        };
         if score_min(self).is_some_and(|least| matches.scores.page_max() <= least) {
             return Ok(());
         }
@@ -148,6 +153,11 @@ impl Ranking {
             let bars = self.bar().and_then(|bar| bar.value.number()).into_iter().chain(self.number_bar);
             let bar = bars.reduce(if is_descending { f64::max } else { f64::min });
             bits = numbers.foremost(&bits, self.wanted, is_descending, bar);
+        }
+        if let Some(bar) = self.bar().filter(|_| is_by_score && matches.is_part()) {
+            let (key, columns) = (matches.table.key(bar.hit.document), &matches.page().columns);
+            work.spend(5 * bits.len())?;
+            bits = bits.filter(|place| matches.score_max(place) != bar.hit.score || columns.key(place) < key);
         }
         let mut least = score_min(self);
         for place in bits.iter() {
@@ -172,7 +182,7 @@ impl Ranking {
             Order::Property(source, _) => source.value(table, &hit),
         };
         let mut ranked = Ranked { hit, value: value.unwrap_or_default(), explanation: None };
-        if self.bar().is_some_and(|bar| self.by.compare(table, &ranked, bar).is_gt()) {
+        if self.bar().is_some_and(|bar| self.by.compare(matches, &ranked, bar).is_gt()) {
             return Ok(());
         }
         if self.explains_scores {
@@ -183,7 +193,7 @@ impl Ranking {
         self.bytes += ranked.value.bytes();
         self.best.push(ranked);
         if self.best.len() == 2 * self.wanted {
-            self.best.select_nth_unstable_by(self.wanted - 1, |a, b| self.by.compare(table, a, b));
+            self.best.select_nth_unstable_by(self.wanted - 1, |a, b| self.by.compare(matches, a, b));
             self.bytes -= self.best.drain(self.wanted..).map(|ranked| ranked.value.bytes()).sum::<usize>();
             self.has_bar = true;
         }
@@ -203,14 +213,16 @@ fn load(table: &Table, document: u32, field: &Stored, work: &Work<'_>) -> Result
 
 impl Order {
     #[inline]
-    fn compare(&self, table: &Table, a: &Ranked, b: &Ranked) -> Ordering {
-        let by_distance =
-            || a.hit.distance().total_cmp(&b.hit.distance()).then(a.hit.document.cmp(&b.hit.document));
+    fn compare(&self, matches: &Matches, a: &Ranked, b: &Ranked) -> Ordering {
+        let by_key = || matches.table.key(a.hit.document).cmp(matches.table.key(b.hit.document));
+        let of_equal = || if matches.is_part() { by_key() } else { a.hit.document.cmp(&b.hit.document) };
+        let by_distance = || a.hit.distance().total_cmp(&b.hit.distance()).then_with(of_equal);
         match self {
             Order::Score => b.hit.score.total_cmp(&a.hit.score).then_with(by_distance),
             Order::Distance => by_distance(),
-            Order::Property(_, is_descending) => by_value(&a.value, &b.value, *is_descending)
-                .then_with(|| table.key(a.hit.document).cmp(table.key(b.hit.document))),
+            Order::Property(_, is_descending) => {
+                by_value(&a.value, &b.value, *is_descending).then_with(by_key)
+            }
         }
     }
 }

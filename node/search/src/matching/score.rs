@@ -181,6 +181,9 @@ impl Scores {
         };
         Scores { formula, scores: Vec::new(), page_max: 0.0 }
     }
+    pub fn set_len_mean(&mut self, len_mean: f64) {
+        self.formula.len_mean = len_mean;
+    }
     pub fn set_best(&mut self, best: f64) {
         self.formula.best = best.max(f64::MIN_POSITIVE);
     }

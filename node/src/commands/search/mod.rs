@@ -10,6 +10,7 @@ pub use config::CONFIG;
 
 use crate::env::Env;
 use crate::search::ask;
+use crate::search::rounds::Query;
 use crate::worker::host::{Functions, HostCx};
 use ::search::aggregate::Aggregate;
 use ::search::hybrid::{Candidate, Hybrid};
@@ -34,17 +35,37 @@ fn find<E: Env>(cx: &HostCx<E>, missing: impl FnOnce() -> Error) -> Result<Arc<I
     cx.shared().engine.search.find(cx.args[1], now_ms).ok_or_else(missing)
 }
 
-/// Has all primaries carry out the client's command, and answers with what `join` makes of their parts. `timeout_ms`: for their
-/// answers; 0: none.
+/// Has all primaries carry out the client's command, and answers with what `join` makes of their parts.
 fn scatter<E: Env>(
+    cx: &HostCx<E>,
+    join: impl FnOnce(&[&[u8]], &mut Reply) -> SearchResult<()> + 'static,
+) -> Outcome {
+    let (shared, question) = (cx.shared().clone(), ask::Question::of(cx));
+    answer(cx, async move { ask::ask_all(&shared, &question).await }, 0, join)
+}
+
+/// The same for a query. `timeout_ms`: for their answers; 0: none.
+fn scatter_query<E: Env>(
     cx: &HostCx<E>,
     timeout_ms: u64,
     join: impl FnOnce(&[&[u8]], &mut Reply) -> SearchResult<()> + 'static,
 ) -> Outcome {
-    let question = ask::Question::of(cx);
-    let (shared, reply) = (cx.shared().clone(), cx.pending_reply());
+    answer(
+        cx,
+        Query::of(cx, cx.shared().engine.search.defaults()).ask_all(cx.shared().clone()),
+        timeout_ms,
+        join,
+    )
+}
+
+fn answer<E: Env>(
+    cx: &HostCx<E>,
+    asked: impl Future<Output = Result<Vec<Vec<u8>>, String>> + 'static,
+    timeout_ms: u64,
+    join: impl FnOnce(&[&[u8]], &mut Reply) -> SearchResult<()> + 'static,
+) -> Outcome {
+    let reply = cx.pending_reply();
     tokio::task::spawn_local(async move {
-        let asked = ask::ask_all(&shared, &question);
         let parts = match timeout_ms {
             0 => asked.await,
             _ => tokio::time::timeout(Duration::from_millis(timeout_ms), asked)
@@ -67,7 +88,7 @@ fn scatter<E: Env>(
 fn run_search<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let search = Search::parse(&cx.args[2..], cx.shared().engine.search.defaults()).map_err(error)?;
     find(cx, || no_such_index(cx.args[1]))?;
-    scatter(cx, search.timeout_ms(), move |parts, out| {
+    scatter_query(cx, search.timeout_ms(), move |parts, out| {
         let found = parts.iter().map(|part| Found::read(part)).collect::<SearchResult<_>>()?;
         search.reply(&search.join(found), out);
         Ok(())
@@ -77,7 +98,7 @@ fn run_search<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 fn aggregate<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let aggregate = Aggregate::parse(&cx.args[2..], cx.shared().engine.search.defaults()).map_err(error)?;
     let (index, shared) = (find(cx, || no_such_index(cx.args[1]))?, cx.shared().clone());
-    scatter(cx, aggregate.timeout_ms(), move |parts, out| {
+    scatter_query(cx, aggregate.timeout_ms(), move |parts, out| {
         let now_ms = shared.env.now().wall.0;
         let rows = aggregate.join(&aggregate.outline(&index)?, parts)?;
         match aggregate.cursor {
@@ -99,7 +120,7 @@ fn hybrid<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let catalogue = cx.shared().engine.search.clone();
     let hybrid = Hybrid::parse(&cx.args[2..], catalogue.defaults()).map_err(error)?;
     let (index, begun) = (find(cx, || no_such_index(cx.args[1]))?, catalogue.now());
-    scatter(cx, hybrid.timeout_ms(), move |parts, out| {
+    scatter_query(cx, hybrid.timeout_ms(), move |parts, out| {
         let rows = hybrid.fuse(&index, Candidate::join(parts)?, None)?;
         Hybrid::reply(&rows, catalogue.now().since(begun), out);
         Ok(())
@@ -108,7 +129,7 @@ fn hybrid<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 
 fn tag_values<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     find(cx, || UNKNOWN_INDEX)?;
-    scatter(cx, 0, |parts, out| {
+    scatter(cx, |parts, out| {
         let tags = join_lists(parts)?;
         out.set(tags.len());
         tags.iter().for_each(|tag| out.bulk(tag));
@@ -118,7 +139,7 @@ fn tag_values<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 
 fn check_spelling<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     find(cx, || UNKNOWN_INDEX)?;
-    scatter(cx, 0, |parts, out| {
+    scatter(cx, |parts, out| {
         Checked::join(parts)?.reply(out);
         Ok(())
     })
@@ -127,7 +148,7 @@ fn check_spelling<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 fn describe<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let index = find(cx, || UNKNOWN)?;
     let shared = cx.shared().clone();
-    scatter(cx, 0, move |parts, out| {
+    scatter(cx, move |parts, out| {
         info::reply(&shared.engine.search, &index, &Sums::join(parts)?, out);
         Ok(())
     })

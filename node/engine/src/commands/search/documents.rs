@@ -10,9 +10,11 @@ use proto::{Mono, Slot};
 use search::Index;
 use search::document::Record;
 use search::options::{Documents, Judge, Pairs, Read, Stored, Wanted};
+use search::parts::Round;
 use search::schema::{Field, Kind, Schema};
 use search::value::Value;
 use search::work::{TIMED_OUT, check_memory};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::value::json::{Item, Json, View};
@@ -34,6 +36,7 @@ pub struct KeyDocuments<'k, 'g> {
     slices: usize,
     /// [`Index::changes`] before the query began.
     changes: Option<u64>,
+    pub(super) round: Option<Rc<Round>>,
 }
 
 impl<'k, 'g> KeyDocuments<'k, 'g> {
@@ -46,6 +49,7 @@ impl<'k, 'g> KeyDocuments<'k, 'g> {
             failure: None,
             slices: 0,
             changes: None,
+            round: None,
         }
     }
     /// Why what was read is of no use.
@@ -158,6 +162,10 @@ impl Documents for KeyDocuments<'_, '_> {
         for (key, least) in keys.iter().zip(least).filter(|(_, least)| least.is_none()) {
             *least = self.look(key, |_, _, entry| measure(entry));
         }
+    }
+
+    fn round(&self) -> Option<Rc<Round>> {
+        self.round.clone()
     }
 
     fn go_on(&mut self) -> bool {

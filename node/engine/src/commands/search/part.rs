@@ -1,15 +1,22 @@
 //! A search in a cluster: each primary answers for the documents of its slots, and the node that the client has asked joins the answers.
 
-use crate::Error;
+use super::documents::KeyDocuments;
+use super::error;
 use crate::execute::command_context::Cx;
+use crate::{Args, Error};
 use proto::{ClusterView, Epoch};
-use search::parts::Slots;
+use search::Index;
+use search::parts::{FIGURES_MARK, Figures, LACKS_FIGURES, Round, Slots};
+use search::settings::Defaults;
+use std::rc::Rc;
+use std::sync::Arc;
 
 /// What this node answers for.
 pub struct Part {
     pub slots: Slots,
     version: Epoch,
     mark: u64,
+    round: Option<Rc<Round>>,
 }
 
 const NOT_ALONE: Error = Error::text(
@@ -32,7 +39,46 @@ impl Part {
         let Some(view) = cx.keys.cluster else { return Ok(None) };
         let version = view.epoch;
         let mark = cx.keys.engine.search.leaving.mark(version).ok_or(Error::TryAgain)?;
-        Ok(Some(Part { slots: slots(view), version, mark }))
+        Ok(Some(Part { slots: slots(view), version, mark, round: None }))
+    }
+
+    /// As [`Part::begin`], for a query. `parse` gets its arguments, and the settings of the node that the client has asked.
+    pub(super) fn begin_query<Q>(
+        cx: &Cx,
+        parse: impl FnOnce(Args, Defaults) -> search::Result<Q>,
+    ) -> Result<(Option<Part>, Q), Error> {
+        let mut part = Part::begin(cx)?;
+        let query = match (&mut part, &cx.args[2..]) {
+            (Some(part), [args @ .., mark, question]) if *mark == FIGURES_MARK.as_bytes() => {
+                let (settings, of_all) = Figures::of_question(question).map_err(error)?;
+                part.round = Some(Rc::new(Round::new(of_all, part.slots.clone())));
+                parse(args, settings)
+            }
+            (_, args) => parse(args, cx.keys.engine.search.defaults()),
+        };
+        Ok((part, query.map_err(error)?))
+    }
+
+    /// Answers with what `query` writes, and with this node's figures if they were asked for.
+    pub(super) fn answer_query(
+        mut self,
+        cx: &mut Cx,
+        index: &Arc<Index>,
+        timeout_ms: u64,
+        query: impl FnOnce(&mut KeyDocuments, &Slots, &mut Vec<u8>) -> search::Result<()>,
+    ) -> Result<(), Error> {
+        let (mut documents, mut written, round) =
+            (KeyDocuments::new(cx.keys, index.clone()), Vec::new(), self.round.take());
+        documents.round.clone_from(&round);
+        let is_whole =
+            documents.run(timeout_ms, |documents| match query(documents, &self.slots, &mut written) {
+                Err(error) if error == LACKS_FIGURES => Ok(false),
+                result => result.map(|()| true),
+            })?;
+        self.answer(cx, |out| match round {
+            Some(round) => round.own().answer(is_whole.then_some(&written), out),
+            None => out.extend_from_slice(&written),
+        })
     }
 
     /// Says only that this node has done its part.

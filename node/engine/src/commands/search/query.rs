@@ -12,6 +12,7 @@ use search::Index;
 use search::aggregate::Aggregate;
 use search::hybrid::{Candidate, Hybrid};
 use search::options::Matches;
+use search::parts::Slots;
 use search::profile::Profile;
 use search::rows::Rows;
 use search::schema::Kind;
@@ -32,22 +33,23 @@ pub const SEARCH: Command = Command {
 fn run_search(cx: &mut Cx) -> Result<(), Error> {
     let name = cx.args[1];
     let index = find(cx, name, || no_such_index(name))?;
-    let (part, now_ms) = (Part::begin(cx)?, cx.keys.now_ms);
-    let search = Search::parse(&cx.args[2..], cx.keys.engine.search.defaults()).map_err(error)?;
-    let found = KeyDocuments::new(cx.keys, index.clone()).run(search.timeout_ms(), |documents| {
-        let matches = search.begin_with(&index, now_ms, documents)?;
-        search.run(within(matches, part.as_ref()), documents)
-    })?;
+    let ((part, search), now_ms) = (Part::begin_query(cx, Search::parse)?, cx.keys.now_ms);
     if let Some(part) = part {
-        return part.answer(cx, |out| found.write(out));
+        return part.answer_query(cx, &index, search.timeout_ms(), |documents, slots, out| {
+            let matches = within(search.begin_with(&index, now_ms, documents)?, slots);
+            search.run(matches, documents).map(|found| found.write(out))
+        });
     }
+    let found = KeyDocuments::new(cx.keys, index.clone()).run(search.timeout_ms(), |documents| {
+        search.run(search.begin_with(&index, now_ms, documents)?, documents)
+    })?;
     search.reply(&found, cx.out);
     Ok(())
 }
 
 /// Limits the matches to the part of this node.
-fn within(mut matches: Matches, part: Option<&Part>) -> Matches {
-    part.iter().for_each(|part| matches.set_slots(part.slots.clone()));
+fn within(mut matches: Matches, slots: &Slots) -> Matches {
+    matches.set_slots(slots.clone());
     matches
 }
 
@@ -124,20 +126,18 @@ pub const AGGREGATE: Command = Command {
 fn aggregate(cx: &mut Cx) -> Result<(), Error> {
     let name = cx.args[1];
     let index = find(cx, name, || no_such_index(name))?;
-    let (part, catalogue) = (Part::begin(cx)?, &cx.keys.engine.search);
-    let aggregate = Aggregate::parse(&cx.args[2..], catalogue.defaults()).map_err(error)?;
-    let (now_ms, mut written) = (cx.keys.now_ms, Vec::new());
-    let rows = KeyDocuments::new(cx.keys, index.clone()).run(aggregate.timeout_ms(), |documents| {
-        let matches = within(aggregate.begin_with(&index, now_ms, documents)?, part.as_ref());
-        documents.expect(matches.size());
-        match part {
-            Some(_) => aggregate.write_part(matches, documents, &mut written).map(|()| Rows::default()),
-            None => aggregate.run(matches, documents),
-        }
-    })?;
+    let (part, aggregate) = Part::begin_query(cx, Aggregate::parse)?;
+    let (catalogue, now_ms) = (&cx.keys.engine.search, cx.keys.now_ms);
+    let begin = |documents: &mut KeyDocuments| {
+        aggregate.begin_with(&index, now_ms, documents).inspect(|matches| documents.expect(matches.size()))
+    };
     if let Some(part) = part {
-        return part.answer(cx, |out| out.extend_from_slice(&written));
+        return part.answer_query(cx, &index, aggregate.timeout_ms(), |documents, slots, out| {
+            aggregate.write_part(within(begin(documents)?, slots), documents, out)
+        });
     }
+    let rows = KeyDocuments::new(cx.keys, index.clone())
+        .run(aggregate.timeout_ms(), |documents| aggregate.run(begin(documents)?, documents))?;
     if let Some(cursor) = aggregate.cursor {
         return catalogue
             .open_cursor_within(cx.keys.settings.maxmemory, &index, rows, cursor, now_ms, cx.out)
@@ -158,16 +158,14 @@ pub const HYBRID: Command = Command {
 };
 fn hybrid(cx: &mut Cx) -> Result<(), Error> {
     let (name, catalogue, now_ms) = (cx.args[1], &cx.keys.engine.search, cx.keys.now_ms);
-    let (index, part) = (find(cx, name, || no_such_index(name))?, Part::begin(cx)?);
-    let (begun, hybrid) =
-        (catalogue.now(), Hybrid::parse(&cx.args[2..], catalogue.defaults()).map_err(error)?);
-    let documents = KeyDocuments::new(cx.keys, index.clone());
+    let (index, begun) = (find(cx, name, || no_such_index(name))?, catalogue.now());
+    let (part, hybrid) = Part::begin_query(cx, Hybrid::parse)?;
     if let Some(part) = part {
-        let found =
-            documents.run(hybrid.timeout_ms(), |of| hybrid.find(&index, Some(&part.slots), now_ms, of))?;
-        return part.answer(cx, |out| Candidate::write(&found, out));
+        return part.answer_query(cx, &index, hybrid.timeout_ms(), |documents, slots, out| {
+            hybrid.find(&index, Some(slots), now_ms, documents).map(|found| Candidate::write(&found, out))
+        });
     }
-    let rows = documents.run(hybrid.timeout_ms(), |of| {
+    let rows = KeyDocuments::new(cx.keys, index.clone()).run(hybrid.timeout_ms(), |of| {
         hybrid.fuse(&index, hybrid.find(&index, None, now_ms, of)?, Some(of))
     })?;
     Hybrid::reply(&rows, catalogue.now().since(begun), cx.out);

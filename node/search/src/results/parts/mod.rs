@@ -4,12 +4,15 @@
 //! about. Whoever joins makes sure that each slot is there once.
 
 pub mod codec;
+mod figures;
 mod hybrid;
 pub mod leaving;
 mod rows;
 mod search;
 
 pub use crate::index::slots::Slots;
+pub use crate::matching::figures::{Figures, LACKS_FIGURES, Round};
+pub use figures::MARK as FIGURES_MARK;
 
 use crate::error::Result;
 use codec::{BROKEN, Reader};
