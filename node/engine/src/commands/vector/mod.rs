@@ -4,6 +4,7 @@
 
 pub mod add;
 pub mod element;
+mod filtered;
 pub mod read;
 pub mod similar;
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! VSIM: the elements whose vectors are nearest to one.
 
+use super::filtered::nearest_matches;
 use super::{BAD_VECTOR, BASE, KEY, cost, error, parse_vector, project, wrong_dim};
 use crate::Error;
 use crate::execute::command_context::Cx;
@@ -40,9 +41,7 @@ pub const VSIM: Command = Command {
 /// say.
 const COUNT: usize = 10;
 const EFFORT: usize = 100;
-const JUDGED: usize = 100;
-/// What judging an element costs, in vectors that are looked at.
-const JUDGING: usize = 4;
+const JUDGED: usize = 1000;
 
 /// What VSIM says behind the vector.
 struct Options {
@@ -140,9 +139,7 @@ fn sim(cx: &mut Cx) -> Result<(), Error> {
         is_exact: options.is_exact,
         judged_max: options.judged_max,
     };
-    let judging = if options.filter.is_some() { JUDGING } else { 1 };
-    let looked_at = set.graph().looked_at(&search, options.filter.is_some());
-    limit.check(cost(set, looked_at.saturating_mul(judging)))?;
+    limit.check(cost(set, set.graph().looked_at(&search, false)))?;
     let code = distance::encode(&vector, set.graph().quant());
     let found = match &options.filter {
         None => set.graph().nearest(&code, &search, None),
@@ -157,7 +154,8 @@ fn sim(cx: &mut Cx) -> Result<(), Error> {
                 )
             };
             let mut accept = |place| set.attributes(place).is_some_and(accepts);
-            set.graph().nearest(&code, &search, Some(&mut accept))
+            let expect = |vectors| limit.check(cost(set, vectors));
+            nearest_matches(set.graph(), &code, &search, options.count, &mut accept, &expect)?
         }
     };
     budget.verdict()?;
