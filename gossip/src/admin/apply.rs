@@ -6,9 +6,7 @@ use super::{Outcome, Refusal, Request, guests, moves, shards, slots};
 use crate::config::Mutation;
 use crate::membership::Membership;
 use crate::promises::Promises;
-use crate::topology::{
-    Ballot, PROMISE_SETTING, Primary, SETTINGS_MAX, SHARES, Share, TEXT_BYTES_MAX, Topology, Voter,
-};
+use crate::topology::{Ballot, PROMISE_SETTING, Primary, SETTINGS_MAX, TEXT_BYTES_MAX, Topology, Voter};
 use proto::limits::VOTERS_MAX;
 use proto::view::Health;
 use proto::{Epoch, NodeId, ShardId};
@@ -176,6 +174,7 @@ fn setting(topo: &Topology, name: &str, value: Option<&str>, ctx: &Context<'_>) 
     if name.is_empty() || name.len() > TEXT_BYTES_MAX || value.is_some_and(|v| v.len() > TEXT_BYTES_MAX) {
         return Err(Refusal::BadValue);
     }
+    let value = topo.value_to_keep(name, value);
     if topo.setting(name) == value {
         return Ok(Change::Nothing(Outcome::Done));
     }
@@ -184,13 +183,14 @@ fn setting(topo: &Topology, name: &str, value: Option<&str>, ctx: &Context<'_>) 
     }
     let mut next = successor(topo, ctx.ballot);
     next.set(name, value.map(str::to_owned));
-    let is_passed = |share: &Share| {
-        let names = next.settings.iter().filter(|(name, _)| name.starts_with(share.prefix));
-        name.starts_with(share.prefix) && names.count() > share.settings_max
-    };
+    if name == Topology::DEFINITIONS_SETTING {
+        next.settings.retain(|(name, _)| !Topology::is_definition(name));
+    }
     // An older release may have taken more than a share: these settings can still be changed and removed.
     let is_new = next.settings.len() > topo.settings.len();
-    if next.settings.len() > SETTINGS_MAX || is_new && SHARES.iter().any(is_passed) {
+    if next.settings.len() > SETTINGS_MAX
+        || is_new && Topology::is_definition(name) && next.has_too_many_definitions()
+    {
         return Err(Refusal::TooMany);
     }
     done(next)

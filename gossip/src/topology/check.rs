@@ -11,8 +11,11 @@ impl Topology {
     /// Whether a setting may take this value next. Of two changes that were made from one value, only the first is decided.
     pub fn is_next_value(&self, name: &str, value: Option<&str>) -> bool {
         let number = |value: Option<&str>| value?.split(' ').next()?.parse::<u64>().ok();
-        name != Self::SHARED_SETTING
-            || number(value) == number(self.setting(name)).unwrap_or(0).checked_add(1)
+        match name {
+            Self::SHARED_SETTING => number(value) == number(self.setting(name)).unwrap_or(0).checked_add(1),
+            Self::DEFINITIONS_SETTING => number(value) == Some(self.ver.0),
+            _ => true,
+        }
     }
 
     /// `Err` names the first rule that is broken. Cost: one pass.

@@ -4,6 +4,7 @@
 //! Invariant: a node is a member of at most one shard.
 
 mod check;
+mod definitions;
 mod delta;
 mod owners;
 mod regions;

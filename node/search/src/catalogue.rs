@@ -30,6 +30,8 @@ pub struct Catalogue {
     /// A bit for each byte that a covered key may begin with. Most other keys are told by that, without a lock.
     first_bytes: [AtomicU64; 4],
     names: RwLock<Names>,
+    changes: AtomicU64,
+    is_behind: AtomicBool,
     common: Arc<Common>,
     /// The place among all indexes of the one that background work is at. Held during a step.
     turn: Mutex<usize>,
@@ -58,6 +60,12 @@ pub(crate) struct Names {
 }
 
 impl Names {
+    fn check_room(&self) -> Result<()> {
+        match self.indexes.len() {
+            ..INDEXES_MAX => Ok(()),
+            _ => Err(Error::new(format!("There are {INDEXES_MAX} indexes, which are the most"))),
+        }
+    }
     fn all(&self) -> Arc<[Arc<Index>]> {
         self.all.get_or_init(|| self.indexes.values().cloned().collect()).clone()
     }
@@ -126,6 +134,7 @@ impl Catalogue {
     fn change<R>(&self, change: impl FnOnce(&mut Names) -> R) -> R {
         let mut names = self.names.write().unwrap_or_else(PoisonError::into_inner);
         let result = change(&mut names);
+        self.changes.fetch_add(1, Ordering::Relaxed);
         if names.indexes.is_empty() {
             self.first_bytes.iter().for_each(|bits| bits.store(0, Ordering::Relaxed));
         }
@@ -188,6 +197,22 @@ impl Catalogue {
         Some(index.clone())
     }
 
+    /// Whether this node of a cluster knows that it lacks definitions.
+    pub fn is_behind(&self) -> bool {
+        self.is_behind.load(Ordering::Acquire)
+    }
+    pub fn set_behind(&self, is_behind: bool) {
+        self.is_behind.store(is_behind, Ordering::Release);
+    }
+    /// `Err`: there may be no further index.
+    pub fn check_room(&self) -> Result<()> {
+        self.names().check_room()
+    }
+    /// Grows whenever an index, an alias or a word of a dictionary comes or goes.
+    pub fn changes(&self) -> u64 {
+        self.changes.load(Ordering::Relaxed)
+    }
+
     /// FT.CREATE, with its name first. `is_replayed`: where it comes from it was right.
     pub fn create(&self, args: &[&[u8]], seed: u64, now_ms: i64, is_replayed: bool) -> Result<Arc<Index>> {
         let (name, rest) =
@@ -206,8 +231,9 @@ impl Catalogue {
             if names.indexes.contains_key(*name) || names.aliases.contains_key(*name) {
                 return Err(Error::text("Index already exists"));
             }
-            if names.indexes.len() == INDEXES_MAX {
-                return Err(Error::new(format!("There are {INDEXES_MAX} indexes, which are the most")));
+            // Nodes of a cluster that create the last ones at the same time may pass the limit.
+            if !is_replayed {
+                names.check_room()?;
             }
             self.note_first_bytes(&schema);
             let index = Arc::new(Index::among(&self.common, name, schema, seed));

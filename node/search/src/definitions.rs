@@ -1,7 +1,7 @@
 //! Which indexes there are, as text: for files, for replicas, and for a cluster, whose nodes all have the same.
 
 use crate::args::Args;
-use crate::catalogue::{Catalogue, NO_INDEX};
+use crate::catalogue::{Catalogue, NO_INDEX, Names};
 use crate::error::{Error, Result, shown};
 use crate::index::Index;
 use proto::resp::{Value as Resp, decode, encode_command};
@@ -24,27 +24,42 @@ pub fn index_of_alias(text: &[u8]) -> Option<Vec<u8>> {
     Some(decode(text).ok()??.0.as_list()?.get(2)?.as_bytes()?.to_vec())
 }
 
+impl Names {
+    fn definition(&self, defined: &Defined) -> Option<Vec<u8>> {
+        let mut text = Vec::new();
+        match defined {
+            Defined::Index(name) => self
+                .indexes
+                .get(name)?
+                .definition()
+                .iter()
+                .for_each(|command| encode_command(command, &mut text)),
+            Defined::Alias(alias) => {
+                encode_command(&[&b"FT.ALIASADD"[..], alias, self.aliases.get(alias)?], &mut text)
+            }
+            Defined::Dictionary(name) => {
+                let words = self.dictionaries.get(name)?.iter().map(Vec::as_slice);
+                encode_command(
+                    &Vec::from_iter([&b"FT.DICTADD"[..], name].into_iter().chain(words)),
+                    &mut text,
+                );
+            }
+        }
+        Some(text)
+    }
+}
+
 impl Catalogue {
     pub fn defined(&self) -> Definitions {
         let names = self.names();
-        let mut all = Definitions::new();
-        for index in names.indexes.values() {
-            let mut text = Vec::new();
-            index.definition().iter().for_each(|command| encode_command(command, &mut text));
-            all.insert(Defined::Index(index.name.clone()), text);
-        }
-        for (alias, of) in &names.aliases {
-            let mut text = Vec::new();
-            encode_command(&[&b"FT.ALIASADD"[..], alias, of], &mut text);
-            all.insert(Defined::Alias(alias.clone()), text);
-        }
-        for (name, words) in &names.dictionaries {
-            let mut text = Vec::new();
-            let command = [&b"FT.DICTADD"[..], name].into_iter().chain(words.iter().map(Vec::as_slice));
-            encode_command(&command.collect::<Vec<_>>(), &mut text);
-            all.insert(Defined::Dictionary(name.clone()), text);
-        }
-        all
+        let all = (names.indexes.keys().cloned().map(Defined::Index))
+            .chain(names.aliases.keys().cloned().map(Defined::Alias))
+            .chain(names.dictionaries.keys().cloned().map(Defined::Dictionary));
+        all.filter_map(|defined| names.definition(&defined).map(|text| (defined, text))).collect()
+    }
+    /// One of [`Catalogue::defined`].
+    pub fn definition(&self, defined: &Defined) -> Option<Vec<u8>> {
+        self.names().definition(defined)
     }
 
     /// The commands that make all of this again; one text for each index, so that none is long.
@@ -128,8 +143,21 @@ impl Catalogue {
         seed: u64,
         now_ms: i64,
     ) -> (Vec<Arc<Index>>, Vec<Error>) {
-        let (before, mut gone, mut errors) = (self.defined(), Vec::new(), Vec::new());
-        for (defined, text) in &before {
+        self.redefine(&self.defined(), wanted, seed, now_ms, false)
+    }
+
+    /// As [`Catalogue::become_defined`], for some definitions: `before` are those of them that it has. An index comes with its aliases.
+    /// `is_loaded`: the keys come from a file, so new indexes take all of them.
+    pub fn redefine(
+        &self,
+        before: &Definitions,
+        wanted: &Definitions,
+        seed: u64,
+        now_ms: i64,
+        is_loaded: bool,
+    ) -> (Vec<Arc<Index>>, Vec<Error>) {
+        let (mut gone, mut errors) = (Vec::new(), Vec::new());
+        for (defined, text) in before {
             let next = wanted.get(defined);
             // What was added to an index since needs no new one.
             if next.is_some_and(|next| next.starts_with(text) && !matches!(defined, Defined::Dictionary(_))) {
@@ -142,10 +170,10 @@ impl Catalogue {
                 Defined::Dictionary(name) => self.forget_words(name),
             }
         }
-        let left = self.defined();
         for (defined, text) in wanted {
-            let known = left.get(defined).map_or(0, Vec::len);
-            errors.extend(self.replay(&text[known..], seed, now_ms, false).err());
+            let known =
+                self.definition(defined).filter(|left| text.starts_with(left)).map_or(0, |left| left.len());
+            errors.extend(self.replay(&text[known..], seed, now_ms, is_loaded).err());
         }
         self.load_early_graphs();
         (gone, errors)

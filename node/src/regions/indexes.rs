@@ -2,7 +2,8 @@
 //! does that for its region: see [`engine::regions::definitions`].
 
 use super::directory::{is_serving, own_slots};
-use crate::cluster::decided::{ask_voters, indexes};
+use crate::cluster::decided::indexes;
+use crate::cluster::decided::sharing::state::Decided;
 use crate::env::Env;
 use crate::persist::replay::Applier;
 use crate::shared::Shared;
@@ -46,7 +47,7 @@ fn compare<E: Env>(shared: &Shared<E>, gate: &mut GateReader) -> Option<(Definit
         return None;
     }
     let has = match shared.topology.load().as_deref() {
-        Some(topology) => indexes::decided(topology),
+        Some(topology) => Decided::of(shared, topology)?.all(),
         None => shared.engine.search.defined(),
     };
     let guard =
@@ -75,13 +76,9 @@ fn possible<E: Env>(shared: &Shared<E>, has: &Definitions, wanted: &Definitions)
 }
 
 async fn decide<E: Env>(shared: &Arc<Shared<E>>, has: &Definitions, wanted: &Definitions) {
-    for setting in indexes::changes(has, wanted) {
-        let (sender, decided) = tokio::sync::oneshot::channel();
-        ask_voters(shared, vec![setting], move |result| _ = sender.send(result));
-        if let Ok(Err(why)) = decided.await {
-            tracing::warn!("An index of another region is missing here for now: {why}");
-            return tokio::time::sleep(40 * LOOK).await;
-        }
+    if let Err(why) = indexes::decide(shared, indexes::changes(has, wanted)).await {
+        tracing::warn!("An index of another region is missing here for now: {why}");
+        tokio::time::sleep(40 * LOOK).await;
     }
 }
 

@@ -1,11 +1,15 @@
 //! The indexes of a cluster. The voters decide which there are, and each node takes them from the topology: so all have the same, also
-//! one that comes later.
+//! one that comes later. When the settings are full, they go into a list (`sharing/indexes.rs`).
 
+use super::sharing::state::Decided;
+use super::{Kind, voters};
 use crate::env::Env;
 use crate::shared::Shared;
 use ::search::definitions::{Defined, Definitions, index_of_alias};
 use base64ct::{Base64UrlUnpadded, Encoding};
 use gossip::Topology;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use storage::rdb::lzf;
 
 /// What names of settings begin with.
@@ -27,7 +31,7 @@ pub fn fits(defined: &Defined, text: &[u8]) -> bool {
     name(defined).len().max(value(text).len()) <= gossip::topology::TEXT_BYTES_MAX
 }
 
-fn name(defined: &Defined) -> String {
+pub(super) fn name(defined: &Defined) -> String {
     let (kind, name) = match defined {
         Defined::Index(name) => (INDEX, name),
         Defined::Alias(name) => (ALIAS, name),
@@ -35,7 +39,7 @@ fn name(defined: &Defined) -> String {
     };
     kind.to_string() + &Base64UrlUnpadded::encode_string(name)
 }
-fn defined(name: &str) -> Option<Defined> {
+pub(super) fn defined(name: &str) -> Option<Defined> {
     let of = |kind| Base64UrlUnpadded::decode_vec(name.strip_prefix(kind)?).ok();
     of(INDEX)
         .map(Defined::Index)
@@ -61,57 +65,155 @@ fn text(value: &str) -> Option<Vec<u8>> {
     }
 }
 
+/// What the settings say. These are all definitions unless the cluster has a list.
 pub fn decided(topology: &Topology) -> Definitions {
-    let settings = topology.settings.iter();
-    settings.filter_map(|(name, value)| Some((defined(name)?, text(value)?))).collect()
+    Decided::beside(Arc::default(), topology).all()
 }
 
-/// The part of [`decided`] that a command with these names can read or change: what has one of them, the index of
-/// such an alias, and the aliases of these indexes.
+/// The part of [`decided`] that a command with these names can read or change.
 pub fn decided_about(topology: &Topology, names: &[&[u8]]) -> Definitions {
-    let read = |defined: Defined| Some((text(topology.setting(&name(&defined))?)?, defined));
-    let mut found = Definitions::new();
-    for name in names {
-        let target = read(Defined::Alias(name.to_vec())).and_then(|(text, _)| index_of_alias(&text));
-        let kinds = [Defined::Index, Defined::Alias, Defined::Dictionary].map(|kind| kind(name.to_vec()));
-        found.extend(
-            kinds
-                .into_iter()
-                .chain(target.map(Defined::Index))
-                .filter_map(read)
-                .map(|(text, defined)| (defined, text)),
+    Decided::beside(Arc::default(), topology).about(names)
+}
+
+impl Decided {
+    /// `None`: this node has yet to fetch the list.
+    pub fn of<E: Env>(shared: &Shared<E>, topology: &Topology) -> Option<Decided> {
+        let list = match topology.list_of_definitions() {
+            Some(name) => shared.state.sharing.indexes().lists.get(name)?.clone(),
+            None => Arc::default(),
+        };
+        Some(Decided::beside(list, topology))
+    }
+    fn beside(list: Arc<Definitions>, topology: &Topology) -> Decided {
+        Decided { list, settings: topology.definitions().cloned().collect() }
+    }
+
+    fn get(&self, defined: &Defined) -> Option<Vec<u8>> {
+        self.settings.get(&name(defined)).map_or_else(|| self.list.get(defined).cloned(), |value| text(value))
+    }
+
+    pub fn all(&self) -> Definitions {
+        let mut all = Definitions::clone(&self.list);
+        for (defined, value) in self.settings.iter().filter_map(|(name, value)| Some((defined(name)?, value)))
+        {
+            match text(value) {
+                Some(text) => all.insert(defined, text),
+                None => all.remove(&defined),
+            };
+        }
+        all
+    }
+
+    /// What a command with these names can read or change: what has one of them, the index of such an alias, and the aliases of these
+    /// indexes.
+    pub fn about(&self, names: &[&[u8]]) -> Definitions {
+        let mut found = BTreeSet::new();
+        for name in names {
+            let target = self.get(&Defined::Alias(name.to_vec())).and_then(|text| index_of_alias(&text));
+            found.extend(
+                [Defined::Index, Defined::Alias, Defined::Dictionary].map(|kind| kind(name.to_vec())),
+            );
+            found.extend(target.map(Defined::Index));
+        }
+        found.retain(|defined| self.get(defined).is_some());
+        texts(&self.with_aliases(found), |defined| self.get(defined))
+    }
+
+    /// Adds the aliases of the indexes among them.
+    fn with_aliases(&self, mut some: BTreeSet<Defined>) -> BTreeSet<Defined> {
+        let is_among =
+            |text: &[u8]| index_of_alias(text).is_some_and(|index| some.contains(&Defined::Index(index)));
+        // The name of the index is the last word, so few texts have to be parsed.
+        let may_be_among = |text: &[u8]| {
+            let text = text.strip_suffix(b"\r\n").unwrap_or(text);
+            some.iter().any(|defined| matches!(defined, Defined::Index(name) if text.ends_with(name)))
+        };
+        let listed = self.list.range(Defined::Alias(Vec::new())..Defined::Dictionary(Vec::new()));
+        let listed = listed.filter(|(_, text)| may_be_among(text)).map(|(alias, _)| alias.clone());
+        let set =
+            self.settings.keys().filter(|name| name.starts_with(ALIAS)).filter_map(|name| defined(name));
+        let aliases = Vec::from_iter(
+            listed.chain(set).filter(|alias| self.get(alias).is_some_and(|text| is_among(&text))),
         );
+        some.extend(aliases);
+        some
     }
-    // They go with their index.
-    let aliases = topology.settings.iter().filter(|(name, _)| name.starts_with(ALIAS));
-    let aliases = aliases.filter_map(|(name, value)| Some((defined(name)?, text(value)?)));
-    let aliases: Vec<_> = aliases.filter(|(_, text)| has_index(&found, text)).collect();
-    found.extend(aliases);
-    found
+
+    /// What may differ from an earlier state. `None`: anything.
+    fn changed_since(&self, before: &Decided) -> Option<BTreeSet<Defined>> {
+        fn unlike(
+            a: &BTreeMap<String, String>,
+            b: &BTreeMap<String, String>,
+        ) -> impl Iterator<Item = Defined> {
+            a.iter().filter(|(name, value)| b.get(*name) != Some(value)).filter_map(|(name, _)| defined(name))
+        }
+        let changed =
+            unlike(&self.settings, &before.settings).chain(unlike(&before.settings, &self.settings));
+        (self.list == before.list).then(|| self.with_aliases(changed.collect()))
+    }
+
+    /// Each setting is decided by itself, so an alias may outlive its index.
+    fn is_orphan(&self, defined: &Defined, text: &[u8]) -> bool {
+        matches!(defined, Defined::Alias(_))
+            && index_of_alias(text).is_none_or(|index| self.get(&Defined::Index(index)).is_none())
+    }
 }
 
-fn has_index(definitions: &Definitions, alias_text: &[u8]) -> bool {
-    index_of_alias(alias_text).is_some_and(|index| definitions.contains_key(&Defined::Index(index)))
+fn texts(of: &BTreeSet<Defined>, text: impl Fn(&Defined) -> Option<Vec<u8>>) -> Definitions {
+    of.iter().filter_map(|defined| Some((defined.clone(), text(defined)?))).collect()
 }
 
-/// Has the indexes that were decided.
+/// Has the voters decide [`changes`], one after the other. `Err`: the text for who has asked.
+pub(crate) async fn decide<E: Env>(
+    shared: &Arc<Shared<E>>,
+    settings: Vec<(String, Option<String>)>,
+) -> Result<(), String> {
+    /// Others may fill the settings again before this one is decided.
+    const LISTS_MAX: usize = 100;
+    for setting in settings {
+        let mut result = voters::decide(shared, setting.clone()).await;
+        for _ in 0..LISTS_MAX {
+            if result != Err(Kind::Search.too_many()) {
+                break;
+            }
+            shared
+                .state
+                .sharing
+                .ask_for_list()
+                .await
+                .unwrap_or_else(|_| Err(voters::SHUTTING_DOWN.into()))?;
+            result = voters::decide(shared, setting.clone()).await;
+        }
+        result?;
+    }
+    Ok(())
+}
+
+/// Has the indexes that were decided, unless their list is still to be fetched.
 pub fn take_up<E: Env>(shared: &Shared<E>, topology: &Topology) {
-    let (mut wanted, catalogue) = (decided(topology), &shared.engine.search);
-    // Each setting is decided by itself, so an alias may outlive its index.
-    let is_orphan = |(defined, text): &(&Defined, &Vec<u8>)| {
-        matches!(defined, Defined::Alias(_)) && !has_index(&wanted, text)
+    let (state, catalogue) = (&shared.state.sharing, &shared.engine.search);
+    let Some(decided) = Decided::of(shared, topology) else { return catalogue.set_behind(true) };
+    let last = state.indexes().in_force.take();
+    // A replayed command may have changed the indexes since.
+    let unchanged = last.as_ref().filter(|(_, changes)| *changes == catalogue.changes());
+    let (before, mut wanted) = match unchanged.and_then(|(last, _)| decided.changed_since(last)) {
+        Some(changed) => {
+            (texts(&changed, |of| catalogue.definition(of)), texts(&changed, |of| decided.get(of)))
+        }
+        None => (catalogue.defined(), decided.all()),
     };
-    let orphans: Vec<Defined> = wanted.iter().filter(is_orphan).map(|(alias, _)| alias.clone()).collect();
-    orphans.iter().for_each(|alias| _ = wanted.remove(alias));
-    if wanted == catalogue.defined() {
-        return;
+    wanted.retain(|defined, text| !decided.is_orphan(defined, text));
+    if wanted != before {
+        let (seed, now_ms) = (shared.engine.keyspace.hash(b"search"), shared.env.now().wall.0);
+        let closed = shared.close_gate();
+        let (gone, errors) =
+            catalogue.redefine(&before, &wanted, seed, now_ms, last.is_none() || catalogue.is_behind());
+        drop(closed);
+        errors.iter().for_each(|error| tracing::error!("An index of the cluster is missing here: {error}"));
+        shared.dispose(vec![Box::new(gone)]);
     }
-    let (seed, now_ms) = (shared.engine.keyspace.hash(b"search"), shared.env.now().wall.0);
-    let closed = shared.close_gate();
-    let (gone, errors) = catalogue.become_defined(&wanted, seed, now_ms);
-    drop(closed);
-    errors.iter().for_each(|error| tracing::error!("An index of the cluster is missing here: {error}"));
-    shared.dispose(vec![Box::new(gone)]);
+    catalogue.set_behind(false);
+    state.indexes().in_force = Some((decided, catalogue.changes()));
 }
 
 #[cfg(test)]

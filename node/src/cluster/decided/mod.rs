@@ -1,8 +1,8 @@
 //! What the voters decide beside members and slots, and every node takes from the topology. All kinds share its
 //! [`SETTINGS_MAX`] settings, with those that the cluster keeps for itself: guests, and nodes that are ill or drained.
 //!
-//! A new kind needs a file here, a variant of [`Kind`], and a row in [`gossip::topology::SHARES`] if users can make many of it.
-//! What does not fit a setting is decided by its digest, as in `sharing/`.
+//! A new kind needs a file here and a variant of [`Kind`].
+//! What does not fit the settings is decided by its digest, as in `sharing/`.
 
 pub mod directives;
 pub mod indexes;
@@ -15,7 +15,7 @@ pub use voters::ask_voters;
 use crate::env::Env;
 use crate::shared::Shared;
 use gossip::Topology;
-use gossip::topology::{SEARCH_SHARE, SETTINGS_MAX};
+use gossip::topology::SETTINGS_MAX;
 
 #[derive(Clone, Copy)]
 enum Kind {
@@ -31,7 +31,7 @@ impl Kind {
     /// Of a setting, by its name.
     fn of(name: &str) -> Kind {
         match name {
-            _ if name.starts_with(SEARCH_SHARE.prefix) => Kind::Search,
+            _ if Topology::is_definition(name) => Kind::Search,
             _ if name.starts_with(::regions::SETTING_PREFIX) => Kind::Region,
             _ => Kind::Directive,
         }
@@ -43,10 +43,7 @@ impl Kind {
             Kind::Directive | Kind::Region => format!(
                 "ERR The cluster has no room for another setting: it has {SETTINGS_MAX}. Drop indexes, aliases or dictionaries"
             ),
-            Kind::Search => format!(
-                "ERR The cluster has no room for another index, alias or dictionary: together they may be {}",
-                SEARCH_SHARE.settings_max
-            ),
+            Kind::Search => "ERR The cluster has no room for another index, alias or dictionary".into(),
         }
     }
 }

@@ -44,3 +44,15 @@ pub fn ask_voters<E: Env>(
         shared.control.ask(Command::Decide(Request::Setting { name, value }), answer);
     }
 }
+
+pub(super) const SHUTTING_DOWN: &str = "ERR The server is shutting down";
+
+/// [`ask_voters`] for one setting.
+pub(super) async fn decide<E: Env>(
+    shared: &Arc<Shared<E>>,
+    setting: (String, Option<String>),
+) -> Result<(), String> {
+    let (sender, answer) = tokio::sync::oneshot::channel();
+    ask_voters(shared, vec![setting], move |result| _ = sender.send(result));
+    answer.await.unwrap_or_else(|_| Err(SHUTTING_DOWN.into()))
+}

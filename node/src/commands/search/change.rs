@@ -1,14 +1,14 @@
 //! What changes the indexes of a cluster: the voters decide it, see [`crate::cluster::decided::indexes`].
 
 use super::Outcome;
-use crate::cluster::decided::ask_voters;
-use crate::cluster::decided::indexes::{changes, decided_about};
+use crate::cluster::decided::indexes::{changes, decide};
+use crate::cluster::decided::sharing::state::Decided;
 use crate::env::Env;
 use crate::route::dry_run::DryRun;
 use crate::search::ask;
 use crate::worker::host::HostCx;
 use ::search::Catalogue;
-use engine::commands::search::{check_deleting, check_user, error};
+use engine::commands::search::{BEHIND, check_deleting, check_user, error};
 use engine::{Error, HostOutcome};
 use gossip::topology::TEXT_BYTES_MAX;
 use proto::resp::Reply;
@@ -18,9 +18,12 @@ pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     // Nodes that are asked check this for themselves; the voters do not.
     check_user(cx.session.may_read_any_key(cx.spec, cx.args))?;
     let shared = cx.shared().clone();
-    let topology = shared.topology.load_full().ok_or(Error::CLUSTER_DOWN)?;
+    let decided =
+        || Decided::of(&shared, &*shared.topology.load_full().ok_or(Error::CLUSTER_DOWN)?).ok_or(BEHIND);
+    // A new list may replace that of the topology at this moment.
+    let decided = decided().or_else(|_| decided())?;
     // These commands have their names first.
-    let before = decided_about(&topology, &cx.args[1..cx.args.len().min(3)]);
+    let before = decided.about(&cx.args[1..cx.args.len().min(3)]);
     let (now_ms, next) = (shared.env.now().wall.0, Catalogue::default());
     next.become_defined(&before, 0, now_ms);
     let has_documents = ::search::variants::deletes_documents(&cx.spec.full_name, cx.args);
@@ -34,6 +37,14 @@ pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     if next.all().iter().any(|index| index.schema().temporary_s.is_some()) {
         return Err(Error::text("ERR A cluster has no TEMPORARY indexes"));
     }
+    let created = next.find(cx.args[1], now_ms).filter(|_| command[0].eq_ignore_ascii_case(b"FT.CREATE"));
+    if created.is_some() {
+        shared.engine.search.check_room().map_err(error)?;
+    }
+    // It would never get a key that is written before its primary has the index.
+    let awaited = created
+        .filter(|index| index.schema().skips_initial_scan)
+        .map(|index| ask::Question::new(ask::Question::user(cx), &[b"FT.INFO", &index.name]));
     let settings = changes(&before, &next.defined());
     let is_long = |text: &String| text.len() > TEXT_BYTES_MAX;
     if settings.iter().any(|(name, value)| is_long(name) || value.as_ref().is_some_and(is_long)) {
@@ -65,12 +76,15 @@ pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
                 return reply.answer(|out| out.error(&text));
             }
         }
-        ask_voters(&shared, settings, move |result| {
-            reply.answer(|out| match result {
-                Ok(()) => answer(out),
-                Err(text) => out.error(&text),
-            });
-        });
+        if let Err(text) = decide(&shared, settings).await {
+            return reply.answer(|out| out.error(&text));
+        }
+        if let Some(question) = awaited
+            && let Err(text) = ask::ask_all(&shared, &question).await
+        {
+            tracing::warn!("Some primaries may get a new index with SKIPINITIALSCAN late: {text:?}");
+        }
+        reply.answer(answer);
     });
     Ok(HostOutcome::Later)
 }

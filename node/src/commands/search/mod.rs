@@ -21,7 +21,7 @@ use ::search::search::{Found, Search};
 use ::search::spelling::Checked;
 use ::search::work::TIMED_OUT;
 use ::search::{Index, Result as SearchResult};
-use engine::commands::search::{UNKNOWN, UNKNOWN_INDEX, error, no_such_index};
+use engine::commands::search::{UNKNOWN, UNKNOWN_INDEX, check_current, error, no_such_index};
 use engine::{Error, HostOutcome};
 use proto::resp::Reply;
 use std::sync::Arc;
@@ -31,6 +31,7 @@ type Outcome = Result<HostOutcome, Error>;
 
 /// The index that the first argument names. `Err`: `missing` says so.
 fn find<E: Env>(cx: &HostCx<E>, missing: impl FnOnce() -> Error) -> Result<Arc<Index>, Error> {
+    check_current(&cx.shared().engine.search)?;
     let now_ms = cx.shared().env.now().wall.0;
     cx.shared().engine.search.find(cx.args[1], now_ms).ok_or_else(missing)
 }

@@ -129,6 +129,7 @@ pub const LIST: Command = Command {
     name: "ft._list",
     summary: "Returns the names of all indexes that the user may search.",
     run: Handler::Keys(|cx| {
+        super::check_current(&cx.keys.engine.search)?;
         let all = cx.keys.engine.search.all();
         let all: Vec<_> = all.iter().filter(|index| may_ask(cx, index)).collect();
         cx.out.set(all.len());

@@ -83,6 +83,9 @@ fn may_ask(cx: &Cx, index: &Index) -> bool {
 
 /// An index whose name is an argument, with all that was written before.
 fn find(cx: &mut Cx, name: &[u8], missing: impl Fn() -> Error) -> Result<Arc<Index>, Error> {
+    if !cx.keys.is_replayed {
+        check_current(&cx.keys.engine.search)?;
+    }
     let index = cx.keys.engine.search.find(name, cx.keys.now_ms).ok_or_else(missing)?;
     if !may_ask(cx, &index) {
         return Err(Error::text("NOPERM User does not have the required permissions to query the index"));
@@ -90,6 +93,11 @@ fn find(cx: &mut Cx, name: &[u8], missing: impl Fn() -> Error) -> Result<Arc<Ind
     cx.keys.index_changes();
     Ok(index)
 }
+
+pub fn check_current(catalogue: &Catalogue) -> Result<(), Error> {
+    if catalogue.is_behind() { Err(BEHIND) } else { Ok(()) }
+}
+pub const BEHIND: Error = Error::text("TRYAGAIN This node has not fetched the indexes of the cluster yet");
 
 pub fn no_such_index(name: &[u8]) -> Error {
     Error::Text(format!("{}: no such index", String::from_utf8_lossy(name)).into())

@@ -33,6 +33,8 @@ pub const HOLD: &str = "HOLD";
 pub const READ: &str = "READ";
 /// `OWN`: the names of the lists of a node that shares nothing yet.
 pub const OWN: &str = "OWN";
+/// `INDEXES`: only a node that knows lists of indexes agrees.
+pub const INDEXES: &str = "INDEXES";
 
 type Answer = Result<Words, String>;
 
@@ -169,6 +171,7 @@ impl<E: Env> Sharer<E> {
             }
             [HOLD, id] => self.hold(&list(id)?, &[from]).await.map(|is_written| vec![word(is_written)]),
             [READ, id, offset] => self.piece(&list(id)?, offset.parse().ok()?).await.map(|piece| vec![piece]),
+            [INDEXES] => Ok(Words::new()),
             [OWN] => Ok(self.offer_own().await),
             _ => return None,
         })

@@ -7,13 +7,12 @@ use super::list::{Kind, List, Prepared};
 use super::state::{Asker, Edit, Job};
 use super::version::Version;
 use super::{Sharer, TICK};
-use crate::cluster::decided::ask_voters;
+use crate::cluster::decided::voters;
 use crate::env::Env;
 use gossip::{Refusal, Topology};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::oneshot;
 
 const NO_MAJORITY: &str = "NOQUORUM No majority of the voters answers; nothing was changed";
 
@@ -185,7 +184,7 @@ impl<E: Env> Sharer<E> {
     }
 
     /// Gives a list to all members that are not away. Once it is decided, it must outlive any minority of the voters.
-    async fn spread(self: &Rc<Self>, prepared: Arc<Prepared>) -> Result<(), String> {
+    pub(super) async fn spread(self: &Rc<Self>, prepared: Arc<Prepared>) -> Result<(), String> {
         let id = prepared.id.clone();
         self.held.borrow_mut().insert(id.clone(), Held { prepared, is_written: false });
         let answers = self.call_all(&[word(HOLD), word(id)]).await.map_err(unchanged)?;
@@ -201,8 +200,6 @@ impl<E: Env> Sharer<E> {
     }
 
     pub(super) async fn decide(&self, name: &str, value: String) -> Result<(), String> {
-        let (sender, answer) = oneshot::channel();
-        ask_voters(&self.shared, vec![(name.into(), Some(value))], move |result| _ = sender.send(result));
-        answer.await.unwrap_or_else(|_| Err("ERR The server is shutting down".into()))
+        voters::decide(&self.shared, (name.into(), Some(value))).await
     }
 }

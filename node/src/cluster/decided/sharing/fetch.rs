@@ -2,7 +2,7 @@
 
 use super::Sharer;
 use super::calls::{NoAnswer, READ, word};
-use super::list::{BYTES_MAX, Prepared};
+use super::list::{BYTES_MAX, Contents, Prepared};
 use super::version::ListId;
 use crate::env::Env;
 use proto::NodeId;
@@ -29,8 +29,16 @@ impl<E: Env> Sharer<E> {
         };
         let list = prepared.clone();
         let is_written = self.write(move |files| files.write(&list.id, &list.bytes)).await;
-        self.held.borrow_mut().insert(id.clone(), Held { prepared, is_written });
+        self.keep(Held { prepared, is_written });
         Ok(is_written)
+    }
+
+    pub(super) fn keep(&self, held: Held) {
+        let id = held.prepared.id.clone();
+        if let Contents::Indexes(all) = &held.prepared.contents {
+            self.shared.state.sharing.indexes().lists.insert(id.to_string(), all.clone());
+        }
+        self.held.borrow_mut().insert(id, held);
     }
 
     /// A file that is damaged counts as missing.
@@ -42,7 +50,7 @@ impl<E: Env> Sharer<E> {
         let read =
             self.aside(move |shared| Prepared::new(shared, (wanted.clone(), files.read(&wanted).ok()?)).ok());
         let held = Held { prepared: read.await?, is_written: true };
-        self.held.borrow_mut().insert(id.clone(), held.clone());
+        self.keep(held.clone());
         Some(held)
     }
 

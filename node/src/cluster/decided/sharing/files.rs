@@ -49,10 +49,12 @@ impl Files {
     pub fn end(&self, last: &Version, decided: Option<&Version>) -> io::Result<()> {
         self.disk.remove(&self.path)?;
         self.disk.sync_dir(parent(&self.path))?;
-        self.remove_lists(|id| id.number <= last.number && decided.is_none_or(|decided| !decided.keeps(id)))
+        self.remove_lists(|id| {
+            !id.is_of_indexes && id.number <= last.number && decided.is_none_or(|decided| !decided.keeps(id))
+        })
     }
 
-    fn remove_lists(&self, is_gone: impl Fn(&ListId) -> bool) -> io::Result<()> {
+    pub fn remove_lists(&self, is_gone: impl Fn(&ListId) -> bool) -> io::Result<()> {
         let prefix = format!("{}-", self.path.rsplit('/').next().unwrap_or_default());
         let names = self.disk.list(parent(&self.path))?;
         let ends = names.iter().filter_map(|name| name.strip_prefix(&prefix));

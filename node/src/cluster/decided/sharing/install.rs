@@ -102,6 +102,8 @@ impl<E: Env> Sharer<E> {
             }
             // Without the global lock, which would end slow scripts. The data get them under it, in `write_libraries`.
             Contents::Libraries(set) => scripts.libraries.set_decided(Some(set.clone())),
+            // No version names them.
+            Contents::Indexes(_) => {}
             Contents::Scripts(all) => {
                 all.iter().for_each(|script| _ = scripts.cache.insert(script.clone(), true))
             }

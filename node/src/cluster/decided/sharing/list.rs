@@ -1,16 +1,18 @@
-//! All users, all libraries or all scripts of a cluster, as they travel and lie on the disk.
+//! All users, all libraries, all scripts or all indexes of a cluster, as they travel and lie on the disk.
 //!
 //! A list is a RESP array: its format, a salt, the last flush, the cause and the reply of its last change, then names and texts.
 //! The text of a user is its line of ACL LIST, which has only hashes of passwords.
 
 use super::version::ListId;
 use crate::acl::change::{read_user, rules};
+use crate::cluster::decided::indexes;
 use crate::env::Env;
 use crate::shared::Shared;
 use engine::acl::{DEFAULT, User};
 use engine::script::cache::{Script, parse_sha};
 use engine::script::library::LibrarySet;
 use proto::resp::{Value, decode, encode_command};
+use search::definitions::Definitions;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,6 +30,8 @@ pub enum Kind {
     Users = 0,
     Libraries = 1,
     Scripts = 2,
+    /// With aliases and dictionaries. It is in no version.
+    Indexes = 3,
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -56,13 +60,15 @@ pub enum Contents {
     Users(Vec<User>),
     Libraries(Arc<LibrarySet>),
     Scripts(Vec<Arc<Script>>),
+    Indexes(Arc<Definitions>),
 }
 
 impl Kind {
+    /// Those of a version.
     pub const ALL: [Kind; 3] = [Kind::Users, Kind::Libraries, Kind::Scripts];
 
     pub fn name(self) -> &'static str {
-        ["users", "libraries", "scripts"][self as usize]
+        ["users", "libraries", "scripts", "indexes"][self as usize]
     }
     fn format(self) -> Vec<u8> {
         format!("shoal {} 1", self.name()).into_bytes()
@@ -81,7 +87,11 @@ impl List {
             Kind::Scripts => {
                 scripts.cache.kept().iter().map(|s| (s.name.as_bytes().to_vec(), s.body.clone())).collect()
             }
+            Kind::Indexes => texts_of_indexes(shared.engine.search.defined()),
         };
+        List::of(kind, texts)
+    }
+    pub fn of(kind: Kind, texts: Texts) -> List {
         List { kind, salt: Vec::new(), last_flush: Vec::new(), cause: Vec::new(), reply: Vec::new(), texts }
     }
 
@@ -91,7 +101,7 @@ impl List {
         let head = [&format, &self.salt, &self.last_flush, &self.cause, &self.reply];
         let texts = self.texts.iter().flat_map(|(name, text)| [name, text]);
         let bytes = join(&head.into_iter().chain(texts).collect::<Vec<_>>());
-        (ListId { number, digest: digest(&bytes) }, bytes)
+        (ListId { is_of_indexes: self.kind == Kind::Indexes, number, digest: digest(&bytes) }, bytes)
     }
 
     pub fn decode(id: &ListId, bytes: &[u8]) -> Result<List, String> {
@@ -101,7 +111,7 @@ impl List {
         let read = || {
             let mut words = split(bytes)?.into_iter();
             let format = words.next()?;
-            let kind = Kind::ALL.into_iter().find(|kind| kind.format() == format)?;
+            let kind = Kind::ALL.into_iter().chain([Kind::Indexes]).find(|kind| kind.format() == format)?;
             let (salt, last_flush, cause, reply) =
                 (words.next()?, words.next()?, words.next()?, words.next()?);
             let texts = std::iter::from_fn(|| words.next().zip(words.next())).collect();
@@ -124,6 +134,14 @@ impl List {
                     read_user(&rules, line).map_err(|error| format!("user {}: {error}", name.escape_ascii()))
                 });
                 Contents::Users(users.collect::<Result<_, _>>()?)
+            }
+            Kind::Indexes => {
+                let all = self.texts.iter().map(|(name, text)| {
+                    Some((indexes::defined(std::str::from_utf8(name).ok()?)?, text.clone()))
+                });
+                Contents::Indexes(Arc::new(
+                    all.collect::<Option<_>>().ok_or("a definition is of another release")?,
+                ))
             }
             Kind::Libraries => {
                 let texts = self.texts.values().map(Vec::as_slice);
@@ -157,6 +175,10 @@ impl Prepared {
 
 pub fn texts_of_users<'u>(table: &engine::Table, users: impl Iterator<Item = &'u User>) -> Texts {
     users.map(|user| (user.name.clone(), user.line(table))).collect()
+}
+
+pub fn texts_of_indexes(all: Definitions) -> Texts {
+    all.into_iter().map(|(defined, text)| (indexes::name(&defined).into_bytes(), text)).collect()
 }
 
 pub fn texts_of_libraries(set: &LibrarySet) -> Texts {
@@ -195,7 +217,7 @@ mod tests {
     #[test]
     fn the_format_stays_and_damage_is_noticed() {
         let bytes = join(&["shoal libraries 1", "salt", "", "cause", "+OK\r\n", "name", "text"]);
-        let id = ListId { number: 3, digest: digest(&bytes) };
+        let id = ListId { is_of_indexes: false, number: 3, digest: digest(&bytes) };
         let list = List::decode(&id, &bytes).unwrap();
         assert_eq!((list.kind, &list.texts[&b"name"[..]][..]), (Kind::Libraries, &b"text"[..]));
         assert!(List::decode(&id, &bytes[1..]).is_err());

@@ -4,6 +4,8 @@
 //! digests. The node that is asked for a change makes the new list, and gives it to all nodes. Then it has the voters decide the
 //! next version. If another change came first, it begins again from that one.
 //!
+//! Indexes that do not fit the settings travel as such a list too, whatever the directive says (`indexes.rs`).
+//!
 //! Invariant: a list is on the disks of a majority of the voters before a version names it.
 //! Invariant: when a change is answered, each node has it or keeps clients from its data (`confirm.rs`).
 
@@ -13,6 +15,7 @@ mod confirm;
 mod edit;
 mod fetch;
 mod files;
+mod indexes;
 mod install;
 mod list;
 pub mod state;
@@ -122,6 +125,9 @@ impl<E: Env> Sharer<E> {
         tokio::task::spawn_local(sharer.clone().follow());
         tokio::task::spawn_local(sharer.clone().stay_confirmed());
         tokio::task::spawn_local(sharer.clone().work());
+        sharer.read_indexes();
+        tokio::task::spawn_local(sharer.clone().follow_indexes());
+        tokio::task::spawn_local(sharer.clone().make_lists());
         sharer
     }
 
@@ -133,7 +139,7 @@ impl<E: Env> Sharer<E> {
         if (is_other_cluster || self.number() == 0) && self.in_force.take().is_some() {
             self.write_libraries();
             self.shared.engine.scripts.libraries.set_decided(None);
-            self.held.take();
+            self.held.borrow_mut().retain(|id, _| id.is_of_indexes);
             tracing::info!("This node keeps its users and functions, and shares them no more");
         }
         if is_other_cluster {

@@ -1,13 +1,14 @@
-//! What workers see of the shared users and functions, and the changes that they ask for.
+//! What workers see of the shared users, functions and indexes, and the changes that they ask for.
 
 use engine::Spec;
 use engine::acl::User;
 use engine::execute::sharing::Sharing;
 use proto::Mono;
-use std::collections::VecDeque;
+use search::definitions::Definitions;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 
 /// Commands wait so long for a node that catches up, before they are refused. Choice: it takes some milliseconds.
 const WAIT_US: u64 = 1_000_000;
@@ -21,6 +22,25 @@ pub struct SharingState {
     /// At most one for each client.
     jobs: Mutex<VecDeque<Job>>,
     pub(super) has_job: Notify,
+    indexes: Mutex<Indexes>,
+    pub(super) wants_list: Notify,
+}
+
+#[derive(Default)]
+pub struct Indexes {
+    /// The lists of definitions that this node holds, by name.
+    pub lists: BTreeMap<String, Arc<Definitions>>,
+    /// With what [`search::Catalogue::changes`] said then.
+    pub in_force: Option<(Decided, u64)>,
+    /// They wait for a new list, since the settings are full. At most one for each client.
+    pub(super) waiting: Vec<oneshot::Sender<Result<(), String>>>,
+}
+
+/// The indexes, aliases and dictionaries of one version of the topology.
+pub struct Decided {
+    pub list: Arc<Definitions>,
+    /// What has changed since the list.
+    pub settings: BTreeMap<String, String>,
 }
 
 /// A client's command that waits for the voters.
@@ -70,6 +90,18 @@ impl SharingState {
     pub fn ask(&self, job: Job) {
         self.jobs().push_back(job);
         self.has_job.notify_one();
+    }
+
+    pub fn indexes(&self) -> MutexGuard<'_, Indexes> {
+        self.indexes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Has the settings of indexes go into a new list.
+    pub fn ask_for_list(&self) -> oneshot::Receiver<Result<(), String>> {
+        let (sender, answer) = oneshot::channel();
+        self.indexes().waiting.push(sender);
+        self.wants_list.notify_one();
+        answer
     }
 
     pub(super) fn jobs(&self) -> MutexGuard<'_, VecDeque<Job>> {

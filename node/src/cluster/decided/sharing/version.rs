@@ -6,10 +6,13 @@ use std::fmt;
 pub const DIRECTIVE: &str = "cluster-share-users-and-functions";
 /// Changes whose marks a version keeps. Choice: more than are decided while one request is repeated, and 1 KiB of the setting.
 const MARKS_MAX: usize = 64;
+const OF_INDEXES: &str = "indexes-";
 
 /// Names a list, in messages and on the disk.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ListId {
+    /// Such a list is of no [`Version`], and has numbers of its own.
+    pub is_of_indexes: bool,
     /// Of the version that it was made for.
     pub number: u64,
     /// SHA-256 of its bytes, in hexadecimal digits.
@@ -27,9 +30,14 @@ pub struct Version {
 
 impl ListId {
     pub fn parse(text: &str) -> Option<ListId> {
-        let (number, digest) = text.split_once('-')?;
+        let of_indexes = text.strip_prefix(OF_INDEXES);
+        let (number, digest) = of_indexes.unwrap_or(text).split_once('-')?;
         let is_digest = digest.len() == 64 && digest.bytes().all(|c| c.is_ascii_hexdigit());
-        is_digest.then_some(ListId { number: number.parse().ok()?, digest: digest.into() })
+        is_digest.then_some(ListId {
+            is_of_indexes: of_indexes.is_some(),
+            number: number.parse().ok()?,
+            digest: digest.into(),
+        })
     }
 }
 
@@ -62,7 +70,7 @@ impl Version {
 
     /// Whether this version or a later one may need a list.
     pub fn keeps(&self, id: &ListId) -> bool {
-        id.number > self.number || self.lists.contains(id)
+        id.is_of_indexes || id.number > self.number || self.lists.contains(id)
     }
 
     pub fn parse(text: &str) -> Option<Version> {
@@ -77,7 +85,7 @@ impl Version {
 
 impl fmt::Display for ListId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.number, self.digest)
+        write!(f, "{}{}-{}", if self.is_of_indexes { OF_INDEXES } else { "" }, self.number, self.digest)
     }
 }
 
@@ -94,7 +102,11 @@ mod tests {
     use super::*;
 
     fn after(before: Option<&Version>, mark: u64) -> Version {
-        Version::after(before, ["a", "b", "c"].map(|c| ListId { number: 1, digest: c.repeat(64) }), mark)
+        Version::after(
+            before,
+            ["a", "b", "c"].map(|c| ListId { is_of_indexes: false, number: 1, digest: c.repeat(64) }),
+            mark,
+        )
     }
 
     #[test]
