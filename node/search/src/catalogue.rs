@@ -167,6 +167,10 @@ impl Catalogue {
     /// `Some(false)` that there is none until the index changes. The turn stays with an index until its walk is over: so those that are
     /// made meanwhile share the next one.
     pub fn work_on_due(&self, mut step: impl FnMut(&Index) -> Option<bool>) -> bool {
+        {
+            let (all, mut turn) = (self.all(), lock(&self.turn));
+            *turn += usize::from(all.get(*turn).is_some_and(|index| index.current().is_filled()));
+        }
         self.work_on(usize::MAX, |index| {
             if !index.is_due.load(Ordering::Relaxed) || !index.is_due.swap(false, Ordering::AcqRel) {
                 return false;
@@ -176,14 +180,13 @@ impl Catalogue {
             has_worked == Some(true)
         })
     }
-    /// Offers `step` up to `most` indexes, until it returns true. One thread at a time has the turn.
+    /// Offers `step` up to `most` indexes, from the one that had work last, until it returns true. One thread at a time has the turn.
     pub fn work_on(&self, most: usize, mut step: impl FnMut(&Index) -> bool) -> bool {
         let (all, mut turn) = (self.all(), lock(&self.turn));
         (0..all.len().min(most)).any(|_| {
             let index = &all[*turn % all.len()];
             let has_worked = step(index);
-            let stays = has_worked && (index.is_renewed() || !index.current().is_filled());
-            *turn = (*turn + usize::from(!stays)) % all.len();
+            *turn = (*turn + usize::from(!has_worked)) % all.len();
             has_worked
         })
     }

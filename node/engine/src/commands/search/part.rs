@@ -4,7 +4,7 @@ use super::documents::KeyDocuments;
 use super::error;
 use crate::execute::command_context::Cx;
 use crate::{Args, Error};
-use proto::{ClusterView, Epoch};
+use proto::{ClusterView, Epoch, Slot};
 use search::Index;
 use search::parts::{FIGURES_MARK, Figures, LACKS_FIGURES, Round, Slots};
 use search::settings::Defaults;
@@ -69,7 +69,10 @@ impl Part {
     ) -> Result<(), Error> {
         let (mut documents, mut written, round) =
             (KeyDocuments::new(cx.keys, index.clone()), Vec::new(), self.round.take());
-        documents.round.clone_from(&round);
+        let has_all =
+            self.slots.0.iter().map(|range| range.last.index() + 1 - range.first.index()).sum::<usize>()
+                == Slot::COUNT;
+        documents.round = round.clone().filter(|_| !has_all);
         let is_whole =
             documents.run(timeout_ms, |documents| match query(documents, &self.slots, &mut written) {
                 Err(error) if error == LACKS_FIGURES => Ok(false),
