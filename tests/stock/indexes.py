@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """Shoal's indexes beside RediSearch: each server loads the other's RDB file, has the same indexes then, and finds the same.
+Shoal also takes the indexes from the append-only file and the replication stream of Redis Stack.
 
 If Redis Stack cannot be fetched, the check is skipped.
 
@@ -9,6 +10,7 @@ usage: indexes.py
 import json
 import random
 import shlex
+import shutil
 import struct
 
 from harness import SERVER, Error, Server, check, peers, wait
@@ -25,6 +27,21 @@ FT.CREATE c PREFIX 1 c: LANGUAGE chinese LANGUAGE_FIELD in SCHEMA t TEXT
 FT.ALIASADD other a
 FT.SYNUPDATE a colours red crimson
 FT.DICTADD words one two
+"""
+# RediSearch logs most of these under other names.
+CHANGES = """
+FT.CREATE d PREFIX 1 h:1 SCHEMA t TEXT
+FT.ALIASADD gone d
+FT.ALIASUPDATE gone a
+FT.ALIASDEL gone
+FT.DROP d
+FT.CREATE d PREFIX 1 h:2 SCHEMA t TEXT
+FT.DROP d KEEPDOCS
+FT.CREATE d PREFIX 1 h:3 SCHEMA t TEXT
+FT.DROPINDEX d DD
+FT._ALTERIFNX a SCHEMA ADD n NUMERIC
+FT._ALIASADDIFNX other a
+FT.DICTDEL words one
 """
 WORDS = ["red", "green", "old", "the", "running", "runs", "bike"]
 NAMES = ["jon", "john", "stephen", "steven", "smith", "smyth", "philip", "filip", "catherine", "kathryn", "knight", "night", "mary"]
@@ -79,6 +96,30 @@ def answers(server):
     return {**found, "dictionary": sorted(client.call("FT.DICTDUMP", "words"))}
 
 
+def follow(stack: list[str]) -> None:
+    log = ("--appendonly", "yes", "--appendfsync", "always")
+    with Server(*stack, *log, "--repl-diskless-sync", "no") as source, Server(SERVER) as replica, Server(SERVER) as heir:
+        replica.call("REPLICAOF", "127.0.0.1", source.port)
+        wait("the full sync", lambda: replica.info("master_link_status") == "up")
+        fill(source.client())
+        for line in CHANGES.strip().splitlines():
+            source.call(*line.split())
+        source.call("SET", "last", 1)
+        wait("the replica", lambda: replica.call("EXISTS", "last") == 1)
+        heir.kill()
+        shutil.copytree(f"{source.dir}/appendonlydir", f"{heir.dir}/appendonlydir")
+        heir.start(*log)
+        for server in (replica, heir):
+            compare(answers(source), answers(server))
+            check(sorted(server.client().call("FT._LIST")) == [b"a", b"b", b"c"], "a dropped index is there")
+            check(isinstance(server.client().call("FT.INFO", "gone"), Error), "a deleted alias is there")
+
+
+def compare(before: dict, after: dict) -> None:
+    differing = [f"{what}\n{before[what]}\n{after[what]}" for what in before if not same(before[what], after[what])]
+    check(not differing, "\n".join(differing))
+
+
 def main():
     ours, theirs = [SERVER, "--rdb-redisearch", "yes"], peers.stack_command()
     if not theirs:
@@ -88,8 +129,8 @@ def main():
             fill(source.client())
             with Server(*second, file=source.file()) as target:
                 before, after = answers(source), answers(target)
-        differing = [f"{what}\n{before[what]}\n{after[what]}" for what in before if not same(before[what], after[what])]
-        check(not differing, "\n".join(differing))
+        compare(before, after)
+    follow(theirs)
     print(f"indexes go both ways, and {len(before)} answers are the same")
 
 

@@ -101,3 +101,86 @@ fn what_is_written_while_an_index_is_made_is_found() {
         assert_eq!(client.run("FT.DROPINDEX all"), "OK");
     }
 }
+
+fn expect(server: &Server, lines: &[(&str, &str)]) {
+    lines.iter().for_each(|(line, reply)| assert_eq!(server.run(line), *reply, "{line}"));
+}
+
+#[test]
+fn directives_and_ft_config_are_the_same_settings() {
+    let server = Server::shoal(&["--search-max-search-results", "2", "--search-workers", "4"]);
+    assert!(server.log().contains("search-workers has no effect here"));
+    create(&mut server.client());
+    fill(&mut server.client(), 0..3);
+    expect(
+        &server,
+        &[
+            ("FT.SEARCH books * SORTBY year NOCONTENT", "3 book:0 book:1"),
+            ("FT.SEARCH books * LIMIT 0 3", "LIMIT exceeds maximum of 2"),
+            (
+                "CONFIG SET search-max-search-results -1 search-max-aggregate-results 2 search-index-cursor-limit 0",
+                "OK",
+            ),
+            ("FT.CONFIG GET MAXSEARCHRESULTS", "MAXSEARCHRESULTS unlimited"),
+            ("FT.AGGREGATE books * SORTBY 1 @year", "3 year 1900 year 1901"),
+            ("FT.AGGREGATE books * WITHCURSOR COUNT 1", "Too many cursors allocated for index"),
+            ("HSET book:before title cats", "1"),
+            ("FT.CONFIG SET MINSTEMLEN 5", "OK"),
+            ("CONFIG GET search-min-stem-len", "search-min-stem-len 5"),
+            ("HSET book:after title cats", "1"),
+            ("FT.SEARCH books cat NOCONTENT", "1 book:before"),
+            ("FT.CONFIG SET MINPREFIX 0", "Value is outside acceptable bounds"),
+            ("FT.CONFIG SET NOGC true", "Not modifiable at runtime"),
+            ("FT.CONFIG SET NOTHING 1", "Invalid option"),
+            (
+                "FT.CONFIG HELP _NUMERIC_COMPRESS",
+                "_NUMERIC_COMPRESS Description No effect. Indexes need no tuning. Value false",
+            ),
+        ],
+    );
+}
+
+#[test]
+fn skipped_keys_stay_out_until_a_change_of_the_schema_scans_all() {
+    let server = Server::shoal(&[]);
+    expect(&server, &[("HSET old t word", "1"), ("FT.CREATE i SKIPINITIALSCAN SCHEMA t TEXT", "OK")]);
+    let mut client = server.client();
+    client.ok("HSET new t other");
+    client.ok("HSET new t word");
+    // A lack of memory renews the index.
+    client.ok("CONFIG SET maxmemory 1");
+    tests::eventually("a renewal", || client.run("FT.INFO i").contains("total_cycles 1 "));
+    expect(
+        &server,
+        &[
+            ("CONFIG SET maxmemory 0", "OK"),
+            ("FT.ALTER i SKIPINITIALSCAN SCHEMA ADD n NUMERIC", "OK"),
+            ("FT.SEARCH i word NOCONTENT", "1 new"),
+            ("FT.ALTER i SCHEMA ADD g TAG", "OK"),
+            ("FT.SEARCH i word LIMIT 0 0", "2"),
+            ("HSET bad n x", "1"),
+        ],
+    );
+    let info = client.run("FT.INFO i");
+    assert!(
+        info.contains(
+            "attribute n Index Errors indexing failures 1 last indexing error Invalid numeric value: 'x'"
+        ),
+        "{info}"
+    );
+}
+
+#[test]
+fn renewals_lose_no_write() {
+    let server =
+        Server::shoal(&["--workers", "3", "--maxmemory", "2mb", "--maxmemory-policy", "allkeys-random"]);
+    create(&mut server.client());
+    std::thread::scope(|threads| {
+        for (writer, mut client) in (0..3).map(|writer| (writer, server.client())) {
+            threads.spawn(move || fill(&mut client, writer * 3000..(writer + 1) * 3000));
+        }
+    });
+    server.run("CONFIG SET maxmemory 0");
+    assert!(!server.run("FT.INFO books").contains("total_cycles 0 "));
+    assert_eq!(server.run("FT.SEARCH books many LIMIT 0 0"), server.run("DBSIZE"));
+}

@@ -1,7 +1,8 @@
 //! Any node of a cluster answers for the documents of all, each of which is there once.
 
 use crate::router::Cluster;
-use tests::{Client, Value, wait_for};
+use tests::cluster_node::ClusterNode;
+use tests::{Client, Server, Value, wait_for};
 
 const DOCUMENTS: usize = 300;
 
@@ -165,27 +166,125 @@ fn each_document_is_there_once_while_slots_move() {
     }
 }
 
-#[test]
-fn the_most_indexes_leave_room_for_the_clusters_own_settings() {
-    let nodes = tests::Cluster::new().start();
-    let mut client = nodes[0].client();
-    (0..958).for_each(|number| _ = client.ok(&format!("FT.DICTADD d{number} word")));
-    client.ok("FT.CREATE i SCHEMA t TEXT");
-    client.ok("FT.ALIASADD a i");
-    for line in ["FT.CREATE j SCHEMA t TEXT", "FT.ALIASADD b i", "FT.DICTADD e word"] {
-        assert!(ask(&mut client, line).ends_with("together they may be 960"), "{line}");
+/// No lease ends on a busy machine, so no question is repeated.
+fn patient_cluster() -> Cluster {
+    let cluster = Cluster::start();
+    cluster.nodes[0].insist("CONFIG SET cluster-node-timeout 30000");
+    cluster.nodes.iter().for_each(|node| node.waits_for("cluster_state", "ok"));
+    cluster
+}
+
+/// Words are rare at one node and frequent at another. The documents come in the order of their keys, which decides among equals.
+fn fill_unevenly(client: &mut Client) {
+    client.ok("FT.CREATE docs SCHEMA t TEXT g TAG none TAG INDEXMISSING v VECTOR FLAT 6 TYPE UINT8 DIM 3 DISTANCE_METRIC L2");
+    for (tag, count, kinds) in [("a", 120, 3), ("b", 50, 11), ("c", 8, 2)] {
+        for n in 0..count {
+            let words: Vec<String> =
+                (0..=n % 7 + kinds).map(|at| format!("word{}", (n + at * at) % kinds)).collect();
+            let line =
+                format!("HSET {{{tag}}}{n:03} t {}_id{n}{tag} g g{} v {n:03}", words.join("_"), n % kinds);
+            assert_eq!(ask(client, &line), "3");
+        }
     }
-    assert_eq!(ask(&mut client, "FT.CREATE a SCHEMA t TEXT"), "Index already exists");
+    client.ok("FT.CONFIG SET MAXEXPANSIONS 15");
+    client.ok("CONFIG SET search-default-dialect 2");
+}
+
+fn rankings(client: &mut Client) -> Vec<String> {
+    let mut lines = vec!["FT.SEARCH docs id* LIMIT 0 0".to_string()];
+    for scorer in ["TFIDF", "TFIDF.DOCNORM", "BM25", "BM25STD", "BM25STD.NORM", "BM25STD.TANH", "DISMAX"] {
+        for query in
+            ["word1", "word0|word9", "-word2_word1", "id1*", "%id7a%_~@g:{g1}", "ismissing(@none)", "*"]
+        {
+            lines.push(format!("FT.SEARCH docs {query} SCORER {scorer} WITHSCORES NOCONTENT"));
+        }
+        lines.push(format!("FT.AGGREGATE docs word9 SCORER {scorer} ADDSCORES LOAD 1 @v SORTBY 1 @v"));
+        lines.push(format!("FT.HYBRID docs SEARCH word9 SCORER {scorer} VSIM @v $v KNN 2 K 1 COMBINE LINEAR 4 ALPHA 1 BETA 1 PARAMS 2 v 111"));
+    }
+    let answer = |line: &String| {
+        let reply = ask(client, line);
+        assert!(
+            reply.trim_start_matches("total_results ").starts_with(|c| matches!(c, '1'..='9')),
+            "{line}: {reply}"
+        );
+        format!("{line}: {}", reply.split("warnings").next().unwrap_or_default())
+    };
+    lines.iter().map(answer).collect()
+}
+
+#[test]
+fn shards_rank_as_one_node_does() {
+    let (cluster, alone) = (patient_cluster(), Server::shoal(&[]));
+    [cluster.client(), alone.client()].iter_mut().for_each(fill_unevenly);
+    let (wanted, [first, second, third]) =
+        (rankings(&mut alone.client()), [0, 1, 2].map(|at| &cluster.nodes[at]));
+    let compare = |node: &ClusterNode| {
+        rankings(&mut node.client()).iter().zip(&wanted).for_each(|(a, b)| assert_eq!(a, b))
+    };
+    compare(first);
+    let slot = proto::Slot::of_key(b"b");
+    first.client().ok(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {0} {0} NODE {1}", slot.number(), second.id));
+    tests::eventually("the slot has moved", || {
+        second.owns(slot) && ask(&mut first.client(), "FT.INFO docs").contains("num_docs 178 ")
+    });
+    tests::eventually("the settings", || {
+        third.client().run("FT.CONFIG GET DEFAULT_DIALECT") == "DEFAULT_DIALECT 2"
+    });
+    compare(third);
+}
+
+#[test]
+fn a_query_without_scores_takes_one_round_and_pages_have_each_result_once() {
+    let cluster = patient_cluster();
+    create(&cluster);
+    fill(&cluster);
+    let (mut client, mut other) = (cluster.client(), cluster.nodes[2].client());
+    for (query, rounds) in [("word1", 2), ("word1 SORTBY n", 1), ("wor* LIMIT 0 0", 1), ("@n:[1_9]", 1)] {
+        other.ok("CONFIG RESETSTAT");
+        ask(&mut client, &format!("FT.SEARCH docs {query}"));
+        let calls = other.run("INFO commandstats");
+        assert!(calls.contains(&format!("cmdstat_ft.search:calls={rounds},")), "{query}: {calls}");
+    }
+    let pages: Vec<_> =
+        (0..10).map(|page| client.run(&format!("FT.SEARCH docs word1 NOCONTENT LIMIT {page}0 10"))).collect();
+    let keys: std::collections::BTreeSet<_> = pages.iter().flat_map(|page| page.split(' ').skip(1)).collect();
+    assert_eq!(keys.len(), 100);
+}
+
+#[test]
+fn there_may_be_more_definitions_than_settings() {
+    let mut nodes = tests::Cluster::new().start();
+    let mut client = nodes[0].client();
     for line in [
-        "CONFIG SET cluster-node-timeout 2000",
-        "CONFIG SET heal yes",
-        "FT.ALTER a SCHEMA ADD n NUMERIC",
-        "FT.DROPINDEX a",
+        "FT.CREATE i SKIPINITIALSCAN SCHEMA t TEXT",
+        "FT.CREATE j SCHEMA t TEXT",
+        "FT.ALIASADD a j",
+        "HSET k t word",
     ] {
         client.ok(line);
     }
-    // The alias has gone with its index.
-    client.ok("FT.CREATE a SCHEMA t TEXT");
-    client.ok("FT.CREATE j SCHEMA t TEXT");
-    assert!(!nodes[0].server.log().contains("is missing here"));
+    (0..1100).for_each(|number| _ = client.ok(&format!("FT.DICTADD d{number} word")));
+    assert_eq!(ask(&mut client, "FT.CREATE a SCHEMA t TEXT"), "Index already exists");
+    // The alias goes with its index.
+    for line in [
+        "FT.CONFIG SET MINPREFIX 1",
+        "FT.ALTER a SCHEMA ADD n NUMERIC",
+        "FT.DROP a KEEPDOCS",
+        "FT.CREATE a SCHEMA t TEXT",
+        "SAVE",
+    ] {
+        client.ok(line);
+    }
+    nodes[0].restart();
+    nodes.push(ClusterNode::start(""));
+    nodes[1].meet(&nodes[0]);
+    for node in &nodes {
+        tests::eventually("the indexes", || node.client().run("FT.SEARCH i word NOCONTENT") == "1 k");
+        let answers = ["FT._LIST", "FT.DICTDUMP d0", "FT.DICTDUMP d1099"].map(|line| node.client().run(line));
+        assert_eq!(answers, ["a i", "word", "word"]);
+        assert!(!node.server.log().contains("is missing here"));
+        tests::eventually("one list", || {
+            node.server.files().iter().filter(|name| name.contains("shared-indexes")).count() == 1
+        });
+    }
 }

@@ -4,11 +4,12 @@ beside GROUPBY. Each row has the ratio to Stack that it is to stay under.
 
 text: 50,000 hashes of 24 words, 3 tags and 2 numbers. The words are drawn from 20,000 by Zipf's law. Queries return ten whole hashes.
 COSINE, L2, IP: the 20,000 vectors of 128 dimensions of vectors.py, in an HNSW field. Queries return ten keys with their distances.
+many: 1,000 indexes of 20 hashes each, beside 100,000 other keys.
 
 Commands go in pipelines of 8. Each query is measured in turn on both servers, in 15 rounds. The table has the median times, and the
 median of the ratios of the rounds.
 
-usage: search.py [text] [COSINE] [L2] [IP]     (all by default)
+usage: search.py [text] [COSINE] [L2] [IP] [many]     (all by default)
 Needs PyPI's numpy.
 """
 
@@ -25,6 +26,7 @@ from table import Table, medians, per_round_ratio
 from vectors import WANTED, cpu_us, nearest, vectors
 
 DOCUMENTS, VOCABULARY, BATCH, ROUNDS, RECALL = 50_000, 20_000, 8, 15, 0.97
+INDEXES = 1000
 SCHEMA = "title TEXT body TEXT kind TAG brand TAG colour TAG price NUMERIC SORTABLE year NUMERIC"
 GROUPED = ("FT.AGGREGATE", "i", "*", "GROUPBY", 1, "@kind", "REDUCE")
 
@@ -154,16 +156,46 @@ def measure_vectors(table, servers, metric):
         table.ratio(f"recall with EF_RUNTIME {effort}", {name: recall(server, effort) for name, server in servers.items()}, None, digits=3)
 
 
+def start_ms(server: Server) -> float:
+    """CPU time from the start until each index has answered with all its documents."""
+    server.call("SAVE")
+    server.kill()
+    server.start()
+    replies, _ = run(server, [("FT.SEARCH", f"i{n}", "*", "LIMIT", 0, 0) for n in range(INDEXES)])
+    check(replies == [[20]] * INDEXES, "an index lacks documents")
+    return cpu_us(server.process) / 1000
+
+
+def measure_many(table: Table, servers: dict[str, Server]) -> None:
+    def hashes(prefix: str, count: int) -> list[tuple]:
+        return [("HSET", f"{prefix}{n % INDEXES}:{n}", "t", f"word{n % 7} other{next(serial)}") for n in range(count)]
+
+    serial = itertools.count()
+    for server in servers.values():
+        run(server, [("FT.CREATE", f"i{n}", "PREFIX", 1, f"customer{n}:", "SCHEMA", "t", "TEXT") for n in range(INDEXES)])
+        allocated(server)
+        run(server, hashes("customer", 20 * INDEXES) + hashes("cart", 100_000), 200)
+    compare(table, "SET beside 1,000 indexes", servers, lambda _: [("SET", f"counter:{n}", n) for n in range(2000)], 1)
+    compare(table, "HSET that none covers", servers, lambda _: hashes("cart", 2000), 1)
+    compare(table, "HSET that one covers", servers, lambda _: hashes("customer", 2000), 1)
+    table.ratio("a start with them, ms", {name: start_ms(server) for name, server in servers.items()}, 1, digits=0)
+
+
 PROGRAMS = {OURS: [SERVER], "stack": peers.stack_command()}
 
 
 def main():
     check(PROGRAMS["stack"], "Redis Stack could not be fetched")
-    for part in sys.argv[1:] or ["text", "COSINE", "L2", "IP"]:
+    for part in sys.argv[1:] or ["text", "COSINE", "L2", "IP", "many"]:
         table = Table(part, list(PROGRAMS), "us of CPU time unless said; totals in brackets")
         with Server(*PROGRAMS[OURS]) as ours, Server(*PROGRAMS["stack"]) as theirs:
             servers = dict(zip(PROGRAMS, (ours, theirs)))
-            measure_text(table, servers) if part == "text" else measure_vectors(table, servers, part)
+            if part == "text":
+                measure_text(table, servers)
+            elif part == "many":
+                measure_many(table, servers)
+            else:
+                measure_vectors(table, servers, part)
         table.show()
 
 
