@@ -107,4 +107,6 @@ pub const UNKNOWN: Error = Error::text("Unknown index name");
 pub const UNKNOWN_INDEX: Error = Error::text("Unknown Index name");
 
 #[cfg(test)]
+mod cost_tests;
+#[cfg(test)]
 mod tests;

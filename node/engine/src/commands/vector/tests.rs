@@ -194,3 +194,16 @@ fn what_takes_long_runs_elsewhere() {
     assert!(matches!(answer(&add), Outcome::Elsewhere));
     assert!(matches!(answer("VISMEMBER k new"), Outcome::Done));
 }
+
+#[test]
+fn a_filter_finds_matches_that_lie_far_from_the_query() {
+    let mut r = Runner::default();
+    (0..2500).for_each(|n| {
+        drop(r.run(&format!("VADD k VALUES 2 1000 {n} e{n} NOQUANT EF 20 SETATTR '{{\"n\":{n}}}'")))
+    });
+    for from in [5, 70, 2000] {
+        let query = format!("VSIM k ELE e0 FILTER '.n >= {from}'");
+        let found = r.run(&query);
+        assert!(found.starts_with("*10") && found == r.run(&format!("{query} TRUTH")), "{from}: {found}");
+    }
+}
