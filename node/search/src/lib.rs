@@ -19,6 +19,7 @@ pub mod index;
 pub mod info;
 mod language;
 mod matching;
+mod prefixes;
 pub mod query;
 mod results;
 pub mod schema;
@@ -27,6 +28,7 @@ pub mod spelling;
 #[cfg(test)]
 mod tests;
 pub mod value;
+pub mod variants;
 mod watch;
 pub mod work;
 

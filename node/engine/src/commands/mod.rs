@@ -67,6 +67,7 @@ pub fn all() -> impl Iterator<Item = &'static Command> {
         search::query::COMMANDS,
         search::legacy::COMMANDS,
         search::suggest::COMMANDS,
+        search::variants::COMMANDS,
         search::words::COMMANDS,
         geo::COMMANDS,
         geo::search::COMMANDS,

@@ -205,6 +205,15 @@ fn numbers_of(values: &[Json<'_>]) -> Result<Vec<f64>, Misfit> {
 impl Entry {
     /// Reads a document. `Err`: it is to be left out.
     pub fn of(generation: &Generation, document: &Document<'_>, digest: u64) -> Result<Entry, Misfit> {
+        Entry::read(generation, document, digest, &mut 0)
+    }
+    /// As [`Entry::of`]. After an `Err`, `last` is the number of the field that does not fit.
+    pub(crate) fn read(
+        generation: &Generation,
+        document: &Document<'_>,
+        digest: u64,
+        last: &mut usize,
+    ) -> Result<Entry, Misfit> {
         let schema = &generation.schema;
         let mut entry = Entry {
             record: Record { key: document.key.into(), digest },
@@ -219,6 +228,7 @@ impl Entry {
             entry
                 .missing
                 .extend((field.indexes_missing && matches!(input, Input::Missing)).then_some(number));
+            *last = number;
             if matches!(field.kind, Kind::Vector(_)) {
                 let (coding, before) = (generation.coding(field.place), entry.vectors.len());
                 input.each_vector(field, &mut |vector| {

@@ -87,6 +87,8 @@ pub enum MatcherKind {
 pub struct Rarity {
     pub tf_idf: f64,
     pub bm25: f64,
+    /// Documents that have it, in a cluster those of all nodes.
+    pub with_word: usize,
 }
 
 impl Rarity {
@@ -94,7 +96,7 @@ impl Rarity {
     pub fn of(documents: usize, with_word: usize) -> Rarity {
         let (all, with) = (documents as f64, with_word as f64);
         let bm25 = (1.0 + (all - with.min(all) + 0.5) / (with + 0.5)).ln();
-        Rarity { tf_idf: (1.0 + (all + 1.0) / with.max(1.0)).log2().floor(), bm25 }
+        Rarity { tf_idf: (1.0 + (all + 1.0) / with.max(1.0)).log2().floor(), bm25, with_word }
     }
 }
 
@@ -112,7 +114,7 @@ impl MatcherKind {
     pub(crate) fn frequency_and_rarity(&self) -> (f64, Option<Rarity>) {
         match self {
             MatcherKind::Word { rarity, .. } => (1.0, Some(*rarity)),
-            MatcherKind::All => (1.0, Some(Rarity { tf_idf: 1.0, bm25: 1.0 })),
+            MatcherKind::All => (1.0, Some(Rarity { tf_idf: 1.0, bm25: 1.0, with_word: 0 })),
             MatcherKind::Not(_) | MatcherKind::Distances(..) | MatcherKind::Shape { .. } => (0.0, None),
             _ => (1.0, None),
         }
@@ -133,9 +135,15 @@ impl Matcher {
         let estimate = match &kind {
             MatcherKind::And { parts, .. } => parts.iter().map(|part| part.estimate).min().unwrap_or(0),
             MatcherKind::Or(parts) => parts.iter().map(|part| part.estimate).sum(),
+            MatcherKind::Word { rarity, .. } => rarity.with_word,
             _ => size,
         };
         Matcher { kind, weight, size: size.min(documents), estimate, bits: Bits::NONE, trace: None }
+    }
+
+    /// Whether it is known that no node has a match.
+    pub(crate) fn is_void(&self) -> bool {
+        matches!(self.kind, MatcherKind::Empty) && self.estimate == 0
     }
 
     pub fn parts(&self) -> &[Matcher] {

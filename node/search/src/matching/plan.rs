@@ -2,9 +2,9 @@
 
 use crate::error::{Error, Result, shown};
 use crate::index::Generation;
-use crate::index::postings::{FieldSet, List, Reader};
-use crate::index::shelf::Shelf;
+use crate::index::postings::{FieldSet, Reader};
 use crate::index::table::Table;
+use crate::matching::figures::Among;
 use crate::matching::matcher::{Matcher, MatcherKind, Rarity};
 use crate::matching::nearest::Measure;
 use crate::matching::options::Options;
@@ -63,7 +63,10 @@ impl<'a> Planner<'a, '_> {
     }
 
     fn matcher(&self, kind: MatcherKind, weight: f64) -> Matcher {
-        Matcher::new(kind, weight, self.table.given as usize)
+        let of_all = self.work.round.as_ref().and_then(|round| round.documents()).unwrap_or(0);
+        let mut matcher = Matcher::new(kind, weight, of_all.max(self.table.given as usize));
+        matcher.size = matcher.size.min(self.table.given as usize);
+        matcher
     }
 
     fn node(&mut self, node: &Node) -> Result<Matcher> {
@@ -102,7 +105,7 @@ impl<'a> Planner<'a, '_> {
             NodeKind::Word { word, expansions } => {
                 let mut forms = self.words(std::iter::once(word).chain(expansions), fields)?;
                 forms[0].weight = weight;
-                forms.retain(|form| !matches!(form.kind, MatcherKind::Empty));
+                forms.retain(|form| !form.is_void());
                 return Ok(if forms.len() == 1 { forms.remove(0) } else { self.matcher(any(forms), 1.0) });
             }
             NodeKind::Pattern(pattern) => {
@@ -122,7 +125,7 @@ impl<'a> Planner<'a, '_> {
             }
             NodeKind::Or(nodes) => {
                 let mut parts = self.nodes(nodes)?;
-                parts.retain(|part| !matches!(part.kind, MatcherKind::Empty));
+                parts.retain(|part| !part.is_void());
                 if parts.len() == 1 && weight == 1.0 {
                     return Ok(parts.remove(0));
                 }
@@ -198,14 +201,21 @@ impl<'a> Planner<'a, '_> {
     }
 
     /// `fields`: as of [`Reader::new`].
-    fn list(&mut self, fields: Option<FieldSet>, find: impl Fn(&Shelf) -> Option<&List>) -> Result<Matcher> {
-        let found = find(&self.generation.shelf())
+    fn list(&mut self, fields: Option<FieldSet>, among: Among, word: &[u8]) -> Result<Matcher> {
+        let of_all = self.work.round.as_ref().and_then(|round| round.look_up(among, word));
+        let found = among
+            .list(&self.generation.shelf(), word)
             .and_then(|list| Some((Reader::new(list, fields)?, list.word().into())));
-        let Some((reader, text)) = found else { return Ok(self.matcher(MatcherKind::Empty, 1.0)) };
+        let Some((reader, text)) = found else {
+            let estimate = of_all.map_or(0, |(_, with_word)| with_word);
+            return Ok(Matcher { estimate, ..self.matcher(MatcherKind::Empty, 1.0) });
+        };
         self.take(reader.bytes())?;
+        let (documents, with_word) = of_all.unwrap_or((self.table.living, reader.len()));
         let rarity = match reader.is_tag() && self.options.scores_as_redis_8 {
-            true => Rarity { tf_idf: 0.0, bm25: 0.0 },
-            false => Rarity::of(self.table.living, reader.len()),
+            true => Rarity { tf_idf: 0.0, bm25: 0.0, with_word },
+            // The word may have been written since the last round.
+            false => Rarity::of(documents, with_word.max(1)),
         };
         Ok(self.matcher(MatcherKind::Word { reader, text, rarity }, 1.0))
     }
@@ -214,7 +224,7 @@ impl<'a> Planner<'a, '_> {
         words: impl IntoIterator<Item = &'t Vec<u8>>,
         fields: FieldSet,
     ) -> Result<Vec<Matcher>> {
-        words.into_iter().map(|word| self.list(Some(fields), |shelf| shelf.words.get(word))).collect()
+        words.into_iter().map(|word| self.list(Some(fields), Among::Words, word)).collect()
     }
 
     fn tags(&mut self, field: &Field, tags: &[Pattern]) -> Result<MatcherKind> {
@@ -228,9 +238,13 @@ impl<'a> Planner<'a, '_> {
                 pattern => found.extend(self.expand(Some(field.place), &pattern)?),
             }
         }
-        let all = found.iter().map(|tag| self.list(None, |shelf| shelf.tags[field.place].get(tag)));
+        let all = found.iter().map(|tag| self.list(None, Among::Tags(field.place), tag));
         let mut all: Vec<Matcher> = all.collect::<Result<_>>()?;
-        Ok(if all.len() == 1 { all.remove(0).kind } else { any(all) })
+        Ok(if all.len() == 1 && (all[0].size > 0 || all[0].is_void()) {
+            all.remove(0).kind
+        } else {
+            any(all)
+        })
     }
 
     fn missing(&mut self, name: &[u8]) -> Result<MatcherKind> {
@@ -240,7 +254,7 @@ impl<'a> Planner<'a, '_> {
             let name = shown(name);
             Error::new(format!("'ismissing' requires field '{name}' to be defined with 'INDEXMISSING'"))
         })?;
-        Ok(self.list(None, |shelf| Some(&shelf.missing[number]))?.kind)
+        Ok(self.list(None, Among::Missing(number), b"")?.kind)
     }
 }
 

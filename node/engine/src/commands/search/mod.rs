@@ -11,6 +11,7 @@ pub mod part;
 mod prefetch;
 pub mod query;
 pub mod suggest;
+pub mod variants;
 pub mod words;
 
 use crate::Error;
@@ -64,9 +65,7 @@ pub fn check_deleting(
     args: Args,
     now_ms: i64,
 ) -> Result<(), Error> {
-    let is_deleting = spec.full_name == definition::DROPINDEX.name
-        && args.get(2).is_some_and(|word| word.eq_ignore_ascii_case(b"DD"));
-    if !is_deleting {
+    if !search::variants::deletes_documents(&spec.full_name, args) {
         return Ok(());
     }
     check_user(user.may_use_any_key(spec, args, key::ACCESS))?;
@@ -88,6 +87,9 @@ fn may_ask(cx: &Cx, index: &Index) -> bool {
 
 /// An index whose name is an argument, with all that was written before.
 fn find(cx: &mut Cx, name: &[u8], missing: impl Fn() -> Error) -> Result<Arc<Index>, Error> {
+    if !cx.keys.is_replayed {
+        check_current(&cx.keys.engine.search)?;
+    }
     let index = cx.keys.engine.search.find(name, cx.keys.now_ms).ok_or_else(missing)?;
     if !may_ask(cx, &index) {
         return Err(Error::text("NOPERM User does not have the required permissions to query the index"));
@@ -95,6 +97,11 @@ fn find(cx: &mut Cx, name: &[u8], missing: impl Fn() -> Error) -> Result<Arc<Ind
     cx.keys.index_changes();
     Ok(index)
 }
+
+pub fn check_current(catalogue: &Catalogue) -> Result<(), Error> {
+    if catalogue.is_behind() { Err(BEHIND) } else { Ok(()) }
+}
+pub const BEHIND: Error = Error::text("TRYAGAIN This node has not fetched the indexes of the cluster yet");
 
 pub fn no_such_index(name: &[u8]) -> Error {
     Error::Text(format!("{}: no such index", String::from_utf8_lossy(name)).into())
@@ -105,5 +112,7 @@ pub const UNKNOWN_INDEX: Error = Error::text("Unknown Index name");
 
 #[cfg(test)]
 mod answer_tests;
+#[cfg(test)]
+mod cost_tests;
 #[cfg(test)]
 mod tests;
