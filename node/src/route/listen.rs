@@ -90,7 +90,7 @@ async fn begin<E: Env>(
     let mut greeting =
         vec![Greeting::Need(words("HELLO 3")), Greeting::Wish(words("CLUSTER SUBSCRIBERS JOIN"))];
     greeting.extend(wanted.changes.then(|| Greeting::Need(words("CLIENT TRACKING ON BCAST"))));
-    greeting.extend(wanted.events.then(|| Greeting::Need(words("PSUBSCRIBE __key*@*__:*"))));
+    greeting.extend(wanted.events.then(|| Greeting::Need(words("PSUBSCRIBE __*key*@*__:*"))));
     greet(shared, node, &greeting).await
 }
 
