@@ -28,6 +28,7 @@ impl<E: Env> Shared<E> {
         if config.get("loglevel") != next.get("loglevel") {
             crate::observe::log_format::set_level(next.get("loglevel"));
         }
+        crate::observe::log_format::set_style(&next);
         let said: Vec<String> = config.without_effect().collect();
         next.without_effect().filter(|text| !said.contains(text)).for_each(|text| tracing::info!("{text}"));
         let is_room_less = config.get("maxmemory") != next.get("maxmemory");
@@ -82,6 +83,7 @@ impl<E: Env> Shared<E> {
         self.feed.set_backlog_bytes(settings.backlog_bytes);
         // From the reply to CONFIG SET on, not from when the log's task comes to it.
         self.renew_log_gate();
+        self.persist.tail.has_times.store(settings.has_aof_times, Ordering::Relaxed);
         self.mirror.queue.set_bytes_max(settings.mirror.queue_bytes);
         self.mirror.changed.send_modify(|_| {});
         if !settings.appendonly {

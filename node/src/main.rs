@@ -93,6 +93,7 @@ fn serve(mut config: node::Config, program: String, title: Option<Place>) -> Exi
         eprintln!("Can't run in the background: {error}");
         return ExitCode::FAILURE;
     }
+    log_format::set_style(&config);
     let system_log = (config.get("syslog-enabled") == "yes").then(|| log_format::SystemLog {
         ident: config.get("syslog-ident"),
         facility: config.get("syslog-facility"),
@@ -137,7 +138,7 @@ fn serve(mut config: node::Config, program: String, title: Option<Place>) -> Exi
     match tokio::task::LocalSet::new().block_on(&runtime, node) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("{error}");
+            eprintln!("{}", node::observe::user_data::without_keys(&error));
             ExitCode::FAILURE
         }
     }

@@ -108,6 +108,9 @@ pub enum EvictionPolicy {
     VolatileLfu,
     VolatileRandom,
     VolatileTtl,
+    /// Least recently modified: as LRU, but reads leave the access clock alone.
+    AllKeysLrm,
+    VolatileLrm,
 }
 
 impl EvictionPolicy {
@@ -119,19 +122,24 @@ impl EvictionPolicy {
         ("allkeys-lru", EvictionPolicy::AllKeysLru),
         ("allkeys-lfu", EvictionPolicy::AllKeysLfu),
         ("allkeys-random", EvictionPolicy::AllKeysRandom),
+        ("volatile-lrm", EvictionPolicy::VolatileLrm),
+        ("allkeys-lrm", EvictionPolicy::AllKeysLrm),
         ("noeviction", EvictionPolicy::NoEviction),
     ];
     pub fn is_lfu(self) -> bool {
         matches!(self, EvictionPolicy::AllKeysLfu | EvictionPolicy::VolatileLfu)
     }
+    pub fn is_lrm(self) -> bool {
+        matches!(self, EvictionPolicy::AllKeysLrm | EvictionPolicy::VolatileLrm)
+    }
     /// Chooses keys by when or how often they were used.
     pub fn looks_at_use(self) -> bool {
         use EvictionPolicy::*;
-        matches!(self, AllKeysLru | AllKeysLfu | VolatileLru | VolatileLfu)
+        matches!(self, AllKeysLru | AllKeysLfu | VolatileLru | VolatileLfu) || self.is_lrm()
     }
     pub fn is_volatile(self) -> bool {
         use EvictionPolicy::*;
-        matches!(self, VolatileLru | VolatileLfu | VolatileRandom | VolatileTtl)
+        matches!(self, VolatileLru | VolatileLfu | VolatileRandom | VolatileTtl | VolatileLrm)
     }
 }
 
@@ -152,7 +160,15 @@ pub mod notify {
     pub const MODULE: u32 = 1 << 12;
     pub const NEW: u32 = 1 << 13;
     pub const ARRAY: u32 = 1 << 14;
-    /// `A`: everything but misses and new keys.
+    pub const OVERWRITTEN: u32 = 1 << 15;
+    pub const TYPE_CHANGED: u32 = 1 << 16;
+    /// The four kinds of channels that name the fields of a hash.
+    pub const SUBKEYSPACE: u32 = 1 << 17;
+    pub const SUBKEYEVENT: u32 = 1 << 18;
+    pub const SUBKEYSPACE_ITEM: u32 = 1 << 19;
+    pub const SUBKEYSPACE_EVENT: u32 = 1 << 20;
+    pub const SUBKEYS: u32 = SUBKEYSPACE | SUBKEYEVENT | SUBKEYSPACE_ITEM | SUBKEYSPACE_EVENT;
+    /// `A`: everything but misses, and keys that are new or overwritten.
     pub const ALL: u32 =
         GENERIC | STRING | LIST | SET | HASH | ZSET | EXPIRED | EVICTED | STREAM | MODULE | ARRAY;
 
@@ -169,10 +185,16 @@ pub mod notify {
         ('t', STREAM),
         ('d', MODULE),
         ('a', ARRAY),
+        ('n', NEW),
+        ('o', OVERWRITTEN),
+        ('c', TYPE_CHANGED),
         ('K', KEYSPACE),
         ('E', KEYEVENT),
         ('m', KEY_MISS),
-        ('n', NEW),
+        ('S', SUBKEYSPACE),
+        ('T', SUBKEYEVENT),
+        ('I', SUBKEYSPACE_ITEM),
+        ('V', SUBKEYSPACE_EVENT),
     ];
 
     /// `None` for a letter that is no class.

@@ -227,7 +227,7 @@ fn read_file(rules: &Rules, path: &str, text: &[u8]) -> Result<Vec<User>, String
     let mut errors = String::new();
     for (i, line) in text.split(|c| *c == b'\n').enumerate() {
         let line = line.trim_ascii();
-        if line.is_empty() {
+        if line.is_empty() || line.starts_with(b"#") {
             continue;
         }
         match read_line(rules, line, &users) {

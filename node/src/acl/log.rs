@@ -52,7 +52,7 @@ impl Entry {
 pub fn object_of<'a>(denied: &Denied, spec: &'a Spec, args: Args<'a>) -> &'a [u8] {
     match denied.reason {
         Reason::Key | Reason::Channel => args[denied.place],
-        Reason::Command | Reason::Auth => spec.full_name.as_bytes(),
+        Reason::Command | Reason::Auth | Reason::Certificate => spec.full_name.as_bytes(),
     }
 }
 
@@ -60,7 +60,7 @@ pub fn object_of<'a>(denied: &Denied, spec: &'a Spec, args: Args<'a>) -> &'a [u8
 #[derive(Default)]
 pub struct AclLog {
     state: Mutex<State>,
-    counts: [AtomicU64; 4],
+    counts: [AtomicU64; 5],
 }
 
 #[derive(Default)]

@@ -1,5 +1,6 @@
 //! The users of a node, the ACL file, and ACL LOG. What a user may do is in the engine's `acl`.
 
+pub(crate) mod certificate;
 pub mod change;
 pub(crate) mod log;
 pub mod state;

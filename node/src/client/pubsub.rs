@@ -85,7 +85,7 @@ fn is_about_events(space: Space, name: &[u8]) -> bool {
         Space::Pattern => name.iter().position(|c| b"*?[\\".contains(c)).unwrap_or(name.len()),
         Space::Sharded => return false,
     };
-    const CHANNELS: [&[u8]; 2] = [b"__keyspace@", b"__keyevent@"];
+    const CHANNELS: [&[u8]; 3] = [b"__keyspace@", b"__keyevent@", b"__subkey"];
     CHANNELS.iter().any(|channel| {
         let len = literal.min(channel.len());
         name[..len] == channel[..len] && (space == Space::Pattern || literal >= channel.len())

@@ -1,4 +1,4 @@
-//! All directives, with the names and defaults of redis.conf 7.0. Those of Shoal alone stand at the end.
+//! All directives, with the names and defaults of Redis 7.0 to 8.8 and Valkey 9.1. Those of Shoal alone stand at the end.
 
 use super::Change::{Any, AtStart, Repeatable};
 use super::Kind::*;
@@ -61,6 +61,13 @@ const U32: i64 = u32::MAX as i64;
 const I32: i64 = i32::MAX as i64;
 
 const SHUTDOWN: &[&str] = &["default", "save", "nosave", "now", "force", "safe", "failover"];
+const CPUS: &str = "The service manager says which processors a service may use.";
+const CLIENT_ADDRESS: &str = "Clients are told the address that nodes use. For another one, set cluster-announce-hostname and cluster-preferred-endpoint-type hostname.";
+const CLIENT_PORT: &str = "Clients are told cluster-announce-port and cluster-announce-tls-port.";
+const HANDOVER: &str = "A slot migration has built-in limits for its pause.";
+const PREFETCH: &str = "Memory is prefetched for 32 commands at a time.";
+const SMALL_SETS: &str = "Only sets of integers have a small form.";
+const TCP: &str = "Connections use plain TCP.";
 const DEFRAG: &str = "Sparse memory is compacted in the background.";
 
 pub static DIRECTIVES: &[Directive] = &[
@@ -75,6 +82,7 @@ pub static DIRECTIVES: &[Directive] = &[
     d("aclfile", Text, "", AtStart, "File with users."),
     idle("active-defrag-cycle-max", Int(1, 99), "25", Any, DEFRAG),
     idle("active-defrag-cycle-min", Int(1, 99), "1", Any, DEFRAG),
+    idle("active-defrag-cycle-us", Int(0, 100_000), "500", Any, DEFRAG),
     idle("active-defrag-ignore-bytes", Memory(1, u64::MAX), "104857600", Any, DEFRAG),
     idle("active-defrag-max-scan-fields", Int(1, U32), "1000", Any, DEFRAG),
     idle("active-defrag-threshold-lower", Int(0, 1000), "10", Any, DEFRAG),
@@ -105,15 +113,15 @@ pub static DIRECTIVES: &[Directive] = &[
         "Files of the append-only log that were replaced are deleted at once.",
     ),
     idle("aof-rewrite-incremental-fsync", Bool, "yes", Any, "New files are synced when they are complete."),
-    idle("aof-timestamp-enabled", Bool, "no", Any, "The append-only file has no times."),
-    idle("aof-use-rdb-preamble", Bool, "yes", Any, "The base of the append-only file is in RDB format."),
-    idle(
-        "aof_rewrite_cpulist",
-        Text,
-        "",
-        AtStart,
-        "The service manager says which processors a service may use.",
+    d(
+        "aof-timestamp-enabled",
+        Bool,
+        "no",
+        Any,
+        "Write times into the append-only file, for redis-check-aof --truncate-to-timestamp.",
     ),
+    idle("aof-use-rdb-preamble", Bool, "yes", Any, "The base of the append-only file is in RDB format."),
+    aliased("aof-rewrite-cpulist", idle("aof_rewrite_cpulist", Text, "", AtStart, CPUS)),
     idle("array-slice-size", Int(256, 65536), "4096", Any, "Arrays need no tuning."),
     idle("array-sparse-kmax", Int(0, 256), "10", Any, "Arrays need no tuning."),
     idle("array-sparse-kmin", Int(0, 256), "5", Any, "Arrays need no tuning."),
@@ -141,7 +149,7 @@ pub static DIRECTIVES: &[Directive] = &[
         Any,
         "Growth at which the append-only file is rewritten; 0: never.",
     ),
-    idle("bgsave_cpulist", Text, "", AtStart, "The service manager says which processors a service may use."),
+    aliased("bgsave-cpulist", idle("bgsave_cpulist", Text, "", AtStart, CPUS)),
     d(
         "availability-zone",
         Label,
@@ -152,10 +160,10 @@ pub static DIRECTIVES: &[Directive] = &[
     d("bf-error-rate", Fraction, "0.01", Any, "Chance of a wrong yes of new Bloom filters."),
     d(
         "bf-expansion-factor",
-        Int(1, 32_768),
+        Int(0, 32_768),
         "2",
         Any,
-        "How many times as large the next filter is when one is full.",
+        "How many times as large the next filter is when one is full; 0: it does not grow.",
     ),
     d("bf-initial-size", Int(1, 1 << 30), "100", Any, "Items that a new Bloom filter is for at first."),
     d(
@@ -166,7 +174,7 @@ pub static DIRECTIVES: &[Directive] = &[
         "Addresses to listen on; one that is not there may be marked with a dash.",
     ),
     d("bind-source-addr", Text, "", Any, "Address that outgoing connections come from."),
-    idle("bio_cpulist", Text, "", AtStart, "The service manager says which processors a service may use."),
+    aliased("bio-cpulist", idle("bio_cpulist", Text, "", AtStart, CPUS)),
     aliased(
         "lua-time-limit",
         d(
@@ -231,6 +239,11 @@ pub static DIRECTIVES: &[Directive] = &[
         Any,
         "Bus port that others are told; 0: the real one.",
     ),
+    idle("cluster-announce-client-ipv4", Address, "", Any, CLIENT_ADDRESS),
+    idle("cluster-announce-client-ipv6", Address, "", Any, CLIENT_ADDRESS),
+    idle("cluster-announce-client-port", Int(0, 65535), "0", Any, CLIENT_PORT),
+    idle("cluster-announce-client-tls-port", Int(0, 65535), "0", Any, CLIENT_PORT),
+    idle("cluster-announce-human-nodename", Label, "", Any, "The log names nodes by id and address."),
     d("cluster-announce-hostname", Hostname, "", Any, "Host name that clients are told."),
     d(
         "cluster-announce-ip",
@@ -241,6 +254,21 @@ pub static DIRECTIVES: &[Directive] = &[
     ),
     d("cluster-announce-port", Int(0, 65535), "0", Any, "Port that clients are told; 0: the real one."),
     d("cluster-announce-tls-port", Int(0, 65535), "0", Any, "TLS port that clients are told."),
+    idle("cluster-blacklist-ttl", Memory(0, u64::MAX), "60", Any, "CLUSTER FORGET holds for good."),
+    idle(
+        "cluster-compatibility-sample-ratio",
+        Int(0, 100),
+        "0",
+        Any,
+        "Commands are not sampled. router-port serves commands with keys in several slots.",
+    ),
+    idle(
+        "cluster-config-save-behavior",
+        Enum(&["sync", "best-effort"]),
+        "sync",
+        Any,
+        "A node saves a change of the topology before it acts on it.",
+    ),
     d("cluster-config-file", Text, "nodes.conf", AtStart, "File with the topology."),
     d(
         "cluster-databases",
@@ -264,6 +292,14 @@ pub static DIRECTIVES: &[Directive] = &[
         "15000",
         Any,
         "Time without contact after which a primary is replaced, in ms; less than 100 count as 100.",
+    )),
+    idle("cluster-manual-failover-timeout", Int(1, I32), "5000", Any, "A built-in limit holds."),
+    hidden(idle(
+        "cluster-ping-interval",
+        Int(0, i64::MAX),
+        "0",
+        Any,
+        "cluster-node-timeout decides how often nodes ask each other.",
     )),
     d("cluster-port", Int(0, 65535), "0", AtStart, "Port of the bus; 0: the port plus 10000."),
     d(
@@ -294,7 +330,16 @@ pub static DIRECTIVES: &[Directive] = &[
         Any,
         "Serve nothing while a slot has no owner.",
     )),
-    idle("cluster-slot-stats-enabled", Bool, "yes", Any, "Figures for each slot cost commands nothing."),
+    idle("cluster-slot-migration-handoff-max-lag-bytes", Memory(0, u64::MAX), "1048576", Any, HANDOVER),
+    idle("cluster-slot-migration-log-max-len", Int(0, i64::MAX), "1000", Any, "A built-in limit holds."),
+    idle("cluster-slot-migration-write-pause-timeout", Int(0, i64::MAX), "10000", Any, HANDOVER),
+    idle(
+        "cluster-slot-stats-enabled",
+        Flags(&["no", "yes", "cpu", "net", "mem"]),
+        "yes",
+        Any,
+        "Figures for each slot cost commands nothing.",
+    ),
     idle("crash-log-enabled", Bool, "yes", Any, "The log of a crash is what the process printed."),
     idle("crash-memcheck-enabled", Bool, "yes", Any, "Memory is not tested after a crash."),
     d("daemonize", Bool, "no", AtStart, "Run in the background."),
@@ -302,6 +347,13 @@ pub static DIRECTIVES: &[Directive] = &[
     protected(d("dbfilename", FileName, "dump.rdb", Any, "Name of the snapshot.")),
     protected(for_loaded(d("dir", Text, ".", AtStart, "Folder of all data files."))),
     idle("disable-thp", Bool, "yes", AtStart, "The server asks for huge pages where they help."),
+    idle(
+        "dual-channel-replication-enabled",
+        Bool,
+        "no",
+        Any,
+        "Shoal chooses the connections of a full sync by itself.",
+    ),
     idle("dynamic-hz", Bool, "yes", Any, "Background work is done ten times a second."),
     d("enable-debug-command", Enum(&["no", "yes", "local"]), "no", AtStart, "Who may use DEBUG."),
     d("enable-module-command", Enum(&["no", "yes", "local"]), "no", AtStart, "Who may use MODULE."),
@@ -326,6 +378,21 @@ pub static DIRECTIVES: &[Directive] = &[
             "Longest field or value of a small hash.",
         ),
     ),
+    idle("extended-redis-compatibility", Bool, "no", Any, "Replies always name the server Redis."),
+    idle(
+        "hash-seed",
+        Secret,
+        "",
+        AtStart,
+        "Each start draws a seed, so a cursor of SCAN holds only at the node that gave it.",
+    ),
+    d(
+        "hide-user-data-from-log",
+        Bool,
+        "no",
+        Any,
+        "Keep names of keys, and errors that may quote arguments, out of the log.",
+    ),
     d("hll-sparse-max-bytes", Memory(0, 1 << 32), "3000", Any, "Longest sparse HyperLogLog."),
     idle("hz", Int(1, 500), "10", Any, "Background work is done ten times a second."),
     idle("ignore-warnings", Words, "", Any, "Warnings do not end the start."),
@@ -336,8 +403,8 @@ pub static DIRECTIVES: &[Directive] = &[
         Any,
         "Keep expired keys, and show them to clients that said CLIENT IMPORT-SOURCE ON: they copy data from another server.",
     ),
-    idle("io-threads", Int(1, 128), "1", AtStart, "`workers` says how many threads serve clients."),
-    idle("io-threads-do-reads", Bool, "no", AtStart, "`workers` says how many threads serve clients."),
+    idle("io-threads", Int(1, 256), "1", AtStart, "`workers` says how many threads serve clients."),
+    idle("io-threads-do-reads", Bool, "no", Repeatable, "`workers` says how many threads serve clients."),
     idle("jemalloc-bg-thread", Bool, "yes", Any, "The allocator gives memory back in the background."),
     hidden(d(
         "key-load-delay",
@@ -352,6 +419,13 @@ pub static DIRECTIVES: &[Directive] = &[
         "0",
         Any,
         "Events slower than this are kept, in ms; 0: none.",
+    ),
+    idle(
+        "key-memory-histograms",
+        Bool,
+        "no",
+        Any,
+        "INFO keysizes counts elements. key-census finds the keys that take most memory.",
     ),
     d("latency-tracking", Bool, "yes", Any, "Keep latency histograms per command."),
     d("latency-tracking-info-percentiles", Percentiles, "50 99 99.9", Any, "Percentiles that INFO shows."),
@@ -387,6 +461,15 @@ pub static DIRECTIVES: &[Directive] = &[
         "Bytes that are loaded, at start, before others may stop everybody for a moment.",
     )),
     idle("locale-collate", Text, "", Any, "Texts are compared by their bytes."),
+    d("log-format", Enum(&["legacy", "logfmt", "json"]), "legacy", Any, "Form of the log's lines."),
+    d(
+        "log-timestamp-format",
+        Enum(&["legacy", "iso8601", "milliseconds"]),
+        "legacy",
+        Any,
+        "Form of the times in the log.",
+    ),
+    idle("lookahead", Int(1, I32), "16", Any, PREFETCH),
     d("logfile", Text, "", AtStart, "File for the log; empty: standard output."),
     d(
         "loglevel",
@@ -402,9 +485,16 @@ pub static DIRECTIVES: &[Directive] = &[
         AtStart,
         "setfenv, getfenv and newproxy are not there.",
     )),
-    d("masterauth", Secret, "", Any, "Password that the primary asks for."),
-    d("masteruser", Secret, "", Any, "User for the primary."),
+    aliased("primaryauth", d("masterauth", Secret, "", Any, "Password that the primary asks for.")),
+    aliased("primaryuser", d("masteruser", Secret, "", Any, "User for the primary.")),
     idle("max-new-connections-per-cycle", Int(1, 1000), "10", Any, "Connections are accepted as they come."),
+    idle(
+        "max-new-tls-connections-per-cycle",
+        Int(1, 1000),
+        "1",
+        Any,
+        "Connections are accepted as they come.",
+    ),
     d("maxclients", Int(1, U32), "10000", Any, "Clients at one time."),
     d("maxmemory", MemoryOrShare, "0", Any, "Bytes of keys and values; 0: no limit."),
     d("maxmemory-clients", MemoryOrPercent, "0", Any, "Bytes of client buffers; 0: no limit."),
@@ -422,9 +512,11 @@ pub static DIRECTIVES: &[Directive] = &[
             "volatile-lfu",
             "volatile-random",
             "volatile-ttl",
+            "volatile-lrm",
             "allkeys-lru",
             "allkeys-lfu",
             "allkeys-random",
+            "allkeys-lrm",
             "noeviction",
         ]),
         "noeviction",
@@ -453,6 +545,7 @@ pub static DIRECTIVES: &[Directive] = &[
         Any,
         "Rewriting the append-only file does not hold up syncs.",
     ),
+    idle("mptcp", Bool, "no", AtStart, TCP),
     d("notify-keyspace-events", Notify, "", Any, "Classes of keyspace notifications."),
     idle(
         "oom-score-adj",
@@ -491,6 +584,7 @@ pub static DIRECTIVES: &[Directive] = &[
         Any,
         "Longest argument, in bytes.",
     ),
+    idle("prefetch-batch-max-size", Int(0, 128), "16", Any, PREFETCH),
     d("protected-mode", Bool, "yes", Any, "Refuse clients from elsewhere while there is no password."),
     d(
         "rdb-del-sync-files",
@@ -521,6 +615,17 @@ pub static DIRECTIVES: &[Directive] = &[
         AtStart,
         "Put a checksum at the end of snapshots. Those for replicas always have one.",
     ),
+    idle(
+        "rdb-version-check",
+        Enum(&["strict", "relaxed"]),
+        "strict",
+        Any,
+        "Snapshots of all known versions of Redis and Valkey are read.",
+    ),
+    idle("rdma-bind", Words, "", Any, TCP),
+    idle("rdma-completion-vector", Int(-1, 1024), "-1", AtStart, TCP),
+    idle("rdma-port", Int(0, 65535), "0", Any, TCP),
+    idle("rdma-rx-size", Memory(0, u64::MAX), "1048576", AtStart, TCP),
     d("rdbcompression", Bool, "yes", Any, "Compress long strings in snapshots."),
     aliased(
         "slave-announce-ip",
@@ -531,6 +636,13 @@ pub static DIRECTIVES: &[Directive] = &[
         d("replica-announce-port", Int(0, 65535), "0", Any, "Port that the primary tells of this replica."),
     ),
     idle("replica-announced", Bool, "yes", Any, "Each replica is shown."),
+    idle(
+        "replica-full-sync-buffer-limit",
+        Memory(0, u64::MAX),
+        "0",
+        Any,
+        "client-output-buffer-limit of the primary limits the writes that wait during a full sync.",
+    ),
     idle("replica-ignore-disk-write-errors", Bool, "no", Any, "A replica whose disk fails goes on."),
     aliased(
         "slave-ignore-maxmemory",
@@ -566,10 +678,10 @@ pub static DIRECTIVES: &[Directive] = &[
     idle("repl-disable-tcp-nodelay", Bool, "no", Any, "Replicas are always written to at once."),
     for_loaded(d(
         "repl-diskless-load",
-        Enum(&["disabled", "on-empty-db", "swapdb"]),
+        Enum(&["disabled", "on-empty-db", "swapdb", "flushdb", "flush-before-load"]),
         "disabled",
         Any,
-        "How a replica loads a full sync: from a file when that has come whole, as it arrives if there are no keys, or as it arrives beside the old data, which goes when all has come.",
+        "How a replica loads a full sync: from a file when that has come whole, as it arrives if there are no keys, as it arrives beside the old data, which goes when all has come, or as it arrives after the old data was removed.",
     )),
     idle("repl-diskless-sync", Bool, "yes", Any, "A full sync is sent as it is made, without a file."),
     idle("repl-diskless-sync-delay", Int(0, I32), "5", Any, "A full sync begins at once."),
@@ -578,6 +690,14 @@ pub static DIRECTIVES: &[Directive] = &[
         "repl-ping-slave-period",
         d("repl-ping-replica-period", Int(1, I32), "10", Any, "Seconds between the primary's pings."),
     ),
+    idle("repl-mptcp", Bool, "no", AtStart, TCP),
+    hidden(idle(
+        "repl-rdb-channel",
+        Bool,
+        "yes",
+        Any,
+        "Shoal chooses the connections of a full sync by itself.",
+    )),
     d("repl-timeout", Int(1, I32), "60", Any, "Seconds after which a silent replication link is closed."),
     aliased(
         "slaveof",
@@ -586,8 +706,10 @@ pub static DIRECTIVES: &[Directive] = &[
     d("requirepass", Secret, "", Any, "Password of the default user."),
     idle("sanitize-dump-payload", Enum(&["no", "yes", "clients"]), "no", Any, "Payloads are always checked."),
     d("save", Save, "3600 1 300 100 60 10000", Any, "When to save: seconds and changes."),
-    idle("server_cpulist", Text, "", AtStart, "The service manager says which processors a service may use."),
+    aliased("server-cpulist", idle("server_cpulist", Text, "", AtStart, CPUS)),
     d("set-max-intset-entries", Int(0, I32), "512", Any, "Members of a set of integers."),
+    idle("set-max-listpack-entries", Int(0, i64::MAX), "128", Any, SMALL_SETS),
+    idle("set-max-listpack-value", Memory(0, u64::MAX), "64", Any, SMALL_SETS),
     d("set-proc-title", Bool, "yes", AtStart, "Whether the process gives itself a title."),
     d("shutdown-on-sigint", Flags(SHUTDOWN), "default", Any, "How to end on SIGINT."),
     d("shutdown-on-sigterm", Flags(SHUTDOWN), "default", Any, "How to end on SIGTERM."),
@@ -622,6 +744,9 @@ pub static DIRECTIVES: &[Directive] = &[
         "Commands whose reply has as many bytes are kept; -1: none.",
     ),
     d("commandlog-large-reply-max-len", Int(0, I32), "128", Any, "Commands with large replies kept."),
+    idle("slot-migration-max-failover-repl-bytes", Text, "0", Any, HANDOVER),
+    d("slowlog-entry-max-argc", Int(2, I32), "32", Any, "Arguments kept of a slow command."),
+    d("slowlog-entry-max-string-len", Memory(1, i64::MAX as u64), "128", Any, "Bytes kept of each of them."),
     idle("socket-mark-id", Int(0, U32), "0", AtStart, "Connections are not marked."),
     d("stop-writes-on-bgsave-error", Bool, "yes", Any, "Refuse writes after a failed snapshot."),
     d(
@@ -672,6 +797,13 @@ pub static DIRECTIVES: &[Directive] = &[
         Any,
         "Whether clients must show a certificate of a known authority: yes, no, or only if they have one.",
     ),
+    d(
+        "tls-auth-clients-user",
+        Enum(&["CN", "URI", "off"]),
+        "off",
+        Any,
+        "Log a client in as the user that its certificate names: by its common name, or by an alternative name that is a URI.",
+    ),
     d("tls-ca-cert-dir", Text, "", Any, "Folder with certificates of authorities that are trusted."),
     d("tls-ca-cert-file", Text, "", Any, "File with certificates of authorities that are trusted."),
     d("tls-cert-file", Text, "", Any, "File with the server's certificate and the chain behind it."),
@@ -718,6 +850,14 @@ pub static DIRECTIVES: &[Directive] = &[
     ),
     d("unixsocket", Text, "", AtStart, "Path of a Unix socket."),
     d("unixsocketperm", Octal, "0", AtStart, "Permissions of the Unix socket."),
+    d("unixsocketgroup", Text, "", AtStart, "Group of the Unix socket; empty: that of the process."),
+    idle(
+        "vset-force-single-threaded-execution",
+        Bool,
+        "no",
+        Any,
+        "Vector sets use the threads of all commands.",
+    ),
     aliased(
         "zset-max-ziplist-entries",
         d("zset-max-listpack-entries", Int(0, I32), "128", Any, "Members of a small sorted set."),

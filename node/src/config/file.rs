@@ -144,6 +144,14 @@ fn load_text(
             add_user(config, words).map_err(fail)?;
             continue;
         }
+        if name == "loadmodule" {
+            super::modules::load(config, &words).map_err(fail)?;
+            continue;
+        }
+        if let Some(result) = super::modules::set_dotted(config, &name, &words) {
+            result.map_err(fail)?;
+            continue;
+        }
         if name == "rename-command" {
             let pair = words.try_into().map_err(|_| fail("wrong number of arguments".into()))?;
             config.renames.push(pair);
@@ -153,6 +161,14 @@ fn load_text(
         }
         if words.is_empty() && Config::directive(&name).is_none_or(|d| !d.kind.checks_number()) {
             return Err(fail("wrong number of arguments".into()));
+        }
+        // As in Redis, the only argument of a directive that takes several is split again: `--save '""'` clears.
+        if let [word] = &words[..]
+            && Config::directive(&name)
+                .is_some_and(|d| matches!(d.kind, super::Kind::Save | super::Kind::OutputLimits))
+            && let Some(inner) = split_inline(&to_bytes(word))
+        {
+            words = inner.iter().map(|w| from_bytes(w)).collect();
         }
         if let Some(directive) = Config::directive(&name)
             && directive.kind.is_accumulating()
@@ -238,6 +254,8 @@ pub fn rewrite(config: &Config, old: &str, is_full: bool, users: &[String]) -> S
             continue;
         }
         match Config::directive(word) {
+            // It goes to the end, where it overrides the module's line.
+            Some(directive) if config.set_by_modules.contains(directive.name) => {}
             Some(directive) if !line.trim_start().starts_with('#') => {
                 if written.insert(directive.name) {
                     out.extend(lines(config, directive.name));
@@ -247,7 +265,8 @@ pub fn rewrite(config: &Config, old: &str, is_full: bool, users: &[String]) -> S
         }
     }
     for directive in DIRECTIVES {
-        if (is_full || !config.is_default(directive)) && !written.contains(directive.name) {
+        let is_wanted = is_full || config.set_by_modules.contains(directive.name);
+        if (is_wanted || !config.is_default(directive)) && !written.contains(directive.name) {
             if !has_signature {
                 out.push(SIGNATURE.into());
                 has_signature = true;

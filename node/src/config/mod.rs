@@ -8,6 +8,8 @@ mod file;
 pub mod host;
 mod look_alikes;
 pub mod manual;
+mod modules;
+mod ranges;
 mod settings;
 pub mod title;
 pub mod traps;
@@ -22,7 +24,7 @@ pub use value::{Kind, parse_memory};
 
 use engine::text::glob;
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 // Old paths, for programs that use this crate as a library. Nothing in the workspace uses them.
 pub use crate::load_config::load_args;
@@ -73,6 +75,10 @@ pub struct Config {
     memory_percent: Option<u64>,
     /// Bytes of which that is a share.
     memory_limit: u64,
+    /// Sentences for the log about what does not hold as it was written, by directive or module.
+    notes: BTreeMap<String, String>,
+    /// Directives that got their value from a module's line.
+    set_by_modules: BTreeSet<&'static str>,
 }
 
 /// Why a directive was not set. Nothing was changed.
@@ -92,6 +98,8 @@ impl Default for Config {
             path: None,
             memory_percent: None,
             memory_limit: 0,
+            notes: BTreeMap::new(),
+            set_by_modules: BTreeSet::new(),
         }
     }
 }
@@ -107,10 +115,14 @@ impl Config {
         self.values.get(name).unwrap_or_else(|| panic!("{name} is not a directive"))
     }
     /// Why what was set differs from what is so: a sentence for each directive that has another value than its default, and no
-    /// effect.
+    /// effect. Also for modules, and for numbers that were brought into range.
     pub fn without_effect(&self) -> impl Iterator<Item = String> {
         let is_set = |d: &&Directive| d.is_idle && !self.is_default(d);
-        DIRECTIVES.iter().filter(is_set).map(|d| format!("{} has no effect here. {}", d.name, d.doc))
+        DIRECTIVES
+            .iter()
+            .filter(is_set)
+            .map(|d| format!("{} has no effect here. {}", d.name, d.doc))
+            .chain(self.notes.values().cloned())
     }
     pub fn is_default(&self, directive: &Directive) -> bool {
         self.written(directive.name) == directive.default
@@ -203,12 +215,19 @@ impl Config {
             return Err(SetError::Immutable);
         }
         let old = self.get(directive.name);
-        let text = directive.kind.canonical(words, old).map_err(SetError::Invalid)?;
+        let exact = directive.kind.canonical(words, old);
+        let is_exact = exact.is_ok();
+        let text = exact.or_else(|why| ranges::nearest(directive, words).ok_or(SetError::Invalid(why)))?;
         if directive.change == Change::Repeatable && !at_start && text != old {
             return Err(SetError::Immutable);
         }
         if matches!(directive.kind, Kind::MemoryOrShare) {
             self.memory_percent = text.strip_suffix('%').and_then(|percent| percent.parse().ok());
+        }
+        self.notes.remove(directive.name);
+        if !is_exact {
+            let note = format!("{} is {text}, the nearest to {} that Shoal takes.", directive.name, words[0]);
+            self.notes.insert(directive.name.into(), note);
         }
         self.values.insert(directive.name, text);
         self.set_memory_limit(self.memory_limit);

@@ -9,6 +9,7 @@ use engine::settings::{CuckooOptions, EvictionPolicy, notify};
 use gossip::care::Heal;
 use proto::view::EndpointType;
 use storage::{BloomParams, Entry, Kind, Thresholds};
+use trust::identity::NameKind;
 
 /// The second system that gets commands as well.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -108,6 +109,12 @@ pub struct NodeSettings {
     /// Limits of what is slow (in us), a large request and a large reply (in bytes); negative: none.
     pub log_limits: [i64; 3],
     pub log_lens: [usize; 3],
+    /// Arguments that these logs keep of a command, and bytes of each.
+    pub log_entry_max: (usize, usize),
+    /// `tls-auth-clients-user`.
+    pub certificate_user: Option<NameKind>,
+    /// `aof-timestamp-enabled`.
+    pub has_aof_times: bool,
     /// 0: spikes are not kept.
     pub latency_threshold_ms: u64,
     pub is_latency_tracked: bool,
@@ -220,6 +227,7 @@ pub enum DisklessLoad {
     Disabled,
     OnEmptyDb,
     SwapDb,
+    FlushDb,
 }
 
 /// What must hold before a reply leaves.
@@ -284,8 +292,8 @@ impl NodeSettings {
             bloom: BloomParams {
                 capacity: num("bf-initial-size"),
                 error_rate: config.get("bf-error-rate").parse().expect("checked"),
-                growth: int("bf-expansion-factor") as u32,
-                is_fixed: false,
+                growth: int("bf-expansion-factor").max(1) as u32,
+                is_fixed: int("bf-expansion-factor") == 0,
             },
             cuckoo: CuckooOptions {
                 capacity: num("cf-initial-size") as i64,
@@ -346,6 +354,16 @@ impl NodeSettings {
                 num("commandlog-large-request-max-len") as usize,
                 num("commandlog-large-reply-max-len") as usize,
             ],
+            log_entry_max: (
+                num("slowlog-entry-max-argc") as usize,
+                num("slowlog-entry-max-string-len") as usize,
+            ),
+            certificate_user: match config.get("tls-auth-clients-user") {
+                "CN" => Some(NameKind::Common),
+                "URI" => Some(NameKind::Uri),
+                _ => None,
+            },
+            has_aof_times: flag("aof-timestamp-enabled"),
             latency_threshold_ms: num("latency-monitor-threshold"),
             is_latency_tracked: flag("latency-tracking"),
             has_census: flag("key-census"),
@@ -418,6 +436,7 @@ impl NodeSettings {
             diskless_load: match config.get("repl-diskless-load") {
                 "on-empty-db" => DisklessLoad::OnEmptyDb,
                 "swapdb" => DisklessLoad::SwapDb,
+                "flushdb" | "flush-before-load" => DisklessLoad::FlushDb,
                 _ => DisklessLoad::Disabled,
             },
             is_sync_file_removed: flag("rdb-del-sync-files"),

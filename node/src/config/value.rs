@@ -176,7 +176,7 @@ impl Kind {
             Kind::Notify => {
                 let set = engine::settings::notify::parse(one()?);
                 set.map(engine::settings::notify::format)
-                    .ok_or_else(|| "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.".to_string())
+                    .ok_or_else(|| "Invalid event class character. Use 'Ag$lshzxeKEtmdnocaSTIV'.".to_string())
             }
             Kind::Octal => {
                 let word = one()?;

@@ -59,6 +59,10 @@ pub trait Env: Clone + Send + Sync + 'static {
     fn listen_unix(&self, _path: &str, _mode: u32) -> io::Result<Self::Listener> {
         Err(io::ErrorKind::Unsupported.into())
     }
+    /// As [`Env::listen_unix`], with a socket that belongs to this group. Empty: to that of the process.
+    fn listen_unix_for(&self, path: &str, mode: u32, group: &str) -> io::Result<Self::Listener> {
+        if group.is_empty() { self.listen_unix(path, mode) } else { Err(io::ErrorKind::Unsupported.into()) }
+    }
     /// Binds a connection to this thread.
     fn adopt(&self, socket: Self::Socket) -> io::Result<Self::Stream>;
     /// Frees a connection from this thread. None of TLS, which has state of its own.
@@ -123,6 +127,10 @@ pub trait Env: Clone + Send + Sync + 'static {
     /// Finishes the TLS handshake, if there is one. True: the peer has shown a trusted certificate.
     fn is_peer_certified(&self, _stream: &mut Self::Stream) -> impl Future<Output = io::Result<bool>> {
         std::future::ready(Ok(false))
+    }
+    /// That certificate, after [`Env::is_peer_certified`].
+    fn peer_certificate<'s>(&self, _stream: &'s Self::Stream) -> Option<&'s [u8]> {
+        None
     }
     /// What the peer of an accepted connection sends first is a TLS handshake.
     fn secure_accepted(&self, _socket: Self::Socket, _with: &Acceptor) -> io::Result<Self::Socket> {
@@ -376,7 +384,11 @@ impl Env for Real {
     }
 
     fn listen_unix(&self, path: &str, mode: u32) -> io::Result<Self::Listener> {
-        let listener = socket::listen_at(path, mode)?;
+        self.listen_unix_for(path, mode, "")
+    }
+
+    fn listen_unix_for(&self, path: &str, mode: u32, group: &str) -> io::Result<Self::Listener> {
+        let listener = socket::listen_for(path, mode, group)?;
         let _ = self.unix_path.set(path.into());
         Ok(listener)
     }
@@ -473,6 +485,13 @@ impl Env for Real {
 
     fn tls_stamp(&self, settings: &TlsSettings) -> Stamp {
         Stamp::of(settings)
+    }
+
+    fn peer_certificate<'s>(&self, stream: &'s Stream) -> Option<&'s [u8]> {
+        match stream {
+            Stream::Tls(stream) => stream.peer_certificate(),
+            _ => None,
+        }
     }
 
     async fn is_peer_certified(&self, stream: &mut Stream) -> io::Result<bool> {

@@ -303,12 +303,34 @@ plain!(UnixStream);
 /// Listens at a path, in the place of a socket that an earlier life left there. `mode`: permissions; 0: as the process
 /// makes files.
 pub fn listen_at(path: &str, mode: u32) -> io::Result<Listener> {
+    listen_for(path, mode, "")
+}
+
+/// The number of a group of this machine.
+fn group_id(name: &str) -> io::Result<u32> {
+    let text = std::ffi::CString::new(name)?;
+    // For the names of all its members.
+    let mut room = vec![0; 1 << 20];
+    let (mut group, mut found) = (std::mem::MaybeUninit::uninit(), std::ptr::null_mut());
+    // SAFETY: all pointers are to live values, and `room` is as long as is said. `found` is null, or points to `group`, which is then filled.
+    let id = unsafe {
+        libc::getgrnam_r(text.as_ptr(), group.as_mut_ptr(), room.as_mut_ptr(), room.len(), &mut found);
+        found.as_ref().map(|group| group.gr_gid)
+    };
+    id.ok_or_else(|| io::Error::other(format!("the group '{name}' was not found")))
+}
+
+/// As [`listen_at`], with a socket that belongs to this group. Empty: to that of the process.
+pub(super) fn listen_for(path: &str, mode: u32, group: &str) -> io::Result<Listener> {
     use std::os::unix::fs::{FileTypeExt, PermissionsExt};
     if std::fs::symlink_metadata(path).is_ok_and(|m| m.file_type().is_socket()) {
         std::fs::remove_file(path)?;
     }
     let socket = tokio::net::UnixSocket::new_stream()?;
     socket.bind(path)?;
+    if !group.is_empty() {
+        std::os::unix::fs::lchown(path, None, Some(group_id(group)?))?;
+    }
     // Nobody can connect before it has its mode.
     if mode != 0 {
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))?;

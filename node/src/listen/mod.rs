@@ -288,7 +288,7 @@ fn listen_unix<E: Env>(shared: &Shared<E>) -> Result<Option<E::Listener>, String
         return Ok(None);
     }
     let mode = u32::from_str_radix(config.get("unixsocketperm"), 8).expect("checked when it was set");
-    match shared.env.listen_unix(path, mode) {
+    match shared.env.listen_unix_for(path, mode, config.get("unixsocketgroup")) {
         Ok(listener) => {
             let _ = shared.clients.unix_path.set(path.into());
             Ok(Some(listener))

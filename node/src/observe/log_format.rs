@@ -1,14 +1,17 @@
-//! Log lines in the form of Redis: `PID:ROLE DD Mon YYYY HH:MM:SS.mmm LEVEL message`, which tools and tests look for.
+//! Log lines in the form of Redis: `PID:ROLE DD Mon YYYY HH:MM:SS.mmm LEVEL message`, which tools and tests look for. Or in
+//! one of the forms of Valkey.
 
 use super::one_line::LogLine;
+use super::user_data::{self, WithoutKeys};
+use crate::config::Config;
 use crate::config::bytes::to_path;
 use std::ffi::CString;
 use std::fmt;
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::path::PathBuf;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Mutex, OnceLock, PoisonError};
 use syslog_tracing::{Facility, Options, Syslog};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::filter::LevelFilter;
@@ -26,6 +29,40 @@ pub fn set_role(is_replica: bool) {
     ROLE.store(if is_replica { b'S' } else { b'M' }, Ordering::Relaxed);
 }
 
+/// `log-format`.
+#[derive(Clone, Copy)]
+enum Form {
+    Legacy,
+    Logfmt,
+    Json,
+}
+
+/// `log-timestamp-format`.
+#[derive(Clone, Copy)]
+enum TimeForm {
+    Legacy,
+    Iso8601,
+    Milliseconds,
+}
+
+static STYLE: Mutex<(Form, TimeForm)> = Mutex::new((Form::Legacy, TimeForm::Legacy));
+
+/// Says what lines look like from now on.
+pub fn set_style(config: &Config) {
+    let form = match config.get("log-format") {
+        "logfmt" => Form::Logfmt,
+        "json" => Form::Json,
+        _ => Form::Legacy,
+    };
+    let time = match config.get("log-timestamp-format") {
+        "iso8601" => TimeForm::Iso8601,
+        "milliseconds" => TimeForm::Milliseconds,
+        _ => TimeForm::Legacy,
+    };
+    *STYLE.lock().unwrap_or_else(PoisonError::into_inner) = (form, time);
+    user_data::hide(config.get("hide-user-data-from-log") == "yes");
+}
+
 struct RedisFormat;
 
 impl<S, N> FormatEvent<S, N> for RedisFormat
@@ -34,20 +71,32 @@ where
     N: for<'a> FormatFields<'a> + 'static,
 {
     fn format_event(&self, cx: &FmtContext<'_, S, N>, mut out: Writer<'_>, event: &Event<'_>) -> fmt::Result {
-        let level = match *event.metadata().level() {
-            Level::ERROR | Level::WARN => '#',
-            Level::INFO => '*',
-            Level::DEBUG => '-',
-            Level::TRACE => '.',
+        let (sign, level) = match *event.metadata().level() {
+            Level::ERROR | Level::WARN => ('#', "warning"),
+            Level::INFO => ('*', "notice"),
+            Level::DEBUG => ('-', "verbose"),
+            Level::TRACE => ('.', "debug"),
         };
-        let role = ROLE.load(Ordering::Relaxed) as char;
-        write!(out, "{}:{role} {} {level} ", std::process::id(), timestamp())?;
-        cx.field_format().format_fields(Writer::new(&mut LogLine(&mut out)), event)?;
-        writeln!(out)
+        let (form, time) = *STYLE.lock().unwrap_or_else(PoisonError::into_inner);
+        let (pid, time, letter) = (std::process::id(), timestamp(time), ROLE.load(Ordering::Relaxed) as char);
+        let role = if letter == 'M' { "primary" } else { "replica" };
+        let mut message = String::new();
+        cx.field_format().format_fields(Writer::new(&mut LogLine(&mut message)), event)?;
+        let quoted = serde_json::Value::from(message.as_str());
+        match form {
+            Form::Legacy => writeln!(out, "{pid}:{letter} {time} {sign} {message}"),
+            Form::Logfmt => {
+                writeln!(out, r#"pid={pid} role={role} timestamp="{time}" level={level} message={quoted}"#)
+            }
+            Form::Json => writeln!(
+                out,
+                r#"{{"pid":{pid},"role":"{role}","timestamp":"{time}","level":"{level}","message":{quoted}}}"#
+            ),
+        }
     }
 }
 
-fn timestamp() -> String {
+fn timestamp(form: TimeForm) -> String {
     const MONTHS: [&str; 12] =
         ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
@@ -58,16 +107,16 @@ fn timestamp() -> String {
         libc::localtime_r(&seconds, parts.as_mut_ptr());
         parts.assume_init()
     };
-    format!(
-        "{:02} {} {} {:02}:{:02}:{:02}.{:03}",
-        t.tm_mday,
-        MONTHS[t.tm_mon.clamp(0, 11) as usize],
-        1900 + t.tm_year,
-        t.tm_hour,
-        t.tm_min,
-        t.tm_sec,
-        since.subsec_millis()
-    )
+    let (year, month, day) = (1900 + t.tm_year, t.tm_mon.clamp(0, 11) as usize, t.tm_mday);
+    let time = format!("{:02}:{:02}:{:02}.{:03}", t.tm_hour, t.tm_min, t.tm_sec, since.subsec_millis());
+    match form {
+        TimeForm::Legacy => format!("{day:02} {} {year} {time}", MONTHS[month]),
+        TimeForm::Iso8601 => {
+            let (sign, minutes) = (if t.tm_gmtoff < 0 { '-' } else { '+' }, t.tm_gmtoff.abs() / 60);
+            format!("{year}-{:02}-{day:02}T{time}{sign}{:02}:{:02}", month + 1, minutes / 60, minutes % 60)
+        }
+        TimeForm::Milliseconds => since.as_millis().to_string(),
+    }
 }
 
 /// The log's file, opened for each line as in Redis: when logrotate has moved it away, the next line begins a new one.
@@ -155,10 +204,14 @@ pub fn start_with(level: &str, path: &str, system: Option<SystemLog<'_>>) -> std
         }
     };
     let (level, handle) = reload::Layer::new(filter(level));
-    let lines = tracing_subscriber::fmt::layer().event_format(RedisFormat).with_writer(writer);
+    let lines = tracing_subscriber::fmt::layer()
+        .fmt_fields(WithoutKeys)
+        .event_format(RedisFormat)
+        .with_writer(writer);
     // It has a time and a level of its own for each line.
     let system = system.and_then(|log| log.writer()).map(|writer| {
         tracing_subscriber::fmt::layer()
+            .fmt_fields(WithoutKeys)
             .without_time()
             .with_level(false)
             .with_target(false)

@@ -18,6 +18,7 @@ pub mod slow_log;
 pub mod state;
 pub mod tracking;
 pub mod usage_table;
+pub mod user_data;
 
 pub use monitor::{begin_monitoring, end_monitoring, show};
 pub use state::{LARGE_REPLY, LARGE_REQUEST, Observe, SLOW};
@@ -93,7 +94,7 @@ fn log<E: Env>(shared: &Shared<E>, client: &Client, kind: usize, spec: &Spec, ar
         id: 0,
         at_s: shared.env.now().wall.0 / 1000,
         value,
-        args: slow_log::trimmed(spec, args),
+        args: slow_log::trimmed_to(spec, args, shared.settings().log_entry_max),
         peer: client.peer.to_string(),
         name: client.text().name.clone(),
     };

@@ -58,15 +58,18 @@ pub use super::redact::is_secret;
 
 /// The arguments as a log keeps them: no more and no longer ones than Redis keeps.
 pub fn trimmed(spec: &Spec, args: Args) -> Vec<Vec<u8>> {
-    const ARGS_MAX: usize = 32;
-    const BYTES_MAX: usize = 128;
-    let shown = if args.len() > ARGS_MAX { ARGS_MAX - 1 } else { args.len() };
+    trimmed_to(spec, args, (32, 128))
+}
+
+/// As [`trimmed`], with other limits than the defaults.
+pub(super) fn trimmed_to(spec: &Spec, args: Args, (args_max, bytes_max): (usize, usize)) -> Vec<Vec<u8>> {
+    let shown = if args.len() > args_max { args_max - 1 } else { args.len() };
     let one = |arg: &[u8]| {
-        if arg.len() <= BYTES_MAX {
+        if arg.len() <= bytes_max {
             return arg.to_vec();
         }
-        let more = format!("... ({} more bytes)", arg.len() - BYTES_MAX);
-        [&arg[..BYTES_MAX], more.as_bytes()].concat()
+        let more = format!("... ({} more bytes)", arg.len() - bytes_max);
+        [&arg[..bytes_max], more.as_bytes()].concat()
     };
     let mut kept: Vec<Vec<u8>> = super::redact::redacted(spec, args).take(shown).map(one).collect();
     if shown < args.len() {

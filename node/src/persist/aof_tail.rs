@@ -7,6 +7,7 @@
 //! Invariant: a reply leaves when the file has its write (`appendfsync always`: when it is durable).
 //! Invariant: no worker waits for the disk but in the write itself.
 
+use super::aof_times::{Clock, Times};
 use proto::Offset;
 use replication::feed::{Reader, Wake};
 use std::io;
@@ -27,6 +28,8 @@ pub struct LogTail {
     open: Mutex<Option<Open>>,
     /// Workers write.
     is_direct: AtomicBool,
+    /// `aof-timestamp-enabled`.
+    pub(crate) has_times: AtomicBool,
     /// A write failed; the log's task has not seen it yet.
     pub(super) failure: Mutex<Option<Trouble>>,
     /// The log's task wants to hear of the next write.
@@ -40,6 +43,8 @@ struct Open {
     reader: Reader,
     /// What comes behind this offset belongs into the next file.
     pub(super) end: u64,
+    times: Times,
+    clock: Clock,
 }
 
 /// Why a write was not made.
@@ -69,8 +74,9 @@ impl LogTail {
     }
 
     /// Goes on with this file where the reader stands.
-    pub(super) fn begin(&self, file: Box<dyn DiskFile>, reader: Reader) {
-        *self.open() = Some(Open { file, reader, end: u64::MAX });
+    pub(super) fn begin(&self, file: Box<dyn DiskFile>, reader: Reader, clock: Clock) {
+        let times = Times { until: reader.position().0, last_s: None };
+        *self.open() = Some(Open { file, reader, end: u64::MAX, times, clock });
     }
     pub(super) fn close(&self) {
         self.set_direct(false);
@@ -102,6 +108,7 @@ impl LogTail {
         let mut place = self.open();
         let open = place.as_mut()?;
         open.end = u64::MAX;
+        open.times.last_s = None;
         Some(std::mem::replace(&mut open.file, file))
     }
 
@@ -129,7 +136,7 @@ impl LogTail {
     /// file has the feed; of a log that has ended nothing.
     pub(super) fn write(&self, is_synced: bool) -> Result<Option<u64>, Trouble> {
         match &mut *self.open() {
-            Some(open) => open.write(is_synced).map(Some),
+            Some(open) => open.write(is_synced, &self.has_times).map(Some),
             None => Ok(None),
         }
     }
@@ -140,7 +147,7 @@ impl LogTail {
                 return None;
             }
             match self.open.try_lock() {
-                Ok(mut place) => return place.as_mut().map(|open| open.write(false)),
+                Ok(mut place) => return place.as_mut().map(|open| open.write(false, &self.has_times)),
                 Err(TryLockError::WouldBlock) => std::hint::spin_loop(),
                 Err(TryLockError::Poisoned(_)) => return None,
             }
@@ -159,13 +166,19 @@ impl LogTail {
 }
 
 impl Open {
-    pub(super) fn write(&mut self, is_synced: bool) -> Result<u64, Trouble> {
+    pub(super) fn write(&mut self, is_synced: bool, has_times: &AtomicBool) -> Result<u64, Trouble> {
         let position = self.reader.position().0;
-        let max = usize::try_from(self.end - position).unwrap_or(usize::MAX).min(WRITE_BYTES_MAX);
+        let (mut times, mut line, mut until) = (self.times, None, self.end);
+        if has_times.load(Ordering::Relaxed) {
+            line = times.line(position, self.reader.feed().committed_end().0.min(self.end), &self.clock);
+            until = times.until.max(position);
+        }
+        let max = usize::try_from(until - position).unwrap_or(usize::MAX).min(WRITE_BYTES_MAX);
         let gone = |_| Trouble::Lost(io::Error::other("the feed began anew"));
-        let pieces = if max == 0 { Vec::new() } else { self.reader.pieces(max).map_err(gone)? };
+        let pieces = if self.end == position { Vec::new() } else { self.reader.pieces(max).map_err(gone)? };
         let before = self.file.len();
-        if let Err(error) = pieces.iter().try_for_each(|piece| self.file.write(piece)) {
+        let begun = line.map_or(Ok(()), |line| self.file.write(line.as_bytes()));
+        if let Err(error) = begun.and_then(|()| pieces.iter().try_for_each(|piece| self.file.write(piece))) {
             // Half a unit must not stand before the next try.
             return Err(match self.file.truncate(before) {
                 Ok(()) => Trouble::Again(error),
@@ -176,6 +189,10 @@ impl Open {
         if is_synced && end > position {
             self.file.sync().map_err(Trouble::Lost)?;
         }
+        if end > position && end - position < WRITE_BYTES_MAX as u64 {
+            times.until = end;
+        }
+        self.times = times;
         self.reader.advance(Offset(end));
         Ok(end)
     }

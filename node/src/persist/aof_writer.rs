@@ -154,11 +154,13 @@ impl<E: Env> Log<E> {
 
     /// `Err`: what is written to the file may be lost, whatever it reads back.
     async fn serve(&mut self, begin: Begin, reader: Reader) -> io::Result<()> {
+        let env = self.shared.env.clone();
+        let clock = Box::new(move || env.now().wall.0 / 1000);
         match begin {
             Begin::Continue(file) => {
                 let (disk, files) = (self.shared.env.disk(), self.files.clone());
                 let len = file.len();
-                self.shared.persist.tail.begin(file, reader);
+                self.shared.persist.tail.begin(file, reader, clock);
                 let total = self.blocking(move || files.total_bytes(&*disk)).await;
                 self.other_bytes = total.saturating_sub(len);
                 self.shared.persist.status().log_base_bytes = total;
@@ -169,7 +171,7 @@ impl<E: Env> Log<E> {
             }
             Begin::Fresh { stream_db } => {
                 let file = self.new_increment(stream_db, false).await?;
-                self.shared.persist.tail.begin(file, reader);
+                self.shared.persist.tail.begin(file, reader, clock);
             }
         }
         loop {

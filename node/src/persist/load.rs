@@ -371,7 +371,11 @@ impl Into {
             Event::Aux(name, value) => take_aux(&mut self.loaded, &name, &value),
             Event::EmptyKey(key) => {
                 self.left_out += 1;
-                tracing::info!("rdbLoadObject skipping empty key: {}", String::from_utf8_lossy(&key));
+                let key = String::from_utf8_lossy(&key);
+                tracing::info!(
+                    "rdbLoadObject skipping empty key: {}",
+                    crate::observe::user_data::shown(&key)
+                );
             }
             Event::Skipped { key, what } => {
                 self.left_out += 1;

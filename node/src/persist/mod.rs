@@ -4,6 +4,7 @@
 mod aof_files;
 mod aof_rewrite;
 mod aof_tail;
+mod aof_times;
 mod aof_writer;
 #[cfg(test)]
 mod crash_tests;

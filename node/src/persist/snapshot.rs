@@ -352,6 +352,7 @@ fn access_of(
     let lfu = policy.is_lfu().then_some(settings.lfu);
     if !has_tier
         && lfu.is_none()
+        && !policy.is_lrm()
         && !matches!(policy, EvictionPolicy::AllKeysLru | EvictionPolicy::VolatileLru)
     {
         return Arc::new(|_| Access::None);

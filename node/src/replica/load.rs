@@ -48,6 +48,7 @@ impl Way {
         let keyspace = &shared.engine.keyspace;
         match shared.settings().diskless_load {
             DisklessLoad::OnEmptyDb if keyspace.is_empty() => Way::Direct,
+            DisklessLoad::FlushDb => Way::Direct,
             DisklessLoad::Disabled | DisklessLoad::OnEmptyDb => Way::File,
             DisklessLoad::SwapDb => Way::Beside { is_served: shared.replication.replid() == replid },
         }

@@ -74,6 +74,11 @@ impl TlsStream {
         Ok(self.tls.peer_certificates().is_some_and(|chain| !chain.is_empty()))
     }
 
+    /// The certificate that the peer has shown in a finished handshake.
+    pub fn peer_certificate(&self) -> Option<&[u8]> {
+        Some(self.tls.peer_certificates().filter(|_| !self.tls.is_handshaking())?.first()?)
+    }
+
     fn shake_hands(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         loop {
             ready!(self.send(cx))?;

@@ -409,10 +409,24 @@ impl<E: Env> Worker<E> {
     }
 
     fn accept(self: &Rc<Self>, socket: E::Socket, (peer, own): (SocketAddr, SocketAddr), door: Door) {
-        let Ok(stream) = self.shared.env.adopt(socket) else {
+        let Ok(mut stream) = self.shared.env.adopt(socket) else {
             self.shared.load[self.index].fetch_sub(1, Ordering::Relaxed);
             return;
         };
+        if !self.shared.env.is_secure(&stream) || self.shared.settings().certificate_user.is_none() {
+            return self.begin_session(stream, (peer, own), door);
+        }
+        // The certificate says who the client is, so the handshake comes first. It has a deadline.
+        let worker = self.clone();
+        tokio::task::spawn_local(async move {
+            match worker.shared.env.is_peer_certified(&mut stream).await {
+                Ok(_) => worker.begin_session(stream, (peer, own), door),
+                Err(_) => _ = worker.shared.load[worker.index].fetch_sub(1, Ordering::Relaxed),
+            }
+        });
+    }
+
+    fn begin_session(self: &Rc<Self>, stream: E::Stream, (peer, own): (SocketAddr, SocketAddr), door: Door) {
         let client = self.shared.clients.add_at(door, self.index, peer, own, self.shared.env.now().wall.0);
         let mut session = Session::new(client.id);
         session.is_tls = self.shared.env.is_secure(&stream);
@@ -424,6 +438,9 @@ impl<E: Env> Worker<E> {
             session.use_own_commands();
         }
         self.shared.users.begin(&mut session);
+        if let Some(certificate) = self.shared.env.peer_certificate(&stream) {
+            crate::acl::certificate::log_in(&self.shared, &client, &mut session, certificate);
+        }
         if door == Door::Sentinel && !session.is_authenticated() {
             crate::acl::change::admit_to_sentinel(&self.shared, &mut session);
         }

@@ -85,7 +85,7 @@ impl<'a> Restated<'a> {
 }
 
 /// The elements of a SEQUENCE, each with its head.
-fn elements(sequence: &[u8]) -> Option<Vec<&[u8]>> {
+pub(crate) fn elements(sequence: &[u8]) -> Option<Vec<&[u8]>> {
     let mut reader = SliceReader::new(x509::sequence(sequence)?).ok()?;
     std::iter::from_fn(|| (!reader.is_finished()).then(|| reader.tlv_bytes().ok())).collect()
 }

@@ -2,6 +2,7 @@
 //!
 //! Names in certificates are not compared, as in Redis: one of the cluster's authority is enough.
 
+pub mod identity;
 mod lenient;
 mod verify;
 pub mod x509;

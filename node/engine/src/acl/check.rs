@@ -15,6 +15,8 @@ pub enum Reason {
     /// AUTH did not succeed.
     Auth,
     Channel,
+    /// A TLS certificate names no user.
+    Certificate,
 }
 
 impl Reason {
@@ -23,6 +25,7 @@ impl Reason {
             Reason::Command => "command",
             Reason::Key => "key",
             Reason::Auth => "auth",
+            Reason::Certificate => "tls-cert",
             Reason::Channel => "channel",
         }
     }
@@ -62,7 +65,9 @@ impl Denied {
     /// What stands in the reply of EXEC.
     pub fn error_in_exec(&self) -> Error {
         let reason = match self.reason {
-            Reason::Command | Reason::Auth => "no permission to execute the command or subcommand",
+            Reason::Command | Reason::Auth | Reason::Certificate => {
+                "no permission to execute the command or subcommand"
+            }
             Reason::Key => "no permission to touch the specified keys",
             Reason::Channel => "no permission to access one of the channels used as arguments",
         };
@@ -80,7 +85,9 @@ impl Denied {
         let what = match self.reason {
             Reason::Key => "key",
             Reason::Channel => "channel",
-            Reason::Command | Reason::Auth => return self.reason_for(user, spec).into_bytes(),
+            Reason::Command | Reason::Auth | Reason::Certificate => {
+                return self.reason_for(user, spec).into_bytes();
+            }
         };
         let name = args.get(self.place).copied().unwrap_or_default();
         [b"User ", user.name.as_slice(), b" has no permissions to access the '", name, b"' ", what.as_bytes()]
@@ -92,7 +99,7 @@ impl Denied {
         match self.reason {
             Reason::Key => "No permissions to access a key".into(),
             Reason::Channel => "No permissions to access a channel".into(),
-            Reason::Command | Reason::Auth => {
+            Reason::Command | Reason::Auth | Reason::Certificate => {
                 let name = String::from_utf8_lossy(&user.name);
                 format!("User {name} has no permissions to run the '{}' command", spec.full_name)
             }

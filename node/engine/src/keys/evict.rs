@@ -236,6 +236,7 @@ fn goes_last(context: &ExecContext, entry: Entry<'_>) -> bool {
 fn score(settings: &Settings, clock: u32, expire: Option<i64>, now_ms: i64, rng: &mut crate::Rng) -> u64 {
     match settings.maxmemory_policy {
         EvictionPolicy::AllKeysLru | EvictionPolicy::VolatileLru => idle_s(clock, now_ms) as u64,
+        EvictionPolicy::AllKeysLrm | EvictionPolicy::VolatileLrm => idle_s(clock, now_ms) as u64,
         EvictionPolicy::AllKeysLfu | EvictionPolicy::VolatileLfu => {
             255 - settings.lfu.decayed(clock, now_ms) as u64
         }

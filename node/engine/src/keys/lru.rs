@@ -44,10 +44,21 @@ pub fn touched(clock: u32, now_ms: i64, is_lfu: bool) -> u32 {
     if is_lfu { Lfu::default().touched(clock, now_ms) } else { (now_ms / 1000) as u32 & CLOCK_MAX }
 }
 
-/// The clock of any entry that is used now; `None` under an LFU policy.
+/// The clock of any entry that is used now; `None` under an LFU or LRM policy.
 #[inline]
 pub fn plain_clock(settings: &Settings, now_ms: i64) -> Option<u32> {
-    (!settings.maxmemory_policy.is_lfu()).then(|| touched(0, now_ms, false))
+    let policy = settings.maxmemory_policy;
+    (!policy.is_lfu() && !policy.is_lrm()).then(|| touched(0, now_ms, false))
+}
+
+/// The clock of an entry that is used now, where there is no [`plain_clock`].
+#[inline]
+pub(super) fn after_use(settings: &Settings, clock: u32, now_ms: i64, is_write: bool) -> u32 {
+    match settings.maxmemory_policy.is_lrm() {
+        true if is_write => touched(clock, now_ms, false),
+        true => clock,
+        false => settings.lfu.touched(clock, now_ms),
+    }
 }
 
 /// The clock of a new entry.

@@ -9,6 +9,7 @@ pub mod cold_ahead;
 pub mod effects;
 pub mod evict;
 pub mod expire;
+mod field_events;
 pub mod guests;
 pub mod index_check;
 pub mod indexing;
@@ -78,6 +79,8 @@ struct Event {
     name: &'static str,
     db: u16,
     key: Vec<u8>,
+    /// Of a hash, if there are channels that name them.
+    fields: Vec<Vec<u8>>,
 }
 
 impl Event {
@@ -85,6 +88,7 @@ impl Event {
         publish_event(set, self.name, self.db, &self.key, &mut |channel, message| {
             host.publish(channel, message)
         });
+        self.publish_fields(set, host);
     }
 }
 
@@ -197,7 +201,7 @@ fn change<C: Collection, R>(
 fn miss(stats: &Stats, effects: &mut Effects, settings: &Settings, db: u16, key: &[u8]) {
     stats.misses.add(1);
     if settings.notify_keyspace_events & notify::KEY_MISS != 0 {
-        effects.events.push(Event { name: "keymiss", db, key: key.to_vec() });
+        effects.events.push(Event { name: "keymiss", db, key: key.to_vec(), fields: Vec::new() });
     }
 }
 
@@ -502,6 +506,7 @@ impl<'g> Keys<'g> {
     /// Says that fields of the hash at a key have expired and are gone; the event has been told.
     pub fn fields_expired(&mut self, key: &[u8], fields: &[Vec<u8>]) {
         self.stats.expired_fields.add(fields.len() as u64);
+        self.name_fields(fields);
         self.note_written(key, fields);
         self.touched(key);
         if let Some(change) = self.effects.changed.last_mut() {
@@ -572,7 +577,9 @@ impl<'g> Keys<'g> {
         let Keys { locks, stats, effects, engine, settings, db, now_ms, clock, is_no_touch, .. } = self;
         let touch = |entry: Entry<'_>| {
             if !*is_no_touch {
-                entry.set_clock(clock.unwrap_or_else(|| settings.lfu.touched(entry.clock(), *now_ms)));
+                entry.set_clock(
+                    clock.unwrap_or_else(|| lru::after_use(settings, entry.clock(), *now_ms, false)),
+                );
             }
         };
         let Some(entry) = locks.read(at, *db, key, touch) else {
@@ -606,7 +613,7 @@ impl<'g> Keys<'g> {
         }
         if !*is_no_touch {
             let old = entry.read();
-            old.set_clock(clock.unwrap_or_else(|| settings.lfu.touched(old.clock(), *now_ms)));
+            old.set_clock(clock.unwrap_or_else(|| lru::after_use(settings, old.clock(), *now_ms, true)));
         }
         Ok(Some(entry))
     }
@@ -707,7 +714,16 @@ impl<'g> Keys<'g> {
 
     /// Puts a string at a key, whatever was there. The caller says [`Keys::changed`].
     pub fn store_str(&mut self, key: &[u8], value: &[u8], expiry: Expiry) {
+        self.note_stored(key, || Kind::Str);
+        self.put_str(key, value, expiry);
+    }
+    /// As [`Keys::store_str`], a string that was made from the one before. Subscribers are not told that it was overwritten.
+    pub(crate) fn renew_str(&mut self, key: &[u8], value: &[u8], expiry: Expiry) {
         self.note_if_new(key);
+        self.put_str(key, value, expiry);
+    }
+    #[inline(always)] // it is nearly all of SET
+    fn put_str(&mut self, key: &[u8], value: &[u8], expiry: Expiry) {
         let shared = self.shared(value);
         let (mut db, hash) =
             self.db_mut(key, if matches!(expiry, Expiry::Keep) { Opening::Value } else { Opening::Both });
@@ -777,10 +793,40 @@ impl<'g> Keys<'g> {
 
     /// Puts a value at a key, whatever was there. The caller says [`Keys::changed`].
     pub fn store(&mut self, key: &[u8], value: Value, expire_ms: Option<i64>) {
-        self.note_if_new(key);
+        self.note_stored(key, || value.as_ref().kind());
+        self.renew(key, value, expire_ms);
+    }
+    /// As [`Keys::store`], a value that was made from the one before.
+    #[inline]
+    pub(crate) fn renew(&mut self, key: &[u8], value: Value, expire_ms: Option<i64>) {
         let (mut db, hash) = self.db_mut(key, Opening::Both);
         if let Some(old) = db.insert(key, hash, value, expire_ms) {
             self.discard(old);
+        }
+    }
+
+    /// Tells subscribers of a key that is about to get a value of this type, whatever it had.
+    #[inline]
+    fn note_stored(&mut self, key: &[u8], kind: impl FnOnce() -> Kind) {
+        if self.settings.notify_keyspace_events & (notify::NEW | notify::OVERWRITTEN | notify::TYPE_CHANGED)
+            != 0
+        {
+            self.tell_stored(key, kind());
+        }
+    }
+    #[inline(never)]
+    fn tell_stored(&mut self, key: &[u8], kind: Kind) {
+        match self.peek(key).map(|old| old.kind()) {
+            None => self.event(key, notify::NEW, "new"),
+            old => self.overwritten(key, old, kind),
+        }
+    }
+    /// Tells subscribers that a value has taken the place of another, if there was one.
+    pub(crate) fn overwritten(&mut self, key: &[u8], old: Option<Kind>, new: Kind) {
+        let Some(old) = old else { return };
+        self.event(key, notify::OVERWRITTEN, "overwritten");
+        if old != new {
+            self.event(key, notify::TYPE_CHANGED, "type_changed");
         }
     }
 
@@ -991,7 +1037,7 @@ impl<'g> Keys<'g> {
     }
     #[cold]
     fn note_event(&mut self, key: &[u8], name: &'static str) {
-        self.effects.events.push(Event { name, db: self.db, key: key.to_vec() });
+        self.effects.events.push(Event { name, db: self.db, key: key.to_vec(), fields: Vec::new() });
     }
 
     /// What lives beside the slot of `key`: watchers and waiters; made on demand.

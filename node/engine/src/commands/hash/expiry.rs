@@ -4,46 +4,18 @@
 //! A field whose time has come is hidden at once and removed soon: when a command uses the hash, or by the expiry cycle. What
 //! is replayed are effects: HDEL for what has expired, HPEXPIREAT with absolute times.
 
+use super::options::{Condition, Options, condition_and_fields, fields, time};
 use super::{BASE, settle};
 use crate::Error;
-use crate::commands::collection::{changed, held, wrong_arity};
+use crate::commands::collection::{changed, held};
 use crate::commands::key::expiry::{TIMES, Unit};
 use crate::execute::command_context::Cx;
 use crate::keys::Keys;
 use crate::keys::budget::Repeats;
 use crate::settings::notify;
 use crate::spec::{Arg, Command, Handler, KeySpec, flag, key};
-use crate::text::number::parse_i64;
 use std::collections::BTreeMap;
-use storage::{FIELD_EXPIRY_MAX, Hash};
-
-const NOT_POSITIVE: &str = "ERR Number of fields must be a positive integer";
-
-/// The fields behind `FIELDS numfields`, the first of which is argument `at`; they end the command.
-fn fields<'a>(cx: &Cx<'a, '_>, at: usize, not_positive: &'static str) -> Result<&'a [&'a [u8]], Error> {
-    if !cx.is_word(at, "FIELDS") {
-        return Err(Error::text("ERR Mandatory argument FIELDS is missing or not at the right position"));
-    }
-    let count = cx.args.get(at + 1).and_then(|n| parse_i64(n)).filter(|n| *n >= 1);
-    let count = count.ok_or(Error::text(not_positive))?;
-    let fields = cx.args.get(at + 2..).unwrap_or_default();
-    if count as u64 != fields.len() as u64 {
-        return Err(Error::text("ERR The `numfields` parameter must match the number of arguments"));
-    }
-    Ok(fields)
-}
-
-/// A time at argument `at`, in ms since 1970.
-fn time(cx: &Cx, at: usize, unit: Unit) -> Result<i64, Error> {
-    let amount = cx.int(at)?;
-    if amount < 0 {
-        return Err(Error::text("ERR invalid expire time, must be >= 0"));
-    }
-    unit.absolute_ms(amount, cx.keys.now_ms).filter(|at| *at <= FIELD_EXPIRY_MAX).ok_or_else(|| {
-        let name = String::from_utf8_lossy(cx.args[0]).to_lowercase();
-        Error::err(&format!("invalid expire time in '{name}' command"))
-    })
-}
+use storage::Hash;
 
 /// What sets a time did to a field. The numbers are those of the replies.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -53,38 +25,6 @@ enum Outcome {
     Set = 1,
     /// The time was past: the field is gone.
     Deleted = 2,
-}
-
-/// When a field may get a time.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Condition {
-    Any,
-    Without,
-    With,
-    Later,
-    Sooner,
-}
-
-impl Condition {
-    fn parse(cx: &Cx, at: usize) -> Condition {
-        match () {
-            () if cx.is_word(at, "NX") => Condition::Without,
-            () if cx.is_word(at, "XX") => Condition::With,
-            () if cx.is_word(at, "GT") => Condition::Later,
-            () if cx.is_word(at, "LT") => Condition::Sooner,
-            () => Condition::Any,
-        }
-    }
-    /// A field without a time counts as one that expires last of all.
-    fn allows(self, old: Option<i64>, new: i64) -> bool {
-        match self {
-            Condition::Any => true,
-            Condition::Without => old.is_none(),
-            Condition::With => old.is_some(),
-            Condition::Later => old.is_some_and(|old| new > old),
-            Condition::Sooner => old.is_none_or(|old| new < old),
-        }
-    }
 }
 
 /// Gives fields of the hash at argument 1 a time, or deletes those for which it is past; tells events and replays it.
@@ -120,6 +60,7 @@ fn set_times(cx: &mut Cx, fields: &[&[u8]], at_ms: i64, condition: Condition) ->
     let with = |wanted| fields.iter().zip(&outcomes).filter(move |(_, o)| **o == wanted).map(|(f, _)| *f);
     let (set, deleted): (Vec<&[u8]>, Vec<&[u8]>) =
         (with(Outcome::Set).collect(), with(Outcome::Deleted).collect());
+    cx.keys.name_fields(set.iter().chain(&deleted));
     cx.keys.effects.dirty += ((set.len() + deleted.len()) as u64).saturating_sub(1);
     if !deleted.is_empty() {
         cx.replay(&[&[b"HDEL".as_slice(), key], &deleted[..]].concat());
@@ -150,6 +91,7 @@ fn persist(cx: &mut Cx, fields: &[&[u8]]) -> Result<Vec<Option<bool>>, Error> {
         fields.iter().zip(&outcomes).filter(|(_, o)| **o == Some(true)).map(|(field, _)| *field).collect();
     if !kept.is_empty() {
         changed(cx.keys, key, notify::HASH, "hpersist", kept.len());
+        cx.keys.name_fields(&kept);
         let count = kept.len().to_string();
         let head = [b"HPERSIST".as_slice(), key, b"FIELDS", count.as_bytes()];
         cx.replay(&[&head, &kept[..]].concat());
@@ -207,9 +149,7 @@ fn hexpire(cx: &mut Cx, unit: Unit) -> Result<(), Error> {
     let key = cx.args[1];
     held::<Hash>(cx.keys, key)?;
     let at_ms = time(cx, 2, unit)?;
-    let condition = Condition::parse(cx, 3);
-    let fields_at = if condition == Condition::Any { 3 } else { 4 };
-    let fields = fields(cx, fields_at, "ERR Parameter `numFields` should be greater than 0")?;
+    let (condition, fields) = condition_and_fields(cx)?;
     settle(cx.keys, key, fields)?;
     let outcomes = set_times(cx, fields, at_ms, condition)?;
     cx.out.array(outcomes.len());
@@ -255,7 +195,7 @@ fn httl(cx: &mut Cx, unit: Unit) -> Result<(), Error> {
     const NO_TIME: i64 = -1;
     let (key, now_ms, at_ms) = (cx.args[1], cx.keys.now_ms, cx.keys.fields_at());
     cx.keys.read_as::<Hash>(key)?;
-    let fields = fields(cx, 2, NOT_POSITIVE)?;
+    let fields = fields(cx, 2)?;
     let hash = held::<Hash>(cx.keys, key)?.map(|hash| hash.live(at_ms));
     // Redis 8 rounds seconds up.
     let state = |at: i64| match unit {
@@ -285,7 +225,7 @@ pub const HPERSIST: Command = Command {
 };
 fn hpersist(cx: &mut Cx) -> Result<(), Error> {
     held::<Hash>(cx.keys, cx.args[1])?;
-    let fields = fields(cx, 2, NOT_POSITIVE)?;
+    let fields = fields(cx, 2)?;
     settle(cx.keys, cx.args[1], fields)?;
     let outcomes = persist(cx, fields)?;
     cx.out.array(outcomes.len());
@@ -333,14 +273,7 @@ pub const HGETEX: Command = Command {
 fn hgetex(cx: &mut Cx) -> Result<(), Error> {
     let key = cx.args[1];
     held::<Hash>(cx.keys, key)?;
-    let unit = Unit::ALL.into_iter().find(|unit| cx.is_word(2, unit.option()));
-    let at_ms = unit.map(|unit| time(cx, 3, unit)).transpose()?;
-    let is_persist = cx.is_word(2, "PERSIST");
-    let fields_at = 2 + 2 * unit.is_some() as usize + is_persist as usize;
-    if fields_at + 1 >= cx.args.len() {
-        return Err(wrong_arity(cx));
-    }
-    let fields = fields(cx, fields_at, NOT_POSITIVE)?;
+    let Options { at_ms, has_other_time: is_persist, listed: fields, .. } = Options::parse(cx, false)?;
     settle(cx.keys, key, fields)?;
     let is_past = at_ms.is_some_and(|at| at <= cx.keys.now_ms) && cx.keys.may_expire;
     reply_values(cx, fields, is_past)?;
@@ -365,7 +298,7 @@ pub const HGETDEL: Command = Command {
 fn hgetdel(cx: &mut Cx) -> Result<(), Error> {
     let key = cx.args[1];
     held::<Hash>(cx.keys, key)?;
-    let fields = fields(cx, 2, NOT_POSITIVE)?;
+    let fields = fields(cx, 2)?;
     settle(cx.keys, key, fields)?;
     reply_values(cx, fields, true)?;
     let at_ms = cx.keys.fields_at();
@@ -376,6 +309,7 @@ fn hgetdel(cx: &mut Cx) -> Result<(), Error> {
     if !deleted.is_empty() {
         cx.keys.note_written(key, &deleted);
         changed(cx.keys, key, notify::HASH, "hdel", deleted.len());
+        cx.keys.name_fields(&deleted);
         cx.keys.update(key, |hash: &mut Hash| deleted.iter().for_each(|field| _ = hash.remove(field)))?;
         cx.replay(&[&[b"HDEL".as_slice(), key], &deleted[..]].concat());
     }
@@ -409,83 +343,15 @@ pub const HSETEX: Command = Command {
     ..OF_FIELDS
 };
 
-/// The arguments of HSETEX.
-#[derive(Default)]
-struct SetRequest<'a> {
-    /// The key must be there (`true`), or not (`false`).
-    key_must_exist: Option<bool>,
-    /// All fields must be there (`true`), or none (`false`).
-    must_exist: Option<bool>,
-    at_ms: Option<i64>,
-    keeps_time: bool,
-    pairs: &'a [&'a [u8]],
-}
-
-impl<'a> SetRequest<'a> {
-    fn parse(cx: &Cx<'a, '_>) -> Result<SetRequest<'a>, Error> {
-        let mut request = SetRequest::default();
-        let mut i = 2;
-        while i < cx.args.len() {
-            let unit = Unit::ALL.into_iter().find(|unit| cx.is_word(i, unit.option()));
-            let is_keep = cx.is_word(i, "KEEPTTL");
-            if cx.is_word(i, "FIELDS") {
-                request.pairs = Self::pairs(cx, i)?;
-                return Ok(request);
-            }
-            if (unit.is_some() || is_keep) && (request.at_ms.is_some() || request.keeps_time) {
-                return Err(Error::text(
-                    "ERR Only one of EX, PX, EXAT, PXAT or KEEPTTL arguments can be specified",
-                ));
-            }
-            match unit {
-                Some(_) if i + 1 >= cx.args.len() => return Err(Error::text("ERR missing expire time")),
-                Some(unit) => {
-                    request.at_ms = Some(time(cx, i + 1, unit)?);
-                    i += 1;
-                }
-                None if is_keep => request.keeps_time = true,
-                None if cx.is_word(i, "XX") || cx.is_word(i, "NX") => {
-                    if request.key_must_exist.is_some() {
-                        return Err(Error::text("ERR Only one of NX or XX arguments can be specified"));
-                    }
-                    request.key_must_exist = Some(cx.is_word(i, "XX"));
-                }
-                None if cx.is_word(i, "FXX") || cx.is_word(i, "FNX") => {
-                    if request.must_exist.is_some() {
-                        return Err(Error::text("ERR Only one of FXX or FNX arguments can be specified"));
-                    }
-                    request.must_exist = Some(cx.is_word(i, "FXX"));
-                }
-                None => {
-                    let text = String::from_utf8_lossy(cx.args[i]);
-                    return Err(Error::err(&format!("unknown argument: {text}")));
-                }
-            }
-            i += 1;
-        }
-        Err(wrong_arity(cx))
-    }
-
-    fn pairs(cx: &Cx<'a, '_>, at: usize) -> Result<&'a [&'a [u8]], Error> {
-        if at + 3 >= cx.args.len() {
-            return Err(wrong_arity(cx));
-        }
-        let count = parse_i64(cx.args[at + 1]).filter(|n| (1..=i32::MAX as i64).contains(n));
-        let count = count.ok_or(Error::text("ERR invalid number of fields"))? as usize;
-        let pairs = &cx.args[at + 2..];
-        if pairs.len() != 2 * count { Err(wrong_arity(cx)) } else { Ok(pairs) }
-    }
-}
-
 fn hsetex(cx: &mut Cx) -> Result<(), Error> {
-    let request = SetRequest::parse(cx)?;
+    let request = Options::parse(cx, true)?;
     let (key, thresholds) = (cx.args[1], &cx.settings.thresholds);
     let is_there = held::<Hash>(cx.keys, key)?.is_some();
     if request.key_must_exist.is_some_and(|wanted| wanted != is_there) {
         cx.out.int(0);
         return Ok(());
     }
-    let fields: Vec<&[u8]> = request.pairs.iter().step_by(2).copied().collect();
+    let fields: Vec<&[u8]> = request.listed.iter().step_by(2).copied().collect();
     settle(cx.keys, key, &fields)?;
     if let Some(must_exist) = request.must_exist
         && !fields_are(cx.keys, key, &fields, must_exist)?
@@ -495,8 +361,8 @@ fn hsetex(cx: &mut Cx) -> Result<(), Error> {
     }
     let is_past = request.at_ms.is_some_and(|at| at <= cx.keys.now_ms) && cx.keys.may_expire;
     cx.keys.update_or_new(key, |hash: &mut Hash| {
-        for pair in request.pairs.chunks_exact(2) {
-            match request.keeps_time {
+        for pair in request.listed.chunks_exact(2) {
+            match request.has_other_time {
                 true => _ = hash.set_keeping_expiry(pair[0], pair[1], thresholds),
                 false => _ = hash.set(pair[0], pair[1], thresholds),
             }
@@ -507,17 +373,20 @@ fn hsetex(cx: &mut Cx) -> Result<(), Error> {
     })?;
     cx.keys.note_written(key, &fields);
     changed(cx.keys, key, notify::HASH, "hset", fields.len());
+    cx.keys.name_fields(&fields);
     match request.at_ms {
         Some(_) if is_past => {
             cx.keys.event(key, notify::HASH, "hdel");
+            cx.keys.name_fields(&fields);
             cx.keys.update(key, |hash: &mut Hash| fields.iter().for_each(|field| _ = hash.remove(field)))?;
             cx.replay(&[&[b"HDEL".as_slice(), key], &fields[..]].concat());
         }
         Some(_) => {
             cx.keys.event(key, notify::HASH, "hexpire");
-            replay_set(cx, request.pairs)?;
+            cx.keys.name_fields(&fields);
+            replay_set(cx, request.listed)?;
         }
-        None => replay_set(cx, request.pairs)?,
+        None => replay_set(cx, request.listed)?,
     }
     cx.out.int(1);
     Ok(())
@@ -686,7 +555,7 @@ mod tests {
     #[test]
     fn the_last_field_takes_the_hash_along_when_it_expires() {
         let mut r = Runner::default();
-        r.settings.notify_keyspace_events = u32::MAX;
+        r.settings.notify_keyspace_events = notify::parse("AKEmn").unwrap();
         r.all(&["HSET h a 1", "HPEXPIRE h 5 FIELDS 1 a"]);
         r.now_ms += 5;
         r.published();

@@ -1,6 +1,7 @@
 //! Hashes.
 
 pub mod expiry;
+mod options;
 
 use super::collection::{RandomCount, changed, held, wrong_arity};
 use super::key::scan;
@@ -123,6 +124,7 @@ fn set_pairs(cx: &mut Cx) -> Result<usize, Error> {
     gone(cx, &expired, were_all);
     cx.keys.note_written(key, pairs.iter().step_by(2));
     changed(cx.keys, key, notify::HASH, "hset", pairs.len() / 2);
+    cx.keys.name_fields(pairs.iter().step_by(2));
     Ok(created)
 }
 
@@ -152,6 +154,7 @@ fn hsetnx(cx: &mut Cx) -> Result<(), Error> {
     if is_set {
         cx.keys.note_written(key, [field]);
         cx.keys.changed(key, notify::HASH, "hset");
+        cx.keys.name_fields([field]);
     }
     cx.out.int(is_set as i64);
     Ok(())
@@ -232,7 +235,16 @@ fn hdel(cx: &mut Cx) -> Result<(), Error> {
     }
     cx.keys.will_change(key, fields)?;
     cx.keys.changed(key, notify::HASH, "hdel");
-    let deleted = cx.keys.update(key, |hash: &mut Hash| fields.iter().filter(|f| hash.remove(f)).count())?;
+    let (is_told, mut told) = (cx.keys.are_fields_told(), Vec::<&[u8]>::new());
+    let deleted = cx.keys.update(key, |hash: &mut Hash| {
+        let removed = fields.iter().filter(|f| hash.remove(f));
+        if !is_told {
+            return removed.count();
+        }
+        told.extend(removed);
+        told.len()
+    })?;
+    cx.keys.name_fields(told);
     let deleted = deleted.unwrap_or(0);
     cx.keys.effects.dirty += deleted as u64 - 1;
     cx.out.int(deleted as i64);
@@ -331,6 +343,7 @@ fn hincrby(cx: &mut Cx) -> Result<(), Error> {
     let new = old.checked_add(by).ok_or(Error::IncrementOverflow)?;
     set_field(cx, new.to_string().as_bytes())?;
     cx.keys.changed(key, notify::HASH, "hincrby");
+    cx.keys.name_fields([field]);
     cx.out.int(new);
     Ok(())
 }
@@ -362,6 +375,7 @@ fn hincrbyfloat(cx: &mut Cx) -> Result<(), Error> {
     let new = long_double::add(old, cx.args[3]).ok_or(Error::IncrementNanOrInfinity)?;
     set_field(cx, new.as_bytes())?;
     cx.keys.changed(key, notify::HASH, "hincrbyfloat");
+    cx.keys.name_fields([field]);
     // The sum is replayed, so that rounding elsewhere cannot differ.
     expiry::replay_set(cx, &[field, new.as_bytes()])?;
     cx.out.bulk(new.as_bytes());
@@ -614,7 +628,7 @@ mod tests {
     #[test]
     fn the_last_field_takes_the_hash_along() {
         let mut r = Runner::default();
-        r.settings.notify_keyspace_events = u32::MAX;
+        r.settings.notify_keyspace_events = notify::parse("AKEmn").unwrap();
         r.all(&["HSET h a 1 b 2", "HDEL h a b z"]);
         assert_eq!(r.replayed(), ["HSET h a 1 b 2", "HDEL h a b z"]);
         let events: Vec<String> = r.published().into_iter().filter(|e| e.contains("keyspace")).collect();

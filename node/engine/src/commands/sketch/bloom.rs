@@ -44,7 +44,9 @@ fn reserve(cx: &mut Cx) -> Result<(), Error> {
     let bloom = Bloom::with(&params, room(cx)()).ok_or(NO_MEMORY)?;
     cx.keys.store(key, bloom.into_value(), None);
     changed(cx, key, 1);
-    if !params.is_fixed && find_word(cx, "EXPANSION").is_none() {
+    if params.is_fixed {
+        cx.replay(&[args[0], key, args[2], args[3], b"NONSCALING"]);
+    } else if find_word(cx, "EXPANSION").is_none() {
         // A replica may have another default.
         let growth = params.growth.to_string();
         cx.replay(&[args[0], key, args[2], args[3], b"EXPANSION", growth.as_bytes()]);
@@ -66,7 +68,8 @@ fn reserve_options(cx: &Cx) -> Result<BloomParams, Error> {
     if capacity <= 0 {
         return Err(Error::text("ERR (capacity should be larger than 0)"));
     }
-    let is_fixed = find_word(cx, "NONSCALING").is_some();
+    let is_fixed = find_word(cx, "NONSCALING").is_some()
+        || cx.settings.bloom.is_fixed && find_word(cx, "EXPANSION").is_none();
     let growth = match find_word(cx, "EXPANSION") {
         None if is_fixed => GROWTH_OF_FIXED,
         None => cx.settings.bloom.growth,
@@ -232,6 +235,7 @@ fn insert(cx: &mut Cx) -> Result<(), Error> {
 fn insert_options(cx: &Cx) -> Result<(Option<BloomParams>, usize), Error> {
     const BAD: Error = Error::text("Bad argument received");
     let mut params = cx.settings.bloom;
+    let mut is_fixed_by_default = std::mem::take(&mut params.is_fixed);
     let (mut may_create, mut at) = (true, 2);
     loop {
         let word = cx.args.get(at).ok_or_else(|| wrong_arity(cx))?.to_ascii_lowercase();
@@ -245,6 +249,7 @@ fn insert_options(cx: &Cx) -> Result<(Option<BloomParams>, usize), Error> {
             [b'e', ..] => {
                 let growth = parse_i64(operand()?).ok_or(Error::text("Bad expansion"))?;
                 params.growth = parse_growth(Some(growth)).unwrap_or(0);
+                is_fixed_by_default = false;
             }
             [b'c', ..] => {
                 let capacity = parse_i64(operand()?).ok_or(Error::text("Bad capacity"))?;
@@ -256,6 +261,7 @@ fn insert_options(cx: &Cx) -> Result<(Option<BloomParams>, usize), Error> {
         }
         at += if word[0] == b'n' { 1 } else { 2 };
     }
+    params.is_fixed |= is_fixed_by_default;
     let BloomParams { capacity, error_rate, growth, .. } = params;
     if capacity == 0 || growth == 0 || error_rate <= 0.0 || error_rate >= 1.0 {
         return Err(BAD);

@@ -55,7 +55,7 @@ fn pfadd(cx: &mut Cx) -> Result<(), Error> {
             }
             if changes > 0 {
                 hll::invalidate(&mut value);
-                cx.keys.store_str(key, &value, Expiry::Keep);
+                cx.keys.renew_str(key, &value, Expiry::Keep);
             }
             changes
         }
@@ -143,7 +143,7 @@ fn pfmerge(cx: &mut Cx) -> Result<(), Error> {
         }
     }
     hll::invalidate(&mut value);
-    cx.keys.store_str(target, &value, Expiry::Keep);
+    cx.keys.renew_str(target, &value, Expiry::Keep);
     // Redis says pfadd here too: it is an addition of many elements.
     cx.keys.changed(target, notify::STRING, "pfadd");
     cx.out.ok();
@@ -203,7 +203,7 @@ fn pfdebug(cx: &mut Cx) -> Result<(), Error> {
 fn store_dense(keys: &mut Keys<'_>, key: &[u8]) -> Result<(), Error> {
     let mut value = read(keys, key)?.unwrap_or_default().to_vec();
     hll::make_dense(&mut value)?;
-    keys.store_str(key, &value, Expiry::Keep);
+    keys.renew_str(key, &value, Expiry::Keep);
     keys.touched(key);
     keys.effects.dirty += 1;
     Ok(())

@@ -244,7 +244,7 @@ fn store(cx: &mut Cx, key: &[u8], options: &Options, expire_ms: Option<i64>, val
         None if options.is_persist => Expiry::None,
         None => Expiry::Keep,
     };
-    cx.keys.store_str(key, value.as_bytes(), expiry);
+    cx.keys.renew_str(key, value.as_bytes(), expiry);
     let is_float = options.by.is_some_and(|(is_float, _)| is_float);
     cx.keys.changed(key, notify::STRING, if is_float { "incrbyfloat" } else { "incrby" });
     let value = value.as_bytes();

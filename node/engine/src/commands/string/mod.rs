@@ -661,7 +661,7 @@ fn incrbyfloat(cx: &mut Cx) -> Result<(), Error> {
     }
     let text = crate::text::long_double::add(&old, cx.args[2]).ok_or(Error::IncrementNanOrInfinity)?;
     cx.keys.will_add(key, b"")?;
-    cx.keys.store_str(key, text.as_bytes(), Expiry::Keep);
+    cx.keys.renew_str(key, text.as_bytes(), Expiry::Keep);
     cx.keys.changed(key, notify::STRING, "incrbyfloat");
     cx.replay(&[b"SET".as_slice(), key, text.as_bytes(), b"KEEPTTL"]);
     cx.out.bulk(text.as_bytes());

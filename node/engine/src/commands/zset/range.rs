@@ -480,7 +480,7 @@ fn keep_rest(cx: &mut Cx, key: &[u8], start: usize, end: usize) -> Result<(), Er
         let members = set.range(0, start).chain(set.range(end, set.len()));
         rest = ZSet::of_sorted(members, thresholds).expect("they are of one set");
     }
-    cx.keys.store(key, rest.into_value(), expire);
+    cx.keys.renew(key, rest.into_value(), expire);
     Ok(())
 }
 

@@ -1,0 +1,108 @@
+//! `loadmodule` lines. No file is loaded. The name of the file says which module is meant, and its arguments become directives.
+
+use super::{Config, DIRECTIVES, Directive, Kind, SetError};
+
+/// Modules that are built in: the names of their files, and what their directives begin with.
+const BUILT_IN: &[(&[&str], &[&str])] = &[
+    (&["redisearch", "search", "valkeysearch", "moduleoss"], &["search"]),
+    (&["rejson", "redisjson", "json", "valkeyjson"], &[]),
+    (&["redisbloom", "rebloom", "valkeybloom"], &["bf", "cf"]),
+    (&["redistimeseries"], &["ts"]),
+    (&["rediscompat", "vset", "valkeylua"], &[]),
+];
+
+/// Modules that the images of Redis Stack and Valkey load whether they are used or not, and what is missing without them.
+const LEFT_OUT: &[(&str, &str)] = &[
+    ("redisgears", "TFUNCTION and TFCALL are unknown commands, and no triggers run"),
+    ("redisgraph", "GRAPH commands are unknown"),
+    ("valkeyldap", "Users log in with the passwords of their ACL rules only"),
+];
+
+/// Arguments whose directive has another name.
+const RENAMED: &[(&str, &str)] = &[
+    ("maxexpansions", "maxprefixexpansions"),
+    ("workerthreads", "workers"),
+    ("chunktype", "encoding"),
+    ("bloomcapacity", "initialsize"),
+    ("bloomexpansion", "expansionfactor"),
+    ("bloomfprate", "errorrate"),
+];
+
+/// Arguments without a value.
+const SWITCHES: &[&str] = &["nogc", "nomempools", "safemode", "concurrentwritemode", "usecoordinator"];
+
+/// Takes the words behind `loadmodule`.
+pub(super) fn load(config: &mut Config, words: &[String]) -> Result<(), String> {
+    let (path, arguments) = words.split_first().ok_or("wrong number of arguments")?;
+    let file = path.rsplit('/').next().unwrap_or(path);
+    // Such as `librejson.so`, `rejson-2.8.so` and `rejson.Linux-x86_64.so`.
+    let stem = letters(file.split('.').next().unwrap_or(file));
+    let module = stem.strip_prefix("lib").unwrap_or(&stem);
+    if let Some((_, missing)) = LEFT_OUT.iter().find(|(name, _)| *name == module) {
+        config.notes.insert(file.into(), format!("The module {file} is not loaded. {missing}."));
+        return Ok(());
+    }
+    let (_, prefixes) = BUILT_IN.iter().find(|(names, _)| names.contains(&module)).ok_or(
+        "Shoal loads no modules. Search, JSON, Bloom filters, time series and vector sets are built in, and this is none of them",
+    )?;
+    config.notes.insert(file.into(), format!("The module {file} is not loaded. Shoal needs no file for it."));
+    let mut arguments = arguments.iter().map(String::as_str).peekable();
+    while let Some(name) = arguments.next() {
+        let value = match SWITCHES.contains(&letters(name).as_str()) {
+            true => arguments.next_if(|word| yes_or_no(word).is_some()).unwrap_or("yes"),
+            false => arguments.next().ok_or_else(|| format!("The argument {name} has no value"))?,
+        };
+        set(config, prefixes, name, value)?;
+    }
+    Ok(())
+}
+
+/// Takes a directive such as `bf.bloom-capacity`, as the modules of Valkey have them. `None`: it is of no such module.
+pub(super) fn set_dotted(config: &mut Config, name: &str, words: &[String]) -> Option<Result<(), String>> {
+    let (module, setting) = name.split_once('.')?;
+    let is_known = ["bf", "json", "search", "redisgears_2"].contains(&module);
+    is_known.then(|| set(config, &[module], setting, &words.join(" ")))
+}
+
+fn set(config: &mut Config, prefixes: &[&str], name: &str, value: &str) -> Result<(), String> {
+    let Some(directive) = directive_of(prefixes, name) else {
+        // Without the value, which may be a password.
+        let note = format!("The module setting {name} has no effect here. Shoal has no such setting.");
+        config.notes.insert(name.into(), note);
+        return Ok(());
+    };
+    let value = match (directive.kind, value) {
+        (Kind::Bool, _) => yes_or_no(value).unwrap_or(value).to_string(),
+        (Kind::Int(0.., max), "-1") if directive.name.ends_with("-results") => max.to_string(),
+        _ => value.to_string(),
+    };
+    config.set_by_modules.insert(directive.name);
+    config.set(directive.name, &[value], true).map_err(|error| match error {
+        SetError::Invalid(reason) => format!("{name}: {reason}"),
+        SetError::Unknown | SetError::Immutable => unreachable!("a declared directive can be set at start"),
+    })
+}
+
+/// `MINPREFIX` is `search-min-prefix`, and `CF_MAX_EXPANSIONS` is `cf-max-expansions`.
+fn directive_of(prefixes: &[&str], argument: &str) -> Option<&'static Directive> {
+    let name = letters(argument);
+    let name = RENAMED.iter().find(|(old, _)| *old == name).map_or(name.as_str(), |(_, new)| new);
+    prefixes.iter().find_map(|prefix| {
+        DIRECTIVES.iter().find(|directive| {
+            let rest = directive.name.strip_prefix(prefix);
+            rest.is_some_and(|rest| letters(rest) == name || letters(directive.name) == name)
+        })
+    })
+}
+
+fn letters(name: &str) -> String {
+    name.chars().filter(char::is_ascii_alphabetic).map(|letter| letter.to_ascii_lowercase()).collect()
+}
+
+fn yes_or_no(word: &str) -> Option<&'static str> {
+    match word.to_ascii_lowercase().as_str() {
+        "yes" | "true" | "1" => Some("yes"),
+        "no" | "false" | "0" => Some("no"),
+        _ => None,
+    }
+}
