@@ -95,10 +95,18 @@ async fn serve_waiter(client: &mut Client<'_>, waiter: &mut Client<'_>, wait: Wa
     if matches!(waited.outcome, Outcome::Unknown) || !client.apply(&wait.push, &pushed) {
         return client.doubt(&wait.waiter);
     }
+    if has_timed_out && is_group_read(&wait.waiter) {
+        return client.doubt(&wait.waiter);
+    }
     if has_timed_out || waiter.apply(&wait.waiter, &waited) || matches!(waited.outcome, Outcome::Refused(..))
     {
         waiter.audit(&wait.waiter, &waited, false).await;
     }
+}
+
+/// Such a step makes its consumer even if it reads nothing.
+fn is_group_read(step: &Step) -> bool {
+    step.commands.iter().any(|command| command[0].eq_ignore_ascii_case(b"xreadgroup"))
 }
 
 /// A step that was sent, and what became of it.
@@ -165,6 +173,8 @@ impl<'a> Client<'a> {
             {
                 Outcome::Unknown
             }
+            // It may have made its consumer, and waited, before it was refused.
+            Outcome::Refused(..) if is_group_read(step) => Outcome::Unknown,
             Outcome::Refused(at, error) if code_of(&error) == "NOSCRIPT" || is_missing_function(&error) => {
                 // If this fails, the next script is refused as well and tries again.
                 drop(self.route.links.pipeline(at, &preparations()).await);

@@ -165,6 +165,7 @@ pub const LEFT_OUT: [(&[&str], &str); 8] = [
             "cluster|delslotsrange",
             "cluster|flushslots",
             "cluster|flushslot",
+            "trimslots",
             "cluster|forget",
             "cluster|reset",
             "cluster|drain",
