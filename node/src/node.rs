@@ -12,6 +12,7 @@ use crate::persist::state::{HowToEnd, PersistHandle, PersistRequest};
 use crate::persist::{self, Persist};
 use crate::replica::state::ReplicationState;
 use crate::sentinel::state::SentinelState;
+use crate::shared::tallies::Tally;
 use crate::shared::{Counters, Shared, State};
 use crate::worker::Worker;
 use crate::worker::host::HostFns;
@@ -232,6 +233,7 @@ pub(crate) fn build<E: Env>(env: E, config: Config, mut settings: NodeSettings, 
     // primary's stream and the append-only file.
     let stats = (0..3 * workers + 2).map(|_| Arc::new(Stats::new(table.len()).into())).collect();
     let clock = env.clone();
+    let (script_clock, started) = (env.clone(), env.now());
     let shared = Shared {
         engine: Engine {
             keyspace,
@@ -241,7 +243,8 @@ pub(crate) fn build<E: Env>(env: E, config: Config, mut settings: NodeSettings, 
                 regions.clone(),
             )),
             mirror: mirror.clone(),
-            scripts: Default::default(),
+            scripts: engine::script::Scripts::with_clock(move || script_clock.now().mono.since(started.mono))
+                .into(),
             search: Arc::new(::search::Catalogue::with_clock(move || clock.now().mono)),
             rdb_version: (settings.rdb_version as u16).into(),
         },
@@ -266,7 +269,7 @@ pub(crate) fn build<E: Env>(env: E, config: Config, mut settings: NodeSettings, 
         active_workers: crate::worker::active_workers::ActiveWorkers::new(workers),
         stats,
         counters: Counters::default(),
-        started: env.now(),
+        started,
         run_id: ReplId(random_id()).to_string(),
         control,
         persist,
@@ -309,7 +312,7 @@ fn measure_ticks<E: Env>(shared: &Shared<E>) {
 /// Rates that INFO shows.
 async fn sample<E: Env>(shared: Arc<Shared<E>>) {
     const PERIOD: std::time::Duration = std::time::Duration::from_millis(1000);
-    let (mut before, mut ticks_before, mut at) = ([0u64; 3], (shared.env.ticks())(), shared.env.now().mono);
+    let (mut before, mut ticks_before, mut at) = ([0u64; 7], (shared.env.ticks())(), shared.env.now().mono);
     loop {
         tokio::time::sleep(shared.env.until_next(PERIOD)).await;
         let now = shared.env.now().mono;
@@ -320,8 +323,20 @@ async fn sample<E: Env>(shared: Arc<Shared<E>>) {
             shared.total_calls(),
             counters.net_in.load(Ordering::Relaxed) + total.net_in.get(),
             counters.net_out.load(Ordering::Relaxed) + total.net_out.get(),
+            counters.net_in.load(Ordering::Relaxed),
+            counters.net_out.load(Ordering::Relaxed),
+            counters.tallies.get(Tally::Passes),
+            counters.tallies.get(Tally::PassUs),
         ];
-        let rates = [&counters.ops_per_s, &counters.bytes_in_per_s, &counters.bytes_out_per_s];
+        let rates = [
+            &counters.ops_per_s,
+            &counters.bytes_in_per_s,
+            &counters.bytes_out_per_s,
+            &counters.repl_in_per_s,
+            &counters.repl_out_per_s,
+            &counters.passes_per_s,
+            &counters.pass_us_per_s,
+        ];
         for ((rate, count), before) in rates.into_iter().zip(counts).zip(before) {
             // After CONFIG RESETSTAT it is less than it was.
             rate.store(count.saturating_sub(before) * 1_000_000 / micros, Ordering::Relaxed);

@@ -4,7 +4,7 @@
 use crate::histogram::{self, BUCKETS};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 /// A number that one thread adds to and others read.
 #[derive(Default, Debug)]
@@ -73,6 +73,8 @@ pub struct Stats {
     pub rests: Count,
     /// Connections that it handed to another worker.
     pub moves: Count,
+    /// Each watched key has a reference to this, of the worker at which it was watched first. Any thread may drop it.
+    pub(crate) watched: Arc<()>,
     /// Replies with an error, by its code.
     error_codes: Mutex<BTreeMap<String, u64>>,
 }
@@ -100,6 +102,11 @@ impl Stats {
     pub fn times(&self, id: usize) -> Vec<u32> {
         let times = self.commands[id].times.get();
         times.map_or_else(|| vec![0; BUCKETS], |t| t.iter().map(|n| n.load(Ordering::Relaxed)).collect())
+    }
+
+    /// This worker's part of the keys that are watched now.
+    pub fn watched_keys(&self) -> usize {
+        Arc::strong_count(&self.watched) - 1
     }
 
     pub fn count_error(&self, code: String) {

@@ -199,19 +199,14 @@ pub(crate) fn users_of_file<E: Env>(shared: &Shared<E>) -> Result<Vec<User>, Str
     Ok(loaded)
 }
 
-/// ACL LOAD: takes the users of the file, all or none. All connections but the default user's are closed.
+/// ACL LOAD: takes the users of the file, all or none. Connections of users that are gone, disabled or have lost a password
+/// are closed, but for those of the default user.
 pub fn load_file<E: Env>(shared: &Shared<E>) -> Result<(), String> {
     let loaded = users_of_file(shared)?;
-    let mut table = shared.users.lock();
-    let mut old = std::mem::take(&mut table.by_name);
-    if let Some(user) = old.remove(DEFAULT) {
-        table.by_name.insert(DEFAULT.to_vec(), user);
-    }
-    loaded.into_iter().for_each(|user| table.put(user));
-    drop(table);
-    shared.users.changed();
-    disconnect(shared, &old.values().map(|u| u.id).collect(), None);
-    recheck_waiting(shared);
+    let mut before = shared.users.all();
+    before.retain(|user| user.name != DEFAULT);
+    replace_all(shared, &loaded, None);
+    disconnect_outdated(shared, &before);
     Ok(())
 }
 

@@ -19,6 +19,10 @@ impl Pause {
         self.is_for_all.store(is_for_all, Ordering::Relaxed);
         self.until.fetch_max(until.0, Ordering::SeqCst);
     }
+    /// How long the pause still lasts.
+    pub fn left(&self, now: Mono) -> std::time::Duration {
+        std::time::Duration::from_micros(self.until.load(Ordering::Acquire).saturating_sub(now.0))
+    }
     pub fn end(&self) {
         self.until.store(0, Ordering::SeqCst);
         self.is_for_all.store(false, Ordering::Relaxed);

@@ -366,6 +366,10 @@ impl Client {
     fn waiter(&self) -> MutexGuard<'_, Option<Arc<Waiter>>> {
         self.waiter.lock().unwrap_or_else(PoisonError::into_inner)
     }
+    /// What it waits for.
+    pub(crate) fn waits_for(&self) -> Option<Arc<Waiter>> {
+        self.waiter().clone()
+    }
     /// Says what it waits for.
     pub fn set_waiter(&self, waiter: Option<Arc<Waiter>>) {
         *self.waiter() = waiter;
@@ -473,6 +477,7 @@ impl Client {
         line.text(" flags=", &self.flags()).number(" db=", self.db.load(Ordering::Relaxed));
         line.number(" sub=", sub).number(" psub=", psub).number(" ssub=", ssub);
         line.number(" multi=", self.multi.load(Ordering::Relaxed));
+        line.number(" watch=", load(&self.watched));
         line.number(" qbuf=", query.unwrap_or_else(|| load(&self.query_bytes)));
         line.number(" qbuf-free=0 argv-mem=", own_bytes + load(&self.argument_bytes));
         line.number(" multi-mem=", load(&self.multi_bytes));
@@ -483,7 +488,6 @@ impl Client {
         line.number(" resp=", self.resp.load(Ordering::Relaxed));
         line.text(" lib-name=", &text.lib_name).text(" lib-ver=", &text.lib_version);
         line.number(" tot-cmds=", self.total_commands.load(Ordering::Relaxed));
-        line.number(" watch=", load(&self.watched));
         line.0
     }
 }

@@ -50,6 +50,7 @@ pub static COMMANDS: &[Command] = &[Command {
             complexity: "O(1) amortized time considering the typical user.",
             arity: -3,
             args: &[USERNAME.multiple()],
+            is_secret: Some(|_, i| i > 1),
             tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
             ..CHANGE
         },
@@ -77,6 +78,7 @@ pub static COMMANDS: &[Command] = &[Command {
             complexity: "O(N). Where N is the number of password, command and pattern rules that the user has.",
             arity: 3,
             args: &[USERNAME],
+            is_secret: Some(|_, i| i > 1),
             history: &[
                 ("6.2.0", "Added Pub/Sub channel patterns."),
                 (

@@ -419,6 +419,9 @@ impl Filter {
                     .filter(|db| *db < cx.shared().engine.keyspace.databases())
                     .ok_or(Error::text("ERR DB number should be between 0 and the number of databases"))?,
             ),
+            "MAXAGE" if cx.int(*i + 1).is_ok_and(|age| age < 0) => {
+                return Err(Error::text("ERR maxage should be greater than 0"));
+            }
             "MAXAGE" => Condition::AgeS(count("maxage")?),
             "IDLE" => Condition::IdleS(count("idle")?),
             _ => return Err(Error::Syntax),

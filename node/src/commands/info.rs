@@ -9,6 +9,7 @@ use crate::memory::process::Process;
 use crate::memory::usage::{self, Human, Overhead};
 use crate::observe::one_line;
 use crate::shared::Shared;
+use crate::shared::tallies::Tally;
 use engine::Spec;
 use engine::acl::Reason;
 use engine::spec::flag;
@@ -32,7 +33,7 @@ struct Info<'a, E: Env> {
 
 type Section<E> = fn(&mut Info<'_, E>);
 
-fn sections<E: Env>() -> [(&'static str, bool, Section<E>); 16] {
+fn sections<E: Env>() -> [(&'static str, bool, Section<E>); 18] {
     // Name, shown by default, function.
     [
         ("server", true, server),
@@ -40,6 +41,7 @@ fn sections<E: Env>() -> [(&'static str, bool, Section<E>); 16] {
         ("memory", true, memory_section),
         ("cold", true, cold),
         ("persistence", true, persistence),
+        ("threads", false, threads),
         ("stats", true, stats),
         ("replication", true, replication),
         ("mirror", true, mirror),
@@ -50,6 +52,7 @@ fn sections<E: Env>() -> [(&'static str, bool, Section<E>); 16] {
         ("errorstats", true, error_stats),
         ("cluster", true, cluster),
         ("keyspace", true, keyspace),
+        ("keysizes", false, key_sizes),
         ("sentinel", true, sentinel),
     ]
 }
@@ -179,6 +182,7 @@ fn server<E: Env>(i: &mut Info<'_, E>) {
         }
     };
     i.line("redis_mode", mode);
+    i.line("server_mode", mode);
     i.line("os", std::env::consts::OS);
     i.line("arch_bits", usize::BITS);
     i.line("monotonic_clock", "CLOCK_BOOTTIME");
@@ -220,6 +224,19 @@ fn server<E: Env>(i: &mut Info<'_, E>) {
     for (index, listener) in listeners.iter().enumerate() {
         i.named_line(&format!("listener{index}"), listener.as_str());
     }
+    certificates(i);
+}
+
+fn certificates<E: Env>(i: &mut Info<'_, E>) {
+    let Some(tls) = i.shared.tls.load_full() else { return };
+    for (whose, lifetime) in ["server", "client", "ca"].into_iter().zip(&tls.lifetimes) {
+        let Some(lifetime) = lifetime else { continue };
+        i.named_line(&format!("tls_{whose}_cert_serial"), lifetime.serial.as_str());
+        i.named_line(
+            &format!("tls_{whose}_cert_expires_in_seconds"),
+            (lifetime.until_s - i.now.wall.0 / 1000).max(0),
+        );
+    }
 }
 
 fn sentinel<E: Env>(i: &mut Info<'_, E>) {
@@ -231,6 +248,8 @@ fn sentinel<E: Env>(i: &mut Info<'_, E>) {
 
 fn clients<E: Env>(i: &mut Info<'_, E>) {
     use crate::client::registry::state;
+    /// A client counts as active for so long after a command.
+    const ACTIVE_MS: i64 = 512;
     let all = i.shared.clients.all();
     let count = |states: u32| all.iter().filter(|c| c.has(states)).count();
     let pubsub = count(state::SUBSCRIBED);
@@ -248,7 +267,32 @@ fn clients<E: Env>(i: &mut Info<'_, E>) {
     i.line("blocked_clients", i.shared.counters.blocked.load(Ordering::Relaxed));
     i.line("tracking_clients", i.shared.tracking.figures()[0]);
     i.line("pubsub_clients", pubsub);
-    i.line("clients_in_timeout_table", 0);
+    let is_active =
+        |client: &Client| i.now.wall.0 - client.last_active_ms.load(Ordering::Relaxed) < ACTIVE_MS;
+    let active = all.iter().filter(|client| is_active(client)).count();
+    i.line("active_clients", active);
+    i.line("watching_clients", all.iter().filter(|c| c.watched.load(Ordering::Relaxed) > 0).count());
+    i.line("total_watched_keys", i.shared.stats.iter().map(|stats| stats.watched_keys()).sum::<usize>());
+    let waiters: Vec<_> = all.iter().filter_map(|client| client.waits_for()).collect();
+    let keys = |is_meant: fn(&Spec) -> bool| {
+        let meant = waiters.iter().filter(|waiter| is_meant(waiter.spec));
+        meant
+            .flat_map(|waiter| waiter.keys().iter().map(|key| (waiter.db, key)))
+            .collect::<BTreeSet<_>>()
+            .len()
+    };
+    i.line("clients_in_timeout_table", waiters.iter().filter(|waiter| waiter.timeout_ms > 0).count());
+    i.line("total_blocking_keys", keys(|_| true));
+    i.line("total_blocking_keys_on_nokey", keys(|spec| spec.full_name == "xreadgroup"));
+    let (pause, now) = (&i.shared.pause, i.now.mono);
+    let (reason, actions) = match (pause.holds_writes(now), pause.holds_all(now)) {
+        (false, _) => ("none", "none"),
+        (true, false) => ("client_pause", "write"),
+        (true, true) => ("client_pause", "all"),
+    };
+    i.line("paused_reason", reason);
+    i.line("paused_actions", actions);
+    i.line("paused_timeout_milliseconds", pause.left(now).as_millis() as u64);
 }
 
 fn memory_section<E: Env>(i: &mut Info<'_, E>) {
@@ -269,6 +313,7 @@ fn memory_section<E: Env>(i: &mut Info<'_, E>) {
     i.line("used_memory_peak", peak);
     i.line("used_memory_peak_human", Human(peak));
     i.line("used_memory_peak_perc", format!("{:.2}%", used as f64 * 100.0 / peak.max(1) as f64));
+    i.line("used_memory_peak_time", i.shared.counters.peak_at_s.load(Ordering::Relaxed));
     i.line("used_memory_overhead", beside.total());
     i.line("used_memory_dataset", used - beside.total());
     let dataset = (used - beside.total()) as f64 * 100.0 / used.max(1) as f64;
@@ -310,7 +355,7 @@ fn memory_section<E: Env>(i: &mut Info<'_, E>) {
         i.line("rss_overhead_ratio", ratio(rss, resident));
         i.line("rss_overhead_bytes", rss as i64 - resident as i64);
     }
-    i.line("active_defrag_running", 0);
+    i.line("active_defrag_running", u8::from(i.shared.counters.defrag_since_ms.load(Ordering::Relaxed) > 0));
     i.line("lazyfree_pending_objects", i.shared.disposal.waiting.load(Ordering::Relaxed));
     i.line("lazyfreed_objects", i.shared.disposal.total.load(Ordering::Relaxed));
 }
@@ -416,6 +461,7 @@ fn persistence<E: Env>(i: &mut Info<'_, E>) {
     i.line("rdb_last_bgsave_time_sec", status.last_save_duration_s);
     i.line("rdb_current_bgsave_time_sec", since(status.is_saving, status.save_began_s));
     i.line("rdb_saves", status.saves);
+    i.line("rdb_saves_consecutive_failures", status.failed_saves);
     i.line("rdb_last_cow_size", 0);
     i.line("rdb_last_load_keys_expired", status.loaded_expired);
     i.line("rdb_last_load_keys_loaded", status.loaded_keys);
@@ -428,7 +474,7 @@ fn persistence<E: Env>(i: &mut Info<'_, E>) {
     i.line("aof_current_rewrite_time_sec", since(status.is_rewriting, status.rewrite_began_s));
     i.line("aof_last_bgrewrite_status", if status.is_last_rewrite_ok { "ok" } else { "err" });
     i.line("aof_rewrites", status.rewrites);
-    i.line("aof_rewrites_consecutive_failures", !status.is_last_rewrite_ok as u8);
+    i.line("aof_rewrites_consecutive_failures", status.failed_rewrites);
     i.line("aof_last_write_status", if status.is_log_ok { "ok" } else { "err" });
     i.line("aof_last_cow_size", 0);
     i.line("module_fork_in_progress", 0);
@@ -458,6 +504,8 @@ fn stats<E: Env>(i: &mut Info<'_, E>) {
     let kib = |n| format!("{:.2}", load(n) as f64 / 1024.0);
     i.line("instantaneous_input_kbps", kib(&s.counters.bytes_in_per_s));
     i.line("instantaneous_output_kbps", kib(&s.counters.bytes_out_per_s));
+    i.line("instantaneous_input_repl_kbps", kib(&s.counters.repl_in_per_s));
+    i.line("instantaneous_output_repl_kbps", kib(&s.counters.repl_out_per_s));
     i.line("worker_rests", total.rests.get());
     i.line("worker_moves", total.moves.get());
     i.line("rejected_connections", load(&s.clients.rejected));
@@ -467,7 +515,8 @@ fn stats<E: Env>(i: &mut Info<'_, E>) {
     i.line("expired_keys", total.expired.get());
     i.line("expired_subkeys", total.expired_fields.get());
     i.line("expired_stale_perc", "0.00");
-    i.line("expired_time_cap_reached_count", 0);
+    i.line("expired_fields", total.expired_fields.get());
+    i.line("evicted_scripts", load(&s.engine.scripts.cache.evicted));
     i.line("evicted_keys", total.evicted.get());
     i.line("evicted_clients", load(&s.clients.evicted));
     i.line("keyspace_hits", total.hits.get());
@@ -479,9 +528,13 @@ fn stats<E: Env>(i: &mut Info<'_, E>) {
     i.line("total_forks", 0);
     i.line("migrate_cached_sockets", s.migrate_links.len());
     i.line("slave_expires_tracked_keys", 0);
-    for (name, reason) in
-        [("auth", Reason::Auth), ("cmd", Reason::Command), ("key", Reason::Key), ("channel", Reason::Channel)]
-    {
+    for (name, reason) in [
+        ("auth", Reason::Auth),
+        ("cmd", Reason::Command),
+        ("key", Reason::Key),
+        ("channel", Reason::Channel),
+        ("tls_cert", Reason::Certificate),
+    ] {
         i.named_line(&format!("acl_access_denied_{name}"), s.users.log.count(reason));
     }
     let [_, keys, items, prefixes] = s.tracking.figures();
@@ -492,24 +545,52 @@ fn stats<E: Env>(i: &mut Info<'_, E>) {
     i.line("unexpected_error_replies", load(&s.replication.dropped));
     i.line("total_reads_processed", total.reads.get());
     i.line("total_writes_processed", total.writes.get());
+    tallies(i);
     i.zeros(&[
-        "instantaneous_input_repl_kbps",
-        "instantaneous_output_repl_kbps",
-        "expire_cycle_cpu_milliseconds",
-        "total_eviction_exceeded_time",
-        "current_eviction_exceeded_time",
         "active_defrag_hits",
         "active_defrag_misses",
         "active_defrag_key_hits",
         "active_defrag_key_misses",
-        "total_active_defrag_time",
-        "current_active_defrag_time",
         "dump_payload_sanitizations",
         "io_threaded_reads_processed",
         "io_threaded_writes_processed",
         "reply_buffer_shrinks",
         "reply_buffer_expands",
     ]);
+}
+
+fn tallies<E: Env>(i: &mut Info<'_, E>) {
+    let counters = &i.shared.counters;
+    let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+    for (name, tally) in [
+        ("expired_keys_active", Tally::KeysExpired),
+        ("expired_subkeys_active", Tally::FieldsExpired),
+        ("expired_time_cap_reached_count", Tally::ExpiryCapped),
+        ("total_eviction_exceeded_time", Tally::OverLimitMs),
+        ("current_eviction_exceeded_time", Tally::OverLimitNowMs),
+        ("total_active_defrag_time", Tally::DefragMs),
+        ("client_query_buffer_limit_disconnections", Tally::QueryLimitClosed),
+        ("client_output_buffer_limit_disconnections", Tally::OutputLimitClosed),
+        ("slowlog_commands_count", Tally::SlowCommands),
+        ("eventloop_cycles", Tally::Passes),
+        ("eventloop_duration_sum", Tally::PassUs),
+    ] {
+        i.line(name, counters.tallies.get(tally));
+    }
+    let ticks: u64 =
+        i.shared.stats.iter().flat_map(|stats| &stats.commands).map(|command| command.ticks.get()).sum();
+    i.line("eventloop_duration_cmd_sum", ticks / load(&counters.ticks_per_us).max(1));
+    i.line("instantaneous_eventloop_cycles_per_sec", load(&counters.passes_per_s));
+    i.line(
+        "instantaneous_eventloop_duration_usec",
+        load(&counters.pass_us_per_s) / load(&counters.passes_per_s).max(1),
+    );
+    let ms = |tally| format!("{:.2}", counters.tallies.get(tally) as f64 / 1000.0);
+    i.line("slowlog_commands_time_ms_sum", ms(Tally::SlowUs));
+    i.line("slowlog_commands_time_ms_max", ms(Tally::SlowUsMax));
+    i.line("expire_cycle_cpu_milliseconds", counters.tallies.get(Tally::ExpiryUs) / 1000);
+    let since_ms = Some(load(&counters.defrag_since_ms)).filter(|ms| *ms > 0);
+    i.line("current_active_defrag_time", since_ms.map_or(0, |ms| i.now.mono.as_ms().saturating_sub(ms)));
 }
 
 fn replication<E: Env>(i: &mut Info<'_, E>) {
@@ -664,10 +745,33 @@ fn keyspace<E: Env>(i: &mut Info<'_, E>) {
         if keys > 0 {
             let expires = keyspace.expires_len(db);
             let fields = keyspace.field_expires_len(db);
-            // Redis 7.0 does not have the last: it is there when it says something.
-            let fields = if fields > 0 { format!(",subexpiry={fields}") } else { String::new() };
-            i.named_line(&format!("db{db}"), format!("keys={keys},expires={expires},avg_ttl=0{fields}"));
+            let ttl = if expires > 0 { i.shared.observe.census.sizes(db).average_ttl_ms() } else { 0 };
+            i.named_line(
+                &format!("db{db}"),
+                format!("keys={keys},expires={expires},avg_ttl={ttl},subexpiry={fields}"),
+            );
         }
+    }
+}
+
+fn key_sizes<E: Env>(i: &mut Info<'_, E>) {
+    let keyspace = &i.shared.engine.keyspace;
+    for db in (0..keyspace.databases()).filter(|db| keyspace.len(*db) > 0) {
+        for (name, text) in i.shared.observe.census.sizes(db).lines() {
+            i.named_line(&format!("db{db}_distrib_{name}"), text);
+        }
+    }
+}
+
+/// The workers, which Redis 8 would call I/O threads.
+fn threads<E: Env>(i: &mut Info<'_, E>) {
+    for (index, (clients, stats)) in i.shared.load.iter().zip(&i.shared.stats).enumerate() {
+        let (clients, reads, writes) =
+            (clients.load(Ordering::Relaxed), stats.reads.get(), stats.writes.get());
+        i.named_line(
+            &format!("io_thread_{index}"),
+            format!("clients={clients},reads={reads},writes={writes}"),
+        );
     }
 }
 

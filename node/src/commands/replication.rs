@@ -295,7 +295,7 @@ const WAIT: Command = Command {
     since: "3.0.0",
     group: Group::Generic,
     arity: 3,
-    flags: flag::NOSCRIPT | flag::BLOCKING | flag::WAITS,
+    flags: flag::BLOCKING | flag::WAITS,
     acl: acl::CONNECTION,
     not_acl: acl::KEYSPACE | acl::BLOCKING,
     args: &[Arg::integer("numreplicas"), Arg::integer("timeout")],

@@ -383,7 +383,7 @@ pub static DIRECTIVES: &[Directive] = &[
         "hash-seed",
         Secret,
         "",
-        AtStart,
+        Repeatable,
         "Each start draws a seed, so a cursor of SCAN holds only at the node that gave it.",
     ),
     d(
@@ -545,7 +545,7 @@ pub static DIRECTIVES: &[Directive] = &[
         Any,
         "Rewriting the append-only file does not hold up syncs.",
     ),
-    idle("mptcp", Bool, "no", AtStart, TCP),
+    idle("mptcp", Bool, "no", Repeatable, TCP),
     d("notify-keyspace-events", Notify, "", Any, "Classes of keyspace notifications."),
     idle(
         "oom-score-adj",
@@ -623,9 +623,9 @@ pub static DIRECTIVES: &[Directive] = &[
         "Snapshots of all known versions of Redis and Valkey are read.",
     ),
     idle("rdma-bind", Words, "", Any, TCP),
-    idle("rdma-completion-vector", Int(-1, 1024), "-1", AtStart, TCP),
+    idle("rdma-completion-vector", Int(-1, 1024), "-1", Repeatable, TCP),
     idle("rdma-port", Int(0, 65535), "0", Any, TCP),
-    idle("rdma-rx-size", Memory(0, u64::MAX), "1048576", AtStart, TCP),
+    idle("rdma-rx-size", Memory(0, u64::MAX), "1048576", Repeatable, TCP),
     d("rdbcompression", Bool, "yes", Any, "Compress long strings in snapshots."),
     aliased(
         "slave-announce-ip",
@@ -690,7 +690,7 @@ pub static DIRECTIVES: &[Directive] = &[
         "repl-ping-slave-period",
         d("repl-ping-replica-period", Int(1, I32), "10", Any, "Seconds between the primary's pings."),
     ),
-    idle("repl-mptcp", Bool, "no", AtStart, TCP),
+    idle("repl-mptcp", Bool, "no", Repeatable, TCP),
     hidden(idle(
         "repl-rdb-channel",
         Bool,
@@ -850,7 +850,7 @@ pub static DIRECTIVES: &[Directive] = &[
     ),
     d("unixsocket", Text, "", AtStart, "Path of a Unix socket."),
     d("unixsocketperm", Octal, "0", AtStart, "Permissions of the Unix socket."),
-    d("unixsocketgroup", Text, "", AtStart, "Group of the Unix socket; empty: that of the process."),
+    d("unixsocketgroup", Text, "", Repeatable, "Group of the Unix socket; empty: that of the process."),
     idle(
         "vset-force-single-threaded-execution",
         Bool,

@@ -159,7 +159,7 @@ fn load_text(
             check(&config.renames).map_err(fail)?;
             continue;
         }
-        if words.is_empty() && Config::directive(&name).is_none_or(|d| !d.kind.checks_number()) {
+        if words.is_empty() && Config::directive(&name).is_some_and(|d| !d.kind.checks_number()) {
             return Err(fail("wrong number of arguments".into()));
         }
         // As in Redis, the only argument of a directive that takes several is split again: `--save '""'` clears.

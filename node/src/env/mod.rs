@@ -202,6 +202,10 @@ pub trait Env: Clone + Send + Sync + 'static {
     fn taken_us(&self) -> u64 {
         0
     }
+    /// How often this thread's event loop has waited for events, and how long it was busy in between, in us.
+    fn event_loop_counts(&self) -> (u64, u64) {
+        (0, 0)
+    }
     /// Time that all threads of the process have had processors, in us.
     fn all_busy_us(&self) -> u64 {
         self.now().mono.0
@@ -591,6 +595,11 @@ impl Env for Real {
         let steal = stat.lines().next().and_then(|line| line.split_whitespace().nth(8)?.parse::<u64>().ok());
         let count = stat.lines().skip(1).take_while(|line| line.starts_with("cpu")).count() as u64;
         steal.unwrap_or(0) * 10_000 / count.max(1)
+    }
+
+    fn event_loop_counts(&self) -> (u64, u64) {
+        let metrics = tokio::runtime::Handle::current().metrics();
+        (metrics.worker_park_count(0), metrics.worker_total_busy_duration(0).as_micros() as u64)
     }
 
     fn all_busy_us(&self) -> u64 {

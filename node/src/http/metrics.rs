@@ -90,6 +90,8 @@ mod tests {
 
     /// What redis_exporter shows of a Redis 7.0 without options, and does not measure itself. Checked against its source.
     const GAUGES: &str = "
+        watching_clients total_watched_keys total_blocking_keys total_blocking_keys_on_nokey
+        instantaneous_eventloop_cycles_per_sec instantaneous_eventloop_duration_usec
         active_defrag_running allocator_active_bytes allocator_allocated_bytes allocator_frag_bytes allocator_frag_ratio
         allocator_resident_bytes allocator_rss_bytes allocator_rss_ratio aof_base_size_bytes aof_buffer_length
         aof_current_rewrite_duration_sec aof_current_size_bytes aof_delayed_fsync aof_enabled aof_last_bgrewrite_status
@@ -120,6 +122,8 @@ mod tests {
         slave_repl_offset slowlog_last_id slowlog_length start_time_seconds total_system_memory_bytes tracking_clients
         tracking_total_items tracking_total_keys tracking_total_prefixes up uptime_in_seconds";
     const COUNTERS: &str = "
+        evicted_scripts_total eventloop_cycles_total client_query_buffer_limit_disconnections_total
+        client_output_buffer_limit_disconnections_total eventloop_duration_sum_usec_total eventloop_duration_cmd_sum_usec_total
         acl_access_denied_auth_total acl_access_denied_channel_total acl_access_denied_cmd_total acl_access_denied_key_total
         commands_duration_seconds_total commands_failed_calls_total commands_processed_total commands_rejected_calls_total
         commands_total connections_received_total cpu_sys_children_seconds_total cpu_sys_main_thread_seconds_total
@@ -138,7 +142,9 @@ mod tests {
         current_cow_peak current_cow_size current_cow_size_age current_fork_perc current_save_keys_processed
         current_save_keys_total aof_rewrites aof_rewrites_consecutive_failures total_forks total_active_defrag_time
         current_active_defrag_time instantaneous_ops_per_sec instantaneous_input_kbps instantaneous_output_kbps
-        instantaneous_input_repl_kbps instantaneous_output_repl_kbps master_replid2";
+        instantaneous_input_repl_kbps instantaneous_output_repl_kbps master_replid2
+        paused_timeout_milliseconds used_memory_peak_time rdb_saves_consecutive_failures expired_fields expired_keys_active
+        expired_subkeys_active slowlog_commands_time_ms_sum slowlog_commands_time_ms_max";
 
     fn node() -> Arc<Shared<Real>> {
         let mut config = Config::default();

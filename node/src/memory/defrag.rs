@@ -8,8 +8,10 @@
 
 use crate::env::Env;
 use crate::shared::Shared;
+use crate::shared::tallies::Tally;
 use proto::Slot;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::slab;
 
@@ -42,7 +44,11 @@ async fn compact<E: Env>(shared: &Shared<E>) {
     loop {
         tokio::time::sleep(shared.env.until_next(INTERVAL)).await;
         if shared.env.is_memory_sparse() && slab::begin_compaction() > 0 {
+            let (counters, begun_ms) = (&shared.counters, shared.env.now().mono.as_ms());
+            counters.defrag_since_ms.store(begun_ms, Ordering::Relaxed);
             walk(shared).await;
+            counters.defrag_since_ms.store(0, Ordering::Relaxed);
+            counters.tallies.add(Tally::DefragMs, shared.env.now().mono.as_ms().saturating_sub(begun_ms));
             slab::end_compaction();
         }
     }

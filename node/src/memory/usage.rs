@@ -101,7 +101,11 @@ pub fn renew<E: Env>(shared: &Shared<E>) {
 
 /// Notes the most that was ever used; returns it.
 pub fn renew_peak<E: Env>(shared: &Shared<E>, used: u64) -> u64 {
-    shared.counters.peak_bytes.fetch_max(used, Ordering::Relaxed).max(used)
+    let before = shared.counters.peak_bytes.fetch_max(used, Ordering::Relaxed);
+    if used > before {
+        shared.counters.peak_at_s.store(shared.env.now().wall.0 / 1000, Ordering::Relaxed);
+    }
+    before.max(used)
 }
 
 /// What INFO shows as the replicas' buffers. Without replicas what is left of them belongs to no replica, and is not counted.

@@ -26,6 +26,7 @@ pub use state::{LARGE_REPLY, LARGE_REQUEST, Observe, SLOW};
 use crate::client::registry::Client;
 use crate::env::Env;
 use crate::shared::Shared;
+use crate::shared::tallies::Tally;
 use engine::spec::flag;
 use engine::{Args, Ran, Spec};
 use slow_log::Entry;
@@ -90,6 +91,12 @@ pub fn was_large<E: Env>(
 }
 
 fn log<E: Env>(shared: &Shared<E>, client: &Client, kind: usize, spec: &Spec, args: Args, value: u64) {
+    if kind == SLOW {
+        let tallies = &shared.counters.tallies;
+        tallies.add(Tally::SlowCommands, 1);
+        tallies.add(Tally::SlowUs, value);
+        tallies.raise(Tally::SlowUsMax, value);
+    }
     let entry = Entry {
         id: 0,
         at_s: shared.env.now().wall.0 / 1000,

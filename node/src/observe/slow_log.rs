@@ -38,7 +38,7 @@ impl CommandLog {
     pub fn push(&self, entry: Entry, max: usize) {
         let mut state = self.lock();
         let id = state.next_id;
-        state.next_id += 1;
+        state.next_id += u64::from(max > 0);
         state.entries.push_front(Entry { id, ..entry });
         state.entries.truncate(max);
     }

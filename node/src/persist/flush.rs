@@ -86,7 +86,7 @@ fn note<E: Env>(shared: &Arc<Shared<E>>, saved: std::io::Result<()>, dirty: u64)
     let mut status = shared.persist.status();
     status.dirty_at_save = dirty;
     status.last_save_s = shared.env.now().wall.0 / 1000;
-    status.is_last_save_ok = true;
+    (status.is_last_save_ok, status.failed_saves) = (true, 0);
     drop(status);
     shared.state.is_save_failing.store(false, Ordering::Relaxed);
 }

@@ -208,6 +208,7 @@ impl<E: Env> Applier<E> {
 
 fn report_unknown(errors: &mut Failures, why: &str, is_transaction: bool) {
     if errors.add() {
+        let why = crate::observe::user_data::shown(why);
         let (what, count) = (if is_transaction { "whole transaction" } else { "command" }, errors.count);
         tracing::error!(
             "== CRITICAL == This replica is sending an error to its master: '{why}' (unexpected error {count}). What the {what} wrote is missing here: let this replica sync anew with a release that knows it"

@@ -82,6 +82,9 @@ pub struct PersistStatus {
     pub loaded_expired: u64,
     pub is_rewriting: bool,
     pub is_last_rewrite_ok: bool,
+    /// Failures in a row.
+    pub failed_saves: u64,
+    pub failed_rewrites: u64,
     pub last_rewrite_duration_s: i64,
     pub rewrites: u64,
     /// The log runs and has a base: what it holds is complete.

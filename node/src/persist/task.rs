@@ -320,6 +320,7 @@ impl<E: Env> Persist<E> {
         let mut status = self.shared.persist.status();
         status.is_saving = false;
         status.is_last_save_ok = result.is_ok();
+        status.failed_saves = if result.is_ok() { 0 } else { status.failed_saves + 1 };
         status.last_save_duration_s = now.mono.since(job.began).as_secs() as i64;
         if let Ok(done) = &result {
             status.last_save_s = now.wall.0 / 1000;
@@ -427,6 +428,7 @@ impl<E: Env> Persist<E> {
         let mut status = self.shared.persist.status();
         status.is_rewriting = false;
         status.is_last_rewrite_ok = result.is_ok();
+        status.failed_rewrites = if result.is_ok() { 0 } else { status.failed_rewrites + 1 };
         status.last_rewrite_duration_s = now.since(job.began).as_secs() as i64;
         status.rewrites += 1;
         drop(status);

@@ -274,11 +274,15 @@ impl<E: Env> Link<'_, E> {
         let lag = lent.or(self.position.get()).map_or(0, |p| self.shared.feed.end().0.saturating_sub(p));
         let bytes = lag + self.unsent.load(Ordering::Relaxed);
         self.connection.client.output_bytes.store(bytes as usize, Ordering::Relaxed);
+        let over_limit = || {
+            self.shared.counters.tallies.add(crate::shared::tallies::Tally::OutputLimitClosed, 1);
+            Err(End::OverLimit(bytes))
+        };
         let limit = settings.output_limits[1];
         // Redis: a limit below the backlog's size would close links that cost nothing.
         let backlog = settings.backlog_bytes as u64;
         if limit.hard_bytes > 0 && bytes > limit.hard_bytes.max(backlog) {
-            return Err(End::OverLimit(bytes));
+            return over_limit();
         }
         if limit.soft_bytes == 0 || bytes <= limit.soft_bytes.max(backlog) {
             self.soft_since.set(None);
@@ -287,7 +291,7 @@ impl<E: Env> Link<'_, E> {
         let since = self.soft_since.get().unwrap_or(now);
         self.soft_since.set(Some(since));
         match now.since(since) > Duration::from_secs(limit.soft_s) {
-            true => Err(End::OverLimit(bytes)),
+            true => over_limit(),
             false => Ok(()),
         }
     }

@@ -5,6 +5,7 @@ pub mod connect;
 pub mod exclusive;
 pub mod held_replies;
 pub mod invalidate;
+pub mod tallies;
 
 pub use held_replies::{Released, reply_condition};
 
@@ -190,6 +191,15 @@ pub struct Counters {
     pub ops_per_s: AtomicU64,
     pub bytes_in_per_s: AtomicU64,
     pub bytes_out_per_s: AtomicU64,
+    pub repl_in_per_s: AtomicU64,
+    pub repl_out_per_s: AtomicU64,
+    pub passes_per_s: AtomicU64,
+    pub pass_us_per_s: AtomicU64,
+    /// When `peak_bytes` was reached: wall clock, in s.
+    pub peak_at_s: AtomicI64,
+    /// Since when memory is compacted: monotonic clock, in ms; 0: it is not.
+    pub defrag_since_ms: AtomicU64,
+    pub tallies: tallies::Tallies,
     pub ticks_per_us: AtomicU64,
     pub clock_ms: AtomicI64,
 }
@@ -387,6 +397,8 @@ impl<E: Env> Shared<E> {
         self.clients.rejected.store(0, Ordering::Relaxed);
         self.clients.evicted.store(0, Ordering::Relaxed);
         self.users.log.reset_counts();
+        self.counters.tallies.reset();
+        self.engine.scripts.cache.evicted.store(0, Ordering::Relaxed);
         self.replication.dropped.store(0, Ordering::Relaxed);
         self.counters.net_in.store(0, Ordering::Relaxed);
         self.counters.net_out.store(0, Ordering::Relaxed);

@@ -15,6 +15,7 @@ pub use stream::TlsStream;
 use crate::config::Config;
 use rustls::client::{ClientConfig, Resumption};
 use rustls::crypto::CryptoProvider;
+use rustls::pki_types::CertificateDer;
 use rustls::server::{NoClientAuth, NoServerSessionStorage, ServerConfig, StoresServerSessions};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -117,6 +118,25 @@ pub struct Tls {
     pub connector: Connector,
     /// The files, just before they were read.
     pub stamp: Stamp,
+    /// For INFO: the certificates as a server and as a client, and the authority that expires first.
+    pub lifetimes: [Option<Lifetime>; 3],
+}
+
+/// Which certificate expires when.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub struct Lifetime {
+    /// Seconds since 1970.
+    pub until_s: i64,
+    pub serial: String,
+}
+
+impl Lifetime {
+    fn of(certificate: &CertificateDer<'_>) -> Option<Lifetime> {
+        Some(Lifetime {
+            until_s: trust::x509::outline(certificate)?.not_after_s,
+            serial: trust::identity::serial(certificate)?,
+        })
+    }
 }
 
 /// One side of a connection that a peer opens.
@@ -159,6 +179,8 @@ impl Tls {
             false => load(&settings.client)?,
         };
         let authorities = files::authorities(&settings.ca_file, &settings.ca_dir)?;
+        let [server, client] = [&own, &as_client].map(|key| key.cert.first().and_then(Lifetime::of));
+        let lifetimes = [server, client, authorities.iter().filter_map(Lifetime::of).min()];
         let has_authorities = !authorities.is_empty();
         if needs_authorities && !has_authorities {
             return Err(format!(
@@ -185,6 +207,7 @@ impl Tls {
             http: acceptor(settings.auth_clients.min(AuthClients::Optional))?,
             connector: Connector(make.client(as_client, has_authorities)?),
             stamp,
+            lifetimes,
         })
     }
 }

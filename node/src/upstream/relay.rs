@@ -238,7 +238,7 @@ impl Relay {
                     let text = String::from_utf8_lossy(reply);
                     tracing::warn!(
                         "A client of router-port is closed: the new primary refuses its setup: {}",
-                        text.trim()
+                        crate::observe::user_data::shown(text.trim())
                     );
                     return Err(io::Error::other("it can't be taken over"));
                 }

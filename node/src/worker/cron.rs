@@ -7,6 +7,7 @@ use super::{Core, Worker};
 use crate::env::Env;
 use crate::observe::census::Look;
 use crate::shared::batch_state::BatchState;
+use crate::shared::tallies::Tally;
 use engine::ExecContext;
 use engine::execute::hop::HOLD_MAX;
 use engine::execute::session::Face;
@@ -36,6 +37,7 @@ impl<E: Env> Worker<E> {
         if self.index == 0 {
             crate::memory::usage::renew(&self.shared);
         }
+        self.count_round(batch_state);
         self.rebalance(batch_state);
         self.core.borrow_mut().sampler.calm(now.mono);
         if self.may_expire(batch_state) {
@@ -101,6 +103,22 @@ impl<E: Env> Worker<E> {
             {
                 connection.close(false);
             }
+        }
+    }
+
+    /// Counts for INFO what has happened since the last round.
+    fn count_round(&self, batch_state: &BatchState) {
+        let (tallies, now) = (&self.shared.counters.tallies, batch_state.now.mono);
+        let (passes, busy_us) = self.shared.env.event_loop_counts();
+        let (before, (passes_before, busy_us_before)) = self.last_round.replace((now, (passes, busy_us)));
+        tallies.add(Tally::Passes, passes - passes_before);
+        tallies.add(Tally::PassUs, busy_us - busy_us_before);
+        if !batch_state.is_short_of_memory(&self.shared) {
+            tallies.clear(Tally::OverLimitNowMs);
+        } else if self.index == 0 {
+            let ms = now.since(before).as_millis() as u64;
+            tallies.add(Tally::OverLimitMs, ms);
+            tallies.add(Tally::OverLimitNowMs, ms);
         }
     }
 
@@ -205,9 +223,16 @@ impl<E: Env> Worker<E> {
             return;
         }
         let mut context = batch_state.exec_context(&self.shared, self.stats(), local, &mut host, None);
+        let (begun, keys_before) = (self.shared.env.now().mono, self.stats().expired.get());
         let (cursor, removed) =
             engine::keys::expire::cycle(&mut context, self.index, workers, *expire_cursor, KEYS_MAX);
         *expire_cursor = cursor;
+        let (tallies, keys) =
+            (&self.shared.counters.tallies, self.stats().expired.get().saturating_sub(keys_before));
+        tallies.add(Tally::KeysExpired, keys);
+        tallies.add(Tally::FieldsExpired, (removed as u64).saturating_sub(keys));
+        tallies.add(Tally::ExpiryUs, self.shared.env.now().mono.since(begun).as_micros() as u64);
+        tallies.add(Tally::ExpiryCapped, u64::from(removed >= left.max(KEYS_MAX)));
         if removed >= KEYS_MAX {
             self.expiring.set(left.saturating_sub(removed));
         }

@@ -5,6 +5,7 @@ use super::batch::{Batch, Buffer, Group, INPUT_BYTES_MAX, Item, LONG_QUERY_BYTES
 use super::cold_values::AHEAD_MAX;
 use super::connection::{Connection, Phase};
 use crate::env::Env;
+use crate::shared::tallies::Tally;
 use proto::resp::{ProtocolError, Request, Span, parse_request, short_command};
 use std::cell::RefMut;
 use std::rc::Rc;
@@ -107,6 +108,9 @@ impl<E: Env> Worker<E> {
             true => self.shared.settings().query_bytes_max,
             false => proto::limits::QUERY_BYTES_MAX_UNAUTHENTICATED,
         };
+        if len > max {
+            self.shared.counters.tallies.add(Tally::QueryLimitClosed, 1);
+        }
         len <= max
     }
 

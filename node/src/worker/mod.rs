@@ -125,6 +125,8 @@ pub struct Worker<E: Env> {
     indexing: Cell<bool>,
     /// Commands that the last batch ran.
     ran: Cell<usize>,
+    /// The last round of background work: when it was, and [`Env::event_loop_counts`] then.
+    last_round: Cell<(proto::Mono, (u64, u64))>,
     stats: Arc<CachePadded<Stats>>,
     pub(crate) long_commands: RefCell<LongCommands>,
     pub(crate) router: Router<E>,
@@ -187,6 +189,7 @@ impl<E: Env> Worker<E> {
             expiring: Cell::new(0),
             indexing: Cell::new(false),
             ran: Cell::new(0),
+            last_round: Cell::new((shared.started.mono, (0, 0))),
             stats: shared.stats[index].clone(),
             long_commands: RefCell::default(),
             router: Router::default(),

@@ -8,6 +8,7 @@ use super::{Core, LONG_REPLY_BYTES, Worker};
 use crate::config::NodeSettings;
 use crate::env::Env;
 use crate::shared::batch_state::BatchState;
+use crate::shared::tallies::Tally;
 use engine::STAGED;
 use proto::Now;
 use proto::resp::Reply;
@@ -99,6 +100,7 @@ impl<E: Env> Worker<E> {
         let hard_bytes = settings.output_limits[class].hard_bytes;
         let is_too_long = hard_bytes > 0 && (connection.output_bytes() + bytes) as u64 > hard_bytes;
         if is_too_long {
+            self.shared.counters.tallies.add(Tally::OutputLimitClosed, 1);
             tracing::warn!(
                 client = connection.id,
                 bytes,
@@ -114,6 +116,7 @@ impl<E: Env> Worker<E> {
         }
         let class = if connection.session.borrow().is_subscribed() { 2 } else { 0 };
         if connection.is_over_limit(settings.output_limits[class], now.mono.as_ms()) {
+            self.shared.counters.tallies.add(Tally::OutputLimitClosed, u64::from(!connection.is_closed()));
             tracing::warn!(
                 client = connection.id,
                 bytes = connection.output_bytes(),

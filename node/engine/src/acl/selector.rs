@@ -161,6 +161,8 @@ impl Selector {
         if is("allkeys") || is("~*") {
             self.has_all_keys = true;
             self.keys.clear();
+        } else if is("alldbs") {
+            // Valkey 9.1 writes it for each user. Here all users have all databases.
         } else if is("resetkeys") {
             self.has_all_keys = false;
             self.keys.clear();

@@ -74,6 +74,7 @@ pub fn all() -> impl Iterator<Item = &'static Command> {
         key::dump::COMMANDS,
         key::scan::COMMANDS,
         key::cluster_scan::COMMANDS,
+        key::trim_slots::COMMANDS,
         key::memory::COMMANDS,
         crate::execute::transaction::COMMANDS,
         hash::COMMANDS,

@@ -36,7 +36,10 @@ pub fn watch(session: &mut Session, keys: &mut Keys<'_>, args: Args) {
     }
     // Slot by slot: the table of each is fetched from memory once.
     marks.sort_unstable_by_key(|(slot, ..)| *slot);
-    marks.iter().for_each(|(slot, key, watched)| keys.side(*slot).watch(session.db, key, watched));
+    let count = &keys.stats.watched;
+    marks
+        .iter()
+        .for_each(|(slot, key, watched)| keys.side(*slot).watch_counted(session.db, key, watched, count));
 }
 
 /// Forgets all watched keys. Does not wait: marks in slots that are held, maybe by a script without end, go when keys

@@ -154,7 +154,14 @@ impl Queue {
 #[derive(Default)]
 pub struct SlotWaiters {
     waiters: BTreeMap<Name, Queue>,
-    watchers: BTreeMap<Name, SmallVec<[Arc<Watched>; 1]>>,
+    watchers: BTreeMap<Name, Watchers>,
+}
+
+/// The clients that watch one key.
+struct Watchers {
+    all: SmallVec<[Arc<Watched>; 1]>,
+    /// See [`crate::stats::Stats::watched_keys`].
+    _count: Arc<()>,
 }
 
 /// Database and key. Most are short enough to be looked up without an allocation, and compared without following a pointer.
@@ -169,12 +176,16 @@ impl SlotWaiters {
         self.waiters.is_empty() && self.watchers.is_empty()
     }
     pub fn watch(&mut self, db: u16, key: &[u8], watched: &Arc<Watched>) {
-        self.watchers.entry(name(db, key)).or_default().push(watched.clone());
+        self.watch_counted(db, key, watched, &Arc::default());
+    }
+    pub(crate) fn watch_counted(&mut self, db: u16, key: &[u8], watched: &Arc<Watched>, count: &Arc<()>) {
+        let new = || Watchers { all: SmallVec::new(), _count: count.clone() };
+        self.watchers.entry(name(db, key)).or_insert_with(new).all.push(watched.clone());
     }
     pub fn unwatch(&mut self, db: u16, key: &[u8], watched: &Arc<Watched>) {
         if let btree_map::Entry::Occupied(mut all) = self.watchers.entry(name(db, key)) {
-            all.get_mut().retain(|w| !Arc::ptr_eq(w, watched));
-            if all.get().is_empty() {
+            all.get_mut().all.retain(|w| !Arc::ptr_eq(w, watched));
+            if all.get().all.is_empty() {
                 all.remove();
             }
         }
@@ -184,7 +195,7 @@ impl SlotWaiters {
     }
     /// A key changed, so that it is as `now`.
     pub fn mark_watchers(&self, db: u16, key: &[u8], before: Presence, now: Presence) {
-        for watched in self.watchers.get(&name(db, key)).into_iter().flatten() {
+        for watched in self.watchers.get(&name(db, key)).into_iter().flat_map(|watchers| &watchers.all) {
             watched.mark(before, now);
         }
     }

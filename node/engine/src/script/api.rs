@@ -7,7 +7,7 @@ use super::native;
 use super::sandbox::{add, constant};
 use mlua::{Lua, Table, Value};
 use sha1::{Digest, Sha1};
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
 
 /// The version that clients, tools and scripts take us for: by it they decide which commands there are. The last one all of whose
@@ -45,6 +45,7 @@ pub struct State {
     /// Who debugs the script, and the tables behind read-only ones.
     pub debugger: RefCell<Option<(Rc<Debugger>, Table)>>,
     random: Cell<u64>,
+    pub(super) clock: OnceCell<super::os::Clock>,
 }
 
 impl Default for State {
@@ -54,6 +55,7 @@ impl Default for State {
             is_resp3: Cell::new(false),
             log: RefCell::default(),
             debugger: RefCell::default(),
+            clock: OnceCell::new(),
             // As POSIX's generator begins, and Redis's.
             random: Cell::new(0x1234_ABCD_330E),
         }

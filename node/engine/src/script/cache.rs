@@ -282,6 +282,8 @@ pub struct Cache {
     scripts: RwLock<Scripts>,
     flushes: AtomicU64,
     drops: AtomicU64,
+    /// Scripts that had to make room for others.
+    pub evicted: AtomicU64,
 }
 
 impl Cache {
@@ -335,6 +337,7 @@ impl Cache {
             scripts.evaluated_bytes += script.body.len();
             let len = scripts.by_sha.len();
             scripts.make_room();
+            self.evicted.fetch_add((len - scripts.by_sha.len()) as u64, Ordering::Relaxed);
             self.drops.fetch_add((len - scripts.by_sha.len()) as u64, Ordering::AcqRel);
         }
         script

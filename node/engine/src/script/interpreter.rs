@@ -96,6 +96,7 @@ impl Interpreter {
         api::random(&lua, &math, &state)?;
         let redis = api::redis(&lua, &state, &server, kind == Kind::Eval)?;
         let sandbox = Sandbox::new(&lua, &watch, redis)?;
+        sandbox.behind.raw_set("os", sandbox.protect(&lua, &super::os::library(&lua, &state)?)?)?;
         let handler = native::handler(&lua, tostring)?;
         let globals = (kind == Kind::Eval).then_some(&sandbox.behind);
         let starter = native::starter(&lua, &watch, &handler, globals)?;

@@ -52,6 +52,7 @@ mod known;
 pub mod library;
 pub mod limits;
 mod native;
+mod os;
 mod pack;
 mod pattern;
 pub(crate) mod prepared;
@@ -82,9 +83,14 @@ pub struct Scripts {
     pub(crate) left: std::sync::Mutex<Vec<crate::keys::watched::WatchedKey>>,
     /// Bytes in the interpreters of all threads, for scripts and for functions.
     vm_bytes: [AtomicI64; 2],
+    clock: os::Clock,
 }
 
 impl Scripts {
+    /// With a clock for `os.clock`.
+    pub fn with_clock(uptime: impl Fn() -> std::time::Duration + Send + Sync + 'static) -> Scripts {
+        Scripts { clock: os::Clock(std::sync::Arc::new(uptime)), ..Scripts::default() }
+    }
     /// Bytes in the interpreters for scripts.
     pub fn eval_vm_bytes(&self) -> u64 {
         self.vm_bytes[0].load(Ordering::Relaxed).max(0) as u64

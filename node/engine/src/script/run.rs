@@ -436,6 +436,7 @@ fn invoke<'g>(
         debugger.begin(&running, context.settings.busy_reply_threshold_ms);
     }
     let vm = context.local.scripts.take(prepared.kind);
+    vm.state().clock.get_or_init(|| engine.scripts.clock.clone());
     let db = keys.db;
     keys.size_limit = SizeLimit::NONE;
     // The script gets the replies, and no node that joins a search.
@@ -454,7 +455,6 @@ fn invoke<'g>(
         has_written: false,
         has_acted: false,
         local_keys: BTreeSet::new(),
-        has_read: false,
         gives_up,
         debugger,
         context,
@@ -471,10 +471,6 @@ fn invoke<'g>(
     let finish = vm.run(&invocation, &mut |what, args, out| run.serve(what, args, out), out);
     engine.scripts.control.end_in(lane, &running);
     run.context.is_script = false;
-    if run.has_read && session.remembers_keys() {
-        // What it read is told by the keys it declared.
-        execute::remember_keys(run.context, run.keys, spec, args);
-    }
     let (mut retry, slots) = (run.retry, run.slots);
     run.context.local.scripts.user = run.session.into_user();
     run.keys.set_gives_up(gives_up);
@@ -599,8 +595,6 @@ struct Run<'r, 'g> {
     /// Keys that it has used in a slot that moves key by key, with their databases. The other node cannot have them, even if the
     /// script deletes them here.
     local_keys: BTreeSet<(u16, Vec<u8>)>,
-    /// It has read keys.
-    has_read: bool,
     /// It runs again where it would have to wait for the disk, while it has not acted.
     gives_up: bool,
     debugger: Option<Rc<Debugger>>,
@@ -700,7 +694,9 @@ impl Run<'_, '_> {
         match spec.command.run {
             Handler::Keys(_) => {
                 execute::run_one(self.context, spec, args, None, out, self.keys, Waiting::InScript);
-                self.has_read |= spec.has(flag::READONLY);
+                if self.session.remembers_keys() && spec.has(flag::READONLY) {
+                    execute::remember_keys(self.context, self.keys, spec, args);
+                }
                 // They name the arguments by their addresses, which the next command's may have.
                 self.keys.set_places(Default::default());
             }

@@ -208,8 +208,8 @@ impl Float {
             rest => (false, rest),
         };
         if digits.len() > 1 && digits[1].eq_ignore_ascii_case(&b'x') {
-            let value = u64::from_str_radix(std::str::from_utf8(&digits[2..]).ok()?, 16).ok()?;
-            return Some(Float::round(is_negative, value.into(), 0, false));
+            let (value, exponent) = super::number::hex_parts(std::str::from_utf8(&digits[2..]).ok()?)?;
+            return Some(Float::round(is_negative, value.into(), exponent, false));
         }
         let (number, exponent) = match digits.iter().position(|c| c.eq_ignore_ascii_case(&b'e')) {
             None => (digits, 0),
@@ -225,7 +225,7 @@ impl Float {
             all.multiply_add(10, u32::from(c - b'0'));
             exponent -= i64::from(is_fraction);
         }
-        if all.bits() == 0 || exponent < EXPONENT_MIN {
+        if all.bits() == 0 || exponent < EXPONENT_MIN - number.len() as i64 {
             return Some(Float { is_negative, mantissa: 0, exponent: 0 });
         }
         Some(Float::of_ratio(is_negative, all, exponent))

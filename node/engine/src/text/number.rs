@@ -57,11 +57,13 @@ pub fn parse_f64(text: &[u8]) -> Option<f64> {
     }
     let text = std::str::from_utf8(text).ok()?;
     let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
-    if unsigned.is_empty() || unsigned.len() > 330 {
+    if unsigned.is_empty() || unsigned.len() > FLOAT_BYTES_MAX {
         return None;
     }
     if let Some(hex) = unsigned.strip_prefix("0x").or(unsigned.strip_prefix("0X")) {
-        let value = u64::from_str_radix(hex, 16).ok()? as f64;
+        let value = hex_parts(hex)
+            .map(|(digits, exponent)| digits as f64 * 2f64.powi(exponent))
+            .filter(|v| v.is_finite())?;
         return Some(if text.starts_with('-') { -value } else { value });
     }
     if unsigned.eq_ignore_ascii_case("inf") || unsigned.eq_ignore_ascii_case("infinity") {
@@ -102,6 +104,18 @@ pub fn parse_c_f64(text: &[u8]) -> Option<f64> {
     }
     let is_space = |byte: &u8| matches!(byte, b' ' | b'\t'..=b'\r');
     parse_f64(&text[text.iter().take_while(|byte| is_space(byte)).count()..])
+}
+
+/// Redis reads no longer text as a float.
+const FLOAT_BYTES_MAX: usize = 5 * 1024 - 1;
+
+/// What stands behind `0x`, such as `1.8p+1`: an integer, and the power of two to multiply it by.
+pub(super) fn hex_parts(text: &str) -> Option<(u64, i32)> {
+    let (number, exponent) = text.split_once(['p', 'P']).unwrap_or((text, "0"));
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let digits = u64::from_str_radix(&[whole, fraction].concat(), 16).ok()?;
+    let exponent = i32::from(exponent.parse::<i16>().ok()?) - 4 * fraction.len() as i32;
+    (exponent.abs() < f64::MAX_EXP).then_some((digits, exponent))
 }
 
 #[cfg(test)]

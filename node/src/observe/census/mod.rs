@@ -1,5 +1,6 @@
 //! Big and cold keys, as the slow walk of `state.rs` has found them.
 
+pub mod sizes;
 pub(super) mod state;
 
 pub use state::*;

@@ -2,13 +2,14 @@
 //!
 //! Invariant: no key is changed, and no slot is locked for longer than by active expiry.
 
+use super::sizes::Sizes;
 use crate::observe::samples::kept_name;
 use engine::keys::lru::{self, Lfu};
 use engine::keys::survey::{self, Cursor};
 use proto::{Mono, Now, Slot, WallMs};
 use std::cell::Cell;
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeMap, BinaryHeap};
 use std::ops::Range;
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
@@ -187,6 +188,8 @@ struct Findings {
     is_lfu: bool,
     /// Slots with their bytes, in the order of the walk. Empty on a server without a cluster.
     slots: Vec<(Slot, u64)>,
+    /// By database.
+    sizes: BTreeMap<u16, Sizes>,
 }
 
 #[derive(Default)]
@@ -217,6 +220,16 @@ impl Total {
 }
 
 impl CensusState {
+    /// Of a database: by the last whole round, or by what there is of the first.
+    pub fn sizes(&self, db: u16) -> Sizes {
+        let mut all = Sizes::default();
+        for share in self.shares.get().into_iter().flatten() {
+            let share = share.lock().unwrap_or_else(PoisonError::into_inner);
+            let findings = share.last.as_ref().map_or(&share.current, |last| &last.findings);
+            findings.sizes.get(&db).into_iter().for_each(|sizes| all.add(sizes));
+        }
+        all
+    }
     pub fn shares(&self, workers: usize) -> &[Mutex<Share>] {
         self.shares.get_or_init(|| (0..workers).map(|_| Mutex::default()).collect())
     }
@@ -275,6 +288,7 @@ impl Findings {
         if entry.expire_ms().is_some_and(|at| at <= now_ms) {
             return;
         }
+        self.sizes.entry(db).or_default().see(entry, now_ms);
         let bytes = entry.bytes() as u64;
         let (last_use, range) = match look.lfu {
             Some(lfu) => {

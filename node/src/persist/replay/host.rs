@@ -72,7 +72,7 @@ pub(super) fn report(errors: &mut Failures, spec: &Spec, out: &Reply) {
             "'{}' failed although it succeeded where it came from (unexpected error {}): {}",
             spec.full_name,
             errors.count,
-            reply.trim_end()
+            crate::observe::user_data::shown(reply.trim_end())
         );
     }
 }

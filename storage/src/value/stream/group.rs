@@ -109,13 +109,15 @@ impl Group {
     }
 
     /// Says that an entry was delivered: the group has read up to it, if it had not before.
-    // Redis 7.0: the counter goes on while nothing ahead was deleted, else it is found again where that can be.
+    // The counter goes on while nothing ahead was deleted or trimmed, else it is found again where that can be.
     pub fn advance(&mut self, log: &Log, id: StreamId) {
         if id <= self.last_id {
             return;
         }
         self.entries_read = match self.entries_read {
-            Some(n) if !log.has_tombstones_from(id) => Some(n.wrapping_add(1)),
+            Some(n) if self.last_id >= log.first_id() && !log.has_tombstones_from(self.last_id) => {
+                Some(n.wrapping_add(1))
+            }
             _ => log.read_counter(id),
         };
         self.last_id = id;
@@ -125,7 +127,9 @@ impl Group {
     pub fn lag(&self, log: &Log) -> Option<i64> {
         let added = log.entries_added as i64;
         let read = match self.entries_read {
-            _ if added == 0 => Some(0),
+            _ if added == 0 || log.is_empty() => return Some(0),
+            // What was trimmed before the group came to it will never be delivered.
+            _ if self.last_id.max(log.max_deleted_id) < log.first_id() => return Some(log.len() as i64),
             Some(n) if !log.has_tombstones_from(self.last_id) => Some(n),
             _ => log.read_counter(self.last_id),
         };

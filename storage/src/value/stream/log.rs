@@ -480,10 +480,7 @@ impl Log {
     /// Whether an entry from `start` on was deleted by its id, as far as that is known.
     // Redis 7.0: only the highest deleted id is remembered.
     pub(super) fn has_tombstones_from(&self, start: StreamId) -> bool {
-        self.len > 0
-            && self.max_deleted_id != StreamId::MIN
-            && self.first_id <= self.max_deleted_id
-            && start <= self.max_deleted_id
+        self.len > 0 && self.max_deleted_id != StreamId::MIN && start <= self.max_deleted_id
     }
 
     /// How many entries had been added when the one with this id had been; `None` where that cannot be known.
@@ -494,7 +491,8 @@ impl Log {
             return Some(added);
         }
         let is_whole = self.max_deleted_id == StreamId::MIN || self.max_deleted_id < self.first_id;
-        if id > self.last_id || !is_whole || id > self.first_id {
+        let is_before_gap = id != StreamId::MIN && id < self.max_deleted_id;
+        if id > self.last_id || is_before_gap || !is_whole || id > self.first_id {
             return None;
         }
         let gone = added.wrapping_sub(self.len as i64);

@@ -173,8 +173,8 @@ fn geopos(cx: &mut Cx) -> Result<(), Error> {
         match set.and_then(|set| place(set, member)) {
             Some(place) => {
                 cx.out.array(2);
-                cx.out.decimal(place.lon);
-                cx.out.decimal(place.lat);
+                cx.out.double(place.lon);
+                cx.out.double(place.lat);
             }
             None => cx.out.null_array(),
         }
@@ -218,7 +218,7 @@ mod tests {
         assert_eq!(run(&[SICILY, "GEOHASH s Palermo x"]), "*2\r\n$11\r\nsqc8b49rny0\r\n$-1\r\n");
         assert_eq!(
             run(&[SICILY, "GEOPOS s Palermo x"]),
-            "*2\r\n*2\r\n$20\r\n13.36138933897018433\r\n$20\r\n38.11555639549629859\r\n*-1\r\n"
+            "*2\r\n*2\r\n$18\r\n13.361389338970184\r\n$16\r\n38.1155563954963\r\n*-1\r\n"
         );
     }
 

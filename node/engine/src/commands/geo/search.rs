@@ -348,8 +348,8 @@ impl<'a> Request<'a> {
             }
             if self.with_coordinates {
                 cx.out.array(2);
-                cx.out.decimal(f.place.lon);
-                cx.out.decimal(f.place.lat);
+                cx.out.double(f.place.lon);
+                cx.out.double(f.place.lat);
             }
         }
     }
@@ -610,7 +610,7 @@ mod tests {
         assert_eq!(
             run(&[SICILY, "GEORADIUS_RO s 15 37 200 km WITHDIST WITHHASH WITHCOORD COUNT 1"]),
             "*1\r\n*4\r\n$7\r\nCatania\r\n$7\r\n56.4413\r\n:3479447370796909\r\n\
-             *2\r\n$20\r\n15.08726745843887329\r\n$20\r\n37.50266842333162032\r\n"
+             *2\r\n$18\r\n15.087267458438873\r\n$17\r\n37.50266842333162\r\n"
         );
     }
 

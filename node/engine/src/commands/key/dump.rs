@@ -143,6 +143,7 @@ fn restore_key(cx: &mut Cx) -> Result<(), Error> {
             Some(ms.checked_add(now_ms).ok_or(Error::text("ERR Invalid TTL value, must be >= 0"))?)
         }
     };
+    let (old, new) = (cx.keys.peek(key).map(|old| old.kind()), value.as_ref().kind());
     if options.is_replace {
         cx.keys.delete_quietly(key);
     }
@@ -161,6 +162,7 @@ fn restore_key(cx: &mut Cx) -> Result<(), Error> {
         cx.keys.set_clock(key, crate::keys::lru::fresh(now_ms, true) & !0xFF | frequency as u32);
     }
     cx.keys.changed(key, notify::GENERIC, "restore");
+    cx.keys.overwritten(key, old, new);
     replay_restored(cx, expire.filter(|_| !options.is_absolute));
     cx.out.ok();
     Ok(())

@@ -66,7 +66,10 @@ pub const TOUCH: Command = Command {
     ..EXISTS
 };
 fn touch(cx: &mut Cx) -> Result<(), Error> {
+    // CLIENT NO-TOUCH does not hold for this command.
+    let is_no_touch = std::mem::take(&mut cx.keys.is_no_touch);
     let count = cx.args[1..].iter().filter(|key| cx.keys.look(key).is_some()).count();
+    cx.keys.is_no_touch = is_no_touch;
     cx.out.int(count as i64);
     Ok(())
 }
@@ -370,7 +373,7 @@ const OBJECT_HELP: Command = Command {
             "    Return the number of references of the value associated with the specified",
             "    <key>.",
             "HELP",
-            "    Prints this help.",
+            "    Print this help.",
         ];
         cx.out.array(lines.len());
         lines.iter().for_each(|l| cx.out.simple(l));

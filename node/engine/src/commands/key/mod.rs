@@ -7,3 +7,4 @@ pub mod generic;
 pub mod memory;
 pub mod scan;
 pub mod sort;
+pub mod trim_slots;

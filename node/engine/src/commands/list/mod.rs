@@ -484,8 +484,9 @@ fn parse_rank(cx: &Cx, index: usize) -> Result<i64, Error> {
         0 => Err(Error::text(
             "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to start from the end of the list",
         )),
-        // Redis 7.0 negates it, which leaves it as it is, and any match will do.
-        i64::MIN => Ok(-1),
+        i64::MIN => Err(Error::text(
+            "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807",
+        )),
         rank => Ok(rank),
     }
 }

@@ -238,6 +238,7 @@ impl<'a> Claims<'a> {
     /// Gives an entry to the consumer and replies with it. `before`: `None` where it was not pending.
     fn take(&mut self, out: &mut Reply, log: &Log, group: &mut Group, id: StreamId, before: Option<Pending>) {
         let owner = self.owner(group);
+        group.by_id_mut(owner).active_ms = self.now_ms;
         let deliveries = match (self.deliveries, before) {
             (Some(count), _) => count,
             (None, Some(before)) if self.is_justid => before.deliveries,
@@ -258,12 +259,8 @@ impl<'a> Claims<'a> {
         if let Some(owner) = self.owner {
             return owner;
         }
-        let found = group.find(self.consumer);
-        self.is_created = found.is_none();
-        let owner = found.or_else(|| group.add_consumer(self.consumer, self.now_ms)).expect("found or added");
-        let consumer = group.by_id_mut(owner);
-        (consumer.seen_ms, consumer.active_ms) = (self.now_ms, self.now_ms);
-        self.owner = Some(owner);
+        let (owner, is_created) = super::see_consumer(group, self.consumer, self.now_ms);
+        (self.owner, self.is_created) = (Some(owner), is_created);
         owner
     }
 
@@ -287,6 +284,9 @@ impl<'a> Claims<'a> {
         }
         if self.is_created {
             group_changed(cx.keys, key, "xgroup-createconsumer");
+            if self.claimed == 0 {
+                super::replay_consumer(cx, key, group, self.consumer);
+            }
         }
         cx.keys.effects.dirty += self.replayed.len() as u64;
         self.replayed.iter().for_each(|claim| replay_claim(cx, key, group, claim));
@@ -373,6 +373,7 @@ fn xclaim(cx: &mut Cx) -> Result<(), Error> {
     (claims.is_justid, claims.delivered_ms, claims.deliveries) = (o.is_justid, o.delivered_ms, o.deliveries);
     let mut notes = StreamNotes::of_group(cx.keys, key, name)?;
     let out = &mut *cx.out;
+    let is_sent_on = cx.keys.is_replayed || o.is_force && claims.consumer.is_empty();
     let moved = cx.keys.update(key, |stream: &mut Stream| {
         stream.with_group(name, |log, group| {
             let is_moved = o.last_id > group.last_id;
@@ -380,12 +381,16 @@ fn xclaim(cx: &mut Cx) -> Result<(), Error> {
             if let Some(notes) = notes.as_mut().filter(|_| is_moved) {
                 notes.skipped(name, group);
             }
+            // Replicas and the mirror also get XCLAIM for an entry that was forgotten. That makes no consumer.
+            if !is_sent_on {
+                claims.owner(group);
+            }
             claim_all(out, log, group, &o, &mut claims);
             is_moved.then_some((group.last_id, group.entries_read))
         })
     })?;
     let moved = moved.flatten().flatten();
-    let notes = notes.filter(|_| moved.is_some() || !claims.replayed.is_empty());
+    let notes = notes.filter(|_| moved.is_some() || claims.is_created || !claims.replayed.is_empty());
     if let Some((last_id, entries_read)) = moved
         && claims.replayed.is_empty()
     {
@@ -478,7 +483,10 @@ fn xautoclaim(cx: &mut Cx) -> Result<(), Error> {
     let mut found = Reply::new(cx.out.is_resp3());
     let notes = StreamNotes::of_entries(cx.keys, key)?;
     let passed = cx.keys.update(key, |stream: &mut Stream| {
-        stream.with_group(name, |log, group| auto_claim(&mut found, log, group, &o, &mut claims))
+        stream.with_group(name, |log, group| {
+            claims.owner(group);
+            auto_claim(&mut found, log, group, &o, &mut claims)
+        })
     })?;
     let (next, gone) = passed.flatten().expect("the group is there");
     cx.out.array(3);
@@ -487,7 +495,7 @@ fn xautoclaim(cx: &mut Cx) -> Result<(), Error> {
     cx.out.raw(found.as_bytes());
     cx.out.array(gone.len());
     gone.iter().for_each(|id| reply_id(cx.out, *id));
-    let notes = notes.filter(|_| !claims.replayed.is_empty());
+    let notes = notes.filter(|_| claims.is_created || !claims.replayed.is_empty());
     claims.finish(cx, key, name, notes);
     Ok(())
 }

@@ -49,9 +49,9 @@ pub(crate) fn said_deleted(keys: &mut Keys<'_>, key: &[u8], deleted: usize) {
 }
 
 /// The arguments of XDELEX and XACKDEL behind key and group.
-pub(crate) struct Deletion {
+pub(crate) struct Deletion<'a> {
     pub references: References,
-    pub ids: Vec<StreamId>,
+    pub texts: &'a [&'a [u8]],
 }
 
 pub(crate) const REFERENCES: Arg = Arg::one_of(
@@ -69,33 +69,39 @@ pub(crate) fn parse_references(cx: &Cx, at: usize) -> Option<References> {
     options.into_iter().find(|(word, _)| cx.is_word(at, word)).map(|(_, references)| references)
 }
 
-impl Deletion {
-    /// Follows Redis 8.2: an option at most once, then IDS with a count and as many ids, which end the command.
-    pub(crate) fn parse(cx: &Cx, from: usize) -> Result<Deletion, Error> {
-        let mut references = None;
+impl<'a> Deletion<'a> {
+    /// Follows Redis 8.8: IDS with a count and as many ids, and an option before or behind them.
+    pub(crate) fn parse(cx: &Cx<'a, '_>, from: usize) -> Result<Deletion<'a>, Error> {
+        let (mut references, mut texts) = (None, None);
         let mut i = from;
         while i < cx.args.len() {
             match parse_references(cx, i) {
                 Some(option) if references.is_none() => references = Some(option),
                 None if cx.is_word(i, "IDS") && i + 1 < cx.args.len() => {
-                    let ids = parse_counted(cx, i + 1)?;
-                    return Ok(Deletion { references: references.unwrap_or(References::Keep), ids });
+                    i += 1 + texts.insert(parse_counted(cx, i + 1)?).len()
                 }
                 _ => return Err(Error::Syntax),
             }
             i += 1;
         }
-        Err(Error::Syntax)
+        Ok(Deletion {
+            references: references.unwrap_or(References::Keep),
+            texts: texts.ok_or(Error::Syntax)?,
+        })
+    }
+
+    /// Redis reads them only when it has found the stream.
+    pub(crate) fn ids(&self) -> Result<Vec<StreamId>, Error> {
+        self.texts.iter().map(|text| parse_id(text, 0)).collect()
     }
 }
 
-fn parse_counted(cx: &Cx, at: usize) -> Result<Vec<StreamId>, Error> {
+fn parse_counted<'a>(cx: &Cx<'a, '_>, at: usize) -> Result<&'a [&'a [u8]], Error> {
     let count = parse_i64(cx.args[at]).filter(|n| *n > 0);
     let count = count.ok_or(Error::text("ERR Number of IDs must be a positive integer"))?;
-    if count as usize != cx.args.len() - at - 1 {
-        return Err(Error::text("ERR The `numids` parameter must match the number of arguments"));
-    }
-    parse_ids(cx, at + 1)
+    cx.args[at + 1..]
+        .get(..count as usize)
+        .ok_or(Error::text("ERR The `numids` parameter must match the number of arguments"))
 }
 
 /// What became of an entry, as XDELEX and XACKDEL say it.
@@ -139,22 +145,28 @@ pub const XDELEX: Command = Command {
 };
 fn xdelex(cx: &mut Cx) -> Result<(), Error> {
     let key = cx.args[1];
+    let is_there = held::<Stream>(cx.keys, key)?.is_some();
     let deletion = Deletion::parse(cx, 2)?;
+    if !is_there {
+        reply_fates(cx, &vec![Fate::NotThere; deletion.texts.len()]);
+        return Ok(());
+    }
+    let ids = deletion.ids()?;
     let mut removal = Removal::default();
     let notes = StreamNotes::of_removal(cx.keys, key, deletion.references)?;
     let fates = cx.keys.update(key, |stream: &mut Stream| {
         let read = notes.as_ref().map(|notes| notes.read_by_all(stream));
-        let each = |id: &StreamId| {
-            if stream.log.contains(*id) {
-                delete_entry(stream, *id, deletion.references, read.as_ref(), &mut removal).0
-            } else {
-                Fate::NotThere
-            }
-        };
-        deletion.ids.iter().map(each).collect::<Vec<Fate>>()
+        let each =
+            |id: &StreamId| match delete_entry(stream, *id, deletion.references, read.as_ref(), &mut removal)
+            {
+                (Fate::Deleted, false) => Fate::NotThere,
+                (fate, _) => fate,
+            };
+        ids.iter().map(each).collect::<Vec<Fate>>()
     })?;
-    let fates = fates.unwrap_or_else(|| vec![Fate::NotThere; deletion.ids.len()]);
-    removal.tell(cx.keys, notes.filter(|_| removal.has_deleted()));
+    let fates = fates.expect("the stream is there");
+    cx.keys.effects.dirty += u64::from(removal.has_acknowledged());
+    removal.tell(cx.keys, notes.filter(|_| removal.has_deleted() || removal.has_acknowledged()));
     said_deleted(cx.keys, key, fates.iter().filter(|fate| **fate == Fate::Deleted).count());
     cx.replay_nothing();
     removal.replay(cx);

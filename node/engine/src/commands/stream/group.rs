@@ -107,7 +107,7 @@ const HELP: Command = Command {
             "SETID <key> <groupname> <id|$> [ENTRIESREAD entries_read]",
             "    Set the current group ID and entries_read counter.",
             "HELP",
-            "    Prints this help.",
+            "    Print this help.",
         ];
         cx.out.array(lines.len());
         lines.iter().for_each(|l| cx.out.simple(l));
@@ -329,11 +329,13 @@ pub const XACKDEL: Command = Command {
 };
 fn xackdel(cx: &mut Cx) -> Result<(), Error> {
     let (key, name) = (cx.args[1], cx.args[2]);
+    let is_there = has_group(cx, key, name)?;
     let deletion = Deletion::parse(cx, 3)?;
-    if !has_group(cx, key, name)? {
-        reply_fates(cx, &vec![Fate::NotThere; deletion.ids.len()]);
+    if !is_there {
+        reply_fates(cx, &vec![Fate::NotThere; deletion.texts.len()]);
         return Ok(());
     }
+    let ids = deletion.ids()?;
     let (mut deleted, mut removal) = (0, Removal::default());
     let notes = StreamNotes::of_removal(cx.keys, key, deletion.references)?;
     let fates = cx.keys.update(key, |stream: &mut Stream| {
@@ -347,7 +349,7 @@ fn xackdel(cx: &mut Cx) -> Result<(), Error> {
             deleted += was_there as usize;
             fate
         };
-        deletion.ids.iter().map(&mut each).collect::<Vec<Fate>>()
+        ids.iter().map(&mut each).collect::<Vec<Fate>>()
     })?;
     let fates = fates.expect("the stream is there");
     said_deleted(cx.keys, key, deleted);

@@ -76,7 +76,7 @@ const HELP: Command = Command {
             "STREAM <key> [FULL [COUNT <count>]",
             "    Show information about the stream.",
             "HELP",
-            "    Prints this help.",
+            "    Print this help.",
         ];
         cx.out.array(lines.len());
         lines.iter().for_each(|l| cx.out.simple(l));
@@ -225,6 +225,7 @@ fn full_consumer(out: &mut Reply, group: &Group, consumer: &Consumer, shown: usi
     out.fields(|f| {
         f.text("name", consumer.name());
         f.int("seen-time", consumer.seen_ms);
+        f.int("active-time", consumer.active_ms);
         f.int("pel-count", consumer.pending_len() as i64);
         let out = f.field("pending");
         out.array(consumer.pending_len().min(shown));

@@ -254,6 +254,18 @@ pub(super) fn replay_consumer(cx: &mut Cx, key: &[u8], group: &[u8], consumer: &
     cx.replay(&[b"XGROUP".as_slice(), b"CREATECONSUMER", key, group, consumer]);
 }
 
+/// Notes that a consumer has tried to get entries. True: it is new.
+fn see_consumer(
+    group: &mut storage::value::stream::Group,
+    name: &[u8],
+    now_ms: i64,
+) -> (storage::value::stream::ConsumerId, bool) {
+    let found = group.find(name);
+    let id = found.or_else(|| group.add_consumer(name, now_ms)).expect("found or added");
+    group.by_id_mut(id).seen_ms = now_ms;
+    (id, found.is_none())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -165,14 +165,14 @@ fn xidmprecord(cx: &mut Cx) -> Result<(), Error> {
     let (key, producer, name, now_ms) = (cx.args[1], cx.args[2], cx.args[3], cx.keys.now_ms);
     // What comes from a primary was checked there, and the entry may be trimmed already.
     let is_replayed = cx.keys.is_replayed;
-    let log = &held::<Stream>(cx.keys, key)?.ok_or(Error::NoSuchKey)?.log;
+    let id = parse_id(cx.args[4], 0)?;
     if producer.is_empty() {
         return Err(Error::text("ERR producer ID must be non-empty"));
     }
     if name.is_empty() {
         return Err(Error::text("ERR idempotent ID must be non-empty"));
     }
-    let id = parse_id(cx.args[4], 0)?;
+    let log = &held::<Stream>(cx.keys, key)?.ok_or(Error::NoSuchKey)?.log;
     if !is_replayed && !log.contains(id) {
         return Err(Error::text("ERR No such message in stream"));
     }

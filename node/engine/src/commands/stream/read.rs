@@ -15,7 +15,7 @@ use super::{
 };
 use crate::Error;
 use crate::commands::collection::{at_least, held};
-use crate::execute::command_context::{Cx, Waiting};
+use crate::execute::command_context::Cx;
 use crate::keys::waiters::{Nothing, WaitRequest};
 use crate::regions::{StreamNotes, settled_until};
 use crate::spec::{Arg, Begin, Command, Find, Handler, KeySpec, flag, key};
@@ -142,12 +142,6 @@ impl<'a> Request<'a> {
         while i < args.len() {
             let more = args.len() - i - 1;
             if cx.is_word(i, "BLOCK") && more > 0 {
-                if cx.waiting == Waiting::InScript {
-                    let name = String::from_utf8_lossy(args[0]);
-                    return Err(Error::err(&format!(
-                        "{name} command is not allowed with BLOCK option from scripts"
-                    )));
-                }
                 r.block_ms = Some(parse_block(cx, i + 1)?);
                 r.block_at = i + 1;
                 i += 1;
@@ -163,7 +157,7 @@ impl<'a> Request<'a> {
                 i += 1;
             } else if cx.is_word(i, "STREAMS") && more > 0 {
                 if !more.is_multiple_of(2) {
-                    return Err(unbalanced());
+                    return Err(unbalanced(is_group_command));
                 }
                 (r.keys, r.ids) = args[i + 1..].split_at(more / 2);
                 break;
@@ -239,8 +233,11 @@ impl<'a> Request<'a> {
     }
 }
 
-fn unbalanced() -> Error {
-    Error::text("ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.")
+fn unbalanced(is_group_command: bool) -> Error {
+    let (name, ids) = if is_group_command { ("xreadgroup", " or '>'") } else { ("xread", ", '+', or '$'") };
+    Error::err(&format!(
+        "Unbalanced '{name}' list of streams: for each stream key an ID{ids} must be specified."
+    ))
 }
 
 fn only_of_groups(option: &str, is_group_command: bool) -> Result<(), Error> {
@@ -462,13 +459,12 @@ fn xreadgroup(cx: &mut Cx) -> Result<(), Error> {
         let has_new = stream.log.top_id().is_some_and(|top| top > last)
             || notes.as_ref().is_some_and(|notes| notes.late(group, &stream.log).next().is_some());
         if want == Want::New && !has_new {
-            match request.claim_ms.map(|min_idle_ms| idle_in(cx, key, group, min_idle_ms)).transpose()? {
-                Some(0) => {}
-                Some(ms) => {
-                    look_ms = Some(look_ms.map_or(ms, |before: u64| before.min(ms)));
-                    continue;
-                }
-                None => continue,
+            let due_ms =
+                request.claim_ms.map(|min_idle_ms| idle_in(cx, key, group, min_idle_ms)).transpose()?;
+            if due_ms != Some(0) {
+                look_ms = due_ms.into_iter().chain(look_ms).min();
+                note_attempt(cx, key, (group, consumer), notes)?;
+                continue;
             }
         }
         answer.stream(cx.out, key);
@@ -508,20 +504,37 @@ fn idle_in(cx: &mut Cx, key: &[u8], group: &[u8], min_idle_ms: i64) -> Result<u6
 
 /// The group must be there. One that waited for it is told otherwise than one that comes.
 fn check_group(cx: &mut Cx, key: &[u8], group: &[u8]) -> Result<(), Error> {
-    let is_resumed = cx.is_resumed;
-    let has_group = match cx.keys.read_as::<Stream>(key) {
-        Ok(stream) => stream.map(|s| s.group(group).is_some()),
-        Err(Error::WrongType) if is_resumed => None,
-        Err(error) => return Err(error),
-    };
-    match (has_group, is_resumed) {
-        (Some(true), _) => Ok(()),
-        (None, true) => Err(Error::text("UNBLOCKED the stream key no longer exists")),
-        (Some(false), true) => {
-            Err(Error::text("NOGROUP the consumer group this client was blocked on no longer exists"))
-        }
-        (_, false) => Err(no_group(key, group, " in XREADGROUP with GROUP option")),
+    match cx.keys.read_as::<Stream>(key)?.and_then(|stream| stream.group(group)) {
+        Some(_) => Ok(()),
+        None => Err(no_group(key, group, " in XREADGROUP with GROUP option")),
     }
+}
+
+/// A consumer that finds nothing to read is known and seen all the same.
+fn note_attempt(
+    cx: &mut Cx,
+    key: &[u8],
+    (name, consumer): (&[u8], &[u8]),
+    notes: Option<StreamNotes>,
+) -> Result<(), Error> {
+    if cx.is_resumed {
+        return Ok(());
+    }
+    let now_ms = cx.keys.now_ms;
+    let is_created = cx.keys.update(key, |stream: &mut Stream| {
+        stream.with_group(name, |_, group| super::see_consumer(group, consumer, now_ms).1)
+    })? == Some(Some(true));
+    if let Some(mut notes) = notes {
+        if is_created {
+            notes.consumer(name, consumer);
+        }
+        notes.end(cx.keys);
+    }
+    if is_created {
+        group_changed(cx.keys, key, "xgroup-createconsumer");
+        replay_consumer(cx, key, name, consumer);
+    }
+    Ok(())
 }
 
 /// What reading for a group has done to it.
@@ -557,9 +570,7 @@ fn read_for(
     let (name, mut last_new) = (group, None);
     let effects = cx.keys.update(key, |stream: &mut Stream| {
         stream.with_group(name, |log, group| {
-            let found = group.find(consumer);
-            let owner = found.or_else(|| group.add_consumer(consumer, now_ms)).expect("found or added");
-            group.by_id_mut(owner).seen_ms = now_ms;
+            let (owner, is_created) = super::see_consumer(group, consumer, now_ms);
             match want {
                 Want::New => {
                     let mark = out.mark();
@@ -573,21 +584,23 @@ fn read_for(
                     };
                     is_any = claimed + new > 0;
                     out.array_at(mark, claimed + new);
-                    group.by_id_mut(owner).active_ms = now_ms;
+                    if !delivered.is_empty() {
+                        group.by_id_mut(owner).active_ms = now_ms;
+                    }
                 }
                 Want::History(after) => {
                     is_any = read_history(out, log, group, owner, now_ms, after, request.count(), budget);
                 }
             }
             if let Some(notes) = &mut notes {
-                if found.is_none() {
+                if is_created {
                     notes.consumer(name, consumer);
                 }
                 notes.pending(name, delivered.iter().map(|delivered| delivered.id));
                 last_new.into_iter().for_each(|id| notes.has_read(name, group, log, id));
             }
             let (last_id, entries_read) = (group.last_id, group.entries_read);
-            Effects { is_created: found.is_none(), delivered, new, last_id, entries_read }
+            Effects { is_created, delivered, new, last_id, entries_read }
         })
     })?;
     let effects = effects.flatten().expect("the group was there");
@@ -767,7 +780,7 @@ mod tests {
         for (line, error) in [
             (
                 "XREAD STREAMS a b 0",
-                "Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.",
+                "Unbalanced 'xread' list of streams: for each stream key an ID, '+', or '$' must be specified.",
             ),
             ("XREAD COUNT 1 STREAMS", "syntax error"),
             ("XREAD COUNT x STREAMS s 0", "value is not an integer or out of range"),
@@ -999,8 +1012,9 @@ mod tests {
             let mut a = Session::new(2);
             assert_eq!(r.run_as(&mut a, "XREADGROUP GROUP g a BLOCK 0 STREAMS s >"), "blocked");
             r.run(end);
-            let gone = "-UNBLOCKED the stream key no longer exists\r\n";
-            assert_eq!(letters(&r), [(2, gone.to_string())], "{end}");
+            let gone = r.run("XREADGROUP GROUP g a STREAMS s >");
+            assert!(gone.starts_with(if end == "SET s x" { "-WRONGTYPE" } else { "-NOGROUP" }), "{gone}");
+            assert_eq!(letters(&r), [(2, gone)], "{end}");
         }
     }
 }

@@ -64,12 +64,12 @@ impl Options {
             () => return Err(Error::text("ERR mode must be SILENT, FAIL, or FATAL")),
         };
         let mut o = Options { mode, ids: Vec::new(), deliveries: None, is_force: false };
-        let mut i = 4;
+        let (mut i, mut ids) = (4, &[][..]);
         while i < cx.args.len() {
             let has_more = i + 1 < cx.args.len();
             if cx.is_word(i, "IDS") && has_more {
-                o.ids = parse_ids(cx, i + 1)?;
-                i += 1 + o.ids.len();
+                ids = counted_ids(cx, i + 1)?;
+                i += 1 + ids.len();
             } else if cx.is_word(i, "RETRYCOUNT") && has_more {
                 let count = u64::try_from(cx.int(i + 1)?);
                 o.deliveries =
@@ -83,6 +83,7 @@ impl Options {
             }
             i += 1;
         }
+        o.ids = ids.iter().map(|text| parse_id(text, 0)).collect::<Result<_, _>>()?;
         if o.ids.is_empty() {
             return Err(Error::text("ERR syntax error, expected IDS keyword"));
         }
@@ -105,12 +106,11 @@ impl Options {
 }
 
 /// A count and so many ids.
-fn parse_ids(cx: &Cx, at: usize) -> Result<Vec<StreamId>, Error> {
+fn counted_ids<'a>(cx: &Cx<'a, '_>, at: usize) -> Result<&'a [&'a [u8]], Error> {
     let count = parse_i64(cx.args[at]).filter(|n| (1..=i32::MAX.into()).contains(n));
     let count = count.ok_or(Error::text("ERR numids must be a positive integer"))? as usize;
     let ids = cx.args.get(at + 1..at + 1 + count);
-    let ids = ids.ok_or(Error::text("ERR number of IDs doesn't match numids"))?;
-    ids.iter().map(|text| parse_id(text, 0)).collect()
+    ids.ok_or(Error::text("ERR number of IDs doesn't match numids"))
 }
 
 fn xnack(cx: &mut Cx) -> Result<(), Error> {

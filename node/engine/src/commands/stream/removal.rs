@@ -48,6 +48,10 @@ impl Removal {
         self.deleted.extend(ids);
     }
 
+    pub fn has_acknowledged(&self) -> bool {
+        !self.acknowledged.is_empty()
+    }
+
     pub fn has_deleted(&self) -> bool {
         !self.deleted.is_empty()
     }

@@ -115,17 +115,12 @@ pub const BITCOUNT: Command = Command {
     ..BASE
 };
 fn bitcount(cx: &mut Cx) -> Result<(), Error> {
-    // Redis 7.0: a key that is not there is answered before the range is looked at.
-    if cx.keys.read_str(cx.args[1])?.is_none() {
-        cx.out.int(0);
-        return Ok(());
-    }
     let range = match cx.args.len() {
         2 => Some((0, -1, false)),
         4 | 5 => {
             let (start, end) = (cx.int(2)?, cx.int(3)?);
             let is_backward = start < 0 && end < 0 && start > end;
-            if is_backward { None } else { Some((start, end, is_in_bits(cx, 4)?)) }
+            Some((start, end, is_in_bits(cx, 4)?)).filter(|_| !is_backward)
         }
         _ => return Err(Error::Syntax),
     };
@@ -185,11 +180,6 @@ fn bitpos(cx: &mut Cx) -> Result<(), Error> {
         1 => true,
         _ => return Err(Error::text("ERR The bit argument must be 1 or 0.")),
     };
-    // A key that is not there is an endless row of zeros.
-    if cx.keys.read_str(cx.args[1])?.is_none() {
-        cx.out.int(if is_set { -1 } else { 0 });
-        return Ok(());
-    }
     let args = cx.args.len();
     if args > 6 {
         return Err(Error::Syntax);
@@ -198,7 +188,11 @@ fn bitpos(cx: &mut Cx) -> Result<(), Error> {
     let is_bits = is_in_bits(cx, 5)?;
     let end = if args > 4 { cx.int(4)? } else { -1 };
     let limit = cx.keys.size_limit;
-    let bytes = cx.keys.read_str(cx.args[1])?.unwrap_or_default();
+    let Some(bytes) = cx.keys.read_str(cx.args[1])? else {
+        // A key that is not there is an endless row of zeros.
+        cx.out.int(if is_set { -1 } else { 0 });
+        return Ok(());
+    };
     limit.check_bytes(bytes.len() / QUICK)?;
     let place = bit_range(start, end, bytes.len(), is_bits).map(|(first, last)| {
         let found = find_bit(bytes, is_set, first, last).map(|bit| bit as i64);

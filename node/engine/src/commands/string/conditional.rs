@@ -10,7 +10,7 @@ use crate::keys::Keys;
 use crate::settings::notify;
 use crate::spec::{Arg, Begin, Command, Find, Handler, KeySpec, flag, key};
 use crate::text::number::parse_i64;
-use storage::Expiry;
+use storage::{Expiry, Kind};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// What must hold of a key.
@@ -24,6 +24,10 @@ pub enum Condition<'a> {
     NotEqual(&'a [u8]),
     DigestEqual(u64),
     DigestNotEqual(u64),
+    /// As in Redis, it is an error only where there is a value to compare it with.
+    BadDigest {
+        is_equal: bool,
+    },
 }
 
 pub const CONDITIONS: [Arg; 4] = [
@@ -40,8 +44,8 @@ impl<'a> Condition<'a> {
         Ok(Some(match () {
             () if cx.is_word(at, "IFEQ") => Condition::Equal(operand),
             () if cx.is_word(at, "IFNE") => Condition::NotEqual(operand),
-            () if cx.is_word(at, "IFDEQ") => Condition::DigestEqual(parse_digest(operand)?),
-            () if cx.is_word(at, "IFDNE") => Condition::DigestNotEqual(parse_digest(operand)?),
+            () if cx.is_word(at, "IFDEQ") => of_digest(operand, true),
+            () if cx.is_word(at, "IFDNE") => of_digest(operand, false),
             () => return Ok(None),
         }))
     }
@@ -65,18 +69,26 @@ impl<'a> Condition<'a> {
             Condition::NotEqual(other) => value != Some(other),
             Condition::DigestEqual(digest) => value.is_some_and(|v| xxh3_64(v) == digest),
             Condition::DigestNotEqual(digest) => value.is_none_or(|v| xxh3_64(v) != digest),
+            Condition::BadDigest { is_equal } if value.is_none() => !is_equal,
+            Condition::BadDigest { .. } => {
+                return Err(Error::text("ERR must be exactly 16 hexadecimal characters"));
+            }
             Condition::None | Condition::New | Condition::Exists => unreachable!("answered above"),
         })
     }
 }
 
-fn parse_digest(text: &[u8]) -> Result<u64, Error> {
-    const DIGITS: usize = 16;
-    std::str::from_utf8(text)
+const DIGITS: usize = 16;
+
+fn of_digest<'a>(text: &[u8], is_equal: bool) -> Condition<'a> {
+    let digits = std::str::from_utf8(text)
         .ok()
-        .filter(|text| text.len() == DIGITS && text.bytes().all(|c| c.is_ascii_hexdigit()))
-        .and_then(|text| u64::from_str_radix(text, 16).ok())
-        .ok_or(Error::text("ERR must be exactly 16 hexadecimal characters"))
+        .filter(|text| text.len() == DIGITS && text.bytes().all(|c| c.is_ascii_hexdigit()));
+    match digits.and_then(|text| u64::from_str_radix(text, 16).ok()) {
+        Some(digest) if is_equal => Condition::DigestEqual(digest),
+        Some(digest) => Condition::DigestNotEqual(digest),
+        None => Condition::BadDigest { is_equal },
+    }
 }
 
 pub const DIGEST: Command = Command {
@@ -124,8 +136,15 @@ pub const DELEX: Command = Command {
 fn delex(cx: &mut Cx) -> Result<(), Error> {
     let condition = match cx.args.len() {
         2 => Condition::None,
-        4 => Condition::parse(cx, 2)?.ok_or(Error::Syntax)?,
-        _ => return Err(Error::Syntax),
+        4 => match cx.keys.peek(cx.args[1]).map(|entry| entry.kind()) {
+            None => Condition::Exists,
+            Some(Kind::Str) => Condition::parse(cx, 2)?
+                .ok_or(Error::text("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE"))?,
+            Some(_) => {
+                return Err(Error::text("ERR Key should be of string type if conditions are specified"));
+            }
+        },
+        _ => return Err(Error::Arity("delex".into())),
     };
     delete(cx, condition)
 }
@@ -169,10 +188,10 @@ fn msetex(cx: &mut Cx) -> Result<(), Error> {
     let count = parse_i64(cx.args[1])
         .and_then(|n| usize::try_from(n).ok())
         .filter(|n| (1..=i32::MAX as usize).contains(n))
-        .ok_or(Error::text("ERR invalid numkeys value or out of range"))?;
+        .ok_or(Error::text("ERR invalid numkeys value"))?;
     let end = 2 + 2 * count;
     if end > cx.args.len() {
-        return Err(Error::Syntax);
+        return Err(Error::text("ERR wrong number of key-value pairs"));
     }
     let options = Options::parse(cx, end, Allowed::SetMany)?;
     let at = options.expire_ms(cx, "msetex")?;

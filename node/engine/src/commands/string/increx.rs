@@ -35,7 +35,7 @@ pub const INCREX: Command = Command {
     ..BASE
 };
 
-/// The options as they came. Redis looks at all words before it reads a number.
+/// The options as they came. Redis looks at all words before it reads a bound or a time.
 #[derive(Default)]
 struct Options<'a> {
     by: Option<(bool, &'a [u8])>,
@@ -59,7 +59,14 @@ impl<'a> Options<'a> {
             let has_expiration = o.expire.is_some() || o.is_persist;
             i += match operand {
                 Some(by) if o.by.is_none() && (cx.is_word(i, "BYINT") || cx.is_word(i, "BYFLOAT")) => {
-                    o.by = Some((cx.is_word(i, "BYFLOAT"), by));
+                    let is_float = cx.is_word(i, "BYFLOAT");
+                    o.by = Some((is_float, by));
+                    let alone = Options { by: o.by, ..Options::default() };
+                    if is_float {
+                        Floats::parse(&alone)?;
+                    } else {
+                        Integers::parse(&alone)?;
+                    }
                     2
                 }
                 Some(bound) if o.lower.is_none() && cx.is_word(i, "LBOUND") => {
@@ -74,7 +81,7 @@ impl<'a> Options<'a> {
                     o.expire = unit.map(|unit| (unit, i + 1));
                     2
                 }
-                _ if !has_expiration && cx.is_word(i, "PERSIST") => {
+                _ if !has_expiration && !o.is_new_expiry && cx.is_word(i, "PERSIST") => {
                     o.is_persist = true;
                     1
                 }
@@ -82,21 +89,20 @@ impl<'a> Options<'a> {
                     o.is_saturating = true;
                     1
                 }
-                _ if !o.is_new_expiry && cx.is_word(i, "ENX") => {
+                _ if !o.is_new_expiry && !o.is_persist && cx.is_word(i, "ENX") => {
                     o.is_new_expiry = true;
                     1
                 }
                 _ => return Err(Error::Syntax),
             };
         }
-        match (o.is_new_expiry, o.is_persist, o.expire) {
-            (true, true, _) => Err(Error::Syntax),
-            (true, _, None) => Err(Error::text("ERR ENX flag requires an expiration")),
-            _ => Ok(o),
-        }
+        Ok(o)
     }
 
     fn expire_ms(&self, cx: &Cx) -> Result<Option<i64>, Error> {
+        if self.is_new_expiry && self.expire.is_none() {
+            return Err(Error::text("ERR ENX flag requires an expiration"));
+        }
         let Some((unit, at)) = self.expire else { return Ok(None) };
         let at_ms = Some(cx.int(at)?).filter(|n| *n > 0).and_then(|n| unit.absolute_ms(n, cx.keys.now_ms));
         at_ms.map(Some).ok_or(Error::InvalidExpire("increx"))
