@@ -10,6 +10,7 @@ mod look_alikes;
 pub mod manual;
 mod modules;
 mod ranges;
+pub mod search;
 mod settings;
 pub mod title;
 pub mod traps;
