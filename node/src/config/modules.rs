@@ -1,6 +1,6 @@
 //! `loadmodule` lines. No file is loaded. The name of the file says which module is meant, and its arguments become directives.
 
-use super::{Config, DIRECTIVES, Directive, Kind, SetError};
+use super::{Config, DIRECTIVES, Directive, SetError, search};
 
 /// Modules that are built in: the names of their files, and what their directives begin with.
 const BUILT_IN: &[(&[&str], &[&str])] = &[
@@ -20,8 +20,6 @@ const LEFT_OUT: &[(&str, &str)] = &[
 
 /// Arguments whose directive has another name.
 const RENAMED: &[(&str, &str)] = &[
-    ("maxexpansions", "maxprefixexpansions"),
-    ("workerthreads", "workers"),
     ("chunktype", "encoding"),
     ("bloomcapacity", "initialsize"),
     ("bloomexpansion", "expansionfactor"),
@@ -29,7 +27,14 @@ const RENAMED: &[(&str, &str)] = &[
 ];
 
 /// Arguments without a value.
-const SWITCHES: &[&str] = &["nogc", "nomempools", "safemode", "concurrentwritemode", "usecoordinator"];
+const SWITCHES: &[&str] = &[
+    "nogc",
+    "nomempools",
+    "safemode",
+    "concurrentwritemode",
+    "forkgccleannumericemptynodes",
+    "usecoordinator",
+];
 
 /// Takes the words behind `loadmodule`.
 pub(super) fn load(config: &mut Config, words: &[String]) -> Result<(), String> {
@@ -49,7 +54,7 @@ pub(super) fn load(config: &mut Config, words: &[String]) -> Result<(), String> 
     let mut arguments = arguments.iter().map(String::as_str).peekable();
     while let Some(name) = arguments.next() {
         let value = match SWITCHES.contains(&letters(name).as_str()) {
-            true => arguments.next_if(|word| yes_or_no(word).is_some()).unwrap_or("yes"),
+            true => arguments.next_if(|word| is_yes_or_no(word)).unwrap_or("yes"),
             false => arguments.next().ok_or_else(|| format!("The argument {name} has no value"))?,
         };
         set(config, prefixes, name, value)?;
@@ -71,11 +76,7 @@ fn set(config: &mut Config, prefixes: &[&str], name: &str, value: &str) -> Resul
         config.notes.insert(name.into(), note);
         return Ok(());
     };
-    let value = match (directive.kind, value) {
-        (Kind::Bool, _) => yes_or_no(value).unwrap_or(value).to_string(),
-        (Kind::Int(0.., max), "-1") if directive.name.ends_with("-results") => max.to_string(),
-        _ => value.to_string(),
-    };
+    let value = search::value_for(directive, value);
     config.set_by_modules.insert(directive.name);
     config.set(directive.name, &[value], true).map_err(|error| match error {
         SetError::Invalid(reason) => format!("{name}: {reason}"),
@@ -83,8 +84,11 @@ fn set(config: &mut Config, prefixes: &[&str], name: &str, value: &str) -> Resul
     })
 }
 
-/// `MINPREFIX` is `search-min-prefix`, and `CF_MAX_EXPANSIONS` is `cf-max-expansions`.
+/// `ERROR_RATE` is `bf-error-rate`, and `CF_MAX_EXPANSIONS` is `cf-max-expansions`.
 fn directive_of(prefixes: &[&str], argument: &str) -> Option<&'static Directive> {
+    if prefixes == ["search"] {
+        return search::directive_of(argument);
+    }
     let name = letters(argument);
     let name = RENAMED.iter().find(|(old, _)| *old == name).map_or(name.as_str(), |(_, new)| new);
     prefixes.iter().find_map(|prefix| {
@@ -99,10 +103,6 @@ fn letters(name: &str) -> String {
     name.chars().filter(char::is_ascii_alphabetic).map(|letter| letter.to_ascii_lowercase()).collect()
 }
 
-fn yes_or_no(word: &str) -> Option<&'static str> {
-    match word.to_ascii_lowercase().as_str() {
-        "yes" | "true" | "1" => Some("yes"),
-        "no" | "false" | "0" => Some("no"),
-        _ => None,
-    }
+fn is_yes_or_no(word: &str) -> bool {
+    ["yes", "true", "1", "no", "false", "0"].iter().any(|known| known.eq_ignore_ascii_case(word))
 }

@@ -443,6 +443,9 @@ impl<E: Env> Link<'_, E> {
             let mut out = Vec::new();
             let mut writer = storage::rdb::RdbWriter::new(storage::rdb::Format::default());
             writer.header(&[], &mut out);
+            for library in self.shared.engine.scripts.libraries.set().libraries.values() {
+                writer.function(&library.text, &mut out);
+            }
             writer.finish(&mut out);
             self.write(&out).await?;
             return self.write(mark.as_bytes()).await;

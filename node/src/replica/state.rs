@@ -211,6 +211,11 @@ impl ReplicationState {
     pub fn replid(&self) -> ReplId {
         self.state().history.replid()
     }
+    /// CONFIG RESETSTAT.
+    pub(crate) fn reset_counts(&self) {
+        let info = &mut self.state().info;
+        (info.full_syncs, info.partial_ok, info.partial_err) = (0, 0, 0);
+    }
     /// Takes up the history that a snapshot was made of, so that we may go on from it as a replica, and replicas of ours
     /// up to its end. Before the node serves.
     pub fn recover(&self, feed: &replication::feed::Feed, replid: ReplId, offset: Offset) {

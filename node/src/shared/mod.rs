@@ -398,6 +398,7 @@ impl<E: Env> Shared<E> {
         self.clients.evicted.store(0, Ordering::Relaxed);
         self.users.log.reset_counts();
         self.counters.tallies.reset();
+        self.replication.reset_counts();
         self.engine.scripts.cache.evicted.store(0, Ordering::Relaxed);
         self.replication.dropped.store(0, Ordering::Relaxed);
         self.counters.net_in.store(0, Ordering::Relaxed);
