@@ -8,18 +8,20 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
+use tests::differential::accepted::STILL_TAKEN;
 use tests::differential::dialogue::{Dialogue, KINDS, KINDS_WITHOUT_MESSAGES};
 use tests::differential::draw::{Args, Draw};
 use tests::differential::front::{Front, Way};
 use tests::differential::grammar::{self, Grammar};
-use tests::differential::judge::{agree, contents};
+use tests::differential::judge::{Content, agree, contents};
 use tests::differential::peer::{Peer, Reply};
 use tests::differential::refusals::is_refusal;
 use tests::differential::shrink::shrink;
 use tests::{Server, Value};
 
-const USAGE: &str = "usage: differential SHOAL-SERVER REDIS-SERVER [--seed N] [--cases N] [--steps N] [--seconds N] [--only COMMAND]... [--newer-than VERSION] [--cold] [--through router|plain|upstream]";
-const ARGS: &[&str] = &["--save", "", "--proto-max-bulk-len", "1mb"];
+const USAGE: &str = "usage: differential SHOAL-SERVER REDIS-SERVER [--seed N] [--cases N] [--steps N] [--seconds N] [--mistakes PERCENT] [--only COMMAND|GROUP]... [--newer-than VERSION] [--cold] [--through router|plain|upstream]";
+/// Redis looks at timeouts `hz` times a second.
+const ARGS: &[&str] = &["--save", "", "--hz", "500", "--proto-max-bulk-len", "1mb"];
 const COLD_ARGS: &[&str] = &["--maxmemory", "100gb", "--cold-dir", "flash"];
 const DATABASES: &[&str] = &["0", "1", "15"];
 
@@ -28,6 +30,7 @@ struct Options {
     seed: u64,
     cases: u64,
     steps: usize,
+    mistakes: Option<usize>,
     limit: Duration,
     only: BTreeSet<String>,
     /// Commands that came later are drawn, and a few that make values for them.
@@ -60,6 +63,7 @@ fn options() -> Result<Options, String> {
         seed: 1,
         cases: u64::MAX,
         steps: 150,
+        mistakes: None,
         limit: Duration::from_secs(30),
         only: BTreeSet::new(),
         newer_than: None,
@@ -73,6 +77,7 @@ fn options() -> Result<Options, String> {
             "--seed" => options.seed = number()?,
             "--cases" => options.cases = number()?,
             "--steps" => options.steps = number()? as usize,
+            "--mistakes" => options.mistakes = Some(number()? as usize),
             "--seconds" => options.limit = Duration::from_secs(number()?),
             "--newer-than" => options.newer_than = Some(args.next().ok_or("--newer-than takes a version")?),
             "--cold" => options.is_cold = true,
@@ -141,14 +146,18 @@ fn compare_all(options: &Options, front: Option<&Front>) -> io::Result<usize> {
     let servers = [start(&options.binaries[0], options.is_cold), start(&options.binaries[1], false)];
     let mut grammars = grammar::read(&mut servers[0].client());
     let known = grammar::read(&mut servers[1].client());
-    grammars.retain(|name, _| {
-        known.contains_key(name) && (options.only.is_empty() || options.only.contains(name))
+    grammars.retain(|name, grammar| {
+        known.contains_key(name)
+            && (options.only.is_empty()
+                || options.only.contains(name)
+                || options.only.contains(&grammar.group))
     });
     if let Some(version) = &options.newer_than {
         grammars.retain(|name, g| BASICS.contains(&name.as_str()) || grammar::is_newer(&g.since, version));
     }
     let version = servers[1].client().info("redis_version");
     grammars.values_mut().for_each(|g| grammar::drop_newer(&mut g.args, &version));
+    grammars.iter_mut().for_each(|(name, g)| grammar::drop_unknown(&mut g.args, &known[name].args));
     let pair = Pair {
         servers: servers.map(RefCell::new),
         front,
@@ -162,6 +171,7 @@ fn compare_all(options: &Options, front: Option<&Front>) -> io::Result<usize> {
     let mut seen = BTreeMap::<String, (usize, String)>::new();
     while cases < options.cases && began.elapsed() < options.limit {
         let mut draw = Draw::new(&pair.grammars, options.seed + cases);
+        draw.mistakes = options.mistakes.unwrap_or(draw.mistakes);
         let mut commands = Vec::new();
         if let Some(front) = front {
             draw.transactions = 15;
@@ -351,6 +361,9 @@ impl Pair<'_> {
                 }
             };
             if !is_same {
+                if STILL_TAKEN.iter().any(|text| String::from_utf8_lossy(&theirs.raw).contains(text)) {
+                    return None;
+                }
                 let text = |r: &Reply| {
                     if r.value.is_error() {
                         format!("{:?}", r.value)
@@ -364,8 +377,10 @@ impl Pair<'_> {
         match (contents(&mut our_peer, DATABASES), contents(&mut their_peer, DATABASES)) {
             (Ok(ours), Ok(theirs)) => {
                 let keys: BTreeSet<&String> = ours.keys().chain(theirs.keys()).collect();
-                let key = keys.into_iter().find(|k| ours.get(*k) != theirs.get(*k))?;
-                let text = |of: &BTreeMap<String, String>| of.get(key).cloned().unwrap_or("nothing".into());
+                let key = keys
+                    .into_iter()
+                    .find(|k| !ours.get(*k).zip(theirs.get(*k)).is_some_and(|(a, b)| a.agrees(b)))?;
+                let text = |of: &BTreeMap<String, Content>| format!("{:?}", of.get(key));
                 Some(Difference {
                     command: format!("contents of {key}"),
                     ours: text(&ours),

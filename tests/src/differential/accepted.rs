@@ -22,9 +22,15 @@ pub const EXCLUDED: &[(&str, &str)] = &[
     ("object|idletime", "tells of the time"),
 ];
 
-/// Commands that take one argument more than in Redis 7.0 (WITHSCORE, as in 7.2): there one too many is refused when a transaction
-/// is queued.
-pub const TAKE_MORE: &[&[u8]] = &[b"ZRANK", b"ZREVRANK"];
+/// Errors of Redis 8 for what Shoal carries out, since programs may count on that. From there on the two have other data.
+pub const STILL_TAKEN: &[&str] = &[
+    "XSETID is smaller than current max_deleted_entry_id",
+    // SORT takes an empty string for 0.
+    "One or more scores can't be converted into double",
+];
+
+/// So much later may Redis get a command than Shoal, on a busy machine.
+pub const CLOCKS_MS: i64 = 30_000;
 
 /// A difference that is meant.
 pub struct Accepted {
@@ -55,8 +61,18 @@ pub enum Kind {
     ZeroSign,
 }
 
-/// Fields of XINFO STREAM that say how a stream is kept.
-pub const STREAM_FIELDS: &[&str] = &["radix-tree-keys", "radix-tree-nodes"];
+/// Fields of XINFO STREAM that say how a stream is kept, and those that Shoal shows only where there are producers or released entries.
+pub const STREAM_FIELDS: &[&str] = &[
+    "radix-tree-keys",
+    "radix-tree-nodes",
+    "idmp-duration",
+    "idmp-maxsize",
+    "pids-tracked",
+    "iids-tracked",
+    "iids-added",
+    "iids-duplicates",
+    "nacked-count",
+];
 
 /// Fields of ARINFO that say how an array is kept.
 const ARRAY_FIELDS: &[&str] = &[
@@ -85,40 +101,34 @@ pub const ACCEPTED: &[Accepted] = &[
     },
     Accepted { command: "*", kind: Kind::UpToNul, reason: "Redis ends what it quotes in an error at a NUL" },
     Accepted {
-        command: "*",
-        kind: Kind::Errors("timeout is out of range", ""),
-        reason: "times to wait that overflow: as in Redis 8; 7.0 goes on to the next argument",
-    },
-    Accepted {
         command: "expiretime",
-        kind: Kind::Near(2),
+        kind: Kind::Near(CLOCKS_MS / 1000),
         reason: "the two read the clock at different times",
     },
     Accepted {
         command: "hexpiretime",
-        kind: Kind::Near(2),
+        kind: Kind::Near(CLOCKS_MS / 1000),
         reason: "the two read the clock at different times",
     },
     Accepted {
         command: "hpexpiretime",
-        kind: Kind::Near(2000),
+        kind: Kind::Near(CLOCKS_MS),
         reason: "the two read the clock at different times",
     },
-    Accepted { command: "httl", kind: Kind::Near(2), reason: "the two read the clock at different times" },
+    Accepted {
+        command: "httl",
+        kind: Kind::Near(CLOCKS_MS / 1000),
+        reason: "the two read the clock at different times",
+    },
     Accepted {
         command: "hpttl",
-        kind: Kind::Near(2000),
+        kind: Kind::Near(CLOCKS_MS),
         reason: "the two read the clock at different times",
     },
     Accepted {
         command: "pexpiretime",
-        kind: Kind::Near(2000),
+        kind: Kind::Near(CLOCKS_MS),
         reason: "the two read the clock at different times",
-    },
-    Accepted {
-        command: "xinfo|consumers",
-        kind: Kind::Fields(&["inactive"]),
-        reason: "the field came with Redis 7.2",
     },
     Accepted {
         command: "xinfo|stream",

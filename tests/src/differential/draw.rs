@@ -1,6 +1,7 @@
 //! Draws commands whose arguments are likely to meet: few keys, few members, numbers near the edges.
 
-use super::accepted::{EXCLUDED, TAKE_MORE, has, is_by_texts};
+use super::accepted::{EXCLUDED, has, is_by_texts};
+use super::avoided::avoid;
 use super::grammar::{Arg, Grammar};
 use std::collections::BTreeMap;
 
@@ -154,12 +155,19 @@ pub struct Draw<'a> {
     pub rng: Rng,
     /// Of a hundred steps, so many are transactions.
     pub transactions: usize,
+    /// Of a hundred commands, so many have a mistake in the order or number of their arguments.
+    pub mistakes: usize,
 }
 
 impl<'a> Draw<'a> {
     pub fn new(grammars: &'a BTreeMap<String, Grammar>, seed: u64) -> Draw<'a> {
         let usable = |g: &&Grammar| !EXCLUDED.iter().any(|(what, _)| *what == g.group || *what == g.name());
-        Draw { grammars: grammars.values().filter(usable).collect(), rng: Rng(seed), transactions: 2 }
+        Draw {
+            grammars: grammars.values().filter(usable).collect(),
+            rng: Rng(seed),
+            transactions: 2,
+            mistakes: 4,
+        }
     }
 
     pub fn names(&self) -> impl Iterator<Item = String> {
@@ -197,7 +205,7 @@ impl<'a> Draw<'a> {
         let mut keys = Vec::new();
         let mut one = One { rng: &mut self.rng, family, group: &grammar.group, keys: &mut keys };
         one.row(&grammar.args, &mut args);
-        if self.rng.percent(4) {
+        if self.rng.percent(self.mistakes) {
             self.spoil(&mut args, grammar.words.len());
             lengthen(&mut args);
         }
@@ -206,7 +214,13 @@ impl<'a> Draw<'a> {
         if grammar.group == "stream" {
             args.iter_mut().filter(|arg| *arg == b"*").for_each(|arg| *arg = b"9-9".to_vec());
         }
-        let is_random = grammar.is_write && grammar.has_tip("nondeterministic_output");
+        avoid(&mut args, &grammar.group);
+        let is_random = match &args[0][..] {
+            b"XADD" | b"XTRIM" => has(&args, "~"),
+            // Redis forgets the record at some moment, since the entry's id is a time long ago.
+            b"XIDMPRECORD" => true,
+            _ => grammar.is_write && grammar.has_tip("nondeterministic_output"),
+        };
         let mut uncertain = if is_random { keys } else { targets_without_order(&args) };
         uncertain.sort_unstable();
         uncertain.dedup();
@@ -232,9 +246,7 @@ impl<'a> Draw<'a> {
             return;
         }
         let at = first + rng.below(args.len() - first);
-        let is_longer_elsewhere = TAKE_MORE.iter().any(|name| name.eq_ignore_ascii_case(&args[0]));
         match rng.below(5) {
-            1 | 2 if is_longer_elsewhere => args.truncate(at),
             0 => _ = args.remove(at),
             1 => args.insert(at, rng.pick(INTEGERS).into()),
             2 => args.insert(at, args[at].clone()),
@@ -265,7 +277,7 @@ fn scripted(args: Args, is_declaring: bool) -> Args {
 /// Makes times to live long where other numbers came to stand: short ones may be over for one server only.
 fn lengthen(args: &mut Args) {
     let is_word = |arg: &[u8]| arg.eq_ignore_ascii_case(b"EX") || arg.eq_ignore_ascii_case(b"PX");
-    let is_second = matches!(args[0].as_slice(), b"SETEX" | b"PSETEX");
+    let is_second = matches!(args[0].as_slice(), b"SETEX" | b"PSETEX") || args[0].ends_with(b"EXPIRE");
     for i in 1..args.len() {
         let is_time = is_word(&args[i - 1]) || is_second && i == 2;
         let is_short = matches!(args[i].as_slice(), [b'1'..=b'9', rest @ ..] if rest.len() < 4);

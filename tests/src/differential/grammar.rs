@@ -41,6 +41,18 @@ pub fn drop_newer(args: &mut Vec<Arg>, version: &str) {
     args.iter_mut().for_each(|arg| drop_newer(&mut arg.children, version));
 }
 
+/// Leaves out options that the other server does not know, such as those of Valkey.
+pub fn drop_unknown(args: &mut Vec<Arg>, known: &[Arg]) {
+    fn has(args: &[Arg], token: &str) -> bool {
+        args.iter().any(|arg| {
+            arg.token.as_ref().is_some_and(|own| own.eq_ignore_ascii_case(token)) || has(&arg.children, token)
+        })
+    }
+    let is_unknown = |arg: &Arg| arg.token.as_ref().is_some_and(|token| !has(known, token));
+    let has_unknown_choices = |arg: &Arg| arg.kind == "oneof" && arg.children.iter().all(is_unknown);
+    args.retain(|arg| !(arg.is_optional && (is_unknown(arg) || has_unknown_choices(arg))));
+}
+
 /// An argument as COMMAND DOCS describes it.
 #[derive(Clone, Debug, Default)]
 pub struct Arg {

@@ -1,11 +1,11 @@
 //! Whether two replies, or two keyspaces, are the same.
 
-use super::accepted::{ACCEPTED, Kind, STREAM_FIELDS};
+use super::accepted::{ACCEPTED, CLOCKS_MS, Kind, STREAM_FIELDS};
 use super::draw::Args;
 use super::grammar::Grammar;
 use super::peer::{Peer, Reply};
 use crate::Value;
-use proto::resp::{format_double, percent_g};
+use proto::resp::format_double;
 use std::collections::BTreeMap;
 use std::io;
 
@@ -117,7 +117,7 @@ fn blank_times(value: &mut Value) {
 /// Numbers, or as many numbers in lists, that are at most so far apart.
 fn is_near(a: &Value, b: &Value, far: u64) -> bool {
     match (a, b) {
-        (Value::Int(a), Value::Int(b)) => a.abs_diff(*b) <= far,
+        (Value::Int(a), Value::Int(b)) => a == b || *a.min(b) > 0 && a.abs_diff(*b) <= far,
         (Value::Array(a), Value::Array(b)) => {
             a.len() == b.len() && a.iter().zip(b).all(|(a, b)| is_near(a, b, far))
         }
@@ -125,22 +125,28 @@ fn is_near(a: &Value, b: &Value, far: u64) -> bool {
     }
 }
 
-/// Redis 7.0 writes doubles with 17 digits; Shoal and later releases write the fewest. True: the value has a double that it may have
-/// written so.
+/// Redis writes a few doubles with other last digits that read back the same. True: the value has a double that it may have written so.
 fn shorten_doubles(value: &mut Value) -> bool {
-    let differs = |number: f64| number.is_finite() && percent_g(number, 17) != format_double(number);
+    let is_long = |text: &str| text.contains(['.', 'e']) && (15..=17).contains(&digits_of(text));
     match value {
         Value::Bulk(bytes) => {
-            let number = std::str::from_utf8(bytes).ok().and_then(|text| text.parse().ok());
-            let long = number.filter(|number| differs(*number) && percent_g(*number, 17).as_bytes() == bytes);
+            let long = std::str::from_utf8(bytes)
+                .ok()
+                .filter(|text| is_long(text))
+                .and_then(|text| text.parse().ok());
             long.map(|number| *bytes = format_double(number).into()).is_some()
         }
-        Value::Double(number) => differs(*number),
+        Value::Double(number) => is_long(&format_double(*number)),
         Value::Array(items) | Value::Set(items) => {
             items.iter_mut().map(shorten_doubles).fold(false, |any, one| any | one)
         }
         _ => false,
     }
+}
+
+/// Significant digits.
+fn digits_of(number: &str) -> usize {
+    number.chars().take_while(|c| *c != 'e').filter(char::is_ascii_digit).skip_while(|c| *c == '0').count()
 }
 
 /// Makes negative zeros positive; whether there was one.
@@ -167,8 +173,21 @@ fn sort(value: &mut Value) {
     }
 }
 
-/// What a keyspace holds, in one text for each key.
-pub fn contents(peer: &mut Peer, databases: &[&str]) -> io::Result<BTreeMap<String, String>> {
+/// What a key holds, and its PEXPIRETIME.
+#[derive(Debug)]
+pub struct Content {
+    value: String,
+    expires: i64,
+}
+
+impl Content {
+    pub fn agrees(&self, other: &Content) -> bool {
+        self.value == other.value && self.expires.abs_diff(other.expires) <= CLOCKS_MS as u64
+    }
+}
+
+/// What a keyspace holds.
+pub fn contents(peer: &mut Peer, databases: &[&str]) -> io::Result<BTreeMap<String, Content>> {
     let mut found = BTreeMap::new();
     for db in databases {
         let replies = peer.run(&[words(&["SELECT", db]), words(&["KEYS", "*"])])?;
@@ -199,10 +218,9 @@ pub fn contents(peer: &mut Peer, databases: &[&str]) -> io::Result<BTreeMap<Stri
                 }
                 _ => {}
             }
-            // Whole hours: the two read their clocks at different times.
             found.insert(
                 format!("{db} {}", String::from_utf8_lossy(key)),
-                format!("{value:?} until {}", if expires > 0 { expires / 3_600_000 } else { expires }),
+                Content { value: format!("{value:?}"), expires },
             );
         }
     }

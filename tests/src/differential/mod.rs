@@ -9,6 +9,7 @@
 //! clients talk to them as well ([`dialogue`]).
 
 pub mod accepted;
+mod avoided;
 pub mod dialogue;
 pub mod draw;
 pub mod front;
