@@ -555,7 +555,7 @@ mod tests {
     #[test]
     fn the_last_field_takes_the_hash_along_when_it_expires() {
         let mut r = Runner::default();
-        r.settings.notify_keyspace_events = notify::parse("AKEmn").unwrap();
+        r.settings.notify_keyspace_events = crate::settings::notify::parse("AKEmn").unwrap();
         r.all(&["HSET h a 1", "HPEXPIRE h 5 FIELDS 1 a"]);
         r.now_ms += 5;
         r.published();

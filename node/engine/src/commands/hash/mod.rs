@@ -628,7 +628,7 @@ mod tests {
     #[test]
     fn the_last_field_takes_the_hash_along() {
         let mut r = Runner::default();
-        r.settings.notify_keyspace_events = notify::parse("AKEmn").unwrap();
+        r.settings.notify_keyspace_events = crate::settings::notify::parse("AKEmn").unwrap();
         r.all(&["HSET h a 1 b 2", "HDEL h a b z"]);
         assert_eq!(r.replayed(), ["HSET h a 1 b 2", "HDEL h a b z"]);
         let events: Vec<String> = r.published().into_iter().filter(|e| e.contains("keyspace")).collect();

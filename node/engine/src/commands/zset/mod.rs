@@ -525,7 +525,7 @@ mod tests {
     #[test]
     fn events_and_encoding() {
         let mut r = Runner::default();
-        r.settings.notify_keyspace_events = notify::parse("AKEmn").unwrap();
+        r.settings.notify_keyspace_events = crate::settings::notify::parse("AKEmn").unwrap();
         r.all(&["ZADD z 1 a", "ZADD z 1 a", "ZADD z INCR 1 a", "ZREM z a"]);
         let events: Vec<String> = r.published().into_iter().filter(|e| e.contains("keyspace")).collect();
         let names: Vec<&str> = events.iter().map(|e| e.split(' ').next_back().unwrap()).collect();
