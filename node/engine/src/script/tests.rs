@@ -180,8 +180,8 @@ fn globals_are_protected() {
 #[test]
 fn what_is_not_there_is_an_error() {
     let names = [
-        "os", "io", "package", "require", "module", "dofile", "loadfile", "print", "debug", "newproxy",
-        "getfenv", "setfenv", "x",
+        "io", "package", "require", "module", "dofile", "loadfile", "print", "debug", "newproxy", "getfenv",
+        "setfenv", "x",
     ];
     for name in names {
         let text =

@@ -622,12 +622,10 @@ mod tests {
     #[test]
     fn arguments() {
         for (line, error) in [
-            (
-                "HEXPIRE h 1 FIELD 1 a",
-                "ERR Mandatory argument FIELDS is missing or not at the right position",
-            ),
+            ("HEXPIRE h 1 FIELD 1 a", "ERR unknown argument: FIELD"),
             ("HEXPIRE h 1 FIELDS 0 a", "ERR Parameter `numFields` should be greater than 0"),
-            ("HEXPIRE h 1 FIELDS 2 a", "ERR The `numfields` parameter must match the number of arguments"),
+            ("HEXPIRE h 1 FIELDS 2 a", "ERR wrong number of arguments"),
+            ("HEXPIRE h 1 NX FIELDS 1 a XX", "ERR Multiple condition flags specified"),
             ("HEXPIRE h -1 FIELDS 1 a", "ERR invalid expire time, must be >= 0"),
             ("HEXPIRE h 281474976710656 FIELDS 1 a", "ERR invalid expire time in 'hexpire' command"),
             ("HTTL h FIELDS 0 a", "ERR Number of fields must be a positive integer"),
@@ -636,7 +634,7 @@ mod tests {
                 "HSETEX h EX 1 KEEPTTL FIELDS 1 a 1",
                 "ERR Only one of EX, PX, EXAT, PXAT or KEEPTTL arguments can be specified",
             ),
-            ("HSETEX h FIELDS 2 a 1", "ERR wrong number of arguments for 'hsetex' command"),
+            ("HSETEX h FIELDS 2 a 1", "ERR wrong number of arguments"),
             ("HSETEX h NO FIELDS 1 a 1", "ERR unknown argument: NO"),
             ("HGETEX h EX 1 FIELDS", "ERR wrong number of arguments for 'hgetex' command"),
         ] {

@@ -575,6 +575,7 @@ mod tests {
         assert_eq!(
             r.replayed(),
             [
+                "XGROUP CREATECONSUMER s g b",
                 "XCLAIM s g b 0 1-0 TIME 1700000000500 RETRYCOUNT 2 FORCE JUSTID LASTID 3-0",
                 "XCLAIM s g b 0 2-0 TIME 1700000000400 RETRYCOUNT 7 FORCE JUSTID LASTID 3-0"
             ]
@@ -593,7 +594,9 @@ mod tests {
         assert_eq!(r.run("XCLAIM s g b 0 2"), "*0\r\n");
         assert_eq!(
             r.replayed(),
-            ["XCLAIM s g a 0 2-0 TIME 1700000000000 RETRYCOUNT 1 FORCE JUSTID LASTID 3-0"]
+            [
+                "XGROUP CREATECONSUMER s g b; XCLAIM s g a 0 2-0 TIME 1700000000000 RETRYCOUNT 1 FORCE JUSTID LASTID 3-0"
+            ]
         );
         assert!(r.run("XPENDING s g").starts_with("*4\r\n:2\r\n"));
     }

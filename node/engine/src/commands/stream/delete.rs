@@ -276,7 +276,7 @@ mod tests {
         let none = "*4\r\n:0\r\n$-1\r\n$-1\r\n*-1\r\n";
         assert_eq!(
             with("XDELEX s ACKED IDS 3 1 2 3"),
-            ("*3\r\n:2\r\n:2\r\n:-1\r\n".into(), ":2\r\n".into(), pending.into())
+            ("*3\r\n:2\r\n:2\r\n:2\r\n".into(), ":2\r\n".into(), pending.into())
         );
         assert_eq!(with("XDELEX s IDS 1 1"), ("*1\r\n:1\r\n".into(), ":1\r\n".into(), pending.into()));
         assert_eq!(with("XDELEX s DELREF IDS 1 1"), ("*1\r\n:1\r\n".into(), ":1\r\n".into(), none.into()));

@@ -524,13 +524,13 @@ fn note_attempt(
     let is_created = cx.keys.update(key, |stream: &mut Stream| {
         stream.with_group(name, |_, group| super::see_consumer(group, consumer, now_ms).1)
     })? == Some(Some(true));
-    if let Some(mut notes) = notes {
-        if is_created {
-            notes.consumer(name, consumer);
-        }
-        notes.end(cx.keys);
-    }
+    // Other regions are told only of a new consumer.
+    cx.keys.note_written(key, None::<&[u8]>);
     if is_created {
+        if let Some(mut notes) = notes {
+            notes.consumer(name, consumer);
+            notes.end(cx.keys);
+        }
         group_changed(cx.keys, key, "xgroup-createconsumer");
         replay_consumer(cx, key, name, consumer);
     }
@@ -863,8 +863,11 @@ mod tests {
         assert_eq!(r.run("XREADGROUP GROUP g d STREAMS s >"), "*-1\r\n");
         assert_eq!(
             r.replayed(),
-            ["XCLAIM s g c 0 1-0 TIME 1700000000000 RETRYCOUNT 1 FORCE JUSTID LASTID 1-0; \
-              XGROUP SETID s g 1-0 ENTRIESREAD 1"]
+            [
+                "XCLAIM s g c 0 1-0 TIME 1700000000000 RETRYCOUNT 1 FORCE JUSTID LASTID 1-0; \
+              XGROUP SETID s g 1-0 ENTRIESREAD 1",
+                "XGROUP CREATECONSUMER s g d"
+            ]
         );
         assert_eq!(r.run("XREADGROUP GROUP g c STREAMS s 0"), X1);
         assert_eq!(r.replayed(), [""; 0]);
@@ -1000,7 +1003,7 @@ mod tests {
             ]
         );
         r.run("XGROUP DESTROY s g");
-        let gone = "-NOGROUP the consumer group this client was blocked on no longer exists\r\n";
+        let gone = "-NOGROUP No such key 's' or consumer group 'g' in XREADGROUP with GROUP option\r\n";
         assert_eq!(letters(&r), [(3, gone.to_string())]);
     }
 

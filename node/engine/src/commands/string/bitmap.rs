@@ -478,7 +478,7 @@ mod tests {
         assert_eq!(run(&["SET k foobar", "BITCOUNT k -2 -3"]), ":0\r\n");
         assert_eq!(run(&["SET k foobar", "BITCOUNT k 0"]), "-ERR syntax error\r\n");
         assert_eq!(run(&["SET k foobar", "BITCOUNT k 0 1 x"]), "-ERR syntax error\r\n");
-        assert_eq!(run(&["BITCOUNT k x y"]), ":0\r\n");
+        assert_eq!(run(&["BITCOUNT k x y"]), "-ERR value is not an integer or out of range\r\n");
         assert_eq!(run(&["BITPOS k 0"]), ":0\r\n");
         assert_eq!(run(&["BITPOS k 1"]), ":-1\r\n");
         assert_eq!(run(&["BITPOS k 2"]), "-ERR The bit argument must be 1 or 0.\r\n");

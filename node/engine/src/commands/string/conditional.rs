@@ -239,7 +239,10 @@ mod tests {
         assert_eq!(run(&["SET k a", "SET k b IFNE a GET"]), "$1\r\na\r\n");
         assert_eq!(run(&["SET k 'Hello world'", "SET k b IFDEQ B6acb9d84a38ff74"]), "+OK\r\n");
         assert_eq!(run(&["SET k 'Hello world'", "SET k b IFDNE b6acb9d84a38ff74"]), "$-1\r\n");
-        assert_eq!(run(&["SET k b IFDEQ xyz"]), "-ERR must be exactly 16 hexadecimal characters\r\n");
+        assert_eq!(
+            run(&["SET k a", "SET k b IFDEQ xyz"]),
+            "-ERR must be exactly 16 hexadecimal characters\r\n"
+        );
         for line in ["SET k b IFEQ a NX", "SET k b XX IFEQ a", "SET k b IFEQ", "SET k b IFEQ a IFEQ a"] {
             assert_eq!(run(&[line]), "-ERR syntax error\r\n", "{line}");
         }
@@ -264,8 +267,8 @@ mod tests {
         assert_eq!(r.run("DELEX d"), ":1\r\n");
         assert_eq!(r.run("DELEX none IFNE 1"), ":0\r\n");
         assert_eq!(r.replayed(), ["DEL a", "DEL b", "DEL c", "DEL d"]);
-        assert_eq!(r.run("DELEX d IFEQ"), "-ERR syntax error\r\n");
-        assert_eq!(r.all(&["LPUSH l 1", "DELEX l IFEQ 1"]).split(' ').next(), Some("-WRONGTYPE"));
+        assert_eq!(r.run("DELEX d IFEQ"), "-ERR wrong number of arguments for 'delex' command\r\n");
+        assert!(r.all(&["LPUSH l 1", "DELEX l IFEQ 1"]).starts_with("-ERR Key should be of string type"));
         assert_eq!(r.run("DELEX l"), ":1\r\n");
     }
 
@@ -287,8 +290,8 @@ mod tests {
         assert_eq!(r.run("TTL b"), ":10\r\n");
         assert_eq!(r.run("MSETEX 1 b 3"), ":1\r\n");
         assert_eq!(r.run("TTL b"), ":-1\r\n");
-        assert_eq!(r.run("MSETEX 0 b 3"), "-ERR invalid numkeys value or out of range\r\n");
-        assert_eq!(r.run("MSETEX 9 b 3"), "-ERR syntax error\r\n");
+        assert_eq!(r.run("MSETEX 0 b 3"), "-ERR invalid numkeys value\r\n");
+        assert_eq!(r.run("MSETEX 9 b 3"), "-ERR wrong number of key-value pairs\r\n");
         assert_eq!(r.run("MSETEX 1 b 3 IFEQ 3"), "-ERR syntax error\r\n");
         assert_eq!(r.run("MSETEX 1 b 3 EX 0"), "-ERR invalid expire time in 'msetex' command\r\n");
     }

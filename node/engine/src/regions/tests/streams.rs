@@ -178,6 +178,7 @@ fn a_key_that_is_named_twice_gives_each_entry_once() {
 fn a_read_of_two_streams_leaves_the_one_alone_that_has_nothing() {
     let mut world = World::new(2);
     world.say(0, "XADD s 1-* f a; XGROUP CREATE s g $; XADD t 1-* f b; XGROUP CREATE t g 0");
+    world.say(0, "XGROUP CREATECONSUMER s g c");
     world.settle("");
     world.say(1, "DEL s");
     assert_eq!(words(&world.run(0, "XREADGROUP GROUP g c CLAIM 9 STREAMS s t > >")), "t 1-0 f b :0 :0");
