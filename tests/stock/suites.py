@@ -49,7 +49,7 @@ SEARCH_DIFFERS = {
     r"\[default|profile_field_encodings.*None-True": "they want no protocol to be named, and fail with Redis too where one is",
 }
 # What a cluster of three shards cannot do behind the router, by what the client is told or by the test's name: docs/router.md.
-APART = re.compile("CrossSlot|same slot|no shard channels|SORT denied in cluster|non local key|REPLICAOF not allowed|has no user"
+APART = re.compile("CrossSlot|same slot|no shard channels|SORT denied in Cluster mode|non local key|REPLICAOF not allowed|has no user"
                    "|test_slowlog_get|test_exec_error_raised|after_ssubscribe")
 FILES = ["commands", "pubsub", "pipeline", "scripting", "lock", "function", "monitor", "hash", "encoding", "connection_pool",
          "client", "keyspace_notifications"]

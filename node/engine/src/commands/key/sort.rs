@@ -150,7 +150,7 @@ fn check_pattern(cx: &Cx, pattern: &[u8], option: &str) -> Result<(), Error> {
         return Ok(());
     }
     Err(Error::err(&format!(
-        "{option} option of SORT denied in cluster when keys formed by the pattern may be in different slots."
+        "{option} option of SORT denied in Cluster mode when keys formed by the pattern may be in different slots."
     )))
 }
 
