@@ -38,11 +38,20 @@ def ordered(unit):
     return [name for of, name in rows(os.path.join(HERE, "ordered.txt")) if of == unit]
 
 
+def is_named(test: str, name: str) -> bool:
+    return bool(re.search(name[1:], test)) if name.startswith("/") else name == test
+
+
 class Skips:
-    """Tests that are not run, each with a reason. `*`: the whole unit."""
+    """Tests that are not run, each with a reason. `*`: the whole unit. `/...`: a regular expression."""
 
     def __init__(self, path):
-        self.reasons = {(unit, name): reason for unit, name, reason in rows(path)}
+        self.reasons = {(unit, name): reason for unit, name, reason, *_ in rows(path)}
+        self.kinds = {(unit, name): kind[0] for unit, name, _, *kind in rows(path) if kind}
+
+    def kind(self, unit: str, test: str) -> str | None:
+        """Why a test is not run, in a word. None: this list does not name it."""
+        return next((kind for (of, name), kind in self.kinds.items() if of == unit and is_named(test, name)), None)
 
     def reason(self, unit, name):
         return self.reasons.get((unit, name))
@@ -62,6 +71,7 @@ class Passing:
     def excuse(self, path):
         """The tests of this file need not pass in this run."""
         self.excused = {(unit, name) for unit, name, _reason in rows(path)}
+        self.excused |= {(unit, test) for of, name in self.excused for unit, test in self.known if unit == of and is_named(test, name)}
 
     def missing(self, results):
         """What is listed for the units that ran, and did not pass."""

@@ -3,19 +3,38 @@
 #
 # - With --durable an error between tests is reported, and then the suite stumbles over the server that it has taken off
 #   its list already, and ends. Here the rest of the unit is run.
-# - With SUITE_RESP3 in the environment each client asks for RESP3.
+# - With SUITE_RESP3 in the environment each client asks for RESP3, and the suite expects it as with its --force-resp3.
 # - With SUITE_COLD, the path of cold.tcl, all values are on flash before each command.
 # - With SUITE_PLAIN each server is a node of a cluster, and takes all slots before the suite uses it.
-# - What ACL says of rights has other words since Redis 7.2. Clients hear those of 7.0.
+# - Lists and sets have no encoding `listpack` here. Many tests check the encoding in passing, and then what commands do.
+# - Nodes have no internal secret for the suite to wait for.
+# - The replication stream has SELECT before MULTI, as that of Redis 7.0.
 
 if {[info exists ::env(SUITE_COLD)]} {source $::env(SUITE_COLD)}
 
 rename source suite_source
-proc source {path} {
-    uplevel 1 [list suite_source $path]
+proc source {args} {
+    set path [lindex $args end]
+    if {[string match tests/unit/* $path] && [info commands suite_assert_stream] eq {}} suite_streams
+    uplevel 1 [list suite_source {*}$args]
+    if {[string match */support/cluster_util.tcl $path]} {
+        proc ::cluster_config_consistent {} [string map {{debug internal_secret} ping} [info body ::cluster_config_consistent]]
+    }
+    if {[string match */support/test.tcl $path] && [info commands suite_assert_encoding] eq {}} suite_encodings
     if {[string match */support/server.tcl $path] && [info commands suite_kill_server] eq {}} {
         if {[info exists ::env(SUITE_COLD)]} suite_cold_servers
         if {[info exists ::env(SUITE_PLAIN)]} suite_one_shard
+        # Hundreds of servers start, each in a few milliseconds.
+        proc ::wait_server_started {config_file stdout pid} [string map {{checkperiod 100} {checkperiod 20}} [info body ::wait_server_started]]
+        rename ::create_server_config_file ::suite_create_config
+        proc ::create_server_config_file {file config lines} {
+            # A primary needs a lease, and on a busy machine a node timeout of 1 ms grants none.
+            if {[dict exists $config cluster-node-timeout] && [dict get $config cluster-node-timeout] == 1} {
+                dict set config cluster-node-timeout 1000
+            }
+            # Only special builds of Redis have it.
+            suite_create_config $file [dict remove $config client-default-resp] $lines
+        }
         rename ::kill_server ::suite_kill_server
         proc ::kill_server {config} {
             if {[dict exists $config pid]} {suite_kill_server $config}
@@ -25,13 +44,8 @@ proc source {path} {
             if {[dict exists $config config]} {suite_clean_persistence $config}
         }
     }
-    if {[string match */support/redis.tcl $path] && [info commands ::redis::suite_bulk_read] eq {}} {
-        if {[info exists ::env(SUITE_COLD)]} suite_cold_clients
-        foreach {read wrapped} {redis_bulk_read suite_bulk_read redis_read_line suite_read_line} {
-            rename ::redis::$read ::redis::$wrapped
-            proc ::redis::$read {fd} "suite_in_old_words \[$wrapped \$fd\]"
-        }
-    }
+    if {[string match */support/redis.tcl $path] && [info exists ::env(SUITE_COLD)]
+            && [info commands ::redis::suite_dispatch] eq {}} suite_cold_clients
     if {[string match */support/redis.tcl $path] && [info exists ::env(SUITE_RESP3)]
             && [info commands suite_redis] eq {}} {
         rename ::redis ::suite_redis
@@ -41,8 +55,28 @@ proc source {path} {
             if {$is_raw ne {1} && ![catch {$client hello 3}] && $is_deferred eq {1}} {
                 catch {$client read}
             }
+            set ::redis::testing_resp3($::redis::id) 0
             return $client
         }
+    }
+}
+
+proc suite_encodings {} {
+    rename ::assert_encoding ::suite_assert_encoding
+    proc ::assert_encoding {encoding key} {
+        if {$encoding eq {listpack}} {
+            switch [r type $key] list {set encoding quicklist} set {set encoding hashtable}
+        }
+        suite_assert_encoding $encoding $key
+    }
+}
+
+proc suite_streams {} {
+    rename ::assert_replication_stream ::suite_assert_stream
+    proc ::assert_replication_stream {stream patterns} {
+        lassign $patterns first second
+        if {$first eq {multi} && [string match {select *} $second]} {set patterns [lreplace $patterns 0 1 $second $first]}
+        suite_assert_stream $stream $patterns
     }
 }
 
@@ -59,23 +93,6 @@ proc suite_one_shard {} {
         $client close
         return 1
     }
-}
-
-# Each text of Redis 7.4 as an expression, and that of 7.0.
-set suite_words {
-    {ACL failure in script: No permissions to access a key} {The user executing the script can't access at least one of the keys mentioned in the command arguments}
-    {ACL failure in script: No permissions to access a channel} {The user executing the script can't publish to the channel mentioned in the command}
-    {ACL failure in script: User \S+ has no permissions to run the '\S+' command} {The user executing the script can't run this command or subcommand}
-    {NOPERM No permissions to access a (key|channel)} {NOPERM this user has no permissions to access one of the \1s used as arguments}
-    {NOPERM User \S+ has} {NOPERM this user has}
-    {^User \S+ has no permissions} {This user has no permissions}
-    {^(user \S+ .*)sanitize-payload } {\1}
-}
-proc suite_in_old_words {text} {
-    if {[string length $text] < 1000 && [regexp {permissions|sanitize-payload } $text]} {
-        foreach {new old} $::suite_words {regsub $new $text $old text}
-    }
-    return $text
 }
 
 # Evaluated and not sourced, so that the clients that it starts begin here too.

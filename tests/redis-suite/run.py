@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Redis 7.0's own test suite, unmodified, against Shoal. See README.md in this folder.
+"""Redis 8.0's own test suite, unmodified, against Shoal. See README.md in this folder.
 
 usage: run.py [UNIT ...] [--server PATH] [--resp3 | --tls | --cold | --plain] [--slow] [--update] [--jobs N] [--set NAME VALUE] [--limit SECONDS] [--cache DIR]
 """
@@ -46,6 +46,7 @@ def main():
 
     results = run(wanted, options.jobs, options.logs)
     table(results, time.monotonic() - began, options.quiet)
+    print(share(results, skips))
 
     if options.update:
         added = passing.add(results)
@@ -119,6 +120,14 @@ def table(results, seconds, is_quiet):
           f"{count('skipped')} skipped, in {seconds:.0f} s")
     if cut:
         print(f"ended before their end: {', '.join(cut)}")
+
+
+def share(results: list[units.Result], skips: lists.Skips) -> str:
+    """How many pass of the tests that do not look at Redis's internals."""
+    kinds = [skips.kind(result.unit, name) for result in results for name in result.skipped if isinstance(name, str)]
+    passed = sum(len(result.passed) for result in results)
+    counted = passed + sum(len(result.failed) for result in results) + kinds.count("differs")
+    return f"{passed} of {counted} tests pass ({passed / max(counted, 1):.1%}); {kinds.count('internal')} more look at internals"
 
 
 def write_results(results, path):

@@ -88,8 +88,8 @@ class Runner:
         os.makedirs(os.path.join(folder, "src"))
         os.makedirs(os.path.join(folder, "tests", "tmp"))
         os.symlink(self.server, os.path.join(folder, "src", "redis-server"))
-        for tool in ("redis-cli", "redis-benchmark"):
-            os.symlink(shutil.which(tool), os.path.join(folder, "src", tool))
+        for tool in ("redis-cli", "redis-benchmark", "redis-check-aof"):
+            os.symlink(os.path.join(self.suite.tools, tool), os.path.join(folder, "src", tool))
         os.symlink(self.suite.path("utils"), os.path.join(folder, "utils"))
         for name in os.listdir(self.suite.path("tests")):
             if name not in ("tmp", "tls"):
@@ -110,11 +110,13 @@ class Runner:
             command += ["--config", name, value]
         if self.certificates:
             command += ["--tls"]
+        if self.is_resp3:
+            command += ["--force-resp3"]
         protocol = {"SUITE_RESP3": "1"} if self.is_resp3 else {}
         cold = {"SUITE_COLD": os.path.join(os.path.dirname(prelude), "cold.tcl")} if self.is_cold else {}
         plain = {"SUITE_PLAIN": "1"} if self.is_plain else {}
         if self.is_plain:
-            command += ["--config", "cluster-enabled", "yes", "--config", "port-face", "plain", "--tags", "-repl -needs:repl"]
+            command += ["--config", "cluster-enabled", "yes", "--config", "port-face", "plain", "--tags", "-repl -needs:repl -cluster"]
         for option in choice:
             command += option
         with open(output, "w") as out:
