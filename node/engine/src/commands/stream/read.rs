@@ -450,10 +450,11 @@ fn xreadgroup(cx: &mut Cx) -> Result<(), Error> {
     let (mut answer, mut budget) = (Answer::begin(cx.out), request.budget(cx.out));
     let mut look_ms = None;
     for (key, want) in request.keys.iter().zip(wants) {
-        if budget.is_spent() {
-            break;
-        }
         let notes = StreamNotes::of_group(cx.keys, key, group)?;
+        if budget.is_spent() {
+            note_attempt(cx, key, (group, consumer), notes)?;
+            continue;
+        }
         let Some(stream) = held::<Stream>(cx.keys, key)? else { continue };
         let last = stream.group(group).map_or(StreamId::MAX, |g| g.last_id);
         let has_new = stream.log.top_id().is_some_and(|top| top > last)
