@@ -35,10 +35,13 @@ def refusal(program: str, name: str, value: str) -> str:
     return subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False).stderr
 
 
-def values_of(program: str, name: str, default: str) -> list[str]:
+def values_of(program: str, client: Client, name: str, default: str) -> list[str]:
     """The choices of a directive, or the ends of its range."""
     for odd in ODD_NUMBERS if re.fullmatch(r"-?\d+", default) else "?":
-        said = refusal(program, name, odd)
+        # The second pair is refused in any case, so nothing is set.
+        said = client.call("CONFIG", "SET", name, odd, "timeout" if name == "hz" else "hz", "x").decode()
+        if "immutable" in said:
+            said = refusal(program, name, odd)
         if found := re.search(r"between (-?\d+) and (\d+)|'(yes)' or '(no)'", said):
             return [value for value in found.groups() if value]
         if found := re.search(r"one of the following: (.*)", said):
@@ -59,7 +62,8 @@ def all_directives(program: str) -> None:
     """One file has each value of each directive, and then the peer's default, with which Shoal starts."""
     with Server(program) as peer, peer.client() as client:
         defaults = settings_of(client)
-    lines = [f'{name} "{value}"' for name, default in defaults.items() for value in (*values_of(program, name, default), default)]
+        values = {name: [*values_of(program, client, name, default), default] for name, default in defaults.items()}
+    lines = [f'{name} "{value}"' for name in values for value in values[name]]
     check(len(lines) > 2 * len(defaults), f"{program} has told only {len(lines)} values")
     with started("\n".join(lines)) as shoal, shoal.client() as client:
         ours = settings_of(client)

@@ -65,6 +65,7 @@ const WITHOUT_FORM: &[(&str, &str)] = &[
     ("ARDEL ARDELRANGE ARINSERT ARMSET ARRING ARSEEK ARSET", "it has no arrays"),
     ("XNACK", "its pending entries all have an owner"),
     ("XCFGSET XIDMPRECORD", "its streams do not remember producers"),
+    ("TRIMSLOTS", "it changes something only in the stream of a newer Redis"),
 ];
 
 fn prepare(client: &mut Client) {
