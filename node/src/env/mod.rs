@@ -59,6 +59,10 @@ pub trait Env: Clone + Send + Sync + 'static {
     fn listen_unix(&self, _path: &str, _mode: u32) -> io::Result<Self::Listener> {
         Err(io::ErrorKind::Unsupported.into())
     }
+    /// As [`Env::listen_unix`], with a socket that belongs to this group. Empty: to that of the process.
+    fn listen_unix_for(&self, path: &str, mode: u32, group: &str) -> io::Result<Self::Listener> {
+        if group.is_empty() { self.listen_unix(path, mode) } else { Err(io::ErrorKind::Unsupported.into()) }
+    }
     /// Binds a connection to this thread.
     fn adopt(&self, socket: Self::Socket) -> io::Result<Self::Stream>;
     /// Frees a connection from this thread. None of TLS, which has state of its own.
@@ -123,6 +127,10 @@ pub trait Env: Clone + Send + Sync + 'static {
     /// Finishes the TLS handshake, if there is one. True: the peer has shown a trusted certificate.
     fn is_peer_certified(&self, _stream: &mut Self::Stream) -> impl Future<Output = io::Result<bool>> {
         std::future::ready(Ok(false))
+    }
+    /// That certificate, after [`Env::is_peer_certified`].
+    fn peer_certificate<'s>(&self, _stream: &'s Self::Stream) -> Option<&'s [u8]> {
+        None
     }
     /// What the peer of an accepted connection sends first is a TLS handshake.
     fn secure_accepted(&self, _socket: Self::Socket, _with: &Acceptor) -> io::Result<Self::Socket> {
@@ -193,6 +201,10 @@ pub trait Env: Clone + Send + Sync + 'static {
     /// that is not known.
     fn taken_us(&self) -> u64 {
         0
+    }
+    /// How often this thread's event loop has waited for events, and how long it was busy in between, in us.
+    fn event_loop_counts(&self) -> (u64, u64) {
+        (0, 0)
     }
     /// Time that all threads of the process have had processors, in us.
     fn all_busy_us(&self) -> u64 {
@@ -376,7 +388,11 @@ impl Env for Real {
     }
 
     fn listen_unix(&self, path: &str, mode: u32) -> io::Result<Self::Listener> {
-        let listener = socket::listen_at(path, mode)?;
+        self.listen_unix_for(path, mode, "")
+    }
+
+    fn listen_unix_for(&self, path: &str, mode: u32, group: &str) -> io::Result<Self::Listener> {
+        let listener = socket::listen_for(path, mode, group)?;
         let _ = self.unix_path.set(path.into());
         Ok(listener)
     }
@@ -473,6 +489,13 @@ impl Env for Real {
 
     fn tls_stamp(&self, settings: &TlsSettings) -> Stamp {
         Stamp::of(settings)
+    }
+
+    fn peer_certificate<'s>(&self, stream: &'s Stream) -> Option<&'s [u8]> {
+        match stream {
+            Stream::Tls(stream) => stream.peer_certificate(),
+            _ => None,
+        }
     }
 
     async fn is_peer_certified(&self, stream: &mut Stream) -> io::Result<bool> {
@@ -572,6 +595,11 @@ impl Env for Real {
         let steal = stat.lines().next().and_then(|line| line.split_whitespace().nth(8)?.parse::<u64>().ok());
         let count = stat.lines().skip(1).take_while(|line| line.starts_with("cpu")).count() as u64;
         steal.unwrap_or(0) * 10_000 / count.max(1)
+    }
+
+    fn event_loop_counts(&self) -> (u64, u64) {
+        let metrics = tokio::runtime::Handle::current().metrics();
+        (metrics.worker_park_count(0), metrics.worker_total_busy_duration(0).as_micros() as u64)
     }
 
     fn all_busy_us(&self) -> u64 {

@@ -18,6 +18,7 @@ pub mod slow_log;
 pub mod state;
 pub mod tracking;
 pub mod usage_table;
+pub mod user_data;
 
 pub use monitor::{begin_monitoring, end_monitoring, show};
 pub use state::{LARGE_REPLY, LARGE_REQUEST, Observe, SLOW};
@@ -25,6 +26,7 @@ pub use state::{LARGE_REPLY, LARGE_REQUEST, Observe, SLOW};
 use crate::client::registry::Client;
 use crate::env::Env;
 use crate::shared::Shared;
+use crate::shared::tallies::Tally;
 use engine::spec::flag;
 use engine::{Args, Ran, Spec};
 use slow_log::Entry;
@@ -89,11 +91,17 @@ pub fn was_large<E: Env>(
 }
 
 fn log<E: Env>(shared: &Shared<E>, client: &Client, kind: usize, spec: &Spec, args: Args, value: u64) {
+    if kind == SLOW {
+        let tallies = &shared.counters.tallies;
+        tallies.add(Tally::SlowCommands, 1);
+        tallies.add(Tally::SlowUs, value);
+        tallies.raise(Tally::SlowUsMax, value);
+    }
     let entry = Entry {
         id: 0,
         at_s: shared.env.now().wall.0 / 1000,
         value,
-        args: slow_log::trimmed(spec, args),
+        args: slow_log::trimmed_to(spec, args, shared.settings().log_entry_max),
         peer: client.peer.to_string(),
         name: client.text().name.clone(),
     };

@@ -177,6 +177,7 @@ pub const LEFT_OUT: [(&[&str], &str); 9] = [
             "cluster|delslotsrange",
             "cluster|flushslots",
             "cluster|flushslot",
+            "trimslots",
             "cluster|forget",
             "cluster|reset",
             "cluster|drain",
