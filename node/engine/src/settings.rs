@@ -35,6 +35,7 @@ pub struct Settings {
     /// The same of a cuckoo filter, and how many tables one has to which no item is added.
     pub cuckoo: CuckooOptions,
     pub cuckoo_tables_max: usize,
+    pub series: crate::commands::series::defaults::SeriesSettings,
     /// Expired keys stay, and clients that import see them.
     pub is_importing: bool,
     /// Set of [`notify`] classes; 0: no keyspace notifications.
@@ -78,6 +79,7 @@ impl Default for Settings {
             bloom: BloomParams::default(),
             cuckoo: CuckooOptions { capacity: 1024, bucket_len: 2, moves_max: 20, growth: 1 },
             cuckoo_tables_max: 32,
+            series: Default::default(),
             is_importing: false,
             notify_keyspace_events: 0,
             lazyfree_lazy_expire: false,

@@ -25,6 +25,7 @@ pub mod replication;
 pub mod script;
 mod search;
 pub mod sentinel;
+mod series;
 pub mod server;
 mod sharing;
 mod side_link;
@@ -109,6 +110,7 @@ fn functions<E: Env>() -> impl Iterator<Item = (&'static str, HostFn<E>)> {
         migrate::functions::<E>(),
         sentinel::functions::<E>(),
         search::functions::<E>(),
+        series::functions::<E>(),
     ]
     .into_iter()
     .flatten()

@@ -8,6 +8,7 @@ mod file;
 pub mod host;
 mod look_alikes;
 pub mod manual;
+mod series;
 mod settings;
 pub mod title;
 pub mod traps;

@@ -294,6 +294,7 @@ impl NodeSettings {
                 growth: int("cf-expansion-factor") as u16,
             },
             cuckoo_tables_max: int("cf-max-expansions") as usize,
+            series: super::series::settings(config, is_cluster),
             is_importing: flag("import-mode"),
             notify_keyspace_events: notify::parse(config.get("notify-keyspace-events")).expect("checked"),
             lazyfree_lazy_expire: flag("lazyfree-lazy-expire"),

@@ -36,6 +36,8 @@ pub enum Kind {
     Percentiles,
     /// A number above 0 and below 1.
     Fraction,
+    /// A word of which the function says that it is what the text names.
+    Checked(fn(&str) -> bool, &'static str),
     /// Bytes, or so many per cent (0 to 100) of `maxmemory`.
     MemoryOrPercent,
     /// Bytes, or so many per cent (1 to 100) of the memory that the process may use.
@@ -160,6 +162,10 @@ impl Kind {
                 false => Err("template format is invalid or contains unknown variables".into()),
             },
             Kind::Percentiles => percentiles(words),
+            Kind::Checked(is_valid, what) => match is_valid(one()?) {
+                true => Ok(one()?.to_string()),
+                false => Err(format!("argument must be {what}")),
+            },
             Kind::Fraction => match one()?.parse::<f64>() {
                 Ok(number) if number > 0.0 && number < 1.0 => Ok(number.to_string()),
                 _ => Err("argument must be a number above 0 and below 1".into()),

@@ -81,8 +81,12 @@ impl<E: Env> Worker<E> {
     /// As [`Worker::run_again`], for a wait that was claimed.
     fn resubmit(&self, connection: &Rc<Connection<E>>, waiter: &Arc<engine::keys::waiters::Waiter>) {
         self.end_wait(waiter);
+        self.run_first(connection, waiter.args());
+    }
+
+    fn run_first(&self, connection: &Rc<Connection<E>>, args: &[Vec<u8>]) {
         let mut again = Vec::new();
-        proto::resp::encode_command(waiter.args(), &mut again);
+        proto::resp::encode_command(args, &mut again);
         again.extend_from_slice(&connection.input.borrow());
         *connection.input.borrow_mut() = again;
         *connection.deadline.borrow_mut() = None;
@@ -101,6 +105,9 @@ impl<E: Env> Worker<E> {
             && waiter.claim()
         {
             self.end_wait(&waiter);
+            if let Some(args) = waiter.args_at_timeout() {
+                return self.run_first(connection, args);
+            }
             let reply = waiter.timeout_reply();
             self.finish_wait(connection, &reply);
         }

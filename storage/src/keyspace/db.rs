@@ -274,7 +274,7 @@ impl<'a> DbMut<'a> {
 
     /// Sets a key to a value. Returns a collection that was there. Panics on an empty collection.
     pub fn insert(&mut self, key: &[u8], hash: u64, mut value: Value, expire: Option<i64>) -> Option<Value> {
-        self.adopt(&mut value);
+        self.adopt(key, &mut value);
         if let Some(mut entry) = self.get_mut(key, hash) {
             return entry.replace(value, expire);
         }
@@ -294,7 +294,7 @@ impl<'a> DbMut<'a> {
     ) -> Option<Entry<'_>> {
         if self.root().find(hash, key).is_none() {
             if let Content::Owned(value) = &mut content {
-                self.adopt(value);
+                self.adopt(key, value);
             }
             return Some(Entry::new(self.add(key, hash, content, expire)));
         }
@@ -310,13 +310,22 @@ impl<'a> DbMut<'a> {
     }
 
     /// Gets a value from elsewhere ready for a key.
-    fn adopt(&self, value: &mut Value) {
+    fn adopt(&self, key: &[u8], value: &mut Value) {
         assert!(!value.is_empty_collection(), "no key holds an empty collection");
-        if let Value::Model(model) = value
-            && let crate::Model::Json(json) = &mut **model
-        {
-            json.share_names(self.keyspace.json_names());
+        let Value::Model(model) = value else { return };
+        match &mut **model {
+            crate::Model::Json(json) => json.share_names(self.keyspace.json_names()),
+            crate::Model::Series(series) => series.settle_at(key),
+            _ => {}
         }
+    }
+
+    /// An array or a model has come (1), gone (-1) or changed (0) at the key of an entry.
+    #[cold]
+    fn note_redis_only(&self, raw: RawEntry, delta: i64) {
+        self.keyspace.counters.add_redis_only(self.home, delta);
+        let series = crate::Series::of(Entry::new(raw).value()).filter(|_| delta >= 0);
+        self.keyspace.relist(self.slot, self.home, raw.key(), series);
     }
 
     /// As [`DbMut::load`], of a key whose value the store has kept. `Err`: it does not have it.
@@ -361,7 +370,9 @@ impl<'a> DbMut<'a> {
         self.keyspace.counters.add_keys(self.home, 1);
         self.expiry_changed(None, expire);
         self.field_expiry_changed(None, entry.field_expire_ms());
-        self.keyspace.counters.add_redis_only(self.home, entry.is_redis_only().into());
+        if entry.is_redis_only() {
+            self.note_redis_only(entry, 1);
+        }
         self.settle(&env);
         entry
     }
@@ -399,7 +410,9 @@ impl<'a> DbMut<'a> {
         self.keyspace.counters.add_keys(self.home, -1);
         self.keyspace.counters.add_expires(self.home, -(raw.expire_ms().is_some() as i64));
         self.field_expiry_changed(raw.field_expire_ms(), None);
-        self.keyspace.counters.add_redis_only(self.home, -i64::from(raw.is_redis_only()));
+        if raw.is_redis_only() {
+            self.note_redis_only(raw, -1);
+        }
         self.settle(&env);
         Some(raw)
     }
@@ -481,7 +494,8 @@ impl<'a> DbMut<'a> {
         let counters = self.keyspace.counters.clone();
         counters.add_keys(self.home, -(root.count as i64));
         counters.add_expires(self.home, -(root.expires as i64));
-        self.keyspace.hand_over(self.slot, self.home, Table { root, home: self.home, counters })
+        let _listed = self.keyspace.take_listed(self.slot, self.home);
+        self.keyspace.hand_over(self.slot, self.home, Table { root, home: self.home, counters, _listed })
     }
     /// Deletes all keys of the slot in this database, here and now.
     pub fn clear(&mut self) {
@@ -495,6 +509,8 @@ pub struct Table {
     root: Root,
     home: u16,
     counters: Arc<Counters>,
+    /// Its part of the index of labels, which is freed with it.
+    _listed: hashbrown::HashTable<super::label_index::Listed>,
 }
 
 // SAFETY: the table owns its segments and entries, whose values are Send.
@@ -707,8 +723,9 @@ impl EntryMut<'_> {
         if now.field_expire != before.field_expire {
             self.settle_fields(before.field_expire, now.field_expire);
         }
-        let redis_only = i64::from(now.is_redis_only) - i64::from(before.is_redis_only);
-        self.db.keyspace.counters.add_redis_only(self.db.home, redis_only);
+        if now.is_redis_only | before.is_redis_only {
+            self.db.note_redis_only(self.raw, i64::from(now.is_redis_only) - i64::from(before.is_redis_only));
+        }
     }
 
     fn settle_fields(&mut self, before: Option<i64>, now: Option<i64>) {

@@ -11,6 +11,7 @@ pub(crate) mod entry;
 pub(crate) mod gate;
 pub(crate) mod holds;
 pub(crate) mod keyhash;
+pub(crate) mod label_index;
 mod large_value;
 pub(crate) mod lock;
 #[cfg(test)]
@@ -62,6 +63,7 @@ pub struct Keyspace {
     json_names: OnceLock<Arc<Names>>,
     reserved: reservation::Reserved,
     scale: Scale,
+    linking: label_index::SharedLinking,
     /// One bit for each slot that may have something in [`slot::SlotState::side`].
     sides: Box<[AtomicU64]>,
     on_staged: OnceLock<Box<dyn Fn(u16) + Send + Sync>>,
@@ -75,6 +77,8 @@ pub(crate) struct Home {
     pub(crate) next_expiry: Box<[NextExpiry]>,
     /// One bit per slot that has keys.
     occupied: Box<[AtomicU64]>,
+    /// Made with the first time series that has labels.
+    labels: OnceLock<Box<label_index::LabelIndex>>,
 }
 
 // SAFETY: a root is only touched under its slot's lock; it owns what it points to, all of it Send.
@@ -133,6 +137,7 @@ impl Keyspace {
             json_names: OnceLock::new(),
             reserved: Default::default(),
             scale: Scale::FULL,
+            linking: Default::default(),
             sides: (0..Slot::COUNT / 64).map(|_| AtomicU64::new(0)).collect(),
             on_staged: OnceLock::new(),
         };
@@ -345,6 +350,7 @@ impl Keyspace {
             let home = Home {
                 roots: (0..roots).map(|_| UnsafeCell::new(Root::EMPTY)).collect(),
                 next_expiry: NextExpiry::all_never(),
+                labels: OnceLock::new(),
                 occupied: (0..Slot::COUNT / 64).map(|_| AtomicU64::new(0)).collect(),
             };
             self.counters.add_bytes(home.own_bytes() as isize);

@@ -45,6 +45,7 @@ impl Keyspace {
         // alive. The table here was taken out before.
         unsafe { std::ptr::swap(self.root_cell(slot, home).get(), other.root_cell(slot, db).get()) };
         self.set_occupied(slot, home, true);
+        self.adopt_listed(other, slot, db);
         self.set_next_expiry(slot, home, other.next_expiry(slot, db));
     }
 }

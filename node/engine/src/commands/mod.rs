@@ -10,6 +10,7 @@ pub mod key;
 pub mod list;
 pub mod script;
 pub mod search;
+pub mod series;
 pub mod set;
 pub mod sketch;
 pub mod stream;
@@ -53,6 +54,7 @@ pub fn all() -> impl Iterator<Item = &'static Command> {
         sketch::top_k::COMMANDS,
         sketch::t_digest::COMMANDS,
         sketch::t_digest_read::COMMANDS,
+        series::COMMANDS,
         json::document::COMMANDS,
         json::read::COMMANDS,
         json::number::COMMANDS,

@@ -263,6 +263,7 @@ pub fn wait_of(spec: &Spec, args: Args) -> Option<Wait> {
     let (place, unit_ms) = match spec.command.keys.first().filter(|_| spec.has(flag::BLOCKING))? {
         KeySpec { begin: Begin::AfterOptions { .. }, .. } => (option(spec, args, "BLOCK")?, 1),
         KeySpec { find: Find::Count { .. }, .. } => (1, 1000),
+        _ if spec.command.group == Group::Series => (crate::commands::series::read::timeout_place(args)?, 1),
         _ => (args.len() - 1, 1000),
     };
     let ms =

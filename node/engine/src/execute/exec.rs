@@ -89,6 +89,12 @@ pub(super) fn exec(
         conclude(context, session, &mut keys, &slots);
         return Err(error);
     }
+    if flags & flag::LINKED != 0
+        && keys.reach_partners_of_all(session.multi.as_ref().expect("checked above")).is_err()
+    {
+        keys.give_back(context);
+        return Ok(if context.has_far_partners() { Outcome::NeedsGate } else { Outcome::again_later() });
+    }
     let is_broken = !is_held && transaction::is_watch_broken(session, &mut keys);
     if !is_broken && transaction::lacks_values(session, &mut keys) {
         conclude(context, session, &mut keys, &slots);
@@ -188,6 +194,10 @@ fn run_queue<'g>(
                     out.truncate(start);
                     keys.set_gives_up(gives_up);
                     return false;
+                }
+                if unfinished.is_some() {
+                    // The transaction has restored a series, and another client holds a partner of it.
+                    out.error(&Error::NeedsGate.to_string());
                 }
                 if session.is_watched() {
                     remember(context, session, keys, spec, &args);

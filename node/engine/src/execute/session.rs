@@ -417,7 +417,7 @@ impl Multi {
         super::locks::ascending(self.slots.iter().copied())
     }
     /// The keys of all commands.
-    pub(super) fn keys(&self) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &[u8]> {
         self.queue.iter().flat_map(|(spec, args)| -> SmallVec<[&[u8]; 1]> {
             if spec.is_single_key {
                 return [args[1].as_slice()].into();

@@ -23,7 +23,7 @@ impl Keys<'_> {
     /// Notes what the user may read beside the keys that the arguments name.
     pub(crate) fn note_rights(&mut self, session: &Session, spec: &Spec, args: Args) {
         self.may_read_any = session.may_read_any_key(spec, args);
-        if spec.command.group == Group::Search
+        if (spec.command.group == Group::Search || spec.has(crate::spec::flag::SCATTERED))
             && !session.is_free()
             && let Some(user) = session.user()
         {

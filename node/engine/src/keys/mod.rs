@@ -14,6 +14,7 @@ pub mod index_check;
 pub mod indexing;
 pub mod lru;
 mod page_cache;
+pub mod partners;
 pub mod replace;
 pub mod size_limit;
 pub mod slot_delete;

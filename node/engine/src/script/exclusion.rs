@@ -30,6 +30,7 @@ pub(super) fn take<'g>(
     script: &Script,
 ) -> Result<Taken<'g>, Error> {
     let reach = match script.bounds {
+        Bounds { is_linked: true, .. } if context.has_far_partners() => Reach::Everything,
         Bounds { may_act: false, .. } => Reach::Declared,
         Bounds { reach: Reach::AnyKey, .. } if is_confined(context, session, script.slots) => Reach::Declared,
         Bounds { reach, .. } => reach,

@@ -699,7 +699,12 @@ impl Run<'_, '_> {
         self.keys.note_rights(&self.session, spec, args);
         match spec.command.run {
             Handler::Keys(_) => {
-                execute::run_one(self.context, spec, args, None, out, self.keys, Waiting::InScript);
+                if execute::run_one(self.context, spec, args, None, out, self.keys, Waiting::InScript)
+                    .is_some()
+                {
+                    // The node's first rule across slots is newer than this run, and another client holds its partner.
+                    out.error(&Error::NeedsGate.to_string());
+                }
                 self.has_read |= spec.has(flag::READONLY);
                 // They name the arguments by their addresses, which the next command's may have.
                 self.keys.set_places(Default::default());

@@ -42,6 +42,8 @@ const NO_SLOT: u16 = Slot::COUNT as u16;
 pub(super) struct Division {
     /// No client looks at the data.
     is_alone: bool,
+    /// The two series of a rule share a slot.
+    is_cluster: bool,
     /// 0: there are no lanes.
     count: usize,
 }
@@ -63,6 +65,7 @@ impl Division {
     /// Whether all units before this one must have run before it, and none behind it.
     fn is_in_order(self, plan: &Plan<'_>, unit: &Unit) -> bool {
         let fits = |spec: &Spec| match spec.names_its_keys() {
+            true if spec.has(flag::LINKED) && !self.is_cluster => false,
             true => self.is_alone || spec.has(flag::FAST | flag::SHORT),
             false => matches!(spec.full_name.as_str(), "select" | "publish" | "spublish"),
         };
@@ -104,6 +107,7 @@ impl<E: Env> Applier<E> {
     pub(super) fn division(&self) -> Division {
         Division {
             is_alone: self.link.is_none() && self.shared.state.is_loading.load(Ordering::Acquire),
+            is_cluster: self.shared.settings().engine.series.is_cluster,
             count: if self.has_lanes() { LANES_EACH * self.shared.inboxes.len() } else { 0 },
         }
     }

@@ -91,7 +91,7 @@ pub const RENAME: Command = Command {
     name: "rename",
     summary: "Renames a key and overwrites the destination.",
     arity: 3,
-    flags: flag::WRITE,
+    flags: flag::WRITE | flag::LINKED,
     keys: &[KeySpec::one(1, key::RW | key::ACCESS | key::DELETE), KeySpec::one(2, key::OW | key::UPDATE)],
     args: &[Arg::key("key", 0), Arg::key("newkey", 1)],
     run: Handler::Keys(|cx| {
@@ -104,7 +104,7 @@ pub const RENAME: Command = Command {
 pub const RENAMENX: Command = Command {
     name: "renamenx",
     summary: "Renames a key only when the target key name does not exist.",
-    flags: flag::WRITE | flag::FAST,
+    flags: flag::WRITE | flag::FAST | flag::LINKED,
     keys: &[KeySpec::one(1, key::RW | key::ACCESS | key::DELETE), KeySpec::one(2, key::OW | key::INSERT)],
     run: Handler::Keys(|cx| {
         let is_renamed = rename(cx, false)?;
@@ -122,6 +122,7 @@ fn rename(cx: &mut Cx, may_overwrite: bool) -> Result<bool, Error> {
     if !may_overwrite && cx.keys.exists(to) {
         return Ok(false);
     }
+    crate::commands::series::links::will_rename(cx.keys, from, to)?;
     let value = cx.keys.take(from)?.ok_or(Error::NoSuchKey)?;
     cx.keys.store(to, value, expire);
     cx.keys.changed(from, notify::GENERIC, "rename_from");

@@ -35,13 +35,19 @@ pub(super) struct Bounds {
     pub reach: Reach,
     /// It may change something or send a message, after which it cannot begin again.
     pub may_act: bool,
+    /// It may use the other ends of a time series' rules.
+    pub is_linked: bool,
 }
 
 impl Bounds {
-    const NONE: Bounds = Bounds { reach: Reach::Everything, may_act: true };
+    const NONE: Bounds = Bounds { reach: Reach::Everything, may_act: true, is_linked: true };
 
     fn join(self, other: Bounds) -> Bounds {
-        Bounds { reach: self.reach.max(other.reach), may_act: self.may_act || other.may_act }
+        Bounds {
+            reach: self.reach.max(other.reach),
+            may_act: self.may_act || other.may_act,
+            is_linked: self.is_linked || other.is_linked,
+        }
     }
 }
 
@@ -166,7 +172,11 @@ impl Call {
             } else {
                 Reach::AnyKey
             };
-            bounds.join(Bounds { reach, may_act: spec.has(flag::WRITE | flag::MAY_REPLICATE) })
+            bounds.join(Bounds {
+                reach,
+                may_act: spec.has(flag::WRITE | flag::MAY_REPLICATE),
+                is_linked: spec.has(flag::LINKED),
+            })
         })
     }
 
