@@ -184,6 +184,11 @@ impl Hasher {
                         .bytes(of.payload.as_deref().unwrap_or_default())
                 });
             }
+            // Without the open buckets of its rules, which regions begin at different samples.
+            Model::Series(series) => {
+                rdb::fields(&Model::Series(series.description())).for_each(|field| self.field(&field));
+                series.iter().for_each(|sample| _ = self.number(sample.time).float(sample.value));
+            }
             // Their fields in a file are their whole state, and the same for the same writes.
             Model::Bloom(_)
             | Model::Cuckoo(_)

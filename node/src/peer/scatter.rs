@@ -81,10 +81,28 @@ pub(crate) async fn ask_nodes<E: Env, T>(
     commands: &Arc<Vec<u8>>,
     read: impl Fn(Result<[Value; 2], Failure>) -> Result<T, Failure>,
 ) -> Result<Vec<T>, Failure> {
+    ask_nodes_in(shared, view, is_asked, 0, commands, read).await
+}
+
+async fn ask_nodes_in<E: Env, T>(
+    shared: &Arc<Shared<E>>,
+    view: &ClusterView,
+    is_asked: impl Fn(&NodeView) -> bool,
+    db: u16,
+    commands: &Arc<Vec<u8>>,
+    read: impl Fn(Result<[Value; 2], Failure>) -> Result<T, Failure>,
+) -> Result<Vec<T>, Failure> {
     let (links, settings) = (shared.search_links.take(), shared.settings.load_full());
     let ask = |node: &NodeView| {
         let target = Target::of_member(&settings, view, node).with_node_login(&settings);
-        tokio::task::spawn_local(exchange(shared.clone(), links.clone(), node.id, target, commands.clone()))
+        tokio::task::spawn_local(exchange(
+            shared.clone(),
+            links.clone(),
+            node.id,
+            target,
+            db,
+            commands.clone(),
+        ))
     };
     let mut answers = Vec::new();
     for asked in view.nodes.iter().filter(|node| is_asked(node)).map(ask).collect::<Vec<_>>() {
@@ -101,6 +119,16 @@ pub(crate) async fn ask_primaries<E: Env, T>(
     commands: &Arc<Vec<u8>>,
     read: impl Fn(&Value) -> Result<(Vec<SlotRange>, T), Failure>,
 ) -> Result<Vec<T>, Failure> {
+    ask_primaries_in(shared, 0, commands, read).await
+}
+
+/// As [`ask_primaries`], about any database.
+pub(crate) async fn ask_primaries_in<E: Env, T>(
+    shared: &Arc<Shared<E>>,
+    db: u16,
+    commands: &Arc<Vec<u8>>,
+    read: impl Fn(&Value) -> Result<(Vec<SlotRange>, T), Failure>,
+) -> Result<Vec<T>, Failure> {
     let view = shared.view.load_full().ok_or_else(Failure::cluster_down)?;
     if !view.is_ok && shared.settings().engine.cluster_require_full_coverage {
         return Err(Failure::cluster_down());
@@ -109,7 +137,7 @@ pub(crate) async fn ask_primaries<E: Env, T>(
         [_, Value::Error(text)] => Err(Failure::of(&text)),
         [_, reply] => read(&reply),
     };
-    let answers = ask_nodes(shared, &view, NodeView::serves_slots, commands, read).await?;
+    let answers = ask_nodes_in(shared, &view, NodeView::serves_slots, db, commands, read).await?;
     let (slots, parts): (Vec<_>, Vec<_>) = answers.into_iter().unzip();
     match is_each_there_once(&view, &slots) || shared.env.lacks_rule("Q1") {
         true => Ok(parts),
@@ -123,9 +151,10 @@ async fn exchange<E: Env>(
     links: Arc<Links>,
     id: NodeId,
     target: Target,
+    db: u16,
     commands: Arc<Vec<u8>>,
 ) -> Result<[Value; 2], Failure> {
-    let request = Request { db: 0, commands, count: 2, timeout: SILENCE_MAX };
+    let request = Request { db: db.into(), commands, count: 2, timeout: SILENCE_MAX };
     let connect = connect(&shared, "", &target.host, target.port, target.is_tls);
     let key = (&target).into();
     let answer = tokio::select! {

@@ -17,6 +17,7 @@ mod module_data;
 mod object;
 mod read;
 mod section;
+mod series;
 mod shared_record;
 mod sketch;
 mod skip;

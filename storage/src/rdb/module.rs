@@ -39,6 +39,10 @@ pub(crate) trait Layout: Sized {
     const VERSION: u64;
     /// The newest version that is read.
     const NEWEST_VERSION: u64 = Self::VERSION;
+    /// The version that is written for this value.
+    fn version(&self) -> u64 {
+        Self::VERSION
+    }
     /// In the order of the layout. They stay the same while the value changes.
     fn fields(&self) -> ModelFields;
     /// As [`Layout::fields`] wrote them, or an older version of the module.
@@ -59,7 +63,7 @@ macro_rules! layouts {
 
         fn id_of(model: &Model) -> u64 {
             match model {
-                $(Model::$t(_) => id_named($name, crate::value::model::$t::VERSION)),*
+                $(Model::$t(value) => id_named($name, Layout::version(value))),*
             }
         }
 
@@ -253,6 +257,7 @@ mod tests {
             (Kind::Json, Json::VERSION, 0x45e2_5238_df91_2c03),
             (Kind::VectorSet, VectorSet::VERSION, 0xbde7_2da2_bb1e_b400),
             (Kind::Suggestions, Suggestions::VERSION, 0xb6b8_9eb7_2a5e_d001),
+            (Kind::Series, Series::VERSION, 0x4d20_c1f9_360f_1007),
         ] {
             assert_eq!(id_named(kind.name(), version), id, "{kind:?}");
             assert_eq!(module_name(id), kind.name());

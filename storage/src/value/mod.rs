@@ -13,6 +13,7 @@ pub(crate) mod packed;
 pub mod pages;
 pub mod part;
 pub(crate) mod saving;
+pub mod series;
 pub mod set;
 pub mod sketch;
 pub mod stream;
@@ -50,6 +51,7 @@ pub enum Kind {
     Json = 12,
     VectorSet = 13,
     Suggestions = 14,
+    Series = 15,
 }
 
 macro_rules! kinds {

@@ -5,6 +5,7 @@
 //! is written while clients change the original.
 
 pub(crate) use super::json::Json;
+pub(crate) use super::series::Series;
 pub(crate) use super::sketch::{Bloom, CountMin, Cuckoo, TDigest, TopK};
 pub(crate) use super::suggestions::Suggestions;
 pub(crate) use super::vector_set::VectorSet;
@@ -22,7 +23,8 @@ macro_rules! models {
             TDigest "TDIS-TYPE",
             Json "ReJSON-RL",
             VectorSet "vectorset",
-            Suggestions "trietype0"
+            Suggestions "trietype0",
+            Series "TSDB-TYPE"
         }
     };
 }

@@ -28,6 +28,7 @@ pub const CMS: u64 = 1 << 24;
 pub const TOPK: u64 = 1 << 25;
 pub const TDIGEST: u64 = 1 << 26;
 pub const JSON: u64 = 1 << 27;
+pub const TIMESERIES: u64 = 1 << 28;
 pub const SEARCH: u64 = 1 << 29;
 
 pub const NAMES: &[(u64, &str)] = &[
@@ -60,6 +61,7 @@ pub const NAMES: &[(u64, &str)] = &[
     (TDIGEST, "tdigest"),
     (JSON, "json"),
     (SEARCH, "search"),
+    (TIMESERIES, "timeseries"),
 ];
 
 /// A category by its name in any case.

@@ -37,6 +37,9 @@ pub const LONG: u64 = 1 << 24;
 /// is closed for it.
 pub const ANY_KEY: u64 = 1 << 25;
 
+/// May use the other ends of a time series' rules, which it locks by itself ([`crate::keys::partners`]).
+pub const LINKED: u64 = 1 << 48;
+
 /// A command with none of these uses only the keys that its arguments name.
 pub const UNNAMED_KEYS: u64 = EXCLUSIVE | WHOLE_DB | SCRIPT | ANY_KEY;
 

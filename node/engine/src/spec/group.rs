@@ -13,6 +13,7 @@ pub struct Module {
 
 const BLOOM: Module = Module { name: "bf", version: 20_802 };
 const JSON: Module = Module { name: "ReJSON", version: 20_803 };
+const SERIES: Module = Module { name: "timeseries", version: 81_000 };
 const VECTOR_SET: Module = Module { name: "vectorset", version: 1 };
 const SEARCH: Module = Module { name: "search", version: 21_005 };
 
@@ -62,6 +63,7 @@ groups! {
     // Vector sets have no category in Redis either.
     Vector => ("vector_set", 0, Some(VECTOR_SET), Some(Kind::VectorSet)),
     Search => ("search", acl::SEARCH, Some(SEARCH), None),
+    Series => ("timeseries", acl::TIMESERIES, Some(SERIES), Some(Kind::Series)),
     Geo => ("geo", acl::GEO, None, Some(Kind::ZSet)),
     PubSub => ("pubsub", acl::PUBSUB, None, None),
     Transactions => ("transactions", acl::TRANSACTION, None, None),

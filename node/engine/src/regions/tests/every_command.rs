@@ -14,6 +14,7 @@ const OTHER_TYPES: &[(&str, &str)] = &[
     ("cms", "CMS.INITBYDIM own 10 2"),
     ("topk", "TOPK.RESERVE own 2"),
     ("tdigest", "TDIGEST.CREATE own"),
+    ("ts.", "TS.ADD own 1 1 DUPLICATE_POLICY SUM LABELS m 1; TS.ADD own 2 5"),
     ("ft.sug", "FT.SUGADD own m 1"),
     ("v", "VADD own VALUES 2 1 2 m"),
     ("ar", "ARSET own 0 1 2 m"),

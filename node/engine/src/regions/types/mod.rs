@@ -8,6 +8,7 @@ mod hash;
 pub(super) mod json;
 mod list;
 mod numbers;
+mod series;
 mod set;
 pub(super) mod stream;
 mod string;
@@ -116,6 +117,7 @@ pub(super) fn rule_of(kind: storage::Kind) -> &'static dyn Rule {
         Json => &json::Documents,
         VectorSet => &vector::VectorSets,
         Suggestions => &whole::Whole(Suggestions),
+        Series => &series::TimeSeries,
     }
 }
 

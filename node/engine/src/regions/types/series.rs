@@ -1,0 +1,160 @@
+//! Each sample of a time series is an item: its name is its time, and its value its bits, both in eight bytes with the highest first.
+//! One more item, without a name, is the *description*: the payload of an empty series with the same options, labels and rules.
+//!
+//! The region whose client closes a bucket writes it to the rule's destination, and sends that sample like any other. Each region
+//! applies the retention by itself.
+
+use super::whole::FORMAT;
+use super::{Change, Item, Rule};
+use crate::Settings;
+use crate::commands::series::add::MERGED;
+use crate::commands::series::redescribe;
+use crate::commands::series::words::text_of;
+use crate::keys::Keys;
+use crate::settings::notify;
+use regions::{Extras, SentItem};
+use storage::rdb::{dump, restore};
+use storage::value::series::{Compactions, Labels, Options, Sample};
+use storage::{Collection, Series, Thresholds, ValueRef};
+
+pub(super) struct TimeSeries;
+
+const DESCRIPTION: &[u8] = b"";
+
+impl Keys<'_> {
+    #[inline]
+    pub(crate) fn note_sample(&mut self, key: &[u8], time: u64) {
+        self.note_written(key, [time.to_be_bytes()]);
+    }
+    pub(crate) fn note_described(&mut self, key: &[u8]) {
+        self.note_written(key, [DESCRIPTION]);
+    }
+
+    /// Whether a series allows earlier times than it did. Another region may still have samples there that this one has dropped, so
+    /// the command notes nothing: then it has replaced the whole value.
+    pub(crate) fn has_retention_receded(&mut self, key: &[u8], time_min: u64) -> bool {
+        self.stored(key)
+            .and_then(|entry| Series::of(entry.value()))
+            .is_some_and(|series| series.time_min() < time_min)
+    }
+
+    /// [`Series::remove`], of a series that was found.
+    pub(crate) fn remove_samples(&mut self, key: &[u8], from: u64, to: u64) -> (usize, Compactions) {
+        let (is_noted, mut names) = (self.regions.is_some(), Vec::new());
+        let remove = |series: &mut Series| {
+            let mut runs = series.runs(from, to, false);
+            while is_noted && let Some(run) = runs.next_run() {
+                names.extend(run.iter().map(|sample| sample.time.to_be_bytes()));
+            }
+            (series.time_min(), series.source().is_some(), series.remove(from, to))
+        };
+        let (time_min, is_destination, removed) =
+            self.update(key, remove).ok().flatten().expect("it was found");
+        // A rule may go on to note other samples of its destination.
+        if is_destination || !self.has_retention_receded(key, time_min) {
+            self.note_written(key, names);
+        }
+        removed
+    }
+}
+
+fn number_of(bytes: &[u8]) -> Option<u64> {
+    Some(u64::from_be_bytes(bytes.try_into().ok()?))
+}
+
+/// What holds samples whose description has not come yet, or was deleted with the key while they were added.
+fn undescribed(key: &[u8]) -> Series {
+    Series::new(
+        Labels::new(key, []),
+        Options { policy: None, chunk_bytes: *Options::CHUNK_BYTES.start(), ..Options::default() },
+    )
+}
+
+fn is_described(series: &Series) -> bool {
+    series.options() != undescribed(b"").options()
+        || series.labels().iter().next().is_some()
+        || series.partners().next().is_some()
+}
+
+fn parse_description(payload: &[u8]) -> Option<Series> {
+    Series::of(restore(payload, &Thresholds::default()).ok()?.as_ref())
+        .filter(|series| is_described(series))
+        .cloned()
+}
+
+impl Rule for TimeSeries {
+    fn get(&self, value: ValueRef<'_>, item: &Item<'_>) -> Option<Vec<u8>> {
+        let series = Series::of(value)?;
+        match item.name {
+            DESCRIPTION => {
+                is_described(series).then(|| dump(series.description().into_value().as_ref(), &FORMAT))
+            }
+            name => Some(series.get(number_of(name)?)?.to_be_bytes().into()),
+        }
+    }
+    fn names(&self, value: ValueRef<'_>, _key: &[u8], _extras: &Extras) -> Vec<Vec<u8>> {
+        let Some(series) = Series::of(value) else { return Vec::new() };
+        let samples = series.iter().map(|sample| sample.time.to_be_bytes().into());
+        is_described(series).then(|| DESCRIPTION.into()).into_iter().chain(samples).collect()
+    }
+    fn is_valid(&self, item: &SentItem<'_>, _settings: &Settings) -> bool {
+        !item.is_counter
+            && match item.name {
+                DESCRIPTION => item.value.is_none_or(|payload| parse_description(payload).is_some()),
+                name => {
+                    number_of(name).is_some_and(|time| time <= Sample::TIME_MAX)
+                        && item.value.is_none_or(|bits| bits.len() == 8)
+                }
+            }
+    }
+
+    fn set(&self, change: &mut Change<'_, '_>, key: &[u8], name: &[u8], value: &[u8]) {
+        let Some((time, bits)) = number_of(name).zip(number_of(value)) else {
+            return describe(change, key, &parse_description(value).expect("it was checked"));
+        };
+        let sample = Sample::new(time, f64::from_bits(bits));
+        match change.held::<Series>(key) {
+            Some(own) if time < own.time_min() || own.get(time).map(f64::to_bits) == Some(bits) => return,
+            Some(_) if !sample.value.is_infinite() => {
+                let (time, value) = (time.to_string(), text_of(sample.value));
+                change.replay_part(
+                    key,
+                    &[b"TS.ADD", key, time.as_bytes(), &value, b"ON_DUPLICATE", b"LAST", MERGED],
+                );
+            }
+            _ => change.replay_whole(key),
+        }
+        change.update_model(key, || undescribed(key), |series| _ = series.put(sample));
+        change.keys.event(key, notify::MODULE, "ts.add");
+    }
+
+    fn remove(&self, change: &mut Change<'_, '_>, key: &[u8], name: &[u8]) {
+        let Some(series) = change.held::<Series>(key) else { return };
+        let Some(time) = number_of(name) else {
+            return if series.last().is_none() {
+                change.delete(key)
+            } else {
+                describe(change, key, &undescribed(key))
+            };
+        };
+        match series.get(time) {
+            None => return,
+            Some(_) if series.items() == 1 && !is_described(series) => return change.delete(key),
+            // TS.DEL would change the destinations.
+            Some(_) if !series.rules().is_empty() => change.replay_whole(key),
+            Some(_) => change.replay_part(
+                key,
+                &[b"TS.DEL", key, time.to_string().as_bytes(), time.to_string().as_bytes()],
+            ),
+        }
+        change.update_model(key, || undescribed(key), |series| _ = series.remove(time, time));
+        change.keys.event(key, notify::MODULE, "ts.del");
+    }
+}
+
+fn describe(change: &mut Change<'_, '_>, key: &[u8], description: &Series) {
+    change.replay_whole(key);
+    change.update_model(key, || undescribed(key), |_| {});
+    redescribe(change.keys, key, |series| series.describe_as(description));
+    change.keys.event(key, notify::MODULE, "ts.alter");
+}
