@@ -51,6 +51,13 @@ def stack_command() -> list[str] | None:
     return ["env", f"LD_LIBRARY_PATH={STACK}", f"{STACK}/redis-server", *modules]
 
 
+def stack_series_command() -> list[str] | None:
+    """The command that starts Redis Stack with RedisTimeSeries."""
+    if not _has_stack():
+        return None
+    return ["env", f"LD_LIBRARY_PATH={STACK}", f"{STACK}/redis-server", "--loadmodule", f"{STACK}/redistimeseries.so"]
+
+
 def stack_module(name: str, variable: str) -> str | None:
     """The path of a module of Redis Stack, such as "rejson.so". The environment variable may name another file."""
     if path := os.environ.get(variable):
