@@ -22,7 +22,7 @@ impl Drop for Server {
 #[test]
 fn it_tells_its_version_and_how_it_is_called() {
     let version = String::from_utf8(run(&["--version"]).stdout).unwrap();
-    assert!(version.starts_with("Redis server v=7.4.7 sha="), "{version}");
+    assert!(version.starts_with("Redis server v=8.8.0 sha="), "{version}");
     assert!(version.contains(&format!("(Shoal {})", env!("CARGO_PKG_VERSION"))), "{version}");
     assert!(run(&["--help"]).stdout.starts_with(b"Usage: shoal-server"));
 }

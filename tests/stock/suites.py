@@ -4,9 +4,9 @@ router, which shows a cluster of three shards as one server.
 
 Both are fetched by the name of their package: redis-py's source distribution from PyPI, hiredis's source package from Debian. Where
 a test fails, it runs against redis-server as well; what fails there too does not count, nor does what DIFFERS names. Of the tests for
-modules, those for sketches and documents run, and all have to pass. Tests for TLS and clusters are left out.
+modules, those for sketches, documents and time series run, and all have to pass. Tests for TLS and clusters are left out.
 
-`search` runs the tests for indexes and vector sets in both protocols. Those that ask for Redis 8 run too, although Shoal says 7.4.
+`search` runs the tests for indexes and vector sets in both protocols. Those that ask for more than Redis 8.4 are left out.
 
 Some tests look for servers at addresses of their own. So all of this runs in a network of its own, where only our servers are: the
 script needs the right to make one (root, or user namespaces).
@@ -71,7 +71,7 @@ def fetch_redis_py(folder, *more):
     pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet"]
     run(*pip, "download", "--no-binary", "redis", "--no-deps", "--dest", folder, f"redis=={REDIS_PY}")
     run(*pip, "install", "--target", f"{folder}/lib", "pytest", "pytest-asyncio", "pytest-timeout", "packaging", "async-timeout", "ujson",
-        *more)
+        "xxhash", *more)
     return unpack(folder, "redis-*.tar.gz")
 
 
@@ -134,7 +134,7 @@ def redis_py(source, binary, tests, server=single, marks=MARKS):
         done = subprocess.run(command, cwd=source, env={**os.environ, "PYTHONPATH": lib, "COLUMNS": "400"}, capture_output=True, text=True)
     lines = done.stdout.splitlines()
     check(done.returncode in (0, 1) and lines, f"redis-py's tests did not run: {done.stdout[-2000:]}{done.stderr[-2000:]}")
-    failures = (re.match(r"(?:FAILED|ERROR) (\S+)(?: - (.*))?", line) for line in lines)
+    failures = (re.match(r"(?:FAILED|ERROR) (.+?)(?: - (.*))?$", line) for line in lines)
     return {failure[1]: failure[2] or "" for failure in failures if failure}, lines[-1]
 
 
@@ -148,15 +148,21 @@ def check_redis_py(source):
 
 
 def check_modules(source):
-    tests = [f"tests/{place}test_{name}.py" for name in ("bloom", "json") for place in ("", "test_asyncio/")]
+    run_up_to(source, "8.10.0")
+    tests = [f"tests/{place}test_{name}.py" for name in ("bloom", "json", "timeseries") for place in ("", "test_asyncio/")]
     failed, summary = redis_py(source, SERVER, tests, marks="redismod and not onlycluster")
     print(f"redis-py {REDIS_PY}, modules: {summary}", flush=True)
     return {f"{test}: {why}" for test, why in failed.items()}
 
 
-def check_search(source):
+def run_up_to(source: str, version: str) -> None:
+    """Has the tests run that ask for this version of Redis or an older one, whatever the server says."""
     with open(f"{source}/tests/conftest.py", "a") as file:
-        file.write("\ndef skip_if_server_version_lt(version):\n    return pytest.mark.skipif(Version(version) > Version('8.4.0'), reason='later')\n")
+        file.write(f"\ndef skip_if_server_version_lt(v):\n    return pytest.mark.skipif(Version(v) > Version('{version}'), reason='later')\n")
+
+
+def check_search(source):
+    run_up_to(source, "8.4.0")
     unknown = set()
     for name, protocol in (("search", "2"), ("search", "3"), ("vsets", "2"), ("vsets", "3")):
         failed, summary = redis_py(source, SERVER, ["--protocol", protocol, f"tests/test_{name}.py"], marks="not onlycluster")

@@ -11,10 +11,10 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 /// The version that clients, tools and scripts take us for: by it they decide which commands there are. The last one all of whose
-/// commands are here. Redis 8 has those of its modules, too.
-pub const REDIS_VERSION: &str = "7.4.7";
+/// commands are here, with those of its modules.
+pub const REDIS_VERSION: &str = "8.8.0";
 /// The same as a number.
-const REDIS_VERSION_NUM: i64 = 0x0007_0407;
+const REDIS_VERSION_NUM: i64 = 0x0008_0800;
 /// Valkey's name for the same of the server itself: a byte for each part.
 const SERVER_VERSION_NUM: i64 = {
     let version =
