@@ -36,7 +36,11 @@ DIFFERS = {
     "test_client_setinfo": "fails with Redis 7.4 as well: redis-py does not know its own version where it is not installed",
     "test_client_setinfo_with_driver_info": "as test_client_setinfo",
     "test_acl_getuser_setuser": "ACL GETUSER leaves out rules that change nothing, as Redis 7.0 does, and not as 7.2",
-    "test_xgroup_create_entriesread": "the lag of a group that has read more than there was is negative, as in Redis 7.0",
+    "test_xgroup_create_entriesread_fixed_max_entries_read": "ENTRIESREAD may be above the entries that were added, as in Redis 7",
+    "test_xgroup_setid_fixed_max_entries_read": "as test_xgroup_create_entriesread_fixed_max_entries_read",
+    "test_xinfo_stream_idempotent_fields": "XINFO STREAM has no idmp fields for a stream without producers",
+    "test_hotkeys_get_no_session": "without a session HOTKEYS GET answers as Valkey's does",
+    "test_hotkeys_reset": "as test_hotkeys_get_no_session",
 }
 # The same for `search`, by patterns of names.
 SEARCH_DIFFERS = {
