@@ -5,6 +5,7 @@ pub mod functions;
 pub mod indexes;
 pub mod ledger;
 pub mod primary;
+pub mod rules;
 pub mod servers;
 pub mod slots;
 
@@ -42,6 +43,8 @@ pub struct Source {
     pub expiry: Expiry,
     /// The streams that have come. CLIENT TRACKING does not tell of changes to their consumer groups.
     pub streams: HashSet<Key>,
+    /// The time series that have come, whose rules follow at the end.
+    pub series: HashSet<Key>,
     batch: usize,
 }
 
@@ -65,7 +68,7 @@ impl Dump {
 
 impl Source {
     pub fn new(servers: Servers, expiry: Expiry) -> Source {
-        Source { servers, expiry, streams: HashSet::new(), batch: BATCH_MIN }
+        Source { servers, expiry, streams: HashSet::new(), series: HashSet::new(), batch: BATCH_MIN }
     }
 
     /// Reads the next batch of these keys. `None`: there is no such key. Keys without an answer go to `again`.
@@ -112,6 +115,9 @@ impl Source {
             (Value::Bulk(payload), Some(Value::Int(ms @ 0..))) => Some(Dump { payload, time_ms: Some(ms) }),
             _ => return Err(unexpected(self.servers.owner(key))),
         };
+        if dump.as_ref().is_some_and(|dump| dump.payload.starts_with(rules::PAYLOAD_START)) {
+            self.series.insert(key.to_vec());
+        }
         if dump.as_ref().is_some_and(Dump::may_be_stream) {
             self.streams.insert(key.to_vec());
         } else if !self.streams.is_empty() {

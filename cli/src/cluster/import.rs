@@ -9,7 +9,7 @@ mod names;
 use super::copy::functions::Functions;
 use super::copy::indexes::{Definitions, Maker};
 use super::copy::servers::Servers;
-use super::copy::{Cluster, Expiry, LeftOut, Source};
+use super::copy::{Cluster, Expiry, LeftOut, Source, rules};
 use super::history::time;
 use super::interrupt::Interrupt;
 use super::nodes::{Node, Nodes, field, text};
@@ -293,7 +293,10 @@ fn end(follower: &mut Follower, maker: &mut Maker) -> Result<(Timestamp, LeftOut
         copy_definitions(follower, maker, &mut left_out)?;
         match follower.difference()? {
             _ if follower.is_shaken() => {}
-            None => return Ok((until, left_out)),
+            None => {
+                rules::copy(&mut follower.source, &mut follower.cluster.servers, &mut left_out)?;
+                return Ok((until, left_out));
+            }
             Some(_) if follower.has_gap() => {}
             Some(difference) => return Err(AdminError::Refused(difference)),
         }

@@ -9,7 +9,7 @@ use super::copy::functions::Functions;
 use super::copy::indexes::{Definitions, Maker};
 use super::copy::servers::Servers;
 use super::copy::slots::Slots;
-use super::copy::{Cluster, Expiry, LeftOut, Source};
+use super::copy::{Cluster, Expiry, LeftOut, Source, rules};
 use super::nodes::{connect, ranges_text};
 use super::rdb_server::{Process, RdbServer};
 use super::{AdminError, Output, Result};
@@ -170,7 +170,7 @@ fn restore(
     for file in files.iter().rev() {
         let (name, before) = (file.name(), (cluster.restored, cluster.kept));
         let mut loaded = ready.take().map_or_else(|| Loaded::open(&file.path), Ok)?;
-        let copied = loaded.copy(&file.slots, cluster, bar);
+        let copied = loaded.copy(&file.slots, cluster, bar, &mut rest.left_out);
         copied.map_err(|error| AdminError::Refused(format!("{name}: {}", error.reason())))?;
         let (restored, kept) = (cluster.restored - before.0, cluster.kept - before.1);
         let there = match kept {
@@ -194,7 +194,12 @@ fn restore(
         for file in files.iter().rev() {
             let slots = &file.slots & &shaken;
             if !slots.is_empty() {
-                Loaded::open(&file.path)?.copy(&slots, cluster, &ProgressBar::hidden())?;
+                Loaded::open(&file.path)?.copy(
+                    &slots,
+                    cluster,
+                    &ProgressBar::hidden(),
+                    &mut LeftOut::default(),
+                )?;
             }
         }
     }
@@ -226,7 +231,13 @@ impl Loaded {
         })
     }
 
-    fn copy(&mut self, slots: &Slots, cluster: &mut Cluster, bar: &ProgressBar) -> Result<()> {
+    fn copy(
+        &mut self,
+        slots: &Slots,
+        cluster: &mut Cluster,
+        bar: &ProgressBar,
+        left_out: &mut LeftOut,
+    ) -> Result<()> {
         for db in self.databases.clone() {
             cluster.servers.select(db)?;
             self.source.servers.select(db)?;
@@ -242,6 +253,8 @@ impl Loaded {
                     keys = cluster.copy(&mut self.source, keys)?;
                 }
             }
+            rules::copy(&mut self.source, &mut cluster.servers, left_out)?;
+            self.source.series.clear();
             self.source.servers.survey()?;
             let counts = self.source.servers.primaries[0].database(db);
             if scanned + counts.expiring < counts.keys {
