@@ -320,12 +320,11 @@ impl Series {
 
     /// Removes the samples from one time to another. Returns how many they were.
     pub fn remove(&mut self, from: u64, to: u64) -> (usize, Compactions) {
-        let to = self.last().map_or(0, |last| last.time.min(to));
+        let Some(to) = self.last().map(|last| last.time.min(to)).filter(|to| from <= *to) else {
+            return (0, Vec::new());
+        };
         self.remove_passed();
-        match self.0.samples.remove(from, to) {
-            0 => (0, Vec::new()),
-            count => (count, self.tell_rules(|rule, series| rule.removed(series, from, to))),
-        }
+        (self.0.samples.remove(from, to), self.tell_rules(|rule, series| rule.removed(series, from, to)))
     }
 
     fn tell_rules<I: IntoIterator<Item = Compacted>>(

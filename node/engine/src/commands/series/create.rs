@@ -67,14 +67,15 @@ pub const ALTER: Command = Command {
 fn alter(cx: &mut Cx) -> Result<(), Error> {
     let (key, words) = (cx.args[1], Words::of(cx.args, 2));
     let labels = parse_labels(key, words)?;
-    let old = peek(cx.keys, key).map(|series| (series.options(), series.time_min()));
-    let options = parse_options(words, old.clone().unwrap_or_default().0)?;
-    let (old, time_min) = old?;
+    let old = peek(cx.keys, key).map(Series::options);
+    let options = parse_options(words, old.clone().unwrap_or_default())?;
+    let old = old?;
     redescribe(cx.keys, key, |series| {
         series.set_options(Options { is_compressed: old.is_compressed, ..options });
         labels.into_iter().for_each(|labels| series.set_labels(labels));
     });
-    if !cx.keys.has_retention_receded(key, time_min) {
+    // Other regions must not apply one retention to the samples of another, so with a new one they get the whole value.
+    if options.retention_ms == old.retention_ms {
         cx.keys.note_described(key);
     }
     cx.keys.changed(key, notify::MODULE, "ts.alter");

@@ -114,7 +114,7 @@ const DOCUMENTS: &[&str] = &[
 const REMOVALS: &[&str] = &["DEL K", "DEL K", "FLUSHALL", "RENAME a b", "COPY b a REPLACE"];
 const EXPIRIES: &[&str] = &["PEXPIRE K T", "PEXPIRE K T", "PERSIST K"];
 
-fn pick<'a, T>(rng: &mut Rng, all: &'a [T]) -> &'a T {
+pub(super) fn pick<'a, T>(rng: &mut Rng, all: &'a [T]) -> &'a T {
     &all[rng.below(all.len() as u64) as usize]
 }
 
@@ -168,14 +168,14 @@ fn history(world: &mut World, seed: u64) {
     world.settle(&steps.join("\n"));
 }
 
-fn seeds() -> Range<u64> {
+pub(super) fn seeds() -> Range<u64> {
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
     let first = number("REGIONS_SEED", 0);
     first..first + number("REGIONS_SEEDS", 300)
 }
 
 /// Three regions. With an odd seed each batch has one record.
-fn world_for(seed: u64) -> World {
+pub(super) fn world_for(seed: u64) -> World {
     let mut world = World::new(3);
     for node in world
         .sites

@@ -3,6 +3,7 @@
 mod every_command;
 mod histories;
 mod models;
+mod series;
 mod streams;
 mod table;
 

@@ -32,7 +32,7 @@ impl Keys<'_> {
 
     /// Whether a series allows earlier times than it did. Another region may still have samples there that this one has dropped, so
     /// the command notes nothing: then it has replaced the whole value.
-    pub(crate) fn has_retention_receded(&mut self, key: &[u8], time_min: u64) -> bool {
+    fn has_retention_receded(&mut self, key: &[u8], time_min: u64) -> bool {
         self.stored(key)
             .and_then(|entry| Series::of(entry.value()))
             .is_some_and(|series| series.time_min() < time_min)

@@ -1,0 +1,78 @@
+//! Time series in regions.
+
+use super::World;
+use super::histories::{pick, seeds, world_for};
+use crate::Rng;
+
+// K is a key, and N a number.
+const WRITES: &[&str] = &[
+    "TS.ADD K N N DUPLICATE_POLICY SUM LABELS n N",
+    "TS.ADD K N N",
+    "TS.ADD K N NaN",
+    "TS.MADD a N 0.1 b N 1e308 a N N",
+    "TS.INCRBY K 1 TIMESTAMP N",
+    "TS.DEL K N N",
+    "TS.DEL K N +",
+    "TS.ALTER K IGNORE 2 5 LABELS m N",
+    "TS.CREATE K",
+    "DEL K",
+    "RENAME K K",
+];
+const RULES: &[&str] =
+    &["TS.CREATERULE a b AGGREGATION avg 4", "TS.CREATERULE K K AGGREGATION twa 3", "TS.DELETERULE K K"];
+const RETENTIONS: &[&str] = &["TS.ALTER K RETENTION N", "TS.ALTER K RETENTION 3", "TS.ADD K N 1 RETENTION 5"];
+
+/// Commands in the first regions, while links work now and then.
+fn agree(commands: &[&str], writers: u64) {
+    for seed in seeds().step_by(3) {
+        let (mut world, mut steps) = (world_for(seed), format!("REGIONS_SEED={seed}"));
+        let rng = &mut Rng::new(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) << 1);
+        for _ in 0..10 + rng.below(50) {
+            let (pattern, at, from) =
+                (*pick(rng, commands), rng.below(writers) as usize, rng.below(3) as usize);
+            let word = |word: &str| match word {
+                "K" => pick(rng, &["a", "a", "a", "b", "b", "c"]).to_string(),
+                "N" => rng.below(20).to_string(),
+                word => word.into(),
+            };
+            let line = Vec::from_iter(pattern.split(' ').map(word)).join(" ");
+            let (to, batches) = ((from + 1 + rng.below(2) as usize) % 3, rng.below(9) as usize);
+            world.run(at, &line);
+            world.flow_up_to(from, to, batches);
+            steps += &format!("\n{line} in {at}; {batches} from {from} to {to}");
+        }
+        world.settle(&steps);
+    }
+}
+
+#[test]
+fn regions_that_write_one_series_agree() {
+    agree(&[WRITES, RULES].concat(), 3);
+}
+
+#[test]
+fn regions_follow_one_that_changes_the_retention() {
+    agree(&[WRITES, RETENTIONS].concat(), 1);
+}
+
+#[test]
+fn regions_that_add_to_a_series_with_a_retention_agree() {
+    agree(&["TS.ADD K N N RETENTION 6 ON_DUPLICATE MAX"], 3);
+}
+
+#[test]
+fn samples_merge_by_their_time_and_count_in_the_open_bucket() {
+    let mut world = World::new(2);
+    for line in ["TS.CREATE a LABELS x 1", "TS.CREATE b", "TS.CREATERULE a b AGGREGATION sum 10"] {
+        world.run(0, line);
+    }
+    world.settle("created");
+    world.run(0, "TS.MADD a 1 1 a 3 100");
+    world.wait(5);
+    world.run(1, "TS.MADD a 2 2 a 3 4");
+    world.settle("added");
+    world.run(1, "TS.ADD a 10 0");
+    world.settle("closed");
+    assert_eq!(world.run(0, "TS.GET b"), "*2\r\n:0\r\n+7\r\n");
+    assert_eq!(world.run(1, "TS.QUERYINDEX x=1"), "*1\r\n$1\r\na\r\n");
+}
