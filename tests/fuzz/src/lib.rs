@@ -21,7 +21,7 @@ macro_rules! targets {
         }
     };
 }
-targets!(acl, bus, commands, extremes, file, glob, json, payload, regions, request, script, search);
+targets!(acl, bus, commands, extremes, file, glob, json, payload, regions, request, script, search, series);
 
 #[cfg(test)]
 mod changed;
