@@ -14,10 +14,11 @@ import sys
 from collections.abc import Callable, Iterable, Iterator
 
 import servers as s
-from harness import check, peers
-from harness.resp import Word
 from large import GROWTH_AT_MOST, encoded, others, processor, send
 from table import Table, medians, per_round_ratio
+
+from harness import check, peers
+from harness.resp import Word
 
 Commands = Iterable[list[Word]]
 
@@ -87,7 +88,10 @@ def rows(turn: int) -> dict[str, tuple[Commands, float | None]]:
         "TS.RANGE of 20,000": ([["TS.RANGE", "long", "-", "+"]] * 30, 0.5),
         "the same in hours": ([["TS.RANGE", "long", *hours]] * 300, 0.4),
         "200,000 in hours": ([["TS.RANGE", "longer", *hours]] * 50, 0.4),
-        "360 in minutes": ([["TS.RANGE", "long", START_MS + (LONG - 360) * STEP_MS, "+", "AGGREGATION", "avg", 60_000]] * 3000, 0.45),
+        "360 in minutes": (
+            [["TS.RANGE", "long", START_MS + (LONG - 360) * STEP_MS, "+", "AGGREGATION", "avg", 60_000]] * 3000,
+            0.45,
+        ),
         "TS.QUERYINDEX, 10 found": ([["TS.QUERYINDEX", f"host=h{draw.randrange(SERIES // 10)}"] for _ in range(3000)], 0.25),
         "TS.QUERYINDEX, 3,300 found": ([["TS.QUERYINDEX", f"metric=m{i % 10}", zones(10)] for i in range(20)], 0.25),
         "TS.MRANGE of 1,000, grouped": ([grouped(f"metric=m{i}", zones(3)) for i in range(10)], 0.35),
@@ -107,9 +111,11 @@ def memory(started: list[s.Server], table: Table) -> None:
     for form, (_, at_most) in FORMS.items():
         for server in started:
             server.call("TS.CREATE", form)
-        each = grown(filled(form, 200_000, form), 200_000, lambda server: int(server.call("MEMORY", "USAGE", form)))  # noqa: B023
+        each = grown(filled(form, 200_000, form), 200_000, lambda server, key=form: int(server.call("MEMORY", "USAGE", key)))
         table.absolute(f"bytes of a sample, {form}", each, at_most, 2)
-    table.absolute("resident bytes of a series, 3 labels, 10 samples", grown(small_series(), SERIES, s.Server.settled_rss), 400, 0)
+    table.absolute(
+        "resident bytes of a series, 3 labels, 10 samples", grown(small_series(), SERIES, s.Server.settled_rss), 400, 0
+    )
 
 
 def loading(started: list[s.Server], table: Table) -> None:
@@ -135,7 +141,10 @@ def main() -> None:
     with contextlib.ExitStack() as stack:
         os.environ["LD_LIBRARY_PATH"] = str(peers.STACK)
         module = ["--loadmodule", f"{peers.STACK}/redistimeseries.so"]
-        started = [s.Server(s.OURS, found[s.OURS], cpus=None), s.Server("stack", f"{peers.STACK}/redis-server", module, cpus=None)]
+        started = [
+            s.Server(s.OURS, found[s.OURS], cpus=None),
+            s.Server("stack", f"{peers.STACK}/redis-server", module, cpus=None),
+        ]
         long = encoded(None, long_series())
         for server in started:
             stack.callback(server.stop)
