@@ -64,6 +64,7 @@ mod search;
 mod search_in_cluster;
 mod seeds;
 mod sentinel;
+mod series;
 mod service;
 mod shared_functions;
 mod shared_users;
