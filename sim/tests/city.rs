@@ -46,10 +46,19 @@ fn assert_noticed(rule: &'static str, finding: &str, plan_of: impl Fn(u64) -> Pl
 
 #[test]
 fn a_search_that_does_not_check_its_slots_is_noticed() {
+    assert_slots_are_checked(false);
+}
+
+#[test]
+fn a_query_of_time_series_that_does_not_check_its_slots_is_noticed() {
+    assert_slots_are_checked(true);
+}
+
+fn assert_slots_are_checked(has_series: bool) {
     assert_noticed("Q1", "search at", |seed| {
         let plan = Plan::plain(seed);
         let faults = (0..8).map(|turn| (100, Fault::MoveSlots { from: turn % plan.shards })).collect();
-        Plan { faults, has_searches: true, flash: None, latency_ms_max: 20, ..plan }
+        Plan { faults, has_searches: true, has_series, flash: None, latency_ms_max: 20, ..plan }
     });
 }
 

@@ -80,6 +80,8 @@ pub struct Plan {
     pub flash: Option<Flash>,
     /// One of the clients writes documents, and others search for them.
     pub has_searches: bool,
+    /// These documents are time series.
+    pub has_series: bool,
     /// The workload of everything runs in the place of the clients above.
     pub everything: Option<Everything>,
 }
@@ -136,6 +138,7 @@ impl Plan {
             busy_ms_max: [0, 0, 20, 300, 1000][Rng::new(seed ^ 0xB05F).draw() as usize % 5],
             flash: Flash::from_seed(seed, faults.len() + operators.len()),
             has_searches: Rng::new(seed ^ 0x5EC6).below(3) == 0,
+            has_series: Rng::new(seed ^ 0x75DB).below(3) == 0,
             faults: faults.into_iter().chain(operators).collect(),
             everything: None,
         }

@@ -60,6 +60,7 @@ pub(super) struct Stage {
     pub documents: RefCell<Oracle>,
     pub coverage: RefCell<Coverage>,
     pub has_flash: bool,
+    pub has_series: bool,
     pub is_formed: Cell<bool>,
     /// Odd while the cluster forms, and from a fault that nobody has planned until it has healed.
     pub strikes: Cell<u64>,
@@ -111,7 +112,8 @@ pub(super) const ROUTER_PORT: u16 = 7379;
 
 /// Runs a plan to its end.
 pub fn run(plan: &Plan) -> Report {
-    let stage = Rc::new(Stage { has_flash: plan.flash.is_some(), ..Stage::default() });
+    let stage =
+        Rc::new(Stage { has_flash: plan.flash.is_some(), has_series: plan.has_series, ..Stage::default() });
     stage.is_told.set(plan.is_told);
     stage.has_spare.set(plan.has_spare());
     let mut sim = turmoil::Builder::new()

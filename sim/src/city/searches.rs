@@ -1,4 +1,5 @@
-//! One client writes documents, and others search for all of them at any node.
+//! One client writes documents, and others search for all of them at any node. In some runs the documents are time series, which
+//! are found by a label.
 //!
 //! Invariant: a search fails, or it finds each document that was acknowledged before it began: once, and no older than it was then.
 
@@ -20,6 +21,7 @@ use tokio::time::sleep;
 const DOCUMENTS: u64 = 16;
 const CREATE: [&str; 8] = ["FT.CREATE", "docs", "PREFIX", "1", "doc:", "SCHEMA", "n", "NUMERIC"];
 const SEARCH: [&str; 9] = ["FT.SEARCH", "docs", "@n:[1 +inf]", "RETURN", "1", "n", "LIMIT", "0", "100"];
+const LAST_SAMPLES: [&str; 7] = ["TS.MREVRANGE", "-", "+", "COUNT", "1", "FILTER", "of=docs"];
 const PAUSE: Duration = Duration::from_millis(80);
 /// Clients that search without a pause while slots move. Source and target disagree about them for a few milliseconds only.
 const CROWD: usize = 12;
@@ -38,13 +40,17 @@ pub(super) async fn work(ips: Vec<IpAddr>, stage: &Rc<Stage>, seed: u64, durabil
 
 async fn write(ips: &[IpAddr], stage: &Stage, mut rng: Rng, durability: Durability) {
     let mut client = Client::new(ips.to_vec());
-    while !create(&mut client, ips[rng.below(ips.len() as u64) as usize]).await {
+    while !stage.has_series && !create(&mut client, ips[rng.below(ips.len() as u64) as usize]).await {
         sleep(Duration::from_millis(50)).await;
     }
     for serial in (1..).take_while(|_| !stage.is_over.get()) {
         let key = format!("doc:{}", serial % DOCUMENTS * 7919);
         stage.documents.borrow_mut().sent(&key, serial);
-        let words = ["HSET", &key, "n", &serial.to_string(), "text", &stage.text_of(serial)];
+        let (number, text) = (serial.to_string(), stage.text_of(serial));
+        let words = match stage.has_series {
+            true => vec!["TS.ADD", &key, &number, "1", "ON_DUPLICATE", "LAST", "LABELS", "of", "docs"],
+            false => vec!["HSET", &key, "n", &number, "text", &text],
+        };
         let (answer, node) = client.keyed(&key, &words, rng.draw()).await;
         stage.note(&format!("{key}={serial} at {node}: {answer:?}"));
         match answer {
@@ -112,17 +118,28 @@ pub(super) async fn judge_all(client: &mut Client, ips: &[IpAddr], stage: &Stage
 /// False: there was no result to judge.
 async fn search(client: &mut Client, node: IpAddr, stage: &Stage) -> bool {
     let before = stage.documents.borrow().clone();
-    let answer = client.ask(node, &SEARCH).await;
+    let answer = client.ask(node, if stage.has_series { &LAST_SAMPLES } else { &SEARCH }).await;
     let Answer::Reply(Value::Array(result)) = answer else {
         stage.note(&format!("search at {node}: {answer:?}"));
         return false;
     };
+    let result = if stage.has_series { as_documents(&result) } else { result };
     stage.note(&format!("search at {node} finds {}", result.len() / 2));
     stage.coverage.borrow_mut().searches += 1;
     if let Err(broken) = judge(&result, &before, &stage.documents.borrow()) {
         stage.fail(format!("search at {node}: {broken}"));
     }
     true
+}
+
+/// Series with their last samples, as FT.SEARCH would show them.
+fn as_documents(all: &[Value]) -> Vec<Value> {
+    let document = |series: &Value| {
+        let [key, _labels, samples] = series.as_list()? else { return None };
+        let time = samples.as_list()?.first()?.as_list()?.first()?;
+        Some([key.clone(), Value::Array(vec![Value::Null, time.clone()])])
+    };
+    std::iter::once(Value::Int(all.len() as i64)).chain(all.iter().filter_map(document).flatten()).collect()
 }
 
 fn judge(result: &[Value], before: &Oracle, now: &Oracle) -> Result<(), String> {

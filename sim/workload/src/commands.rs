@@ -36,7 +36,7 @@ pub const IN_SCENARIOS: &[&str] = &[
     "shutdown", "info", "config|set", "mirror|reset", "cluster|addslotsrange", "cluster|meet",
     "cluster|replicate", "cluster|failover", "cluster|nodes", "cluster|migrateslots",
     "cluster|getslotmigrations", "cluster|setslot", "cluster|getkeysinslot", "cluster|cancelslotmigrations",
-    "region|create", "region|join", "region|forget",
+    "region|create", "region|join", "region|forget", "ts.createrule", "ts.deleterule",
 ];
 
 /// Commands that change no key. A client sends them to any node beside the others; the node has to survive them. The index `side`
@@ -66,6 +66,11 @@ FT.CURSOR READ hashes 1
 FT.CURSOR DEL hashes 1
 FT.CONFIG GET TIMEOUT
 FT.CONFIG SET MINPREFIX 2
+TS.QUERYINDEX m0=(m0,m1)
+TS.QUERYLABELS VALUES m0
+TS.MGET LATEST FILTER m0=m1
+TS.MRANGE - + AGGREGATION twa 500 FILTER m0=(m0,m2) GROUPBY m0 REDUCE max
+TS.MREVRANGE - + LATEST COUNT 3 SELECTED_LABELS m0 FILTER m0=m0
 RANDOMKEY
 SCAN 0 COUNT 100
 KEYS hash:*

@@ -86,7 +86,10 @@ impl Draw<'_> {
                 continue;
             }
             let is_timeout = arg.token == Some("BLOCK") && self.is_waiting;
+            // Without it the sample would get the server's time.
+            let is_sample_time = arg.token == Some("TIMESTAMP");
             if arg.is_optional
+                && !is_sample_time
                 && !is_timeout
                 && (!self.rng.chance(350) || OPTIONS_LEFT_OUT.contains(&arg.name))
             {

@@ -42,7 +42,7 @@ pub struct Shape {
     build: fn(&str, Size, &mut Rng) -> Vec<Command>,
 }
 
-pub const SHAPES: [Shape; 19] = [
+pub const SHAPES: [Shape; 20] = [
     Shape { name: "string", kind: Kind::Str, groups: &[Group::String, Group::Bitmap], build: string },
     Shape { name: "counter", kind: Kind::Str, groups: &[Group::String], build: counter },
     Shape { name: "hll", kind: Kind::Str, groups: &[Group::HyperLogLog], build: hyperloglog },
@@ -62,6 +62,7 @@ pub const SHAPES: [Shape; 19] = [
     Shape { name: "json", kind: Kind::Json, groups: &[Group::Json], build: json },
     Shape { name: "vectors", kind: Kind::VectorSet, groups: &[Group::Vector], build: vector_set },
     Shape { name: "suggestions", kind: Kind::Suggestions, groups: &[Group::Search], build: suggestions },
+    Shape { name: "series", kind: Kind::Series, groups: &[Group::Series], build: series },
 ];
 
 impl Shape {
@@ -250,6 +251,18 @@ fn top_k(key: &str, size: Size, _: &mut Rng) -> Vec<Command> {
 fn t_digest(key: &str, size: Size, rng: &mut Rng) -> Vec<Command> {
     let create = command(&format!("TDIGEST.CREATE {key} COMPRESSION {}", size.count.clamp(10, 1000)));
     vec![create, with_each(format!("TDIGEST.ADD {key}"), size, |_| format!("{}.5", rng.below(10_000)))]
+}
+
+fn series(key: &str, size: Size, rng: &mut Rng) -> Vec<Command> {
+    let create = format!(
+        "TS.CREATE {key} DUPLICATE_POLICY SUM LABELS m0 m{} text {}",
+        rng.below(3),
+        letters(size.each + 1, rng)
+    );
+    vec![
+        command(&create),
+        with_each("TS.MADD".into(), size, |number| format!("{key} {} {}.25", 10 * number, rng.below(100))),
+    ]
 }
 
 fn json(key: &str, size: Size, rng: &mut Rng) -> Vec<Command> {

@@ -165,6 +165,7 @@ impl Steps {
             18 if freedom.is_single_server && !freedom.is_in_region && draw.rng.chance(100) => {
                 return round_trip(&mut draw);
             }
+            19 if freedom.is_single_server || draw.tag.is_some() => Some(compaction(&mut draw)),
             _ => None,
         };
         let commands = special.unwrap_or_else(|| drawn(&mut draw, &specs));
@@ -174,7 +175,9 @@ impl Steps {
     }
 
     pub fn next_wait(&mut self, model: &mut Model, now_ms: i64) -> Wait {
-        let blocking: Vec<_> = self.specs.iter().copied().filter(|spec| spec.has(flag::BLOCKING)).collect();
+        // What TS.READ answers when its time is up looks like any other reply.
+        let waits = |spec: &&Spec| spec.has(flag::BLOCKING) && spec.full_name != "ts.read";
+        let blocking: Vec<_> = self.specs.iter().copied().filter(waits).collect();
         let mut draw = self.draw(model, now_ms, 700);
         draw.is_waiting = true;
         let spec = draw.pick(&blocking);
@@ -255,6 +258,25 @@ fn new_value(draw: &mut Draw<'_>, at: Option<(String, &'static Shape)>) -> Vec<C
             _ => format!("PEXPIREAT {key} {at}"),
         }));
     }
+    commands
+}
+
+/// Two new time series with a rule. No later step uses them: it would change a key that it does not name, which the model cannot doubt.
+fn compaction(draw: &mut Draw<'_>) -> Vec<Command> {
+    let shape = Shape::named("series");
+    let keys = [0, 1, 2].map(|tag| draw.keys.unused(draw.tag.unwrap_or(tag), shape));
+    draw.named = keys.iter().map(|key| (key.clone(), shape)).collect();
+    let ([source, destination, renamed], aggregator) =
+        (&keys, draw.pick(&["avg", "twa", "std.s", "first", "range"]));
+    let mut commands = shape.build(source, draw.sizes, draw.rng);
+    let rule =
+        format!("TS.CREATE {destination},TS.CREATERULE {source} {destination} AGGREGATION {aggregator} 30");
+    commands.splice(1..1, rule.split(',').map(command));
+    let more = format!(
+        "TS.ADD {source} 15 7,TS.DEL {source} 40 95,TS.GET {destination} LATEST,TS.DELETERULE {source} {destination},\
+         RENAME {destination} {renamed},TS.ADD {source} 100000 1"
+    );
+    commands.extend(more.split(',').filter(|_| draw.rng.chance(400)).map(command));
     commands
 }
 

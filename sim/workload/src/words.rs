@@ -29,6 +29,7 @@ impl Draw<'_> {
                 let header = self.other_value(line, &name.replace("loadchunk", "scandump"), Some("0"));
                 return if header.is_empty() { command("1 none") } else { header };
             }
+            _ if let Some(word) = self.series_word(line, arg.name) => word,
             ("data", _) => return Vec::new(),
             _ => self.time(line, arg).unwrap_or_else(|| match arg.kind {
                 ArgKind::Integer => self.integer(line, arg.name),
@@ -156,6 +157,21 @@ impl Draw<'_> {
             _ => return format!("m{}", self.rng.below(6 + 2 * line.repeats as u64)),
         };
         self.pick(among).into()
+    }
+
+    fn series_word(&mut self, line: &Line, name: &str) -> Option<String> {
+        let number = match Some(name).filter(|_| line.spec.command.group == Group::Series)? {
+            "timestamp" | "from-timestamp" | "to-timestamp" => {
+                let steps = self.pick(&[8, 80, 2000]);
+                5 * self.rng.below(steps)
+            }
+            "retention" => self.pick(&[0, 100, 5000]),
+            "size" => self.pick(&[48, 4096]),
+            "bucket-duration" | "max-time-diff" => self.pick(&[20, 700]),
+            "milliseconds" => 20,
+            _ => return None,
+        };
+        Some(number.to_string())
     }
 
     fn stream_word(&mut self, command: &str, name: &str) -> String {
