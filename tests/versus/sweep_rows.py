@@ -64,6 +64,8 @@ FIXTURES = {
     "sparse": "PFADD @ " + series(10, "m{0}"),
     "dense": "PFADD @ " + series(5000, "m{0}"),
     "array": "ARSET @ 0 " + series(1000, "{0}"),
+    "samples": "TS.CREATE @ DUPLICATE_POLICY SUM LABELS kind load; TS.MADD " + series(1000, "@ {0} {0}"),
+    "buckets": "TS.CREATE @",
     "vectors": series(100, "VADD @ VALUES 4 {0} {1} {2} {3} m{0};") + 'VSETATTR @ m5 $json',
 }
 for size in (10, 1000):
@@ -131,6 +133,10 @@ XCFGSET @stream10 IDMP-MAXSIZE 100 | XIDMPRECORD @stream10 producer id 5-0 | {AR
 {ARGET,ARSEEK,ARLASTITEMS} @array 5 | {ARGETRANGE,ARSCAN,ARMGET} @array 0 99
 ARSET @array 5 v; {ARDEL @array,ARDELRANGE @array 5} 5 | ARMSET @array 1 a 5 b | ARSEEK @array 5; ARINSERT @array v
 ARRING @a 100 v | AROP @array 0 99 SUM | ARGREP @array 0 99 EXACT 50 | VADD @vectors $vector v; VREM @vectors v
+TS.CREATE @a LABELS kind new; DEL @a | TS.{ADD,MADD} @samples * 1 | TS.{INCRBY,DECRBY} @samples 1 | TS.ALTER @samples RETENTION 0
+TS.DEL @samples 5 5; TS.ADD @samples 5 5 | TS.CREATERULE @samples @buckets AGGREGATION avg 9; TS.DELETERULE @samples @buckets
+TS.{GET,INFO} @samples | TS.{RANGE,REVRANGE,NRANGE 1,NREVRANGE 1} @samples - + AGGREGATION avg 100 | TS.READ @samples 990
+EXISTS @samples => TS.{QUERYINDEX,QUERYLABELS LABELS FILTER,MGET FILTER,MRANGE 0 9 FILTER,MREVRANGE 0 9 FILTER} kind=load
 VSIM @vectors $vector | {VCARD,VDIM,VINFO,VRANDMEMBER} @vectors | {VEMB,VGETATTR,VISMEMBER,VLINKS} @vectors m5
 VSETATTR @vectors m5 $json | VRANGE @vectors - + 10
 {EVAL $limiter,EVALSHA $sha_limiter,EVALSHA $sha_limiter_with_for,EVALSHA $sha_three_hsets,FCALL limiter} 1 @a
@@ -177,7 +183,7 @@ CLUSTER {COUNTKEYSINSLOT 5,GETKEYSINSLOT 5 10,SLOT-STATS SLOTSRANGE 0 99}
 
 # Patterns of command names, by the reason why they have no row. `a|b` is subcommand b of command a.
 LEFT_OUT = {
-    "the peers run without these modules": "bf.* cf.* cms.* ft.* json.* tdigest.* topk.* ts.*",
+    "the peers run without these modules": "bf.* cf.* cms.* ft.* json.* tdigest.* topk.*",
     "no peer has it": "mirror|* region|* observe|* object|tier client|maint_notifications",
     "text for people": "*|help lolwut *|doctor latency|graph memory|malloc-stats",
     "ends the connection or the server": "quit shutdown client|kill",
