@@ -121,8 +121,9 @@ fn store(cx: &mut Cx, key: &[u8], series: Series) {
     if cx.keys.engine.feed.is_attached() {
         cx.replay(&creation(&series));
     }
+    let options = series.options();
     cx.keys.store(key, series.into_value(), None);
-    cx.keys.note_described(key);
+    cx.keys.note_created(key, options);
     cx.keys.touched(key);
     cx.keys.effects.dirty += 1;
 }

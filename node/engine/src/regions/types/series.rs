@@ -1,5 +1,7 @@
 //! Each sample of a time series is an item: its name is its time, and its value its bits, both in eight bytes with the highest first.
 //! One more item, without a name, is the *description*: the payload of an empty series with the same options, labels and rules.
+//! The retention is an item of its own, of eight bytes: it has to arrive before the samples that it allows, and a later change of the
+//! description must not move it behind them.
 //!
 //! The region whose client closes a bucket writes it to the rule's destination, and sends that sample like any other. Each region
 //! applies the retention by itself.
@@ -20,11 +22,16 @@ use storage::{Collection, Series, Thresholds, ValueRef};
 pub(super) struct TimeSeries;
 
 const DESCRIPTION: &[u8] = b"";
+const RETENTION: &[u8] = b"r";
 
 impl Keys<'_> {
     #[inline]
     pub(crate) fn note_sample(&mut self, key: &[u8], time: u64) {
         self.note_written(key, [time.to_be_bytes()]);
+    }
+    pub(crate) fn note_created(&mut self, key: &[u8], options: Options) {
+        self.note_written(key, (options.retention_ms > 0).then_some(RETENTION));
+        self.note_described(key);
     }
     pub(crate) fn note_described(&mut self, key: &[u8]) {
         self.note_written(key, [DESCRIPTION]);
@@ -71,9 +78,21 @@ fn undescribed(key: &[u8]) -> Series {
 }
 
 fn is_described(series: &Series) -> bool {
-    series.options() != undescribed(b"").options()
+    undescribed(b"").options() != Options { retention_ms: 0, ..series.options() }
         || series.labels().iter().next().is_some()
         || series.partners().next().is_some()
+}
+
+fn with_retention(mut series: Series, retention_ms: u64) -> Series {
+    series.set_options(Options { retention_ms, ..series.options() });
+    series
+}
+
+/// The items that it has beside its samples.
+fn other_names(series: &Series) -> impl Iterator<Item = &'static [u8]> {
+    [(series.options().retention_ms > 0).then_some(RETENTION), is_described(series).then_some(DESCRIPTION)]
+        .into_iter()
+        .flatten()
 }
 
 fn parse_description(payload: &[u8]) -> Option<Series> {
@@ -86,8 +105,10 @@ impl Rule for TimeSeries {
     fn get(&self, value: ValueRef<'_>, item: &Item<'_>) -> Option<Vec<u8>> {
         let series = Series::of(value)?;
         match item.name {
-            DESCRIPTION => {
-                is_described(series).then(|| dump(series.description().into_value().as_ref(), &FORMAT))
+            DESCRIPTION => is_described(series)
+                .then(|| dump(with_retention(series.description(), 0).into_value().as_ref(), &FORMAT)),
+            RETENTION => {
+                Some(series.options().retention_ms).filter(|ms| *ms > 0).map(|ms| ms.to_be_bytes().into())
             }
             name => Some(series.get(number_of(name)?)?.to_be_bytes().into()),
         }
@@ -95,12 +116,13 @@ impl Rule for TimeSeries {
     fn names(&self, value: ValueRef<'_>, _key: &[u8], _extras: &Extras) -> Vec<Vec<u8>> {
         let Some(series) = Series::of(value) else { return Vec::new() };
         let samples = series.iter().map(|sample| sample.time.to_be_bytes().into());
-        is_described(series).then(|| DESCRIPTION.into()).into_iter().chain(samples).collect()
+        other_names(series).map(Vec::from).chain(samples).collect()
     }
     fn is_valid(&self, item: &SentItem<'_>, _settings: &Settings) -> bool {
         !item.is_counter
             && match item.name {
                 DESCRIPTION => item.value.is_none_or(|payload| parse_description(payload).is_some()),
+                RETENTION => item.value.is_none_or(|ms| matches!(number_of(ms), Some(1..=Sample::TIME_MAX))),
                 name => {
                     number_of(name).is_some_and(|time| time <= Sample::TIME_MAX)
                         && item.value.is_none_or(|bits| bits.len() == 8)
@@ -110,7 +132,7 @@ impl Rule for TimeSeries {
 
     fn set(&self, change: &mut Change<'_, '_>, key: &[u8], name: &[u8], value: &[u8]) {
         let Some((time, bits)) = number_of(name).zip(number_of(value)) else {
-            return describe(change, key, &parse_description(value).expect("it was checked"));
+            return describe(change, key, name, Some(value));
         };
         let sample = Sample::new(time, f64::from_bits(bits));
         match change.held::<Series>(key) {
@@ -130,16 +152,17 @@ impl Rule for TimeSeries {
 
     fn remove(&self, change: &mut Change<'_, '_>, key: &[u8], name: &[u8]) {
         let Some(series) = change.held::<Series>(key) else { return };
+        let is_last = other_names(series).all(|own| own == name);
         let Some(time) = number_of(name) else {
-            return if series.last().is_none() {
+            return if is_last && series.last().is_none() {
                 change.delete(key)
             } else {
-                describe(change, key, &undescribed(key))
+                describe(change, key, name, None)
             };
         };
         match series.get(time) {
             None => return,
-            Some(_) if series.items() == 1 && !is_described(series) => return change.delete(key),
+            Some(_) if is_last && series.items() == 1 => return change.delete(key),
             // TS.DEL would change the destinations.
             Some(_) if !series.rules().is_empty() => change.replay_whole(key),
             Some(_) => change.replay_part(
@@ -152,9 +175,19 @@ impl Rule for TimeSeries {
     }
 }
 
-fn describe(change: &mut Change<'_, '_>, key: &[u8], description: &Series) {
+/// Writes or removes the description or the retention.
+fn describe(change: &mut Change<'_, '_>, key: &[u8], name: &[u8], value: Option<&[u8]>) {
     change.replay_whole(key);
     change.update_model(key, || undescribed(key), |_| {});
-    redescribe(change.keys, key, |series| series.describe_as(description));
+    redescribe(change.keys, key, |series| {
+        let (description, retention_ms) = match name {
+            RETENTION => (series.description(), value.and_then(number_of).unwrap_or(0)),
+            _ => (
+                value.and_then(parse_description).unwrap_or_else(|| undescribed(key)),
+                series.options().retention_ms,
+            ),
+        };
+        series.describe_as(&with_retention(description, retention_ms));
+    });
     change.keys.event(key, notify::MODULE, "ts.alter");
 }
