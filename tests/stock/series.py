@@ -22,7 +22,7 @@ first and last in a reverse range: before 8.10 they are swapped
 twa with filters or LATEST: before 8.10 a sample that a filter has removed is a neighbour
 LATEST in a reverse range with AGGREGATION: it loses closed buckets
 TS.DEL with a retention, and a retention that grows: samples that it has passed count and come back, until their chunk is freed
-TS.DEL of a source's newest buckets, TS.INCRBY that ends in TIMESTAMP: the server crashes
+TS.DEL of a source's newest buckets, TS.INCRBY that ends in TIMESTAMP, twa with EMPTY and ALIGN: the server crashes
 TS.INCRBY with wrong arguments: it creates the key, and takes negative times
 a late sample as the first of a rule: its bucket is added to the next one
 a late sample that gives a destination a new last one: TS.GET and TS.INFO stay at the one before

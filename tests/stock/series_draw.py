@@ -79,7 +79,7 @@ class Draw:
         align = self.maybe("ALIGN", self.usually(self.one("start", "+", 7, self.past())))
         count = self.maybe("COUNT", self.usually(self.one(1, 3, 20)))
         if self.random.random() < 0.25 and not self.has_retention:
-            return ["-", "+", *count, *align, *aggregation, "EMPTY"]
+            return ["-", "+", *count, *([] if aggregator == "twa" else align), *aggregation, "EMPTY"]
         words = [self.usually(self.one("-", ends[0])), self.usually(self.one("+", ends[1])), *count]
         is_aggregated = self.random.random() < 0.6
         if not (is_aggregated and aggregator == "twa"):
