@@ -762,7 +762,7 @@ pub static DIRECTIVES: &[Directive] = &[
         "ts-num-threads",
         Int(1, 16),
         "3",
-        AtStart,
+        Repeatable,
         "Queries of time series run on the workers and their side threads.",
     ),
     d(
