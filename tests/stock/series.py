@@ -30,6 +30,10 @@ LATEST in a range that ends at 0: it is left out
 REDUCE count of nothing but NaN: it is NaN
 EMPTY with a retention: it returns numbers that were never added, or the server crashes
 """
+# Of the first 500,000 commands (seeds 1 to 3334) these seeds still differ, and a run that reaches one fails there:
+#   996, 1289: Redis Stack gives NaN as the deviation of nearly equal values, and Shoal 0
+#   1206, 1659, 1698, 1832, 2463, probably 2078: it loses a sample when a late one comes to a chunk above its CHUNK_SIZE
+#   2303: it loses a closed bucket in a reverse range with LATEST and FILTER_BY_TS
 STEPS = 150
 
 
