@@ -11,6 +11,7 @@ pub mod manual;
 mod modules;
 mod ranges;
 pub mod search;
+mod series;
 mod settings;
 pub mod title;
 pub mod traps;

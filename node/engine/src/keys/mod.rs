@@ -16,6 +16,7 @@ mod index_filling;
 pub mod indexing;
 pub mod lru;
 mod page_cache;
+pub mod partners;
 pub mod replace;
 pub mod size_limit;
 pub mod slot_delete;

@@ -693,7 +693,12 @@ impl Run<'_, '_> {
         self.keys.note_rights(&self.session, spec, args);
         match spec.command.run {
             Handler::Keys(_) => {
-                execute::run_one(self.context, spec, args, None, out, self.keys, Waiting::InScript);
+                if execute::run_one(self.context, spec, args, None, out, self.keys, Waiting::InScript)
+                    .is_some()
+                {
+                    // The node's first rule across slots is newer than this run, and another client holds its partner.
+                    out.error(&Error::NeedsGate.to_string());
+                }
                 if self.session.remembers_keys() && spec.has(flag::READONLY) {
                     execute::remember_keys(self.context, self.keys, spec, args);
                 }
