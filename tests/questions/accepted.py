@@ -112,30 +112,45 @@ ACCEPTED: dict[str, Test] = {
     "rows can be sorted by what was computed behind LIMIT": lambda q, d: _peer_says("nor in schema")(q, d) and q.has("LIMIT"),
     "a distance can be returned under another name": lambda _, d: d.kind == "fields" and re.search("as_(far|__ve)", str(d.ours)),
     "options that change nothing are taken": _peer_says("non-hybrid query", "Invalid option", "not support phonetics"),
-    "empty text finds nothing where it is not indexed": lambda q, d: _peer_says("INDEXEMPTY")(q, d)
-    and (q.uses("odd word") or any(one.has("NOINDEX") for one in q.fields())),
-    "steps read fields and keys without LOAD": lambda q, d: any(_peer_says(f"`{name}`")(q, d) for name in (*q.index.fields, "__key")) and "more than once" not in str(d.theirs),
+    "empty text finds nothing where it is not indexed": lambda q, d: (
+        _peer_says("INDEXEMPTY")(q, d) and (q.uses("odd word") or any(one.has("NOINDEX") for one in q.fields()))
+    ),
+    "steps read fields and keys without LOAD": lambda q, d: (
+        any(_peer_says(f"`{name}`")(q, d) for name in (*q.index.fields, "__key")) and "more than once" not in str(d.theirs)
+    ),
     "a mistake is refused although it would not matter": lambda q, d: q.mistake and d.kind == "refused",
     "a path may lack its $": lambda _, d: re.search("Invalid JSONPath '[^$]", str(d.theirs)),
     # Matching.
-    "short words have no sound": _in_matches(lambda q: _says(q, r"\b(of|x|40)\b") and any(one.has("PHONETIC") for one in q.fields())),
+    "short words have no sound": _in_matches(
+        lambda q: _says(q, r"\b(of|x|40)\b") and any(one.has("PHONETIC") for one in q.fields())
+    ),
     "shapes can be joined with each other": _in_matches(lambda q: q.query.text.count("@sh") > 1),
-    "a stop word leaves the other alternatives": _in_matches(lambda q: q.query.dialect > 1 and {"or", "stop word"} <= q.query.traits),
+    "a stop word leaves the other alternatives": _in_matches(
+        lambda q: q.query.dialect > 1 and {"or", "stop word"} <= q.query.traits
+    ),
     "SLOP and INORDER count the words, each at a position of its own": _in_matches(_is_closeness_unclear),
-    "SLOP and INORDER see all forms of a word": _in_matches(lambda q: q.has("SLOP", "INORDER") and _says(q, STEMMED) and not q.has("VERBATIM")),
+    "SLOP and INORDER see all forms of a word": _in_matches(
+        lambda q: q.has("SLOP", "INORDER") and _says(q, STEMMED) and not q.has("VERBATIM")
+    ),
     "a phrase works with FILTER, GEOFILTER and INKEYS": _in_matches(
         lambda q: q.uses("phrase") and q.has("FT.SEARCH") and q.has("FILTER", "GEOFILTER", "INKEYS")
     ),
     "a field with NOINDEX leaves the rest of the query alone": _in_matches(
-        lambda q: any(one.has("NOINDEX") and _says(q, f"@{one.name}:|INFIELDS 1 {one.name}") for one in q.fields() if one.kind == "TEXT")
+        lambda q: any(
+            one.has("NOINDEX") and _says(q, f"@{one.name}:|INFIELDS 1 {one.name}") for one in q.fields() if one.kind == "TEXT"
+        )
     ),
-    "INDEXEMPTY of one field says nothing of another": lambda q, d: d.kind == "refused"
-    and "INDEXEMPTY" in str(d.ours)
-    and (q.has("INFIELDS") or any(one.has("INDEXEMPTY") for one in q.index.fields.values())),
+    "INDEXEMPTY of one field says nothing of another": lambda q, d: (
+        d.kind == "refused"
+        and "INDEXEMPTY" in str(d.ours)
+        and (q.has("INFIELDS") or any(one.has("INDEXEMPTY") for one in q.index.fields.values()))
+    ),
     "HIGHLIGHT marks all words that were found": _peer_marks_others,
     "a word is not stemmed for NOSTEM fields": _in_matches(_asks_only_unstemmed),
     "NOFIELDS and NOOFFSETS lose nothing": _in_matches(
-        lambda q: (q.index.has("NOFIELDS") and _says(q, "@t[12][:|]|INFIELDS")) or (q.index.has("NOOFFSETS") and _needs_positions(q))
+        lambda q: (
+            (q.index.has("NOFIELDS") and _says(q, "@t[12][:|]|INFIELDS")) or (q.index.has("NOOFFSETS") and _needs_positions(q))
+        )
     ),
     # Scores.
     "all words of a pattern count for the score": _in_scores(lambda q: q.uses("pattern")),
@@ -146,9 +161,17 @@ ACCEPTED: dict[str, Test] = {
         lambda q: q.uses("weight") and (q.has("BM25STD") or not q.query.traits <= {"word", "attributes", "weight", "field"})
     ),
     "an optional part counts where it matches, and leaves the others alone": _in_scores(lambda q: q.uses("optional")),
-    "only words have a distance from each other": _in_scores(lambda q: _has_filters(q) and not q.has("BM25STD", "DISMAX", "DOCSCORE") and (q.uses("and", "or") or q.has("FILTER", "GEOFILTER", "INKEYS"))),
+    "only words have a distance from each other": _in_scores(
+        lambda q: (
+            _has_filters(q)
+            and not q.has("BM25STD", "DISMAX", "DOCSCORE")
+            and (q.uses("and", "or") or q.has("FILTER", "GEOFILTER", "INKEYS"))
+        )
+    ),
     "EXPLAINSCORE has one line for a filter": lambda q, d: d.kind == "explanation" and _has_filters(q),
-    "results of SORTBY have their scores": lambda q, d: d.kind == "score" and q.has("SORTBY") and re.search("score.?': (b'0'|0.0[,}])", str(d.theirs)),
+    "results of SORTBY have their scores": lambda q, d: (
+        d.kind == "score" and q.has("SORTBY") and re.search("score.?': (b'0'|0.0[,}])", str(d.theirs))
+    ),
     "all forms of a word count in an intersection": _in_scores(_has_forms_in_intersection),
     "an empty text has no position": lambda q, d: d.kind in ("score", "explanation") and _has_empty_text(q, d),
     "a tag that is named twice counts once": _in_scores(lambda q: len(set(q.query.tags)) < len(q.query.tags)),
@@ -159,18 +182,28 @@ ACCEPTED: dict[str, Test] = {
     "null does not exist": lambda q, _: _says(q, "(GROUPBY|APPLY).*exists"),
     "empty text is a value of its own in GROUPBY": lambda q, d: _says(q, "GROUPBY @\\w+ @") and "b''" in str(d.ours),
     "TOLIST joins lists, wherever they come from": lambda q, _: _says(q, "(split|matched_terms).*TOLIST"),
-    "what is no number equals nothing": lambda q, d: _says(q, r"(log2?|sqrt|abs\(@[tg]|\^| / ).*( [<>!=]=? | % |SORTBY|GROUPBY|\(abs\()") or "-nan" in str(d.theirs),
-    "APPLY copies a value": lambda q, _: _says(q, r"APPLY @\w+ AS .*(SORTBY|REDUCE)|(to_str|substr)\(@(\w+).*( AS \3|GROUPBY|SORTBY|LOAD)"),
-    "matched_terms() has all words, in any step": lambda q, _: _says(q, "matched_terms") and (q.has("SORTBY") or q.uses("and", "or", "pattern", "optional")),
+    "what is no number equals nothing": lambda q, d: (
+        _says(q, r"(log2?|sqrt|abs\(@[tg]|\^| / ).*( [<>!=]=? | % |SORTBY|GROUPBY|\(abs\()") or "-nan" in str(d.theirs)
+    ),
+    "APPLY copies a value": lambda q, _: _says(
+        q, r"APPLY @\w+ AS .*(SORTBY|REDUCE)|(to_str|substr)\(@(\w+).*( AS \3|GROUPBY|SORTBY|LOAD)"
+    ),
+    "matched_terms() has all words, in any step": lambda q, _: (
+        _says(q, "matched_terms") and (q.has("SORTBY") or q.uses("and", "or", "pattern", "optional"))
+    ),
     "sort keys of numbers begin with #": lambda _, d: d.kind == "sort key" and "b'#" in str(d.ours) and "b'$" in str(d.theirs),
     "empty text is not 0": lambda q, d: q.uses("text as number") or "string ''" in str(d.ours),
     "matched_terms() names synonyms, not their group": lambda q, _: _says(q, "matched_terms") and q.index.synonyms,
-    "texts of JSON are compared in all dialects": lambda q, _: q.index.is_json
-    and q.query.dialect > 2
-    and _says(q, r"(FILTER|APPLY) .* [<>!=]=? @"),
+    "texts of JSON are compared in all dialects": lambda q, _: (
+        q.index.is_json and q.query.dialect > 2 and _says(q, r"(FILTER|APPLY) .* [<>!=]=? @")
+    ),
     "steps compute with the first value of an array": _computes_with_arrays,
     "null, true and [] of JSON are returned whether a field is SORTABLE or not": _has_odd_json,
-    "LOAD * keeps numbers and aliases": lambda q, _: not q.index.is_json and _says(q, r"LOAD \* .*@") and any(one.kind == "NUMERIC" or one.name != one.member for one in q.fields()),
+    "LOAD * keeps numbers and aliases": lambda q, _: (
+        not q.index.is_json
+        and _says(q, r"LOAD \* .*@")
+        and any(one.kind == "NUMERIC" or one.name != one.member for one in q.fields())
+    ),
     "LOAD * gives the text of the document": lambda q, _: _says(q, r"LOAD \* .*@(\w+).* AS \1"),
     "the payload can be loaded by its name": lambda q, _: q.index.has("PAYLOAD_FIELD") and q.has("@note", "note"),
     "stems are not suggested": lambda q, d: q.has("FT.SPELLCHECK") and re.search("b'[+<]", str(d.theirs)),

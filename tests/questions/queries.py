@@ -126,13 +126,17 @@ class Query:
         later = ("comparison", "missing", "shape") if self.dialect > 1 else ()
         match self._kind(*("tags",) * 4, *("range",) * 3, "circle", *later):
             case "tags":
-                return f"@{draw.one('g1', 'g2')}:{{{draw.one('|', ' | ').join(self._tag() for _ in range(draw.one(1, 1, 2, 3)))}}}"
+                return (
+                    f"@{draw.one('g1', 'g2')}:{{{draw.one('|', ' | ').join(self._tag() for _ in range(draw.one(1, 1, 2, 3)))}}}"
+                )
             case "range":
                 low, high = sorted(draw.choices(NUMBERS, k=2), reverse=draw.chance(0.03))
                 ends = [self._bound(low, "-inf"), self._bound(high, draw.one("+inf", "inf"))]
                 return f"@{draw.one('n1', 'n2')}:[{self._value(low) if later and draw.chance(0.1) else ' '.join(ends)}]"
             case "comparison":
-                return f"@{draw.one('n1', 'n2')}{draw.one('==', '!=', '<', '<=', ' > ', '>=')}{self._value(draw.choice(NUMBERS))} "
+                return (
+                    f"@{draw.one('n1', 'n2')}{draw.one('==', '!=', '<', '<=', ' > ', '>=')}{self._value(draw.choice(NUMBERS))} "
+                )
             case "circle":
                 circle: list[Word] = [*draw.choice(PLACES), draw.one(5, 400, 1000), draw.one("m", "km", "KM", "mi", "ft")]
                 return f"@at:[{' '.join(map(self._value, circle))}]"

@@ -43,7 +43,9 @@ def draw_question(draw: Draw, index: Index, in_cluster: bool) -> Question:
     if draw.chance(0.01):
         return _about_words(draw, index)
     if draw.chance(0.02):
-        return _with_mistake(draw, Question(index, Query(draw, index, -1), index.definition(SECOND_INDEX, draw.some([*KINDS], 1, 2))))
+        return _with_mistake(
+            draw, Question(index, Query(draw, index, -1), index.definition(SECOND_INDEX, draw.some([*KINDS], 1, 2)))
+        )
     question = _search(draw, index) if draw.chance(0.55) else _aggregate(draw, index, in_cluster)
     return _with_mistake(draw, question) if draw.chance(0.06) and not question.has("WITHCURSOR") else question
 
@@ -120,7 +122,9 @@ def _aggregate(draw: Draw, index: Index, in_cluster: bool) -> Question:
     options = draw.maybe(0.05, "VERBATIM") + draw.maybe(0.03, "ADDSCORES") + ["WITHCOUNT"] * (query.dialect == 4)
     options += draw.maybe(0.1 if index.is_json and query.dialect > 2 else 0.005, "FORMAT", draw.one("STRING", "EXPAND"))
     options += draw.maybe(0.04, "WITHCURSOR", "COUNT", draw.one("1", "5", "100"))
-    return Question(index, query, ["FT.AGGREGATE", "i", query.text, *options, *query.options(), *pipeline.words], pipeline.is_ordered)
+    return Question(
+        index, query, ["FT.AGGREGATE", "i", query.text, *options, *query.options(), *pipeline.words], pipeline.is_ordered
+    )
 
 
 def _about_words(draw: Draw, index: Index) -> Question:

@@ -49,7 +49,9 @@ class Comparison:
                 elif not self.in_cluster and (why := reason(question, difference)):
                     self.counts[why] += 1
                 else:
-                    self.differences[f"{question.words[0]!s}: {'mistake ' * bool(question.mistake)}{difference.kind}"].append((seed, question, difference))
+                    self.differences[f"{question.words[0]!s}: {'mistake ' * bool(question.mistake)}{difference.kind}"].append(
+                        (seed, question, difference)
+                    )
 
     def report(self, shown: int) -> None:
         for kind, found in sorted(self.differences.items()):

@@ -187,7 +187,8 @@ LEFT_OUT = {
     "no peer has it": "mirror|* region|* observe|* object|tier client|maint_notifications",
     "text for people": "*|help lolwut *|doctor latency|graph memory|malloc-stats",
     "ends the connection or the server": "quit shutdown client|kill",
-    "internal, or for debugging": "debug|* pfdebug pfselftest psync sync replconf restore-asking script|debug script|show trimslots",
+    "internal, or for debugging": "debug|* pfdebug pfselftest psync sync replconf restore-asking "
+    "script|debug script|show trimslots",
     "works in the background or on another server": "bgsave bgrewriteaof migrate failover replicaof slaveof",
     "administrative": """save acl|* cluster|* config|* module|* hotkeys|* latency|* *log|reset memory|purge client|*pause
         client|unblock client|import-source script|flush script|kill function|delete function|dump function|flush function|kill

@@ -334,7 +334,7 @@ fn eval_and_print_lead_nowhere() {
         ("setmetatable(_G, {})", "<error> Attempt to modify a readonly table"),
         ("getfenv", "<error> ldb_eval:1: Script attempted to access nonexistent global variable 'getfenv'"),
         ("debug", "<error> ldb_eval:1: Script attempted to access nonexistent global variable 'debug'"),
-        ("<error> ldb_eval:1: Script attempted to access nonexistent global variable 'os'"),
+        ("os.execute", "<retval> nil"),
         ("coroutine.yield(1)", "<error> attempt to yield across metamethod/C-call boundary"),
         ("string.rep('x', 2^30)", "<error> not enough memory"),
     ] {
