@@ -185,6 +185,7 @@ ACCEPTED: dict[str, Test] = {
     "what is no number equals nothing": lambda q, d: (
         _says(q, r"(log2?|sqrt|abs\(@[tg]|\^| / ).*( [<>!=]=? | % |SORTBY|GROUPBY|\(abs\()") or "-nan" in str(d.theirs)
     ),
+    "what is no number has no year": lambda q, d: _says(q, "year") and "-219246529" in str(d.theirs),
     "APPLY copies a value": lambda q, _: _says(
         q, r"APPLY @\w+ AS .*(SORTBY|REDUCE)|(to_str|substr)\(@(\w+).*( AS \3|GROUPBY|SORTBY|LOAD)"
     ),

@@ -41,6 +41,7 @@ DIFFERS = {
     "test_xinfo_stream_idempotent_fields": "XINFO STREAM has no idmp fields for a stream without producers",
     "test_hotkeys_get_no_session": "without a session HOTKEYS GET answers as Valkey's does",
     "test_hotkeys_reset": "as test_hotkeys_get_no_session",
+    "test_hotkeys_start_fail__on_noncluster_setup_with_slots": "HOTKEYS START takes SLOTS outside a cluster, too",
 }
 # The same for `search`, by patterns of names.
 SEARCH_DIFFERS = {
