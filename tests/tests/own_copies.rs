@@ -136,8 +136,8 @@ fn a_replica_counts_what_it_drops() {
     let mut client = replica.client();
     let mut link = send_snapshot(&mut client, EMPTY);
     let mut stream = Vec::new();
-    let lines = "SET s text; TS.ADD t 1 1; INCR s; MULTI; LPUSH s 1; SET half 1; EXEC; \
-                 MULTI; SET order paid; SELECT 1; TS.ADD t 1 1; EXEC; SET last 1";
+    let lines = "SET s text; NO.ADD t 1 1; INCR s; MULTI; LPUSH s 1; SET half 1; EXEC; \
+                 MULTI; SET order paid; SELECT 1; NO.ADD t 1 1; EXEC; SET last 1";
     for line in lines.split("; ") {
         proto::resp::encode_command(&line.split(' ').collect::<Vec<_>>(), &mut stream);
     }

@@ -298,8 +298,8 @@ mod tests {
         }
     }
 
-    #[test]
-    fn background_work_finds_the_biggest_keys_a_few_in_each_round() {
+    #[tokio::test]
+    async fn background_work_finds_the_biggest_keys_a_few_in_each_round() {
         let part = census_after(1, "yes");
         assert!((1000..2000).contains(&part.keys), "{}", part.keys);
         assert_eq!(part.age_s, None);

@@ -134,6 +134,16 @@ pub(crate) fn filled(mut runner: Runner, options: &[&str], rng: &mut Rng) -> Run
     runner
 }
 
+/// Search commands come to their keys only if their index exists. "0" and "1" are the names that are drawn most often.
+fn runner_for(spec: &Spec) -> Runner {
+    let mut runner = Runner::default();
+    if spec.full_name.starts_with("ft.") {
+        runner.run("FT.CREATE 0 SCHEMA m TEXT");
+        runner.run("FT.CREATE 1 SCHEMA m TEXT");
+    }
+    runner
+}
+
 #[test]
 fn commands_touch_the_keys_that_their_key_specs_name_and_no_others() {
     const SEED: u64 = 7;
@@ -144,7 +154,7 @@ fn commands_touch_the_keys_that_their_key_specs_name_and_no_others() {
         let mut options = Vec::new();
         tokens(spec.command.args, &mut options);
         let mut words = Words { rng: Rng::new(SEED + spec.id as u64), options };
-        let mut runner = filled(Runner::default(), &words.options, &mut words.rng);
+        let mut runner = filled(runner_for(spec), &words.options, &mut words.rng);
         let is_without = spec.command.keys.iter().all(|spec| spec.flags & key::NOT_KEY != 0);
         let mut has_touched_all = is_without;
         // Without keys there is one thing to see: that it touches none.
@@ -166,7 +176,7 @@ fn commands_touch_the_keys_that_their_key_specs_name_and_no_others() {
             has_touched_all |= !named.is_empty() && named.is_subset(&noted.touched);
             if !matches!(outcome, crate::Outcome::Done) || words.one_in(100) {
                 // Who waits would be served by a later command.
-                runner = filled(Runner::default(), &words.options, &mut words.rng);
+                runner = filled(runner_for(spec), &words.options, &mut words.rng);
             }
         }
         if !has_touched_all {
