@@ -41,7 +41,6 @@ DIFFERS = {
     "test_xinfo_stream_idempotent_fields": "XINFO STREAM has no idmp fields for a stream without producers",
     "test_hotkeys_get_no_session": "without a session HOTKEYS GET answers as Valkey's does",
     "test_hotkeys_reset": "as test_hotkeys_get_no_session",
-    "test_hotkeys_start_fail__on_noncluster_setup_with_slots": "HOTKEYS START takes SLOTS outside a cluster, too",
 }
 # The same for `search`, by patterns of names.
 SEARCH_DIFFERS = {
@@ -55,7 +54,7 @@ SEARCH_DIFFERS = {
 }
 # What a cluster of three shards cannot do behind the router, by what the client is told or by the test's name: docs/router.md.
 APART = re.compile("CrossSlot|same slot|no shard channels|SORT denied in Cluster mode|non local key|REPLICAOF not allowed|has no user"
-                   "|test_slowlog_get|test_exec_error_raised|after_ssubscribe")
+                   "|test_slowlog_get|test_exec_error_raised|after_ssubscribe|noncluster_setup_with_slots")
 FILES = ["commands", "pubsub", "pipeline", "scripting", "lock", "function", "monitor", "hash", "encoding", "connection_pool",
          "client", "keyspace_notifications"]
 ROUTER_FILES = ["commands", "pipeline", "scripting", "lock"]
