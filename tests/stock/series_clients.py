@@ -10,7 +10,7 @@ import os
 import subprocess
 
 import apps
-from series import comparable
+from series import comparable, is_same
 from series_draw import Command
 
 from harness import SERVER, Client, Cluster, Error, Server, check, peers
@@ -19,8 +19,9 @@ START_MS = 1_700_000_000_000
 
 
 def telegraf() -> list[Command]:
-    """One sample for each field, with the tags as labels, and an expiry if that is configured."""
-    commands: list[Command] = []
+    """After plugins/outputs/redistimeseries: one sample for each field, with the tags as labels, and an expiry if one is set."""
+    # go-redis writes LABELS also for a metric without tags.
+    commands: list[Command] = [["ping"], ["TS.ADD", "system_uptime", START_MS, 86400, "LABELS"]]
     for step in range(40):
         for number, key in enumerate(["cpu_usage_idle", "cpu_usage_user", "mem_used", "disk_free"]):
             labels = ["host", f"web-{number % 2}", "path", "/var/lib", "agent", "telegraf"]
@@ -29,24 +30,32 @@ def telegraf() -> list[Command]:
 
 
 def grafana() -> list[Command]:
+    """After pkg/redis-time-series.go of RedisGrafana/grafana-redis-datasource at b0d65ae, with all that its editor offers."""
     times: Command = [START_MS + 15_000, START_MS + 300_000]
+    chosen = ["WITHLABELS", "FILTER", "host=(web-0,web-1)"]
+    reducers = ["avg", "sum", "min", "max", "range", "count", "std.p", "std.s", "var.p", "var.s"]
     commands: list[Command] = [
         ["ts.get", "mem_used"],
-        ["TS.INFO", "mem_used"],
+        ["ts.info", "mem_used"],
         ["ts.queryindex", "agent=telegraf", "host!=web-0"],
+        ["ts.mget", *chosen],
+        ["ts.range", "mem_used", *times],
     ]
-    commands.append(["ts.mget", "WITHLABELS", "FILTER", "agent=telegraf"])
-    for aggregation in ([], *(["AGGREGATION", name, "60000"] for name in ("avg", "count", "last", "range"))):
-        many: Command = ["ts.mrange", *times, *aggregation, "WITHLABELS", "FILTER", "host=(web-0,web-1)"]
-        commands += [["ts.range", "mem_used", *times, *aggregation], many, [*many, "GROUPBY", "host", "REDUCE", "sum"]]
+    aggregations = [["AGGREGATION", name, "60000"] for name in (*reducers, "first", "last")]
+    commands += [["ts.range", "mem_used", *times, *aggregation] for aggregation in aggregations]
+    # Without an aggregation it still sends the length of a bucket. Earlier versions send nothing there.
+    for aggregation in ([], ["0"], ["60000"], *aggregations):
+        many: Command = ["ts.mrange", *times, *aggregation, *chosen]
+        commands += [many, *([*many, "GROUPBY", "host", "REDUCE", name] for name in reducers)]
     return commands
 
 
 def compare(commands: list[Command], ports: list[int]) -> None:
     with Client(ports[0]) as us, Client(ports[1]) as them:
         for command in commands:
-            ours, theirs = (comparable(command, client.call(*command)) for client in (us, them))
-            check(ours == theirs and not isinstance(ours, Error), f"{command}:\n{ours}\n{theirs}")
+            ours, theirs = (comparable([str(command[0]).upper()], client.call(*command)) for client in (us, them))
+            tolerance = 1e-9 if any(str(word).startswith(("std.", "var.")) for word in command) else 0
+            check(is_same(ours, theirs, tolerance) and not isinstance(ours, Error), f"{command}:\n{ours}\n{theirs}")
 
 
 def node_redis(port: int, protocol: int) -> list[str]:
