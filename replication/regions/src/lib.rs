@@ -29,6 +29,7 @@
 //! | R20 | An item that needs others beside it is removed where there are none. A region that has some writes it again. |
 //! | R21 | Of an item with its own expiry time, the later value and the later time stay. The region that notices writes both. |
 //! | R22 | Overwritten bits of a string stand on top of each write or removal of it that has not seen them. Of the same bits the later stay. |
+//! | R23 | A value may drop items because of others, as a time series does by its retention. The region that notices removes them. |
 //!
 //! Invariant: nothing here does I/O, reads a clock or draws a random number.
 

@@ -253,6 +253,13 @@ impl Merge<'_> {
             }
         }
         attached.into_iter().for_each(|attached| self.show_attached(key, kind, attached));
+        for name in self.write.values.take_dropped(key) {
+            let address = Address::item(key, kind, &name);
+            // Mostly the sender has dropped it too, and its removal was among the items (R23).
+            if self.write.ledger.record(address).is_none_or(|item| item.is_live()) {
+                self.write.note_removal(address, None);
+            }
+        }
     }
 
     /// Whether the key has another kind that was written after `newest`. One that was written before is removed (R12).

@@ -83,6 +83,10 @@ pub trait Values {
     fn show_all(&mut self, _key: &[u8], _kind: Kind, _items: &[(&[u8], Option<&[u8]>)]) -> bool {
         false
     }
+    /// The items that the key has dropped by itself since the last call, and does not have again (R23).
+    fn take_dropped(&mut self, _key: &[u8]) -> Vec<Vec<u8>> {
+        Vec::new()
+    }
     /// The name of an item that makes no key, and goes with the last of the others (R20). It is no rival.
     fn attached(&self, _kind: Kind) -> Option<&'static [u8]> {
         None

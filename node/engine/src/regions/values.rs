@@ -159,6 +159,10 @@ impl Values for Target<'_, '_> {
     fn show_all(&mut self, key: &[u8], kind: Kind, items: &[(&[u8], Option<&[u8]>)]) -> bool {
         rule_of_kind(kind).is_some_and(|rule| rule.show_all(self.0.get_mut(), key, items))
     }
+    fn take_dropped(&mut self, key: &[u8]) -> Vec<Vec<u8>> {
+        let names = std::mem::take(&mut self.0.get_mut().dropped);
+        names.into_iter().filter(|name| self.get(key, name).is_none()).map(Vec::from).collect()
+    }
     fn attached(&self, kind: Kind) -> Option<&'static [u8]> {
         rule_of_kind(kind)?.attached()
     }

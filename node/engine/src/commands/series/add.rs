@@ -1,7 +1,8 @@
 //! Commands that change samples: TS.ADD, TS.MADD, TS.INCRBY, TS.DECRBY and TS.DEL.
 
 use super::create::{
-    CHUNK_SIZE, ENCODING, IGNORE, LABELS, POLICIES, POLICY, RETENTION, create_for_sample, parse_policy,
+    CHUNK_SIZE, ENCODING, IGNORE, LABELS, POLICIES, POLICY, RETENTION, create_for_sample, describe,
+    missing_description, parse_policy,
 };
 use super::query::{FROM, TO};
 use super::words::{Words, parse_ends, parse_time, parse_value};
@@ -65,9 +66,11 @@ fn add(cx: &mut Cx) -> Result<(), Error> {
         put(cx.keys, key, sample, None)?
     };
     conclude(cx, key, sample.time, added);
-    if !is_as_sent {
+    let description = missing_description(cx, words);
+    if !is_as_sent || description.is_some() {
         replay(cx, key, sample.time, cx.args[3], added);
     }
+    description.inspect(|description| describe(cx, description));
     Ok(())
 }
 
@@ -180,6 +183,7 @@ fn increment(cx: &mut Cx, sign: f64, name: &'static str) -> Result<(), Error> {
                 b"TIMESTAMP",
                 itoa::Buffer::new().format(time).as_bytes(),
             ]);
+            missing_description(cx, words).inspect(|description| describe(cx, description));
             cx.out.int(time as i64);
         }
     }
@@ -239,8 +243,13 @@ fn parse_sample(keys: &Keys<'_>, time: &[u8], value: &[u8]) -> Result<Sample, Er
 fn try_append(keys: &mut Keys<'_>, key: &[u8], sample: Sample) -> bool {
     // A value of another type is not to be read from flash, and other regions take a key that was opened as written.
     let looks_first = keys.engine.keyspace.tier().is_some() || keys.regions.is_some();
-    (!looks_first || peek(keys, key).is_ok_and(|series| series.is_plain_at(sample.time)))
-        && matches!(keys.update(key, |series: &mut Series| series.try_append(sample)), Ok(Some(true)))
+    if looks_first {
+        if !peek(keys, key).is_ok_and(|series| series.is_plain_at(sample.time)) {
+            return false;
+        }
+        keys.will_pass(key, sample.time, None);
+    }
+    matches!(keys.update(key, |series: &mut Series| series.try_append(sample)), Ok(Some(true)))
 }
 
 /// Comes before the first effect: counts the buckets that a change at this time has computed again, and locks their destinations.
@@ -283,6 +292,7 @@ fn put(
     }
     let old = series.get(sample.time);
     let value = old.map_or(Some(sample.value), |old| policy.resolve(old, sample.value)).ok_or(TAKEN)?;
+    keys.will_pass(key, sample.time, None);
     let compactions = keys.update(key, |series: &mut Series| series.put(Sample::new(sample.time, value)))?;
     links::carry_out(keys, key, compactions.unwrap_or_default());
     Ok(if old.is_some() || near.is_some() { Added::By(policy) } else { Added::New })

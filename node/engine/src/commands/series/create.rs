@@ -70,10 +70,7 @@ fn alter(cx: &mut Cx) -> Result<(), Error> {
     let old = peek(cx.keys, key).map(Series::options);
     let options = parse_options(words, old.clone().unwrap_or_default())?;
     let old = old?;
-    redescribe(cx.keys, key, |series| {
-        series.set_options(Options { is_compressed: old.is_compressed, ..options });
-        labels.into_iter().for_each(|labels| series.set_labels(labels));
-    });
+    set(cx, options, labels);
     // Other regions must not apply one retention to the samples of another, so with a new one they get the whole value.
     if options.retention_ms == old.retention_ms {
         cx.keys.note_described(key);
@@ -81,6 +78,14 @@ fn alter(cx: &mut Cx) -> Result<(), Error> {
     cx.keys.changed(key, notify::MODULE, "ts.alter");
     cx.out.ok();
     Ok(())
+}
+
+/// The encoding stays.
+fn set(cx: &mut Cx, options: Options, labels: Option<Labels>) {
+    redescribe(cx.keys, cx.args[1], |series| {
+        series.set_options(Options { is_compressed: series.options().is_compressed, ..options });
+        labels.into_iter().for_each(|labels| series.set_labels(labels));
+    });
 }
 
 /// Creates the series for a command's first sample, with the rules of `ts-compaction-policy`. A destination is left out if its key
@@ -101,6 +106,22 @@ pub(super) fn create_for_sample(cx: &mut Cx, words: Words) -> Result<(), Error> 
     Ok(())
 }
 
+/// Samples outlive the deletion of their key in another region, but labels and options do not. Returns those of a command with
+/// labels that has added to such a series: on a single server it would have created it.
+#[inline]
+pub(super) fn missing_description(cx: &mut Cx, words: Words) -> Option<Series> {
+    (cx.keys.lacks_description(cx.args[1]) && words.has("LABELS")).then(|| parse_series(cx, words).ok())?
+}
+
+/// Gives the series its [`missing_description`].
+pub(super) fn describe(cx: &mut Cx, description: &Series) {
+    let (key, options) = (cx.args[1], description.options());
+    cx.keys.will_pass(key, 0, Some(options.retention_ms));
+    set(cx, options, Some(description.labels().clone()));
+    cx.keys.note_created(key, options);
+    cx.replay(&spelled_out(b"TS.ALTER", description));
+}
+
 fn create_destination(cx: &mut Cx, source: &Labels, key: &[u8], compaction: &Compaction) {
     let Compaction { aggregator, buckets, retention_ms } = *compaction;
     let texts =
@@ -119,7 +140,7 @@ fn create_destination(cx: &mut Cx, source: &Labels, key: &[u8], compaction: &Com
 
 fn store(cx: &mut Cx, key: &[u8], series: Series) {
     if cx.keys.engine.feed.is_attached() {
-        cx.replay(&creation(&series));
+        cx.replay(&spelled_out(b"TS.CREATE", &series));
     }
     let options = series.options();
     cx.keys.store(key, series.into_value(), None);
@@ -128,8 +149,8 @@ fn store(cx: &mut Cx, key: &[u8], series: Series) {
     cx.keys.effects.dirty += 1;
 }
 
-/// The command that creates a new series again, whatever the directives are.
-fn creation(series: &Series) -> Vec<Vec<u8>> {
+/// The command with all options and labels of a series, so that no directive counts.
+fn spelled_out(command: &[u8], series: &Series) -> Vec<Vec<u8>> {
     let Options { retention_ms, chunk_bytes, is_compressed, policy, ignore: (ignored_ms, ignored) } =
         series.options();
     let encoding = if is_compressed { "COMPRESSED" } else { "UNCOMPRESSED" };
@@ -137,7 +158,7 @@ fn creation(series: &Series) -> Vec<Vec<u8>> {
     let options = format!(
         "RETENTION {retention_ms} ENCODING {encoding} CHUNK_SIZE {chunk_bytes} DUPLICATE_POLICY {policy} IGNORE {ignored_ms}"
     );
-    let mut words = vec![b"TS.CREATE".to_vec(), series.labels().key().to_vec()];
+    let mut words = vec![command.to_vec(), series.labels().key().to_vec()];
     words.extend(options.split(' ').map(Vec::from).chain([text_of(ignored).to_vec(), b"LABELS".to_vec()]));
     words.extend(series.labels().iter().flat_map(|(name, value)| [name.to_vec(), value.to_vec()]));
     words

@@ -57,6 +57,7 @@ pub(super) fn carry_out(keys: &mut Keys<'_>, source: &[u8], compactions: Compact
         }
         match change {
             Compacted::Put(sample) => {
+                keys.will_pass(&key, sample.time, None);
                 keys.update(&key, |series: &mut Series| series.put(sample)).expect("it is a series");
                 keys.note_sample(&key, sample.time);
                 keys.changed(&key, notify::MODULE, "ts.add:dest");

@@ -1,7 +1,7 @@
 //! Time series in regions.
 
-use super::World;
 use super::histories::{pick, seeds, world_for};
+use super::{Node, World};
 use crate::Rng;
 
 // K is a key, and N a number.
@@ -20,12 +20,22 @@ const WRITES: &[&str] = &[
 ];
 const RULES: &[&str] =
     &["TS.CREATERULE a b AGGREGATION avg 4", "TS.CREATERULE K K AGGREGATION twa 3", "TS.DELETERULE K K"];
-const RETENTIONS: &[&str] = &["TS.ALTER K RETENTION N", "TS.ALTER K RETENTION 3", "TS.ADD K N 1 RETENTION 5"];
+const RETENTIONS: &[&str] = &[
+    "TS.ALTER K RETENTION N",
+    "TS.ALTER K RETENTION 3",
+    "TS.ALTER K RETENTION 0",
+    "TS.ADD K N 1 RETENTION 5 LABELS r N",
+    "TS.ADD K N N RETENTION 6 ON_DUPLICATE MAX",
+    "TS.MADD K N N K N N K N N",
+    "TS.DEL K N +",
+];
+const OF_KEYS: &[&str] = &["PEXPIRE K N", "PERSIST K", "COPY K K REPLACE", "SET K N"];
 
-/// Commands in the first regions, while links work now and then.
+/// Commands in the first regions, while links work now and then. One writer must end with what a server alone has.
 fn agree(commands: &[&str], writers: u64) {
     for seed in seeds().step_by(3) {
         let (mut world, mut steps) = (world_for(seed), format!("REGIONS_SEED={seed}"));
+        let mut alone = (writers == 1).then(|| Node::new(0, 1));
         let rng = &mut Rng::new(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) << 1);
         for _ in 0..10 + rng.below(50) {
             let (pattern, at, from) =
@@ -38,26 +48,67 @@ fn agree(commands: &[&str], writers: u64) {
             let line = Vec::from_iter(pattern.split(' ').map(word)).join(" ");
             let (to, batches) = ((from + 1 + rng.below(2) as usize) % 3, rng.below(9) as usize);
             world.run(at, &line);
+            alone.iter_mut().for_each(|alone| _ = alone.runner.run(&line));
             world.flow_up_to(from, to, batches);
             steps += &format!("\n{line} in {at}; {batches} from {from} to {to}");
+            match rng.below(30) {
+                0 | 1 => {
+                    steps += "; settled";
+                    world.settle(&steps);
+                }
+                2 => {
+                    steps += &format!("; failover in {to}");
+                    world.fail_over(to);
+                }
+                _ => {}
+            }
         }
         world.settle(&steps);
+        assert_eq!(world.unsettled(), 0, "{steps}");
+        alone.inspect(|alone| assert_eq!(world.sites[0].primary.digests(), alone.digests(), "{steps}"));
     }
 }
 
 #[test]
 fn regions_that_write_one_series_agree() {
-    agree(&[WRITES, RULES].concat(), 3);
+    agree(&[WRITES, RULES, RETENTIONS, OF_KEYS].concat(), 3);
 }
 
 #[test]
-fn regions_follow_one_that_changes_the_retention() {
-    agree(&[WRITES, RETENTIONS].concat(), 1);
+fn regions_that_change_retentions_and_delete_the_newest_samples_agree() {
+    agree(&[RETENTIONS, &RULES[..1]].concat(), 3);
 }
 
 #[test]
-fn regions_that_add_to_a_series_with_a_retention_agree() {
-    agree(&["TS.ADD K N N RETENTION 6 ON_DUPLICATE MAX"], 3);
+fn regions_that_follow_one_writer_take_no_sample_from_it() {
+    agree(&[WRITES, RULES, RETENTIONS, RETENTIONS].concat(), 1);
+}
+
+#[test]
+fn a_series_that_outlives_its_deletion_gets_the_labels_of_its_next_sample() {
+    let (mut world, add) = (World::new(2), |time| format!("TS.ADD a {time} 1 RETENTION 5 LABELS x 1"));
+    world.run(0, &add(1));
+    world.settle("created");
+    world.run(0, &add(2));
+    world.run(1, "DEL a");
+    world.settle("deleted");
+    world.run(0, &add(9));
+    world.settle("added");
+    assert_eq!(world.run(1, "TS.QUERYINDEX x=1"), "*1\r\n$1\r\na\r\n");
+    assert_eq!(world.run(1, "TS.RANGE a - +"), "*1\r\n*2\r\n:9\r\n+1\r\n");
+}
+
+#[test]
+fn a_sample_that_the_retention_passes_costs_the_receivers_replicas_no_whole_series() {
+    let mut world = World::new(2);
+    for line in ["TS.ADD a 1 1 RETENTION 5", "TS.CREATE b", "TS.CREATERULE a b AGGREGATION sum 10"] {
+        world.run(0, line);
+    }
+    world.settle("created");
+    (0..2).for_each(|_| _ = world.run(0, "TS.INCRBY a 1 TIMESTAMP 9"));
+    world.flow(0, 1);
+    let stream = world.sites[1].primary.stream.commands.lock().unwrap().concat().escape_ascii().to_string();
+    assert!(stream.contains("TS.ADD") && !stream.contains("RESTORE"), "{stream}");
 }
 
 #[test]

@@ -143,11 +143,21 @@ pub(super) struct Change<'a, 'g> {
     stream_run: Option<stream::Run>,
     /// A key that replicas are to get as a whole, once its changes are made.
     stale: Option<Vec<u8>>,
+    /// The names of samples that a retention has passed.
+    pub dropped: Vec<[u8; 8]>,
 }
 
 impl<'a, 'g> Change<'a, 'g> {
     pub fn new(keys: &'a mut Keys<'g>, extras: &'a mut Extras) -> Change<'a, 'g> {
-        Change { keys, extras, reader: Default::default(), run: None, stream_run: None, stale: None }
+        Change {
+            keys,
+            extras,
+            reader: Default::default(),
+            run: None,
+            stream_run: None,
+            stale: None,
+            dropped: Vec::new(),
+        }
     }
 
     /// Adds a command for replicas and the log. To be called before the change that it stands for.

@@ -3,8 +3,10 @@
 //! The retention is an item of its own, of eight bytes: it has to arrive before the samples that it allows, and a later change of the
 //! description must not move it behind them.
 //!
-//! The region whose client closes a bucket writes it to the rule's destination, and sends that sample like any other. Each region
-//! applies the retention by itself.
+//! The region whose client closes a bucket writes it to the rule's destination, and sends that sample like any other.
+//!
+//! Invariant: a region whose retention passes a sample removes it as TS.DEL would. The others may never see the retention and the last
+//! sample that have passed it, since both can change meanwhile.
 
 use super::whole::FORMAT;
 use super::{Change, Item, Rule};
@@ -37,31 +39,49 @@ impl Keys<'_> {
         self.note_written(key, [DESCRIPTION]);
     }
 
-    /// Whether a series allows earlier times than it did. Another region may still have samples there that this one has dropped, so
-    /// the command notes nothing: then it has replaced the whole value.
-    fn has_retention_receded(&mut self, key: &[u8], time_min: u64) -> bool {
-        self.stored(key)
-            .and_then(|entry| Series::of(entry.value()))
-            .is_some_and(|series| series.time_min() < time_min)
+    /// A series is about to get a sample of this time, and perhaps another retention. Notes the samples that then go.
+    #[inline]
+    pub(crate) fn will_pass(&mut self, key: &[u8], time: u64, retention_ms: Option<u64>) {
+        let names = self.noted_series(key).map(|series| passed(series, time, retention_ms));
+        names.into_iter().for_each(|names| self.note_written(key, names));
     }
 
     /// [`Series::remove`], of a series that was found.
     pub(crate) fn remove_samples(&mut self, key: &[u8], from: u64, to: u64) -> (usize, Compactions) {
-        let (is_noted, mut names) = (self.regions.is_some(), Vec::new());
-        let remove = |series: &mut Series| {
-            let mut runs = series.runs(from, to, false);
-            while is_noted && let Some(run) = runs.next_run() {
-                names.extend(run.iter().map(|sample| sample.time.to_be_bytes()));
-            }
-            (series.time_min(), series.source().is_some(), series.remove(from, to))
-        };
-        let (time_min, is_destination, removed) =
-            self.update(key, remove).ok().flatten().expect("it was found");
-        // A rule may go on to note other samples of its destination.
-        if is_destination || !self.has_retention_receded(key, time_min) {
-            self.note_written(key, names);
-        }
-        removed
+        let names = self.noted_series(key).map(|series| names_between(series, from, to));
+        self.note_written(key, names.unwrap_or_default());
+        self.update(key, |series: &mut Series| series.remove(from, to)).ok().flatten().expect("it was found")
+    }
+
+    /// Whether the key has a series that is [`undescribed`].
+    #[inline]
+    pub(crate) fn lacks_description(&mut self, key: &[u8]) -> bool {
+        self.noted_series(key).is_some_and(|series| other_names(series).next().is_none())
+    }
+
+    /// `None` outside of regions.
+    #[inline]
+    fn noted_series(&mut self, key: &[u8]) -> Option<&Series> {
+        self.regions?;
+        Series::of(self.stored(key)?.value())
+    }
+}
+
+fn names_between(series: &Series, from: u64, to: u64) -> Vec<[u8; 8]> {
+    let (mut runs, mut names) = (series.runs(from, to, false), Vec::new());
+    while let Some(run) = runs.next_run() {
+        names.extend(run.iter().map(|sample| sample.time.to_be_bytes()));
+    }
+    names
+}
+
+/// See [`Keys::will_pass`].
+fn passed(series: &Series, time: u64, retention_ms: Option<u64>) -> Vec<[u8; 8]> {
+    let retention_ms = retention_ms.unwrap_or(series.options().retention_ms);
+    let time_min = time.max(series.last().unwrap_or_default().time).saturating_sub(retention_ms);
+    match retention_ms > 0 && time_min > series.time_min() {
+        true => names_between(series, 0, time_min - 1),
+        false => Vec::new(),
     }
 }
 
@@ -130,13 +150,38 @@ impl Rule for TimeSeries {
             }
     }
 
+    /// Only so that [`Rule::show_all`] is asked.
+    fn has_rivals(&self) -> bool {
+        true
+    }
+    /// The order keeps the retention from passing what it has not passed at the sender. Removals of old samples come last: mostly the
+    /// new samples have passed them by then, and replicas need no command.
+    fn show_all(&self, change: &mut Change<'_, '_>, key: &[u8], items: &[(&[u8], Option<&[u8]>)]) -> bool {
+        let first_written = items.iter().filter_map(|(name, value)| value.and(number_of(name))).min();
+        let mut items = items.to_vec();
+        items.sort_by_key(|(name, value)| match (number_of(name), value) {
+            (time @ Some(_), None) if time > first_written => 0,
+            (None, _) => 1,
+            (Some(_), Some(_)) => 2,
+            (Some(_), None) => 3,
+        });
+        for (name, value) in items {
+            match value {
+                Some(value) => self.set(change, key, name, value),
+                None => self.remove(change, key, name),
+            }
+        }
+        true
+    }
+
     fn set(&self, change: &mut Change<'_, '_>, key: &[u8], name: &[u8], value: &[u8]) {
         let Some((time, bits)) = number_of(name).zip(number_of(value)) else {
             return describe(change, key, name, Some(value));
         };
         let sample = Sample::new(time, f64::from_bits(bits));
         match change.held::<Series>(key) {
-            Some(own) if time < own.time_min() || own.get(time).map(f64::to_bits) == Some(bits) => return,
+            Some(own) if time < own.time_min() => return change.dropped.push(time.to_be_bytes()),
+            Some(own) if own.get(time).map(f64::to_bits) == Some(bits) => return,
             Some(_) if !sample.value.is_infinite() => {
                 let (time, value) = (time.to_string(), text_of(sample.value));
                 change.replay_part(
@@ -146,6 +191,7 @@ impl Rule for TimeSeries {
             }
             _ => change.replay_whole(key),
         }
+        change.will_pass(key, time, None);
         change.update_model(key, || undescribed(key), |series| _ = series.put(sample));
         change.keys.event(key, notify::MODULE, "ts.add");
     }
@@ -175,9 +221,18 @@ impl Rule for TimeSeries {
     }
 }
 
+impl Change<'_, '_> {
+    /// As [`Keys::will_pass`].
+    fn will_pass(&mut self, key: &[u8], time: u64, retention_ms: Option<u64>) {
+        let names = self.held(key).map(|series| passed(series, time, retention_ms));
+        self.dropped.extend(names.unwrap_or_default());
+    }
+}
+
 /// Writes or removes the description or the retention.
 fn describe(change: &mut Change<'_, '_>, key: &[u8], name: &[u8], value: Option<&[u8]>) {
     change.replay_whole(key);
+    change.will_pass(key, 0, value.filter(|_| name == RETENTION).and_then(number_of));
     change.update_model(key, || undescribed(key), |_| {});
     redescribe(change.keys, key, |series| {
         let (description, retention_ms) = match name {
