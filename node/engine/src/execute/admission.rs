@@ -344,10 +344,9 @@ pub fn check_presence(
     if route == Route::Here {
         return Ok(());
     }
-    check_database(context, spec.command.flags)?;
     let places = spec.key_positions(args).unwrap_or_default();
-    let missing = places.iter().filter(|i| keys.peek(args[**i]).is_none()).count();
-    judge_presence(context, session, route, slot, missing, places.len())
+    let names = Vec::from_iter(places.iter().map(|place| args[*place]));
+    judge_presence(context, session, route, keys, slot, &names, spec.command.flags)
 }
 
 /// As [`check_presence`] for all commands of the session's transaction, before the first one runs.
@@ -358,7 +357,6 @@ pub(super) fn check_presence_of_queued(
     keys: &mut Keys<'_>,
     slot: Slot,
 ) -> Result<(), Error> {
-    check_database(context, session.multi.as_ref().map_or(0, |multi| multi.flags()))?;
     let mut names: Vec<&[u8]> = Vec::new();
     for (spec, args) in session.multi.iter().flat_map(|multi| &multi.queue) {
         let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
@@ -366,8 +364,8 @@ pub(super) fn check_presence_of_queued(
     }
     names.sort_unstable();
     names.dedup();
-    let missing = names.iter().filter(|name| keys.peek(name).is_none()).count();
-    judge_presence(context, session, route, slot, missing, names.len())
+    let flags = session.multi.as_ref().map_or(0, |multi| multi.flags());
+    judge_presence(context, session, route, keys, slot, &names, flags)
 }
 
 /// For a slot that moves key by key. Valkey 9 refuses MOVE and COPY to another database in the same way.
@@ -378,15 +376,18 @@ pub(crate) fn check_database(context: &ExecContext, flags: u64) -> Result<(), Er
     }
 }
 
-/// `missing` of so many `named` keys are not here.
+/// For a command or a transaction with these keys and flags.
 fn judge_presence(
     context: &ExecContext,
     session: &Session,
     route: Route,
+    keys: &mut Keys<'_>,
     slot: Slot,
-    missing: usize,
-    named: usize,
+    names: &[&[u8]],
+    flags: u64,
 ) -> Result<(), Error> {
+    check_database(context, flags)?;
+    let (missing, named) = (names.iter().filter(|name| keys.peek(name).is_none()).count(), names.len());
     match route {
         Route::HereOrAsk(to) if missing > 0 => {
             // Some here and some there: neither side could run it.
@@ -396,6 +397,7 @@ fn judge_presence(
             Err(redirect(context.cluster.expect("routed in a cluster"), context, session, "ASK", slot, to))
         }
         Route::Importing if missing > 0 && named > 1 => Err(Error::TryAgain),
+        _ if names.iter().any(|name| keys.lacks_partner(name, flags)) => Err(Error::TryAgain),
         _ => Ok(()),
     }
 }

@@ -41,14 +41,26 @@ impl Keys<'_> {
 
     /// Locks the source and the destinations of the series at a key, if there is one.
     pub(crate) fn reach_partners(&mut self, key: &[u8]) -> Result<(), Error> {
+        self.partners(key).iter().try_for_each(|partner| self.reach_partner(partner))
+    }
+
+    /// For a slot that moves key by key: whether a command with these flags may need a partner that is at the other node. One that was
+    /// deleted looks the same.
+    #[cold]
+    pub(crate) fn lacks_partner(&mut self, key: &[u8], flags: u64) -> bool {
+        flags & (flag::LINKED | flag::SCRIPT) != 0
+            && self.partners(key).iter().any(|partner| self.stored(partner).is_none())
+    }
+
+    fn partners(&mut self, key: &[u8]) -> SmallVec<[Arc<[u8]>; 4]> {
         let series = self.stored(key).and_then(|entry| Series::of(entry.value()));
         let mut partners: SmallVec<[Arc<[u8]>; 4]> =
             series.into_iter().flat_map(Series::partners).cloned().collect();
         partners.retain(|partner| self.may_link(key, partner));
-        partners.iter().try_for_each(|partner| self.reach_partner(partner))
+        partners
     }
 
-    /// The same for all keys of a transaction, and for the series that `ts-compaction-policy` would make for them.
+    /// [`Keys::reach_partners`] for all keys of a transaction, and for the series that `ts-compaction-policy` would make for them.
     #[cold]
     pub(crate) fn reach_partners_of_all(&mut self, transaction: &Multi) -> Result<(), Error> {
         let specs = || transaction.queue.iter().map(|(spec, _)| spec);

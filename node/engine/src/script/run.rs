@@ -838,6 +838,10 @@ impl Run<'_, '_> {
             admission::check_presence(self.context, &self.session, route, self.keys, spec, args, slot)
                 .or_else(|_| refused(NOT_LOCAL))?;
         }
+        let is_new = |key: &&_| !self.local_keys.contains(*key);
+        if keys.iter().filter(is_new).any(|key| self.keys.lacks_partner(&key.1, flag::SCRIPT)) {
+            return refused(NOT_LOCAL);
+        }
         self.local_keys.extend(keys);
         Ok(())
     }
