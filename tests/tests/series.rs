@@ -131,3 +131,70 @@ fn a_reader_waits_for_enough_samples_and_gets_what_there_is_when_its_time_is_up(
         assert_eq!(reader.receive_text(), "2 5 3 5");
     }
 }
+
+#[test]
+fn a_series_waits_while_the_other_key_of_its_rule_is_at_another_node() {
+    let cluster = Cluster::start();
+    let (from, to, slot) = (&cluster.nodes[0], &cluster.nodes[1], Slot::of_key(b"3"));
+    fill(&mut cluster.client());
+    let (mut old, mut new) = (from.client(), to.client());
+    to.insist(&format!("CLUSTER SETSLOT {slot} IMPORTING {}", from.id));
+    from.insist(&format!("CLUSTER SETSLOT {slot} MIGRATING {}", to.id));
+    let migrate = |key| from.insist(&format!("MIGRATE 127.0.0.1 {} {key} 0 30000", to.server.port));
+    let mut ask = |line| [new.run("ASKING"), new.run(line)].join(" ");
+    migrate("sum:{3}");
+    for line in
+        ["TS.ADD raw:{3} 10 1", "TS.DEL raw:{3} - +", "EVAL redis.call('TS.ADD',KEYS[1],10,1) 1 raw:{3}"]
+    {
+        assert!(old.run(line).starts_with("TRYAGAIN"), "{line}");
+    }
+    assert!(old.run("EVAL redis.call('TS.ADD','raw:{3}',10,1) 0").contains("non local key"));
+    assert!(["MULTI", "TS.MADD raw:{3} 10 1", "EXEC"].map(|line| old.run(line))[2].starts_with("TRYAGAIN"));
+    assert!(ask("TS.GET sum:{3} LATEST").starts_with("OK TRYAGAIN"));
+    migrate("raw:{3}");
+    assert_eq!([ask("TS.ADD raw:{3} 10 1"), ask("TS.GET sum:{3}")], ["OK 10", "OK 0 1"]);
+}
+
+/// Asks for the stream as a release without time series does. Returns the link, and the answer.
+fn follow_as_older(mut link: Client) -> (Client, String) {
+    link.ok("REPLCONF capa psync2 capa shoal");
+    let answer = link.run("PSYNC ? -1");
+    (link, answer)
+}
+
+#[test]
+fn a_primary_never_has_both_a_series_and_a_replica_that_would_drop_it() {
+    let cluster = Cluster::start();
+    let (mut router, primary) = (cluster.client(), &cluster.nodes[2]);
+    router.ok("TS.ADD b 1 1");
+    let (link, _) = follow_as_older(primary.client());
+    let payload = router.ok("DUMP b");
+    router.send(&[b"RESTORE", &b"a"[..], b"0", payload.as_bytes().expect("a payload")]).expect("sent");
+    assert!(router.receive_text().ends_with("upgrade all nodes"));
+    for line in ["TS.CREATE a", "TS.ADD a 1 1", "TS.INCRBY a 1", "RENAME b a"] {
+        assert!(router.run(line).ends_with("upgrade all nodes"), "{line}");
+    }
+    drop(link);
+    eventually("the replica has left", || router.run("RENAME b a") == "OK");
+    assert!(follow_as_older(primary.client()).1.ends_with("upgrade the replica"));
+}
+
+#[test]
+fn a_series_with_a_rule_keeps_its_slot() {
+    let cluster = Cluster::start();
+    let mut router = cluster.client();
+    fill(&mut router);
+    for (protocol, command) in [(2, "RENAME"), (3, "RENAME"), (2, "RENAMENX")] {
+        router.ok(&format!("HELLO {protocol}"));
+        // To another slot of their shard, and to another shard.
+        for keys in ["raw:{3} b", "sum:{3} b", "raw:{3} a", "sum:{3} a"] {
+            assert!(
+                router.run(&format!("{command} {keys}")).starts_with("CROSSSLOT A time series"),
+                "{keys}"
+            );
+        }
+    }
+    assert_rules_go_on(&mut router);
+    router.ok("DEL raw:{3}");
+    assert_eq!([router.run("RENAME sum:{3} a"), router.run("TS.GET a")], ["OK", "0 2"]);
+}

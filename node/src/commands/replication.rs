@@ -167,6 +167,9 @@ fn replconf<E: Env>(cx: &mut HostCx<E>) -> Outcome {
             "capa" if value.eq_ignore_ascii_case(b"shoal") => {
                 shared.replication.greet(id, |g| g.is_shoal = true)
             }
+            "capa" if value.eq_ignore_ascii_case(b"series") => {
+                shared.replication.greet(id, |g| g.has_series = true)
+            }
             // Those that we do not know are no reason to refuse.
             "capa" => {}
             "shoal-token" => {

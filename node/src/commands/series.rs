@@ -4,7 +4,7 @@
 use crate::env::Env;
 use crate::peer::scatter::{Failure, ask_primaries_in, on_behalf_of, with_retries};
 use crate::worker::host::{Functions, HostCx};
-use engine::commands::series::joining;
+use engine::commands::series::{OLDER_PRIMARY, joining};
 use engine::{Error, HostOutcome};
 use proto::resp::{Reply, Value};
 
@@ -28,9 +28,7 @@ fn scatter<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
         let parts = match with_retries(&shared, || ask_primaries_in(&shared, db, &commands, read)).await {
             Ok(parts) => parts,
             Err(text) if text.starts_with("ERR unknown command") => {
-                return reply.answer(|out| {
-                    out.error("ERR TSDB: a primary has no time series yet: upgrade all nodes")
-                });
+                return reply.answer(|out| out.error(&OLDER_PRIMARY.to_string()));
             }
             Err(text) => return reply.answer(|out| out.error(&text)),
         };

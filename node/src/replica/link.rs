@@ -204,7 +204,11 @@ async fn introduce<E: Env>(
     if !ip.is_empty() {
         replconf(wire, &[b"REPLCONF", b"ip-address", ip.as_bytes()]).await?;
     }
-    replconf(wire, &[b"REPLCONF", b"capa", b"eof", b"capa", b"psync2", b"capa", b"shoal"]).await?;
+    replconf(
+        wire,
+        &[b"REPLCONF", b"capa", b"eof", b"capa", b"psync2", b"capa", b"shoal", b"capa", b"series"],
+    )
+    .await?;
     let version = PeerVersion::VALKEY_9.to_string();
     replconf(wire, &[b"REPLCONF", b"version", version.as_bytes()]).await?;
     if let Some(node) = target.node {

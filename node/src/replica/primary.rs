@@ -42,6 +42,7 @@ enum End {
     OtherTenure,
     /// It has to be thrown away first, by decision.
     Diverged,
+    LacksSeries,
     Io(std::io::Error),
     Nonsense(String),
 }
@@ -57,6 +58,7 @@ impl fmt::Display for End {
             End::BytesGone => f.write_str("what it needs is not held any more"),
             End::OtherTenure => f.write_str("it follows another tenure"),
             End::Diverged => f.write_str("its copy is not ours, and is given up first"),
+            End::LacksSeries => f.write_str("its release has no time series"),
             End::SnapshotFailed => f.write_str("the snapshot failed"),
             End::RdbSent => f.write_str("the RDB transfer is complete"),
             End::Io(error) => error.fmt(f),
@@ -303,6 +305,13 @@ impl<E: Env> Link<'_, E> {
             // D12, D15: a primary that was restarted is nothing until that is decided, least of all a source of syncs.
             self.write(b"-NOMASTERLINK Can't SYNC in another tenure than the replica's\r\n").await?;
             return Err(End::OtherTenure);
+        }
+        let lacks_series =
+            (self.greeting.is_shoal || self.greeting.node.is_some()) && !self.greeting.has_series;
+        let bar = lacks_series.then(|| self.shared.engine.keyspace.bar_series());
+        if let Some(None) = bar {
+            self.write(b"-NOMASTERLINK This server has had time series: upgrade the replica\r\n").await?;
+            return Err(End::LacksSeries);
         }
         let reader = match self.try_continue() {
             Some((reader, replid)) => {

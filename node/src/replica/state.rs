@@ -100,6 +100,8 @@ pub struct Greeting {
     pub can_psync2: bool,
     /// `capa shoal`: it reads whatever Shoal writes.
     pub is_shoal: bool,
+    /// `capa series`: its release of Shoal has time series.
+    pub has_series: bool,
     /// `version`: that of Valkey. Redis's replicas do not say theirs.
     pub version: Option<PeerVersion>,
     pub is_rdb_only: bool,

@@ -16,10 +16,11 @@ use crate::env::Env;
 use crate::shared::batch_state::BatchState;
 use crate::worker::Worker;
 use crate::worker::host::NodeHost;
+use engine::commands::series;
 use engine::execute::on_copies::{self, Dumped, Run};
 use engine::script::Scripts;
 use engine::spec::{Handler, ScriptCommand};
-use engine::{Local, Session, Spec};
+use engine::{Error, Local, Session, Spec};
 use proto::resp::{Value, decode, encode_command};
 use proto::{ClusterView, Slot};
 use std::collections::BTreeSet;
@@ -65,6 +66,19 @@ fn rename(spec: &Spec, args: &[Vec<u8>], copies: &[Dumped]) -> Run {
     Run { reply: reply.to_vec(), writes }
 }
 
+fn is_series(copy: &Dumped) -> bool {
+    copy.payload.as_ref().is_some_and(|payload| storage::rdb::is_payload_of(storage::Kind::Series, payload))
+}
+
+/// Whether a reply to TS.INFO names a source or a destination.
+fn has_rule(info: &[u8]) -> bool {
+    elements(info).as_chunks().0.iter().any(|[name, value]| match *name {
+        b"+sourceKey\r\n" => !is_nil(value),
+        b"+rules\r\n" => !elements(value).is_empty(),
+        _ => false,
+    })
+}
+
 impl<E: Env> Worker<E> {
     /// `links`: gets those that its transaction uses.
     pub(super) async fn attempt_on_copies(
@@ -82,7 +96,15 @@ impl<E: Env> Worker<E> {
             let mut commands = Vec::new();
             encode_command(&[b"PEXPIRETIME", &copies[0].key[..]], &mut commands);
             let Run { reply, writes } = match &across.queue[..] {
-                [(spec, args)] if !is_eval(spec) => rename(spec, args, &copies),
+                [(spec, args)] if !is_eval(spec) => {
+                    let run = rename(spec, args, &copies);
+                    if !run.writes.is_empty()
+                        && copies.iter().any(|copy| copy.key == args[1] && is_series(copy))
+                    {
+                        self.check_series_rename(across, &args[1], &args[2]).await?;
+                    }
+                    run
+                }
                 _ => self.run_script(across, copies).await?,
             };
             writing.queue = self.commands_of(&[commands, writes].concat());
@@ -105,6 +127,32 @@ impl<E: Env> Worker<E> {
             }
         }
         outcome
+    }
+
+    /// Refuses a RENAME that would lose the rules of a series, or all of it at a shard that takes none yet. The payload does not tell
+    /// which rules still hold.
+    async fn check_series_rename(
+        self: &Rc<Self>,
+        across: &Across<E>,
+        from: &[u8],
+        to: &[u8],
+    ) -> Result<(), Stop> {
+        for key in [from, to] {
+            let mut command = Vec::new();
+            encode_command(&[b"TS.INFO", key], &mut command);
+            let Heard::Reply(info) = self.ask_owner(&across.answer, Slot::of_key(key), &command).await else {
+                return Err(Stop::Again(Vec::new()));
+            };
+            let is = |error: Error| info == error_reply(&error.to_string());
+            let refusal = match info.starts_with(b"-") {
+                true if info.starts_with(b"-ERR unknown command") => series::OLDER_PRIMARY,
+                true if !is(series::NO_KEY) && !is(series::WRONG_TYPE) => return Err(Stop::Answer(info)),
+                false if key == from && has_rule(&info) => series::KEEPS_SLOT,
+                _ => continue,
+            };
+            return Err(Stop::Answer(error_reply(&refusal.to_string())));
+        }
+        Ok(())
     }
 
     /// Watches and reads the keys of all commands. `watching`: gets the links over which that is done.

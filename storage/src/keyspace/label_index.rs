@@ -121,6 +121,7 @@ impl Keyspace {
 
     /// Notes which series is at a key now. The slot is locked.
     pub(super) fn relist(&self, slot: Slot, home: u16, key: &[u8], series: Option<&Series>) {
+        self.note_series(series.is_some());
         for partner in series.into_iter().flat_map(Series::partners) {
             self.note_linking(if Slot::of_key(partner) == slot {
                 Linking::WithinSlots
@@ -162,6 +163,7 @@ impl Keyspace {
     /// Lists the series of a table that has come from another keyspace.
     pub(super) fn adopt_listed(&self, other: &Keyspace, slot: Slot, db: u16) {
         self.note_linking(other.linking());
+        self.note_series(other.has_had_series());
         other
             .take_listed(slot, db)
             .iter()

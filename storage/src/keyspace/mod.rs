@@ -20,6 +20,7 @@ pub(crate) mod prefetch;
 pub(crate) mod repair;
 pub(crate) mod reservation;
 pub(crate) mod segment;
+mod series_bar;
 pub(crate) mod slot;
 pub(crate) mod snapshot;
 pub(crate) mod swap;
@@ -64,6 +65,7 @@ pub struct Keyspace {
     reserved: reservation::Reserved,
     scale: Scale,
     linking: label_index::SharedLinking,
+    series_bars: AtomicU64,
     /// One bit for each slot that may have something in [`slot::SlotState::side`].
     sides: Box<[AtomicU64]>,
     on_staged: OnceLock<Box<dyn Fn(u16) + Send + Sync>>,
@@ -138,6 +140,7 @@ impl Keyspace {
             reserved: Default::default(),
             scale: Scale::FULL,
             linking: Default::default(),
+            series_bars: Default::default(),
             sides: (0..Slot::COUNT / 64).map(|_| AtomicU64::new(0)).collect(),
             on_staged: OnceLock::new(),
         };

@@ -35,7 +35,7 @@ pub use dump::{dump, dump_functions, put_footer, restore, restore_functions};
 pub(crate) use dump::{read_value, write_value};
 pub use framing::Framing;
 pub(crate) use large_record::LargeRecord;
-pub use module::{Field, fields};
+pub use module::{Field, fields, is_payload_of};
 pub use module_data::{ModuleData, ModuleItem};
 pub use read::{Decoder, Event, LoadOptions, Packed, Record, StrRecord, ThinRecord, load};
 pub use section::Section;

@@ -96,6 +96,12 @@ pub(super) fn id_named(name: &str, version: u64) -> u64 {
     name << VERSION_BITS | version
 }
 
+/// Whether a payload of DUMP begins as those of this model do.
+pub fn is_payload_of(model: crate::Kind, payload: &[u8]) -> bool {
+    let Some(rest) = payload.strip_prefix(&[super::kind::MODULE_2]) else { return false };
+    Input::new(rest).len().is_ok_and(|id| module_name(id) == model.name())
+}
+
 fn put_field(out: &mut Vec<u8>, field: &Field, format: &Encoding<'_>) {
     match field {
         Field::Written(bytes) => out.extend_from_slice(bytes),

@@ -76,6 +76,9 @@ fn apply(cx: &mut Cx) -> Result<(), Error> {
         return Err(Error::text("TRYAGAIN This slot is still being filled"));
     }
     check_clock(regions, &batch, cx)?;
+    if batch.items().any(|item| item.kind == kind_of(storage::Kind::Series)) {
+        crate::commands::series::admit(cx.keys)?;
+    }
     as_replayed(cx.keys, |keys| {
         check_ranges(keys, &batch)?;
         bring_values(keys, &batch)?;

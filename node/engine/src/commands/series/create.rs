@@ -2,7 +2,7 @@
 
 use super::defaults::Compaction;
 use super::words::{Words, is, text_of};
-use super::{KEY, WRITE, links, peek, redescribe};
+use super::{KEY, WRITE, admit, links, peek, redescribe};
 use crate::Error;
 use crate::execute::command_context::Cx;
 use crate::settings::notify;
@@ -50,6 +50,7 @@ fn create(cx: &mut Cx) -> Result<(), Error> {
     if cx.keys.exists(cx.args[1]) {
         return Err(refusal!("key already exists"));
     }
+    admit(cx.keys)?;
     store(cx, cx.args[1], series);
     cx.keys.event(cx.args[1], notify::MODULE, "ts.create");
     cx.out.ok();
@@ -97,6 +98,7 @@ pub(super) fn create_for_sample(cx: &mut Cx, words: Words) -> Result<(), Error> 
     let planned: Vec<_> = planned.filter(|(destination, _)| cx.keys.may_link(key, destination)).collect();
     planned.iter().try_for_each(|(destination, _)| cx.keys.reach_partner(destination))?;
     let labels = series.labels().clone();
+    admit(cx.keys)?;
     store(cx, key, series);
     for (destination, compaction) in planned {
         if !cx.keys.exists(&destination) {

@@ -24,6 +24,10 @@ fn info(cx: &mut Cx) -> Result<(), Error> {
         return Err(wrong_arity(cx));
     }
     let (key, is_debug) = (cx.args[1], cx.is_word(2, "DEBUG"));
+    // So the router learns it before it renames a series to this key.
+    if cx.keys.engine.keyspace.are_series_barred() && peek(cx.keys, key).is_err() {
+        return Err(super::OLDER_REPLICA);
+    }
     let blocks = read(cx.keys, key)?.block_count();
     cx.keys.size_limit.check(if is_debug { blocks } else { 0 })?;
     cx.keys.reach_partners(key)?;

@@ -79,7 +79,7 @@ pub(crate) fn will_rename(keys: &mut Keys<'_>, from: &[u8], to: &[u8]) -> Result
     let (source, mut rules) = (source(keys, from).filter(|source| **source != *to), rules(keys, from));
     rules.retain(|rule| *rule.destination != *to);
     if (source.is_some() || !rules.is_empty()) && !keys.may_link(from, to) {
-        return Err(Error::CrossSlot);
+        return Err(super::KEEPS_SLOT);
     }
     if let Some(source) = &source {
         let mut rules = peek(keys, source)?.rules().to_vec();

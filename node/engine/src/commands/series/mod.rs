@@ -48,9 +48,15 @@ const WRITE: Command = Command {
 };
 const KEY: Arg = Arg::key("key", 0);
 
-const NO_KEY: Error = refusal!("the key does not exist");
-const WRONG_TYPE: Error =
+/// The refusal of RENAME in a cluster.
+pub const KEEPS_SLOT: Error = Error::text(
+    "CROSSSLOT A time series with a compaction rule must stay in its slot: keep its hash tag, or delete the rule first",
+);
+pub const OLDER_PRIMARY: Error = refusal!("a primary has no time series yet: upgrade all nodes");
+pub const NO_KEY: Error = refusal!("the key does not exist");
+pub const WRONG_TYPE: Error =
     Error::text("ERR WRONGTYPE Operation against a key holding the wrong kind of value");
+const OLDER_REPLICA: Error = refusal!("a replica has no time series yet: upgrade all nodes");
 
 /// Work to unpack a sample and add it to a bucket. Measured: 3 to 9.
 const SAMPLE_NS: usize = 6;
@@ -63,6 +69,13 @@ fn read<'k>(keys: &'k mut Keys<'_>, key: &[u8]) -> Result<&'k Series, Error> {
 /// The same, which does not count.
 fn peek<'k>(keys: &'k mut Keys<'_>, key: &[u8]) -> Result<&'k Series, Error> {
     Series::of(keys.peek(key).ok_or(NO_KEY)?.value()).ok_or(WRONG_TYPE)
+}
+
+/// Comes before a command makes a series.
+pub(crate) fn admit(keys: &Keys<'_>) -> Result<(), Error> {
+    // A slot move is replayed too, but may be refused. It comes with a view of the cluster.
+    let is_settled = keys.is_replayed && keys.cluster.is_none();
+    if is_settled || keys.engine.keyspace.admit_series() { Ok(()) } else { Err(OLDER_REPLICA) }
 }
 
 /// Changes more than the samples of a series that was found. The index of labels follows.
