@@ -25,6 +25,9 @@ use tokio::sync::Notify;
 
 /// Longest silence of the target while something is unacknowledged.
 const SILENCE: Duration = Duration::from_secs(5);
+/// The target is silent while it restores a value, so it gets a second more for so many bytes. Choice: a tenth of what a busy machine
+/// restores of a time series.
+const RESTORED_BYTES_PER_S: usize = 1 << 20;
 /// Bytes sent at a time, about.
 const CHUNK_BYTES: usize = 64 * 1024;
 
@@ -36,6 +39,8 @@ pub(super) struct Progress {
     /// Commands sent, and replies to them.
     pub(super) sent: Cell<u64>,
     pub(super) acked: Cell<u64>,
+    /// Of the longest RESTORE.
+    restore_bytes_max: Cell<usize>,
     /// The last reply that was a number.
     last_number: Cell<i64>,
     /// The feed is sent up to here.
@@ -66,6 +71,10 @@ impl Progress {
     /// Items acknowledged. The target's replies wait for its in-sync set, so that these are safe (S4).
     pub(super) fn safe(&self) -> u64 {
         self.acked.get()
+    }
+    /// What each wait for the target may take beyond its usual time.
+    fn time_to_restore(&self) -> Duration {
+        Duration::from_secs((self.restore_bytes_max.get() / RESTORED_BYTES_PER_S) as u64)
     }
     pub(super) fn fail(&self, reason: impl Into<String>) {
         self.failure.borrow_mut().get_or_insert(reason.into());
@@ -172,7 +181,7 @@ impl<E: Env> Sender<E> {
 
     /// Waits until everything that was sent is acknowledged.
     async fn acknowledged(&self, out: &Out<E>) -> Result<(), String> {
-        let deadline = tokio::time::sleep(SILENCE * 4);
+        let deadline = tokio::time::sleep(SILENCE * 4 + self.progress.time_to_restore());
         tokio::pin!(deadline);
         loop {
             if let Some(reason) = self.progress.failure.borrow().clone() {
@@ -201,7 +210,7 @@ impl<E: Env> Sender<E> {
             match self.progress.last_number.get() {
                 0 => return Ok(()),
                 behind if behind < least => (least, since) = (behind, now),
-                _ if now.since(since) > SILENCE * 4 => {
+                _ if now.since(since) > SILENCE * 4 + self.progress.time_to_restore() => {
                     return Err("a replica of the target does not take the keys".into());
                 }
                 _ => {}
@@ -314,7 +323,11 @@ impl<E: Env> Out<E> {
         if self.buf.is_empty() {
             return Ok(());
         }
-        let write = tokio::time::timeout(SILENCE * 4, self.writer.write_all(&self.buf)).await;
+        let write = tokio::time::timeout(
+            SILENCE * 4 + self.progress.time_to_restore(),
+            self.writer.write_all(&self.buf),
+        )
+        .await;
         self.buf.clear();
         if let Some(reason) = self.progress.failure.borrow().clone() {
             return Err(reason);
@@ -345,6 +358,7 @@ impl<E: Env> Restorer for Copy<'_, E> {
     fn restore(&mut self, db: u16, args: &[&[u8]]) {
         self.out.select(db);
         self.out.command(args);
+        self.out.progress.restore_bytes_max.update(|max| max.max(args.iter().map(|arg| arg.len()).sum()));
         self.out.progress.keys.set(self.out.progress.keys.get() + 1);
     }
 
@@ -362,15 +376,20 @@ impl<E: Env> Restorer for Copy<'_, E> {
 
 /// Counts what the target acknowledges; its first error ends the attempt.
 async fn read_replies<S: tokio::io::AsyncRead>(reader: ReadHalf<S>, progress: Rc<Progress>) {
-    let mut replies = Connection::new(reader, SILENCE);
+    let (mut replies, mut silent_for) = (Connection::new(reader, SILENCE), Duration::ZERO);
     loop {
         let value = match replies.any_reply().await {
             Ok(value) => value,
             Err(LinkEnd::TimedOut) if progress.sent.get() == progress.acked.get() => continue,
+            Err(LinkEnd::TimedOut) if silent_for < progress.time_to_restore() => {
+                silent_for += SILENCE;
+                continue;
+            }
             Err(LinkEnd::TimedOut) => return progress.fail("the target is silent"),
             Err(LinkEnd::Closed) => return progress.fail("the target closed the connection"),
             Err(end) => return progress.fail(format!("reading: {end}")),
         };
+        silent_for = Duration::ZERO;
         if let Some(error) = first_error(&value) {
             return progress.fail(refusal(error));
         }
@@ -403,5 +422,21 @@ fn first_error(value: &Value) -> Option<&str> {
         Value::Error(error) => Some(error),
         Value::Array(values) => values.iter().find_map(first_error),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_target_may_be_silent_for_longer_with_a_large_value() {
+        for (bytes, seconds) in [(1000, 5), (40 << 20, 45)] {
+            let progress =
+                Progress { sent: 1.into(), restore_bytes_max: bytes.into(), ..Progress::default() };
+            let ((link, _target), begun) = (tokio::io::duplex(64), tokio::time::Instant::now());
+            read_replies(tokio::io::split(link).0, progress.into()).await;
+            assert_eq!(begun.elapsed().as_secs(), seconds);
+        }
     }
 }
