@@ -3,6 +3,7 @@
 use super::exec_context::{Host, HostOutcome, Ran, Status};
 use super::propagate::{Feed, Unit};
 use crate::acl::{Context, Denied};
+use crate::commands::series;
 use crate::script::cache::parse_sha;
 use crate::script::{self, Scripts};
 use crate::spec::{Handler, flag};
@@ -13,7 +14,7 @@ use std::any::Any;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
-use storage::Keyspace;
+use storage::{Collection, Keyspace, Series};
 
 /// A key as its owner has shown it.
 pub struct Dumped {
@@ -50,7 +51,8 @@ pub fn run(
     // The owners of the keys judge memory and copies, and tell of events.
     let settings = Settings { maxmemory: 0, min_replicas_to_write: 0, ..context.settings.clone() };
     let names = keys.iter().map(|dumped| &dumped.key[..]).collect();
-    let mut host = Confined { node: context.host, names, db: session.db, beyond: None };
+    let mut host =
+        Confined { node: context.host, names, db: session.db, beyond: None, linked: BTreeSet::new() };
     let (stats, closed) = (Stats::new(engine.table.len()), engine.keyspace.gate().close());
     let mut own = ExecContext {
         engine: &engine,
@@ -104,6 +106,9 @@ pub fn run(
             None,
             &mut out,
         );
+    }
+    if host.lacks_partner(&engine.keyspace) {
+        host.beyond = Some("the other key of a compaction rule");
     }
     let has_moved_a_key =
         (0..engine.keyspace.databases()).any(|db| db != host.db && engine.keyspace.len(db) > 0);
@@ -166,6 +171,19 @@ struct Confined<'a> {
     names: BTreeSet<&'a [u8]>,
     db: u16,
     beyond: Option<&'static str>,
+    /// Keys of time series whose replies depend on the other keys of their rules.
+    linked: BTreeSet<Vec<u8>>,
+}
+
+impl Confined<'_> {
+    fn lacks_partner(&self, copies: &Keyspace) -> bool {
+        self.linked.iter().any(|key| {
+            let guard = copies.lock_wait(proto::Slot::of_key(key));
+            let series =
+                guard.db(self.db).get(key, copies.hash(key)).and_then(|entry| Series::of(entry.value()));
+            series.into_iter().flat_map(Series::partners).any(|partner| !self.names.contains(&**partner))
+        })
+    }
 }
 
 impl Host for Confined<'_> {
@@ -197,6 +215,8 @@ impl Host for Confined<'_> {
             self.beyond = Some("another database");
         } else if is_of_all || has_pattern || places.iter().any(|place| !self.names.contains(args[*place])) {
             self.beyond = Some("other keys");
+        } else if series::shows_partners(spec, args) {
+            self.linked.extend(places.iter().map(|place| args[*place].to_vec()));
         }
     }
     fn report_ticks(&self) -> u64 {

@@ -29,9 +29,9 @@ mod scan;
 mod tests;
 pub(crate) mod words;
 
-use crate::Error;
 use crate::keys::Keys;
 use crate::spec::{Arg, Command, Group, KeySpec, flag, key};
+use crate::{Args, Error, Spec};
 use storage::{Collection, Series};
 
 const READ: Command = Command {
@@ -76,6 +76,12 @@ pub(crate) fn admit(keys: &Keys<'_>) -> Result<(), Error> {
     // A slot move is replayed too, but may be refused. It comes with a view of the cluster.
     let is_settled = keys.is_replayed && keys.cluster.is_none();
     if is_settled || keys.engine.keyspace.admit_series() { Ok(()) } else { Err(OLDER_REPLICA) }
+}
+
+/// Whether the reply of a command tells of the rules of its series, or of their open buckets.
+pub(crate) fn shows_partners(spec: &Spec, args: Args) -> bool {
+    let is_read = spec.command.group == Group::Series && spec.has(flag::READONLY);
+    is_read && (spec.command.name == info::INFO.name || words::Words::of(args, 1).has("LATEST"))
 }
 
 /// Changes more than the samples of a series that was found. The index of labels follows.

@@ -138,7 +138,9 @@ impl Scan<'_> {
             let end = |is_last| self.find(0, Sample::TIME_MAX, is_last, |_| true);
             let Some((first, last)) = end(false)?.zip(end(true)?) else { return Ok(None) };
             (from, to) = (from.max(first.time), to.min(last.time));
-            if (to.saturating_sub(from) / buckets.duration_ms).min(count as u64) > BUCKETS_MAX {
+            if (to.saturating_sub(buckets.at(from).start) / buckets.duration_ms + 1).min(count as u64)
+                > BUCKETS_MAX
+            {
                 return Err(refusal!("EMPTY would report more than 1000000 buckets"));
             }
             if is_reverse {

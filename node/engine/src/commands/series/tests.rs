@@ -43,7 +43,8 @@ fn ranges_are_those_of_redis_8() {
         TS.QUERYLABELS VALUES x FILTER y=3 => 2
         TS.READ a 2 MAX_COUNT 2 => 2 3 12 NaN
         TS.READ a $ =>
-        TS.ADD a 9223372036854775807 1; TS.RANGE a - + AGGREGATION sum 1 EMPTY => -ERR TSDB: EMPTY would report more than 1000000 buckets",
+        TS.ADD a 9223372036854775807 1; TS.RANGE a - + AGGREGATION sum 1 EMPTY => -ERR TSDB: EMPTY would report more than 1000000 buckets
+        TS.RANGE a 101 2000100 AGGREGATION sum 2 EMPTY => -ERR TSDB: EMPTY would report more than 1000000 buckets",
     );
 }
 
