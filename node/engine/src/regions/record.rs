@@ -2,7 +2,7 @@
 
 use super::notes::{Before, ListEdit, Note, Noted, Opening};
 use super::types::json::Difference;
-use super::types::{Item, kind_of, rule_of, rule_of_kind};
+use super::types::{Item, kind_of, rule_of, rule_of_kind, series};
 use super::{DB, Regions, piece};
 use crate::Unit;
 use crate::keys::Keys;
@@ -47,7 +47,11 @@ impl Keys<'_> {
                 } else {
                     self.place(key)
                 };
-                let after = self.stored_at(key, at);
+                let mut after = self.stored_at(key, at);
+                if after.is_some_and(series::has_no_item) {
+                    self.delete_without_items(key);
+                    after = None;
+                }
                 has_stream |= after.is_some_and(|entry| entry.kind() == storage::Kind::Stream);
                 Recorder::new(own, members.me, now, key).all(of_key, bytes, after, has_changed);
             }
@@ -66,6 +70,15 @@ impl Keys<'_> {
             room.shrink_to(16 * KEPT);
         }
         self.effects.notes = notes;
+    }
+
+    /// Other regions delete a key with its last item, so this one does too.
+    #[cold]
+    fn delete_without_items(&mut self, key: &[u8]) {
+        self.delete_quietly(key);
+        if self.engine.feed.is_attached() {
+            self.unit.push(DB, &[&b"DEL"[..], key]);
+        }
     }
 
     /// Notes the removal of all keys, before they are removed. Under the exclusive global lock.

@@ -80,6 +80,13 @@ fn regions_that_change_retentions_and_delete_the_newest_samples_agree() {
 }
 
 #[test]
+fn regions_that_empty_a_series_which_another_has_deleted_agree() {
+    let emptying =
+        ["DEL K", "TS.DEL K - +", "TS.ALTER K LABELS", "TS.ALTER K RETENTION 0", "TS.DELETERULE a b"];
+    agree(&[&emptying, &["TS.ADD K N N", "TS.MADD a N N b N N", RULES[0], RETENTIONS[1]][..]].concat(), 3);
+}
+
+#[test]
 fn regions_that_follow_one_writer_take_no_sample_from_it() {
     agree(&[WRITES, RULES, RETENTIONS, RETENTIONS].concat(), 1);
 }

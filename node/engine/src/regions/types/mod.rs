@@ -8,7 +8,7 @@ mod hash;
 pub(super) mod json;
 mod list;
 mod numbers;
-mod series;
+pub(super) mod series;
 mod set;
 pub(super) mod stream;
 mod string;

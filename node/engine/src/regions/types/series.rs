@@ -19,7 +19,7 @@ use crate::settings::notify;
 use regions::{Extras, SentItem};
 use storage::rdb::{dump, restore};
 use storage::value::series::{Compactions, Labels, Options, Sample};
-use storage::{Collection, Series, Thresholds, ValueRef};
+use storage::{Collection, Entry, Series, Thresholds, ValueRef};
 
 pub(super) struct TimeSeries;
 
@@ -113,6 +113,14 @@ fn other_names(series: &Series) -> impl Iterator<Item = &'static [u8]> {
     [(series.options().retention_ms > 0).then_some(RETENTION), is_described(series).then_some(DESCRIPTION)]
         .into_iter()
         .flatten()
+}
+
+/// Whether it is an [`undescribed`] series without samples.
+#[inline]
+pub(in crate::regions) fn has_no_item(entry: Entry<'_>) -> bool {
+    entry.kind() == storage::Kind::Series
+        && Series::of(entry.value())
+            .is_some_and(|own| own.last().is_none() && other_names(own).next().is_none())
 }
 
 fn parse_description(payload: &[u8]) -> Option<Series> {
