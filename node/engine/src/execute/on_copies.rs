@@ -96,6 +96,8 @@ pub fn run(
         }
     }
     writes.take();
+    let apart =
+        Vec::from_iter(keys.iter().filter(|own| lacks_partner(&engine.keyspace, session.db, &own.key, keys)));
     for (spec, args) in commands {
         out.clear();
         execute(
@@ -107,7 +109,7 @@ pub fn run(
             &mut out,
         );
     }
-    if host.lacks_partner(&engine.keyspace) {
+    if apart.iter().any(|own| host.linked.contains(&own.key)) {
         host.beyond = Some("the other key of a compaction rule");
     }
     let has_moved_a_key =
@@ -118,6 +120,16 @@ pub fn run(
         )),
         None => Ok(Run { reply: out.take(), writes: writes.take() }),
     }
+}
+
+/// Whether a key has a time series with a rule whose other key is not among the `declared`.
+fn lacks_partner(copies: &Keyspace, db: u16, key: &[u8], declared: &[Dumped]) -> bool {
+    let guard = copies.lock_wait(proto::Slot::of_key(key));
+    let series = guard.db(db).get(key, copies.hash(key)).and_then(|entry| Series::of(entry.value()));
+    series
+        .into_iter()
+        .flat_map(Series::partners)
+        .any(|partner| declared.iter().all(|own| own.key != **partner))
 }
 
 /// An empty engine with the commands of `like`. Its feed has no reader.
@@ -171,19 +183,8 @@ struct Confined<'a> {
     names: BTreeSet<&'a [u8]>,
     db: u16,
     beyond: Option<&'static str>,
-    /// Keys of time series whose replies depend on the other keys of their rules.
+    /// The keys of commands for which [`series::depends_on_partners`] holds.
     linked: BTreeSet<Vec<u8>>,
-}
-
-impl Confined<'_> {
-    fn lacks_partner(&self, copies: &Keyspace) -> bool {
-        self.linked.iter().any(|key| {
-            let guard = copies.lock_wait(proto::Slot::of_key(key));
-            let series =
-                guard.db(self.db).get(key, copies.hash(key)).and_then(|entry| Series::of(entry.value()));
-            series.into_iter().flat_map(Series::partners).any(|partner| !self.names.contains(&**partner))
-        })
-    }
 }
 
 impl Host for Confined<'_> {
@@ -215,7 +216,7 @@ impl Host for Confined<'_> {
             self.beyond = Some("another database");
         } else if is_of_all || has_pattern || places.iter().any(|place| !self.names.contains(args[*place])) {
             self.beyond = Some("other keys");
-        } else if series::shows_partners(spec, args) {
+        } else if series::depends_on_partners(spec, args) {
             self.linked.extend(places.iter().map(|place| args[*place].to_vec()));
         }
     }

@@ -78,10 +78,15 @@ pub(crate) fn admit(keys: &Keys<'_>) -> Result<(), Error> {
     if is_settled || keys.engine.keyspace.admit_series() { Ok(()) } else { Err(OLDER_REPLICA) }
 }
 
-/// Whether the reply of a command tells of the rules of its series, or of their open buckets.
-pub(crate) fn shows_partners(spec: &Spec, args: Args) -> bool {
-    let is_read = spec.command.group == Group::Series && spec.has(flag::READONLY);
-    is_read && (spec.command.name == info::INFO.name || words::Words::of(args, 1).has("LATEST"))
+/// Whether the reply of a command may depend on the other keys of its series' rules.
+pub(crate) fn depends_on_partners(spec: &Spec, args: Args) -> bool {
+    match spec.has(flag::READONLY) {
+        _ if !spec.has(flag::LINKED) => false,
+        true => spec.command.name == info::INFO.name || words::Words::of(args, 1).has("LATEST"),
+        false => {
+            ![add::ADD, add::MADD, add::INCRBY, add::DECRBY].iter().any(|own| own.name == spec.command.name)
+        }
+    }
 }
 
 /// Changes more than the samples of a series that was found. The index of labels follows.
