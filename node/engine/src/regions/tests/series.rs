@@ -106,6 +106,18 @@ fn a_series_that_outlives_its_deletion_gets_the_labels_of_its_next_sample() {
 }
 
 #[test]
+fn a_series_that_outlives_its_deletion_goes_with_its_last_sample() {
+    let mut world = World::new(2);
+    world.run(0, "TS.CREATE a");
+    world.settle("created");
+    world.run(0, "TS.ADD a 1 1");
+    world.run(1, "DEL a");
+    world.settle("deleted");
+    assert_eq!([world.run(1, "TS.DEL a - +"), world.run(1, "EXISTS a")], [":1\r\n", ":0\r\n"]);
+    world.settle("emptied");
+}
+
+#[test]
 fn a_sample_that_the_retention_passes_costs_the_receivers_replicas_no_whole_series() {
     let mut world = World::new(2);
     for line in ["TS.ADD a 1 1 RETENTION 5", "TS.CREATE b", "TS.CREATERULE a b AGGREGATION sum 10"] {
