@@ -214,6 +214,17 @@ impl<'a> Content<'a> {
             }
         }
     }
+    /// A field of a hash, or the first match of a path, as expressions compute with it. `is_number`: for a hash.
+    pub fn first(self, path: &[u8], is_number: bool) -> Option<search::value::Value> {
+        use search::value::Value;
+        match self {
+            Content::Hash(hash, now_ms) => {
+                let value = Value::text(hash.live(now_ms).get(path)?);
+                Some(is_number.then(|| value.number()).flatten().map_or(value, Value::Number))
+            }
+            Content::Json(json) => Some(Value::of_json(*Path::parse(path).ok()?.find(json.root())?.first()?)),
+        }
+    }
     /// A field as text, if it is that.
     fn text(self, path: &[u8]) -> Option<&'a [u8]> {
         match self.input(path) {
@@ -286,17 +297,18 @@ pub(crate) fn holds(
     key: &[u8],
     content: Content<'_>,
 ) -> bool {
-    let property = |number: usize| {
-        let name = filter.properties[number].as_slice();
-        if name == b"__key" {
-            return Some(search::value::Value::text(key));
-        }
-        let path = schema.field(name).map_or(name, |field| &field.path);
-        content
-            .number(path)
-            .map(search::value::Value::Number)
-            .or(content.text(path).map(search::value::Value::text))
+    // A field of a hash that is not in the schema has no type. It is a number if it looks like one, unless the filter needs text.
+    let evaluate = |others_are_numbers: bool| {
+        let property = |number: usize| match filter.properties[number].as_slice() {
+            b"__key" => Some(search::value::Value::text(key)),
+            name => match schema.field(name) {
+                Some(field) => {
+                    content.first(&field.path, matches!(field.kind, search::schema::Kind::Numeric))
+                }
+                None => content.first(name, others_are_numbers),
+            },
+        };
+        filter.evaluate(&Subject { property: &property, matched: &Vec::new })
     };
-    let subject = Subject { property: &property, matched: &Vec::new };
-    filter.evaluate(&subject).is_ok_and(|value| value.is_true())
+    evaluate(true).or_else(|_| evaluate(false)).is_ok_and(|value| value.is_true())
 }

@@ -6,12 +6,14 @@ use crate::index::document::Stems;
 use crate::language::Language;
 use crate::language::chinese::is_han;
 use crate::language::sound::sound;
+use crate::language::words::{is_separator, lower};
 use crate::matching::matcher::MatcherKind;
 use crate::matching::options::Matches;
 use crate::schema::{Field, Kind, Schema};
 use crate::value::Value;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 #[derive(Clone, Default, Debug)]
 pub struct Highlight {
@@ -35,8 +37,13 @@ pub struct Summary {
     separator: Vec<u8>,
 }
 
-/// Words that were found stand in one part if they are as close as this.
-const TOGETHER: usize = 5;
+/// Words that were found stand in one part if they are as close as this. Stop words do not count.
+const TOGETHER: usize = 8;
+/// As in RediSearch, LEN counts words of this length.
+const WORD_BYTES: usize = 6;
+
+/// Where a word of a text begins and ends, and whether the query finds it.
+type Span = (usize, usize, bool);
 
 /// Words that a query finds.
 pub struct Words {
@@ -71,8 +78,7 @@ impl Words {
             .sum()
     }
 
-    /// Where each word of a text begins and ends, and whether the query finds it.
-    fn in_text(&self, field: &Field, text: &[u8]) -> Vec<(usize, usize, bool)> {
+    fn in_text(&self, field: &Field, text: &[u8]) -> Vec<Span> {
         let (mut words, mut all) = (Vec::new(), Vec::new());
         self.language.split(text, &mut |word| words.push(word));
         let mut rest = &words[..];
@@ -136,36 +142,49 @@ impl Summary {
         }
     }
 
-    /// The parts of a text with the most words that were found, each between two words of the text.
-    fn apply(&self, words: &Words, field: &Field, text: &[u8]) -> Vec<u8> {
+    /// The best parts of a text, each with the words around it. Without any, its beginning.
+    fn apply(&self, words: &Words, schema: &Schema, field: &Field, text: &[u8]) -> Vec<u8> {
         let all = words.in_text(field, text);
-        let found: Vec<usize> = (0..all.len()).filter(|at| all[*at].2).collect();
-        if found.is_empty() {
-            let end = all
-                .get(self.words.saturating_mul(self.parts).min(all.len()).saturating_sub(1))
-                .map_or(text.len(), |word| word.1);
-            return text[..end].to_vec();
+        let end_up_to = |limit| all[..all.partition_point(|word| word.1 <= limit)].last().map(|word| word.1);
+        let parts = self.best_parts(schema, text, &all);
+        if parts.is_empty() {
+            let limit = self.words.saturating_mul(self.parts).saturating_add(1).saturating_mul(WORD_BYTES);
+            let end = end_up_to(limit - 1).or(all.first().map(|word| word.1)).filter(|_| text.len() > limit);
+            return text[..end.unwrap_or(text.len())].to_vec();
         }
-        let (mut parts, mut last) = (Vec::new(), 0);
-        for group in found.chunk_by(|a, b| b - a <= TOGETHER) {
-            let around = self.words.saturating_sub(group.len()) / 2;
-            let (first, end) = (group[0], group[group.len() - 1] + 1);
-            if first < last || parts.len() == self.parts {
-                continue;
-            }
-            let start = first.saturating_sub(around).max(last);
-            // As in RediSearch, what ends with a word that was found keeps the space behind it.
-            last = (end + around).min(all.len().saturating_sub(1)).max(end);
-            let end =
-                if last > end { all[last - 1].1 } else { all.get(last).map_or(text.len(), |next| next.0) };
-            parts.push((all[start].0, end));
-        }
-        let mut out = Vec::new();
-        for (start, end) in parts {
-            out.extend_from_slice(&text[start..end]);
+        let (mut out, mut done) = (Vec::new(), 0);
+        for (at, (found, others)) in parts.iter().enumerate() {
+            let around = (self.words.saturating_sub(*others) / 2).saturating_mul(WORD_BYTES);
+            let from = (found.start + 1).saturating_sub(around).clamp(done, found.start);
+            let next = parts.get(at + 1).map_or(text.len() - 1, |(next, _)| next.start);
+            let end = match end_up_to(found.end.saturating_add(around).min(next)) {
+                Some(end) if end > found.end || self.words <= *others => end,
+                // As in RediSearch, what ends with a word that was found keeps the space behind it.
+                _ => found.end + usize::from(text.get(found.end).is_some_and(|byte| is_separator(*byte))),
+            };
+            out.extend_from_slice(&text[all[all.partition_point(|word| word.0 < from)].0..end]);
             out.extend_from_slice(&self.separator);
+            done = found.end;
         }
         out
+    }
+
+    /// The stretches with the most different words that were found, in the order of the text. Each has the number of its other words.
+    fn best_parts(&self, schema: &Schema, text: &[u8], all: &[Span]) -> Vec<(Range<usize>, usize)> {
+        let word = |(start, end, _): &Span| lower(&text[*start..*end]);
+        let counted = all.iter().filter(|span| span.2 || !schema.stop_words.contains(&word(span)));
+        let found: Vec<(usize, &Span)> = counted.enumerate().filter(|(_, span)| span.2).collect();
+        let mut groups: Vec<_> = found.chunk_by(|a, b| b.0 - a.0 <= TOGETHER).collect();
+        groups.sort_by_cached_key(|group| {
+            Reverse(BTreeSet::from_iter(group.iter().map(|(_, span)| word(span))).len())
+        });
+        groups.truncate(self.parts);
+        groups.sort_by_key(|group| group[0].0);
+        let part = |group: &[(usize, &Span)]| {
+            let ((first, &(start, ..)), (last, &(_, end, _))) = (group[0], group[group.len() - 1]);
+            (start..end, last + 1 - first - group.len())
+        };
+        groups.into_iter().map(part).collect()
     }
 }
 
@@ -192,7 +211,7 @@ impl Highlight {
             let is_meant = |of: &[Vec<u8>]| of.is_empty() || of.contains(name);
             let mut changed = text.to_vec();
             if let Some(summary) = self.summary.as_ref().filter(|summary| is_meant(&summary.fields)) {
-                changed = summary.apply(words, field, &changed);
+                changed = summary.apply(words, schema, field, &changed);
             }
             if let Some(marks) =
                 self.marks.as_ref().filter(|marks| field.is_indexed && is_meant(&marks.fields))

@@ -125,3 +125,29 @@ fn documents_of_redisearch_1_are_hashes() {
         FT.GET i a => nil",
     );
 }
+
+#[test]
+fn the_filter_of_an_index_sees_values_of_all_types() {
+    check(
+        r#"FT.CREATE active ON JSON FILTER @on==1&&exists(@n) SCHEMA $.on AS on TAG $.n AS n NUMERIC
+        JSON.SET a $ '{"on":true,"n":[1]}'
+        JSON.SET b $ '{"on":false,"n":[1]}'
+        FT.SEARCH active * NOCONTENT => (1 a)
+        FT.CREATE typed FILTER "@zip=='01067'" SCHEMA zip TAG
+        FT.CREATE untyped FILTER "startswith(@zip,'01')" SCHEMA t TEXT
+        HSET c zip 01067
+        HSET d zip 1067
+        FT.SEARCH typed * NOCONTENT => (1 c)
+        FT.SEARCH untyped * NOCONTENT => (1 c)"#,
+    );
+}
+
+#[test]
+fn a_summary_has_the_parts_with_the_most_words_of_the_query() {
+    check(
+        "FT.CREATE i SCHEMA t TEXT
+        HSET a t 'aa bb cc dd ee oak ff gg hh ii jj kk ll mm nn oo pp qq oak of the elm rr ss tt uu vv ww xx'
+        FT.SEARCH i oak SUMMARIZE LEN 4 => (1 a (t cc dd ee oak ff gg hh ii... oo pp qq oak of the elm... ))
+        FT.SEARCH i oak|elm SUMMARIZE LEN 4 FRAGS 1 => (1 a (t oo pp qq oak of the elm rr ss tt uu... ))",
+    );
+}

@@ -197,16 +197,12 @@ fn read(content: Content<'_>, wanted: &Wanted) -> Read {
     let mut read = Read::default();
     match content {
         Content::Hash(hash, now_ms) => {
-            let live = hash.live(now_ms);
-            let value = |field: &Stored| {
-                let value = Value::text(live.get(&field.path)?);
-                let number = value.number().filter(|_| field.is_number);
-                Some(number.map_or(value, Value::Number))
-            };
-            read.values = values(wanted, value);
+            read.values = values(wanted, |field| content.first(&field.path, field.is_number));
             if wanted.has_all {
                 read.all.reserve_exact(hash.len());
-                read.all.extend(live.iter().map(|(name, value)| (name.to_vec(), Value::text(value))));
+                read.all.extend(
+                    hash.live(now_ms).iter().map(|(name, value)| (name.to_vec(), Value::text(value))),
+                );
             }
         }
         Content::Json(json) => {
@@ -236,11 +232,10 @@ fn at(json: &Json, path: &[u8], as_list: bool) -> Option<Value> {
     if !path.starts_with(b"$") {
         return None;
     }
-    let items = Path::parse(path).ok()?.find(json.root())?;
-    let first = *items.first()?;
-    if as_list {
-        let texts: Vec<Vec<u8>> = items.into_iter().map(Item::to_text).collect();
-        return Some(Value::text([b"[", texts.join(&b","[..]).as_slice(), b"]"].concat()));
+    if !as_list {
+        return Content::Json(json).first(path, false);
     }
-    Some(Value::of_json(first))
+    let items = Path::parse(path).ok()?.find(json.root()).filter(|items| !items.is_empty())?;
+    let texts: Vec<Vec<u8>> = items.into_iter().map(Item::to_text).collect();
+    Some(Value::text([b"[", texts.join(&b","[..]).as_slice(), b"]"].concat()))
 }
