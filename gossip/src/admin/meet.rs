@@ -242,7 +242,7 @@ impl Core {
             }
         } else if own > 1 && members != Some(1) && (members.is_none() || self.has_old_members()) {
             self.fail_meet(at, Refusal::BothLarge, out);
-        } else if own == 1 || members != Some(1) {
+        } else if (own == 1 && !self.record.topology.has_definitions()) || members != Some(1) {
             if own > 1 && self.record.topology.seal.is_some() {
                 // One after the other: this one is tried again as a part of what is joined now.
                 return;
@@ -252,6 +252,7 @@ impl Core {
             let (ip, bus_port) = (meet.ip.clone(), meet.bus_port);
             self.seal_for(now, ip, bus_port, out);
         } else {
+            // The side that joins gives up its indexes, so a single node that has some invites another.
             let seen_ip = address.ip.clone();
             let invite = Message::Invite { nonce, address: self.address.clone(), seen_ip };
             self.send_to(peer(&address), invite, out);

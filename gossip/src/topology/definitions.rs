@@ -18,6 +18,9 @@ impl Topology {
     pub fn definitions(&self) -> impl Iterator<Item = &(String, String)> {
         self.settings.iter().filter(|(name, _)| Topology::is_definition(name))
     }
+    pub(crate) fn has_definitions(&self) -> bool {
+        self.list_of_definitions().is_some() || self.definitions().next().is_some()
+    }
     /// The name of the last list.
     pub fn list_of_definitions(&self) -> Option<&str> {
         Some(self.setting(Topology::DEFINITIONS_SETTING)?.split_once(' ')?.1)

@@ -85,7 +85,7 @@ impl Decided {
         Some(Decided::beside(list, topology))
     }
     fn beside(list: Arc<Definitions>, topology: &Topology) -> Decided {
-        Decided { list, settings: topology.definitions().cloned().collect() }
+        Decided { cluster: topology.cluster, list, settings: topology.definitions().cloned().collect() }
     }
 
     fn get(&self, defined: &Defined) -> Option<Vec<u8>> {
@@ -210,6 +210,14 @@ pub fn take_up<E: Env>(shared: &Shared<E>, topology: &Topology) {
             catalogue.redefine(&before, &wanted, seed, now_ms, last.is_none() || catalogue.is_behind());
         drop(closed);
         errors.iter().for_each(|error| tracing::error!("An index of the cluster is missing here: {error}"));
+        for index in
+            gone.iter().filter(|_| last.as_ref().is_some_and(|(last, _)| last.cluster != decided.cluster))
+        {
+            tracing::warn!(
+                "The index {} is dropped: this node has the indexes of its new cluster",
+                index.name.escape_ascii()
+            );
+        }
         shared.dispose(vec![Box::new(gone)]);
     }
     catalogue.set_behind(false);

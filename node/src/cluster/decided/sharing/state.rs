@@ -38,6 +38,7 @@ pub struct Indexes {
 
 /// The indexes, aliases and dictionaries of one version of the topology.
 pub struct Decided {
+    pub cluster: gossip::topology::ClusterId,
     pub list: Arc<Definitions>,
     /// What has changed since the list.
     pub settings: BTreeMap<String, String>,
