@@ -288,3 +288,32 @@ fn there_may_be_more_definitions_than_settings() {
         });
     }
 }
+
+#[test]
+fn a_single_node_keeps_its_indexes_when_it_meets_another() {
+    let mut nodes = tests::Cluster::new().start();
+    nodes[0].client().ok("FT.CREATE i SCHEMA t TEXT");
+    nodes[0].client().ok("HSET k t word");
+    nodes.push(ClusterNode::start(""));
+    nodes[0].meet(&nodes[1]);
+    for node in nodes.iter().rev() {
+        tests::eventually("the index", || node.client().run("FT.SEARCH i word NOCONTENT") == "1 k");
+    }
+}
+
+#[test]
+fn suggestions_and_matched_words_come_from_all_shards() {
+    let cluster = Cluster::start();
+    let mut client = cluster.client();
+    for line in [
+        "FT.CREATE i SCHEMA t TEXT u TEXT",
+        "HSET a t tide",
+        "HSET b u tide",
+        "HSET c u tile",
+        "HSET d t oak",
+    ] {
+        client.ok(line);
+    }
+    assert_eq!(ask(&mut client, "FT.SPELLCHECK i @t:time"), "TERM time 0.5 tide");
+    assert_eq!(client.run("FT.AGGREGATE i oak SORTBY 1 @t APPLY matched_terms() AS m"), "1 t oak m oak");
+}

@@ -65,7 +65,11 @@ impl Options {
 pub struct Checked {
     documents: usize,
     words: Vec<(Vec<u8>, Vec<(f64, Vec<u8>)>)>,
+    /// Scores of close words that are only in other fields than the query names. They count if another node suggests the word.
+    in_other_fields: Scores,
 }
+
+type Scores = BTreeMap<Vec<u8>, f64>;
 
 impl Checked {
     pub fn of(catalogue: &Catalogue, index: &Index, args: &[&[u8]]) -> Result<Checked> {
@@ -90,17 +94,17 @@ impl Checked {
                 words.push((word.to_vec(), schema.text_fields(fields)));
             }
         });
-        let (mut answers, mut bytes) = (Vec::new(), 0);
+        let (mut answers, mut in_other_fields, mut bytes) = (Vec::new(), Scores::new(), 0);
         for (word, fields) in words {
-            let is_known = count(index, &word) > 0;
+            let is_known = is_in_fields(&index.current(), &word, FieldSet::MAX, work)?;
             if !is_known && !options.excluded.contains(&word) {
-                let suggestions = suggestions(index, &word, fields, &options, work)?;
+                let suggestions = suggestions(index, &word, fields, &options, &mut in_other_fields, work)?;
                 bytes += suggestions.iter().map(|(_, word)| 64 + word.len()).sum::<usize>();
-                check_memory(bytes)?;
+                check_memory(bytes + 64 * in_other_fields.len())?;
                 answers.push((word, suggestions));
             }
         }
-        Ok(Checked { documents: index.current().documents(), words: answers })
+        Ok(Checked { documents: index.current().documents(), words: answers, in_other_fields })
     }
 
     pub fn write(&self, out: &mut Vec<u8>) {
@@ -114,6 +118,11 @@ impl Checked {
                 put_bytes(suggestion, out);
             }
         }
+        // Earlier releases neither write nor read these.
+        for (word, score) in &self.in_other_fields {
+            put_bytes(word, out);
+            put_float(*score, out);
+        }
     }
 
     /// What several nodes say together: a word is known if one of them knows it.
@@ -126,7 +135,11 @@ impl Checked {
                 let word = reader.bytes()?.to_vec();
                 Ok((word, reader.list(|reader| Ok((reader.float()?, reader.bytes()?.to_vec())))?))
             })?;
-            all.push(Checked { documents, words });
+            let mut in_other_fields = Scores::new();
+            while !reader.rest().is_empty() {
+                in_other_fields.insert(reader.bytes()?.to_vec(), reader.float()?);
+            }
+            all.push(Checked { documents, words, in_other_fields });
         }
         let documents = all.iter().map(|part| part.documents).sum::<usize>();
         let unknown = all
@@ -135,19 +148,25 @@ impl Checked {
         let mut words = Vec::new();
         for word in unknown {
             let of = |part: &Checked| {
-                part.words.iter().find(|(other, _)| *other == word).map(|(_, list)| list.clone())
+                let (_, list) = part.words.iter().find(|(other, _)| *other == word)?;
+                Some(Scores::from_iter(list.iter().map(|(score, word)| (word.clone(), *score))))
             };
             let Some(lists) = all.iter().map(of).collect::<Option<Vec<_>>>() else { continue };
-            let mut scores: BTreeMap<Vec<u8>, f64> = BTreeMap::new();
-            for (part, list) in all.iter().zip(lists) {
-                for (score, suggestion) in list {
-                    *scores.entry(suggestion).or_default() +=
-                        score * part.documents as f64 / documents.max(1) as f64;
+            let mut scores: Scores =
+                lists.iter().flat_map(Scores::keys).map(|word| (word.clone(), 0.0)).collect();
+            for (suggestion, score) in &mut scores {
+                // A word of a dictionary alone has no score.
+                if lists.iter().any(|list| list.get(suggestion) > Some(&0.0)) {
+                    let count = |(part, list): (&Checked, &Scores)| {
+                        let own = part.in_other_fields.get(suggestion).or(list.get(suggestion));
+                        own.map_or(0.0, |own| (own * part.documents as f64).round())
+                    };
+                    *score = all.iter().zip(&lists).map(count).sum::<f64>() / documents.max(1) as f64;
                 }
             }
             words.push((word, by_score(scores)));
         }
-        Ok(Checked { documents, words })
+        Ok(Checked { documents, words, in_other_fields: Scores::new() })
     }
 
     pub fn reply(&self, out: &mut Reply) {
@@ -181,7 +200,7 @@ impl Checked {
     }
 }
 
-fn by_score(scores: BTreeMap<Vec<u8>, f64>) -> Vec<(f64, Vec<u8>)> {
+fn by_score(scores: Scores) -> Vec<(f64, Vec<u8>)> {
     let mut scores: Vec<(f64, Vec<u8>)> = scores.into_iter().map(|(word, score)| (score, word)).collect();
     scores.sort_by(|a, b| b.0.total_cmp(&a.0).then(a.1.cmp(&b.1)));
     scores
@@ -215,6 +234,7 @@ fn suggestions(
     word: &[u8],
     fields: FieldSet,
     options: &Options,
+    in_other_fields: &mut Scores,
     work: &Work<'_>,
 ) -> Result<Vec<(f64, Vec<u8>)>> {
     let generation = index.current();
@@ -222,12 +242,13 @@ fn suggestions(
     let found = expand(&generation, None, &pattern, usize::MAX, work)?;
     work.spend(500 * found.len() + options.included.len() * (150 + word.len()))?;
     let documents = generation.documents();
-    let mut scores: BTreeMap<Vec<u8>, f64> = BTreeMap::new();
+    let mut scores = Scores::new();
     for word in found {
-        if is_in_fields(&generation, &word, fields, work)? {
-            let score = count(index, &word) as f64 / documents.max(1) as f64;
-            scores.insert(word, score);
-        }
+        let score = count(index, &word) as f64 / documents.max(1) as f64;
+        match is_in_fields(&generation, &word, fields, work)? {
+            true => scores.insert(word, score),
+            false => in_other_fields.insert(word, score),
+        };
     }
     let is_close = |other: &&Vec<u8>| distance_within(word, &lower(other), options.distance).is_some();
     for other in options.included.iter().filter(is_close) {

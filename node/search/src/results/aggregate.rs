@@ -20,6 +20,8 @@ pub struct Aggregate {
     pub has_scores: bool,
     pub cursor: Option<CursorOptions>,
     pub format: Format,
+    /// The matches of a JSON path stay text, because a node of an earlier release takes part, which knows no [`Value::Json`](crate::value::Value).
+    pub keeps_json_as_text: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -76,6 +78,7 @@ impl Aggregate {
             options: Arc::new(options),
             steps: Vec::new(),
             has_scores: false,
+            keeps_json_as_text: false,
             cursor: None,
             format: Format::default(),
         }

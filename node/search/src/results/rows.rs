@@ -123,6 +123,8 @@ pub(crate) enum Ready {
 pub(crate) struct Prepared {
     scope: Scope,
     pub steps: Vec<Ready>,
+    /// Some step asks for [`Item::words`], here or at the node that joins the parts.
+    needs_words: bool,
 }
 
 impl Prepared {
@@ -146,7 +148,7 @@ impl Prepared {
         work: &Work<'_>,
     ) -> Result<impl Iterator<Item = Result<(f32, Item)>>> {
         matches.start(self.scope.sources.iter().any(|(_, source)| matches!(source, Source::Score)), work)?;
-        let (needs_words, mut bits, mut from) = (self.steps.iter().any(Ready::needs_words), Bits::NONE, 0);
+        let (mut bits, mut from) = (Bits::NONE, 0);
         let is_loaded = self.scope.wanted.has_all || !self.scope.wanted.fields.is_empty();
         let stage = if is_loaded { Stage::EarlyLoader } else { Stage::Index };
         let mut next = move || loop {
@@ -160,7 +162,7 @@ impl Prepared {
             let hit = matches.hit(place);
             if let Some(mut item) = self.item(matches, &hit, work)? {
                 work.count(stage, usize::from(is_loaded));
-                if needs_words {
+                if self.needs_words {
                     item.words = matches.words_at(Some(place)).into_iter().map(Value::Text).collect();
                 }
                 return Ok(Some((hit.distance(), item)));
@@ -214,11 +216,12 @@ impl Aggregate {
     pub(crate) fn prepare(&self, matches: &Matches, given: &[Vec<u8>]) -> Result<Prepared> {
         self.format.check(self.dialect(), matches.generation.schema.is_json)?;
         let mut scope = Scope::new(matches, given, self.has_scores, self.format);
+        scope.keeps_json_as_text = self.keeps_json_as_text;
         let mut steps = Vec::new();
         for step in &self.steps {
             steps.extend(scope.step(matches, step)?);
         }
-        Ok(Prepared { scope, steps })
+        Ok(Prepared { scope, needs_words: steps.iter().any(Ready::needs_words), steps })
     }
 }
 

@@ -30,6 +30,7 @@ pub(super) struct Scope {
     replaced: BTreeSet<usize>,
     format: Format,
     has_groups: bool,
+    pub keeps_json_as_text: bool,
 }
 
 impl Scope {
@@ -88,7 +89,7 @@ impl Scope {
             source.value(table, hit).into_iter().for_each(|value| item.set(*name, value));
         }
         for (&(name, is_sortable), value) in self.loaded.iter().zip(read.values) {
-            match (value, self.wanted.as_lists) {
+            match (value, self.wanted.as_lists && !self.keeps_json_as_text) {
                 (Some(value), true) if is_sortable => item.set(name, value.into_sortable()),
                 (Some(value), true) if is_expanded || self.used.contains(&name) => {
                     item.set(name, value.into_matches())

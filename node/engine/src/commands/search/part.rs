@@ -59,6 +59,11 @@ impl Part {
         Ok((part, query.map_err(error)?))
     }
 
+    /// Whether the node that asks this query, or one that answers it, runs a release without rounds.
+    pub(super) fn has_older_nodes(&self) -> bool {
+        self.round.is_none()
+    }
+
     /// Answers with what `query` writes, and with this node's figures if they were asked for.
     pub(super) fn answer_query(
         mut self,

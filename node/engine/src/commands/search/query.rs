@@ -126,7 +126,8 @@ pub const AGGREGATE: Command = Command {
 fn aggregate(cx: &mut Cx) -> Result<(), Error> {
     let name = cx.args[1];
     let index = find(cx, name, || no_such_index(name))?;
-    let (part, aggregate) = Part::begin_query(cx, Aggregate::parse)?;
+    let (part, mut aggregate) = Part::begin_query(cx, Aggregate::parse)?;
+    aggregate.keeps_json_as_text = part.as_ref().is_some_and(Part::has_older_nodes);
     let (catalogue, now_ms) = (&cx.keys.engine.search, cx.keys.now_ms);
     let begin = |documents: &mut KeyDocuments| {
         aggregate.begin_with(&index, now_ms, documents).inspect(|matches| documents.expect(matches.size()))

@@ -86,7 +86,7 @@ impl Aggregate {
         for part in parts {
             let (mut reader, of_part) = begin(&prepared, part)?;
             total += of_part;
-            rows.extend(reader.list(|reader| Ok((reader.float()?, read_item(reader)?)))?);
+            rows.extend(read_rows(&mut reader)?);
         }
         if let Some(nearest) = matches.nearest() {
             rows.sort_by(|a, b| a.0.total_cmp(&b.0));
@@ -116,13 +116,33 @@ fn begin<'a>(prepared: &Prepared, part: &'a [u8]) -> Result<(Reader<'a>, usize)>
 }
 
 /// Writes rows with their distances, and how many were counted.
-fn put_rows<'a>(total: usize, rows: impl ExactSizeIterator<Item = (f32, &'a Item)>, out: &mut Vec<u8>) {
+fn put_rows<'a>(
+    total: usize,
+    rows: impl ExactSizeIterator<Item = (f32, &'a Item)> + Clone,
+    out: &mut Vec<u8>,
+) {
     put_len(total, out);
     put_len(rows.len(), out);
-    for (distance, item) in rows {
+    for (distance, item) in rows.clone() {
         put_float(distance.into(), out);
         put_item(item, out);
     }
+    // Behind all rows, where earlier releases do not look.
+    if rows.clone().any(|(_, item)| !item.words.is_empty()) {
+        for (_, item) in rows {
+            put_len(item.words.len(), out);
+            item.words.iter().for_each(|word| put_value(word, out));
+        }
+    }
+}
+fn read_rows(reader: &mut Reader<'_>) -> Result<Vec<(f64, Item)>> {
+    let mut rows = reader.list(|reader| Ok((reader.float()?, read_item(reader)?)))?;
+    if !reader.rest().is_empty() {
+        for (_, item) in &mut rows {
+            item.words = reader.list(Reader::value)?;
+        }
+    }
+    Ok(rows)
 }
 pub(super) fn put_item(item: &Item, out: &mut Vec<u8>) {
     put_len(item.values.len(), out);
