@@ -141,7 +141,9 @@ fn indexes_come_with_their_aliases_synonyms_and_dictionaries() {
     let (old, new, folder) = (formed(1), formed(2), Folder::new());
     // So many fields are stored compressed.
     let fields: String = (0..30).map(|number| format!(" field{number} NUMERIC")).collect();
-    insist(&old, &format!("FT.CREATE bikes PREFIX 1 bike: SCHEMA model TEXT PHONETIC dm:en{fields}"));
+    // Earlier releases took this field in FT.CREATE.
+    let fields = format!("{fields} odd TAG INDEXMISSING NOINDEX");
+    insist(&old, &format!("FT._CREATEIFNX bikes PREFIX 1 bike: SCHEMA model TEXT PHONETIC dm:en{fields}"));
     for line in ["FT.ALIASADD shop bikes", "FT.SYNUPDATE bikes g cycle velo", "FT.DICTADD words a b"] {
         insist(&old, line);
     }

@@ -99,6 +99,20 @@ impl Definitions {
     }
 }
 
+/// Earlier releases took fields that FT.CREATE and FT.ALTER refuse now. The forms that append-only files have still take them.
+fn define(client: &mut Client, command: &Command) -> Attempt<Value> {
+    match ask(client, command)? {
+        Value::Error(text)
+            if text.starts_with("Invalid JSONPath") || text.contains("`NOINDEX` and `INDEXMISSING`") =>
+        {
+            let name =
+                if command[0].eq_ignore_ascii_case(b"FT.ALTER") { "FT._ALTERIFNX" } else { "FT._CREATEIFNX" };
+            ask(client, &[&[name.into()], &command[1..]].concat())
+        }
+        reply => Ok(reply),
+    }
+}
+
 /// Makes definitions in a cluster, and changes them later as the source does.
 pub struct Maker {
     /// What the cluster had under the same name is replaced.
@@ -178,7 +192,7 @@ impl Maker {
             // Before the reply, which may be lost.
             self.made.indexes.insert(name.clone(), commands.clone());
             for (at, command) in commands.iter().enumerate().skip(done.len()) {
-                let Value::Error(text) = ask(client, command)? else { continue };
+                let Value::Error(text) = define(client, command)? else { continue };
                 let why = format!("The cluster refuses {}: {text}", shown(&command[0]));
                 if at > 0 {
                     left_out.add(format!("a part of {what}"), why);
