@@ -65,7 +65,11 @@ pub enum Linking {
 }
 
 #[derive(Default)]
-pub(crate) struct SharedLinking(AtomicU8);
+pub(crate) struct SharedLinking {
+    level: AtomicU8,
+    /// One bit for each slot that has had an end of a rule.
+    slots: OnceLock<Box<[AtomicU64; WORDS]>>,
+}
 
 impl LabelIndex {
     fn list(&self, slot: Slot) -> MutexGuard<'_, List> {
@@ -123,6 +127,7 @@ impl Keyspace {
     pub(super) fn relist(&self, slot: Slot, home: u16, key: &[u8], series: Option<&Series>) {
         self.note_series(series.is_some());
         for partner in series.into_iter().flat_map(Series::partners) {
+            self.note_linked(slot);
             self.note_linking(if Slot::of_key(partner) == slot {
                 Linking::WithinSlots
             } else {
@@ -163,6 +168,9 @@ impl Keyspace {
     /// Lists the series of a table that has come from another keyspace.
     pub(super) fn adopt_listed(&self, other: &Keyspace, slot: Slot, db: u16) {
         self.note_linking(other.linking());
+        if other.may_have_rules(slot) {
+            self.note_linked(slot);
+        }
         self.note_series(other.has_had_series());
         other
             .take_listed(slot, db)
@@ -170,16 +178,27 @@ impl Keyspace {
             .for_each(|listed| self.list_labels(slot, self.place(db), &listed.labels));
     }
 
+    fn note_linked(&self, slot: Slot) {
+        let slots = self.linking.slots.get_or_init(|| Box::new([const { AtomicU64::new(0) }; WORDS]));
+        super::set_bit(&slots[..], slot, true);
+    }
+    /// False: no series of this slot has a rule. The slot is locked.
+    #[inline]
+    pub fn may_have_rules(&self, slot: Slot) -> bool {
+        let word =
+            self.linking.slots.get().map_or(0, |slots| slots[slot.index() / 64].load(Ordering::Relaxed));
+        word >> (slot.index() % 64) & 1 == 1
+    }
     fn note_linking(&self, linking: Linking) {
         if self.linking() < linking {
-            self.linking.0.fetch_max(linking as u8, Ordering::Relaxed);
+            self.linking.level.fetch_max(linking as u8, Ordering::Relaxed);
         }
     }
     /// It counts the series of the slots that the caller has locked.
     #[inline]
     pub fn linking(&self) -> Linking {
         [Linking::None, Linking::WithinSlots, Linking::AcrossSlots]
-            [usize::from(self.linking.0.load(Ordering::Relaxed))]
+            [usize::from(self.linking.level.load(Ordering::Relaxed))]
     }
 
     pub fn label_hash(&self, label: Label<'_>) -> LabelHash {

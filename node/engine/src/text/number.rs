@@ -39,13 +39,30 @@ pub fn parse_within(text: &[u8], bounds: RangeInclusive<i64>) -> Result<i64, Err
     }
 }
 
+#[inline]
 fn digits(text: &[u8]) -> Option<u64> {
-    if text.len() > 20 {
-        return None;
-    }
-    text.iter().try_fold(0u64, |n, c| {
-        let digit = c.is_ascii_digit().then(|| (c - b'0') as u64)?;
-        n.checked_mul(10)?.checked_add(digit)
+    if text.len() < 8 { few_digits(text) } else { many_digits(text) }
+}
+
+/// Too few to overflow.
+#[inline]
+fn few_digits(text: &[u8]) -> Option<u64> {
+    text.iter().try_fold(0, |n, c| c.is_ascii_digit().then(|| n * 10 + u64::from(c - b'0')))
+}
+
+/// Eight at a time: a timestamp has thirteen.
+fn many_digits(text: &[u8]) -> Option<u64> {
+    const EACH: u64 = 0x0101_0101_0101_0101;
+    let (head, chunks) = text.as_rchunks::<8>();
+    chunks.iter().try_fold(few_digits(head)?, |n, chunk| {
+        let ones = u64::from_be_bytes(*chunk) ^ (EACH * u64::from(b'0'));
+        // Adding 6 carries a byte above 9 into its high half.
+        if (ones | ones.wrapping_add(EACH * 6)) & (EACH * 0xF0) != 0 {
+            return None;
+        }
+        let twos = ((ones >> 8) * 10 + ones) & 0x00FF_00FF_00FF_00FF;
+        let fours = ((twos >> 16) * 100 + twos) & 0x0000_FFFF_0000_FFFF;
+        n.checked_mul(100_000_000)?.checked_add((fours >> 32) * 10_000 + (fours & 0xFFFF))
     })
 }
 
@@ -121,6 +138,19 @@ pub(super) fn hex_parts(text: &str) -> Option<(u64, i32)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn digits_are_read_as_the_standard_library_does_whichever_byte_is_changed() {
+        let numbers = ["18446744073709551615000000", "99999999999999999999999999"];
+        for number in numbers.iter().flat_map(|number| (1..=number.len()).map(|len| &number[..len])) {
+            for (at, byte) in (0..number.len()).flat_map(|at| (0..=u8::MAX).map(move |byte| (at, byte))) {
+                let mut text = number.as_bytes().to_vec();
+                text[at] = byte;
+                let wanted = String::from_utf8_lossy(&text).parse().ok().filter(|_| byte != b'+');
+                assert_eq!(digits(&text), wanted, "{text:?}");
+            }
+        }
+    }
 
     #[test]
     fn integers_have_one_form() {

@@ -89,7 +89,9 @@ fn madd(cx: &mut Cx) -> Result<(), Error> {
     if cx.keys.engine.keyspace.linking() != Linking::None {
         let budget = cx.keys.budget();
         for [key, time, _] in items {
-            prepare(cx.keys, &budget, key, parse_time(time).unwrap_or(cx.keys.now_ms as u64))?;
+            if cx.keys.engine.keyspace.may_have_rules(cx.keys.place(key).slot) {
+                prepare(cx.keys, &budget, key, parse_time(time).unwrap_or(cx.keys.now_ms as u64))?;
+            }
         }
     }
     let mut now = itoa::Buffer::new();
