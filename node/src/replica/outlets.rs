@@ -80,6 +80,11 @@ impl Outlets {
         self.lock().get(&client).map(|outlet| outlet.reader.position().0)
     }
 
+    /// Has the tasks of all links take them back.
+    pub(super) fn wake_all(&self) {
+        self.lock().values().for_each(|outlet| outlet.wake.notify());
+    }
+
     /// Takes a link back; its task sends again.
     pub(super) fn take(&self, client: u64) -> Option<Outlet> {
         let mut all = self.lock();

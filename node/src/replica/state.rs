@@ -297,6 +297,7 @@ impl ReplicationState {
     /// Makes all replicas ask again.
     pub(super) fn next_turn(&self) {
         self.turn.fetch_add(1, Ordering::AcqRel);
+        self.outlets.wake_all();
     }
 }
 
