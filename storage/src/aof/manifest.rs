@@ -238,6 +238,7 @@ fn quote(name: &str) -> String {
     for b in name.bytes() {
         match b {
             b'"' | b'\\' => out.extend(['\\', b as char]),
+            b'\n' | b'\r' | b'\t' => out.extend(b.escape_ascii().map(char::from)),
             b' '..=b'~' => out.push(b as char),
             _ => out.push_str(&format!("\\x{b:02x}")),
         }
