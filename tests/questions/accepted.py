@@ -11,8 +11,9 @@ Test = Callable[[Question, Difference], object]
 STEMMED = "bik|run|wall|cit|kind"
 
 
-def reason(question: Question, difference: Difference) -> str | None:
-    return next((why for why, applies in ACCEPTED.items() if applies(question, difference)), None)
+def reason(question: Question, difference: Difference, in_cluster: bool) -> str | None:
+    reasons = ANY_TWO_SERVERS | (IN_CLUSTER if in_cluster else ACCEPTED)
+    return next((why for why, applies in reasons.items() if applies(question, difference)), None)
 
 
 def _peer_says(*texts: str) -> Test:
@@ -40,6 +41,14 @@ def _asks_only_unstemmed(question: Question) -> bool:
     names = [one.name for one in question.fields() if one.has("NOSTEM")]
     is_alone = len(names) == 2 or any(_says(question, f"@{name}:|INFIELDS 1 {name}") for name in names)
     return is_alone and not question.has("VERBATIM") and _says(question, STEMMED)
+
+
+def _names_one_text_field(question: Question) -> bool:
+    return _says(question, "@t[12]:|INFIELDS")
+
+
+def _finds_more(difference: Difference) -> bool:
+    return isinstance(difference.ours, tuple) and isinstance(difference.theirs, tuple) and difference.ours > difference.theirs
 
 
 def _needs_positions(question: Question) -> bool:
@@ -103,6 +112,18 @@ def _peer_marks_others(question: Question, difference: Difference) -> bool:
     return is_odd or question.uses("pattern") or _says(question, r"wi\\-fi") or difference.kind == "sort key"
 
 
+def _filters_null(question: Question, _: Difference) -> bool:
+    index = question.index
+    asked = [one.member for one in index.fields.values() if f"exists(@{one.name})" in str(index.options)]
+    return any(document.get(member, "") is None for document in index.documents.values() for member in asked)
+
+
+ANY_TWO_SERVERS: dict[str, Test] = {
+    "counts of words have deleted documents until the index is cleaned": lambda q, d: (
+        q.index.is_changed and (d.kind in ("score", "explanation") or (d.kind == "value" and q.has("FT.SPELLCHECK")))
+    ),
+}
+IN_CLUSTER: dict[str, Test] = {"a shard explains the same score by the words that it has": lambda _, d: d.kind == "explanation"}
 ACCEPTED: dict[str, Test] = {
     # Shoal answers what the peer cannot.
     "SLOP and INORDER work on any path": _peer_says("undefined ordering"),
@@ -118,7 +139,9 @@ ACCEPTED: dict[str, Test] = {
     "steps read fields and keys without LOAD": lambda q, d: (
         any(_peer_says(f"`{name}`")(q, d) for name in (*q.index.fields, "__key")) and "more than once" not in str(d.theirs)
     ),
+    "GROUPBY reads any field behind LOAD *": lambda q, d: _peer_says("`nonsense`", "`-1`")(q, d) and _says(q, r"LOAD \* .*GROUPBY"),
     "a mistake is refused although it would not matter": lambda q, d: q.mistake and d.kind == "refused",
+    "a pattern may have a $ that names no parameter": lambda q, d: _peer_says("No such parameter")(q, d) and _says(q, r"w'\$"),
     "a path may lack its $": lambda _, d: re.search("Invalid JSONPath '[^$]", str(d.theirs)),
     # Matching.
     "short words have no sound": _in_matches(
@@ -130,7 +153,7 @@ ACCEPTED: dict[str, Test] = {
     ),
     "SLOP and INORDER count the words, each at a position of its own": _in_matches(_is_closeness_unclear),
     "SLOP and INORDER see all forms of a word": _in_matches(
-        lambda q: q.has("SLOP", "INORDER") and _says(q, STEMMED) and not q.has("VERBATIM")
+        lambda q: (q.has("SLOP", "INORDER") or q.uses("slop", "inorder")) and _says(q, STEMMED) and not q.has("VERBATIM")
     ),
     "a phrase works with FILTER, GEOFILTER and INKEYS": _in_matches(
         lambda q: q.uses("phrase") and q.has("FT.SEARCH") and q.has("FILTER", "GEOFILTER", "INKEYS")
@@ -143,8 +166,16 @@ ACCEPTED: dict[str, Test] = {
     "INDEXEMPTY of one field says nothing of another": lambda q, d: (
         d.kind == "refused"
         and "INDEXEMPTY" in str(d.ours)
-        and (q.has("INFIELDS") or any(one.has("INDEXEMPTY") for one in q.index.fields.values()))
+        and (q.has("INFIELDS") or any(one.has("INDEXEMPTY") or one.has("NOINDEX") for one in q.index.fields.values()))
     ),
+    "$phonetic holds for all words of a group": _in_matches(lambda q: _says(q, r"[ |]\S+\)=>\{[^}]*\$phonetic")),
+    "PHONETIC holds behind a field with NOINDEX": _in_matches(
+        lambda q: q.query.words and q.index.fields["t1"].has("NOINDEX") and q.index.fields["t2"].has("PHONETIC")
+    ),
+    "a word in another field excludes no document": lambda q, d: (
+        d.kind == "matches" and _names_one_text_field(q) and _says(q, r"-\(*[@\w]") and _finds_more(d)
+    ),
+    "a shape can be excluded": _in_matches(lambda q: _says(q, r"-\(*@sh")),
     "HIGHLIGHT marks all words that were found": _peer_marks_others,
     "a word is not stemmed for NOSTEM fields": _in_matches(_asks_only_unstemmed),
     "NOFIELDS and NOOFFSETS lose nothing": _in_matches(
@@ -173,19 +204,29 @@ ACCEPTED: dict[str, Test] = {
         d.kind == "score" and q.has("SORTBY") and re.search("score.?': (b'0'|0.0[,}])", str(d.theirs))
     ),
     "all forms of a word count in an intersection": _in_scores(_has_forms_in_intersection),
+    "an alternative that does not match leaves the score alone": _in_scores(
+        lambda q: _names_one_text_field(q) and (q.uses("or") or q.has("EXPLAINSCORE") or "|" in q.query.text)
+    ),
     "an empty text has no position": lambda q, d: d.kind in ("score", "explanation") and _has_empty_text(q, d),
     "a tag that is named twice counts once": _in_scores(lambda q: len(set(q.query.tags)) < len(q.query.tags)),
     # Values.
     "AVG leaves out rows without a number": lambda q, _: q.has("AVG") and _has_gaps(q, "NUMERIC"),
     "COUNT_DISTINCTISH is exact": lambda q, _: q.has("COUNT_DISTINCTISH"),
     "upper() knows all letters": lambda q, d: _says(q, "upper") and "\\xc3" in str(d.theirs),
-    "null does not exist": lambda q, _: _says(q, "(GROUPBY|APPLY).*exists"),
+    "null does not exist": lambda q, d: _says(q, "(GROUPBY|APPLY).*exists") or _filters_null(q, d),
+    "FIRST_VALUE prefers any value to null": lambda q, d: _says(q, "GROUPBY.*GROUPBY.*FIRST_VALUE") and "None" in str(d.theirs),
     "empty text is a value of its own in GROUPBY": lambda q, d: _says(q, "GROUPBY @\\w+ @") and "b''" in str(d.ours),
     "TOLIST joins lists, wherever they come from": lambda q, _: _says(q, "(split|matched_terms).*TOLIST"),
     "what is no number equals nothing": lambda q, d: (
         _says(q, r"(log2?|sqrt|abs\(@[tg]|\^| / ).*( [<>!=]=? | % |SORTBY|GROUPBY|\(abs\()") or "-nan" in str(d.theirs)
     ),
-    "what is no number has no year": lambda q, d: _says(q, "year") and "-219246529" in str(d.theirs),
+    "what is no number has no date": lambda q, d: (
+        _says(q, r"(year|day|hour|minute|month)\w*\(abs") and re.search("None|Could not convert", str(d.ours))
+    ),
+    "dates end with the year 9999": lambda q, d: _says(q, "timefmt") and re.search(r"b'\d{5,}-", str(d.theirs)),
+    "MAX may be infinite": lambda q, d: q.has("MAX") and "b'inf'" in str(d.ours),
+    "null and 0 are two groups": lambda q, d: _says(q, r"GROUPBY @\w+ @") and re.search("b'0'.*None|None.*b'0'", str(d.ours)),
+    "FORMAT EXPAND also expands samples": lambda q, _: q.has("EXPAND") and q.has("RANDOM_SAMPLE"),
     "APPLY copies a value": lambda q, _: _says(
         q, r"APPLY @\w+ AS .*(SORTBY|REDUCE)|(to_str|substr)\(@(\w+).*( AS \3|GROUPBY|SORTBY|LOAD)"
     ),
@@ -196,7 +237,7 @@ ACCEPTED: dict[str, Test] = {
     "empty text is not 0": lambda q, d: q.uses("text as number") or "string ''" in str(d.ours),
     "matched_terms() names synonyms, not their group": lambda q, _: _says(q, "matched_terms") and q.index.synonyms,
     "texts of JSON are compared in all dialects": lambda q, _: (
-        q.index.is_json and q.query.dialect > 2 and _says(q, r"(FILTER|APPLY) .* [<>!=]=? @")
+        q.index.is_json and q.query.dialect > 2 and _says(q, r"(FILTER|APPLY) .* [<>!=]=? [@\"']")
     ),
     "steps compute with the first value of an array": _computes_with_arrays,
     "null, true and [] of JSON are returned whether a field is SORTABLE or not": _has_odd_json,
@@ -207,6 +248,8 @@ ACCEPTED: dict[str, Test] = {
     ),
     "LOAD * gives the text of the document": lambda q, _: _says(q, r"LOAD \* .*@(\w+).* AS \1"),
     "the payload can be loaded by its name": lambda q, _: q.index.has("PAYLOAD_FIELD") and q.has("@note", "note"),
+    "FT.SPELLCHECK knows fields with NOFIELDS too": lambda q, _: _says(q, "FT.SPELLCHECK.*@") and q.index.has("NOFIELDS"),
+    "FT.TAGVALS has no tags of deleted documents": lambda q, _: q.has("FT.TAGVALS") and q.index.is_changed,
     "stems are not suggested": lambda q, d: q.has("FT.SPELLCHECK") and re.search("b'[+<]", str(d.theirs)),
     "FT.TAGVALS has the empty tag only with INDEXEMPTY": lambda q, d: q.has("FT.TAGVALS") and "b''" in str(d.theirs),
 }

@@ -104,7 +104,7 @@ def compare(question: Question, ours: Answer, theirs: Answer) -> Difference | No
     if len(left) != len(unmatched):
         return Difference("rows", (len(ours.rows), unmatched[:2]), (len(theirs.rows), left[:2]))
     if left:
-        return _compare_row(unmatched[0], min(left, key=lambda other: len(_differing(unmatched[0], other))))
+        return _compare_row(unmatched[0], min(left, key=lambda other: len({*_differing(unmatched[0], other)} - {*ROUGH})))
     pairs = zip(ours.rows, theirs.rows, strict=True) if question.is_ordered else ()
     return next((Difference("order", a, b) for a, b in pairs if _differing(a, b)), None)
 

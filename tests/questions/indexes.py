@@ -13,6 +13,8 @@ DIMENSIONS = 3
 # Each document has another `id`, so sorting by it leaves no ties.
 KINDS = {"t1": "TEXT", "t2": "TEXT", "g1": "TAG", "g2": "TAG", "n1": "NUMERIC", "n2": "NUMERIC", "id": "NUMERIC"}
 KINDS |= {"at": "GEO", "sh": "GEOSHAPE", "ve": "VECTOR"}
+# Each holds or not for any document. Where a filter fails, the peer indexes a key that is written, and not one that was there.
+FILTERS = ["@id>20", "@id%2==0", "startswith(@__key,'d:0')", "exists(@n1)", "exists(@g2)", "!exists(@g1)||@g1!='42'"]
 
 
 @dataclass
@@ -42,7 +44,9 @@ class Index:
         self.suffixes = draw.maybe(0.15, "WITHSUFFIXTRIE")
         self.fields = {name: self._field(name, kind) for name, kind in KINDS.items()}
         self.synonyms = draw.maybe(0.15, "oak", "elm", "walnut")
-        self.documents = {f"d:{at:02}": self._document(id_) for at, id_ in enumerate(draw.sample(range(99), DOCUMENTS))}
+        self.free_ids = draw.sample(range(99), 99)
+        self.documents = {f"d:{at:02}": self._document() for at in range(DOCUMENTS)}
+        self.is_changed = False
 
     def has(self, option: str) -> bool:
         return option in self.options
@@ -56,10 +60,34 @@ class Index:
         if self.synonyms:
             commands.append(["FT.SYNUPDATE", "i", "trees", "SKIPINITIALSCAN", *self.synonyms])
         commands.append(["FT.DICTADD", "names", "Harbours", "oaks", "tile"])
-        for key, document in self.documents.items():
-            pairs = [word if isinstance(word, bytes) else str(word) for pair in document.items() for word in pair]
-            commands.append(["JSON.SET", key, "$", json.dumps(document)] if self.is_json else ["HSET", key, *pairs])
-        return commands
+        return commands + [self._write(key, document) for key, document in self.documents.items()]
+
+    def _write(self, key: str, document: dict[str, object]) -> list[Word]:
+        pairs = [word if isinstance(word, bytes) else str(word) for pair in document.items() for word in pair]
+        return ["JSON.SET", key, "$", json.dumps(document)] if self.is_json else ["HSET", key, *pairs]
+
+    def change(self) -> list[Word]:
+        """Changes a document, and returns the command that does so."""
+        draw, documents, self.is_changed = self.draw, self.documents, True
+        key, new_key = draw.choice([*documents]), f"d:{draw.one('0', '1')}x{self.free_ids.pop()}"
+        one = self.fields[draw.choice([name for name in KINDS if name != "id"])]
+        match draw.one("set", "set", "set", "unset", "add", "rename", "delete"):
+            case "unset" if one.has_gaps:
+                documents[key].pop(one.member, None)
+                # JSON.DEL of the peer changes the order of the other members.
+                return self._write(key, documents[key]) if self.is_json else ["HDEL", key, one.member]
+            case "add":
+                documents[new_key] = self._document()
+                return self._write(new_key, documents[new_key])
+            # The peer does not try a filter again for the new name.
+            case "rename" if not self.has("FILTER"):
+                documents[new_key] = documents.pop(key)
+                return ["RENAME", key, new_key]
+            case "delete":
+                del documents[key]
+                return [*draw.one(["DEL", key], ["SET", key, "text"], ["PEXPIREAT", key, "1"])]
+        documents[key][one.member] = value = [self._value(one)] if one.is_array else self._value(one)
+        return ["JSON.SET", key, f"$.{one.member}", json.dumps(value)] if self.is_json else self._write(key, {one.member: value})
 
     def vector(self) -> list[float]:
         """Numbers that all types of vectors hold exactly."""
@@ -76,7 +104,7 @@ class Index:
         draw, root = self.draw, "$." if self.is_json else ""
         options: list[Word] = ["ON", "JSON" if self.is_json else "HASH"]
         options += draw.maybe(0.3, "PREFIX", "1", draw.one("d:", "d:0"))
-        options += draw.maybe(0.1, "FILTER", draw.one("@id>20", "@id%2==0", "startswith(@__key,'d:0')", "exists(@n1)"))
+        options += draw.maybe(0.1, "FILTER", draw.choice(FILTERS))
         options += draw.maybe(0.1, "LANGUAGE", draw.one("german", "french"))
         options += draw.maybe(0.1, "LANGUAGE_FIELD", root + "lang")
         options += draw.maybe(0.1, "SCORE", "0.5") + draw.maybe(0.1, "SCORE_FIELD", root + "rank")
@@ -113,7 +141,7 @@ class Index:
                 return [*graph, "TYPE", element, "DIM", str(DIMENSIONS), "DISTANCE_METRIC", metric]
         return []
 
-    def _document(self, id_: int) -> dict[str, object]:
+    def _document(self) -> dict[str, object]:
         draw = self.draw
         document: dict[str, object] = {"note": draw.one("ab", "Ac", "7")}
         if self.has("LANGUAGE_FIELD") and draw.chance(0.6):
@@ -122,7 +150,7 @@ class Index:
             document["rank"] = draw.one(0.25, 0.75, 1)
         for one in self.fields.values():
             if one.name == "id":
-                document[one.member] = id_
+                document[one.member] = self.free_ids.pop()
             # The peer indexes a part of a document with a wrong shape, and none with an empty array in a sortable field.
             elif one.has_gaps and one.kind != "GEOSHAPE" and draw.chance(0.03):
                 odd: list[object] = [None, True, 5, "odd", {"a": 1}, None if one.has("SORTABLE") else []]

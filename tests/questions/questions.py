@@ -118,7 +118,7 @@ def _content(draw: Draw, index: Index, names: list[str], query: Query) -> list[l
 
 def _aggregate(draw: Draw, index: Index, in_cluster: bool) -> Question:
     query = Query(draw, index, draw.one(-1, -1, -1, 0, 1))
-    pipeline = Pipeline(query, not in_cluster and not query.uses_vectors())
+    pipeline = Pipeline(query, not (in_cluster or index.is_changed or query.uses_vectors()))
     options = draw.maybe(0.05, "VERBATIM") + draw.maybe(0.03, "ADDSCORES") + ["WITHCOUNT"] * (query.dialect == 4)
     options += draw.maybe(0.1 if index.is_json and query.dialect > 2 else 0.005, "FORMAT", draw.one("STRING", "EXPAND"))
     options += draw.maybe(0.04, "WITHCURSOR", "COUNT", draw.one("1", "5", "100"))

@@ -15,6 +15,8 @@ from questions import Question, draw_question
 from harness import SERVER, Client, Cluster, Error, Server, check, peers
 
 QUESTIONS_PER_INDEX = 100
+# A document changes before each of these questions.
+CHANGES = range(76, QUESTIONS_PER_INDEX, 2)
 AGREED, BOTH_REFUSE, PEER_ENDED = "the same answer", "both refuse", "the peer ended or did not answer"
 
 
@@ -22,7 +24,7 @@ class Comparison:
     def __init__(self, port: int, peer: Server, in_cluster: bool) -> None:
         self.port, self.peer, self.in_cluster = port, peer, in_cluster
         self.counts: Counter[str] = Counter()
-        self.differences: dict[str, list[tuple[int, Question, Difference]]] = defaultdict(list)
+        self.differences: dict[str, list[tuple[int, str]]] = defaultdict(list)
 
     def run(self, seed: int) -> None:
         """One index with its questions."""
@@ -31,7 +33,10 @@ class Comparison:
         with contextlib.ExitStack() as clients:
             ours = fill(clients.enter_context(Client(self.port)), index, protocol)
             theirs = fill(clients.enter_context(self.peer.client()), index, protocol)
-            for _ in range(QUESTIONS_PER_INDEX):
+            for number in range(QUESTIONS_PER_INDEX):
+                if number in CHANGES:
+                    change = index.change()
+                    check(ours.call(*change) == theirs.call(*change), f"seed {seed}: other replies to {change}")
                 question = draw_question(draw, index, self.in_cluster)
                 own = ask(ours, question)
                 try:
@@ -46,18 +51,18 @@ class Comparison:
                     continue
                 if not (difference := compare(question, own, other)):
                     self.counts[BOTH_REFUSE if own.error else AGREED] += 1
-                elif not self.in_cluster and (why := reason(question, difference)):
+                elif why := reason(question, difference, self.in_cluster):
                     self.counts[why] += 1
                 else:
                     self.differences[f"{question.words[0]!s}: {'mistake ' * bool(question.mistake)}{difference.kind}"].append(
-                        (seed, question, difference)
+                        (len(question.line()), f"seed {seed}: {describe(question, difference)}")
                     )
 
     def report(self, shown: int) -> None:
         for kind, found in sorted(self.differences.items()):
             print(f"=== {kind}: {len(found)} differences. The shortest:")
-            for seed, question, difference in sorted(found, key=lambda one: len(one[1].line()))[:shown]:
-                print(f"seed {seed}: {describe(question, difference)}")
+            for _, description in sorted(found)[:shown]:
+                print(description)
         for what, count in self.counts.most_common():
             print(f"{count:8} {what}")
         print(f"{sum(map(len, self.differences.values())):8} differ without a reason")
@@ -75,10 +80,11 @@ def describe(question: Question, difference: Difference) -> str:
     index, fields = question.index, question.fields()
     schema = [*index.options, *(word for one in fields for word in one.words())]
     lines = [question.line(), " ".join(map(str, schema)) + " (with synonyms)" * bool(index.synonyms)]
+    lines[-1] += " (after changes)" * index.is_changed
     if question.mistake:
         lines[-1] = f"the mistake: {question.mistake}"
     if isinstance(difference.key, bytes):
-        lines[-1] += f"; document {[index.documents[difference.key.decode()].get(one.member) for one in fields]}"
+        lines[-1] += f"; document {[index.documents.get(difference.key.decode(), {}).get(one.member) for one in fields]}"
     return "\n    ".join([*lines, f"Shoal {difference.ours!s:.300}, peer {difference.theirs!s:.300}"])
 
 
