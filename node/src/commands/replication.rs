@@ -37,7 +37,13 @@ const REPLICAOF: Command = Command {
         | flag::LOADING
         | flag::NO_ASYNC_LOADING
         | flag::EXCLUSIVE,
-    args: &[Arg::string("host"), Arg::integer("port")],
+    args: &[Arg::one_of(
+        "args",
+        &[
+            Arg::block("host-port", &[Arg::string("host"), Arg::integer("port")]),
+            Arg::block("no-one", &[Arg::word("no", "NO"), Arg::word("one", "ONE")]),
+        ],
+    )],
     ..BASE
 };
 fn replicaof<E: Env>(cx: &mut HostCx<E>) -> Outcome {
