@@ -139,7 +139,7 @@ ACCEPTED: dict[str, Test] = {
     "steps read fields and keys without LOAD": lambda q, d: (
         any(_peer_says(f"`{name}`")(q, d) for name in (*q.index.fields, "__key")) and "more than once" not in str(d.theirs)
     ),
-    "GROUPBY reads any field behind LOAD *": lambda q, d: _peer_says("`nonsense`", "`-1`")(q, d) and _says(q, r"LOAD \* .*GROUPBY"),
+    "GROUPBY reads all of LOAD *": lambda q, d: _peer_says("`nonsense`", "`-1`")(q, d) and _says(q, r"LOAD \* .*GROUPBY"),
     "a mistake is refused although it would not matter": lambda q, d: q.mistake and d.kind == "refused",
     "a pattern may have a $ that names no parameter": lambda q, d: _peer_says("No such parameter")(q, d) and _says(q, r"w'\$"),
     "a path may lack its $": lambda _, d: re.search("Invalid JSONPath '[^$]", str(d.theirs)),
