@@ -81,6 +81,8 @@ pub struct Entry {
     pub expire_ms: i64,
     pub score: f32,
     pub words: Words,
+    /// RediSearch 2.10 adds these to the highest frequency, by which TFIDF divides. Redis 8 does not.
+    pub vectors_behind_text: u32,
     pub tags: Vec<(usize, Vec<u8>)>,
     pub numbers: Vec<(usize, SmallVec<[f64; 1]>)>,
     pub points: Vec<(usize, Point)>,
@@ -222,7 +224,7 @@ impl Entry {
             extra: Extra { payload: document.payload.map(Into::into), ..Extra::default() },
             ..Entry::default()
         };
-        let (mut all_texts, mut vectors_behind_text) = (SmallVec::<[_; 4]>::new(), 0);
+        let mut all_texts = SmallVec::<[_; 4]>::new();
         for (number, (field, input)) in schema.fields.iter().zip(&document.fields).enumerate() {
             // A null or an empty array is there, although it has nothing to find.
             entry
@@ -234,7 +236,7 @@ impl Entry {
                 input.each_vector(field, &mut |vector| {
                     entry.vectors.push((field.place, coding.encode(&vector)))
                 })?;
-                vectors_behind_text += u32::from(entry.vectors.len() > before);
+                entry.vectors_behind_text += u32::from(entry.vectors.len() > before);
                 continue;
             }
             let texts = Texts::of(field, input)?;
@@ -244,7 +246,7 @@ impl Entry {
                 Kind::Text { .. } | Kind::Tag { .. } if !field.is_indexed => {}
                 Kind::Text { .. } => {
                     all_texts.extend(texts.all().iter().map(|text| (field, *text)));
-                    vectors_behind_text = 0;
+                    entry.vectors_behind_text = 0;
                 }
                 Kind::Tag { .. } => entry.add_tags(field, &texts),
                 Kind::Numeric => entry.numbers.push((field.place, texts.numbers().ok_or(Misfit)?)),
@@ -264,8 +266,7 @@ impl Entry {
         entry.tags.dedup();
         let language = document.language.and_then(Language::named).unwrap_or(schema.language);
         entry.words = Words::of(generation, language, &all_texts);
-        // RediSearch counts these for the highest frequency, by which TFIDF divides.
-        entry.words.frequency_max = entry.words.frequency_max.saturating_add(vectors_behind_text);
+        entry.words.frequency_max = entry.words.frequency_max.saturating_add(entry.vectors_behind_text);
         Ok(entry)
     }
 

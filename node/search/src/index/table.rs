@@ -62,6 +62,8 @@ pub struct Columns {
     /// See [`Entry`].
     pub lens: Counts,
     pub frequencies_max: Counts,
+    /// The part of these that is [`Entry::vectors_behind_text`].
+    pub vectors_behind_text: Counts,
     pub scores: Vec<f32>,
     /// By the field's place among its kind.
     pub numbers: Vec<Numbers>,
@@ -146,6 +148,9 @@ impl Columns {
         self.slots.push(slot);
         let mut bytes = entry.record.key.len() + size_of::<u64>() + size_of::<Slot>();
         bytes += self.key_ends.push(place, self.keys.len());
+        if entry.vectors_behind_text > 0 {
+            bytes += self.vectors_behind_text.push(place, entry.vectors_behind_text as usize);
+        }
         if entry.words.frequency_max > 0 {
             bytes += self.lens.push(place, entry.words.len as usize);
             bytes += self.frequencies_max.push(place, entry.words.frequency_max as usize);

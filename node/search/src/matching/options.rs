@@ -191,7 +191,8 @@ impl Options {
         if args.word("INKEYS") {
             self.keys = Some(args.counted("INKEYS")?.iter().map(|key| key.to_vec()).collect());
         } else if args.word("INFIELDS") {
-            self.fields = Some(args.counted("INFIELDS")?.iter().map(|field| field.to_vec()).collect());
+            let fields = args.counted("INFIELDS")?;
+            self.fields = (!fields.is_empty()).then(|| fields.iter().map(|field| field.to_vec()).collect());
         } else if args.word("FILTER") {
             let taken = args.take(3).ok_or(Error::text("FILTER requires 3 arguments"))?;
             let bound = |text: &[u8], which: &str| {

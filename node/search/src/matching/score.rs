@@ -58,6 +58,7 @@ pub struct Formula {
     /// Mean length of all documents.
     pub(super) len_mean: f64,
     pub(super) b: f64,
+    is_as_redis_8: bool,
     tanh_factor: f64,
     /// What BM25STD.NORM divides by.
     best: f64,
@@ -97,6 +98,11 @@ impl Formula {
     pub fn of_sum(&self, page: &Page, place: usize, sum: f64) -> f64 {
         let (columns, own) = (&*page.columns, of_document(&page.columns.scores, place));
         match self.scorer {
+            Scorer::TfIdf if self.is_as_redis_8 => {
+                let of_words =
+                    count(&columns.frequencies_max, place) - count(&columns.vectors_behind_text, place);
+                own * sum / f64::from(of_words.max(1))
+            }
             Scorer::TfIdf => own * sum / f64::from(count(&columns.frequencies_max, place).max(1)),
             Scorer::TfIdfDocNorm => own * sum / f64::from(count(&columns.lens, place).max(1)),
             Scorer::Bm25 => own * sum,
@@ -176,6 +182,7 @@ impl Scores {
             scorer: options.scorer,
             len_mean: table.len_sum as f64 / table.living.max(1) as f64,
             b: if options.scores_as_redis_8 { B_REDIS_8 } else { B },
+            is_as_redis_8: options.scores_as_redis_8,
             tanh_factor: options.settings.tanh_factor as f64,
             best: 1.0,
             payload: options.payload.clone(),

@@ -151,3 +151,23 @@ fn a_summary_has_the_parts_with_the_most_words_of_the_query() {
         FT.SEARCH i oak|elm SUMMARIZE LEN 4 FRAGS 1 => (1 a (t oo pp qq oak of the elm rr ss tt uu... ))",
     );
 }
+
+#[test]
+fn an_empty_list_of_fields_means_all() {
+    check(
+        "FT.CREATE i SCHEMA t TEXT
+        HSET a t oak
+        FT.SEARCH i oak INFIELDS 0 NOCONTENT => (1 a)",
+    );
+}
+
+#[test]
+fn a_vector_lowers_tfidf_in_a_search_but_not_in_ft_hybrid() {
+    let mut runner = Runner::default();
+    runner.run("FT.CREATE i SCHEMA t TEXT v VECTOR FLAT 6 TYPE UINT8 DIM 1 DISTANCE_METRIC L2");
+    runner.run("HSET a t oak v a");
+    assert!(runner.run("FT.SEARCH i oak WITHSCORES NOCONTENT").ends_with("\r\n0.5\r\n"));
+    let reply = runner
+        .run("FT.HYBRID i SEARCH oak SCORER TFIDF VSIM @v $v COMBINE LINEAR 4 ALPHA 1 BETA 0 PARAMS 2 v a");
+    assert!(reply.contains("__score\r\n$1\r\n1\r\n"), "{reply}");
+}
