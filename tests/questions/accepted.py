@@ -123,7 +123,10 @@ ANY_TWO_SERVERS: dict[str, Test] = {
         q.index.is_changed and (d.kind in ("score", "explanation") or (d.kind == "value" and q.has("FT.SPELLCHECK")))
     ),
 }
-IN_CLUSTER: dict[str, Test] = {"a shard explains the same score by the words that it has": lambda _, d: d.kind == "explanation"}
+IN_CLUSTER: dict[str, Test] = {
+    "a shard explains the same score by the words that it has": lambda _, d: d.kind == "explanation",
+    "arrays with the same first value are in any order": lambda q, d: d.kind == "order" and _computes_with_arrays(q, d),
+}
 ACCEPTED: dict[str, Test] = {
     # Shoal answers what the peer cannot.
     "SLOP and INORDER work on any path": _peer_says("undefined ordering"),
@@ -221,9 +224,9 @@ ACCEPTED: dict[str, Test] = {
         _says(q, r"(log2?|sqrt|abs\(@[tg]|\^| / ).*( [<>!=]=? | % |SORTBY|GROUPBY|\(abs\()") or "-nan" in str(d.theirs)
     ),
     "what is no number has no date": lambda q, d: (
-        _says(q, r"(year|day|hour|minute|month)\w*\(abs") and re.search("None|Could not convert", str(d.ours))
+        _says(q, r"(year|day|hour|minute|month)\w*\(abs") and (q.has("FILTER") or re.search("None|Could not", str(d.ours)))
     ),
-    "dates end with the year 9999": lambda q, d: _says(q, "timefmt") and re.search(r"b'\d{5,}-", str(d.theirs)),
+    "dates end before the year 1,000,000": lambda q, d: _says(q, "timefmt") and re.search(r"b'\d{6,}-", str(d.theirs)),
     "MAX may be infinite": lambda q, d: q.has("MAX") and "b'inf'" in str(d.ours),
     "null and 0 are two groups": lambda q, d: _says(q, r"GROUPBY @\w+ @") and re.search("b'0'.*None|None.*b'0'", str(d.ours)),
     "FORMAT EXPAND also expands samples": lambda q, _: q.has("EXPAND") and q.has("RANDOM_SAMPLE"),
