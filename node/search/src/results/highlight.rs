@@ -158,7 +158,8 @@ impl Summary {
             let from = (found.start + 1).saturating_sub(around).clamp(done, found.start);
             let next = parts.get(at + 1).map_or(text.len() - 1, |(next, _)| next.start);
             let end = match end_up_to(found.end.saturating_add(around).min(next)) {
-                Some(end) if end > found.end || self.words <= *others => end,
+                Some(end) if end > found.end => end,
+                _ if self.words <= *others => found.end,
                 // As in RediSearch, what ends with a word that was found keeps the space behind it.
                 _ => found.end + usize::from(text.get(found.end).is_some_and(|byte| is_separator(*byte))),
             };

@@ -148,7 +148,9 @@ fn a_summary_has_the_parts_with_the_most_words_of_the_query() {
         "FT.CREATE i SCHEMA t TEXT
         HSET a t 'aa bb cc dd ee oak ff gg hh ii jj kk ll mm nn oo pp qq oak of the elm rr ss tt uu vv ww xx'
         FT.SEARCH i oak SUMMARIZE LEN 4 => (1 a (t cc dd ee oak ff gg hh ii... oo pp qq oak of the elm... ))
-        FT.SEARCH i oak|elm SUMMARIZE LEN 4 FRAGS 1 => (1 a (t oo pp qq oak of the elm rr ss tt uu... ))",
+        FT.SEARCH i oak|elm SUMMARIZE LEN 4 FRAGS 1 => (1 a (t oo pp qq oak of the elm rr ss tt uu... ))
+        HSET a t 'oak bb cc dd elm'
+        FT.SEARCH i oak|elm SUMMARIZE LEN 2 => (1 a (t oak bb cc dd elm... ))",
     );
 }
 
