@@ -1,0 +1,177 @@
+//! The values of a query. A node or an edge is its id. A copy of any value is cheap.
+//!
+//! Invariant: a list or map knows its depth and its size, in which a shared part counts each time it occurs. So whoever walks a value
+//! can spend the work first, and no walk overflows the stack.
+
+mod compare;
+
+use crate::error::refuse;
+use crate::{Result, work};
+pub use smol_str::SmolStr as Text;
+use std::ops::Deref;
+use std::sync::Arc;
+
+/// Levels of brackets in a text, and of lists and maps in a value.
+pub const DEPTH_MAX: usize = 100;
+/// Choice: more than any server has.
+const BYTES_MAX: usize = 1 << 44;
+
+#[derive(Clone, Debug, Default)]
+pub enum Value {
+    #[default]
+    Null,
+    Bool(bool),
+    Int(i64),
+    Float(f64),
+    Text(Text),
+    List(List),
+    /// In the order in which it was written. No key is there twice.
+    Map(Map),
+    Node(u32),
+    Edge(u32),
+    /// The ids of a node, then of an edge and a node for each step.
+    Path(Arc<[u32]>),
+    Vector(Arc<[f32]>),
+    Point {
+        latitude: f32,
+        longitude: f32,
+    },
+    /// Seconds since 1970.
+    DateTime(i64),
+    /// Seconds since 1970, at midnight.
+    Date(i64),
+    /// Seconds since midnight.
+    Time(i64),
+    Duration {
+        months: i32,
+        seconds: i64,
+    },
+}
+
+pub type List = Arc<Items<Value>>;
+pub type Map = Arc<Items<(Text, Value)>>;
+
+#[derive(Debug)]
+pub struct Items<T> {
+    items: Vec<T>,
+    bytes: usize,
+    depth: usize,
+}
+
+impl<T> Deref for Items<T> {
+    type Target = [T];
+    fn deref(&self) -> &[T] {
+        &self.items
+    }
+}
+
+impl<T> Items<T> {
+    fn new(items: Vec<T>, measure: impl Fn(&T) -> (usize, usize)) -> Result<Arc<Items<T>>> {
+        let (mut bytes, mut depth) = (size_of::<Items<T>>() + 16 + size_of::<T>() * items.len(), 0);
+        for (item_bytes, item_depth) in items.iter().map(measure) {
+            (bytes, depth) = (bytes.saturating_add(item_bytes), depth.max(item_depth));
+        }
+        if depth >= DEPTH_MAX {
+            refuse!("Lists and maps can be nested {DEPTH_MAX} levels deep at most");
+        }
+        if bytes > BYTES_MAX {
+            return Err(work::too_large());
+        }
+        Ok(Arc::new(Items { items, bytes, depth: depth + 1 }))
+    }
+}
+
+impl Items<(Text, Value)> {
+    pub fn value(&self, key: &str) -> Option<&Value> {
+        self.iter().find(|(name, _)| name == key).map(|(_, value)| value)
+    }
+    /// The entries by their keys.
+    fn sorted(&self) -> Vec<&(Text, Value)> {
+        let mut entries: Vec<_> = self.iter().collect();
+        entries.sort_unstable_by(|a, b| a.0.cmp(&b.0));
+        entries
+    }
+}
+
+impl Value {
+    pub fn text(text: impl AsRef<str>) -> Value {
+        Value::Text(Text::new(text))
+    }
+    pub fn list(items: Vec<Value>) -> Result<Value> {
+        Items::new(items, |item| (item.bytes(), item.depth())).map(Value::List)
+    }
+    /// A key that is there twice keeps its first place and its last value.
+    pub fn map(mut entries: Vec<(Text, Value)>) -> Result<Value> {
+        let is_repeated = |at: usize| entries[..at].iter().any(|(key, _)| *key == entries[at].0);
+        if entries.len() > 32 || (1..entries.len()).any(is_repeated) {
+            let mut places = std::collections::BTreeMap::new();
+            for (key, value) in std::mem::take(&mut entries) {
+                let place = *places.entry(key.clone()).or_insert(entries.len());
+                match entries.get_mut(place) {
+                    Some(entry) => entry.1 = value,
+                    None => entries.push((key, value)),
+                }
+            }
+        }
+        Items::new(entries, |(key, value)| (key.len() + value.bytes(), value.depth())).map(Value::Map)
+    }
+
+    #[inline]
+    pub fn is_null(&self) -> bool {
+        matches!(self, Value::Null)
+    }
+    /// Of an integer or a float.
+    #[inline]
+    pub fn as_float(&self) -> Option<f64> {
+        match *self {
+            Value::Int(number) => Some(number as f64),
+            Value::Float(number) => Some(number),
+            _ => None,
+        }
+    }
+
+    /// Outside the value itself.
+    #[inline]
+    pub fn bytes(&self) -> usize {
+        match self {
+            Value::Text(text) if text.is_heap_allocated() => 16 + text.len(),
+            Value::List(list) => list.bytes,
+            Value::Map(map) => map.bytes,
+            Value::Path(ids) => 16 + 4 * ids.len(),
+            Value::Vector(vector) => 16 + 4 * vector.len(),
+            _ => 0,
+        }
+    }
+    #[inline]
+    fn depth(&self) -> usize {
+        match self {
+            Value::List(list) => list.depth,
+            Value::Map(map) => map.depth,
+            _ => 0,
+        }
+    }
+
+    /// As in errors and in `typeOf`.
+    pub fn type_name(&self) -> &'static str {
+        match self {
+            Value::Null => "Null",
+            Value::Bool(_) => "Boolean",
+            Value::Int(_) => "Integer",
+            Value::Float(_) => "Float",
+            Value::Text(_) => "String",
+            Value::List(_) => "List",
+            Value::Map(_) => "Map",
+            Value::Node(_) => "Node",
+            Value::Edge(_) => "Edge",
+            Value::Path(_) => "Path",
+            Value::Vector(_) => "Vectorf32",
+            Value::Point { .. } => "Point",
+            Value::DateTime(_) => "Datetime",
+            Value::Date(_) => "Date",
+            Value::Time(_) => "Time",
+            Value::Duration { .. } => "Duration",
+        }
+    }
+}
+
+const _: () = assert!(size_of::<Value>() == 24);
