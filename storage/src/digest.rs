@@ -8,6 +8,7 @@
 //! Nodes of different releases compare digests, so a change here needs a new [`VERSION`].
 
 use crate::rdb::{self, Field};
+use crate::value::property_graph::GraphFields;
 use crate::value::stream::{Group, Stream};
 use crate::{Model, StreamId, ValueRef, VectorSet};
 use std::fmt;
@@ -188,6 +189,9 @@ impl Hasher {
             Model::Series(series) => {
                 rdb::fields(&Model::Series(series.description())).for_each(|field| self.field(&field));
                 series.iter().for_each(|sample| _ = self.number(sample.time).float(sample.value));
+            }
+            Model::PropertyGraph(graph) => {
+                GraphFields::for_digest(graph.version().clone()).for_each(|field| _ = self.bytes(&field));
             }
             // Their fields in a file are their whole state, and the same for the same writes.
             Model::Bloom(_)

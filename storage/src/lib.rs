@@ -42,6 +42,7 @@ pub use value::hash::{FIELD_EXPIRY_MAX, Hash, Live};
 pub use value::list::List;
 pub use value::model::Model;
 pub use value::part::Part;
+pub use value::property_graph::PropertyGraph;
 pub use value::series::Series;
 pub use value::set::{Set, parse_int};
 pub use value::sketch::{Bloom, BloomParams, CountMin, Cuckoo, CuckooParams, TDigest, TopK, TopKParams};

@@ -15,6 +15,7 @@ pub mod lzf;
 mod module;
 mod module_data;
 mod object;
+mod property_graph;
 mod read;
 mod section;
 mod series;

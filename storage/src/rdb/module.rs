@@ -2,7 +2,7 @@
 //!
 //! Here is the frame. What the fields of a type mean is told beside its reader, in [`super::sketch`].
 
-use super::object::{Input, Stop, module_name};
+use super::object::{Input, Stop, module_name, skip_module_items};
 use super::write::{Access, Encoding, Format, put_head, put_len, put_string};
 use crate::Model;
 use crate::value::ValueRef;
@@ -99,7 +99,7 @@ pub(super) fn id_named(name: &str, version: u64) -> u64 {
 /// Whether a payload of DUMP begins as those of this model do.
 pub fn is_payload_of(model: crate::Kind, payload: &[u8]) -> bool {
     let Some(rest) = payload.strip_prefix(&[super::kind::MODULE_2]) else { return false };
-    Input::new(rest).len().is_ok_and(|id| module_name(id) == model.name())
+    Input::new(rest).len().is_ok_and(|id| module_name(id) == model.name_in_files())
 }
 
 fn put_field(out: &mut Vec<u8>, field: &Field, format: &Encoding<'_>) {
@@ -140,7 +140,8 @@ pub(super) fn read_model(input: &mut Input<'_>) -> Result<Model, Stop> {
     let id = input.len()?;
     let (name, version) = (module_name(id), id & ((1 << VERSION_BITS) - 1));
     let Some(reader) = reader_of(&name, version) else {
-        return Err(Stop::Unsupported(format!("a value of module '{name}', which is not supported")));
+        let unknown = || format!("a value of module '{name}', which is not supported");
+        return Err(Stop::Unsupported(super::property_graph::foreign(&name).unwrap_or_else(unknown)));
     };
     let Some(read) = reader else {
         let what = format!("a value of module '{name}' in its layout {version}, which is not supported");
@@ -153,7 +154,7 @@ pub(super) fn read_model(input: &mut Input<'_>) -> Result<Model, Stop> {
 }
 
 /// Reads the fields of a model.
-pub(super) struct Fields<'a, 'b>(&'b mut Input<'a>);
+pub(super) struct Fields<'a, 'b>(pub &'b mut Input<'a>);
 
 impl<'a> Fields<'a, '_> {
     fn expect(&mut self, tag: u64) -> Result<(), Stop> {
@@ -172,6 +173,19 @@ impl<'a> Fields<'a, '_> {
     pub fn bytes(&mut self) -> Result<Cow<'a, [u8]>, Stop> {
         self.expect(tag::STRING)?;
         self.0.string()
+    }
+    /// Whether the end mark is next.
+    pub fn is_at_end(&mut self) -> Result<bool, Stop> {
+        let (at, tag) = (self.at(), self.0.len()?);
+        self.go_back(at);
+        Ok(tag == tag::END)
+    }
+    /// Asks for more bytes until the end mark is there.
+    pub fn wait_for_all(&mut self) -> Result<(), Stop> {
+        let at = self.at();
+        skip_module_items(self.0, Input::skip_string)?;
+        self.go_back(at);
+        Ok(())
     }
     /// Where the next field begins.
     pub fn at(&self) -> usize {

@@ -79,6 +79,8 @@ pub enum Event {
     Key(Box<Record>),
     /// Only after [`Decoder::allow_thin`].
     Thin(Box<ThinRecord>),
+    /// Only after [`Decoder::leave_graphs_undecoded`]. Field number `n` is the effects of a GRAPH.APPLY with the serial `n`.
+    Graph(Box<Record<Vec<Vec<u8>>>>),
     /// A function library's code.
     Function(Vec<u8>),
     /// A collection without elements, which some old versions wrote; it is skipped.
@@ -116,6 +118,7 @@ pub struct Decoder {
     version: u16,
     is_valkey: bool,
     is_thin_allowed: bool,
+    builds_graphs: bool,
     started: bool,
     ended: bool,
     /// Records of keys that were read.
@@ -154,6 +157,7 @@ impl Decoder {
             version: 0,
             is_valkey: false,
             is_thin_allowed: false,
+            builds_graphs: true,
             started: false,
             ended: false,
             keys: 0,
@@ -174,6 +178,11 @@ impl Decoder {
     /// The caller can find the values that a thin base names. Without this such a file is an error.
     pub fn allow_thin(&mut self) {
         self.is_thin_allowed = true;
+    }
+
+    /// Property graphs come as [`Event::Graph`], for a caller that only passes them on.
+    pub fn leave_graphs_undecoded(&mut self) {
+        self.builds_graphs = false;
     }
 
     /// Hands in the next bytes of the file.
@@ -256,6 +265,7 @@ impl Decoder {
             before: offset,
             version: self.version,
             is_valkey: self.is_valkey,
+            builds_graphs: self.builds_graphs,
             started: true,
             db: self.db,
             ..Decoder::new(self.options.clone())
@@ -310,7 +320,9 @@ impl Decoder {
     fn count(&mut self, found: &Packed, offset: u64) -> Result<(), RdbError> {
         match found {
             Packed::Str(_)
-            | Packed::Event(Event::Key(_) | Event::Thin(_) | Event::EmptyKey(_) | Event::Skipped { .. }) => {
+            | Packed::Event(
+                Event::Key(_) | Event::Thin(_) | Event::Graph(_) | Event::EmptyKey(_) | Event::Skipped { .. },
+            ) => {
                 self.keys += 1;
             }
             Packed::Event(Event::Aux(name, keys))
@@ -403,6 +415,12 @@ impl Decoder {
             }
             input.go_back(start);
         }
+        if number == kind::MODULE_2
+            && !self.builds_graphs
+            && let Some(fields) = super::property_graph::undecoded(input)?
+        {
+            return Ok(Event::Graph(self.marked(key.into_owned(), fields)));
+        }
         let value = match read_value(input, number, &build) {
             Err(Stop::Unsupported(what)) => {
                 let can_skip = skip::is_known(number, self.is_valkey);
@@ -434,9 +452,14 @@ impl Decoder {
             ));
         }
         let (key, value) = (input.string()?.into_owned(), ThinValue::read(input)?);
+        Ok(Event::Thin(self.marked(key, value)))
+    }
+
+    /// A key with what the marks before it have said.
+    fn marked<V>(&mut self, key: Vec<u8>, value: V) -> Box<Record<V>> {
         let (expire_ms, idle_s, frequency) =
             (self.expire_ms.take(), self.idle_s.take(), self.frequency.take());
-        Ok(Event::Thin(Box::new(Record { db: self.db, key, value, expire_ms, idle_s, frequency })))
+        Box::new(Record { db: self.db, key, value, expire_ms, idle_s, frequency })
     }
 
     /// As [`Decoder::record`], of a string; a short one is appended to `bytes`.

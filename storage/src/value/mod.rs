@@ -12,6 +12,7 @@ pub mod model;
 pub(crate) mod packed;
 pub mod pages;
 pub mod part;
+pub mod property_graph;
 pub(crate) mod saving;
 pub mod series;
 pub mod set;
@@ -52,6 +53,7 @@ pub enum Kind {
     VectorSet = 13,
     Suggestions = 14,
     Series = 15,
+    PropertyGraph = 16,
 }
 
 macro_rules! kinds {
@@ -66,6 +68,11 @@ macro_rules! kinds {
 
             /// The name that TYPE prints.
             pub const fn name(self) -> &'static str {
+                // Clients expect FalkorDB's name. In a file it would claim FalkorDB's layout.
+                if matches!(self, Kind::PropertyGraph) { "graphdata" } else { self.name_in_files() }
+            }
+            /// Of a model: the name of its module's type.
+            pub(crate) const fn name_in_files(self) -> &'static str {
                 match self {
                     Kind::Str => "string",
                     Kind::List => "list",

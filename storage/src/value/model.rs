@@ -5,6 +5,7 @@
 //! is written while clients change the original.
 
 pub(crate) use super::json::Json;
+pub(crate) use super::property_graph::PropertyGraph;
 pub(crate) use super::series::Series;
 pub(crate) use super::sketch::{Bloom, CountMin, Cuckoo, TDigest, TopK};
 pub(crate) use super::suggestions::Suggestions;
@@ -12,7 +13,7 @@ pub(crate) use super::vector_set::VectorSet;
 use super::{Collection, Kind, Value, ValueMut, ValueRef};
 use crate::slab::class_size;
 
-/// The one list of these types, each with its name in TYPE and in files. It is handed to a macro that makes something of each.
+/// The one list of these types, each with its name in files. It is handed to a macro that makes something of each.
 macro_rules! models {
     ($each:ident) => {
         $each! {
@@ -24,7 +25,8 @@ macro_rules! models {
             Json "ReJSON-RL",
             VectorSet "vectorset",
             Suggestions "trietype0",
-            Series "TSDB-TYPE"
+            Series "TSDB-TYPE",
+            PropertyGraph "shoalgrph"
         }
     };
 }
