@@ -1,0 +1,112 @@
+//! Regular expressions. They never backtrack, so they have neither back references nor look-around.
+
+use super::strings::joined;
+use super::{Function, LIST, TEXT, function, gather};
+use crate::Result;
+use crate::context::Context;
+use crate::error::refuse;
+use crate::value::{Text, Value};
+use regex::{Regex, RegexBuilder};
+use std::cell::RefCell;
+use std::rc::Rc;
+
+pub const ALL: &[Function] = &[
+    function("string.matchRegEx", &[TEXT, TEXT], LIST, match_all),
+    function("string.replaceRegEx", &[TEXT, TEXT, TEXT], TEXT, replace_all).taking(2..=3),
+];
+
+/// The last [`KEPT_MAX`] expressions that a query has compiled.
+#[derive(Default)]
+pub struct Compiled(RefCell<Vec<Rc<Pattern>>>);
+
+struct Pattern {
+    source: Text,
+    is_whole: bool,
+    regex: Regex,
+    /// One of [`SIZES`].
+    bytes: usize,
+}
+
+/// The operator `=~`: whether the whole text matches.
+pub fn matches_regex(cx: &Context, text: &str, pattern: &str) -> Result<bool> {
+    Ok(prepare(cx, pattern, true, text)?.regex.is_match(text))
+}
+
+fn match_all(cx: &Context, arguments: &[Value]) -> Result<Value> {
+    let [Value::Text(text), Value::Text(source)] = arguments else { return Value::list(Vec::new()) };
+    let pattern = prepare(cx, source, false, text)?;
+    let mut matches = pattern.regex.captures_iter(text).map(|groups| {
+        spend_on_match(cx, text)?;
+        gather(cx, &mut groups.iter().map(|group| Ok(Value::text(group.map_or("", |group| group.as_str())))))
+    });
+    gather(cx, &mut matches)
+}
+
+fn replace_all(cx: &Context, arguments: &[Value]) -> Result<Value> {
+    let (text, source, new) = match arguments {
+        [Value::Text(text), Value::Text(source)] => (text, source, ""),
+        [Value::Text(text), Value::Text(source), Value::Text(new)] => (text, source, new.as_str()),
+        _ => return Ok(Value::Null),
+    };
+    let pattern = prepare(cx, source, false, text)?;
+    joined(cx, &mut pattern.regex.split(text).map(|part| spend_on_match(cx, text).map(|()| part)), new)
+}
+
+/// The search for each single match may read to the end of the text.
+fn spend_on_match(cx: &Context, text: &str) -> Result<()> {
+    cx.work.spend(100 + text.len().min(crate::work::SLICE_NS))
+}
+
+/// Compiles the expression unless that is done, and spends the work of one search in `text`.
+fn prepare(cx: &Context, source: &str, is_whole: bool, text: &str) -> Result<Rc<Pattern>> {
+    let mut kept = cx.run.state.regexes.0.borrow_mut();
+    let pattern = match kept.iter().find(|kept| kept.source == source && kept.is_whole == is_whole) {
+        Some(pattern) => pattern.clone(),
+        None => {
+            kept.truncate(KEPT_MAX - 1);
+            kept.insert(0, Rc::new(compile(cx, source, is_whole)?));
+            kept[0].clone()
+        }
+    };
+    let ns = text.len().saturating_mul(pattern.bytes >> 10);
+    if ns > SEARCH_NS_MAX {
+        refuse!("A string of {} bytes is too long for this regular expression", text.len());
+    }
+    cx.work.spend(50 + source.len() / 8 + ns).map(|()| pattern)
+}
+
+fn compile(cx: &Context, source: &str, is_whole: bool) -> Result<Pattern> {
+    if source.len() > SOURCE_BYTES_MAX {
+        refuse!("Invalid regex, err=it is longer than {SOURCE_BYTES_MAX} bytes");
+    }
+    for bytes in SIZES {
+        cx.work.check_room(bytes)?;
+        cx.work.spend(4 * bytes + 2000 * source.len())?;
+        let build =
+            |source: &str| RegexBuilder::new(source).size_limit(bytes).dfa_size_limit(1 << 20).build();
+        // By itself first, because `a)(b` would be valid inside brackets.
+        match build(source)
+            .and_then(|plain| if is_whole { build(&format!(r"\A(?:{source})\z")) } else { Ok(plain) })
+        {
+            Ok(regex) if regex.captures_len() > GROUPS_MAX + 1 => break,
+            Ok(regex) => return Ok(Pattern { source: source.into(), is_whole, regex, bytes }),
+            Err(regex::Error::CompiledTooBig(_)) => {}
+            Err(error) => {
+                refuse!(
+                    "Invalid regex, err={}",
+                    error.to_string().rsplit("error: ").next().unwrap_or_default()
+                )
+            }
+        }
+    }
+    refuse!("Invalid regex, err=it is too large")
+}
+
+/// Limits of the compiled form, in bytes. Its size tells what a search costs but cannot be asked for, so they are tried in turn.
+const SIZES: [usize; 3] = [16 << 10, 256 << 10, 4 << 20];
+const SOURCE_BYTES_MAX: usize = 16 << 10;
+/// A search keeps the places of all groups for each state.
+const GROUPS_MAX: usize = 64;
+const KEPT_MAX: usize = 8;
+/// A timeout cannot interrupt one search.
+const SEARCH_NS_MAX: usize = 1 << 28;
