@@ -1,0 +1,75 @@
+//! A part of a graph in flat arrays, for algorithms that go over all of it.
+
+use super::{Labels, Rows, STEP_NS};
+use crate::Result;
+use crate::context::Context;
+use crate::value::Value;
+use crate::work::{Held, Work};
+use storage::value::property_graph::{Direction, Entity};
+
+/// A node is known by its place in `ids`. Parallel edges count once, as in FalkorDB.
+pub struct Subgraph<'w> {
+    /// Ascending.
+    pub ids: Vec<u32>,
+    /// Where the neighbours of each node begin, and where the last ones end.
+    starts: Vec<usize>,
+    neighbours: Vec<u32>,
+    work: &'w Work<'w>,
+    _held: Held<'w>,
+}
+
+/// For a node: what is kept here, and two numbers of the algorithm.
+const NODE_BYTES: usize = 32;
+const LEFT_OUT: u32 = u32::MAX;
+
+impl<'w> Subgraph<'w> {
+    pub fn new(
+        cx: &Context<'_, 'w>,
+        labels: &Labels,
+        types: &Labels,
+        directions: &[Direction],
+    ) -> Result<Subgraph<'w>> {
+        let id_end = cx.graph.id_end(Entity::Node) as usize;
+        let mut held = cx.work.hold(size_of::<u32>() * id_end)?;
+        cx.work.spend(2 * id_end)?;
+        let (mut places, mut ids) = (vec![LEFT_OUT; id_end], Vec::new());
+        for id in labels.0.iter().flat_map(|&label| cx.graph.ids(Entity::Node, label)) {
+            cx.work.spend(STEP_NS)?;
+            places[id as usize] = 0;
+        }
+        for (id, place) in places.iter_mut().enumerate().filter(|(_, place)| **place != LEFT_OUT) {
+            held.add(NODE_BYTES)?;
+            *place = ids.len() as u32;
+            ids.push(id as u32);
+        }
+        let (mut starts, mut neighbours, mut own) = (vec![0], Vec::new(), Vec::new());
+        for &id in &ids {
+            types.follow(cx, id, directions, &mut |link| match places[link.other as usize] {
+                LEFT_OUT => Ok(()),
+                place => held.add(size_of::<u32>()).map(|()| own.push(place)),
+            })?;
+            own.sort_unstable();
+            own.dedup();
+            neighbours.append(&mut own);
+            starts.push(neighbours.len());
+        }
+        Ok(Subgraph { ids, starts, neighbours, work: cx.work, _held: held })
+    }
+
+    /// Spends the work of looking at each.
+    pub fn neighbours(&self, node: usize) -> Result<&[u32]> {
+        let neighbours = &self.neighbours[self.starts[node]..self.starts[node + 1]];
+        self.work.spend(5 * (1 + neighbours.len())).map(|()| neighbours)
+    }
+
+    /// A row for each node, with its result.
+    pub fn report(&self, rows: Rows, result: &dyn Fn(usize) -> Value) -> Result<()> {
+        for (node, &id) in self.ids.iter().enumerate() {
+            self.work.spend(STEP_NS)?;
+            if !rows(&[Value::Node(id), result(node)])? {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
