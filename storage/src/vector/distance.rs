@@ -177,6 +177,16 @@ pub fn product_of(a: &[f32], b: &[f32]) -> f32 {
         ),
     )
 }
+/// One minus the cosine of two vectors of any length. NaN if one of them is all zeros.
+pub fn angle_of(a: &[f32], b: &[f32]) -> f32 {
+    let product = |a: &[f32], b: &[f32]| {
+        f64::from(with_wide_registers(
+            #[inline(always)]
+            || sums::in_lanes(a, b, |number| number, sums::product),
+        ))
+    };
+    1.0 - (product(a, b) / (product(a, a) * product(b, b)).sqrt()).clamp(-1.0, 1.0) as f32
+}
 
 /// A code of its parts, as a file has them.
 pub fn from_parts(norm: f32, range: f32, dims: &[u8]) -> Vec<u8> {
