@@ -170,6 +170,15 @@ impl Client {
         }
     }
 
+    /// As [`Client::call`], with another limit on the wait for this one reply.
+    pub(crate) fn call_within(&mut self, args: &[&[u8]], time: Duration) -> Result<Value, ClientError> {
+        let usual = self.stream.tcp().read_timeout().unwrap_or(None);
+        self.set_timeout(Some(time));
+        let reply = self.call(args);
+        self.set_timeout(usual);
+        reply
+    }
+
     pub fn send<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<(), ClientError> {
         let mut request = Vec::new();
         encode_command(args, &mut request);

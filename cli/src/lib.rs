@@ -9,6 +9,7 @@ pub mod client;
 pub mod cluster;
 pub mod docs;
 pub mod format;
+pub mod graph;
 pub mod interactive;
 pub mod manual;
 pub mod options;

@@ -3,6 +3,7 @@
 use clap::Parser;
 use cli::cluster;
 use cli::format::format;
+use cli::graph;
 use cli::interactive::{self, Session};
 use cli::manual;
 use cli::options::Options;
@@ -41,7 +42,8 @@ fn main() -> ExitCode {
     let of_cluster = options.administration().map(|words| cluster::run(words, mode, &login));
     let of_region =
         || options.region_tool().map(|words| region::run(words, mode, &options.address(), &login));
-    if let Some(result) = of_cluster.or_else(of_region) {
+    let of_graph = || options.graph_tool().map(|words| graph::run(words, mode, &options.address(), &login));
+    if let Some(result) = of_cluster.or_else(of_region).or_else(of_graph) {
         return match result {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => {

@@ -1,6 +1,7 @@
 //! The manual page and completions for shells, made from the declaration of the options.
 
 use crate::cluster;
+use crate::graph;
 use crate::options::Options;
 use crate::region;
 use clap::{CommandFactory, ValueEnum};
@@ -23,7 +24,7 @@ pub fn text(what: Printed) -> Vec<u8> {
         Printed::Manual => {
             let page = Man::new(Options::command());
             page.render(&mut text).expect("memory takes what is written");
-            for tool in [cluster::declaration(), region::declaration()] {
+            for tool in [cluster::declaration(), region::declaration(), graph::declaration()] {
                 add_section(tool.get_name(), &tool, &mut text);
                 for command in tool.get_subcommands() {
                     add_section(&format!("{} {}", tool.get_name(), command.get_name()), command, &mut text);
@@ -37,7 +38,8 @@ pub fn text(what: Printed) -> Vec<u8> {
     };
     let mut command = Options::command()
         .subcommand(cluster::declaration().name("cluster"))
-        .subcommand(region::declaration().name("region"));
+        .subcommand(region::declaration().name("region"))
+        .subcommand(graph::declaration().name("graph"));
     clap_complete::generate(shell, &mut command, "shoal-cli", &mut text);
     text
 }

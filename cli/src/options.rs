@@ -3,6 +3,7 @@
 use crate::client::{Address, Login};
 use crate::cluster;
 use crate::format::Style;
+use crate::graph;
 use crate::manual::Printed;
 use crate::region;
 use crate::tls::{Tls, TlsOptions};
@@ -117,9 +118,11 @@ fn after_help() -> String {
     format!(
         "Administration of clusters: shoal-cli cluster COMMAND. With --help behind it a command says more.\n{}\n\
          Administration of regions: shoal-cli region COMMAND.\n{}\n\
+         Graphs: shoal-cli graph COMMAND.\n{}\n\
          Without a command: interactive mode. Exit codes: 0 done, 1 an error reply, 2 bad usage, 3 no connection.",
         cluster::summary(&cluster::declaration()),
-        cluster::summary(&region::declaration())
+        cluster::summary(&region::declaration()),
+        cluster::summary(&graph::declaration())
     )
 }
 
@@ -190,6 +193,11 @@ impl Options {
         let [first, word, ..] = self.command.as_slice() else { return None };
         let is_ours = || word.starts_with("--") || region::declaration().find_subcommand(word).is_some();
         (self.eval.is_none() && first == "region" && is_ours()).then(|| &self.command[1..])
+    }
+    /// The tool for graphs, if the command is `graph`. The server's commands are `GRAPH.QUERY` and so on.
+    pub fn graph_tool(&self) -> Option<&[String]> {
+        let (first, words) = self.command.split_first()?;
+        (self.eval.is_none() && first == "graph").then_some(words)
     }
 }
 

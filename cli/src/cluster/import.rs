@@ -39,6 +39,16 @@ pub struct Options {
     /// The source keeps its keys in any case; for users of redis-cli.
     #[arg(long)]
     copy: bool,
+    /// Database of the source. Without this the source must have keys in database 0 only.
+    #[arg(long, value_name = "N")]
+    from_db: Option<u32>,
+    #[command(flatten)]
+    access: Access,
+}
+
+// How to log in at a source.
+#[derive(clap::Args, Debug)]
+pub struct Access {
     /// User at the source.
     #[arg(long, value_name = "USER")]
     from_user: Option<String>,
@@ -48,9 +58,6 @@ pub struct Options {
     /// Ask for that password on the terminal.
     #[arg(long, conflicts_with = "from_pass")]
     from_askpass: bool,
-    /// Database of the source. Without this the source must have keys in database 0 only.
-    #[arg(long, value_name = "N")]
-    from_db: Option<u32>,
     /// Speak TLS with the source.
     #[arg(long)]
     from_tls: bool,
@@ -91,8 +98,12 @@ pub fn run(address: &Address, import: &Options, login: &Login, out: &Output) -> 
         }
         return restore::run(path, address, import.replace, login, out);
     }
-    let (from, from_login) = import.source()?;
-    let from_login = names::with_node_names(&from, from_login)?;
+    let Some((from, from_login)) = import.access.source(&import.from, import.from_db)? else {
+        let from = &import.from;
+        return Err(AdminError::Usage(format!(
+            "{from} is no host:port, and there is no such file or folder"
+        )));
+    };
     let source = source(&from, &from_login, import)?;
     refuse_itself(address, login, &source.servers)?;
     let mut cluster = Cluster::connect(address, login, import.replace)?;
@@ -147,20 +158,15 @@ pub fn run(address: &Address, import: &Options, login: &Login, out: &Output) -> 
     Ok(())
 }
 
-impl Options {
-    /// Where the source is, and how to log in there.
-    fn source(&self) -> Result<(Address, Login)> {
-        let uri = match self.from.contains("://") {
-            true => Uri::parse(&self.from)
+impl Access {
+    /// Where the source is, and how to log in there. `None`: `from` names no server.
+    pub fn source(&self, from: &str, db: Option<u32>) -> Result<Option<(Address, Login)>> {
+        let uri = match from.contains("://") {
+            true => Uri::parse(from)
                 .map_err(|why| AdminError::Usage(format!("The URI of the source is not right: {why}")))?,
-            false => Uri { address: Address::parse(&self.from), ..Uri::default() },
+            false => Uri { address: Address::parse(from), ..Uri::default() },
         };
-        let Some(address) = uri.address else {
-            let from = &self.from;
-            return Err(AdminError::Usage(format!(
-                "{from} is no host:port, and there is no such file or folder"
-            )));
-        };
+        let Some(address) = uri.address else { return Ok(None) };
         let asked = self.from_askpass.then(|| rpassword::prompt_password("Password at the source: "));
         let asked = asked.transpose();
         let asked = asked.map_err(|e| AdminError::Usage(format!("The password cannot be read: {e}")))?;
@@ -177,8 +183,9 @@ impl Options {
         let tls = (self.from_tls || uri.is_tls).then(|| Tls::new(&options())).transpose();
         let tls = tls.map_err(AdminError::Usage)?;
         let user = uri.user.or_else(|| self.from_user.clone());
-        let db = self.from_db.or(uri.db).unwrap_or(0);
-        Ok((address, Login { user, password, db, is_resp3: false, tls }))
+        let db = db.or(uri.db).unwrap_or(0);
+        let login = names::with_node_names(&address, Login { user, password, db, is_resp3: false, tls })?;
+        Ok(Some((address, login)))
     }
 }
 

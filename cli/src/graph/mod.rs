@@ -1,0 +1,48 @@
+//! The tool for graphs.
+
+mod cells;
+mod entities;
+mod import;
+mod schema;
+mod side;
+
+use crate::client::{Address, Login};
+use crate::cluster::output::Output;
+use crate::cluster::{Mode, Result, name, parse};
+use clap::{CommandFactory, Parser, Subcommand};
+
+/// Property graphs. The options before `graph` name a Shoal server, or any node of a cluster.
+#[derive(Parser)]
+#[command(name = "shoal-cli graph")]
+struct Args {
+    /// Print one JSON document.
+    #[arg(long, global = true)]
+    json: bool,
+    /// Show what would be done, and change nothing.
+    #[arg(long, global = true)]
+    dry_run: bool,
+    #[command(subcommand)]
+    command: Sub,
+}
+
+#[derive(Subcommand)]
+enum Sub {
+    /// Copies graphs out of a running FalkorDB, with their indexes and constraints.
+    ///
+    /// Stop the writes to the source first. Nodes and relationships get new ids. A graph gets its name only when it is complete.
+    Import(import::Options),
+}
+
+/// The declaration of all commands, for completions and the manual page.
+pub fn declaration() -> clap::Command {
+    Args::command()
+}
+
+/// Runs `import ...`. `mode` and `server` hold what was asked for before the command.
+pub fn run(words: &[String], mode: Mode, server: &Address, login: &Login) -> Result<()> {
+    let Some(Args { json, dry_run, command: Sub::Import(options) }) = parse(words, mode)? else {
+        return Ok(());
+    };
+    let out = Output::new(Mode { is_json: mode.is_json || json, is_dry_run: dry_run });
+    out.end(name(words), import::run(server, &options, login, &out))
+}
