@@ -27,6 +27,7 @@ pub mod settings;
 pub mod spelling;
 #[cfg(test)]
 mod tests;
+pub mod text;
 pub mod value;
 pub mod variants;
 mod watch;

@@ -64,6 +64,14 @@ impl Index {
             Content::Vector(index) => IndexOptions::Vector(index.options),
         }
     }
+    /// Values, postings or vectors.
+    pub fn entries(&self) -> u64 {
+        match &self.content {
+            Content::Range(index) => index.len(),
+            Content::Text(index) => index.entries.len(),
+            Content::Vector(index) => index.count().into(),
+        }
+    }
     pub fn heap_bytes(&self) -> usize {
         self.bytes
     }

@@ -41,10 +41,6 @@ impl TextOptions {
 }
 
 impl TextIndex {
-    /// Of all terms.
-    pub fn postings_count(&self) -> u64 {
-        self.entries.len()
-    }
     /// How many postings a term of up to [`TERM_BYTES_MAX`] has, and these by their ids.
     pub fn postings<'a>(&'a self, term: &[u8]) -> (usize, impl Iterator<Item = Posting> + use<'a>) {
         let [first, end] = [0, 1].map(|mark| self.entries.seek(&key_of(&[term, &[mark]])));

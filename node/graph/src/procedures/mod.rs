@@ -1,0 +1,63 @@
+//! What CALL can name, with FalkorDB's arguments and columns. Each file has a table of its own.
+
+mod algorithms;
+mod catalogue;
+
+use crate::Result;
+use crate::context::Context;
+use crate::draft::Draft;
+use crate::functions::Types;
+use crate::value::Value;
+use std::ops::RangeInclusive;
+
+pub struct Procedure {
+    pub name: &'static str,
+    pub arguments: RangeInclusive<usize>,
+    pub columns: &'static [(&'static str, Types)],
+    pub body: Body,
+}
+
+/// The caller has checked the number of arguments.
+#[derive(Clone, Copy)]
+pub enum Body {
+    Read(Read),
+    Write(fn(&mut Draft, &[Value]) -> Result<()>),
+}
+
+type Read = fn(&Context, &[Value], Rows) -> Result<()>;
+/// Takes a row. `false`: no more are wanted.
+type Rows<'a> = &'a mut dyn FnMut(&[Value]) -> Result<bool>;
+
+/// The name may be in any case.
+pub fn find(name: &str) -> Option<&'static Procedure> {
+    all().find(|procedure| procedure.name.eq_ignore_ascii_case(name))
+}
+
+fn all() -> impl Iterator<Item = &'static Procedure> {
+    [catalogue::ALL, algorithms::ALL].into_iter().flatten()
+}
+
+const fn reading(
+    name: &'static str,
+    arguments: usize,
+    columns: &'static [(&'static str, Types)],
+    body: Read,
+) -> Procedure {
+    Procedure { name, arguments: arguments..=arguments, columns, body: Body::Read(body) }
+}
+
+/// Hands over rows as long as they are wanted.
+fn give<const N: usize>(
+    cx: &Context,
+    rows: Rows,
+    all: &mut dyn Iterator<Item = Result<[Value; N]>>,
+) -> Result<()> {
+    for row in all {
+        let row = row?;
+        cx.work.prepare(row.iter().map(|value| size_of::<Value>() + value.bytes()).sum())?;
+        if !rows(&row)? {
+            break;
+        }
+    }
+    Ok(())
+}
