@@ -63,7 +63,7 @@ fn indexes_of_label(graph: &Version, all: &[Index]) -> Result<[Value; 9]> {
     }
     let (on, text) = (all[0].on, all.iter().find_map(Index::text).map(|index| &index.options));
     let language = Value::text(text.map_or("english", |text| &text.language));
-    let stop_words = text.iter().flat_map(|text| &text.stop_words).flatten();
+    let stop_words = text.iter().flat_map(|text| &text.stop_words);
     let is_loading = all.iter().filter_map(Index::vector).any(|index| index.is_loading);
     let info = [
         ("lang", language.clone()),

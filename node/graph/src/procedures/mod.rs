@@ -2,6 +2,8 @@
 
 mod algorithms;
 mod catalogue;
+mod full_text;
+mod nearest;
 
 use crate::Result;
 use crate::context::Context;
@@ -9,6 +11,7 @@ use crate::draft::Draft;
 use crate::functions::Types;
 use crate::value::Value;
 use std::ops::RangeInclusive;
+use storage::value::property_graph::Entity;
 
 pub struct Procedure {
     pub name: &'static str,
@@ -34,7 +37,7 @@ pub fn find(name: &str) -> Option<&'static Procedure> {
 }
 
 fn all() -> impl Iterator<Item = &'static Procedure> {
-    [catalogue::ALL, algorithms::ALL].into_iter().flatten()
+    [catalogue::ALL, full_text::ALL, nearest::ALL, algorithms::ALL].into_iter().flatten()
 }
 
 const fn reading(
@@ -60,4 +63,11 @@ fn give<const N: usize>(
         }
     }
     Ok(())
+}
+
+const SCORED_NODE: &[(&str, Types)] = &[("node", Types::NODE), ("score", Types::FLOAT)];
+const SCORED_EDGE: &[(&str, Types)] = &[("relationship", Types::EDGE), ("score", Types::FLOAT)];
+
+fn scored(entity: Entity, id: u32, score: f64) -> [Value; 2] {
+    [if entity == Entity::Node { Value::Node(id) } else { Value::Edge(id) }, Value::Float(score)]
 }

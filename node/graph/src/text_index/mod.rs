@@ -2,14 +2,17 @@
 //!
 //! The terms of a text are its words, `+` and the stem of each word that differs from it, and `<` and its sound if that is asked for.
 
+mod query;
+
+pub use query::search;
+
 use crate::error::refuse;
 use crate::value::Value;
 use crate::work::{Held, Work};
 use crate::{Error, Result};
 use search::document::Stems;
-use search::text::{Language, STOP_WORDS, lower, sound};
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::LazyLock;
+use search::text::{Language, lower, sound};
+use std::collections::BTreeMap;
 use storage::value::property_graph::{
     Editor, Entity, Index, IndexKind, Indexed, Stored, TERM_BYTES_MAX, TextOptions, Version,
 };
@@ -38,11 +41,12 @@ pub fn options<'v>(
     };
     let stop_words = match option("stopwords") {
         Some(Value::List(words)) if words.len() <= STOP_WORDS_MAX => {
-            Some(words.iter().map(stop_word).collect::<Result<_>>()?)
+            words.iter().map(stop_word).collect::<Result<_>>()?
         }
         Some(Value::List(_)) => refuse!("An index can have {STOP_WORDS_MAX} stopwords at most"),
         Some(_) => refuse!("Stopwords must be array"),
-        None => sibling.and_then(|sibling| sibling.stop_words.clone()),
+        // FalkorDB has none by default.
+        None => sibling.map(|sibling| sibling.stop_words.clone()).unwrap_or_default(),
     };
     if sibling.is_some_and(|sibling| sibling.language != language || sibling.stop_words != stop_words) {
         refuse!("Can not override index configuration");
@@ -126,14 +130,12 @@ fn text_of(graph: &Version, on: Indexed, id: u32) -> Option<&[u8]> {
 struct Analyzer<'a> {
     options: &'a TextOptions,
     language: Language,
-    stop_words: &'a BTreeSet<Vec<u8>>,
 }
 
 impl Analyzer<'_> {
     fn of(options: &TextOptions) -> Analyzer<'_> {
-        static USUAL: LazyLock<BTreeSet<Vec<u8>>> = LazyLock::new(|| STOP_WORDS.map(Vec::from).into());
         let language = Language::named(options.language.as_bytes()).unwrap_or_default();
-        Analyzer { options, language, stop_words: options.stop_words.as_ref().unwrap_or(&USUAL) }
+        Analyzer { options, language }
     }
 
     /// Calls `each` with the words of a text but its stop words, in order.
@@ -141,7 +143,7 @@ impl Analyzer<'_> {
         work.spend(20 * text.len())?;
         let mut outcome = Ok(());
         self.language.split(text, &mut |word| {
-            if outcome.is_ok() && !self.stop_words.contains(&word.text) {
+            if outcome.is_ok() && !self.options.stop_words.contains(&word.text) {
                 outcome = each(term(word.text));
             }
         });

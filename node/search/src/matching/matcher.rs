@@ -96,8 +96,13 @@ impl Rarity {
     pub fn of(documents: usize, with_word: usize) -> Rarity {
         let (all, with) = (documents as f64, with_word as f64);
         let bm25 = (1.0 + (all - with.min(all) + 0.5) / (with + 0.5)).ln();
-        Rarity { tf_idf: (1.0 + (all + 1.0) / with.max(1.0)).log2().floor(), bm25, with_word }
+        Rarity { tf_idf: rarity(all, with), bm25, with_word }
     }
+}
+
+/// The factor of TFIDF for a word that so many of all documents have.
+pub fn rarity(all: f64, with_word: f64) -> f64 {
+    (1.0 + (all + 1.0) / with_word.max(1.0)).log2().floor()
 }
 
 impl MatcherKind {

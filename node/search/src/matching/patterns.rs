@@ -16,21 +16,18 @@ pub fn expand(
     most: usize,
     work: &Work<'_>,
 ) -> Result<Vec<Vec<u8>>> {
-    let (prefix, cost_ns) = match pattern {
-        Pattern::Prefix(word) | Pattern::Exact(word) => (&word[..], 30),
-        Pattern::Wildcard(text) => {
-            (text.split(|byte| b"?*\\".contains(byte)).next().unwrap_or_default(), 30 + text.len())
-        }
-        Pattern::Fuzzy(word, _) => (&[][..], 150 + word.len()),
-        Pattern::Suffix(_) | Pattern::Infix(_) => (&[][..], 30),
+    let prefix = fixed_start(pattern);
+    let cost_ns = match pattern {
+        Pattern::Wildcard(text) => 30 + text.len(),
+        Pattern::Fuzzy(word, _) => 150 + word.len(),
+        _ => 30,
     };
     let word_ns = |word: &[u8]| match pattern {
         Pattern::Prefix(_) | Pattern::Exact(_) | Pattern::Suffix(_) => cost_ns,
         Pattern::Wildcard(text) => cost_ns + word.len().saturating_mul(text.len()) / 4,
         Pattern::Infix(_) | Pattern::Fuzzy(..) => cost_ns + word.len(),
     };
-    // Stems and sounds are no words.
-    let is_word = |word: &[u8]| tags.is_some() || !matches!(word, [b'+' | b'<', ..]);
+    let is_word = |word: &[u8]| tags.is_some() || !is_stem_or_sound(word);
     let (mut found, mut next, unlimited) = (Vec::new(), Some(prefix.to_vec()), Work::default());
     while let Some(from) = next.take().filter(|_| found.len() < most) {
         let (mut spent_ns, mut long) = (0, None);
@@ -64,6 +61,24 @@ pub fn expand(
     found.truncate(most);
     work.round.iter().for_each(|round| round.limit_words(&mut found));
     Ok(found)
+}
+
+/// What all words of a pattern begin with.
+pub fn fixed_start(pattern: &Pattern) -> &[u8] {
+    match pattern {
+        Pattern::Prefix(word) | Pattern::Exact(word) => word,
+        Pattern::Wildcard(text) => text.split(|byte| b"?*\\".contains(byte)).next().unwrap_or_default(),
+        Pattern::Fuzzy(..) | Pattern::Suffix(_) | Pattern::Infix(_) => &[],
+    }
+}
+
+/// Whether a pattern means this entry of a dictionary of words. The caller counts the work.
+pub fn matches(pattern: &Pattern, word: &[u8]) -> bool {
+    !is_stem_or_sound(word) && matches_within(pattern, word, &Work::default()) == Ok(true)
+}
+
+fn is_stem_or_sound(word: &[u8]) -> bool {
+    matches!(word, [b'+' | b'<', ..])
 }
 
 fn matches_within(pattern: &Pattern, word: &[u8], work: &Work<'_>) -> Result<bool> {

@@ -96,11 +96,9 @@ pub(super) fn put_index(out: &mut Vec<u8>, op: u8, on: Indexed, options: &IndexO
         IndexOptions::Text(options) => {
             put_counted(out, options.language.as_bytes());
             out.extend_from_slice(&options.weight.to_le_bytes());
-            out.extend([options.is_stemmed, options.is_phonetic, options.stop_words.is_some()].map(u8::from));
-            if let Some(words) = &options.stop_words {
-                put_varint(out, words.len() as u64);
-                words.iter().for_each(|word| put_counted(out, word));
-            }
+            out.extend([options.is_stemmed, options.is_phonetic].map(u8::from));
+            put_varint(out, options.stop_words.len() as u64);
+            options.stop_words.iter().for_each(|word| put_counted(out, word));
         }
         IndexOptions::Vector(own) => {
             for number in [own.dimension, own.is_cosine.into(), own.m, own.ef_construction, own.ef_runtime] {
@@ -177,11 +175,9 @@ impl<'a> Reader<'a> {
             IndexKind::Range => Some(IndexOptions::Range),
             IndexKind::Text => {
                 let (language, weight) = (self.text()?.to_owned(), f64::from_le_bytes(self.array()?));
-                let (is_stemmed, is_phonetic, mut stop_words) = (self.flag()?, self.flag()?, None);
-                if self.flag()? {
-                    let words = (0..self.number::<u16>()?).map(|_| self.counted().map(<[u8]>::to_vec));
-                    stop_words = Some(words.collect::<Option<_>>()?);
-                }
+                let (is_stemmed, is_phonetic) = (self.flag()?, self.flag()?);
+                let words = (0..self.number::<u16>()?).map(|_| self.counted().map(<[u8]>::to_vec));
+                let stop_words = words.collect::<Option<_>>()?;
                 let options = TextOptions { language, stop_words, weight, is_stemmed, is_phonetic };
                 weight.is_finite().then(|| IndexOptions::Text(Arc::new(options)))
             }

@@ -200,6 +200,13 @@ impl Records {
         self.runs.set(id, if is_long { ELSEWHERE } else { out }, account);
     }
 
+    /// The bytes of a record's large values that it does not have in `older`.
+    pub fn large_bytes_beyond(&self, older: &Records, id: u32) -> usize {
+        let is_new =
+            |own: &&Placed| older.beside.get(id, own.key).map(Large::stored) != Some(own.value.stored());
+        self.beside.of(id).iter().filter(is_new).map(|own| own.value.stored().bytes()).sum()
+    }
+
     pub fn remove(&mut self, id: u32, account: &mut Account) {
         let gone = self.beside.of(id).iter().map(|own| (own.key, None)).collect();
         self.beside.set(id, gone, account);

@@ -1,7 +1,7 @@
 //! The postings of one property. An entry is a term, a NUL, the id, and how often the term is there (u8).
 //! Which terms a text has is the caller's business. A reader must expect postings of entities that do not exist.
 
-use super::leaf::{KEY_BYTES_MAX, KeyBytes};
+use super::leaf::{KEY_BYTES_MAX, Key, KeyBytes};
 use super::ordered::{Ordered, key_of};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,8 +19,7 @@ pub struct TextIndex {
 #[derive(Clone, PartialEq, Debug)]
 pub struct TextOptions {
     pub language: String,
-    /// `None`: the usual ones.
-    pub stop_words: Option<BTreeSet<Vec<u8>>>,
+    pub stop_words: BTreeSet<Vec<u8>>,
     pub weight: f64,
     pub is_stemmed: bool,
     pub is_phonetic: bool,
@@ -32,10 +31,18 @@ pub struct Posting {
     pub count: u8,
 }
 
+impl Posting {
+    #[inline]
+    fn of(entry: Key<'_>) -> Posting {
+        let [id @ .., count]: [u8; 5] = entry.tail();
+        Posting { id: u32::from_be_bytes(id), count }
+    }
+}
+
 impl TextOptions {
     /// About.
     pub(super) fn heap_bytes(&self) -> usize {
-        let words = self.stop_words.iter().flatten().map(|word| 48 + word.len());
+        let words = self.stop_words.iter().map(|word| 48 + word.len());
         size_of::<TextOptions>() + self.language.len() + words.sum::<usize>()
     }
 }
@@ -45,8 +52,12 @@ impl TextIndex {
     pub fn postings<'a>(&'a self, term: &[u8]) -> (usize, impl Iterator<Item = Posting> + use<'a>) {
         let [first, end] = [0, 1].map(|mark| self.entries.seek(&key_of(&[term, &[mark]])));
         let len = (end.rank() - first.rank()) as usize;
-        let posting = |[id @ .., count]: [u8; 5]| Posting { id: u32::from_be_bytes(id), count };
-        (len, first.take(len).map(move |key| posting(key.tail())))
+        (len, first.take(len).map(Posting::of))
+    }
+    pub fn posting(&self, term: &[u8], id: u32) -> Option<Posting> {
+        let start = key_of(&[term, &[0], &id.to_be_bytes()]);
+        let key = self.entries.seek(&start).next()?;
+        key.bytes().take(start.len()).eq(start).then(|| Posting::of(key))
     }
     /// The terms that begin with up to [`TERM_BYTES_MAX`] bytes, ascending.
     pub fn terms(&self, prefix: &[u8]) -> impl Iterator<Item = Vec<u8>> {

@@ -25,10 +25,20 @@ const NODES_MAX: usize = 65_536;
 const COPIED_BYTES_MAX: usize = 64 << 20;
 
 pub fn parse(text: &[u8], options: &Options<'_>) -> Result<Query> {
+    read(text, options, false)
+}
+
+/// As [`parse`], but `()` is no error and matches nothing. Frameworks send it to graphs when no word of a question is left.
+pub fn parse_with_empty_groups(text: &[u8], options: &Options<'_>) -> Result<Query> {
+    read(text, options, true)
+}
+
+fn read(text: &[u8], options: &Options<'_>, has_empty_groups: bool) -> Result<Query> {
     if text.len() > BYTES_MAX {
         return Err(Error::new(format!("Query is longer than {BYTES_MAX} bytes")));
     }
-    let mut parser = Parser { text, at: 0, near: (0, 0), depth: 0, nodes: 0, copied: 0, options };
+    let mut parser =
+        Parser { text, at: 0, near: (0, 0), depth: 0, nodes: 0, copied: 0, options, has_empty_groups };
     parser.skip();
     let root = if parser.is_at_end() { None } else { parser.whole()? };
     let nearest = if parser.arrow(b'[') { Some(parser.nearest()?) } else { None };
@@ -61,6 +71,7 @@ struct Parser<'a> {
     nodes: usize,
     copied: usize,
     options: &'a Options<'a>,
+    has_empty_groups: bool,
 }
 
 /// Punctuation that means something. The rest separates words.

@@ -91,6 +91,9 @@ impl Parser<'_> {
         match self.peek() {
             Some(b'(') => {
                 self.at += 1;
+                if self.has_empty_groups && self.next_is(b")") {
+                    return self.node(NodeKind::Empty).map(Some);
+                }
                 let inner = self.whole()?;
                 if self.take(b")") { Ok(inner) } else { Err(self.wrong()) }
             }

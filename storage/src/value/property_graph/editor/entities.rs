@@ -43,9 +43,8 @@ impl Editor<'_> {
     }
     /// Removes an edge, or a node without edges. [`Editor::removed`] keeps its record.
     pub fn remove(&mut self, entity: Entity, id: u32) -> Result<()> {
-        if let Some(record) = self.graph.record(entity, id).filter(|_| !self.first.has(entity, None, id)) {
-            self.removed_bytes += record.properties().map(|(_, value)| value.bytes()).sum::<usize>();
-        }
+        self.removed_bytes +=
+            self.graph.table(entity).records.large_bytes_beyond(&self.first.table(entity).records, id);
         self.removed.add(entity, id, &self.graph.table(entity).records);
         self.take(entity, id)
     }
