@@ -248,3 +248,10 @@ impl Iterator for Links<'_> {
         (len, Some(len))
     }
 }
+
+#[cfg(test)]
+impl Adjacency {
+    pub fn recount(&self) -> usize {
+        self.runs.recount() + self.hubs.recount(Ordered::recount)
+    }
+}

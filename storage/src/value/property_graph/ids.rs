@@ -129,3 +129,10 @@ impl Iterator for IdsFrom<'_> {
         Some(id)
     }
 }
+
+#[cfg(test)]
+impl Ids {
+    pub fn recount(&self) -> usize {
+        self.blocks.recount(super::account::bytes_of)
+    }
+}

@@ -165,3 +165,15 @@ pub(super) fn places_of<T>(
     let start = list.partition_point(|item| label_of(item) < label);
     start..start + list[start..].iter().take_while(|item| label_of(item) == label).count()
 }
+
+#[cfg(test)]
+impl Indexes {
+    pub fn recount(&self) -> usize {
+        let each = self.all().iter().map(|index| match &index.content {
+            Content::Range(index) => index.0.recount(),
+            Content::Text(index) => index.options.heap_bytes() + index.entries.recount(),
+            Content::Vector(index) => bytes_of(index) + index.rows_bytes() + index.places.recount(),
+        });
+        self.list.as_ref().map_or(0, bytes_of) + each.sum::<usize>()
+    }
+}

@@ -24,6 +24,8 @@ mod range_index;
 mod records;
 mod runs;
 mod stored;
+#[cfg(test)]
+mod tests;
 mod text_index;
 mod tree;
 mod vector_index;

@@ -68,7 +68,7 @@ impl Names {
         Ok(id)
     }
 
-    fn heap_bytes(&self) -> usize {
+    pub(super) fn heap_bytes(&self) -> usize {
         self.0.as_ref().map_or(0, |table| {
             let lists = [table.text.capacity(), 4 * table.ends.capacity(), 2 * table.sorted.capacity()];
             bytes_of(table) + lists.map(class_size).iter().sum::<usize>()

@@ -258,3 +258,18 @@ pub(super) fn key_of(parts: &[&[u8]]) -> KeyBytes {
     parts.iter().for_each(|part| key.try_extend_from_slice(part).expect("the caller has cut it"));
     key
 }
+
+#[cfg(test)]
+impl Ordered {
+    pub fn recount(&self) -> usize {
+        use super::account::bytes_of;
+        match &self.0 {
+            None => 0,
+            Some(Node::Leaf(bytes)) => bytes_of(bytes),
+            Some(Node::Inner(inner)) => {
+                let children = inner.children.iter().map(|child| Ordered(Some(child.0.clone())).recount());
+                bytes_of(inner) + bytes_of(&inner.bounds) + children.sum::<usize>()
+            }
+        }
+    }
+}

@@ -82,7 +82,7 @@ impl Lookup<'_> {
 }
 
 impl<'a> Probe<'a> {
-    fn stored(self) -> Stored<'a> {
+    pub(super) fn stored(self) -> Stored<'a> {
         match self {
             Probe::Bool(fact) => Stored::Bool(fact),
             Probe::Int(number) => Stored::Int(number),

@@ -355,3 +355,18 @@ impl Removed {
         self.bytes.len() + 48 * (self.places.len() + self.large_values)
     }
 }
+
+#[cfg(test)]
+impl Records {
+    pub fn recount(&self) -> usize {
+        use super::account::bytes_of;
+        let beside = self.beside.0.recount(|page| {
+            let values = page.iter().map(|own| match &own.value {
+                Large::Text(bytes) | Large::List(bytes) => bytes_of(bytes),
+                Large::Vector(vector) => bytes_of(vector),
+            });
+            bytes_of(page) + class_size(size_of::<Placed>() * page.capacity()) + values.sum::<usize>()
+        });
+        self.runs.recount() + beside
+    }
+}

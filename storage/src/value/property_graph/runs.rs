@@ -87,3 +87,10 @@ fn offset(head: &[u8], slot: usize) -> usize {
 fn fitted(len: usize) -> usize {
     class_size(COUNTS + len) - COUNTS
 }
+
+#[cfg(test)]
+impl Runs {
+    pub fn recount(&self) -> usize {
+        self.0.recount(super::account::bytes_of)
+    }
+}

@@ -124,3 +124,21 @@ impl<T> Drop for Children<T> {
         free_in_steps::freed(WIDTH as u32);
     }
 }
+
+#[cfg(test)]
+impl<T> Tree<T> {
+    pub fn recount(&self, of_item: fn(&T) -> usize) -> usize {
+        let (mut nodes, mut bytes) = (vec![&self.root], 0);
+        while let Some(node) = nodes.pop() {
+            match node {
+                Node::Item(item) => bytes += of_item(item),
+                Node::Inner(Some(children)) => {
+                    bytes += super::account::bytes_of(children);
+                    nodes.extend(&children.0);
+                }
+                Node::Inner(None) => {}
+            }
+        }
+        bytes
+    }
+}

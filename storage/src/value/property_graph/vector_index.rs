@@ -44,7 +44,7 @@ pub struct VectorIndex {
     /// By place.
     ids: Rows<u32>,
     /// Id and place.
-    places: Ordered,
+    pub(super) places: Ordered,
     /// Its rows are arriving from a file or in a slot move. It can neither be asked nor changed.
     pub is_loading: bool,
     /// Of the graph: what an older version may still have too.
