@@ -47,10 +47,15 @@ impl<'a> Work<'a> {
         self.host.borrow_mut().elapsed_ns()
     }
 
+    /// Bytes that the query may still take.
+    #[inline]
+    pub fn room(&self) -> usize {
+        self.bytes_max - self.held_bytes.get()
+    }
     /// Fails unless the query may take so many bytes more.
     #[inline]
     pub fn check_room(&self, bytes: usize) -> Result<()> {
-        if bytes > self.bytes_max - self.held_bytes.get() { Err(too_large()) } else { Ok(()) }
+        if bytes > self.room() { Err(too_large()) } else { Ok(()) }
     }
     /// Before a string or list is made: checks that it fits, and spends the work of filling it.
     #[inline]
@@ -67,6 +72,18 @@ impl<'a> Work<'a> {
     pub fn hold(&self, bytes: usize) -> Result<Held<'_>> {
         let mut held = self.held();
         held.add(bytes).map(|()| held)
+    }
+}
+
+/// A part of a query can have a `Work` of its own, with a shorter life.
+impl Host for &Work<'_> {
+    fn go_on(&mut self, ns: usize, held_bytes: usize) -> bool {
+        self.host
+            .borrow_mut()
+            .go_on(self.spent_ns.take().saturating_add(ns), self.held_bytes.get() + held_bytes)
+    }
+    fn elapsed_ns(&mut self) -> u64 {
+        Work::elapsed_ns(self)
     }
 }
 

@@ -4,12 +4,14 @@
 //! can spend the work first, and no walk overflows the stack.
 
 mod compare;
+mod stored;
 
 use crate::error::refuse;
 use crate::{Result, work};
 pub use smol_str::SmolStr as Text;
 use std::ops::Deref;
 use std::sync::Arc;
+use storage::value::property_graph::Entity;
 
 /// Levels of brackets in a text, and of lists and maps in a value.
 pub const DEPTH_MAX: usize = 100;
@@ -97,6 +99,10 @@ impl Value {
     pub fn text(text: impl AsRef<str>) -> Value {
         Value::Text(Text::new(text))
     }
+    #[inline]
+    pub fn entity(entity: Entity, id: u32) -> Value {
+        if entity == Entity::Node { Value::Node(id) } else { Value::Edge(id) }
+    }
     pub fn list(items: Vec<Value>) -> Result<Value> {
         Items::new(items, |item| (item.bytes(), item.depth())).map(Value::List)
     }
@@ -120,6 +126,14 @@ impl Value {
     pub fn is_null(&self) -> bool {
         matches!(self, Value::Null)
     }
+    #[inline]
+    pub fn as_entity(&self) -> Option<(Entity, u32)> {
+        match *self {
+            Value::Node(id) => Some((Entity::Node, id)),
+            Value::Edge(id) => Some((Entity::Edge, id)),
+            _ => None,
+        }
+    }
     /// Of an integer or a float.
     #[inline]
     pub fn as_float(&self) -> Option<f64> {
@@ -140,6 +154,17 @@ impl Value {
             Value::Path(ids) => 16 + 4 * ids.len(),
             Value::Vector(vector) => 16 + 4 * vector.len(),
             _ => 0,
+        }
+    }
+    /// Whether both are the same allocation.
+    pub fn shares(&self, other: &Value) -> bool {
+        match (self, other) {
+            (Value::Text(a), Value::Text(b)) => std::ptr::eq(a.as_str(), b.as_str()),
+            (Value::List(a), Value::List(b)) => Arc::ptr_eq(a, b),
+            (Value::Map(a), Value::Map(b)) => Arc::ptr_eq(a, b),
+            (Value::Path(a), Value::Path(b)) => Arc::ptr_eq(a, b),
+            (Value::Vector(a), Value::Vector(b)) => Arc::ptr_eq(a, b),
+            _ => false,
         }
     }
     #[inline]

@@ -1,0 +1,110 @@
+//! The plan of one MATCH: moves that bind its variables one after the other.
+
+use crate::check::program::{EdgePart, Expr, Length, Name, Path, Place};
+use smallvec::SmallVec;
+use storage::value::property_graph::{Direction, Entity};
+
+pub enum Move<'q> {
+    /// A variable from before holds such an entity, and not null.
+    Bound(Entity, Place),
+    Scan(Scan<'q>),
+    Labels(Place, &'q [Name]),
+    Filter(&'q Expr),
+    Hop(Hop<'q>),
+    Path(&'q Path),
+}
+
+/// Binds a node or an edge that no hop leads to. Seeks and joins only save time: their conditions are checked again.
+pub struct Scan<'q> {
+    pub entity: Entity,
+    pub place: Place,
+    /// The members of each. Without any, all entities.
+    pub labels: &'q [Name],
+    /// Each row takes the one that finds the fewest.
+    pub seeks: Vec<Seek<'q>>,
+    pub join: Option<Join<'q>>,
+}
+
+/// Finds what passes any of its tests.
+pub type Seek<'q> = SmallVec<[Test<'q>; 1]>;
+
+#[derive(Clone, Copy)]
+pub struct Test<'q> {
+    /// The label and key of a range index. `None`: the id is tested.
+    pub index: Option<(Name, Name)>,
+    pub wanted: Wanted<'q>,
+}
+
+#[derive(Clone, Copy)]
+pub enum Wanted<'q> {
+    Equal(&'q Expr),
+    In(&'q Expr),
+    Between(Option<&'q Expr>, Option<&'q Expr>),
+    Prefix(&'q Expr),
+}
+
+impl<'q> Wanted<'q> {
+    pub fn operands(self) -> [Option<&'q Expr>; 2] {
+        match self {
+            Wanted::Equal(value) | Wanted::In(value) | Wanted::Prefix(value) => [Some(value), None],
+            Wanted::Between(low, high) => [low, high],
+        }
+    }
+}
+
+/// `key = value`. The key depends on the scanned entity alone, so a table of it serves many rows.
+#[derive(Clone, Copy)]
+pub struct Join<'q> {
+    pub key: &'q Expr,
+    pub value: &'q Expr,
+}
+
+pub struct Hop<'q> {
+    pub method: Method,
+    pub edge: &'q EdgePart,
+    pub from: Place,
+    pub to: Place,
+    /// Seen from `from`.
+    pub direction: Option<Direction>,
+    /// `to` is bound already.
+    pub is_into: bool,
+    /// Edges and lists of edges that this MATCH has bound, and that the hop may not use.
+    pub taken: SmallVec<[Place; 4]>,
+    pub guards: Vec<Guard<'q>>,
+}
+
+impl Hop<'_> {
+    pub fn length(&self) -> Length {
+        self.edge.length.unwrap_or(Length { min: 1, max: 1 })
+    }
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Method {
+    Expand,
+    /// The edge is bound, and gives its ends.
+    Ends {
+        is_from_bound: bool,
+    },
+    /// All paths, depth first.
+    Paths {
+        needs_edges: bool,
+    },
+    /// Each end of a path once, level by level.
+    Reach,
+    Shortest,
+    /// The list of edges is bound.
+    Follow,
+}
+
+/// A condition on each node or edge of a path, which is checked on the way.
+pub struct Guard<'q> {
+    pub entity: Entity,
+    pub item: Place,
+    pub condition: &'q Expr,
+    pub must_be: bool,
+}
+
+pub fn reversed(direction: Option<Direction>) -> Option<Direction> {
+    direction.map(|direction| if direction == Direction::Out { Direction::In } else { Direction::Out })
+}

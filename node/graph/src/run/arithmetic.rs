@@ -1,0 +1,64 @@
+//! `+ - * / % ^`. Integers do not wrap.
+
+use crate::error::refuse;
+use crate::functions;
+use crate::value::Value;
+use crate::work::Work;
+use crate::{Error, Result};
+
+pub fn apply(sign: u8, left: &Value, right: &Value, work: &Work) -> Result<Value> {
+    work.spend(5)?;
+    match (left, right, left.as_float().zip(right.as_float())) {
+        (&Value::Int(a), &Value::Int(b), _) if sign != b'^' => integers(sign, a, b).map(Value::Int),
+        (.., Some((a, b))) => Ok(Value::Float(floats(sign, a, b))),
+        (Value::Null, ..) | (_, Value::Null, _) => Ok(Value::Null),
+        _ => others(sign, left, right, work),
+    }
+}
+
+fn integers(sign: u8, a: i64, b: i64) -> Result<i64> {
+    let result = match sign {
+        b'+' => a.checked_add(b),
+        b'-' => a.checked_sub(b),
+        b'*' => a.checked_mul(b),
+        _ if b == 0 => refuse!("Division by zero"),
+        b'/' => a.checked_div(b),
+        _ => Some(a.wrapping_rem(b)),
+    };
+    result.ok_or_else(Error::overflow)
+}
+
+fn floats(sign: u8, a: f64, b: f64) -> f64 {
+    match sign {
+        b'+' => a + b,
+        b'-' => a - b,
+        b'*' => a * b,
+        b'/' => a / b,
+        b'%' => a % b,
+        _ => a.powf(b),
+    }
+}
+
+#[inline(never)]
+fn others(sign: u8, left: &Value, right: &Value, work: &Work) -> Result<Value> {
+    fn items(value: &Value) -> &[Value] {
+        if let Value::List(items) = value { items } else { std::slice::from_ref(value) }
+    }
+    let text = |value| functions::to_text(value).ok_or_else(|| Error::mismatch("String", value));
+    work.prepare(left.bytes() + right.bytes())?;
+    match (sign, left, right) {
+        (b'+', Value::List(_), _) | (b'+', _, Value::List(_)) => {
+            Value::list([items(left), items(right)].concat())
+        }
+        (b'+', Value::Map(a), Value::Map(b)) => Value::map([&a[..], &b[..]].concat()),
+        (b'+', Value::Text(_), _) | (b'+', _, Value::Text(_)) => {
+            Ok(Value::text([text(left)?, text(right)?].concat()))
+        }
+        _ => functions::time::arithmetic(sign, left, right).unwrap_or_else(|| {
+            Err(Error::mismatch(
+                "Integer, Float, or Null",
+                if left.as_float().is_some() { right } else { left },
+            ))
+        }),
+    }
+}

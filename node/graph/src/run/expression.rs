@@ -1,0 +1,317 @@
+//! The value of an expression. Conditions have three values, and `None` is null.
+
+use super::{Halt, Reader, Row, arithmetic, ended};
+use crate::check::program::{Comparison, Expr, Gather, Name, Op, Operator, Subquery};
+use crate::functions;
+use crate::value::{Text, Value};
+use crate::work::Held;
+use crate::{Error, Result};
+use smallvec::SmallVec;
+use std::borrow::Cow;
+use std::cmp::Ordering;
+use storage::value::property_graph::Entity;
+
+impl<'q> Reader<'_, 'q> {
+    #[inline]
+    pub(super) fn value(&self, expr: &'q Expr, row: &mut Row) -> Result<Value> {
+        match (&expr.op, expr.args.first().and_then(Expr::variable)) {
+            (Op::Variable(place), _) => Ok(row[*place].clone()),
+            (Op::Property(key), Some(owner)) => self.property(&row[owner], *key),
+            _ => self.computed(expr, row),
+        }
+    }
+
+    /// Without a copy where it is given.
+    #[inline]
+    pub(super) fn borrowed(&self, expr: &'q Expr, row: &mut Row) -> Result<Cow<'q, Value>> {
+        match &expr.op {
+            Op::Literal(value) => Ok(Cow::Borrowed(value)),
+            Op::Parameter(number) => Ok(Cow::Borrowed(&self.execution.parameters[*number])),
+            _ => self.value(expr, row).map(Cow::Owned),
+        }
+    }
+
+    /// For a value that is kept while others are computed.
+    #[inline]
+    pub(super) fn held_value(&self, expr: &'q Expr, row: &mut Row) -> Result<(Value, Held<'q>)> {
+        let value = self.value(expr, row)?;
+        self.cx.work.hold(new_bytes(expr, &value)).map(|held| (value, held))
+    }
+
+    pub(super) fn values(&self, exprs: &'q [Expr], row: &mut Row) -> Result<SmallVec<[Value; 3]>> {
+        let (mut values, mut held) = (SmallVec::with_capacity(exprs.len()), self.cx.work.held());
+        self.spend(5 * exprs.len())?;
+        for expr in exprs {
+            let value = self.value(expr, row)?;
+            held.add(new_bytes(expr, &value))?;
+            values.push(value);
+        }
+        Ok(values)
+    }
+
+    fn computed(&self, expr: &'q Expr, row: &mut Row) -> Result<Value> {
+        let args = &expr.args[..];
+        self.spend(NODE_NS)?;
+        match &expr.op {
+            Op::Variable(place) => Ok(row[*place].clone()),
+            Op::Literal(value) => Ok(value.clone()),
+            Op::Parameter(number) => Ok(self.execution.parameters[*number].clone()),
+            Op::Constant(number) => self.constant(*number, &args[0], row),
+            Op::Property(key) => self.property(&self.value(&args[0], row)?, *key),
+            Op::HasLabels(labels) => self.has_labels(&self.value(&args[0], row)?, labels),
+            Op::Operator(operator) => self.operator(operator, expr, row),
+            Op::Membership(number) => self.is_member(*number, &self.values(args, row)?).map(fact),
+            Op::Function(function) => function.call(&self.cx, &self.values(args, row)?),
+            Op::Loop(kind, item) => self.looped(*kind, *item, args, row),
+            Op::Reduce { total, item } => self.reduce(*total, *item, args, row),
+            Op::Subquery(subquery) => self.gather(subquery, row),
+        }
+    }
+
+    fn constant(&self, number: usize, expr: &'q Expr, row: &mut Row) -> Result<Value> {
+        let known = &self.execution.constants[number];
+        if let Some((value, _)) = known.get() {
+            return Ok(value.clone());
+        }
+        let value = self.value(expr, row)?;
+        let held = self.cx.work.hold(value.bytes())?;
+        Ok(known.get_or_init(|| (value, held)).0.clone())
+    }
+
+    fn property(&self, owner: &Value, key: Name) -> Result<Value> {
+        match owner.as_entity() {
+            Some((entity, id)) => self.stored(entity, id, self.id(key)),
+            None => self.member(owner, self.text(key)),
+        }
+    }
+
+    #[inline]
+    fn stored(&self, entity: Entity, id: u32, key: Option<u16>) -> Result<Value> {
+        let record = self.cx.record(entity, id)?;
+        let value = key.and_then(|key| record.get(key)).map_or(Ok(Value::Null), Value::from_stored)?;
+        self.spend(PROPERTY_NS + value.bytes() / 8).map(|()| value)
+    }
+
+    /// `owner[key]`
+    pub(super) fn member(&self, owner: &Value, key: &str) -> Result<Value> {
+        match (owner, owner.as_entity()) {
+            (_, Some((entity, id))) => self.stored(entity, id, self.cx.graph.keys().id(key)),
+            (Value::Null, _) => Ok(Value::Null),
+            (Value::Map(map), _) => {
+                self.spend(4 * map.len()).map(|()| map.value(key).cloned().unwrap_or_default())
+            }
+            _ => functions::component(owner, key),
+        }
+    }
+
+    #[inline(never)]
+    fn has_labels(&self, owner: &Value, labels: &[(Name, Name)]) -> Result<Value> {
+        self.spend(NODE_NS * labels.len())?;
+        let Some((entity, id)) = entity_or_null(owner)? else { return Ok(Value::Null) };
+        let mut labels = labels.iter().map(|&(node, edge)| if entity == Entity::Node { node } else { edge });
+        Ok(Value::Bool(labels.all(|label| self.has_label(entity, label, id))))
+    }
+
+    #[inline]
+    pub(super) fn has_label(&self, entity: Entity, label: Name, id: u32) -> bool {
+        self.id(label).is_some_and(|label| self.cx.graph.has(entity, Some(label), id))
+    }
+
+    #[inline(never)]
+    fn operator(&self, operator: &'q Operator, expr: &'q Expr, row: &mut Row) -> Result<Value> {
+        let args = &expr.args[..];
+        match operator {
+            Operator::Or | Operator::And | Operator::Not | Operator::Compare(_) => {
+                self.test(expr, row).map(fact)
+            }
+            Operator::Xor => {
+                let next = |all: Option<bool>, arg| Ok(all.zip(self.test(arg, row)?).map(|(a, b)| a != b));
+                args.iter().try_fold(Some(false), next).map(fact)
+            }
+            Operator::Arithmetic(signs) => {
+                let (mut left, mut held) = self.held_value(&args[0], row)?;
+                for (&sign, right) in signs.iter().zip(&args[1..]) {
+                    left = arithmetic::apply(sign, &left, &*self.borrowed(right, row)?, self.cx.work)?;
+                    held.set(left.bytes())?;
+                }
+                Ok(left)
+            }
+            Operator::Case { has_subject } => self.case(*has_subject, args, row),
+            Operator::Coalesce => {
+                self.spend(args.len())?;
+                let mut values = args.iter().map(|arg| self.value(arg, row));
+                values.find(|value| !matches!(value, Ok(Value::Null))).unwrap_or(Ok(Value::Null))
+            }
+            _ => self.of_values(operator, self.values(args, row)?),
+        }
+    }
+
+    /// The operators that need all their operands.
+    #[inline(never)]
+    fn of_values(&self, operator: &Operator, values: SmallVec<[Value; 3]>) -> Result<Value> {
+        match (operator, &values[..]) {
+            (Operator::List, _) => self.fitting(Value::list(values.into_vec())?),
+            (Operator::Map(keys), _) => self.map(keys.iter().cloned().zip(values).collect()),
+            (Operator::IsNull, [value]) => Ok(Value::Bool(value.is_null())),
+            (Operator::Negate, [value]) => arithmetic::apply(b'*', value, &Value::Int(-1), self.cx.work),
+            (Operator::Index, [list, index]) => self.index(list, index),
+            (Operator::Slice, [list, from, to]) => self.sublist(list, from, to),
+            (Operator::Chain(comparisons), _) => {
+                let pairs = comparisons.iter().zip(values.windows(2));
+                decide(false, &mut pairs.map(|(&how, pair)| self.compare(how, &pair[0], &pair[1]))).map(fact)
+            }
+            (Operator::Project { .. }, [Value::Null, ..]) => Ok(Value::Null),
+            (Operator::Project { has_star, keys }, [owner, rest @ ..]) => {
+                let mut entries = if *has_star { self.entries(owner)?.to_vec() } else { Vec::new() };
+                entries.extend(keys.iter().cloned().zip(rest.iter().cloned()));
+                self.map(entries)
+            }
+            (_, [Value::Text(text), Value::Text(part)]) => {
+                self.test_text(operator, text, part).map(Value::Bool)
+            }
+            // A test of strings is null for all other values.
+            _ => Ok(Value::Null),
+        }
+    }
+
+    fn test_text(&self, operator: &Operator, text: &str, part: &str) -> Result<bool> {
+        self.spend((text.len() + part.len()) / 4)?;
+        match operator {
+            Operator::StartsWith => Ok(text.starts_with(part)),
+            Operator::EndsWith => Ok(text.ends_with(part)),
+            Operator::Contains => Ok(text.contains(part)),
+            _ => functions::matches_regex(&self.cx, text, part),
+        }
+    }
+
+    fn map(&self, entries: Vec<(Text, Value)>) -> Result<Value> {
+        self.spend(40 * entries.len())?;
+        self.fitting(Value::map(entries)?)
+    }
+    fn fitting(&self, value: Value) -> Result<Value> {
+        self.cx.work.check_room(value.bytes()).map(|()| value)
+    }
+
+    /// Of a map, a node or an edge.
+    pub(super) fn entries(&self, owner: &Value) -> Result<crate::value::Map> {
+        match (owner, owner.as_entity()) {
+            (Value::Map(map), _) => Ok(map.clone()),
+            (_, Some((entity, id))) => self.entries(&self.cx.properties(entity, id)?),
+            _ => Err(Error::mismatch("Map, Node, or Edge", owner)),
+        }
+    }
+
+    pub(super) fn test(&self, expr: &'q Expr, row: &mut Row) -> Result<Option<bool>> {
+        self.spend(NODE_NS)?;
+        match (&expr.op, &expr.args[..]) {
+            (Op::Operator(Operator::Compare(comparison)), [left, right]) => {
+                let (left, _held) = self.held_value(left, row)?;
+                self.compare(*comparison, &left, &*self.borrowed(right, row)?)
+            }
+            (Op::Operator(Operator::And), args) => {
+                decide(false, &mut args.iter().map(|arg| self.test(arg, row)))
+            }
+            (Op::Operator(Operator::Or), args) => {
+                decide(true, &mut args.iter().map(|arg| self.test(arg, row)))
+            }
+            (Op::Operator(Operator::Not), [arg]) => Ok(self.test(arg, row)?.map(|fact| !fact)),
+            _ => match self.value(expr, row)? {
+                Value::Bool(fact) => Ok(Some(fact)),
+                Value::Null => Ok(None),
+                other => Err(Error::mismatch("Boolean", &other)),
+            },
+        }
+    }
+
+    #[inline]
+    pub(super) fn compare(
+        &self,
+        comparison: Comparison,
+        left: &Value,
+        right: &Value,
+    ) -> Result<Option<bool>> {
+        self.spend(2 + left.bytes() / 4)?;
+        let is = |wanted: fn(Ordering) -> bool| left.compare(right).map(|order| order.is_some_and(wanted));
+        Ok(match comparison {
+            Comparison::Equal => left.equals(right),
+            Comparison::Unequal => left.equals(right).map(|is_equal| !is_equal),
+            Comparison::Less => is(Ordering::is_lt),
+            Comparison::AtMost => is(Ordering::is_le),
+            Comparison::Greater => is(Ordering::is_gt),
+            Comparison::AtLeast => is(Ordering::is_ge),
+        })
+    }
+
+    fn case(&self, has_subject: bool, args: &'q [Expr], row: &mut Row) -> Result<Value> {
+        let subject = has_subject.then(|| self.held_value(&args[0], row)).transpose()?;
+        for pair in args[usize::from(has_subject)..].chunks_exact(2) {
+            let is_chosen = match &subject {
+                Some((subject, _)) => {
+                    self.compare(Comparison::Equal, subject, &self.value(&pair[0], row)?)?
+                }
+                None => self.test(&pair[0], row)?,
+            };
+            if is_chosen == Some(true) {
+                return self.value(&pair[1], row);
+            }
+        }
+        self.value(&args[args.len() - 1], row)
+    }
+
+    #[inline(never)]
+    fn gather(&self, subquery: &'q Subquery, row: &mut Row) -> Result<Value> {
+        let (mut count, mut items, mut held) = (0, Vec::new(), self.cx.work.held());
+        ended(self.union(&subquery.query, row, &mut |row| {
+            count += 1;
+            if matches!(subquery.gather, Gather::List | Gather::First) {
+                let item = &row[subquery.query.columns[0]];
+                held.add(size_of::<Value>() + item.bytes())?;
+                items.push(item.clone());
+            }
+            if matches!(subquery.gather, Gather::Exists | Gather::First) { Err(Halt::Enough) } else { Ok(()) }
+        }))?;
+        match subquery.gather {
+            Gather::Exists => Ok(Value::Bool(count > 0)),
+            Gather::Count => Ok(Value::Int(count)),
+            Gather::List => Value::list(items),
+            Gather::First => Ok(items.pop().unwrap_or_default()),
+        }
+    }
+}
+
+/// AND with `false` as the fact that decides, OR with `true`. It stops at that fact.
+pub(super) fn decide(
+    deciding: bool,
+    facts: &mut dyn Iterator<Item = Result<Option<bool>>>,
+) -> Result<Option<bool>> {
+    let mut all = Some(!deciding);
+    for fact in facts {
+        match fact? {
+            Some(fact) if fact == deciding => return Ok(Some(deciding)),
+            Some(_) => {}
+            None => all = None,
+        }
+    }
+    Ok(all)
+}
+
+pub(super) fn fact(fact: Option<bool>) -> Value {
+    fact.map_or(Value::Null, Value::Bool)
+}
+
+pub(super) fn entity_or_null(value: &Value) -> Result<Option<(Entity, u32)>> {
+    match value.as_entity() {
+        None if !value.is_null() => Err(Error::mismatch("Node, Edge, or Null", value)),
+        entity => Ok(entity),
+    }
+}
+
+/// Variables, parameters and constants are counted where they are kept.
+#[inline]
+fn new_bytes(expr: &Expr, value: &Value) -> usize {
+    if matches!(expr.op, Op::Variable(_) | Op::Parameter(_) | Op::Constant(_)) { 0 } else { value.bytes() }
+}
+
+const NODE_NS: usize = 10;
+/// With a share of a cache miss.
+const PROPERTY_NS: usize = 50;

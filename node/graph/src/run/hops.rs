@@ -1,0 +1,137 @@
+//! Crosses one edge. In a pattern without direction a loop is one match.
+
+use super::matching::bound_id;
+use super::{Flow, Reader, Row, Sink, tried};
+use crate::Result;
+use crate::plan::moves::Hop;
+use crate::value::Value;
+use storage::value::property_graph::{Direction, Ends, Entity, Link};
+
+impl<'q> Reader<'_, 'q> {
+    #[inline(never)]
+    pub(super) fn expand(&self, hop: &Hop<'q>, row: &mut Row, sink: Sink) -> Flow {
+        let (from, to) = (bound_id(&row[hop.from]), hop.is_into.then(|| bound_id(&row[hop.to])));
+        self.links(hop, from, hop.direction, to, |link| {
+            if self.is_taken(hop, link.edge, row)? {
+                return Ok(());
+            }
+            (row[hop.edge.place], row[hop.to]) = (Value::Edge(link.edge), Value::Node(link.other));
+            sink(row)
+        })
+    }
+
+    /// The edges of a node that have one of the hop's types.
+    #[inline]
+    fn links(
+        &self,
+        hop: &Hop,
+        node: u32,
+        direction: Option<Direction>,
+        to: Option<u32>,
+        mut each: impl FnMut(Link) -> Flow,
+    ) -> Flow {
+        let sides = if direction.is_some() { direction.as_slice() } else { &[Direction::Out, Direction::In] };
+        self.each_label(&hop.edge.labels, |label| {
+            for (at, &side) in sides.iter().enumerate() {
+                let links = match to {
+                    Some(to) => self.cx.graph.links_to(node, side, label, to),
+                    None => self.cx.graph.links(node, side, label),
+                };
+                for link in links {
+                    self.spend(LINK_NS)?;
+                    if at == 0 || link.other != node {
+                        each(link)?;
+                    }
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// Appends the edges by which a path of this hop may leave a node.
+    pub(super) fn ways(
+        &self,
+        hop: &Hop<'q>,
+        node: u32,
+        direction: Option<Direction>,
+        row: &mut Row,
+        ways: &mut Vec<Link>,
+    ) -> Flow {
+        self.links(hop, node, direction, None, |link| {
+            if !self.is_taken(hop, link.edge, row)? && self.passes_guards(hop, link, row)? {
+                ways.push(link);
+            }
+            Ok(())
+        })
+    }
+
+    /// An error is left to the condition itself, which is checked on each whole path.
+    #[inline]
+    fn passes_guards(&self, hop: &Hop<'q>, link: Link, row: &mut Row) -> Result<bool> {
+        for guard in &hop.guards {
+            row[guard.item] =
+                if guard.entity == Entity::Node { Value::Node(link.other) } else { Value::Edge(link.edge) };
+            if tried(self.test(guard.condition, row))?.is_some_and(|fact| fact != Some(guard.must_be)) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    #[inline]
+    fn is_taken(&self, hop: &Hop, edge: u32, row: &Row) -> Result<bool> {
+        let is_it = |value: &Value| matches!(value, Value::Edge(id) if *id == edge);
+        for &place in &hop.taken {
+            let is_taken = match &row[place] {
+                Value::List(edges) => self.spend(edges.len()).map(|()| edges.iter().any(is_it))?,
+                single => is_it(single),
+            };
+            if is_taken {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    #[inline(never)]
+    pub(super) fn ends(&self, hop: &Hop, is_from_bound: bool, row: &mut Row, sink: Sink) -> Flow {
+        for (from, to) in self.crossings(hop, bound_id(&row[hop.edge.place]), row)?.into_iter().flatten() {
+            if !is_from_bound || bound_id(&row[hop.from]) == from {
+                row[hop.from] = Value::Node(from);
+                if arrives(hop, to, row) {
+                    sink(row)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The ways in which the hop can cross this edge: from which node to which.
+    pub(super) fn crossings(&self, hop: &Hop, edge: u32, row: &Row) -> Result<[Option<(u32, u32)>; 2]> {
+        let labels = &hop.edge.labels;
+        self.spend(2 * LINK_NS + labels.len())?;
+        let has_type =
+            |ends: &Ends| labels.is_empty() || labels.iter().any(|&label| self.id(label) == Some(ends.label));
+        let Some(Ends { from, to, .. }) = self.cx.graph.ends(edge).filter(has_type) else {
+            return Ok([None; 2]);
+        };
+        Ok(match hop.direction {
+            _ if self.is_taken(hop, edge, row)? => [None; 2],
+            Some(Direction::Out) => [Some((from, to)), None],
+            Some(Direction::In) => [Some((to, from)), None],
+            None => [Some((from, to)), (from != to).then_some((to, from))],
+        })
+    }
+}
+
+/// Binds the end of the hop to this node, or says whether it is bound to it.
+#[inline]
+pub(super) fn arrives(hop: &Hop, node: u32, row: &mut Row) -> bool {
+    if hop.is_into {
+        return bound_id(&row[hop.to]) == node;
+    }
+    row[hop.to] = Value::Node(node);
+    true
+}
+
+const LINK_NS: usize = 20;

@@ -1,0 +1,252 @@
+//! Searches that go level by level: the nodes within reach, and shortest paths from both ends.
+
+use super::hops::arrives;
+use super::matching::bound_id;
+use super::{Flow, Halt, Reader, Row, Sink, ended};
+use crate::Result;
+use crate::check::program::Shortest;
+use crate::plan::moves::{Hop, reversed};
+use crate::value::Value;
+use crate::work::Held;
+use hashbrown::HashTable;
+use hashbrown::hash_table::Entry;
+use storage::value::property_graph::{Direction, Link};
+
+/// The nodes around one, by their distance from it.
+struct Levels<'q> {
+    direction: Option<Direction>,
+    /// An edge that no path may use.
+    barred: Option<u32>,
+    /// The first is the start. A node that several shortest paths reach can have a visit for each of their last edges.
+    visits: Vec<Visit>,
+    /// Each node with its first visit.
+    nodes: HashTable<(u32, u32)>,
+    /// The first visit of the last level, and its distance.
+    frontier: usize,
+    depth: u32,
+    seed: u64,
+    held: Held<'q>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Visit {
+    node: u32,
+    depth: u32,
+    /// The visit before it, and the edge from there.
+    parent: u32,
+    edge: u32,
+    /// The edge by which its path leaves the start.
+    first_edge: u32,
+    /// The next visit of the same node, or 0.
+    sibling: u32,
+    is_repeat: bool,
+}
+
+/// Two searches, and the visits in each at which they have met.
+struct Meeting<'q> {
+    sides: [Levels<'q>; 2],
+    visits: Vec<[u32; 2]>,
+}
+
+impl<'q> Reader<'_, 'q> {
+    #[inline(never)]
+    pub(super) fn reach(&self, hop: &Hop<'q>, row: &mut Row, sink: Sink) -> Flow {
+        let (start, length) = (bound_id(&row[hop.from]), hop.length());
+        if hop.is_into && bound_id(&row[hop.to]) != start {
+            let meeting = self.meet(hop, [start, bound_id(&row[hop.to])], None, length.max, row)?;
+            return if meeting.is_some() { sink(row) } else { Ok(()) };
+        }
+        let mut found = |node, row: &mut Row| if arrives(hop, node, row) { sink(row) } else { Ok(()) };
+        let (mut levels, mut has_start) = (self.levels(start, hop.direction, None), length.min == 0);
+        if has_start {
+            found(start, row)?;
+        }
+        while (levels.depth as usize) < length.max && levels.width() > 0 {
+            self.next_level(hop, &mut levels, row, &mut |new, earlier, row| {
+                let Some(earlier) = earlier else { return found(new.node, row) };
+                // Without direction, two paths that leave the start by different edges and meet are a way back to it.
+                let is_cycle = match earlier.node == start {
+                    true => new.depth == 1 || new.edge != new.first_edge,
+                    false => hop.direction.is_none() && earlier.first_edge != new.first_edge,
+                };
+                if has_start || !is_cycle || new.depth as usize + earlier.depth as usize > length.max {
+                    return Ok(());
+                }
+                has_start = true;
+                found(start, row)
+            })?;
+        }
+        Ok(())
+    }
+
+    #[inline(never)]
+    pub(super) fn shortest(&self, hop: &Hop<'q>, row: &mut Row, sink: Sink) -> Flow {
+        let ([from, to], length) = ([hop.from, hop.to].map(|place| bound_id(&row[place])), hop.length());
+        let starts = match from == to && length.min > 0 {
+            true => self.shortest_cycles(hop, from, row)?,
+            false => vec![(None, from)],
+        };
+        for (first_edge, start) in starts {
+            let Some(meeting) = self.meet(hop, [start, to], first_edge, length.max, row)? else { continue };
+            for [left, right] in meeting.visits {
+                meeting.sides[0].ways_back(left, &mut |left| {
+                    meeting.sides[1].ways_back(right, &mut |right| {
+                        let edges = first_edge.iter().chain(left.iter().rev()).chain(right);
+                        self.bind_edges(hop, &edges.copied().collect::<Vec<_>>(), row)?;
+                        sink(row)
+                    })
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The first edges of the shortest ways from a node to itself, with the nodes behind them.
+    fn shortest_cycles(&self, hop: &Hop<'q>, node: u32, row: &mut Row) -> Result<Vec<(Option<u32>, u32)>> {
+        let (mut ways, mut starts) = (Vec::new(), Vec::new());
+        let Some(mut least) = hop.length().max.checked_sub(1) else { return Ok(starts) };
+        ended(self.ways(hop, node, hop.direction, row, &mut ways))?;
+        for Link { edge, other, .. } in ways {
+            let Some(meeting) = self.meet(hop, [other, node], Some(edge), least, row)? else { continue };
+            if meeting.length() < least || hop.edge.shortest == Some(Shortest::One) {
+                starts.clear();
+            }
+            least = meeting.length();
+            starts.push((Some(edge), other));
+        }
+        Ok(starts)
+    }
+
+    /// The side with fewer nodes in its last level goes on.
+    #[inline(never)]
+    fn meet(
+        &self,
+        hop: &Hop<'q>,
+        ends: [u32; 2],
+        barred: Option<u32>,
+        max: usize,
+        row: &mut Row,
+    ) -> Result<Option<Meeting<'q>>> {
+        let sides = [
+            self.levels(ends[0], hop.direction, barred),
+            self.levels(ends[1], reversed(hop.direction), barred),
+        ];
+        let (mut meeting, mut met) = (Meeting { sides, visits: Vec::new() }, Vec::new());
+        met.extend((ends[0] == ends[1]).then_some(ends[0]));
+        while met.is_empty() {
+            if meeting.length() >= max || meeting.sides.iter().any(|side| side.width() == 0) {
+                return Ok(None);
+            }
+            let [left, right] = &mut meeting.sides;
+            let (near, far) = if left.width() <= right.width() { (left, right) } else { (right, left) };
+            ended(self.next_level(hop, near, row, &mut |new, earlier, _| {
+                met.extend((earlier.is_none() && far.find(new.node).is_some()).then_some(new.node));
+                if met.is_empty() || hop.edge.shortest == Some(Shortest::All) {
+                    Ok(())
+                } else {
+                    Err(Halt::Enough)
+                }
+            }))?;
+        }
+        let [left, right] = &meeting.sides;
+        meeting.visits =
+            met.into_iter().filter_map(|node| Some([left.find(node)?, right.find(node)?])).collect();
+        Ok(Some(meeting))
+    }
+
+    fn levels(&self, start: u32, direction: Option<Direction>, barred: Option<u32>) -> Levels<'q> {
+        let (visits, nodes) = (Vec::with_capacity(100), HashTable::with_capacity(100));
+        let (seed, held) = (self.cx.run.seed, self.cx.work.held());
+        let mut levels = Levels { direction, barred, visits, nodes, frontier: 0, depth: 0, seed, held };
+        levels.add(Visit { node: start, ..Visit::default() }, false);
+        levels
+    }
+
+    /// Tells of each edge that leaves the last level, and of the first visit of its node if that is not new.
+    fn next_level(
+        &self,
+        hop: &Hop<'q>,
+        levels: &mut Levels,
+        row: &mut Row,
+        each: &mut dyn FnMut(&Visit, Option<&Visit>, &mut Row) -> Flow,
+    ) -> Flow {
+        let (last, mut ways) = (levels.frontier..levels.visits.len(), Vec::new());
+        (levels.frontier, levels.depth) = (last.end, levels.depth + 1);
+        for at in last {
+            let from = levels.visits[at];
+            if !from.is_repeat {
+                self.ways(hop, from.node, levels.direction, row, &mut ways)?;
+            }
+            levels.held.set(2 * size_of::<Visit>() * (levels.visits.len() + ways.len()))?;
+            for Link { edge, other: node, .. } in ways.drain(..) {
+                let first_edge = if at == 0 { edge } else { from.first_edge };
+                let new = Visit {
+                    node,
+                    depth: levels.depth,
+                    parent: at as u32,
+                    edge,
+                    first_edge,
+                    ..Visit::default()
+                };
+                if levels.barred != Some(edge) {
+                    each(&new, levels.add(new, hop.edge.shortest == Some(Shortest::All)), row)?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Meeting<'_> {
+    fn length(&self) -> usize {
+        self.sides.iter().map(|side| side.depth as usize).sum()
+    }
+}
+
+impl Levels<'_> {
+    fn width(&self) -> usize {
+        self.visits.len() - self.frontier
+    }
+    #[inline]
+    fn find(&self, node: u32) -> Option<u32> {
+        self.nodes.find(Value::Node(node).hash(self.seed), |entry| entry.0 == node).map(|entry| entry.1)
+    }
+
+    /// Gives the first visit of the node, if this is not it.
+    #[inline]
+    fn add(&mut self, new: Visit, keeps_repeats: bool) -> Option<&Visit> {
+        let entry = (new.node, self.visits.len() as u32);
+        let hash = |entry: &(u32, u32)| Value::Node(entry.0).hash(self.seed);
+        let first = match self.nodes.entry(hash(&entry), |other| other.0 == new.node, hash) {
+            Entry::Occupied(known) => known.get().1 as usize,
+            Entry::Vacant(vacant) => {
+                vacant.insert(entry);
+                self.visits.push(new);
+                return None;
+            }
+        };
+        if keeps_repeats && self.visits[first].depth == new.depth {
+            let sibling = std::mem::replace(&mut self.visits[first].sibling, entry.1);
+            self.visits.push(Visit { sibling, is_repeat: true, ..new });
+        }
+        Some(&self.visits[first])
+    }
+
+    /// The edges of each known way from a visit back to the start.
+    fn ways_back(&self, mut next: u32, each: &mut dyn FnMut(&[u32]) -> Flow) -> Flow {
+        let (mut edges, mut siblings) = (Vec::new(), Vec::new());
+        loop {
+            while next != 0 {
+                let visit = self.visits[next as usize];
+                edges.push(visit.edge);
+                siblings.push(visit.sibling);
+                next = visit.parent;
+            }
+            each(&edges)?;
+            while next == 0 {
+                let Some((sibling, _)) = siblings.pop().zip(edges.pop()) else { return Ok(()) };
+                next = sibling;
+            }
+        }
+    }
+}

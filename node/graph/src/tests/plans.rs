@@ -1,0 +1,53 @@
+//! The planner takes the short way. Work is what the query counts, not time.
+
+use super::Graph;
+use crate::Mode;
+
+fn people() -> Graph {
+    Graph::of(&[
+        "CREATE INDEX FOR (p:P) ON (p.id, p.group)",
+        "CREATE INDEX FOR ()-[k:K]-() ON (k.id)",
+        "UNWIND range(0, 1999) AS i CREATE (:P {id: i, group: 1, name: 'p' + i})",
+        "MATCH (a:P) UNWIND [1, 7] AS d MATCH (b:P {id: (a.id + d) % 2000}) CREATE (a)-[:K {id: 10 * a.id + d}]->(b)",
+    ])
+}
+
+#[test]
+fn a_pattern_begins_at_its_cheapest_part() {
+    let mut graph = people();
+    for (pattern, first, count) in [
+        ("(a:P)-->(b:P {group: 1, id: 5.0})", "Node By Index Scan | (b:P)", "2"),
+        ("(a:P)-[k:K {id: 17}]-(b:P)", "Edge By Index Scan | [k:K]", "2"),
+        ("(a:P) WHERE a.id IN [1, 1, null] OR 1 <= a.id < 4", "Node By Index Scan | (a:P)", "3"),
+        ("(a:P) WHERE a.id > 1000 AND a.id <= 1002", "Node By Index Scan | (a:P)", "2"),
+        ("(a)-->(b) WHERE id(b) >= 10 AND id(b) < 12", "NodeByIdSeek | (b)", "4"),
+        ("()-[:K]->()", "Count", "4000"),
+    ] {
+        let text = format!("MATCH {pattern} RETURN count(*)");
+        assert_eq!(graph.plan(&text, Mode::Explain)[0], first, "{text}");
+        assert_eq!((graph.ask(&text).as_str(), graph.spent_ns), (count, 0), "{text}");
+    }
+}
+
+#[test]
+fn what_could_be_quadratic_or_worse_is_not() {
+    let mut graph = people();
+    for text in [
+        "MATCH (a:P), (b:P) WHERE a.name = b.name RETURN count(*)",
+        "UNWIND range(0, 1999) AS i MATCH (a:P {name: 'p' + i}) RETURN count(*)",
+        "MATCH (a:P) WITH collect(a) AS all MATCH (b:P) WHERE b IN all RETURN count(*)",
+        "MATCH (:P {id: 0})-[*]-(b) RETURN count(DISTINCT b)",
+        "UNWIND range(2000, 3999) AS i MERGE (:P {group: 2, id: i}) RETURN count(*)",
+    ] {
+        assert_eq!(graph.ask(text), "2000", "{text}");
+        assert!(graph.spent_ns < 20_000_000, "{text}: {}", graph.spent_ns);
+    }
+}
+
+#[test]
+fn a_profile_counts_the_rows_of_each_operator() {
+    let lines = people().plan("MATCH (a:P)-[:K]->(b) WHERE a.id IN [1, 2] RETURN b LIMIT 3", Mode::Profile);
+    let rows =
+        lines.iter().map(|line| line.split([':', ',']).nth_back(2).unwrap().trim()).collect::<Vec<_>>();
+    assert_eq!(rows, ["2", "2", "2", "3", "3", "3"], "{lines:?}");
+}
