@@ -91,6 +91,9 @@ impl<'t> Checker<'t, '_> {
     }
 
     pub(super) fn node(&mut self, op: Op, mut args: Vec<Expr>, types: Types) -> Expr {
+        if let (Op::Property(_), Some(owner)) = (&op, args.first().and_then(Expr::variable)) {
+            self.program.variables[owner].is_opened = true;
+        }
         let draws = matches!(op, Op::Function(function) if function.is_random);
         self.randoms += usize::from(draws);
         let is_constant = !draws && args.iter().all(|arg| arg.is_constant);

@@ -95,7 +95,7 @@ impl<'t> Checker<'t, '_> {
         self.program.variables.len()
     }
     fn place(&mut self, name: Text, types: Types) -> Place {
-        self.program.variables.push(Variable { name, types, last_read: 0 });
+        self.program.variables.push(Variable { name, types, last_read: 0, is_opened: false });
         self.next_place() - 1
     }
     fn declare(&mut self, name: Option<&Text>, types: Types) -> Result<Place> {

@@ -41,6 +41,8 @@ pub struct Variable {
     pub types: Types,
     /// Reads of all variables are numbered from 1, in the order of the steps. 0: nothing reads it.
     pub last_read: usize,
+    /// The query reads a property of it.
+    pub is_opened: bool,
 }
 
 /// The variables that a waiting row must keep: those of `places` that are read later.

@@ -1,6 +1,6 @@
 //! How to cross one relationship of a pattern.
 
-use super::moves::{Guard, Hop, Method, Move, reversed};
+use super::moves::{Ahead, Guard, Hop, Method, Move, reversed};
 use super::{Choice, MISS_NS, NEAR_NS, Planner};
 use crate::check::program::{EdgePart, Expr, Loop, Op, Place};
 use storage::value::property_graph::Entity;
@@ -30,12 +30,14 @@ impl<'q> Planner<'_, 'q> {
             _ => (paths, MISS_NS + paths * NEAR_NS),
         };
         let kept = tried * self.share(&[edge.place, from, to]);
-        let next = Move::Hop(Hop { method, edge, from, to, direction, is_into, taken, guards });
+        let is_opened = |place: Place| !is_into && self.program.variables[place].is_opened;
+        let ahead = Ahead { edge: is_opened(edge.place), node: is_opened(to), links: &[] };
+        let next = Move::Hop(Hop { method, edge, from, to, direction, is_into, taken, guards, ahead });
         Some(Choice { next, cost_ns, tried, kept })
     }
 
     /// The number of the move that binds a node.
-    fn bound_at(&self, place: Place) -> usize {
+    pub(super) fn bound_at(&self, place: Place) -> usize {
         let binds = |next: &Move| match next {
             Move::Bound(_, bound) => *bound == place,
             Move::Scan(scan) => scan.place == place,

@@ -9,7 +9,7 @@ mod scans;
 
 use crate::Result;
 use crate::check::program::{Comparison, Expr, Matching, Name, Op, Operator, Place, Program};
-use moves::{Move, Seek};
+use moves::{Move, Seek, sides};
 use smallvec::{SmallVec, smallvec};
 use storage::value::property_graph::Entity;
 
@@ -134,6 +134,10 @@ impl<'a, 'q> Planner<'a, 'q> {
             Move::Hop(hop) => {
                 let at = self.matching.edges.iter().position(|edge| edge.place == hop.edge.place);
                 self.is_crossed[at.expect("the edge is of this matching")] = true;
+                let binder = self.bound_at(hop.from);
+                if let Some(Move::Hop(earlier)) = self.moves.get_mut(binder) {
+                    earlier.ahead.links = sides(hop.direction);
+                }
                 ([hop.edge.place, hop.from, hop.to], false)
             }
             _ => unreachable!("only scans and hops are chosen"),

@@ -71,6 +71,15 @@ pub struct Hop<'q> {
     /// Edges and lists of edges that this MATCH has bound, and that the hop may not use.
     pub taken: SmallVec<[Place; 4]>,
     pub guards: Vec<Guard<'q>>,
+    pub ahead: Ahead,
+}
+
+/// What later moves and steps read of an edge and of its end. A hop asks the CPU for it early, for many edges at once.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub struct Ahead {
+    pub edge: bool,
+    pub node: bool,
+    pub links: &'static [Direction],
 }
 
 impl Hop<'_> {
@@ -107,4 +116,14 @@ pub struct Guard<'q> {
 
 pub fn reversed(direction: Option<Direction>) -> Option<Direction> {
     direction.map(|direction| if direction == Direction::Out { Direction::In } else { Direction::Out })
+}
+
+/// The lists of a node in which such edges stand.
+#[inline]
+pub fn sides(direction: Option<Direction>) -> &'static [Direction] {
+    match direction {
+        Some(Direction::Out) => &[Direction::Out],
+        Some(Direction::In) => &[Direction::In],
+        None => &[Direction::Out, Direction::In],
+    }
 }

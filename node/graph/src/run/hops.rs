@@ -3,7 +3,7 @@
 use super::matching::bound_id;
 use super::{Flow, Reader, Row, Sink, tried};
 use crate::Result;
-use crate::plan::moves::Hop;
+use crate::plan::moves::{Ahead, Hop, sides};
 use crate::value::Value;
 use storage::value::property_graph::{Direction, Ends, Entity, Link};
 
@@ -30,13 +30,15 @@ impl<'q> Reader<'_, 'q> {
         to: Option<u32>,
         mut each: impl FnMut(Link) -> Flow,
     ) -> Flow {
-        let sides = if direction.is_some() { direction.as_slice() } else { &[Direction::Out, Direction::In] };
         self.each_label(&hop.edge.labels, |label| {
-            for (at, &side) in sides.iter().enumerate() {
+            for (at, &side) in sides(direction).iter().enumerate() {
                 let links = match to {
                     Some(to) => self.cx.graph.links_to(node, side, label, to),
                     None => self.cx.graph.links(node, side, label),
                 };
+                if hop.ahead != Ahead::default() {
+                    links.clone().take(AHEAD_LINKS).for_each(|link| self.prefetch(hop.ahead, link));
+                }
                 for link in links {
                     self.spend(LINK_NS)?;
                     if at == 0 || link.other != node {
@@ -46,6 +48,16 @@ impl<'q> Reader<'_, 'q> {
             }
             Ok(())
         })
+    }
+
+    fn prefetch(&self, ahead: Ahead, link: Link) {
+        if ahead.edge {
+            self.cx.graph.prefetch_record(Entity::Edge, link.edge);
+        }
+        if ahead.node {
+            self.cx.graph.prefetch_record(Entity::Node, link.other);
+        }
+        ahead.links.iter().for_each(|&side| self.cx.graph.prefetch_links(link.other, side));
     }
 
     /// Appends the edges by which a path of this hop may leave a node.
@@ -135,3 +147,4 @@ pub(super) fn arrives(hop: &Hop, node: u32, row: &mut Row) -> bool {
 }
 
 const LINK_NS: usize = 20;
+const AHEAD_LINKS: usize = 32;

@@ -5,7 +5,7 @@ use super::matching::bound_id;
 use super::{Flow, Halt, Reader, Row, Sink, ended};
 use crate::Result;
 use crate::check::program::Shortest;
-use crate::plan::moves::{Hop, reversed};
+use crate::plan::moves::{Hop, reversed, sides};
 use crate::value::Value;
 use crate::work::Held;
 use hashbrown::HashTable;
@@ -173,6 +173,11 @@ impl<'q> Reader<'_, 'q> {
         let (last, mut ways) = (levels.frontier..levels.visits.len(), Vec::new());
         (levels.frontier, levels.depth) = (last.end, levels.depth + 1);
         for at in last {
+            if let Some(soon) = levels.visits.get(at + 4) {
+                sides(levels.direction)
+                    .iter()
+                    .for_each(|&side| self.cx.graph.prefetch_links(soon.node, side));
+            }
             let from = levels.visits[at];
             if !from.is_repeat {
                 self.ways(hop, from.node, levels.direction, row, &mut ways)?;

@@ -28,9 +28,14 @@ fn memory_is_refused_before_it_is_taken() {
     }
 }
 
-/// Each shape is as deep as it may be once, on the stack of a plain thread, and is refused when it is far deeper.
 #[test]
 fn nesting_is_bounded() {
+    // As much as a thread of the server has.
+    std::thread::Builder::new().stack_size(8 << 20).spawn(nest).unwrap().join().unwrap();
+}
+
+/// Each shape runs when it is about as deep as it may be, and is refused when it is far deeper.
+fn nest() {
     let mut graph = Graph::of(&["CREATE (a)-[:R]->(a)"]);
     for (start, open, middle, close, depth) in [
         ("RETURN ", "(", "1", ")", 100),
