@@ -1,6 +1,5 @@
 //! Counts the memory of a part of a version while it changes.
 
-use crate::slab::class_size;
 use std::sync::Arc;
 
 #[derive(Clone, Copy, Default)]
@@ -68,7 +67,14 @@ pub(super) const COUNTS: usize = 2 * size_of::<usize>();
 
 #[inline]
 pub(super) fn bytes_of<T: ?Sized>(part: &Arc<T>) -> usize {
-    class_size((COUNTS + size_of_val(&**part)).next_multiple_of(8))
+    allocated(COUNTS + size_of_val(&**part))
+}
+
+/// What jemalloc gives for so many bytes: four classes for each doubling. The slab's are finer, and would leave out a tenth of a graph.
+#[inline]
+pub(super) const fn allocated(bytes: usize) -> usize {
+    let below_step = (1 << ((bytes | 64).ilog2() - 2)) - 1;
+    (bytes + below_step) & !below_step
 }
 
 /// `len` bytes in one allocation: the parts, then zeros, and then as `finish` changes them.

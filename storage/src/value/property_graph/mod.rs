@@ -44,7 +44,7 @@ pub use text_index::{Posting, TERM_BYTES_MAX, TextIndex, TextOptions};
 pub use vector_index::{VectorIndex, VectorOptions};
 pub use version::{Memory, Version};
 
-use crate::slab::class_size;
+use account::allocated;
 use std::any::Any;
 use std::sync::{Arc, OnceLock};
 
@@ -80,7 +80,7 @@ impl PropertyGraph {
         Entity::ALL.iter().map(|&entity| self.version().count(entity, None)).sum()
     }
     pub fn heap_bytes(&self) -> usize {
-        class_size(size_of::<Parts>()) + self.version().heap_bytes()
+        allocated(size_of::<Parts>()) + self.version().heap_bytes()
     }
 }
 

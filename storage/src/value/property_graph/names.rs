@@ -1,8 +1,7 @@
 //! Labels, types or keys, numbered as they first appear. Clients remember the numbers, so a table only grows.
 
-use super::account::{Account, bytes_of};
+use super::account::{Account, allocated, bytes_of};
 use super::editor::Fault;
-use crate::slab::class_size;
 use std::sync::Arc;
 
 /// So no name has the number `u16::MAX`.
@@ -71,7 +70,7 @@ impl Names {
     pub(super) fn heap_bytes(&self) -> usize {
         self.0.as_ref().map_or(0, |table| {
             let lists = [table.text.capacity(), 4 * table.ends.capacity(), 2 * table.sorted.capacity()];
-            bytes_of(table) + lists.map(class_size).iter().sum::<usize>()
+            bytes_of(table) + lists.map(allocated).iter().sum::<usize>()
         })
     }
 }

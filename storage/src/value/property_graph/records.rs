@@ -3,13 +3,12 @@
 //!
 //! Vectors, long values and records that are too long for a run are allocations of their own. No copy of a page copies them.
 
-use super::account::Account;
+use super::account::{Account, allocated};
 use super::runs::{PAGE_IDS, RUN_BYTES_MAX, Runs};
 use super::stored::{
     CONTENT_BYTES, Reader, SHORT_LIST_MAX, SHORT_TEXT_MAX, Stored, StoredList, tag, unpack_vector,
 };
 use super::tree::Tree;
-use crate::slab::class_size;
 use crate::value::free_in_steps;
 use crate::value::part::put_varint;
 use std::collections::BTreeMap;
@@ -250,7 +249,7 @@ impl Beside {
             return;
         }
         let list_bytes =
-            |list: &Vec<Placed>| if list.is_empty() { 0 } else { class_size(size_of_val(&list[..])) };
+            |list: &Vec<Placed>| if list.is_empty() { 0 } else { allocated(size_of_val(&list[..])) };
         self.0.change(id / PAGE_IDS, account, &mut |page, account| {
             let shared = page.get_or_insert_with(|| account.add(Arc::default()));
             account.release_if_shared(shared, list_bytes(shared));
@@ -365,7 +364,7 @@ impl Records {
                 Large::Text(bytes) | Large::List(bytes) => bytes_of(bytes),
                 Large::Vector(vector) => bytes_of(vector),
             });
-            bytes_of(page) + class_size(size_of::<Placed>() * page.capacity()) + values.sum::<usize>()
+            bytes_of(page) + allocated(size_of::<Placed>() * page.capacity()) + values.sum::<usize>()
         });
         self.runs.recount() + beside
     }

@@ -1,12 +1,11 @@
 //! A short run of bytes for each id. A page is one allocation: the offsets of its runs, the runs, and room to grow.
 
-use super::account::{Account, COUNTS, joined, shift_offsets};
+use super::account::{Account, COUNTS, allocated, joined, shift_offsets};
 use super::tree::Tree;
-use crate::slab::class_size;
 use crate::value::cpu_prefetch::prefetch;
 use std::sync::Arc;
 
-/// Choice: with ten links for each node a page is still one of the allocator's small objects, whose classes are fine.
+/// Choice: a change copies a page, which has 3 KiB with ten links for each node.
 pub(super) const PAGE_IDS: u32 = 32;
 pub(super) const RUN_BYTES_MAX: usize = 2000;
 const SLOTS: usize = PAGE_IDS as usize;
@@ -85,7 +84,7 @@ fn offset(head: &[u8], slot: usize) -> usize {
 
 /// The length of a page that fills its class of the allocator.
 fn fitted(len: usize) -> usize {
-    class_size(COUNTS + len) - COUNTS
+    allocated(COUNTS + len) - COUNTS
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! A whole graph at one instant, and all that readers may ask of it. No reader panics for an id or a label that does not exist.
 
-use super::account::{Account, COUNTS};
+use super::account::{Account, COUNTS, allocated};
 use super::adjacency::{Adjacency, Direction, Links};
 use super::constraint::Constraint;
 use super::ids::{Ids, IdsFrom};
@@ -9,7 +9,6 @@ use super::names::Names;
 use super::range_index::RangeIndex;
 use super::records::{Ends, Entity, Record, Records};
 use super::tree::Tree;
-use crate::slab::class_size;
 use std::sync::Arc;
 
 /// A clone takes a dozen references.
@@ -60,7 +59,7 @@ pub struct Memory {
     pub names: usize,
 }
 
-const OWN_BYTES: usize = class_size(COUNTS + size_of::<Version>());
+const OWN_BYTES: usize = allocated(COUNTS + size_of::<Version>());
 
 impl Version {
     #[inline]

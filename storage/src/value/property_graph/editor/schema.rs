@@ -1,5 +1,6 @@
 //! Changes of indexes and constraints.
 
+use super::super::account::allocated;
 use super::super::change::{op, put_constraint, put_index, put_indexed, put_postings};
 use super::super::constraint::Constraint;
 use super::super::ids::IdsFrom;
@@ -7,7 +8,6 @@ use super::super::index::{IndexKind, IndexOptions, Indexed, places_of};
 use super::super::records::Entity;
 use super::super::text_index::{self, Posting};
 use super::{Editor, Fault, Result, require};
-use crate::slab::class_size;
 
 /// Of indexes, and of constraints. Choice: a write that changes an index copies the list of all.
 const LIST_MAX: usize = 10_000;
@@ -111,7 +111,7 @@ impl Editor<'_> {
         let missing = |_| Fault::refused("Unable to drop constraint, no such constraint.");
         let place = self.search_constraint(constraint).map_err(missing)?;
         self.spend(40 * self.graph.constraints().len(), 0)?;
-        self.graph.schema_account.bytes -= class_size(size_of_val(&*constraint.keys));
+        self.graph.schema_account.bytes -= allocated(size_of_val(&*constraint.keys));
         self.graph.schema_account.splice(&mut self.graph.constraints, place, 1, None);
         Ok(())
     }
@@ -136,7 +136,7 @@ impl Editor<'_> {
     }
     fn list_constraint(&mut self, constraint: Constraint) {
         let place = self.search_constraint(&constraint).expect_err("it was admitted");
-        self.graph.schema_account.bytes += class_size(size_of_val(&*constraint.keys));
+        self.graph.schema_account.bytes += allocated(size_of_val(&*constraint.keys));
         self.graph.schema_account.splice(&mut self.graph.constraints, place, 0, Some(constraint));
     }
 

@@ -104,7 +104,7 @@ fn recount(graph: &Version) -> Memory {
     let [labels, types] =
         graph.tables.each_ref().map(|table| table.ids.recount() + table.members.recount(Ids::recount));
     let links = types + graph.adjacency[0].recount() + graph.adjacency[1].recount();
-    let keys = graph.constraints().iter().map(|own| class_size(2 * own.keys.len()));
+    let keys = graph.constraints().iter().map(|own| allocated(2 * own.keys.len()));
     let schema =
         graph.names.iter().map(Names::heap_bytes).chain(keys).chain(graph.constraints.iter().map(bytes_of));
     let (names, indexes) =
