@@ -36,10 +36,11 @@ impl<'g> Context<'g, '_> {
     }
     /// All properties of an entity, as a map.
     pub fn properties(&self, entity: Entity, id: u32) -> Result<Value> {
-        let mut entries = Vec::new();
+        let (mut entries, mut held) = (Vec::new(), self.work.held());
         for (key, stored) in self.record(entity, id)?.properties() {
-            let value = Value::from_stored(stored)?;
-            self.work.spend(30 + value.bytes() / 4)?;
+            let value = self.value_of(stored)?;
+            self.work.spend(30)?;
+            held.add(value.bytes())?;
             entries.push((self.graph.keys().name(key).into(), value));
         }
         Value::map(entries)

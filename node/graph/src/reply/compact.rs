@@ -102,7 +102,7 @@ impl Cell<'_, '_, '_> {
                 self.reply.int(TEXT);
                 self.bulk(text)?;
             } else {
-                self.code_and_content(&Value::from_stored(stored)?)?;
+                self.code_and_content(&self.cx.value_of(stored)?)?;
             }
         }
         Ok(())

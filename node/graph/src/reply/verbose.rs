@@ -48,9 +48,10 @@ impl Cell<'_, '_, '_> {
     fn verbose_properties(&mut self, record: Record) -> Result<()> {
         let keys = self.cx.graph.keys();
         self.field("properties")?.reply.array(record.properties().count());
-        record
-            .properties()
-            .try_for_each(|(key, stored)| self.field(keys.name(key))?.verbose(&Value::from_stored(stored)?))
+        record.properties().try_for_each(|(key, stored)| {
+            let value = self.cx.value_of(stored)?;
+            self.field(keys.name(key))?.verbose(&value)
+        })
     }
 
     /// Begins a pair of a name and a value.

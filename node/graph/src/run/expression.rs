@@ -88,8 +88,8 @@ impl<'q> Reader<'_, 'q> {
     #[inline]
     fn stored(&self, entity: Entity, id: u32, key: Option<u16>) -> Result<Value> {
         let record = self.cx.record(entity, id)?;
-        let value = key.and_then(|key| record.get(key)).map_or(Ok(Value::Null), Value::from_stored)?;
-        self.spend(PROPERTY_NS + value.bytes() / 8).map(|()| value)
+        self.spend(PROPERTY_NS + record.bytes() / 4)?;
+        key.and_then(|key| record.get(key)).map_or(Ok(Value::Null), |stored| self.cx.value_of(stored))
     }
 
     /// `owner[key]`

@@ -1,21 +1,43 @@
 //! Between the values of a query and those of properties.
 
 use super::Value;
+use crate::context::Context;
 use crate::error::refuse;
 use crate::{Error, Result};
 use storage::value::property_graph::{self, ListWriter, Stored, unpack_vector};
 
 const _: () = assert!(super::DEPTH_MAX == property_graph::DEPTH_MAX);
 
-impl Value {
+impl Context<'_, '_> {
+    /// The value of a property. What is copied must fit the query's limits first.
     #[inline]
-    pub(crate) fn from_stored(stored: Stored<'_>) -> Result<Value> {
+    pub fn value_of(&self, stored: Stored<'_>) -> Result<Value> {
         match stored {
             Stored::Int(number) => Ok(Value::Int(number)),
-            _ => Value::from_any_stored(stored),
+            _ => self.value_of_any(stored),
         }
     }
-    fn from_any_stored(stored: Stored<'_>) -> Result<Value> {
+    fn value_of_any(&self, stored: Stored<'_>) -> Result<Value> {
+        match stored {
+            Stored::Text(text) => self.work.prepare(text.len())?,
+            Stored::List(_) => {
+                self.work.spend(2 * stored.bytes())?;
+                self.work.prepare(bytes_as_value(stored))?;
+            }
+            _ => {}
+        }
+        Value::from_stored(stored)
+    }
+}
+
+/// About. An item of one byte becomes a whole value.
+fn bytes_as_value(stored: Stored<'_>) -> usize {
+    let Stored::List(list) = stored else { return stored.bytes() };
+    64 + list.iter().map(|item| size_of::<Value>() + bytes_as_value(item)).sum::<usize>()
+}
+
+impl Value {
+    fn from_stored(stored: Stored<'_>) -> Result<Value> {
         Ok(match stored {
             Stored::Bool(fact) => Value::Bool(fact),
             Stored::Int(number) => Value::Int(number),
