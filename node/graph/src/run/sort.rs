@@ -5,7 +5,7 @@ use super::steps::Input;
 use super::{Flow, Reader, Row, Sink};
 use crate::Result;
 use crate::check::program::{Live, Place, Slice};
-use crate::value::Value;
+use crate::value::{Value, sorted_places};
 
 impl<'q> Reader<'_, 'q> {
     #[inline(never)]
@@ -61,21 +61,8 @@ impl<'q> Reader<'_, 'q> {
         Ok(false)
     }
 
-    /// The numbers of the rows. A merge sort of our own, because the standard one cannot end at a timeout.
+    /// The numbers of the rows.
     fn sorted(&self, keys: &[(Place, bool)], rows: &Rows) -> Result<Vec<usize>> {
-        let (mut order, mut merged): (Vec<_>, _) = ((0..rows.len).collect(), Vec::with_capacity(rows.len));
-        for width in (0..).map(|level| 1 << level).take_while(|&width| width < rows.len) {
-            for pair in order.chunks(2 * width) {
-                let (mut left, mut right) = pair.split_at(width.min(pair.len()));
-                while let ([a, ..], [b, ..]) = (left, right) {
-                    let is_right = self.is_before(keys, rows.get(*b).iter(), rows.get(*a))?;
-                    merged.extend(if is_right { &mut right } else { &mut left }.split_off_first());
-                }
-                merged.extend(left.iter().chain(right));
-            }
-            std::mem::swap(&mut order, &mut merged);
-            merged.clear();
-        }
-        Ok(order)
+        sorted_places(rows.len, |a, b| self.is_before(keys, rows.get(a).iter(), rows.get(b)))
     }
 }

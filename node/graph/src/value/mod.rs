@@ -4,11 +4,13 @@
 //! can spend the work first, and no walk overflows the stack.
 
 mod compare;
+mod sort;
 mod stored;
 
 use crate::error::refuse;
 use crate::{Result, work};
 pub use smol_str::SmolStr as Text;
+pub(crate) use sort::sorted_places;
 use std::ops::Deref;
 use std::sync::Arc;
 use storage::value::property_graph::Entity;
