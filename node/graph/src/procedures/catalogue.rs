@@ -58,7 +58,16 @@ fn indexes_of_label(graph: &Version, all: &[Index]) -> Result<[Value; 9]> {
         for index in of_key {
             let name = Value::text(format!("{}{key}", ["range:", "", "vector:"][index.on.kind as usize]));
             let weight = Value::Float(index.text().map_or(0.0, |text| text.options.weight));
-            fields.push(map(&[("path", name.clone()), ("name", name), ("textWeight", weight)])?);
+            // FalkorDB's bits. `shoal-cli graph import` reads them.
+            let flags = index.text().map_or(0, |text| {
+                4 * i64::from(!text.options.is_stemmed) + 8 * i64::from(text.options.is_phonetic)
+            });
+            fields.push(map(&[
+                ("path", name.clone()),
+                ("name", name),
+                ("options", Value::Int(flags)),
+                ("textWeight", weight),
+            ])?);
         }
     }
     let (on, text) = (all[0].on, all.iter().find_map(Index::text).map(|index| &index.options));
