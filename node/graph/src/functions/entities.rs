@@ -28,16 +28,8 @@ pub const ALL: &[Function] = &[
     function("length", &[PATH.or(LIST)], INT, length),
 ];
 
-fn entity_of(value: &Value) -> Option<(Entity, u32)> {
-    match *value {
-        Value::Node(id) => Some((Entity::Node, id)),
-        Value::Edge(id) => Some((Entity::Edge, id)),
-        _ => None,
-    }
-}
-
 fn id(_: &Context, arguments: &[Value]) -> Result<Value> {
-    Ok(entity_of(&arguments[0]).map_or(Value::Null, |(_, id)| Value::Int(id.into())))
+    Ok(arguments[0].as_entity().map_or(Value::Null, |(_, id)| Value::Int(id.into())))
 }
 
 pub fn labels(cx: &Context, arguments: &[Value]) -> Result<Value> {
@@ -77,13 +69,14 @@ fn keys(cx: &Context, arguments: &[Value]) -> Result<Value> {
     if let [Value::Map(map)] = arguments {
         return gather(cx, &mut map.iter().map(|(key, _)| Ok(Value::Text(key.clone()))));
     }
-    let Some((entity, id)) = entity_of(&arguments[0]) else { return Ok(Value::Null) };
+    let Some((entity, id)) = arguments[0].as_entity() else { return Ok(Value::Null) };
     let record = cx.record(entity, id)?;
     gather(cx, &mut record.properties().map(|(key, _)| Ok(Value::text(cx.graph.keys().name(key)))))
 }
 
 fn properties(cx: &Context, arguments: &[Value]) -> Result<Value> {
-    entity_of(&arguments[0])
+    arguments[0]
+        .as_entity()
         .map_or_else(|| Ok(arguments[0].clone()), |(entity, id)| cx.properties(entity, id))
 }
 

@@ -4,7 +4,7 @@ use super::{ANY, BOOL, Function, INT, LIST, MAP, TEXT, Types, function};
 use crate::Result;
 use crate::context::Context;
 use crate::error::refuse;
-use crate::value::Value;
+use crate::value::{Value, sorted_places};
 use hashbrown::hash_table::{Entry, HashTable};
 
 pub const ALL: &[Function] = &[
@@ -93,10 +93,11 @@ fn remove(cx: &Context, arguments: &[Value]) -> Result<Value> {
 
 fn sort(cx: &Context, arguments: &[Value]) -> Result<Value> {
     let Value::List(list) = &arguments[0] else { return Ok(Value::Null) };
-    cx.work.check_room(arguments[0].bytes())?;
-    cx.work.spend(arguments[0].bytes() / 2 * (list.len() + 1).ilog2() as usize)?;
-    let mut sorted = concatenated(cx, &[list])?;
-    sorted.sort_by(Value::order);
+    cx.work.prepare(2 * size_of_val(&list[..]))?;
+    let places = sorted_places(list.len(), |a, b| {
+        cx.work.spend(15 + list[a].bytes() / 16).map(|()| list[a].order(&list[b]).is_lt())
+    })?;
+    let mut sorted: Vec<_> = places.into_iter().map(|place| list[place].clone()).collect();
     if let [_, Value::Bool(false)] = arguments {
         sorted.reverse();
     }

@@ -11,6 +11,8 @@ mod numbers;
 mod regexes;
 mod space;
 mod strings;
+#[cfg(test)]
+mod tests;
 pub mod time;
 pub mod types;
 

@@ -5,6 +5,8 @@ mod components;
 mod page_rank;
 mod paths;
 mod subgraph;
+#[cfg(test)]
+mod tests;
 
 use super::{Body, Procedure};
 use crate::Result;
