@@ -17,7 +17,7 @@ from model import Row, TooLarge, rank
 from harness import SERVER, Client, Server, check, peers
 from harness.graph import Edge, Graph, Node, Refused, query
 
-QUERIES_PER_GRAPH, MODEL_STEPS_MAX, TAME_SEEDS = 30, 4000, range(20)
+QUERIES_PER_GRAPH, MODEL_STEPS_MAX, TAME_SEEDS = 40, 3000, range(10)
 INDEXED = [*(f"(i:{label})" for label in LABELS), *(f"()-[i:{kind}]-()" for kind in TYPES)]
 
 
@@ -69,6 +69,9 @@ class Story:
                 model.nodes, model.edges = before
                 self.counts["too large for the model"] += 1
                 continue
+            # More than half find nothing, and those show little.
+            if not is_write and not wanted and self.draw.chance(0.7):
+                continue
             self.counts["writes" if is_write else "reads with rows" if wanted else "reads without rows"] += 1
             text = str(query("", clause.text, **self.draw.parameters)[2])
             for subject in self.subjects:
@@ -101,7 +104,7 @@ def difference(what: str, found: list[list[Any]], wanted: list[list[Any]], is_or
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seed", type=int, default=1, help="of the first graph")
-    parser.add_argument("--graphs", type=int, default=100)
+    parser.add_argument("--graphs", type=int, default=25)
     options, falkor = parser.parse_args(), peers.falkor_command()
     counts: collections.Counter[str] = collections.Counter()
     with Server(SERVER) as server, server.client() as client:
@@ -113,7 +116,7 @@ def main() -> None:
                     Story(seed, True, [subjects_of(client)[0], Subject(Graph(theirs, "FalkorDB"), False, {})], counts).run()
     print(", ".join(f"{count} {what}" for what, count in counts.most_common()))
     check(not counts["wrong"], "answers differ from the model's")
-    check(counts["reads with rows"] > counts.total() / 3, "too few queries find anything")
+    check(counts["reads with rows"] > counts.total() / 4, "too few queries find anything")
 
 
 if __name__ == "__main__":

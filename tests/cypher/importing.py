@@ -9,8 +9,8 @@ import subprocess
 
 import kit
 
-from harness import PATIENCE_S, SERVER, Client, Cluster, Server, check, free_port, peers, wait
-from harness.graph import Graph
+from harness import PATIENCE_S, SERVER, Client, Cluster, Server, check, free_port, peers
+from harness.graph import Graph, wait_for_indexes
 
 TOOL = os.environ.get("SHOAL_CLI", os.path.join(os.path.dirname(SERVER), "shoal-cli"))
 ODD_KEY, ODD_NAME = "a{}b\x1b[2J", "`x}) DELETE n //'\"\\ ä`"
@@ -55,9 +55,10 @@ def fill(source: Server) -> None:
         for key, texts in QUERIES.items():
             for text in texts:
                 Graph(client, key).rows(text)
+                wait_for_indexes(source.port)
         for words in CONSTRAINTS:
             source.call("GRAPH.CONSTRAINT", "CREATE", "values", *words.split())
-        wait("constraints", lambda: "UNDER" not in str(Graph(client, "values").rows("CALL db.constraints()")))
+    wait_for_indexes(source.port)
     source.call("EXPIRE", "large", 5000)
 
 

@@ -16,8 +16,9 @@ import sys
 from collections.abc import Iterator
 from typing import Any
 
-from harness import SERVER, Cluster, Error, Server, check, peers, wait
+from harness import SERVER, Cluster, Error, Server, check, peers
 from harness.client import Connection
+from harness.graph import wait_for_indexes
 from harness.resp import as_text, read_reply
 
 FILES = sorted(pathlib.Path(__file__).with_name("replies").glob("*.txt"))
@@ -78,14 +79,9 @@ def compare(file: pathlib.Path, ports: list[int], protocol: int, is_compact: boo
                 faults.setdefault(
                     f"{file.name}: {' '.join(words)}", "\n    Shoal:    {:.900}\n    FalkorDB: {:.900}".format(*both)
                 )
-            if re.search("index|constraint", " ".join(words), re.I):
-                wait("FalkorDB's indexes", lambda: not is_building(them))
+            if re.search(b"Indices|PENDING", theirs):
+                wait_for_indexes(ports[1])
         return len(found)
-
-
-def is_building(peer: Exact) -> bool:
-    states = peer.calls([["GRAPH.RO_QUERY", "g", f"CALL db.{table}() YIELD status"] for table in ("indexes", "constraints")])
-    return b"UNDER CONSTRUCTION" in b"".join(states)
 
 
 def main() -> None:

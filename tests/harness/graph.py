@@ -4,6 +4,7 @@ import json
 from dataclasses import dataclass
 from typing import Any
 
+from .checks import wait
 from .client import Client
 from .resp import Error, Word
 
@@ -54,6 +55,16 @@ def query(key: Word, text: str, **parameters: object) -> list[Word]:
     """The command, as FalkorDB's clients send it."""
     head = "".join(f"{name}={literal(value)} " for name, value in parameters.items())
     return ["GRAPH.QUERY", key, f"CYPHER {head}{text}" if head else text, "--compact"]
+
+
+def wait_for_indexes(port: int) -> None:
+    """FalkorDB builds indexes and constraints in the background."""
+    with Client(port) as client:
+        keys: Any = client.call("GRAPH.LIST")
+        asked = [
+            ["GRAPH.RO_QUERY", key, f"CALL db.{table}() YIELD status"] for key in keys for table in ("indexes", "constraints")
+        ]
+        wait("indexes", lambda: "UNDER CONSTRUCTION" not in str(client.calls(asked)))
 
 
 class Graph:

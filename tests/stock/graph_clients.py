@@ -18,7 +18,8 @@ import falkordb
 import falkordb.asyncio
 from redis import ResponseError
 
-from harness import PATIENCE_S, SERVER, Cluster, Server, check, peers, wait
+from harness import PATIENCE_S, SERVER, Cluster, Server, check, peers
+from harness.graph import wait_for_indexes
 from harness.ports import HOST
 
 # Uses the server at a port, and yields what it sees.
@@ -35,11 +36,6 @@ CREATE = "CREATE (:Person {name: 'Ann', age: 31})-[:KNOWS {since: 2020}]->(:Pers
 
 def rows(result: falkordb.QueryResult) -> list[list[str]]:
     return [[*map(str, row)] for row in result.result_set]
-
-
-def wait_for_indexes(graph: falkordb.Graph) -> None:
-    """FalkorDB builds them in the background."""
-    wait("indexes", lambda: "UNDER CONSTRUCTION" not in f"{rows(graph.list_indices())}{graph.list_constraints()}")
 
 
 def refusal(call: Callable[[str], object], text: str) -> str:
@@ -64,7 +60,7 @@ def python(port: int) -> Iterator[object]:
     yield graph.create_node_fulltext_index("Person", "name").indices_created
     yield graph.create_node_vector_index("Person", "v", dim=2, similarity_function="cosine").indices_created
     yield graph.create_node_unique_constraint("Person", "name"), graph.create_edge_mandatory_constraint("KNOWS", "since")
-    wait_for_indexes(graph)
+    wait_for_indexes(port)
     yield sorted(map(str, graph.list_constraints())), sorted(row[:3] for row in rows(graph.list_indices()))
     yield refusal(graph.query, CREATE), refusal(graph.ro_query, CREATE)
     by_age = "MATCH (p:Person {age: $age}) RETURN p"
@@ -110,7 +106,7 @@ def bulk_loader(port: int) -> Iterator[object]:
             program = [pathlib.Path(sys.executable).with_name(f"falkordb-bulk-{verb}"), "map", "-u", f"redis://{HOST}:{port}"]
             subprocess.run([*program, "-o", "|", *words], cwd=folder, check=True, stdout=subprocess.DEVNULL, timeout=PATIENCE_S)
     graph = falkordb.FalkorDB(HOST, port).select_graph("map")
-    wait_for_indexes(graph)
+    wait_for_indexes(port)
     yield from rows(graph.query("MATCH (a)-[r]->(b) RETURN id(a), a, r.km, b.name ORDER BY r.km"))
     yield rows(graph.query("CALL db.idx.fulltext.queryNodes('City', 'städt7') YIELD node RETURN node.size"))
 

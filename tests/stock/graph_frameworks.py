@@ -15,9 +15,10 @@ from unittest.mock import NonCallableMock
 
 import falkordb
 from frameworks import embed
-from graph_clients import compare, wait_for_indexes
+from graph_clients import compare
 
 from harness import check
+from harness.graph import wait_for_indexes
 from harness.ports import HOST
 
 os.environ.update(GRAPHITI_TELEMETRY_ENABLED="false", LANGSMITH_TRACING="false", LANGCHAIN_TRACING_V2="false")
@@ -104,7 +105,7 @@ async def graphiti_steps(port: int) -> AsyncIterator[object]:
     memory = Graphiti(graph_driver=driver, embedder=Words(), llm_client=model, cross_encoder=ranker)
     await memory.build_indices_and_constraints()
     entities, facts = await graphiti_fill(memory)
-    wait_for_indexes(graph := falkordb.FalkorDB(HOST, port).select_graph("agent"))
+    wait_for_indexes(port)
     yield some(await entities[0].get_by_group_ids(driver, groups, with_embeddings=True))
     yield (
         some(await facts[0].get_by_node_uuid(driver, "Charles")),
@@ -127,10 +128,12 @@ async def graphiti_steps(port: int) -> AsyncIterator[object]:
     yield await search.episode_mentions_reranker(driver, [[*ABOUT]]), await search.node_distance_reranker(driver, [*ABOUT], "Ada")
     yield some(await search.get_communities_by_nodes(driver, entities))
     yield some(await community_operations.determine_entity_community(driver, entities[0]))
+    graph = falkordb.FalkorDB(HOST, port).select_graph("agent")
     for removal in (memory.remove_episode("talk"), entities[3].delete(driver), clear_data(driver, groups)):
         await removal
         yield unordered(graph.query("MATCH (n) OPTIONAL MATCH (n)-[e]->() RETURN n.uuid, e.uuid").result_set)
     await driver.delete_all_indexes()
+    wait_for_indexes(port)
     yield len(graph.list_indices().result_set)
     await memory.close()
 
@@ -158,7 +161,7 @@ def langchain(port: int) -> Iterator[object]:
     for kind in SearchType:
         options = {"database": kind.name, "search_type": kind, **at}
         store = FalkorDBVector.from_texts([*ABOUT.values()], Words(), [{"who": who} for who in ABOUT], ids=[*ABOUT], **options)
-        wait_for_indexes(falkordb.FalkorDB(**at).select_graph(kind.name))
+        wait_for_indexes(port)
         yield some([(found.id, round(score, 4)) for found, score in store.similarity_search_with_score(QUESTION, k=1)])
         yield some(FalkorDBVector.from_existing_index(Words(), "Chunk", **options).similarity_search("large city", k=1))
         if kind is SearchType.VECTOR:
@@ -167,7 +170,7 @@ def langchain(port: int) -> Iterator[object]:
         store.update_documents("Ada", Document("a countess"))
         yield store.delete(["London"]), some(store.get_by_ids([*ABOUT]))
     store = FalkorDBVector.from_existing_graph(Words(), "knowledge", "Thing", "v", ["about"], **at)
-    wait_for_indexes(falkordb.FalkorDB(**at).select_graph("knowledge"))
+    wait_for_indexes(port)
     yield some(store.similarity_search(QUESTION, k=1))
     history = FalkorDBChatMessageHistory("session", window=2, **at)
     for name, about in ABOUT.items():
@@ -196,7 +199,7 @@ def llama_index(port: int) -> Iterator[object]:
     ]
     store.upsert_nodes([ChunkNode(id_="book", text="a book", embedding=embed("a book")), *entities])
     store.upsert_relations([Relation(source_id=a, label=verb, target_id=b, properties={"sure": True}) for a, verb, b in FACTS])
-    wait_for_indexes(store.client)
+    wait_for_indexes(port)
     yield some(store.get(ids=["Ada", "book"])), some(store.get(properties={"size": 10}))
     yield some(store.get_triplets(entity_names=["Charles"])), some(store.get_rel_map(entities[:1], depth=2))
     for filters in (None, MetadataFilters(filters=[MetadataFilter(key="size", value=30, operator="<")])):
