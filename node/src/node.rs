@@ -7,6 +7,7 @@ use crate::cluster::state::ControlHandle;
 use crate::commands;
 use crate::config::{Config, NodeSettings};
 use crate::env::Env;
+use crate::env::job_threads::JobThreads;
 use crate::mirror::state::MirrorState;
 use crate::persist::state::{HowToEnd, PersistHandle, PersistRequest};
 use crate::persist::{self, Persist};
@@ -19,6 +20,7 @@ use crate::worker::host::HostFns;
 use crate::writes::{WithRegions, Writes};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use engine::Engine;
+use engine::commands::graph::Graphs;
 use engine::stats::Stats;
 use proto::{Offset, ReplId};
 use replication::feed::Feed;
@@ -234,6 +236,9 @@ pub(crate) fn build<E: Env>(env: E, config: Config, mut settings: NodeSettings, 
     // primary's stream and the append-only file.
     let stats = (0..3 * workers + 2).map(|_| Arc::new(Stats::new(table.len()).into())).collect();
     let clock = env.clone();
+    let graphs = Arc::new(Graphs::new(move || clock.now().mono, env.lacks_rule("Q2")));
+    let graph_threads = JobThreads::new(crate::config::graph::threads(&config, workers));
+    let clock = env.clone();
     let (script_clock, started) = (env.clone(), env.now());
     let shared = Shared {
         engine: Engine {
@@ -286,6 +291,8 @@ pub(crate) fn build<E: Env>(env: E, config: Config, mut settings: NodeSettings, 
         migrations: crate::cluster::migration::state::Migrations::default(),
         migrate_links: Default::default(),
         search_links: Default::default(),
+        graphs,
+        graph_threads,
         messages: Default::default(),
         env,
     };

@@ -36,6 +36,7 @@ pub struct Settings {
     pub cuckoo: CuckooOptions,
     pub cuckoo_tables_max: usize,
     pub series: crate::commands::series::defaults::SeriesSettings,
+    pub graph: crate::commands::graph::GraphSettings,
     /// Expired keys stay, and clients that import see them.
     pub is_importing: bool,
     /// Set of [`notify`] classes; 0: no keyspace notifications.
@@ -80,6 +81,7 @@ impl Default for Settings {
             cuckoo: CuckooOptions { capacity: 1024, bucket_len: 2, moves_max: 20, growth: 1 },
             cuckoo_tables_max: 32,
             series: Default::default(),
+            graph: Default::default(),
             is_importing: false,
             notify_keyspace_events: 0,
             lazyfree_lazy_expire: false,

@@ -33,7 +33,7 @@ struct Info<'a, E: Env> {
 
 type Section<E> = fn(&mut Info<'_, E>);
 
-fn sections<E: Env>() -> [(&'static str, bool, Section<E>); 18] {
+fn sections<E: Env>() -> [(&'static str, bool, Section<E>); 19] {
     // Name, shown by default, function.
     [
         ("server", true, server),
@@ -46,6 +46,7 @@ fn sections<E: Env>() -> [(&'static str, bool, Section<E>); 18] {
         ("replication", true, replication),
         ("mirror", true, mirror),
         ("regions", true, regions),
+        ("graph", true, graph),
         ("cpu", true, cpu),
         ("commandstats", false, command_stats),
         ("latencystats", false, latency_stats),
@@ -239,6 +240,16 @@ fn certificates<E: Env>(i: &mut Info<'_, E>) {
     }
 }
 
+fn graph<E: Env>(i: &mut Info<'_, E>) {
+    let (graphs, jobs) = (&i.shared.graphs, i.shared.graphs.jobs());
+    let running = jobs.iter().filter(|job| job.is_running.load(Ordering::Relaxed)).count();
+    i.line("graph_running_queries", running);
+    i.line("graph_waiting_queries", jobs.len() - running);
+    i.line("graph_long_queries", graphs.detached.load(Ordering::Relaxed));
+    i.line("graph_restarted_queries", graphs.restarted.load(Ordering::Relaxed));
+    i.line("graph_timed_out_queries", graphs.timed_out.load(Ordering::Relaxed));
+}
+
 fn sentinel<E: Env>(i: &mut Info<'_, E>) {
     let own_ip = i.client.map_or_else(String::new, |client| client.own.ip().to_canonical().to_string());
     super::sentinel::describe(i.shared, &own_ip)
@@ -337,6 +348,7 @@ fn memory_section<E: Env>(i: &mut Info<'_, E>) {
     let queued: usize = i.shared.control.status().links.iter().map(|link| link.queued_bytes).sum();
     i.line("mem_cluster_links", queued);
     i.line("mem_aof_buffer", beside.log);
+    i.line("mem_graph_queries", beside.graph_queries);
     i.line("mem_allocator", allocator.map_or("system", |(name, _)| name));
     if let Some((_, m)) = allocator {
         // Spans of the slab are the kernel's pages and not the allocator's.

@@ -9,6 +9,7 @@ pub mod debug;
 mod debug_cold;
 pub mod debug_digest;
 pub mod failover;
+mod graph;
 pub mod hotkeys;
 pub mod info;
 pub mod latency;
@@ -65,6 +66,7 @@ pub fn declared() -> impl Iterator<Item = &'static Command> {
         cluster::COMMANDS,
         migrate::COMMANDS,
         sentinel::COMMANDS,
+        graph::COMMANDS,
     ];
     let of_node = |command: &'static Command| {
         if command.name == search::CONFIG.name { &search::CONFIG } else { command }
@@ -114,6 +116,7 @@ fn functions<E: Env>() -> impl Iterator<Item = (&'static str, HostFn<E>)> {
         sentinel::functions::<E>(),
         search::functions::<E>(),
         series::functions::<E>(),
+        graph::functions::<E>(),
     ]
     .into_iter()
     .flatten()

@@ -176,6 +176,9 @@ fn replconf<E: Env>(cx: &mut HostCx<E>) -> Outcome {
             "capa" if value.eq_ignore_ascii_case(b"series") => {
                 shared.replication.greet(id, |g| g.has_series = true)
             }
+            "capa" if value.eq_ignore_ascii_case(b"graph") => {
+                shared.replication.greet(id, |g| g.has_graphs = true)
+            }
             // Those that we do not know are no reason to refuse.
             "capa" => {}
             "shoal-token" => {

@@ -5,6 +5,7 @@
 pub mod bytes;
 mod directives;
 mod file;
+pub(crate) mod graph;
 pub mod host;
 mod look_alikes;
 pub mod manual;

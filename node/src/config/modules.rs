@@ -8,13 +8,13 @@ const BUILT_IN: &[(&[&str], &[&str])] = &[
     (&["rejson", "redisjson", "json", "valkeyjson"], &[]),
     (&["redisbloom", "rebloom", "valkeybloom"], &["bf", "cf"]),
     (&["redistimeseries"], &["ts"]),
+    (&["falkordb", "redisgraph"], &["graph"]),
     (&["rediscompat", "vset", "valkeylua"], &[]),
 ];
 
 /// Modules that the images of Redis Stack and Valkey load whether they are used or not, and what is missing without them.
 const LEFT_OUT: &[(&str, &str)] = &[
     ("redisgears", "TFUNCTION and TFCALL are unknown commands, and no triggers run"),
-    ("redisgraph", "GRAPH commands are unknown"),
     ("valkeyldap", "Users log in with the passwords of their ACL rules only"),
 ];
 
@@ -48,7 +48,7 @@ pub(super) fn load(config: &mut Config, words: &[String]) -> Result<(), String> 
         return Ok(());
     }
     let (_, prefixes) = BUILT_IN.iter().find(|(names, _)| names.contains(&module)).ok_or(
-        "Shoal loads no modules. Search, JSON, Bloom filters, time series and vector sets are built in, and this is none of them",
+        "Shoal loads no modules. Search, JSON, Bloom filters, time series, graphs and vector sets are built in, and this is none of them",
     )?;
     config.notes.insert(file.into(), format!("The module {file} is not loaded. Shoal needs no file for it."));
     let mut arguments = arguments.iter().map(String::as_str).peekable();
@@ -88,6 +88,9 @@ fn set(config: &mut Config, prefixes: &[&str], name: &str, value: &str) -> Resul
 fn directive_of(prefixes: &[&str], argument: &str) -> Option<&'static Directive> {
     if prefixes == ["search"] {
         return search::directive_of(argument);
+    }
+    if prefixes == ["graph"] {
+        return super::graph::directive_of(argument);
     }
     let name = letters(argument);
     let name = RENAMED.iter().find(|(old, _)| *old == name).map_or(name.as_str(), |(_, new)| new);

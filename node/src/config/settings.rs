@@ -303,6 +303,7 @@ impl NodeSettings {
             },
             cuckoo_tables_max: int("cf-max-expansions") as usize,
             series: super::series::settings(config, is_cluster),
+            graph: super::graph::settings(config),
             is_importing: flag("import-mode"),
             notify_keyspace_events: notify::parse(config.get("notify-keyspace-events")).expect("checked"),
             lazyfree_lazy_expire: flag("lazyfree-lazy-expire"),

@@ -5,6 +5,7 @@
 
 pub mod allocator;
 mod cgroup;
+pub(crate) mod job_threads;
 pub mod open_files;
 pub mod process_title;
 pub mod rewritten;
@@ -165,12 +166,20 @@ pub trait Env: Clone + Send + Sync + 'static {
         self.spawn_thread(name, main);
         Ok(())
     }
+    /// As [`Env::try_spawn_thread`], for a `main` that uses neither sockets nor timers.
+    fn try_spawn_plain_thread(&self, name: &str, main: ThreadMain) -> Result<(), threads::Refused> {
+        self.try_spawn_thread(name, main)
+    }
     /// How many of so many clients have room beside what else the node opens. The limit of open files is raised for them.
     fn fit_clients(&self, clients: u64, _needs: open_files::Needs) -> u64 {
         clients
     }
     /// A thread has done a piece of long work. In simulation the others have their turn, and the work takes its time.
     fn end_piece(&self) -> impl Future<Output = ()> {
+        std::future::ready(())
+    }
+    /// A query of a graph has run on another thread. In simulation it takes its time now, before its result is used.
+    fn end_job(&self) -> impl Future<Output = ()> {
         std::future::ready(())
     }
     /// Whether long commands may run on threads of their own: not where all that a node does has one order.
@@ -553,6 +562,10 @@ impl Env for Real {
 
     fn try_spawn_thread(&self, name: &str, main: ThreadMain) -> Result<(), threads::Refused> {
         threads::try_spawn(name, main)
+    }
+
+    fn try_spawn_plain_thread(&self, name: &str, main: ThreadMain) -> Result<(), threads::Refused> {
+        threads::try_spawn_plain(name, main)
     }
 
     fn fit_clients(&self, clients: u64, needs: open_files::Needs) -> u64 {

@@ -10,6 +10,8 @@ use tokio::runtime::{Builder, LocalOptions};
 
 /// Between two requests for a thread that was refused.
 const AGAIN: Duration = Duration::from_secs(1);
+/// The deepest query of a graph takes 2 MiB, and more without optimisation. Only what is used takes memory.
+const STACK_BYTES: usize = 8 << 20;
 
 /// There is no thread. With what it was to run.
 pub struct Refused {
@@ -26,6 +28,15 @@ impl std::fmt::Display for Refused {
 
 /// Returns when the thread has its event loop.
 pub(super) fn try_spawn(name: &str, main: ThreadMain) -> Result<(), Refused> {
+    try_spawn_on(event_loop, name, main)
+}
+
+/// As [`try_spawn`], without sockets and timers, and so without descriptors.
+pub(super) fn try_spawn_plain(name: &str, main: ThreadMain) -> Result<(), Refused> {
+    try_spawn_on(Builder::new_current_thread, name, main)
+}
+
+fn try_spawn_on(event_loop: fn() -> Builder, name: &str, main: ThreadMain) -> Result<(), Refused> {
     let ((tell, told), (give, given)) = (mpsc::channel(), mpsc::channel::<ThreadMain>());
     let thread = move || match event_loop().build_local(LocalOptions::default()) {
         Ok(runtime) => {
@@ -34,7 +45,7 @@ pub(super) fn try_spawn(name: &str, main: ThreadMain) -> Result<(), Refused> {
         }
         Err(error) => _ = tell.send(Err(error)),
     };
-    let spawned = std::thread::Builder::new().name(name.to_string()).spawn(thread);
+    let spawned = std::thread::Builder::new().name(name.to_string()).stack_size(STACK_BYTES).spawn(thread);
     match spawned.and_then(|_| told.recv().map_err(io::Error::other)?) {
         Ok(()) => {
             _ = give.send(main);

@@ -27,6 +27,8 @@ pub struct Overhead {
     pub tracking: u64,
     /// What is kept for other regions.
     pub ledgers: u64,
+    /// Long queries of graphs, and the old versions that they still read.
+    pub graph_queries: u64,
 }
 
 impl Overhead {
@@ -45,6 +47,7 @@ impl Overhead {
             indexes: shared.engine.search.bytes() as u64,
             tracking: shared.tracking.bytes() as u64,
             ledgers: shared.regions.ledger_bytes.load(Ordering::Relaxed),
+            graph_queries: shared.graphs.count_bytes(),
         }
     }
     pub fn total(&self) -> u64 {
@@ -55,7 +58,7 @@ impl Overhead {
         self.replicas + self.log + self.ledgers
     }
     pub fn counted(&self) -> u64 {
-        self.clients + self.backlog + self.tracking + self.texts()
+        self.clients + self.backlog + self.tracking + self.graph_queries + self.texts()
     }
     /// What is seldom changed, and takes time to sum up.
     fn texts(&self) -> u64 {
@@ -94,7 +97,7 @@ pub(crate) fn counted_beside_documents<E: Env>(shared: &Shared<E>) -> u64 {
     let feed = &shared.feed;
     let backlog = feed.held_bytes().saturating_sub(feed.surplus_bytes());
     let texts = shared.counters.text_bytes.load(Ordering::Relaxed);
-    client_bytes(shared) + backlog + shared.tracking.bytes() as u64 + texts
+    client_bytes(shared) + backlog + shared.tracking.bytes() as u64 + shared.graphs.bytes() + texts
 }
 
 /// Renews what [`counted`] takes from the last cron run.

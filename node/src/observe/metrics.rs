@@ -214,6 +214,12 @@ const FIELDS: &[(&str, &str, Kind)] = &[
     ("region_conflicts", "shoal_region_conflicts_total", C),
     ("region_type_conflicts", "shoal_region_type_conflicts_total", C),
     ("region_revived", "shoal_region_revived_total", C),
+    ("graph_running_queries", "shoal_graph_running_queries", G),
+    ("graph_waiting_queries", "shoal_graph_waiting_queries", G),
+    ("graph_long_queries", "shoal_graph_long_queries_total", C),
+    ("graph_restarted_queries", "shoal_graph_restarted_queries_total", C),
+    ("graph_timed_out_queries", "shoal_graph_timed_out_queries_total", C),
+    ("mem_graph_queries", "shoal_graph_queries_bytes", G),
     ("region_clock_ahead_ms", "shoal_region_clock_ahead_ms", G),
     // Replication
     ("connected_slaves", "connected_slaves", G),

@@ -387,7 +387,12 @@ impl Into {
                 None => load_library(shared, self.rule, &text)?,
             },
             Event::ModuleAux(name) => tracing::warn!("Data of the module '{name}' were left out"),
-            Event::Key(_) | Event::Thin(_) | Event::Header { .. } | Event::Sizes { .. } | Event::End => {}
+            Event::Key(_)
+            | Event::Thin(_)
+            | Event::Graph(_)
+            | Event::Header { .. }
+            | Event::Sizes { .. }
+            | Event::End => {}
         }
         Ok(())
     }

@@ -1,5 +1,5 @@
 //! A snapshot of slots as RESTORE commands, for a server that is to have their keys as well: the target of a slot migration, or
-//! that of the mirror. Large filters go in pieces, because the other server does nothing else while it restores a value.
+//! that of the mirror. Graphs and large filters go in pieces, because the other server does nothing else while it restores a value.
 
 use super::snapshot::{SnapshotSink, SnapshotStart};
 use bytes::Bytes;
@@ -7,6 +7,13 @@ use engine::commands::sketch::piece::load_commands;
 use std::io;
 use storage::rdb::{Decoder, Event, Format, LoadOptions, RdbError, Record, dump};
 use storage::{Model, Scale, Value};
+
+/// The target is silent while it restores a value, so it gets a second more for so many bytes. Choice: a tenth of what a busy machine
+/// restores of a time series.
+pub(crate) const RESTORED_BYTES_PER_S: usize = 1 << 20;
+
+/// The least that `proto-max-bulk-len` can be.
+const ARGUMENT_BYTES: usize = 1 << 20;
 
 /// Where the commands go.
 pub trait Restorer {
@@ -33,7 +40,9 @@ pub struct SlotCopy<'a, R> {
 impl<'a, R: Restorer> SlotCopy<'a, R> {
     pub fn new(payload: Format, to: &'a mut R) -> SlotCopy<'a, R> {
         let options = LoadOptions { verify_checksum: false, ..LoadOptions::default() };
-        SlotCopy { decoder: Decoder::new(options), payload, to, keys: 0 }
+        let mut decoder = Decoder::new(options);
+        decoder.leave_graphs_undecoded();
+        SlotCopy { decoder, payload, to, keys: 0 }
     }
 
     /// The same copy, which takes smaller values for large ones.
@@ -47,6 +56,11 @@ impl<'a, R: Restorer> SlotCopy<'a, R> {
         while let Some(event) = next(&mut self.decoder).map_err(broken)? {
             let record = match event {
                 Event::Key(record) => record,
+                Event::Graph(record) => {
+                    self.load_graph(*record).await?;
+                    self.keys += 1;
+                    continue;
+                }
                 Event::Aux(name, piece) if name == engine::regions::piece::AUX => {
                     self.to.ledger(&piece);
                     self.to.send(false).await?;
@@ -73,6 +87,26 @@ impl<'a, R: Restorer> SlotCopy<'a, R> {
     /// Sends a value in pieces. False: it is not large, or there are no commands for it.
     async fn load(&mut self, record: &Record, model: &Model) -> io::Result<bool> {
         let Some(commands) = load_commands(&record.key, model) else { return Ok(false) };
+        self.send_pieces(record, commands).await.map(|()| true)
+    }
+
+    /// Each field of a graph's record is a change, so the graph is not built here.
+    async fn load_graph(&mut self, mut record: Record<Vec<Vec<u8>>>) -> io::Result<()> {
+        let (fields, key) = (std::mem::take(&mut record.value), &record.key);
+        let apply = |(serial, field): (usize, Vec<u8>)| {
+            let head = [b"GRAPH.APPLY".to_vec(), key.clone(), serial.to_string().into()];
+            head.into_iter().chain(field.chunks(ARGUMENT_BYTES).map(Vec::from)).collect()
+        };
+        let commands = std::iter::once(vec![b"DEL".to_vec(), key.clone()])
+            .chain(fields.into_iter().enumerate().map(apply));
+        self.send_pieces(&record, commands).await
+    }
+
+    async fn send_pieces<V>(
+        &mut self,
+        record: &Record<V>,
+        commands: impl Iterator<Item = Vec<Vec<u8>>>,
+    ) -> io::Result<()> {
         let at = record.expire_ms.map(|at| at.to_string().into_bytes());
         let expiry = at.map(|at| vec![b"PEXPIREAT".to_vec(), record.key.clone(), at]);
         for command in commands.chain(expiry) {
@@ -80,7 +114,7 @@ impl<'a, R: Restorer> SlotCopy<'a, R> {
             self.to.restore(record.db as u16, &args);
             self.to.send(false).await?;
         }
-        Ok(true)
+        Ok(())
     }
 }
 

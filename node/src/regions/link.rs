@@ -10,6 +10,7 @@ use super::survive::{Instant, NOT_SERVING, survive};
 use super::{SILENCE, fill, hello, positions};
 use crate::env::Env;
 use crate::peer::{Connection, LinkEnd};
+use crate::persist::slot_copy::RESTORED_BYTES_PER_S;
 use crate::shared::Shared;
 use engine::regions::send::{Hindrance, Progress, write_batch};
 use engine::regions::{NO_REGION, SlotSet, definitions};
@@ -323,10 +324,17 @@ impl<E: Env> Link<E> {
                 () = &mut pause => break,
             }
         }
-        match !self.awaited.is_empty() && self.shared.env.now().mono.since(self.heard_at) > SILENCE {
+        // The receiver is silent while it builds a large value, such as a graph.
+        let building = Duration::from_secs((self.first_awaited_bytes() / RESTORED_BYTES_PER_S) as u64);
+        match !self.awaited.is_empty() && self.shared.env.now().mono.since(self.heard_at) > SILENCE + building
+        {
             true => Err(self.ended(&LinkEnd::TimedOut)),
             false => Ok(()),
         }
+    }
+
+    fn first_awaited_bytes(&self) -> usize {
+        if let Some(Awaited::Batches { bytes, .. }) = self.awaited.front() { *bytes } else { 0 }
     }
 
     fn take_replies(&mut self) -> Result<(), String> {

@@ -206,7 +206,19 @@ async fn introduce<E: Env>(
     }
     replconf(
         wire,
-        &[b"REPLCONF", b"capa", b"eof", b"capa", b"psync2", b"capa", b"shoal", b"capa", b"series"],
+        &[
+            b"REPLCONF",
+            b"capa",
+            b"eof",
+            b"capa",
+            b"psync2",
+            b"capa",
+            b"shoal",
+            b"capa",
+            b"series",
+            b"capa",
+            b"graph",
+        ],
     )
     .await?;
     let version = PeerVersion::VALKEY_9.to_string();

@@ -43,6 +43,7 @@ enum End {
     /// It has to be thrown away first, by decision.
     Diverged,
     LacksSeries,
+    LacksGraphs,
     Io(std::io::Error),
     Nonsense(String),
 }
@@ -59,6 +60,7 @@ impl fmt::Display for End {
             End::OtherTenure => f.write_str("it follows another tenure"),
             End::Diverged => f.write_str("its copy is not ours, and is given up first"),
             End::LacksSeries => f.write_str("its release has no time series"),
+            End::LacksGraphs => f.write_str("its release has no graphs"),
             End::SnapshotFailed => f.write_str("the snapshot failed"),
             End::RdbSent => f.write_str("the RDB transfer is complete"),
             End::Io(error) => error.fmt(f),
@@ -306,12 +308,18 @@ impl<E: Env> Link<'_, E> {
             self.write(b"-NOMASTERLINK Can't SYNC in another tenure than the replica's\r\n").await?;
             return Err(End::OtherTenure);
         }
-        let lacks_series =
-            (self.greeting.is_shoal || self.greeting.node.is_some()) && !self.greeting.has_series;
+        let is_shoal = self.greeting.is_shoal || self.greeting.node.is_some();
+        let lacks_series = is_shoal && !self.greeting.has_series;
         let bar = lacks_series.then(|| self.shared.engine.keyspace.bar_series());
         if let Some(None) = bar {
             self.write(b"-NOMASTERLINK This server has had time series: upgrade the replica\r\n").await?;
             return Err(End::LacksSeries);
+        }
+        let graph_bar =
+            (is_shoal && !self.greeting.has_graphs).then(|| self.shared.engine.keyspace.bar_graphs());
+        if let Some(None) = graph_bar {
+            self.write(b"-NOMASTERLINK This server has had graphs: upgrade the replica\r\n").await?;
+            return Err(End::LacksGraphs);
         }
         let reader = match self.try_continue() {
             Some((reader, replid)) => {

@@ -102,6 +102,8 @@ pub struct Greeting {
     pub is_shoal: bool,
     /// `capa series`: its release of Shoal has time series.
     pub has_series: bool,
+    /// `capa graph`: the same of graphs.
+    pub has_graphs: bool,
     /// `version`: that of Valkey. Redis's replicas do not say theirs.
     pub version: Option<PeerVersion>,
     pub is_rdb_only: bool,

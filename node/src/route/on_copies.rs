@@ -42,13 +42,12 @@ pub fn is_eval(spec: &Spec) -> bool {
 
 /// Whether a command outside of MULTI runs although its keys are of several shards and it cannot be split.
 pub fn runs_on_copies(spec: &Spec) -> bool {
-    is_eval(spec) || matches!(&*spec.full_name, "rename" | "renamenx")
+    is_eval(spec) || matches!(&*spec.full_name, "rename" | "renamenx" | "graph.copy")
 }
 
 /// RENAME or RENAMENX of two keys that differ.
 fn rename(spec: &Spec, args: &[Vec<u8>], copies: &[Dumped]) -> Run {
-    let [source, target] =
-        [1, 2].map(|at| copies.iter().find(|copy| copy.key == args[at]).expect("it was fetched"));
+    let [source, target] = source_and_target(args, copies);
     let (keeps_target, mut writes) = (&*spec.full_name == "renamenx", Vec::new());
     let reply: &[u8] = match &source.payload {
         None => b"-ERR no such key\r\n",
@@ -64,6 +63,25 @@ fn rename(spec: &Spec, args: &[Vec<u8>], copies: &[Dumped]) -> Run {
         }
     };
     Run { reply: reply.to_vec(), writes }
+}
+
+fn source_and_target<'a>(args: &[Vec<u8>], copies: &'a [Dumped]) -> [&'a Dumped; 2] {
+    [1, 2].map(|at| copies.iter().find(|copy| copy.key == args[at]).expect("it was fetched"))
+}
+
+/// GRAPH.COPY.
+fn copy_graph(args: &[Vec<u8>], copies: &[Dumped]) -> Run {
+    let ([source, target], mut writes) = (source_and_target(args, copies), Vec::new());
+    let error = match (&source.payload, &target.payload) {
+        (_, Some(_)) => engine::commands::graph::EXISTS,
+        (None, _) => engine::commands::graph::NO_KEY,
+        (Some(payload), _) if storage::rdb::is_payload_of(storage::Kind::PropertyGraph, payload) => {
+            encode_command(&[b"RESTORE", &target.key[..], b"0", payload], &mut writes);
+            return Run { reply: b"$2\r\nOK\r\n".to_vec(), writes };
+        }
+        _ => engine::Error::WrongType,
+    };
+    Run { reply: error_reply(&error.to_string()), writes }
 }
 
 fn is_series(copy: &Dumped) -> bool {
@@ -96,6 +114,7 @@ impl<E: Env> Worker<E> {
             let mut commands = Vec::new();
             encode_command(&[b"PEXPIRETIME", &copies[0].key[..]], &mut commands);
             let Run { reply, writes } = match &across.queue[..] {
+                [(spec, args)] if spec.full_name == "graph.copy" => copy_graph(args, &copies),
                 [(spec, args)] if !is_eval(spec) => {
                     let run = rename(spec, args, &copies);
                     if !run.writes.is_empty()

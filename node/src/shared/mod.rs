@@ -80,6 +80,8 @@ pub struct Shared<E: Env> {
     pub migrate_links: Arc<crate::peer::pool::Links>,
     /// To all primaries, for searches.
     pub search_links: crate::peer::pool::Idle,
+    pub(crate) graphs: Arc<engine::commands::graph::Graphs>,
+    pub(crate) graph_threads: crate::env::job_threads::JobThreads,
 }
 
 /// What decides whether commands run; read once per batch.
@@ -399,6 +401,7 @@ impl<E: Env> Shared<E> {
         self.clients.rejected.store(0, Ordering::Relaxed);
         self.clients.evicted.store(0, Ordering::Relaxed);
         self.users.log.reset_counts();
+        self.graphs.reset_counts();
         self.counters.tallies.reset();
         self.replication.reset_counts();
         self.engine.scripts.cache.evicted.store(0, Ordering::Relaxed);

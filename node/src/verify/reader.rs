@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::cold::ReadError;
 use storage::digest::{Digest, NOTHING_EXPIRED};
-use storage::{Entry, Fetched, GateReader, Keyspace, SlotGuard, ValueRef, Wanted};
+use storage::{Entry, Fetched, GateReader, Keyspace, Model, SlotGuard, ValueRef, Wanted};
 
 /// Bytes of a value that is hashed under its slot's lock. As for snapshots: a segment of 62 such values takes a millisecond.
 const SMALL_BYTES_MAX: usize = 16 << 10;
@@ -46,6 +46,8 @@ enum Found {
     Digest(Digest),
     /// With the time at which its key expires.
     OnFlash(Wanted, Option<i64>),
+    /// A copy costs nothing, so its queries need not wait.
+    Graph(Model, Option<i64>),
 }
 
 impl<'a, E: Env> Reader<'a, E> {
@@ -114,12 +116,18 @@ impl<'a, E: Env> Reader<'a, E> {
             if is_small(entry) {
                 return Ok(Found::Digest(of_entry(entry, now_ms)));
             }
+            if let ValueRef::Model(graph @ Model::PropertyGraph(_)) = entry.value() {
+                return Ok(Found::Graph(graph.clone(), entry.expire_ms()));
+            }
             let mut reservation = keyspace.reserve([hash].into_iter().collect(), [guard].into_iter());
             let entry = reservation.read(slot, db, key, hash, |_| {}).expect("the key is reserved");
             Ok(Found::Digest(of_entry(entry, now_ms)))
         })?;
         match found {
             Found::Digest(digest) => Ok(digest),
+            Found::Graph(graph, expire_ms) => {
+                Ok(Digest::of_value(ValueRef::Model(&graph), expire_ms, now_ms))
+            }
             Found::OnFlash(wanted, expire_ms) => {
                 Ok(Digest::of_value(self.fetch(&wanted)?.value(), expire_ms, now_ms))
             }

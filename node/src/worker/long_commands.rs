@@ -304,21 +304,27 @@ fn tell_busy<E: Env>(shared: &Shared<E>, stats: &Stats, out: &mut Reply) -> bool
 
 /// When a command may stop early. Transactions and scripts may not: they are carried out whole.
 fn is_abandoned<E: Env>(shared: &Arc<Shared<E>>, long_command: &LongCommand) -> Option<IsAbandoned> {
+    matches!(long_command.spec.command.run, Handler::Keys(_))
+        .then(|| abandonment(shared, &long_command.client, long_command.spec.has(flag::READONLY)))
+}
+
+/// For a command that begins now. `needs_reader`: it also stops if its client may not read the reply.
+pub(super) fn abandonment<E: Env>(
+    shared: &Arc<Shared<E>>,
+    client: &Arc<Client>,
+    needs_reader: bool,
+) -> IsAbandoned {
     /// A client that has closed its side may still read, as `nc` does. It gets the answer to a read that takes no longer than this.
     const HUNG_UP: Duration = Duration::from_secs(1);
-    if !matches!(long_command.spec.command.run, Handler::Keys(_)) {
-        return None;
-    }
-    let (shared, client, is_read) =
-        (shared.clone(), long_command.client.clone(), long_command.spec.has(flag::READONLY));
+    let (shared, client) = (shared.clone(), client.clone());
     let begun = shared.env.now().mono;
-    Some(Arc::new(move || {
+    Arc::new(move || {
         client.is_gone.load(Ordering::Relaxed)
             || shared.state.is_shutting_down.load(Ordering::Relaxed)
-            || is_read
+            || needs_reader
                 && client.has_hung_up.load(Ordering::Relaxed)
                 && shared.env.now().mono.since(begun) > HUNG_UP
-    }))
+    })
 }
 
 /// The side thread.
@@ -336,6 +342,7 @@ impl<E: Env> Side<E> {
         let mailbox = shared.inboxes[worker].clone();
         let mut local = Local::new(shared.env.rand(), mailbox);
         local.effects.guests.gives_up = shared.engine.keyspace.tier().is_some();
+        local.effects.graphs.shared = Some(shared.graphs.clone());
         local.reserves_keys = true;
         let gate = shared.engine.keyspace.gate().register_patient();
         Side { shared, functions, worker, local, gate }

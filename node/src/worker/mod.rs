@@ -12,6 +12,7 @@ mod cold_ring;
 mod cold_values;
 pub mod connection;
 mod cron;
+mod graph_jobs;
 mod held;
 pub mod host;
 mod input;
@@ -129,6 +130,8 @@ pub struct Worker<E: Env> {
     last_round: Cell<(proto::Mono, (u64, u64))>,
     stats: Arc<CachePadded<Stats>>,
     pub(crate) long_commands: RefCell<LongCommands>,
+    /// Jobs whose commands are about to run again, by client.
+    jobs: RefCell<BTreeMap<u64, graph_jobs::Detached>>,
     pub(crate) router: Router<E>,
 }
 
@@ -157,6 +160,7 @@ impl<E: Env> Worker<E> {
         let seed = shared.env.rand();
         let mut local = Local::new(seed, inbox.clone());
         local.effects.guests.gives_up = shared.engine.keyspace.tier().is_some();
+        local.effects.graphs.shared = Some(shared.graphs.clone());
         let sampler = Sampler::new(seed.rotate_left(32));
         let gate = shared.engine.keyspace.gate().register();
         Rc::new(Worker {
@@ -192,6 +196,7 @@ impl<E: Env> Worker<E> {
             last_round: Cell::new((shared.started.mono, (0, 0))),
             stats: shared.stats[index].clone(),
             long_commands: RefCell::default(),
+            jobs: RefCell::default(),
             router: Router::default(),
             inbox,
             shared,
@@ -511,6 +516,7 @@ impl<E: Env> Worker<E> {
             names.iter().for_each(|name| pubsub.unsubscribe(space, name, connection.id));
         }
         self.shared.tracking.end(connection.id);
+        self.drop_job(connection.id);
         self.postpone(connection, false);
         if connection.session.borrow().is_monitor {
             observe::monitor::end_monitoring(&self.shared, connection.id);

@@ -193,6 +193,9 @@ impl<E: Env> Worker<E> {
             Way::Alone => connection.routed().links.borrow_mut().clear(),
             Way::Unwatch => end_remote_watch(connection),
             Way::Away(spec, plan) => {
+                if spec.has(flag::DETACHES) {
+                    self.drop_job(connection.id);
+                }
                 self.send_away(connection, view, (spec, &batch.args(item), batch.raw(item)), plan);
             }
             Way::Transaction(exec, to) => self.send_transaction(connection, view, exec, to),

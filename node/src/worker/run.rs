@@ -505,6 +505,7 @@ impl<E: Env> Worker<E> {
                 }
             }
             Entry::Outside => {
+                self.drop_job(connection.id);
                 return long_commands::gate_is_held(&self.shared, context, session, &resolved, out);
             }
         }
@@ -536,6 +537,7 @@ impl<E: Env> Worker<E> {
         }
         if let Ok(spec) = &resolved
             && spec.has(flag::LONG)
+            && !spec.has(flag::DETACHES)
             && !batch_state.status.is_busy
         {
             let parts = (batch.raw(item), item.args(&batch.spans), item.raw.start);
@@ -549,7 +551,12 @@ impl<E: Env> Worker<E> {
         }
         let may_move = std::mem::replace(&mut context.may_move, may_leave);
         context.first_key = batch.keys(item).first().copied();
-        let outcome = execute(context, session, &resolved, args, Some(batch.raw(item)), out);
+        let outcome = match resolved {
+            Ok(spec) if spec.has(flag::DETACHES) => {
+                self.run_detaching(context, session, connection, (spec, args), (batch, item), out)
+            }
+            _ => execute(context, session, &resolved, args, Some(batch.raw(item)), out),
+        };
         context.may_move = may_move;
         context.first_key = None;
         if let Some((script, begun)) = timed {

@@ -150,6 +150,19 @@ impl Reply {
         self.references.push((self.buf.len(), string.clone()));
         self.buf.extend_from_slice(b"\r\n");
     }
+    /// As [`Reply::raw`], of a reply that need not be copied.
+    pub fn raw_shared(&mut self, reply: &SharedBytes) {
+        // A reference has bytes of the buffer on both sides, so that a length says whether it is before or behind.
+        let is_referred = self.takes_references && reply.len() >= REFERRED_BYTES;
+        match is_referred.then(|| reply.part(&reply[1..reply.len() - 1])).flatten() {
+            Some(inner) => {
+                self.buf.push(reply[0]);
+                self.references.push((self.buf.len(), inner));
+                self.buf.push(reply[reply.len() - 1]);
+            }
+            None => self.raw(reply),
+        }
+    }
     /// Bulk strings one after the other, for which room is made many at a time.
     pub fn bulks<'a>(&mut self, elements: impl Iterator<Item = &'a [u8]>) {
         /// Bytes of room: at least a frame, at most what is soon made; filling more is begun more slowly.

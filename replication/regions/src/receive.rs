@@ -5,7 +5,7 @@ use crate::item::{Item, Version};
 use crate::ledger::replacement;
 use crate::ranges::time_of;
 use crate::shape::State;
-use crate::{Batch, Kind, Members, RegionLedger, Stamp, Values, Write};
+use crate::{Batch, Kind, Members, Region, RegionLedger, Stamp, Values, Write};
 use proto::WallMs;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
@@ -44,6 +44,20 @@ pub enum Refusal {
 }
 
 impl RegionLedger {
+    /// The keys and values of those items of a kind that [`RegionLedger::receive`] will not ignore (R7).
+    pub fn new_values<'b>(&self, me: Region, batch: &'b Batch, kind: Kind) -> Vec<(&'b [u8], &'b [u8])> {
+        let news = batch
+            .records
+            .iter()
+            .filter(|(address, item)| address.get().part == Part::Item(kind) && self.lacks(me, item));
+        news.filter_map(|(address, item)| Some((address.get().key, item.value.as_deref()?))).collect()
+    }
+
+    #[inline]
+    fn lacks(&self, me: Region, item: &Item) -> bool {
+        !item.changes.iter().all(|(_, change)| self.progress.has(me, change))
+    }
+
     /// Takes the next batch of a connection. It may cause writes of this region.
     pub fn receive(
         &mut self,
@@ -58,7 +72,7 @@ impl RegionLedger {
         self.progress.observe(batch.newest());
         let mut news: SmallVec<[(Address<'_>, &Item); 8]> = SmallVec::new();
         for (address, item) in &batch.records {
-            if !item.changes.iter().all(|(_, change)| self.progress.has(members.me, change)) {
+            if self.lacks(members.me, item) {
                 news.push((address.get(), item));
             }
         }

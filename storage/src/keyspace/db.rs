@@ -316,6 +316,7 @@ impl<'a> DbMut<'a> {
         match &mut **model {
             crate::Model::Json(json) => json.share_names(self.keyspace.json_names()),
             crate::Model::Series(series) => series.settle_at(key),
+            crate::Model::PropertyGraph(_) => self.keyspace.note_graph(true),
             _ => {}
         }
     }

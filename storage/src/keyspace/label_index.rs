@@ -172,6 +172,7 @@ impl Keyspace {
             self.note_linked(slot);
         }
         self.note_series(other.has_had_series());
+        self.note_graph(other.has_had_graphs());
         other
             .take_listed(slot, db)
             .iter()

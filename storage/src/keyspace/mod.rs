@@ -66,6 +66,7 @@ pub struct Keyspace {
     scale: Scale,
     linking: label_index::SharedLinking,
     series_bars: AtomicU64,
+    graph_bars: AtomicU64,
     /// One bit for each slot that may have something in [`slot::SlotState::side`].
     sides: Box<[AtomicU64]>,
     on_staged: OnceLock<Box<dyn Fn(u16) + Send + Sync>>,
@@ -141,6 +142,7 @@ impl Keyspace {
             scale: Scale::FULL,
             linking: Default::default(),
             series_bars: Default::default(),
+            graph_bars: Default::default(),
             sides: (0..Slot::COUNT / 64).map(|_| AtomicU64::new(0)).collect(),
             on_staged: OnceLock::new(),
         };

@@ -4,6 +4,7 @@ pub mod algebra;
 pub mod array;
 pub mod collection;
 pub mod geo;
+pub mod graph;
 pub mod hash;
 pub mod json;
 pub mod key;
@@ -55,6 +56,7 @@ pub fn all() -> impl Iterator<Item = &'static Command> {
         sketch::t_digest::COMMANDS,
         sketch::t_digest_read::COMMANDS,
         series::COMMANDS,
+        graph::COMMANDS,
         json::document::COMMANDS,
         json::read::COMMANDS,
         json::number::COMMANDS,

@@ -30,7 +30,7 @@ pub fn watched(status: &Status, settings: &Settings) -> u64 {
         || settings.min_replicas_to_write > 0;
     let writes = if is_write_watched { flag::WRITE | flag::MAY_REPLICATE } else { 0 };
     let beside = if status.is_async_loading { flag::NO_ASYNC_LOADING } else { 0 };
-    writes | beside | if settings.maxmemory > 0 { flag::DENYOOM } else { 0 }
+    writes | beside | if settings.maxmemory > 0 { flag::DENYOOM | flag::DETACHES } else { 0 }
 }
 
 /// Gates that need neither keys nor locks.
@@ -78,6 +78,13 @@ pub fn admit_as(
     }
     if is_queued || (flags | queued_flags(session, spec)) & flag::DENYOOM != 0 {
         evict::make_room(context)?;
+    } else if flags & flag::DETACHES != 0 && flags & flag::WRITE != 0 {
+        // Only its end shows whether it needs memory.
+        let room = evict::make_room(context);
+        context.local.effects.graphs.is_memory_full = room.is_err();
+        if context.status.is_room_coming {
+            room?;
+        }
     }
     let is_write = (flags | queued_flags(session, spec)) & flag::WRITE != 0;
     if is_write && !context.status.sharing.decides(spec) {

@@ -243,6 +243,7 @@ fn run_resolved(
             Handler::Script(command) => {
                 script::run::flags_of(context.engine, command, args, spec.command.flags)
             }
+            _ if spec.has(flag::DETACHES) && spec.is_write() => spec.command.flags | flag::DENYOOM,
             _ => spec.command.flags,
         };
         session.multi.as_mut().expect("in a transaction").push_as(spec, args, flags);
@@ -543,7 +544,8 @@ fn run_placed(
     keys.may_reply_unlocked = true;
     keys.locks.give_way();
     let unfinished = run_one(context, spec, args, raw, out, &mut keys, waiting);
-    if unfinished.is_none() && mirror::is_of_all(&mut keys, slots) && !spec.has(flag::ADMIN) {
+    if unfinished.is_none() && !spec.has(flag::ADMIN | flag::DETACHES) && mirror::is_of_all(&mut keys, slots)
+    {
         // A second system's reply is compared with it.
         keys.unlocked_reply.take().into_iter().for_each(|write| write(out));
         mirror::tell(context, &mut keys, spec, args, &out.since(start), slots);

@@ -435,11 +435,13 @@ impl Multi {
     pub fn may_run_aside(&self) -> bool {
         self.flags() & flag::LATER == 0 && !self.subscribes
     }
-    /// It has so many commands or arguments that others would wait, or a script.
+    /// It has so many commands or arguments that others would wait, or a script, or a query of a graph.
     pub fn is_long(&self) -> bool {
         const COMMANDS_MAX: usize = 1024; // a choice: some hundred microseconds
         const ARGS_MAX: usize = 8 * COMMANDS_MAX;
-        self.flags() & flag::SCRIPT != 0 || self.queue.len() > COMMANDS_MAX || self.args > ARGS_MAX
+        self.flags() & (flag::SCRIPT | flag::DETACHES) != 0
+            || self.queue.len() > COMMANDS_MAX
+            || self.args > ARGS_MAX
     }
     /// Union of the queued commands' flags.
     pub fn flags(&self) -> u64 {

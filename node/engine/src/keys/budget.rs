@@ -25,7 +25,8 @@ const SLICE_NS: usize = 20_000;
 
 const TOO_LONG: Error = Error::text(search::work::TOO_LONG);
 const TOO_LARGE: Error = Error::text("ERR The command needs more than its limit of 256 MiB of memory");
-const ABANDONED: Error = Error::text("ERR The command was stopped: its client has left, or the server ends");
+pub(crate) const ABANDONED: Error =
+    Error::text("ERR The command was stopped: its client has left, or the server ends");
 
 /// See the module's head.
 pub struct Budget {

@@ -33,6 +33,7 @@ pub struct Effects {
     pub(super) has_rest: bool,
     /// Set by a thread for long commands while it runs one.
     pub is_abandoned: Option<super::budget::IsAbandoned>,
+    pub graphs: Box<crate::commands::graph::LocalGraphs>,
     /// Removed values and tables, to be freed elsewhere.
     pub garbage: Vec<Box<dyn Any + Send>>,
 }

@@ -207,9 +207,11 @@ fn miss(stats: &Stats, effects: &mut Effects, settings: &Settings, db: u16, key:
     }
 }
 
+/// Bytes; about 10 microseconds of freeing.
+pub(crate) const FREED_HERE_MAX: usize = 64 * 1024;
+
 /// Whether others would wait while a value is freed.
 pub fn is_freed_later(value: &Value) -> bool {
-    const FREED_HERE_MAX: usize = 64 * 1024; // bytes; about 10 microseconds of freeing
     value.as_ref().outside_bytes() > FREED_HERE_MAX
 }
 
@@ -326,6 +328,21 @@ impl<'g> Keys<'g> {
         if std::mem::take(&mut effects.is_flushed) {
             host.invalidate_all();
         }
+    }
+
+    /// The command comes from a primary or a file, and cannot be refused. That of a slot move can: it comes with a view of the cluster.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.is_replayed && self.cluster.is_none()
+    }
+
+    /// For a read with the flag DETACHES that needs its keys no more. False: they stay locked.
+    pub(crate) fn unlock_early(&mut self) -> bool {
+        // A client that tracks a key is remembered under its lock.
+        let may_unlock = self.may_reply_unlocked && !self.is_tracked && self.unit.is_empty();
+        if may_unlock {
+            self.locks.release();
+        }
+        may_unlock
     }
 
     /// Whether commands give up that meet a value which is not in memory. Returns what held before.

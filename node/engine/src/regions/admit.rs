@@ -2,7 +2,7 @@
 
 use crate::execute::admission::route;
 use crate::spec::flag;
-use crate::{Args, Error, ExecContext, Session, Spec};
+use crate::{Args, Error, ExecContext, Session, Settings, Spec};
 use regions::Phase;
 
 pub const NO_REGION: Error = Error::text("ERR This node belongs to no region");
@@ -48,4 +48,22 @@ pub(crate) fn admit_write(context: &ExecContext, spec: &Spec) -> Result<(), Erro
         Phase::Behind => format!("ERR Region {name} lacks changes that the other regions count on, and takes no writes. See REGION STATUS"),
         phase => format!("TRYAGAIN Region {name} is {}", phase.name()),
     }.into()))
+}
+
+/// Refuses a change of a graph that a write in another region could undo, or that no link could carry.
+#[cold]
+pub(crate) fn admit_graph(
+    settings: &Settings,
+    key: &[u8],
+    commit: &graph::draft::Commit,
+) -> Result<(), Error> {
+    if super::home::home_of(settings, key).is_none() {
+        return Err(Error::text(
+            "ERR With regions a graph needs a home: add a pattern for its key to region-home",
+        ));
+    }
+    if commit.version.heap_bytes() > settings.proto_max_bulk_len / 2 {
+        return Err(Error::text("ERR With regions a graph may take at most half of proto-max-bulk-len"));
+    }
+    Ok(())
 }

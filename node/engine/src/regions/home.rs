@@ -19,14 +19,14 @@ pub struct Errand {
     pub slot: Slot,
     /// The reply to the last one is the client's.
     pub commands: Vec<Vec<Vec<u8>>>,
-    /// It may wait for keys there.
+    /// It may wait for keys there, or run for long.
     pub may_block: bool,
 }
 
 const TWO_HOMES: Error = Error::text("CROSSHOME The keys have their homes in different regions");
 
 /// The home of a key. The first pattern that matches counts.
-fn home_of<'a>(settings: &'a Settings, key: &[u8]) -> Option<&'a str> {
+pub(super) fn home_of<'a>(settings: &'a Settings, key: &[u8]) -> Option<&'a str> {
     settings
         .region_homes
         .iter()
@@ -163,7 +163,7 @@ fn errand(
         all.insert(0, vec![b"MULTI".into()]);
         all.push(vec![b"EXEC".into()]);
     }
-    let may_block = !is_transaction && commands[0].0.has(flag::BLOCKING);
+    let may_block = !is_transaction && commands[0].0.has(flag::BLOCKING | flag::DETACHES);
     Ok(Errand { home: home.into(), slot, commands: all, may_block })
 }
 

@@ -20,11 +20,12 @@ mod slot_set;
 mod state;
 #[cfg(test)]
 mod tests;
+pub(crate) mod trail;
 mod types;
 mod values;
 
 pub use admit::{NO_KEY_BY_KEY, NO_REGION, ONE_DATABASE};
-pub(crate) use admit::{admit, admit_write};
+pub(crate) use admit::{admit, admit_graph, admit_write};
 pub use fill::LOAD;
 pub use home::Errand;
 pub use receive::{APPLY, CLOCK_ERROR, apply_ahead};

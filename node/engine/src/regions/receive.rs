@@ -1,7 +1,7 @@
 //! REGION APPLY: a batch from another region. It is a write like any other, so it is routed, waits, and is made durable like one.
 
 use super::record::conclude;
-use super::types::{Change, kind_of, rule_of_kind};
+use super::types::{Change, graph, kind_of, rule_of_kind};
 use super::values::Target;
 use super::{DB, NO_REGION, Regions};
 use crate::Error;
@@ -17,6 +17,7 @@ use std::sync::atomic::Ordering::Relaxed;
 /// How the refusal of a batch from the future begins.
 pub const CLOCK_ERROR: &str = "TRYAGAIN The clock";
 
+pub(super) const DAMAGED: Error = Error::text("ERR The batch is damaged, or is of a later release");
 /// Of a batch: a choice, for small records, which take longest.
 const BYTES_PER_ELEMENT: usize = 32;
 
@@ -71,7 +72,7 @@ fn apply(cx: &mut Cx) -> Result<(), Error> {
     let (regions, slot) = addressed(cx)?;
     cx.keys.size_limit.check(cx.args[4].len() / BYTES_PER_ELEMENT)?;
     let batch = Batch::decode(cx.args[4]).ok().filter(|batch| is_valid(batch, slot, cx));
-    let batch = batch.ok_or(Error::text("ERR The batch is damaged, or is of a later release"))?;
+    let batch = batch.ok_or(DAMAGED)?;
     if regions.is_unfilled(slot) {
         return Err(Error::text("TRYAGAIN This slot is still being filled"));
     }
@@ -79,11 +80,12 @@ fn apply(cx: &mut Cx) -> Result<(), Error> {
     if batch.items().any(|item| item.kind == kind_of(storage::Kind::Series)) {
         crate::commands::series::admit(cx.keys)?;
     }
+    let graphs = graph::arrivals(cx.keys, regions, slot, &batch)?;
     as_replayed(cx.keys, |keys| {
         check_ranges(keys, &batch)?;
         bring_values(keys, &batch)?;
         let limit = std::mem::replace(&mut keys.size_limit, SizeLimit::NONE);
-        let merged = merge(keys, regions, slot, &batch);
+        let merged = merge(keys, regions, slot, &batch, graphs);
         keys.size_limit = limit;
         merged
     })?;
@@ -140,7 +142,13 @@ fn bring_values(keys: &mut Keys<'_>, batch: &Batch) -> Result<(), Error> {
     warmed
 }
 
-fn merge(keys: &mut Keys<'_>, regions: &Regions, slot: Slot, batch: &Batch) -> Result<(), Error> {
+fn merge(
+    keys: &mut Keys<'_>,
+    regions: &Regions,
+    slot: Slot,
+    batch: &Batch,
+    graphs: graph::Arrivals,
+) -> Result<(), Error> {
     let (members, now) = (regions.members(), WallMs(keys.now_ms));
     let mut cell = regions.cell_to_use(slot);
     cell.has_streams |= batch.items().any(|item| item.kind == kind_of(storage::Kind::Stream));
@@ -151,6 +159,7 @@ fn merge(keys: &mut Keys<'_>, regions: &Regions, slot: Slot, batch: &Batch) -> R
     let received = admitted.and_then(|()| {
         let SlotLedger { ledger, extras, .. } = own;
         let mut target = Target(RefCell::new(Change::new(keys, extras)));
+        target.0.get_mut().graphs = graphs;
         batch.keys().for_each(|key| target.0.get_mut().open_list(key));
         let received = ledger.receive(&mut target, &members, batch, now);
         target.0.get_mut().end_run();

@@ -102,6 +102,7 @@ pub fn write_batch(
         keyspace,
         guard,
         extras,
+        link,
         unreadable: Default::default(),
         fetched: Default::default(),
         reader: Default::default(),

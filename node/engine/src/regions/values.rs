@@ -23,6 +23,8 @@ pub(super) struct Source<'a> {
     pub keyspace: &'a Keyspace,
     pub guard: &'a SlotGuard<'a>,
     pub extras: &'a Extras,
+    /// The number of the connection.
+    pub link: u64,
     /// A key whose value could not be read from flash.
     pub unreadable: Cell<Option<Vec<u8>>>,
     /// The last value that was read from there: the items of a collection follow each other.
@@ -42,6 +44,9 @@ impl Values for Source<'_> {
     }
     fn get(&self, key: &[u8], name: &[u8]) -> Option<Vec<u8>> {
         let (mut entry, mut last) = (self.entry(key)?, self.fetched.borrow_mut());
+        if entry.kind() == storage::Kind::PropertyGraph {
+            return super::types::graph::to_send(entry.value(), key, self.link, self.keyspace.scale());
+        }
         if entry.cold().is_some() {
             if last.take_if(|(of, _)| of != key).is_some() {
                 // A document that is read again may have its members at other bytes.

@@ -30,6 +30,7 @@ pub const TDIGEST: u64 = 1 << 26;
 pub const JSON: u64 = 1 << 27;
 pub const TIMESERIES: u64 = 1 << 28;
 pub const SEARCH: u64 = 1 << 29;
+pub const GRAPH: u64 = 1 << 30;
 
 pub const NAMES: &[(u64, &str)] = &[
     (KEYSPACE, "keyspace"),
@@ -62,6 +63,7 @@ pub const NAMES: &[(u64, &str)] = &[
     (JSON, "json"),
     (SEARCH, "search"),
     (TIMESERIES, "timeseries"),
+    (GRAPH, "graph"),
 ];
 
 /// A category by its name in any case.

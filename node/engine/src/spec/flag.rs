@@ -85,6 +85,8 @@ pub const SHORT: u64 = 1 << 40;
 /// It changes users, libraries or scripts. Where a cluster shares them, the node has the voters decide the change.
 pub const SHARED: u64 = 1 << 41;
 
+/// With LONG: it may leave a job that holds no lock, and run again with its result ([`crate::commands::graph::Job`]).
+pub const DETACHES: u64 = 1 << 42;
 /// Counts as set on every command.
 pub const ANY: u64 = 1 << 31;
 /// While its answer is made elsewhere, its client counts as blocked.

@@ -16,6 +16,7 @@ const JSON: Module = Module { name: "ReJSON", version: 20_803 };
 const SERIES: Module = Module { name: "timeseries", version: 81_000 };
 const VECTOR_SET: Module = Module { name: "vectorset", version: 1 };
 const SEARCH: Module = Module { name: "search", version: 21_005 };
+const GRAPH: Module = Module { name: "graph", version: 42_201 };
 
 impl Module {
     /// Each once, in the order of their groups.
@@ -64,6 +65,7 @@ groups! {
     Vector => ("vector_set", 0, Some(VECTOR_SET), Some(Kind::VectorSet)),
     Search => ("search", acl::SEARCH, Some(SEARCH), None),
     Series => ("timeseries", acl::TIMESERIES, Some(SERIES), Some(Kind::Series)),
+    Graph => ("graph", acl::GRAPH, Some(GRAPH), Some(Kind::PropertyGraph)),
     Geo => ("geo", acl::GEO, None, Some(Kind::ZSet)),
     PubSub => ("pubsub", acl::PUBSUB, None, None),
     Transactions => ("transactions", acl::TRANSACTION, None, None),

@@ -5,7 +5,7 @@ use super::writes::{each_command, moving_part, selected};
 use crate::cluster::decided::sharing;
 use crate::env::Env;
 use crate::peer::{self, Connection, LinkEnd, Target};
-use crate::persist::slot_copy::{Restorer, SlotCopy};
+use crate::persist::slot_copy::{RESTORED_BYTES_PER_S, Restorer, SlotCopy};
 use crate::persist::snapshot::{SnapshotRequest, SnapshotStart, snapshot};
 use crate::shared::Shared;
 use engine::execute::session::Checksum;
@@ -25,9 +25,6 @@ use tokio::sync::Notify;
 
 /// Longest silence of the target while something is unacknowledged.
 const SILENCE: Duration = Duration::from_secs(5);
-/// The target is silent while it restores a value, so it gets a second more for so many bytes. Choice: a tenth of what a busy machine
-/// restores of a time series.
-const RESTORED_BYTES_PER_S: usize = 1 << 20;
 /// Bytes sent at a time, about.
 const CHUNK_BYTES: usize = 64 * 1024;
 
@@ -39,7 +36,7 @@ pub(super) struct Progress {
     /// Commands sent, and replies to them.
     pub(super) sent: Cell<u64>,
     pub(super) acked: Cell<u64>,
-    /// Of the longest RESTORE.
+    /// Of the largest value. The last piece of a graph may build an index of all the others.
     restore_bytes_max: Cell<usize>,
     /// The last reply that was a number.
     last_number: Cell<i64>,
@@ -222,7 +219,8 @@ impl<E: Env> Sender<E> {
     async fn copy(&self, out: &mut Out<E>) -> Result<Reader, String> {
         let request = SnapshotRequest { slots: Some(self.mv.slots.clone()), ..SnapshotRequest::default() };
         let wake: Arc<dyn Wake> = Arc::new(FeedWake(self.progress.has_work.clone()));
-        let mut copy = Copy { feed: self.shared.feed.clone(), wake: Some(wake), reader: None, out };
+        let mut copy =
+            Copy { feed: self.shared.feed.clone(), wake: Some(wake), reader: None, out, last: None };
         let mut sink = SlotCopy::new(Format::default(), &mut copy).at_scale(self.shared.env.scale());
         snapshot(&self.shared, &request, &mut sink).await.map_err(|e| e.to_string())?;
         copy.reader.take().ok_or_else(|| "the snapshot did not begin".into())
@@ -346,6 +344,8 @@ struct Copy<'a, E: Env> {
     wake: Option<Arc<dyn Wake>>,
     reader: Option<Reader>,
     out: &'a mut Out<E>,
+    /// The key of the last command with its database, and the bytes of its commands so far.
+    last: Option<(u16, Vec<u8>, usize)>,
 }
 
 impl<E: Env> Restorer for Copy<'_, E> {
@@ -358,8 +358,11 @@ impl<E: Env> Restorer for Copy<'_, E> {
     fn restore(&mut self, db: u16, args: &[&[u8]]) {
         self.out.select(db);
         self.out.command(args);
-        self.out.progress.restore_bytes_max.update(|max| max.max(args.iter().map(|arg| arg.len()).sum()));
-        self.out.progress.keys.set(self.out.progress.keys.get() + 1);
+        self.last.take_if(|(of, key, _)| *of != db || key != args[1]);
+        self.out.progress.keys.update(|keys| keys + u64::from(self.last.is_none()));
+        let (_, _, bytes) = self.last.get_or_insert_with(|| (db, args[1].to_vec(), 0));
+        *bytes += args.iter().map(|arg| arg.len()).sum::<usize>();
+        self.out.progress.restore_bytes_max.update(|max| max.max(*bytes));
     }
 
     fn ledger(&mut self, piece: &[u8]) {

@@ -17,7 +17,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 pub(super) fn local<E: Env>(shared: &Shared<E>) -> Local {
-    Local::new(shared.env.rand(), Arc::new(Nobody))
+    let mut local = Local::new(shared.env.rand(), Arc::new(Nobody));
+    local.effects.graphs.shared = Some(shared.graphs.clone());
+    local
 }
 
 /// What holds for commands that were carried out before: they run whatever state the node is in.

@@ -9,6 +9,7 @@ use crate::env::Env;
 use crate::persist::values_ahead::needs_lost_value;
 use crate::shared::Shared;
 use crate::verify::marks;
+use engine::spec::flag;
 use engine::stats::Stats;
 use engine::{ExecContext, FastPath, Outcome, Session, execute};
 use proto::Slot;
@@ -87,6 +88,7 @@ impl<E: Env> Applier<E> {
             let end = stretches.front().map_or(plan.units.len(), |stretch| stretch.start);
             match self.run_shared(&mut progress, end)? {
                 Outcome::NeedsGate => self.run_exclusive(&mut progress)?,
+                Outcome::Later => self.run_job(&progress),
                 // Another command holds the slot. It ends soon, or is ended.
                 Outcome::Busy(_) => {
                     self.shared.end_slow_scripts();
@@ -148,7 +150,10 @@ impl<E: Env> Applier<E> {
             if let Some(spec) = unit.spec {
                 let failed = stats.errors.get();
                 context.may_move = has_side_threads && spec.names_its_keys();
-                outcome = run_unit(&mut context, &mut fast_path, session, plan, at, out);
+                outcome = match has_side_threads && spec.has(flag::LONG) {
+                    true => run_long_unit(&mut context, &mut fast_path, session, plan, at, out),
+                    false => run_unit(&mut context, &mut fast_path, session, plan, at, out),
+                };
                 match outcome {
                     Outcome::Elsewhere => {
                         side_threads.begin(
@@ -162,7 +167,7 @@ impl<E: Env> Applier<E> {
                         shared.env.stall(PAUSE);
                         continue;
                     }
-                    Outcome::Busy(_) | Outcome::NeedsGate => break,
+                    Outcome::Busy(_) | Outcome::NeedsGate | Outcome::Later => break,
                     _ if stats.errors.get() > failed => report(errors, spec, out),
                     _ => {}
                 }
@@ -179,6 +184,14 @@ impl<E: Env> Applier<E> {
         side_threads.join(errors);
         progress.tell(None, errors);
         Ok(outcome)
+    }
+
+    /// Makes a graph's next version without any lock, while clients read the one before. The next unit then runs again.
+    fn run_job(&mut self, progress: &Progress<'_>) {
+        let (_, args) =
+            progress.plan.own(&progress.plan.units[progress.next()]).next().expect("it has left the job");
+        let job = self.local.effects.graphs.job.as_mut().expect("it was left");
+        job.run(args, false, &|| look_at_link(&self.shared, self.link).is_err());
     }
 
     /// Runs the next unit under the exclusive global lock, if that is to be had.
@@ -226,6 +239,27 @@ pub(super) fn run_unit<'g>(
         session.multi = session.multi.take().or_else(|| plan.transaction(unit));
         execute(context, session, &Ok(spec), args, None, out)
     })
+}
+
+/// As [`run_unit`]. [`Outcome::Later`]: its first command has left a job, and nothing was done.
+fn run_long_unit<'g>(
+    context: &mut ExecContext<'g>,
+    fast_path: &mut Option<FastPath<'g>>,
+    session: &mut Session,
+    plan: &Plan<'_>,
+    at: usize,
+    out: &mut Reply,
+) -> Outcome {
+    if !plan.own(&plan.units[at]).next().is_some_and(|(first, _)| first.has(flag::DETACHES)) {
+        return run_unit(context, fast_path, session, plan, at, out);
+    }
+    // An open fast path has the effects.
+    fast_path.take().into_iter().for_each(|fast_path| fast_path.close(context));
+    context.local.effects.graphs.may_detach = true;
+    let outcome = run_unit(context, fast_path, session, plan, at, out);
+    let graphs = &mut context.local.effects.graphs;
+    graphs.may_detach = false;
+    if matches!(outcome, Outcome::Elsewhere) && graphs.job.is_some() { Outcome::Later } else { outcome }
 }
 
 /// Under the global lock: nothing is carried out for a link that has ended.

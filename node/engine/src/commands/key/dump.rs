@@ -146,6 +146,8 @@ fn restore_key(cx: &mut Cx) -> Result<(), Error> {
     let (old, new) = (cx.keys.peek(key).map(|old| old.kind()), value.as_ref().kind());
     if new == storage::Kind::Series {
         crate::commands::series::admit(cx.keys)?;
+    } else if new == storage::Kind::PropertyGraph {
+        crate::commands::graph::swap::admit(cx.keys)?;
     }
     if options.is_replace {
         cx.keys.delete_quietly(key);

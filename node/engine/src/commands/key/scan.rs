@@ -330,9 +330,14 @@ pub const KEYS: Command = Command {
     ..BASE
 };
 fn keys(cx: &mut Cx) -> Result<(), Error> {
+    list_keys(cx, cx.args[1], None)
+}
+
+/// Answers with all keys that match. `only_kind`: as TYPE names it.
+pub(crate) fn list_keys(cx: &mut Cx, pattern: &[u8], only_kind: Option<&str>) -> Result<(), Error> {
     // Each key may be in a slot of its own, which is locked for it.
     cx.keys.size_limit.check(2 * cx.keys.engine.keyspace.len(cx.keys.db) as usize)?;
-    let (pattern, budget) = (cx.args[1], cx.keys.budget());
+    let budget = cx.keys.budget();
     let mark = cx.out.mark();
     let mut count = 0;
     let mut cursor = 0;
@@ -341,9 +346,10 @@ fn keys(cx: &mut Cx) -> Result<(), Error> {
     // What is found in a part is copied once more: the reply grows while no slot is locked.
     let (mut found, mut ends): (Vec<u8>, Vec<usize>) = Default::default();
     loop {
-        cursor = scan_from(cx.keys, cursor, KEYS_PART, &mut |key, _| {
+        cursor = scan_from(cx.keys, cursor, KEYS_PART, &mut |key, kind| {
             budget.allow_for(key.len());
-            if glob::matches_within(pattern, key, false, &budget)
+            if only_kind.is_none_or(|only| only == kind)
+                && glob::matches_within(pattern, key, false, &budget)
                 && view.is_none_or(|view| answers_for(view, Slot::of_key(key)))
             {
                 found.extend_from_slice(key);

@@ -73,9 +73,7 @@ fn peek<'k>(keys: &'k mut Keys<'_>, key: &[u8]) -> Result<&'k Series, Error> {
 
 /// Comes before a command makes a series.
 pub(crate) fn admit(keys: &Keys<'_>) -> Result<(), Error> {
-    // A slot move is replayed too, but may be refused. It comes with a view of the cluster.
-    let is_settled = keys.is_replayed && keys.cluster.is_none();
-    if is_settled || keys.engine.keyspace.admit_series() { Ok(()) } else { Err(OLDER_REPLICA) }
+    if keys.is_settled() || keys.engine.keyspace.admit_series() { Ok(()) } else { Err(OLDER_REPLICA) }
 }
 
 /// Whether the reply of a command may depend on the other keys of its series' rules.

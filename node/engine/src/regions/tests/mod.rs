@@ -1,6 +1,7 @@
 //! Regions of one engine each, with a replica, and links that the test works by hand.
 
 mod every_command;
+mod graphs;
 mod histories;
 mod models;
 mod series;

@@ -4,6 +4,7 @@
 
 pub(super) mod array;
 pub(super) mod bloom;
+pub(super) mod graph;
 mod hash;
 pub(super) mod json;
 mod list;
@@ -118,6 +119,7 @@ pub(super) fn rule_of(kind: storage::Kind) -> &'static dyn Rule {
         VectorSet => &vector::VectorSets,
         Suggestions => &whole::Whole(Suggestions),
         Series => &series::TimeSeries,
+        PropertyGraph => &graph::PropertyGraphs,
     }
 }
 
@@ -145,6 +147,7 @@ pub(super) struct Change<'a, 'g> {
     stale: Option<Vec<u8>>,
     /// The names of samples that a retention has passed.
     pub dropped: Vec<[u8; 8]>,
+    pub graphs: graph::Arrivals,
 }
 
 impl<'a, 'g> Change<'a, 'g> {
@@ -157,6 +160,7 @@ impl<'a, 'g> Change<'a, 'g> {
             stream_run: None,
             stale: None,
             dropped: Vec::new(),
+            graphs: Default::default(),
         }
     }
 

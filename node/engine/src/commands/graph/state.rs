@@ -1,0 +1,154 @@
+//! What a node and each of its threads keep for graphs, beside the keys.
+
+use super::Job;
+use super::attached::Pin;
+use super::turn::Turns;
+use graph::Cache;
+use proto::Mono;
+use std::cell::OnceCell;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+/// The `graph-*` directives.
+#[derive(Clone, Debug)]
+pub struct GraphSettings {
+    /// 0: none, as for the next.
+    pub timeout_ms: u64,
+    pub timeout_max_ms: u64,
+    pub query_bytes_max: usize,
+    pub rows_max: Option<u64>,
+    pub queued_max: usize,
+}
+
+impl Default for GraphSettings {
+    fn default() -> GraphSettings {
+        GraphSettings {
+            timeout_ms: 60_000,
+            timeout_max_ms: 0,
+            query_bytes_max: 1 << 30,
+            rows_max: None,
+            queued_max: 1024,
+        }
+    }
+}
+
+/// Of one thread.
+#[derive(Default)]
+pub struct LocalGraphs {
+    /// `None` in an engine without a node.
+    pub shared: Option<Arc<Graphs>>,
+    /// The next command may end with [`crate::Outcome::Elsewhere`] and leave a job.
+    pub may_detach: bool,
+    /// The job that a command has left. It is put here again when that command runs the next time.
+    pub job: Option<Box<Job>>,
+    /// The last job's reply is of a version that has been replaced. A client that caches it must be told.
+    pub is_reply_outdated: bool,
+    /// No room could be made for the last write that was admitted.
+    pub(crate) is_memory_full: bool,
+    pub(super) cache: OnceCell<Cache>,
+}
+
+/// Of a node.
+pub struct Graphs {
+    clock: Box<dyn Fn() -> Mono + Send + Sync>,
+    /// For texts that jobs parse.
+    pub(super) cache: OnceLock<Cache>,
+    pub(super) turns: Arc<Turns>,
+    jobs: Mutex<BTreeMap<u64, Arc<JobStatus>>>,
+    bytes: AtomicU64,
+    /// Since statistics were reset: jobs, writes that had to begin again, and queries whose time was up.
+    pub detached: AtomicU64,
+    pub restarted: AtomicU64,
+    pub timed_out: AtomicU64,
+    /// A simulation takes out the check of the version before a swap, to see that this is noticed.
+    pub(super) swaps_blindly: bool,
+}
+
+/// What others see of a job.
+pub struct JobStatus {
+    pub db: u16,
+    pub key: Vec<u8>,
+    pub received_ms: i64,
+    pub begun: Mono,
+    pub is_replayed: bool,
+    /// Else it waits for its graph or for a thread.
+    pub is_running: AtomicBool,
+    pub(super) text: Mutex<String>,
+    pub(super) held_bytes: AtomicUsize,
+    pub(super) pin: Mutex<Option<Pin>>,
+}
+
+impl JobStatus {
+    /// The beginning of its query.
+    pub fn text(&self) -> String {
+        lock(&self.text).clone()
+    }
+}
+
+impl Graphs {
+    pub fn new(clock: impl Fn() -> Mono + Send + Sync + 'static, swaps_blindly: bool) -> Graphs {
+        Graphs {
+            clock: Box::new(clock),
+            cache: OnceLock::new(),
+            turns: Arc::default(),
+            jobs: Mutex::default(),
+            bytes: AtomicU64::new(0),
+            detached: AtomicU64::new(0),
+            restarted: AtomicU64::new(0),
+            timed_out: AtomicU64::new(0),
+            swaps_blindly,
+        }
+    }
+
+    pub(super) fn now(&self) -> Mono {
+        (self.clock)()
+    }
+
+    /// The oldest first.
+    pub fn jobs(&self) -> Vec<Arc<JobStatus>> {
+        lock(&self.jobs).values().cloned().collect()
+    }
+
+    /// Lists a job, and returns its number.
+    pub(super) fn enter(&self, status: Arc<JobStatus>) -> u64 {
+        self.detached.fetch_add(1, Relaxed);
+        let mut jobs = lock(&self.jobs);
+        let number = jobs.last_key_value().map_or(0, |(last, _)| last + 1);
+        jobs.insert(number, status);
+        number
+    }
+
+    pub(super) fn leave(&self, number: u64) {
+        lock(&self.jobs).remove(&number);
+    }
+
+    /// What [`Graphs::count_bytes`] has found last.
+    #[inline]
+    pub fn bytes(&self) -> u64 {
+        self.bytes.load(Relaxed)
+    }
+
+    /// The memory of jobs: their own, and for each graph what its oldest version in use keeps alive.
+    pub fn count_bytes(&self) -> u64 {
+        let (jobs, mut pinned, mut held) = (lock(&self.jobs), BTreeMap::new(), 0);
+        for job in jobs.values() {
+            held += job.held_bytes.load(Relaxed);
+            if let Some(pin) = &*lock(&job.pin) {
+                let most = pinned.entry(pin.graph()).or_insert(0);
+                *most = pin.bytes().max(*most);
+            }
+        }
+        let bytes = (held + pinned.values().sum::<usize>()) as u64;
+        self.bytes.store(bytes, Relaxed);
+        bytes
+    }
+
+    pub fn reset_counts(&self) {
+        [&self.detached, &self.restarted, &self.timed_out].iter().for_each(|count| count.store(0, Relaxed));
+    }
+}
+
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

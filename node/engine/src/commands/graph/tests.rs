@@ -1,0 +1,174 @@
+//! The commands, and jobs that a test runs step by step.
+
+use super::{Graphs, Job};
+use crate::testing::Runner;
+use crate::{Outcome, Session};
+use proto::Mono;
+use std::sync::Arc;
+use std::task::Waker;
+
+const LONG_WRITE: &str = "UNWIND range(1, 5000) AS i CREATE ({i: i})";
+const LONG_READ: &str = "MATCH (n) UNWIND range(1, 100000) AS i RETURN count(i + id(n))";
+const ENDLESS: &str = "UNWIND range(1, 100000) AS a UNWIND range(1, 100000) AS b RETURN count(a + b)";
+
+/// An engine as a node has it, with one node in the graph `g`.
+fn node() -> Runner {
+    let mut runner = Runner::hot();
+    runner.local.effects.graphs.shared = Some(Arc::new(Graphs::new(Mono::default, false)));
+    runner.run("GRAPH.QUERY g CREATE()");
+    runner.replayed();
+    runner
+}
+
+fn query(text: &str) -> [&[u8]; 3] {
+    [b"GRAPH.QUERY", b"g", text.as_bytes()]
+}
+
+/// One run of a query: its reply, or the job that it leaves.
+fn step(runner: &mut Runner, text: &str, job: Option<Box<Job>>) -> Result<String, Box<Job>> {
+    let local = &mut runner.local.effects.graphs;
+    (local.may_detach, local.job) = (true, job);
+    let (outcome, reply) = runner.answer(&query(text));
+    let local = &mut runner.local.effects.graphs;
+    local.may_detach = false;
+    match local.job.take() {
+        Some(job) if matches!(outcome, Outcome::Elsewhere) => Err(job),
+        _ => Ok(String::from_utf8(reply).unwrap()),
+    }
+}
+
+/// Lets a job do its work, and runs its command again.
+fn go_on(runner: &mut Runner, text: &str, mut job: Box<Job>) -> Result<String, Box<Job>> {
+    job.run(&query(text), true, &|| false);
+    step(runner, text, Some(job))
+}
+
+fn nodes(runner: &mut Runner) -> String {
+    let reply = runner.run("GRAPH.RO_QUERY g 'MATCH (n) RETURN count(n)'");
+    reply.lines().find_map(|line| line.strip_prefix(':')).unwrap_or(&reply).into()
+}
+
+#[test]
+fn errors_are_those_of_falkordb() {
+    let mut runner = node();
+    runner.run("SET s 1");
+    runner.settings.graph.timeout_max_ms = 100;
+    for (line, error) in [
+        ("QUERY s RETURN(1)", "WRONGTYPE"),
+        ("RO_QUERY none CREATE()", "ERR Invalid graph operation on empty key"),
+        ("RO_QUERY g CREATE()", "graph.RO_QUERY is to be executed only on read-only queries"),
+        ("QUERY g RETURN(1) TIMEOUT -1", "Failed to parse query timeout value"),
+        ("QUERY g RETURN(1) timeout 101", "The query TIMEOUT parameter value cannot exceed"),
+        ("DELETE s", "ERR Invalid graph operation on empty key"),
+        ("COPY none s", "destination key already exists"),
+        ("BULK g BEGIN 0 0 0 0", "Graph with name 'g' cannot be created"),
+        ("BULK none 0 0 0 0", "ERR Invalid graph operation on empty key"),
+        ("CONSTRAINT CREATE g UNIQUE NODE P PROPERTIES 1 n", "missing supporting exact-match index"),
+        ("CONSTRAINT CREATE g UNIQUE NODE P PROPERTIES 2 n n", "Properties cannot contain duplicates"),
+        ("CONSTRAINT CREATE g UNIQUE NODE P PROPERTIES 2 n", "Number of properties doesn't match"),
+        ("MEMORY USAGE g SAMPLES x", "SAMPLES must be a non-negative integer"),
+        ("SLOWLOG g x", "Unknown subcommand"),
+    ] {
+        let reply = runner.run(&format!("GRAPH.{line}"));
+        assert!(reply.starts_with(&format!("-{error}")), "{line}: {reply}");
+    }
+    assert!(
+        runner
+            .eval("return redis.call('GRAPH.RO_QUERY', 'g', 'RETURN 1')")
+            .contains("not allowed from script")
+    );
+    assert_eq!(runner.run("GRAPH.LIST"), "*1\r\n$1\r\ng\r\n");
+}
+
+#[test]
+fn only_changes_are_replayed_watched_and_told() {
+    let (mut runner, mut watcher) = (node(), Session::new(2));
+    runner.settings.notify_keyspace_events = crate::settings::notify::parse("KA").unwrap();
+    for (line, replayed) in [
+        ("QUERY g 'MATCH (n:None) DELETE n'", None),
+        ("QUERY g 'UNWIND [1, 0] AS i CREATE ({i: 1 / i})'", None),
+        ("QUERY new 'RETURN 1 / 0'", None),
+        ("EXPLAIN g CREATE()", None),
+        ("APPLY g 77", None),
+        ("QUERY new 'RETURN 1'", Some("GRAPH.APPLY new 0")),
+        ("PROFILE g 'CREATE ({r: rand()})'", Some("GRAPH.APPLY g ")),
+        ("DELETE g", Some("DEL g")),
+    ] {
+        runner.run_as(&mut watcher, "WATCH g new");
+        runner.run(&format!("GRAPH.{line}"));
+        assert_eq!(
+            runner.replayed().first().map(|unit| &unit[..replayed.map_or(0, str::len)]),
+            replayed,
+            "{line}"
+        );
+        assert_eq!(runner.published().len(), usize::from(replayed.is_some()), "{line}");
+        let [_, exec] = ["MULTI", "EXEC"].map(|line| runner.run_as(&mut watcher, line));
+        assert_eq!(exec == "*-1\r\n", replayed.is_some(), "{line}");
+    }
+}
+
+#[test]
+fn a_full_server_reads_and_deletes_and_adds_nothing() {
+    let mut runner = node();
+    let job = step(&mut runner, LONG_WRITE, None).unwrap_err();
+    runner.settings.maxmemory = 1;
+    assert!(go_on(&mut runner, LONG_WRITE, job).is_ok_and(|reply| reply.starts_with("-OOM")));
+    assert!(runner.run("GRAPH.QUERY g CREATE()").starts_with("-OOM"));
+    assert_eq!(runner.all(&["GRAPH.QUERY new RETURN(1)", "EXISTS new"]), ":0\r\n");
+    assert!(runner.run("GRAPH.QUERY g 'MATCH (n) DELETE n'").contains("Nodes deleted: 1\r"));
+}
+
+#[test]
+fn a_long_read_keeps_its_version_which_counts_as_its_memory() {
+    let mut runner = node();
+    runner.run(&format!("GRAPH.QUERY g \"MATCH (n) SET n.text = '{}'\"", "x".repeat(2 << 20)));
+    let (job, graphs) = (
+        step(&mut runner, LONG_READ, None).unwrap_err(),
+        runner.local.effects.graphs.shared.clone().unwrap(),
+    );
+    assert!(step(&mut runner, "CREATE ()", None).is_ok() && graphs.count_bytes() < 1 << 20);
+    runner.run("SET g text");
+    assert!(graphs.count_bytes() > 2 << 20);
+    assert!(go_on(&mut runner, LONG_READ, job).is_ok_and(|reply| reply.contains(":100000\r")));
+    assert_eq!((graphs.bytes(), graphs.jobs().len()), (0, 0));
+}
+
+#[test]
+fn writes_queue_behind_a_job_in_order_and_reads_pass() {
+    let mut runner = node();
+    let [long, first, second] =
+        [LONG_WRITE, "CREATE ()", "CREATE ()"].map(|text| step(&mut runner, text, None).unwrap_err());
+    let is_next = |job: &Job| job.poll_turn(Waker::noop()).is_ready();
+    assert!(step(&mut runner, "MATCH (n) RETURN n", None).is_ok() && !is_next(&first));
+    assert!(go_on(&mut runner, LONG_WRITE, long).is_ok() && is_next(&first) && !is_next(&second));
+    drop(first);
+    assert!(is_next(&second) && step(&mut runner, "CREATE ()", Some(second)).is_ok());
+    assert_eq!((nodes(&mut runner), runner.replayed().len()), ("5002".into(), 2));
+}
+
+#[test]
+fn a_write_whose_graph_has_changed_begins_again_and_then_keeps_its_key() {
+    let mut runner = node();
+    let job = step(&mut runner, LONG_WRITE, None).unwrap_err();
+    runner.run("DEL g");
+    let job = go_on(&mut runner, LONG_WRITE, job).unwrap_err();
+    runner.all(&["MULTI", "GRAPH.QUERY g CREATE(),()", "EXEC"]);
+    assert!(go_on(&mut runner, LONG_WRITE, job).is_ok());
+    assert_eq!(nodes(&mut runner), "5002");
+}
+
+#[test]
+fn a_long_text_is_parsed_by_a_job_before_it_takes_the_turn() {
+    let (mut runner, text) = (node(), format!("CYPHER text='{}' CREATE ()", "x".repeat(20_000)));
+    let job = step(&mut runner, &text, None).unwrap_err();
+    assert!(step(&mut runner, "CREATE ()", None).is_ok());
+    let job = go_on(&mut runner, &text, job).unwrap_err();
+    assert!(step(&mut runner, "CREATE ()", None).is_err() && go_on(&mut runner, &text, job).is_ok());
+    assert_eq!(nodes(&mut runner), "3");
+}
+
+#[test]
+fn a_query_under_locks_has_the_budget_of_a_command() {
+    let text = format!("CYPHER text='{}' {}", "x".repeat(100_000), ENDLESS.replace("a + b", "$text + b"));
+    assert!(node().run_args(&query(&text)).contains("its limit of 3 seconds of work"));
+}

@@ -1,0 +1,53 @@
+//! Graphs: written in their home, and sent as changes.
+
+use super::World;
+
+/// Two regions with a graph of 2,000 nodes. Each takes itself for its home, as after a change of `region-home` that one has missed.
+fn world() -> World {
+    let mut world = World::new(2);
+    (0..2).for_each(|at| world.runner(at).settings.region_homes = vec![(b"g*".to_vec(), format!("r{at}"))]);
+    world.run(0, "GRAPH.QUERY g 'UNWIND range(1, 2000) AS i CREATE ({i: i, r: rand()})'");
+    assert!(bytes_to_settle(&mut world) > 20_000);
+    world
+}
+
+fn bytes_to_settle(world: &mut World) -> usize {
+    world.settle("graphs");
+    std::mem::take(&mut world.sent_bytes)
+}
+
+#[test]
+fn small_changes_of_a_large_graph_send_little() {
+    let mut world = world();
+    for line in [
+        "PEXPIRE g 100000",
+        "GRAPH.QUERY g 'CREATE INDEX ON :P(r)'",
+        "GRAPH.QUERY g 'MATCH (n {i: 7}) DELETE n'",
+    ] {
+        world.run(0, line);
+        world.run(0, "GRAPH.QUERY g 'CREATE (:P {r: rand()})'");
+        assert!((1..1000).contains(&bytes_to_settle(&mut world)), "{line}");
+    }
+    for line in ["GRAPH.QUERY g 'MATCH (n) SET n.r = rand()'", "GRAPH.COPY g g2", "RENAME g g3"] {
+        world.run(0, line);
+        assert!(bytes_to_settle(&mut world) > 20_000, "{line}");
+    }
+}
+
+#[test]
+fn a_graph_without_a_home_is_read_and_not_written() {
+    let mut world = world();
+    world.run(0, "GRAPH.COPY g other");
+    assert!(world.run(0, "GRAPH.QUERY other CREATE()").starts_with("-ERR With regions a graph needs a home"));
+    assert!(world.run(0, "GRAPH.QUERY other 'MATCH (n) RETURN count(n)'").contains(":2000\r"));
+}
+
+#[test]
+fn of_two_homes_the_later_write_stays() {
+    let mut world = world();
+    world.run(1, "GRAPH.QUERY g1 CREATE()");
+    world.run(0, "GRAPH.QUERY g1 CREATE(),()");
+    world.flow(1, 0);
+    world.settle("two homes");
+    assert!(world.run(1, "GRAPH.RO_QUERY g1 'MATCH (n) RETURN count(n)'").contains(":2\r"));
+}
