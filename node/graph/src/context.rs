@@ -25,7 +25,7 @@ pub(crate) struct Context<'g, 'w> {
 
 impl<'g> Context<'g, '_> {
     /// Fails if the query has deleted the entity.
-    #[inline]
+    #[inline(always)]
     pub fn record(&self, entity: Entity, id: u32) -> Result<Record<'g>> {
         self.graph.record(entity, id).ok_or_else(|| deleted(entity, id))
     }

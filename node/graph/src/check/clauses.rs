@@ -59,7 +59,11 @@ impl<'t> Checker<'t, '_> {
     fn procedure(&mut self, written: &'t tree::Call) -> Result<Columns> {
         let name = &written.name;
         let Some(procedure) = procedures::find(name) else { refuse!("Procedure `{name}` is not registered") };
-        check_arity("procedure", name, written.arguments.len(), &procedure.arguments)?;
+        let (count, least) = (written.arguments.len(), *procedure.arguments.start());
+        if count != least && procedure.arguments == (least..=least) {
+            refuse!("Procedure `{name}` requires {least} arguments, got {count}");
+        }
+        check_arity("procedure", name, count, &procedure.arguments)?;
         let before = self.live();
         let mut call =
             Call { procedure, args: self.values(&written.arguments, Types::ANY)?, yields: Vec::new() };

@@ -246,6 +246,11 @@ impl Expr {
     pub fn variable(&self) -> Option<Place> {
         if let Op::Variable(place) = self.op { Some(place) } else { None }
     }
+    /// Both parts of `variable.key`.
+    #[inline]
+    pub fn property(&self) -> Option<(Place, Name)> {
+        if let Op::Property(key) = self.op { Some((self.args[0].variable()?, key)) } else { None }
+    }
     /// `v`, if this is `function(v)`.
     pub fn argument_of(&self, function: &str) -> Option<Place> {
         matches!(self.op, Op::Function(called) if called.name == function).then(|| self.args[0].variable())?

@@ -75,7 +75,7 @@ pub struct Hop<'q> {
 }
 
 /// What later moves and steps read of an edge and of its end. A hop asks the CPU for it early, for many edges at once.
-#[derive(Clone, Copy, Default, PartialEq)]
+#[derive(Clone, Copy)]
 pub struct Ahead {
     pub edge: bool,
     pub node: bool,

@@ -8,15 +8,13 @@ use crate::work::Held;
 use crate::{Error, Result};
 use smallvec::SmallVec;
 use std::borrow::Cow;
-use std::cmp::Ordering;
 use storage::value::property_graph::Entity;
 
 impl<'q> Reader<'_, 'q> {
-    #[inline]
     pub(super) fn value(&self, expr: &'q Expr, row: &mut Row) -> Result<Value> {
-        match (&expr.op, expr.args.first().and_then(Expr::variable)) {
+        match (&expr.op, expr.property()) {
             (Op::Variable(place), _) => Ok(row[*place].clone()),
-            (Op::Property(key), Some(owner)) => self.property(&row[owner], *key),
+            (_, Some((owner, key))) => self.property(&row[owner], key),
             _ => self.computed(expr, row),
         }
     }
@@ -24,10 +22,18 @@ impl<'q> Reader<'_, 'q> {
     /// Without a copy where it is given.
     #[inline]
     pub(super) fn borrowed(&self, expr: &'q Expr, row: &mut Row) -> Result<Cow<'q, Value>> {
+        match self.given(expr) {
+            Some(value) => Ok(Cow::Borrowed(value)),
+            None => self.value(expr, row).map(Cow::Owned),
+        }
+    }
+    /// A literal or a parameter.
+    #[inline]
+    pub(super) fn given(&self, expr: &'q Expr) -> Option<&'q Value> {
         match &expr.op {
-            Op::Literal(value) => Ok(Cow::Borrowed(value)),
-            Op::Parameter(number) => Ok(Cow::Borrowed(&self.execution.parameters[*number])),
-            _ => self.value(expr, row).map(Cow::Owned),
+            Op::Literal(value) => Some(value),
+            Op::Parameter(number) => Some(&self.execution.parameters[*number]),
+            _ => None,
         }
     }
 
@@ -49,6 +55,7 @@ impl<'q> Reader<'_, 'q> {
         Ok(values)
     }
 
+    #[inline(never)]
     fn computed(&self, expr: &'q Expr, row: &mut Row) -> Result<Value> {
         let args = &expr.args[..];
         self.spend(NODE_NS)?;
@@ -76,32 +83,6 @@ impl<'q> Reader<'_, 'q> {
         let value = self.value(expr, row)?;
         let held = self.cx.work.hold(value.bytes())?;
         Ok(known.get_or_init(|| (value, held)).0.clone())
-    }
-
-    fn property(&self, owner: &Value, key: Name) -> Result<Value> {
-        match owner.as_entity() {
-            Some((entity, id)) => self.stored(entity, id, self.id(key)),
-            None => self.member(owner, self.text(key)),
-        }
-    }
-
-    #[inline]
-    fn stored(&self, entity: Entity, id: u32, key: Option<u16>) -> Result<Value> {
-        let record = self.cx.record(entity, id)?;
-        self.spend(PROPERTY_NS + record.bytes() / 4)?;
-        key.and_then(|key| record.get(key)).map_or(Ok(Value::Null), |stored| self.cx.value_of(stored))
-    }
-
-    /// `owner[key]`
-    pub(super) fn member(&self, owner: &Value, key: &str) -> Result<Value> {
-        match (owner, owner.as_entity()) {
-            (_, Some((entity, id))) => self.stored(entity, id, self.cx.graph.keys().id(key)),
-            (Value::Null, _) => Ok(Value::Null),
-            (Value::Map(map), _) => {
-                self.spend(4 * map.len()).map(|()| map.value(key).cloned().unwrap_or_default())
-            }
-            _ => functions::component(owner, key),
-        }
     }
 
     #[inline(never)]
@@ -201,7 +182,16 @@ impl<'q> Reader<'_, 'q> {
         }
     }
 
+    #[inline]
     pub(super) fn test(&self, expr: &'q Expr, row: &mut Row) -> Result<Option<bool>> {
+        match self.compare_in_place(expr, row) {
+            Some((fact, ns)) => self.spend(ns).map(|()| Some(fact)),
+            None => self.test_values(expr, row),
+        }
+    }
+
+    #[inline(never)]
+    fn test_values(&self, expr: &'q Expr, row: &mut Row) -> Result<Option<bool>> {
         self.spend(NODE_NS)?;
         match (&expr.op, &expr.args[..]) {
             (Op::Operator(Operator::Compare(comparison)), [left, right]) => {
@@ -231,14 +221,10 @@ impl<'q> Reader<'_, 'q> {
         right: &Value,
     ) -> Result<Option<bool>> {
         self.spend(2 + left.bytes() / 4)?;
-        let is = |wanted: fn(Ordering) -> bool| left.compare(right).map(|order| order.is_some_and(wanted));
         Ok(match comparison {
             Comparison::Equal => left.equals(right),
             Comparison::Unequal => left.equals(right).map(|is_equal| !is_equal),
-            Comparison::Less => is(Ordering::is_lt),
-            Comparison::AtMost => is(Ordering::is_le),
-            Comparison::Greater => is(Ordering::is_gt),
-            Comparison::AtLeast => is(Ordering::is_ge),
+            _ => left.compare(right).map(|order| order.is_some_and(|order| comparison.holds_for(order))),
         })
     }
 
@@ -313,5 +299,3 @@ fn new_bytes(expr: &Expr, value: &Value) -> usize {
 }
 
 const NODE_NS: usize = 10;
-/// With a share of a cache miss.
-const PROPERTY_NS: usize = 50;

@@ -1,5 +1,6 @@
 //! Aggregation. Groups leave in the order in which they began.
 
+use super::node_set::NodeSet;
 use super::rows::RowSet;
 use super::steps::Input;
 use super::{Flow, Reader, Row, Sink};
@@ -8,8 +9,7 @@ use crate::check::program::{Place, Total};
 use crate::functions::aggregate::Accumulator;
 use crate::value::Value;
 use crate::work::Held;
-use hashbrown::HashTable;
-use hashbrown::hash_table::Entry;
+use storage::value::property_graph::Stored;
 
 struct Groups<'q> {
     keys: RowSet<'q>,
@@ -17,8 +17,8 @@ struct Groups<'q> {
     accumulators: Vec<Accumulator>,
     /// For DISTINCT: the number of an accumulator, and a value that it has had.
     seen: RowSet<'q>,
-    /// The same for nodes, in one word.
-    seen_nodes: HashTable<i64>,
+    /// The nodes of the first accumulator, which is often the only one.
+    seen_nodes: NodeSet<'q>,
     held: Held<'q>,
 }
 
@@ -36,7 +36,7 @@ impl<'q> Reader<'_, 'q> {
             keys: RowSet::new(keys, self.execution),
             accumulators: Vec::new(),
             seen: RowSet::new(&[0, 1], self.execution),
-            seen_nodes: HashTable::new(),
+            seen_nodes: NodeSet::new(&self.cx),
             held: self.cx.work.held(),
         };
         if keys.is_empty() {
@@ -65,8 +65,20 @@ impl<'q> Reader<'_, 'q> {
 
     #[inline]
     fn add(&self, groups: &mut Groups, total: &'q Total, at: usize, row: &mut Row) -> Result<()> {
-        let value = self.value(&total.args[0], row)?;
-        if value.is_null() || (total.is_distinct && !groups.is_new(at, &value, self.cx.run.seed)?) {
+        let expr = &total.args[0];
+        let second = total.args.get(1).map(|second| self.value(second, row)).transpose()?;
+        let value = match (self.given(expr), expr.variable()) {
+            (Some(given), _) => given,
+            (_, Some(place)) => &row[place],
+            _ => match self.in_place(expr, row) {
+                Some((Stored::Int(number), ns)) => {
+                    self.spend(ns)?;
+                    &Value::Int(number)
+                }
+                _ => &self.value(expr, row)?,
+            },
+        };
+        if value.is_null() || (total.is_distinct && !groups.is_new(at, value)?) {
             return self.spend(10);
         }
         if let Accumulator::Count(count) = &mut groups.accumulators[at] {
@@ -74,8 +86,7 @@ impl<'q> Reader<'_, 'q> {
             return self.spend(10);
         }
         self.spend(20 + value.bytes() / 8)?;
-        let second = total.args.get(1).map_or(Ok(Value::Null), |second| self.value(second, row))?;
-        groups.accumulators[at].add(&value, &second, &mut groups.held)
+        groups.accumulators[at].add(value, second.as_ref().unwrap_or(&Value::Null), &mut groups.held)
     }
 }
 
@@ -90,18 +101,11 @@ impl Groups<'_> {
         Ok(group * totals.len())
     }
 
-    fn is_new(&mut self, accumulator: usize, value: &Value, seed: u64) -> Result<bool> {
-        let (&Value::Node(id), Ok(high)) = (value, i32::try_from(accumulator)) else {
-            return Ok(self.seen.insert(&[Value::Int(accumulator as i64), value.clone()])?.1);
-        };
-        let (word, hash) = (i64::from(high) << 32 | i64::from(id), |word: &i64| Value::Int(*word).hash(seed));
-        if self.seen_nodes.is_empty() {
-            self.seen_nodes.reserve(200, hash);
+    #[inline]
+    fn is_new(&mut self, accumulator: usize, value: &Value) -> Result<bool> {
+        match (accumulator, value) {
+            (0, &Value::Node(id)) => self.seen_nodes.insert(id),
+            _ => Ok(self.seen.insert(&[Value::Int(accumulator as i64), value.clone()])?.1),
         }
-        let Entry::Vacant(vacant) = self.seen_nodes.entry(hash(&word), |other| *other == word, hash) else {
-            return Ok(false);
-        };
-        vacant.insert(word);
-        self.held.add(2 * size_of::<i64>()).map(|()| true)
     }
 }

@@ -15,7 +15,8 @@ impl<'q> Reader<'_, 'q> {
             if self.is_taken(hop, link.edge, row)? {
                 return Ok(());
             }
-            (row[hop.edge.place], row[hop.to]) = (Value::Edge(link.edge), Value::Node(link.other));
+            row[hop.edge.place].set_entity(Entity::Edge, link.edge);
+            row[hop.to].set_entity(Entity::Node, link.other);
             sink(row)
         })
     }
@@ -32,14 +33,14 @@ impl<'q> Reader<'_, 'q> {
     ) -> Flow {
         self.each_label(&hop.edge.labels, |label| {
             for (at, &side) in sides(direction).iter().enumerate() {
-                let links = match to {
+                let mut links = match to {
                     Some(to) => self.cx.graph.links_to(node, side, label, to),
                     None => self.cx.graph.links(node, side, label),
                 };
-                if hop.ahead != Ahead::default() {
+                if hop.ahead.edge || hop.ahead.node || !hop.ahead.links.is_empty() {
                     links.clone().take(AHEAD_LINKS).for_each(|link| self.prefetch(hop.ahead, link));
                 }
-                for link in links {
+                for link in &mut links {
                     self.spend(LINK_NS)?;
                     if at == 0 || link.other != node {
                         each(link)?;
@@ -109,7 +110,7 @@ impl<'q> Reader<'_, 'q> {
     pub(super) fn ends(&self, hop: &Hop, is_from_bound: bool, row: &mut Row, sink: Sink) -> Flow {
         for (from, to) in self.crossings(hop, bound_id(&row[hop.edge.place]), row)?.into_iter().flatten() {
             if !is_from_bound || bound_id(&row[hop.from]) == from {
-                row[hop.from] = Value::Node(from);
+                row[hop.from].set_entity(Entity::Node, from);
                 if arrives(hop, to, row) {
                     sink(row)?;
                 }
@@ -142,7 +143,7 @@ pub(super) fn arrives(hop: &Hop, node: u32, row: &mut Row) -> bool {
     if hop.is_into {
         return bound_id(&row[hop.to]) == node;
     }
-    row[hop.to] = Value::Node(node);
+    row[hop.to].set_entity(Entity::Node, node);
     true
 }
 

@@ -2,6 +2,7 @@
 
 use super::hops::arrives;
 use super::matching::bound_id;
+use super::node_set::NodeSet;
 use super::{Flow, Halt, Reader, Row, Sink, ended};
 use crate::Result;
 use crate::check::program::Shortest;
@@ -56,18 +57,18 @@ impl<'q> Reader<'_, 'q> {
             let meeting = self.meet(hop, [start, bound_id(&row[hop.to])], None, length.max, row)?;
             return if meeting.is_some() { sink(row) } else { Ok(()) };
         }
-        let mut found = |node, row: &mut Row| if arrives(hop, node, row) { sink(row) } else { Ok(()) };
-        let (mut levels, mut has_start) = (self.levels(start, hop.direction, None), length.min == 0);
-        if has_start {
-            found(start, row)?;
+        if hop.direction.is_some() || length.min == 0 {
+            return self.spread(hop, start, row, sink);
         }
+        let mut found = |node, row: &mut Row| if arrives(hop, node, row) { sink(row) } else { Ok(()) };
+        let (mut levels, mut has_start) = (self.levels(start, None, None), false);
         while (levels.depth as usize) < length.max && levels.width() > 0 {
             self.next_level(hop, &mut levels, row, &mut |new, earlier, row| {
                 let Some(earlier) = earlier else { return found(new.node, row) };
                 // Without direction, two paths that leave the start by different edges and meet are a way back to it.
                 let is_cycle = match earlier.node == start {
                     true => new.depth == 1 || new.edge != new.first_edge,
-                    false => hop.direction.is_none() && earlier.first_edge != new.first_edge,
+                    false => earlier.first_edge != new.first_edge,
                 };
                 if has_start || !is_cycle || new.depth as usize + earlier.depth as usize > length.max {
                     return Ok(());
@@ -77,6 +78,37 @@ impl<'q> Reader<'_, 'q> {
             })?;
         }
         Ok(())
+    }
+
+    /// For a search that need not know by which way it has come.
+    fn spread(&self, hop: &Hop<'q>, start: u32, row: &mut Row, sink: Sink) -> Flow {
+        let (mut seen, mut level, mut ways) = (NodeSet::new(&self.cx), vec![start], Vec::new());
+        let (mut depth, mut held) = (0, self.cx.work.held());
+        if hop.length().min == 0 && seen.insert(start)? && arrives(hop, start, row) {
+            sink(row)?;
+        }
+        while depth < hop.length().max && !level.is_empty() {
+            let last = std::mem::take(&mut level);
+            for (at, &node) in last.iter().enumerate() {
+                last.get(at + AHEAD).inspect(|&&soon| self.prefetch_links(soon, hop.direction));
+                self.ways(hop, node, hop.direction, row, &mut ways)?;
+                held.set(size_of::<u32>() * (last.len() + level.len()) + size_of_val(&ways[..]))?;
+                for Link { other, .. } in ways.drain(..) {
+                    if seen.insert(other)? {
+                        level.push(other);
+                        if arrives(hop, other, row) {
+                            sink(row)?;
+                        }
+                    }
+                }
+            }
+            depth += 1;
+        }
+        Ok(())
+    }
+
+    fn prefetch_links(&self, node: u32, direction: Option<Direction>) {
+        sides(direction).iter().for_each(|&side| self.cx.graph.prefetch_links(node, side));
     }
 
     #[inline(never)]
@@ -173,11 +205,7 @@ impl<'q> Reader<'_, 'q> {
         let (last, mut ways) = (levels.frontier..levels.visits.len(), Vec::new());
         (levels.frontier, levels.depth) = (last.end, levels.depth + 1);
         for at in last {
-            if let Some(soon) = levels.visits.get(at + 4) {
-                sides(levels.direction)
-                    .iter()
-                    .for_each(|&side| self.cx.graph.prefetch_links(soon.node, side));
-            }
+            levels.visits.get(at + AHEAD).inspect(|soon| self.prefetch_links(soon.node, levels.direction));
             let from = levels.visits[at];
             if !from.is_repeat {
                 self.ways(hop, from.node, levels.direction, row, &mut ways)?;
@@ -255,3 +283,6 @@ impl Levels<'_> {
         }
     }
 }
+
+/// The edges of a node are asked for so many nodes before they are read.
+const AHEAD: usize = 6;

@@ -49,10 +49,17 @@ impl<'q> Reader<'_, 'q> {
     /// Makes the moves from `at` on.
     #[inline]
     fn advance(&self, plan: &Plan<'q>, at: usize, row: &mut Row, sink: Sink) -> Flow {
-        if at == plan.moves.len() { sink(row) } else { self.checks_and_move(plan, at, row, sink) }
+        match plan.moves.get(at) {
+            None => sink(row),
+            Some(Move::Hop(hop)) if hop.method == Method::Expand && self.execution.profile.is_none() => {
+                self.expand(hop, row, &mut |row| self.advance(plan, at + 1, row, sink))
+            }
+            Some(_) => self.checks_and_move(plan, at, row, sink),
+        }
     }
 
     /// Moves that only check take no stack, however many there are.
+    #[inline(never)]
     fn checks_and_move(&self, plan: &Plan<'q>, first: usize, row: &mut Row, sink: Sink) -> Flow {
         let mut failure = None;
         let mut at = first;

@@ -12,8 +12,10 @@ mod hops;
 mod levels;
 mod lists;
 mod matching;
+mod node_set;
 mod paths;
 mod profile;
+mod properties;
 mod rows;
 mod scans;
 mod sort;
@@ -114,10 +116,11 @@ pub struct Reader<'g, 'q> {
 
 impl<'q> Reader<'_, 'q> {
     /// `None`: the graph has no such name.
-    #[inline]
+    #[inline(always)]
     fn id(&self, name: Name) -> Option<u16> {
         self.execution.names[name].get().ok().or_else(|| self.look_up(name))
     }
+    #[inline(never)]
     fn look_up(&self, name: Name) -> Option<u16> {
         let ((table, text), known) = (&self.execution.program.names[name], &self.execution.names[name]);
         let names = table.map_or(self.cx.graph.keys(), |entity| self.cx.graph.labels(entity));

@@ -72,7 +72,7 @@ impl<'g, 'q> Reader<'g, 'q> {
     fn each(&self, scan: &Scan, ids: impl Iterator<Item = u32>, row: &mut Row, sink: Sink) -> Flow {
         for id in ids {
             self.spend(15)?;
-            row[scan.place] = Value::entity(scan.entity, id);
+            row[scan.place].set_entity(scan.entity, id);
             sink(row)?;
         }
         Ok(())

@@ -2,6 +2,7 @@
 
 use crate::draft::IndexStatement;
 use crate::value::{Text, Value};
+use std::cmp::Ordering;
 use storage::value::property_graph::Direction;
 
 pub enum Statement {
@@ -252,5 +253,19 @@ impl Pattern {
     /// From the left: a node, then an edge and a node for each hop.
     pub fn elements(&self) -> impl Iterator<Item = &Element> {
         std::iter::once(&*self.first).chain(self.hops.iter().flat_map(|hop| [&hop.edge, &hop.node]))
+    }
+}
+
+impl Comparison {
+    #[inline]
+    pub fn holds_for(self, order: Ordering) -> bool {
+        match self {
+            Comparison::Equal => order.is_eq(),
+            Comparison::Unequal => order.is_ne(),
+            Comparison::Less => order.is_lt(),
+            Comparison::AtMost => order.is_le(),
+            Comparison::Greater => order.is_gt(),
+            Comparison::AtLeast => order.is_ge(),
+        }
     }
 }

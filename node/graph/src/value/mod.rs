@@ -105,6 +105,14 @@ impl Value {
     pub fn entity(entity: Entity, id: u32) -> Value {
         if entity == Entity::Node { Value::Node(id) } else { Value::Edge(id) }
     }
+    /// Most often the value before is an entity of the same kind, so only the id is written.
+    #[inline(always)]
+    pub fn set_entity(&mut self, entity: Entity, id: u32) {
+        match (&mut *self, entity) {
+            (Value::Node(own), Entity::Node) | (Value::Edge(own), Entity::Edge) => *own = id,
+            _ => *self = Value::entity(entity, id),
+        }
+    }
     pub fn list(items: Vec<Value>) -> Result<Value> {
         Items::new(items, |item| (item.bytes(), item.depth())).map(Value::List)
     }

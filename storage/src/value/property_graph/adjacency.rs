@@ -66,7 +66,7 @@ pub(super) enum List<'a> {
 }
 
 impl Adjacency {
-    #[inline]
+    #[inline(always)]
     pub fn list(&self, node: u32) -> List<'_> {
         let run = self.runs.get(node);
         if run.len() == HUB.len() { List::Hub(self.hub(node)) } else { List::Short(run.as_chunks().0) }
@@ -109,7 +109,7 @@ impl Adjacency {
 }
 
 impl<'a> List<'a> {
-    #[inline]
+    #[inline(always)]
     pub fn links(self, label: Option<u16>) -> Links<'a> {
         match (self, label) {
             (List::Short(links), None) => Links::short(links),
@@ -125,7 +125,7 @@ impl<'a> List<'a> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn links_to(self, label: Option<u16>, other: u32) -> Links<'a> {
         match (self, label) {
             (_, None) => Links { near: &[], rest: Rest::To { list: self, next: 0, other } },

@@ -34,7 +34,7 @@ pub struct Ends {
 }
 
 impl Ends {
-    #[inline]
+    #[inline(always)]
     pub(super) fn of(head: &[u8]) -> Option<Ends> {
         let mut head = Reader(head);
         let (from, to) = (u32::from_le_bytes(head.array()?), u32::from_le_bytes(head.array()?));
@@ -50,7 +50,7 @@ pub(super) struct Head<'a> {
 }
 
 impl<'a> Head<'a> {
-    #[inline]
+    #[inline(always)]
     pub fn read(entity: Entity, reader: &mut Reader<'a>) -> Option<Head<'a>> {
         let (labels_at, count) = match entity {
             Entity::Edge => (8, 1),
@@ -78,7 +78,7 @@ pub struct Record<'a> {
 }
 
 impl<'a> Record<'a> {
-    #[inline]
+    #[inline(always)]
     fn of(entity: Entity, id: u32, bytes: &'a [u8], beside: &'a Beside) -> Option<Record<'a>> {
         let mut reader = Reader(bytes);
         Some(Record { head: Head::read(entity, &mut reader)?, properties: reader.0, beside, id })
@@ -88,7 +88,7 @@ impl<'a> Record<'a> {
     pub fn labels(self) -> impl ExactSizeIterator<Item = u16> + Clone + use<'a> {
         self.head.labels()
     }
-    #[inline]
+    #[inline(always)]
     pub fn get(self, key: u16) -> Option<Stored<'a>> {
         let mut reader = Reader(self.properties);
         loop {
@@ -109,7 +109,7 @@ impl<'a> Record<'a> {
         })
     }
     /// Without long values. The time of [`Record::get`] grows with it.
-    #[inline]
+    #[inline(always)]
     pub fn bytes(self) -> usize {
         self.head.bytes.len() + self.properties.len()
     }
@@ -145,7 +145,7 @@ pub(super) struct Records {
 }
 
 impl Records {
-    #[inline]
+    #[inline(always)]
     pub fn bytes(&self, id: u32) -> &[u8] {
         let run = self.runs.get(id);
         if run == ELSEWHERE { self.long_bytes(id) } else { run }
@@ -155,7 +155,7 @@ impl Records {
         let Some(Large::List(bytes)) = self.beside.get(id, WHOLE) else { unreachable!("its run says so") };
         bytes
     }
-    #[inline]
+    #[inline(always)]
     pub fn get(&self, entity: Entity, id: u32) -> Option<Record<'_>> {
         Record::of(entity, id, self.bytes(id), &self.beside)
     }

@@ -17,7 +17,7 @@ pub(super) struct Runs(Tree<Arc<[u8]>>);
 
 impl Runs {
     /// Empty for an id without a run.
-    #[inline]
+    #[inline(always)]
     pub fn get(&self, id: u32) -> &[u8] {
         let Some((head, runs)) = self.0.get(id / PAGE_IDS).and_then(|page| page.split_first_chunk::<HEAD>())
         else {

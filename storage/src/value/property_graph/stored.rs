@@ -211,7 +211,7 @@ impl<'a> Reader<'a> {
         self.take(N)?.try_into().ok()
     }
     /// A varint below 2^63.
-    #[inline]
+    #[inline(always)]
     pub fn number<T: TryFrom<u64>>(&mut self) -> Option<T> {
         let mut number = u64::from(self.byte()?);
         if number > 0x7F {
@@ -219,6 +219,7 @@ impl<'a> Reader<'a> {
         }
         number.try_into().ok()
     }
+    #[inline(never)]
     fn rest_of_number(mut self, mut number: u64) -> Option<(u64, Reader<'a>)> {
         for place in 1..9 {
             let byte = self.byte()?;

@@ -104,7 +104,7 @@ impl Version {
         self.members(entity, label).is_some_and(|ids| ids.has(id))
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn record(&self, entity: Entity, id: u32) -> Option<Record<'_>> {
         self.table(entity).records.get(entity, id)
     }
@@ -113,11 +113,11 @@ impl Version {
         Ends::of(self.table(Entity::Edge).records.bytes(edge))
     }
     /// By type, other end and id.
-    #[inline]
+    #[inline(always)]
     pub fn links(&self, node: u32, direction: Direction, label: Option<u16>) -> Links<'_> {
         self.adjacency[direction as usize].list(node).links(label)
     }
-    #[inline]
+    #[inline(always)]
     pub fn links_to(&self, node: u32, direction: Direction, label: Option<u16>, other: u32) -> Links<'_> {
         self.adjacency[direction as usize].list(node).links_to(label, other)
     }
