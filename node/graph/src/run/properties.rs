@@ -31,8 +31,26 @@ impl<'g, 'q> Reader<'g, 'q> {
         let record = self.cx.record(entity, id)?;
         self.spend(PROPERTY_NS + record.bytes() / 4)?;
         match key.and_then(|key| record.get(key)) {
+            Some(Stored::Int(number)) => Ok(Value::Int(number)),
+            Some(Stored::Vector(vector)) => {
+                self.prefetch_vector(entity, id.wrapping_add(2), key);
+                Ok(Value::Vector(vector.clone()))
+            }
             Some(stored) => self.cx.value_of(stored),
             None => Ok(Value::Null),
+        }
+    }
+
+    /// Vectors lie apart from their records, and are most often read by a scan that goes by ids.
+    #[inline(never)]
+    fn prefetch_vector(&self, entity: Entity, id: u32, key: Option<u16>) {
+        if let Some(Stored::Vector(vector)) =
+            self.cx.graph.record(entity, id).and_then(|record| record.get(key?))
+        {
+            vector
+                .chunks(256)
+                .take(2)
+                .for_each(|part| storage::prefetch_from(part.as_ptr().cast(), size_of_val(part)));
         }
     }
 

@@ -50,8 +50,15 @@ impl<'g, 'q> Reader<'g, 'q> {
     }
 
     fn members(&self, scan: &Scan, row: &mut Row, sink: Sink) -> Flow {
+        // Pages of records lie anywhere, so the CPU does not fetch the next one by itself.
+        let is_opened = self.execution.program.variables[scan.place].is_opened;
+        let prefetch = |id: u32| {
+            if is_opened && id.is_multiple_of(4) {
+                self.cx.graph.prefetch_record(scan.entity, id.wrapping_add(32));
+            }
+        };
         self.each_label(scan.labels, |label| {
-            self.each(scan, self.cx.graph.ids(scan.entity, label), row, sink)
+            self.each(scan, self.cx.graph.ids(scan.entity, label).inspect(|&id| prefetch(id)), row, sink)
         })
     }
 
