@@ -128,7 +128,9 @@ impl<'g> FastPath<'g> {
     ) -> Option<Outcome> {
         /// A choice: with more, guards are found sooner among slots that ascend.
         const ARGS_MAX: usize = 256;
-        if !spec.is_plain_of_many || spec.command.flags & self.left_out != 0 || args.len() > ARGS_MAX {
+        // The batch names several keys only if they are few, however many arguments each has.
+        let has_too_many = args.len() > ARGS_MAX && ahead.len() <= 1;
+        if !spec.is_plain_of_many || spec.command.flags & self.left_out != 0 || has_too_many {
             return None;
         }
         let mut places = self.keys.lend_places();

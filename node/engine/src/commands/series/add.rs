@@ -65,7 +65,7 @@ fn add(cx: &mut Cx) -> Result<(), Error> {
         create_for_sample(cx, words)?;
         put(cx.keys, key, sample, None)?
     };
-    conclude(cx, key, sample.time, added);
+    conclude(cx, key, (sample.time, cx.args[2]), added);
     let description = missing_description(cx, words);
     if !is_as_sent || description.is_some() {
         replay(cx, key, sample.time, cx.args[3], added);
@@ -112,7 +112,7 @@ fn madd(cx: &mut Cx) -> Result<(), Error> {
                 false => Ok((sample.time, put(cx.keys, key, sample, None)?)),
             });
         let Ok((ms, added)) = added.inspect_err(|error| cx.out.error(&error.to_string())) else { continue };
-        conclude(cx, key, ms, added);
+        conclude(cx, key, (ms, time), added);
         match added {
             _ if !is_logged => {}
             Added::New => logged.extend([key, if time == b"*" { now } else { time }, value]),
@@ -300,14 +300,19 @@ fn put(
     Ok(if old.is_some() || near.is_some() { Added::By(policy) } else { Added::New })
 }
 
+/// `digits`: the time as it was sent. A number has one spelling, so they are the reply.
 #[inline]
-fn conclude(cx: &mut Cx, key: &[u8], time: u64, added: Added) {
+fn conclude(cx: &mut Cx, key: &[u8], (time, digits): (u64, &[u8]), added: Added) {
     if let Added::Ignored(last_time) = added {
         return cx.out.int(last_time as i64);
     }
     cx.keys.note_sample(key, time);
     cx.keys.changed(key, notify::MODULE, "ts.add");
-    cx.out.int(time as i64);
+    // Times in ms have 13 digits until the year 2286.
+    let Ok(digits) = <&[u8; 13]>::try_from(digits) else { return cx.out.int(time as i64) };
+    let mut line = *b":0000000000000\r\n";
+    line[1..14].copy_from_slice(digits);
+    cx.out.raw(&line);
 }
 
 fn replay(cx: &mut Cx, key: &[u8], time: u64, value: &[u8], added: Added) {
