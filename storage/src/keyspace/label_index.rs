@@ -7,15 +7,20 @@
 
 use super::Keyspace;
 use super::keyhash::KeyHasher;
+use crate::value::cpu_prefetch::{prefetch_from, prefetch_value};
 use crate::value::series::{Label, Labels, Series};
+use arrayvec::ArrayVec;
 use hashbrown::HashTable;
 use proto::Slot;
+use smallvec::SmallVec;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock};
 
 /// Choice: 2 MiB when all are in use. With a million series one slot in fifty is looked at in vain.
 const ROWS: usize = 1024;
 const WORDS: usize = Slot::COUNT / 64;
+/// Lists that a query reads at a time. Choice: about as many as a core reads lines.
+const TOGETHER: usize = 16;
 /// What a series takes in a list that is half full.
 pub(crate) const LISTED_BYTES: usize = 2 * size_of::<Listed>();
 
@@ -73,9 +78,12 @@ pub(crate) struct SharedLinking {
 
 impl LabelIndex {
     fn list(&self, slot: Slot) -> MutexGuard<'_, List> {
+        self.unlocked(slot).lock().expect("no holder panics")
+    }
+    fn unlocked(&self, slot: Slot) -> &Mutex<List> {
         let group =
             self.lists[slot.index() / 64].get_or_init(|| Box::new(std::array::from_fn(|_| Mutex::default())));
-        group[slot.index() % 64].lock().expect("no holder panics")
+        &group[slot.index() % 64]
     }
 
     fn insert(&self, hasher: KeyHasher, slot: Slot, labels: &Labels) {
@@ -210,18 +218,20 @@ impl Keyspace {
         let home = self.place(db);
         let Some(index) = self.label_index(home) else { return Vec::new() };
         let load = |word: &AtomicU64| word.load(Ordering::Relaxed);
-        let mut words: Vec<u64> = self.home(home).occupied.iter().map(load).collect();
+        let (mut words, occupied) = ([u64::MAX; WORDS], &self.home(home).occupied);
         for choices in wanted {
             let mut any = [0; WORDS];
             for hash in choices {
                 if let [Some(a), Some(b), Some(c)] = hash.rows().map(|row| index.rows[row].get()) {
+                    [a, b, c].into_iter().for_each(|row| prefetch_value(&**row));
                     (0..WORDS).for_each(|at| any[at] |= load(&a[at]) & load(&b[at]) & load(&c[at]));
                 }
             }
-            words.iter_mut().zip(any).for_each(|(word, any)| *word &= any);
+            words.iter_mut().zip(&any).for_each(|(word, any)| *word &= any);
         }
-        let mut slots = Vec::new();
-        for (at, mut word) in words.into_iter().enumerate() {
+        let mut slots = Vec::with_capacity(TOGETHER);
+        for (at, word) in words.iter().enumerate().filter(|(_, word)| **word != 0) {
+            let mut word = word & load(&occupied[at]);
             while word != 0 {
                 slots.extend(Slot::new(64 * at as u16 + word.trailing_zeros() as u16));
                 word &= word - 1;
@@ -240,12 +250,44 @@ impl Keyspace {
         may_read: impl FnOnce(usize) -> bool,
         out: &mut Vec<Labels>,
     ) {
-        let Some(list) = self.label_index(self.place(db)).map(|index| index.list(slot)) else { return };
+        let mut may_read = Some(may_read);
+        self.series_of_slots(
+            db,
+            &[slot],
+            wanted,
+            &mut |len| may_read.take().is_some_and(|may| may(len)),
+            out,
+        );
+    }
+
+    /// The same for several slots, which ascend. Their reads of memory overlap.
+    pub fn series_of_slots(
+        &self,
+        db: u16,
+        slots: &[Slot],
+        wanted: &[Vec<LabelHash>],
+        may_read: &mut dyn FnMut(usize) -> bool,
+        out: &mut Vec<Labels>,
+    ) {
+        let Some(index) = self.label_index(self.place(db)) else { return };
         let may_match = |own: &&Listed| {
             wanted.iter().all(|choices| choices.iter().any(|hash| hash.signature() & !own.signature == 0))
         };
-        if may_read(list.series.len()) {
-            out.extend(list.series.iter().filter(may_match).map(|own| own.labels.clone()));
+        assert!(slots.is_sorted_by(|a, b| a < b), "lists are locked in this order");
+        for slots in slots.chunks(TOGETHER) {
+            slots.iter().for_each(|slot| prefetch_value(index.unlocked(*slot)));
+            let mut lists: ArrayVec<_, TOGETHER> = slots.iter().map(|slot| index.list(*slot)).collect();
+            lists.retain(|list| may_read(list.series.len()));
+            // A table has its entries below each other, from its first on.
+            for first in lists.iter().filter_map(|list| list.series.iter().next()) {
+                prefetch_from(std::ptr::from_ref(first).wrapping_sub(7).cast(), 8 * size_of::<Listed>());
+            }
+            let mut found = SmallVec::<[&Labels; 2 * TOGETHER]>::new();
+            for own in lists.iter().flat_map(|list| &list.series).filter(may_match) {
+                own.labels.prefetch();
+                found.push(&own.labels);
+            }
+            out.extend(found.into_iter().cloned());
         }
     }
 }

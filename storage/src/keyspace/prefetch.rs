@@ -9,6 +9,7 @@ use super::entry::RawEntry;
 use super::slot::SlotGuard;
 use crate::value::ValueRef;
 use crate::value::cpu_prefetch::{ElementAhead, KeyAhead, prefetch};
+use crate::{Collection, Series};
 use arrayvec::ArrayVec;
 use proto::Slot;
 
@@ -105,6 +106,23 @@ impl Keyspace {
             held.iter()
                 .filter_map(|(guard, rand)| guard.db(db).sample(*rand))
                 .for_each(|entry| prefetch(entry.address()));
+        }
+    }
+
+    /// The stages behind [`Keyspace::prefetch`] for keys that hold time series.
+    pub fn prefetch_series(&self, db: u16, keys: &[KeyAhead]) {
+        const TOGETHER: usize = 32;
+        let home = self.place(db);
+        for keys in keys.chunks(TOGETHER) {
+            let held: ArrayVec<_, TOGETHER> =
+                keys.iter().filter_map(|key| Some((self.try_lock_to_prefetch(key.slot)?, key))).collect();
+            let entries = held.iter().filter_map(|(_, key)| {
+                self.root_ref(key.slot, home).locate(key.hash)?.probe(key.hash, |_| true)
+            });
+            let values: ArrayVec<_, TOGETHER> = entries.map(|entry| entry.value()).collect();
+            Series::prefetch_all(
+                &values.into_iter().filter_map(Series::of).collect::<ArrayVec<_, TOGETHER>>(),
+            );
         }
     }
 

@@ -23,6 +23,11 @@ pub(crate) fn prefetch(p: *const u8) {
 pub(crate) fn prefetch_bytes(bytes: &[u8]) {
     prefetch_from(bytes.as_ptr(), bytes.len());
 }
+/// The same for the bytes of a value itself.
+#[inline]
+pub(crate) fn prefetch_value<T: ?Sized>(value: &T) {
+    prefetch_from(std::ptr::from_ref(value).cast(), size_of_val(value));
+}
 /// The same for so many bytes from `start` on, which need not be valid.
 #[inline]
 pub fn prefetch_from(start: *const u8, len: usize) {

@@ -111,6 +111,10 @@ impl Gorilla {
         self.words = words.into();
     }
 
+    #[inline]
+    pub fn prefetch(&self) {
+        crate::value::cpu_prefetch::prefetch_value(&*self.words);
+    }
     pub fn samples(&self) -> impl Iterator<Item = Sample> {
         let mut reader = GorillaReader::new(self.first, &self.words);
         (0..self.len).map(move |index| if index == 0 { self.first } else { reader.sample() })

@@ -36,6 +36,11 @@ impl Labels {
         next_text(&mut rest);
         std::iter::from_fn(move || next_text(&mut rest).zip(next_text(&mut rest)))
     }
+    /// Asks the CPU for its texts, and for the counts before them.
+    #[inline]
+    pub fn prefetch(&self) {
+        crate::value::cpu_prefetch::prefetch_from(self.0.as_ptr().wrapping_sub(16), 16 + self.0.len());
+    }
     /// The first value of a label.
     pub fn get(&self, name: &[u8]) -> Option<&[u8]> {
         self.iter().find(|label| label.0 == name).map(|label| label.1)

@@ -158,6 +158,12 @@ impl Series {
         series
     }
 
+    /// Asks the CPU for these series, and then for their newest samples.
+    pub(crate) fn prefetch_all(all: &[&Series]) {
+        all.iter().for_each(|series| crate::value::cpu_prefetch::prefetch_value(&*series.0));
+        all.iter().for_each(|series| series.0.samples.prefetch_end());
+    }
+
     #[inline]
     pub fn options(&self) -> Options {
         let Inner { retention_ms, chunk_bytes, is_compressed, policy, .. } = *self.0;

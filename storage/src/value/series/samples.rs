@@ -42,6 +42,10 @@ impl Samples {
     pub fn len(&self) -> usize {
         self.closed.as_ref().map_or(0, |closed| closed.len) + self.end_len()
     }
+    #[inline]
+    pub fn prefetch_end(&self) {
+        self.open.prefetch();
+    }
     fn end_len(&self) -> usize {
         usize::from(self.open.len) + usize::from(self.last().is_some())
     }

@@ -94,7 +94,8 @@ fn answer(cx: &mut Cx, name: &str) -> Result<(), Error> {
     );
     let (question, budget) = (Question::parse(name, cx.args)?, cx.keys.budget());
     let part = Part::begin(cx).map_err(|error| if error.is_unrun() { error } else { NOT_ALONE })?;
-    let (matching, mut found) = (matching(cx.keys, &question, part.as_ref(), &budget)?, Vec::new());
+    let matching = matching(cx.keys, &question, part.as_ref(), &budget)?;
+    let mut found = Vec::with_capacity(matching.len());
     let keyspace = &*cx.keys.engine.keyspace;
     let needs_values = matches!(question.asked, Asked::Last { .. } | Asked::Range { .. });
     if !needs_values && keyspace.expires_len(cx.keys.db) == 0 {
@@ -104,6 +105,7 @@ fn answer(cx: &mut Cx, name: &str) -> Result<(), Error> {
         for some in matching.chunks(AHEAD) {
             let places: Vec<KeyAhead> = some.iter().map(|labels| keyspace.key_ahead(labels.key())).collect();
             keyspace.prefetch(cx.keys.db, &places);
+            keyspace.prefetch_series(cx.keys.db, &places);
             for (labels, place) in some.iter().zip(places) {
                 found.extend(read(cx.keys, &question, labels, place, &budget)?);
             }
@@ -136,10 +138,8 @@ fn matching(
     budget.spend(slots.len() * SLOT_NS)?;
     wanted.retain(|choices| choices.len() <= CHOICES_MAX);
     wanted.truncate(CHOICES_MAX);
-    let mut all = Vec::new();
-    for slot in slots {
-        keyspace.series_with_labels(keys.db, slot, &wanted, |len| budget.has_time(10 * len), &mut all);
-    }
+    let mut all = Vec::with_capacity(slots.len());
+    keyspace.series_of_slots(keys.db, &slots, &wanted, &mut |len| budget.has_time(10 * len), &mut all);
     let selected = if let Shown::Selected(names) = question.shown { names } else { &[] };
     let selected_bytes: usize = selected.iter().map(|name| name.len()).sum();
     all.retain(|labels| {
