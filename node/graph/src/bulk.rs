@@ -120,3 +120,47 @@ impl<'b> Blob<'b, '_> {
 fn malformed(what: &str) -> Error {
     Error::new(format!("Bulk insert format error: {what}"))
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::draft::tests::change;
+    use crate::tests::Graph;
+
+    fn load(graph: &mut Graph, counts: &str, blobs: &[&[u8]]) -> String {
+        let arguments: Vec<&[u8]> =
+            counts.split(' ').map(str::as_bytes).chain(blobs.iter().copied()).collect();
+        change(graph, |version, work| super::insert(version, &arguments, work).map(|made| made.0.unwrap()))
+    }
+
+    #[test]
+    fn edges_find_the_nodes_of_an_earlier_command() {
+        let (mut graph, [zero, one]) = (Graph::default(), [0, 1].map(u64::to_le_bytes));
+        let nodes = [&b"A:B\0\x02\0\0\0x\0y\0\x03hi\0\0\x01\x01\x05"[..], &one, &[4], &one].concat();
+        let edges = [&b"R\0\x01\0\0\0w\0"[..], &zero, &one, &[2], &1.5f64.to_le_bytes()].concat();
+        assert_eq!(
+            load(&mut graph, "0 1 0 1", &[&edges]),
+            "Failed to create relationship; endpoint was not found."
+        );
+        assert_eq!(load(&mut graph, "2 0 1 0", &[&nodes]), "OK");
+        assert_eq!(load(&mut graph, "0 1 0 1", &[&edges]), "OK");
+        assert_eq!(
+            graph.ask("MATCH (a:A)-[r:R]->(b:B) RETURN properties(a), r.w, b.x, b.y"),
+            "{x: hi}, 1.5, true, [1]"
+        );
+    }
+
+    #[test]
+    fn wrong_blobs_are_refused() {
+        let deep = b"\x05\x01\0\0\0\0\0\0\0".repeat(100_000);
+        for (rows, error) in [
+            (&b"\x05\xff\xff\xff\xff\xff\xff\xff\x7f\x01\x01"[..], "ends too soon"),
+            (b"\x03\xff\0", "not UTF-8"),
+            (b"\x09", "unknown type 9"),
+            (b"\0\0", "2 nodes and 0 edges, but 1 and 0"),
+            (&deep, "100 levels"),
+        ] {
+            let reply = load(&mut Graph::default(), "1 0 1 0", &[&[b"A\0\x01\0\0\0x\0", rows].concat()]);
+            assert!(reply.contains(error), "{reply}");
+        }
+    }
+}

@@ -5,6 +5,8 @@
 
 mod schema;
 mod statistics;
+#[cfg(test)]
+pub(crate) mod tests;
 
 pub use schema::{ConstraintStatement, IndexStatement, constrain};
 pub use statistics::Statistics;

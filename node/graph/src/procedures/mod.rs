@@ -4,6 +4,8 @@ mod algorithms;
 mod catalogue;
 mod full_text;
 mod nearest;
+#[cfg(test)]
+mod tests;
 
 use crate::Result;
 use crate::context::Context;
