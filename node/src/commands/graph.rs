@@ -2,7 +2,7 @@
 
 use super::cluster::settings::decide;
 use crate::config::SetError;
-use crate::config::graph::{FIELDS, Field, field};
+use crate::config::graph::{FIELDS, Field, field, settings};
 use crate::env::Env;
 use crate::worker::host::{Functions, HostCx};
 use engine::commands::graph::{self, JobStatus};
@@ -40,6 +40,7 @@ const CONFIG: Command = Command {
             args: &[Arg::block("setting", &[Arg::string("name"), Arg::string("value")]).multiple()],
             ..BASE
         },
+        Command { name: "help", summary: "Returns helpful text about the subcommands.", arity: 2, ..BASE },
     ],
     ..graph::BASE
 };
@@ -83,6 +84,14 @@ fn set<E: Env>(cx: &mut HostCx<E>) -> Outcome {
             _ => Error::Text(format!("Failed to set config value {name} to {value}").into()),
         })?;
         values.push((directive, next.get(directive).to_string()));
+    }
+    let limits = settings(&next);
+    if values.iter().any(|(name, _)| *name == "graph-timeout")
+        && (1..limits.timeout_ms).contains(&limits.timeout_max_ms)
+    {
+        return Err(Error::text(
+            "TIMEOUT_DEFAULT configuration parameter cannot be set to a value higher than TIMEOUT_MAX",
+        ));
     }
     if cx.host.batch_state.view.is_some() && !values.is_empty() {
         return decide(cx, values, || {});
@@ -141,5 +150,10 @@ fn describe(job: &JobStatus, is_running: bool, now: Mono, out: &mut Reply) {
 pub static COMMANDS: &[Command] = &[CONFIG, INFO];
 
 pub fn functions<E: Env>() -> Functions<E> {
-    &[("graph.config|get", get::<E>), ("graph.config|set", set::<E>), ("graph.info", info::<E>)]
+    &[
+        ("graph.config|get", get::<E>),
+        ("graph.config|set", set::<E>),
+        ("graph.config|help", |cx| cx.help()),
+        ("graph.info", info::<E>),
+    ]
 }

@@ -54,7 +54,7 @@ pub fn threads(config: &Config, workers: usize) -> usize {
     Some(number(config, "graph-threads") as usize).filter(|count| *count > 0).unwrap_or(4 * workers)
 }
 
-pub(super) fn settings(config: &Config) -> GraphSettings {
+pub fn settings(config: &Config) -> GraphSettings {
     let bytes = number(config, "graph-query-memory") as usize;
     GraphSettings {
         timeout_ms: number(config, "graph-timeout"),

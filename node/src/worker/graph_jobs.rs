@@ -32,6 +32,8 @@ pub(super) struct Detached {
     /// Its time on a thread, which counts as the command's.
     ticks: u64,
     tenure: Tenure,
+    /// See [`Worker::fingerprint`].
+    command: (usize, [u64; 2]),
 }
 
 /// A version that was taken under another role or in another term may have writes that are lost by now.
@@ -61,7 +63,10 @@ impl<E: Env> Worker<E> {
     ) -> Outcome {
         let tenure = Tenure::of(&self.shared);
         let mut back = self.jobs.borrow_mut().remove(&connection.id);
-        self.discard(back.take_if(|back| back.tenure != tenure).map(|back| back.job));
+        let command = || self.fingerprint(batch.raw(item));
+        self.discard(
+            back.take_if(|back| back.tenure != tenure || back.command != command()).map(|back| back.job),
+        );
         let (job, ticks) = back.map_or((None, 0), |back| (Some(back.job), back.ticks));
         let local = &mut context.local.effects.graphs;
         (local.job, local.may_detach) = (job, self.shared.env.moves_long_commands());
@@ -79,7 +84,7 @@ impl<E: Env> Worker<E> {
             crate::shared::invalidate::invalidate(&self.shared, None, &[changed]);
         }
         let Some(job) = local.job.take() else { return outcome };
-        let detached = Detached { job, ticks, tenure };
+        let detached = Detached { job, ticks, tenure, command: command() };
         match outcome {
             Outcome::Elsewhere => {
                 connection.is_long_command.set(true);
@@ -96,6 +101,12 @@ impl<E: Env> Worker<E> {
             _ => self.discard(Some(detached.job)),
         }
         outcome
+    }
+
+    /// Keeps a job from answering another command, should a refusal ever leave it behind. Of a large command only the ends count.
+    fn fingerprint(&self, raw: &[u8]) -> (usize, [u64; 2]) {
+        let end = raw.len().min(32 << 10);
+        (raw.len(), [&raw[..end], &raw[raw.len() - end..]].map(|part| self.shared.engine.keyspace.hash(part)))
     }
 
     async fn attend(

@@ -51,3 +51,36 @@ fn of_two_homes_the_later_write_stays() {
     world.settle("two homes");
     assert!(world.run(1, "GRAPH.RO_QUERY g1 'MATCH (n) RETURN count(n)'").contains(":2\r"));
 }
+
+#[test]
+fn regions_and_replicas_agree_whatever_happens_to_the_key_between_changes() {
+    const FILL: &str = "GRAPH.QUERY {g}a 'UNWIND range(1, 600) AS i CREATE ({id: randomUUID()})'";
+    const OTHERS: [&str; 10] = [
+        FILL,
+        FILL,
+        "DEL {g}a",
+        "FLUSHALL",
+        "RENAME {g}a {g}b",
+        "RENAME {g}b {g}a",
+        "PEXPIRE {g}a 3",
+        "PERSIST {g}a",
+        "SET {g}a 1 PX 9",
+        "SADD {g}a 1",
+    ];
+    let (mut world, mut rng) = (World::new(3), crate::Rng::new(7));
+    (0..3).for_each(|at| world.runner(at).settings.region_homes = vec![(b"*".to_vec(), format!("r{at}"))]);
+    for round in 0..30 {
+        ["FLUSHALL", FILL].into_iter().for_each(|line| _ = world.run(0, line));
+        world.settle("filled");
+        for _ in 0..20 {
+            let at = rng.below(6).saturating_sub(3) as usize;
+            match rng.below(5) {
+                0 => _ = world.run(at, OTHERS[rng.below(10) as usize]),
+                1 | 2 => _ = world.run(at, "GRAPH.QUERY {g}a 'CREATE ({r: rand()})'"),
+                _ => _ = world.flow(at, (at + 1 + rng.below(2) as usize) % 3),
+            }
+        }
+        world.settle(&format!("round {round}"));
+    }
+    assert!(world.ended > 0, "all changes have fitted");
+}

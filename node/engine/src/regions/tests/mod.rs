@@ -120,6 +120,8 @@ struct World {
     /// The slots that have ever had news.
     used: SlotSet,
     sent_bytes: usize,
+    /// Links that have ended since the changes of a graph did not fit.
+    ended: usize,
 }
 
 fn region(number: usize) -> Region {
@@ -134,6 +136,7 @@ impl World {
             links: BTreeMap::new(),
             used: SlotSet::default(),
             sent_bytes: 0,
+            ended: 0,
         }
     }
 
@@ -160,7 +163,7 @@ impl World {
     fn flow_up_to(&mut self, from: usize, to: usize, batches_max: usize) -> bool {
         let mut used = std::mem::take(&mut self.used);
         self.regions(from).take_written(region(to), &SlotSet::all(), &mut used);
-        let mut batches = Vec::new();
+        let (mut batches, link) = (Vec::new(), (self.ended * self.sites.len() + to + 1) as u64);
         for slot in used.iter() {
             let positions = || {
                 Progress::new(self.sites[to].primary.stream.regions.positions(slot, region(from)).unwrap())
@@ -170,7 +173,7 @@ impl World {
             let guard = engine.keyspace.lock_wait(slot);
             while batches.len() < batches_max
                 && let Some(batch) =
-                    next_batch(engine, &stream.regions, &guard, progress, 1, RegionSet::default()).unwrap()
+                    next_batch(engine, &stream.regions, &guard, progress, link, RegionSet::default()).unwrap()
             {
                 batches.push((slot, batch));
             }
@@ -188,6 +191,11 @@ impl World {
                 &(to as u64).to_be_bytes(),
                 &bytes,
             ]);
+            if reply.starts_with("-TRYAGAIN A graph") {
+                self.links.retain(|link, _| (link.0, link.1) != (from, to));
+                self.ended += 1;
+                break;
+            }
             assert_eq!(reply, "+OK\r\n");
         }
         !batches.is_empty()
