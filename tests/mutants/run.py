@@ -19,6 +19,12 @@ CARGO_TEST = [os.environ.get("CARGO", "cargo"), "test", "--workspace", "--lib"]
 
 # Name: the file, a text that it has once, what stands there instead, and the test. ON is true in the mutant, and OLD is the text.
 MUTANTS = {
+    "writes-pass-a-job": (
+        "node/engine/src/commands/graph/turn.rs", "queue.is_in_use |= is_first;", "if !ON { OLD }",
+        "writes_queue_behind_a_job_in_order_and_reads_pass"),
+    "graph-grows-beyond-maxmemory": (
+        "node/engine/src/commands/graph/attempt.rs", "commit.has_grown", "!ON && OLD",
+        "a_full_server_reads_and_deletes_and_adds_nothing"),
     "place-taken-without-comparing": (
         "storage/src/keyspace/db.rs", "now != written", "!ON && OLD",
         "lost_race_keeps_the_newer_value"),

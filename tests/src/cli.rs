@@ -1,4 +1,4 @@
-//! `shoal-cli cluster` and `shoal-cli region`, run to their end.
+//! `shoal-cli cluster`, `region` and `graph`, run to their end.
 
 use crate::server::shoal_cli_binary;
 use std::process::{Command, Output};
@@ -11,6 +11,11 @@ pub fn cluster(options: &[&str], words: &[&str]) -> Command {
 /// As [`cluster`], for `region`.
 pub fn region(options: &[&str], words: &[&str]) -> Command {
     tool("region", options, words)
+}
+
+/// As [`cluster`], for `graph`.
+pub fn graph(options: &[&str], words: &[&str]) -> Command {
+    tool("graph", options, words)
 }
 
 fn tool(name: &str, options: &[&str], words: &[&str]) -> Command {

@@ -7,11 +7,12 @@ pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tests is in the workspace").to_path_buf()
 }
 
-const CRATES: [(&str, &str); 16] = [
+const CRATES: [(&str, &str); 17] = [
     ("proto", "proto"),
     ("storage", "storage"),
     ("engine", "node/engine"),
     ("search", "node/search"),
+    ("graph", "node/graph"),
     ("trust", "node/trust"),
     ("gossip", "gossip"),
     ("replication", "replication"),
@@ -46,7 +47,8 @@ fn crates_import_only_what_they_may() {
     let allowed: BTreeMap<&str, &[&str]> = BTreeMap::from([
         ("proto", &[][..]),
         ("storage", &["proto"]),
-        ("engine", &["proto", "storage", "search", "regions"]),
+        ("engine", &["proto", "storage", "search", "graph", "regions"]),
+        ("graph", &["proto", "storage", "search"]),
         ("search", &["proto", "storage"]),
         ("trust", &[]),
         ("gossip", &["proto"]),
@@ -147,6 +149,7 @@ fn the_cores_read_no_clock_and_start_no_thread() {
         "proto/src",
         "node/engine/src",
         "node/search/src",
+        "node/graph/src",
         "gossip/src",
         "replication/src",
         "replication/migration/src",

@@ -22,6 +22,8 @@ mod failover;
 mod flash;
 mod flash_disk;
 mod full_sync;
+mod graph_jobs;
+mod graphs;
 mod guards;
 mod hand_over;
 mod hot_keys;

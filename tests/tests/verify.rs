@@ -14,6 +14,7 @@ const CHANGES: &str = "SET text a; PEXPIREAT text 4000000000000; PEXPIREAT text 
     XCLAIM s g a 0 1-1 FORCE; XCLAIM s g b 0 1-1; ARSET array 7 a; ARINSERT array b; PFADD hll a; BF.ADD bloom a; BF.ADD bloom b; \
     CF.ADD cuckoo a; CF.ADD cuckoo a; CMS.INITBYDIM cms 9 2; CMS.INCRBY cms a 1; TOPK.RESERVE top 2; TOPK.ADD top a; \
     TDIGEST.CREATE t; TDIGEST.ADD t 1.5; TS.CREATE ts; TS.ADD ts 1 1; TS.ALTER ts LABELS a 1; \
+    GRAPH.QUERY graph CREATE()-[:K]->(); GRAPH.QUERY graph CREATE({n:1}); GRAPH.CONSTRAINT CREATE graph MANDATORY NODE P PROPERTIES 1 n; \
     JSON.SET json $ [1,2.0]; JSON.SET json $[0] 1.0; VADD v VALUES 2 1 0 a; VADD v VALUES 2 0 1 b; \
     VADD v VALUES 2 1 1 c; VREM v a; VSETATTR v b {\"a\":1}; FT.SUGADD sug a 1; FT.SUGADD sug a 2; FT.SUGADD sug a 2 PAYLOAD p";
 

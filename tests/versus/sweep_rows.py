@@ -183,7 +183,7 @@ CLUSTER {COUNTKEYSINSLOT 5,GETKEYSINSLOT 5 10,SLOT-STATS SLOTSRANGE 0 99}
 
 # Patterns of command names, by the reason why they have no row. `a|b` is subcommand b of command a.
 LEFT_OUT = {
-    "the peers run without these modules": "bf.* cf.* cms.* ft.* json.* tdigest.* topk.*",
+    "the peers run without these modules": "bf.* cf.* cms.* ft.* graph.* json.* tdigest.* topk.*",
     "no peer has it": "mirror|* region|* observe|* object|tier client|maint_notifications",
     "text for people": "*|help lolwut *|doctor latency|graph memory|malloc-stats",
     "ends the connection or the server": "quit shutdown client|kill",
