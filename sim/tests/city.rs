@@ -62,6 +62,12 @@ fn assert_slots_are_checked(has_series: bool) {
     });
 }
 
+#[test]
+fn a_long_query_that_replaces_a_newer_graph_is_noticed() {
+    let plan_of = |seed| Plan { has_graphs: true, flash: None, ..Plan::plain(seed) };
+    assert_ne!(assert_noticed("Q2", "chain:", plan_of).graph_steps, 0);
+}
+
 /// Seeds that once failed, with what they found.
 const REGRESSIONS: [(&str, &str); 5] = [
     ("13", "a connection whose slot was paused for a move kept its worker from ever resting"),

@@ -161,6 +161,11 @@ impl Env for SimEnv {
     fn scale(&self) -> Scale {
         self.inner.scale.get().copied().unwrap_or_default()
     }
+    async fn end_job(&self) {
+        // One in eight lasts so long that a failover or a slot move may fall into it.
+        let ms_max = if self.rand().is_multiple_of(8) { 400 } else { 10 };
+        tokio::time::sleep(Duration::from_millis(self.rand() % ms_max)).await;
+    }
     async fn end_piece(&self) {
         /// Of so many pieces one is long. Choice: a replica that is busy for a third of the time.
         const LONG_ONES: u64 = 64;

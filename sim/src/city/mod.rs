@@ -6,6 +6,7 @@
 mod admin;
 mod archive;
 mod bank;
+mod chains;
 pub(crate) mod client;
 mod director;
 pub(crate) mod env;

@@ -82,6 +82,8 @@ pub struct Plan {
     pub has_searches: bool,
     /// These documents are time series.
     pub has_series: bool,
+    /// One of the clients writes and reads graphs, unless there is flash.
+    pub has_graphs: bool,
     /// The workload of everything runs in the place of the clients above.
     pub everything: Option<Everything>,
 }
@@ -139,6 +141,7 @@ impl Plan {
             flash: Flash::from_seed(seed, faults.len() + operators.len()),
             has_searches: Rng::new(seed ^ 0x5EC6).below(3) == 0,
             has_series: Rng::new(seed ^ 0x75DB).below(3) == 0,
+            has_graphs: Rng::new(seed ^ 0x62AF).below(3) == 0,
             faults: faults.into_iter().chain(operators).collect(),
             everything: None,
         }

@@ -10,7 +10,7 @@ use super::flash::Flash;
 use super::oracle::Oracle;
 use super::plan::{Durability, Fault, Plan};
 use super::workload::write;
-use super::{archive, bank, routed, searches, stranger};
+use super::{archive, bank, chains, routed, searches, stranger};
 use node::load_config::load_args;
 use std::cell::{Cell, RefCell};
 use std::net::IpAddr;
@@ -50,6 +50,8 @@ pub struct Coverage {
     pub compared: u64,
     /// Rounds of the bank that were judged.
     pub bank_rounds: u64,
+    /// Writes of graphs that were promised.
+    pub graph_steps: u64,
 }
 
 /// What clients and the director of faults share.
@@ -58,6 +60,7 @@ pub(super) struct Stage {
     pub oracle: RefCell<Oracle>,
     /// What was promised of documents.
     pub documents: RefCell<Oracle>,
+    pub chains: RefCell<chains::Chains>,
     pub coverage: RefCell<Coverage>,
     pub has_flash: bool,
     pub has_series: bool,
@@ -126,6 +129,8 @@ pub fn run(plan: &Plan) -> Report {
         .tcp_capacity(65_536)
         .build();
     let scale = plan.everything.as_ref().map(|everything| everything.scale);
+    // Only with a scale do long commands leave their workers.
+    let scale = scale.or((plan.has_graphs && plan.flash.is_none()).then_some(storage::Scale::FULL));
     let env_of = |i: usize, drift_ppm| {
         SimEnv::new(plan.seed.wrapping_mul(31) + i as u64 * 977 + 7, drift_ppm, 0)
             .without(plan.mutation)
@@ -150,11 +155,12 @@ pub fn run(plan: &Plan) -> Report {
     }
     for c in 0..plan.clients {
         let (stage, ips, seed, durability) = (stage.clone(), ips.clone(), plan.seed, plan.durability);
-        let has_searches = plan.has_searches;
+        let (has_searches, has_graphs) = (plan.has_searches, plan.has_graphs);
         sim.client(format!("client-{c}"), async move {
             // In the place of plain clients, so that a run costs no more.
             match c {
                 0 if stage.has_flash => archive::work(ips, &stage, seed, durability).await,
+                0 if has_graphs => chains::work(ips, &stage, seed, durability).await,
                 1 if has_searches => searches::work(ips, &stage, seed, durability).await,
                 _ => write(c, ips, stage, seed, durability).await,
             }

@@ -79,6 +79,10 @@ TS.QUERYLABELS VALUES m0
 TS.MGET LATEST FILTER m0=m1
 TS.MRANGE - + AGGREGATION twa 500 FILTER m0=(m0,m2) GROUPBY m0 REDUCE max
 TS.MREVRANGE - + LATEST COUNT 3 SELECTED_LABELS m0 FILTER m0=m0
+GRAPH.LIST
+GRAPH.INFO
+GRAPH.CONFIG GET *
+GRAPH.CONFIG SET MAX_QUEUED_QUERIES 2000
 RANDOMKEY
 SCAN 0 COUNT 100
 KEYS hash:*
@@ -134,7 +138,7 @@ pub const LEFT_OUT: [(&[&str], &str); 9] = [
     ),
     (&["region"], "regions send them to each other, or they show or set up regions and use no key"),
     (
-        &["psync", "replconf", "restore-asking", "cluster|syncslots"],
+        &["psync", "replconf", "restore-asking", "graph.apply", "cluster|syncslots"],
         "nodes send them to each other during full syncs and slot moves",
     ),
     (

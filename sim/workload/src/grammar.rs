@@ -27,6 +27,7 @@ pub(crate) struct Draw<'a> {
     pub tag: Option<u64>,
     /// The command is to wait: its keys are new, and its timeout is long.
     pub is_waiting: bool,
+    pub is_in_region: bool,
     /// The keys that were drawn, with their shapes.
     pub named: Vec<(String, &'static Shape)>,
     /// The times of expiry that were drawn.
@@ -48,6 +49,9 @@ impl Draw<'_> {
     }
 
     pub fn command(&mut self, spec: &'static Spec) -> Command {
+        if let Some(command) = self.graph_command(&spec.full_name) {
+            return command;
+        }
         let args = spec.command.args;
         // A command on thousands of whole collections would take all the time of a run.
         let has_many_keys = args.iter().any(|arg| arg.kind == ArgKind::Key && arg.is_multiple);

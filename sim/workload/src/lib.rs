@@ -15,6 +15,7 @@ pub mod client;
 pub mod commands;
 pub mod extremes;
 mod grammar;
+mod graphs;
 mod keys;
 mod link;
 pub mod model;

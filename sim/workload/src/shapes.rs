@@ -42,7 +42,7 @@ pub struct Shape {
     build: fn(&str, Size, &mut Rng) -> Vec<Command>,
 }
 
-pub const SHAPES: [Shape; 20] = [
+pub const SHAPES: [Shape; 21] = [
     Shape { name: "string", kind: Kind::Str, groups: &[Group::String, Group::Bitmap], build: string },
     Shape { name: "counter", kind: Kind::Str, groups: &[Group::String], build: counter },
     Shape { name: "hll", kind: Kind::Str, groups: &[Group::HyperLogLog], build: hyperloglog },
@@ -63,6 +63,7 @@ pub const SHAPES: [Shape; 20] = [
     Shape { name: "vectors", kind: Kind::VectorSet, groups: &[Group::Vector], build: vector_set },
     Shape { name: "suggestions", kind: Kind::Suggestions, groups: &[Group::Search], build: suggestions },
     Shape { name: "series", kind: Kind::Series, groups: &[Group::Series], build: series },
+    Shape { name: "graph", kind: Kind::PropertyGraph, groups: &[Group::Graph], build: crate::graphs::build },
 ];
 
 impl Shape {
@@ -113,13 +114,13 @@ impl Sizes {
 
 /// So many elements of so many bytes.
 #[derive(Clone, Copy)]
-struct Size {
-    count: usize,
+pub(crate) struct Size {
+    pub count: usize,
     each: usize,
 }
 
 impl Size {
-    fn bytes(self) -> usize {
+    pub fn bytes(self) -> usize {
         self.count * self.each.max(8)
     }
 }

@@ -141,7 +141,9 @@ impl Steps {
         let rng = Rng::new(seed ^ (client as u64 + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15));
         // Writes stand three times in the list.
         let drawn = model.table().specs().iter().filter(|spec| is_drawn(spec));
-        let drawn = drawn.filter(|spec| !freedom.is_in_region || spec.full_name != "pfcount");
+        let needs_home = |spec: &Spec| spec.is_write() && spec.has(flag::DETACHES);
+        let drawn =
+            drawn.filter(|spec| !freedom.is_in_region || spec.full_name != "pfcount" && !needs_home(spec));
         let specs = drawn.flat_map(|spec| vec![*spec; if spec.is_write() { 3 } else { 1 }]).collect();
         Steps { rng, keys: Keys::new(seed, client), sizes, freedom, specs }
     }
@@ -151,7 +153,18 @@ impl Steps {
         let Steps { rng, keys, sizes, freedom, .. } = self;
         let tag = (!freedom.mixes_slots || !rng.chance(mixed_per_mille)).then(|| rng.below(TAGS));
         let (named, deadlines) = (Vec::new(), Vec::new());
-        Draw { rng, keys, model, sizes: *sizes, now_ms, tag, is_waiting: false, named, deadlines }
+        Draw {
+            rng,
+            keys,
+            model,
+            sizes: *sizes,
+            now_ms,
+            tag,
+            is_waiting: false,
+            is_in_region: freedom.is_in_region,
+            named,
+            deadlines,
+        }
     }
 
     pub fn next(&mut self, model: &mut Model, now_ms: i64) -> Step {
@@ -238,7 +251,8 @@ fn drawn(draw: &mut Draw<'_>, specs: &[&'static Spec]) -> Vec<Command> {
 }
 
 fn is_random(spec: &Spec) -> bool {
-    spec.is_write() && spec.command.tips.contains(&"nondeterministic_output")
+    // The drawn queries of graphs differ only in the time that they report.
+    spec.is_write() && !spec.has(flag::DETACHES) && spec.command.tips.contains(&"nondeterministic_output")
 }
 
 /// Puts a value of any size at a key, some of them with a short life.
@@ -249,7 +263,10 @@ fn new_value(draw: &mut Draw<'_>, at: Option<(String, &'static Shape)>) -> Vec<C
     });
     draw.named = vec![(key.clone(), shape)];
     let mut commands = Vec::from_iter(draw.model.has(key.as_bytes()).then(|| command(&format!("DEL {key}"))));
-    commands.extend(shape.build(&key, draw.sizes, draw.rng));
+    match shape.name {
+        "graph" if draw.is_in_region => commands.push(draw.restored_graph(&key)),
+        _ => commands.extend(shape.build(&key, draw.sizes, draw.rng)),
+    }
     if draw.rng.chance(200) {
         let ms = draw.lifetime_ms();
         let at = draw.deadline(ms);
@@ -331,7 +348,8 @@ fn step_of(draw: &mut Draw<'_>, commands: Vec<Command>) -> Step {
 }
 
 fn wrap_for(step: &Step, draw: &mut Draw<'_>, freedom: Freedom) -> Wrap {
-    let fits_a_script = step.commands.iter().all(|command| command.len() < SCRIPT_WORDS_MAX);
+    let fits_a_script = step.commands.iter().all(|command| command.len() < SCRIPT_WORDS_MAX)
+        && !step.specs.iter().any(|name| name.starts_with("graph."));
     if step.commands.len() == 1 && draw.rng.chance(750) {
         return Wrap::Plain;
     }
