@@ -39,6 +39,10 @@ WORDS = {
     # What DUMP of Redis 7.0 gives for a short string.
     "dump": [bytes.fromhex("000576616c75650a0081f6c138c1aa9b6e")],
     "json": ['{"n":2}'],
+    "people": ["UNWIND range(1, 100) AS n CREATE (:P {n: n})-[:K]->(:Q {n: n})"],
+    "by_number": ["CREATE INDEX FOR (p:P) ON (p.n)"],
+    "hop": ["MATCH (:P {n: 5})-[:K]->(q) RETURN q.n"],
+    "visit": ["MATCH (p:P {n: 5}) SET p.visits = coalesce(p.visits, 0) + 1"],
     "vector": ["VALUES", "4", "1", "2", "3", "4"],
 }
 
@@ -66,6 +70,7 @@ FIXTURES = {
     "array": "ARSET @ 0 " + series(1000, "{0}"),
     "samples": "TS.CREATE @ DUPLICATE_POLICY SUM LABELS kind load; TS.MADD " + series(1000, "@ {0} {0}"),
     "buckets": "TS.CREATE @",
+    "graph": "GRAPH.QUERY @ $people; GRAPH.QUERY @ $by_number",
     "vectors": series(100, "VADD @ VALUES 4 {0} {1} {2} {3} m{0};") + 'VSETATTR @ m5 $json',
 }
 for size in (10, 1000):
@@ -137,6 +142,9 @@ TS.CREATE @a LABELS kind new; DEL @a | TS.{ADD,MADD} @samples * 1 | TS.{INCRBY,D
 TS.DEL @samples 5 5; TS.ADD @samples 5 5 | TS.CREATERULE @samples @buckets AGGREGATION avg 9; TS.DELETERULE @samples @buckets
 TS.{GET,INFO} @samples | TS.{RANGE,REVRANGE,NRANGE 1,NREVRANGE 1} @samples - + AGGREGATION avg 100 | TS.READ @samples 990
 EXISTS @samples => TS.{QUERYINDEX,QUERYLABELS LABELS FILTER,MGET FILTER,MRANGE 0 9 FILTER,MREVRANGE 0 9 FILTER} kind=load
+GRAPH.{RO_QUERY,EXPLAIN,PROFILE} @graph $hop | GRAPH.QUERY @graph $visit | GRAPH.COPY @graph @a; GRAPH.DELETE @a
+GRAPH.{SLOWLOG,MEMORY USAGE} @graph | EXISTS @graph => GRAPH.{LIST,INFO} | GRAPH.BULK @a BEGIN 0 0 0 0; DEL @a
+GRAPH.CONSTRAINT CREATE @graph UNIQUE NODE P PROPERTIES 1 n; GRAPH.CONSTRAINT DROP @graph UNIQUE NODE P PROPERTIES 1 n
 VSIM @vectors $vector | {VCARD,VDIM,VINFO,VRANDMEMBER} @vectors | {VEMB,VGETATTR,VISMEMBER,VLINKS} @vectors m5
 VSETATTR @vectors m5 $json | VRANGE @vectors - + 10
 {EVAL $limiter,EVALSHA $sha_limiter,EVALSHA $sha_limiter_with_for,EVALSHA $sha_three_hsets,FCALL limiter} 1 @a
@@ -183,14 +191,14 @@ CLUSTER {COUNTKEYSINSLOT 5,GETKEYSINSLOT 5 10,SLOT-STATS SLOTSRANGE 0 99}
 
 # Patterns of command names, by the reason why they have no row. `a|b` is subcommand b of command a.
 LEFT_OUT = {
-    "the peers run without these modules": "bf.* cf.* cms.* ft.* graph.* json.* tdigest.* topk.*",
+    "the peers run without these modules": "bf.* cf.* cms.* ft.* json.* tdigest.* topk.*",
     "no peer has it": "mirror|* region|* observe|* object|tier client|maint_notifications",
     "text for people": "*|help lolwut *|doctor latency|graph memory|malloc-stats",
     "ends the connection or the server": "quit shutdown client|kill",
     "internal, or for debugging": "debug|* pfdebug pfselftest psync sync replconf restore-asking "
-    "script|debug script|show trimslots",
+    "script|debug script|show trimslots graph.apply",
     "works in the background or on another server": "bgsave bgrewriteaof migrate failover replicaof slaveof",
     "administrative": """save acl|* cluster|* config|* module|* hotkeys|* latency|* *log|reset memory|purge client|*pause
         client|unblock client|import-source script|flush script|kill function|delete function|dump function|flush function|kill
-        function|load function|restore""",
+        function|load function|restore graph.config|*""",
 }

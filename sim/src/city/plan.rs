@@ -141,7 +141,7 @@ impl Plan {
             flash: Flash::from_seed(seed, faults.len() + operators.len()),
             has_searches: Rng::new(seed ^ 0x5EC6).below(3) == 0,
             has_series: Rng::new(seed ^ 0x75DB).below(3) == 0,
-            has_graphs: Rng::new(seed ^ 0x62AF).below(3) == 0,
+            has_graphs: Rng::new(seed ^ 0x62A3).below(3) == 0,
             faults: faults.into_iter().chain(operators).collect(),
             everything: None,
         }

@@ -107,6 +107,7 @@ pub fn check(seed: u64, edits: &[Vec<Edit>], watch: impl Fn(&str, &mut dyn FnMut
     // Values that may be large by right stay small.
     primary.runner.settings.proto_max_bulk_len = 4 << 20;
     primary.runner.settings.maxmemory = 64 << 20;
+    primary.runner.settings.graph.query_bytes_max = 64 << 20;
     primary.take_replayed();
     replica.runner.session.is_primary_link = true;
     DOCUMENTS.lines().for_each(|line| assert!(!primary.run(&command(line)).is_error(), "{line}"));

@@ -409,6 +409,9 @@ async fn read_replies<S: tokio::io::AsyncRead>(reader: ReadHalf<S>, progress: Rc
 
 /// An error of the target, and what helps if it is about the login.
 fn refusal(error: &str) -> String {
+    if error.starts_with("ERR unknown command 'GRAPH.APPLY'") {
+        return "the target has no graphs yet: upgrade all nodes".into();
+    }
     let advice = match error.split(' ').next() {
         Some("NOAUTH" | "WRONGPASS") => {
             " (the source logs in at the target: set masterauth at all nodes, and masteruser unless it is the default user)"

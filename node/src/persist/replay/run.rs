@@ -242,6 +242,7 @@ pub(super) fn run_unit<'g>(
 }
 
 /// As [`run_unit`]. [`Outcome::Later`]: its first command has left a job, and nothing was done.
+#[inline(never)]
 fn run_long_unit<'g>(
     context: &mut ExecContext<'g>,
     fast_path: &mut Option<FastPath<'g>>,

@@ -64,7 +64,7 @@ impl Job {
             is_replayed: cx.keys.is_replayed,
             is_running: false.into(),
             text: Mutex::new(shown(task.text(cx.args).1)),
-            held_bytes: 0.into(),
+            held_bytes: cx.args.iter().map(|arg| arg.len()).sum::<usize>().into(),
             pin: Mutex::default(),
         });
         Box::new(Job {

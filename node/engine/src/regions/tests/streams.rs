@@ -42,8 +42,15 @@ impl World {
         let (guard, mut cell, mut bytes) = (&keyspace.lock_wait(slot), regions.cell(slot), Vec::new());
         let (own, tenure) = cell.tenure();
         let (unreadable, fetched) = Default::default();
-        let source =
-            Source { keyspace, guard, extras: &own.extras, unreadable, fetched, reader: Default::default() };
+        let source = Source {
+            link: 1,
+            keyspace,
+            guard,
+            extras: &own.extras,
+            unreadable,
+            fetched,
+            reader: Default::default(),
+        };
         let batch = own.ledger.next_batch(&source, &regions.members(), cursor, RegionSet::default(), 1)?;
         tenure.claim(&own.ledger);
         batch.encode(&mut bytes);
