@@ -3,13 +3,12 @@
 //!
 //! Vectors, long values and records that are too long for a run are allocations of their own. No copy of a page copies them.
 
-use super::account::Account;
+use super::account::{Account, allocated};
 use super::runs::{PAGE_IDS, RUN_BYTES_MAX, Runs};
 use super::stored::{
     CONTENT_BYTES, Reader, SHORT_LIST_MAX, SHORT_TEXT_MAX, Stored, StoredList, tag, unpack_vector,
 };
 use super::tree::Tree;
-use crate::slab::class_size;
 use crate::value::free_in_steps;
 use crate::value::part::put_varint;
 use std::collections::BTreeMap;
@@ -35,7 +34,7 @@ pub struct Ends {
 }
 
 impl Ends {
-    #[inline]
+    #[inline(always)]
     pub(super) fn of(head: &[u8]) -> Option<Ends> {
         let mut head = Reader(head);
         let (from, to) = (u32::from_le_bytes(head.array()?), u32::from_le_bytes(head.array()?));
@@ -51,7 +50,7 @@ pub(super) struct Head<'a> {
 }
 
 impl<'a> Head<'a> {
-    #[inline]
+    #[inline(always)]
     pub fn read(entity: Entity, reader: &mut Reader<'a>) -> Option<Head<'a>> {
         let (labels_at, count) = match entity {
             Entity::Edge => (8, 1),
@@ -79,7 +78,7 @@ pub struct Record<'a> {
 }
 
 impl<'a> Record<'a> {
-    #[inline]
+    #[inline(always)]
     fn of(entity: Entity, id: u32, bytes: &'a [u8], beside: &'a Beside) -> Option<Record<'a>> {
         let mut reader = Reader(bytes);
         Some(Record { head: Head::read(entity, &mut reader)?, properties: reader.0, beside, id })
@@ -89,7 +88,7 @@ impl<'a> Record<'a> {
     pub fn labels(self) -> impl ExactSizeIterator<Item = u16> + Clone + use<'a> {
         self.head.labels()
     }
-    #[inline]
+    #[inline(always)]
     pub fn get(self, key: u16) -> Option<Stored<'a>> {
         let mut reader = Reader(self.properties);
         loop {
@@ -110,7 +109,7 @@ impl<'a> Record<'a> {
         })
     }
     /// Without long values. The time of [`Record::get`] grows with it.
-    #[inline]
+    #[inline(always)]
     pub fn bytes(self) -> usize {
         self.head.bytes.len() + self.properties.len()
     }
@@ -146,7 +145,7 @@ pub(super) struct Records {
 }
 
 impl Records {
-    #[inline]
+    #[inline(always)]
     pub fn bytes(&self, id: u32) -> &[u8] {
         let run = self.runs.get(id);
         if run == ELSEWHERE { self.long_bytes(id) } else { run }
@@ -156,7 +155,7 @@ impl Records {
         let Some(Large::List(bytes)) = self.beside.get(id, WHOLE) else { unreachable!("its run says so") };
         bytes
     }
-    #[inline]
+    #[inline(always)]
     pub fn get(&self, entity: Entity, id: u32) -> Option<Record<'_>> {
         Record::of(entity, id, self.bytes(id), &self.beside)
     }
@@ -250,7 +249,7 @@ impl Beside {
             return;
         }
         let list_bytes =
-            |list: &Vec<Placed>| if list.is_empty() { 0 } else { class_size(size_of_val(&list[..])) };
+            |list: &Vec<Placed>| if list.is_empty() { 0 } else { allocated(size_of_val(&list[..])) };
         self.0.change(id / PAGE_IDS, account, &mut |page, account| {
             let shared = page.get_or_insert_with(|| account.add(Arc::default()));
             account.release_if_shared(shared, list_bytes(shared));
@@ -353,5 +352,20 @@ impl Removed {
     /// About, and without the large values themselves.
     pub(super) fn heap_bytes(&self) -> usize {
         self.bytes.len() + 48 * (self.places.len() + self.large_values)
+    }
+}
+
+#[cfg(test)]
+impl Records {
+    pub fn recount(&self) -> usize {
+        use super::account::bytes_of;
+        let beside = self.beside.0.recount(|page| {
+            let values = page.iter().map(|own| match &own.value {
+                Large::Text(bytes) | Large::List(bytes) => bytes_of(bytes),
+                Large::Vector(vector) => bytes_of(vector),
+            });
+            bytes_of(page) + allocated(size_of::<Placed>() * page.capacity()) + values.sum::<usize>()
+        });
+        self.runs.recount() + beside
     }
 }

@@ -1,6 +1,6 @@
 //! A whole graph at one instant, and all that readers may ask of it. No reader panics for an id or a label that does not exist.
 
-use super::account::{Account, COUNTS};
+use super::account::{Account, COUNTS, allocated};
 use super::adjacency::{Adjacency, Direction, Links};
 use super::constraint::Constraint;
 use super::ids::{Ids, IdsFrom};
@@ -9,7 +9,6 @@ use super::names::Names;
 use super::range_index::RangeIndex;
 use super::records::{Ends, Entity, Record, Records};
 use super::tree::Tree;
-use crate::slab::class_size;
 use std::sync::Arc;
 
 /// A clone takes a dozen references.
@@ -60,7 +59,7 @@ pub struct Memory {
     pub names: usize,
 }
 
-const OWN_BYTES: usize = class_size(COUNTS + size_of::<Version>());
+const OWN_BYTES: usize = allocated(COUNTS + size_of::<Version>());
 
 impl Version {
     #[inline]
@@ -105,7 +104,7 @@ impl Version {
         self.members(entity, label).is_some_and(|ids| ids.has(id))
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn record(&self, entity: Entity, id: u32) -> Option<Record<'_>> {
         self.table(entity).records.get(entity, id)
     }
@@ -114,11 +113,11 @@ impl Version {
         Ends::of(self.table(Entity::Edge).records.bytes(edge))
     }
     /// By type, other end and id.
-    #[inline]
+    #[inline(always)]
     pub fn links(&self, node: u32, direction: Direction, label: Option<u16>) -> Links<'_> {
         self.adjacency[direction as usize].list(node).links(label)
     }
-    #[inline]
+    #[inline(always)]
     pub fn links_to(&self, node: u32, direction: Direction, label: Option<u16>, other: u32) -> Links<'_> {
         self.adjacency[direction as usize].list(node).links_to(label, other)
     }
