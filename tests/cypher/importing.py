@@ -86,7 +86,7 @@ def tool(words: str, code: int, says: str) -> str:
 
 def into_a_server(source: str, target: Server, wanted: set[str]) -> None:
     command = f"-p {target.port} graph import {source}"
-    tool(f"{command} --dry-run", 0, '"large"')
+    tool(f"{command} --dry-run", 0, "large")
     tool(f"{command} values absent", 1, 'no graph "absent"')
     tool(f"-p {target.port} graph import 127.0.0.1:{target.port}", 2, "is the target too")
     target.call("SET", "values", "mine")

@@ -91,14 +91,14 @@ def main() -> None:
     faults: dict[str, str] = {}
     with Server(SERVER) as ours, Server(*falkor, "CMD_INFO", "no") as theirs, Cluster(3) as cluster:
         cluster.create(0)
-        router = cluster.open_router(cluster.nodes[0])
-        ways = [(ours.port, protocol, is_compact) for protocol in (2, 3) for is_compact in (False, True)]
-        ways += [(router, 2, True), (router, 3, False)]
-        count = sum(
-            compare(file, [port, theirs.port], protocol, is_compact, faults)
-            for port, protocol, is_compact in ways
-            for file in files
-        )
+        far, near = map(cluster.open_router, cluster.nodes[:2])
+        count = 0
+        for file in files:
+            # The key is at the second node. A setting would reach it from another node only a moment later.
+            router = near if "GRAPH.CONFIG SET" in file.read_text() else far
+            ways = [(ours.port, protocol, is_compact) for protocol in (2, 3) for is_compact in (False, True)]
+            for port, protocol, is_compact in (*ways, (router, 2, True), (router, 3, False)):
+                count += compare(file, [port, theirs.port], protocol, is_compact, faults)
     for case, replies in faults.items():
         print(case + replies)
     check(count and not faults, f"{len(faults)} commands have other replies")

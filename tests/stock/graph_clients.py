@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """FalkorDB's clients get from Shoal what they get from FalkorDB: falkordb-py, also with asyncio, the JavaScript client and the
-bulk loader. Each runs against a single server, a node of a cluster and its router.
+bulk loader. They run against a single server, a node of a cluster and its router.
 
 Needs node, redis-cli, and a Python that has falkordb and falkordb-bulk-loader.
 """
@@ -61,14 +61,21 @@ def python(port: int) -> Iterator[object]:
     yield graph.create_node_vector_index("Person", "v", dim=2, similarity_function="cosine").indices_created
     yield graph.create_node_unique_constraint("Person", "name"), graph.create_edge_mandatory_constraint("KNOWS", "since")
     wait_for_indexes(port)
-    yield sorted(map(str, graph.list_constraints())), sorted(row[:3] for row in rows(graph.list_indices()))
+    yield sorted(map(str, graph.list_constraints())), {row[0]: {**row[2]} for row in graph.list_indices().result_set}
     yield refusal(graph.query, CREATE), refusal(graph.ro_query, CREATE)
     by_age = "MATCH (p:Person {age: $age}) RETURN p"
     yield [step.args for step in graph.explain(by_age, {"age": 31}).collect_operations("Node By Index Scan")]
     yield graph.profile(by_age, {"age": 31}).structured_plan.profile_stats.records_produced
     yield graph.drop_node_unique_constraint("Person", "name"), graph.drop_node_vector_index("Person", "v").indices_deleted
-    yield graph.slowlog_reset(), graph.slowlog(), database.config_get("RESULTSET_SIZE")
+    yield graph.slowlog_reset(), graph.slowlog()
     yield graph.delete(), refusal(graph.ro_query, "RETURN 1")
+
+
+def python_by_url(port: int) -> Iterator[object]:
+    database = falkordb.FalkorDB.from_url(f"redis://{HOST}:{port}")
+    for name in "abc":
+        database.select_graph(name).query(CREATE)
+    yield sorted(database.list_graphs()), database.config_set("RESULTSET_SIZE", -1), database.config_get("RESULTSET_SIZE")
 
 
 def python_asyncio(port: int) -> Iterable[object]:
@@ -111,20 +118,24 @@ def bulk_loader(port: int) -> Iterator[object]:
     yield rows(graph.query("CALL db.idx.fulltext.queryNodes('City', 'städt7') YIELD node RETURN node.size"))
 
 
-def compare(programs: list[Program]) -> None:
-    """Runs each program on FalkorDB and on Shoal."""
+def compare(programs: list[Program], by_url: list[Program]) -> None:
+    """Runs each program on FalkorDB and on Shoal. By a plain URL falkordb-py reaches no cluster, not FalkorDB's either, and in a
+    cluster it cannot send commands without a key. Such programs need the router.
+    """
     falkor = peers.falkor_command()
     if not falkor:
         return
     with Server(*falkor) as theirs, Server(SERVER) as single, Cluster(3) as cluster:
         cluster.create(0)
         ports = {"a server": single.port, "the router": cluster.open_router(cluster.nodes[0]), "a cluster": cluster.nodes[0].port}
-        for program in programs:
+        for program in programs + by_url:
             if sys.argv[1:] and program.__name__ not in sys.argv:
                 continue
             wanted = [*program(theirs.port)]
             check(wanted, f"{program.__name__} sees nothing")
             for way, port in ports.items():
+                if way == "a cluster" and program in by_url:
+                    continue
                 for step, (ours, expected) in enumerate(zip(program(port), wanted, strict=True)):
                     check(ours == expected, f"{program.__name__} with {way}, step {step}:\n{ours}\n{expected}")
                 for server in (theirs, single, *cluster.nodes):
@@ -134,4 +145,4 @@ def compare(programs: list[Program]) -> None:
 
 if __name__ == "__main__":
     peers.npm_install(apps.MODULES, JAVASCRIPT)
-    compare([python, python_asyncio, javascript, bulk_loader])
+    compare([python, python_asyncio, javascript], [python_by_url, bulk_loader])

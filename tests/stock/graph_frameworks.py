@@ -212,4 +212,4 @@ def llama_index(port: int) -> Iterator[object]:
 
 
 if __name__ == "__main__":
-    compare([graphiti, langchain, llama_index])
+    compare([graphiti, langchain], [llama_index])

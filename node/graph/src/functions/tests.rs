@@ -6,6 +6,7 @@ use crate::tests::Graph;
 fn no_function_panics_at_extreme_arguments() {
     let values = [
         "null",
+        "false",
         "0",
         "-1",
         "9223372036854775807",
