@@ -79,14 +79,15 @@ fn compile(cx: &Context, source: &str, is_whole: bool) -> Result<Pattern> {
     if source.len() > SOURCE_BYTES_MAX {
         refuse!("Invalid regex, err=it is longer than {SOURCE_BYTES_MAX} bytes");
     }
+    let plain = if is_whole { &with_ascii_classes(source) } else { source };
     for bytes in SIZES {
         cx.work.check_room(bytes)?;
         cx.work.spend(4 * bytes + 2000 * source.len())?;
         let build =
             |source: &str| RegexBuilder::new(source).size_limit(bytes).dfa_size_limit(1 << 20).build();
-        // By itself first, because `a)(b` would be valid inside brackets.
-        match build(source)
-            .and_then(|plain| if is_whole { build(&format!(r"\A(?:{source})\z")) } else { Ok(plain) })
+        // By itself first, because `a)(b` would be valid inside brackets. The line break ends a comment, and is no part of the pattern.
+        match build(plain)
+            .and_then(|regex| if is_whole { build(&format!("\\A(?:{plain}(?x)\n)\\z")) } else { Ok(regex) })
         {
             Ok(regex) if regex.captures_len() > GROUPS_MAX + 1 => break,
             Ok(regex) => return Ok(Pattern { source: source.into(), is_whole, regex, bytes }),
@@ -100,6 +101,15 @@ fn compile(cx: &Context, source: &str, is_whole: bool) -> Result<Pattern> {
         }
     }
     refuse!("Invalid regex, err=it is too large")
+}
+
+/// Queries with `=~` were written for Java's expressions, where `\w` and `\d` are ASCII. With all of Unicode, `\w{1,100}` is too large.
+fn with_ascii_classes(source: &str) -> String {
+    const CLASSES: [(&str, &str); 4] =
+        [(r"\w", "[[:word:]]"), (r"\W", "[[:^word:]]"), (r"\d", "[0-9]"), (r"\D", "[^0-9]")];
+    let replaced =
+        |part: &str| CLASSES.iter().fold(part.to_string(), |part, (short, long)| part.replace(short, long));
+    source.split(r"\\").map(replaced).collect::<Vec<_>>().join(r"\\")
 }
 
 /// Limits of the compiled form, in bytes. Its size tells what a search costs but cannot be asked for, so they are tried in turn.

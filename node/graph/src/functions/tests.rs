@@ -56,6 +56,10 @@ fn a_result_larger_than_the_limit_is_not_made() {
 fn a_regular_expression_is_checked_by_itself_and_has_limits() {
     let mut graph = Graph::default();
     assert_eq!(graph.ask("RETURN 'ab' =~ 'a|ab', 'ab' =~ 'a|b', 'AB' =~ '(?i)ab'"), "true, false, true");
+    assert_eq!(
+        graph.ask(r"RETURN 'a.1@b' =~ '[\w.]{1,64}@\w{1,255}', '\\w' =~ '\\\\w', 'a' =~ '(?x) a # b'"),
+        "true, true, true"
+    );
     assert_eq!(graph.ask("RETURN 'ab' =~ 'a)(b'"), "Invalid regex, err=unopened group");
     assert_eq!(graph.ask("RETURN 'a' =~ '(a{1000}){1000}'"), "Invalid regex, err=it is too large");
     assert!(graph.ask(&format!("RETURN '{}' =~ 'a{{20000}}'", "a".repeat(70_000))).contains("too long"));

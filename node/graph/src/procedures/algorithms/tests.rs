@@ -6,10 +6,10 @@ use crate::tests::Graph;
 fn the_lightest_paths_are_the_first_of_all_paths() {
     let mut graph = Graph::of(&[
         "UNWIND range(0, 5) AS n CREATE ({n: n})",
-        "UNWIND range(0, 11) AS i MATCH (a {n: i % 6}), (b {n: (i * i + 1) % 7 % 6}) CREATE (a)-[:R {w: i % 3, c: i * 3 % 5}]->(b)",
+        "UNWIND range(0, 13) AS i MATCH (a {n: i % 6}), (b {n: (i + i / 6 + 1) % 6}) CREATE (a)-[:R {w: i % 3, c: i * 3 % 5}]->(b)",
     ]);
     for (target, (length, cost, count)) in
-        (1..6).flat_map(|n| [(5, 99, 99), (3, 99, 4), (5, 9, 3)].map(|limits| (n, limits)))
+        (1..6).flat_map(|n| [(5, 99, 99), (2, 99, 4), (5, 5, 3)].map(|limits| (n, limits)))
     {
         let ends = format!("MATCH (a {{n: 0}}), (b {{n: {target}}})");
         let all = graph.ask(&format!(
