@@ -42,7 +42,9 @@ pub fn check(statement: &Statement, has_rewrites: bool, work: &Work) -> Result<P
             let options = options.as_ref().map(|map| checker.typed(map, Types::MAP)).transpose()?;
             Write::CreateIndex(index.clone(), options.unwrap_or(Expr::literal(Value::Null)))
         }
-        Statement::DropIndex(index) => Write::DropIndex(index.clone()),
+        &Statement::DropIndex { ref index, is_old_form } => {
+            Write::DropIndex { index: index.clone(), is_old_form }
+        }
     };
     checker.push_write(before, write);
     checker.program.query.branches.push(checker.body.steps);

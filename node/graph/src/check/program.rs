@@ -113,12 +113,12 @@ pub enum Write {
     Create(Vec<Creation>),
     Merge { matching: Matching, creations: Vec<Creation>, on_create: Vec<Update>, on_match: Vec<Update> },
     Update(Vec<Update>),
-    Delete { is_detach: bool, targets: Vec<Expr> },
+    Delete(Vec<Expr>),
     Foreach(Vec<Step>),
     Subquery(Union),
     Call(Call),
     CreateIndex(IndexStatement, Expr),
-    DropIndex(IndexStatement),
+    DropIndex { index: IndexStatement, is_old_form: bool },
 }
 
 pub enum Creation {

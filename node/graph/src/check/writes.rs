@@ -18,9 +18,8 @@ impl<'t> Checker<'t, '_> {
             Clause::Create(patterns) => self.create(patterns)?,
             Clause::Merge { pattern, on_create, on_match } => self.merge(pattern, on_create, on_match)?,
             Clause::Update(updates) => Write::Update(self.updates(updates)?),
-            Clause::Delete { is_detach, targets } => {
-                let targets = self.values(targets, ENTITY.or(Types::PATH).or(Types::LIST))?;
-                Write::Delete { is_detach: *is_detach, targets }
+            Clause::Delete(targets) => {
+                Write::Delete(self.values(targets, ENTITY.or(Types::PATH).or(Types::LIST))?)
             }
             Clause::Foreach(item, list, clauses) => self.foreach(item, list, clauses)?,
             _ => unreachable!("the clause does not write"),

@@ -14,19 +14,15 @@ pub use storage::value::property_graph::{Edited as Commit, IndexKind, Removed as
 
 use crate::error::refuse;
 use crate::value::Value;
-use crate::work::{Held, Work};
+use crate::work::Work;
 use crate::{Error, Result, text_index};
 use smallvec::SmallVec;
-use std::collections::BTreeSet;
 use storage::value::property_graph::{Direction, Editor, Ends, Entity, Fault, ListWriter, Stored, Version};
 
 pub struct Draft<'a> {
     editor: Editor<'a>,
     work: &'a Work<'a>,
     statistics: Statistics,
-    /// Nodes that were deleted without DETACH while they had edges.
-    doomed: BTreeSet<u32>,
-    doomed_bytes: Held<'a>,
 }
 
 /// Properties by their keys. `None` removes one.
@@ -74,13 +70,7 @@ impl From<Fault> for Error {
 
 impl<'a> Draft<'a> {
     pub fn new(graph: &Version, work: &'a Work<'a>) -> Draft<'a> {
-        Draft {
-            editor: editor(graph, work),
-            work,
-            statistics: Statistics::default(),
-            doomed: BTreeSet::new(),
-            doomed_bytes: work.held(),
-        }
+        Draft { editor: editor(graph, work), work, statistics: Statistics::default() }
     }
     /// With all changes so far. Text and vector indexes are those of the last [`Draft::flush`].
     #[inline]
@@ -119,10 +109,7 @@ impl<'a> Draft<'a> {
         label: u16,
         properties: &[(u16, Value)],
     ) -> Result<u32> {
-        if [from, to]
-            .iter()
-            .any(|end| !self.graph().has(Entity::Node, None, *end) || self.doomed.contains(end))
-        {
+        if [from, to].iter().any(|end| !self.graph().has(Entity::Node, None, *end)) {
             refuse!("Failed to create relationship; endpoint was not found.");
         }
         let mut rooms = Rooms::new();
@@ -209,12 +196,9 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    /// Without DETACH a node with edges stays until [`Draft::finish`], which deletes it or fails.
-    pub fn delete_node(&mut self, node: u32, is_detach: bool) -> Result<()> {
+    /// Its edges go too, with DETACH or without. The TCK wants an error without, but LangChain relies on FalkorDB's way.
+    pub fn delete_node(&mut self, node: u32) -> Result<()> {
         while let Some(edge) = self.any_edge(node) {
-            if !is_detach {
-                return if self.doomed.insert(node) { self.doomed_bytes.add(16) } else { Ok(()) };
-            }
             self.delete_edge(edge)?;
         }
         if self.graph().has(Entity::Node, None, node) {
@@ -236,12 +220,6 @@ impl<'a> Draft<'a> {
 
     /// Checks the constraints. `None`: nothing has changed.
     pub fn finish(mut self) -> Result<(Statistics, Option<Commit>)> {
-        while let Some(node) = self.doomed.pop_first() {
-            if self.any_edge(node).is_some() {
-                refuse!("Cannot delete node {node}, because it still has relationships. Use DETACH DELETE");
-            }
-            self.delete_node(node, false)?;
-        }
         text_index::update(&mut self.editor, self.work)?;
         Ok((self.statistics, Some(self.editor.finish()?).filter(|commit| !commit.effects.is_empty())))
     }

@@ -93,14 +93,27 @@ impl Draft<'_> {
         Ok(())
     }
 
+    /// That of nodes, or else that of edges whose type has this name.
+    pub fn drop_index_of_any(&mut self, statement: &IndexStatement) -> Result<()> {
+        match statement.keys.iter().any(|key| self.indexed(statement, key).is_some()) {
+            true => self.drop_index(statement),
+            false => self.drop_index(&IndexStatement { entity: Entity::Edge, ..statement.clone() }),
+        }
+    }
+
+    fn indexed(
+        &self,
+        &IndexStatement { kind, entity, ref label, .. }: &IndexStatement,
+        key: &str,
+    ) -> Option<Indexed> {
+        let (label, key) = (self.graph().labels(entity).id(label)?, self.graph().keys().id(key)?);
+        self.graph().index(Indexed { entity, label, key, kind }).map(|index| index.on)
+    }
+
     pub fn drop_index(&mut self, statement: &IndexStatement) -> Result<()> {
-        let &IndexStatement { kind, entity, ref label, .. } = statement;
+        let label = &statement.label;
         for name in &statement.keys {
-            let ids = self.graph().labels(entity).id(label).zip(self.graph().keys().id(name));
-            match ids
-                .and_then(|(label, key)| self.graph().index(Indexed { entity, label, key, kind }))
-                .map(|index| index.on)
-            {
+            match self.indexed(statement, name) {
                 Some(on) => self.editor.drop_index(on)?,
                 None if statement.is_optional => continue,
                 None => refuse!("ERR Unable to drop index on :{label}({name}): no such index."),

@@ -51,7 +51,6 @@ fn writes_are_counted_as_by_falkordb() {
         ("MATCH (n) REMOVE n:C:Z, n.q, n.z", "Labels removed: 1, Properties removed: 1"),
         ("MATCH (n) DELETE n CREATE (n)-[:R]->()", "Failed to create relationship; endpoint was not found."),
         ("MATCH (n) CREATE (n)-[:R]->(n)", "Relationships created: 1"),
-        ("MATCH (n) DELETE n", "Cannot delete node 0, because it still has relationships. Use DETACH DELETE"),
         ("MATCH (n)-[r]->() DELETE n, n DELETE r", "Nodes deleted: 1, Relationships deleted: 1"),
     ] {
         assert_eq!(graph.ask(text), counts, "{text}");

@@ -153,12 +153,12 @@ fn step_name(step: &Step) -> &'static str {
             Write::Create(_) => "Create",
             Write::Merge { .. } => "Merge",
             Write::Update(_) => "Update",
-            Write::Delete { .. } => "Delete",
+            Write::Delete(_) => "Delete",
             Write::Foreach(_) => "Foreach",
             Write::Subquery(_) => "CallSubquery",
             Write::Call(_) => "ProcedureCall",
             Write::CreateIndex(..) => "Create Index",
-            Write::DropIndex(_) => "Drop Index",
+            Write::DropIndex { .. } => "Drop Index",
         },
     }
 }

@@ -59,17 +59,14 @@ impl<'q> Writer<'_, 'q> {
         Ok(entries)
     }
 
-    pub(super) fn delete(&mut self, target: &Value, is_detach: bool) -> Result<()> {
+    pub(super) fn delete(&mut self, target: &Value) -> Result<()> {
         self.execution.work.spend(20)?;
         match target {
             Value::Null => Ok(()),
-            Value::Node(node) => self.draft.delete_node(*node, is_detach),
+            Value::Node(node) => self.draft.delete_node(*node),
             Value::Edge(edge) => self.draft.delete_edge(*edge),
-            Value::Path(ids) => {
-                ids.iter().skip(1).step_by(2).try_for_each(|&edge| self.draft.delete_edge(edge))?;
-                ids.iter().step_by(2).try_for_each(|&node| self.draft.delete_node(node, is_detach))
-            }
-            Value::List(items) => items.iter().try_for_each(|item| self.delete(item, is_detach)),
+            Value::Path(ids) => ids.iter().step_by(2).try_for_each(|&node| self.draft.delete_node(node)),
+            Value::List(items) => items.iter().try_for_each(|item| self.delete(item)),
             _ => Err(Error::mismatch("Node, Edge, Path, or Null", target)),
         }
     }

@@ -97,9 +97,9 @@ impl<'q> Writer<'_, 'q> {
                 self.update(on_create, row)?;
             }
             Write::Update(updates) => self.update(updates, row)?,
-            Write::Delete { is_detach, targets } => {
+            Write::Delete(targets) => {
                 let targets = self.reader().values(targets, row)?;
-                targets.iter().try_for_each(|target| self.delete(target, *is_detach))?;
+                targets.iter().try_for_each(|target| self.delete(target))?;
             }
             Write::Foreach(steps) => _ = self.writes(steps, row)?,
             Write::Subquery(union) if union.columns.is_empty() => {
@@ -116,7 +116,8 @@ impl<'q> Writer<'_, 'q> {
             Write::CreateIndex(index, options) => {
                 self.draft.create_index(index, &self.reader().value(options, row)?)?
             }
-            Write::DropIndex(index) => self.draft.drop_index(index)?,
+            Write::DropIndex { index, is_old_form: true } => self.draft.drop_index_of_any(index)?,
+            Write::DropIndex { index, .. } => self.draft.drop_index(index)?,
         }
         sink(row)
     }

@@ -43,8 +43,8 @@ impl Parser<'_> {
             ("MERGE", Self::merge),
             ("SET", |p| p.several(|p| p.update(true)).map(Clause::Update)),
             ("REMOVE", |p| p.several(|p| p.update(false)).map(Clause::Update)),
-            ("DELETE", |p| p.delete(false)),
-            ("DETACH", |p| p.expect("DELETE").and_then(|()| p.delete(true))),
+            ("DELETE", Self::delete),
+            ("DETACH", |p| p.expect("DELETE").and_then(|()| p.delete())),
             ("FOREACH", Self::foreach),
         ];
         let Some(read) = self.choice(&readers) else {
@@ -155,8 +155,8 @@ impl Parser<'_> {
         Ok(Update { target, change, value })
     }
 
-    fn delete(&mut self, is_detach: bool) -> Result<Clause> {
-        Ok(Clause::Delete { is_detach, targets: self.several(Self::expression)? })
+    fn delete(&mut self) -> Result<Clause> {
+        self.several(Self::expression).map(Clause::Delete)
     }
 
     fn foreach(&mut self) -> Result<Clause> {

@@ -24,13 +24,14 @@ impl Parser<'_> {
         let kind = self.choice(&kinds).inspect(|_| self.at += 1).unwrap_or(IndexKind::Range);
         self.expect("INDEX")?;
         let is_optional = self.if_exists(is_create)?;
+        let is_old_form = self.take("ON");
         let (entity, label, keys) =
-            if self.take("ON") { self.label_with_keys() } else { self.pattern_with_keys() }?;
+            if is_old_form { self.label_with_keys() } else { self.pattern_with_keys() }?;
         let is_optional = is_optional || self.if_exists(is_create)?;
         let index = IndexStatement { kind, entity, label, keys, is_optional };
         Ok(Some(match is_create {
             true => Statement::CreateIndex(index, self.after("OPTIONS")?),
-            false => Statement::DropIndex(index),
+            false => Statement::DropIndex { index, is_old_form },
         }))
     }
 

@@ -8,7 +8,11 @@ use storage::value::property_graph::Direction;
 pub enum Statement {
     Query(Union),
     CreateIndex(IndexStatement, Option<Expr>),
-    DropIndex(IndexStatement),
+    /// The old form names no entity. It means the index of nodes, or else that of edges.
+    DropIndex {
+        index: IndexStatement,
+        is_old_form: bool,
+    },
 }
 
 /// One branch, or several with UNION between them.
@@ -38,10 +42,7 @@ pub enum Clause {
     },
     /// SET or REMOVE.
     Update(Vec<Update>),
-    Delete {
-        is_detach: bool,
-        targets: Vec<Expr>,
-    },
+    Delete(Vec<Expr>),
     Foreach(Text, Expr, Vec<Clause>),
 }
 
