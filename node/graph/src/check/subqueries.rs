@@ -97,6 +97,11 @@ impl<'t> Checker<'t, '_> {
 
     /// A pattern as a value: its shortest path or paths.
     pub(super) fn shortest_paths(&mut self, pattern: &'t Pattern) -> Result<Expr> {
+        pattern
+            .elements()
+            .step_by(2)
+            .flat_map(|node| &node.name)
+            .try_for_each(|name| self.defined(name).map(drop))?;
         match pattern.shortest {
             Some(Shortest::One) => self.gathered_pattern(Gather::First, pattern, &[]),
             Some(Shortest::All) => self.gathered_pattern(Gather::List, pattern, &[]),
@@ -112,7 +117,7 @@ impl<'t> Checker<'t, '_> {
         args: &'t [tree::Expr],
     ) -> Result<Expr> {
         for name in pattern.elements().flat_map(|element| &element.name) {
-            if args.is_empty() || self.body.ungrouped.contains_key(name) {
+            if (args.is_empty() && pattern.shortest.is_none()) || self.body.ungrouped.contains_key(name) {
                 self.defined(name)?;
             }
         }

@@ -73,6 +73,7 @@ pub struct Execution<'q> {
     constants: Vec<OnceCell<(Value, Held<'q>)>>,
     memberships: Vec<RefCell<lists::Members<'q>>>,
     plans: Vec<RefCell<Option<Rc<matching::Plan<'q>>>>>,
+    last_lists: RefCell<Vec<properties::LastList<'q>>>,
     /// Readers so far. The graph may change between two of them.
     readers: Cell<u64>,
     profile: Option<RefCell<profile::Profile>>,
@@ -98,6 +99,7 @@ impl<'q> Execution<'q> {
             constants: empty(program.constants),
             memberships: empty(program.memberships),
             plans: empty(program.matchings),
+            last_lists: RefCell::default(),
             readers: Cell::new(0),
             profile: is_profiled.then(RefCell::default),
         }

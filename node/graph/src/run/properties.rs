@@ -5,7 +5,19 @@ use crate::Result;
 use crate::check::program::{Expr, Name, Op, Operator};
 use crate::functions;
 use crate::value::Value;
+use crate::work::Held;
 use storage::value::property_graph::{Entity, Stored};
+
+type Property = (Entity, u32, Option<u16>);
+
+/// A long list that was read lately.
+pub struct LastList<'q> {
+    of: Property,
+    /// It is valid for this reader only.
+    reader: u64,
+    value: Value,
+    _held: Held<'q>,
+}
 
 impl<'g, 'q> Reader<'g, 'q> {
     pub(super) fn property(&self, owner: &Value, key: Name) -> Result<Value> {
@@ -20,9 +32,9 @@ impl<'g, 'q> Reader<'g, 'q> {
         match (owner, owner.as_entity()) {
             (_, Some((entity, id))) => self.stored(entity, id, self.cx.graph.keys().id(key)),
             (Value::Null, _) => Ok(Value::Null),
-            (Value::Map(map), _) => {
-                self.spend(4 * map.len()).map(|()| map.value(key).cloned().unwrap_or_default())
-            }
+            (Value::Map(map), _) => self
+                .spend(4 * map.len().min(64) + key.len())
+                .map(|()| map.value(key).cloned().unwrap_or_default()),
             _ => functions::component(owner, key),
         }
     }
@@ -36,9 +48,28 @@ impl<'g, 'q> Reader<'g, 'q> {
                 self.prefetch_vector(entity, id.wrapping_add(2), key);
                 Ok(Value::Vector(vector.clone()))
             }
+            Some(list @ Stored::List(_)) if list.bytes() > LONG_LIST_BYTES => {
+                self.long_list((entity, id, key), list)
+            }
             Some(stored) => self.cx.value_of(stored),
             None => Ok(Value::Null),
         }
+    }
+
+    /// A loop over `a.list[i] * b.list[i]` reads the same lists again and again.
+    #[inline(never)]
+    fn long_list(&self, of: Property, list: Stored) -> Result<Value> {
+        let (mut last, reader) = (self.execution.last_lists.borrow_mut(), self.execution.readers.get());
+        if let Some(known) = last.iter().find(|known| (known.of, known.reader) == (of, reader)) {
+            return Ok(known.value.clone());
+        }
+        last.truncate(2);
+        let value = self.cx.value_of(list)?;
+        last.insert(
+            0,
+            LastList { of, reader, _held: self.cx.work.hold(value.bytes())?, value: value.clone() },
+        );
+        Ok(value)
     }
 
     /// Vectors lie apart from their records, and are most often read by a scan that goes by ids.
@@ -83,3 +114,4 @@ impl<'g, 'q> Reader<'g, 'q> {
 
 /// With a share of a cache miss.
 const PROPERTY_NS: usize = 50;
+const LONG_LIST_BYTES: usize = 128;

@@ -5,6 +5,7 @@ use super::lexer::Kind;
 use super::patterns::SHORTEST;
 use super::tree::{Expr, Form, Gather, Loop, Operator, Union};
 use crate::Result;
+use crate::functions::{self, aggregate};
 use crate::value::{Text, Value};
 
 impl Parser<'_> {
@@ -52,7 +53,8 @@ impl Parser<'_> {
             self.at += 1;
             return Ok(Expr::literal(fact.map_or(Value::Null, Value::Bool)));
         }
-        if self.take("CASE") {
+        if self.is(0, "CASE") && !self.is_at_variable() {
+            self.at += 1;
             return self.case();
         }
         if self.is(1, "{") {
@@ -66,6 +68,15 @@ impl Parser<'_> {
             behind += 2;
         }
         if self.is(behind, "(") { self.call() } else { Ok(Expr::leaf(Form::Variable(self.variable()?))) }
+    }
+
+    /// A variable may be called `case`. What follows it then begins no expression.
+    fn is_at_variable(&self) -> bool {
+        matches!(self.token(1).text, "" | "." | "," | ")" | "]" | "}" | ":" | ";" | "=" | "<>")
+            || ["AS", "IS", "IN", "WHERE", "WITH", "MATCH", "RETURN", "LIMIT"]
+                .iter()
+                .any(|word| self.is(1, word))
+            || self.is(2, "BY")
     }
 
     fn call(&mut self) -> Result<Expr> {
@@ -87,7 +98,9 @@ impl Parser<'_> {
         let is_distinct = self.take("DISTINCT");
         let args = self.until(")", Self::expression)?;
         // `COUNT(a)` in ORDER BY is the same expression as `count(a)`.
-        let name = crate::functions::aggregate::find(&name).map_or(name, |known| known.name.into());
+        let known =
+            aggregate::find(&name).map(|known| known.name).or_else(|| Some(functions::find(&name)?.name));
+        let name = known.map_or(name, Text::new_static);
         self.node(Form::Function { name, is_distinct }, args)
     }
 

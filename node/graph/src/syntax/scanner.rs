@@ -51,7 +51,7 @@ impl<'t> Scanner<'t> {
 
     /// Empty if there is none.
     pub fn word(&mut self) -> &'t str {
-        self.take_while(|c| c.is_alphanumeric() || matches!(c, '_' | '\u{300}'..='\u{36f}'))
+        self.take_while(|c| unicode_ident::is_xid_continue(c) || c == '$')
     }
 
     /// A word, or any text between backticks.

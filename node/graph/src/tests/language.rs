@@ -86,3 +86,17 @@ fn a_long_list_answers_in_like_a_short_one() {
         "WITH [x IN range(1, 30) | x * 1.0] + [null] AS l UNWIND range(1, 40) AS i RETURN i IN l, count(*)";
     assert_eq!(ask(text), "true, 30; null, 10");
 }
+
+#[test]
+fn names_may_be_keywords_and_of_any_script() {
+    assert_eq!(ask("WITH {a$b: 1} AS case, 2 AS हिन्दी WITH case, हिन्दी AS end RETURN case.a$b, end"), "1, 2");
+    assert_eq!(ask("UNWIND ['b', 'A'] AS x RETURN DISTINCT toLower(x) ORDER BY TOLOWER(x)"), "a; b");
+}
+
+#[test]
+fn a_long_list_is_read_anew_after_a_write() {
+    assert_eq!(
+        ask("CREATE (n {l: range(1, 99)}) FOREACH (i IN [1, 2] | SET n.l = n.l + i) RETURN size(n.l)"),
+        "101"
+    );
+}

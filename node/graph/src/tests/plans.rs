@@ -32,7 +32,13 @@ fn a_pattern_begins_at_its_cheapest_part() {
 #[test]
 fn what_could_be_quadratic_or_worse_is_not() {
     let mut graph = people();
+    let entries: Vec<_> = (0..2000).map(|i| format!("k{i}: {i}")).collect();
     for text in [
+        &format!(
+            "CYPHER m={{{}}} UNWIND keys($m) AS k WITH k WHERE k = 'k' + $m[k] RETURN count(*)",
+            entries.join(",")
+        ),
+        "CREATE (n {l: range(0, 1999)}) RETURN size([i IN range(0, 1999) WHERE n.l[i] = i])",
         "MATCH (a:P), (b:P) WHERE a.name = b.name RETURN count(*)",
         "UNWIND range(0, 1999) AS i MATCH (a:P {name: 'p' + i}) RETURN count(*)",
         "MATCH (a:P) WITH collect(a) AS all MATCH (b:P) WHERE b IN all RETURN count(*)",

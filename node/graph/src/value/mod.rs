@@ -60,6 +60,8 @@ pub struct Items<T> {
     items: Vec<T>,
     bytes: usize,
     depth: usize,
+    /// Of a large map: the places of its entries, by their keys.
+    by_key: Box<[usize]>,
 }
 
 impl<T> Deref for Items<T> {
@@ -70,7 +72,11 @@ impl<T> Deref for Items<T> {
 }
 
 impl<T> Items<T> {
-    fn new(items: Vec<T>, measure: impl Fn(&T) -> (usize, usize)) -> Result<Arc<Items<T>>> {
+    fn new(
+        items: Vec<T>,
+        by_key: Box<[usize]>,
+        measure: impl Fn(&T) -> (usize, usize),
+    ) -> Result<Arc<Items<T>>> {
         let (mut bytes, mut depth) = (size_of::<Items<T>>() + 16 + size_of::<T>() * items.len(), 0);
         for (item_bytes, item_depth) in items.iter().map(measure) {
             (bytes, depth) = (bytes.saturating_add(item_bytes), depth.max(item_depth));
@@ -81,13 +87,17 @@ impl<T> Items<T> {
         if bytes > BYTES_MAX {
             return Err(work::too_large());
         }
-        Ok(Arc::new(Items { items, bytes, depth: depth + 1 }))
+        Ok(Arc::new(Items { items, bytes, depth: depth + 1, by_key }))
     }
 }
 
 impl Items<(Text, Value)> {
     pub fn value(&self, key: &str) -> Option<&Value> {
-        self.iter().find(|(name, _)| name == key).map(|(_, value)| value)
+        if self.by_key.is_empty() {
+            return self.iter().find(|(name, _)| name == key).map(|(_, value)| value);
+        }
+        let found = self.by_key.binary_search_by(|&at| self[at].0.as_str().cmp(key));
+        found.ok().map(|at| &self[self.by_key[at]].1)
     }
     /// The entries by their keys.
     fn sorted(&self) -> Vec<&(Text, Value)> {
@@ -114,11 +124,12 @@ impl Value {
         }
     }
     pub fn list(items: Vec<Value>) -> Result<Value> {
-        Items::new(items, |item| (item.bytes(), item.depth())).map(Value::List)
+        Items::new(items, Box::default(), |item| (item.bytes(), item.depth())).map(Value::List)
     }
     /// A key that is there twice keeps its first place and its last value.
     pub fn map(mut entries: Vec<(Text, Value)>) -> Result<Value> {
         let is_repeated = |at: usize| entries[..at].iter().any(|(key, _)| *key == entries[at].0);
+        let mut by_key = Box::default();
         if entries.len() > 32 || (1..entries.len()).any(is_repeated) {
             let mut places = std::collections::BTreeMap::new();
             for (key, value) in std::mem::take(&mut entries) {
@@ -128,8 +139,9 @@ impl Value {
                     None => entries.push((key, value)),
                 }
             }
+            by_key = places.into_values().collect();
         }
-        Items::new(entries, |(key, value)| (key.len() + value.bytes(), value.depth())).map(Value::Map)
+        Items::new(entries, by_key, |(key, value)| (key.len() + value.bytes(), value.depth())).map(Value::Map)
     }
 
     #[inline]
