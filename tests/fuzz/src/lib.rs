@@ -21,10 +21,28 @@ macro_rules! targets {
         }
     };
 }
-targets!(acl, bus, commands, extremes, file, glob, json, payload, regions, request, script, search, series);
+targets!(
+    acl,
+    bus,
+    commands,
+    cypher,
+    extremes,
+    file,
+    glob,
+    graph_bulk,
+    graph_effects,
+    json,
+    payload,
+    regions,
+    request,
+    script,
+    search,
+    series
+);
 
 #[cfg(test)]
 mod changed;
+mod graphs;
 mod memory;
 
 /// An input as libFuzzer's own macro makes it of the bytes.
