@@ -16,8 +16,9 @@ import sys
 from collections.abc import Iterator
 from typing import Any
 
-from harness import SERVER, Cluster, Error, Server, check, peers, wait
+from harness import SERVER, Cluster, Error, Server, check, peers
 from harness.client import Connection
+from harness.graph import wait_for_indexes
 from harness.resp import as_text, read_reply
 
 FILES = sorted(pathlib.Path(__file__).with_name("replies").glob("*.txt"))
@@ -78,14 +79,9 @@ def compare(file: pathlib.Path, ports: list[int], protocol: int, is_compact: boo
                 faults.setdefault(
                     f"{file.name}: {' '.join(words)}", "\n    Shoal:    {:.900}\n    FalkorDB: {:.900}".format(*both)
                 )
-            if re.search("index|constraint", " ".join(words), re.I):
-                wait("FalkorDB's indexes", lambda: not is_building(them))
+            if re.search(b"Indices|PENDING", theirs):
+                wait_for_indexes(ports[1])
         return len(found)
-
-
-def is_building(peer: Exact) -> bool:
-    states = peer.calls([["GRAPH.RO_QUERY", "g", f"CALL db.{table}() YIELD status"] for table in ("indexes", "constraints")])
-    return b"UNDER CONSTRUCTION" in b"".join(states)
 
 
 def main() -> None:
@@ -95,14 +91,14 @@ def main() -> None:
     faults: dict[str, str] = {}
     with Server(SERVER) as ours, Server(*falkor, "CMD_INFO", "no") as theirs, Cluster(3) as cluster:
         cluster.create(0)
-        router = cluster.open_router(cluster.nodes[0])
-        ways = [(ours.port, protocol, is_compact) for protocol in (2, 3) for is_compact in (False, True)]
-        ways += [(router, 2, True), (router, 3, False)]
-        count = sum(
-            compare(file, [port, theirs.port], protocol, is_compact, faults)
-            for port, protocol, is_compact in ways
-            for file in files
-        )
+        far, near = map(cluster.open_router, cluster.nodes[:2])
+        count = 0
+        for file in files:
+            # The key is at the second node. A setting would reach it from another node only a moment later.
+            router = near if "GRAPH.CONFIG SET" in file.read_text() else far
+            ways = [(ours.port, protocol, is_compact) for protocol in (2, 3) for is_compact in (False, True)]
+            for port, protocol, is_compact in (*ways, (router, 2, True), (router, 3, False)):
+                count += compare(file, [port, theirs.port], protocol, is_compact, faults)
     for case, replies in faults.items():
         print(case + replies)
     check(count and not faults, f"{len(faults)} commands have other replies")
