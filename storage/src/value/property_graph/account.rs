@@ -1,5 +1,6 @@
 //! Counts the memory of a part of a version while it changes.
 
+use crate::value::cpu_prefetch::prefetch;
 use std::sync::Arc;
 
 #[derive(Clone, Copy, Default)]
@@ -68,6 +69,12 @@ pub(super) const COUNTS: usize = 2 * size_of::<usize>();
 #[inline]
 pub(super) fn bytes_of<T: ?Sized>(part: &Arc<T>) -> usize {
     allocated(COUNTS + size_of_val(&**part))
+}
+
+/// Asks the CPU for the counts of a reference. Taking references is atomic, so their cache misses would not overlap otherwise.
+#[inline]
+pub(super) fn prefetch_counts<T: ?Sized>(part: &Arc<T>) {
+    prefetch(Arc::as_ptr(part).cast::<u8>().wrapping_sub(COUNTS));
 }
 
 /// What jemalloc gives for so many bytes: four classes for each doubling. The slab's are finer, and would leave out a tenth of a graph.

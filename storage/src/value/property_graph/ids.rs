@@ -1,7 +1,7 @@
 //! A set of ids. As in Roaring bitmaps, a block is a sorted list while it has few ids: a graph may have hundreds of rare types.
 
 use super::account::Account;
-use super::tree::Tree;
+use super::tree::{Item, Tree};
 use std::sync::Arc;
 
 const BLOCK_IDS: u32 = 4096;
@@ -15,6 +15,8 @@ pub(super) struct Ids {
     blocks: Tree<Arc<[u16]>>,
     len: u32,
 }
+
+impl Item for Ids {}
 
 impl Ids {
     #[inline]

@@ -80,6 +80,8 @@ impl Index {
 #[derive(Clone, Default)]
 pub(super) struct Indexes {
     list: Option<Arc<[Index]>>,
+    /// A bit for each [`IndexKind`] that it may have.
+    pub kinds: u8,
     pub account: Account,
 }
 
@@ -109,6 +111,7 @@ impl Indexes {
                 (bytes_of(&index) + index.rows_bytes(), Content::Vector(index))
             }
         };
+        self.kinds |= 1 << on.kind as u8;
         self.account.bytes += bytes;
         self.account.splice(&mut self.list, place, 0, Some(Index { on, content, bytes }));
     }

@@ -3,8 +3,9 @@
 //!
 //! Nodes are freed when they are empty and never merged. A leaf has no spare room, so a sparse one wastes little.
 
-use super::account::Account;
+use super::account::{Account, prefetch_counts};
 use super::leaf::{Key, KeyBytes, Leaf, common_prefix};
+use super::tree::Item;
 use crate::value::free_in_steps;
 use arrayvec::ArrayVec;
 use std::sync::Arc;
@@ -22,7 +23,6 @@ enum Node {
     Inner(Arc<Inner>),
 }
 
-#[derive(Clone)]
 struct Inner {
     /// A [`Leaf`] with the lower bound of each child but the first.
     bounds: Arc<[u8]>,
@@ -45,6 +45,8 @@ pub(super) struct Cursor<'a> {
     /// Keys before the leaf.
     before: u64,
 }
+
+impl Item for Ordered {}
 
 impl Ordered {
     pub fn len(&self) -> u64 {
@@ -219,6 +221,18 @@ impl Inner {
         let bounds = Leaf::build(&bounds, true);
         account.replace(&mut self.bounds, bounds);
         inserted
+    }
+}
+
+impl Clone for Inner {
+    fn clone(&self) -> Inner {
+        for (child, _) in &self.children {
+            match child {
+                Node::Leaf(bytes) => prefetch_counts(bytes),
+                Node::Inner(inner) => prefetch_counts(inner),
+            }
+        }
+        Inner { bounds: self.bounds.clone(), children: self.children.clone() }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Items by number, in a radix tree of counted references. A change copies the shared nodes on its way down.
 //! The tree is as high as its numbers need: item 0 alone takes no node.
 
-use super::account::Account;
+use super::account::{Account, prefetch_counts};
 use crate::value::free_in_steps;
 use std::sync::Arc;
 
@@ -22,8 +22,18 @@ enum Node<T> {
     Inner(Option<Arc<Children<T>>>),
 }
 
-#[derive(Clone)]
 struct Children<T>([Node<T>; WIDTH]);
+
+pub(super) trait Item: Clone {
+    /// Asks the CPU for what a clone will touch.
+    fn prefetch(&self) {}
+}
+
+impl<T: ?Sized> Item for Arc<T> {
+    fn prefetch(&self) {
+        prefetch_counts(self);
+    }
+}
 
 impl<T> Default for Tree<T> {
     fn default() -> Tree<T> {
@@ -31,7 +41,7 @@ impl<T> Default for Tree<T> {
     }
 }
 
-impl<T: Clone> Tree<T> {
+impl<T: Item> Tree<T> {
     #[inline]
     pub fn get(&self, number: u32) -> Option<&T> {
         let (mut node, mut bits) = (&self.root, self.bits);
@@ -92,7 +102,7 @@ impl<T> Node<T> {
     }
 }
 
-impl<T: Clone> Node<T> {
+impl<T: Item> Node<T> {
     fn change(
         &mut self,
         number: u32,
@@ -116,6 +126,18 @@ impl<T: Clone> Node<T> {
             account.remove(children);
             *inner = None;
         }
+    }
+}
+
+impl<T: Item> Clone for Children<T> {
+    fn clone(&self) -> Children<T> {
+        for child in &self.0 {
+            match child {
+                Node::Item(item) => item.prefetch(),
+                Node::Inner(children) => children.iter().for_each(prefetch_counts),
+            }
+        }
+        Children(self.0.clone())
     }
 }
 

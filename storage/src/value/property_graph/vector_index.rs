@@ -78,7 +78,8 @@ impl VectorIndex {
     }
     /// The estimated time of [`VectorIndex::nearest`].
     pub fn search_ns(&self, search: &Search) -> usize {
-        (self.graph.looked_at(search, false) + 20) * self.distance_ns()
+        // Measured at 384 dimensions without clusters, where a search looks at many more than usual.
+        4 * (self.graph.looked_at(search, false) + 20) * self.distance_ns()
     }
     pub(super) fn change_ns(&self) -> usize {
         (self.graph.looked_at_by_add(self.options.ef_construction as usize) + 40) * self.distance_ns()

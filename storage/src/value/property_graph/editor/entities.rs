@@ -16,7 +16,7 @@ type Changes<'a> = [(u16, Option<Stored<'a>>)];
 type Places = SmallVec<[usize; 4]>;
 type HeadBytes = SmallVec<[u8; 16]>;
 
-/// Measured: a change of a record, of the links of an edge, and of an entry of an index, in pages that need no copy.
+/// Estimates: a change of a record, of the links of an edge, and of an entry of an index, in pages that need no copy.
 const RECORD_NS: usize = 250;
 const LINKS_NS: usize = 600;
 pub(super) const ENTRY_NS: usize = 500;
@@ -93,8 +93,12 @@ impl Editor<'_> {
                 toggled.extend(old.labels().filter(|label| kept.binary_search(label).is_err()));
             }
         }
-        let mut places = self.indexes(entity, [old.map(|old| old.head), Some(head)], IndexKind::Range);
-        if is_head_kept {
+        let mut places = self.indexes(
+            entity,
+            [old.filter(|_| !is_head_kept).map(|old| old.head), Some(head)],
+            IndexKind::Range,
+        );
+        if is_new || is_head_kept {
             self.keep_changed(&mut places, changes);
         }
         let old_bytes = old.map_or(0, |old| old.bytes());
@@ -172,6 +176,9 @@ impl Editor<'_> {
     /// The indexes of a kind for any label that an entity had or has.
     fn indexes(&self, entity: Entity, [old, new]: [Option<Head<'_>>; 2], kind: IndexKind) -> Places {
         let (mut places, all) = (Places::new(), &self.graph.indexes);
+        if all.kinds & 1 << kind as u8 == 0 {
+            return places;
+        }
         for head in [old, new].into_iter().flatten() {
             for label in head.labels() {
                 for place in all.places(entity, label).filter(|&place| all.all()[place].on.kind == kind) {
