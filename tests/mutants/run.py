@@ -107,7 +107,7 @@ MUTANTS = {
         "replication/regions/src/model/world.rs", "self.replicate(from); // R6", "if !ON { self.replicate(from); }",
         "regions_agree_after_any_history"),
     "r7-position-not-looked-at": (
-        "replication/regions/src/receive.rs", "self.progress.has(members.me, change)", "!ON && OLD",
+        "replication/regions/src/receive.rs", "self.progress.has(me, change)", "!ON && OLD",
         "regions_agree_after_any_history"),
     "r7-former-connection-counts": (
         "replication/regions/src/model/world.rs", "site.primary = site.replica.clone();", "OLD if ON { return; }",

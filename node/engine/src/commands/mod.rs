@@ -56,7 +56,6 @@ pub fn all() -> impl Iterator<Item = &'static Command> {
         sketch::t_digest::COMMANDS,
         sketch::t_digest_read::COMMANDS,
         series::COMMANDS,
-        graph::COMMANDS,
         json::document::COMMANDS,
         json::read::COMMANDS,
         json::number::COMMANDS,
@@ -109,6 +108,7 @@ pub fn all() -> impl Iterator<Item = &'static Command> {
         array::ring::COMMANDS,
         array::search::COMMANDS,
         array::aggregate::COMMANDS,
+        graph::COMMANDS,
     ]
     .into_iter()
     .flatten()
