@@ -82,7 +82,9 @@ def python_asyncio(port: int) -> Iterable[object]:
     async def run() -> list[object]:
         database = falkordb.asyncio.FalkorDB(HOST, port)
         graphs = [database.select_graph(f"tenant{number}") for number in range(4)]
+        # First by itself: FalkorDB can make two nodes if the first MERGEs of a graph come at once.
         count = "MERGE (c:Counter) SET c.n = coalesce(c.n, 0) + 1"
+        await asyncio.gather(*(graph.query(count) for graph in graphs))
         await asyncio.gather(*(graph.query(count) for graph in graphs for _ in range(5)))
         seen = [rows(await graph.ro_query(text)) for graph in graphs for text in ("MATCH (c) RETURN c", TYPES)]
         await database.aclose()
