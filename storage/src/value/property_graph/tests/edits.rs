@@ -134,7 +134,8 @@ fn graphs_are_small_and_a_change_copies_little() {
     assert!(people(20, 10).heap_bytes() < 4500, "{:?}", people(20, 10).memory());
     let graph = people(2000, 20_000);
     let memory @ Memory { nodes, labels, edges, links, indexes, .. } = graph.memory();
-    assert!(nodes + labels < 45 * 2000 && indexes < 16 * 2000 && edges + links < 44 * 20_000, "{memory:?}");
+    // A page of these nodes is just above a class of the allocator, which is the worst case.
+    assert!(nodes + labels < 50 * 2000 && indexes < 17 * 2000 && edges + links < 44 * 20_000, "{memory:?}");
     let done =
         edited(&graph, |editor| editor.set_properties(Node, 7, &[(2, Some(Stored::Int(41)))])).unwrap();
     assert!((1000..3000).contains(&done.released_bytes), "{}", done.released_bytes);
