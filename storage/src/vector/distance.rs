@@ -179,13 +179,19 @@ pub fn product_of(a: &[f32], b: &[f32]) -> f32 {
 }
 /// One minus the cosine of two vectors of any length. NaN if one of them is all zeros.
 pub fn angle_of(a: &[f32], b: &[f32]) -> f32 {
-    let product = |a: &[f32], b: &[f32]| {
-        f64::from(with_wide_registers(
-            #[inline(always)]
-            || sums::in_lanes(a, b, |number| number, sums::product),
-        ))
-    };
-    1.0 - (product(a, b) / (product(a, a) * product(b, b)).sqrt()).clamp(-1.0, 1.0) as f32
+    let sums = with_wide_registers(
+        #[inline(always)]
+        || {
+            let of = |number| number;
+            [
+                sums::in_lanes(a, b, of, sums::product),
+                sums::in_lanes(a, a, of, sums::product),
+                sums::in_lanes(b, b, of, sums::product),
+            ]
+        },
+    );
+    let [both, of_a, of_b] = sums.map(f64::from);
+    1.0 - (both / (of_a * of_b).sqrt()).clamp(-1.0, 1.0) as f32
 }
 
 /// A code of its parts, as a file has them.

@@ -1,10 +1,52 @@
 //! `+ - * / % ^`. Integers do not wrap.
 
+use super::{Reader, Row};
+use crate::check::program::{Expr, Op, Operator};
 use crate::error::refuse;
 use crate::functions;
 use crate::value::Value;
 use crate::work::Work;
 use crate::{Error, Result};
+
+impl<'q> Reader<'_, 'q> {
+    #[inline(never)]
+    pub(super) fn arithmetic(&self, signs: &[u8], args: &'q [Expr], row: &mut Row) -> Result<Value> {
+        let mut result = Value::Null;
+        self.fold(signs, args, row, &mut result).map(|()| result)
+    }
+
+    /// Numbers are changed where they stand: moving a value costs more than the operation.
+    fn fold(&self, signs: &[u8], args: &'q [Expr], row: &mut Row, left: &mut Value) -> Result<()> {
+        self.spend(10 * args.len())?;
+        self.operand(&args[0], row, left)?;
+        for (&sign, arg) in signs.iter().zip(&args[1..]) {
+            let (mut right, _held) = (Value::Null, self.cx.work.hold(left.bytes())?);
+            self.operand(arg, row, &mut right)?;
+            match (&mut *left, &right) {
+                (Value::Int(a), &Value::Int(b)) if sign != b'^' => *a = integers(sign, *a, b)?,
+                (Value::Float(a), _) if let Some(b) = right.as_float() => *a = floats(sign, *a, b),
+                (&mut Value::Int(a), &Value::Float(b)) => *left = Value::Float(floats(sign, a as f64, b)),
+                _ => *left = apply(sign, left, &right, self.cx.work)?,
+            }
+        }
+        Ok(())
+    }
+
+    #[inline(always)]
+    fn operand(&self, expr: &'q Expr, row: &mut Row, out: &mut Value) -> Result<()> {
+        match expr.op {
+            Op::Literal(Value::Int(number)) => *out = Value::Int(number),
+            Op::Literal(Value::Float(number)) => *out = Value::Float(number),
+            Op::Operator(Operator::Arithmetic(ref signs)) => self.fold(signs, &expr.args, row, out)?,
+            _ => match self.value(expr, row) {
+                Ok(Value::Int(number)) => *out = Value::Int(number),
+                Ok(Value::Float(number)) => *out = Value::Float(number),
+                other => *out = other?,
+            },
+        }
+        Ok(())
+    }
+}
 
 pub fn apply(sign: u8, left: &Value, right: &Value, work: &Work) -> Result<Value> {
     work.spend(5)?;

@@ -2,7 +2,7 @@
 
 use super::{Halt, Reader, Row, arithmetic, ended};
 use crate::check::program::{Comparison, Expr, Gather, Name, Op, Operator, Subquery};
-use crate::functions;
+use crate::functions::{self, Function};
 use crate::value::{Text, Value};
 use crate::work::Held;
 use crate::{Error, Result};
@@ -21,18 +21,19 @@ impl<'q> Reader<'_, 'q> {
 
     /// Without a copy where it is given.
     #[inline]
-    pub(super) fn borrowed(&self, expr: &'q Expr, row: &mut Row) -> Result<Cow<'q, Value>> {
+    pub(super) fn borrowed(&self, expr: &'q Expr, row: &mut Row) -> Result<Cow<'_, Value>> {
         match self.given(expr) {
             Some(value) => Ok(Cow::Borrowed(value)),
             None => self.value(expr, row).map(Cow::Owned),
         }
     }
-    /// A literal or a parameter.
+    /// A literal, a parameter, or a constant that has been computed.
     #[inline]
-    pub(super) fn given(&self, expr: &'q Expr) -> Option<&'q Value> {
+    pub(super) fn given(&self, expr: &'q Expr) -> Option<&Value> {
         match &expr.op {
             Op::Literal(value) => Some(value),
             Op::Parameter(number) => Some(&self.execution.parameters[*number]),
+            Op::Constant(number) => self.execution.constants[*number].get().map(|(value, _)| value),
             _ => None,
         }
     }
@@ -66,12 +67,27 @@ impl<'q> Reader<'_, 'q> {
             Op::Constant(number) => self.constant(*number, &args[0], row),
             Op::Property(key) => self.property(&self.value(&args[0], row)?, *key),
             Op::HasLabels(labels) => self.has_labels(&self.value(&args[0], row)?, labels),
+            Op::Operator(Operator::Arithmetic(signs)) => self.arithmetic(signs, args, row),
             Op::Operator(operator) => self.operator(operator, expr, row),
             Op::Membership(number) => self.is_member(*number, &self.values(args, row)?).map(fact),
-            Op::Function(function) => function.call(&self.cx, &self.values(args, row)?),
+            Op::Function(function) => self.function(function, args, row),
             Op::Loop(kind, item) => self.looped(*kind, *item, args, row),
             Op::Reduce { total, item } => self.reduce(*total, *item, args, row),
             Op::Subquery(subquery) => self.gather(subquery, row),
+        }
+    }
+
+    #[inline(never)]
+    fn function(&self, function: &Function, args: &'q [Expr], row: &mut Row) -> Result<Value> {
+        match args {
+            [only] => match only.variable() {
+                Some(place) => function.call(&self.cx, &row[place..=place]),
+                None => function.call(&self.cx, &[self.value(only, row)?]),
+            },
+            [first, second] if let Some(second) = self.given(second) => {
+                function.call(&self.cx, &[self.value(first, row)?, second.clone()])
+            }
+            _ => function.call(&self.cx, &self.values(args, row)?),
         }
     }
 
@@ -108,14 +124,6 @@ impl<'q> Reader<'_, 'q> {
             Operator::Xor => {
                 let next = |all: Option<bool>, arg| Ok(all.zip(self.test(arg, row)?).map(|(a, b)| a != b));
                 args.iter().try_fold(Some(false), next).map(fact)
-            }
-            Operator::Arithmetic(signs) => {
-                let (mut left, mut held) = self.held_value(&args[0], row)?;
-                for (&sign, right) in signs.iter().zip(&args[1..]) {
-                    left = arithmetic::apply(sign, &left, &*self.borrowed(right, row)?, self.cx.work)?;
-                    held.set(left.bytes())?;
-                }
-                Ok(left)
             }
             Operator::Case { has_subject } => self.case(*has_subject, args, row),
             Operator::Coalesce => {
@@ -195,6 +203,9 @@ impl<'q> Reader<'_, 'q> {
         self.spend(NODE_NS)?;
         match (&expr.op, &expr.args[..]) {
             (Op::Operator(Operator::Compare(comparison)), [left, right]) => {
+                if let Some((left, right)) = left.variable().zip(self.given(right)) {
+                    return self.compare(*comparison, &row[left], right);
+                }
                 let (left, _held) = self.held_value(left, row)?;
                 self.compare(*comparison, &left, &*self.borrowed(right, row)?)
             }

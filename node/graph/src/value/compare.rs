@@ -35,6 +35,7 @@ impl Value {
     pub fn compare(&self, other: &Value) -> Option<Option<Ordering>> {
         match (self, other) {
             (Value::Int(a), Value::Int(b)) => Some(Some(a.cmp(b))),
+            (Value::Float(a), Value::Float(b)) => Some(a.partial_cmp(b)),
             _ => self.compare_any(other),
         }
     }
