@@ -77,7 +77,7 @@ fn crates_import_only_what_they_may() {
         ("mesh", &["proto", "gossip", "replication", "migration"]),
         ("workload", &["proto", "storage", "engine", "gossip"]),
         ("tests", &["proto"]),
-        ("fuzz", &["proto", "storage", "engine", "gossip", "regions", "workload"]),
+        ("fuzz", &["proto", "storage", "engine", "graph", "gossip", "regions", "workload"]),
     ]);
     let own: BTreeSet<&str> = CRATES.iter().map(|(name, _)| *name).collect();
     for (name, folder) in CRATES {
