@@ -77,7 +77,8 @@ fn a_digest_sees_each_change_and_survives_a_file() {
     let server = Server::start(&["--workers", "1"]);
     let mut client = server.client();
     for line in CHANGES.split("; ") {
-        let key = line.split(' ').nth(if line.starts_with("XGROUP") { 2 } else { 1 }).unwrap();
+        let has_verb = line.starts_with("XGROUP") || line.starts_with("GRAPH.CONSTRAINT");
+        let key = line.split(' ').nth(if has_verb { 2 } else { 1 }).unwrap();
         let before = client.ok(&format!("DEBUG DIGEST-VALUE {key}"));
         client.ok(line);
         assert_ne!(client.ok(&format!("DEBUG DIGEST-VALUE {key}")), before, "{line}");

@@ -30,7 +30,7 @@ pub const REFUSALS: &[Refusal] = &[
         TAG,
     ),
     of_several(
-        "A script with keys of several shards that uses undeclared keys or another database. Such a script or RENAME whose keys have more than 16 MiB",
+        "A script with keys of several shards that uses undeclared keys or another database. Such a script, RENAME or GRAPH.COPY whose keys have more than 16 MiB",
         &["CROSSSLOT A script with keys of several shards", "too large to be copied"],
         TAG,
     ),
