@@ -389,7 +389,7 @@ pub static DIRECTIVES: &[Directive] = &[
         "graph-threads",
         Int(0, 4096),
         "0",
-        AtStart,
+        Repeatable,
         "Long queries of graphs that run at a time; 0: four for each worker.",
     ),
     cluster_wide(d(
