@@ -152,6 +152,9 @@ MUTANTS = {
     "r22-unseen-range-stays-below": (
         "replication/regions/src/ranges.rs", "is_new && top_of(&item) < written_here", "!ON && OLD",
         "every_row_holds_in_both_orders_with_and_without_records"),
+    "r22-replaced-increments-count": (
+        "replication/regions/src/ranges.rs", "item.added().is_some()", "ON && item.counter.is_some() || OLD",
+        "what_one_region_writes_alone_is_what_a_plain_server_has"),
     "r22-earlier-range-on-top": (
         "replication/regions/src/ranges.rs", "found.sort_by_key(|patch| patch.item.version.stamp);", "OLD if ON { found.reverse(); }",
         "regions_agree_on_strings_with_ranges"),

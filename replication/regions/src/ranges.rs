@@ -167,7 +167,7 @@ pub(crate) struct Patched {
     taken: Vec<Bits>,
     /// The batch has the record of its whole value too.
     is_replaced: bool,
-    /// The batch brings increments that this region did not have.
+    /// The batch brings increments that this region did not have, of another value than the ranges have made here.
     is_added_to: bool,
 }
 
@@ -180,7 +180,10 @@ impl Merge<'_> {
             let own = self.write.ledger.record(whole).unwrap_or_default();
             if self.write.is_patched(key, kind, &own) {
                 let sent = records.iter().find(|(address, _)| *address == whole).map(|(_, item)| item);
-                let is_added_to = sent.is_some_and(|sent| sent.has_added_more_than(&own));
+                let is_added_to = sent.is_some_and(|sent| {
+                    sent.has_added_more_than(&own)
+                        && sent.value != self.write.ledger.state(whole, self.write.values).value
+                });
                 strings.push(Patched { kind, taken, is_replaced: sent.is_some(), is_added_to });
             }
         }
@@ -194,16 +197,21 @@ impl Merge<'_> {
         Patched { kind, taken, is_replaced, is_added_to }: Patched,
     ) {
         let whole = Address::item(key, kind, b"");
-        let is_counter = self.write.ledger.record(whole).is_some_and(|item| item.counter.is_some());
-        // Increments and ranges are not merged with each other.
-        let is_mixed = is_counter && (is_added_to || !taken.is_empty());
-        // A lost region has made a range visible that the cut has passed here. Later ones on top of it may be forgotten.
         let ledger = &*self.write.ledger;
+        // Increments and ranges are not merged with each other. Those that a write has replaced do not count: the write below
+        // would win against what the sender has done since.
+        let sum = ledger.record(whole).filter(|item| item.added().is_some());
+        let has_visible = |time| ledger.ranges(key, kind, b"").any(|patch| top_of(&patch.item) >= time);
+        let is_mixed =
+            (is_added_to || !taken.is_empty()) && sum.as_deref().map(time_of).is_some_and(has_visible);
+        // A lost region has made a range visible that the cut has passed here. Later ones on top of it may be forgotten.
         let is_late = taken
             .iter()
             .filter_map(|bits| ledger.range(key, kind, *bits))
             .any(|patch| patch.item.version.stamp <= ledger.cut());
-        self.show_ranges(key, kind, &taken, is_replaced);
+        if sum.is_none() || is_mixed {
+            self.show_ranges(key, kind, &taken, is_replaced);
+        }
         // In both cases the region that notices writes what it shows.
         match self.write.values.kind(key) == Some(kind) {
             _ if !is_mixed && !is_late => {}

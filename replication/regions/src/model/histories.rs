@@ -51,6 +51,8 @@ struct History {
     rng: Rng,
     commands: Vec<&'static str>,
     keys: &'static [&'static str],
+    /// The only region that gets commands.
+    writer: Option<u8>,
     steps: Vec<String>,
     /// A command has removed these items, which are members with unique names, having seen them.
     removed: BTreeSet<Vec<u8>>,
@@ -88,6 +90,7 @@ impl History {
             commands: commands.map_or(drawn, <[_]>::to_vec),
             keys: rng.pick(&[&["a"][..], &["a", "b"]]),
             rng,
+            writer: None,
             steps: vec![format!("REGIONS_SEED={seed} REGIONS_SEEDS=1")],
             removed: BTreeSet::new(),
         }
@@ -142,7 +145,7 @@ impl History {
         self.world.now_ms += self.rng.pick(&[0, 1, 5, 20]);
         let (from, to) = self.rng.pick(&self.world.pairs());
         let step = match self.rng.below(30) {
-            _ if self.rng.percent(commands_percent) => self.command(from),
+            _ if self.rng.percent(commands_percent) => self.command(self.writer.unwrap_or(from)),
             _ if self.rng.percent(flows_percent) => self.flow(),
             0 => {
                 self.world.fail_over(from);
@@ -210,6 +213,9 @@ impl History {
         let mut lost_lines = Vec::new();
         while self.world.sites.len() > 2 && self.rng.percent(30) {
             let lost = self.rng.pick(&self.world.numbers());
+            if self.writer == Some(lost) {
+                break;
+            }
             lost_lines.extend(self.world.lose(lost).primary.lines);
             self.note(format!("{lost} is lost"));
             for at in self.world.numbers() {
@@ -350,5 +356,19 @@ fn regions_that_see_everything_are_one_plain_server() {
         }
         let counts = &history.world.counts;
         assert_eq!((counts.conflicts, counts.type_conflicts, counts.revived), (0, 0, 0));
+    }
+}
+
+#[test]
+fn what_one_region_writes_alone_is_what_a_plain_server_has() {
+    for seed in seeds(5000).chain([23_130]) {
+        let strings = ["SET a U", "SETRANGE a 5 U", "SETRANGE a 0 U", "INCRBY a N", "DEL a"];
+        let mut history = History::new(seed, (seed % 2 == 0).then_some(&strings));
+        // Floating-point sums depend on their order, and each region lets keys expire by its own clock.
+        history.commands.retain(|command| !command.contains('.') && !EXPIRIES.contains(command));
+        history.writer = Some(0);
+        let mut plain = Maps::default();
+        history.run().0.iter().for_each(|line| run_plain(&mut plain, line));
+        assert_eq!(history.world.agreed().without_places(), plain.without_places());
     }
 }
