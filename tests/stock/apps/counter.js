@@ -4,8 +4,9 @@ const readline = require("node:readline");
 
 const LOOPS = 4;
 
-/// Counts with `increment(key)` until the process ends, and reports for each line of its input.
-exports.count = (name, increment) => {
+/// Counts with `increment(key)` until the process ends, and reports for each line of its input. Errors for which `isExcused` holds are
+/// only printed.
+exports.count = (name, increment, isExcused = () => false) => {
   let seen;
   let last = performance.now();
   const take = () => {
@@ -30,7 +31,8 @@ exports.count = (name, increment) => {
         last = now;
       } catch (error) {
         counts.delete(key);
-        seen.errors.push(String(error));
+        if (isExcused(error)) console.error(`${name}: excused: ${error}`);
+        else seen.errors.push(String(error));
         await new Promise((resolve) => setTimeout(resolve, 10));
       }
     }

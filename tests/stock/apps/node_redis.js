@@ -1,6 +1,6 @@
 // An application that counts with node-redis. What it does and answers is in ../apps.py.
 "use strict";
-const { createClient, createCluster, createSentinel } = require("redis");
+const { createClient, createCluster, createSentinel, DisconnectsClientError } = require("redis");
 const { count } = require("./counter.js");
 
 const [mode, ...ports] = process.argv.slice(2);
@@ -14,10 +14,14 @@ const connect = () => {
   return createSentinel({ name: "mymaster", sentinelRootNodes });
 };
 
+// When node-redis reads the slots anew it closes its connection to a former primary, and fails the commands that it has just put there.
+// It does so with Redis too.
+const isDroppedByClient = (error) => error instanceof DisconnectsClientError && error.stack.includes("#discover");
+
 (async () => {
   const client = connect();
   let report = (error) => console.error(error);
   client.on("error", (error) => report(error));
   await client.connect();
-  report = count(`node-redis:${mode}`, (key) => client.incr(key));
+  report = count(`node-redis:${mode}`, (key) => client.incr(key), isDroppedByClient);
 })();
