@@ -26,7 +26,9 @@ fn fails(words: &[&str], code: i32) -> String {
 }
 
 fn formed(count: usize, replicas: usize) -> Vec<Node> {
-    tests::Cluster::new().shards(count / (replicas + 1)).replicas(replicas).create()
+    // The tool refuses to work with a node that is suspected, and a busy machine can hold one up for seconds.
+    let args = ["--cluster-node-timeout", "15000"];
+    tests::Cluster::new().shards(count / (replicas + 1)).replicas(replicas).args(&args).create()
 }
 
 /// Runs a command at the node that has its key.
