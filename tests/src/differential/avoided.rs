@@ -19,6 +19,8 @@ pub(super) fn avoid(args: &mut Args, group: &str) {
             _ if is_cursor && !is_count => "x",
             // Redis reads this as an index.
             _ if group == "array" && arg == b"-0" => "0",
+            // In some expressions of ARGREP, Redis takes a zero byte of an element for its end.
+            _ if group == "array" && arg.contains(&0) => "a\r\nb\x01\u{ff}",
             // Redis compares a digest of the right length even if it is not hexadecimal. Beside GET it answers a bad one twice.
             // This is the digest of "a".
             (_, b"IFDEQ" | b"IFDNE") if arg.len() == 16 || has(args, "GET") => "e6c632b61e964e1f",
