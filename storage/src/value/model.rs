@@ -87,6 +87,7 @@ macro_rules! values {
             fn is_empty(&self) -> bool {
                 matches!(Kind::$t, Kind::VectorSet) && self.items() == 0
             }
+            #[inline]
             fn outside_bytes(&self) -> usize {
                 class_size(size_of::<Model>()) + self.heap_bytes()
             }

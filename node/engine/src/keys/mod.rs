@@ -617,6 +617,11 @@ impl<'g> Keys<'g> {
     /// The entry of a key for writing, with its value in memory; its access clock is set. Does not count as a hit or a miss, as in
     /// Redis.
     pub fn write(&mut self, key: &[u8]) -> Result<Option<EntryMut<'_>>, Error> {
+        self.write_inlined(key)
+    }
+    /// For a loop over keys that changes little in each. Returning the entry through memory would be a tenth of its time.
+    #[inline(always)]
+    pub(crate) fn write_inlined(&mut self, key: &[u8]) -> Result<Option<EntryMut<'_>>, Error> {
         let at = self.place(key);
         if self.may_be_due(at) && !self.exists(key) {
             return Ok(None);

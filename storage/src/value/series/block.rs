@@ -10,6 +10,7 @@
 use super::Sample;
 use super::bits::{self, BitReader, mask};
 use super::gorilla::{Gorilla, GorillaReader};
+use crate::cpu::with_wide_registers;
 use crate::slab::class_size;
 use std::sync::Arc;
 
@@ -38,10 +39,19 @@ impl Block {
         let (first, len) = (samples[0], samples.len());
         let mut out = Packer { words: [0; _], at: 0 };
         let (times, values) = (&mut [0; LEN_MAX][..len], &mut [0; LEN_MAX][..len]);
-        times.iter_mut().zip(samples).for_each(|(time, sample)| *time = (sample.time - first.time) as i64);
-        out.put(len as u64 | as_integers(samples, values) << 10, 14);
-        out.column(times);
-        out.column(values);
+        with_wide_registers(
+            #[inline(always)]
+            || {
+                times
+                    .iter_mut()
+                    .zip(samples)
+                    .for_each(|(time, sample)| *time = (sample.time - first.time) as i64);
+                out.put(len as u64 | as_integers(samples, values) << 10, 14);
+                for numbers in [times, values] {
+                    out.column(numbers);
+                }
+            },
+        );
         let packed = &out.words[..out.at.div_ceil(64)];
         let words = match gorilla.map(Gorilla::words).filter(|words| words.len() + 2 < packed.len()) {
             Some(words) => [&[len as u64 | GORILLA << 10, first.value.to_bits()], words].concat().into(),
@@ -55,6 +65,19 @@ impl Block {
     }
     pub fn bytes(&self) -> usize {
         size_of::<Block>() + class_size(2 * size_of::<usize>() + size_of_val(&*self.words))
+    }
+
+    /// False: it has no sample of this time. It reads no values.
+    pub fn may_have(&self, time: u64) -> bool {
+        let mut bits = BitReader::new(&self.words);
+        let (len, wanted) = (bits.take(10) as usize, time.wrapping_sub(self.first_time));
+        let mut is_there = bits.take(4) == GORILLA;
+        if !is_there {
+            read_column(&mut bits, &mut [(); LEN_MAX][..len], |(), number| {
+                is_there |= number as u64 == wanted
+            });
+        }
+        is_there
     }
 
     /// Replaces what is in `out` by its samples.
@@ -81,17 +104,27 @@ impl Block {
 }
 
 /// Fills `numbers` with integers that give the values back bit for bit. Returns their form.
+#[inline(always)]
 fn as_integers(samples: &[Sample], numbers: &mut [i64]) -> u64 {
-    let decimals = POWERS.iter().position(|power| {
-        samples.iter().zip(&mut *numbers).all(|(sample, number)| {
-            *number = (sample.value * power + 0.5f64.copysign(sample.value)) as i64;
-            (*number as f64 / power).to_bits() == sample.value.to_bits()
-        })
-    });
-    if decimals.is_none() {
-        samples.iter().zip(numbers).for_each(|(sample, number)| *number = sample.value.to_bits() as i64);
+    /// A sum with it has the rounded number in its lowest bits, up to 2^51. Unlike a cast this is done for several at a time.
+    const ROUNDER: f64 = (3u64 << 51) as f64;
+    'forms: for (decimals, power) in POWERS.iter().enumerate() {
+        for (samples, numbers) in samples.chunks(GROUP).zip(numbers.chunks_mut(GROUP)) {
+            let mut wrong_bits = 0;
+            for (sample, number) in samples.iter().zip(numbers) {
+                let sum = sample.value * power + ROUNDER;
+                *number = sum.to_bits().wrapping_sub(ROUNDER.to_bits()) as i64;
+                wrong_bits |= (sum.to_bits() ^ ROUNDER.to_bits()) >> 52;
+                wrong_bits |= ((sum - ROUNDER) / power).to_bits() ^ sample.value.to_bits();
+            }
+            if wrong_bits != 0 {
+                continue 'forms;
+            }
+        }
+        return decimals as u64;
     }
-    decimals.map_or(RAW, |decimals| decimals as u64)
+    samples.iter().zip(numbers).for_each(|(sample, number)| *number = sample.value.to_bits() as i64);
+    RAW
 }
 
 struct Packer {
@@ -113,6 +146,7 @@ impl Packer {
         self.put(folded, width_of(folded));
     }
 
+    #[inline(always)]
     fn column(&mut self, numbers: &mut [i64]) {
         let steps = &mut [0; LEN_MAX][..numbers.len()];
         steps[1..]
@@ -135,8 +169,17 @@ impl Packer {
         for group in numbers.chunks(GROUP) {
             let width = width_of(used(group) >> shift);
             self.put(width.into(), 7);
-            if width > 0 {
-                group.iter().for_each(|number| self.put(*number as u64 >> shift, width));
+            match width {
+                0 => {}
+                // One write of 64 bits serves four numbers.
+                ..=16 if group.len() == GROUP => {
+                    for four in group.as_chunks::<4>().0 {
+                        let word =
+                            four.iter().rfold(0, |word, number| word << width | *number as u64 >> shift);
+                        self.put(word, 4 * width);
+                    }
+                }
+                _ => group.iter().for_each(|number| self.put(*number as u64 >> shift, width)),
             }
         }
     }
@@ -147,13 +190,14 @@ fn width_of(number: u64) -> u32 {
 }
 
 /// The least number, and how far the greatest is from it.
+#[inline(always)]
 fn bounds(numbers: &[i64]) -> (i64, u64) {
     let (min, max) = numbers.iter().fold((i64::MAX, i64::MIN), |(min, max), n| (min.min(*n), max.max(*n)));
     (min, max.abs_diff(min))
 }
 
 #[inline]
-fn read_column(bits: &mut BitReader<'_>, out: &mut [Sample], set: impl Fn(&mut Sample, i64)) {
+fn read_column<T>(bits: &mut BitReader<'_>, out: &mut [T], mut set: impl FnMut(&mut T, i64)) {
     // All ones where the number before counts.
     let carried = -(bits.take(1) as i64);
     let [mut number, least] = [(); 2].map(|()| {
@@ -162,7 +206,7 @@ fn read_column(bits: &mut BitReader<'_>, out: &mut [Sample], set: impl Fn(&mut S
         (folded >> 1) as i64 ^ -((folded & 1) as i64)
     });
     let shift = bits.take(6);
-    let mut next = |sample: &mut Sample, above: u64| {
+    let mut next = |sample: &mut T, above: u64| {
         number = (number & carried).wrapping_add(least.wrapping_add((above << shift) as i64));
         set(sample, number);
     };

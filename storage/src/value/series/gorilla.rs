@@ -138,7 +138,7 @@ impl GorillaReader<'_> {
         self.bits.at as u64
     }
 
-    #[inline]
+    #[inline(always)] // so that the reader stays in registers
     pub fn sample(&mut self) -> Sample {
         let mut ahead = self.bits.peek();
         if ahead & 1 == 0 {

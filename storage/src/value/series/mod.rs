@@ -250,7 +250,7 @@ impl Series {
         last.map_or(0, |last| last.time.saturating_sub(self.0.retention_ms))
     }
     pub fn get(&self, time: u64) -> Option<f64> {
-        let last = self.last().filter(|last| last.time >= time)?;
+        let last = self.last().filter(|last| last.time >= time && self.0.samples.may_have(time))?;
         Some(if last.time == time { last } else { self.runs(time, time, false).find(|_| true)? }.value)
     }
     /// Samples within the retention.

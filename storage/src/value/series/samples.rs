@@ -69,6 +69,10 @@ impl Samples {
     fn part_of(&self, time: u64) -> usize {
         self.blocks().partition_point(|block| block.last_time < time)
     }
+    /// False: there is no sample of this time.
+    pub fn may_have(&self, time: u64) -> bool {
+        self.blocks().get(self.part_of(time)).is_none_or(|block| block.may_have(time))
+    }
     /// About how many samples these parts have.
     pub fn len_about(&self, parts: Range<usize>) -> usize {
         (parts.len() * block::LEN).min(self.len())
@@ -161,7 +165,8 @@ impl Samples {
     }
 
     fn edit(&mut self, part: usize, change: impl FnOnce(&mut Vec<Sample>)) {
-        let mut samples = self.unpacked(part);
+        let mut samples = Vec::with_capacity(block::LEN_MAX + 1);
+        self.unpack(part, &mut samples);
         change(&mut samples);
         if part == self.blocks().len() {
             (self.open, self.last) = (Gorilla::default(), NONE);

@@ -56,6 +56,9 @@ proptest! {
             model.retain(|time, _| retention == 0 || time + retention * unit >= last);
             for own in [&series, &copy] {
                 prop_assert!(own.iter().map(|sample| (sample.time, sample.value.to_bits())).eq(model.clone()));
+                for time in (from..to).step_by(7 * unit as usize) {
+                    prop_assert_eq!(own.get(time).map(f64::to_bits), model.get(&time).copied());
+                }
                 prop_assert_eq!(own.items(), model.len() as u64);
             }
         }

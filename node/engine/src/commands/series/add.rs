@@ -230,7 +230,7 @@ enum Added {
     Ignored(u64),
 }
 
-#[inline]
+#[inline(always)]
 fn parse_sample(keys: &Keys<'_>, time: &[u8], value: &[u8]) -> Result<Sample, Error> {
     let Some(value) = parse_value(value) else { return Err(refusal!("invalid value")) };
     match if time == b"*" { Some(keys.now_ms) } else { parse_i64(time) } {
@@ -251,7 +251,8 @@ fn try_append(keys: &mut Keys<'_>, key: &[u8], sample: Sample) -> bool {
         }
         keys.will_pass(key, sample.time, None);
     }
-    matches!(keys.update(key, |series: &mut Series| series.try_append(sample)), Ok(Some(true)))
+    let Ok(Some(mut entry)) = keys.write_inlined(key) else { return false };
+    entry.change(|series: &mut Series| series.try_append(sample)) == Some(true)
 }
 
 /// Comes before the first effect: counts the buckets that a change at this time has computed again, and locks their destinations.
@@ -301,7 +302,7 @@ fn put(
 }
 
 /// `digits`: the time as it was sent. A number has one spelling, so they are the reply.
-#[inline]
+#[inline(always)]
 fn conclude(cx: &mut Cx, key: &[u8], (time, digits): (u64, &[u8]), added: Added) {
     if let Added::Ignored(last_time) = added {
         return cx.out.int(last_time as i64);

@@ -102,8 +102,11 @@ fn put_value(line: &mut Line, value: f64) {
     let mut buffer = ryu::Buffer::new();
     let text = buffer.format_finite(size);
     let Some(decimals) = text.strip_prefix("0.") else {
-        return line
-            .extend(text.strip_suffix(".0").unwrap_or(text).bytes().map(|byte| byte.to_ascii_uppercase()));
+        put(line, text.strip_suffix(".0").unwrap_or(text).as_bytes());
+        if !(1.0..1e15).contains(&size) {
+            line.make_ascii_uppercase();
+        }
+        return;
     };
     // Ryu writes an exponent itself behind five zeros.
     let digits = decimals.trim_start_matches('0').as_bytes();
