@@ -181,14 +181,7 @@ pub fn product_of(a: &[f32], b: &[f32]) -> f32 {
 pub fn angle_of(a: &[f32], b: &[f32]) -> f32 {
     let sums = with_wide_registers(
         #[inline(always)]
-        || {
-            let of = |number| number;
-            [
-                sums::in_lanes(a, b, of, sums::product),
-                sums::in_lanes(a, a, of, sums::product),
-                sums::in_lanes(b, b, of, sums::product),
-            ]
-        },
+        || sums::three_products(a, b),
     );
     let [both, of_a, of_b] = sums.map(f64::from);
     1.0 - (both / (of_a * of_b).sqrt()).clamp(-1.0, 1.0) as f32

@@ -27,7 +27,6 @@ pub fn square(a: f32, b: f32) -> f32 {
 /// The sum of the terms of two runs of numbers.
 #[inline(always)]
 pub fn in_lanes<T: Copy>(a: &[T], b: &[T], number: impl Fn(T) -> f32, term: impl Fn(f32, f32) -> f32) -> f32 {
-    const LANES: usize = 16;
     let ((a, a_rest), (b, b_rest)) = (a.as_chunks::<LANES>(), b.as_chunks::<LANES>());
     let mut sums = [0.0f32; LANES];
     for (a, b) in a.iter().zip(b) {
@@ -40,12 +39,41 @@ pub fn in_lanes<T: Copy>(a: &[T], b: &[T], number: impl Fn(T) -> f32, term: impl
     for (lane, (a, b)) in a_rest.iter().zip(b_rest).enumerate() {
         sums[lane] += term(number(*a), number(*b));
     }
+    total(sums)
+}
+
+#[inline(always)]
+fn total(mut sums: [f32; LANES]) -> f32 {
     for half in [8, 4, 2, 1] {
         for lane in 0..half {
             sums[lane] += sums[lane + half];
         }
     }
     sums[0]
+}
+
+const LANES: usize = 16;
+
+/// The sums of `a * b`, `a * a` and `b * b`, in one pass.
+#[inline(always)]
+pub fn three_products(a: &[f32], b: &[f32]) -> [f32; 3] {
+    let ((a, a_rest), (b, b_rest)) = (a.as_chunks::<LANES>(), b.as_chunks::<LANES>());
+    let add = |sums: &mut [[f32; LANES]; 3], lane: usize, a: f32, b: f32| {
+        sums[0][lane] += a * b;
+        sums[1][lane] += a * a;
+        sums[2][lane] += b * b;
+    };
+    let mut sums = [[0.0; LANES]; 3];
+    for (a, b) in a.iter().zip(b) {
+        for lane in 0..LANES {
+            add(&mut sums, lane, a[lane], b[lane]);
+        }
+    }
+    let mut sums = std::hint::black_box(sums);
+    for (lane, (a, b)) in a_rest.iter().zip(b_rest).enumerate() {
+        add(&mut sums, lane, *a, *b);
+    }
+    [total(sums[0]), total(sums[1]), total(sums[2])]
 }
 
 #[inline(always)]

@@ -198,6 +198,12 @@ impl<'a> Draft<'a> {
 
     /// Its edges go too, with DETACH or without. The TCK wants an error without, but LangChain relies on FalkorDB's way.
     pub fn delete_node(&mut self, node: u32) -> Result<()> {
+        for (side, back) in [(Direction::Out, Direction::In), (Direction::In, Direction::Out)] {
+            for link in self.graph().links(node, side, None).take(32) {
+                self.graph().prefetch_record(Entity::Edge, link.edge);
+                self.graph().prefetch_links(link.other, back);
+            }
+        }
         while let Some(edge) = self.any_edge(node) {
             self.delete_edge(edge)?;
         }

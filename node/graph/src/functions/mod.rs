@@ -35,8 +35,12 @@ pub struct Function {
     pub result: Types,
     /// Two calls in one query can give different results for the same arguments.
     pub is_random: bool,
+    /// What it gives for two vectors of the same length, if it is their distance.
+    pub distance: Option<Distance>,
     body: Body,
 }
+
+pub type Distance = fn(&[f32], &[f32]) -> f32;
 
 type Body = fn(&Context, &[Value]) -> Result<Value>;
 
@@ -61,12 +65,15 @@ pub fn all() -> impl Iterator<Item = &'static Function> {
 
 const fn function(name: &'static str, parameters: &'static [Types], result: Types, body: Body) -> Function {
     let arguments = parameters.len()..=parameters.len();
-    Function { name, arguments, parameters, result, is_random: false, body }
+    Function { name, arguments, parameters, result, is_random: false, distance: None, body }
 }
 
 impl Function {
     const fn taking(self, arguments: RangeInclusive<usize>) -> Function {
         Function { arguments, ..self }
+    }
+    const fn measuring(self, distance: Distance) -> Function {
+        Function { distance: Some(distance), ..self }
     }
     const fn random(self) -> Function {
         Function { is_random: true, ..self }

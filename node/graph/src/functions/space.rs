@@ -1,7 +1,7 @@
 //! Vectors, and points on the earth.
 
 use super::numbers::haversine;
-use super::{FLOAT, Function, LIST, MAP, Types, function};
+use super::{Distance, FLOAT, Function, LIST, MAP, Types, function};
 use crate::context::Context;
 use crate::error::refuse;
 use crate::value::Value;
@@ -13,10 +13,9 @@ const POINT: Types = Types::POINT.or(Types::NULL);
 
 pub const ALL: &[Function] = &[
     function("vecf32", &[LIST], VECTOR, vector),
-    function("vec.cosineDistance", &[VECTOR; 2], FLOAT, |cx, x| measure(cx, x, angle_of)),
-    function("vec.euclideanDistance", &[VECTOR; 2], FLOAT, |cx, x| {
-        measure(cx, x, |a, b| squares_of(a, b).sqrt())
-    }),
+    function("vec.cosineDistance", &[VECTOR; 2], FLOAT, |cx, x| measure(cx, x, angle_of)).measuring(angle_of),
+    function("vec.euclideanDistance", &[VECTOR; 2], FLOAT, |cx, x| measure(cx, x, euclidean))
+        .measuring(euclidean),
     function("point", &[MAP], POINT, point),
     function("distance", &[POINT; 2], FLOAT, distance),
 ];
@@ -30,7 +29,11 @@ fn vector(cx: &Context, arguments: &[Value]) -> Result<Value> {
     Ok(Value::Vector(list.iter().map(|item| item.as_float().unwrap_or_default() as f32).collect()))
 }
 
-fn measure(cx: &Context, arguments: &[Value], distance: fn(&[f32], &[f32]) -> f32) -> Result<Value> {
+fn euclidean(a: &[f32], b: &[f32]) -> f32 {
+    squares_of(a, b).sqrt()
+}
+
+fn measure(cx: &Context, arguments: &[Value], distance: Distance) -> Result<Value> {
     let [Value::Vector(a), Value::Vector(b)] = arguments else { return Ok(Value::Null) };
     if a.len() != b.len() {
         refuse!("Vector dimension mismatch, expected {} but got {}", a.len(), b.len());

@@ -79,6 +79,9 @@ impl<'q> Reader<'_, 'q> {
 
     #[inline(never)]
     fn function(&self, function: &Function, args: &'q [Expr], row: &mut Row) -> Result<Value> {
+        if let Some((distance, ns)) = self.distance_in_place(function, args, row) {
+            return self.spend(ns).map(|()| Value::Float(distance));
+        }
         match args {
             [only] => match only.variable() {
                 Some(place) => function.call(&self.cx, &row[place..=place]),

@@ -114,7 +114,7 @@ impl<'q> Reader<'_, 'q> {
     #[inline]
     fn bind(&self, plan: &Plan<'q>, at: usize, row: &mut Row, sink: Sink) -> Flow {
         match &plan.moves[at] {
-            Move::Scan(scan) => self.scan(scan, plan.joins.get(at), row, sink),
+            Move::Scan(scan) => self.scan(scan, &plan.moves[at + 1..], plan.joins.get(at), row, sink),
             Move::Hop(hop) => match hop.method {
                 Method::Expand => self.expand(hop, row, sink),
                 Method::Ends { is_from_bound } => self.ends(hop, is_from_bound, row, sink),

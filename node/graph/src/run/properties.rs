@@ -3,10 +3,11 @@
 use super::{Reader, Row};
 use crate::Result;
 use crate::check::program::{Expr, Name, Op, Operator};
-use crate::functions;
+use crate::functions::{self, Function};
 use crate::value::Value;
 use crate::work::Held;
-use storage::value::property_graph::{Entity, Stored};
+use std::cmp::Ordering;
+use storage::value::property_graph::{Entity, Record, Stored};
 
 type Property = (Entity, u32, Option<u16>);
 
@@ -100,18 +101,63 @@ impl<'g, 'q> Reader<'g, 'q> {
         let (Op::Operator(Operator::Compare(comparison)), [left, right]) = (&expr.op, &expr.args[..]) else {
             return None;
         };
-        let (order, ns) = match (self.given(right)?, self.in_place(left, row)?) {
-            (Value::Int(given), (Stored::Int(own), ns)) => (own.cmp(given), ns),
-            (Value::Float(given), (Stored::Float(own), ns)) => (own.partial_cmp(given)?, ns),
-            (Value::Text(given), (Stored::Text(own), ns)) => {
-                (own.cmp(given.as_bytes()), ns + given.len() / 16)
-            }
-            _ => return None,
+        let (given, (own, ns)) = (self.given(right)?, self.in_place(left, row)?);
+        Some((comparison.holds_for(plain_order(own, given)?), ns + own.bytes() / 16))
+    }
+
+    /// The distance of a property from a given vector, and its work. `None`: the call is something else.
+    #[inline]
+    pub(super) fn distance_in_place(
+        &self,
+        function: &Function,
+        args: &'q [Expr],
+        row: &Row,
+    ) -> Option<(f64, usize)> {
+        let (distance, [first, second]) = (function.distance?, args) else { return None };
+        let (Value::Vector(given), (Stored::Vector(own), ns)) =
+            (self.given(second)?, self.in_place(first, row)?)
+        else {
+            return None;
         };
-        Some((comparison.holds_for(order), ns))
+        let (owner, key) = first.property().filter(|_| own.len() == given.len())?;
+        let (entity, id) = row[owner].as_entity()?;
+        self.prefetch_vector(entity, id.wrapping_add(2), self.id(key));
+        Some((distance(own, given).into(), ns + own.len() / 2))
+    }
+
+    /// For a condition that compares a property of the variable at `place` with a given value: whether a record is sure to fail it.
+    #[inline]
+    pub(super) fn rejection(&self, condition: &'q Expr, place: usize) -> Option<impl Fn(Record) -> bool> {
+        let (Op::Operator(Operator::Compare(comparison)), [left, right]) =
+            (&condition.op, &condition.args[..])
+        else {
+            return None;
+        };
+        let key = self.id(left.property().filter(|(owner, _)| *owner == place)?.1)?;
+        // The caller does not count the work of comparing.
+        let given = self.given(right).filter(|given| given.bytes() <= SHORT_BYTES)?;
+        Some(
+            #[inline(always)]
+            move |record: Record| match record.get(key) {
+                Some(own) => plain_order(own, given).is_some_and(|order| !comparison.holds_for(order)),
+                None => true,
+            },
+        )
+    }
+}
+
+/// `None` unless both are of the same plain type.
+#[inline(always)]
+fn plain_order(own: Stored, given: &Value) -> Option<Ordering> {
+    match (own, given) {
+        (Stored::Int(own), Value::Int(given)) => Some(own.cmp(given)),
+        (Stored::Float(own), Value::Float(given)) => own.partial_cmp(given),
+        (Stored::Text(own), Value::Text(given)) => Some(own.cmp(given.as_bytes())),
+        _ => None,
     }
 }
 
 /// With a share of a cache miss.
 const PROPERTY_NS: usize = 50;
 const LONG_LIST_BYTES: usize = 128;
+const SHORT_BYTES: usize = 256;

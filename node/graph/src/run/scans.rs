@@ -4,13 +4,13 @@ use super::matching::bound_id;
 use super::{Flow, Reader, Row, Sink, ended, tried};
 use crate::Result;
 use crate::check::program::{Expr, Name};
-use crate::plan::moves::{Join, Scan, Seek, Test, Wanted};
+use crate::plan::moves::{Join, Move, Scan, Seek, Test, Wanted};
 use crate::value::Value;
 use crate::work::Held;
 use smallvec::SmallVec;
 use std::cell::RefCell;
 use std::ops::Range;
-use storage::value::property_graph::{Entity, Lookup, Probe, RangeIndex};
+use storage::value::property_graph::{Entity, Lookup, Probe, RangeIndex, Record};
 
 /// The entities of a scan by the hash of their join key.
 #[derive(Default)]
@@ -25,10 +25,12 @@ pub struct JoinTable<'q> {
 type Operands = [Option<Value>; 2];
 
 impl<'g, 'q> Reader<'g, 'q> {
+    /// `later`: the moves that follow it.
     #[inline(never)]
     pub(super) fn scan(
         &self,
         scan: &Scan<'q>,
+        later: &[Move<'q>],
         table: Option<&RefCell<JoinTable<'q>>>,
         row: &mut Row,
         sink: Sink,
@@ -46,7 +48,39 @@ impl<'g, 'q> Reader<'g, 'q> {
             let equal = entries[first..].iter().take_while(|entry| Some(entry.0) == hash);
             return self.each(scan, equal.map(|entry| entry.1), row, sink);
         }
-        self.members(scan, row, sink)
+        let checks = later.iter().take_while(|next| matches!(next, Move::Filter(_) | Move::Labels(..)));
+        // A profile shows the rows before and behind each filter.
+        let rejection = checks.filter(|_| self.execution.profile.is_none()).find_map(|next| match next {
+            Move::Filter(condition) => self.rejection(condition, scan.place),
+            _ => None,
+        });
+        match rejection {
+            Some(rejects) => self.members_unless(scan, rejects, row, sink),
+            None => self.members(scan, row, sink),
+        }
+    }
+
+    /// Makes no rows of the members that a filter would drop.
+    #[inline(never)]
+    fn members_unless(
+        &self,
+        scan: &Scan,
+        rejects: impl Fn(Record) -> bool,
+        row: &mut Row,
+        sink: Sink,
+    ) -> Flow {
+        self.each_label(scan.labels, |label| {
+            let mut record_of = self.cx.graph.records_in_order(scan.entity);
+            for id in self.cx.graph.ids(scan.entity, label) {
+                let record = record_of(id).expect("a member has a record");
+                self.spend(20 + record.bytes() / 4)?;
+                if !rejects(record) {
+                    row[scan.place].set_entity(scan.entity, id);
+                    sink(row)?;
+                }
+            }
+            Ok(())
+        })
     }
 
     fn members(&self, scan: &Scan, row: &mut Row, sink: Sink) -> Flow {

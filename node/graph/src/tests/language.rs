@@ -100,3 +100,29 @@ fn a_long_list_is_read_anew_after_a_write() {
         "101"
     );
 }
+
+#[test]
+fn a_scan_with_a_comparison_finds_what_a_list_of_all_nodes_has() {
+    let mut graph = Graph::of(&[
+        "UNWIND range(0, 299) AS i CREATE (:N {i: i, v: [1, 2, 2.0, 0.0 / 0, '2', 'a', null, [2], true][i % 9]})",
+        "MATCH (n) WHERE n.i IN range(30, 100) DELETE n",
+    ]);
+    for sign in ["=", "<>", "<", ">="] {
+        for value in ["2", "2.0", "'2'", "null", "[2]"] {
+            let listed =
+                format!("MATCH (m) WITH collect(m) AS l RETURN [n IN l WHERE n.v {sign} {value} | n.i]");
+            let scanned = format!("MATCH (n:N) WHERE n.v {sign} {value} RETURN collect(n.i)");
+            assert_eq!(graph.ask(&scanned), graph.ask(&listed), "{scanned}");
+        }
+    }
+    assert_eq!(graph.ask("MATCH (n:N) WHERE n.v = 2 RETURN count(n)"), "53");
+}
+
+#[test]
+fn the_distance_of_a_property_is_null_without_it_and_an_error_for_another_length() {
+    let mut graph = Graph::of(&["CREATE ({v: vecf32([0, 1])}), ({v: vecf32([3, 4])}), ()"]);
+    let text = "MATCH (n) RETURN vec.euclideanDistance(n.v, vecf32([0, 0]))";
+    assert_eq!(graph.ask(text), "1; 5; null");
+    graph.ask("CREATE ({v: vecf32([1])})");
+    assert_eq!(graph.ask(text), "Vector dimension mismatch, expected 1 but got 2");
+}

@@ -4,11 +4,12 @@
 //! Vectors, long values and records that are too long for a run are allocations of their own. No copy of a page copies them.
 
 use super::account::{Account, allocated};
-use super::runs::{PAGE_IDS, RUN_BYTES_MAX, Runs};
+use super::runs::{PAGE_IDS, RUN_BYTES_MAX, Runs, run_in};
 use super::stored::{
     CONTENT_BYTES, Reader, SHORT_LIST_MAX, SHORT_TEXT_MAX, Stored, StoredList, tag, unpack_vector,
 };
 use super::tree::Tree;
+use crate::value::cpu_prefetch::prefetch_bytes;
 use crate::value::free_in_steps;
 use crate::value::part::put_varint;
 use std::collections::BTreeMap;
@@ -158,6 +159,21 @@ impl Records {
     #[inline(always)]
     pub fn get(&self, entity: Entity, id: u32) -> Option<Record<'_>> {
         Record::of(entity, id, self.bytes(id), &self.beside)
+    }
+
+    /// As [`Records::get`], for ids that ascend. It keeps its page, and asks the CPU for a later one.
+    #[inline]
+    pub fn in_order<'a>(&'a self, entity: Entity) -> impl FnMut(u32) -> Option<Record<'a>> {
+        let (mut number, mut page) = (u32::MAX, &[][..]);
+        #[inline(always)]
+        move |id| {
+            if id / PAGE_IDS != number {
+                (number, page) = (id / PAGE_IDS, self.runs.page(id));
+                prefetch_bytes(self.runs.page(id.wrapping_add(2 * PAGE_IDS)));
+            }
+            let run = run_in(page, id);
+            Record::of(entity, id, if run == ELSEWHERE { self.long_bytes(id) } else { run }, &self.beside)
+        }
     }
 
     /// Makes or changes a record. `changes` are by their keys, and `None` removes. `out` is scratch space.

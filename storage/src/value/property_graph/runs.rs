@@ -19,12 +19,12 @@ impl Runs {
     /// Empty for an id without a run.
     #[inline(always)]
     pub fn get(&self, id: u32) -> &[u8] {
-        let Some((head, runs)) = self.0.get(id / PAGE_IDS).and_then(|page| page.split_first_chunk::<HEAD>())
-        else {
-            return &[];
-        };
-        let slot = id as usize % SLOTS;
-        &runs[offset(head, slot)..offset(head, slot + 1)]
+        run_in(self.page(id), id)
+    }
+    /// The page that has the run of an id. Empty if there is none.
+    #[inline(always)]
+    pub fn page(&self, id: u32) -> &[u8] {
+        self.0.get(id / PAGE_IDS).map_or(&[], |page| page)
     }
 
     /// Asks the CPU for the offset of a run, and for where the run would be if all were equally long.
@@ -75,6 +75,13 @@ impl Runs {
             }
         });
     }
+}
+
+#[inline(always)]
+pub(super) fn run_in(page: &[u8], id: u32) -> &[u8] {
+    let Some((head, runs)) = page.split_first_chunk::<HEAD>() else { return &[] };
+    let slot = id as usize % SLOTS;
+    &runs[offset(head, slot)..offset(head, slot + 1)]
 }
 
 #[inline]

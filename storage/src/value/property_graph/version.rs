@@ -108,6 +108,11 @@ impl Version {
     pub fn record(&self, entity: Entity, id: u32) -> Option<Record<'_>> {
         self.table(entity).records.get(entity, id)
     }
+    /// As [`Version::record`], and faster for ids that ascend.
+    #[inline]
+    pub fn records_in_order<'a>(&'a self, entity: Entity) -> impl FnMut(u32) -> Option<Record<'a>> {
+        self.table(entity).records.in_order(entity)
+    }
     #[inline]
     pub fn ends(&self, edge: u32) -> Option<Ends> {
         Ends::of(self.table(Entity::Edge).records.bytes(edge))
