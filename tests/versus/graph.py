@@ -14,7 +14,7 @@ from functools import partial
 
 import servers as s
 from large import others
-from table import Table
+from table import Table, medians, per_round_ratio
 
 from harness import check, peers
 from harness.graph import query
@@ -23,6 +23,8 @@ from harness.resp import Word
 Command = list[Word]
 
 DEGREE, BATCH, DIMENSIONS, PIPELINE = 10, 1000, 384, 16
+# The servers take turns, since the speed of a shared machine changes from second to second.
+ROUNDS = 5
 PERSON = "MATCH (a:Person {id:$id})"
 # The text, how many are sent at once, and the most that one may cost beside the peer's.
 READS = {
@@ -68,17 +70,19 @@ class Bench:
             server.call(*query(key, text))
 
     def load(self, what: str, commands: Iterable[Command], count: int, time_at_most: float, bytes_at_most: float) -> None:
-        commands, times, sizes = [*commands], {}, {}
-        for server in self.started:
-            size, before = resident(server), cpu_us(server)
+        commands, sizes = [*commands], {server.name: resident(server) for server in self.started}
+        before, size = {server.name: cpu_us(server) for server in self.started}, len(commands) // ROUNDS + 1
+        for at, server in itertools.product(range(0, len(commands), size), self.started):
             with server.connect() as client:
-                for command in commands:
+                for command in commands[at : at + size]:
                     client.call(*command)
+        times = {}
+        for server in self.started:
             # What a server puts off counts too.
             server.settled_rss()
-            times[server.name] = (cpu_us(server) - before) / count
-            sizes[server.name] = (resident(server) - size) / count
+            times[server.name] = (cpu_us(server) - before[server.name]) / count
         self.table.ratio(f"load {what}", times, time_at_most, digits=1)
+        sizes = {server.name: (resident(server) - sizes[server.name]) / count for server in self.started}
         self.table.ratio(f"resident bytes of {what}", sizes, bytes_at_most, digits=0)
 
     def time(
@@ -91,22 +95,25 @@ class Bench:
         rows: int = 1,
         count: int = 0,
     ) -> None:
-        """`make` gives the command of a number. The first round warms up, and its answers are compared. Writes have a `count`, so
+        """`make` gives the command of a number. The first pipeline warms up, and its answers are compared. Writes have a `count`, so
         that both graphs stay equal.
         """
         if self.only not in label:
             return
-        times, answers = {}, []
+        commands = {server.name: map(partial(make, random.Random(label)), itertools.count()) for server in self.started}
+        times: dict[str, list[float]] = {name: [] for name in commands}
+        answers = []
         for server in self.started:
-            commands = map(partial(make, random.Random(label)), itertools.count())
             with server.connect() as client:
-                answers.append([reply[1:-1] for reply in client.calls([*itertools.islice(commands, depth)])])
-                before, end, done = cpu_us(server), time.monotonic() + self.seconds, 0
-                while done < count if count else not done or time.monotonic() < end:
-                    done += len(client.calls([*itertools.islice(commands, depth)]))
-            times[server.name] = (cpu_us(server) - before) / done / rows
+                answers.append([reply[1:-1] for reply in client.calls([*itertools.islice(commands[server.name], depth)])])
+        for _, server in itertools.product(range(ROUNDS), self.started):
+            with server.connect() as client:
+                before, end, done = cpu_us(server), time.monotonic() + self.seconds / ROUNDS, 0
+                while done < count / ROUNDS if count else not done or time.monotonic() < end:
+                    done += len(client.calls([*itertools.islice(commands[server.name], depth)]))
+                times[server.name].append((cpu_us(server) - before) / done / rows)
         self.wrong += [label] * (answers[0] != answers[1])
-        self.table.ratio(label, times, at_most, digits=1)
+        self.table.ratio(label, medians(times), at_most, per_round_ratio(times), digits=1)
 
     def beside(self, what: str, long: Command, probes: dict[str, Command]) -> None:
         """By the clock, so it needs a quiet machine."""

@@ -16,7 +16,7 @@ from throughput import KEYS, RANDOM, X64, run_benchmark
 
 # Pipeline, operations of each kind, and the least throughput in regions as a part of that without.
 LOADS = [(1, 100_000, 0.95), (16, 1_000_000, 0.75)]
-ALONE = "alone"
+ALONE, REPLICATED = "alone", "replicated"
 LAG_PROBES = 300
 GET, SET = f"GET key:{{r:{KEYS}}}", f"SET key:{{r:{KEYS}}} {{x:64}}"
 
@@ -72,7 +72,8 @@ def costs_of(found: dict[str, str], rounds: int) -> list[Table]:
     with contextlib.ExitStack() as stack:
         alone = s.Server(ALONE, found[s.OURS])
         stack.callback(alone.stop)
-        pairs = [stack.enter_context(pair(name, path, (s.SERVER_CPU, s.LOAD_CPU))) for name, path in found.items()]
+        paths = {**found, REPLICATED: found[s.OURS]}
+        pairs = [stack.enter_context(pair(name, path, (s.SERVER_CPU, s.LOAD_CPU))) for name, path in paths.items()]
         started = [alone, *(first for first, _ in pairs)]
         memory = Table("Memory at rest", [s.OURS, ALONE], "bytes of used_memory for a key")
         used = {}
@@ -92,7 +93,7 @@ def costs_of(found: dict[str, str], rounds: int) -> list[Table]:
                 at_most = round(1 / at_least, 2) if label == "SET and GET" else None
                 ratio = statistics.median(ours / own for ours, own in zip(values[s.OURS], values[ALONE], strict=True))
                 table.ratio(f"{label} P{pipeline}", medians(values), at_most, ratio)
-        table.note("the ratio is that of a region to the same server alone; a peer has one replica")
+        table.note("the ratio is that of a region to the same server alone; a peer has one replica, and so has Shoal as `replicated`")
         return [table, memory]
 
 
