@@ -84,3 +84,20 @@ fn regions_and_replicas_agree_whatever_happens_to_the_key_between_changes() {
     }
     assert!(world.ended > 0, "all changes have fitted");
 }
+
+#[test]
+fn a_vector_index_is_built_in_the_home_alone_and_later_vectors_are_sent_as_changes() {
+    let mut world = world();
+    let add = |count| {
+        format!("GRAPH.QUERY g 'UNWIND range(1, {count}) AS i CREATE (:P {{v: vecf32([rand(), i])}})'")
+    };
+    world.run(0, &add(3000));
+    bytes_to_settle(&mut world);
+    let index =
+        "CREATE VECTOR INDEX FOR (p:P) ON (p.v) OPTIONS {dimension: 2, similarityFunction: 'euclidean'}";
+    assert!(world.run(0, &format!("GRAPH.QUERY g \"{index}\"")).contains("Indices created: 1"));
+    assert!(bytes_to_settle(&mut world) > 100_000);
+    world.run(0, &add(100));
+    assert!((1..10_000).contains(&bytes_to_settle(&mut world)));
+    assert_eq!(world.ended, 1);
+}

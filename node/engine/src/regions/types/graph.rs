@@ -1,7 +1,8 @@
 //! A graph is one item, so the later write of its key wins. Queries write it in its home region only.
 //!
 //! The value is a byte for its form, a mark of eight bytes, and then the payload of DUMP or the steps of a [`Trail`] that end at this mark.
-//! A receiver to whose graph the steps do not fit refuses the batch. That ends the link, and the next one sends the payload.
+//! A receiver to whose graph the steps do not fit, or that would take long over one, refuses the batch. That ends the link, and the next
+//! one sends the payload.
 
 use super::super::Regions;
 use super::super::trail::{self, Trail};
@@ -31,6 +32,7 @@ const TRAILED_BYTES_MIN: usize = 16 << 10;
 
 const OTHER_GRAPH: Error =
     Error::text("TRYAGAIN A graph is not as its changes expect, and has to be sent whole");
+const LONG_STEP: Error = Error::text("TRYAGAIN A graph takes long to change, and has to be sent whole");
 
 pub(super) struct PropertyGraphs;
 
@@ -106,15 +108,30 @@ fn arrival(keys: &mut Keys<'_>, key: &[u8], value: &[u8]) -> Result<Arrival, Err
     let graph = keys.stored(key).and_then(|entry| PropertyGraph::of(entry.value())).ok_or(OTHER_GRAPH)?;
     let own = Attached::find(graph).and_then(|attached| Some(attached.trail.as_ref()?.mark));
     let steps = own.and_then(|own| trail::between(own, mark, rest)).ok_or(OTHER_GRAPH)?;
-    Timer::default().meter(None, usize::MAX, &mut |ns, _| budget.spend(ns), |work| {
-        let mut commits: Vec<Commit> = Vec::new();
-        for effects in steps {
-            let version = commits.last().map_or(graph.version(), |last| &last.version);
-            let commit = draft::apply(version, version.serial(), &effects, work)?;
-            commits.push(Commit { effects: effects.into_iter().map(Vec::from).collect(), ..commit });
-        }
-        Ok(Arrival::Steps(commits))
-    })
+    let mut commits: Vec<Commit> = Vec::new();
+    for effects in steps {
+        let version = commits.last().map_or(graph.version(), |last| &last.version);
+        let mut left_ns = step_ns_max(version.heap_bytes(), effects.iter().map(|bytes| bytes.len()).sum());
+        let mut check = |ns, _| {
+            left_ns = left_ns.checked_sub(ns).ok_or(LONG_STEP)?;
+            budget.spend(ns)
+        };
+        let commit = Timer::default().meter(None, usize::MAX, &mut check, |work| {
+            draft::apply(version, version.serial(), &effects, work)
+        })?;
+        commits.push(Commit { effects: effects.into_iter().map(Vec::from).collect(), ..commit });
+    }
+    Ok(Arrival::Steps(commits))
+}
+
+/// The work that a step may take while its slot and its link wait. A few bytes can ask for a vector index that takes minutes to build,
+/// and the payload brings it ready-made.
+fn step_ns_max(graph_bytes: usize, step_bytes: usize) -> usize {
+    /// Choices: a new link, unpacking the whole graph, and more than adding vectors to an index takes.
+    const LINK_NS: usize = 100_000_000;
+    const NS_OF_GRAPH_BYTE: usize = 10;
+    const NS_OF_STEP_BYTE: usize = 10_000;
+    LINK_NS + NS_OF_GRAPH_BYTE * graph_bytes + NS_OF_STEP_BYTE * step_bytes
 }
 
 impl Rule for PropertyGraphs {
