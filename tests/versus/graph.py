@@ -95,8 +95,8 @@ class Bench:
         rows: int = 1,
         count: int = 0,
     ) -> None:
-        """`make` gives the command of a number. The first pipeline warms up, and its answers are compared. Writes have a `count`, so
-        that both graphs stay equal.
+        """`make` gives the command of a number. The first pipeline warms up, and its answers are compared. Writes have a
+        `count`, so that both graphs stay equal.
         """
         if self.only not in label:
             return

@@ -93,7 +93,7 @@ def costs_of(found: dict[str, str], rounds: int) -> list[Table]:
                 at_most = round(1 / at_least, 2) if label == "SET and GET" else None
                 ratio = statistics.median(ours / own for ours, own in zip(values[s.OURS], values[ALONE], strict=True))
                 table.ratio(f"{label} P{pipeline}", medians(values), at_most, ratio)
-        table.note("the ratio is that of a region to the same server alone; a peer has one replica, and so has Shoal as `replicated`")
+        table.note("the ratio is that of a region to the same server alone; the peers and `replicated` (Shoal) have a replica")
         return [table, memory]
 
 

@@ -619,7 +619,7 @@ impl<'g> Keys<'g> {
     pub fn write(&mut self, key: &[u8]) -> Result<Option<EntryMut<'_>>, Error> {
         self.write_inlined(key)
     }
-    /// For a loop over keys that changes little in each. Returning the entry through memory would be a tenth of its time.
+    /// For a loop over keys that changes little in each. The entry is then not returned through memory.
     #[inline(always)]
     pub(crate) fn write_inlined(&mut self, key: &[u8]) -> Result<Option<EntryMut<'_>>, Error> {
         let at = self.place(key);
