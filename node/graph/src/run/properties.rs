@@ -102,7 +102,8 @@ impl<'g, 'q> Reader<'g, 'q> {
             return None;
         };
         let (given, (own, ns)) = (self.given(right)?, self.in_place(left, row)?);
-        Some((comparison.holds_for(plain_order(own, given)?), ns + own.bytes() / 16))
+        let compared = if let Value::Text(text) = given { text.len() } else { 0 };
+        Some((comparison.holds_for(plain_order(own, given)?), ns + compared / 16))
     }
 
     /// The distance of a property from a given vector, and its work. `None`: the call is something else.

@@ -17,6 +17,7 @@ use crate::{Error, Settings};
 use graph::draft::{self, Commit};
 use proto::Slot;
 use regions::{Batch, SentItem};
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use storage::rdb::{dump, restore};
 use storage::value::property_graph::PropertyGraph;
@@ -108,20 +109,22 @@ fn arrival(keys: &mut Keys<'_>, key: &[u8], value: &[u8]) -> Result<Arrival, Err
     let graph = keys.stored(key).and_then(|entry| PropertyGraph::of(entry.value())).ok_or(OTHER_GRAPH)?;
     let own = Attached::find(graph).and_then(|attached| Some(attached.trail.as_ref()?.mark));
     let steps = own.and_then(|own| trail::between(own, mark, rest)).ok_or(OTHER_GRAPH)?;
-    let mut commits: Vec<Commit> = Vec::new();
-    for effects in steps {
-        let version = commits.last().map_or(graph.version(), |last| &last.version);
-        let mut left_ns = step_ns_max(version.heap_bytes(), effects.iter().map(|bytes| bytes.len()).sum());
-        let mut check = |ns, _| {
-            left_ns = left_ns.checked_sub(ns).ok_or(LONG_STEP)?;
-            budget.spend(ns)
-        };
-        let commit = Timer::default().meter(None, usize::MAX, &mut check, |work| {
-            draft::apply(version, version.serial(), &effects, work)
-        })?;
-        commits.push(Commit { effects: effects.into_iter().map(Vec::from).collect(), ..commit });
-    }
-    Ok(Arrival::Steps(commits))
+    let left_ns = Cell::new(0usize);
+    let mut check = |ns, _| {
+        left_ns.set(left_ns.get().checked_sub(ns).ok_or(LONG_STEP)?);
+        budget.spend(ns)
+    };
+    // One meter for all steps: it reports whole slices of work only, and most steps are shorter.
+    Timer::default().meter(None, usize::MAX, &mut check, |work| {
+        let mut commits: Vec<Commit> = Vec::new();
+        for effects in steps {
+            let version = commits.last().map_or(graph.version(), |last| &last.version);
+            left_ns.set(step_ns_max(version.heap_bytes(), effects.iter().map(|bytes| bytes.len()).sum()));
+            let commit = draft::apply(version, version.serial(), &effects, work)?;
+            commits.push(Commit { effects: effects.into_iter().map(Vec::from).collect(), ..commit });
+        }
+        Ok(Arrival::Steps(commits))
+    })
 }
 
 /// The work that a step may take while its slot and its link wait. A few bytes can ask for a vector index that takes minutes to build,
