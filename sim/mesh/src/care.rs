@@ -38,15 +38,19 @@ const LONG_US: u64 = 2_250_000;
 impl World {
     /// A node falls ill, or is well again.
     pub(super) fn fall_ill(&mut self, target: usize) {
-        if self.refuses_writes(target) {
-            self.care.wrote.insert(target, self.now);
-        }
-        if self.care.ill.remove(&target).is_none() {
+        if !self.care.ill.contains_key(&target) {
             // One in two cannot write its log any more.
             let vitals =
                 if (self.now / 1000).is_multiple_of(2) { Vitals::LOG_FAILS } else { Vitals::DISK_FULL };
             return self.ail(target, vitals, (self.now / 2000).is_multiple_of(2));
         }
+        self.recover(target);
+    }
+    fn recover(&mut self, target: usize) {
+        if self.refuses_writes(target) {
+            self.care.wrote.insert(target, self.now);
+        }
+        self.care.ill.remove(&target);
         self.say_vitals(target);
     }
     pub(super) fn ail(&mut self, target: usize, vitals: Vitals, is_stuck: bool) {
@@ -60,7 +64,7 @@ impl World {
         self.care.ill.get(&i).is_some_and(|ill| ill.is_stuck)
     }
     pub(super) fn recover_all(&mut self) {
-        std::mem::take(&mut self.care.ill).into_keys().for_each(|i| self.say_vitals(i));
+        Vec::from_iter(self.care.ill.keys().copied()).into_iter().for_each(|i| self.recover(i));
     }
     pub(super) fn say_vitals(&mut self, i: usize) {
         let vitals = self.care.ill.get(&i).map_or(Vitals::default(), |ill| ill.vitals);

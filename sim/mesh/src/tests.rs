@@ -123,6 +123,12 @@ fn seeds_that_once_failed() {
     }
 }
 
+/// The leader begins to replace a primary that refuses writes. All nodes recover 35 ms before it proposes the new one.
+#[test]
+fn a_primary_may_be_replaced_right_after_it_has_recovered() {
+    assert_eq!(batch(Profile::C, 465_047_572..465_047_573, Mutant::None).failures, []);
+}
+
 /// The only seed came back at the former address of a node that had moved too.
 #[test]
 fn seeds_of_moving_that_once_failed() {
