@@ -49,8 +49,14 @@ join() {
     unset "groups[$1]"
 }
 
-# Runs the lines of its input as commands, one on each core. Fails if any of them fails.
-on_all_cores() { xargs --max-procs="$(nproc)" --delimiter='\n' -I{} bash -c '{}'; }
+# Runs the lines of its input as commands, one on each core. Fails if any of them fails, and names those after all other output.
+on_all_cores() {
+    local failed=$logs/failed-$BASHPID
+    : > "$failed"
+    xargs --max-procs="$(nproc)" --delimiter='\n' -I{} bash -c 'bash -c "$1" || echo "failed with $?: $1" >> "$2"' bash {} "$failed"
+    cat "$failed"
+    [ ! -s "$failed" ]
+}
 
 # Runs a command of the Python package, see tests/harness/__main__.py.
 harness() { (cd tests && python3 -m harness "$@"); }
