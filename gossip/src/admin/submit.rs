@@ -175,17 +175,30 @@ impl Core {
     }
 
     fn try_submission(&mut self, now: Now, id: u64, out: &mut Vec<Effect>) {
-        let known = self.leader();
+        let (known, me) = (self.leader(), self.record.node);
         let voters: Vec<NodeId> = self.record.topology.voters.iter().map(|v| v.node).collect();
         let guess = voters[self.rng.below(voters.len() as u64) as usize];
         let Some(open) = self.submissions.open.get_mut(&id) else { return };
         open.next_try = now.mono + self.times.request_retry;
         // A leader that does not answer may be gone: every other try asks another voter.
         let hinted = open.hint.take().or(known).filter(|_| open.tries % 2 == 0);
-        let to = hinted.unwrap_or(guess);
+        // G5: another leader would take this removal for an operator's, and decide it although the node is back.
+        let is_own_removal = open.origin == Origin::Own && matches!(open.request, Request::Forget { .. });
+        if is_own_removal && !matches!(self.role, Role::Leader(_)) {
+            return self.complete(id, Err(Refusal::Changed), out);
+        }
+        let to = if is_own_removal { me } else { hinted.unwrap_or(guess) };
         let message = Message::Ask { id, is_retry: open.tries > 0, request: Box::new(open.request.clone()) };
         open.tries = open.tries.saturating_add(1);
         self.send(to, message, out);
+    }
+
+    /// G5: whether this leader has asked to forget a node which does not count as replaced, and no client waits for that.
+    pub(crate) fn is_outdated_removal(&self, pending: &Pending) -> bool {
+        let Request::Forget { node } = pending.request else { return false };
+        pending.from.node == self.record.node
+            && self.submissions.open.get(&pending.id).is_none_or(|open| open.origin == Origin::Own)
+            && self.record.topology.replaced().all(|replaced| replaced != node)
     }
 
     pub(crate) fn tick_submissions(&mut self, now: Now, out: &mut Vec<Effect>) {

@@ -281,6 +281,10 @@ impl Core {
                 self.refuse_pending(pending, Refusal::Guest, out);
                 continue;
             }
+            if self.is_outdated_removal(&pending) {
+                self.refuse_pending(pending, Refusal::Changed, out);
+                continue;
+            }
             let Some(mut pending) = self.hold(pending, out) else { continue };
             let topo = self.record.topology.clone();
             let pool = self.voter_pool(now);
