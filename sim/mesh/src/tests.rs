@@ -145,6 +145,17 @@ fn seeds_of_forming_that_once_failed() {
     }
 }
 
+/// The leader asks to forget a replaced node and loses its office. The next leader finds that the node is back.
+#[test]
+fn a_node_that_is_back_is_not_forgotten_by_a_former_leader() {
+    assert_eq!(batch(Profile::G, 7_002_099..7_002_100, Mutant::None).failures, []);
+}
+
+#[test]
+fn a_node_is_upgraded_while_a_packet_is_on_its_way_to_it() {
+    assert_eq!(batch(Profile::D, 7_002_355..7_002_356, Mutant::None).failures, []);
+}
+
 #[test]
 fn replicas_migrate_to_shards_that_have_lost_theirs() {
     let runs = batch(Profile::O, 48..53, Mutant::None);

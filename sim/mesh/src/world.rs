@@ -327,7 +327,8 @@ impl World {
 
     fn happen(&mut self, happening: Happening) {
         match happening {
-            Happening::Packet { to, packet } => {
+            Happening::Packet { to, mut packet } => {
+                packet.envelope.take_if(|_| self.nodes[to].is_old);
                 self.feed(to, Event::Packet { from_ip: None, packet });
             }
             Happening::Own { to, life, packet } if self.nodes[to].life == life => {
@@ -579,8 +580,9 @@ impl World {
             return Some(packet);
         }
         let said = gossip::wire::v2::Packet::of(*packet)?;
-        let speaks = if self.nodes[from].is_old { 2 } else { 3 };
-        Some(Box::new(Packet { speaks, envelope: None, ..said.into() }))
+        // The receiver may be upgraded before the packet arrives, and then reads its envelope.
+        let (speaks, envelope) = if self.nodes[from].is_old { (2, None) } else { (3, said.envelope.clone()) };
+        Some(Box::new(Packet { speaks, envelope, ..said.into() }))
     }
 
     /// Power is lost: what was not synced is gone, what was being written may be either.
