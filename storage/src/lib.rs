@@ -36,7 +36,7 @@ pub use rdb::crc64::crc64;
 pub use scale::Scale;
 pub use slab::class_size;
 pub use value::array::Array;
-pub use value::cpu_prefetch::{ElementAhead, KeyAhead, prefetch_from};
+pub use value::cpu_prefetch::{ElementAhead, KeyAhead, prefetch, prefetch_from};
 pub use value::free_in_steps::{free_in_pieces, freed};
 pub use value::hash::{FIELD_EXPIRY_MAX, Hash, Live};
 pub use value::list::List;

@@ -99,6 +99,12 @@ MUTANTS = {
     "r4-cut-goes-back": (
         "replication/regions/src/progress.rs", "self.cut.max(reports", "(if ON { Stamp::default() } else { self.cut }).max(reports",
         "regions_agree_after_any_history"),
+    "last-set-skips-earlier-writes": (
+        "replication/regions/src/last_set.rs", "base < written.previous", "!ON && OLD",
+        "regions_agree_after_any_history"),
+    "last-set-after-a-failover": (
+        "replication/regions/src/progress.rs", "self.given = self.clock;", "if !ON { OLD }",
+        "regions_agree_after_any_history"),
     "r5-position-before-the-end": (
         "replication/regions/src/send.rs", "cursor.parts += 1;",
         "if ON { batch.report = Some(self.report(members, cursor)); } OLD",

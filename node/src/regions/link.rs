@@ -13,7 +13,7 @@ use crate::peer::{Connection, LinkEnd};
 use crate::persist::slot_copy::RESTORED_BYTES_PER_S;
 use crate::shared::Shared;
 use engine::regions::send::{Hindrance, Progress, write_batch};
-use engine::regions::{NO_REGION, SlotSet, definitions};
+use engine::regions::{ApplyEncoder, NO_REGION, SlotSet, definitions};
 use proto::resp::{Value, encode_command};
 use proto::{Mono, Slot, SlotRange};
 use regions::{Region, RegionSet, WIRE_VERSION, WrittenBatch};
@@ -32,7 +32,7 @@ const CHUNK_BYTES: usize = 256 * 1024;
 /// Slots that are looked at before other links have their turn.
 const SLOTS_PER_TURN: usize = 1024;
 /// Slots whose memory is asked for at a time.
-const SLOTS_AHEAD: usize = 8;
+const SLOTS_AHEAD: usize = 16;
 
 /// What a link is for.
 #[derive(Clone, PartialEq, Eq)]
@@ -275,6 +275,7 @@ impl<E: Env> Link<E> {
         // With `region-causal` all that this region has seen goes along, so nothing arrives before it.
         let causes = shared.regions.data.registry().filter(|_| shared.settings().regions.is_causal);
         let detours = causes.map_or(*detours, |registry| registry.members().others.without(route.to));
+        let encoder = ApplyEncoder::new(*receiver_id);
         for number_in_turn in 0..SLOTS_PER_TURN {
             if number_in_turn % SLOTS_AHEAD == 0 {
                 prefetch(shared, slots, rest, number_in_turn == 0, &mut chunk.keys);
@@ -303,7 +304,7 @@ impl<E: Env> Link<E> {
                 false => has_more = true,
             }
             if has_news {
-                encode_command(&[&b"REGION"[..], b"APPLY", &state.tag, receiver_id, batch.bytes()], bytes);
+                encoder.encode(state.tag, batch.bytes(), bytes);
                 chunk.count += 1;
             }
             if chunk.bytes.len() >= CHUNK_BYTES || engine.keyspace.gate().is_closed() {

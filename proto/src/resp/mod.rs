@@ -12,7 +12,7 @@ pub use decode::{DecodeError, Value, decode};
 pub use double::Shortest;
 pub use fields::Fields;
 pub use refusal::Refusal;
-pub use reply::{Piece, Reply, format_double, percent_g};
+pub use reply::{Piece, Reply, format_double, percent_g, push_bulk};
 pub use reply_end::ReplyEnd;
 pub use request::{
     Limits, Partial, ProtocolError, Request, Span, encode_command, parse_request, short_command, split_inline,

@@ -317,8 +317,9 @@ fn push_long_header(buf: &mut Vec<u8>, kind: u8, value: i64) {
     buf.extend_from_slice(b"\r\n");
 }
 
+/// Appends a bulk string.
 #[inline]
-fn push_bulk(buf: &mut Vec<u8>, bytes: &[u8]) {
+pub fn push_bulk(buf: &mut Vec<u8>, bytes: &[u8]) {
     buf.reserve(bytes.len() + 24);
     push_header(buf, b'$', bytes.len() as i64);
     crate::copy::extend(buf, bytes);

@@ -48,6 +48,25 @@ impl<'a> Address<'a> {
 /// The bits of a hash that depend on the key alone.
 pub(crate) const KEY_BITS: u32 = 0xffff_0000;
 
+/// A Bloom filter of the [`KEY_BITS`] of hashes.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct KeyFilter([u64; 4]);
+
+impl KeyFilter {
+    /// With so many keys a quarter of all others pass.
+    pub const KEYS: usize = 88;
+
+    fn places(hash: u32) -> [(usize, u64); 2] {
+        [hash >> 24, hash >> 16 & 0xff].map(|byte| (byte as usize / 64, 1 << (byte % 64)))
+    }
+    pub fn insert(&mut self, hash: u32) {
+        KeyFilter::places(hash).into_iter().for_each(|(word, bit)| self.0[word] |= bit);
+    }
+    pub fn may_have(&self, hash: u32) -> bool {
+        KeyFilter::places(hash).into_iter().fold(true, |all, (word, bit)| all & (self.0[word] & bit != 0))
+    }
+}
+
 /// An address that a ledger or a batch keeps. Most need no memory of their own.
 #[derive(Clone, Debug)]
 pub(crate) enum OwnedAddress {
@@ -59,7 +78,7 @@ const SHORT_BYTES: usize = 26;
 const _: () = assert!(size_of::<OwnedAddress>() == 32);
 
 impl OwnedAddress {
-    #[inline]
+    #[inline(always)]
     pub fn new(Address { key, part, name }: Address<'_>) -> OwnedAddress {
         let len = key.len() + name.len();
         if len > SHORT_BYTES {
@@ -68,7 +87,9 @@ impl OwnedAddress {
         }
         let mut bytes = [0; SHORT_BYTES];
         bytes[..key.len()].copy_from_slice(key);
-        bytes[key.len()..len].copy_from_slice(name);
+        if !name.is_empty() {
+            bytes[key.len()..len].copy_from_slice(name);
+        }
         OwnedAddress::Short { part, key_len: key.len() as u8, len: len as u8, bytes }
     }
 

@@ -56,6 +56,12 @@ impl RegionLedger {
         self.progress.cut()
     }
 
+    /// No change of this region is above this stamp.
+    #[inline]
+    pub fn last_own_change(&self) -> Stamp {
+        self.progress.given()
+    }
+
     /// The ledger for a new region that gets the slot's values of the same instant from this one, which is `source`.
     /// All regions must count the new one by then (R9).
     pub fn copy_for_new_region(&self, source: Region) -> RegionLedger {

@@ -39,6 +39,7 @@ mod address;
 mod entry;
 mod hidden;
 mod item;
+mod last_set;
 mod ledger;
 mod list;
 #[cfg(test)]
@@ -62,6 +63,7 @@ mod write;
 
 pub use hidden::HiddenItems;
 pub use item::Amount;
+pub use last_set::LastSet;
 pub use ledger::RegionLedger;
 pub use list::{Gap, is_place};
 pub use places::ListPlaces;

@@ -9,6 +9,8 @@ use proto::WallMs;
 pub(crate) struct Progress {
     /// No stamp that the slot has given or received is above it. Only changes move it, so an idle slot has nothing to report.
     clock: Stamp,
+    /// No change of this region is above it. It is not stored: another copy of the slot takes the clock.
+    given: Stamp,
     /// The slot has all changes of each other region up to here.
     positions: ByRegion<Stamp>,
     /// Each other region has reported that it has the changes of all up to here.
@@ -23,6 +25,9 @@ pub(crate) struct Progress {
 impl Progress {
     pub fn clock(&self) -> Stamp {
         self.clock
+    }
+    pub fn given(&self) -> Stamp {
+        self.given
     }
     pub fn cut(&self) -> Stamp {
         self.cut
@@ -39,6 +44,7 @@ impl Progress {
     pub fn next_stamp(&mut self, me: Region, now: WallMs) -> Stamp {
         let stamp = self.clock.next(me, now);
         self.observe(stamp);
+        self.given = stamp;
         stamp
     }
     pub fn observe(&mut self, stamp: Stamp) {
@@ -64,7 +70,7 @@ impl Progress {
     /// The slot has the changes of all regions up to this stamp (R17).
     pub fn has_all(&self, members: &Members) -> Stamp {
         let has_passed_on = |other| self.passed_on.get(other).unwrap_or_default().contains_all(members.lost);
-        let awaited = match members.others.iter().all(has_passed_on) {
+        let awaited = match members.lost.is_empty() || members.others.iter().all(has_passed_on) {
             true => members.others,
             false => members.others.union(members.lost),
         };
@@ -82,7 +88,7 @@ impl Progress {
     pub fn copied(&self, source: Region) -> Progress {
         let mut positions = self.positions.clone();
         positions.set(source, self.clock);
-        Progress { clock: self.clock, positions, cut: self.cut, ..Progress::default() }
+        Progress { clock: self.clock, given: self.clock, positions, cut: self.cut, ..Progress::default() }
     }
 
     pub fn write(&self, out: &mut Out<'_>) {
@@ -95,6 +101,7 @@ impl Progress {
     /// Takes what another copy of the slot has written. Nothing goes back: a long command and a short one may change places.
     pub fn read(&mut self, input: &mut In<'_>) -> Result<(), Damaged> {
         self.observe(input.stamp()?);
+        self.given = self.clock;
         self.cut = self.cut.max(input.stamp()?);
         self.positions.join(&input.stamps()?);
         self.reports.join(&input.stamps()?);

@@ -99,6 +99,7 @@ pub(crate) struct Merge<'a> {
 
 impl Merge<'_> {
     fn key(&mut self, key: &[u8], records: &[(Address<'_>, &Item)]) {
+        self.write.values.begin_merge(key);
         let kind_before = self.write.values.kind(key);
         if self.replace(key, kind_before, records) {
             return;

@@ -5,7 +5,7 @@
 //!
 //! A node has thousands of logs, so each entry that is read is a miss of the processor's cache. A write reads none but those of its key.
 
-use crate::address::{Address, KEY_BITS, OwnedAddress, Part};
+use crate::address::{Address, KEY_BITS, KeyFilter, OwnedAddress, Part};
 use crate::entry::{Entry, Expiry, State};
 use crate::item::Item;
 use crate::{Kind, Stamp};
@@ -24,6 +24,8 @@ pub(crate) struct Records {
     log: VecDeque<Entry>,
     /// Of each entry's address; 0 for a gap.
     hashes: VecDeque<u32>,
+    /// Of the keys in the log, and of some that were.
+    keys: KeyFilter,
     /// The places of the entries; empty while the log is short.
     index: BTreeMap<OwnedAddress, u64>,
     /// Records in the log, ranges among them, and its entries that are no gaps.
@@ -58,14 +60,20 @@ impl Records {
             + self.settled.len() * size_of::<(OwnedAddress, Item)>();
         self.log.capacity() * (size_of::<Entry>() + size_of::<u32>()) + trees * 3 / 2 + self.outside_bytes
     }
-    /// Where the log ends, and the hashes that a write will scan.
+    /// Where the log ends, and the hashes that a write is likely to use.
+    #[inline]
     pub fn memory_ahead(&self) -> (*const u8, Range<*const u8>) {
         let ((front, back), (first, second)) = (self.log.as_slices(), self.hashes.as_slices());
         let tail = if back.is_empty() { front } else { back }.as_ptr_range().end;
+        let last = if second.is_empty() { first } else { second }.as_ptr_range();
+        let is_scanned = self.filled > KeyFilter::KEYS && self.index.is_empty();
         // The second part of a ring stands before the first.
-        let start = if second.is_empty() { first } else { second }.as_ptr();
-        let end = if self.index.is_empty() { first.as_ptr_range().end } else { start };
+        let (start, end) =
+            if is_scanned { (last.start, first.as_ptr_range().end) } else { (last.end, last.end) };
         (tail.cast(), start.cast()..end.cast())
+    }
+    pub fn last(&self) -> Option<&Entry> {
+        self.log.back()
     }
 
     pub fn get(&self, address: Address<'_>) -> Option<Cow<'_, Item>> {
@@ -78,6 +86,9 @@ impl Records {
 
     /// Where a record is in the log.
     fn find(&self, address: Address<'_>, hash: u32) -> Option<usize> {
+        if !self.keys.may_have(hash) {
+            return None;
+        }
         let holds = |at: &usize| self.log[*at].holds(address);
         if self.index.is_empty() {
             return self.scan(hash, u32::MAX).into_iter().find(holds);
@@ -195,21 +206,30 @@ impl Records {
     ) -> bool {
         let address = Address::item(key, kind, b"");
         let (hash, owned) = (address.hash(), OwnedAddress::new(address));
+        if self.settled.contains_key(&owned)
+            || self.keys.may_have(hash) && !self.drop_outdated(hash, key, kind, stamp)
+        {
+            return false;
+        }
+        self.push(clock, hash, owned, State::Replaced(stamp, Expiry::new(at_ms)));
+        true
+    }
+
+    /// Drops all entries of a key if a write of its whole value leaves nothing of them. False: nothing has changed.
+    #[inline(never)]
+    fn drop_outdated(&mut self, hash: u32, key: &[u8], kind: Kind, stamp: Stamp) -> bool {
         let mut before = match self.index.is_empty() {
             true => self.scan(hash, KEY_BITS),
             // A third is neither of the two.
             false => self.indexed(Address::first(key)).take(3).map(|(_, at)| at).collect(),
         };
         before.retain(|at| !self.log[*at].is_gap() && self.log[*at].address.get().key == key);
-        if !before.iter().all(|at| self.log[*at].is_outdated_by(kind, stamp))
-            || self.settled.contains_key(&owned)
-        {
+        if !before.iter().all(|at| self.log[*at].is_outdated_by(kind, stamp)) {
             return false;
         }
         for at in &before {
             self.edit(*at, |entry| entry.state = State::Gap);
         }
-        self.push(clock, hash, owned, State::Replaced(stamp, Expiry::new(at_ms)));
         true
     }
 
@@ -233,7 +253,7 @@ impl Records {
         result
     }
 
-    #[inline]
+    #[inline(always)]
     fn push(&mut self, clock: Stamp, hash: u32, address: OwnedAddress, state: State) {
         if self.log.len() > 2 * self.filled + GAPS_MAX {
             self.close_gaps();
@@ -249,9 +269,15 @@ impl Records {
         }
         self.log.push_back(entry);
         self.hashes.push_back(hash);
+        self.keys.insert(hash);
         if (self.log.len() > SCANNED_MAX || self.ranges > 0) && self.index.is_empty() {
-            self.index = self.after(0).map(|entry| (entry.address.clone(), entry.place)).collect();
+            self.make_index();
         }
+    }
+
+    #[cold]
+    fn make_index(&mut self) {
+        self.index = self.after(0).map(|entry| (entry.address.clone(), entry.place)).collect();
     }
 
     #[cold]
@@ -275,10 +301,12 @@ impl Records {
 
     /// Takes the first entries out of the log that have not changed since `cut`, until `records_max` records have left it. Those for
     /// which `is_kept` holds stay as settled ones. Returns whether there are more.
+    #[inline]
     pub fn forget(&mut self, cut: Stamp, records_max: usize, is_kept: impl Fn(&Item) -> bool) -> bool {
-        if self.oldest > cut || self.log.is_empty() {
-            return false;
-        }
+        self.oldest <= cut && !self.log.is_empty() && self.forget_first(cut, records_max, is_kept)
+    }
+    #[inline(never)]
+    fn forget_first(&mut self, cut: Stamp, records_max: usize, is_kept: impl Fn(&Item) -> bool) -> bool {
         let least = self.logged.saturating_sub(records_max);
         while let Some(entry) =
             self.log.pop_front_if(|first| first.is_gap() || first.clock <= cut && self.logged > least)
@@ -301,6 +329,10 @@ impl Records {
         }
         self.oldest = self.log.front().map_or(cut, |first| first.clock);
         self.shrink();
+        if self.index.is_empty() {
+            self.keys = KeyFilter::default();
+            self.hashes.iter().for_each(|hash| self.keys.insert(*hash));
+        }
         self.oldest <= cut && self.filled > 0
     }
 

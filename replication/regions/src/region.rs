@@ -52,8 +52,12 @@ impl RegionSet {
         RegionSet(self.0 | others.0)
     }
     pub fn iter(self) -> impl Iterator<Item = Region> {
-        let rests = std::iter::successors(Some(self.0), |bits| Some(bits & bits.checked_sub(1)?));
-        rests.take_while(|bits| *bits != 0).map(|bits| Region(bits.trailing_zeros() as u8))
+        let mut rest = self.0;
+        std::iter::from_fn(move || {
+            let lowest = Region(rest.trailing_zeros() as u8);
+            rest &= rest.checked_sub(1)?;
+            Some(lowest)
+        })
     }
 }
 
@@ -87,7 +91,15 @@ impl<T: Copy> ByRegion<T> {
     pub fn get(&self, region: Region) -> Option<T> {
         self.iter().find(|(own, _)| *own == region).map(|(_, value)| value)
     }
+    #[inline(always)] // of two regions each has one other
     pub fn set(&mut self, region: Region, value: T) {
+        match &mut self.0[..] {
+            [] => self.0 = SmallVec::from_buf([(region, value)]),
+            [(own, old)] if *own == region => *old = value,
+            _ => self.set_among(region, value),
+        }
+    }
+    fn set_among(&mut self, region: Region, value: T) {
         match self.0.iter().position(|(own, _)| *own >= region) {
             None => self.0.push((region, value)),
             Some(place) if self.0[place].0 == region => self.0[place].1 = value,

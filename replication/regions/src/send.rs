@@ -22,18 +22,18 @@ pub struct Positions {
 }
 
 /// How far one connection has come with one slot. It holds only for the ledger that it was first used with.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct Cursor {
     /// What the receiver has once all batches so far have arrived.
-    positions: ByRegion<Stamp>,
+    pub(crate) positions: ByRegion<Stamp>,
     /// The last place of the log that was looked at.
-    place: u64,
+    pub(crate) place: u64,
     /// The regions whose changes are sent.
-    origins: RegionSet,
-    reported: (Stamp, RegionSet),
+    pub(crate) origins: RegionSet,
+    pub(crate) reported: (Stamp, RegionSet),
     link: u64,
     /// Batches since the last one with a report.
-    parts: u32,
+    pub(crate) parts: u32,
 }
 
 impl Cursor {
@@ -91,6 +91,13 @@ impl WrittenBatch {
     /// Whether it has an item of this kind of collection.
     pub fn has_items_of(&self, kind: Kind) -> bool {
         self.kinds.contains(&kind)
+    }
+    /// Room for a last batch without items of collections.
+    pub(crate) fn begin_last(&mut self) -> &mut Vec<u8> {
+        self.is_last = true;
+        self.kinds.clear();
+        self.bytes.clear();
+        &mut self.bytes
     }
 }
 
@@ -237,10 +244,10 @@ impl RegionLedger {
     fn write_entry<'a>(&self, entry: &'a Entry, values: &dyn Values, out: &mut Out<'a>) -> usize {
         let (address, start) = (entry.address.get(), out.len());
         if let (State::Replaced(stamp, expiry), Part::Item(kind)) = (&entry.state, address.part) {
-            values.read_whole(address.key, kind, &mut |value| out.written(address, *stamp, Some(value)));
+            values.read_whole(address.key, kind, &mut |value| {
+                out.replaced(address, *stamp, value, expiry.at_ms())
+            });
             if out.len() > start {
-                let at = expiry.at_ms().map(i64::to_le_bytes);
-                out.written(Address::expiry(address.key), *stamp, at.as_ref().map(|at| &at[..]));
                 return entry.len();
             }
         }

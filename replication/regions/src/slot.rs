@@ -6,7 +6,7 @@
 //! Invariant: a copy that has taken a piece has forgotten all that the slot had forgotten by then.
 
 use crate::address::Part;
-use crate::entry::Entry;
+use crate::entry::{Entry, State};
 use crate::hidden::write_hidden;
 use crate::ledger::replacement;
 use crate::places::write_place;
@@ -81,19 +81,25 @@ impl SlotLedger {
     }
 
     /// Appends the piece with what has changed since the last call. `None`: nobody needs it.
+    #[inline]
     pub fn take_changes(&mut self, bytes: Option<&mut Vec<u8>>) {
-        if let Some(mut out) = bytes.map(Out::new) {
-            out.number(PROGRESS);
-            self.ledger.progress.write(&mut out);
-            self.ledger.records.after(self.told).for_each(|entry| write_entry(entry, &mut out));
-            self.extras.lists.write_edits(PLACE, &mut out);
-            self.extras.hidden.write_edits(HIDDEN, &mut out);
+        if let Some(bytes) = bytes {
+            self.write_changes(bytes);
         }
         (self.told, self.ledger.progress.has_moved) = (self.ledger.log_end(), false);
         if self.extras.lists.has_edits() || self.extras.hidden.has_edits() {
             self.extras.lists.forget_edits();
             self.extras.hidden.forget_edits();
         }
+    }
+
+    fn write_changes(&self, bytes: &mut Vec<u8>) {
+        let mut out = Out::new(bytes);
+        out.number(PROGRESS);
+        self.ledger.progress.write(&mut out);
+        self.ledger.records.after(self.told).for_each(|entry| write_entry(entry, &mut out));
+        self.extras.lists.write_edits(PLACE, &mut out);
+        self.extras.hidden.write_edits(HIDDEN, &mut out);
     }
 
     /// The pieces that make a copy of all of it. Each begins with `head`.
@@ -177,9 +183,19 @@ impl SlotLedger {
 }
 
 fn write_entry<'a>(entry: &'a Entry, out: &mut Out<'a>) {
-    for (address, item) in entry.records() {
+    let begin = |out: &mut Out<'_>| {
         out.number(LOGGED);
         out.stamp(entry.clock);
+    };
+    if let State::Replaced(stamp, expiry) = entry.state {
+        begin(out);
+        out.address(entry.address.get());
+        out.written(stamp, None);
+        begin(out);
+        return out.expiry_of_last_key(stamp, expiry.at_ms());
+    }
+    for (address, item) in entry.records() {
+        begin(out);
         out.record(address, &item);
     }
 }

@@ -23,8 +23,11 @@ impl Tenure {
     }
 
     /// Another region may be told that it has all of this ledger.
+    #[inline]
     pub fn claim(&mut self, ledger: &RegionLedger) {
-        self.first_claim = self.first_claim.or(Some(ledger.progress.clock()).filter(|c| *c > self.inherited));
+        if self.first_claim.is_none() {
+            self.first_claim = Some(ledger.progress.clock()).filter(|clock| *clock > self.inherited);
+        }
     }
 
     /// Whether a region with these positions has changes of this one, `me`, which the slot has lost.

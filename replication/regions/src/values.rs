@@ -41,6 +41,8 @@ pub trait Values {
     /// Unix time in ms. `None`: the key does not expire, or is not there.
     fn expiry(&self, key: &[u8]) -> Option<i64>;
 
+    /// The next calls are about this key, whose bytes stay where they are until the batch is merged.
+    fn begin_merge(&mut self, _key: &[u8]) {}
     /// The key is of this kind, or is not there.
     fn set(&mut self, key: &[u8], kind: Kind, name: &[u8], value: &[u8]);
     /// Overwrites bits of a whole value, which is made or grows by zeros as need be (R22). `bytes`: see [`Bits::copy`].

@@ -9,7 +9,6 @@ use crate::ranges::is_range;
 use crate::region::ByRegion;
 use crate::send::Report;
 use crate::{Amount, Batch, Kind, Positions, Region, RegionSet, Stamp};
-use minicbor::data::Type;
 use minicbor::{Decoder, Encoder};
 
 /// Of everything that regions exchange and store.
@@ -42,20 +41,22 @@ impl Batch {
     pub(crate) fn encode_with(&self, count: usize, records: &[u8], bytes: &mut Vec<u8>) {
         let start = bytes.len();
         let mut out = Out::new(bytes);
-        out.number(self.from.number());
-        out.stamp(self.cut);
-        out.number(self.parts_before);
-        out.number(if self.parts_before > 0 || !self.is_last() { self.link } else { 0 });
-        out.number(count as u64);
-        out.cbor.writer_mut().0.extend_from_slice(records);
+        let link = if self.parts_before > 0 || !self.is_last() { self.link } else { 0 };
+        out.head(&Head {
+            from: self.from,
+            cut: self.cut,
+            parts_before: self.parts_before,
+            link,
+            records: count,
+        });
+        out.buffer.extend_from_slice(records);
         if let Some(report) = &self.report {
             out.stamps(&report.bases);
             out.stamps(&report.positions);
             out.stamp(report.has_all);
             out.number(report.passed_on.to_bits());
         }
-        let checksum = crc32c::crc32c(&bytes[start..]);
-        bytes.extend_from_slice(&checksum.to_le_bytes());
+        out.checksum(start);
     }
 
     /// The key of the first record of an encoded batch, for who asks the CPU for its memory. Nothing is checked.
@@ -66,13 +67,17 @@ impl Batch {
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Batch, Damaged> {
+        /// There is room for so many at once.
+        const USUAL_RECORDS: usize = 16;
         let (bytes, checksum) = bytes.split_last_chunk().ok_or(Damaged)?;
         require(crc32c::crc32c(bytes) == u32::from_le_bytes(*checksum))?;
         let mut input = In::new(bytes);
         let (from, cut, parts_before, link) =
             (input.region()?, input.stamp()?, input.number()?, input.number()?);
-        let mut batch = Batch { from, records: Vec::new(), cut, report: None, link, parts_before };
-        for _ in 0..input.number::<u64>()? {
+        let count: usize = input.number()?;
+        let records = Vec::with_capacity(count.min(USUAL_RECORDS));
+        let mut batch = Batch { from, records, cut, report: None, link, parts_before };
+        for _ in 0..count {
             let (address, item) = input.record()?;
             require(item.is_written == item.value.is_some() || address.part == Part::Expiry)?;
             require(!(item.is_written && item.version.is_removed()))?;
@@ -121,38 +126,66 @@ const CLEAR: u16 = 3;
 /// In the number of an item's kind: it is a range of a whole value. A release without ranges knows no such kind, and refuses the batch.
 const RANGE: u8 = 1 << 7;
 
-/// The library's own writer for vectors is not inlined, so each number would take two calls of `memmove`.
-struct Appender<'a>(&'a mut Vec<u8>);
+// The first bytes of the commonest CBOR items. These are written and read here, since the library's functions are not inlined.
+/// Up to here a number is its own byte, and a length is added to [`BYTES`].
+const SMALL_MAX: u8 = 23;
+const NUMBER_64: u8 = 0x1b;
+const BYTES: u8 = 0x40;
+const BYTES_8: u8 = 0x58;
+const NULL: u8 = 0xf6;
 
-impl minicbor::encode::Write for Appender<'_> {
-    type Error = std::convert::Infallible;
-
-    #[inline(always)]
-    fn write_all(&mut self, bytes: &[u8]) -> Result<(), Self::Error> {
-        self.0.extend_from_slice(bytes);
-        Ok(())
-    }
+/// What stands before the records of a batch.
+pub(crate) struct Head {
+    pub from: Region,
+    pub cut: Stamp,
+    pub parts_before: u32,
+    pub link: u64,
+    pub records: usize,
 }
 
 pub(crate) struct Out<'a> {
-    cbor: Encoder<Appender<'a>>,
+    buffer: &'a mut Vec<u8>,
     /// The last key that was written. The same key is not written again.
     key: Option<&'a [u8]>,
 }
 
 impl<'a> Out<'a> {
-    pub fn new(bytes: &'a mut Vec<u8>) -> Out<'a> {
-        Out { cbor: Encoder::new(Appender(bytes)), key: None }
+    pub fn new(buffer: &'a mut Vec<u8>) -> Out<'a> {
+        Out { buffer, key: None }
     }
     pub fn len(&self) -> usize {
-        self.cbor.writer().0.len()
+        self.buffer.len()
     }
+    #[inline(always)]
     pub fn number(&mut self, number: impl Into<u64>) {
-        self.cbor.u64(number.into()).expect("memory takes all");
+        match number.into() {
+            small if small <= SMALL_MAX.into() => self.buffer.push(small as u8),
+            large if large > u32::MAX.into() => {
+                let mut item = [NUMBER_64; 9];
+                item[1..].copy_from_slice(&large.to_be_bytes());
+                self.buffer.extend_from_slice(&item);
+            }
+            other => self.other_number(other),
+        }
     }
+    #[inline(never)]
+    fn other_number(&mut self, number: u64) {
+        Encoder::new(&mut *self.buffer).u64(number).expect("memory takes all");
+    }
+    #[inline(always)]
     pub fn bytes(&mut self, bytes: &[u8]) {
-        self.cbor.bytes(bytes).expect("memory takes all");
+        match u8::try_from(bytes.len()) {
+            Ok(len @ ..=SMALL_MAX) => self.buffer.push(BYTES + len),
+            Ok(len) => self.buffer.extend_from_slice(&[BYTES_8, len]),
+            Err(_) => return self.long_bytes(bytes),
+        }
+        self.buffer.extend_from_slice(bytes);
     }
+    #[inline(never)]
+    fn long_bytes(&mut self, bytes: &[u8]) {
+        Encoder::new(&mut *self.buffer).bytes(bytes).expect("memory takes all");
+    }
+    #[inline(always)]
     pub fn stamp(&mut self, stamp: Stamp) {
         self.number(stamp.to_bits());
     }
@@ -163,26 +196,69 @@ impl<'a> Out<'a> {
     pub fn stamps(&mut self, stamps: &ByRegion<Stamp>) {
         self.each_region(stamps, Out::stamp);
     }
+    #[inline(always)]
     pub fn key(&mut self, key: &'a [u8]) {
         match self.key.replace(key) == Some(key) {
-            true => _ = self.cbor.null().expect("memory takes all"),
+            true => self.buffer.push(NULL),
             false => self.bytes(key),
         }
+    }
+
+    #[inline(always)]
+    pub fn head(&mut self, head: &Head) {
+        self.number(head.from.number());
+        self.stamp(head.cut);
+        self.number(head.parts_before);
+        self.number(head.link);
+        self.number(head.records as u64);
+    }
+    /// The report of a region that sends its own changes alone, and has lost no other.
+    #[inline(always)]
+    pub fn own_report(&mut self, me: Region, base: Stamp, position: Stamp, has_all: Stamp) {
+        for stamp in [base, position] {
+            self.number(RegionSet::default().with(me).to_bits());
+            self.stamp(stamp);
+        }
+        self.stamp(has_all);
+        self.number(RegionSet::default().to_bits());
+    }
+    /// Ends a batch that begins at `start`.
+    #[inline(always)]
+    pub fn checksum(&mut self, start: usize) {
+        let checksum = crc32c::crc32c(&self.buffer[start..]);
+        self.buffer.extend_from_slice(&checksum.to_le_bytes());
     }
 
     pub fn record(&mut self, address: Address<'a>, item: &Item) {
         self.address(address);
         self.item(item);
     }
-    /// As [`Out::record`] of [`Item::written`].
-    pub fn written(&mut self, address: Address<'a>, stamp: Stamp, value: Option<&[u8]>) {
+    /// The two records of a SET: that of a whole value, and that of the key's expiry time.
+    #[inline(always)]
+    pub fn replaced(&mut self, address: Address<'a>, stamp: Stamp, value: &[u8], at_ms: Option<i64>) {
         self.address(address);
+        self.written(stamp, Some(value));
+        self.expiry_of_last_key(stamp, at_ms);
+    }
+    /// The record of an expiry time that a write has set.
+    #[inline(always)]
+    pub fn expiry_of_last_key(&mut self, stamp: Stamp, at_ms: Option<i64>) {
+        self.buffer.push(NULL);
+        self.number(EXPIRY);
+        self.written(stamp, at_ms.map(i64::to_le_bytes).as_ref().map(|at| &at[..]));
+    }
+    /// What follows the address in the record of an [`Item::written`].
+    #[inline(always)]
+    pub fn written(&mut self, stamp: Stamp, value: Option<&[u8]>) {
         self.number(if value.is_some() { has::WRITTEN | has::VALUE } else { has::WRITTEN });
         self.stamp(stamp);
-        value.into_iter().for_each(|value| self.bytes(value));
+        if let Some(value) = value {
+            self.bytes(value);
+        }
     }
 
-    fn address(&mut self, address: Address<'a>) {
+    #[inline(always)]
+    pub fn address(&mut self, address: Address<'a>) {
         self.key(address.key);
         let (part, number) = match address.part {
             Part::Expiry => (EXPIRY, 0),
@@ -236,23 +312,43 @@ impl<'a> Out<'a> {
 
 #[derive(Clone)]
 pub(crate) struct In<'a> {
-    cbor: Decoder<'a>,
+    rest: &'a [u8],
     key: Option<&'a [u8]>,
 }
 
 impl<'a> In<'a> {
     pub fn new(bytes: &'a [u8]) -> In<'a> {
-        In { cbor: Decoder::new(bytes), key: None }
+        In { rest: bytes, key: None }
     }
     pub fn is_at_end(&self) -> bool {
-        self.cbor.position() == self.cbor.input().len()
+        self.rest.is_empty()
     }
+    #[inline(always)]
     pub fn number<T: TryFrom<u64>>(&mut self) -> Result<T, Damaged> {
-        self.cbor.u64()?.try_into().map_err(|_| Damaged)
+        let (number, rest) = match self.rest {
+            [small @ ..=SMALL_MAX, rest @ ..] => (u64::from(*small), rest),
+            [NUMBER_64, rest @ ..] => rest
+                .split_first_chunk()
+                .map(|(large, rest)| (u64::from_be_bytes(*large), rest))
+                .ok_or(Damaged)?,
+            other => split_item(other, Decoder::u64)?,
+        };
+        self.rest = rest;
+        number.try_into().map_err(|_| Damaged)
     }
+    #[inline(always)]
     pub fn bytes(&mut self) -> Result<&'a [u8], Damaged> {
-        Ok(self.cbor.bytes()?)
+        let (bytes, rest) = match self.rest {
+            [first @ BYTES..BYTES_8, rest @ ..] => {
+                rest.split_at_checked((first - BYTES).into()).ok_or(Damaged)?
+            }
+            [BYTES_8, len, rest @ ..] => rest.split_at_checked((*len).into()).ok_or(Damaged)?,
+            other => split_item(other, Decoder::bytes)?,
+        };
+        self.rest = rest;
+        Ok(bytes)
     }
+    #[inline(always)]
     pub fn stamp(&mut self) -> Result<Stamp, Damaged> {
         Some(Stamp::from_bits(self.number()?)).filter(|stamp| stamp.has_room()).ok_or(Damaged)
     }
@@ -276,13 +372,14 @@ impl<'a> In<'a> {
         self.each_region(In::stamp)
     }
     pub fn key(&mut self) -> Result<&'a [u8], Damaged> {
-        match self.cbor.datatype()? {
-            Type::Null => self.cbor.null()?,
+        match self.rest {
+            [NULL, rest @ ..] => self.rest = rest,
             _ => self.key = Some(self.bytes()?),
         }
         self.key.ok_or(Damaged)
     }
 
+    #[inline(always)] // or its result is copied twice
     pub fn record(&mut self) -> Result<(Address<'a>, Item), Damaged> {
         let (key, about) = (self.key()?, self.number::<u16>()?);
         let number = u8::try_from(about >> 2).map_err(|_| Damaged)?;
@@ -306,6 +403,7 @@ impl<'a> In<'a> {
         Ok((address, item))
     }
 
+    #[inline(always)]
     fn item(&mut self) -> Result<Item, Damaged> {
         let (fields, stamp) = (self.number::<u8>()?, self.stamp()?);
         let has = |field: u8| fields & field != 0;
@@ -332,5 +430,40 @@ impl<'a> In<'a> {
         let whole = i128::from_le_bytes(self.bytes()?.try_into().map_err(|_| Damaged)?);
         let float = f64::from_bits(self.number()?);
         require(float.is_finite()).map(|()| Total { first, last, sum: Amount { whole, float } })
+    }
+}
+
+/// The first item of some bytes as the library reads it, and the bytes behind it.
+#[inline(never)]
+fn split_item<'a, T>(
+    bytes: &'a [u8],
+    read: impl FnOnce(&mut Decoder<'a>) -> Result<T, minicbor::decode::Error>,
+) -> Result<(T, &'a [u8]), Damaged> {
+    let mut decoder = Decoder::new(bytes);
+    Ok((read(&mut decoder)?, &bytes[decoder.position()..]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_and_bytes_are_those_of_the_library() {
+        let edges = (9..64).flat_map(|bit| [(1 << bit) - 1, 1 << bit]);
+        for number in (0..300).chain(edges).chain([u64::MAX]) {
+            let (text, mut own) = (vec![7; number as usize % 300], Vec::new());
+            let (mut out, mut library) = (Out::new(&mut own), Encoder::new(Vec::new()));
+            out.number(number);
+            out.key(&text);
+            out.key(&text);
+            library.u64(number).unwrap().bytes(&text).unwrap().null().unwrap();
+            assert_eq!(own, *library.writer());
+            let read = |len: usize| {
+                let mut input = In::new(&own[..len]);
+                Ok((input.number()?, input.key()?, input.key()?, input.is_at_end()))
+            };
+            assert_eq!(read(own.len()), Ok((number, &text[..], &text[..], true)));
+            (0..own.len()).for_each(|len| assert_eq!(read(len), Err(Damaged)));
+        }
     }
 }

@@ -4,7 +4,7 @@ use proto::Slot;
 
 /// Asks the CPU for the line at `p`, which need not be a valid address.
 #[inline]
-pub(crate) fn prefetch(p: *const u8) {
+pub fn prefetch(p: *const u8) {
     #[cfg(all(target_arch = "x86_64", not(miri)))]
     // SAFETY: a prefetch never faults.
     unsafe {

@@ -497,6 +497,20 @@ impl Places {
         places.fill(keyspace, spec, args, ahead);
         places
     }
+    /// The places of keys of the only slot that is locked, which are no arguments.
+    pub(crate) fn in_one_slot<'k>(
+        keyspace: &Keyspace,
+        slot: Slot,
+        keys: impl Iterator<Item = &'k [u8]>,
+    ) -> Places {
+        let mut all = keys.map(|key| Place::new(key, KeyAhead { slot, hash: keyspace.hash(key) })).fuse();
+        match (all.next(), all.next()) {
+            (Some(first), Some(second)) => {
+                Places { more: [first, second].into_iter().chain(all).collect(), ..Places::default() }
+            }
+            (only, _) => Places { only, ..Places::default() },
+        }
+    }
     /// Makes them the places of a command's keys. None when the arguments do not fit the key specs: the function says what is
     /// wrong with them before it touches any, as in Redis. `ahead`: what is known of the first of them.
     pub(crate) fn fill(&mut self, keyspace: &Keyspace, spec: &Spec, args: Args, ahead: &[KeyAhead]) {

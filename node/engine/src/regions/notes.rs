@@ -72,6 +72,7 @@ pub(crate) enum Opening {
 pub(super) struct Before {
     pub kind: Option<Kind>,
     pub expiry_ms: Option<i64>,
+    /// Of a list.
     pub len: usize,
 }
 
@@ -95,6 +96,7 @@ impl Notes {
     fn add(&mut self, key: &[u8], note: Note) {
         self.add_in(|| Slot::of_key(key), key, note);
     }
+    #[inline(always)]
     fn add_in(&mut self, slot: impl FnOnce() -> Slot, key: &[u8], note: Note) {
         let (slot, key) = match self.list.last().filter(|last| self.bytes[last.key.clone()] == *key) {
             Some(last) => (last.slot, last.key.clone()),
@@ -113,13 +115,18 @@ impl Keys<'_> {
         }
     }
     #[cold]
+    #[inline(never)]
     fn note_before(&mut self, key: &[u8], opening: Opening) {
+        self.add_opening(key, opening);
+    }
+    #[inline(never)] // within a cold function it would be compiled for size
+    fn add_opening(&mut self, key: &[u8], opening: Opening) {
         if self.db == DB {
             let at = self.place(key);
             let before = self.stored_at(key, at).map_or_else(Before::default, |entry| Before {
                 kind: Some(kind_of(entry.kind())),
                 expiry_ms: entry.expire_ms(),
-                len: entry.value().elements() as usize,
+                len: if entry.kind() == storage::Kind::List { entry.value().elements() as usize } else { 0 },
             });
             self.effects.notes.add_in(|| at.slot, key, Note::Opened(opening, before));
             self.effects.notes.last = at;

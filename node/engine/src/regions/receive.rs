@@ -6,12 +6,14 @@ use super::values::Target;
 use super::{DB, NO_REGION, Regions};
 use crate::Error;
 use crate::execute::command_context::Cx;
+use crate::execute::locks::Places;
 use crate::keys::Keys;
 use crate::keys::size_limit::SizeLimit;
 use crate::spec::{Arg, Command, Group, Handler, KeySpec, flag, key};
 use proto::{Slot, WallMs};
 use regions::{Batch, Refusal, SlotLedger};
 use std::cell::RefCell;
+use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// How the refusal of a batch from the future begins.
@@ -40,6 +42,28 @@ pub const APPLY: Command = Command {
     run: Handler::Keys(apply),
     ..BASE
 };
+
+/// Writes REGION APPLY commands for one region. All that they have in common is encoded once.
+pub struct ApplyEncoder([u8; 53]);
+
+impl ApplyEncoder {
+    const TAG: Range<usize> = 31..37;
+    const REGION_ID: Range<usize> = 43..51;
+
+    pub fn new(region_id: [u8; 8]) -> ApplyEncoder {
+        let mut head = *b"*5\r\n$6\r\nREGION\r\n$5\r\nAPPLY\r\n$6\r\n......\r\n$8\r\n........\r\n";
+        head[ApplyEncoder::REGION_ID].copy_from_slice(&region_id);
+        ApplyEncoder(head)
+    }
+
+    /// `tag`: see [`Slot::tag`].
+    pub fn encode(&self, tag: [u8; 6], batch: &[u8], out: &mut Vec<u8>) {
+        let start = out.len();
+        out.extend_from_slice(&self.0);
+        out[start..][ApplyEncoder::TAG].copy_from_slice(&tag);
+        proto::resp::push_bulk(out, batch);
+    }
+}
 
 /// Of a command that may be REGION APPLY: its slot, and the key that it changes first. For who asks the CPU for their memory.
 pub fn apply_ahead(args: [&[u8]; 5]) -> Option<(Slot, Option<&[u8]>)> {
@@ -85,7 +109,11 @@ fn apply(cx: &mut Cx) -> Result<(), Error> {
         check_ranges(keys, &batch)?;
         bring_values(keys, &batch)?;
         let limit = std::mem::replace(&mut keys.size_limit, SizeLimit::NONE);
+        let of_command = keys.lend_places();
+        keys.take_places(Places::in_one_slot(&keys.engine.keyspace, slot, keys_of(&batch)));
         let merged = merge(keys, regions, slot, &batch, graphs);
+        // A place knows its key by its address, so none may outlive the batch.
+        keys.set_places(of_command);
         keys.size_limit = limit;
         merged
     })?;
@@ -96,10 +124,15 @@ fn apply(cx: &mut Cx) -> Result<(), Error> {
     Ok(())
 }
 
-fn is_valid(batch: &Batch, slot: Slot, cx: &Cx) -> bool {
+/// The records of a key mostly follow each other. Then it comes once.
+fn keys_of(batch: &Batch) -> impl Iterator<Item = &[u8]> {
     let mut last = None;
+    batch.keys().filter(move |key| last.replace(*key) != Some(*key))
+}
+
+fn is_valid(batch: &Batch, slot: Slot, cx: &Cx) -> bool {
     let is_string = |kind| kind == kind_of(storage::Kind::Str);
-    batch.keys().all(|key| last.replace(key) == Some(key) || Slot::of_key(key) == slot)
+    keys_of(batch).all(|key| Slot::of_key(key) == slot)
         && batch
             .ranges()
             .all(|(kind, bits)| is_string(kind) && bits.bytes().end <= cx.settings.proto_max_bulk_len)
@@ -160,7 +193,7 @@ fn merge(
         let SlotLedger { ledger, extras, .. } = own;
         let mut target = Target(RefCell::new(Change::new(keys, extras)));
         target.0.get_mut().graphs = graphs;
-        batch.keys().for_each(|key| target.0.get_mut().open_list(key));
+        keys_of(batch).for_each(|key| target.0.get_mut().open_list(key));
         let received = ledger.receive(&mut target, &members, batch, now);
         target.0.get_mut().end_run();
         received
@@ -168,7 +201,7 @@ fn merge(
     let received = received.map_err(|refusal| refused(regions, refusal))?;
     tenure.follow(batch);
     match received.has_written {
-        true => regions.mark_written(slot, members.others),
+        true => _ = regions.mark_written(slot, members.others),
         false if has_streams => regions.mark_received(slot, members.others),
         false => regions.mark_reportable(slot, members.others),
     }
@@ -182,7 +215,7 @@ fn merge(
         &mut keys.unit,
         keys.engine.feed.is_attached().then_some(&mut piece),
     );
-    regions.note_memory(slot, own);
+    regions.note_memory(slot, &cell);
     Ok(())
 }
 

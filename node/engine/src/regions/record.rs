@@ -1,6 +1,7 @@
 //! Puts the notes of a command that has ended into the ledgers of its slots, which are still locked.
 
-use super::notes::{Before, ListEdit, Note, Noted, Opening};
+use super::notes::{Before, ListEdit, Note, Noted, Notes, Opening};
+use super::state::Cell;
 use super::types::json::Difference;
 use super::types::{Item, kind_of, rule_of, rule_of_kind, series};
 use super::{DB, Regions, piece};
@@ -22,11 +23,47 @@ impl Keys<'_> {
     #[cold]
     #[inline(never)]
     pub(crate) fn record_notes(&mut self, has_changed: bool) {
-        self.record_all(has_changed);
+        if let Some(regions) = self.regions.filter(|_| !self.effects.notes.list.is_empty())
+            && !(has_changed && self.record_set(regions))
+        {
+            self.record_all(regions, has_changed);
+        }
     }
-    #[inline(never)] // within a cold function it would be compiled for size, and each write of a region runs it
-    fn record_all(&mut self, has_changed: bool) {
-        let Some(regions) = self.regions.filter(|_| !self.effects.notes.list.is_empty()) else { return };
+
+    /// As [`Keys::record_all`], for a command that has replaced one string and done nothing else. False: it is not such a one.
+    #[inline(never)]
+    fn record_set(&mut self, regions: &Regions) -> bool {
+        let (Notes { list, bytes: key, last, piece }, kind) =
+            (&mut self.effects.notes, kind_of(storage::Kind::Str));
+        let [Noted { slot, note: Note::Opened(Opening::Both, before), .. }] = list[..] else { return false };
+        if before.kind.is_some_and(|own| own != kind) || self.db != DB || key.len() > KEPT {
+            return false;
+        }
+        let Some(entry) = self.locks.guard_at(*last).db(DB).get(key, last.hash) else { return false };
+        let ValueRef::Str(value) = entry.value() else { return false };
+        let (members, mut cell) = (regions.members(), regions.cell_to_use(slot));
+        let (is_first, own) = (regions.mark_written(slot, members.others), cell.open().0);
+        let previous = own.ledger.last_own_change();
+        own.ledger.note_replaced(key, kind, entry.expire_ms(), members.me, WallMs(self.now_ms));
+        conclude(
+            regions,
+            &members,
+            slot,
+            own,
+            &mut self.unit,
+            self.engine.feed.is_attached().then_some(piece),
+        );
+        if is_first && let Cell { ledger: Some(own), last_set, .. } = &mut *cell {
+            last_set.keep(&own.ledger, &members, previous, kind, key, value);
+        }
+        regions.note_memory(slot, &cell);
+        list.clear();
+        key.clear();
+        true
+    }
+
+    #[inline(never)] // within a cold function it would be compiled for size
+    fn record_all(&mut self, regions: &Regions, has_changed: bool) {
         let mut notes = std::mem::take(&mut self.effects.notes);
         let (bytes, members) = (&notes.bytes, regions.members());
         let key_of = |noted: &Noted| (noted.slot, &bytes[noted.key.clone()]);
@@ -59,8 +96,8 @@ impl Keys<'_> {
                 regions.mark_written(slot, members.others);
                 let piece = self.engine.feed.is_attached().then_some(&mut notes.piece);
                 conclude(regions, &members, slot, own, &mut self.unit, piece);
-                regions.note_memory(slot, own);
             }
+            regions.note_memory(slot, &cell);
             cell.has_streams |= has_stream;
         }
         notes.list.clear();
@@ -118,6 +155,7 @@ impl Keys<'_> {
 }
 
 /// Ends a change of a ledger: adds its piece to the unit, and forgets what all regions have. `piece`: room for it, if anybody reads it.
+#[inline]
 pub(super) fn conclude(
     regions: &Regions,
     members: &Members,

@@ -35,10 +35,12 @@ impl Progress {
     }
 
     /// Adds the first keys that the slot's next batch will read. The slot need not be locked.
+    #[inline]
     pub fn keys_ahead(&self, keyspace: &Keyspace, regions: &Regions, slot: Slot, into: &mut Vec<KeyAhead>) {
         /// Choice: those of sixteen slots fit into the first-level cache.
         const ENTRIES_MAX: usize = 8;
-        if let Some((cursor, _)) = &self.cursor
+        if !regions.may_have_last_set(slot)
+            && let Some((cursor, _)) = &self.cursor
             && let Some(cell) = regions.cell_if_free(slot)
             && let Some(own) = &cell.ledger
         {
@@ -89,8 +91,16 @@ pub fn write_batch(
         return Ok(false);
     }
     let generation = cell.generation;
-    let (own, tenure) = cell.tenure();
     progress.cursor.take_if(|(_, of)| *of != generation);
+    let is_written = progress
+        .cursor
+        .as_mut()
+        .is_some_and(|(cursor, _)| cell.last_set.write_batch(&members, cursor, detours, batch));
+    let (own, tenure) = cell.tenure();
+    if is_written {
+        tenure.claim(&own.ledger);
+        return Ok(true);
+    }
     if progress.cursor.is_none() && tenure.has_lost(members.me, &progress.positions) {
         regions.is_behind.store(true, Relaxed);
         return Err(Hindrance::Behind);

@@ -51,11 +51,15 @@ impl SlotSet {
         self.0.iter_mut().zip(other.0.iter()).for_each(|(own, other)| *own |= other);
     }
     pub fn iter(&self) -> impl Iterator<Item = Slot> {
-        self.0.iter().enumerate().flat_map(|(word, bits)| {
-            let rests = std::iter::successors(Some(*bits), |bits| Some(bits & bits.checked_sub(1)?));
-            let numbers =
-                rests.take_while(|bits| *bits != 0).map(move |bits| word as u32 * 64 + bits.trailing_zeros());
-            numbers.filter_map(|number| Slot::new(number as u16))
+        let (mut word, mut rest) = (0, self.0[0]);
+        std::iter::from_fn(move || {
+            while rest == 0 {
+                rest = *self.0.get(word + 1)?;
+                word += 1;
+            }
+            let number = word as u32 * 64 + rest.trailing_zeros();
+            rest &= rest - 1;
+            Slot::new(number as u16)
         })
     }
 }
@@ -78,12 +82,14 @@ impl Default for Marks {
 }
 
 impl Marks {
-    /// The caller holds the slot's ledger, which whoever takes the mark locks afterwards.
-    pub fn mark(&self, slot: Slot) {
+    /// The caller holds the slot's ledger, which whoever takes the mark locks afterwards. Returns whether the mark is new.
+    pub fn mark(&self, slot: Slot) -> bool {
         let (word, bit) = place(slot);
-        if self.0[word].load(Ordering::SeqCst) & bit == 0 {
+        let is_new = self.0[word].load(Ordering::SeqCst) & bit == 0;
+        if is_new {
             self.0[word].fetch_or(bit, Ordering::SeqCst);
         }
+        is_new
     }
     pub fn mark_all(&self) {
         self.0.iter().for_each(|word| word.store(u64::MAX, Ordering::SeqCst));

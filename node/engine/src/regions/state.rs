@@ -1,14 +1,14 @@
 //! What all threads of a node know of regions: which there are, the ledgers of the slots, and which of these have news.
 
+use super::prefetch::Hints;
 use super::slot_set::{Marks, SlotSet};
 use proto::{Slot, WallMs};
 use regions::{
-    Conflict, Members, Phase, Positions, Received, Region, RegionSet, Registry, SlotLedger, Tenure,
+    Conflict, LastSet, Members, Phase, Positions, Received, Region, RegionSet, Registry, SlotLedger, Tenure,
 };
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicPtr, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use storage::prefetch_from;
 
 /// Conflicts that are kept for REGION CONFLICTS, and the bytes of each key and item there.
 const CONFLICTS_MAX: usize = 128;
@@ -49,18 +49,17 @@ struct Slots {
 }
 
 #[derive(Default)]
-#[repr(align(128))]
-struct Line {
+#[repr(C, align(128))] // `prefetch.rs` knows the order
+pub(super) struct Line {
+    pub hints: Hints,
     cell: Mutex<Cell>,
-    /// Where the ledger was after its last change: itself, the end of its log, and the start and the end of what a write searches.
-    /// Nobody reads through them.
-    memory: [AtomicPtr<u8>; 4],
 }
 
-const _: () = assert!(size_of::<Line>() == 128);
+const _: () = assert!(size_of::<Line>() == 384);
 
 /// What belongs to one slot.
 #[derive(Default)]
+#[repr(C)]
 pub(super) struct Cell {
     /// Snapshots share it.
     pub ledger: Option<Arc<SlotLedger>>,
@@ -72,6 +71,7 @@ pub(super) struct Cell {
     pub filler: u64,
     /// A stream was written in it, so readers may wait for its cut.
     pub has_streams: bool,
+    pub last_set: LastSet,
 }
 
 impl Cell {
@@ -81,12 +81,15 @@ impl Cell {
         (slot, self.tenure.get_or_insert_with(|| Tenure::new(&slot.ledger)))
     }
     /// For the slot's primary, to change.
+    #[inline]
     pub fn open(&mut self) -> (&mut SlotLedger, &mut Tenure) {
+        self.last_set.clear();
         let slot = Arc::make_mut(self.ledger.get_or_insert_default());
         let tenure = self.tenure.get_or_insert_with(|| Tenure::new(&slot.ledger));
         (slot, tenure)
     }
     pub fn replace(&mut self, ledger: Option<Arc<SlotLedger>>) -> Option<Arc<SlotLedger>> {
+        self.last_set.clear();
         (self.tenure, self.generation) = (None, self.generation + 1);
         std::mem::replace(&mut self.ledger, ledger)
     }
@@ -119,6 +122,11 @@ const TAKES_NO_WRITES: u64 = 1 << 42;
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Returns whether one of the marks is new.
+fn mark(by_region: &[Marks], slot: Slot, regions: RegionSet) -> bool {
+    regions.iter().fold(false, |is_new, region| is_new | by_region[usize::from(region.number())].mark(slot))
 }
 
 impl Regions {
@@ -182,6 +190,7 @@ impl Regions {
         }
     }
 
+    #[inline]
     fn slots(&self) -> &Slots {
         self.slots.get_or_init(|| {
             Box::new(Slots {
@@ -193,47 +202,16 @@ impl Regions {
             })
         })
     }
+    #[inline]
+    pub(super) fn line(&self, slot: Slot) -> &Line {
+        &self.slots().lines[slot.index()]
+    }
+    #[inline]
     pub(super) fn cell(&self, slot: Slot) -> MutexGuard<'_, Cell> {
-        lock(&self.slots().lines[slot.index()].cell)
+        lock(&self.line(slot).cell)
     }
     pub(super) fn cell_if_free(&self, slot: Slot) -> Option<MutexGuard<'_, Cell>> {
-        self.slots().lines[slot.index()].cell.try_lock().ok()
-    }
-
-    /// Keeps in mind where a ledger is that has changed, for [`Regions::prefetch`].
-    pub(super) fn note_memory(&self, slot: Slot, own: &SlotLedger) {
-        let (tail, searched) = own.ledger.memory_ahead();
-        let places = [std::ptr::from_ref(own).cast(), tail, searched.start, searched.end];
-        let memory = &self.slots().lines[slot.index()].memory;
-        memory.iter().zip(places).for_each(|(kept, place)| kept.store(place.cast_mut(), Relaxed));
-    }
-    /// The first stage of [`Regions::prefetch`].
-    pub fn prefetch_cells(&self, slots: &[Slot]) {
-        let lines = &self.slots().lines;
-        for slot in slots {
-            prefetch_from(std::ptr::from_ref(&lines[slot.index()]).cast(), size_of::<Line>());
-        }
-    }
-    /// Asks the CPU for what is read of these slots' ledgers when they are written, or else when their last changes are sent.
-    pub fn prefetch(&self, slots: &[Slot], are_written: bool) {
-        /// An entry of a log, about.
-        const ENTRY: usize = 72;
-        let lines = &self.slots().lines;
-        for slot in slots {
-            let [own, tail, start, end] =
-                lines[slot.index()].memory.each_ref().map(|kept| kept.load(Relaxed));
-            if own.is_null() {
-                continue;
-            }
-            // The counts of its `Arc` stand before it.
-            prefetch_from(own.wrapping_sub(16), 16 + size_of::<SlotLedger>());
-            if are_written {
-                prefetch_from(tail, ENTRY);
-                prefetch_from(start, end.addr().saturating_sub(start.addr()) + 1);
-            } else {
-                prefetch_from(tail.wrapping_sub(2 * ENTRY), 2 * ENTRY);
-            }
-        }
+        self.line(slot).cell.try_lock().ok()
     }
     /// As [`Regions::cell`], for who may give the slot a ledger.
     pub(super) fn cell_to_use(&self, slot: Slot) -> MutexGuard<'_, Cell> {
@@ -295,14 +273,15 @@ impl Regions {
         cell.ledger.iter().flat_map(|own| own.ledger.unsettled_keys()).map(<[u8]>::to_vec).collect()
     }
 
-    pub(super) fn mark_written(&self, slot: Slot, others: RegionSet) {
-        others.iter().for_each(|region| self.slots().written[usize::from(region.number())].mark(slot));
+    /// Returns whether some link had taken all earlier writes of the slot.
+    pub(super) fn mark_written(&self, slot: Slot, others: RegionSet) -> bool {
+        mark(&self.slots().written, slot, others)
     }
     pub(super) fn mark_received(&self, slot: Slot, others: RegionSet) {
-        others.iter().for_each(|region| self.slots().received[usize::from(region.number())].mark(slot));
+        mark(&self.slots().received, slot, others);
     }
     pub(super) fn mark_reportable(&self, slot: Slot, others: RegionSet) {
-        others.iter().for_each(|region| self.slots().reportable[usize::from(region.number())].mark(slot));
+        mark(&self.slots().reportable, slot, others);
     }
     pub(super) fn mark_untidy(&self, slot: Slot) {
         self.slots().untidy.mark(slot);

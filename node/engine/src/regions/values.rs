@@ -3,11 +3,12 @@
 use super::DB;
 use super::types::json::Reader;
 use super::types::{Change, Item, kind_of, rule_of, rule_of_kind};
+use crate::execute::locks::Place;
 use crate::keys::guests::in_memory;
 use crate::settings::notify;
 use regions::{Amount, Bits, Extras, Kind, Rivals, Values};
 use std::cell::{Cell, RefCell};
-use storage::{Entry, Keyspace, SlotGuard, ValueRef};
+use storage::{Entry, KeyAhead, Keyspace, SlotGuard, ValueRef};
 
 pub(super) fn sum(kind: Kind, written: Option<&[u8]>, added: Amount) -> Vec<u8> {
     let sum = rule_of_kind(kind).and_then(|rule| rule.sum(written, added));
@@ -115,6 +116,11 @@ impl Values for Target<'_, '_> {
         self.0.borrow_mut().keys.stored(key)?.expire_ms()
     }
 
+    fn begin_merge(&mut self, key: &[u8]) {
+        let keys = &mut *self.0.get_mut().keys;
+        let at = keys.place(key);
+        keys.set_only_place(Place::new(key, KeyAhead { slot: at.slot, hash: at.hash }));
+    }
     fn set(&mut self, key: &[u8], kind: Kind, name: &[u8], value: &[u8]) {
         rule_of_kind(kind).expect("it was checked").set(self.0.get_mut(), key, name, value);
     }

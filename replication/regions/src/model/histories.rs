@@ -260,6 +260,7 @@ fn regions_agree_after_any_history() {
         history.world.agreed();
         let counts = &history.world.counts;
         all.forgotten += counts.forgotten;
+        all.sent_from_last_set += counts.sent_from_last_set;
         all.conflicts += counts.conflicts;
         all.type_conflicts += counts.type_conflicts;
         all.revived += counts.revived;
@@ -268,7 +269,9 @@ fn regions_agree_after_any_history() {
     println!("{all:?}");
     let least = seeds.count() / 1000;
     assert!(
-        [all.forgotten, all.conflicts, all.type_conflicts, all.revived].iter().all(|n| *n >= least),
+        [all.forgotten, all.conflicts, all.type_conflicts, all.revived, all.sent_from_last_set]
+            .iter()
+            .all(|n| *n >= least),
         "{all:?}"
     );
 }

@@ -2,7 +2,9 @@
 
 use super::commands::{Change, LIST, STRING, changes, gap};
 use super::maps::Maps;
-use crate::{Batch, Cursor, Members, Positions, Refusal, Region, RegionSet, SlotLedger, Tenure};
+use crate::{
+    Batch, Cursor, LastSet, Members, Positions, Refusal, Region, RegionSet, SlotLedger, Tenure, WrittenBatch,
+};
 use proto::WallMs;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -24,6 +26,7 @@ pub struct Site {
     /// The pieces that the replica has yet to take.
     pieces: Vec<Vec<u8>>,
     tenure: Tenure,
+    last_set: LastSet,
     /// How far its clock is ahead.
     pub skew_ms: i64,
 }
@@ -37,6 +40,7 @@ struct Link {
 #[derive(Default, Debug)]
 pub struct Counts {
     pub records_sent: usize,
+    pub sent_from_last_set: usize,
     pub forgotten: usize,
     pub conflicts: usize,
     pub type_conflicts: usize,
@@ -59,7 +63,33 @@ pub fn region(number: u8) -> Region {
 impl Site {
     fn new(members: Members, copy: Copy) -> Site {
         let tenure = Tenure::new(&copy.slot.ledger);
-        Site { members, primary: copy.clone(), replica: copy, pieces: Vec::new(), tenure, skew_ms: 0 }
+        Site {
+            members,
+            primary: copy.clone(),
+            replica: copy,
+            pieces: Vec::new(),
+            tenure,
+            last_set: LastSet::default(),
+            skew_ms: 0,
+        }
+    }
+    /// Whether the copy of the last SET makes the next batch. Then the ledger must make the same.
+    fn check_last_set(&self, cursor: &Cursor, detours: RegionSet) -> bool {
+        let [mut own, mut expected] = [(); 2].map(|()| (cursor.clone(), WrittenBatch::default()));
+        let is_written = self.last_set.write_batch(&self.members, &mut own.0, detours, &mut own.1);
+        if is_written {
+            let Copy { slot, maps, .. } = &self.primary;
+            slot.ledger.write_batch(
+                maps,
+                &self.members,
+                &mut expected.0,
+                detours,
+                usize::MAX,
+                &mut expected.1,
+            );
+        }
+        assert_eq!((own.0, own.1.bytes()), (expected.0, expected.1.bytes()));
+        is_written
     }
     /// Ends a unit.
     fn stage(&mut self) {
@@ -95,16 +125,22 @@ impl World {
     pub fn run(&mut self, at: u8, line: &str) {
         self.expire(at);
         let now = self.now(at);
-        let Copy { slot: SlotLedger { ledger, .. }, maps, lines } = &mut self.site(at).primary;
+        let Site { primary, members, last_set, .. } = self.site(at);
+        let Copy { slot: SlotLedger { ledger, .. }, maps, lines } = primary;
         let changes = changes(maps, line);
         lines.extend((!changes.is_empty()).then(|| line.to_string()));
         for (key, change) in changes {
             let places =
                 Vec::from_iter(maps.0.get(&key).into_iter().flat_map(|entry| entry.items.keys().cloned()));
+            last_set.clear();
+            let previous = ledger.last_own_change();
             let mut write = ledger.write(maps, region(at), now);
             match change {
                 Change::Put(kind, name, value) => write.put(&key, kind, &name, &value),
-                Change::Replace(value) => write.replace(&key, STRING, &value, None),
+                Change::Replace(value) => {
+                    write.replace(&key, STRING, &value, None);
+                    last_set.keep(ledger, members, previous, STRING, &key, &value);
+                }
                 Change::SetBits(bits, bytes) => write.set_bits(&key, STRING, bits, &bytes),
                 Change::Add(kind, name, amount) => _ = write.add(&key, kind, &name, amount),
                 Change::Remove(kind, name) => write.remove(&key, kind, &name),
@@ -121,11 +157,15 @@ impl World {
         let due = maps.0.iter().filter(|(_, entry)| entry.expiry_ms.is_some_and(|at| at <= now.0));
         let due: Vec<Vec<u8>> = due.map(|(key, _)| key.clone()).collect();
         due.iter().for_each(|key| ledger.write(maps, region(at), now).expire(key));
+        if !due.is_empty() {
+            self.site(at).last_set.clear();
+        }
     }
 
     pub fn forget(&mut self, at: u8, records_max: usize) {
         let site = self.site(at);
         let before = site.primary.slot.ledger.len();
+        site.last_set.clear();
         site.primary.slot.ledger.renew_cut(&site.members);
         site.stage();
         site.primary.slot.ledger.forget_passed(records_max);
@@ -142,6 +182,7 @@ impl World {
     }
     pub fn fail_over(&mut self, at: u8) {
         let site = self.site(at);
+        site.last_set.clear();
         (site.tenure, site.pieces) = (Tenure::new(&site.replica.slot.ledger), Vec::new());
         site.primary = site.replica.clone();
         self.links.retain(|(from, to), _| *from != at && *to != at);
@@ -167,6 +208,7 @@ impl World {
         let link = self.links.entry((from, to)).or_insert_with(connect);
         let Copy { slot: SlotLedger { ledger, .. }, maps, .. } = &sender.primary;
         let detours = detours.without(region(to));
+        self.counts.sent_from_last_set += usize::from(sender.check_last_set(&link.cursor, detours));
         let Some(batch) = ledger.next_batch(maps, &sender.members, &mut link.cursor, detours, bytes_max)
         else {
             return false;
@@ -186,7 +228,8 @@ impl World {
         let Some(link) = self.links.get_mut(&(from, to)) else { return false };
         let batch = if is_repeated { link.on_the_way.front().cloned() } else { link.on_the_way.pop_front() };
         let (Some(batch), now) = (batch, self.now(to)) else { return false };
-        let Site { primary, members, tenure, .. } = self.site(to);
+        let Site { primary, members, tenure, last_set, .. } = self.site(to);
+        last_set.clear();
         let admitted = tenure.admit(&primary.slot.ledger, &batch);
         assert!(admitted != Err(Refusal::Behind) || !members.others.contains(region(from)), "a false alarm");
         match admitted.and_then(|()| primary.slot.ledger.receive(&mut primary.maps, members, &batch, now)) {

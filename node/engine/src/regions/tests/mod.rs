@@ -3,6 +3,7 @@
 mod every_command;
 mod graphs;
 mod histories;
+mod last_set;
 mod models;
 mod series;
 mod streams;

@@ -125,7 +125,11 @@ pub(super) fn rule_of(kind: storage::Kind) -> &'static dyn Rule {
 
 #[inline]
 pub(super) fn kind_of(kind: storage::Kind) -> Kind {
-    if rule_of(kind).is_collection() { Kind::Collection(kind as u8) } else { Kind::Whole(kind as u8) }
+    if kind != storage::Kind::Str && rule_of(kind).is_collection() {
+        Kind::Collection(kind as u8)
+    } else {
+        Kind::Whole(kind as u8)
+    }
 }
 
 /// `None`: no type is of this kind.
