@@ -137,7 +137,8 @@ fn three_regions_keep_everything_through_a_cut_a_move_hand_overs_and_a_join() {
     let args =
         [&FLASH[..], &["--workers", "2", "--workers-active", "2", "--region-stream-ids", "any"]].concat();
     let nodes = formed(2, &args);
-    let [single, third] = [(); 2].map(|()| Server::start(&[&args[..], &["--save", ""]].concat()));
+    let [single, third] = ["zstd", "no"]
+        .map(|method| Server::start(&[&args[..], &["--save", "", "--region-compression", method]].concat()));
     let servers = Vec::from_iter(nodes.iter().map(|node| &node.server).chain([&single, &third]));
     let relays =
         Vec::from_iter(servers.iter().map(|server| Relay::start(server.port, Duration::from_millis(10))));

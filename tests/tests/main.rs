@@ -50,6 +50,7 @@ mod persistence;
 mod readiness;
 mod redirects;
 mod regions;
+mod regions_compression;
 mod regions_home;
 mod regions_indexes;
 mod regions_local;

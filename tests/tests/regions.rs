@@ -96,11 +96,20 @@ fn links_use_tls_and_a_user_that_may_do_nothing_else() {
         let port = free_port().to_string();
         let own = authority.server_args("node");
         let mut args: Vec<&str> = own.iter().map(String::as_str).collect();
-        args.extend(["--tls-port", &port, "--tls-region", "yes", "--save", ""]);
+        args.extend([
+            "--tls-port",
+            &port,
+            "--tls-region",
+            "yes",
+            "--region-compression",
+            "zstd",
+            "--save",
+            "",
+        ]);
         let server =
             Server::shoal(&[&args[..], &["--region-user", "link", "--region-password", "wrong"]].concat());
         let mut client = server.client();
-        client.ok("ACL SETUSER link on >secret ~* +region|hello +region|admit +region|positions +region|beat +region|apply +region|load +region|define");
+        client.ok("ACL SETUSER link on >secret ~* +region|hello +region|admit +region|positions +region|beat +region|apply +region|load +region|define +region|compress");
         client.ok("ACL SETUSER operator on >word +region +info");
         client.ok("ACL SETUSER reader on >word ~* +@read +info");
         client.ok("CONFIG SET requirepass admin");

@@ -273,3 +273,19 @@ fn readers_of_a_stream_miss_no_entry_that_comes_late() {
     assert!(us.run("XPENDING log all").starts_with("2 "));
     assert_eq!(us.run("XREADGROUP GROUP all two STREAMS log >"), "(nil)");
 }
+
+#[test]
+fn a_directive_makes_each_xread_settled() {
+    let [eu, us] = regions::start(&["--region-stream-reads", "settled"]);
+    let mut reader = eu.client();
+    apart([&eu, &us], || {
+        us.client().ok("XADD log 5-* from us");
+        eu.client().ok("XADD log 9-* from eu");
+        assert_eq!([eu.run("XLEN log"), eu.run("XREAD STREAMS log 0")], ["1", "(nil)"]);
+        us.client().ok("CONFIG SET region-stream-reads latest");
+        assert!(us.run("XREAD STREAMS log 0").ends_with("from us"));
+        reader.send(&["XREAD", "COUNT", "1", "BLOCK", "0", "STREAMS", "log", "0"]).unwrap();
+        eventually("it waits", || eu.client().info("blocked_clients") == "1");
+    });
+    assert!(reader.receive_text().ends_with("from us"));
+}

@@ -63,6 +63,8 @@ pub struct Settings {
     pub region_homes: Vec<(Vec<u8>, String)>,
     /// With regions XADD takes a full id from a client too.
     pub is_region_stream_id_free: bool,
+    /// With regions each XREAD acts as with SETTLED.
+    pub is_region_stream_read_settled: bool,
 }
 
 impl Default for Settings {
@@ -98,6 +100,7 @@ impl Default for Settings {
             region_clock_max_ms: 60_000,
             region_homes: Vec::new(),
             is_region_stream_id_free: false,
+            is_region_stream_read_settled: false,
         }
     }
 }

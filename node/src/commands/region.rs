@@ -2,6 +2,7 @@
 
 use crate::config::host::is_host;
 use crate::env::Env;
+use crate::peer::compression::Decompressor;
 use crate::regions::directory::{self, is_serving};
 use crate::regions::membership::{self, Holdings};
 use crate::regions::wait::Wait;
@@ -129,6 +130,13 @@ pub static COMMANDS: &[Command] = &[Command {
             summary: "An internal command: this connection brings commands on keys whose home is here.",
             ..ADMIN
         },
+        Command {
+            name: "compress",
+            summary: "An internal command: all that this connection sends after the reply is compressed.",
+            arity: 3,
+            args: &[Arg::string("method")],
+            ..ADMIN
+        },
         APPLY,
         LOAD,
         DEFINE,
@@ -184,6 +192,7 @@ pub fn functions<E: Env>() -> Functions<E> {
             cx.session.is_from_region = true;
             cx.ok()
         }),
+        ("region|compress", compress::<E>),
         ("region|help", |cx| cx.help()),
     ]
 }
@@ -425,6 +434,18 @@ fn admit<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         |shared| async move { registry::change(&shared, |own| membership::admit(own, member)).await },
         hello::greet,
     )
+}
+
+fn compress<E: Env>(cx: &mut HostCx<E>) -> Outcome {
+    registry(cx)?;
+    if !cx.args[2].eq_ignore_ascii_case(b"zstd") {
+        return Err(Error::Syntax);
+    }
+    let decompressor = Decompressor::new().map_err(|error| Error::err(&error.to_string()))?;
+    match cx.connection().decompressor.set(Box::new(decompressor.into())) {
+        Ok(()) => cx.ok(),
+        Err(_) => Err(Error::text("ERR This connection is compressed already")),
+    }
 }
 
 /// The registry, and the region of the link that a command has come by.

@@ -1380,6 +1380,13 @@ pub static DIRECTIVES: &[Directive] = &[
         "Longest time for which a change waits for others before it is sent to other regions.",
     ),
     d(
+        "region-compression",
+        Enum(&["no", "zstd"]),
+        "no",
+        Any,
+        "Compression of the changes that this node sends to other regions.",
+    ),
+    d(
         "region-causal",
         Bool,
         "no",
@@ -1408,6 +1415,13 @@ pub static DIRECTIVES: &[Directive] = &[
         "Memory of the changes kept for other regions above which the log warns; 0: a tenth of maxmemory, or of the RAM.",
     ),
     d("region-password", Secret, "", Any, "Password that other regions ask for."),
+    d(
+        "region-stream-reads",
+        Enum(&["latest", "settled"]),
+        "latest",
+        Any,
+        "With settled, XREAD gives an entry only when all regions have it, and never passes one.",
+    ),
     d(
         "region-stream-ids",
         Enum(&["strict", "any"]),

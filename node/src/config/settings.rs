@@ -33,6 +33,7 @@ pub struct RegionSettings {
     pub batch: std::time::Duration,
     pub window_bytes: usize,
     pub is_causal: bool,
+    pub is_compressed: bool,
     /// 0: a tenth of the memory.
     pub ledger_bytes_max: u64,
 }
@@ -323,6 +324,7 @@ impl NodeSettings {
             is_busy_for_all: config.get("busy-reply-scope") == "node",
             region_clock_max_ms: num("region-clock-max") * 1000,
             is_region_stream_id_free: config.get("region-stream-ids") == "any",
+            is_region_stream_read_settled: config.get("region-stream-reads") == "settled",
             region_homes: pairs(config.get("region-home"))
                 .map(|(pattern, home)| (to_bytes(pattern), home.into()))
                 .collect(),
@@ -400,6 +402,7 @@ impl NodeSettings {
                 homes: text("region-home"),
                 batch: std::time::Duration::from_millis(num("region-batch-ms")),
                 window_bytes: num("region-window") as usize,
+                is_compressed: config.get("region-compression") == "zstd",
                 is_causal: flag("region-causal"),
                 ledger_bytes_max: num("region-ledger-max"),
             },

@@ -1,5 +1,6 @@
 //! A connection to another server: commands go out, and replies, lines or bytes come back, each with a deadline.
 
+use super::compression::Compressor;
 use super::target::auth_command;
 use proto::resp::{ReplyEnd, Value, decode, encode_command};
 use std::fmt;
@@ -44,6 +45,7 @@ pub struct Connection<S> {
     /// Longest silence.
     timeout: Duration,
     reply_bytes_max: usize,
+    compressor: Option<Box<Compressor>>,
 }
 
 /// Longest line of a handshake.
@@ -55,7 +57,7 @@ const READ_BYTES: usize = 64 * 1024;
 impl<S> Connection<S> {
     pub fn new(stream: S, timeout: Duration) -> Connection<S> {
         let (buf, end) = (Vec::new(), ReplyEnd::default());
-        Connection { stream, buf, used: 0, end, timeout, reply_bytes_max: REPLY_BYTES_MAX }
+        Connection { stream, buf, used: 0, end, timeout, reply_bytes_max: REPLY_BYTES_MAX, compressor: None }
     }
     /// A longer reply ends the connection.
     pub fn with_replies_up_to(self, reply_bytes_max: usize) -> Connection<S> {
@@ -64,7 +66,15 @@ impl<S> Connection<S> {
     pub fn set_timeout(&mut self, timeout: Duration) {
         self.timeout = timeout;
     }
+    /// Compresses all that is sent from now on. The server must have agreed.
+    pub fn compress(&mut self) -> Result<(), LinkEnd> {
+        self.compressor = Some(Box::new(Compressor::new().map_err(LinkEnd::Io)?));
+        Ok(())
+    }
 
+    pub fn is_compressed(&self) -> bool {
+        self.compressor.is_some()
+    }
     pub fn stream(&self) -> &S {
         &self.stream
     }
@@ -122,12 +132,25 @@ impl<S> Connection<S> {
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Sends all of `bytes`.
     pub async fn send(&mut self, bytes: &[u8]) -> Result<(), LinkEnd> {
+        self.send_counted(bytes).await.map(drop)
+    }
+    /// The same. Returns how many bytes that was after compression.
+    pub async fn send_counted(&mut self, bytes: &[u8]) -> Result<usize, LinkEnd> {
+        let mut sent = 0;
         // The deadline is for silence, so a long request may take longer.
-        for chunk in bytes.chunks(READ_BYTES) {
+        for mut chunk in bytes.chunks(READ_BYTES) {
+            if let Some(compressor) = &mut self.compressor {
+                if sent > 0 {
+                    // What compresses well never fills the socket, and would keep other tasks waiting.
+                    tokio::task::yield_now().await;
+                }
+                chunk = compressor.compress(chunk).map_err(LinkEnd::Io)?;
+            }
             let written = tokio::time::timeout(self.timeout, self.stream.write_all(chunk)).await;
             written.map_err(|_| LinkEnd::TimedOut)?.map_err(LinkEnd::Io)?;
+            sent += chunk.len();
         }
-        Ok(())
+        Ok(sent)
     }
     /// Sends a command.
     pub async fn command(&mut self, args: &[&[u8]]) -> Result<(), LinkEnd> {

@@ -5,6 +5,7 @@
 //!
 //! Invariant: every wait for another server has a deadline. The caller says how long a reply may be.
 
+pub mod compression;
 pub mod connection;
 mod open;
 pub mod pool;

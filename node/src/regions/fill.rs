@@ -49,7 +49,8 @@ async fn fill<E: Env>(shared: &Arc<Shared<E>>, route: &Route, receiver_id: [u8; 
             hello::open(shared, other, &address).await.map_err(unaware)?;
         }
     }
-    let (connection, _) = hello::open(shared, route.to, &route.address).await?;
+    let wants_compression = shared.settings().regions.is_compressed;
+    let connection = hello::open_for_data(shared, route.to, &route.address, wants_compression).await?;
     let number = (shared.env.rand() >> 1).to_string();
     let mut out =
         Out { shared, route, connection, receiver_id, number, bytes: Vec::new(), unanswered: 0, taken: None };
@@ -102,8 +103,8 @@ impl<E: Env> Out<'_, E> {
             return Ok(());
         }
         let ended = |end| format!("{}: {end}", self.route.address);
-        self.connection.send(&self.bytes).await.map_err(ended)?;
-        self.shared.regions.with_peer(self.route.to, |peer| peer.sent_bytes += self.bytes.len() as u64);
+        let sent = self.connection.send_counted(&self.bytes).await.map_err(ended)?;
+        self.shared.regions.with_peer(self.route.to, |peer| peer.sent_bytes += sent as u64);
         self.bytes.clear();
         while self.unanswered > unanswered_max {
             self.connection.reply().await.map_err(ended)?;

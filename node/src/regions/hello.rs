@@ -139,6 +139,30 @@ pub async fn open<E: Env>(
     }
 }
 
+/// As [`open`], for a connection that brings data. With `wants_compression` it is compressed, unless the other side refuses that.
+pub(super) async fn open_for_data<E: Env>(
+    shared: &Arc<Shared<E>>,
+    to: Region,
+    address: &str,
+    wants_compression: bool,
+) -> Result<Connection<E::Stream>, String> {
+    let ((mut connection, _), mut refusal) = (open(shared, to, address).await?, None);
+    let ended = |end| format!("{address}: {end}");
+    if wants_compression {
+        match connection.call(&[b"REGION", b"COMPRESS", b"ZSTD"]).await.map_err(ended)? {
+            Value::Error(text) => refusal = Some(text),
+            _ => connection.compress().map_err(ended)?,
+        }
+    }
+    let was_refused = shared
+        .regions
+        .with_peer(to, |peer| std::mem::replace(&mut peer.refuses_compression, refusal.is_some()));
+    if let Some(why) = refusal.filter(|_| !was_refused) {
+        tracing::warn!("The link to {address} of another region is not compressed: {why}");
+    }
+    Ok(connection)
+}
+
 /// The primaries of a region, as the first of its nodes names them that knows some. `first`: addresses to try before the known ones.
 pub async fn discover<E: Env>(
     shared: &Arc<Shared<E>>,

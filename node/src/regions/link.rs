@@ -66,6 +66,8 @@ struct Link<E: Env> {
     shared: Arc<Shared<E>>,
     route: Route,
     connection: Connection<E::Stream>,
+    /// `region-compression`, as it was when the link began.
+    wants_compression: bool,
     gate: GateReader,
     /// Of the receiver's region, of this one, and of this connection.
     receiver_id: [u8; 8],
@@ -115,9 +117,11 @@ impl<E: Env> Link<E> {
     async fn open(shared: Arc<Shared<E>>, route: Route) -> Result<Link<E>, String> {
         let registry = shared.regions.data.registry().ok_or_else(|| NO_REGION.to_string())?;
         let told = hello::told(&shared, &registry);
-        let (connection, _) = hello::open(&shared, route.to, &route.address).await?;
+        let wants_compression = shared.settings().regions.is_compressed;
+        let connection = hello::open_for_data(&shared, route.to, &route.address, wants_compression).await?;
         Ok(Link {
             connection,
+            wants_compression,
             gate: shared.engine.keyspace.gate().register(),
             receiver_id: registry.regions.get(&route.to).map_or(0, |member| member.id).to_be_bytes(),
             me: registry.me,
@@ -159,6 +163,10 @@ impl<E: Env> Link<E> {
 
     /// Gives a sign of life, asks for the positions that are missing, and makes the slots due that have something to report.
     async fn beat(&mut self, now: Mono) -> Result<(), String> {
+        // A filling would begin again.
+        if self.shared.settings().regions.is_compressed != self.wants_compression && self.filling.is_none() {
+            return Err("region-compression has changed".into());
+        }
         let regions = &self.shared.regions.data;
         regions.take_received(self.route.to, &self.route.slots, &mut self.due);
         // Changes that go by way of this region do not wait for a turn.
@@ -217,13 +225,13 @@ impl<E: Env> Link<E> {
     }
 
     async fn send(&mut self, bytes: &[u8], awaited: Awaited) -> Result<(), String> {
-        self.connection.send(bytes).await.map_err(|end| self.ended(&end))?;
+        let sent = self.connection.send_counted(bytes).await.map_err(|end| self.ended(&end))?;
         // A long command has taken its time.
         if self.awaited.is_empty() || bytes.len() > CHUNK_BYTES {
             self.heard_at = self.shared.env.now().mono;
         }
         self.awaited.push_back(awaited);
-        self.shared.regions.with_peer(self.route.to, |peer| peer.sent_bytes += bytes.len() as u64);
+        self.shared.regions.with_peer(self.route.to, |peer| peer.sent_bytes += sent as u64);
         Ok(())
     }
 
@@ -386,6 +394,7 @@ impl<E: Env> Link<E> {
             }
             if let Some(link) = peer.links.get_mut(&self.route.address) {
                 (link.is_up, link.is_filling) = (true, !self.waiting.is_empty());
+                link.is_compressed = self.connection.is_compressed();
                 link.acked_until = acked_until.unwrap_or(link.acked_until);
             }
             if peer.is_covered && peer.links.values().all(|link| link.acked_until > Mono::default()) {

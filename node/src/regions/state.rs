@@ -68,6 +68,8 @@ pub struct Peer {
     pub directory: Directory,
     /// Its `region-home` is not that of this node.
     pub has_other_homes: bool,
+    /// It has refused the last request for a compressed connection.
+    pub refuses_compression: bool,
     pub rtt: Duration,
     pub sent_bytes: u64,
     /// When one of its nodes last answered, and when one of its links last called.
@@ -82,6 +84,7 @@ pub struct LinkState {
     pub is_up: bool,
     /// Some of its slots are not filled yet over there.
     pub is_filling: bool,
+    pub is_compressed: bool,
     pub acked_until: Mono,
 }
 

@@ -34,7 +34,7 @@ pub struct Other {
     pub state: &'static str,
     /// Age of the oldest change here that it may lack.
     pub lag_ms: u64,
-    pub numbers: [(&'static str, i64); 5],
+    pub numbers: [(&'static str, i64); 6],
     pub last_error: String,
 }
 
@@ -80,6 +80,7 @@ fn other<E: Env>(
         () => "online",
     };
     let received_bytes = shared.regions.data.received_bytes[usize::from(region.number())].load(Relaxed);
+    let is_compressed = !peer.links.is_empty() && peer.links.values().all(|link| link.is_compressed);
     let mut addresses = peer.links.iter().filter(|(_, link)| link.is_up).map(|(address, _)| address);
     Other {
         name: registry.name(region).into(),
@@ -96,6 +97,7 @@ fn other<E: Env>(
             ("sent_bytes", peer.sent_bytes as i64),
             ("received_bytes", received_bytes as i64),
             ("last_seen_ms", peer.last_seen.map_or(-1, |time| ms_since(time) as i64)),
+            ("compressed", is_compressed.into()),
         ],
         last_error: if peer.error.is_empty() && peer.has_other_homes {
             "its region-home is not that of this node".into()

@@ -12,6 +12,7 @@ use crate::client::message::Message;
 use crate::client::pubsub::Subscriptions;
 use crate::client::registry::Client;
 use crate::env::Env;
+use crate::peer::compression::Decompressor;
 use crate::route::answer::Routed;
 use crate::shared::held_replies::Released;
 use arrayvec::ArrayVec;
@@ -21,7 +22,7 @@ use engine::keys::waiters::Waiter;
 use proto::SharedBytes;
 use proto::limits;
 use proto::resp::{Limits, Partial, Piece, Reply};
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
 use std::future::Future;
 use std::io::IoSlice;
@@ -121,6 +122,8 @@ pub struct Connection<E: Env> {
     pub id: u64,
     pub client: Arc<Client>,
     pub stream: RefCell<E::Stream>,
+    /// REGION COMPRESS was sent: all input since then goes through it.
+    pub(crate) decompressor: OnceCell<Box<RefCell<Decompressor>>>,
     pub session: RefCell<Session>,
     pub subscriptions: RefCell<Subscriptions>,
     /// For a client that sees one server.
@@ -192,6 +195,7 @@ impl<E: Env> Connection<E> {
             id: client.id,
             client,
             stream: RefCell::new(stream),
+            decompressor: OnceCell::new(),
             session: RefCell::new(session),
             subscriptions: RefCell::default(),
             routed,
@@ -294,6 +298,7 @@ impl<E: Env> Connection<E> {
             || self.debug_mode.get().is_some()
             || self.is_postponed.get()
             || self.has_left.get()
+            || self.decompressor.get().is_some()
             || self.routed.as_ref().is_some_and(|routed| !routed.is_idle());
         is_silent && !is_special && !self.client.is_killed() && self.session.borrow().may_move()
     }
@@ -409,7 +414,7 @@ impl<E: Env> Connection<E> {
     /// not do so. The end of the input is left for later: what was read before it runs first.
     fn listens_on(self: &Rc<Self>, cx: &mut Context<'_>, worker: &Rc<Worker<E>>, taken: &mut usize) -> bool {
         while self.phase.get() == Phase::InBatch && !self.has_deferred.get() {
-            if E::is_drained(&self.stream.borrow(), cx) {
+            if self.is_drained(cx) {
                 self.is_listening.set(true);
                 return true;
             }
@@ -443,7 +448,7 @@ impl<E: Env> Connection<E> {
             && self.input_bytes() == 0
             && !self.has_output()
             && !self.is_time_up(cx)
-            && E::is_drained(&self.stream.borrow(), cx)
+            && self.is_drained(cx)
     }
 
     /// A router sends nothing behind a command that waits for keys, unless it wants the wait to end. True: that is claimed.
@@ -596,7 +601,37 @@ impl<E: Env> Connection<E> {
     }
 
     fn read_into(&self, cx: &mut Context<'_>, buf: &mut Vec<u8>, max: usize) -> Poll<std::io::Result<usize>> {
-        E::poll_read(&mut self.stream.borrow_mut(), cx, buf, max)
+        match self.decompressor.get() {
+            None => E::poll_read(&mut self.stream.borrow_mut(), cx, buf, max),
+            Some(decompressor) => self.read_compressed(decompressor, cx, buf, max),
+        }
+    }
+    #[cold]
+    #[inline(never)]
+    fn read_compressed(
+        &self,
+        decompressor: &RefCell<Decompressor>,
+        cx: &mut Context<'_>,
+        buf: &mut Vec<u8>,
+        max: usize,
+    ) -> Poll<std::io::Result<usize>> {
+        let read = decompressor.borrow_mut().poll_read(cx, buf, max, |cx, buf, max| {
+            E::poll_read(&mut self.stream.borrow_mut(), cx, buf, max)
+        });
+        if let Poll::Ready(Err(error)) = &read
+            && error.kind() == std::io::ErrorKind::InvalidData
+        {
+            tracing::warn!(
+                "Closing the connection from {}, whose compressed input is damaged: {error}",
+                self.client.peer
+            );
+        }
+        read
+    }
+    /// See [`Env::is_drained`].
+    #[inline(always)]
+    fn is_drained(&self, cx: &mut Context<'_>) -> bool {
+        self.decompressor.get().is_none() && E::is_drained(&self.stream.borrow(), cx)
     }
 
     /// As [`Connection::send`] for a long reply, which is neither copied nor written in one go.

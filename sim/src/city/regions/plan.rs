@@ -65,6 +65,11 @@ pub enum Fault {
 }
 
 impl Plan {
+    /// A third of the seeds compress the links between regions.
+    pub fn is_compressed(&self) -> bool {
+        self.seed % 3 == 1
+    }
+
     /// `has_everything`: `None` for half of the seeds.
     pub fn from_seed(seed: u64, has_everything: Option<bool>) -> Plan {
         let mut rng = Rng::new(seed ^ 0x4E61);

@@ -122,6 +122,9 @@ fn directives(plan: &Plan, region: &Region) -> Vec<String> {
             plan.durability.name()
         ),
     };
+    if plan.is_compressed() {
+        line += " --region-compression zstd";
+    }
     if plan.has_flash {
         line += " --cold-dir flash --maxmemory 256mb --cold-from 1 --cold-value-min 16";
     }

@@ -134,7 +134,9 @@ impl<'a> Request<'a> {
             claim_ms: None,
             group: None,
             is_noack: false,
-            is_settled: false,
+            is_settled: cx.keys.regions.is_some()
+                && !is_group_command
+                && cx.settings.is_region_stream_read_settled,
             keys: &[],
             ids: &[],
         };
