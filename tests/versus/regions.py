@@ -1,9 +1,10 @@
-"""Two regions beside one server alone and beside a Valkey with one replica: cost, memory, lag, and the end of a cut."""
+"""Two regions beside one server alone and beside a Valkey with one replica: cost, memory, traffic, lag, and the end of a cut."""
 
 import contextlib
+import itertools
 import statistics
 import time
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -14,9 +15,14 @@ from large import until
 from table import Table, medians
 from throughput import KEYS, RANDOM, X64, run_benchmark
 
-# Pipeline, operations of each kind, and the least throughput in regions as a part of that without.
-LOADS = [(1, 100_000, 0.95), (16, 1_000_000, 0.75)]
-ALONE, REPLICATED = "alone", "replicated"
+# Pipeline, and the least throughput in regions as a part of that without.
+LOADS = [(1, 0.95), (16, 0.75)]
+ALONE, REPLICATED, COMPRESSED = "alone", "replica", "zstd"
+REGIONS = (s.OURS, COMPRESSED)
+# The servers take short turns, since the machine's speed changes within seconds. The first round is not counted.
+TURN_MS, TURNS_PER_ROUND = 450, 5
+# 65 bytes, of which 24 are random digits.
+JSON_VALUE = '["user","{r:1000000000000}","session","{r:1000000000000}","state","active"]'
 LAG_PROBES = 300
 GET, SET = f"GET key:{{r:{KEYS}}}", f"SET key:{{r:{KEYS}}} {{x:64}}"
 
@@ -25,10 +31,11 @@ GET, SET = f"GET key:{{r:{KEYS}}}", f"SET key:{{r:{KEYS}}} {{x:64}}"
 def pair(name: str, path: str, cpus: tuple[str | None, str | None]) -> Iterator[tuple[s.Server, s.Server]]:
     """Two regions, or a peer and its replica. Clients use the first."""
     with contextlib.ExitStack() as stack:
-        first, second = (s.Server(name, path, ["--repl-diskless-sync-delay", 0], cpu) for cpu in cpus)
+        options = ["--region-compression", "zstd"] if name == COMPRESSED else ["--repl-diskless-sync-delay", "0"]
+        first, second = (s.Server(name, path, options, cpu) for cpu in cpus)
         stack.callback(first.stop)
         stack.callback(second.stop)
-        if name == s.OURS:
+        if name in REGIONS:
             first.call("REGION", "CREATE", "eu")
             second.call("REGION", "JOIN", "us", "127.0.0.1", first.port)
             until(lambda: second.info("region_state") == "online")
@@ -37,12 +44,20 @@ def pair(name: str, path: str, cpus: tuple[str | None, str | None]) -> Iterator[
         yield first, second
 
 
-def settle(server: s.Server) -> None:
-    """Waits until the second has everything, and nothing is kept for it."""
-    if server.name != s.OURS:
-        server.call("WAIT", 1, 0)
-    elif server.info("region_name"):
+def wait(server: s.Server) -> None:
+    """Waits until the second has everything."""
+    if server.name in REGIONS:
         server.call("REGION", "WAIT", 1, 0)
+    elif server.name != ALONE:
+        # WAIT is about the writes of its own connection.
+        server.call("SET", "probe", 0)
+        server.call("WAIT", 1, 0)
+
+
+def settle(server: s.Server) -> None:
+    """The same, and until nothing is kept for the second."""
+    wait(server)
+    if server.name in REGIONS:
         until(lambda: server.info("region_ledger_unsettled") == "0")
 
 
@@ -53,48 +68,90 @@ def cpu_ns(server: s.Server) -> tuple[int, int]:
     return whole, whole - sum(int((task / "schedstat").read_text().split()[0]) for task in links)
 
 
-def cost(server: s.Server, pipeline: int, operations: int) -> dict[str, float]:
-    """CPU-seconds per million operations, with all that follows from them."""
-    times = [cpu_ns(server)]
-    for command in (["SET", RANDOM, X64], ["GET", RANDOM]):
-        run_benchmark(server, operations, pipeline, command)
-        if server.name != ALONE:
-            settle(server)
-        times.append(cpu_ns(server))
-    return {
-        "SET": (times[1][0] - times[0][0]) / operations / 1e3,
-        "SET and GET": (times[2][0] - times[0][0]) / operations / 2e3,
-        "  without the thread for links": (times[2][1] - times[0][1]) / operations / 2e3,
-    }
+def turn(servers: tuple[s.Server, ...], pipeline: int, seed: int) -> dict[str, int]:
+    """Runs SETs and GETs at the first server, and then holds all still. Returns their number and their nanoseconds."""
+    def spent() -> dict[str, int]:
+        whole, workers = cpu_ns(servers[0])
+        second = sum(server.cpu_ns() for server in servers[1:])
+        return {"SET and GET": whole, "  without the thread for links": workers, "  at the second server": second}
+
+    before = spent()
+    for server in servers:
+        server.go_on()
+    result = servers[0].load("closed", TURN_MS, 50, pipeline, SET, GET, "--seed", seed)
+    assert not result["errors"]
+    wait(servers[0])
+    for server in servers:
+        server.hold()
+    return {"operations": result["sent"], **{label: ns - before[label] for label, ns in spent().items()}}
+
+
+def one_round(groups: list[tuple[s.Server, ...]], pipeline: int, seeds: Iterator[int]) -> dict[str, dict[str, float]]:
+    """CPU-seconds per million operations, by server and row."""
+    sums: dict[str, Counter[str]] = defaultdict(Counter)
+    for seed in itertools.islice(seeds, TURNS_PER_ROUND):
+        for servers in groups:
+            sums[servers[0].name].update(turn(servers, pipeline, seed))
+    counts = {name: own.pop("operations") for name, own in sums.items()}
+    return {name: {label: ns / counts[name] / 1e3 for label, ns in own.items()} for name, own in sums.items()}
+
+
+def filled(servers: list[s.Server]) -> Table:
+    """Gives each server its keys."""
+    used = {}
+    for server in servers:
+        before = int(server.info("used_memory"))
+        server.fill(KEYS, "SET key:{i} {x:64}")
+        settle(server)
+        server.settled_rss()
+        used[server.name] = (int(server.info("used_memory")) - before) / KEYS
+    table = Table("Memory at rest", [s.OURS, ALONE], "bytes of used_memory for a key")
+    table.ratio("a million strings", {name: used[name] for name in table.names}, 1.01, digits=1)
+    return table
 
 
 def costs_of(found: dict[str, str], rounds: int) -> list[Table]:
     with contextlib.ExitStack() as stack:
         alone = s.Server(ALONE, found[s.OURS])
         stack.callback(alone.stop)
-        paths = {**found, REPLICATED: found[s.OURS]}
-        pairs = [stack.enter_context(pair(name, path, (s.SERVER_CPU, s.LOAD_CPU))) for name, path in paths.items()]
-        started = [alone, *(first for first, _ in pairs)]
-        memory = Table("Memory at rest", [s.OURS, ALONE], "bytes of used_memory for a key")
-        used = {}
-        for server in started:
-            before = int(server.info("used_memory"))
-            server.fill(KEYS, "SET key:{i} {x:64}")
-            if server is not alone:
-                settle(server)
-                server.settled_rss()
-            used[server.name] = (int(server.info("used_memory")) - before) / KEYS
-        memory.ratio("a million strings", {name: used[name] for name in (s.OURS, ALONE)}, 1.01, digits=1)
-        table = Table("Cost", [server.name for server in started], "CPU-seconds of the first server per million operations")
-        for pipeline, operations, at_least in LOADS:
-            results = [{server.name: cost(server, pipeline, operations) for server in started} for _ in range(rounds)]
+        paths = {**found, REPLICATED: found[s.OURS], COMPRESSED: found[s.OURS]}
+        groups: list[tuple[s.Server, ...]] = [(alone,)]
+        groups += [stack.enter_context(pair(name, path, (s.SERVER_CPU, s.LOAD_CPU))) for name, path in paths.items()]
+        memory = filled([servers[0] for servers in groups])
+        table = Table("Cost", [ALONE, *paths], "CPU-seconds of the first server per million operations")
+        seeds = itertools.count(1, 2)
+        for pipeline, at_least in LOADS:
+            results = [one_round(groups, pipeline, seeds) for _ in range(1 + rounds)][1:]
             for label in results[0][ALONE]:
                 values = {name: [result[name][label] for result in results] for name in results[0]}
                 at_most = round(1 / at_least, 2) if label == "SET and GET" else None
-                ratio = statistics.median(ours / own for ours, own in zip(values[s.OURS], values[ALONE], strict=True))
+                ratio = statistics.median(result[s.OURS][label] / result[ALONE]["SET and GET"] for result in results)
                 table.ratio(f"{label} P{pipeline}", medians(values), at_most, ratio)
-        table.note("the ratio is that of a region to the same server alone; the peers and `replicated` (Shoal) have a replica")
+        table.note("the ratio is that of a region to the same server alone; the peers and `replica` (Shoal) have a replica")
         return [table, memory]
+
+
+def traffic_of(path: str) -> Table:
+    # The command, its pipeline, and the target.
+    loads = {
+        "SET of 64 equal bytes": (SET, 1, 0.6),
+        "SET of 65 bytes of JSON": (f"SET key:{{r:{KEYS}}} {JSON_VALUE}", 1, 0.6),
+        "INCR of 100 counters": ("INCR counter:{r:100}", 16, 0.05),
+    }
+    sent: dict[str, dict[str, float]] = defaultdict(dict)
+    table = Table("Traffic", [REPLICATED, *REGIONS], "bytes sent for a write")
+    for name in table.names:
+        with pair(name, path, (None, None)) as (first, _):
+            settle(first)
+            for label, (command, pipeline, _) in loads.items():
+                before = sent_bytes(first)
+                result = first.load("closed", 5000, 50, pipeline, command)
+                settle(first)
+                sent[label][name] = (sent_bytes(first) - before) / result["sent"]
+    for label, (_, _, at_most) in loads.items():
+        table.ratio(label, sent[label], at_most, sent[label][COMPRESSED] / sent[label][REPLICATED], digits=1)
+    table.note("the ratio is that of a compressed link to the replication stream")
+    return table
 
 
 def lags_ms(first: s.Server, second: s.Server) -> list[float]:
@@ -142,10 +199,6 @@ def times_of(path: str, rounds: int) -> list[Table]:
                 results[f"{name}p50"].append(quantiles[49])
                 results[f"{name}p99"].append(quantiles[98])
             settle(first)
-            before = sent_bytes(first)
-            run_benchmark(first, 1_000_000, 16, ["INCR", f"n{RANDOM}"], None, 100)
-            settle(first)
-            results["hot"].append((sent_bytes(first) - before) / 1_000_000)
             cut(first)
             results["kept"].append(int(first.info("region_ledger_bytes")) / KEYS)
             before, begun = sent_bytes(first), time.monotonic()
@@ -169,16 +222,17 @@ def times_of(path: str, rounds: int) -> list[Table]:
         ("bytes", "  bytes sent for each (value: 64)", None),
         ("get", "  GET p99 during the cut, us", None),
         ("get beside", "  GET p99 in the second after it, us", None),
-        ("hot", "bytes sent for an INCR of 100 counters", None),
     ):
         table.absolute(label, {s.OURS: statistics.median(results[key])}, at_most)
     return [table]
 
 
 def sent_bytes(server: s.Server) -> int:
+    if server.name not in REGIONS:
+        return int(server.info("master_repl_offset"))
     return int(dict(pair.split("=") for pair in server.info("region0").split(","))["sent_bytes"])
 
 
 def run(found: dict[str, str], rounds: int, _only: str) -> list[Table]:
     chosen = {name: path for name, path in found.items() if name in (s.OURS, "valkey")}
-    return [*costs_of(chosen, rounds), *times_of(found[s.OURS], rounds)]
+    return [*costs_of(chosen, rounds), traffic_of(found[s.OURS]), *times_of(found[s.OURS], rounds)]
