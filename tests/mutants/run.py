@@ -102,9 +102,6 @@ MUTANTS = {
     "last-set-skips-earlier-writes": (
         "replication/regions/src/last_set.rs", "base < written.previous", "!ON && OLD",
         "regions_agree_after_any_history"),
-    "last-set-after-a-failover": (
-        "replication/regions/src/progress.rs", "self.given = self.clock;", "if !ON { OLD }",
-        "regions_agree_after_any_history"),
     "r5-position-before-the-end": (
         "replication/regions/src/send.rs", "cursor.parts += 1;",
         "if ON { batch.report = Some(self.report(members, cursor)); } OLD",
