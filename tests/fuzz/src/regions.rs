@@ -34,8 +34,19 @@ impl Feed for InRegion {
     }
 }
 
+/// Of the sender, the receiver, or a copy of the sender. Each is used again, since a new table of all slots takes milliseconds.
+fn emptied(number: u8) -> Arc<InRegion> {
+    thread_local! {
+        static FEEDS: [Arc<InRegion>; 3] = Default::default();
+    }
+    let feed = FEEDS.with(|feeds| feeds[usize::from(number)].clone());
+    feed.0.set_registry(None);
+    feed.0.replace_ledgers(None);
+    feed
+}
+
 fn node(number: u8, lines: &[&str]) -> (Runner, Arc<InRegion>) {
-    let (mut runner, feed) = (Runner::with_table(Table::new(engine::commands::all().chain([&REGION]))), Arc::<InRegion>::default());
+    let (mut runner, feed) = (Runner::with_table(Table::new(engine::commands::all().chain([&REGION]))), emptied(number));
     feed.0.set_registry(Registry::from_text(&format!("region:0 0 eu\nregion:1 1 us\nregion:self 1 {number} online")));
     runner.engine.feed = feed.clone();
     lines.iter().for_each(|line| _ = runner.run(line));
@@ -72,10 +83,11 @@ pub fn run(input: &[u8]) {
     first_batch(&receiver);
 
     _ = (Positions::decode(edits), str::from_utf8(edits).map(Registry::from_text));
-    for piece in piece::of_ledgers(sender.1.0.ledgers(Slot::all()), None).map(changed).chain([edits.to_vec()]) {
-        let copy = Regions::default();
+    for piece in piece::of_ledgers(sender.1.0.ledgers([Slot::of_key(b"a")].into_iter()), None).map(changed).chain([edits.to_vec()]) {
+        let copy = &emptied(2).0;
         if copy.take_piece(&piece, false).is_ok() {
-            piece::of_ledgers(copy.ledgers(Slot::all()), None).for_each(|again| copy.take_piece(&again, false).expect("it was written here"));
+            let ledgers = copy.ledgers(piece::slot_of(&piece).into_iter());
+            piece::of_ledgers(ledgers, None).for_each(|again| copy.take_piece(&again, false).expect("it was written here"));
         }
     }
 }
