@@ -121,8 +121,7 @@ pub fn lead_closed<E: Env>(shared: &Shared<E>) {
 fn tell_routed_clients<E: Env>(shared: &Shared<E>) {
     /// Choice: far above the time that Sentinels and their clients take to learn of a new primary.
     const NEWS: std::time::Duration = std::time::Duration::from_secs(2);
-    let has_sentinels = |view: &proto::ClusterView| view.nodes.iter().any(|node| node.sentinel_port != 0);
-    if shared.view.load().as_deref().is_some_and(has_sentinels) {
+    if shared.view.load().as_deref().is_some_and(|view| shared.has_sentinels(view)) {
         shared.state.former_primary_until.store((shared.env.now().mono + NEWS).0, Ordering::Relaxed);
     }
     let is_routed = |client: &&Arc<Client>| client.door.is_routed() || client.has(client_state::HOP);

@@ -248,6 +248,11 @@ impl<E: Env> Shared<E> {
         }
     }
 
+    /// Whether a node of this cluster answers as a Sentinel. This node's own port does so before the cluster's view lists it.
+    pub(crate) fn has_sentinels(&self, view: &ClusterView) -> bool {
+        self.settings().sentinel_port != 0 || view.nodes.iter().any(|node| node.sentinel_port != 0)
+    }
+
     /// What a client is told while a slow script runs. `None`: none does.
     pub fn busy_script(&self) -> Option<engine::Error> {
         let slow_ms = self.settings().engine.busy_reply_threshold_ms;

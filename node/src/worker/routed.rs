@@ -134,7 +134,7 @@ impl<E: Env> Worker<E> {
         let Some(view) = self.shared.view.load_full().filter(|_| connection.is_routed()) else { return };
         let routed = connection.routed();
         routed.has_lost_primary.set(true);
-        if routed.has_used_keys.get() && view.nodes.iter().any(|node| node.sentinel_port != 0)
+        if routed.has_used_keys.get() && self.shared.has_sentinels(&view)
             || connection.session.borrow().is_subscribed()
         {
             routed.is_leaving.set(true);
