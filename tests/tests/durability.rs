@@ -98,6 +98,26 @@ fn a_silent_replica_holds_writes_until_it_is_dropped_and_is_added_again() {
 }
 
 #[test]
+fn the_topology_is_told_while_a_write_waits_for_a_silent_replica() {
+    let trio = Trio::start("in-sync", &["--cluster-node-timeout", "15000"]);
+    let (mut writer, mut monitor) = (trio.nodes[0].client(), trio.nodes[0].client());
+    // Without the witness the replica cannot be dropped from the set.
+    trio.nodes[1..].iter().for_each(Server::freeze);
+    writer.send(&["SET", "held", "1"]).expect("it serves");
+    wait_for("the write has run", || info(&trio.nodes[0], "keyspace", "db0"));
+    for name in ["INFO", "MYID", "NODES", "SHARDS", "SLOTS"] {
+        monitor.ok(&format!("CLUSTER {name}"));
+        assert_eq!(trio.copies(0).as_deref(), Some("2"), "CLUSTER {name} has waited for the replica");
+    }
+    monitor
+        .send(&["CLUSTER", "COUNTKEYSINSLOT", &proto::Slot::of_key(b"held").number().to_string()])
+        .expect("it serves");
+    trio.nodes[2].signal(libc::SIGCONT);
+    assert_eq!(monitor.receive_text(), "1");
+    assert_eq!(trio.copies(0).as_deref(), Some("1"), "a count of keys shows the write, so it waits");
+}
+
+#[test]
 fn a_read_of_what_is_not_acknowledged_waits_as_well() {
     let trio = Trio::start("in-sync", &[]);
     trio.nodes[1].signal(libc::SIGSTOP);

@@ -246,6 +246,8 @@ impl<E: Env> Worker<E> {
             // A command that waits has shown nothing, so a change of roles need not end its connection.
             let ran = &batch.items[group.items.start..][..result.ran];
             result.is_data = ran.iter().any(|item| self.may_show_data(batch, item, is_hop));
+        } else if !result.is_plain && !is_touched && result.is_data {
+            result.is_data = !self.asks_only_for_topology(batch, &batch.items[group.items.clone()]);
         }
         result.is_data |= is_touched;
         drop(session);
@@ -269,6 +271,19 @@ impl<E: Env> Worker<E> {
     fn may_show_data(&self, batch: &Batch<E>, item: &Item, is_hop: bool) -> bool {
         let spec = item.spec.or_else(|| self.shared.engine.table.resolve(&batch.args(item)).ok());
         spec.is_none_or(|spec| !spec.has(flag::STALE) || is_hop && spec.has(flag::SCATTERED | flag::LONG))
+    }
+
+    /// Clients and monitors ask for the topology when a node has failed. The reply shows no data, so it neither waits for in-sync
+    /// replicas nor is dropped when the lease ends. Other subcommands, such as CLUSTER COUNTKEYSINSLOT, may show data.
+    #[inline(never)]
+    fn asks_only_for_topology(&self, batch: &Batch<E>, items: &[Item]) -> bool {
+        const NAMES: [&str; 5] =
+            ["cluster|info", "cluster|myid", "cluster|nodes", "cluster|shards", "cluster|slots"];
+        let resolve = |item| self.shared.engine.table.resolve(&batch.args(item));
+        items.iter().all(|item| match item.spec {
+            Some(spec) => spec.has(flag::STALE),
+            None => resolve(item).is_ok_and(|spec| NAMES.contains(&&*spec.full_name)),
+        })
     }
 
     fn run_items(
