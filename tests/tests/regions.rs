@@ -133,6 +133,7 @@ fn links_use_tls_and_a_user_that_may_do_nothing_else() {
     us.ok("INCRBY count 3");
     wait_for_others(&mut us, 1);
     assert_eq!([eu.run("GET count"), us.run("GET count")], ["10", "10"]);
+    eventually("the link is compressed", || us.text("INFO regions").contains("compressed=1"));
     has(&cli::succeeds(tool(&eu_port, "operator", &["status"])), &format!("127.0.0.1:{us_port}"));
 }
 

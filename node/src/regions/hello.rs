@@ -9,7 +9,7 @@ use crate::env::Env;
 use crate::peer::Connection;
 use crate::shared::Shared;
 use engine::regions::NO_REGION;
-use proto::resp::{Reply, Value};
+use proto::resp::{Refusal, Reply, Value};
 use proto::{Slot, SlotRange};
 use regions::{Member, Phase, Region, Registry, WIRE_VERSION};
 use std::sync::Arc;
@@ -150,6 +150,10 @@ pub(super) async fn open_for_data<E: Env>(
     let ended = |end| format!("{address}: {end}");
     if wants_compression {
         match connection.call(&[b"REGION", b"COMPRESS", b"ZSTD"]).await.map_err(ended)? {
+            // LOADING, BUSY and the like end, so the next connection asks again.
+            Value::Error(text) if Refusal::of(text.as_bytes()).is_some() => {
+                return Err(format!("{address}: {text}"));
+            }
             Value::Error(text) => refusal = Some(text),
             _ => connection.compress().map_err(ended)?,
         }

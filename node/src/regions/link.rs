@@ -163,7 +163,7 @@ impl<E: Env> Link<E> {
 
     /// Gives a sign of life, asks for the positions that are missing, and makes the slots due that have something to report.
     async fn beat(&mut self, now: Mono) -> Result<(), String> {
-        // A filling would begin again.
+        // A new connection would restart the copy for a joining region, so the change waits until that copy is complete.
         if self.shared.settings().regions.is_compressed != self.wants_compression && self.filling.is_none() {
             return Err("region-compression has changed".into());
         }
