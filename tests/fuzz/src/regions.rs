@@ -1,12 +1,12 @@
 //! What another region sends, and what a stream or a file holds for regions: an error, or a state with which everything goes on.
 
 use engine::regions::send::{Progress, next_batch};
-use engine::regions::{APPLY, Regions, piece};
+use engine::regions::{APPLY, Regions, SlotSet, piece};
 use engine::spec::{Command, Handler};
 use engine::testing::Runner;
 use engine::{Feed, Table, Unit};
 use proto::Slot;
-use regions::{Positions, Registry};
+use regions::{Positions, Region, Registry};
 use std::sync::Arc;
 
 static REGION: Command = Command { name: "region", arity: -2, run: Handler::Container, subcommands: &[APPLY], ..Command::BASE };
@@ -42,6 +42,8 @@ fn emptied(number: u8) -> Arc<InRegion> {
     let feed = FEEDS.with(|feeds| feeds[usize::from(number)].clone());
     feed.0.set_registry(None);
     feed.0.replace_ledgers(None);
+    // The first write of a slot takes another path than later ones.
+    (0..2).filter_map(Region::new).for_each(|region| feed.0.take_written(region, &SlotSet::all(), &mut SlotSet::default()));
     feed
 }
 
