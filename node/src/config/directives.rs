@@ -1420,7 +1420,7 @@ pub static DIRECTIVES: &[Directive] = &[
         Enum(&["latest", "settled"]),
         "latest",
         Any,
-        "With settled, XREAD gives an entry only when all regions have it, and never passes one.",
+        "With settled, XREAD gives an entry only when all regions have it, and never skips one.",
     ),
     d(
         "region-stream-ids",
