@@ -21,6 +21,21 @@ impl Client {
         Ok(Client { stream, input: Vec::new() })
     }
 
+    /// For commands that compute for seconds at a low priority, and so take many times as long on a busy machine.
+    pub fn patient(self) -> Client {
+        self.stream.set_read_timeout(Some(DEADLINE * 10)).expect("it is not zero");
+        self
+    }
+
+    /// Whether a reply has begun to arrive, or the connection has ended. Does not wait.
+    pub fn has_reply(&self) -> bool {
+        self.stream.set_nonblocking(true).expect("it is open");
+        let is_quiet =
+            self.stream.peek(&mut [0]).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock);
+        self.stream.set_nonblocking(false).expect("it is open");
+        !is_quiet || !self.input.is_empty()
+    }
+
     /// Sends a command without waiting for its reply.
     pub fn send<A: AsRef<[u8]>>(&mut self, args: &[A]) -> io::Result<()> {
         let mut out = Vec::new();

@@ -277,14 +277,20 @@ fn fresh_dir() -> PathBuf {
 
 /// A port that nobody has at present: each once in this process, and outside the range that the kernel gives to clients.
 pub fn free_port() -> u16 {
+    free_ports::<1>()[0]
+}
+
+/// As [`free_port`], several in a row.
+pub fn free_ports<const N: usize>() -> [u16; N] {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     const FIRST: u32 = 4_000;
     const COUNT: u32 = 6_000;
     let start = std::process::id() * 97;
     loop {
-        let port = FIRST + (start + NEXT.fetch_add(1, Ordering::Relaxed)) % COUNT;
-        if TcpListener::bind(("0.0.0.0", port as u16)).is_ok() {
-            return port as u16;
+        let first = FIRST + (start + NEXT.fetch_add(N as u32, Ordering::Relaxed)) % COUNT;
+        let ports = std::array::from_fn(|at| first as u16 + at as u16);
+        if ports.iter().all(|port| TcpListener::bind(("0.0.0.0", *port)).is_ok()) {
+            return ports;
         }
     }
 }

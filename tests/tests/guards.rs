@@ -181,7 +181,7 @@ fn a_file_size_limit_fails_the_save_and_nothing_else() {
 #[test]
 fn a_pattern_that_takes_too_long_is_refused_or_ends_its_subscriber() {
     let server = Server::start(&["--notify-keyspace-events", "KA"]);
-    let (mut client, mut slow, mut quick) = (server.client(), server.client(), server.client());
+    let (mut client, mut slow, mut quick) = (server.client().patient(), server.client(), server.client());
     let (pattern, name) = (format!("*{}b", "a".repeat(100_000)), "a".repeat(200_000));
     slow.try_call(&["PSUBSCRIBE", &pattern]).expect("an answer");
     quick.ok("PSUBSCRIBE *a");

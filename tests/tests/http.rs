@@ -323,6 +323,8 @@ fn ready_waits_for_the_data() {
     let slowly = ["--key-load-delay", "1000", "--loading-process-events-interval-bytes", "1024"];
     server.restart_to_load(&[&["--http-port", &http_port, "--save", ""], &slowly[..]].concat());
     let site = Site { server, port };
+    // The ports open one after the other, and all of them before the first reply.
+    assert_eq!(site.server.info("loading"), "1");
     let answer = site.get("/ready", "");
     assert_eq!((status(&answer), sentence(&answer)), (503, "The server is loading its data"));
     assert_eq!(status(&site.get("/live", "")), 200);

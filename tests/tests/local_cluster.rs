@@ -3,7 +3,7 @@
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
-use tests::server::{free_port, shoal_binary};
+use tests::server::{free_ports, shoal_binary};
 use tests::wait_for;
 
 fn send(id: u32, signal: i32) {
@@ -35,7 +35,7 @@ fn it_ends_while_it_waits_for_a_node_that_hangs() {
     std::fs::create_dir(&folder).expect("the folder for temporary files is ours");
     let log = folder.join("log");
     let output = std::fs::File::create(&log).expect("it is ours");
-    let port = free_port();
+    let [port, _, _] = free_ports();
     let mut launcher = Command::new(shoal_binary())
         .args(["--local-cluster", "3", "--port", &port.to_string(), "--dir"])
         .arg(&folder)

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use tests::regions::wait_for_others;
-use tests::server::{free_port, shoal_binary};
+use tests::server::{free_ports, shoal_binary};
 use tests::{Client, cli, eventually_or};
 
 const LAG: Duration = Duration::from_millis(80);
@@ -51,8 +51,7 @@ impl Drop for Launcher {
 fn two_local_regions_lag_and_resume() {
     let folder = std::env::temp_dir().join(format!("shoal-regions-{}", std::process::id()));
     std::fs::create_dir(&folder).expect("the folder for temporary files is ours");
-    let ports =
-        std::iter::repeat_with(|| [free_port(), free_port()]).find(|[a, b]| a + 1 == *b).expect("two ports");
+    let ports = free_ports::<2>();
     for sum in ["10", "20"] {
         let launcher = Launcher::start(&folder, ports[0]);
         for (name, port) in ["eu", "us"].iter().zip(ports) {

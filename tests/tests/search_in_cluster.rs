@@ -149,8 +149,8 @@ fn each_document_is_there_once_while_slots_move() {
     let ids: Vec<String> = cluster.nodes.iter().map(|node| node.client().text("CLUSTER MYID")).collect();
     let mut asked = cluster.nodes[2].client();
     for (from, to) in [(0, 1), (1, 0), (0, 1)] {
-        let mut source = cluster.nodes[from].client();
-        source.ok(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 5460 NODE {}", ids[to]));
+        // The source may hear of the last move later than the node that is asked.
+        cluster.nodes[from].insist(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 5460 NODE {}", ids[to]));
         let is_there = |client: &mut Client| {
             let nodes = client.text("CLUSTER NODES");
             let line = nodes.lines().find(|line| line.contains(&ids[to])).unwrap_or_default().to_string();

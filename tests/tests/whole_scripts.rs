@@ -29,7 +29,13 @@ fn slow(server: &Server, script: &str, key: &str) -> Client {
             return None;
         }
         client.send(&["EVAL", script, "1", key]).unwrap();
-        wait_for("its key to be held", || is_busy(&other.call(&format!("EXISTS {key}"))).then_some(()));
+        let mut is_held = || is_busy(&other.call(&format!("EXISTS {key}")));
+        tests::eventually("its key is held", || client.has_reply() || is_held());
+        // Beside a slow script it is also told BUSY if it comes just when EXISTS holds the slot.
+        if client.has_reply() {
+            assert!(is_busy(&client.receive().unwrap()));
+            return None;
+        }
         Some(client)
     })
 }

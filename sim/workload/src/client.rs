@@ -227,7 +227,8 @@ impl<'a> Client<'a> {
         if step.wrap == (Wrap::Transaction { is_watched: true }) && *shown == Value::Null {
             return false;
         }
-        if self.is_ambiguous(sent, &sent.deadlines, 0) || lacks_room(shown) {
+        let is_partial = lacks_room(shown) || is_ended_as_slow(shown, workload.now_ms() - sent.sent_ms);
+        if self.is_ambiguous(sent, &sent.deadlines, 0) || is_partial {
             self.doubt(step);
             return false;
         }
@@ -314,6 +315,12 @@ fn is_possible(step: &Step, own: &State, shown: &State, slack_ms: i64) -> bool {
 fn lacks_room(reply: &Value) -> bool {
     let mut errors = reply.as_list().unwrap_or_default().iter().filter_map(error_of);
     errors.any(|error| ["OOM", "MISCONF", "NOREPLICAS"].contains(&code_of(error)))
+}
+
+/// Whether the node has ended a script that held up a slot move or a failover. `docs/errors.md` allows that after 200 ms, which a
+/// script can take on a busy machine.
+fn is_ended_as_slow(reply: &Value, took_ms: i64) -> bool {
+    took_ms >= 200 && error_of(reply).is_some_and(|error| error.starts_with("ERR Script ended by the node"))
 }
 
 /// Compares the server's reply to a step with the model's.
