@@ -17,7 +17,7 @@ type Outcome = Result<HostOutcome, Error>;
 const SUB: Command = Command {
     group: Group::Server,
     since: "6.0.0",
-    complexity: "O(N). Where N is the number of configured users.",
+    complexity: "O(N) for N users",
     flags: flag::NOSCRIPT | flag::LOADING | flag::STALE,
     run: Handler::Host,
     ..Command::BASE
@@ -30,24 +30,24 @@ const USERNAME: Arg = Arg::string("username");
 
 pub static COMMANDS: &[Command] = &[Command {
     name: "acl",
-    summary: "A container for Access List Control commands.",
-    complexity: "Depends on subcommand.",
+    summary: "Groups the commands about users and their rights.",
+    complexity: "Each subcommand has its own.",
     arity: -2,
     flags: 0,
     run: Handler::Container,
     subcommands: &[
         Command {
             name: "cat",
-            summary: "Lists the ACL categories, or the commands inside a category.",
-            complexity: "O(1) since the categories and commands are a fixed set.",
+            summary: "Returns the names of the categories, or which commands one of them has.",
+            complexity: "O(1): the table of commands does not grow",
             arity: -2,
             args: &[Arg::string("category").optional()],
             ..SUB
         },
         Command {
             name: "deluser",
-            summary: "Deletes ACL users, and terminates their connections.",
-            complexity: "O(1) amortized time considering the typical user.",
+            summary: "Removes users. Clients that are logged in as one of them are disconnected.",
+            complexity: "O(1) for a user of usual size",
             arity: -3,
             args: &[USERNAME.multiple()],
             is_secret: Some(|_, i| i > 1),
@@ -56,7 +56,7 @@ pub static COMMANDS: &[Command] = &[Command {
         },
         Command {
             name: "dryrun",
-            summary: "Simulates the execution of a command by a user, without executing the command.",
+            summary: "Says whether a user would be allowed a command. The command does not run.",
             since: "7.0.0",
             complexity: "O(1).",
             arity: -4,
@@ -66,7 +66,7 @@ pub static COMMANDS: &[Command] = &[Command {
         },
         Command {
             name: "genpass",
-            summary: "Generates a pseudorandom, secure password that can be used to identify ACL users.",
+            summary: "Returns random bits as hexadecimal text, for use as a password.",
             complexity: "O(1)",
             arity: -2,
             args: &[Arg::integer("bits").optional()],
@@ -74,75 +74,72 @@ pub static COMMANDS: &[Command] = &[Command {
         },
         Command {
             name: "getuser",
-            summary: "Lists the ACL rules of a user.",
-            complexity: "O(N). Where N is the number of password, command and pattern rules that the user has.",
+            summary: "Describes one user: flags, hashes of passwords, and what is allowed.",
+            complexity: "O(N) for a user with N rules",
             arity: 3,
             args: &[USERNAME],
             is_secret: Some(|_, i| i > 1),
             history: &[
-                ("6.2.0", "Added Pub/Sub channel patterns."),
-                (
-                    "7.0.0",
-                    "Added selectors and changed the format of key and channel patterns from a list to their rule representation.",
-                ),
+                ("6.2.0", "Covers the channels that a user may use."),
+                ("7.0.0", "The reply has selectors, and gives keys and channels as rules."),
             ],
             ..ADMIN
         },
         Command {
             name: "help",
-            summary: "Returns helpful text about the different subcommands.",
+            summary: "Lists the subcommands, each with its syntax and what it does.",
             complexity: "O(1)",
             arity: 2,
             ..SUB
         },
         Command {
             name: "list",
-            summary: "Dumps the effective rules in ACL file format.",
+            summary: "Returns each user as one line, as an ACL file would have it.",
             arity: 2,
             ..OF_ALL_USERS
         },
         Command {
             name: "load",
-            summary: "Reloads the rules from the configured ACL file.",
+            summary: "Replaces all users with those that `aclfile` has.",
             arity: 2,
             ..CHANGE
         },
         Command {
             name: "log",
-            summary: "Lists recent security events generated due to ACL rules.",
-            complexity: "O(N) with N being the number of entries shown.",
+            summary: "Returns the latest refused commands and logins, or forgets them.",
+            complexity: "O(N) for N entries in the reply",
             arity: -2,
             args: &[
                 Arg::one_of("operation", &[Arg::integer("count"), Arg::word("reset", "RESET")]).optional()
             ],
-            history: &[("7.2.0", "Added entry ID, timestamp created, and timestamp last updated.")],
+            history: &[("7.2.0", "Each entry has an id, and the times of its first and last event.")],
             ..ADMIN
         },
         Command {
             name: "save",
-            summary: "Saves the effective ACL rules in the configured ACL file.",
+            summary: "Writes all users to `aclfile`.",
             arity: 2,
             tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
             ..OF_ALL_USERS
         },
         Command {
             name: "setuser",
-            summary: "Creates and modifies an ACL user and its rules.",
-            complexity: "O(N). Where N is the number of rules provided.",
+            summary: "Applies rules to a user. An unknown name makes a new user.",
+            complexity: "O(N) for N rules",
             arity: -3,
             args: &[USERNAME, Arg::string("rule").multiple().optional()],
             is_secret: Some(|_, i| i > 1),
             tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
             history: &[
-                ("6.2.0", "Added Pub/Sub channel patterns."),
-                ("7.0.0", "Added selectors and key based permissions."),
+                ("6.2.0", "Covers the channels that a user may use."),
+                ("7.0.0", "Takes selectors, and separate rights to read and to write keys."),
             ],
             ..CHANGE
         },
-        Command { name: "users", summary: "Lists all ACL users.", arity: 2, ..ADMIN },
+        Command { name: "users", summary: "Returns the name of each user.", arity: 2, ..ADMIN },
         Command {
             name: "whoami",
-            summary: "Returns the authenticated username of the current connection.",
+            summary: "Says as which user this client is logged in.",
             complexity: "O(1)",
             arity: 2,
             ..SUB

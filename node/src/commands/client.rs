@@ -55,23 +55,28 @@ const KILL_CONDITIONS: Arg = Arg::one_of(
 
 pub const CLIENT: Command = Command {
     name: "client",
-    summary: "A container for client connection commands.",
+    summary: "Groups the commands that show and steer connections.",
     group: Group::Connection,
     since: "2.4.0",
-    complexity: "Depends on subcommand.",
+    complexity: "Each subcommand has its own.",
     arity: -2,
     acl: acl::CONNECTION,
     subcommands: &[
         Command {
             name: "id",
-            summary: "Returns the unique client ID of the connection.",
+            summary: "Returns the number by which the server knows this client.",
             since: "5.0.0",
             ..SUB
         },
-        Command { name: "getname", summary: "Returns the name of the connection.", since: "2.6.9", ..SUB },
+        Command {
+            name: "getname",
+            summary: "Returns what CLIENT SETNAME has called this client.",
+            since: "2.6.9",
+            ..SUB
+        },
         Command {
             name: "setname",
-            summary: "Sets the connection name.",
+            summary: "Gives this client a name, which CLIENT LIST shows.",
             since: "2.6.9",
             arity: 3,
             args: &[Arg::string("connection-name")],
@@ -79,7 +84,7 @@ pub const CLIENT: Command = Command {
         },
         Command {
             name: "setinfo",
-            summary: "Sets information specific to the client or connection.",
+            summary: "Records which library this client uses, or its version.",
             since: "7.2.0",
             arity: 4,
             args: &[Arg::one_of(
@@ -90,8 +95,8 @@ pub const CLIENT: Command = Command {
         },
         Command {
             name: "list",
-            summary: "Lists open connections.",
-            complexity: "O(N) where N is the number of client connections",
+            summary: "Describes the connected clients, one on each line.",
+            complexity: "O(N) for N clients",
             arity: -2,
             flags: ADMIN,
             args: &[
@@ -111,24 +116,26 @@ pub const CLIENT: Command = Command {
             ],
             ..SUB
         },
-        Command { name: "info", summary: "Returns information about the connection.", since: "6.2.0", ..SUB },
+        Command {
+            name: "info",
+            summary: "Returns this client's own line of CLIENT LIST.",
+            since: "6.2.0",
+            ..SUB
+        },
         Command {
             name: "kill",
-            summary: "Terminates open connections.",
-            complexity: "O(N) where N is the number of client connections",
+            summary: "Disconnects the client at an address, or all that match filters.",
+            complexity: "O(N) for N clients",
             arity: -3,
             flags: ADMIN,
             args: &[Arg::one_of("filter", &[Arg::string("old-format"), KILL_CONDITIONS])],
             history: &[
-                ("2.8.12", "Added new filter format."),
-                ("2.8.12", "`ID` option."),
-                ("3.2.0", "Added `master` type in for `TYPE` option."),
-                (
-                    "5.0.0",
-                    "Replaced `slave` `TYPE` with `replica`. `slave` still supported for backward compatibility.",
-                ),
-                ("6.2.0", "`LADDR` option."),
-                ("7.4.0", "`MAXAGE` option."),
+                ("2.8.12", "Takes filters."),
+                ("2.8.12", "Filters by `ID`."),
+                ("3.2.0", "`TYPE` may be `master`."),
+                ("5.0.0", "`TYPE` may be `replica`, which means the same as `slave`."),
+                ("6.2.0", "Filters by `LADDR`."),
+                ("7.4.0", "Filters by `MAXAGE`."),
             ],
             ..SUB
         },
@@ -164,7 +171,7 @@ pub const CLIENT: Command = Command {
         },
         Command {
             name: "no-evict",
-            summary: "Sets the client eviction mode of the connection.",
+            summary: "Exempts this client from being disconnected for `maxmemory-clients`, or ends that.",
             since: "7.0.0",
             arity: 3,
             flags: ADMIN,
@@ -173,7 +180,7 @@ pub const CLIENT: Command = Command {
         },
         Command {
             name: "no-touch",
-            summary: "Controls whether commands sent by the client affect the LRU/LFU of accessed keys.",
+            summary: "Lets this client use keys without that counting as an access, or ends that.",
             since: "7.2.0",
             arity: 3,
             args: &[Arg::one_of("enabled", &[Arg::word("on", "ON"), Arg::word("off", "OFF")])],
@@ -189,7 +196,7 @@ pub const CLIENT: Command = Command {
         },
         Command {
             name: "reply",
-            summary: "Instructs the server whether to reply to commands.",
+            summary: "Turns replies to this client on or off, or leaves out the next one.",
             since: "3.2.0",
             arity: 3,
             args: &[Arg::one_of(
@@ -200,7 +207,7 @@ pub const CLIENT: Command = Command {
         },
         Command {
             name: "pause",
-            summary: "Suspends commands processing.",
+            summary: "Holds back the writes of clients, or all their commands, for some time.",
             since: "3.0.0",
             arity: -3,
             flags: ADMIN,
@@ -214,15 +221,15 @@ pub const CLIENT: Command = Command {
         },
         Command {
             name: "unpause",
-            summary: "Resumes processing commands from paused clients.",
+            summary: "Ends CLIENT PAUSE before its time.",
             since: "6.2.0",
-            complexity: "O(N) Where N is the number of paused clients",
+            complexity: "O(N) for N clients that were held back",
             flags: ADMIN,
             ..SUB
         },
         Command {
             name: "tracking",
-            summary: "Controls server-assisted client-side caching for the connection.",
+            summary: "Turns on or off the messages that tell a client which cached keys have changed.",
             since: "6.0.0",
             arity: -3,
             args: &[
@@ -238,7 +245,7 @@ pub const CLIENT: Command = Command {
         },
         Command {
             name: "caching",
-            summary: "Instructs the server whether to track the keys in the next request.",
+            summary: "Makes the next command an exception to OPTIN or OPTOUT of CLIENT TRACKING.",
             since: "6.0.0",
             arity: 3,
             args: &[Arg::one_of("mode", &[Arg::word("yes", "YES"), Arg::word("no", "NO")])],
@@ -246,19 +253,19 @@ pub const CLIENT: Command = Command {
         },
         Command {
             name: "getredir",
-            summary: "Returns the client ID to which the connection's tracking notifications are redirected.",
+            summary: "Says which client gets the invalidation messages of this one.",
             since: "6.0.0",
             ..SUB
         },
         Command {
             name: "trackinginfo",
-            summary: "Returns information about server-assisted client-side caching for the connection.",
+            summary: "Describes how CLIENT TRACKING is set for this client.",
             since: "6.2.0",
             ..SUB
         },
         Command {
             name: "unblock",
-            summary: "Unblocks a client blocked by a blocking command from a different connection.",
+            summary: "Ends the wait of another client, as if by its timeout or with an error.",
             since: "5.0.0",
             arity: -3,
             flags: ADMIN,
@@ -271,7 +278,7 @@ pub const CLIENT: Command = Command {
         },
         Command {
             name: "help",
-            summary: "Returns helpful text about the different subcommands.",
+            summary: "Lists the subcommands, each with its syntax and what it does.",
             since: "5.0.0",
             ..SUB
         },

@@ -13,7 +13,7 @@ type Outcome = Result<HostOutcome, Error>;
 const SUB: Command = Command {
     group: Group::Server,
     since: "2.8.13",
-    complexity: "O(N) where N is the number of commands to look up",
+    complexity: "O(N) for N commands",
     arity: -2,
     flags: flag::LOADING | flag::STALE,
     acl: acl::CONNECTION,
@@ -23,20 +23,20 @@ const SUB: Command = Command {
 
 pub const COMMAND: Command = Command {
     name: "command",
-    summary: "Returns detailed information about all commands.",
+    summary: "Describes every command: arity, flags, and where its keys are.",
     arity: -1,
     subcommands: &[
-        Command { name: "count", summary: "Returns a count of commands.", arity: 2, ..SUB },
+        Command { name: "count", summary: "Says how many commands the server knows.", arity: 2, ..SUB },
         Command {
             name: "docs",
-            summary: "Returns documentary information about one, multiple or all commands.",
+            summary: "Returns the summary and the arguments of the named commands, or of all.",
             since: "7.0.0",
             args: &[Arg::string("command-name").multiple().optional()],
             ..SUB
         },
         Command {
             name: "getkeys",
-            summary: "Extracts the key names from an arbitrary command.",
+            summary: "Says which words of a command line are keys.",
             arity: -3,
             args: &[Arg::string("command"), Arg::string("arg").multiple().optional()],
             is_secret: Some(|args, index| crate::observe::redact::is_in_command(args, 2, index)),
@@ -44,7 +44,7 @@ pub const COMMAND: Command = Command {
         },
         Command {
             name: "getkeysandflags",
-            summary: "Extracts the key names and access flags for an arbitrary command.",
+            summary: "Says which words of a command line are keys, and how each is used.",
             since: "7.0.0",
             arity: -3,
             args: &[Arg::string("command"), Arg::string("arg").multiple().optional()],
@@ -53,13 +53,13 @@ pub const COMMAND: Command = Command {
         },
         Command {
             name: "info",
-            summary: "Returns information about one, multiple or all commands.",
+            summary: "Returns arity, flags and key specs of the named commands, or of all.",
             args: &[Arg::string("command-name").multiple().optional()],
             ..SUB
         },
         Command {
             name: "list",
-            summary: "Returns a list of command names.",
+            summary: "Names the commands that the server knows, or those that pass a filter.",
             since: "7.0.0",
             args: &[Arg::one_of(
                 "filterby",
@@ -75,7 +75,7 @@ pub const COMMAND: Command = Command {
         },
         Command {
             name: "help",
-            summary: "Returns helpful text about the different subcommands.",
+            summary: "Lists the subcommands, each with its syntax and what it does.",
             since: "5.0.0",
             arity: 2,
             ..SUB

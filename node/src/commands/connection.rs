@@ -23,7 +23,7 @@ const OPEN: u64 = flag::NOSCRIPT | flag::LOADING | flag::STALE | flag::FAST;
 
 const PING: Command = Command {
     name: "ping",
-    summary: "Returns the server's liveliness response.",
+    summary: "Replies PONG, or with the message if there is one.",
     arity: -1,
     flags: flag::FAST | flag::SUBSCRIBED,
     args: &[Arg::string("message").optional()],
@@ -53,7 +53,7 @@ fn ping<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 
 const ECHO: Command = Command {
     name: "echo",
-    summary: "Returns the given string.",
+    summary: "Replies with its argument.",
     arity: 2,
     flags: flag::FAST | flag::LOADING | flag::STALE,
     args: &[Arg::string("message")],
@@ -66,7 +66,7 @@ fn echo<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 
 const SELECT: Command = Command {
     name: "select",
-    summary: "Changes the selected database.",
+    summary: "Chooses the database that this client's next commands use.",
     arity: 2,
     flags: flag::LOADING | flag::STALE | flag::FAST | flag::OTHER_DB,
     args: &[Arg::integer("index")],
@@ -96,12 +96,12 @@ fn select<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 
 const AUTH: Command = Command {
     name: "auth",
-    summary: "Authenticates the connection.",
+    summary: "Logs in with a password, as a named user or as `default`.",
     arity: -2,
     flags: OPEN | flag::NO_AUTH | flag::ALLOW_BUSY,
     is_secret: Some(|_, i| i > 0),
     args: &[Arg::string("username").since("6.0.0").optional(), Arg::string("password")],
-    history: &[("6.0.0", "Added ACL style (username and password).")],
+    history: &[("6.0.0", "Takes a user's name before the password.")],
     ..BASE
 };
 fn auth<E: Env>(cx: &mut HostCx<E>) -> Outcome {
@@ -137,7 +137,7 @@ fn authenticate<E: Env>(cx: &mut HostCx<E>, user: &[u8], password: &[u8]) -> Res
 
 const HELLO: Command = Command {
     name: "hello",
-    summary: "Handshakes with the server.",
+    summary: "Chooses RESP2 or RESP3, may log in and name the client, and describes the server.",
     since: "6.0.0",
     arity: -1,
     flags: OPEN | flag::NO_AUTH | flag::ALLOW_BUSY,
@@ -154,10 +154,7 @@ const HELLO: Command = Command {
         ],
     )
     .optional()],
-    history: &[(
-        "6.2.0",
-        "`protover` made optional; when called without arguments reports the current connection's context.",
-    )],
+    history: &[("6.2.0", "Without `protover` it only replies, and the protocol stays.")],
     ..BASE
 };
 fn hello<E: Env>(cx: &mut HostCx<E>) -> Outcome {
@@ -233,7 +230,7 @@ fn describe<E: Env>(cx: &mut HostCx<E>) {
 
 const QUIT: Command = Command {
     name: "quit",
-    summary: "Closes the connection.",
+    summary: "Replies OK and disconnects.",
     arity: -1,
     flags: OPEN | flag::NO_AUTH | flag::SUBSCRIBED | flag::NOT_QUEUED | flag::ALLOW_BUSY,
     ..BASE
@@ -245,7 +242,7 @@ fn quit<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 
 const RESET: Command = Command {
     name: "reset",
-    summary: "Resets the connection.",
+    summary: "Makes this connection as it was when it was new.",
     since: "6.2.0",
     arity: 1,
     flags: OPEN | flag::NO_AUTH | flag::SUBSCRIBED | flag::NOT_QUEUED | flag::ALLOW_BUSY,
@@ -281,7 +278,7 @@ fn reset<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 
 const READONLY: Command = Command {
     name: "readonly",
-    summary: "Enables read-only queries for a connection to a cluster replica node.",
+    summary: "Lets this client read at a replica instead of being redirected.",
     since: "3.0.0",
     group: Group::Cluster,
     arity: 1,
@@ -290,7 +287,7 @@ const READONLY: Command = Command {
 };
 const READWRITE: Command = Command {
     name: "readwrite",
-    summary: "Disables read-only queries for a connection to a cluster replica node.",
+    summary: "Ends READONLY: a replica redirects this client to the primary again.",
     ..READONLY
 };
 fn set_readonly<E: Env>(cx: &mut HostCx<E>, is_readonly: bool) -> Outcome {
@@ -305,7 +302,7 @@ fn set_readonly<E: Env>(cx: &mut HostCx<E>, is_readonly: bool) -> Outcome {
 
 const ASKING: Command = Command {
     name: "asking",
-    summary: "Signals that a cluster client is following an -ASK redirect.",
+    summary: "Lets the next command use a slot that this node is still importing.",
     since: "3.0.0",
     group: Group::Cluster,
     arity: 1,

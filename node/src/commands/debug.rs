@@ -23,8 +23,8 @@ const SUB: Command = Command {
 
 pub static COMMANDS: &[Command] = &[Command {
     name: "debug",
-    summary: "A container for debugging commands.",
-    complexity: "Depends on subcommand.",
+    summary: "Groups the commands for tests and for looking inside the server.",
+    complexity: "Each subcommand has its own.",
     arity: -2,
     flags: SUB.flags | flag::OPEN_SUBCOMMANDS,
     run: Handler::Container,
@@ -66,7 +66,7 @@ pub static COMMANDS: &[Command] = &[Command {
         },
         Command {
             name: "object",
-            summary: "Shows low-level information about a key and its value.",
+            summary: "Shows how the value of a key is stored.",
             arity: -3,
             flags: SUB.flags | flag::READONLY,
             keys: &[KeySpec::one(2, key::RO)],
@@ -201,7 +201,11 @@ pub static COMMANDS: &[Command] = &[Command {
             ..SUB
         },
         Command { name: "jmap", summary: "Accepted for compatibility.", ..SUB },
-        Command { name: "help", summary: "Returns helpful text about the different subcommands.", ..SUB },
+        Command {
+            name: "help",
+            summary: "Lists the subcommands, each with its syntax and what it does.",
+            ..SUB
+        },
     ],
     ..SUB
 }];

@@ -12,7 +12,7 @@ type Outcome = Result<HostOutcome, Error>;
 
 const FAILOVER: Command = Command {
     name: "failover",
-    summary: "Starts a coordinated failover from a server to one of its replicas.",
+    summary: "Makes this primary swap roles with a replica, once that has all writes.",
     since: "6.2.0",
     complexity: "O(1)",
     group: Group::Server,

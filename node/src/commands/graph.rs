@@ -20,7 +20,7 @@ const UNKNOWN: Error = Error::text("Unknown configuration field");
 
 const CONFIG: Command = Command {
     name: "graph.config",
-    summary: "A container for the settings of graphs.",
+    summary: "Groups the commands about the settings of graphs.",
     arity: -2,
     subcommands: &[
         Command {
@@ -40,7 +40,12 @@ const CONFIG: Command = Command {
             args: &[Arg::block("setting", &[Arg::string("name"), Arg::string("value")]).multiple()],
             ..BASE
         },
-        Command { name: "help", summary: "Returns helpful text about the subcommands.", arity: 2, ..BASE },
+        Command {
+            name: "help",
+            summary: "Lists the subcommands, each with its syntax and what it does.",
+            arity: 2,
+            ..BASE
+        },
     ],
     ..graph::BASE
 };

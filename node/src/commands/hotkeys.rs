@@ -35,8 +35,8 @@ const SLOTS: Arg = Arg::block("slots", &[Arg::integer("count"), Arg::integer("sl
 
 pub static COMMANDS: &[Command] = &[Command {
     name: "hotkeys",
-    summary: "A container for commands about the keys that clients use most.",
-    complexity: "Depends on subcommand.",
+    summary: "Groups the commands about the keys that clients use most.",
+    complexity: "Each subcommand has its own.",
     arity: -2,
     flags: 0,
     tips: &[],
@@ -66,7 +66,7 @@ pub static COMMANDS: &[Command] = &[Command {
         Command { name: "reset", summary: "Forgets what is known of the use of keys.", ..SUB },
         Command {
             name: "help",
-            summary: "Returns helpful text about the different subcommands.",
+            summary: "Lists the subcommands, each with its syntax and what it does.",
             since: "8.6.1",
             flags: flag::LOADING | flag::STALE,
             tips: &[],

@@ -22,48 +22,52 @@ const SUB: Command = Command {
 
 pub static COMMANDS: &[Command] = &[Command {
     name: "latency",
-    summary: "A container for latency diagnostics commands.",
-    complexity: "Depends on subcommand.",
+    summary: "Groups the commands about delays in the server.",
+    complexity: "Each subcommand has its own.",
     arity: -2,
     flags: 0,
     tips: &[],
     run: Handler::Container,
     subcommands: &[
-        Command { name: "doctor", summary: "Returns a human-readable latency analysis report.", ..SUB },
+        Command {
+            name: "doctor",
+            summary: "Explains the recorded delays in words, and says what helps.",
+            ..SUB
+        },
         Command {
             name: "graph",
-            summary: "Returns a latency graph for an event.",
+            summary: "Draws the recorded delays of one event as text.",
             arity: 3,
             args: &[Arg::string("event")],
             ..SUB
         },
         Command {
             name: "help",
-            summary: "Returns helpful text about the different subcommands.",
+            summary: "Lists the subcommands, each with its syntax and what it does.",
             flags: flag::LOADING | flag::STALE,
             tips: &[],
             ..SUB
         },
         Command {
             name: "histogram",
-            summary: "Returns the cumulative distribution of latencies of a subset or all commands.",
+            summary: "Returns for each command how many calls took up to which time.",
             since: "7.0.0",
-            complexity: "O(N) where N is the number of commands with latency information being retrieved.",
+            complexity: "O(N) for N commands in the reply",
             arity: -2,
             args: &[Arg::string("command").multiple().optional()],
             ..SUB
         },
         Command {
             name: "history",
-            summary: "Returns timestamp-latency samples for an event.",
+            summary: "Lists when one event caused a delay, and how long each was.",
             arity: 3,
             args: &[Arg::string("event")],
             ..SUB
         },
-        Command { name: "latest", summary: "Returns the latest latency samples for all events.", ..SUB },
+        Command { name: "latest", summary: "Lists each event with its last and its longest delay.", ..SUB },
         Command {
             name: "reset",
-            summary: "Resets the latency data for one or more events.",
+            summary: "Forgets the recorded delays of the named events, or of all.",
             arity: -2,
             args: &[Arg::string("event").multiple().optional()],
             tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],

@@ -8,7 +8,7 @@ use engine::{Error, HostOutcome};
 
 pub static COMMANDS: &[Command] = &[Command {
     name: "lolwut",
-    summary: "Displays computer art and the server's version.",
+    summary: "Draws a picture, and says which version this is.",
     group: Group::Server,
     since: "5.0.0",
     arity: -1,

@@ -22,8 +22,8 @@ const SUB: Command = Command {
 
 pub static COMMANDS: &[Command] = &[Command {
     name: "mirror",
-    summary: "A container for commands about the second system that gets commands to compare its replies.",
-    complexity: "Depends on subcommand.",
+    summary: "Groups the commands about the second system that gets commands to compare its replies.",
+    complexity: "Each subcommand has its own.",
     arity: -2,
     flags: 0,
     run: Handler::Container,
@@ -49,7 +49,11 @@ pub static COMMANDS: &[Command] = &[Command {
             summary: "Forgets what was compared, and copies all mirrored slots anew.",
             ..SUB
         },
-        Command { name: "help", summary: "Returns helpful text about the different subcommands.", ..SUB },
+        Command {
+            name: "help",
+            summary: "Lists the subcommands, each with its syntax and what it does.",
+            ..SUB
+        },
     ],
     ..SUB
 }];

@@ -22,8 +22,8 @@ const SUB: Command = Command {
 
 pub static COMMANDS: &[Command] = &[Command {
     name: "module",
-    summary: "A container for module commands.",
-    complexity: "Depends on subcommand.",
+    summary: "Groups the commands about modules.",
+    complexity: "Each subcommand has its own.",
     arity: -2,
     flags: 0,
     run: Handler::Container,
@@ -31,7 +31,7 @@ pub static COMMANDS: &[Command] = &[Command {
         Command {
             name: "list",
             summary: "Returns the modules of Redis whose commands are built in.",
-            complexity: "O(N) where N is the number of loaded modules.",
+            complexity: "O(N) for N modules",
             tips: &["nondeterministic_output_order"],
             ..SUB
         },
@@ -67,7 +67,7 @@ pub static COMMANDS: &[Command] = &[Command {
         },
         Command {
             name: "help",
-            summary: "Returns helpful text about the different subcommands.",
+            summary: "Lists the subcommands, each with its syntax and what it does.",
             since: "5.0.0",
             flags: flag::LOADING | flag::STALE,
             ..SUB

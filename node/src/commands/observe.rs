@@ -39,8 +39,8 @@ const SUB: Command = Command {
 
 pub static COMMANDS: &[Command] = &[Command {
     name: "observe",
-    summary: "A container for what the page at http-port shows.",
-    complexity: "Depends on subcommand.",
+    summary: "Groups the commands that return what the page at http-port shows.",
+    complexity: "Each subcommand has its own.",
     arity: -2,
     flags: 0,
     tips: &[],
@@ -55,7 +55,7 @@ pub static COMMANDS: &[Command] = &[Command {
         Command { name: "commands", summary: "Returns how often each command ran, and for how long.", ..SUB },
         Command {
             name: "help",
-            summary: "Returns helpful text about the different subcommands.",
+            summary: "Lists the subcommands, each with its syntax and what it does.",
             flags: flag::LOADING | flag::STALE,
             tips: &[],
             ..SUB

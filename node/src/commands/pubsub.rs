@@ -24,14 +24,14 @@ pub static COMMANDS: &[Command] = &[
     Command {
         name: "subscribe",
         channels: Channels::all(channel::SUBSCRIBE),
-        summary: "Listens for messages published to channels.",
+        summary: "Makes this client receive what is published on the named channels.",
         args: CHANNELS,
         ..BASE
     },
     Command {
         name: "unsubscribe",
         channels: Channels::all(channel::UNSUBSCRIBE),
-        summary: "Stops listening to messages posted to channels.",
+        summary: "Ends SUBSCRIBE for the named channels, or for all.",
         arity: -1,
         args: &[Arg::string("channel").multiple().optional()],
         ..BASE
@@ -39,14 +39,14 @@ pub static COMMANDS: &[Command] = &[
     Command {
         name: "psubscribe",
         channels: Channels::all(channel::PATTERN | channel::SUBSCRIBE),
-        summary: "Listens for messages published to channels that match one or more patterns.",
+        summary: "Makes this client receive what is published on any channel whose name fits a pattern.",
         args: &[Arg::pattern("pattern").multiple()],
         ..BASE
     },
     Command {
         name: "punsubscribe",
         channels: Channels::all(channel::PATTERN | channel::UNSUBSCRIBE),
-        summary: "Stops listening to messages published to channels that match one or more patterns.",
+        summary: "Ends PSUBSCRIBE for the named patterns, or for all.",
         arity: -1,
         args: &[Arg::pattern("pattern").multiple().optional()],
         ..BASE
@@ -54,7 +54,7 @@ pub static COMMANDS: &[Command] = &[
     Command {
         name: "ssubscribe",
         channels: Channels::all(channel::SUBSCRIBE),
-        summary: "Listens for messages published to shard channels.",
+        summary: "Makes this client receive what SPUBLISH sends on the named channels.",
         since: "7.0.0",
         keys: &[KeySpec::range(1, -1, 1, key::NOT_KEY)],
         args: &[Arg::string("shardchannel").multiple()],
@@ -63,7 +63,7 @@ pub static COMMANDS: &[Command] = &[
     Command {
         name: "sunsubscribe",
         channels: Channels::all(channel::UNSUBSCRIBE),
-        summary: "Stops listening to messages posted to shard channels.",
+        summary: "Ends SSUBSCRIBE for the named channels, or for all.",
         since: "7.0.0",
         arity: -1,
         keys: &[KeySpec::range(1, -1, 1, key::NOT_KEY)],
@@ -73,7 +73,7 @@ pub static COMMANDS: &[Command] = &[
     Command {
         name: "publish",
         channels: Channels::one(channel::PUBLISH),
-        summary: "Posts a message to a channel.",
+        summary: "Sends a message to all who subscribe to a channel, by name or by pattern.",
         complexity: "O(N+M) where N is the number of receivers and M the number of patterns.",
         arity: 3,
         flags: flag::PUBSUB | flag::LOADING | flag::STALE | flag::FAST | flag::MAY_REPLICATE,
@@ -83,7 +83,7 @@ pub static COMMANDS: &[Command] = &[
     Command {
         name: "spublish",
         channels: Channels::one(channel::PUBLISH),
-        summary: "Posts a message to a shard channel.",
+        summary: "Sends a message to a channel's subscribers within the shard that owns its slot.",
         since: "7.0.0",
         complexity: "O(N) where N is the number of receivers.",
         arity: 3,
@@ -94,35 +94,35 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "pubsub",
-        summary: "A container for Pub/Sub commands.",
+        summary: "Groups the commands that show channels and subscriptions.",
         since: "2.8.0",
-        complexity: "Depends on subcommand.",
+        complexity: "Each subcommand has its own.",
         flags: 0,
         run: Handler::Container,
         subcommands: &[
             Command {
                 name: "channels",
-                summary: "Returns the active channels.",
+                summary: "Lists the channels that have a subscriber, or those of them that fit a pattern.",
                 arity: -2,
                 args: &[Arg::pattern("pattern").optional()],
                 ..INFO
             },
             Command {
                 name: "numpat",
-                summary: "Returns a count of unique pattern subscriptions.",
+                summary: "Says how many different patterns have a subscriber.",
                 arity: 2,
                 ..INFO
             },
             Command {
                 name: "numsub",
-                summary: "Returns a count of subscribers to channels.",
+                summary: "Says for each named channel how many clients subscribe to it.",
                 arity: -2,
                 args: &[Arg::string("channel").multiple().optional()],
                 ..INFO
             },
             Command {
                 name: "shardchannels",
-                summary: "Returns the active shard channels.",
+                summary: "Lists the shard channels that have a subscriber, or those of them that fit a pattern.",
                 since: "7.0.0",
                 arity: -2,
                 args: &[Arg::pattern("pattern").optional()],
@@ -130,7 +130,7 @@ pub static COMMANDS: &[Command] = &[
             },
             Command {
                 name: "shardnumsub",
-                summary: "Returns the count of subscribers of shard channels.",
+                summary: "Says for each named shard channel how many clients subscribe to it.",
                 since: "7.0.0",
                 arity: -2,
                 args: &[Arg::string("shardchannel").multiple().optional()],
@@ -138,7 +138,7 @@ pub static COMMANDS: &[Command] = &[
             },
             Command {
                 name: "help",
-                summary: "Returns helpful text about the different subcommands.",
+                summary: "Lists the subcommands, each with its syntax and what it does.",
                 since: "6.2.0",
                 arity: 2,
                 not_acl: acl::PUBSUB,

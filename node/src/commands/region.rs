@@ -40,8 +40,8 @@ const OF_LINK: Command =
 
 pub static COMMANDS: &[Command] = &[Command {
     name: "region",
-    summary: "A container for commands about regions that hold the same data and all take writes.",
-    complexity: "Depends on subcommand.",
+    summary: "Groups the commands about regions that hold the same data and all take writes.",
+    complexity: "Each subcommand has its own.",
     arity: -2,
     flags: 0,
     tips: &[],
@@ -142,7 +142,7 @@ pub static COMMANDS: &[Command] = &[Command {
         DEFINE,
         Command {
             name: "help",
-            summary: "Returns helpful text about the different subcommands.",
+            summary: "Lists the subcommands, each with its syntax and what it does.",
             flags: flag::LOADING | flag::STALE,
             tips: &[],
             ..SHOW

@@ -28,7 +28,7 @@ const BASE: Command = Command {
 /// which takes as long as the network does: that is then given up.
 const REPLICAOF: Command = Command {
     name: "replicaof",
-    summary: "Configures a server as replica of another, or promotes it to a primary.",
+    summary: "Makes this server follow a primary. With NO ONE it becomes a primary itself.",
     since: "5.0.0",
     arity: 3,
     flags: flag::ADMIN
@@ -96,7 +96,7 @@ fn replicaof<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 
 const ROLE: Command = Command {
     name: "role",
-    summary: "Returns the replication role.",
+    summary: "Says whether this server is a primary or a replica, with its peers and offsets.",
     since: "2.8.12",
     flags: flag::NOSCRIPT | flag::LOADING | flag::STALE | flag::FAST,
     acl: acl::ADMIN | acl::DANGEROUS,
@@ -122,7 +122,7 @@ fn role<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 
 const REPLCONF: Command = Command {
     name: "replconf",
-    summary: "An internal command for configuring the replication stream.",
+    summary: "An internal command by which a replica and its primary exchange settings and offsets.",
     since: "3.0.0",
     arity: -1,
     flags: flag::ADMIN | flag::NOSCRIPT | flag::LOADING | flag::STALE | flag::ALLOW_BUSY,
@@ -232,7 +232,7 @@ fn replconf_node<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 
 const PSYNC: Command = Command {
     name: "psync",
-    summary: "An internal command used in replication.",
+    summary: "An internal command by which a replica asks for the writes from an offset on.",
     since: "2.8.0",
     arity: -3,
     flags: flag::ADMIN | flag::NO_ASYNC_LOADING | flag::NO_MULTI | flag::NOSCRIPT,
@@ -272,7 +272,7 @@ fn take_over<E: Env>(cx: &mut HostCx<E>, replid: Option<ReplId>) -> Result<(), E
 
 const SYNC: Command = Command {
     name: "sync",
-    summary: "An internal command used in replication.",
+    summary: "An internal command by which a replica asks for the writes from an offset on.",
     arity: 1,
     flags: flag::ADMIN | flag::NO_ASYNC_LOADING | flag::NO_MULTI | flag::NOSCRIPT,
     ..BASE
@@ -303,7 +303,7 @@ fn start_sync<E: Env>(cx: &mut HostCx<E>, request: SyncRequest) -> Outcome {
 
 const WAIT: Command = Command {
     name: "wait",
-    summary: "Blocks until the asynchronous replication of all preceding write commands sent by the connection is completed.",
+    summary: "Waits until a number of replicas have this client's writes, or until a timeout.",
     since: "3.0.0",
     group: Group::Generic,
     arity: 3,
@@ -329,7 +329,7 @@ fn wait<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 /// Redis 7.2. Which writes of others are durable says nothing here, so that it is the connection's own writes that count.
 const WAITAOF: Command = Command {
     name: "waitaof",
-    summary: "Blocks until all of the preceding write commands sent by the connection are written to the append-only file of the master and/or replicas.",
+    summary: "Waits until this client's writes are synced to the log on disk, here or at replicas.",
     since: "7.2.0",
     complexity: "O(1)",
     group: Group::Generic,
@@ -386,7 +386,7 @@ pub static COMMANDS: &[Command] = &[
     REPLICAOF,
     Command {
         name: "slaveof",
-        summary: "Sets a server as a replica of another, or promotes it to being a primary.",
+        summary: "Does what REPLICAOF does, under its older name.",
         since: "1.0.0",
         deprecated: Some(Deprecated { since: "5.0.0", replaced_by: "`REPLICAOF`" }),
         ..REPLICAOF

@@ -56,8 +56,8 @@ const ALONE: Command = Command { arity: 2, args: &[], ..SUB };
 
 pub static COMMANDS: &[Command] = &[Command {
     name: "sentinel",
-    summary: "A container for commands of Redis Sentinel.",
-    complexity: "Depends on subcommand.",
+    summary: "Groups the commands of Redis Sentinel.",
+    complexity: "Each subcommand has its own.",
     arity: -2,
     args: &[],
     run: Handler::Container,
@@ -108,7 +108,12 @@ pub static COMMANDS: &[Command] = &[Command {
             args: &[Arg::string("name"), Arg::string("ip"), Arg::integer("port"), Arg::integer("quorum")],
             ..SUB
         },
-        Command { name: "myid", summary: "Returns the id of this node.", since: "6.2.0", ..ALONE },
+        Command {
+            name: "myid",
+            summary: "Says which id this node has as a Sentinel.",
+            since: "6.2.0",
+            ..ALONE
+        },
         Command { name: "pending-scripts", summary: "Returns an empty list: no scripts are run.", ..ALONE },
         Command { name: "remove", summary: "Ends SENTINEL MONITOR.", ..SUB },
         Command { name: "replicas", summary: "Describes the replicas of a primary.", since: "5.0.0", ..SUB },
@@ -131,7 +136,11 @@ pub static COMMANDS: &[Command] = &[Command {
             ..SUB
         },
         Command { name: "slaves", summary: "Describes the replicas of a primary.", ..SUB },
-        Command { name: "help", summary: "Returns helpful text about the different subcommands.", ..ALONE },
+        Command {
+            name: "help",
+            summary: "Lists the subcommands, each with its syntax and what it does.",
+            ..ALONE
+        },
     ],
     ..SUB
 }];

@@ -27,7 +27,7 @@ const BASE: Command = Command {
 };
 const CONFIG_SUB: Command = Command {
     since: "2.0.0",
-    complexity: "O(N) where N is the number of configuration parameters provided",
+    complexity: "O(N) for N directives",
     flags: flag::ADMIN | flag::NOSCRIPT | flag::LOADING | flag::STALE,
     ..BASE
 };
@@ -35,7 +35,7 @@ const CONFIG_SUB: Command = Command {
 pub static COMMANDS: &[Command] = &[
     Command {
         name: "info",
-        summary: "Returns information and statistics about the server.",
+        summary: "Reports the server's state and counters as text, in sections.",
         arity: -1,
         flags: flag::LOADING | flag::STALE,
         args: &[Arg::string("section").multiple().optional()],
@@ -44,23 +44,23 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "config",
-        summary: "A container for server configuration commands.",
+        summary: "Groups the commands that read and change directives.",
         since: "2.0.0",
-        complexity: "Depends on subcommand.",
+        complexity: "Each subcommand has its own.",
         arity: -2,
         flags: 0,
         run: Handler::Container,
         subcommands: &[
             Command {
                 name: "get",
-                summary: "Returns the effective values of configuration parameters.",
+                summary: "Returns the directives whose names fit a pattern, with the values in force.",
                 arity: -3,
                 args: &[Arg::string("parameter").multiple()],
                 ..CONFIG_SUB
             },
             Command {
                 name: "set",
-                summary: "Sets configuration parameters in-flight.",
+                summary: "Changes directives while the server runs.",
                 arity: -4,
                 args: &[Arg::block("data", &[Arg::string("parameter"), Arg::string("value")]).multiple()],
                 is_secret: Some(|args, i| {
@@ -72,15 +72,20 @@ pub static COMMANDS: &[Command] = &[
             },
             Command {
                 name: "rewrite",
-                summary: "Persists the effective configuration to file.",
+                summary: "Updates the configuration file to the values in force.",
                 since: "2.8.0",
                 arity: 2,
                 ..CONFIG_SUB
             },
-            Command { name: "resetstat", summary: "Resets the server's statistics.", arity: 2, ..CONFIG_SUB },
+            Command {
+                name: "resetstat",
+                summary: "Sets the counters of INFO back to zero.",
+                arity: 2,
+                ..CONFIG_SUB
+            },
             Command {
                 name: "help",
-                summary: "Returns helpful text about the different subcommands.",
+                summary: "Lists the subcommands, each with its syntax and what it does.",
                 since: "5.0.0",
                 arity: 2,
                 flags: flag::LOADING | flag::STALE,
@@ -92,7 +97,7 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "time",
-        summary: "Returns the server time.",
+        summary: "Reads the server's clock, as Unix seconds and microseconds.",
         since: "2.6.0",
         flags: flag::LOADING | flag::STALE | flag::FAST,
         acl: 0,
@@ -101,14 +106,14 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "save",
-        summary: "Synchronously saves the database(s) to disk.",
-        complexity: "O(N) where N is the total number of keys in all databases",
+        summary: "Writes a snapshot, and replies when it is on disk.",
+        complexity: "O(N) for a server with N keys",
         flags: flag::ADMIN | flag::NOSCRIPT | flag::NO_ASYNC_LOADING | flag::NO_MULTI,
         ..BASE
     },
     Command {
         name: "bgsave",
-        summary: "Saves the database(s) to disk while serving.",
+        summary: "Begins to write a snapshot, and replies at once.",
         arity: -1,
         args: &[Arg::one_of(
             "operation",
@@ -126,7 +131,7 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "lastsave",
-        summary: "Returns the Unix timestamp of the last successful save to disk.",
+        summary: "Says when a snapshot was last completed, in Unix seconds.",
         flags: flag::LOADING | flag::STALE | flag::FAST,
         acl: acl::ADMIN | acl::DANGEROUS,
         tips: &["nondeterministic_output"],
@@ -134,8 +139,8 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "shutdown",
-        summary: "Saves the database(s) to disk and ends the server.",
-        complexity: "O(N) when saving, where N is the total number of keys in all databases, otherwise O(1)",
+        summary: "Ends the server, after a snapshot if one is configured or asked for.",
+        complexity: "O(N) for a snapshot of N keys; O(1) without a snapshot",
         arity: -1,
         flags: flag::ADMIN
             | flag::NOSCRIPT

@@ -20,7 +20,7 @@ const SUB: Command = Command {
 };
 const HELP: Command = Command {
     name: "help",
-    summary: "Returns helpful text about the different subcommands.",
+    summary: "Lists the subcommands, each with its syntax and what it does.",
     since: "6.2.0",
     complexity: "O(1)",
     flags: flag::LOADING | flag::STALE,
@@ -28,20 +28,20 @@ const HELP: Command = Command {
 };
 const GET: Command = Command {
     name: "get",
-    summary: "Returns the log's entries.",
+    summary: "Lists the logged commands. The newest is the first.",
     tips: &["request_policy:all_nodes", "nondeterministic_output"],
     ..SUB
 };
 const LEN: Command = Command {
     name: "len",
-    summary: "Returns the number of entries in the log.",
+    summary: "Says how many commands the log holds.",
     complexity: "O(1)",
     tips: &["request_policy:all_nodes", "response_policy:agg_sum", "nondeterministic_output"],
     ..SUB
 };
 const RESET: Command = Command {
     name: "reset",
-    summary: "Clears all entries from the log.",
+    summary: "Empties the log.",
     tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
     ..SUB
 };
@@ -57,8 +57,8 @@ const KIND: Arg = Arg::one_of(
 pub static COMMANDS: &[Command] = &[
     Command {
         name: "slowlog",
-        summary: "A container for slow log commands.",
-        complexity: "Depends on subcommand.",
+        summary: "Groups the commands about the log of slow commands.",
+        complexity: "Each subcommand has its own.",
         arity: -2,
         flags: 0,
         run: Handler::Container,
@@ -72,9 +72,9 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "commandlog",
-        summary: "A container for command log commands.",
+        summary: "Groups the commands about the logs of slow commands, large requests and large replies.",
         since: "8.1.0",
-        complexity: "Depends on subcommand.",
+        complexity: "Each subcommand has its own.",
         arity: -2,
         flags: 0,
         run: Handler::Container,
@@ -88,7 +88,7 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "monitor",
-        summary: "Listens for all requests received by the server in real-time.",
+        summary: "Makes this client receive a line for each command that the server runs.",
         since: "1.0.0",
         complexity: "O(1)",
         arity: 1,

@@ -25,7 +25,7 @@ type Outcome = Result<HostOutcome, Error>;
 const SHOW: Command = Command {
     group: Group::Cluster,
     since: "3.0.0",
-    complexity: "O(N) where N is the total number of cluster nodes",
+    complexity: "O(N) for a cluster of N nodes",
     arity: 2,
     flags: flag::STALE | flag::LOADING,
     run: Handler::Host,
@@ -46,28 +46,32 @@ const SLOT_RANGES: &[Arg] =
 
 pub static COMMANDS: &[Command] = &[Command {
     name: "cluster",
-    summary: "A container for Redis Cluster commands.",
-    complexity: "Depends on subcommand.",
+    summary: "Groups the commands that show and change the cluster.",
+    complexity: "Each subcommand has its own.",
     arity: -2,
     flags: 0,
     run: Handler::Container,
     subcommands: &[
         Command {
             name: "addslots",
-            summary: "Assigns new hash slots to a node.",
+            summary: "Makes this node the owner of slots that have none.",
             arity: -3,
             args: SLOT_LIST,
             ..CHANGE_IN_MULTI
         },
         Command {
             name: "addslotsrange",
-            summary: "Assigns new hash slot ranges to a node.",
+            summary: "Makes this node the owner of ranges of slots that have none.",
             since: "7.0.0",
             arity: -4,
             args: SLOT_RANGES,
             ..CHANGE_IN_MULTI
         },
-        Command { name: "bumpepoch", summary: "Advances the cluster config epoch.", ..CHANGE_IN_MULTI },
+        Command {
+            name: "bumpepoch",
+            summary: "Raises the config epoch that this node shows.",
+            ..CHANGE_IN_MULTI
+        },
         Command {
             name: "cancelslotmigrations",
             summary: "Cancels all slot migrations that this node sends.",
@@ -93,14 +97,14 @@ pub static COMMANDS: &[Command] = &[Command {
         Command {
             name: "count-failure-reports",
             flags: SHOW.flags | flag::ADMIN,
-            summary: "Returns the number of failure reports active for a node.",
+            summary: "Says how many reports there are that a node has failed.",
             arity: 3,
             args: &[Arg::string("node-id")],
             ..SHOW
         },
         Command {
             name: "countkeysinslot",
-            summary: "Returns the number of keys in a hash slot.",
+            summary: "Counts the keys that this node has in one slot.",
             complexity: "O(1)",
             arity: 3,
             args: &[Arg::integer("slot")],
@@ -108,14 +112,14 @@ pub static COMMANDS: &[Command] = &[Command {
         },
         Command {
             name: "delslots",
-            summary: "Sets hash slots as unbound for a node.",
+            summary: "Leaves slots without an owner.",
             arity: -3,
             args: SLOT_LIST,
             ..CHANGE_IN_MULTI
         },
         Command {
             name: "delslotsrange",
-            summary: "Sets hash slot ranges as unbound for a node.",
+            summary: "Leaves ranges of slots without an owner.",
             since: "7.0.0",
             arity: -4,
             args: SLOT_RANGES,
@@ -179,8 +183,8 @@ pub static COMMANDS: &[Command] = &[Command {
         },
         Command {
             name: "flushslot",
-            summary: "Removes all keys from the target slot.",
-            complexity: "O(N) where N is the number of keys in the target slot",
+            summary: "Empties one slot of its keys.",
+            complexity: "O(N) for a slot with N keys",
             since: "9.0.0",
             arity: -3,
             flags: flag::ADMIN | flag::WRITE | flag::WHOLE_DB | flag::NO_MULTI,
@@ -191,18 +195,18 @@ pub static COMMANDS: &[Command] = &[Command {
             ],
             ..CHANGE
         },
-        Command { name: "flushslots", summary: "Deletes all slots information from a node.", ..CHANGE },
+        Command { name: "flushslots", summary: "Makes this node give up every slot that it owns.", ..CHANGE },
         Command {
             name: "forget",
-            summary: "Removes a node from the cluster.",
+            summary: "Ends the membership of another node.",
             arity: 3,
             args: &[Arg::string("node-id")],
             ..CHANGE
         },
         Command {
             name: "getkeysinslot",
-            summary: "Returns the key names in a hash slot.",
-            complexity: "O(N) where N is the number of requested keys",
+            summary: "Lists keys that this node has in one slot, up to a count.",
+            complexity: "O(N) for N keys in the reply",
             arity: 4,
             args: &[Arg::integer("slot"), Arg::integer("count")],
             ..SHOW
@@ -215,7 +219,7 @@ pub static COMMANDS: &[Command] = &[Command {
         },
         Command {
             name: "help",
-            summary: "Returns helpful text about the different subcommands.",
+            summary: "Lists the subcommands, each with its syntax and what it does.",
             since: "5.0.0",
             ..SHOW
         },
@@ -229,14 +233,14 @@ pub static COMMANDS: &[Command] = &[Command {
         },
         Command {
             name: "info",
-            summary: "Returns information about the state of a node.",
+            summary: "Says whether the cluster is up, and counts its slots and nodes.",
             complexity: "O(1)",
             ..SHOW
         },
         Command {
             name: "keyslot",
-            summary: "Returns the hash slot for a key.",
-            complexity: "O(N) where N is the number of bytes in the key",
+            summary: "Computes to which slot a key belongs.",
+            complexity: "O(N) for a key of N bytes",
             arity: 3,
             args: &[Arg::string("key")],
             ..SHOW
@@ -289,19 +293,23 @@ pub static COMMANDS: &[Command] = &[Command {
             )],
             ..CHANGE
         },
-        Command { name: "myid", summary: "Returns the ID of a node.", complexity: "O(1)", ..SHOW },
+        Command { name: "myid", summary: "Says which id this node has.", complexity: "O(1)", ..SHOW },
         Command {
             name: "myshardid",
-            summary: "Returns the shard ID of a node.",
+            summary: "Says which id this node's shard has.",
             since: "7.2.0",
             complexity: "O(1)",
             ..SHOW
         },
-        Command { name: "nodes", summary: "Returns the cluster configuration for a node.", ..SHOW },
+        Command {
+            name: "nodes",
+            summary: "Describes each node on one line: id, address, role, state and slots.",
+            ..SHOW
+        },
         Command {
             name: "replicas",
             flags: SHOW.flags | flag::ADMIN,
-            summary: "Lists the replica nodes of a primary.",
+            summary: "Returns the lines of CLUSTER NODES for the nodes that follow a primary.",
             since: "5.0.0",
             arity: 3,
             args: &[Arg::string("node-id")],
@@ -386,14 +394,14 @@ pub static COMMANDS: &[Command] = &[Command {
         },
         Command {
             name: "set-config-epoch",
-            summary: "Sets the configuration epoch of a new node.",
+            summary: "Chooses the config epoch that a new node shows.",
             arity: 3,
             args: &[Arg::integer("config-epoch")],
             ..CHANGE
         },
         Command {
             name: "setslot",
-            summary: "Binds a hash slot to a node, or marks it as on its way.",
+            summary: "Names the owner of a slot, or marks the slot as on its way.",
             arity: -4,
             args: &[
                 Arg::integer("slot"),
@@ -412,14 +420,14 @@ pub static COMMANDS: &[Command] = &[Command {
         },
         Command {
             name: "shards",
-            summary: "Returns the mapping of cluster slots to shards.",
+            summary: "Describes each shard: its slots, and its nodes with their roles and health.",
             since: "7.0.0",
             ..SHOW
         },
         Command {
             name: "slaves",
             flags: SHOW.flags | flag::ADMIN,
-            summary: "Lists the replica nodes of a primary.",
+            summary: "Returns the lines of CLUSTER NODES for the nodes that follow a primary.",
             arity: 3,
             args: &[Arg::string("node-id")],
             deprecated: Some(engine::spec::Deprecated { since: "5.0.0", replaced_by: "`CLUSTER REPLICAS`" }),
@@ -449,7 +457,11 @@ pub static COMMANDS: &[Command] = &[Command {
             )],
             ..SHOW
         },
-        Command { name: "slots", summary: "Returns the mapping of cluster slots to nodes.", ..SHOW },
+        Command {
+            name: "slots",
+            summary: "Lists the ranges of slots, each with its primary and replicas.",
+            ..SHOW
+        },
         Command {
             name: "syncslots",
             summary: "An internal command by which slots arrive from another shard.",
