@@ -106,7 +106,7 @@ pub struct Options {
     /// Print the manual page, or completions for a shell.
     #[arg(long, value_enum)]
     pub print: Option<Printed>,
-    /// Show this help.
+    /// List the options and commands.
     #[arg(long, action = clap::ArgAction::Help)]
     pub help: Option<bool>,
     /// A command with its arguments.

@@ -39,10 +39,10 @@ pub enum End {
     Restart,
 }
 
-const INTRODUCTION: &str = "Lua debugging session started, please use:
-quit    -- End the session.
-restart -- Restart the script in debug mode again.
-help    -- Show Lua script debugging commands.
+const INTRODUCTION: &str = "The script is in the debugger. Type:
+help     to list the debugger's commands,
+restart  to read the file again and begin anew,
+quit     to leave.
 ";
 
 /// Debugs a script in a file, which is read again at each restart. `is_sync`: on the data themselves.

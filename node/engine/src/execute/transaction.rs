@@ -170,7 +170,7 @@ const FLOW: u64 =
 pub static COMMANDS: &[Command] = &[
     Command {
         name: "multi",
-        summary: "Starts a transaction.",
+        summary: "Begins to queue this client's commands, until EXEC or DISCARD.",
         since: "1.2.0",
         group: Group::Transactions,
         arity: 1,
@@ -181,10 +181,10 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "exec",
-        summary: "Executes all commands in a transaction.",
+        summary: "Runs the queued commands atomically, unless a watched key has changed.",
         since: "1.2.0",
         group: Group::Transactions,
-        complexity: "Depends on commands in the transaction",
+        complexity: "That of the queued commands together.",
         arity: 1,
         flags: (FLOW | flag::SKIP_SLOWLOG | flag::LONG) & !(flag::FAST | flag::ALLOW_BUSY),
         acl: acl::TRANSACTION,
@@ -193,10 +193,10 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "discard",
-        summary: "Discards a transaction.",
+        summary: "Drops the commands queued since MULTI, and runs none of them.",
         since: "2.0.0",
         group: Group::Transactions,
-        complexity: "O(N), when N is the number of queued commands",
+        complexity: "O(N) for N queued commands",
         arity: 1,
         flags: FLOW,
         acl: acl::TRANSACTION,
@@ -205,10 +205,10 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "watch",
-        summary: "Monitors changes to keys to determine the execution of a transaction.",
+        summary: "Makes the next EXEC run nothing if one of these keys changes before it.",
         since: "2.2.0",
         group: Group::Transactions,
-        complexity: "O(1) for every key.",
+        complexity: "O(N) for N named keys",
         arity: -2,
         flags: FLOW | flag::PER_KEY,
         acl: acl::TRANSACTION,
@@ -219,7 +219,7 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "unwatch",
-        summary: "Forgets about watched keys of a transaction.",
+        summary: "Ends WATCH for all keys of this client.",
         since: "2.2.0",
         group: Group::Transactions,
         arity: 1,

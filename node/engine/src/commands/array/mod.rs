@@ -77,7 +77,7 @@ impl<'a> Iterator for Elements<'a> {
 pub const ARSET: Command = Command {
     name: "arset",
     summary: "Sets the elements of an array from an index on. The array is created if it does not exist.",
-    complexity: "O(N) where N is the number of values",
+    complexity: "O(N) for N values",
     arity: -4,
     flags: flag::WRITE | flag::DENYOOM | flag::FAST,
     keys: &[KeySpec::one(1, key::RW | key::UPDATE)],
@@ -101,7 +101,7 @@ fn arset(cx: &mut Cx) -> Result<(), Error> {
 pub const ARMSET: Command = Command {
     name: "armset",
     summary: "Sets elements of an array at any indexes. The array is created if it does not exist.",
-    complexity: "O(N) where N is the number of pairs",
+    complexity: "O(N) for N pairs",
     arity: -4,
     flags: flag::WRITE | flag::DENYOOM | flag::FAST,
     keys: &[KeySpec::one(1, key::RW | key::UPDATE)],

@@ -13,7 +13,7 @@ const OVERFLOW: Error = Error::text("ERR insert index overflow");
 pub const ARINSERT: Command = Command {
     name: "arinsert",
     summary: "Inserts elements behind the one that was inserted last. The array is created if it does not exist.",
-    complexity: "O(N) where N is the number of values",
+    complexity: "O(N) for N values",
     arity: -3,
     flags: flag::WRITE | flag::DENYOOM | flag::FAST,
     keys: &[KeySpec::one(1, key::RW | key::UPDATE)],
@@ -163,7 +163,7 @@ fn arseek(cx: &mut Cx) -> Result<(), Error> {
 pub const ARLASTITEMS: Command = Command {
     name: "arlastitems",
     summary: "Returns what an array has at the indexes up to that of the last insertion.",
-    complexity: "O(N) where N is the count",
+    complexity: "O(N) for a count of N",
     arity: -3,
     flags: flag::READONLY,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],

@@ -52,7 +52,7 @@ pub(super) fn distance_text(distance: f64) -> ArrayString<24> {
 pub const GEOADD: Command = Command {
     name: "geoadd",
     summary: "Adds members with their places to a sorted set. The set is created if it does not exist.",
-    complexity: "O(log(N)) for each item added, where N is the number of elements in the sorted set.",
+    complexity: "O(M*log(N)) for M places and a set of N members",
     arity: -5,
     flags: flag::WRITE | flag::DENYOOM,
     keys: &[KeySpec::one(1, key::RW | key::UPDATE)],
@@ -66,7 +66,7 @@ pub const GEOADD: Command = Command {
         )
         .multiple(),
     ],
-    history: &[("6.2.0", "Added the `CH`, `NX` and `XX` options.")],
+    history: &[("6.2.0", "Takes `CH`, `NX` and `XX`.")],
     run: Handler::Keys(geoadd),
     ..BASE
 };
@@ -109,7 +109,7 @@ pub(super) fn place(set: &ZSet, member: &[u8]) -> Option<Point> {
 
 pub const GEODIST: Command = Command {
     name: "geodist",
-    summary: "Returns the distance between two members of a sorted set of places.",
+    summary: "Says how far apart two places of a sorted set are.",
     complexity: "O(1)",
     arity: -4,
     flags: flag::READONLY,
@@ -135,7 +135,7 @@ fn geodist(cx: &mut Cx) -> Result<(), Error> {
 pub const GEOHASH: Command = Command {
     name: "geohash",
     summary: "Returns the places of members of a sorted set as geohashes of eleven letters.",
-    complexity: "O(1) for each member requested.",
+    complexity: "O(N) for N named members",
     arity: -2,
     flags: flag::READONLY,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
@@ -158,7 +158,7 @@ fn geohash(cx: &mut Cx) -> Result<(), Error> {
 pub const GEOPOS: Command = Command {
     name: "geopos",
     summary: "Returns longitude and latitude of members of a sorted set of places.",
-    complexity: "O(1) for each member requested.",
+    complexity: "O(N) for N named members",
     arity: -2,
     flags: flag::READONLY,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],

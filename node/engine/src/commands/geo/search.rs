@@ -405,10 +405,10 @@ const STORE: [Arg; 2] = [
     Arg::key("storekey", 1).token("STORE").optional(),
     Arg::key("storedistkey", 2).token("STOREDIST").optional(),
 ];
-const UPPER_UNITS: (&str, &str) = ("7.0.0", "Added support for uppercase unit names.");
+const UPPER_UNITS: (&str, &str) = ("7.0.0", "The unit may be in capitals.");
 
 const SEARCH_BASE: Command = Command {
-    complexity: "O(N+log(M)) where N is the number of elements inside the grid cells that cover the area and M is the number of items inside the index.",
+    complexity: "O(N+log(M)) for a set of M members, of which N lie in the cells that cover the area",
     ..BASE
 };
 
@@ -454,7 +454,7 @@ pub const GEORADIUS: Command = Command {
         STORE[0],
         STORE[1],
     ],
-    history: &[("6.2.0", "Added the `ANY` option for `COUNT`."), UPPER_UNITS],
+    history: &[("6.2.0", "`ANY` may follow `COUNT`."), UPPER_UNITS],
     deprecated: Some(Deprecated {
         since: "6.2.0",
         replaced_by: "`GEOSEARCH` and `GEOSEARCHSTORE` with the `BYRADIUS` argument",

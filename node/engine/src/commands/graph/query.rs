@@ -10,7 +10,7 @@ use graph::{Mode, Options};
 
 pub const QUERY: Command = Command {
     name: "graph.query",
-    summary: "Runs a query that may change a graph. Creates the key if it doesn't exist.",
+    summary: "Runs a query that may change a graph. A missing key counts as an empty graph.",
     complexity: "Depends on the query.",
     arity: -3,
     args: &[

@@ -107,12 +107,8 @@ const CONDITION: Arg = Arg::one_of(
 )
 .optional();
 
-const OF_FIELDS: Command = Command {
-    since: "7.4.0",
-    complexity: "O(N) where N is the number of specified fields",
-    arity: -5,
-    ..BASE
-};
+const OF_FIELDS: Command =
+    Command { since: "7.4.0", complexity: "O(N) for N named fields", arity: -5, ..BASE };
 
 pub const HEXPIRE: Command = Command {
     name: "hexpire",
@@ -320,7 +316,7 @@ pub const HSETEX: Command = Command {
     name: "hsetex",
     summary: "Sets fields of a hash and when they expire, on a condition on all of them.",
     since: "8.0.0",
-    complexity: "O(N) where N is the number of fields being set.",
+    complexity: "O(N) for N named fields",
     arity: -6,
     flags: flag::WRITE | flag::DENYOOM | flag::FAST,
     keys: &[KeySpec::one(1, key::RW | key::UPDATE)],

@@ -21,7 +21,7 @@ pub const HSET: Command = Command {
     name: "hset",
     summary: "Sets one or more fields of a hash. The hash is created if it does not exist.",
     since: "2.0.0",
-    complexity: "O(1) for each field/value pair added, so O(N) to add N field/value pairs when the command is called with multiple field/value pairs.",
+    complexity: "O(N) for N named fields",
     arity: -4,
     flags: flag::WRITE | flag::DENYOOM | flag::FAST,
     keys: &[KeySpec::one(1, key::RW | key::UPDATE)],
@@ -30,7 +30,7 @@ pub const HSET: Command = Command {
         Arg::key("key", 0),
         Arg::block("field_value", &[Arg::string("field"), Arg::string("value")]).multiple(),
     ],
-    history: &[("4.0.0", "Accepts multiple `field` and `value` arguments.")],
+    history: &[("4.0.0", "Takes several fields with their values.")],
     run: Handler::Keys(hset),
     ..BASE
 };
@@ -44,7 +44,7 @@ pub const HMSET: Command = Command {
     name: "hmset",
     summary: "Sets one or more fields of a hash and answers OK.",
     since: "2.0.0",
-    complexity: "O(N) where N is the number of fields being set.",
+    complexity: "O(N) for N named fields",
     arity: -4,
     flags: flag::WRITE | flag::DENYOOM | flag::FAST,
     keys: &[KeySpec::one(1, key::RW | key::UPDATE)],
@@ -162,7 +162,7 @@ fn hsetnx(cx: &mut Cx) -> Result<(), Error> {
 
 pub const HGET: Command = Command {
     name: "hget",
-    summary: "Returns the value of a field of a hash.",
+    summary: "Reads one field of a hash.",
     since: "2.0.0",
     complexity: "O(1)",
     arity: 3,
@@ -187,7 +187,7 @@ pub const HMGET: Command = Command {
     name: "hmget",
     summary: "Returns the values of the given fields of a hash.",
     since: "2.0.0",
-    complexity: "O(N) where N is the number of fields being requested.",
+    complexity: "O(N) for N named fields",
     arity: -3,
     flags: flag::READONLY | flag::FAST,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
@@ -215,13 +215,13 @@ pub const HDEL: Command = Command {
     name: "hdel",
     summary: "Deletes one or more fields of a hash. The hash goes with its last field.",
     since: "2.0.0",
-    complexity: "O(N) where N is the number of fields to be removed.",
+    complexity: "O(N) for N named fields",
     arity: -3,
     flags: flag::WRITE | flag::FAST,
     keys: &[KeySpec::one(1, key::RW | key::DELETE)],
     element: 2,
     args: &[Arg::key("key", 0), Arg::string("field").multiple()],
-    history: &[("2.4.0", "Accepts multiple `field` arguments.")],
+    history: &[("2.4.0", "Takes several fields.")],
     run: Handler::Keys(hdel),
     ..BASE
 };
@@ -253,7 +253,7 @@ fn hdel(cx: &mut Cx) -> Result<(), Error> {
 
 pub const HLEN: Command = Command {
     name: "hlen",
-    summary: "Returns the number of fields of a hash.",
+    summary: "Says how many fields a hash has.",
     since: "2.0.0",
     complexity: "O(1)",
     arity: 2,
@@ -281,7 +281,7 @@ fn hlen(cx: &mut Cx) -> Result<(), Error> {
 
 pub const HSTRLEN: Command = Command {
     name: "hstrlen",
-    summary: "Returns the length of the value of a field of a hash.",
+    summary: "Says how many bytes one field of a hash holds.",
     since: "3.2.0",
     complexity: "O(1)",
     arity: 3,
@@ -302,7 +302,7 @@ fn hstrlen(cx: &mut Cx) -> Result<(), Error> {
 
 pub const HEXISTS: Command = Command {
     name: "hexists",
-    summary: "Determines whether a field of a hash exists.",
+    summary: "Says whether a hash has a field.",
     since: "2.0.0",
     complexity: "O(1)",
     arity: 3,
@@ -394,7 +394,7 @@ pub const HGETALL: Command = Command {
     name: "hgetall",
     summary: "Returns all fields of a hash with their values.",
     since: "2.0.0",
-    complexity: "O(N) where N is the size of the hash.",
+    complexity: "O(N) for a hash of N fields",
     arity: 2,
     flags: flag::READONLY,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
@@ -420,9 +420,9 @@ fn hgetall(cx: &mut Cx) -> Result<(), Error> {
 
 pub const HKEYS: Command = Command {
     name: "hkeys",
-    summary: "Returns all fields of a hash.",
+    summary: "Lists the names of a hash's fields, without their values.",
     since: "2.0.0",
-    complexity: "O(N) where N is the size of the hash.",
+    complexity: "O(N) for a hash of N fields",
     arity: 2,
     flags: flag::READONLY,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
@@ -444,9 +444,9 @@ fn hkeys(cx: &mut Cx) -> Result<(), Error> {
 
 pub const HVALS: Command = Command {
     name: "hvals",
-    summary: "Returns all values of a hash.",
+    summary: "Lists the values of a hash's fields, without their names.",
     since: "2.0.0",
-    complexity: "O(N) where N is the size of the hash.",
+    complexity: "O(N) for a hash of N fields",
     arity: 2,
     flags: flag::READONLY,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
@@ -470,7 +470,7 @@ pub const HRANDFIELD: Command = Command {
     name: "hrandfield",
     summary: "Returns one or more fields of a hash at random.",
     since: "6.2.0",
-    complexity: "O(N) where N is the number of fields returned",
+    complexity: "O(N) for N fields in the reply",
     arity: -2,
     flags: flag::READONLY,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],

@@ -310,7 +310,7 @@ fn debug(cx: &mut Cx) -> Result<(), Error> {
         b"MEMORY" => debug_memory(cx),
         b"HELP" => {
             const HELP: [&str; 2] =
-                ["MEMORY <key> [path] - reports memory usage", "HELP                - this message"];
+                ["MEMORY <key> [path] - bytes that it takes", "HELP                - these lines"];
             cx.out.array(HELP.len());
             cx.out.bulks(HELP.iter().map(|line| line.as_bytes()));
             Ok(())

@@ -15,9 +15,9 @@ use storage::Kind;
 
 const CLUSTERSCAN: Command = Command {
     name: "clusterscan",
-    summary: "Iterates over the keys in the cluster.",
+    summary: "Returns some keys of the whole cluster, and a cursor for the next call.",
     since: "9.1.0",
-    complexity: "O(N) where N is the number of elements returned.",
+    complexity: "O(N) for N keys in the reply",
     group: Group::Cluster,
     arity: -2,
     flags: flag::READONLY | flag::WHOLE_DB,

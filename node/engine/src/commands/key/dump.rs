@@ -8,10 +8,10 @@ use storage::rdb::{Format, RdbError, dump, restore};
 
 pub const DUMP: Command = Command {
     name: "dump",
-    summary: "Returns a serialized representation of the value stored at a key.",
+    summary: "Encodes a key's value as a payload that RESTORE takes.",
     since: "2.6.0",
     group: Group::Generic,
-    complexity: "O(1) to access the key and O(N) to serialize it, where N is the size of the value.",
+    complexity: "O(N) for a value of size N",
     arity: 2,
     flags: flag::READONLY,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
@@ -40,7 +40,7 @@ fn dump_key(cx: &mut Cx) -> Result<(), Error> {
 
 pub const RESTORE: Command = Command {
     name: "restore",
-    summary: "Creates a key from the serialized representation of a value.",
+    summary: "Decodes a payload of DUMP, and stores it under a key.",
     since: "2.6.0",
     group: Group::Generic,
     complexity: "O(1) to create the key and O(N) to build the value, where N is its size.",
@@ -58,9 +58,9 @@ pub const RESTORE: Command = Command {
         Arg::integer("frequency").token("FREQ").since("5.0.0").optional(),
     ],
     history: &[
-        ("3.0.0", "Added the `REPLACE` modifier."),
-        ("5.0.0", "Added the `ABSTTL` modifier."),
-        ("5.0.0", "Added the `IDLETIME` and `FREQ` options."),
+        ("3.0.0", "Takes `REPLACE`."),
+        ("5.0.0", "Takes `ABSTTL`."),
+        ("5.0.0", "Takes `IDLETIME` and `FREQ`."),
     ],
     run: Handler::Keys(restore_key),
     ..Command::BASE
@@ -68,7 +68,7 @@ pub const RESTORE: Command = Command {
 /// What a key is restored to in a cluster whose slot is on its way, as the tools send it.
 pub const RESTORE_ASKING: Command = Command {
     name: "restore-asking",
-    summary: "An internal command for migrating keys in a cluster.",
+    summary: "An internal command by which MIGRATE restores a key in a slot that is being imported.",
     since: "3.0.0",
     group: Group::Server,
     flags: flag::WRITE | flag::DENYOOM | flag::ASKING,

@@ -61,19 +61,19 @@ const CONDITION: Arg = Arg::one_of(
 
 pub const EXPIRE: Command = Command {
     name: "expire",
-    summary: "Sets the expiration time of a key in seconds.",
+    summary: "Makes a key expire after a number of seconds.",
     group: Group::Generic,
     arity: -3,
     flags: flag::WRITE | flag::FAST,
     keys: &[KeySpec::one(1, key::RW | key::UPDATE)],
     args: &[Arg::key("key", 0), Arg::integer("seconds"), CONDITION],
-    history: &[("7.0.0", "Added options: `NX`, `XX`, `GT` and `LT`.")],
+    history: &[("7.0.0", "Takes a condition: `NX`, `XX`, `GT` or `LT`.")],
     run: Handler::Keys(|cx| expire(cx, Unit::Seconds, "expire")),
     ..Command::BASE
 };
 pub const PEXPIRE: Command = Command {
     name: "pexpire",
-    summary: "Sets the expiration time of a key in milliseconds.",
+    summary: "Makes a key expire after a number of milliseconds.",
     since: "2.6.0",
     args: &[Arg::key("key", 0), Arg::integer("milliseconds"), CONDITION],
     run: Handler::Keys(|cx| expire(cx, Unit::Milliseconds, "pexpire")),
@@ -81,7 +81,7 @@ pub const PEXPIRE: Command = Command {
 };
 pub const EXPIREAT: Command = Command {
     name: "expireat",
-    summary: "Sets the expiration time of a key to a Unix timestamp in seconds.",
+    summary: "Makes a key expire at a moment, given in Unix seconds.",
     since: "1.2.0",
     args: &[Arg::key("key", 0), Arg::unix_time("unix-time-seconds"), CONDITION],
     run: Handler::Keys(|cx| expire(cx, Unit::UnixSeconds, "expireat")),
@@ -89,7 +89,7 @@ pub const EXPIREAT: Command = Command {
 };
 pub const PEXPIREAT: Command = Command {
     name: "pexpireat",
-    summary: "Sets the expiration time of a key to a Unix timestamp in milliseconds.",
+    summary: "Makes a key expire at a moment, given in Unix milliseconds.",
     since: "2.6.0",
     args: &[Arg::key("key", 0), Arg::unix_time("unix-time-milliseconds"), CONDITION],
     run: Handler::Keys(|cx| expire(cx, Unit::UnixMilliseconds, "pexpireat")),
@@ -166,13 +166,13 @@ fn expire(cx: &mut Cx, unit: Unit, command: &'static str) -> Result<(), Error> {
 
 pub const TTL: Command = Command {
     name: "ttl",
-    summary: "Returns the expiration time in seconds of a key.",
+    summary: "Says how many seconds a key has left.",
     group: Group::Generic,
     arity: 2,
     flags: flag::READONLY | flag::FAST,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
     args: &[Arg::key("key", 0)],
-    history: &[("2.8.0", "Added the -2 reply.")],
+    history: &[("2.8.0", "A missing key gives -2.")],
     tips: &["nondeterministic_output"],
     time_unit_ms: 1000,
     run: Handler::Keys(|cx| ttl(cx, Unit::Seconds)),
@@ -180,7 +180,7 @@ pub const TTL: Command = Command {
 };
 pub const PTTL: Command = Command {
     name: "pttl",
-    summary: "Returns the expiration time in milliseconds of a key.",
+    summary: "Says how many milliseconds a key has left.",
     since: "2.6.0",
     time_unit_ms: 1,
     run: Handler::Keys(|cx| ttl(cx, Unit::Milliseconds)),
@@ -188,7 +188,7 @@ pub const PTTL: Command = Command {
 };
 pub const EXPIRETIME: Command = Command {
     name: "expiretime",
-    summary: "Returns the expiration time of a key as a Unix timestamp in seconds.",
+    summary: "Says at which moment a key expires, in Unix seconds.",
     since: "7.0.0",
     history: &[],
     tips: &[],
@@ -197,7 +197,7 @@ pub const EXPIRETIME: Command = Command {
 };
 pub const PEXPIRETIME: Command = Command {
     name: "pexpiretime",
-    summary: "Returns the expiration time of a key as a Unix timestamp in milliseconds.",
+    summary: "Says at which moment a key expires, in Unix milliseconds.",
     since: "7.0.0",
     history: &[],
     tips: &[],
@@ -218,7 +218,7 @@ fn ttl(cx: &mut Cx, unit: Unit) -> Result<(), Error> {
 
 pub const PERSIST: Command = Command {
     name: "persist",
-    summary: "Removes the expiration time of a key.",
+    summary: "Makes a key that would expire stay.",
     since: "2.2.0",
     group: Group::Generic,
     arity: 2,

@@ -12,8 +12,8 @@ const BASE: Command = Command { group: Group::Generic, ..Command::BASE };
 
 pub const DEL: Command = Command {
     name: "del",
-    summary: "Deletes one or more keys.",
-    complexity: "O(N) where N is the number of keys, plus the number of elements of each collection.",
+    summary: "Removes the named keys, and says how many there were.",
+    complexity: "O(N+M) for N keys whose collections have M elements together",
     arity: -2,
     flags: flag::WRITE | flag::SHORT,
     keys: &[KeySpec::range(1, -1, 1, key::RM | key::DELETE)],
@@ -24,7 +24,7 @@ pub const DEL: Command = Command {
 };
 pub const UNLINK: Command = Command {
     name: "unlink",
-    summary: "Deletes one or more keys; their memory is freed in the background.",
+    summary: "Does what DEL does, and frees the memory in the background.",
     since: "4.0.0",
     complexity: "O(1) for each key removed.",
     flags: flag::WRITE | flag::FAST,
@@ -41,14 +41,14 @@ fn del(cx: &mut Cx) -> Result<(), Error> {
 
 pub const EXISTS: Command = Command {
     name: "exists",
-    summary: "Determines whether one or more keys exist.",
-    complexity: "O(N) where N is the number of keys to check.",
+    summary: "Counts how many of the named keys are there.",
+    complexity: "O(N) for N named keys",
     arity: -2,
     flags: flag::READONLY | flag::FAST,
     keys: &[KeySpec::range(1, -1, 1, key::RO)],
     args: &[Arg::key("key", 0).multiple()],
     tips: &["request_policy:multi_shard", "response_policy:agg_sum"],
-    history: &[("3.0.3", "Accepts multiple `key` arguments.")],
+    history: &[("3.0.3", "Takes several keys.")],
     run: Handler::Keys(exists),
     ..BASE
 };
@@ -60,7 +60,7 @@ fn exists(cx: &mut Cx) -> Result<(), Error> {
 
 pub const TOUCH: Command = Command {
     name: "touch",
-    summary: "Returns the number of existing keys out of those specified after updating the time they were last accessed.",
+    summary: "Marks keys as just used, and says how many of them are there.",
     since: "3.2.1",
     run: Handler::Keys(touch),
     ..EXISTS
@@ -76,7 +76,7 @@ fn touch(cx: &mut Cx) -> Result<(), Error> {
 
 pub const TYPE: Command = Command {
     name: "type",
-    summary: "Determines the type of value stored at a key.",
+    summary: "Says whether a key holds a string, a list or which other type.",
     arity: 2,
     flags: flag::READONLY | flag::FAST,
     keys: &[KeySpec::one(1, key::RO)],
@@ -92,7 +92,7 @@ fn type_of(cx: &mut Cx) -> Result<(), Error> {
 
 pub const RENAME: Command = Command {
     name: "rename",
-    summary: "Renames a key and overwrites the destination.",
+    summary: "Gives a key another name. What had that name is deleted.",
     arity: 3,
     flags: flag::WRITE | flag::LINKED,
     keys: &[KeySpec::one(1, key::RW | key::ACCESS | key::DELETE), KeySpec::one(2, key::OW | key::UPDATE)],
@@ -106,7 +106,7 @@ pub const RENAME: Command = Command {
 };
 pub const RENAMENX: Command = Command {
     name: "renamenx",
-    summary: "Renames a key only when the target key name does not exist.",
+    summary: "Gives a key another name, unless that name is taken.",
     flags: flag::WRITE | flag::FAST | flag::LINKED,
     keys: &[KeySpec::one(1, key::RW | key::ACCESS | key::DELETE), KeySpec::one(2, key::OW | key::INSERT)],
     run: Handler::Keys(|cx| {
@@ -135,9 +135,9 @@ fn rename(cx: &mut Cx, may_overwrite: bool) -> Result<bool, Error> {
 
 pub const COPY: Command = Command {
     name: "copy",
-    summary: "Copies the value of a key to a new key.",
+    summary: "Duplicates a key under another name, or in another database.",
     since: "6.2.0",
-    complexity: "O(N) for collections, where N is the number of their elements; O(1) for strings.",
+    complexity: "O(N) for a collection of N elements; O(1) for a string",
     arity: -3,
     flags: flag::WRITE | flag::DENYOOM | flag::OTHER_DB,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS), KeySpec::one(2, key::OW | key::UPDATE)],
@@ -214,7 +214,7 @@ fn db_index(cx: &Cx, index: usize) -> Result<u16, Error> {
 
 pub const MOVE: Command = Command {
     name: "move",
-    summary: "Moves a key to another database.",
+    summary: "Takes a key from this database into another, unless its name is taken there.",
     arity: 3,
     flags: flag::WRITE | flag::FAST | flag::OTHER_DB,
     keys: &[KeySpec::one(1, key::RW | key::ACCESS | key::DELETE)],
@@ -249,9 +249,9 @@ fn move_key(cx: &mut Cx) -> Result<(), Error> {
 
 pub const OBJECT: Command = Command {
     name: "object",
-    summary: "A container for object introspection commands.",
+    summary: "Groups the commands that show how a key is stored and used.",
     since: "2.2.3",
-    complexity: "Depends on subcommand.",
+    complexity: "Each subcommand has its own.",
     arity: -2,
     subcommands: &[OBJECT_ENCODING, OBJECT_FREQ, OBJECT_HELP, OBJECT_IDLETIME, OBJECT_REFCOUNT, OBJECT_TIER],
     ..BASE
@@ -266,7 +266,7 @@ const OBJECT_KEY: Command = Command {
 };
 const OBJECT_ENCODING: Command = Command {
     name: "encoding",
-    summary: "Returns the internal encoding of a key's value.",
+    summary: "Names the form in which a key's value is kept, such as listpack.",
     run: Handler::Keys(|cx| {
         let encoding = cx.keys.peek(cx.args[2]).map(|e| e.encoding());
         match encoding {
@@ -279,7 +279,7 @@ const OBJECT_ENCODING: Command = Command {
 };
 const OBJECT_FREQ: Command = Command {
     name: "freq",
-    summary: "Returns the logarithmic access frequency counter of a key's value.",
+    summary: "Says how often a key is used, on a logarithmic scale.",
     since: "4.0.0",
     run: Handler::Keys(|cx| {
         if !cx.settings.maxmemory_policy.is_lfu() && cx.keys.peek(cx.args[2]).is_some() {
@@ -294,7 +294,7 @@ const OBJECT_FREQ: Command = Command {
 };
 const OBJECT_IDLETIME: Command = Command {
     name: "idletime",
-    summary: "Returns the time since the last access to a key's value, in seconds.",
+    summary: "Says for how many seconds a key has not been used.",
     run: Handler::Keys(|cx| {
         if cx.settings.maxmemory_policy.is_lfu() && cx.keys.peek(cx.args[2]).is_some() {
             return Err(Error::text(
@@ -308,7 +308,7 @@ const OBJECT_IDLETIME: Command = Command {
 };
 const OBJECT_REFCOUNT: Command = Command {
     name: "refcount",
-    summary: "Returns the reference count of a value of a key.",
+    summary: "Says how many references a key's value has.",
     run: Handler::Keys(|cx| {
         let settings = cx.settings;
         match cx.keys.peek_value(cx.args[2])?.map(|e| refcount(e.value(), settings)) {
@@ -354,7 +354,7 @@ pub fn refcount(value: ValueRef<'_>, settings: &Settings) -> i64 {
 
 const OBJECT_HELP: Command = Command {
     name: "help",
-    summary: "Returns helpful text about the different subcommands.",
+    summary: "Lists the subcommands, each with its syntax and what it does.",
     since: "6.2.0",
     arity: 2,
     flags: flag::LOADING | flag::STALE,
@@ -362,19 +362,19 @@ const OBJECT_HELP: Command = Command {
         let lines = [
             "OBJECT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
             "ENCODING <key>",
-            "    Return the kind of internal representation used in order to store the value",
-            "    associated with a <key>.",
+            "    Names the form in which the value is kept,",
+            "    such as listpack or hashtable.",
             "FREQ <key>",
-            "    Return the access frequency index of the <key>. The returned integer is",
-            "    proportional to the logarithm of the recent access frequency of the key.",
+            "    Says how often the key is used, on a logarithmic scale.",
+            "    Needs a maxmemory-policy with LFU.",
             "IDLETIME <key>",
-            "    Return the idle time of the <key>, that is the approximated number of",
-            "    seconds elapsed since the last access to the key.",
+            "    Says for about how many seconds the key has not been used.",
+            "    Needs a maxmemory-policy without LFU.",
             "REFCOUNT <key>",
-            "    Return the number of references of the value associated with the specified",
-            "    <key>.",
+            "    Says how many references the value has.",
+            "    A missing key gives nil.",
             "HELP",
-            "    Print this help.",
+            "    Lists the subcommands, each with its syntax and what it does.",
         ];
         cx.out.array(lines.len());
         lines.iter().for_each(|l| cx.out.simple(l));
@@ -398,7 +398,7 @@ const FLUSH_MODE: Arg = Arg::one_of(
 
 pub const FLUSHALL: Command = Command {
     name: "flushall",
-    summary: "Removes all keys from all databases.",
+    summary: "Empties every database.",
     group: Group::Server,
     complexity: "O(1) for clients: memory is freed in the background.",
     arity: -1,
@@ -411,7 +411,7 @@ pub const FLUSHALL: Command = Command {
 };
 pub const FLUSHDB: Command = Command {
     name: "flushdb",
-    summary: "Removes all keys from the current database.",
+    summary: "Empties the database that this client has selected.",
     run: Handler::Keys(|cx| {
         let db = cx.keys.db;
         flush(cx, Some(db))
@@ -431,7 +431,7 @@ fn flush(cx: &mut Cx, db: Option<u16>) -> Result<(), Error> {
 
 pub const SWAPDB: Command = Command {
     name: "swapdb",
-    summary: "Swaps two databases.",
+    summary: "Exchanges the contents of two databases, for all clients.",
     since: "4.0.0",
     group: Group::Server,
     complexity: "O(1)",

@@ -8,7 +8,7 @@ use crate::text::number::parse_i64;
 const SUB: Command = Command {
     group: Group::Server,
     since: "4.0.0",
-    complexity: "Depends on how much memory is allocated, could be slow",
+    complexity: "Grows with the memory in use, and may take long",
     arity: 2,
     run: Handler::Host,
     ..Command::BASE
@@ -16,36 +16,41 @@ const SUB: Command = Command {
 
 pub static COMMANDS: &[Command] = &[Command {
     name: "memory",
-    summary: "A container for memory diagnostics commands.",
-    complexity: "Depends on subcommand.",
+    summary: "Groups the commands about the server's memory.",
+    complexity: "Each subcommand has its own.",
     arity: -2,
     run: Handler::Container,
     subcommands: &[
-        Command { name: "doctor", summary: "Outputs a memory problems report.", complexity: "O(1)", ..SUB },
+        Command {
+            name: "doctor",
+            summary: "Says in words whether something is wrong with memory.",
+            complexity: "O(1)",
+            ..SUB
+        },
         Command {
             name: "help",
-            summary: "Returns helpful text about the different subcommands.",
+            summary: "Lists the subcommands, each with its syntax and what it does.",
             complexity: "O(1)",
             flags: flag::LOADING | flag::STALE,
             ..SUB
         },
-        Command { name: "malloc-stats", summary: "Returns the allocator statistics.", ..SUB },
+        Command { name: "malloc-stats", summary: "Returns the allocator's own report, as text.", ..SUB },
         Command {
             name: "purge",
-            summary: "Asks the allocator to release memory.",
+            summary: "Gives unused pages back to the operating system.",
             tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
             ..SUB
         },
         Command {
             name: "stats",
-            summary: "Returns details about memory usage.",
+            summary: "Breaks the memory in use down by what it is for.",
             complexity: "O(1)",
             tips: &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
             ..SUB
         },
         Command {
             name: "usage",
-            summary: "Estimates the memory usage of a key.",
+            summary: "Says about how many bytes a key takes with its value.",
             complexity: "O(1): collections keep count of what they take.",
             arity: -3,
             flags: flag::READONLY,

@@ -100,7 +100,7 @@ pub fn page(out: &mut Reply, next: u64, len: usize) {
 /// What HSCAN, SSCAN and ZSCAN have in common.
 pub const OF_COLLECTION: Command = Command {
     since: "2.8.0",
-    complexity: "O(1) for every call. O(N) for a complete iteration, including enough command calls for the cursor to return back to 0. N is the number of elements inside the collection..",
+    complexity: "O(1) a call; O(N) for all calls over a collection of N elements",
     arity: -3,
     flags: flag::READONLY,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
@@ -148,9 +148,9 @@ pub fn begin_of_collection<'a, C: Collection + 'static>(
 
 pub const SCAN: Command = Command {
     name: "scan",
-    summary: "Iterates over the key names in the database.",
+    summary: "Returns some keys of the database, and a cursor for the next call.",
     since: "2.8.0",
-    complexity: "O(1) for every call. O(N) for a complete iteration.",
+    complexity: "O(1) a call; O(N) for all calls over N keys",
     arity: -2,
     flags: flag::READONLY | flag::WHOLE_DB,
     args: &[
@@ -159,7 +159,7 @@ pub const SCAN: Command = Command {
         Arg::integer("count").token("COUNT").optional(),
         Arg::string("type").token("TYPE").since("6.0.0").optional(),
     ],
-    history: &[("6.0.0", "Added the `TYPE` subcommand.")],
+    history: &[("6.0.0", "Filters by `TYPE`.")],
     tips: &["nondeterministic_output", "request_policy:special"],
     run: Handler::Keys(scan),
     ..BASE
@@ -319,8 +319,8 @@ impl Scan {
 
 pub const KEYS: Command = Command {
     name: "keys",
-    summary: "Returns all key names that match a pattern.",
-    complexity: "O(N) with N being the number of keys in the database.",
+    summary: "Lists in one reply every key whose name fits a pattern.",
+    complexity: "O(N) for a database of N keys",
     arity: 2,
     flags: flag::READONLY | flag::WHOLE_DB | flag::LONG | flag::OFTEN_SHORT,
     acl: acl::KEYSPACE | acl::DANGEROUS,
@@ -375,7 +375,7 @@ pub(crate) fn list_keys(cx: &mut Cx, pattern: &[u8], only_kind: Option<&str>) ->
 
 pub const RANDOMKEY: Command = Command {
     name: "randomkey",
-    summary: "Returns a random key name from the database.",
+    summary: "Picks one key by chance, and returns its name.",
     arity: 1,
     flags: flag::READONLY | flag::WHOLE_DB,
     tips: &["request_policy:all_shards", "nondeterministic_output"],
@@ -412,7 +412,7 @@ fn randomkey(cx: &mut Cx) -> Result<(), Error> {
 
 pub const DBSIZE: Command = Command {
     name: "dbsize",
-    summary: "Returns the number of keys in the database.",
+    summary: "Says how many keys the selected database has.",
     group: Group::Server,
     arity: 1,
     flags: flag::READONLY | flag::FAST | flag::WHOLE_DB,

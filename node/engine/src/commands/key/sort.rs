@@ -18,7 +18,7 @@ use storage::{List, Value, ValueRef};
 
 const BASE: Command = Command {
     group: Group::Generic,
-    complexity: "O(N+M*log(M)) where N is the number of elements in the list or set to sort, and M the number of returned elements. When the elements are not sorted, complexity is O(N).",
+    complexity: "O(N+M*log(M)) for N elements, of which M are returned; O(N) if no order is asked for",
     arity: -2,
     acl: acl::SET | acl::SORTEDSET | acl::LIST | acl::DANGEROUS,
     not_acl: acl::KEYSPACE,
@@ -44,7 +44,7 @@ const ALPHA_ARG: Arg = Arg::word("sorting", "ALPHA").optional();
 
 pub const SORT: Command = Command {
     name: "sort",
-    summary: "Sorts the elements of a list, a set or a sorted set, and returns or stores them.",
+    summary: "Puts what a list, set or sorted set holds in order, and returns or stores the result.",
     flags: flag::WRITE | flag::DENYOOM | flag::MOVABLE_KEYS | flag::ANY_KEY | flag::LONG | flag::OFTEN_SHORT,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS), STORED],
     args: &[
@@ -62,7 +62,7 @@ pub const SORT: Command = Command {
 
 pub const SORT_RO: Command = Command {
     name: "sort_ro",
-    summary: "Returns the sorted elements of a list, a set or a sorted set.",
+    summary: "Does what SORT does without STORE, so it only reads.",
     since: "7.0.0",
     flags: flag::READONLY | flag::MOVABLE_KEYS | flag::ANY_KEY | flag::LONG | flag::OFTEN_SHORT,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],

@@ -22,7 +22,7 @@ const COMPLEXITY: &str = "Depends on the function that is executed.";
 
 pub const FCALL: Command = Command {
     name: "fcall",
-    summary: "Invokes a function.",
+    summary: "Calls a function of a loaded library with keys and arguments.",
     since: "7.0.0",
     complexity: COMPLEXITY,
     args: CALL_ARGS,
@@ -31,7 +31,7 @@ pub const FCALL: Command = Command {
 };
 pub const FCALL_RO: Command = Command {
     name: "fcall_ro",
-    summary: "Invokes a read-only function.",
+    summary: "Does what FCALL does, for a function with the flag no-writes.",
     complexity: COMPLEXITY,
     args: CALL_ARGS,
     run: Handler::Script(ScriptCommand::Function { is_ro: true }),
@@ -46,14 +46,14 @@ const ON_SHARDS: &[&str] = &["request_policy:all_shards", "response_policy:all_s
 
 pub const FUNCTION: Command = Command {
     name: "function",
-    summary: "A container for function commands.",
-    complexity: "Depends on subcommand.",
+    summary: "Groups the commands about libraries of functions.",
+    complexity: "Each subcommand has its own.",
     arity: -2,
     flags: 0,
     subcommands: &[
         Command {
             name: "delete",
-            summary: "Deletes a library and its functions.",
+            summary: "Unloads one library, so that its functions are gone.",
             arity: 3,
             flags: CHANGE,
             args: &[Arg::string("library-name")],
@@ -63,15 +63,15 @@ pub const FUNCTION: Command = Command {
         },
         Command {
             name: "dump",
-            summary: "Dumps all libraries into a serialized binary payload.",
-            complexity: "O(N) where N is the number of functions",
+            summary: "Encodes every library in one payload that FUNCTION RESTORE takes.",
+            complexity: "O(N) for N functions",
             run: Handler::Engine(dump),
             ..FUNCTION_SUB
         },
         Command {
             name: "flush",
-            summary: "Deletes all libraries and functions.",
-            complexity: "O(N) where N is the number of functions deleted",
+            summary: "Unloads every library.",
+            complexity: "O(N) for N functions",
             arity: -2,
             flags: CHANGE,
             args: &[FLUSH_MODE],
@@ -81,14 +81,14 @@ pub const FUNCTION: Command = Command {
         },
         Command {
             name: "help",
-            summary: "Returns helpful text about the different subcommands.",
+            summary: "Lists the subcommands, each with its syntax and what it does.",
             flags: flag::LOADING | flag::STALE,
             run: Handler::Engine(help),
             ..FUNCTION_SUB
         },
         Command {
             name: "kill",
-            summary: "Terminates a function during execution.",
+            summary: "Stops the function that is running, unless it has written.",
             flags: flag::NOSCRIPT | flag::ALLOW_BUSY,
             tips: &["request_policy:all_shards", "response_policy:one_succeeded"],
             run: Handler::Engine(|cx| kill(cx, false)),
@@ -96,8 +96,8 @@ pub const FUNCTION: Command = Command {
         },
         Command {
             name: "list",
-            summary: "Returns information about all libraries.",
-            complexity: "O(N) where N is the number of functions",
+            summary: "Describes the loaded libraries and their functions, with the code if asked.",
+            complexity: "O(N) for N functions",
             arity: -2,
             args: &[
                 Arg::string("library-name-pattern").token("LIBRARYNAME").optional(),
@@ -109,8 +109,8 @@ pub const FUNCTION: Command = Command {
         },
         Command {
             name: "load",
-            summary: "Creates a library.",
-            complexity: "O(1) (considering compilation time is redundant)",
+            summary: "Compiles a library from its code, and registers its functions.",
+            complexity: "O(1), apart from compiling",
             arity: -3,
             flags: COMPILE,
             args: &[Arg::word("replace", "REPLACE").optional(), Arg::string("function-code")],
@@ -121,8 +121,8 @@ pub const FUNCTION: Command = Command {
         },
         Command {
             name: "restore",
-            summary: "Restores all libraries from a payload.",
-            complexity: "O(N) where N is the number of functions on the payload",
+            summary: "Loads the libraries in a payload of FUNCTION DUMP.",
+            complexity: "O(N) for a payload of N functions",
             arity: -3,
             flags: COMPILE,
             args: &[
@@ -144,7 +144,7 @@ pub const FUNCTION: Command = Command {
         },
         Command {
             name: "stats",
-            summary: "Returns information about a function during execution.",
+            summary: "Says which function is running, and counts libraries and functions.",
             flags: flag::NOSCRIPT | flag::ALLOW_BUSY,
             tips: &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
             run: Handler::Engine(stats),

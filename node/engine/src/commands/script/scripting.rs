@@ -20,7 +20,7 @@ const KEYS_RO: KeySpec = KeySpec::counted(2, key::RO | key::ACCESS);
 pub(crate) const RUN: Command = Command {
     since: "2.6.0",
     group: Group::Scripting,
-    complexity: "Depends on the script that is executed.",
+    complexity: "That of the script.",
     arity: -3,
     flags: RUN_FLAGS | flag::MAY_REPLICATE,
     keys: &[KEYS],
@@ -43,26 +43,26 @@ const SHA_ARGS: &[Arg] = &[
 
 pub const EVAL: Command = Command {
     name: "eval",
-    summary: "Executes a server-side Lua script.",
+    summary: "Runs Lua code atomically, with keys and arguments.",
     run: Handler::Script(ScriptCommand::Eval { is_sha: false, is_ro: false }),
     ..RUN
 };
 pub const EVALSHA: Command = Command {
     name: "evalsha",
-    summary: "Executes a server-side Lua script by SHA1 digest.",
+    summary: "Runs a cached script, which is named by its SHA1.",
     args: SHA_ARGS,
     run: Handler::Script(ScriptCommand::Eval { is_sha: true, is_ro: false }),
     ..RUN
 };
 pub const EVAL_RO: Command = Command {
     name: "eval_ro",
-    summary: "Executes a read-only server-side Lua script.",
+    summary: "Does what EVAL does, but the script may not write.",
     run: Handler::Script(ScriptCommand::Eval { is_sha: false, is_ro: true }),
     ..RUN_RO
 };
 pub const EVALSHA_RO: Command = Command {
     name: "evalsha_ro",
-    summary: "Executes a read-only server-side Lua script by SHA1 digest.",
+    summary: "Does what EVALSHA does, but the script may not write.",
     args: SHA_ARGS,
     run: Handler::Script(ScriptCommand::Eval { is_sha: true, is_ro: true }),
     ..RUN_RO
@@ -75,14 +75,14 @@ const ON_ALL: &[&str] = &["request_policy:all_nodes", "response_policy:all_succe
 
 pub const SCRIPT: Command = Command {
     name: "script",
-    summary: "A container for Lua scripts management commands.",
-    complexity: "Depends on subcommand.",
+    summary: "Groups the commands about cached and running scripts.",
+    complexity: "Each subcommand has its own.",
     arity: -2,
     flags: 0,
     subcommands: &[
         Command {
             name: "debug",
-            summary: "Sets the debug mode of server-side Lua scripts.",
+            summary: "Makes this client's next script run in the debugger, or ends that.",
             since: "3.2.0",
             arity: 3,
             args: &[Arg::one_of(
@@ -94,8 +94,8 @@ pub const SCRIPT: Command = Command {
         },
         Command {
             name: "exists",
-            summary: "Determines whether server-side Lua scripts exist in the script cache.",
-            complexity: "O(N) with N being the number of scripts to check (so checking a single script is an O(1) operation).",
+            summary: "Says for each SHA1 whether its script is cached.",
+            complexity: "O(N) for N named scripts",
             arity: -3,
             args: &[Arg::string("sha1").multiple()],
             tips: &["request_policy:all_shards", "response_policy:agg_logical_and"],
@@ -104,19 +104,19 @@ pub const SCRIPT: Command = Command {
         },
         Command {
             name: "flush",
-            summary: "Removes all server-side Lua scripts from the script cache.",
-            complexity: "O(N) with N being the number of scripts in cache",
+            summary: "Forgets every cached script.",
+            complexity: "O(N) for N cached scripts",
             arity: -2,
             flags: flag::NOSCRIPT | flag::SHARED,
             args: &[FLUSH_MODE],
-            history: &[("6.2.0", "Added the `ASYNC` and `SYNC` flushing mode modifiers.")],
+            history: &[("6.2.0", "Takes `ASYNC` and `SYNC`.")],
             tips: ON_ALL,
             run: Handler::Engine(flush),
             ..SUB
         },
         Command {
             name: "help",
-            summary: "Returns helpful text about the different subcommands.",
+            summary: "Lists the subcommands, each with its syntax and what it does.",
             since: "5.0.0",
             flags: flag::LOADING | flag::STALE,
             run: Handler::Engine(help),
@@ -124,7 +124,7 @@ pub const SCRIPT: Command = Command {
         },
         Command {
             name: "kill",
-            summary: "Terminates a server-side Lua script during execution.",
+            summary: "Stops the script that is running, unless it has written.",
             flags: flag::NOSCRIPT | flag::ALLOW_BUSY,
             tips: &["request_policy:all_shards", "response_policy:one_succeeded"],
             run: Handler::Engine(|cx| kill(cx, true)),
@@ -132,8 +132,8 @@ pub const SCRIPT: Command = Command {
         },
         Command {
             name: "load",
-            summary: "Loads a server-side Lua script to the script cache.",
-            complexity: "O(N) with N being the length in bytes of the script body.",
+            summary: "Caches a script without running it, and returns its SHA1.",
+            complexity: "O(N) for a script of N bytes",
             arity: 3,
             flags: flag::NOSCRIPT | flag::STALE | flag::SHARED,
             args: &[Arg::string("script")],

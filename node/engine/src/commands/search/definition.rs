@@ -176,8 +176,8 @@ pub const ALIASDEL: Command = Command {
 /// For an engine by itself. A server answers from its directives.
 pub const CONFIG: Command = Command {
     name: "ft.config",
-    summary: "A container for the settings of searches.",
-    complexity: "Depends on subcommand.",
+    summary: "Groups the commands about the settings of searches.",
+    complexity: "Each subcommand has its own.",
     arity: -2,
     flags: 0,
     subcommands: &[CONFIG_GET, CONFIG_SET],

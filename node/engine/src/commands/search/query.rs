@@ -175,8 +175,8 @@ fn hybrid(cx: &mut Cx) -> Result<(), Error> {
 
 pub const CURSOR: Command = Command {
     name: "ft.cursor",
-    summary: "A container for commands on cursors.",
-    complexity: "Depends on subcommand.",
+    summary: "Groups the commands about cursors.",
+    complexity: "Each subcommand has its own.",
     arity: -2,
     flags: 0,
     subcommands: &[

@@ -14,15 +14,15 @@ pub(super) const BASE: Command = Command { group: Group::Set, ..Command::BASE };
 
 pub const SADD: Command = Command {
     name: "sadd",
-    summary: "Adds one or more members to a set. The set is created if it does not exist.",
+    summary: "Puts members into a set. The set is created if it does not exist.",
     since: "1.0.0",
-    complexity: "O(1) for each element added, so O(N) to add N elements when the command is called with multiple arguments.",
+    complexity: "O(N) for N new elements",
     arity: -3,
     flags: flag::WRITE | flag::DENYOOM | flag::FAST,
     keys: &[KeySpec::one(1, key::RW | key::INSERT)],
     element: 2,
     args: &[Arg::key("key", 0), Arg::string("member").multiple()],
-    history: &[("2.4.0", "Accepts multiple `member` arguments.")],
+    history: &[("2.4.0", "Takes several members.")],
     run: Handler::Keys(sadd),
     ..BASE
 };
@@ -42,15 +42,15 @@ fn sadd(cx: &mut Cx) -> Result<(), Error> {
 
 pub const SREM: Command = Command {
     name: "srem",
-    summary: "Removes one or more members from a set. The set goes with its last member.",
+    summary: "Takes members out of a set. The set goes with its last member.",
     since: "1.0.0",
-    complexity: "O(N) where N is the number of members to be removed.",
+    complexity: "O(N) for N named members",
     arity: -3,
     flags: flag::WRITE | flag::FAST,
     keys: &[KeySpec::one(1, key::RW | key::DELETE)],
     element: 2,
     args: &[Arg::key("key", 0), Arg::string("member").multiple()],
-    history: &[("2.4.0", "Accepts multiple `member` arguments.")],
+    history: &[("2.4.0", "Takes several members.")],
     run: Handler::Keys(srem),
     ..BASE
 };
@@ -73,7 +73,7 @@ fn srem(cx: &mut Cx) -> Result<(), Error> {
 
 pub const SMOVE: Command = Command {
     name: "smove",
-    summary: "Moves a member from one set to another.",
+    summary: "Takes a member out of one set and puts it into another, in one step.",
     since: "1.0.0",
     complexity: "O(1)",
     arity: 4,
@@ -105,7 +105,7 @@ fn smove(cx: &mut Cx) -> Result<(), Error> {
 
 pub const SISMEMBER: Command = Command {
     name: "sismember",
-    summary: "Determines whether a member belongs to a set.",
+    summary: "Says whether a set has a member.",
     since: "1.0.0",
     complexity: "O(1)",
     arity: 3,
@@ -124,9 +124,9 @@ fn sismember(cx: &mut Cx) -> Result<(), Error> {
 
 pub const SMISMEMBER: Command = Command {
     name: "smismember",
-    summary: "Determines for each of several members whether it belongs to a set.",
+    summary: "Says for each of several members whether a set has it.",
     since: "6.2.0",
-    complexity: "O(N) where N is the number of elements being checked for membership",
+    complexity: "O(N) for N named members",
     arity: -3,
     flags: flag::READONLY | flag::FAST,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
@@ -145,7 +145,7 @@ fn smismember(cx: &mut Cx) -> Result<(), Error> {
 
 pub const SCARD: Command = Command {
     name: "scard",
-    summary: "Returns the number of members of a set.",
+    summary: "Says how many members a set has.",
     since: "1.0.0",
     complexity: "O(1)",
     arity: 2,
@@ -163,9 +163,9 @@ fn scard(cx: &mut Cx) -> Result<(), Error> {
 
 pub const SMEMBERS: Command = Command {
     name: "smembers",
-    summary: "Returns all members of a set.",
+    summary: "Reads a whole set.",
     since: "1.0.0",
-    complexity: "O(N) where N is the set cardinality.",
+    complexity: "O(N) for a set of N members",
     arity: 2,
     flags: flag::READONLY,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
@@ -188,13 +188,13 @@ pub const SPOP: Command = Command {
     name: "spop",
     summary: "Removes and returns one or more members of a set at random. The set goes with its last member.",
     since: "1.0.0",
-    complexity: "Without the count argument O(1), otherwise O(N) where N is the value of the passed count.",
+    complexity: "O(N) for a count of N; O(1) without one",
     arity: -2,
     flags: flag::WRITE | flag::FAST,
     keys: &[KeySpec::one(1, key::RW | key::ACCESS | key::DELETE)],
     args: &[Arg::key("key", 0), Arg::integer("count").since("3.2.0").optional()],
     tips: &["nondeterministic_output"],
-    history: &[("3.2.0", "Added the `count` argument.")],
+    history: &[("3.2.0", "Takes a count.")],
     run: Handler::Keys(spop),
     ..BASE
 };
@@ -245,13 +245,13 @@ pub const SRANDMEMBER: Command = Command {
     name: "srandmember",
     summary: "Returns one or more members of a set at random.",
     since: "1.0.0",
-    complexity: "Without the count argument O(1), otherwise O(N) where N is the absolute value of the passed count.",
+    complexity: "O(N) for a count of N or -N; O(1) without one",
     arity: -2,
     flags: flag::READONLY,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
     args: &[Arg::key("key", 0), Arg::integer("count").since("2.6.0").optional()],
     tips: &["nondeterministic_output"],
-    history: &[("2.6.0", "Added the optional `count` argument.")],
+    history: &[("2.6.0", "Takes a count.")],
     run: Handler::Keys(srandmember),
     ..BASE
 };
@@ -281,7 +281,7 @@ fn srandmember(cx: &mut Cx) -> Result<(), Error> {
 
 pub const SSCAN: Command = Command {
     name: "sscan",
-    summary: "Iterates over the members of a set.",
+    summary: "Returns some members of a set, and a cursor for the next call.",
     group: Group::Set,
     run: Handler::Keys(sscan),
     ..scan::OF_COLLECTION

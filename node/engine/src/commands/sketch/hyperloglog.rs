@@ -27,8 +27,8 @@ fn change<R>(keys: &mut Keys<'_>, key: &[u8], f: impl FnOnce(&mut [u8]) -> R) ->
 
 pub const PFADD: Command = Command {
     name: "pfadd",
-    summary: "Adds elements to a HyperLogLog. Creates the key if it does not exist.",
-    complexity: "O(1) to add every element.",
+    summary: "Lets a HyperLogLog count elements. A missing key counts as an empty one.",
+    complexity: "O(N) for N elements",
     arity: -2,
     flags: flag::WRITE | flag::DENYOOM | flag::FAST,
     keys: &[KeySpec::one(1, key::RW | key::INSERT)],
@@ -70,7 +70,7 @@ fn pfadd(cx: &mut Cx) -> Result<(), Error> {
 pub const PFCOUNT: Command = Command {
     name: "pfcount",
     summary: "Estimates how many different elements were added to one or more HyperLogLogs.",
-    complexity: "O(1) for one key whose estimate is cached. O(N) with N being the number of keys, and much bigger constant times, otherwise.",
+    complexity: "O(N) for N keys, each of which is read whole; O(1) for one key whose estimate is cached",
     arity: -2,
     flags: flag::READONLY | flag::MAY_REPLICATE,
     // Read and written: the estimate is kept in the value, and replicas get it.
@@ -118,7 +118,7 @@ fn union(cx: &mut Cx, keys: &[&[u8]]) -> Result<(Box<Quarters>, bool), Error> {
 pub const PFMERGE: Command = Command {
     name: "pfmerge",
     summary: "Merges HyperLogLogs into one. Creates that key if it does not exist.",
-    complexity: "O(N) to merge N HyperLogLogs, but with high constant times.",
+    complexity: "O(N) for N keys, each of which is read whole",
     arity: -2,
     flags: flag::WRITE | flag::DENYOOM,
     keys: &[

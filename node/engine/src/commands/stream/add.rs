@@ -27,7 +27,7 @@ const LIMIT: Arg = Arg::integer("count").token("LIMIT").since("6.2.0").optional(
 pub const XADD: Command = Command {
     name: "xadd",
     summary: "Adds an entry to a stream. The stream is created if it does not exist.",
-    complexity: "O(1) when adding a new entry, O(N) when trimming where N being the number of entries evicted.",
+    complexity: "O(1), and O(N) if N entries are trimmed",
     arity: -5,
     flags: flag::WRITE | flag::DENYOOM | flag::FAST,
     keys: &[KeySpec::one(1, key::RW | key::UPDATE)],
@@ -42,10 +42,10 @@ pub const XADD: Command = Command {
     ],
     tips: &["nondeterministic_output"],
     history: &[
-        ("6.2.0", "Added the `NOMKSTREAM` option, `MINID` trimming strategy and the `LIMIT` option."),
-        ("7.0.0", "Added support for the `<ms>-*` explicit ID form."),
-        ("8.2.0", "Added the `KEEPREF`, `DELREF` and `ACKED` options."),
-        ("8.6.0", "Added the `IDMP` and `IDMPAUTO` options."),
+        ("6.2.0", "Takes `NOMKSTREAM`, `MINID` and `LIMIT`."),
+        ("7.0.0", "An id may give its time alone, as `<ms>-*`."),
+        ("8.2.0", "Takes `KEEPREF`, `DELREF` and `ACKED`."),
+        ("8.6.0", "Takes `IDMP` and `IDMPAUTO`."),
     ],
     run: Handler::Keys(xadd),
     ..BASE
@@ -54,7 +54,7 @@ pub const XADD: Command = Command {
 pub const XTRIM: Command = Command {
     name: "xtrim",
     summary: "Removes the oldest entries of a stream, down to a length or up to an id.",
-    complexity: "O(N), with N being the number of evicted entries. Constant times are very small however, since entries are organized in macro nodes containing multiple entries that can be released with a single deallocation.",
+    complexity: "O(N) for N entries that go",
     arity: -4,
     flags: flag::WRITE,
     keys: &[KeySpec::one(1, key::RW | key::DELETE)],
@@ -63,10 +63,7 @@ pub const XTRIM: Command = Command {
         Arg::block("trim", &[STRATEGY, OPERATOR, THRESHOLD, LIMIT, REFERENCES.since("8.2.0")]),
     ],
     tips: &["nondeterministic_output"],
-    history: &[
-        ("6.2.0", "Added the `MINID` trimming strategy and the `LIMIT` option."),
-        ("8.2.0", "Added the `KEEPREF`, `DELREF` and `ACKED` options."),
-    ],
+    history: &[("6.2.0", "Takes `MINID` and `LIMIT`."), ("8.2.0", "Takes `KEEPREF`, `DELREF` and `ACKED`.")],
     run: Handler::Keys(xtrim),
     ..BASE
 };

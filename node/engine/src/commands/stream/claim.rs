@@ -21,7 +21,7 @@ use storage::{Stream, StreamId};
 pub const XPENDING: Command = Command {
     name: "xpending",
     summary: "Returns what a consumer group was given and has not acknowledged.",
-    complexity: "O(N) with N being the number of elements returned, so asking for a small fixed number of entries per call is O(1). O(M), where M is the total number of entries scanned when used with the IDLE filter. When the command returns just the summary and the list of consumers is small, it runs in O(1) time; otherwise, an additional O(N) time for iterating every consumer.",
+    complexity: "O(N) for N entries that are looked at; without a range, for N consumers",
     arity: -3,
     flags: flag::READONLY,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
@@ -41,7 +41,7 @@ pub const XPENDING: Command = Command {
         .optional(),
     ],
     tips: &["nondeterministic_output"],
-    history: &[("6.2.0", "Added the `IDLE` option and exclusive range intervals.")],
+    history: &[("6.2.0", "Takes `IDLE`, and a `(` before a bound.")],
     run: Handler::Keys(xpending),
     ..BASE
 };
@@ -49,7 +49,7 @@ pub const XPENDING: Command = Command {
 pub const XCLAIM: Command = Command {
     name: "xclaim",
     summary: "Gives pending entries to a consumer, as if they had been delivered to it.",
-    complexity: "O(log N) with N being the number of messages in the PEL of the consumer group.",
+    complexity: "O(log(N)) for each id, in a group with N pending entries",
     arity: -6,
     flags: flag::WRITE | flag::FAST,
     keys: &[KeySpec::one(1, key::RW | key::UPDATE)],
@@ -75,7 +75,7 @@ pub const XAUTOCLAIM: Command = Command {
     name: "xautoclaim",
     summary: "Gives the pending entries that have waited long enough to a consumer, as if they had been delivered to it.",
     since: "6.2.0",
-    complexity: "O(1) if COUNT is small.",
+    complexity: "O(N) for a COUNT of N",
     arity: -6,
     flags: flag::WRITE | flag::FAST,
     keys: &[KeySpec::one(1, key::RW | key::DELETE)],
@@ -89,10 +89,7 @@ pub const XAUTOCLAIM: Command = Command {
         Arg::word("justid", "JUSTID").optional(),
     ],
     tips: &["nondeterministic_output"],
-    history: &[(
-        "7.0.0",
-        "Added an element to the reply array, containing deleted entries the command cleared from the PEL",
-    )],
+    history: &[("7.0.0", "The reply also lists the pending ids whose entries are gone.")],
     run: Handler::Keys(xautoclaim),
     ..BASE
 };

@@ -16,7 +16,7 @@ use storage::{Stream, StreamId};
 pub const XDEL: Command = Command {
     name: "xdel",
     summary: "Removes entries from a stream by their ids and returns how many were there.",
-    complexity: "O(1) for each single item to delete in the stream, regardless of the stream size.",
+    complexity: "O(N) for N named ids",
     arity: -3,
     flags: flag::WRITE | flag::FAST,
     keys: &[KeySpec::one(1, key::RW | key::DELETE)],
@@ -135,7 +135,7 @@ pub const XDELEX: Command = Command {
     name: "xdelex",
     summary: "Removes entries from a stream by their ids, with a choice of what becomes of references to them.",
     since: "8.2.0",
-    complexity: "O(1) for each single item to delete in the stream, regardless of the stream size.",
+    complexity: "O(N) for N named ids",
     arity: -5,
     flags: flag::WRITE | flag::FAST,
     keys: &[KeySpec::one(1, key::RW | key::DELETE)],
@@ -191,7 +191,7 @@ pub const XSETID: Command = Command {
         Arg::integer("entries_added").token("ENTRIESADDED").since("7.0.0").optional(),
         Arg::string("max_deleted_entry_id").token("MAXDELETEDID").since("7.0.0").optional(),
     ],
-    history: &[("7.0.0", "Added the `entries_added` and `max_deleted_entry_id` arguments.")],
+    history: &[("7.0.0", "Takes `ENTRIESADDED` and `MAXDELETEDID`.")],
     run: Handler::Keys(xsetid),
     ..BASE
 };

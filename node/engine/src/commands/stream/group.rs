@@ -14,8 +14,8 @@ use storage::{Stream, StreamId};
 
 pub const XGROUP: Command = Command {
     name: "xgroup",
-    summary: "A container for consumer groups commands.",
-    complexity: "Depends on subcommand.",
+    summary: "Groups the commands that change consumer groups.",
+    complexity: "Each subcommand has its own.",
     arity: -2,
     subcommands: &[CREATE, CREATECONSUMER, DELCONSUMER, DESTROY, HELP, SETID],
     ..BASE
@@ -26,7 +26,7 @@ const ENTRIESREAD: Arg = Arg::integer("entries_read").token("ENTRIESREAD").optio
 
 const CREATE: Command = Command {
     name: "create",
-    summary: "Creates a consumer group.",
+    summary: "Gives a stream a consumer group that reads what follows an id.",
     arity: -5,
     flags: flag::WRITE | flag::DENYOOM,
     keys: &[KeySpec::one(2, key::RW | key::INSERT)],
@@ -37,7 +37,7 @@ const CREATE: Command = Command {
         Arg::word("mkstream", "MKSTREAM").optional(),
         ENTRIESREAD,
     ],
-    history: &[("7.0.0", "Added the `entries_read` named argument.")],
+    history: &[("7.0.0", "Takes `ENTRIESREAD`.")],
     run: Handler::Keys(create),
     ..BASE
 };
@@ -48,14 +48,14 @@ const SETID: Command = Command {
     flags: flag::WRITE,
     keys: &[KeySpec::one(2, key::RW | key::UPDATE)],
     args: &[Arg::key("key", 0), Arg::string("groupname"), ID, ENTRIESREAD],
-    history: &[("7.0.0", "Added the optional `entries_read` argument.")],
+    history: &[("7.0.0", "Takes `ENTRIESREAD`.")],
     run: Handler::Keys(setid),
     ..BASE
 };
 const DESTROY: Command = Command {
     name: "destroy",
-    summary: "Removes a consumer group.",
-    complexity: "O(N) where N is the number of entries in the group's pending entries list (PEL).",
+    summary: "Deletes a group with its consumers and pending entries.",
+    complexity: "O(N) for a group with N pending entries",
     arity: 4,
     flags: flag::WRITE,
     keys: &[KeySpec::one(2, key::RW | key::DELETE)],
@@ -65,7 +65,7 @@ const DESTROY: Command = Command {
 };
 const CREATECONSUMER: Command = Command {
     name: "createconsumer",
-    summary: "Creates a consumer in a consumer group.",
+    summary: "Adds a consumer to a group before it has read anything.",
     since: "6.2.0",
     arity: 5,
     flags: flag::WRITE | flag::DENYOOM,
@@ -76,7 +76,7 @@ const CREATECONSUMER: Command = Command {
 };
 const DELCONSUMER: Command = Command {
     name: "delconsumer",
-    summary: "Removes a consumer from a consumer group.",
+    summary: "Takes a consumer out of a group, with its pending entries.",
     arity: 5,
     flags: flag::WRITE,
     keys: &[KeySpec::one(2, key::RW | key::DELETE)],
@@ -86,28 +86,28 @@ const DELCONSUMER: Command = Command {
 };
 const HELP: Command = Command {
     name: "help",
-    summary: "Returns helpful text about the different subcommands.",
+    summary: "Lists the subcommands, each with its syntax and what it does.",
     arity: 2,
     flags: flag::LOADING | flag::STALE,
     run: Handler::Keys(|cx| {
         let lines = [
             "XGROUP <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
             "CREATE <key> <groupname> <id|$> [option]",
-            "    Create a new consumer group. Options are:",
+            "    Gives the stream a group that reads what follows the id. It takes:",
             "    * MKSTREAM",
-            "      Create the empty stream if it does not exist.",
+            "      A missing key becomes a stream without entries.",
             "    * ENTRIESREAD entries_read",
-            "      Set the group's entries_read counter (internal use).",
+            "      How many entries count as read, from which the lag follows.",
             "CREATECONSUMER <key> <groupname> <consumer>",
-            "    Create a new consumer in the specified group.",
+            "    Adds a consumer to the group before it has read anything.",
             "DELCONSUMER <key> <groupname> <consumer>",
-            "    Remove the specified consumer.",
+            "    Takes a consumer out of the group, with its pending entries.",
             "DESTROY <key> <groupname>",
-            "    Remove the specified group.",
+            "    Deletes the group with its consumers and pending entries.",
             "SETID <key> <groupname> <id|$> [ENTRIESREAD entries_read]",
-            "    Set the current group ID and entries_read counter.",
+            "    Makes the group go on reading after the id.",
             "HELP",
-            "    Print this help.",
+            "    Lists the subcommands, each with its syntax and what it does.",
         ];
         cx.out.array(lines.len());
         lines.iter().for_each(|l| cx.out.simple(l));
@@ -281,7 +281,7 @@ fn delconsumer(cx: &mut Cx) -> Result<(), Error> {
 pub const XACK: Command = Command {
     name: "xack",
     summary: "Says that a consumer group is done with entries, and returns how many were pending.",
-    complexity: "O(1) for each message ID processed.",
+    complexity: "O(N) for N named ids",
     arity: -4,
     flags: flag::WRITE | flag::FAST,
     keys: &[KeySpec::one(1, key::RW | key::UPDATE)],
@@ -319,7 +319,7 @@ pub const XACKDEL: Command = Command {
     name: "xackdel",
     summary: "Acknowledges entries and removes them from the stream, with a choice of what becomes of other references.",
     since: "8.2.0",
-    complexity: "O(1) for each message ID processed.",
+    complexity: "O(N) for N named ids",
     arity: -6,
     flags: flag::WRITE | flag::FAST,
     keys: &[KeySpec::one(1, key::RW | key::DELETE)],

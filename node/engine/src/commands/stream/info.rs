@@ -12,8 +12,8 @@ use storage::{Stream, StreamId};
 
 pub const XINFO: Command = Command {
     name: "xinfo",
-    summary: "A container for stream introspection commands.",
-    complexity: "Depends on subcommand.",
+    summary: "Groups the commands that describe streams, their groups and consumers.",
+    complexity: "Each subcommand has its own.",
     arity: -2,
     subcommands: &[CONSUMERS, GROUPS, HELP, STREAM],
     ..BASE
@@ -21,7 +21,7 @@ pub const XINFO: Command = Command {
 
 const CONSUMERS: Command = Command {
     name: "consumers",
-    summary: "Lists the consumers of a consumer group.",
+    summary: "Describes each consumer that a group has.",
     arity: 4,
     flags: flag::READONLY,
     keys: &[KeySpec::one(2, key::RO | key::ACCESS)],
@@ -32,12 +32,12 @@ const CONSUMERS: Command = Command {
 };
 const GROUPS: Command = Command {
     name: "groups",
-    summary: "Lists the consumer groups of a stream.",
+    summary: "Describes each group that reads a stream.",
     arity: 3,
     flags: flag::READONLY,
     keys: &[KeySpec::one(2, key::RO | key::ACCESS)],
     args: &[Arg::key("key", 0)],
-    history: &[("7.0.0", "Added the `entries-read` and `lag` fields")],
+    history: &[("7.0.0", "The reply has `entries-read` and `lag`.")],
     run: Handler::Keys(groups),
     ..BASE
 };
@@ -52,10 +52,10 @@ const STREAM: Command = Command {
         Arg::block("full", &[Arg::integer("count").token("COUNT").optional()]).token("FULL").optional(),
     ],
     history: &[
-        ("6.0.0", "Added the `FULL` modifier."),
+        ("6.0.0", "Takes `FULL`."),
         (
             "7.0.0",
-            "Added the `max-deleted-entry-id`, `entries-added`, `recorded-first-entry-id`, `entries-read` and `lag` fields",
+            "The reply counts added and read entries, and has the lag, the first id and the highest deleted one.",
         ),
     ],
     run: Handler::Keys(stream),
@@ -63,20 +63,20 @@ const STREAM: Command = Command {
 };
 const HELP: Command = Command {
     name: "help",
-    summary: "Returns helpful text about the different subcommands.",
+    summary: "Lists the subcommands, each with its syntax and what it does.",
     arity: 2,
     flags: flag::LOADING | flag::STALE,
     run: Handler::Keys(|cx| {
         let lines = [
             "XINFO <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
             "CONSUMERS <key> <groupname>",
-            "    Show consumers of <groupname>.",
+            "    Describes each consumer that the group has.",
             "GROUPS <key>",
-            "    Show the stream consumer groups.",
+            "    Describes each group that reads the stream.",
             "STREAM <key> [FULL [COUNT <count>]",
-            "    Show information about the stream.",
+            "    Describes the stream. FULL adds entries, groups and consumers.",
             "HELP",
-            "    Print this help.",
+            "    Lists the subcommands, each with its syntax and what it does.",
         ];
         cx.out.array(lines.len());
         lines.iter().for_each(|l| cx.out.simple(l));

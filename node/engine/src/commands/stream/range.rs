@@ -24,8 +24,8 @@ fn xlen(cx: &mut Cx) -> Result<(), Error> {
 
 pub const XRANGE: Command = Command {
     name: "xrange",
-    summary: "Returns the entries of a stream within a range of ids.",
-    complexity: "O(N) with N being the number of elements being returned. If N is constant (e.g. always asking for the first 10 elements with COUNT), you can consider it O(1).",
+    summary: "Reads a stream from one id to another, the oldest entry first.",
+    complexity: "O(N) for N entries in the reply",
     arity: -4,
     flags: flag::READONLY,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
@@ -35,15 +35,15 @@ pub const XRANGE: Command = Command {
         Arg::string("end"),
         Arg::integer("count").token("COUNT").optional(),
     ],
-    history: &[("6.2.0", "Added exclusive ranges.")],
+    history: &[("6.2.0", "A `(` before a bound leaves the bound out.")],
     run: Handler::Keys(|cx| range(cx, false)),
     ..BASE
 };
 
 pub const XREVRANGE: Command = Command {
     name: "xrevrange",
-    summary: "Returns the entries of a stream within a range of ids in reverse order.",
-    complexity: "O(N) with N being the number of elements returned. If N is constant (e.g. always asking for the first 10 elements with COUNT), you can consider it O(1).",
+    summary: "Reads a stream from one id back to another, the newest entry first.",
+    complexity: "O(N) for N entries in the reply",
     args: &[
         Arg::key("key", 0),
         Arg::string("end"),

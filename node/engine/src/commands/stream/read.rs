@@ -53,7 +53,7 @@ const STREAMS: Arg =
 pub const XREAD: Command = Command {
     name: "xread",
     summary: "Returns the entries of streams with ids above the given ones, waiting until there are any.",
-    complexity: "For each stream mentioned: O(N) with N being the number of elements being returned, it means that XREAD-ing with a fixed COUNT is O(1). Note that when the BLOCK option is used, XADD will pay O(M) time in order to serve the M clients blocked on the stream getting new data.",
+    complexity: "O(N) for N entries in the reply. Each client that waits adds to the cost of XADD",
     arity: -4,
     flags: flag::READONLY | flag::BLOCKING | flag::MOVABLE_KEYS | flag::PER_KEY,
     keys: &[streams(1)],
@@ -64,7 +64,7 @@ pub const XREAD: Command = Command {
         Arg::integer("milliseconds").token("BLOCK").optional(),
         STREAMS,
     ],
-    history: &[("8.10.0", "Added the `MAXCOUNT` and `MAXSIZE` options.")],
+    history: &[("8.10.0", "Takes `MAXCOUNT` and `MAXSIZE`.")],
     run: Handler::Keys(xread),
     ..BASE
 };
@@ -72,7 +72,7 @@ pub const XREAD: Command = Command {
 pub const XREADGROUP: Command = Command {
     name: "xreadgroup",
     summary: "Returns entries that a consumer group has not read yet, waiting until there are any, or what a consumer has not acknowledged.",
-    complexity: "For each stream mentioned: O(M) with M being the number of elements returned. If M is constant (e.g. always asking for the first 10 elements with COUNT), you can consider it O(1). On the other side when XREADGROUP blocks, XADD will pay the O(N) time in order to serve the N clients blocked on the stream getting new data.",
+    complexity: "O(N) for N entries in the reply. Each client that waits adds to the cost of XADD",
     arity: -7,
     flags: flag::WRITE | flag::BLOCKING | flag::MOVABLE_KEYS,
     keys: &[streams(4)],
@@ -86,10 +86,7 @@ pub const XREADGROUP: Command = Command {
         Arg::word("noack", "NOACK").optional(),
         STREAMS,
     ],
-    history: &[
-        ("8.4.0", "Added the `CLAIM` option."),
-        ("8.10.0", "Added the `MAXCOUNT` and `MAXSIZE` options."),
-    ],
+    history: &[("8.4.0", "Takes `CLAIM`."), ("8.10.0", "Takes `MAXCOUNT` and `MAXSIZE`.")],
     run: Handler::Keys(xreadgroup),
     ..BASE
 };

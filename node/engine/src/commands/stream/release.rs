@@ -16,7 +16,7 @@ pub const XNACK: Command = Command {
     name: "xnack",
     summary: "Takes pending entries from their consumers without acknowledging them, so that others can claim them at once.",
     since: "8.8.0",
-    complexity: "O(1) for each message ID processed.",
+    complexity: "O(N) for N named ids",
     arity: -7,
     flags: flag::WRITE | flag::FAST,
     keys: &[KeySpec::one(1, key::RW | key::UPDATE)],

@@ -14,7 +14,7 @@ const BAD_OFFSET: Error = Error::text("ERR bit offset is not an integer or out o
 const UNIT: Arg = Arg::one_of("index_unit", &[Arg::word("byte", "BYTE"), Arg::word("bit", "BIT")])
     .optional()
     .since("7.0.0");
-const UNIT_HISTORY: &[(&str, &str)] = &[("7.0.0", "Added the `BYTE|BIT` option.")];
+const UNIT_HISTORY: &[(&str, &str)] = &[("7.0.0", "The range may be in bits, with `BIT`.")];
 
 /// The offset of a bit among the arguments. `width`: with `#` before it, it counts fields of so many bits.
 pub fn bit_offset(cx: &Cx, text: &[u8], width: Option<u32>) -> Result<u64, Error> {
@@ -31,7 +31,7 @@ pub fn bit_offset(cx: &Cx, text: &[u8], width: Option<u32>) -> Result<u64, Error
 
 pub const SETBIT: Command = Command {
     name: "setbit",
-    summary: "Sets or clears one bit of a string value. Creates the key if it does not exist.",
+    summary: "Writes one bit of a string. A string that is missing or too short is filled with zeros.",
     since: "2.2.0",
     arity: 4,
     flags: flag::WRITE | flag::DENYOOM,
@@ -152,7 +152,7 @@ fn count_ones(bytes: &[u8], first: u64, last: u64) -> u64 {
 
 pub const BITPOS: Command = Command {
     name: "bitpos",
-    summary: "Finds the first set or clear bit of a string value.",
+    summary: "Says at which position a string first has a 1, or a 0.",
     since: "2.8.7",
     complexity: "O(N)",
     arity: -3,
@@ -363,7 +363,7 @@ pub const BITOP: Command = Command {
         Arg::key("destkey", 0),
         Arg::key("key", 1).multiple(),
     ],
-    history: &[("8.2.0", "Added the `DIFF`, `DIFF1`, `ANDOR`, and `ONE` operations.")],
+    history: &[("8.2.0", "Also computes `DIFF`, `DIFF1`, `ANDOR` and `ONE`.")],
     run: Handler::Keys(bitop),
     ..BASE
 };

@@ -12,7 +12,7 @@ use storage::Expiry;
 
 pub const INCREX: Command = Command {
     name: "increx",
-    summary: "Increments the numeric value of a key within bounds and sets its expiration time. Uses 0 as initial value if the key does not exist.",
+    summary: "Adds to the number in a key within bounds, and sets when it expires. A missing key counts as 0.",
     since: "8.8.0",
     arity: -2,
     flags: flag::WRITE | flag::DENYOOM | flag::FAST,

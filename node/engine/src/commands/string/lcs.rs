@@ -12,9 +12,9 @@ const CELLS: u128 = 32;
 
 pub const LCS: Command = Command {
     name: "lcs",
-    summary: "Finds the longest common subsequence of two string values.",
+    summary: "Compares two strings, and returns the longest subsequence that both have.",
     since: "7.0.0",
-    complexity: "O(N*M) where N and M are the lengths of s1 and s2, respectively",
+    complexity: "O(N*M) for strings of N and M bytes",
     arity: -3,
     flags: flag::READONLY | flag::LONG | flag::OFTEN_SHORT,
     keys: &[KeySpec::range(1, 1, 1, key::RO | key::ACCESS)],

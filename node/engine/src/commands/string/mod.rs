@@ -28,7 +28,7 @@ const EXPIRY_ARGS: &[Arg] = &[
 
 pub const GET: Command = Command {
     name: "get",
-    summary: "Returns the string value of a key.",
+    summary: "Reads the string that a key holds.",
     arity: 2,
     flags: flag::READONLY | flag::FAST,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
@@ -69,7 +69,7 @@ fn set_flags(args: Args) -> u16 {
 
 pub const SET: Command = Command {
     name: "set",
-    summary: "Sets the string value of a key, whatever its type. The key is created if it does not exist.",
+    summary: "Stores a string under a key, in place of whatever was there.",
     arity: -3,
     flags: flag::WRITE | flag::DENYOOM | flag::SHORT,
     keys: &[KeySpec::one(1, key::RW | key::ACCESS | key::UPDATE | key::VARIABLE_FLAGS)],
@@ -93,11 +93,11 @@ pub const SET: Command = Command {
         Arg::one_of("expiration", EXPIRY_ARGS).optional(),
     ],
     history: &[
-        ("2.6.12", "Added the `EX`, `PX`, `NX` and `XX` options."),
-        ("6.0.0", "Added the `KEEPTTL` option."),
-        ("6.2.0", "Added the `GET`, `EXAT` and `PXAT` options."),
-        ("7.0.0", "Allowed the `NX` and `GET` options together."),
-        ("8.4.0", "Added the `IFEQ`, `IFNE`, `IFDEQ` and `IFDNE` options."),
+        ("2.6.12", "Takes `EX`, `PX`, `NX` and `XX`."),
+        ("6.0.0", "Takes `KEEPTTL`."),
+        ("6.2.0", "Takes `GET`, `EXAT` and `PXAT`."),
+        ("7.0.0", "`GET` may stand beside `NX`."),
+        ("8.4.0", "Takes `IFEQ`, `IFNE`, `IFDEQ` and `IFDNE`."),
     ],
     run: Handler::Keys(set),
     ..BASE
@@ -223,7 +223,7 @@ impl<'a> Options<'a> {
 
 pub const SETNX: Command = Command {
     name: "setnx",
-    summary: "Sets the string value of a key only when the key does not exist.",
+    summary: "Stores a string under a key, unless the key is there already.",
     arity: 3,
     flags: flag::WRITE | flag::DENYOOM | flag::FAST,
     keys: &[KeySpec::one(1, key::OW | key::INSERT)],
@@ -245,7 +245,7 @@ fn setnx(cx: &mut Cx) -> Result<(), Error> {
 
 pub const SETEX: Command = Command {
     name: "setex",
-    summary: "Sets the string value and expiration time in seconds of a key.",
+    summary: "Stores a string that expires after a number of seconds.",
     since: "2.0.0",
     arity: 4,
     flags: flag::WRITE | flag::DENYOOM | flag::SHORT,
@@ -257,7 +257,7 @@ pub const SETEX: Command = Command {
 };
 pub const PSETEX: Command = Command {
     name: "psetex",
-    summary: "Sets the string value and expiration time in milliseconds of a key.",
+    summary: "Stores a string that expires after a number of milliseconds.",
     since: "2.6.0",
     args: &[Arg::key("key", 0), Arg::integer("milliseconds"), Arg::string("value")],
     deprecated: Some(Deprecated { since: "2.6.12", replaced_by: "`SET` with the `PX` argument" }),
@@ -281,7 +281,7 @@ fn set_with_expiry(cx: &mut Cx, unit: expiry::Unit, command: &'static str) -> Re
 
 pub const GETEX: Command = Command {
     name: "getex",
-    summary: "Returns the string value of a key after setting its expiration time.",
+    summary: "Reads a string, and may change when it expires.",
     since: "6.2.0",
     arity: -2,
     flags: flag::WRITE | flag::FAST,
@@ -332,7 +332,7 @@ fn getex(cx: &mut Cx) -> Result<(), Error> {
 
 pub const GETDEL: Command = Command {
     name: "getdel",
-    summary: "Returns the string value of a key after deleting the key.",
+    summary: "Reads a string and deletes its key, in one step.",
     since: "6.2.0",
     arity: 2,
     flags: flag::WRITE | flag::FAST,
@@ -356,7 +356,7 @@ fn getdel(cx: &mut Cx) -> Result<(), Error> {
 
 pub const GETSET: Command = Command {
     name: "getset",
-    summary: "Returns the previous string value of a key after setting it to a new value.",
+    summary: "Stores a string, and returns the one that it replaces.",
     arity: 3,
     flags: flag::WRITE | flag::DENYOOM | flag::FAST,
     keys: &[KeySpec::one(1, key::RW | key::ACCESS | key::UPDATE)],
@@ -379,8 +379,8 @@ fn getset(cx: &mut Cx) -> Result<(), Error> {
 
 pub const MGET: Command = Command {
     name: "mget",
-    summary: "Returns the string values of one or more keys, all at one moment.",
-    complexity: "O(N) where N is the number of keys to retrieve.",
+    summary: "Reads the strings of several keys, all at one moment.",
+    complexity: "O(N) for N named keys",
     arity: -2,
     flags: flag::READONLY | flag::FAST,
     keys: &[KeySpec::range(1, -1, 1, key::RO | key::ACCESS)],
@@ -404,9 +404,9 @@ fn mget(cx: &mut Cx) -> Result<(), Error> {
 
 pub const MSET: Command = Command {
     name: "mset",
-    summary: "Sets the string values of one or more keys, all at one moment.",
+    summary: "Stores strings under several keys, all at one moment.",
     since: "1.0.1",
-    complexity: "O(N) where N is the number of keys to set.",
+    complexity: "O(N) for N named keys",
     arity: -3,
     flags: flag::WRITE | flag::DENYOOM | flag::SHORT,
     keys: &[KeySpec::range(1, -1, 2, key::OW | key::UPDATE)],
@@ -423,9 +423,9 @@ fn mset(cx: &mut Cx) -> Result<(), Error> {
 
 pub const MSETNX: Command = Command {
     name: "msetnx",
-    summary: "Sets the string values of one or more keys only when none of them exists.",
+    summary: "Stores strings under several keys, or under none if any of them is there already.",
     since: "1.0.1",
-    complexity: "O(N) where N is the number of keys to set.",
+    complexity: "O(N) for N named keys",
     arity: -3,
     flags: flag::WRITE | flag::DENYOOM | flag::ALL_OR_NOTHING,
     keys: &[KeySpec::range(1, -1, 2, key::OW | key::INSERT)],
@@ -462,7 +462,7 @@ fn set_all(cx: &mut Cx) -> Result<(), Error> {
 
 pub const APPEND: Command = Command {
     name: "append",
-    summary: "Appends a string to the value of a key. Creates the key if it does not exist.",
+    summary: "Adds bytes at the end of a string. A missing key counts as an empty string.",
     since: "2.0.0",
     complexity: "O(1) amortised.",
     arity: 3,
@@ -492,7 +492,7 @@ fn check_length(cx: &Cx, len: usize) -> Result<(), Error> {
 
 pub const STRLEN: Command = Command {
     name: "strlen",
-    summary: "Returns the length of a string value.",
+    summary: "Says how many bytes a string has.",
     since: "2.2.0",
     arity: 2,
     flags: flag::READONLY | flag::FAST,
@@ -509,9 +509,9 @@ fn strlen(cx: &mut Cx) -> Result<(), Error> {
 
 pub const SETRANGE: Command = Command {
     name: "setrange",
-    summary: "Overwrites a part of a string value with another by an offset. Creates the key if it does not exist.",
+    summary: "Writes bytes into a string from an offset on. A gap before them is filled with zeros.",
     since: "2.2.0",
-    complexity: "O(N) where N is the length of the value.",
+    complexity: "O(N) for N bytes that are written",
     arity: 4,
     flags: flag::WRITE | flag::DENYOOM,
     keys: &[KeySpec::one(1, key::RW | key::UPDATE)],
@@ -542,9 +542,9 @@ fn setrange(cx: &mut Cx) -> Result<(), Error> {
 
 pub const GETRANGE: Command = Command {
     name: "getrange",
-    summary: "Returns a part of the string stored at a key.",
+    summary: "Reads a string from one offset to another.",
     since: "2.4.0",
-    complexity: "O(N) where N is the length of the returned string.",
+    complexity: "O(N) for N bytes in the reply",
     arity: 4,
     flags: flag::READONLY,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
@@ -554,7 +554,7 @@ pub const GETRANGE: Command = Command {
 };
 pub const SUBSTR: Command = Command {
     name: "substr",
-    summary: "Returns a part of a string value.",
+    summary: "Does what GETRANGE does, under its older name.",
     since: "1.0.0",
     deprecated: Some(Deprecated { since: "2.0.0", replaced_by: "`GETRANGE`" }),
     ..GETRANGE
@@ -589,19 +589,19 @@ const COUNTER: Command = Command {
 };
 pub const INCR: Command = Command {
     name: "incr",
-    summary: "Increments the integer value of a key by one. Uses 0 as initial value if the key does not exist.",
+    summary: "Adds 1 to the integer in a key. A missing key counts as 0.",
     run: Handler::Keys(|cx| add(cx, 1)),
     ..COUNTER
 };
 pub const DECR: Command = Command {
     name: "decr",
-    summary: "Decrements the integer value of a key by one. Uses 0 as initial value if the key does not exist.",
+    summary: "Subtracts 1 from the integer in a key. A missing key counts as 0.",
     run: Handler::Keys(|cx| add(cx, -1)),
     ..COUNTER
 };
 pub const INCRBY: Command = Command {
     name: "incrby",
-    summary: "Increments the integer value of a key by a number. Uses 0 as initial value if the key does not exist.",
+    summary: "Adds an amount to the integer in a key. A missing key counts as 0.",
     arity: 3,
     args: &[Arg::key("key", 0), Arg::integer("increment")],
     run: Handler::Keys(|cx| {
@@ -612,7 +612,7 @@ pub const INCRBY: Command = Command {
 };
 pub const DECRBY: Command = Command {
     name: "decrby",
-    summary: "Decrements the integer value of a key by a number. Uses 0 as initial value if the key does not exist.",
+    summary: "Subtracts an amount from the integer in a key. A missing key counts as 0.",
     arity: 3,
     args: &[Arg::key("key", 0), Arg::integer("decrement")],
     run: Handler::Keys(|cx| {
@@ -646,7 +646,7 @@ fn add(cx: &mut Cx, by: i64) -> Result<(), Error> {
 
 pub const INCRBYFLOAT: Command = Command {
     name: "incrbyfloat",
-    summary: "Increments the floating point value of a key by a number. Uses 0 as initial value if the key does not exist.",
+    summary: "Adds an amount that may have a fraction to the number in a key. A missing key counts as 0.",
     since: "2.6.0",
     arity: 3,
     args: &[Arg::key("key", 0), Arg::double("increment")],

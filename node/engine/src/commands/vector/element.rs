@@ -18,7 +18,7 @@ fn element<'k>(keys: &'k mut Keys<'_>, args: Args<'_>) -> Result<Option<(&'k Vec
 
 pub const VREM: Command = Command {
     name: "vrem",
-    summary: "Removes an element from a vector set.",
+    summary: "Takes one element out of a vector set, with its vector.",
     complexity: "O(log(n)) where n is the number of elements",
     arity: 3,
     flags: flag::WRITE,

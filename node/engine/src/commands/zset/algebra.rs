@@ -154,13 +154,13 @@ const AGGREGATE: Arg = Arg::one_of(
 )
 .token("AGGREGATE")
 .optional();
-const HISTORY: &[(&str, &str)] = &[("8.8.0", "Added `COUNT` aggregate option.")];
+const HISTORY: &[(&str, &str)] = &[("8.8.0", "`AGGREGATE` may be `COUNT`.")];
 
 pub const ZUNION: Command = Command {
     name: "zunion",
     summary: "Returns the members that any of several sorted sets has.",
     since: "6.2.0",
-    complexity: "O(N)+O(M*log(M)) with N being the sum of the sizes of the input sorted sets, and M being the number of elements in the resulting sorted set.",
+    complexity: "O(N+M*log(M)) for sets with N members together, and M in the result",
     arity: -3,
     flags: flag::READONLY | flag::MOVABLE_KEYS,
     keys: &[KeySpec::counted(1, key::RO | key::ACCESS)],
@@ -180,7 +180,7 @@ pub const ZINTER: Command = Command {
     name: "zinter",
     summary: "Returns the members that all of several sorted sets have.",
     since: "6.2.0",
-    complexity: "O(N*K)+O(M*log(M)) worst case with N being the smallest input sorted set, K being the number of input sorted sets and M being the number of elements in the resulting sorted set.",
+    complexity: "O(N*K+M*log(M)) at most, for K sets of which the smallest has N members, and M in the result",
     arity: -3,
     flags: flag::READONLY | flag::MOVABLE_KEYS,
     keys: &[KeySpec::counted(1, key::RO | key::ACCESS)],
@@ -200,7 +200,7 @@ pub const ZDIFF: Command = Command {
     name: "zdiff",
     summary: "Returns the members of the first sorted set that no other has.",
     since: "6.2.0",
-    complexity: "O(L + (N-K)log(N)) worst case where L is the total number of elements in all the sets, N is the size of the first set, and K is the size of the result set.",
+    complexity: "O(L+(N-K)*log(N)) at most, for L members together, N in the first set and K in the result",
     arity: -3,
     flags: flag::READONLY | flag::MOVABLE_KEYS,
     keys: &[KeySpec::counted(1, key::RO | key::ACCESS)],
@@ -223,7 +223,7 @@ pub const ZUNIONSTORE: Command = Command {
     name: "zunionstore",
     summary: "Stores the members that any of several sorted sets has in a key.",
     since: "2.0.0",
-    complexity: "O(N)+O(M log(M)) with N being the sum of the sizes of the input sorted sets, and M being the number of elements in the resulting sorted set.",
+    complexity: "O(N+M*log(M)) for sets with N members together, and M in the result",
     arity: -4,
     flags: flag::WRITE | flag::DENYOOM | flag::MOVABLE_KEYS,
     keys: &[KeySpec::one(1, key::OW | key::UPDATE), KeySpec::counted(2, key::RO | key::ACCESS)],
@@ -243,7 +243,7 @@ pub const ZINTERSTORE: Command = Command {
     name: "zinterstore",
     summary: "Stores the members that all of several sorted sets have in a key.",
     since: "2.0.0",
-    complexity: "O(N*K)+O(M*log(M)) worst case with N being the smallest input sorted set, K being the number of input sorted sets and M being the number of elements in the resulting sorted set.",
+    complexity: "O(N*K+M*log(M)) at most, for K sets of which the smallest has N members, and M in the result",
     arity: -4,
     flags: flag::WRITE | flag::DENYOOM | flag::MOVABLE_KEYS,
     keys: &[KeySpec::one(1, key::OW | key::UPDATE), KeySpec::counted(2, key::RO | key::ACCESS)],
@@ -263,7 +263,7 @@ pub const ZDIFFSTORE: Command = Command {
     name: "zdiffstore",
     summary: "Stores the members of the first sorted set that no other has in a key.",
     since: "6.2.0",
-    complexity: "O(L + (N-K)log(N)) worst case where L is the total number of elements in all the sets, N is the size of the first set, and K is the size of the result set.",
+    complexity: "O(L+(N-K)*log(N)) at most, for L members together, N in the first set and K in the result",
     arity: -4,
     flags: flag::WRITE | flag::DENYOOM | flag::MOVABLE_KEYS,
     keys: &[KeySpec::one(1, key::OW | key::UPDATE), KeySpec::counted(2, key::RO | key::ACCESS)],
@@ -295,7 +295,7 @@ pub const ZINTERCARD: Command = Command {
     name: "zintercard",
     summary: "Returns the number of members that all of several sorted sets have.",
     since: "7.0.0",
-    complexity: "O(N*K) worst case with N being the smallest input sorted set, K being the number of input sorted sets.",
+    complexity: "O(N*K) at most, for K sets of which the smallest has N members",
     arity: -3,
     flags: flag::READONLY | flag::MOVABLE_KEYS,
     keys: &[KeySpec::counted(1, key::RO | key::ACCESS)],

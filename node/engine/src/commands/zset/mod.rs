@@ -141,9 +141,9 @@ impl Add {
 
 pub const ZADD: Command = Command {
     name: "zadd",
-    summary: "Adds one or more members to a sorted set, or sets their scores. The set is created if it does not exist.",
+    summary: "Puts members into a sorted set, or changes their scores. The set is created if it does not exist.",
     since: "1.2.0",
-    complexity: "O(log(N)) for each item added, where N is the number of elements in the sorted set.",
+    complexity: "O(M*log(N)) for M places and a set of N members",
     arity: -4,
     flags: flag::WRITE | flag::DENYOOM | flag::FAST,
     keys: &[KeySpec::one(1, key::RW | key::UPDATE)],
@@ -158,9 +158,9 @@ pub const ZADD: Command = Command {
         Arg::block("score_member", &[Arg::double("score"), Arg::string("member")]).multiple(),
     ],
     history: &[
-        ("2.4.0", "Accepts multiple elements."),
-        ("3.0.2", "Added the `XX`, `NX`, `CH` and `INCR` options."),
-        ("6.2.0", "Added the `GT` and `LT` options."),
+        ("2.4.0", "Takes several members."),
+        ("3.0.2", "Takes `XX`, `NX`, `CH` and `INCR`."),
+        ("6.2.0", "Takes `GT` and `LT`."),
     ],
     run: Handler::Keys(zadd),
     ..BASE
@@ -185,7 +185,7 @@ pub const ZINCRBY: Command = Command {
     name: "zincrby",
     summary: "Adds a number to the score of a member of a sorted set; a missing member counts as 0.",
     since: "1.2.0",
-    complexity: "O(log(N)) where N is the number of elements in the sorted set.",
+    complexity: "O(log(N)) for a set of N members",
     arity: 4,
     flags: flag::WRITE | flag::DENYOOM | flag::FAST,
     keys: &[KeySpec::one(1, key::RW | key::ACCESS | key::UPDATE)],
@@ -203,15 +203,15 @@ fn zincrby(cx: &mut Cx) -> Result<(), Error> {
 
 pub const ZREM: Command = Command {
     name: "zrem",
-    summary: "Removes one or more members from a sorted set. The set goes with its last member.",
+    summary: "Takes members out of a sorted set. The set goes with its last member.",
     since: "1.2.0",
-    complexity: "O(M*log(N)) with N being the number of elements in the sorted set and M the number of elements to be removed.",
+    complexity: "O(M*log(N)) for M named members and a set of N",
     arity: -3,
     flags: flag::WRITE | flag::FAST,
     keys: &[KeySpec::one(1, key::RW | key::DELETE)],
     element: 2,
     args: &[Arg::key("key", 0), Arg::string("member").multiple()],
-    history: &[("2.4.0", "Accepts multiple elements.")],
+    history: &[("2.4.0", "Takes several members.")],
     run: Handler::Keys(zrem),
     ..BASE
 };
@@ -233,7 +233,7 @@ fn zrem(cx: &mut Cx) -> Result<(), Error> {
 
 pub const ZCARD: Command = Command {
     name: "zcard",
-    summary: "Returns the number of members of a sorted set.",
+    summary: "Says how many members a sorted set has.",
     since: "1.2.0",
     complexity: "O(1)",
     arity: 2,
@@ -251,7 +251,7 @@ fn zcard(cx: &mut Cx) -> Result<(), Error> {
 
 pub const ZSCORE: Command = Command {
     name: "zscore",
-    summary: "Returns the score of a member of a sorted set.",
+    summary: "Says which score one member has in a sorted set.",
     since: "1.2.0",
     complexity: "O(1)",
     arity: 3,
@@ -274,7 +274,7 @@ pub const ZMSCORE: Command = Command {
     name: "zmscore",
     summary: "Returns the scores of several members of a sorted set.",
     since: "6.2.0",
-    complexity: "O(N) where N is the number of members being requested.",
+    complexity: "O(N) for N named members",
     arity: -3,
     flags: flag::READONLY | flag::FAST,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
@@ -312,7 +312,7 @@ pub const ZRANK: Command = Command {
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
     element: 2,
     args: RANK_ARGS,
-    history: &[("7.2.0", "Added the optional `WITHSCORE` argument.")],
+    history: &[("7.2.0", "Takes `WITHSCORE`.")],
     run: Handler::Keys(|cx| rank(cx, false)),
     ..BASE
 };
@@ -327,7 +327,7 @@ pub const ZREVRANK: Command = Command {
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
     element: 2,
     args: RANK_ARGS,
-    history: &[("7.2.0", "Added the optional `WITHSCORE` argument.")],
+    history: &[("7.2.0", "Takes `WITHSCORE`.")],
     run: Handler::Keys(|cx| rank(cx, true)),
     ..BASE
 };
@@ -362,7 +362,7 @@ pub const ZRANDMEMBER: Command = Command {
     name: "zrandmember",
     summary: "Returns one or more members of a sorted set at random.",
     since: "6.2.0",
-    complexity: "O(N) where N is the number of elements returned",
+    complexity: "O(N) for N elements in the reply",
     arity: -2,
     flags: flag::READONLY,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],

@@ -205,9 +205,9 @@ impl<'a> Request<'a> {
 
 pub const ZRANGE: Command = Command {
     name: "zrange",
-    summary: "Returns the members of a sorted set within a range of indices, scores or members.",
+    summary: "Reads a sorted set between two ranks, two scores or two members.",
     since: "1.2.0",
-    complexity: "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements returned.",
+    complexity: "O(log(N)+M) for a set of N members, and M in the reply",
     arity: -4,
     flags: flag::READONLY,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
@@ -225,16 +225,16 @@ pub const ZRANGE: Command = Command {
             .optional(),
         Arg::word("withscores", "WITHSCORES").optional(),
     ],
-    history: &[("6.2.0", "Added the `REV`, `BYSCORE`, `BYLEX` and `LIMIT` options.")],
+    history: &[("6.2.0", "Takes `REV`, `BYSCORE`, `BYLEX` and `LIMIT`.")],
     run: Handler::Keys(|cx| range(cx, None, None)),
     ..BASE
 };
 
 pub const ZRANGEBYSCORE: Command = Command {
     name: "zrangebyscore",
-    summary: "Returns the members of a sorted set within a range of scores.",
+    summary: "Reads a sorted set between two scores, the lowest first.",
     since: "1.0.5",
-    complexity: "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements being returned. If M is constant (e.g. always asking for the first 10 elements with LIMIT), you can consider it O(log(N)).",
+    complexity: "O(log(N)+M) for a set of N members, and M in the reply",
     arity: -4,
     flags: flag::READONLY,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
@@ -247,7 +247,7 @@ pub const ZRANGEBYSCORE: Command = Command {
             .token("LIMIT")
             .optional(),
     ],
-    history: &[("2.0.0", "Added the `WITHSCORES` modifier.")],
+    history: &[("2.0.0", "Takes `WITHSCORES`.")],
     deprecated: Some(Deprecated { since: "6.2.0", replaced_by: "`ZRANGE` with the `BYSCORE` argument" }),
     run: Handler::Keys(|cx| range(cx, Some(By::Score), Some(false))),
     ..BASE
@@ -255,9 +255,9 @@ pub const ZRANGEBYSCORE: Command = Command {
 
 pub const ZRANGEBYLEX: Command = Command {
     name: "zrangebylex",
-    summary: "Returns the members of a sorted set within a range of members.",
+    summary: "Reads a sorted set between two members, in the order of their bytes.",
     since: "2.8.9",
-    complexity: "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements being returned. If M is constant (e.g. always asking for the first 10 elements with LIMIT), you can consider it O(log(N)).",
+    complexity: "O(log(N)+M) for a set of N members, and M in the reply",
     arity: -4,
     flags: flag::READONLY,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
@@ -276,9 +276,9 @@ pub const ZRANGEBYLEX: Command = Command {
 
 pub const ZREVRANGE: Command = Command {
     name: "zrevrange",
-    summary: "Returns the members of a sorted set within a range of indices, the highest score first.",
+    summary: "Reads a sorted set between two ranks, counted from the highest score.",
     since: "1.2.0",
-    complexity: "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements returned.",
+    complexity: "O(log(N)+M) for a set of N members, and M in the reply",
     arity: -4,
     flags: flag::READONLY,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
@@ -295,9 +295,9 @@ pub const ZREVRANGE: Command = Command {
 
 pub const ZREVRANGEBYSCORE: Command = Command {
     name: "zrevrangebyscore",
-    summary: "Returns the members of a sorted set within a range of scores, the highest first.",
+    summary: "Reads a sorted set between two scores, the highest first.",
     since: "2.2.0",
-    complexity: "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements being returned. If M is constant (e.g. always asking for the first 10 elements with LIMIT), you can consider it O(log(N)).",
+    complexity: "O(log(N)+M) for a set of N members, and M in the reply",
     arity: -4,
     flags: flag::READONLY,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
@@ -310,7 +310,7 @@ pub const ZREVRANGEBYSCORE: Command = Command {
             .token("LIMIT")
             .optional(),
     ],
-    history: &[("2.1.6", "`min` and `max` can be exclusive.")],
+    history: &[("2.1.6", "A `(` before a bound leaves the bound out.")],
     deprecated: Some(Deprecated {
         since: "6.2.0",
         replaced_by: "`ZRANGE` with the `REV` and `BYSCORE` arguments",
@@ -321,9 +321,9 @@ pub const ZREVRANGEBYSCORE: Command = Command {
 
 pub const ZREVRANGEBYLEX: Command = Command {
     name: "zrevrangebylex",
-    summary: "Returns the members of a sorted set within a range of members, the greatest first.",
+    summary: "Reads a sorted set between two members, against the order of their bytes.",
     since: "2.8.9",
-    complexity: "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements being returned. If M is constant (e.g. always asking for the first 10 elements with LIMIT), you can consider it O(log(N)).",
+    complexity: "O(log(N)+M) for a set of N members, and M in the reply",
     arity: -4,
     flags: flag::READONLY,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
@@ -361,7 +361,7 @@ pub const ZRANGESTORE: Command = Command {
     name: "zrangestore",
     summary: "Stores the members of a sorted set within a range in a key.",
     since: "6.2.0",
-    complexity: "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements stored into the destination key.",
+    complexity: "O(log(N)+M) for a set of N members, of which M are stored",
     arity: -5,
     flags: flag::WRITE | flag::DENYOOM,
     keys: &[KeySpec::one(1, key::OW | key::UPDATE), KeySpec::one(2, key::RO | key::ACCESS)],
@@ -401,9 +401,9 @@ fn zrangestore(cx: &mut Cx) -> Result<(), Error> {
 
 pub const ZCOUNT: Command = Command {
     name: "zcount",
-    summary: "Returns the number of members of a sorted set within a range of scores.",
+    summary: "Counts what a sorted set has between two scores.",
     since: "2.0.0",
-    complexity: "O(log(N)) with N being the number of elements in the sorted set.",
+    complexity: "O(log(N)) for a set of N members",
     arity: 4,
     flags: flag::READONLY | flag::FAST,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
@@ -414,9 +414,9 @@ pub const ZCOUNT: Command = Command {
 
 pub const ZLEXCOUNT: Command = Command {
     name: "zlexcount",
-    summary: "Returns the number of members of a sorted set within a range of members.",
+    summary: "Counts what a sorted set has between two members, in the order of their bytes.",
     since: "2.8.9",
-    complexity: "O(log(N)) with N being the number of elements in the sorted set.",
+    complexity: "O(log(N)) for a set of N members",
     arity: 4,
     flags: flag::READONLY | flag::FAST,
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
@@ -436,9 +436,9 @@ fn count(cx: &mut Cx, by: By) -> Result<(), Error> {
 
 pub const ZREMRANGEBYRANK: Command = Command {
     name: "zremrangebyrank",
-    summary: "Removes the members of a sorted set within a range of indices. The set goes with its last member.",
+    summary: "Deletes what a sorted set has between two ranks. The set goes with its last member.",
     since: "2.0.0",
-    complexity: "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements removed by the operation.",
+    complexity: "O(log(N)+M) for a set of N members, of which M go",
     arity: 4,
     flags: flag::WRITE,
     keys: &[KeySpec::one(1, key::RW | key::DELETE)],
@@ -449,9 +449,9 @@ pub const ZREMRANGEBYRANK: Command = Command {
 
 pub const ZREMRANGEBYSCORE: Command = Command {
     name: "zremrangebyscore",
-    summary: "Removes the members of a sorted set within a range of scores. The set goes with its last member.",
+    summary: "Deletes what a sorted set has between two scores. The set goes with its last member.",
     since: "1.2.0",
-    complexity: "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements removed by the operation.",
+    complexity: "O(log(N)+M) for a set of N members, of which M go",
     arity: 4,
     flags: flag::WRITE,
     keys: &[KeySpec::one(1, key::RW | key::DELETE)],
@@ -462,9 +462,9 @@ pub const ZREMRANGEBYSCORE: Command = Command {
 
 pub const ZREMRANGEBYLEX: Command = Command {
     name: "zremrangebylex",
-    summary: "Removes the members of a sorted set within a range of members. The set goes with its last member.",
+    summary: "Deletes what a sorted set has between two members. The set goes with its last member.",
     since: "2.8.9",
-    complexity: "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements removed by the operation.",
+    complexity: "O(log(N)+M) for a set of N members, of which M go",
     arity: 4,
     flags: flag::WRITE,
     keys: &[KeySpec::one(1, key::RW | key::DELETE)],
