@@ -32,6 +32,8 @@ pub use keyspace::slot::{Ownership, SlotGuard, SlotState};
 pub use keyspace::snapshot::{Block, ColdPart, Snapshot, SnapshotBusy, SnapshotOptions, SnapshotPart};
 pub use keyspace::tier::{ColdValue, Fetched, Tier, Unreadable, Wanted};
 pub use keyspace::token::{Token, TokenHeld};
+#[doc(hidden)]
+pub use keyspace::weights::{Among, Draw};
 pub use rdb::crc64::crc64;
 pub use scale::Scale;
 pub use slab::class_size;

@@ -4,8 +4,8 @@ use crate::env::Env;
 use crate::shared::Shared;
 use engine::Rng;
 use engine::keys::lru::{Lfu, use_at};
-use proto::{Mono, Slot};
-use storage::{Entry, Keyspace};
+use proto::Mono;
+use storage::{Among, Entry, Keyspace};
 
 /// Keys that are looked at. Choice: the line is then right to a few percent of the values, within a millisecond.
 const SAMPLE: usize = 1000;
@@ -80,28 +80,18 @@ pub fn sample<E: Env>(
     count: usize,
     mut each: impl FnMut(Entry<'_>),
 ) -> f64 {
-    let keys: Vec<u64> = (0..keyspace.databases()).map(|db| keyspace.len(db)).collect();
-    let (total, mut seen, mut rng) = (keys.iter().sum::<u64>(), 0, Rng::new(shared.env.rand()));
-    // A node of a cluster has few of the slots: the next one after a random place would nearly always be its first.
-    let slots: Vec<Vec<Slot>> = (0..keyspace.databases()).map(|db| occupied(keyspace, db)).collect();
-    for _ in 0..count.min(4 * total as usize) {
-        let mut number = rng.below(total);
-        let db = keys.iter().position(|keys| {
-            let is_here = number < *keys;
-            number = number.saturating_sub(*keys);
-            is_here
-        });
-        let db = db.expect("below the sum");
-        let slot = slots[db].get(rng.below(slots[db].len().max(1) as u64) as usize);
-        let Some(guard) = slot.and_then(|slot| keyspace.try_lock(*slot)) else { continue };
-        let Some(entry) = guard.db(db as u16).sample(rng.next_u64()) else { continue };
-        seen += 1;
-        each(entry);
+    let dbs: Vec<u16> = (0..keyspace.databases()).filter(|db| keyspace.len(*db) > 0).collect();
+    let total: u64 = dbs.iter().map(|db| keyspace.len(*db)).sum();
+    let (mut left, mut seen, mut rng) = (count.min(4 * total as usize), 0, Rng::new(shared.env.rand()));
+    while left > 0
+        && let Some(draw) = keyspace.draw(&dbs, Among::All, rng.next_u64())
+    {
+        if let Some(guard) = keyspace.try_lock(draw.slot) {
+            let Some(entry) = guard.drawn(&draw) else { continue };
+            seen += 1;
+            each(entry);
+        }
+        left -= 1;
     }
     total as f64 / f64::from(seen.max(1))
-}
-
-fn occupied(keyspace: &Keyspace, db: u16) -> Vec<Slot> {
-    let next = |slot: &Slot| keyspace.next_occupied(db, Slot::new(slot.number() + 1)?);
-    std::iter::successors(keyspace.next_occupied(db, Slot::default()), next).collect()
 }

@@ -11,6 +11,7 @@ use super::large_value;
 use super::segment::Seg;
 use super::table::Env;
 use super::tier::{Fetched, Tier};
+use super::weights::{Among, Weights};
 use crate::cold::Place;
 use crate::rdb::ThinValue;
 use crate::value::{Collection, Kind, Value, ValueMut, ValueRef};
@@ -86,6 +87,17 @@ impl<'a> Db<'a> {
     /// A key chosen by `rand`, approximately evenly.
     pub fn sample(&self, rand: u64) -> Option<Entry<'a>> {
         self.root.sample(rand).map(Entry::new)
+    }
+    /// As [`Db::sample`]. Where few keys have an expiry time, it walks on to the next that has one.
+    #[doc(hidden)]
+    pub fn sample_among(&self, among: Among, rand: u64) -> Option<Entry<'a>> {
+        match among {
+            Among::All => self.sample(rand),
+            Among::Expiring => self.root.sample_expiring(rand).map(Entry::new),
+        }
+    }
+    pub(super) fn weights(&self, among: Among) -> &'a Weights {
+        self.keyspace.weights(self.home, among)
     }
 
     /// Calls `each` with the keys that expired at or before `now_ms`, and with hashes of which fields did, in at most
@@ -364,9 +376,10 @@ impl<'a> DbMut<'a> {
         let entry = create(self.keyspace.clock.load(Ordering::Relaxed));
         let root = self.root_mut();
         root.insert(hash, entry, &mut env);
-        let first = root.count == 1;
-        if first {
+        let count = root.count;
+        if Weights::may_be_outgrown(count) {
             self.keyspace.set_occupied(self.slot, self.home, true);
+            self.keyspace.weights(self.home, Among::All).raise(self.slot, count);
         }
         self.keyspace.counters.add_keys(self.home, 1);
         self.expiry_changed(None, expire);
@@ -465,6 +478,9 @@ impl<'a> DbMut<'a> {
     fn expiry_changed(&mut self, old: Option<i64>, new: Option<i64>) {
         let delta = new.is_some() as i64 - old.is_some() as i64;
         self.keyspace.counters.add_expires(self.home, delta);
+        if delta > 0 && Weights::may_be_outgrown(self.root().expires) {
+            self.keyspace.weights(self.home, Among::Expiring).raise(self.slot, self.root().expires);
+        }
         self.lower_bound(new);
     }
 
@@ -492,6 +508,9 @@ impl<'a> DbMut<'a> {
         }
         let root = std::mem::replace(self.root_mut(), Root::EMPTY);
         self.emptied();
+        for among in [Among::All, Among::Expiring] {
+            self.keyspace.weights(self.home, among).lower(self.slot, 0);
+        }
         let counters = self.keyspace.counters.clone();
         counters.add_keys(self.home, -(root.count as i64));
         counters.add_expires(self.home, -(root.expires as i64));

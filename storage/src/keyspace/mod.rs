@@ -29,6 +29,7 @@ pub(crate) mod tier;
 #[cfg(test)]
 mod tier_test;
 pub(crate) mod token;
+pub(crate) mod weights;
 
 use crate::Scale;
 use crate::value::json::Names;
@@ -44,6 +45,7 @@ use std::sync::atomic::{AtomicI64, AtomicU16, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use tier::Tier;
 use token::Token;
+use weights::Weights;
 
 /// See the module's head.
 pub struct Keyspace {
@@ -80,6 +82,8 @@ pub(crate) struct Home {
     pub(crate) next_expiry: Box<[NextExpiry]>,
     /// One bit per slot that has keys.
     occupied: Box<[AtomicU64]>,
+    /// By [`weights::Among`].
+    weights: Box<[Weights; 2]>,
     /// Made with the first time series that has labels.
     labels: OnceLock<Box<label_index::LabelIndex>>,
 }
@@ -110,7 +114,8 @@ impl NextExpiry {
 
 impl Home {
     fn own_bytes(&self) -> usize {
-        self.roots.len() * size_of::<Root>() + self.next_expiry.len() * 8 + self.occupied.len() * 8
+        let hints = self.next_expiry.len() * 8 + self.occupied.len() * 8 + size_of_val(&*self.weights);
+        self.roots.len() * size_of::<Root>() + hints
     }
 }
 
@@ -356,6 +361,7 @@ impl Keyspace {
                 roots: (0..roots).map(|_| UnsafeCell::new(Root::EMPTY)).collect(),
                 next_expiry: NextExpiry::all_never(),
                 labels: OnceLock::new(),
+                weights: Weights::new_pair(),
                 occupied: (0..Slot::COUNT / 64).map(|_| AtomicU64::new(0)).collect(),
             };
             self.counters.add_bytes(home.own_bytes() as isize);
@@ -371,6 +377,10 @@ impl Keyspace {
     /// Sets or clears the bit that says a slot has keys.
     pub(crate) fn set_occupied(&self, slot: Slot, home: u16, yes: bool) {
         set_bit(&self.home(home).occupied, slot, yes);
+    }
+
+    fn weights(&self, home: u16, among: weights::Among) -> &Weights {
+        &self.home(home).weights[among as usize]
     }
 
     pub(crate) fn set_next_expiry(&self, slot: Slot, home: u16, at_ms: i64) {

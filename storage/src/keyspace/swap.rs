@@ -3,6 +3,7 @@
 use super::Keyspace;
 use super::db::Table;
 use super::gate::GateClosed;
+use super::weights::Among;
 use proto::Slot;
 
 impl Keyspace {
@@ -45,6 +46,9 @@ impl Keyspace {
         // alive. The table here was taken out before.
         unsafe { std::ptr::swap(self.root_cell(slot, home).get(), other.root_cell(slot, db).get()) };
         self.set_occupied(slot, home, true);
+        let root = self.root_ref(slot, home);
+        self.weights(home, Among::All).raise(slot, root.count);
+        self.weights(home, Among::Expiring).raise(slot, root.expires);
         self.adopt_listed(other, slot, db);
         self.set_next_expiry(slot, home, other.next_expiry(slot, db));
     }

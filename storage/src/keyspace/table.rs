@@ -196,6 +196,23 @@ impl Root {
         }
     }
 
+    /// The first entry with an expiry time, from the one that [`Root::sample`] chooses on.
+    pub(crate) fn sample_expiring(&self, rand: u64) -> Option<RawEntry> {
+        if self.expires == 0 {
+            return None;
+        }
+        let mut at = rand;
+        loop {
+            let (seg, next) = self.segment_from(at)?;
+            let len = if seg.may_expire() { seg.len() } else { 0 };
+            let mut entries = (0..len).map(|i| seg.entry((rand as u32 as usize + i) % len));
+            if let Some(entry) = entries.find(|entry| entry.expire_ms().is_some()) {
+                return Some(entry);
+            }
+            at = next.unwrap_or(0);
+        }
+    }
+
     /// Frees every entry, segment and node. Returns the bytes freed. `tier`: has the values that are not in memory.
     pub(crate) fn free_all(&mut self, tier: Option<&Tier>) -> Freed {
         let (mut bytes, mut field_expires, mut redis_only) = (0, 0, 0);

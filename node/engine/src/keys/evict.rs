@@ -5,6 +5,8 @@
 //! An evicted document keeps its room in an index until that is renewed, so no further key goes for that room. Keys go earlier
 //! instead, as far as a renewal would pass the limit by more than a quarter. Then the number of keys is steady.
 //!
+//! Each key that may go has the same chance to be in a sample, whatever its slot and database ([`storage::Keyspace::draw`]).
+//!
 //! The access clock of an entry is 24 bits: seconds for LRU; minutes (16 bits) and a logarithmic counter (8) for LFU.
 //!
 //! Invariant: no lock is held when this begins, and one slot is locked at a time.
@@ -19,14 +21,18 @@ use crate::settings::{EvictionPolicy, notify};
 use crate::{Error, ExecContext, Settings, Status};
 use proto::Slot;
 use smallvec::SmallVec;
-use storage::{Entry, Keyspace};
+use storage::{Among, Entry, SlotGuard};
 
 /// Keys removed before a command goes on although more room is wanted. Bounds the pause of one command.
 const EVICTIONS_PER_COMMAND_MAX: usize = 64;
-/// Keys looked at in a slot for one that has an expiry time.
-const TRIES_PER_SLOT: usize = 16;
-/// Slots looked at for one victim: sparse keyspaces have many empty ones.
-const SLOTS_PER_SAMPLE_MAX: usize = 64;
+/// Keys looked at for one victim, beyond `maxmemory-samples`: some may not go, or go last.
+const EXTRA_KEYS_MAX: u32 = 64;
+/// The same for a victim on flash, where a few large values among many keys may take all room.
+const EXTRA_KEYS_FOR_FLASH_MAX: u32 = 2048;
+/// Draws that may miss for one victim. After many keys were deleted, each slot misses once.
+const MISSES_MAX: usize = 4 * Slot::COUNT;
+/// While most keys are in slots that other commands hold, eviction waits, until memory is over the limit by this part of it.
+const OVERDRAFT_DIVISOR: u64 = 16;
 
 /// More is used than `maxmemory` allows.
 pub fn is_over(context: &ExecContext) -> bool {
@@ -51,6 +57,11 @@ fn wants_room(context: &ExecContext) -> bool {
     let (limit, peak) = (context.settings.maxmemory, context.engine.search.room().peak());
     is_over(context)
         || peak > 0 && is_cache(context) && bytes_with(context, peak) > limit.saturating_add(limit / 4)
+}
+
+fn is_overdrawn(context: &ExecContext) -> bool {
+    let limit = context.settings.maxmemory;
+    bytes_with(context, context.engine.search.room().needed) > limit.saturating_add(limit / OVERDRAFT_DIVISOR)
 }
 
 /// Whether the room of ended documents is needed. A cache does not wait until the new generation has no place beside the old one.
@@ -80,7 +91,13 @@ pub fn make_room(context: &mut ExecContext) -> Result<(), Error> {
     }
     let dbs = dbs_with_victims(context);
     for _ in 0..EVICTIONS_PER_COMMAND_MAX {
-        let Some(victim) = best_of_sample(context, &dbs) else {
+        let mut sample = Sample::drawn(context, &dbs, false);
+        // The keys that are left over may be those in use.
+        if sample.held > sample.seen && !is_overdrawn(context) {
+            break;
+        }
+        sample.find_any(context);
+        let Some(victim) = sample.best else {
             return if is_over(context) { Err(Error::Oom) } else { Ok(()) };
         };
         evict(context, &victim);
@@ -99,7 +116,7 @@ pub fn make_room_on_flash(context: &mut ExecContext, bytes: u64) -> bool {
     }
     let (dbs, mut freed) = (dbs_with_victims(context), 0);
     for _ in 0..EVICTIONS_PER_COMMAND_MAX {
-        let Some(victim) = best_on_flash(context, &dbs) else { break };
+        let Some(victim) = Sample::drawn(context, &dbs, true).best else { break };
         evict(context, &victim);
         freed += victim.flash_bytes;
         if freed >= bytes {
@@ -153,116 +170,87 @@ fn evict(context: &mut ExecContext, victim: &Candidate) {
     keys.give_back(context);
 }
 
-fn best_on_flash(context: &mut ExecContext, dbs: &[u16]) -> Option<Candidate> {
-    let keyspace = &*context.engine.keyspace;
-    let is_volatile = context.settings.maxmemory_policy.is_volatile();
-    let mut sample = Sample { dbs, is_for_flash: true, best: None, seen: 0 };
-    let first = sample.next(keyspace, 0, is_volatile)?;
-    for round in 0..2 * SLOTS_PER_SAMPLE_MAX {
-        let mut slot = any_slot(&mut context.local.rng);
-        // Where few slots have keys: the next that has some.
-        if round >= SLOTS_PER_SAMPLE_MAX {
-            slot = sample.next(keyspace, slot.index(), is_volatile).unwrap_or(first);
-        }
-        sample.look(context, slot);
-        if sample.seen >= context.settings.maxmemory_samples {
-            break;
-        }
-    }
-    sample.best
-}
-
-fn best_of_sample(context: &mut ExecContext, dbs: &[u16]) -> Option<Candidate> {
-    let keyspace = &*context.engine.keyspace;
-    let is_volatile = context.settings.maxmemory_policy.is_volatile();
-    if dbs.is_empty() {
-        return None;
-    }
-    let mut sample = Sample { dbs, is_for_flash: false, best: None, seen: 0 };
-    let mut left = SLOTS_PER_SAMPLE_MAX;
-    while let count @ 1.. = left.min(context.settings.maxmemory_samples.saturating_sub(sample.seen) as usize)
-    {
-        let rng = &mut context.local.rng;
-        let draws: SmallVec<[_; 8]> = (0..count).map(|_| (any_slot(rng), rng.next_u64())).collect();
-        keyspace.prefetch_samples(dbs[0], &draws);
-        draws.into_iter().for_each(|(slot, rand)| sample.look_at(context, slot, &[rand]));
-        left -= count;
-    }
-    // In a keyspace with few keys: the next slot in order that has some.
-    let start = context.local.rng.below(Slot::COUNT as u64) as usize;
-    for range in [start..Slot::COUNT, 0..start] {
-        let mut from = range.start;
-        while sample.best.is_none()
-            && let Some(slot) =
-                sample.next(keyspace, from, is_volatile).filter(|s| range.contains(&s.index()))
-        {
-            sample.look(context, slot);
-            from = slot.index() + 1;
-        }
-    }
-    sample.best
-}
-
-fn any_slot(rng: &mut crate::Rng) -> Slot {
-    Slot::new(rng.below(Slot::COUNT as u64) as u16).expect("below the count")
-}
-
 /// What was seen of the keyspace.
 struct Sample<'a> {
     dbs: &'a [u16],
+    among: Among,
     /// Only keys count whose values are on flash.
     is_for_flash: bool,
     best: Option<Candidate>,
+    /// Keys that may go, and need not go last.
     seen: u32,
+    /// Draws of slots that another command holds.
+    held: u32,
 }
 
-impl Sample<'_> {
-    /// The first slot from number `from` on that may have keys which may go.
-    fn next(&self, keyspace: &Keyspace, from: usize, is_volatile: bool) -> Option<Slot> {
-        let from = Slot::new(u16::try_from(from).ok()?)?;
-        let next = |db: &u16| match is_volatile {
-            true => keyspace.next_due(*db, from, i64::MAX - 1),
-            false => keyspace.next_occupied(*db, from),
-        };
-        self.dbs.iter().filter_map(next).min()
+impl<'a> Sample<'a> {
+    /// Draws keys until `maxmemory-samples` of them may go.
+    fn drawn(context: &mut ExecContext, dbs: &'a [u16], is_for_flash: bool) -> Sample<'a> {
+        let (keyspace, wanted) = (&*context.engine.keyspace, context.settings.maxmemory_samples);
+        let among =
+            if context.settings.maxmemory_policy.is_volatile() { Among::Expiring } else { Among::All };
+        let mut sample = Sample { dbs, among, is_for_flash, best: None, seen: 0, held: 0 };
+        let keys_max = wanted + if is_for_flash { EXTRA_KEYS_FOR_FLASH_MAX } else { EXTRA_KEYS_MAX };
+        let (mut keys, mut misses) = (0, 0);
+        while sample.seen + sample.held < wanted && keys < keys_max && misses < MISSES_MAX {
+            let draw = |_| keyspace.draw(dbs, among, context.local.rng.next_u64());
+            let draws: SmallVec<[_; 8]> = (sample.seen + sample.held..wanted).map_while(draw).collect();
+            let Some(first) = draws.first() else { break };
+            let places: SmallVec<[_; 8]> = draws.iter().map(|draw| (draw.slot, draw.rand)).collect();
+            keyspace.prefetch_samples(first.db, &places);
+            for draw in &draws {
+                let Some(guard) = keyspace.lock(draw.slot) else {
+                    sample.held += 1;
+                    continue;
+                };
+                match guard.drawn(draw) {
+                    Some(entry) => {
+                        keys += 1;
+                        sample.consider(context, &guard, draw.db, entry);
+                    }
+                    None => misses += 1,
+                }
+            }
+        }
+        sample
     }
 
-    /// Looks for a key that may go in each database of a slot.
-    fn look(&mut self, context: &mut ExecContext, slot: Slot) {
-        let rands: [u64; TRIES_PER_SLOT] = std::array::from_fn(|_| context.local.rng.next_u64());
-        self.look_at(context, slot, &rands);
-    }
-
-    /// As [`Sample::look`], among those that these random numbers choose.
-    fn look_at(&mut self, context: &mut ExecContext, slot: Slot, rands: &[u64]) {
-        let policy = context.settings.maxmemory_policy;
-        let Some(guard) = context.engine.keyspace.try_lock(slot) else { return };
-        if !may_remove_from(context.cluster, &guard) {
+    /// If no drawn key may go: takes one from the next slot that has some. Most keys may be held, or be in slots that arrive.
+    fn find_any(&mut self, context: &mut ExecContext) {
+        if self.best.is_some() {
             return;
         }
+        let keyspace = &*context.engine.keyspace;
+        let start = context.local.rng.below(Slot::COUNT as u64) as u16;
         for &db in self.dbs {
-            for rand in rands {
-                let Some(entry) = guard.db(db).sample(*rand) else { break };
-                let expire = entry.expire_ms();
-                if policy.is_volatile() && expire.is_none() || self.is_for_flash && entry.cold().is_none() {
-                    continue;
+            for range in [start..Slot::COUNT as u16, 0..start] {
+                let next = |from: u16| keyspace.next_occupied(db, Slot::new(from)?);
+                let slots = std::iter::successors(next(range.start), |slot| next(slot.number() + 1));
+                for slot in slots.take_while(|slot| range.contains(&slot.number())) {
+                    let Some(guard) = keyspace.try_lock(slot) else { continue };
+                    if let Some(entry) = guard.db(db).sample_among(self.among, context.local.rng.next_u64()) {
+                        self.consider(context, &guard, db, entry);
+                    }
+                    if self.best.is_some() {
+                        return;
+                    }
                 }
-                let is_last = !self.is_for_flash && goes_last(context, entry);
-                self.seen += u32::from(!is_last);
-                let score = score(
-                    context.settings,
-                    entry.clock(),
-                    expire,
-                    context.now.wall.0,
-                    &mut context.local.rng,
-                );
-                if self.best.as_ref().is_none_or(|b| (!is_last, score) > (!b.is_last, b.score)) {
-                    let flash_bytes = entry.wanted(db, None).map_or(0, |value| value.bytes());
-                    self.best =
-                        Some(Candidate { db, slot, key: entry.key().to_vec(), is_last, flash_bytes, score });
-                }
-                break;
             }
+        }
+    }
+
+    fn consider(&mut self, context: &mut ExecContext, guard: &SlotGuard<'_>, db: u16, entry: Entry<'_>) {
+        if !may_remove_from(context.cluster, guard) || self.is_for_flash && entry.cold().is_none() {
+            return;
+        }
+        let is_last = !self.is_for_flash && goes_last(context, entry);
+        self.seen += u32::from(!is_last);
+        let (now_ms, rng) = (context.now.wall.0, &mut context.local.rng);
+        let score = score(context.settings, entry.clock(), entry.expire_ms(), now_ms, rng);
+        if self.best.as_ref().is_none_or(|best| (!is_last, score) > (!best.is_last, best.score)) {
+            let flash_bytes = entry.wanted(db, None).map_or(0, |value| value.bytes());
+            let (slot, key) = (guard.slot(), entry.key().to_vec());
+            self.best = Some(Candidate { db, slot, key, is_last, flash_bytes, score });
         }
     }
 }
@@ -381,6 +369,45 @@ mod tests {
             ("v".repeat(value_bytes), (0..count).map(|i| format!("{prefix}:{i}")).collect());
         keys.iter().for_each(|key| _ = r.run_args(&[b"SET", key.as_bytes(), value.as_bytes()]));
         format!("EXISTS {}", keys.join(" "))
+    }
+
+    /// 3,000 idle keys of one tag and 200 newer ones without, a little over the limit. Returns the command that counts the newer ones.
+    fn idle_tag_beside_sessions(policy: EvictionPolicy) -> (crate::testing::Runner, String) {
+        let mut r = crate::testing::Runner::hot();
+        let idle = add_keys(&mut r, "{cache}", 3000, 1000);
+        let sessions = add_keys(&mut r, "session", 200, 1);
+        for (keys, seconds) in [(&idle, 1000), (&sessions, 2000)] {
+            keys.split(' ').skip(1).for_each(|key| _ = r.run(&format!("EXPIRE {key} {seconds}")));
+        }
+        r.now_ms += 60_000;
+        r.run(&sessions.replace("EXISTS", "TOUCH"));
+        r.settings.maxmemory = r.engine.keyspace.used_bytes() - 50_000;
+        r.settings.maxmemory_policy = policy;
+        (r, sessions)
+    }
+
+    #[test]
+    fn idle_keys_go_first_although_they_share_a_tag() {
+        for policy in [EvictionPolicy::AllKeysLru, EvictionPolicy::VolatileLru, EvictionPolicy::VolatileTtl] {
+            let (mut r, sessions) = idle_tag_beside_sessions(policy);
+            assert_eq!(r.make_room(), Ok(()));
+            assert!(r.engine.keyspace.used_bytes() <= r.settings.maxmemory);
+            assert_eq!(r.run(&sessions), ":200\r\n", "{policy:?}");
+        }
+    }
+
+    #[test]
+    fn keys_in_use_stay_while_the_slot_of_the_idle_ones_is_held_unless_memory_runs_out() {
+        let (mut r, sessions) = idle_tag_beside_sessions(EvictionPolicy::AllKeysLru);
+        let keyspace = r.engine.keyspace.clone();
+        let held = keyspace.lock_wait(Slot::of_key(b"cache"));
+        let all = keyspace.len(0);
+        assert_eq!((r.make_room(), keyspace.len(0)), (Ok(()), all));
+        r.settings.maxmemory /= 2;
+        assert_eq!(r.make_room(), Ok(()));
+        drop(held);
+        r.settings.maxmemory = 0;
+        assert_ne!(r.run(&sessions), ":200\r\n");
     }
 
     #[test]

@@ -12,6 +12,7 @@ use crate::text::glob;
 use crate::text::number::parse_u64;
 use proto::resp::Reply;
 use proto::{ClusterView, Slot};
+use storage::Among;
 
 const BASE: Command = Command { group: Group::Generic, ..Command::BASE };
 const SLOT_BITS: u32 = Slot::COUNT.trailing_zeros();
@@ -385,23 +386,34 @@ pub const RANDOMKEY: Command = Command {
 fn randomkey(cx: &mut Cx) -> Result<(), Error> {
     const TRIES_MAX: usize = 100; // as Redis: then even an expired key will do
     let (db, now_ms, view) = (cx.keys.db, cx.keys.now_ms, with_foreign_keys(cx.keys));
-    for attempt in 0..TRIES_MAX {
-        let start = Slot::new(cx.rng.below(Slot::COUNT as u64) as u16).expect("below the count");
-        let keyspace = &cx.keys.engine.keyspace;
-        let first = Slot::new(0).expect("slot 0");
-        let next = |from: Slot| {
-            let following = |slot: &Slot| keyspace.next_occupied(db, Slot::new(slot.number() + 1)?);
-            let mut occupied = std::iter::successors(keyspace.next_occupied(db, from), following);
-            occupied.find(|slot| view.is_none_or(|view| answers_for(view, *slot)))
-        };
-        let Some(slot) = next(start).or_else(|| next(first)) else { break };
-        let rand = cx.rng.next_u64();
-        let key = cx.keys.locks.visit(slot, |guard| {
-            let entry = guard.db(db).sample(rand)?;
-            let is_live = entry.expire_ms().is_none_or(|at| at > now_ms) || attempt == TRIES_MAX - 1;
-            is_live.then(|| entry.key().to_vec())
+    let keyspace = &cx.keys.engine.keyspace;
+    let is_own = |slot: &Slot| view.is_none_or(|view| answers_for(view, *slot));
+    let mut tries = 0;
+    // A draw that misses is no try: it corrects the weight of an emptied slot, or is one of at most half.
+    while tries < TRIES_MAX
+        && let Some(draw) = keyspace.draw(&[db], Among::All, cx.rng.next_u64())
+    {
+        if !is_own(&draw.slot) {
+            tries += 1;
+            continue;
+        }
+        let found = cx.keys.locks.visit(draw.slot, |guard| {
+            guard.drawn(&draw).map(|entry| (entry.key().to_vec(), entry.expire_ms()))
         })?;
-        if let Some(key) = key {
+        let Some((key, expire_ms)) = found else { continue };
+        if expire_ms.is_none_or(|at| at > now_ms) {
+            cx.out.bulk(&key);
+            return Ok(());
+        }
+        tries += 1;
+    }
+    // Nearly all keys have expired, or are in slots that arrive or have left.
+    let next = |from: u16| keyspace.next_occupied(db, Slot::new(from)?);
+    for slot in std::iter::successors(next(0), |slot| next(slot.number() + 1)).filter(is_own) {
+        let rand = cx.rng.next_u64();
+        if let Some(key) =
+            cx.keys.locks.visit(slot, |guard| Some(guard.db(db).sample(rand)?.key().to_vec()))?
+        {
             cx.out.bulk(&key);
             return Ok(());
         }
