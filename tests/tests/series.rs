@@ -209,3 +209,36 @@ fn a_script_over_several_shards_needs_both_keys_of_a_rule() {
     assert_eq!(latest("3 sum:{3} a raw:{3}"), "0 1");
     assert!(router.run("EVAL redis.call('RENAME',KEYS[1],KEYS[2]) 3 sum:{3} b a").starts_with("CROSSSLOT"));
 }
+
+#[test]
+fn a_sample_waits_while_another_client_holds_the_destination_of_its_rule() {
+    let server = Server::shoal(&["--busy-reply-threshold", "3600000"]);
+    let (mut client, mut holder, mut killer) = (server.client(), server.client(), server.client());
+    for line in [
+        "TS.CREATE temp",
+        "TS.CREATE temp:avg",
+        "TS.CREATERULE temp temp:avg AGGREGATION avg 10",
+        "TS.ADD temp 1 20",
+    ] {
+        client.ok(line);
+    }
+    client.ok("PING");
+    holder.send(&["EVAL", "redis.call('exists', KEYS[1]) while true do end", "1", "temp:avg"]).unwrap();
+    // Until the script holds its key, a read of it is answered.
+    let mut reader = server.client();
+    reader.send(&["PING"]).unwrap();
+    eventually("the script holds the destination", || {
+        if reader.has_reply() {
+            reader.receive().unwrap();
+            reader.send(&["EXISTS", "temp:avg"]).unwrap();
+            return false;
+        }
+        let clients = killer.run("CLIENT LIST");
+        clients.contains("cmd=eval") && clients.contains("cmd=exists")
+    });
+    client.send(&["TS.ADD", "temp", "100", "21"]).unwrap();
+    eventually("the sample has been tried", || killer.run("CLIENT LIST").contains("cmd=ts.add"));
+    killer.ok("SCRIPT KILL");
+    assert_eq!(client.receive_text(), "100");
+    assert_eq!(client.run("TS.RANGE temp:avg - +"), "0 20");
+}

@@ -334,7 +334,8 @@ impl<E: Env> Worker<E> {
                 _ => None,
             };
             let mut outcome = plain.unwrap_or(Outcome::Elsewhere);
-            if matches!(outcome, Outcome::Elsewhere) {
+            // The fast path can neither hand a command to another thread nor take the global lock exclusively.
+            if matches!(outcome, Outcome::Elsewhere | Outcome::NeedsGate) {
                 ran_plain = None;
                 result.is_plain = false;
                 close(&mut fast_path, &mut context);
