@@ -71,6 +71,24 @@ fn scripts_transactions_and_blocking_commands_go_home() {
 }
 
 #[test]
+fn the_error_of_a_script_steers_no_node() {
+    let [eu, us] = pair();
+    let elsewhere = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    elsewhere.set_nonblocking(true).unwrap();
+    let moved = format!("MOVED 1 {}", elsewhere.local_addr().unwrap());
+    let script = "redis.call('incr', KEYS[1]) return redis.error_reply(ARGV[1])";
+    let mut client = us.client();
+    for (count, text) in
+        (1..).zip([&*moved, "READONLY the account is frozen", "LOADING it", "CLUSTERDOWN it"])
+    {
+        client.send(&["EVAL", script, "1", "eu:n", text]).unwrap();
+        assert_eq!(client.receive_text(), text);
+        assert_eq!(eu.run("GET eu:n"), count.to_string());
+    }
+    assert!(elsewhere.accept().is_err(), "nobody has connected");
+}
+
+#[test]
 fn a_home_that_is_out_of_reach_is_an_error_for_its_keys_alone() {
     let [mut eu, us] = pair();
     us.client().ok("SET eu:lock held");

@@ -53,20 +53,20 @@ fn homes_indexes_and_backups_work_after_a_move_and_a_failover() {
     let (eu, us) = (Cluster::new().shards(2).replicas_of(1, 1).args(&args).start(), Server::shoal(&home));
     regions::unite(&[&eu[0].server, &us]);
     let mut client = us.client();
-    let mut count = |expected: &str| {
+    let mut count = |line: &str, expected: &str| {
         // Such a refusal says that the command has not run.
         let is_refused = |reply: &String| reply.starts_with("HOMEDOWN") && !reply.contains("may have run");
-        let reply =
-            tests::wait_for("the home answers", || Some(client.run("INCR {b}n")).filter(|r| !is_refused(r)));
+        let reply = tests::wait_for("the home answers", || Some(client.run(line)).filter(|r| !is_refused(r)));
         assert_eq!(reply, expected);
     };
-    count("1");
+    let script = "EVAL return(redis.call('incr',KEYS[1])) 1 {b}n";
+    count("INCR {b}n", "1");
     move_slot("b", &eu[0], &eu[1]);
     // The definitions of indexes travel with the first slot.
     move_slot(&String::from_utf8_lossy(&Slot::new(0).unwrap().tag()), &eu[0], &eu[1]);
-    count("2");
+    count(script, "2");
     cli::succeeds(cli::cluster(&[], &["failover", &eu[2].address()]));
-    count("3");
+    count(script, "3");
     for line in ["FT.CREATE words SCHEMA word TAG", "HSET a word tide", "INCRBY sum 5"] {
         us.client().ok(line);
     }

@@ -128,6 +128,8 @@ pub static COMMANDS: &[Command] = &[Command {
         Command {
             name: "home",
             summary: "An internal command: this connection brings commands on keys whose home is here.",
+            arity: -2,
+            args: &[Arg::word("mark", "MARK").optional()],
             ..ADMIN
         },
         Command {
@@ -189,6 +191,12 @@ pub fn functions<E: Env>() -> Functions<E> {
             Ok(HostOutcome::Done)
         }),
         ("region|home", |cx| {
+            match cx.args.len() {
+                2 => {}
+                // Commands that did not run are then answered as for a router.
+                3 if cx.is_word(2, "MARK") => cx.session.marks_refusals = true,
+                _ => return Err(Error::Syntax),
+            }
             cx.session.is_from_region = true;
             cx.ok()
         }),

@@ -1,6 +1,6 @@
 //! Sends a client's command to the home region of its keys, and passes the reply on. See [`engine::regions::Errand`].
 //!
-//! Invariant: a command is sent again only after a reply that says that it has not run.
+//! Invariant: a command is sent again, or to another address, only after a refusal that no script or query can have written.
 
 use super::directory::{self, call};
 use super::state::{Errands, Sender};
@@ -9,6 +9,7 @@ use crate::env::Env;
 use crate::peer::{Connection, LinkEnd};
 use crate::shared::Shared;
 use engine::regions::{Errand, NO_REGION};
+use engine::spec::flag;
 use proto::Mono;
 use proto::resp::encode_command;
 use regions::{Region, RegionSet};
@@ -74,10 +75,18 @@ async fn run<E: Env>(
         let replies = exchange(shared, &mut connection, &bytes, errand, sender).await;
         let mut replies =
             replies.map_err(|why| format!("has not answered, and may have run the command: {why}"))?;
-        idle.borrow_mut().push_back((home, connection, shared.env.now().mono));
+        let mut last = replies.pop().unwrap_or_default();
+        let is_marked = last.starts_with(b"!");
+        if is_marked {
+            // The home closes the connection. The client must get an ordinary error: its router would take this one for a refusal.
+            last = unmarked(&last);
+        } else {
+            idle.borrow_mut().push_back((home, connection, shared.env.now().mono));
+        }
         // A transaction is refused at the first of its commands.
-        let Some(text) = replies.iter().find_map(|reply| not_run(reply)) else {
-            return Ok(replies.pop().unwrap_or_default());
+        let refusal_text = replies.iter().chain([&last]).find_map(|reply| not_run(reply));
+        let Some(text) = refusal_text.filter(|_| is_marked || !writes_own_errors(shared, errand)) else {
+            return Ok(last);
         };
         moved_to = moved(&text);
         if moved_to.is_none() {
@@ -91,10 +100,22 @@ async fn run<E: Env>(
 /// The text of an error by which a node of the home says that another has to run the command, or none can for now.
 fn not_run(reply: &[u8]) -> Option<String> {
     let text = str::from_utf8(reply.strip_prefix(b"-")?).ok()?.trim_end();
-    // The errors of scripts name their line.
-    let is_of_node =
-        ["MOVED ", "CLUSTERDOWN ", "LOADING ", "READONLY "].iter().any(|code| text.starts_with(code));
-    (is_of_node && !text.contains("script")).then(|| text.to_string())
+    let codes = ["MOVED ", "CLUSTERDOWN ", "LOADING ", "READONLY "];
+    codes.iter().any(|code| text.starts_with(code)).then(|| text.to_string())
+}
+
+/// A blob error's first line as an ordinary error.
+fn unmarked(blob: &[u8]) -> Vec<u8> {
+    let text = blob.split(|byte| *byte == b'\n').nth(1).unwrap_or_default();
+    [b"-", text.trim_ascii_end(), b"\r\n"].concat()
+}
+
+/// Whether a client can choose the text of the reply's error, as in a script or a query. In a transaction such an error is inside the list of
+/// replies. Other commands are also sent again after an ordinary error, since a home of an earlier release marks no refusal.
+fn writes_own_errors<E: Env>(shared: &Shared<E>, errand: &Errand) -> bool {
+    let [command] = &errand.commands[..] else { return false };
+    let args: Vec<&[u8]> = command.iter().map(Vec::as_slice).collect();
+    !shared.engine.table.resolve(&args).is_ok_and(|spec| !spec.has(flag::SCRIPT | flag::DETACHES))
 }
 
 fn moved(error: &str) -> Option<String> {
@@ -143,13 +164,15 @@ async fn connect<E: Env>(
     }
     let (mut connection, _) = hello::open(shared, home.to, &home.address).await?;
     call(&mut connection, &[b"REGION", b"HOME"]).await?;
+    // A node of an earlier release answers with an error, and marks nothing.
+    call(&mut connection, &[b"REGION", b"HOME", b"MARK"]).await?;
     if home.is_resp3 {
         call(&mut connection, &[b"HELLO", b"3"]).await?;
     }
     Ok(connection)
 }
 
-/// The replies to the commands, as they stand on the wire.
+/// The replies to the commands, as they stand on the wire. None follows a marked refusal.
 async fn exchange<E: Env>(
     shared: &Shared<E>,
     connection: &mut Connection<E::Stream>,
@@ -159,7 +182,8 @@ async fn exchange<E: Env>(
 ) -> Result<Vec<Vec<u8>>, String> {
     connection.send(bytes).await.map_err(|end| end.to_string())?;
     let (mut replies, mut heard_at) = (Vec::new(), shared.env.now().mono);
-    while replies.len() < errand.commands.len() {
+    let is_marked = |reply: &Vec<u8>| reply.starts_with(b"!");
+    while replies.len() < errand.commands.len() && !replies.last().is_some_and(is_marked) {
         if let Some(reply) = connection.arrived_bytes().map_err(|end| end.to_string())? {
             replies.push(reply.to_vec());
             continue;

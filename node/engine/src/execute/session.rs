@@ -66,7 +66,7 @@ pub struct Session {
     pub has_router: bool,
     /// This node could not run its next command. The router sends that to the owner, also if that seems to be this node.
     pub is_sent_on: bool,
-    /// CLUSTER HOP MARK was sent: commands that did not run are marked.
+    /// CLUSTER HOP MARK or REGION HOME MARK was sent: commands that did not run are marked.
     pub marks_refusals: bool,
     /// A blocking command answers at once, as in a transaction.
     pub(crate) never_waits: bool,
