@@ -2,6 +2,8 @@
 //! primary brings both for all clients of the router, so that one subscription sees the whole cluster.
 //!
 //! There is none while no such client listens.
+//!
+//! Invariant: what is heard from another node is never passed to another router.
 
 use super::link::{Greeting, NAME, Opened, Refused, greet};
 use crate::client::pubsub::Space;
@@ -9,7 +11,7 @@ use crate::client::registry::Door;
 use crate::env::Env;
 use crate::peer::{Connection, LinkEnd};
 use crate::shared::Shared;
-use crate::shared::invalidate::{invalidate, invalidate_all};
+use crate::shared::invalidate::{invalidate_all_routed, invalidate_routed};
 use crate::worker::Worker;
 use engine::ChangedKey;
 use proto::resp::Value;
@@ -70,11 +72,11 @@ async fn listen<E: Env>(shared: Arc<Shared<E>>, node: NodeId, wanted: Wanted) {
         if let Ok(Opened { stream, input, .. }) = begin(&shared, node, wanted).await {
             if wanted.changes {
                 // What changed before is not known.
-                invalidate_all(&shared);
+                invalidate_all_routed(&shared);
             }
             hear(&shared, stream, input).await;
             if wanted.changes {
-                invalidate_all(&shared);
+                invalidate_all_routed(&shared);
             }
         }
         tokio::time::sleep(PAUSE).await;
@@ -121,12 +123,12 @@ fn hand_on<E: Env>(shared: &Arc<Shared<E>>, value: Value) {
                 message.unwrap_or_default(),
             );
         }
-        (Some("invalidate"), [_, Value::Null]) => invalidate_all(shared),
+        (Some("invalidate"), [_, Value::Null]) => invalidate_all_routed(shared),
         (Some("invalidate"), [_, keys, link @ ..]) => {
             let by = link.first().and_then(|name| client_of(shared, name.as_text()?));
             let keys = keys.as_list().unwrap_or_default().iter().filter_map(Value::as_bytes);
             let changed: Vec<_> = keys.map(|key| ChangedKey { key: key.to_vec(), is_own: true }).collect();
-            invalidate(shared, by, &changed);
+            invalidate_routed(shared, by, &changed);
         }
         _ => {}
     }

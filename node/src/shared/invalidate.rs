@@ -3,7 +3,7 @@
 use super::Shared;
 use crate::client::inbox::ClientMessage;
 use crate::client::message::FRAME_BYTES;
-use crate::client::registry::{Client, state};
+use crate::client::registry::{Client, Door, state};
 use crate::client::tracking::{PARTS, Tracker, lock, read};
 use crate::env::Env;
 use engine::ChangedKey;
@@ -32,6 +32,27 @@ pub fn remember<E: Env>(shared: &Shared<E>, client: u64, keys: &mut dyn Iterator
 
 /// Keys changed, whose slots are locked. `by`: the client whose command it was.
 pub fn invalidate<E: Env>(shared: &Shared<E>, by: Option<u64>, changed: &[ChangedKey]) {
+    tell_readers(shared, by, changed);
+    broadcast(shared, by, changed, |_| true);
+}
+
+/// Keys have changed at another node. Other routers have heard that themselves. If they were told too, they would tell this one again.
+pub(crate) fn invalidate_routed<E: Env>(shared: &Shared<E>, by: Option<u64>, changed: &[ChangedKey]) {
+    tell_readers(shared, by, changed);
+    broadcast(shared, by, changed, is_routed);
+}
+
+/// As [`invalidate_routed`]: any key of another node may have changed.
+pub(crate) fn invalidate_all_routed<E: Env>(shared: &Shared<E>) {
+    tell_all(shared, is_routed);
+}
+
+fn is_routed(tracker: &Tracker) -> bool {
+    tracker.client.door == Door::Router
+}
+
+/// Tells the clients that have read the keys.
+fn tell_readers<E: Env>(shared: &Shared<E>, by: Option<u64>, changed: &[ChangedKey]) {
     let tracking = &shared.tracking;
     for change in changed {
         for id in tracking.forget(&change.key) {
@@ -42,11 +63,15 @@ pub fn invalidate<E: Env>(shared: &Shared<E>, by: Option<u64>, changed: &[Change
             }
         }
     }
-    broadcast(shared, by, changed);
 }
 
 /// Tells the clients of each prefix of all keys with it, in one message each.
-fn broadcast<E: Env>(shared: &Shared<E>, by: Option<u64>, changed: &[ChangedKey]) {
+fn broadcast<E: Env>(
+    shared: &Shared<E>,
+    by: Option<u64>,
+    changed: &[ChangedKey],
+    is_told: fn(&Tracker) -> bool,
+) {
     let tracking = &shared.tracking;
     let (prefixes, trackers) = (read(&tracking.prefixes), read(&tracking.clients));
     for (prefix, ids) in prefixes.iter() {
@@ -61,7 +86,7 @@ fn broadcast<E: Env>(shared: &Shared<E>, by: Option<u64>, changed: &[ChangedKey]
         }
         let all: SmallVec<[&[u8]; 4]> = keys.keys().copied().collect();
         let (mut encoded, mut direct) = (Encoded::default(), SmallVec::<[&Client; 32]>::new());
-        for tracker in ids.iter().filter_map(|id| trackers.get(id)) {
+        for tracker in ids.iter().filter_map(|id| trackers.get(id)).filter(|tracker| is_told(tracker)) {
             if !tracker.is_noloop && !tracker.client.is_listener() {
                 match tracker.redirect == 0 && tracker.client.resp.load(Ordering::Relaxed) == 3 {
                     true => direct.push(&tracker.client),
@@ -101,8 +126,15 @@ pub fn invalidate_all<E: Env>(shared: &Shared<E>) {
         return;
     }
     shared.tracking.clear();
+    tell_all(shared, |_| true);
+}
+
+fn tell_all<E: Env>(shared: &Shared<E>, is_told: fn(&Tracker) -> bool) {
     let trackers: Vec<Arc<Tracker>> = read(&shared.tracking.clients).values().cloned().collect();
-    trackers.iter().for_each(|tracker| send(shared, tracker, &Message::All));
+    trackers
+        .iter()
+        .filter(|tracker| is_told(tracker))
+        .for_each(|tracker| send(shared, tracker, &Message::All));
 }
 
 /// Keeps the table within `tracking-table-max-keys`: a client that read what is taken out is told that it changed.
