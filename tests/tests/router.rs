@@ -193,6 +193,60 @@ fn caches_of_clients_hear_of_changes_at_all_nodes() {
     }
 }
 
+/// The keys of the invalidations that a client gets before that of `key`.
+fn told_before(client: &mut Client, key: &str) -> Vec<String> {
+    let keys = || match client.receive().expect("a message") {
+        Value::Push(parts) => tests::client::flat(&parts[1]),
+        other => panic!("{other:?}"),
+    };
+    std::iter::repeat_with(keys).take_while(|told| told != key).take(100).collect()
+}
+
+#[test]
+fn routers_do_not_tell_each_other_what_they_have_heard() {
+    let nodes = tests::Cluster::new().shards(3).start();
+    let mut caches: Vec<Client> =
+        nodes.iter().map(|node| Client::connect(node.open_router()).expect("the router listens")).collect();
+    for cache in &mut caches {
+        cache.ok("HELLO 3");
+        cache.ok("CLIENT TRACKING ON BCAST");
+    }
+    let listeners = |node: &ClusterNode| node.client().text("CLIENT LIST").matches("flags=tB").count();
+    tests::eventually("each router listens to the others", || nodes.iter().all(|node| listeners(node) == 3));
+    for round in 0..5 {
+        for (node, key) in nodes.iter().zip(KEYS) {
+            node.client().ok(&format!("SET {key} 1"));
+            for cache in &mut caches {
+                // A router that begins to listen to a node has its clients empty their caches once.
+                let told = told_before(cache, key);
+                assert!(told.len() <= if round == 0 { 2 } else { 0 }, "{told:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_snapshot_through_the_router_is_of_all_shards_or_refused() {
+    let cluster = Cluster::start();
+    let mut client = cluster.client();
+    client.ok("MSET a 1 b 1 c 1");
+    for line in ["SYNC", "PSYNC ? -1"] {
+        assert!(client.run(line).contains("shoal-cli cluster backup"), "{line}");
+    }
+    assert_eq!(client.run("SAVE"), "OK");
+    for node in &cluster.nodes {
+        assert_eq!(node.client().info("rdb_changes_since_last_save"), "0");
+    }
+    let oldest = cluster.nodes.iter().filter_map(|node| node.client().ok("LASTSAVE").as_int()).min();
+    assert_eq!(client.ok("LASTSAVE").as_int(), oldest);
+
+    let only = tests::Cluster::new().start();
+    let mut client = Client::connect(only[0].open_router()).expect("the router listens");
+    client.ok("SET the-key 1");
+    client.send(&["SYNC"]).expect("sent");
+    assert!(String::from_utf8_lossy(&client.receive_file()).contains("the-key"));
+}
+
 #[test]
 fn slot_moves_under_a_plain_client() {
     let cluster = Cluster::start();
@@ -428,6 +482,45 @@ fn wait_is_also_about_a_long_write_at_the_routers_own_node() {
     let mut other = pair.client();
     other.ok("SET a 2");
     assert_eq!(other.ok("WAIT 1 0").as_int(), Some(1));
+}
+
+/// Two shards with a replica each, and two clients of the first primary's router. The second shard has the key `a`.
+fn two_shards_with_replicas() -> (Vec<ClusterNode>, [Client; 2]) {
+    let nodes =
+        tests::Cluster::new().shards(2).replicas(1).args(&["--cluster-node-timeout", "15000"]).start();
+    let port = nodes[0].open_router();
+    (nodes, [port; 2].map(|port| Client::connect(port).expect("the router listens")))
+}
+
+#[test]
+fn each_wait_covers_all_earlier_writes() {
+    let (nodes, [mut client, _]) = two_shards_with_replicas();
+    client.ok("MSET a 0 b 0");
+    assert_eq!(client.run("WAIT 1 0"), "1");
+    nodes[3].server.freeze();
+    client.ok("SET a 1");
+    assert_eq!([0; 3].map(|_| client.run("WAIT 1 50")), ["0"; 3]);
+    client.ok("SET b 1");
+    assert_eq!(client.run("WAIT 1 50"), "0");
+    nodes[3].server.signal(libc::SIGCONT);
+    assert_eq!(client.run("WAIT 1 0"), "1");
+}
+
+#[test]
+fn wait_never_confirms_a_write_whose_primary_was_replaced() {
+    let (nodes, [mut client, mut confirmed]) = two_shards_with_replicas();
+    confirmed.ok("SET a 0");
+    assert_eq!(confirmed.run("WAIT 1 0"), "1");
+    client.ok("SET a 1");
+    nodes[3].insist("CLUSTER FAILOVER");
+    let is_promoted = |line: &str| line.starts_with(&nodes[3].id) && line.contains("master");
+    tests::eventually("the router knows", || {
+        nodes[0].client().text("CLUSTER NODES").lines().any(is_promoted)
+    });
+    assert_eq!(client.run("WAIT 1 0"), "0");
+    assert!(client.run("WAIT 1 0").contains("write again"));
+    client.ok("SET a 1");
+    assert_eq!([client.run("WAIT 1 0"), confirmed.run("WAIT 1 0")], ["1", "1"]);
 }
 
 #[test]

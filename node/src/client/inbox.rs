@@ -78,7 +78,7 @@ pub struct Moved<S> {
 
 /// What the router has noted of a client, as far as that outlasts its commands.
 pub struct Past {
-    /// Primaries that have its writes since the last WAIT, with the beginning of their terms.
+    /// Primaries that have its writes, as the router's `Routed::written` has them.
     pub written: Vec<(proto::NodeId, proto::Epoch)>,
     pub written_here: u64,
     pub has_used_keys: bool,

@@ -28,6 +28,9 @@ const UNREAD_BYTES_MAX: usize = 2 * WINDOW_BYTES;
 pub(super) const NO_ROOM: &[u8] = b"no room";
 /// In the place of the answer of a [`To::Optional`] that gives none.
 const ABSENT: &[u8] = b"absent";
+/// In the place of a primary's term: WAIT has confirmed the client's writes there, or the client has gone on writing after WAIT said 0. WAIT
+/// still asks this primary, but its replacement does not make WAIT fail. Otherwise one failover would spoil a pooled connection for good.
+const ANY_TERM: Epoch = Epoch(u64::MAX);
 
 /// What a client has under way at other nodes.
 pub struct Routed<E: Env> {
@@ -69,10 +72,20 @@ pub struct Routed<E: Env> {
     pub is_leaving: Cell<bool>,
     /// Links that it has used, while its user and protocol stay the same.
     pub links: RefCell<Vec<Rc<Link<E>>>>,
-    /// Primaries that have its writes since the last WAIT, with the beginning of their terms.
+    /// Primaries that have its writes, with the beginning of their terms or with `ANY_TERM`.
     pub written: RefCell<Vec<(NodeId, Epoch)>>,
+    last_wait: Cell<LastWait>,
     /// Commands that are to be sent again, in their order, before any other.
     pub unrun: RefCell<Vec<Unrun<E>>>,
+}
+
+/// What became of a client's last WAIT or WAITAOF.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LastWait {
+    /// It has counted a replica, or the client has written since.
+    None,
+    UnderWay,
+    Failed,
 }
 
 /// What decides where a command goes. A primary sends commands on its own slots round by a link while it has no lease.
@@ -312,6 +325,7 @@ impl<E: Env> Default for Routed<E> {
             is_leaving: Cell::new(false),
             links: RefCell::default(),
             written: RefCell::default(),
+            last_wait: Cell::new(LastWait::None),
             unrun: RefCell::default(),
         }
     }
@@ -367,18 +381,45 @@ impl<E: Env> Routed<E> {
     }
     /// It writes at this primary.
     pub fn writes_at(&self, view: &ClusterView, node: NodeId) {
+        if self.has_waited_in_vain() {
+            self.forget_terms();
+        }
         let mut written = self.written.borrow_mut();
-        if !written.iter().any(|(id, _)| *id == node) {
-            written.push((node, view.node(&node).map_or(Epoch::default(), |node| node.config_epoch)));
+        let known = written.iter().position(|(id, _)| *id == node);
+        let term = || view.node(&node).map_or(Epoch::default(), |node| node.config_epoch);
+        match known {
+            Some(at) if written[at].1 == ANY_TERM => written[at].1 = term(),
+            Some(_) => {}
+            None => written.push((node, term())),
         }
     }
-    /// The primaries that have what it wrote. `None`: one of them has been replaced since, and it is not known what its successor has.
+    /// The primaries that a WAIT asks: all that have what the client wrote. `None`: one of them has been replaced since, and it is not known
+    /// what its successor has.
     pub fn take_written(&self, view: &ClusterView) -> Option<Vec<NodeId>> {
-        let written = self.written.take();
-        let is_same = |(id, epoch): &(NodeId, Epoch)| {
-            view.node(id).is_some_and(|node| node.role == Role::Primary && node.config_epoch == *epoch)
+        self.last_wait.set(LastWait::UnderWay);
+        let mut written = self.written.borrow_mut();
+        written
+            .retain(|(id, term)| *term != ANY_TERM || view.node(id).is_some_and(|node| node.serves_slots()));
+        let is_same = |(id, term): &(NodeId, Epoch)| {
+            *term == ANY_TERM
+                || view.node(id).is_some_and(|node| node.role == Role::Primary && node.config_epoch == *term)
         };
         written.iter().all(is_same).then(|| written.iter().map(|(id, _)| *id).collect())
+    }
+    pub(super) fn has_waited_in_vain(&self) -> bool {
+        self.last_wait.get() == LastWait::Failed
+    }
+    /// A WAIT runs alone, so the next reply is its own. The number of replicas comes last, also for WAITAOF.
+    fn note_reply_to_wait(&self, reply: &[u8]) {
+        if reply.starts_with(b"-") || reply.ends_with(b":0\r\n") {
+            self.last_wait.set(LastWait::Failed);
+        } else {
+            self.forget_terms();
+        }
+    }
+    fn forget_terms(&self) {
+        self.last_wait.set(LastWait::None);
+        self.written.borrow_mut().iter_mut().for_each(|(_, term)| *term = ANY_TERM);
     }
     /// The next command runs when nothing is missing.
     pub fn wait(&self) {
@@ -438,6 +479,9 @@ impl<E: Env> Worker<E> {
             return;
         }
         let routed = connection.routed();
+        if routed.last_wait.get() == LastWait::UnderWay {
+            routed.note_reply_to_wait(reply);
+        }
         let is_wait = matches!(answer.kind, Kind::Wait(_));
         if is_wait {
             connection.client.waits_away.store(false, Ordering::Relaxed);

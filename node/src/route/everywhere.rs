@@ -13,6 +13,10 @@ use proto::view::{NodeView, Role};
 use std::rc::Rc;
 
 const EVENTS: &[u8] = b"notify-keyspace-events";
+const REPLACED: &[u8] = b"-ERR A primary was replaced after this connection wrote to it. The write may be lost: check it, or write again\r\n";
+const NO_SYNC: Error = Error::text(
+    "ERR SYNC at the router would give the keys of one shard only. Use 'shoal-cli cluster backup', or connect to the port of each primary",
+);
 
 /// For a command of the server that one node cannot answer for all at `router-port`: how the answers of all are joined.
 pub fn of_all_nodes(view: &ClusterView, door: Door, spec: &Spec, args: Args) -> Result<Option<Join>, Error> {
@@ -28,6 +32,9 @@ pub fn of_all_nodes(view: &ClusterView, door: Door, spec: &Spec, args: Args) -> 
                 )),
             };
         }
+        "sync" | "psync" if !view.has_all_slots(view.my_primary()) => return Err(NO_SYNC),
+        "save" | "bgsave" | "bgrewriteaof" => Join::AllSucceeded,
+        "lastsave" => Join::Min,
         "publish" => Join::Sum,
         "pubsub|numsub" => Join::SumByName,
         "pubsub|channels" => Join::Distinct,
@@ -49,7 +56,7 @@ impl<E: Env> Worker<E> {
         how: Join,
         answer: Answer<E>,
     ) {
-        if how == Join::Min {
+        if spec.has(flag::WAITS) {
             return self.send_wait(view, (args, raw), answer);
         }
         if is_of_all_keys(spec) {
@@ -77,7 +84,9 @@ impl<E: Env> Worker<E> {
         routed.note_written_here(view, answer.connection.session.borrow().written);
         // WAITAOF, which has an argument more, answers with two numbers.
         let nobody: &[u8] = if args.len() > 3 { b"*2\r\n:0\r\n:0\r\n" } else { b":0\r\n" };
-        let Some(mut nodes) = routed.take_written(view) else { return self.answer_later(answer, nobody) };
+        // Programs repeat WAIT until it says 1, which it never would after a primary was replaced.
+        let in_doubt = if routed.has_waited_in_vain() { REPLACED } else { nobody };
+        let Some(mut nodes) = routed.take_written(view) else { return self.answer_later(answer, in_doubt) };
         if nodes.is_empty() {
             nodes.push(view.my_primary());
         }

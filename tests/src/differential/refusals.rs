@@ -57,7 +57,7 @@ pub const REFUSALS: &[Refusal] = &[
         OUTSIDE,
     ),
     of_any(
-        "PUBSUB or CONFIG SET notify-keyspace-events in a transaction at `router-port`",
+        "PUBSUB, BGSAVE, BGREWRITEAOF, LASTSAVE or CONFIG SET notify-keyspace-events in a transaction at `router-port`",
         &["is for all nodes"],
         OUTSIDE,
     ),
@@ -75,6 +75,11 @@ pub const REFUSALS: &[Refusal] = &[
         "SELECT of a database that the cluster has not",
         &["unless cluster-databases"],
         "Set `cluster-databases` at all nodes",
+    ),
+    of_several(
+        "SYNC and PSYNC at `router-port`, which `redis-cli --rdb`, replicas and RedisShake's `sync_reader` send",
+        &["keys of one shard only"],
+        "Use [`shoal-cli cluster backup`](cluster.md#back-up-and-restore), or the `port` of each primary",
     ),
     of_any(
         "SWAPDB, REPLICAOF, FAILOVER",
