@@ -15,6 +15,8 @@ from typing import Any
 from harness import peers
 from harness.graph import Edge, Node, Other, Path
 
+# The crate that has the kit.
+CRATE = ("open-cypher", "0.5.0")
 # A value with its type first. Expected values and those of replies both take this form.
 Form = tuple[Any, ...]
 
@@ -33,7 +35,7 @@ class Step:
 
 
 def folder() -> pathlib.Path | None:
-    crate = peers.crate_source("open-cypher", "0.5.0")
+    crate = peers.crate_source(*CRATE)
     return next(crate.glob("spec/vendor/*/tck")) if crate else None
 
 

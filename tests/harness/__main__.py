@@ -2,11 +2,12 @@
 
 usage: python3 -m harness skip THING WHY     reports a skipped check, and fails if THING is required
        python3 -m harness conda PACKAGE      prints the path of a server from conda-forge, or nothing if it is skipped
+       python3 -m harness peers              fetches the servers that Shoal is compared with
 """
 
 import sys
 
-from .peers import conda_server
+from .peers import conda_server, falkor_command, stack_command
 from .skips import skip
 
 match sys.argv[1:]:
@@ -14,5 +15,10 @@ match sys.argv[1:]:
         skip(thing, why)
     case ["conda", package]:
         print(conda_server(package) or "")
+    case ["peers"]:
+        for package in ("redis-server=7.4", "redis-server=8.8", "valkey-server=9.1"):
+            conda_server(package)
+        stack_command()
+        falkor_command()
     case _:
         raise SystemExit(__doc__)

@@ -9,10 +9,7 @@ REQUIRE = "SHOAL_REQUIRE_PEERS"
 
 # All that may be missing in CI, with the reason.
 MAY_BE_MISSING = {
-    "go-redis": "its application is compiled by hand, see tests/stock/apps.py",
-    "jedis": "its application is compiled by hand, see tests/stock/apps.py",
-    "redis-rs": "its application is compiled by hand, see tests/stock/apps.py",
-    "cargo-audit": "RustSec's database is a Git repository, and CI reaches package registries only",
+    "advisories": "RustSec's database is a Git repository, and not every machine reaches more than package registries",
 }
 
 

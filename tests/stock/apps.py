@@ -11,28 +11,16 @@ import os
 import subprocess
 import sys
 
-from harness import TARGET, check, peers, skip, wait
+from harness import TARGET, check, peers, wait
 
 APPS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "apps")
 MODULES = os.path.join(TARGET, "stock-clients")
-PACKAGES = ["redis@6", "ioredis@6"]
-# Files of applications that checks do not make.
-COMPILED = {"go-redis": "go-redis", "jedis": "jedis/Jedis.class", "redis-rs": "redis-rs"}
+PACKAGES = ["redis@6.4.0", "ioredis@6.2.0"]
 
 
 def install():
     """npm's clients, in a folder of their own. Those of Python are where this runs."""
     peers.npm_install(MODULES, *PACKAGES)
-
-
-def installed(names):
-    """Those applications, of names with commas, that can run here. The others are named."""
-    def is_there(name):
-        return name not in COMPILED or os.path.exists(os.path.join(MODULES, COMPILED[name]))
-    there = [name for name in names.split(",") if is_there(name)]
-    for name in set(names.split(",")) - set(there):
-        skip(name, f"there is no {os.path.join(MODULES, COMPILED[name])}, see {os.path.basename(__file__)}")
-    return there
 
 
 class App:
@@ -42,13 +30,6 @@ class App:
         "redis-py": [sys.executable, os.path.join(APPS, "redis_py.py")],
         "node-redis": ["node", os.path.join(APPS, "node_redis.js")],
         "ioredis": ["node", os.path.join(APPS, "ioredis.js")],
-        # Those that have to be compiled run where somebody has done that, into the folder MODULES:
-        # apps/go_redis.go in a module that has github.com/redis/go-redis/v9,
-        "go-redis": [os.path.join(MODULES, "go-redis")],
-        # apps/Jedis.java with redis.clients:jedis 7.2 or later and what it needs, all in the folder jedis,
-        "jedis": ["java", "-cp", os.path.join(MODULES, "jedis") + os.pathsep + os.path.join(MODULES, "jedis", "*"), "Jedis"],
-        # and apps/redis_rs.rs in a package that has redis 1 with the features cluster and sentinel.
-        "redis-rs": [os.path.join(MODULES, "redis-rs")],
     }
     NAMES = ",".join(COMMANDS)
 

@@ -1,6 +1,6 @@
 """Applications with stock clients notice no planned failover and no slot that moves.
 
-usage: maintenance.py [--rounds 3] [--apps redis-py,jedis,...]
+usage: maintenance.py [--rounds 3] [--apps redis-py,ioredis,...]
 A round is a planned failover of a primary and a move of slots. Each application runs twice: with the cluster, and with the router of one
 node. At the end a primary is shut down, and clients of the cluster have to wait for longer than their time-out of a second. Needs redis-cli, Node.js with npm, and PyPI's redis.
 """
@@ -9,7 +9,7 @@ import argparse
 import signal
 import time
 
-from apps import App, install, installed
+from apps import App, install
 from harness import Cluster, check, wait
 
 
@@ -84,7 +84,7 @@ def main():
         primaries = cluster.nodes[:3]
         # Of a node that is not shut down.
         router = cluster.open_router(primaries[1])
-        names = installed(args.apps)
+        names = args.apps.split(",")
         ways = {"cluster": [n.port for n in cluster.nodes], "server": [router]}
         apps = [App(name, way, ports) for way, ports in ways.items() for name in names]
         try:

@@ -1,6 +1,6 @@
 """Applications that ask a Sentinel for their primary follow its failovers. What they saw meanwhile is printed.
 
-usage: sentinel.py [--kills 2] [--planned 2] [--apps redis-py,jedis,...] [--beside]
+usage: sentinel.py [--kills 2] [--planned 2] [--apps redis-py,ioredis,...] [--beside]
 A cluster of one shard with two replicas; each node answers as a Sentinel. With --beside the same is done with Redis's own
 servers and Sentinels. Needs redis-cli, redis-server, Node.js with npm, and PyPI's redis.
 """
@@ -10,7 +10,7 @@ import collections
 import os
 import subprocess
 
-from apps import App, install, installed
+from apps import App, install
 from harness import Cluster, Server, free_ports, wait
 
 TIMEOUT_MS = 1000
@@ -141,7 +141,7 @@ def main():
     parser.add_argument("--beside", action="store_true")
     args = parser.parse_args()
     install()
-    names = installed(args.apps)
+    names = args.apps.split(",")
     for servers in [Shoal, Redis] if args.beside else [Shoal]:
         with servers() as running:
             follow(running, names, args.kills, args.planned)

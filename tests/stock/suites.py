@@ -27,7 +27,7 @@ import tarfile
 import tempfile
 import time
 
-from harness import SERVER, Cluster, Failure, Server, check, raise_loopback, skip
+from harness import ROOT, SERVER, Cluster, Failure, Server, check, raise_loopback, skip
 
 REDIS_PY, DEBIAN = "8.2.1", "trixie"
 # Fails with Shoal and not with Redis 7.0, and why.
@@ -74,8 +74,8 @@ def fetch_redis_py(folder, *more):
     """The unpacked source; the packages that its tests need stand in `lib` beside it."""
     pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet"]
     run(*pip, "download", "--no-binary", "redis", "--no-deps", "--dest", folder, f"redis=={REDIS_PY}")
-    run(*pip, "install", "--target", f"{folder}/lib", "pytest", "pytest-asyncio", "pytest-timeout", "packaging", "async-timeout", "ujson",
-        "xxhash", *more)
+    run(*pip, "install", "--target", f"{folder}/lib", "--constraint", f"{ROOT}/.ci/requirements.txt", "pytest", "pytest-asyncio",
+        "pytest-timeout", "packaging", "async-timeout", "ujson", "xxhash", *more)
     return unpack(folder, "redis-*.tar.gz")
 
 

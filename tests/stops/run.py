@@ -92,7 +92,7 @@ def main():
     parser.add_argument("--server", default=os.path.join(BINARIES, "shoal-server"))
     parser.add_argument("--redis", action="store_true", help="the same runs with the redis-server on PATH as well")
     parser.add_argument("--runs", type=int, default=40)
-    parser.add_argument("--seed", type=int, help="number of the first run; drawn unless given")
+    parser.add_argument("--seed", type=int, default=1, help="number of the first run")
     parser.add_argument("--policy", choices=losses.POLICIES)
     parser.add_argument("--end", choices=losses.ENDS)
     parser.add_argument("--job", choices=[*JOBS, *SCENARIOS])
@@ -103,7 +103,7 @@ def main():
     servers = {"shoal": options.server}
     if options.redis:
         servers["redis"] = shutil.which("redis-server") or parser.error("there is no redis-server on PATH")
-    seed = int.from_bytes(os.urandom(4), "big") if options.seed is None else options.seed
+    seed = options.seed
     print(f"runs {seed} to {seed + options.runs - 1}", flush=True)
 
     allowed = losses.read_table()

@@ -31,7 +31,8 @@ struct Options {
     cases: u64,
     steps: usize,
     mistakes: Option<usize>,
-    limit: Duration,
+    /// `None`: 30 seconds, unless the number of cases is given.
+    limit: Option<Duration>,
     only: BTreeSet<String>,
     /// Commands that came later are drawn, and a few that make values for them.
     newer_than: Option<String>,
@@ -64,7 +65,7 @@ fn options() -> Result<Options, String> {
         cases: u64::MAX,
         steps: 150,
         mistakes: None,
-        limit: Duration::from_secs(30),
+        limit: None,
         only: BTreeSet::new(),
         newer_than: None,
         is_cold: false,
@@ -78,7 +79,7 @@ fn options() -> Result<Options, String> {
             "--cases" => options.cases = number()?,
             "--steps" => options.steps = number()? as usize,
             "--mistakes" => options.mistakes = Some(number()? as usize),
-            "--seconds" => options.limit = Duration::from_secs(number()?),
+            "--seconds" => options.limit = Some(Duration::from_secs(number()?)),
             "--newer-than" => options.newer_than = Some(args.next().ok_or("--newer-than takes a version")?),
             "--cold" => options.is_cold = true,
             "--through" => {
@@ -169,7 +170,8 @@ fn compare_all(options: &Options, front: Option<&Front>) -> io::Result<usize> {
     println!("{} commands", Draw::new(&pair.grammars, 0).names().count());
     let (began, mut sent, mut cases) = (Instant::now(), 0, 0);
     let mut seen = BTreeMap::<String, (usize, String)>::new();
-    while cases < options.cases && began.elapsed() < options.limit {
+    let limit = options.limit.or((options.cases == u64::MAX).then_some(Duration::from_secs(30)));
+    while cases < options.cases && limit.is_none_or(|limit| began.elapsed() < limit) {
         let mut draw = Draw::new(&pair.grammars, options.seed + cases);
         draw.mistakes = options.mistakes.unwrap_or(draw.mistakes);
         let mut commands = Vec::new();

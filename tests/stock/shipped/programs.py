@@ -12,7 +12,7 @@ from harness import TARGET, check, peers
 
 STOCK = Path(__file__).resolve().parents[1]
 # Keyv 6 needs Node.js 22.
-NPM_PACKAGES = {"bullmq": ["bullmq@5"], "keyv": ["keyv@5", "@keyv/redis@5"]}
+NPM_PACKAGES = {"bullmq": ["bullmq@5.81.6"], "keyv": ["keyv@5.6.0", "@keyv/redis@5.1.6"]}
 
 
 def expect(found: object, wanted: object, what: str) -> None:

@@ -1,0 +1,73 @@
+# What the commands in steps.toml may call. They run in the repository's root, with the build folder in $target.
+# shellcheck shell=bash disable=SC2154
+
+# A cluster is upgraded from these commits, and taken back to them.
+earlier_commits=(1e57717c15fd0719b40e13a7a506f591d4f7a05d 0781208e48820764759f5413a0256d568c99010c ecd23dd748d1e549346696245322d96e3953eb26)
+
+# Runs a command of the Python package, see tests/harness/__main__.py.
+harness() { (cd tests && python3 -m harness "$@"); }
+
+# pip_install VENV ARGUMENT...: makes the virtual environment if it is missing. pip fetches only what that lacks.
+pip_install() {
+    [ -x "$1/bin/python" ] || python3 -m venv "$1"
+    "$1/bin/python" -m pip install --quiet --disable-pip-version-check --no-compile "${@:2}"
+}
+
+# test_program NAME: the path of the test executable of a crate's library, or with `NAME.rs` of that file in a crate's `tests`.
+test_program() {
+    cargo test --quiet --workspace --no-run --message-format=json | executable_of "$1"
+}
+
+# Reads Cargo's messages.
+executable_of() {
+    python3 -c 'import json, sys
+name = lambda target: target["name"] + (".rs" if target["kind"] == ["test"] else "")
+[path] = [m["executable"] for m in map(json.loads, sys.stdin)
+          if m.get("executable") and m["profile"]["test"] and name(m["target"]) == sys.argv[1]]
+print(path)' "$1"
+}
+
+# Runs a command that runs tests. Tests succeed when their filter matches nothing. This fails unless a test has passed.
+some_tests() {
+    "$@" 2>&1 | tee "$scratch/tests"
+    grep -q '^test result: ok\. [1-9]' "$scratch/tests" || { echo "no test ran: $*" >&2; return 1; }
+}
+
+# tests_of FOLDER NAME ARGUMENT...: runs one test executable as Cargo does. `cargo test -p` would compile the crates again, with other
+# features.
+tests_of() {
+    local program
+    program=$(test_program "$2")
+    (cd "$1" && some_tests "$program" --quiet "${@:3}")
+}
+
+memcheck() {
+    PROPTEST_CASES=4 some_tests valgrind -q --error-exitcode=9 --leak-check=full --show-leak-kinds=definite \
+        --errors-for-leak-kinds=definite "$@"
+}
+
+# Builds the server of a commit without optimisation, unless it is there. The source is unpacked outside the repository, so that today's
+# settings in .cargo do not apply. All commits share their dependencies. A shallow clone lacks the commit.
+build_earlier() {
+    [ ! -x "$target/before/$1" ] || return 0
+    mkdir "$scratch/$1"
+    git archive "$1" | tar --extract --directory "$scratch/$1"
+    (cd "$scratch/$1" && CARGO_TARGET_DIR=$target/before/build CARGO_INCREMENTAL=0 cargo build --quiet --locked -p node --bin shoal-server \
+        --config profile.dev.opt-level=0 --config 'profile.dev.package."*".opt-level=0' --config profile.dev.debug=false)
+    install -D "$target/before/build/debug/shoal-server" "$target/before/$1"
+}
+
+# The release as `cargo install --git` makes it: from a copy without the settings of this folder's .cargo. The copy keeps its place and
+# the times of its files, so that Cargo compiles only what has changed.
+install_release() {
+    local copy package
+    copy=${TMPDIR:-/tmp}/shoal-copy-$(cksum <<< "$target" | cut -d' ' -f1)
+    rm -rf "$copy" && mkdir "$copy"
+    git ls-files -z --cached --others --exclude-standard -- . ':!.cargo' \
+        | tar --create --null --ignore-failed-read --files-from=- | tar --extract --directory "$copy"
+    for package in node cli; do
+        SHOAL_COMMIT=$(git rev-parse --short=8 HEAD) \
+            cargo install --quiet --locked --no-track --force --root "$target/installed" --path "$copy/$package"
+    done
+    rm -r "$copy"
+}
