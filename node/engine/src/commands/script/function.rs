@@ -18,7 +18,7 @@ const CALL_ARGS: &[Arg] = &[
     Arg::key("key", 0).optional().multiple(),
     Arg::string("arg").optional().multiple(),
 ];
-const COMPLEXITY: &str = "Depends on the function that is executed.";
+const COMPLEXITY: &str = "That of the function.";
 
 pub const FCALL: Command = Command {
     name: "fcall",
