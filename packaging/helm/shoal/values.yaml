@@ -11,7 +11,8 @@ image:
 # There are shards * (1 + replicas) pods, and at least three.
 shards: 3
 replicas: 1
-# An upgrade to fewer pods is refused without this, because it could remove all copies of a shard.
+# An upgrade to fewer pods is refused without this, because it could remove all copies of a shard. Follow "Remove pods" in
+# docs/kubernetes.md first. Nothing refuses a helm rollback to fewer pods, and it loses data.
 allowFewerPods: false
 
 auth:
