@@ -119,7 +119,7 @@ class Planted(unittest.TestCase):
             {"secret: u8": "secret: u8, more: u8", "Slot(u16);": "Slot { number: u16 }"},
             {"trait Private {} impl Private for Slot {}": "", "pub struct Unused;": "", "pub(crate) fn own() {}": ""},
             {"Full": "Full, #[doc(hidden)] More", "derive(Clone)": "derive(Clone, Debug)"},
-            {"(settings: Settings) -> Store": "(wanted: crate::Config) -> Self", "pub fn count": "pub const fn count"},
+            {"(settings: Settings) -> Store": "(wanted: crate::Config) -> Self", "pub fn new": "pub const fn new"},
         ]:
             with self.subTest(changes=changes):
                 new = self.after(changes)

@@ -46,7 +46,7 @@ def surface_of(crates: Crates, before: Surface | None = None) -> Surface:
 
 def broken(old: Surface, new: Surface) -> list[str]:
     """What could keep a program for `old` from compiling."""
-    kept = new.lines | {re.sub(r"^(pub (?:unsafe )?)const (?=fn )", r"\1", line) for line in new.lines}
+    kept = new.lines | {_without_const(line) for line in new.lines}
     found = [f"removed or changed: {line}" for line in old.lines - kept]
     for name, members in old.complete.items():
         if name not in new.complete:
@@ -61,7 +61,12 @@ def broken(old: Surface, new: Surface) -> list[str]:
 
 def grown(old: Surface, new: Surface) -> set[str]:
     """The lines of new items that are not hidden."""
-    return new.shown - old.lines
+    return {line for line in new.shown - old.lines if _without_const(line) not in old.lines}
+
+
+def _without_const(line: str) -> str:
+    """A function may become `const`."""
+    return re.sub(r"^(pub (?:unsafe )?)const (?=fn )", r"\1", line)
 
 
 class _Listing:
