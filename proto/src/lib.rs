@@ -8,6 +8,7 @@ pub mod copy;
 pub mod file_text;
 pub mod ids;
 pub mod limits;
+mod release;
 pub mod resp;
 pub mod shared_bytes;
 pub mod slot;
@@ -15,6 +16,8 @@ pub mod time;
 pub mod view;
 
 pub use ids::{Boot, Epoch, Generation, NodeId, Offset, ReplId, ShardId, StoreId};
+#[doc(hidden)]
+pub use release::{FeatureLevel, Release};
 pub use shared_bytes::SharedBytes;
 pub use slot::{Slot, SlotRange};
 pub use time::{Mono, Now, WallMs};

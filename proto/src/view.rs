@@ -2,8 +2,9 @@
 //!
 //! Invariant: CLUSTER SLOTS, SHARDS, NODES and each redirect derive from the same view, so they cannot disagree.
 
-use crate::{Epoch, NodeId, ShardId, Slot, SlotRange};
-use std::collections::BTreeSet;
+use crate::{Epoch, FeatureLevel, NodeId, Release, ShardId, Slot, SlotRange};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// A decided topology with what gossip adds to it. Published whole, swapped atomically.
 #[derive(Clone, Debug)]
@@ -26,6 +27,8 @@ pub struct ClusterView {
     pub can_fail_over: bool,
     /// Slots that are being moved key by key: the node they go to or come from.
     pub hints: Vec<SlotHint>,
+    /// Of the nodes that have named theirs.
+    releases: BTreeMap<NodeId, Arc<Release>>,
 }
 
 /// A slot that is being moved with SETSLOT and MIGRATE.
@@ -177,7 +180,23 @@ impl ClusterView {
             resting: Vec::new(),
             can_fail_over: false,
             hints,
+            releases: BTreeMap::new(),
         }
+    }
+
+    #[doc(hidden)]
+    pub fn with_releases(self, releases: BTreeMap<NodeId, Arc<Release>>) -> ClusterView {
+        ClusterView { releases, ..self }
+    }
+    /// What a node runs. `None`: it has no feature level, or was not heard yet.
+    #[doc(hidden)]
+    pub fn release(&self, id: NodeId) -> Option<&Release> {
+        self.releases.get(&id).map(|release| &**release)
+    }
+    /// [`FeatureLevel::lowest`] of these nodes.
+    #[doc(hidden)]
+    pub fn lowest_level(&self, nodes: impl IntoIterator<Item = NodeId>) -> Option<FeatureLevel> {
+        FeatureLevel::lowest(nodes.into_iter().map(|id| self.release(id).map(Release::level)))
     }
 
     #[inline]
