@@ -99,9 +99,14 @@ impl Core {
         Some(heard.map_or_else(|| BusAddress::of(listed), |process| process.address.clone()))
     }
 
+    /// [`Envelope::run`] of the process that speaks for another member. `None`: it was not heard yet, or sends no envelopes.
+    #[doc(hidden)]
+    pub fn run_of(&self, node: NodeId) -> Option<u64> {
+        self.hosts.accepted.get(&node)?.run
+    }
+
     pub(crate) fn addressee(&self, node: NodeId) -> Addressee {
-        let run = self.hosts.accepted.get(&node).and_then(|process| process.run);
-        let verdict = run.map(|run| (run, Verdict::Accepted));
+        let verdict = self.run_of(node).map(|run| (run, Verdict::Accepted));
         Addressee { node, address: self.bus_address(node).unwrap_or_default(), verdict }
     }
 

@@ -93,6 +93,12 @@ impl Envelope {
         envelope.is_sound().then_some(Some(envelope))
     }
 
+    /// What follows the envelope with which these bytes begin. `None`: they begin with none.
+    pub(super) fn skip(bytes: &[u8]) -> Option<&[u8]> {
+        let (archive, rest) = take_section(&MARK, bytes).ok()?;
+        archive.map(|_| rest)
+    }
+
     fn is_sound(&self) -> bool {
         let (to, moved) = (self.to.iter().map(|to| &to.address), self.moved.iter().map(|(_, at)| at));
         let is_text = |at: &BusAddress| {

@@ -11,6 +11,7 @@ use super::v2;
 use super::v3::Packet;
 use crate::topology::ClusterId;
 use hmac::{Hmac, Mac};
+use proto::Release;
 use sha2::Sha256;
 
 const MAGIC: [u8; 4] = *b"SHOL";
@@ -136,11 +137,29 @@ pub fn encode(packet: &Packet, secret: Option<&[u8]>) -> Vec<u8> {
 
 /// The frame of a packet for a node that reads wire versions up to `speaks`. `None`: that version has no words for it.
 pub fn encode_for(packet: &Packet, speaks: u8, secret: Option<&[u8]>) -> Option<Vec<u8>> {
+    let (version, body) = body_for(packet, speaks)?;
+    Some(frame(version, KIND_CONTROL, packet.cluster, &body, secret))
+}
+
+/// As [`encode_for`], and the frame names the release of its sender.
+#[doc(hidden)]
+pub fn encode_with_release(
+    packet: &Packet,
+    release: &Release,
+    speaks: u8,
+    secret: Option<&[u8]>,
+) -> Option<Vec<u8>> {
+    let (version, mut body) = body_for(packet, speaks)?;
+    super::release::insert(release, &mut body);
+    Some(frame(version, KIND_CONTROL, packet.cluster, &body, secret))
+}
+
+/// The wire version for a node that reads up to `speaks`, and the packet in it.
+fn body_for(packet: &Packet, speaks: u8) -> Option<(u8, Vec<u8>)> {
     if speaks >= VERSION {
-        return Some(encode(packet, secret));
+        return Some((VERSION, packet.to_bytes()));
     }
-    let old = v2::Packet::of(packet.clone())?;
-    Some(encode_body(KIND_CONTROL, packet.cluster, &old.to_bytes(), secret))
+    Some((VERSION_BEFORE, v2::Packet::of(packet.clone())?.to_bytes()))
 }
 
 /// The packet in a frame's body, validated.

@@ -4,14 +4,16 @@
 
 pub mod envelope;
 mod frame;
+mod release;
 pub mod v2;
 pub mod v3;
 
 pub use ::crc32c::crc32c;
 pub use frame::{
     FRAME_BODY_BYTES_MAX, FrameError, HEADER_BYTES, Header, KIND_CONTROL, KIND_DATA, decode, decode_body,
-    encode, encode_body, encode_for,
+    encode, encode_body, encode_for, encode_with_release,
 };
+pub use release::release_in;
 pub use v3::{Message, Packet};
 
 #[cfg(test)]
