@@ -1,7 +1,13 @@
 //! Packs relocations of addresses inside the program: 400 KiB less of it in memory. An older linker leaves them as they are.
+//!
+//! It also keeps git inside of this source tree when `main.rs` asks it for the commit: a repository around the tree is not Shoal's.
 
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");
+    let manifest = std::path::PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo sets it"));
+    if let Some(around) = manifest.ancestors().nth(2) {
+        println!("cargo:rustc-env=GIT_CEILING_DIRECTORIES={}", around.display());
+    }
     if std::env::var("CARGO_CFG_TARGET_OS").as_deref() == Ok("linux") {
         println!("cargo:rustc-link-arg-bins=-Wl,-z,pack-relative-relocs");
     }

@@ -1,6 +1,6 @@
 //! The command line client's binary.
 
-use clap::Parser;
+use clap::{CommandFactory, FromArgMatches};
 use cli::cluster;
 use cli::format::format;
 use cli::graph;
@@ -18,8 +18,14 @@ const ERROR_REPLY: u8 = 1;
 const BAD_USAGE: u8 = 2;
 const NO_CONNECTION: u8 = 3;
 
+/// The commit of this build; empty if it is not known. Only this file asks for it, so that a new commit does not compile the library again.
+const COMMIT: &str = match option_env!("SHOAL_COMMIT") {
+    Some(commit) if !commit.is_empty() => commit,
+    _ => git_version::git_version!(args = ["--always", "--abbrev=8", "--exclude=*"], fallback = ""),
+};
+
 fn main() -> ExitCode {
-    let options = Options::parse();
+    let options = parse_options();
     if let Some(what) = options.print {
         // A reader that closes the pipe early has what it wanted.
         let _ = std::io::stdout().write_all(&manual::text(what));
@@ -161,4 +167,12 @@ fn run(session: &mut Session, command: &[Vec<u8>], style: cli::format::Style) ->
             NO_CONNECTION
         }
     }
+}
+
+/// Reads the command line. Its `--version` names the commit too.
+fn parse_options() -> Options {
+    let release = proto::Release::of_commit(COMMIT);
+    let version: &str = format!("{} (commit {})", release.version(), release.commit()).leak();
+    let matches = Options::command().version(version).get_matches();
+    Options::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
 }

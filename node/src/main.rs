@@ -8,6 +8,7 @@ use node::env::open_files::{Needs, make_room_beside};
 use node::env::process_title::Place;
 use node::load_config::{load_args, read_files};
 use node::observe::log_format;
+use proto::Release;
 use proto::file_text::plain;
 use std::io::{Read, Write};
 use std::os::unix::ffi::OsStrExt;
@@ -18,17 +19,27 @@ use storage::RealDisk;
 #[global_allocator]
 static ALLOCATOR: Jemalloc = Jemalloc;
 
+/// The commit of this build; empty if it is not known. Only this file asks for it, so that a new commit does not compile the library again.
+const COMMIT: &str = match option_env!("SHOAL_COMMIT") {
+    Some(commit) if !commit.is_empty() => commit,
+    _ => git_version::git_version!(args = ["--always", "--abbrev=8", "--exclude=*"], fallback = ""),
+};
+
 fn main() -> ExitCode {
     let mut args = std::env::args_os().map(|arg| from_bytes(arg.as_bytes()));
     let program = args.next().unwrap_or_default();
     let args: Vec<String> = args.collect();
+    let release = Release::of_commit(COMMIT);
     match args.first().map(String::as_str) {
         Some("-v" | "--version") => {
             // The form and the first number are Redis's: tools look there for what the server can do.
             println!(
-                "Redis server v={} sha=00000000:0 malloc=jemalloc bits=64 build=shoal (Shoal {})",
+                "Redis server v={} sha={}:0 malloc=jemalloc bits=64 build=shoal (Shoal {}) commit={} feature-level={}",
                 node::config::REDIS_VERSION,
-                env!("CARGO_PKG_VERSION")
+                release.redis_git_sha1(),
+                release.version(),
+                release.commit(),
+                release.level()
             );
             return ExitCode::SUCCESS;
         }
@@ -45,7 +56,7 @@ fn main() -> ExitCode {
         std::io::stdin().read_to_end(&mut text).map(|_| from_bytes(&plain(&text)))
     };
     let config = match load_args(&args, &read_files, &mut stdin) {
-        Ok(config) => config,
+        Ok(config) => config.with_release(release),
         Err(error) => {
             eprintln!("{error}");
             return ExitCode::FAILURE;
@@ -173,8 +184,9 @@ fn announce(config: &node::Config) {
     let mode = if config.get("cluster-enabled") == "yes" { "cluster" } else { "standalone" };
     let port = if config.get("port") == "0" { config.get("tls-port") } else { config.get("port") };
     tracing::warn!(
-        "Shoal version={version}, Redis version={}, bits=64, pid={pid}, just started",
-        node::config::REDIS_VERSION
+        "Shoal version={version}, Redis version={}, bits=64, commit={}, pid={pid}, just started",
+        node::config::REDIS_VERSION,
+        Release::of_commit(COMMIT).commit()
     );
     match &config.path {
         Some(_) => tracing::warn!("Configuration loaded"),

@@ -82,6 +82,8 @@ pub struct Config {
     notes: BTreeMap<String, String>,
     /// Directives that got their value from a module's line.
     set_by_modules: BTreeSet<&'static str>,
+    /// The program that reads this configuration.
+    pub(crate) release: proto::Release,
 }
 
 /// Why a directive was not set. Nothing was changed.
@@ -103,11 +105,18 @@ impl Default for Config {
             memory_limit: 0,
             notes: BTreeMap::new(),
             set_by_modules: BTreeSet::new(),
+            release: proto::Release::default(),
         }
     }
 }
 
 impl Config {
+    /// Says which program runs the node. Only the binary knows its commit, so that a new commit does not compile this library again.
+    #[doc(hidden)]
+    pub fn with_release(self, release: proto::Release) -> Config {
+        Config { release, ..self }
+    }
+
     pub fn directive(name: &str) -> Option<&'static Directive> {
         let lower = name.to_ascii_lowercase();
         DIRECTIVES.iter().find(|d| d.name == lower || d.alias == Some(lower.as_str()))

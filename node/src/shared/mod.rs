@@ -19,7 +19,7 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use crossbeam::utils::CachePadded;
 use engine::stats::Stats;
 use engine::{Engine, Status};
-use proto::{ClusterView, Mono, Now};
+use proto::{ClusterView, FeatureLevel, Mono, NodeId, Now, Release};
 use smallvec::SmallVec;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -64,6 +64,7 @@ pub struct Shared<E: Env> {
     pub started: Now,
     /// 40 hex digits that change with every start.
     pub run_id: String,
+    pub(crate) release: Arc<Release>,
     pub control: crate::cluster::state::ControlHandle,
     pub persist: crate::persist::state::PersistHandle<E::Socket>,
     pub disposal: crate::memory::lazy_free::Disposal,
@@ -246,6 +247,21 @@ impl<E: Env> Shared<E> {
                 false => engine::execute::sharing::Sharing::Off,
             },
         }
+    }
+
+    /// The lowest feature level among these members. `None`: one of them has none, or was not heard yet.
+    pub(crate) fn lowest_level(&self, members: impl IntoIterator<Item = NodeId>) -> Option<FeatureLevel> {
+        self.view.load().as_ref()?.lowest_level(members)
+    }
+    /// As [`Shared::lowest_level`], among the primaries that have slots.
+    pub(crate) fn lowest_level_of_primaries(&self) -> Option<FeatureLevel> {
+        let view = self.view.load_full()?;
+        view.lowest_level(view.nodes.iter().filter(|node| node.serves_slots()).map(|node| node.id))
+    }
+    /// As [`Shared::lowest_level`], of the owner of a slot.
+    pub(crate) fn level_of_owner(&self, slot: proto::Slot) -> Option<FeatureLevel> {
+        let view = self.view.load();
+        view.as_ref().and_then(|view| view.lowest_level([view.owner(slot)?.id]))
     }
 
     /// Whether a node of this cluster answers as a Sentinel. This node's own port does so before the cluster's view lists it.
