@@ -3,6 +3,7 @@
 //! and replaced. Frames may be lost with a link; the protocols above expect that. With `tls-cluster` links are under TLS,
 //! and both sides show certificates.
 
+use super::releases::Releases;
 use crate::config::NodeSettings;
 use crate::env::Env;
 use crate::shared::Shared;
@@ -46,6 +47,7 @@ pub struct Bus<E: Env> {
     inbound: mpsc::Sender<Inbound>,
     pub sent: Cell<u64>,
     pub received: Cell<u64>,
+    pub(super) releases: RefCell<Releases>,
     strangers: Cell<usize>,
     refused: Cell<u64>,
     /// When the log was last told of a refused link.
@@ -78,6 +80,7 @@ impl<E: Env> Bus<E> {
             inbound,
             sent: Cell::new(0),
             received: Cell::new(0),
+            releases: RefCell::default(),
             strangers: Cell::new(0),
             refused: Cell::new(0),
             refused_line: Cell::new(None),
@@ -87,7 +90,9 @@ impl<E: Env> Bus<E> {
 
     /// For a node that reads wire versions up to `speaks`; `None`: that version has no words for it.
     pub fn encode(&self, packet: &Packet, speaks: u8) -> Option<Rc<Vec<u8>>> {
-        wire::encode_for(packet, speaks, signing_secret(&self.shared.settings())).map(Rc::new)
+        let settings = self.shared.settings();
+        wire::encode_with_release(packet, &self.shared.release, speaks, signing_secret(&settings))
+            .map(Rc::new)
     }
     pub fn set_silence(&self, silence: Duration) {
         self.silence.set(silence);
@@ -212,6 +217,12 @@ impl<E: Env> Bus<E> {
         }
     }
 
+    fn note_release(&self, packet: &Packet, body: &[u8]) {
+        if let Some(envelope) = &packet.envelope {
+            self.releases.borrow_mut().note(packet.from, envelope.run, || wire::release_in(body));
+        }
+    }
+
     async fn read_link(self: Rc<Self>, stream: E::Stream, from_ip: String) {
         let (mut reader, mut writer) = tokio::io::split(stream);
         let (mut buf, mut count) = (Vec::new(), 0u64);
@@ -237,6 +248,7 @@ impl<E: Env> Bus<E> {
                         let inbound = match header.kind {
                             KIND_CONTROL => match wire::decode(&header, body) {
                                 Ok(packet) => {
+                                    self.note_release(&packet, body);
                                     Inbound::Packet { from_ip: from_ip.clone(), packet: Box::new(packet) }
                                 }
                                 Err(error) => {

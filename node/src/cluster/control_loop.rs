@@ -714,7 +714,9 @@ impl<E: Env> Driver<E> {
     fn show(&self, view: ClusterView) {
         let unready = self.readiness.obstacle(&self.shared, &self.core);
         self.shared.control.status().unready = unready;
-        let view = Arc::new(view);
+        let mut releases = self.bus.releases.borrow_mut().of_members(&self.core);
+        releases.insert(self.core.id(), self.shared.release.clone());
+        let view = Arc::new(view.with_releases(releases));
         let before = self.shared.view.swap(Some(view.clone()));
         if before.as_ref().is_some_and(|before| before.is_ok) != view.is_ok {
             self.tell(format!("Cluster state changed: {}", if view.is_ok { "ok" } else { "fail" }));

@@ -15,6 +15,7 @@ mod readiness;
 mod record_files;
 mod recovery;
 pub(crate) mod refused;
+mod releases;
 mod roles;
 pub mod slot_delete;
 pub mod state;

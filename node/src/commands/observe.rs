@@ -16,7 +16,7 @@ use engine::text::number::parse_i64;
 use engine::{Args, Error, HostOutcome, Spec};
 use proto::resp::{Fields, Reply, Value};
 use proto::view::{ClusterView, Health, NodeView, Role};
-use proto::{Slot, SlotRange};
+use proto::{FeatureLevel, Release, Slot, SlotRange};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -284,7 +284,15 @@ fn write_node(out: &mut Reply, view: &ClusterView, node: &NodeView) {
         f.text("health", health);
         f.field("is_voter").bool(view.voters.contains(&node.id));
         ranges(f.field("slots"), &node.slots);
+        write_release(f, view.release(node.id));
     });
+}
+
+/// Version and commit are empty for a node without a feature level.
+fn write_release(f: &mut Fields, release: Option<&Release>) {
+    f.text("version", release.map_or("", Release::version));
+    f.text("commit", release.map_or("", Release::commit));
+    f.int("feature_level", FeatureLevel::number(release.map(Release::level)).into());
 }
 
 /// As [`cluster`], for a node that is in none.
@@ -311,6 +319,7 @@ fn lone_node<E: Env>(shared: &Shared<E>, out: &mut Reply) {
             }
             f.text("health", "online");
             f.field("slots").array(0);
+            write_release(f, Some(&shared.release));
         });
     });
 }

@@ -10,7 +10,7 @@ use crate::worker::host::HostCx;
 use engine::{Error, HostOutcome};
 use proto::resp::Reply;
 use proto::view::{ClusterView, EndpointType, Health, NodeView, Role};
-use proto::{Slot, SlotRange};
+use proto::{FeatureLevel, Slot, SlotRange};
 use std::fmt::{Display, Write};
 
 pub fn info<E: Env>(cx: &mut HostCx<E>) -> Outcome {
@@ -21,9 +21,10 @@ pub fn info<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 
 /// What CLUSTER INFO answers.
 pub fn info_text<E: Env>(shared: &Shared<E>, view: &ClusterView) -> String {
-    const USUAL_BYTES: usize = 640;
+    const USUAL_BYTES: usize = 672;
     let status = shared.control.status().clone();
     let yes_or_no = |is| if is { &"yes" } else { &"no" };
+    let level = view.lowest_level(view.nodes.iter().map(|node| node.id));
     let lines: [(&str, &dyn Display); _] = [
         ("cluster_state", if view.is_ok { &"ok" } else { &"fail" }),
         ("cluster_slots_assigned", &view.slots_assigned()),
@@ -43,6 +44,7 @@ pub fn info_text<E: Env>(shared: &Shared<E>, view: &ClusterView) -> String {
         ("cluster_leader", status.leader.as_ref().map_or(&"-", |leader| leader)),
         ("cluster_bus_open", yes_or_no(is_bus_open(shared))),
         ("cluster_shares_users_and_functions", &crate::cluster::decided::sharing::condition(shared)),
+        ("cluster_feature_level", &FeatureLevel::number(level)),
         ("cluster_guests", &view.guests.len()),
         ("cluster_unserved_shards", &status.unserved.len()),
     ];
