@@ -2,6 +2,7 @@
 //! slots, and joins what they say. A node that stands alone runs these commands in the engine.
 
 use crate::env::Env;
+use crate::peer::older;
 use crate::peer::scatter::{Failure, ask_primaries_in, on_behalf_of, with_retries};
 use crate::worker::host::{Functions, HostCx};
 use engine::commands::series::{OLDER_PRIMARY, joining};
@@ -27,7 +28,7 @@ fn scatter<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
         };
         let parts = match with_retries(&shared, || ask_primaries_in(&shared, db, &commands, read)).await {
             Ok(parts) => parts,
-            Err(text) if text.starts_with("ERR unknown command") => {
+            Err(text) if older::lacks_series(shared.lowest_level_of_primaries(), text.as_bytes()) => {
                 return reply.answer(|out| out.error(&OLDER_PRIMARY.to_string()));
             }
             Err(text) => return reply.answer(|out| out.error(&text)),

@@ -6,6 +6,7 @@
 use super::directory::{call, each_slot, own_slots};
 use super::{SILENCE, hello};
 use crate::env::Env;
+use crate::peer::older;
 use crate::peer::scatter::{Failure, ask_primaries, on_behalf_of, with_retries};
 use crate::shared::Shared;
 use engine::regions::SlotSet;
@@ -111,9 +112,14 @@ impl Wait {
             let (count, bounds) = reply.as_list()?.split_first()?;
             Some((hello::read_ranges(bounds)?, usize::try_from(count.as_int()?).ok()?))
         };
-        let too_old =
-            || Failure::Final("ERR A primary is of an earlier release: send REGION WAIT to each".into());
-        let asked = || ask_primaries(shared, &commands, |reply| read(reply).ok_or_else(too_old));
+        let unreadable = || {
+            Failure::Final(if older::lacks_region_wait_by_slots(shared.lowest_level_of_primaries()) {
+                "ERR A primary is of an earlier release: send REGION WAIT to each".into()
+            } else {
+                "ERR A primary's answer to REGION WAIT cannot be read".into()
+            })
+        };
+        let asked = || ask_primaries(shared, &commands, |reply| read(reply).ok_or_else(unreadable));
         Ok(with_retries(shared, asked).await?.into_iter().min().unwrap_or(0))
     }
 

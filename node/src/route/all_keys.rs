@@ -2,11 +2,12 @@
 //! if all knew the same owners, before the command and after it. Otherwise a slot has moved, and all are asked again.
 
 use super::answer::{Answer, Heard, To};
-use super::ask::{hop, is_of_older_node};
+use super::ask::hop;
 use super::hold::{LOOK, last_word, target};
 use super::join::{join, say_if_partial};
 use super::link::Link;
 use crate::env::Env;
+use crate::peer::older;
 use crate::worker::Worker;
 use engine::execute::away::Join;
 use futures_util::future::join_all;
@@ -62,10 +63,12 @@ impl<E: Env> Worker<E> {
         let links: Vec<_> =
             sources.iter().chain(&others).map(link).collect::<Option<_>>().ok_or_else(Vec::new)?;
         let (owners, expected) = (hop(&[b"OWNERS"]), format!(":{}\r\n", engine::execute::hop::owners(view)));
-        let is_agreed = |reply: &Vec<u8>| reply == expected.as_bytes() || is_of_older_node(reply);
-        let agree = async || match self.ask_each(answer, &links, &owners).await?.iter().all(is_agreed) {
-            true => Ok(()),
-            false => Err(MOVING.to_vec()),
+        let is_agreed = |(link, reply): (&Rc<Link<E>>, Vec<u8>)| {
+            reply == expected.as_bytes() || older::lacks_hop(view.lowest_level([link.key.node]), &reply)
+        };
+        let agree = async || {
+            let replies = self.ask_each(answer, &links, &owners).await?;
+            if links.iter().zip(replies).all(is_agreed) { Ok(()) } else { Err(MOVING.to_vec()) }
         };
         agree().await?;
         *has_begun = true;

@@ -26,11 +26,6 @@ pub fn is_nil(reply: &[u8]) -> bool {
     matches!(reply, b"$-1\r\n" | b"*-1\r\n" | b"_\r\n")
 }
 
-/// Whether this is what a node of an older release says to CLUSTER HOP and CLUSTER AWAIT.
-pub fn is_of_older_node(reply: &[u8]) -> bool {
-    reply.starts_with(b"-ERR unknown subcommand")
-}
-
 pub const OLDER_NODE: &str =
     "CROSSSLOT The keys are of several shards, and a node of an older release has some of them";
 

@@ -6,10 +6,11 @@
 //! Invariant: one command that takes an element is under way at a time, and its reply goes to the client. A wait takes nothing.
 
 use super::answer::{Answer, Heard};
-use super::ask::{OLDER_NODE, error_reply, hop, is_nil, is_of_older_node};
+use super::ask::{OLDER_NODE, error_reply, hop, is_nil};
 use super::hold::{LOOK, target};
 use super::join::join;
 use crate::env::Env;
+use crate::peer::older;
 use crate::worker::Worker;
 use engine::execute::away::{Join, by_owner, in_order, wait_of};
 use engine::{Error, Spec};
@@ -76,7 +77,7 @@ impl<E: Env> Worker<E> {
                 [&b"NOW"[..]].into_iter().chain(words.iter().map(|word| &**word)).collect();
             match self.ask_owner(answer, part.slot, &hop(&words)).await {
                 Heard::Reply(reply) if is_nil(&reply) => {}
-                Heard::Reply(reply) if is_of_older_node(&reply) => {
+                Heard::Reply(reply) if older::lacks_hop(self.shared.level_of_owner(part.slot), &reply) => {
                     return Found::Reply(error_reply(OLDER_NODE));
                 }
                 Heard::Reply(reply) if answer.is_read => found.push(reply),

@@ -8,7 +8,7 @@ use super::answer::{Kind, NO_ROOM};
 use super::sent::Unanswered;
 use super::{Answer, Unrun};
 use crate::env::Env;
-use crate::peer::{self, LinkEnd, Target};
+use crate::peer::{self, LinkEnd, Target, older};
 use crate::shared::Shared;
 use crate::worker::Worker;
 use crate::worker::connection::Connection;
@@ -368,8 +368,7 @@ async fn open<E: Env>(shared: &Shared<E>, key: &Key) -> Result<(E::Stream, bool)
         greet(shared, key.node, &greeting).await.map(|opened| (opened.stream, opened.has_last_wish))
     };
     match open(&key.rules).await {
-        // An older version takes no rules.
-        Err(Refused::Denied(reply)) if reply.starts_with(b"-ERR wrong number of arguments") => {
+        Err(Refused::Denied(reply)) if older::lacks_route_rules(shared.lowest_level([key.node]), &reply) => {
             tracing::warn!(node = %key.node, "An older node runs the scripts of this node's clients with its own ACL rules alone");
             open(&[]).await
         }

@@ -13,6 +13,7 @@ use super::link::{End, Link};
 use super::shares::Queue;
 use super::transaction::{Across, Stop};
 use crate::env::Env;
+use crate::peer::older;
 use crate::shared::batch_state::BatchState;
 use crate::worker::Worker;
 use crate::worker::host::NodeHost;
@@ -163,8 +164,9 @@ impl<E: Env> Worker<E> {
                 return Err(Stop::Again(Vec::new()));
             };
             let is = |error: Error| info == error_reply(&error.to_string());
+            let level = self.shared.level_of_owner(Slot::of_key(key));
             let refusal = match info.starts_with(b"-") {
-                true if info.starts_with(b"-ERR unknown command") => series::OLDER_PRIMARY,
+                true if older::lacks_series(level, &info[1..]) => series::OLDER_PRIMARY,
                 true if !is(series::NO_KEY) && !is(series::WRONG_TYPE) => return Err(Stop::Answer(info)),
                 false if key == from && has_rule(&info) => series::KEEPS_SLOT,
                 _ => continue,

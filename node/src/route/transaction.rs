@@ -4,13 +4,14 @@
 //! Invariant: EXEC goes to all shards in one pass, or to none.
 
 use super::answer::{Answer, Heard, Kind, To, Unrun};
-use super::ask::{OLDER_NODE, error_reply, hop, is_nil, is_of_older_node};
+use super::ask::{OLDER_NODE, error_reply, hop, is_nil};
 use super::hold::{LOOK, last_word};
 use super::link::{ASIDE, End, Link};
 use super::on_copies::{is_eval, runs_on_copies};
 use super::send::OWN_LINK;
 use super::shares::{Queue, Share, Shares, Unshared, list_of};
 use crate::env::Env;
+use crate::peer::older;
 use crate::worker::Worker;
 use crate::worker::connection::Connection;
 use engine::execute::hop::HOLD_MAX;
@@ -195,7 +196,8 @@ impl<E: Env> Worker<E> {
         };
         let asked: Vec<_> = links.iter().zip(queued).map(ask).collect();
         self.flush_links();
-        let verdicts: Vec<_> = join_all(asked).await.into_iter().map(|heard| across.verdict(heard)).collect();
+        let verdict = |(link, heard)| self.verdict(across, link, heard);
+        let verdicts: Vec<_> = links.iter().zip(join_all(asked).await).map(verdict).collect();
         let is_held =
             verdicts.into_iter().try_fold(true, |all, verdict| verdict.map(|is_held| all && is_held))?;
         Ok(is_held && self.time_left(begun) > Duration::ZERO)
@@ -214,8 +216,10 @@ impl<E: Env> Worker<E> {
         };
         let asked: Vec<_> = links.iter().zip(queued).map(ask).collect();
         self.flush_links();
-        for heard in join_all(asked).await.into_iter().filter(|heard| !matches!(heard, Heard::Reply(_))) {
-            across.verdict(heard)?;
+        for (link, heard) in links.iter().zip(join_all(asked).await) {
+            if !matches!(heard, Heard::Reply(_)) {
+                self.verdict(across, link, heard)?;
+            }
         }
         Ok(())
     }
@@ -227,7 +231,9 @@ impl<E: Env> Worker<E> {
             let asked = self.ask_link(&across.answer, link, &across.hold_command(b"HOLD"), 1);
             self.flush_links();
             match tokio::time::timeout(self.time_left(begun), asked).await {
-                Ok(heard) if self.time_left(begun) > Duration::ZERO => _ = across.verdict(heard)?,
+                Ok(heard) if self.time_left(begun) > Duration::ZERO => {
+                    _ = self.verdict(across, link, heard)?
+                }
                 _ => {
                     link.close(End::Unrun);
                     return Err(Stop::Again(HELD_BY_OTHERS.to_vec()));
@@ -235,6 +241,26 @@ impl<E: Env> Worker<E> {
             }
         }
         Ok(())
+    }
+
+    /// Whether the node of a link holds its slots.
+    fn verdict(&self, across: &Across<E>, link: &Rc<Link<E>>, heard: Heard) -> Result<bool, Stop> {
+        const ABORTED: &[u8] = b"-EXECABORT Transaction discarded because of: ";
+        let reply = match heard {
+            Heard::Reply(reply) => reply,
+            Heard::Unrun(refusal) => return Err(Stop::Again(refusal)),
+            Heard::Unknown => return Err(Stop::Again(Vec::new())),
+        };
+        Err(Stop::Answer(match (&reply[..], reply.strip_prefix(ABORTED)) {
+            (b"+HELD\r\n", _) => return Ok(true),
+            (b"+BUSY\r\n", _) => return Ok(false),
+            (_, Some(reason)) if across.is_command => [b"-", reason].concat(),
+            _ if older::lacks_hop(self.shared.lowest_level([link.key.node]), &reply) => {
+                error_reply(OLDER_NODE)
+            }
+            _ if is_nil(&reply) => across.answer.connection.nil().to_vec(),
+            _ => reply,
+        }))
     }
 
     fn time_left(&self, begun: Mono) -> Duration {
@@ -277,23 +303,5 @@ impl<E: Env> Across<E> {
 
     fn hold_command(&self, verb: &[u8]) -> Vec<u8> {
         if self.is_command { hop(&[verb, b"PROBE"]) } else { hop(&[verb]) }
-    }
-
-    /// Whether a node holds its slots.
-    fn verdict(&self, heard: Heard) -> Result<bool, Stop> {
-        const ABORTED: &[u8] = b"-EXECABORT Transaction discarded because of: ";
-        let reply = match heard {
-            Heard::Reply(reply) => reply,
-            Heard::Unrun(refusal) => return Err(Stop::Again(refusal)),
-            Heard::Unknown => return Err(Stop::Again(Vec::new())),
-        };
-        Err(Stop::Answer(match (&reply[..], reply.strip_prefix(ABORTED)) {
-            (b"+HELD\r\n", _) => return Ok(true),
-            (b"+BUSY\r\n", _) => return Ok(false),
-            (_, Some(reason)) if self.is_command => [b"-", reason].concat(),
-            _ if is_of_older_node(&reply) => error_reply(OLDER_NODE),
-            _ if is_nil(&reply) => self.answer.connection.nil().to_vec(),
-            _ => reply,
-        }))
     }
 }

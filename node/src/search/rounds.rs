@@ -2,6 +2,7 @@
 
 use super::ask::{Question, ask_all};
 use crate::env::Env;
+use crate::peer::older;
 use crate::shared::Shared;
 use crate::worker::host::HostCx;
 use search::parts::codec::BROKEN;
@@ -32,9 +33,10 @@ impl Query {
     /// The parts of all primaries. `Err`: the text for the client.
     pub async fn ask_all<E: Env>(self, shared: Arc<Shared<E>>) -> Result<Vec<Vec<u8>>, String> {
         let (plain_until, now) = (&shared.state.plain_searches_until, shared.env.now().mono.0);
-        if now >= plain_until.load(Ordering::Relaxed) {
+        let level = shared.lowest_level_of_primaries();
+        if level.is_some() || now >= plain_until.load(Ordering::Relaxed) {
             match self.ask_in_rounds(&shared).await {
-                Err(text) if text.contains(FIGURES_MARK) && !self.has_mark() => {
+                Err(text) if older::lacks_search_rounds(level, &text, &self.args) => {
                     plain_until.store(now + PLAIN_US, Ordering::Relaxed)
                 }
                 result => return result,
@@ -59,11 +61,6 @@ impl Query {
                 return parts.into_iter().collect::<Option<_>>().ok_or_else(|| BROKEN.to_string());
             }
         }
-    }
-
-    /// Whether an error may name the mark because the client has.
-    fn has_mark(&self) -> bool {
-        self.args.iter().any(|arg| memchr::memmem::find(arg, FIGURES_MARK.as_bytes()).is_some())
     }
 
     /// With more arguments behind the first `count`.

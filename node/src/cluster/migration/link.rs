@@ -4,15 +4,15 @@ use super::import::BEGUN;
 use super::writes::{each_command, moving_part, selected};
 use crate::cluster::decided::sharing;
 use crate::env::Env;
-use crate::peer::{self, Connection, LinkEnd, Target};
+use crate::peer::{self, Connection, LinkEnd, Target, older};
 use crate::persist::slot_copy::{RESTORED_BYTES_PER_S, Restorer, SlotCopy};
 use crate::persist::snapshot::{SnapshotRequest, SnapshotStart, snapshot};
 use crate::shared::Shared;
 use engine::execute::session::Checksum;
 use gossip::topology::Move;
 use migration::Tag;
-use proto::Slot;
 use proto::resp::{Value, encode_command};
+use proto::{FeatureLevel, Slot};
 use replication::feed::{Feed, Keep, Mark, Reader, Wake};
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -96,7 +96,7 @@ impl Wake for FeedWake {
 
 impl<E: Env> Sender<E> {
     pub(super) async fn run(self) -> Result<(), String> {
-        let target = self.target().ok_or("the target's address is not known")?;
+        let (target, level) = self.target().ok_or("the target's address is not known")?;
         let failed = |end| match end {
             LinkEnd::Refused(error) => refusal(&error),
             end => format!("connecting to {}:{}: {end}", target.host, target.port),
@@ -105,7 +105,7 @@ impl<E: Env> Sender<E> {
         self.send_libraries(&mut connection).await.map_err(failed)?;
         let (stream, _) = connection.into_parts();
         let (reader, writer) = tokio::io::split(stream);
-        let replies = tokio::task::spawn_local(read_replies(reader, self.progress.clone()));
+        let replies = tokio::task::spawn_local(read_replies(reader, level, self.progress.clone()));
         let result = self.send(writer).await;
         replies.abort();
         result
@@ -136,13 +136,16 @@ impl<E: Env> Sender<E> {
         Ok(())
     }
 
-    fn target(&self) -> Option<Target> {
+    /// Where the target listens, and its feature level.
+    fn target(&self) -> Option<(Target, Option<FeatureLevel>)> {
         let topology = self.shared.topology.load_full()?;
         let shard = topology.shard(self.mv.to)?;
         let member = topology.member(shard.primary.node)?;
-        Some(Target::of_node(&self.shared.settings(), &member.address.ip, |is_tls| {
-            member.address.port_for(is_tls)
-        }))
+        let port = |is_tls| member.address.port_for(is_tls);
+        Some((
+            Target::of_node(&self.shared.settings(), &member.address.ip, port),
+            self.shared.lowest_level([member.id]),
+        ))
     }
 
     async fn send(&self, writer: WriteHalf<E::Stream>) -> Result<(), String> {
@@ -378,7 +381,11 @@ impl<E: Env> Restorer for Copy<'_, E> {
 }
 
 /// Counts what the target acknowledges; its first error ends the attempt.
-async fn read_replies<S: tokio::io::AsyncRead>(reader: ReadHalf<S>, progress: Rc<Progress>) {
+async fn read_replies<S: tokio::io::AsyncRead>(
+    reader: ReadHalf<S>,
+    level: Option<FeatureLevel>,
+    progress: Rc<Progress>,
+) {
     let (mut replies, mut silent_for) = (Connection::new(reader, SILENCE), Duration::ZERO);
     loop {
         let value = match replies.any_reply().await {
@@ -394,6 +401,9 @@ async fn read_replies<S: tokio::io::AsyncRead>(reader: ReadHalf<S>, progress: Rc
         };
         silent_for = Duration::ZERO;
         if let Some(error) = first_error(&value) {
+            if older::lacks_graphs(level, error) {
+                return progress.fail("the target has no graphs yet: upgrade all nodes");
+            }
             return progress.fail(refusal(error));
         }
         if progress.acked.get() == 0 {
@@ -409,9 +419,6 @@ async fn read_replies<S: tokio::io::AsyncRead>(reader: ReadHalf<S>, progress: Rc
 
 /// An error of the target, and what helps if it is about the login.
 fn refusal(error: &str) -> String {
-    if error.starts_with("ERR unknown command 'GRAPH.APPLY'") {
-        return "the target has no graphs yet: upgrade all nodes".into();
-    }
     let advice = match error.split(' ').next() {
         Some("NOAUTH" | "WRONGPASS") => {
             " (the source logs in at the target: set masterauth at all nodes, and masteruser unless it is the default user)"
@@ -441,7 +448,7 @@ mod tests {
             let progress =
                 Progress { sent: 1.into(), restore_bytes_max: bytes.into(), ..Progress::default() };
             let ((link, _target), begun) = (tokio::io::duplex(64), tokio::time::Instant::now());
-            read_replies(tokio::io::split(link).0, progress.into()).await;
+            read_replies(tokio::io::split(link).0, None, progress.into()).await;
             assert_eq!(begun.elapsed().as_secs(), seconds);
         }
     }

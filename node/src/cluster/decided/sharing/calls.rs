@@ -8,6 +8,7 @@
 use super::list::{Words, join, split};
 use super::{Sharer, TICK};
 use crate::env::Env;
+use crate::peer::older;
 use futures_util::future::join_all;
 use proto::NodeId;
 use proto::view::Health;
@@ -21,8 +22,6 @@ use tokio::sync::oneshot;
 pub const BUS_DATA: u8 = 16;
 /// Questions that are worked on at once; others are repeated by their senders.
 const SERVED_MAX: usize = 4096;
-/// A node that answers pings for so long, but not [`STATUS`], does not know the question.
-const IGNORED_MS: i64 = 3000;
 const REPEAT_MAX: Duration = Duration::from_millis(800);
 
 /// `STATUS number node-timeout-ms`: see [`super::confirm::Status`].
@@ -95,7 +94,8 @@ impl<E: Env> Sharer<E> {
             }
             pause = (pause * 2).min(REPEAT_MAX);
             let pong_ms = self.last_pong_ms(to).ok_or(NoAnswer::Away)?;
-            if question[0] == STATUS.as_bytes() && pong_ms > begun.wall.0 + IGNORED_MS {
+            let level = self.shared.lowest_level([to]);
+            if question[0] == STATUS.as_bytes() && older::lacks_sharing(level, pong_ms - begun.wall.0) {
                 return Err(failed(
                     "seems to run an older release. All nodes must be upgraded to share users and functions",
                 ));
