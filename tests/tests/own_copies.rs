@@ -116,6 +116,13 @@ fn a_replica_of_a_cluster_asks_only_its_primary_for_a_sync() {
     assert!(!is_asked("+OK", UNKNOWN, &other), "another node of an older release");
     assert!(is_asked("+OK", UNKNOWN, &primary.id), "its primary, of an older release");
     assert!(is_asked("+OK", &format!("+{ids}"), &other), "its primary");
+    let with_level = |command: &str| match command {
+        "CLUSTER MYID" => format!("$40\r\n{}", primary.id),
+        _ if command.contains("shoal-level") => ":1".into(),
+        _ if command.contains("shoal-identity") => UNKNOWN.into(),
+        _ => "+OK".into(),
+    };
+    assert!(!greet(&mut listener.accept().unwrap().0, with_level), "a server with a level shows both ids");
     assert!(replica.server.log().contains("has not shown that it is this node's primary"));
 }
 

@@ -11,7 +11,7 @@ use crate::worker::host::{Functions, HostCx};
 use engine::execute::session::Face;
 use engine::spec::{Arg, Command, Deprecated, Group, Handler, acl, flag};
 use engine::{Error, HostOutcome};
-use proto::{NodeId, Offset, ReplId};
+use proto::{FeatureLevel, NodeId, Offset, ReplId};
 use replication::acks::Tally;
 use std::sync::atomic::Ordering;
 
@@ -141,6 +141,9 @@ fn replconf<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         cx.out.simple(&own.ok_or(Error::text("ERR This server is not a node of a cluster"))?);
         return Ok(HostOutcome::Done);
     }
+    if cx.args.len() == 3 && cx.is_word(1, replica::state::LEVEL_OPTION) {
+        return replconf_level(cx);
+    }
     if cx.args.len().is_multiple_of(2) {
         return Err(Error::Syntax);
     }
@@ -201,6 +204,14 @@ fn replconf<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         }
     }
     cx.ok()
+}
+
+/// `REPLCONF shoal-level <level>`: the replica names its feature level, and is told that of this node.
+fn replconf_level<E: Env>(cx: &mut HostCx<E>) -> Outcome {
+    let level = FeatureLevel::parse(&cx.text(2)).ok_or(Error::NotInteger)?;
+    cx.shared().replication.greet_with_level(cx.session.id, level);
+    cx.out.int(FeatureLevel::number(Some(FeatureLevel::CURRENT)).into());
+    Ok(HostOutcome::Done)
 }
 
 fn replconf_filter<E: Env>(cx: &HostCx<E>, at: usize) -> Result<(), Error> {

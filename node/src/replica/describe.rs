@@ -4,7 +4,7 @@ use super::state::{LinkStage, ReplicationState, Stage, State};
 use crate::env::Env;
 use crate::shared::Shared;
 use proto::resp::Reply;
-use proto::{Epoch, Mono, NodeId, Now, Offset, ReplId};
+use proto::{Epoch, FeatureLevel, Mono, NodeId, Now, Offset, ReplId};
 use std::sync::atomic::Ordering;
 
 /// Where this node stands.
@@ -112,6 +112,10 @@ impl ReplicationState {
             let text = format!("ip={ip},port={port},state={stage},offset={},lag={lag_s}", acked.offset);
             line(&format!("slave{i}"), &text);
         }
+        if !state.replicas.is_empty() {
+            let lowest = FeatureLevel::lowest(state.replicas.keys().map(|id| state.levels.get(id).copied()));
+            line("shoal_replicas_feature_level", &FeatureLevel::number(lowest));
+        }
         let feed = &shared.feed;
         let held = feed.held_bytes();
         let is_on = feed.is_backlog_on();
@@ -207,4 +211,7 @@ fn describe_link<E: Env>(
     line("slave_priority", &settings.replica_priority);
     line("slave_read_only", &(settings.engine.replica_read_only as u8));
     line("replica_announced", &1);
+    if is_up {
+        line("shoal_primary_feature_level", &FeatureLevel::number(link.level));
+    }
 }

@@ -4,10 +4,10 @@
 //! up its copy either.
 
 use crate::env::Env;
-use crate::peer::{Connection, LinkEnd};
+use crate::peer::{Connection, LinkEnd, older};
 use crate::shared::Shared;
 use gossip::topology::ClusterId;
-use proto::{Epoch, NodeId};
+use proto::{Epoch, FeatureLevel, NodeId};
 use std::time::Duration;
 
 /// `REPLCONF shoal-identity ?` is answered with [`own`].
@@ -22,6 +22,7 @@ pub fn own<E: Env>(shared: &Shared<E>) -> Option<String> {
 pub(super) async fn check<E: Env>(
     shared: &Shared<E>,
     tenure: Epoch,
+    level: Option<FeatureLevel>,
     wire: &mut Connection<E::Stream>,
 ) -> Result<(), LinkEnd> {
     let greeted = wire.line().await?;
@@ -31,7 +32,7 @@ pub(super) async fn check<E: Env>(
     wire.command(&[b"REPLCONF", QUESTION.as_bytes(), b"?"]).await?;
     let shown = wire.line().await?;
     let (cluster, primary) = expected(shared, tenure).await?;
-    if shown.starts_with("-ERR Unrecognized REPLCONF option") {
+    if older::lacks_identity(level, &shown) {
         return check_older(wire, primary).await;
     }
     if shown == format!("+{cluster} {primary}") { Ok(()) } else { Err(stranger(&shown)) }

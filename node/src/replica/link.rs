@@ -5,7 +5,7 @@
 
 use super::arrivals::Watched;
 use super::peer_version::PeerVersion;
-use super::state::{LinkStage, Target, new_replid};
+use super::state::{LEVEL_OPTION, LinkStage, Target, new_replid};
 use super::stream_queue::{Order, Told};
 use super::stream_thread::StreamThread;
 use super::{failover, identity, load, side_link};
@@ -13,7 +13,7 @@ use crate::config::Durability;
 use crate::env::Env;
 use crate::peer::{self, Connection, LinkEnd};
 use crate::shared::Shared;
-use proto::{Offset, ReplId};
+use proto::{FeatureLevel, Offset, ReplId};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -204,6 +204,7 @@ async fn introduce<E: Env>(
     if !ip.is_empty() {
         replconf(wire, &[b"REPLCONF", b"ip-address", ip.as_bytes()]).await?;
     }
+    // Primaries without a feature level know what a replica has by these words alone.
     replconf(
         wire,
         &[
@@ -223,13 +224,25 @@ async fn introduce<E: Env>(
     .await?;
     let version = PeerVersion::VALKEY_9.to_string();
     replconf(wire, &[b"REPLCONF", b"version", version.as_bytes()]).await?;
+    let level = exchange_levels(wire).await?;
+    shared.replication.state().link.level = level;
     if let Some(node) = target.node {
         let words = [node.to_string(), target.generation.to_string(), target.tenure.to_string()];
         let [node, generation, tenure] = words.each_ref().map(|w| w.as_bytes());
         wire.command(&[b"REPLCONF", b"shoal-node", node, generation, tenure]).await?;
-        identity::check(shared, target.tenure, wire).await?;
+        identity::check(shared, target.tenure, level, wire).await?;
     }
     Ok(())
+}
+
+/// Tells the primary our feature level, and returns its own. Redis, Valkey and releases without levels answer with an error.
+async fn exchange_levels<S>(wire: &mut Connection<S>) -> Result<Option<FeatureLevel>, LinkEnd>
+where
+    S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin,
+{
+    let own = FeatureLevel::CURRENT.to_string();
+    wire.command(&[b"REPLCONF", LEVEL_OPTION.as_bytes(), own.as_bytes()]).await?;
+    Ok(wire.line().await?.strip_prefix(':').and_then(FeatureLevel::parse))
 }
 
 /// What a primary does not understand of this it can do without. Returns whether it does.

@@ -98,6 +98,7 @@ pub fn forget_client<E: Env>(shared: &Shared<E>, client: u64) {
     shared.replication.written.forget(client);
     let mut state = shared.replication.state();
     state.greetings.remove(&client);
+    state.levels.remove(&client);
     state.acks.forget_wait(client);
     if state.replicas.remove(&client).is_some() {
         state.acks.remove(client);

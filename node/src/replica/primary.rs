@@ -12,6 +12,7 @@ use super::sync_queue::{Job, Payload, Piece, Waker};
 use super::temporary_file::TemporaryFile;
 use super::wait;
 use crate::env::Env;
+use crate::peer::older;
 use crate::persist::TEMPORARY_FOR_REPLICA;
 use crate::shared::Shared;
 use crate::worker::connection::Connection;
@@ -309,14 +310,14 @@ impl<E: Env> Link<'_, E> {
             return Err(End::OtherTenure);
         }
         let is_shoal = self.greeting.is_shoal || self.greeting.node.is_some();
-        let lacks_series = is_shoal && !self.greeting.has_series;
-        let bar = lacks_series.then(|| self.shared.engine.keyspace.bar_series());
+        let level = self.shared.replication.state().levels.get(&self.connection.id).copied();
+        let lacks = |has_capa| is_shoal && older::lacks_data_type(level, has_capa);
+        let bar = lacks(self.greeting.has_series).then(|| self.shared.engine.keyspace.bar_series());
         if let Some(None) = bar {
             self.write(b"-NOMASTERLINK This server has had time series: upgrade the replica\r\n").await?;
             return Err(End::LacksSeries);
         }
-        let graph_bar =
-            (is_shoal && !self.greeting.has_graphs).then(|| self.shared.engine.keyspace.bar_graphs());
+        let graph_bar = lacks(self.greeting.has_graphs).then(|| self.shared.engine.keyspace.bar_graphs());
         if let Some(None) = graph_bar {
             self.write(b"-NOMASTERLINK This server has had graphs: upgrade the replica\r\n").await?;
             return Err(End::LacksGraphs);

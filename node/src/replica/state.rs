@@ -5,7 +5,7 @@ use super::outlets::Outlets;
 use super::peer_version::PeerVersion;
 use super::stream_queue::StreamQueue;
 use crate::env::Env;
-use proto::{Epoch, Mono, NodeId, Offset, ReplId};
+use proto::{Epoch, FeatureLevel, Mono, NodeId, Offset, ReplId};
 use replication::acks::Acks;
 use replication::history::History;
 use std::collections::BTreeMap;
@@ -72,6 +72,8 @@ pub struct State {
     pub(super) replicas: BTreeMap<u64, Replica>,
     /// By client id: what REPLCONF said before that.
     pub(super) greetings: BTreeMap<u64, Greeting>,
+    /// By client id: the feature levels of those that named one.
+    pub(super) levels: BTreeMap<u64, FeatureLevel>,
     /// Members whose copies were found not to be ours; for the control loop.
     pub(super) diverged: BTreeMap<NodeId, (Epoch, u64)>,
     /// The primary finds our copy, in this generation, not to be its own.
@@ -88,6 +90,9 @@ pub struct State {
     pub(super) lonely_since: Option<Mono>,
     pub(super) last_ping: Option<Mono>,
 }
+
+/// `REPLCONF shoal-level <level of the replica>` is answered with the level of the primary.
+pub(crate) const LEVEL_OPTION: &str = "shoal-level";
 
 /// What a replica says of itself before it asks for the stream.
 #[derive(Clone, Debug, Default)]
@@ -144,6 +149,8 @@ pub(super) struct LinkState {
     /// Bytes of the snapshot, if the primary said, and those that came.
     pub(super) sync_total: Option<u64>,
     pub(super) sync_read: u64,
+    /// Of the primary, as the last handshake has shown it.
+    pub(super) level: Option<FeatureLevel>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -178,6 +185,7 @@ impl ReplicationState {
             may_discard: None,
             replicas: BTreeMap::new(),
             greetings: BTreeMap::new(),
+            levels: BTreeMap::new(),
             is_stuck: false,
             target: None,
             failover: None,
@@ -245,6 +253,11 @@ impl ReplicationState {
     /// Changes what a client says of itself as a replica.
     pub fn greet(&self, client: u64, change: impl FnOnce(&mut Greeting)) {
         change(self.state().greetings.entry(client).or_default());
+    }
+    /// Notes the feature level of a client that is to be a replica. Only a Shoal has one.
+    pub(crate) fn greet_with_level(&self, client: u64, level: FeatureLevel) {
+        self.greet(client, |greeting| greeting.is_shoal = true);
+        self.state().levels.insert(client, level);
     }
 
     /// Whether a replica has announced a second connection with such a token.
