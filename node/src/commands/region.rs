@@ -290,7 +290,8 @@ fn list<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 }
 
 fn show_status<E: Env>(cx: &mut HostCx<E>) -> Outcome {
-    let status = status::of(cx.shared()).ok_or(NO_REGION)?;
+    let shared = cx.host.shared;
+    let status = status::of(shared).ok_or(NO_REGION)?;
     cx.out.fields(|f| {
         f.text("name", &status.name);
         f.text("state", status.state);
@@ -304,6 +305,7 @@ fn show_status<E: Env>(cx: &mut HostCx<E>) -> Outcome {
                 f.text("state", other.state);
                 f.int("lag_ms", other.lag_ms as i64);
                 other.numbers.into_iter().for_each(|(name, number)| f.int(name, number));
+                f.int("feature_level", status::feature_level(shared, other).into());
                 f.text("last_error", &other.last_error);
             });
         }

@@ -10,12 +10,15 @@ use crate::peer::Connection;
 use crate::shared::Shared;
 use engine::regions::NO_REGION;
 use proto::resp::{Refusal, Reply, Value};
-use proto::{Slot, SlotRange};
+use proto::{FeatureLevel, Slot, SlotRange};
 use regions::{Member, Phase, Region, Registry, WIRE_VERSION};
 use std::sync::Arc;
 
 /// The answer of a region that has got its number a moment ago, and does not know it yet.
 pub const JOINING: &str = "TRYAGAIN This region is joining";
+
+/// Begins the line that a node adds to the registry that it tells. Releases without feature levels pass over lines that they do not know.
+const LEVEL_LINE: &str = "feature-level ";
 
 /// What a node says of its region.
 pub struct Greeting {
@@ -23,11 +26,17 @@ pub struct Greeting {
     pub directory: Directory,
 }
 
-/// The registry as other regions are told it: with this region's addresses as they are now.
+/// The registry as other regions are told it: with this region's addresses as they are now, and this node's feature level.
 pub fn told<E: Env>(shared: &Shared<E>, registry: &Registry) -> String {
     let mut told = registry.clone();
     told.regions.insert(registry.me, Member { addresses: own_addresses(shared), ..registry.own().clone() });
-    told.to_text()
+    format!("{}{LEVEL_LINE}{}\n", told.to_text(), FeatureLevel::CURRENT)
+}
+
+/// The feature level of the node that has written a [`Greeting`].
+fn level_in(reply: &Value) -> Option<FeatureLevel> {
+    let told = reply.as_list()?.first()?.as_text()?;
+    told.lines().find_map(|line| FeatureLevel::parse(line.strip_prefix(LEVEL_LINE)?))
 }
 
 /// Reads a registry that a node at `host` has told.
@@ -112,11 +121,13 @@ pub async fn say<E: Env>(
     let mut connection = directory::open(shared, address).await?;
     let (version, text) = (WIRE_VERSION.to_string(), told(shared, own));
     let reply = call(&mut connection, &[b"REGION", b"HELLO", version.as_bytes(), text.as_bytes()]).await;
-    let greeting = Greeting::read(&reply.map_err(|why| format!("{address}: {why}"))?, address)?;
-    match greeting.registry.me == to {
-        true => Ok((connection, greeting)),
-        false => Err(format!("{address} belongs to region {}", greeting.registry.own().name)),
+    let reply = reply.map_err(|why| format!("{address}: {why}"))?;
+    let greeting = Greeting::read(&reply, address)?;
+    if greeting.registry.me != to {
+        return Err(format!("{address} belongs to region {}", greeting.registry.own().name));
     }
+    shared.regions.note_level(to, address, level_in(&reply));
+    Ok((connection, greeting))
 }
 
 /// As [`say`] of the present registry, which learns from the answer. `Err`: also if that region takes no batches.

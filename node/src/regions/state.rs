@@ -3,7 +3,7 @@
 use crate::client::inbox::PendingReply;
 use engine::Session;
 use engine::regions::{Errand, Regions};
-use proto::{Mono, SlotRange};
+use proto::{FeatureLevel, Mono, SlotRange};
 use regions::Region;
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -40,6 +40,8 @@ pub struct RegionState<S> {
     pub has_thread: AtomicBool,
     pub is_stopped: AtomicBool,
     peers: Mutex<BTreeMap<Region, Peer>>,
+    /// Of nodes of other regions by address, as their last answers to REGION HELLO have named them.
+    levels: Mutex<BTreeMap<(Region, String), Option<FeatureLevel>>>,
     known_slots: Mutex<KnownSlots>,
     jobs: mpsc::UnboundedSender<Job>,
     errands: mpsc::UnboundedSender<(Errand, Sender, PendingReply<S>)>,
@@ -115,6 +117,7 @@ impl<S> RegionState<S> {
             has_thread: Default::default(),
             is_stopped: Default::default(),
             peers: Mutex::default(),
+            levels: Mutex::default(),
             known_slots: Mutex::default(),
             jobs,
             errands,
@@ -130,6 +133,23 @@ impl<S> RegionState<S> {
     }
     pub fn with_peer<T>(&self, region: Region, f: impl FnOnce(&mut Peer) -> T) -> T {
         f(self.peers().entry(region).or_default())
+    }
+
+    /// Notes the feature level of a node of a region, and forgets those to which no link goes.
+    pub(super) fn note_level(&self, region: Region, address: &str, level: Option<FeatureLevel>) {
+        let linked = self.linked(region);
+        let mut levels = self.levels.lock().unwrap_or_else(PoisonError::into_inner);
+        levels.retain(|(of, address), _| *of != region || linked.contains(address));
+        levels.insert((region, address.into()), level);
+    }
+    /// The lowest feature level among the primaries of a region to which this node has links. `None`: also if it has no links.
+    pub(crate) fn lowest_level(&self, region: Region) -> Option<FeatureLevel> {
+        let linked = Some(self.linked(region)).filter(|linked| !linked.is_empty())?;
+        let levels = self.levels.lock().unwrap_or_else(PoisonError::into_inner);
+        FeatureLevel::lowest(linked.into_iter().map(|address| *levels.get(&(region, address))?))
+    }
+    fn linked(&self, region: Region) -> Vec<String> {
+        self.with_peer(region, |peer| peer.links.keys().cloned().collect())
     }
 
     /// Has the control thread run what `make` makes.

@@ -5,7 +5,7 @@ use super::state::Peer;
 use crate::env::Env;
 use crate::shared::Shared;
 use engine::regions::CLOCK_ERROR;
-use proto::Mono;
+use proto::{FeatureLevel, Mono};
 use regions::{Region, RegionSet, Registry};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -105,6 +105,12 @@ fn other<E: Env>(
             peer.error
         },
     }
+}
+
+/// The field `feature_level` of another region.
+pub(crate) fn feature_level<E: Env>(shared: &Shared<E>, other: &Other) -> u16 {
+    let region = shared.regions.data.registry().and_then(|registry| registry.find(&other.name));
+    FeatureLevel::number(region.and_then(|region| shared.regions.lowest_level(region)))
 }
 
 /// Of the region that is furthest behind this node.
