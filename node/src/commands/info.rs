@@ -170,8 +170,11 @@ fn server<E: Env>(i: &mut Info<'_, E>) {
     let settings = i.shared.settings();
     let uptime_s = i.uptime_s();
     i.line("redis_version", REDIS_VERSION);
-    i.line("shoal_version", env!("CARGO_PKG_VERSION"));
-    i.line("redis_git_sha1", "00000000");
+    let release = &i.shared.release;
+    i.line("shoal_version", release.version());
+    i.line("shoal_commit", release.commit());
+    i.line("shoal_feature_level", proto::FeatureLevel::number(Some(release.level())));
+    i.line("redis_git_sha1", release.redis_git_sha1());
     i.line("redis_git_dirty", 0);
     i.line("redis_build_id", "0");
     let (mode, port) = match i.door() {
@@ -654,7 +657,11 @@ fn regions<E: Env>(i: &mut Info<'_, E>) {
     for (index, other) in status.others.into_iter().enumerate() {
         let numbers: String =
             other.numbers.iter().map(|(name, number)| format!(",{name}={number}")).collect();
-        let text = format!("name={},state={},lag_ms={}{numbers}", other.name, other.state, other.lag_ms);
+        let (name, level) = (&other.name, crate::regions::status::feature_level(i.shared, &other));
+        let text = format!(
+            "name={name},state={},lag_ms={}{numbers},feature_level={level}",
+            other.state, other.lag_ms
+        );
         i.named_line(&format!("region{index}"), text);
     }
 }

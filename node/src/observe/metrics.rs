@@ -238,7 +238,9 @@ const FIELDS: &[(&str, &str, Kind)] = &[
     ("used_cpu_user_children", "cpu_user_children_seconds_total", C),
     ("used_cpu_sys_main_thread", "cpu_sys_main_thread_seconds_total", C),
     ("used_cpu_user_main_thread", "cpu_user_main_thread_seconds_total", C),
+    ("shoal_feature_level", "shoal_feature_level", G),
     // CLUSTER INFO
+    ("cluster_feature_level", "shoal_cluster_feature_level", G),
     ("cluster_stats_messages_sent", "cluster_messages_sent_total", G),
     ("cluster_stats_messages_received", "cluster_messages_received_total", G),
     ("cluster_can_fail_over", "shoal_cluster_can_fail_over", G),
