@@ -1,6 +1,7 @@
 //! `cluster check` and `cluster info`: what every node says, compared.
 
 use super::nodes::{Node, Nodes, call, describe, text};
+use super::versions::{self, Version};
 use super::{AdminError, Output, Result};
 use crate::client::{Address, Login};
 use proto::Slot;
@@ -35,10 +36,14 @@ pub fn short(id: &str) -> &str {
 
 pub fn check(address: &Address, login: &Login, out: &Output) -> Result<()> {
     let nodes = Nodes::load(address, login)?;
+    let mut known = Vec::new();
     for node in &nodes.all {
-        show(node, out);
+        let version = Version::ask(&nodes, node);
+        show(node, version.as_ref(), out);
+        known.extend(version.map(|version| (node.address.to_string(), version)));
     }
-    let found = look(&nodes)?;
+    let mut found = look(&nodes)?;
+    found.warnings.extend(versions::difference(&known));
     found.warnings.iter().chain(&super::differences::find(&nodes)).for_each(|w| out.warn(w));
     out.set("problems", found.problems.clone());
     if found.problems.is_empty() {
@@ -142,7 +147,7 @@ fn sentences<'a>(info: &'a str, prefix: &'a str) -> impl Iterator<Item = String>
     fields.filter(move |(name, _)| is_numbered(name)).map(|(_, sentence)| sentence.trim().to_string())
 }
 
-fn show(node: &Node, out: &Output) {
+fn show(node: &Node, version: Option<&Version>, out: &Output) {
     let kind = if node.is_primary() { "P" } else { "R" };
     let more = match &node.primary {
         Some(primary) => format!("replicates {primary}"),
@@ -155,8 +160,12 @@ fn show(node: &Node, out: &Output) {
         ("primary", node.primary.as_deref().into()),
         ("slots", node.slots_text().into()),
         ("is_failed", node.is_failed().into()),
+        ("version", version.map(|known| known.version.as_str()).into()),
+        ("commit", version.and_then(|known| known.commit.as_deref()).into()),
+        ("feature_level", version.map(|known| known.level).into()),
     ];
-    out.item("nodes", &fields, format!("{kind}: {} {}\n   {more}", node.id, node.address));
+    let version = version.map_or("version unknown".into(), Version::to_string);
+    out.item("nodes", &fields, format!("{kind}: {} {}\n   {more}\n   {version}", node.id, node.address));
 }
 
 #[cfg(test)]

@@ -29,6 +29,7 @@ mod restart;
 mod restore;
 mod table;
 pub(crate) mod verify;
+mod versions;
 mod watch;
 
 use crate::client::{Address, ClientError, Login};
