@@ -83,6 +83,12 @@ impl Server {
         self.restart(&args.iter().map(String::as_str).collect::<Vec<_>>());
     }
 
+    /// As [`Server::restart`], with another program from now on.
+    pub fn restart_as(&mut self, binary: &Path, args: &[&str]) {
+        self.binary = binary.to_path_buf();
+        self.restart(args);
+    }
+
     /// Saves, ends and starts again as it was.
     pub fn save_and_restart(&mut self) {
         eventually("nothing is being written", || self.info("aof_rewrite_in_progress") == "0");

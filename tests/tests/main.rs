@@ -79,6 +79,7 @@ mod upstream;
 mod valkey_words;
 mod vectors;
 mod verify;
+mod versions;
 mod wait;
 mod whole_copies;
 mod whole_scripts;

@@ -1,6 +1,7 @@
 //! What people do to a running cluster loses no acknowledged write: nodes are added, stopped, started in any order,
 //! given other settings and other releases.
 
+use crate::versions::seen_by;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -123,6 +124,24 @@ impl Cluster {
             let voters = self.nodes[primary].cluster_info().contains("cluster_can_fail_over:yes");
             (is_up && is_whole && voters && self.nodes[primary].serves()).then_some(())
         });
+    }
+
+    /// Waits until each node of this release knows which others have a feature level: on the bus, and on its link of replication.
+    fn wait_for_levels(&self, primary: usize, is_new: impl Fn(usize) -> bool) {
+        let level = |i: usize| if is_new(i) { "1" } else { "0" };
+        for (i, node) in self.nodes.iter().enumerate().filter(|(i, _)| is_new(*i)) {
+            for (other, Node { id, .. }) in self.nodes.iter().enumerate() {
+                let what = format!("node {i} to see level {} at node {other}", level(other));
+                wait_for(&what, || {
+                    (seen_by(&node.server, id, "feature_level")? == level(other)).then_some(())
+                });
+            }
+        }
+        let links = [(primary, "shoal_replicas_feature_level"), (1 - primary, "shoal_primary_feature_level")];
+        for (i, field) in links.into_iter().filter(|(i, _)| is_new(*i)) {
+            let shown = || info(&self.nodes[i].server, "replication", field);
+            wait_for(field, || (shown()? == level(1 - i)).then_some(()));
+        }
     }
 
     /// A busy machine may cost the primary its lease for a moment, and the client its connection.
@@ -418,7 +437,12 @@ fn a_cluster_is_upgraded_node_by_node_and_back() {
     // The router is younger than format 3.
     let has_format_2 =
         cluster.nodes[0].server.client().ok("CONFIG GET router-port").as_list().is_some_and(<[_]>::is_empty);
-    for release in [shoal_binary().to_path_buf(), before] {
+    assert_eq!(
+        info(&cluster.nodes[0].server, "server", "shoal_feature_level"),
+        None,
+        "a release without a level"
+    );
+    for (release, is_upgrade) in [(shoal_binary().to_path_buf(), true), (before, false)] {
         let stop = Arc::new(AtomicBool::new(false));
         let ports: Vec<u16> = cluster.nodes[..2].iter().map(|n| n.server.port).collect();
         let loads: Vec<_> = (0..4).map(|n| load(ports.clone(), format!("load:{n}"), stop.clone())).collect();
@@ -432,6 +456,7 @@ fn a_cluster_is_upgraded_node_by_node_and_back() {
             assert_eq!(is_kept, has_format_2, "a cluster file of format 2 is kept");
             let primary = wait_for("somebody to serve", || (0..2).find(|i| cluster.nodes[*i].serves()));
             cluster.wait_whole(primary);
+            cluster.wait_for_levels(primary, |node| (node >= i) == is_upgrade);
         }
         stop.store(true, Ordering::Relaxed);
         let promised: Vec<u64> = loads.into_iter().map(|l| l.join().expect("the load ends well")).collect();

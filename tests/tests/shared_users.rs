@@ -192,6 +192,11 @@ fn a_node_of_an_older_release_is_named() {
         tests::Server::start_binary(before.as_ref(), &["--cluster-enabled", "yes", "--cluster-port", &bus]);
     nodes[0].insist(&format!("CLUSTER MEET 127.0.0.1 {} {bus}", old.port));
     nodes[0].waits_for("cluster_known_nodes", "4");
+    nodes[0].waits_for("cluster_feature_level", "0");
+    // A release may share users and still have no feature level.
+    if !old.run("CONFIG GET cluster-share-users-and-functions").is_empty() {
+        return nodes[0].insist(TURN_ON);
+    }
     let refusal = nodes[0].server.run(TURN_ON);
     assert!(refusal.contains(&format!(":{} seems to run an older release", old.port)), "{refusal}");
 }
