@@ -144,7 +144,7 @@ fn serve(mut config: node::Config, program: String, title: Option<Place>) -> Exi
     let node = async move {
         node::env::threads::has_blocking_thread();
         tokio::task::spawn_local(listen_to_signals(sender));
-        node::node::run_until(env, config, signals).await
+        node::node::run_real(env, config, signals).await
     };
     match tokio::task::LocalSet::new().block_on(&runtime, node) {
         Ok(()) => ExitCode::SUCCESS,

@@ -35,6 +35,17 @@ pub async fn run<E: Env>(env: E, config: Config) -> Result<(), String> {
     run_until(env, config, signals).await
 }
 
+/// [`run_until`] on the real machine. It is not generic, so the server is compiled with this library and not with `main.rs`, which each
+/// commit compiles again.
+#[doc(hidden)]
+pub fn run_real(
+    env: crate::Real,
+    config: Config,
+    signals: tokio::sync::mpsc::UnboundedReceiver<EndSignal>,
+) -> std::pin::Pin<Box<dyn Future<Output = Result<(), String>>>> {
+    Box::pin(run_until(env, config, signals))
+}
+
 /// A request from outside to end.
 #[derive(Clone, Copy, Debug)]
 pub struct EndSignal {
