@@ -67,7 +67,7 @@ install_release() {
         | tar --create --null --ignore-failed-read --files-from=- | tar --extract --directory "$copy"
     for package in node cli; do
         SHOAL_COMMIT=$(git rev-parse --short=8 HEAD) \
-            cargo install --quiet --locked --no-track --force --root "$target/installed" --path "$copy/$package"
+            cargo install --quiet --timings --locked --no-track --force --root "$target/installed" --path "$copy/$package"
     done
     rm -r "$copy"
 }

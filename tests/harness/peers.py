@@ -22,6 +22,8 @@ CONDA_VERSIONS = {
     "valkey-server=9.1": "9.1.0",
     "kubernetes-helm=4.2": "4.2.0",
     "docker-compose=5.5": "5.5.1",
+    "cargo-deny": "0.19.0",
+    "actionlint": "1.7.12",
 }
 STACK = Path(os.environ.get("STACK", PEERS / "stack")).absolute()
 # Redis Stack 7.4 needs OpenSSL 1.1, which the second wheel carries.
