@@ -545,7 +545,7 @@ pub static DIRECTIVES: &[Directive] = &[
         Int(0, 100),
         "10",
         Any,
-        "A command evicts at most 64 keys before it goes on.",
+        "A command evicts at most 64 keys, or 4096 far above the limit. The rest go between commands.",
     ),
     d(
         "maxmemory-policy",

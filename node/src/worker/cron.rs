@@ -248,8 +248,24 @@ impl<E: Env> Worker<E> {
         // The limit may have been lowered, or raised since the cron run began. Whether there is room is the next write's
         // business.
         if self.shared.settings().engine.maxmemory == batch_state.settings.engine.maxmemory {
-            let _ = self.with_exec_context(batch_state, evict::make_room);
+            self.evict(batch_state);
         }
+    }
+
+    /// Evicts some keys, under the global lock. If that was not enough, it goes on between batches.
+    pub(super) fn evict(&self, batch_state: &BatchState) {
+        let before = self.stats().evicted.get();
+        let _ = self.with_exec_context(batch_state, evict::make_room);
+        self.evicting
+            .set(self.stats().evicted.get() > before && batch_state.is_short_of_memory(&self.shared));
+    }
+
+    /// Goes on evicting between two batches. True: there is more.
+    pub(super) fn go_on_evicting(self: &Rc<Self>) -> bool {
+        if self.evicting.take() {
+            BatchState::with(&self.shared, |batch_state| self.keep_limit(batch_state));
+        }
+        self.evicting.get()
     }
 }
 

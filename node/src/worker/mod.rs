@@ -122,6 +122,8 @@ pub struct Worker<E: Env> {
     freeing: RefCell<Freeing>,
     /// Keys that this round of expiry may still remove, if there may be more whose time has come.
     expiring: Cell<usize>,
+    /// Eviction has stopped before memory was within its limit.
+    evicting: Cell<bool>,
     /// There may be indexes that lack keys.
     indexing: Cell<bool>,
     /// Commands that the last batch ran.
@@ -191,6 +193,7 @@ impl<E: Env> Worker<E> {
             is_stopped: Cell::new(false),
             freeing: RefCell::default(),
             expiring: Cell::new(0),
+            evicting: Cell::new(false),
             indexing: Cell::new(false),
             ran: Cell::new(0),
             last_round: Cell::new((shared.started.mono, (0, 0))),
@@ -220,7 +223,7 @@ impl<E: Env> Worker<E> {
                 self.poll_delay.borrow_mut().disturb();
                 self.inbox.waker.wake();
             }
-            if self.go_on_expiring() | self.go_on_indexing() {
+            if self.go_on_expiring() | self.go_on_evicting() | self.go_on_indexing() {
                 self.inbox.waker.wake();
             }
             let rest = self.poll_delay.borrow_mut().take_rest();

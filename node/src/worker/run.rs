@@ -15,7 +15,6 @@ use crate::observe;
 use crate::persist::state::{Emptied, PersistRequest};
 use crate::shared::batch_state::BatchState;
 use engine::execute::session::Face;
-use engine::keys::evict;
 use engine::spec::flag;
 use engine::{Args, ExecContext, FastPath, Outcome, Session, Spec, execute};
 use proto::Mono;
@@ -178,7 +177,7 @@ impl<E: Env> Worker<E> {
                 return;
             }
             // Whether there is room is the business of each command that needs some.
-            let _ = self.with_exec_context(batch_state, evict::make_room);
+            self.evict(batch_state);
         }
         self.open_letters();
     }

@@ -25,13 +25,17 @@ use storage::{Among, Entry, SlotGuard};
 
 /// Keys removed before a command goes on although more room is wanted. Bounds the pause of one command.
 const EVICTIONS_PER_COMMAND_MAX: usize = 64;
+/// The same while memory is overdrawn, as when large values replace small ones. Choice: some milliseconds, and more bytes than a worker reads
+/// of a client at a time.
+const OVERDRAWN_EVICTIONS_MAX: usize = 4096;
 /// Keys looked at for one victim, beyond `maxmemory-samples`: some may not go, or go last.
 const EXTRA_KEYS_MAX: u32 = 64;
 /// The same for a victim on flash, where a few large values among many keys may take all room.
 const EXTRA_KEYS_FOR_FLASH_MAX: u32 = 2048;
 /// Draws that may miss for one victim. After many keys were deleted, each slot misses once.
 const MISSES_MAX: usize = 4 * Slot::COUNT;
-/// While most keys are in slots that other commands hold, eviction waits, until memory is over the limit by this part of it.
+/// Memory is *overdrawn* when it is over the limit by this part of it. Until then eviction delays no command for long, and waits for slots that
+/// other commands hold.
 const OVERDRAFT_DIVISOR: u64 = 16;
 
 /// More is used than `maxmemory` allows.
@@ -90,7 +94,7 @@ pub fn make_room(context: &mut ExecContext) -> Result<(), Error> {
         return Err(Error::Oom);
     }
     let dbs = dbs_with_victims(context);
-    for _ in 0..EVICTIONS_PER_COMMAND_MAX {
+    for count in 1..=OVERDRAWN_EVICTIONS_MAX {
         let mut sample = Sample::drawn(context, &dbs, false);
         // The keys that are left over may be those in use.
         if sample.held > sample.seen && !is_overdrawn(context) {
@@ -101,7 +105,7 @@ pub fn make_room(context: &mut ExecContext) -> Result<(), Error> {
             return if is_over(context) { Err(Error::Oom) } else { Ok(()) };
         };
         evict(context, &victim);
-        if !wants_room(context) {
+        if !wants_room(context) || count >= EVICTIONS_PER_COMMAND_MAX && !is_overdrawn(context) {
             break;
         }
     }
@@ -404,10 +408,20 @@ mod tests {
         let all = keyspace.len(0);
         assert_eq!((r.make_room(), keyspace.len(0)), (Ok(()), all));
         r.settings.maxmemory /= 2;
-        assert_eq!(r.make_room(), Ok(()));
+        assert_eq!(r.make_room(), Err(Error::Oom));
         drop(held);
         r.settings.maxmemory = 0;
-        assert_ne!(r.run(&sessions), ":200\r\n");
+        assert_eq!(r.run(&sessions), ":0\r\n");
+    }
+
+    #[test]
+    fn the_limit_holds_while_large_values_replace_small_ones() {
+        let mut r = crate::testing::Runner::hot();
+        add_keys(&mut r, "small", 20_000, 60);
+        let limit = r.engine.keyspace.used_bytes();
+        (r.settings.maxmemory, r.settings.maxmemory_policy) = (limit, EvictionPolicy::AllKeysLru);
+        add_keys(&mut r, "large", 20, 50_000);
+        assert!(r.engine.keyspace.used_bytes() < limit + limit / OVERDRAFT_DIVISOR + 70_000);
     }
 
     #[test]
