@@ -248,6 +248,17 @@ fn a_snapshot_through_the_router_is_of_all_shards_or_refused() {
 }
 
 #[test]
+fn a_replica_of_the_router_is_disconnected_when_a_second_shard_gets_slots() {
+    let nodes = tests::Cluster::new().witnesses(1).start();
+    let replica = tests::Server::shoal(&[]);
+    replica.client().ok(&format!("REPLICAOF 127.0.0.1 {}", nodes[0].open_router()));
+    tests::eventually("the link is up", || replica.info("master_link_status") == "up");
+    nodes[0].insist(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 100 NODE {}", nodes[1].id));
+    tests::eventually("it is refused", || replica.log().contains("keys of one shard only"));
+    assert_eq!(replica.info("master_link_status"), "down");
+}
+
+#[test]
 fn slot_moves_under_a_plain_client() {
     let cluster = Cluster::start();
     let mut client = cluster.client();

@@ -724,6 +724,10 @@ impl<E: Env> Driver<E> {
         if before.as_ref().is_some_and(|before| before.hints != view.hints) {
             self.shared.state.hints_changed.fetch_add(1, Ordering::Release);
         }
+        let has_all_slots = |view: &ClusterView| view.has_all_slots(view.my_primary());
+        if before.as_deref().is_some_and(has_all_slots) && !has_all_slots(&view) {
+            crate::route::everywhere::drop_routed_replicas(&self.shared);
+        }
         if before.is_none() {
             // Until now it was not known which slots are ours: clients were told that we load.
             self.shared.state.is_loading.store(false, Ordering::Release);

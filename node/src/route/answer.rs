@@ -277,7 +277,16 @@ impl Parts {
     ) -> Rc<Parts> {
         let answers = RefCell::new(vec![Vec::new(); keys.len()]);
         let (is_resp3, parent) = (of.connection.is_resp3(), of.part.clone());
-        Rc::new(Parts { how, keys, answers, pick, is_resp3, is_write: !of.is_read, stand_in, parent })
+        Rc::new(Parts {
+            how,
+            keys,
+            answers,
+            pick,
+            is_resp3,
+            is_write: !of.is_read && how != Join::Min,
+            stand_in,
+            parent,
+        })
     }
     /// Whether the error of a node that may be missing is the client's. A primary without slots need not have had a library that is deleted.
     fn fails_by(&self, error: &[u8]) -> bool {

@@ -1,8 +1,10 @@
 //! Commands for several nodes that name no key: who is asked, and who may be missing.
 
 use super::answer::{Answer, Parts, To};
-use crate::client::registry::Door;
+use crate::client::inbox::ClientMessage;
+use crate::client::registry::{Door, state};
 use crate::env::Env;
+use crate::shared::Shared;
 use crate::worker::Worker;
 use engine::execute::away::{Join, is_for_all_nodes, is_of_all_keys};
 use engine::spec::{Group, flag};
@@ -42,6 +44,16 @@ pub fn of_all_nodes(view: &ClusterView, door: Door, spec: &Spec, args: Args) -> 
         _ => return Ok(None),
     };
     Ok((view.nodes.len() > 1).then_some(join))
+}
+
+/// Disconnects the replicas that have come by `router-port`, once another shard has slots. They would go on with a part of the keys.
+pub(crate) fn drop_routed_replicas<E: Env>(shared: &Shared<E>) {
+    for client in shared.clients.all() {
+        if client.door == Door::Router && client.has(state::REPLICA) && client.kill() {
+            tracing::warn!(replica = %client.peer, "A replica at router-port is disconnected: the cluster has more than one shard now");
+            shared.tell(&client, ClientMessage::Kill { is_soft: false });
+        }
+    }
 }
 
 pub fn is_publish(spec: &Spec) -> bool {
