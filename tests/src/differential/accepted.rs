@@ -20,6 +20,9 @@ pub const EXCLUDED: &[(&str, &str)] = &[
     ("object|encoding", "encodings are our own beyond the names Redis's suite checks"),
     ("object|refcount", "small numbers are not shared here"),
     ("object|idletime", "tells of the time"),
+    ("object|help", "the help is in Shoal's own words"),
+    ("xgroup|help", "as OBJECT HELP"),
+    ("xinfo|help", "as OBJECT HELP"),
 ];
 
 /// Errors of Redis 8 for what Shoal carries out, since programs may count on that. From there on the two have other data.
