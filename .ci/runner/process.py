@@ -72,7 +72,8 @@ class Process:
         self.scratch = tempfile.mkdtemp(prefix="shoal-step-")
         is_isolated = not step.network and has_namespaces()
         lines = [*(["ip link set lo up"] if is_isolated else []), "source .ci/functions.sh", step.command]
-        command = [*(UNSHARE if is_isolated else []), "bash", "-euo", "pipefail", "-O", "inherit_errexit", "-c", "\n".join(lines)]
+        wrappers = [*(["chrt", "--idle", "0"] if step.idle else []), *(UNSHARE if is_isolated else [])]
+        command = [*wrappers, "bash", "-euo", "pipefail", "-O", "inherit_errexit", "-c", "\n".join(lines)]
         self.began = time.monotonic()
         with self.log.open("w") as log:
             self.process = subprocess.Popen(

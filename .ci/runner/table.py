@@ -16,6 +16,7 @@ class Step:
     counts: dict[str, int] = field(default_factory=dict)
     needs: list[str] = field(default_factory=list)
     alone: bool = False
+    idle: bool = False
     network: bool = False
     minutes: float = 30
 
