@@ -152,18 +152,23 @@ fn an_earlier_release_is_named_by_the_check() {
 #[test]
 #[ignore = "needs an earlier release's server in SHOAL_BEFORE"]
 fn an_earlier_release_in_another_region_has_no_level() {
-    let (eu, mut us) = (Server::shoal(ARGS), Server::start_binary(&earlier_release(), ARGS));
-    if us.client().call("REGION HELP").is_error() {
+    if Server::start_binary(&earlier_release(), ARGS).client().call("REGION HELP").is_error() {
         return;
     }
+    let args = &[ARGS, &["--region-home", "eu:* eu us:* us"]].concat();
+    let (eu, mut us) = (Server::shoal(args), Server::start_binary(&earlier_release(), args));
     regions::unite(&[&eu, &us]);
     let before = earlier_release();
     for (program, level) in [(&*before, "0"), (shoal_binary(), "1"), (&*before, "0")] {
         us.shut_down("SAVE");
-        us.restart_as(program, ARGS);
+        us.restart_as(program, args);
         [&eu, &us].iter().for_each(|region| _ = region.client().ok("INCR count"));
         regions::settle(&[&eu, &us], 1);
         assert_eq!(regions::link(&eu, "us", "feature_level"), level);
+        for (region, key) in [(&eu, "us:key"), (&us, "eu:key")] {
+            let script = format!("EVAL return(redis.call('set',KEYS[1],1)) 1 {key}");
+            eventually("the other region runs it as the home", || region.run(&script) == "OK");
+        }
     }
     assert_eq!([&eu, &us].map(|region| region.run("GET count")), ["6", "6"]);
 }

@@ -164,8 +164,9 @@ async fn connect<E: Env>(
     }
     let (mut connection, _) = hello::open(shared, home.to, &home.address).await?;
     call(&mut connection, &[b"REGION", b"HOME"]).await?;
+    connection.command(&[b"REGION", b"HOME", b"MARK"]).await.map_err(|end| end.to_string())?;
     // A node of an earlier release answers with an error, and marks nothing.
-    call(&mut connection, &[b"REGION", b"HOME", b"MARK"]).await?;
+    connection.any_reply().await.map_err(|end| end.to_string())?;
     if home.is_resp3 {
         call(&mut connection, &[b"HELLO", b"3"]).await?;
     }
