@@ -20,6 +20,10 @@ proc source {args} {
     if {[string match */support/cluster_util.tcl $path]} {
         proc ::cluster_config_consistent {} [string map {{debug internal_secret} ping} [info body ::cluster_config_consistent]]
     }
+    if {[string match */support/util.tcl $path] && [info exists ::env(SUITE_PLAIN)]} {
+        # A test that would have stopped a replica is skipped. The code behind it must not wait for that.
+        proc ::resume_process {pid} {exec kill -SIGCONT $pid}
+    }
     if {[string match */support/test.tcl $path] && [info commands suite_assert_encoding] eq {}} suite_encodings
     if {[string match */support/server.tcl $path] && [info commands suite_kill_server] eq {}} {
         if {[info exists ::env(SUITE_COLD)]} suite_cold_servers

@@ -81,7 +81,7 @@ def run(folder, processes):
 
     def announced():
         with open(log) as file:
-            return re.search(r"ports (\d+) .*http://127\.0\.0\.1:(\d+)/metrics", file.read(), re.S)
+            return re.search(r"ports (\d+) .*?http://127\.0\.0\.1:(\d+)/metrics", file.read(), re.S)
 
     port, http = map(int, wait("the cluster", announced).groups())
     with urllib.request.urlopen(f"http://127.0.0.1:{http}/metrics", timeout=10) as page:
