@@ -21,9 +21,12 @@ class Pass:
 class LastLong:
     def __init__(self, root: Path) -> None:
         self.root, self.path = root, root / ".ci/last-long"
+        self.passes = self.read()
+
+    def read(self) -> dict[str, Pass]:
         text = self.path.read_text() if self.path.exists() else ""
         rows = (line.split() for line in text.splitlines() if line.strip() and not line.startswith("#"))
-        self.passes = {name: Pass(commit, int(seconds)) for name, commit, seconds in rows}
+        return {name: Pass(commit, int(seconds)) for name, commit, seconds in rows}
 
     def git(self, *words: str) -> str | None:
         done = subprocess.run(["git", *words], cwd=self.root, capture_output=True, text=True, check=False)
@@ -35,7 +38,8 @@ class LastLong:
         return self.git("rev-parse", "--short=8", "HEAD") if changes == "" else None
 
     def record(self, name: str, commit: str, seconds: float) -> None:
-        self.passes[name] = Pass(commit, math.ceil(seconds))
+        # Another run may have written meanwhile.
+        self.passes = self.read() | {name: Pass(commit, math.ceil(seconds))}
         rows = (f"{name:<20} {last.commit} {last.seconds:>5}\n" for name, last in sorted(self.passes.items()))
         self.path.write_text(HEAD + "".join(rows))
 
