@@ -41,8 +41,9 @@ tests_of() {
     (cd "$1" && some_tests "$program" --quiet "${@:3}")
 }
 
+# Valgrind runs one thread at a time. Without fair turns a thread that spins keeps the others from running.
 memcheck() {
-    PROPTEST_CASES=4 some_tests valgrind -q --error-exitcode=9 --leak-check=full --show-leak-kinds=definite \
+    PROPTEST_CASES=4 some_tests valgrind -q --fair-sched=yes --error-exitcode=9 --leak-check=full --show-leak-kinds=definite \
         --errors-for-leak-kinds=definite "$@"
 }
 
