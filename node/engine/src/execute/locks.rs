@@ -275,6 +275,10 @@ impl<'g> Locks<'g> {
         self.first.as_mut().expect("looked at just now")
     }
 
+    pub(crate) fn has_reservation(&self) -> bool {
+        self.reservation.is_some()
+    }
+
     /// As [`Locks::guard`], of the slot of a key of which is known which guard is its own.
     #[inline]
     pub(crate) fn guard_at(&mut self, at: At) -> &mut SlotGuard<'g> {

@@ -73,6 +73,16 @@ impl Keys<'_> {
         let has_db = self.db == DB;
         for of_slot in notes.list.chunk_by(|a, b| a.slot == b.slot).filter(|_| has_db) {
             let slot = of_slot[0].slot;
+            if self.locks.has_reservation() {
+                // A deletion unlocks a reserved slot for a moment, so it cannot wait until the ledger is held.
+                for (_, key) in
+                    of_slot.chunk_by(|a, b| key_of(a) == key_of(b)).map(|of_key| key_of(&of_key[0]))
+                {
+                    if self.stored(key).is_some_and(series::has_no_item) {
+                        self.delete_without_items(key);
+                    }
+                }
+            }
             // A long command locks the slot again for this. Who holds a ledger never waits for a slot.
             self.locks.guard(slot);
             let mut cell = regions.cell_to_use(slot);
@@ -84,7 +94,8 @@ impl Keys<'_> {
                 } else {
                     self.place(key)
                 };
-                let mut after = self.stored_at(key, at);
+                // Not `stored_at`: for a long command that unlocks the slot, and whoever takes it then waits for the ledger.
+                let mut after = self.locks.guard_at(at).db(DB).get(key, at.hash);
                 if after.is_some_and(series::has_no_item) {
                     self.delete_without_items(key);
                     after = None;
