@@ -170,7 +170,11 @@ fn three_regions_keep_everything_through_a_cut_a_move_hand_overs_and_a_join() {
     let result = tasks.block_on(&runtime, async {
         let [mut in_eu, mut in_us, mut in_asia] = [&eu, &us, &asia].map(|workload| Operator::new(workload));
         in_eu.create_indexes().await?;
-        let decided = nodes[0].server.run("FT._LIST");
+        // The node that has made an index may have it before the others.
+        let decided = tests::wait_for("all nodes have the indexes", || {
+            let lists = Vec::from_iter(nodes.iter().map(|node| node.server.run("FT._LIST")));
+            lists.iter().all(|list| *list == lists[0]).then(|| lists[0].clone())
+        });
         tests::eventually("both regions have the indexes", || single.run("FT._LIST") == decided);
         [&eu, &us].into_iter().for_each(|workload| workload.resume());
         eu.wait_for_steps(300).await?;
