@@ -8,6 +8,8 @@ mod cpu;
 pub mod digest;
 pub mod disk;
 mod keyspace;
+#[doc(hidden)]
+pub mod meter;
 pub mod rdb;
 mod scale;
 pub mod slab;

@@ -99,8 +99,8 @@ impl Query {
         mut work: &Work,
         out: &mut Reply,
     ) -> Result<Option<Commit>> {
-        let (start, room) = (out.len(), work.room());
-        self.answer(graph, options, &Work::new(&mut work, room), out).inspect_err(|_| out.truncate(start))
+        let start = out.len();
+        self.answer(graph, options, &Work::part_of(&mut work), out).inspect_err(|_| out.truncate(start))
     }
 
     fn answer<'q>(

@@ -3,7 +3,9 @@
 
 use crate::{Error, Result};
 pub use search::work::SLICE_NS;
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
+use std::sync::Arc;
+use storage::meter::{Meter, NoRoom, SHARE_IS_FULL, Share};
 
 /// Whoever runs a query.
 pub trait Host {
@@ -15,32 +17,36 @@ pub trait Host {
 
 pub struct Work<'a> {
     host: RefCell<&'a mut dyn Host>,
-    spent_ns: Cell<usize>,
-    held_bytes: Cell<usize>,
-    bytes_max: usize,
+    meter: Meter,
 }
 
 /// Bytes that count against the query's limit until this is dropped.
 pub struct Held<'w> {
-    all_bytes: &'w Cell<usize>,
-    bytes_max: usize,
+    meter: &'w Meter,
     bytes: usize,
 }
 
 impl<'a> Work<'a> {
     pub fn new(host: &'a mut dyn Host, bytes_max: usize) -> Work<'a> {
-        let bytes_max = bytes_max.min(isize::MAX as usize);
-        Work { host: RefCell::new(host), spent_ns: Cell::new(0), held_bytes: Cell::new(0), bytes_max }
+        Work::within(host, bytes_max, None)
+    }
+    /// Its memory also counts against what all queries have together.
+    #[doc(hidden)]
+    pub fn within(host: &'a mut dyn Host, bytes_max: usize, share: Option<Arc<Share>>) -> Work<'a> {
+        Work { host: RefCell::new(host), meter: Meter::new(bytes_max, share) }
+    }
+    /// For a part of the query, with a shorter life.
+    pub(crate) fn part_of(whole: &'a mut &Work<'_>) -> Work<'a> {
+        Work { meter: whole.meter.part(), host: RefCell::new(whole) }
     }
 
     #[inline]
     pub fn spend(&self, ns: usize) -> Result<()> {
-        self.spent_ns.set(self.spent_ns.get().saturating_add(ns));
-        if self.spent_ns.get() < SLICE_NS { Ok(()) } else { self.ask() }
+        if self.meter.spend(ns) { Ok(()) } else { self.ask() }
     }
     #[cold]
     fn ask(&self) -> Result<()> {
-        let may_go_on = self.host.borrow_mut().go_on(self.spent_ns.take(), self.held_bytes.get());
+        let may_go_on = self.host.borrow_mut().go_on(self.meter.next_slice().len(), self.meter.held());
         if may_go_on { Ok(()) } else { Err(Error::Stopped) }
     }
     pub fn elapsed_ns(&self) -> u64 {
@@ -50,12 +56,12 @@ impl<'a> Work<'a> {
     /// Bytes that the query may still take.
     #[inline]
     pub fn room(&self) -> usize {
-        self.bytes_max - self.held_bytes.get()
+        self.meter.room()
     }
     /// Fails unless the query may take so many bytes more.
     #[inline]
     pub fn check_room(&self, bytes: usize) -> Result<()> {
-        if bytes > self.room() { Err(too_large()) } else { Ok(()) }
+        self.meter.check_room(bytes).map_err(no_room)
     }
     /// Before a string or list is made: checks that it fits, and spends the work of filling it.
     #[inline]
@@ -66,7 +72,7 @@ impl<'a> Work<'a> {
     /// An account with no bytes yet.
     #[inline]
     pub fn held(&self) -> Held<'_> {
-        Held { all_bytes: &self.held_bytes, bytes_max: self.bytes_max, bytes: 0 }
+        Held { meter: &self.meter, bytes: 0 }
     }
     #[inline]
     pub fn hold(&self, bytes: usize) -> Result<Held<'_>> {
@@ -78,9 +84,8 @@ impl<'a> Work<'a> {
 /// A part of a query can have a `Work` of its own, with a shorter life.
 impl Host for &Work<'_> {
     fn go_on(&mut self, ns: usize, held_bytes: usize) -> bool {
-        self.host
-            .borrow_mut()
-            .go_on(self.spent_ns.take().saturating_add(ns), self.held_bytes.get() + held_bytes)
+        let ns = self.meter.next_slice().len().saturating_add(ns);
+        self.host.borrow_mut().go_on(ns, self.meter.held() + held_bytes)
     }
     fn elapsed_ns(&mut self) -> u64 {
         Work::elapsed_ns(self)
@@ -90,17 +95,14 @@ impl Host for &Work<'_> {
 impl Held<'_> {
     #[inline]
     pub fn add(&mut self, bytes: usize) -> Result<()> {
-        if bytes > self.bytes_max - self.all_bytes.get() {
-            return Err(too_large());
-        }
-        self.all_bytes.set(self.all_bytes.get() + bytes);
+        self.meter.hold(bytes).map_err(no_room)?;
         self.bytes += bytes;
         Ok(())
     }
     /// Replaces the number of bytes.
     #[inline]
     pub fn set(&mut self, bytes: usize) -> Result<()> {
-        self.all_bytes.set(self.all_bytes.get() - std::mem::take(&mut self.bytes));
+        self.meter.release(std::mem::take(&mut self.bytes));
         self.add(bytes)
     }
 }
@@ -108,7 +110,15 @@ impl Held<'_> {
 impl Drop for Held<'_> {
     #[inline]
     fn drop(&mut self) {
-        self.all_bytes.set(self.all_bytes.get() - self.bytes);
+        self.meter.release(self.bytes);
+    }
+}
+
+#[cold]
+fn no_room(why: NoRoom) -> Error {
+    match why {
+        NoRoom::Query => too_large(),
+        NoRoom::Share => Error::new(SHARE_IS_FULL),
     }
 }
 

@@ -10,7 +10,7 @@ use crate::matching::patterns::{distance_within, expand};
 use crate::query::Pattern;
 use crate::results::parts::codec::{Reader, put_bytes, put_float, put_len};
 use crate::schema::FieldSet;
-use crate::work::{Work, check_memory};
+use crate::work::Work;
 use proto::resp::Reply;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -100,7 +100,7 @@ impl Checked {
             if !is_known && !options.excluded.contains(&word) {
                 let suggestions = suggestions(index, &word, fields, &options, &mut in_other_fields, work)?;
                 bytes += suggestions.iter().map(|(_, word)| 64 + word.len()).sum::<usize>();
-                check_memory(bytes + 64 * in_other_fields.len())?;
+                work.check_memory(bytes + 64 * in_other_fields.len())?;
                 answers.push((word, suggestions));
             }
         }

@@ -15,51 +15,60 @@ use smallvec::SmallVec;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
+use storage::meter::{self, Meter, NoRoom};
 
 pub const TIMED_OUT: Error = Error::text("Timeout limit was reached");
-pub const TOO_LONG: &str = "ERR The command needs more than its limit of 3 seconds of work";
+pub const TOO_LONG: &str = meter::TOO_LONG;
 /// Results that one command may ask for.
 pub const RESULTS_MAX: usize = 1_000_000;
 /// Work between two calls of [`Documents::go_on`].
-pub const SLICE_NS: usize = 50_000;
+pub const SLICE_NS: usize = meter::SLICE_NS;
 /// Documents whose memory is asked for at a time.
 pub const AHEAD: usize = 16;
 /// To find a key and read a small document.
 const READ_NS: usize = 500;
 
-/// Memory that a command may build: the lists of a query, and results, rows and groups that wait at the same time. Choice for both
-/// limits: far above what an application asks for, and within what a server has left.
-pub const BYTES_MAX: usize = 256 << 20;
+/// Memory that a query may build: its lists, and results, rows and groups that wait at the same time.
+pub const BYTES_MAX: usize = meter::BYTES_MAX;
 /// Work of a command that has no timeout.
-pub const NS_MAX: usize = 3_000_000_000;
+pub const NS_MAX: usize = meter::NS_MAX;
 
+const TOO_LARGE: Error = Error::text("SEARCH_OOM Query needs more than 256 MiB: use LIMIT, or a filter");
+
+/// The limit of one query, for code that has no meter.
 pub fn check_memory(bytes: usize) -> Result<()> {
-    const TOO_LARGE: Error = Error::text("SEARCH_OOM Query needs more than 256 MiB: use LIMIT, or a filter");
     if bytes > BYTES_MAX { Err(TOO_LARGE) } else { Ok(()) }
 }
 
-/// By default there are no documents and no limit.
-#[derive(Default)]
 pub(crate) struct Work<'a> {
     documents: Option<RefCell<&'a mut dyn Documents>>,
-    spent_ns: Cell<usize>,
-    /// Slices that it may still have, if it has no timeout.
-    slices_left: Cell<Option<usize>>,
+    meter: Meter,
+    /// It has no timeout, and [`NS_MAX`] instead.
+    is_limited: bool,
     watch: Option<RefCell<Watch<'a>>>,
     /// See [`Documents::round`].
     pub round: Option<Rc<Round>>,
 }
 
+/// Without documents, and without a limit of time.
+impl Default for Work<'_> {
+    fn default() -> Self {
+        let meter = Meter::new(BYTES_MAX, None);
+        Work { documents: None, meter, is_limited: false, watch: None, round: None }
+    }
+}
+
 impl<'a> Work<'a> {
     pub fn new(documents: &'a mut dyn Documents) -> Work<'a> {
-        Work { round: documents.round(), documents: Some(RefCell::new(documents)), ..Work::default() }
+        let (round, meter) = (documents.round(), Meter::new(BYTES_MAX, documents.query_share()));
+        Work { documents: Some(RefCell::new(documents)), meter, is_limited: false, watch: None, round }
     }
     pub fn watched(documents: &'a mut dyn Documents, watch: Watch<'a>) -> Work<'a> {
         Work { watch: Some(RefCell::new(watch)), ..Work::new(documents) }
     }
     /// For what no TIMEOUT ends. It has the limit of any command.
     pub fn limited(self) -> Work<'a> {
-        Work { slices_left: Cell::new(Some(NS_MAX / SLICE_NS)), ..self }
+        Work { is_limited: true, ..self }
     }
     pub fn into_watch(self) -> Option<Watch<'a>> {
         self.watch.map(RefCell::into_inner)
@@ -89,18 +98,27 @@ impl<'a> Work<'a> {
     /// The caller holds no lock of the index.
     #[inline]
     pub fn spend(&self, ns: usize) -> Result<()> {
-        self.spent_ns.set(self.spent_ns.get().saturating_add(ns));
-        if self.spent_ns.get() < SLICE_NS { Ok(()) } else { self.ask() }
+        if self.meter.spend(ns) { Ok(()) } else { self.ask() }
     }
     #[cold]
     fn ask(&self) -> Result<()> {
-        let slices = self.spent_ns.replace(self.spent_ns.get() % SLICE_NS) / SLICE_NS;
-        if let Some(left) = self.slices_left.get() {
-            self.slices_left.set(Some(left.checked_sub(slices).ok_or(Error::text(TOO_LONG))?));
+        let spent = self.meter.next_slice();
+        if self.is_limited && spent.end > NS_MAX {
+            return Err(Error::text(TOO_LONG));
         }
+        let slices = spent.end / SLICE_NS - spent.start / SLICE_NS;
         let go_on =
             |documents: &RefCell<&mut dyn Documents>| (0..slices).all(|_| documents.borrow_mut().go_on());
         if self.documents.as_ref().is_none_or(go_on) { Ok(()) } else { Err(TIMED_OUT) }
+    }
+
+    /// Fails unless one stage of the query may have so many bytes.
+    #[inline]
+    pub fn check_memory(&self, bytes: usize) -> Result<()> {
+        self.meter.check_room(bytes).map_err(|why| match why {
+            NoRoom::Query => TOO_LARGE,
+            NoRoom::Share => Error::text(meter::SHARE_IS_FULL),
+        })
     }
 
     /// See [`Documents::prefetch`]. It takes the first [`AHEAD`] documents.
@@ -136,7 +154,7 @@ impl<'a> Work<'a> {
         let read =
             self.documents.as_ref().and_then(|documents| documents.borrow_mut().read(record, wanted, judge));
         let bytes = read.as_ref().map_or(0, Read::bytes);
-        check_memory(bytes)?;
+        self.check_memory(bytes)?;
         self.spend(READ_NS + bytes / 4)?;
         Ok(read)
     }

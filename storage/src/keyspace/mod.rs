@@ -72,6 +72,7 @@ pub struct Keyspace {
     /// One bit for each slot that may have something in [`slot::SlotState::side`].
     sides: Box<[AtomicU64]>,
     on_staged: OnceLock<Box<dyn Fn(u16) + Send + Sync>>,
+    query_share: Arc<crate::meter::Share>,
 }
 
 /// One database's tables and the hints about them that are read without locks.
@@ -150,6 +151,7 @@ impl Keyspace {
             graph_bars: Default::default(),
             sides: (0..Slot::COUNT / 64).map(|_| AtomicU64::new(0)).collect(),
             on_staged: OnceLock::new(),
+            query_share: Arc::default(),
         };
         keyspace.counters.add_bytes(keyspace.own_bytes() as isize);
         keyspace
@@ -305,6 +307,13 @@ impl Keyspace {
     /// may not be counted.
     pub fn used_bytes(&self) -> u64 {
         self.counters.bytes()
+    }
+
+    /// The memory for queries and scripts on these keys.
+    #[doc(hidden)]
+    #[inline]
+    pub fn query_share(&self) -> &Arc<crate::meter::Share> {
+        &self.query_share
     }
 
     /// The first slot from `from` on that has keys in `db`, without locks.

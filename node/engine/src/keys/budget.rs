@@ -7,10 +7,10 @@
 
 use super::{Keys, SizeLimit};
 use crate::Error;
-use search::work::{BYTES_MAX, NS_MAX};
 use std::cell::{Cell, OnceCell};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use storage::meter::{self, BYTES_MAX, Meter, NS_MAX, NoRoom, Share};
 
 /// Tells a command that nobody needs its result any more: its client has gone, or the server ends.
 pub type IsAbandoned = Arc<dyn Fn() -> bool + Send + Sync>;
@@ -20,20 +20,16 @@ const NS_OF_BYTE: usize = 256;
 const BYTES_OF_BYTE: usize = 8;
 /// What [`SizeLimit`] calls an element.
 const ELEMENT_NS: usize = 100;
-/// Work between two looks at the limits.
-const SLICE_NS: usize = 20_000;
 
-const TOO_LONG: Error = Error::text(search::work::TOO_LONG);
+const TOO_LONG: Error = Error::text(meter::TOO_LONG);
 const TOO_LARGE: Error = Error::text("ERR The command needs more than its limit of 256 MiB of memory");
 pub(crate) const ABANDONED: Error =
     Error::text("ERR The command was stopped: its client has left, or the server ends");
 
 /// See the module's head.
 pub struct Budget {
-    spent_ns: Cell<usize>,
-    next_look_ns: Cell<usize>,
+    meter: Meter,
     ns_max: Cell<usize>,
-    bytes_left: Cell<usize>,
     size_limit: SizeLimit,
     is_abandoned: Option<IsAbandoned>,
     refusal: OnceCell<Error>,
@@ -46,7 +42,18 @@ impl Keys<'_> {
         let (ns_max, bytes_max) =
             if self.is_replayed { (usize::MAX, usize::MAX) } else { (NS_MAX, BYTES_MAX) };
         let is_abandoned = self.effects.is_abandoned.clone();
-        Budget { size_limit: self.size_limit, is_abandoned, ..Budget::of(ns_max, bytes_max) }
+        Budget {
+            size_limit: self.size_limit,
+            is_abandoned,
+            ..Budget::of(ns_max, bytes_max, self.query_share())
+        }
+    }
+    /// What the command's memory counts against. `None`: it leaves its worker before it takes much, or it cannot be refused,
+    /// as in a script or a transaction that has written.
+    #[inline]
+    pub(crate) fn query_share(&self) -> Option<Arc<Share>> {
+        let is_limited = self.size_limit == SizeLimit::NONE && !self.is_replayed && self.effects.dirty == 0;
+        is_limited.then(|| self.engine.keyspace.query_share().clone())
     }
     /// For a command that counts its work by itself. `Err`: nobody needs its result any more.
     pub fn check_wanted(&self) -> Result<(), Error> {
@@ -61,18 +68,16 @@ fn check_wanted(is_abandoned: &Option<IsAbandoned>) -> Result<(), Error> {
 impl Budget {
     /// For work that is a small part of a command and cannot leave its thread, such as indexing a document.
     pub fn in_place() -> Budget {
-        Budget::of(NS_MAX / 8, BYTES_MAX)
+        Budget::of(NS_MAX / 8, BYTES_MAX, None)
     }
     pub fn unlimited() -> Budget {
-        Budget::of(usize::MAX, usize::MAX)
+        Budget::of(usize::MAX, usize::MAX, None)
     }
     #[inline]
-    fn of(ns_max: usize, bytes_max: usize) -> Budget {
+    fn of(ns_max: usize, bytes_max: usize, share: Option<Arc<Share>>) -> Budget {
         Budget {
-            spent_ns: Cell::new(0),
-            next_look_ns: Cell::new(SLICE_NS),
+            meter: Meter::new(bytes_max, share),
             ns_max: Cell::new(ns_max),
-            bytes_left: Cell::new(bytes_max),
             size_limit: SizeLimit::NONE,
             is_abandoned: None,
             refusal: OnceCell::new(),
@@ -88,7 +93,7 @@ impl Budget {
     #[inline]
     pub fn allow_for(&self, bytes: usize) {
         self.ns_max.update(|ns| ns.saturating_add(bytes.saturating_mul(NS_OF_BYTE)));
-        self.bytes_left.update(|left| left.saturating_add(bytes.saturating_mul(BYTES_OF_BYTE)));
+        self.meter.raise_limit(bytes.saturating_mul(BYTES_OF_BYTE));
     }
 
     /// Counts work that is about to be done.
@@ -104,37 +109,37 @@ impl Budget {
     /// As [`Budget::spend`], where no error can be returned. [`Budget::verdict`] has it afterwards.
     #[inline]
     pub fn has_time(&self, ns: usize) -> bool {
-        self.spent_ns.update(|spent| spent.saturating_add(ns));
-        self.spent_ns.get() < self.next_look_ns.get() || self.look()
+        self.meter.spend(ns) || self.look()
     }
     /// As [`Budget::take`], where no error can be returned.
     #[inline]
     pub fn has_room(&self, bytes: usize) -> bool {
-        let Some(left) = self.bytes_left.get().checked_sub(bytes) else { return self.refuse(TOO_LARGE) };
-        self.bytes_left.set(left);
-        self.has_time(bytes / 4)
+        match self.meter.hold(bytes) {
+            Ok(()) => self.has_time(bytes / 4),
+            Err(why) => self.refuse(no_room(why)),
+        }
     }
     /// Refuses now what would pass the limit of work later. It counts nothing.
     pub fn expect(&self, ns: usize) -> Result<(), Error> {
-        let total = self.spent_ns.get().saturating_add(ns);
+        let total = self.meter.spent_ns().saturating_add(ns);
         if total > self.ns_max.get() { Err(TOO_LONG) } else { self.size_limit.check(total / ELEMENT_NS) }
     }
-    /// Whether so much memory could be taken.
+    /// Whether the command's own limit leaves so much memory.
     #[inline]
     pub fn fits(&self, bytes: usize) -> bool {
-        bytes <= self.bytes_left.get()
+        bytes <= self.meter.room()
     }
     /// Refuses now what would pass the limit of memory later. It counts nothing.
     #[inline]
     pub fn expect_bytes(&self, bytes: usize) -> Result<(), Error> {
-        if self.fits(bytes) { Ok(()) } else { Err(TOO_LARGE) }
+        self.meter.check_room(bytes).map_err(no_room)
     }
 
     /// Ends the command for a reason of the caller. Returns false.
     #[cold]
     pub fn refuse(&self, error: Error) -> bool {
         self.refusal.get_or_init(|| error);
-        self.next_look_ns.set(0);
+        self.meter.interrupt();
         false
     }
     /// `Err`: why the command may not go on. What it has found so far is incomplete.
@@ -150,8 +155,16 @@ impl Budget {
         {
             return self.refuse(error);
         }
-        self.next_look_ns.set(self.spent_ns.get().saturating_add(SLICE_NS));
+        self.meter.next_slice();
         true
+    }
+}
+
+#[cold]
+fn no_room(why: NoRoom) -> Error {
+    match why {
+        NoRoom::Query => TOO_LARGE,
+        NoRoom::Share => Error::text(meter::SHARE_IS_FULL),
     }
 }
 

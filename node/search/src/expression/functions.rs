@@ -5,7 +5,7 @@ use crate::error::{Error, Result, shown};
 use crate::language::words::{lower, upper};
 use crate::value::Value;
 use crate::value::geo::Point;
-use crate::work::{Work, check_memory};
+use crate::work::Work;
 use std::ops::RangeInclusive;
 
 type Run = fn(&[Value], &Work<'_>) -> Result<Value>;
@@ -156,7 +156,7 @@ fn split(args: &[Value], work: &Work<'_>) -> Result<Value> {
     });
     let parts = text(args, 0)?.split(|byte| separators[usize::from(*byte)]);
     let count = parts.clone().filter(|part| !part.is_empty()).count();
-    check_memory(count * PART_BYTES)?;
+    work.check_memory(count * PART_BYTES)?;
     work.spend(count * 40)?;
     let parts = parts.map(|part| {
         let is_kept = |byte: &u8| !stripped[usize::from(*byte)];
@@ -167,10 +167,10 @@ fn split(args: &[Value], work: &Work<'_>) -> Result<Value> {
     Ok(Value::list(parts.filter(|part| !part.is_empty()).map(Value::text).collect()))
 }
 
-fn timefmt(args: &[Value], _: &Work<'_>) -> Result<Value> {
+fn timefmt(args: &[Value], work: &Work<'_>) -> Result<Value> {
     let format = if args.len() > 1 { text(args, 1)? } else { b"%FT%TZ" };
     // Two bytes of it stand for up to 24.
-    check_memory(format.len() * 12)?;
+    work.check_memory(format.len() * 12)?;
     let Some(seconds) = args[0].number().filter(|seconds| seconds.abs() < time::SECONDS_MAX) else {
         return Ok(Value::Null);
     };

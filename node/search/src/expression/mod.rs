@@ -6,7 +6,7 @@ mod time;
 
 use crate::error::{Error, Result, shown};
 use crate::value::Value;
-use crate::work::{Work, check_memory};
+use crate::work::Work;
 use functions::Function;
 
 /// An expression, and the properties that it reads.
@@ -166,7 +166,7 @@ impl Evaluation<'_, '_> {
         for arg in args {
             bytes += values.push_mut(self.operand(arg, held + bytes)?).bytes();
             // The result may be as large again. Functions that make more of it ask for themselves.
-            check_memory(held + 2 * bytes)?;
+            self.work.check_memory(held + 2 * bytes)?;
         }
         self.work.spend(bytes)?;
         (function.run)(&values, self.work)

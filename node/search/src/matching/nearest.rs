@@ -10,7 +10,7 @@ use crate::index::table::Table;
 use crate::query::{Nearest, Parameter};
 use crate::schema::{Field, Kind};
 use crate::value::vectors::Coding;
-use crate::work::{AHEAD, Work, check_memory};
+use crate::work::{AHEAD, Work};
 use std::cmp::Ordering;
 use storage::vector::Code;
 
@@ -148,7 +148,7 @@ impl<'a> Measure<'a> {
         /// Candidates beyond the wanted ones that are measured again in any case: small indexes are expected to be exact.
         const SPARE: usize = 16;
         let mut candidates = Vec::new();
-        check_memory(matching * size_of::<Near>())?;
+        work.check_memory(matching * size_of::<Near>())?;
         self.compare_linked(filter, is_wanted, &mut |near| candidates.push(near), work)?;
         self.compare_unlinked(filter, is_wanted, &mut |near| candidates.push(near), work)?;
         self.rank(candidates, asked.count, asked.count + SPARE, work).map(Distances::new)
@@ -207,7 +207,7 @@ impl<'a> Measure<'a> {
                 return Ok(found);
             }
             vectors = 2 * vectors.max(vectors * effort / found.len() * 2 / 3);
-            check_memory(vectors * size_of::<Near>())?;
+            work.check_memory(vectors * size_of::<Near>())?;
         }
     }
 

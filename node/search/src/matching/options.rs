@@ -57,6 +57,11 @@ pub trait Documents {
     fn round(&self) -> Option<Rc<Round>> {
         None
     }
+    /// What the query's memory counts against, beside its own limit.
+    #[doc(hidden)]
+    fn query_share(&self) -> Option<Arc<storage::meter::Share>> {
+        None
+    }
     /// Called after each [`crate::work::SLICE_NS`] of work. False: the query is to fail.
     fn go_on(&mut self) -> bool;
 }

@@ -13,7 +13,7 @@ use crate::query::{Node, NodeKind, Pattern, Query};
 use crate::schema::{Field, Kind, Schema};
 use crate::value::shape::Shape;
 use crate::watch::Stage;
-use crate::work::{Work, check_memory};
+use crate::work::Work;
 use proto::Mono;
 use std::collections::BTreeSet;
 
@@ -190,7 +190,7 @@ impl<'a> Planner<'a, '_> {
     fn take(&mut self, bytes: usize) -> Result<()> {
         self.bytes += size_of::<Matcher>() + bytes;
         self.work.spend(300)?;
-        check_memory(self.bytes)
+        self.work.check_memory(self.bytes)
     }
 
     /// Whether a node may ask for empty text: it names no field, or one with INDEXEMPTY.

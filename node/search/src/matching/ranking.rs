@@ -10,7 +10,7 @@ use crate::matching::options::{Stored, Wanted};
 use crate::matching::property::Source;
 use crate::value::Value;
 use crate::watch::Stage;
-use crate::work::{Work, check_memory};
+use crate::work::Work;
 use std::cmp::Ordering;
 
 /// What results are ordered by.
@@ -204,7 +204,7 @@ impl Ranking {
             self.bytes -= self.best.drain(self.wanted..).map(|ranked| ranked.bytes()).sum::<usize>();
             self.has_bar = true;
         }
-        check_memory(self.bytes)
+        work.check_memory(self.bytes)
     }
 }
 

@@ -7,7 +7,7 @@ use crate::results::reduce::{Reducer, State};
 use crate::results::rows::Item;
 use crate::value::Value;
 use crate::watch::Stage;
-use crate::work::{Work, check_memory};
+use crate::work::Work;
 use hashbrown::HashTable;
 use smallvec::SmallVec;
 
@@ -75,7 +75,7 @@ impl<'a> Groups<'a> {
                     values.iter().for_each(|value| value.write_key(&mut key));
                     places[label] = groups.place(&key, || values)? as u32;
                     bytes += reducers.len() * size_of::<State>();
-                    check_memory(bytes)?;
+                    work.check_memory(bytes)?;
                 }
                 *group = places[label];
             }
@@ -87,7 +87,7 @@ impl<'a> Groups<'a> {
                 }
             }
             work.spend(3 * (1 + reduced.len()) * members.len())?;
-            check_memory(bytes)?;
+            work.check_memory(bytes)?;
         }
         Ok(Some(groups))
     }
@@ -103,7 +103,7 @@ impl<'a> Groups<'a> {
         loop {
             let values = lists.iter().zip(&chosen).map(|(list, at)| list.get(*at).unwrap_or(&Value::Null));
             bytes += self.add_to(values, item, work)?;
-            check_memory(bytes)?;
+            work.check_memory(bytes)?;
             let Some(last) = (0..lists.len()).rfind(|of| chosen[*of] + 1 < lists[*of].len()) else {
                 return Ok(bytes);
             };
@@ -125,7 +125,7 @@ impl<'a> Groups<'a> {
         key.clear();
         for value in values.clone() {
             value.write_key(&mut key);
-            check_memory(2 * key.len())?;
+            work.check_memory(2 * key.len())?;
         }
         work.spend(key.len() / 4)?;
         let place = self.place(&key, || values.cloned().collect())?;
@@ -138,7 +138,7 @@ impl<'a> Groups<'a> {
             let values: SmallVec<[Option<Value>; 2]> = names.iter().map(|name| item.get(*name)).collect();
             work.spend(10 + values.iter().flatten().map(Value::bytes).sum::<usize>() / 4)?;
             bytes += state.add(&values);
-            check_memory(bytes)?;
+            work.check_memory(bytes)?;
         }
         Ok(bytes)
     }

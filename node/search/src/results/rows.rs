@@ -13,7 +13,7 @@ use crate::results::reduce::Reducer;
 use crate::results::scope::Scope;
 use crate::value::Value;
 use crate::watch::Stage;
-use crate::work::{Work, check_memory};
+use crate::work::Work;
 use proto::resp::Reply;
 use std::cmp::Ordering;
 
@@ -176,7 +176,7 @@ impl Prepared {
         let (mut rows, mut bytes) = (Vec::new(), 0);
         for row in self.items(matches, work)? {
             bytes += rows.push_mut(row?).1.bytes();
-            check_memory(bytes)?;
+            work.check_memory(bytes)?;
         }
         rows.sort_by(|a, b| a.0.total_cmp(&b.0));
         Ok(rows)
@@ -304,7 +304,7 @@ impl<'a, 'w> Run<'a, 'w> {
                 keep_first(&mut out, by, most, self.work)?;
                 bytes = out.iter().map(|item| item.bytes() + self.name_bytes).sum();
             }
-            check_memory(bytes)?;
+            self.work.check_memory(bytes)?;
         }
         self.enter(barrier);
         if let Some((by, most)) = order {
@@ -367,7 +367,7 @@ fn passes(
         Ready::Apply { expression, names, name } => {
             let value = evaluate(expression, names, item)?;
             *held = (before + value.bytes()).saturating_sub(item.value(*name).bytes());
-            check_memory(*held)?;
+            work.check_memory(*held)?;
             item.set(*name, value);
             Ok(true)
         }

@@ -12,7 +12,7 @@ use crate::results::highlight::{Highlight, Marks, Summary, Words};
 use crate::schema::Schema;
 use crate::value::{Value, number_text};
 use crate::watch::Stage;
-use crate::work::{AHEAD, Work, check_memory};
+use crate::work::{AHEAD, Work};
 use proto::resp::Reply;
 use smallvec::SmallVec;
 use std::borrow::Cow;
@@ -361,7 +361,7 @@ fn found_words(matches: &mut Matches, results: &[Ranked], work: &Work<'_>) -> Re
         let words = Words::of(matches, place);
         bytes += words.bytes();
         work.spend(5 * leaves + words.bytes())?;
-        check_memory(bytes).map(|()| words)
+        work.check_memory(bytes).map(|()| words)
     })
 }
 
@@ -447,7 +447,7 @@ impl<'a> Reader<'a> {
             let (ranked, hash) = (rest.next().expect("one for each"), hashes.get_mut(at % AHEAD));
             let Some(result) = self.read(ranked, hash.and_then(Option::take), work)? else { continue };
             bytes += result.key.len() + Value::bytes_of(&result.fields) + result.hash.bytes();
-            check_memory(bytes)?;
+            work.check_memory(bytes)?;
             results.push(result);
         }
         if is_loaded {

@@ -4,7 +4,7 @@
 
 use super::attached::{Attached, Pin, SLOW_US, SlowQuery, shown};
 use super::job::{Answer, Base, SHORT_NS};
-use super::meter::{TIMED_OUT, Timer};
+use super::meter::{Memory, TIMED_OUT, Timer};
 use super::task::{Action, Task};
 use super::{Graphs, Job, key, swap};
 use crate::Error;
@@ -78,7 +78,8 @@ impl Attempt {
     /// Where the command cannot become a job. Others wait for its locks, so it has the budget of any command.
     fn work_locked(&mut self, cx: &mut Cx) -> Result<Option<Commit>, Error> {
         let (budget, local, task) = (cx.keys.budget(), &cx.keys.effects.graphs, &mut self.task);
-        self.timer.meter(local.shared.as_deref(), task.bytes_max, &mut |ns, _| budget.spend(ns), |work| {
+        let memory = Memory { bytes_max: task.bytes_max, share: cx.keys.query_share() };
+        self.timer.meter(local.shared.as_deref(), memory, &mut |ns, _| budget.spend(ns), |work| {
             task.prepare(cx.args, local.cache.get_or_init(Default::default), work)?;
             task.run(cx.args, self.base.as_deref(), work, cx.out)
         })
@@ -97,7 +98,7 @@ impl Attempt {
         };
         let local = &cx.keys.effects.graphs;
         let (graphs, cache) = (local.shared.as_deref(), local.cache.get_or_init(Default::default));
-        timer.meter(graphs, task.bytes_max, &mut check, |work| task.prepare(cx.args, cache, work))?;
+        timer.meter(graphs, Memory::alone(task.bytes_max), &mut check, |work| task.prepare(cx.args, cache, work))?;
         let must_queue = task.writes
             && self.job.is_none()
             && graphs.is_some_and(|graphs| graphs.turns.is_in_use(cx.keys.db, task.key(cx.args)));
@@ -107,7 +108,7 @@ impl Attempt {
         // So all workers read one graph at the same time.
         self.is_unlocked = !task.writes && base.is_some() && cx.keys.unlock_early();
         let graphs = cx.keys.effects.graphs.shared.as_deref();
-        timer.meter(graphs, task.bytes_max, &mut check, |work| {
+        timer.meter(graphs, Memory::alone(task.bytes_max), &mut check, |work| {
             task.run(cx.args, base.as_deref(), work, cx.out)
         })
     }

@@ -4,7 +4,7 @@
 //! runs the command again with the job at hand. So the reply and the swap pass admission like any command.
 
 use super::attached::{Pin, shown};
-use super::meter::Timer;
+use super::meter::{Memory, Timer};
 use super::state::lock;
 use super::task::Task;
 use super::turn::Turn;
@@ -32,6 +32,7 @@ pub struct Job {
     status: Arc<JobStatus>,
     is_resp3: bool,
     timer: Timer,
+    memory: Memory,
     /// The command has it while it runs.
     pub(super) task: Option<Task>,
     pub(super) turn: Option<Turn>,
@@ -67,12 +68,14 @@ impl Job {
             held_bytes: cx.args.iter().map(|arg| arg.len()).sum::<usize>().into(),
             pin: Mutex::default(),
         });
+        let share = (!cx.keys.is_replayed).then(|| cx.keys.engine.keyspace.query_share().clone());
         Box::new(Job {
             number: graphs.enter(status.clone()),
             graphs,
             status,
             is_resp3: cx.out.is_resp3(),
             timer,
+            memory: Memory { bytes_max: task.bytes_max, share },
             task: None,
             turn: None,
             base: None,
@@ -149,9 +152,6 @@ impl Job {
         drop(base);
         (self.task, *lock(&self.status.pin)) = (Some(task), None);
         self.status.held_bytes.store(0, Relaxed);
-        if self.graphs.bytes() > 0 {
-            self.graphs.count_bytes();
-        }
     }
 
     /// `None`: the text has turned out to write, so it needs the turn first.
@@ -168,7 +168,7 @@ impl Job {
             self.status.held_bytes.store(held_bytes, Relaxed);
             if is_abandoned() { Err(ABANDONED) } else { Ok(()) }
         };
-        let ran = self.timer.meter(Some(&self.graphs), task.bytes_max, &mut check, |work| {
+        let ran = self.timer.meter(Some(&self.graphs), self.memory.clone(), &mut check, |work| {
             task.prepare(args, self.graphs.cache.get_or_init(Default::default), work)?;
             *lock(&self.status.text) = shown(task.text(args).1);
             (!self.lacks_turn(task)).then(|| task.run(args, base.as_deref(), work, &mut out)).transpose()

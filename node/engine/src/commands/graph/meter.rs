@@ -4,11 +4,27 @@ use super::Graphs;
 use crate::Error;
 use graph::work::{Host, Work};
 use proto::Mono;
+use std::sync::Arc;
+use storage::meter::Share;
 
 pub(super) const TIMED_OUT: Error = Error::text("Query timed out");
 
 /// Gets the work since it was asked last, in ns, and the bytes that the query holds.
 type Check<'a> = &'a mut dyn FnMut(usize, usize) -> Result<(), Error>;
+
+/// The limits of a query's memory.
+#[derive(Clone)]
+pub(crate) struct Memory {
+    pub bytes_max: usize,
+    pub share: Option<Arc<Share>>,
+}
+
+impl Memory {
+    /// For work that cannot be refused for what others take, or that leaves its worker before it takes much.
+    pub fn alone(bytes_max: usize) -> Memory {
+        Memory { bytes_max, share: None }
+    }
+}
 
 /// The time of one command. It stands still in an engine without a node.
 #[derive(Clone, Copy, Default)]
@@ -35,12 +51,12 @@ impl Timer {
     pub fn meter<T>(
         self,
         graphs: Option<&Graphs>,
-        bytes_max: usize,
+        memory: Memory,
         check: Check<'_>,
         step: impl for<'w> FnOnce(&'w Work<'w>) -> graph::Result<T>,
     ) -> Result<T, Error> {
         let mut meter = Meter { timer: self, graphs, check, refusal: None };
-        let result = step(&Work::new(&mut meter, bytes_max));
+        let result = step(&Work::within(&mut meter, memory.bytes_max, memory.share));
         result.map_err(|error| meter.refusal.unwrap_or_else(|| Error::Text(error.to_string().into())))
     }
 }

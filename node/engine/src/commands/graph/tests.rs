@@ -130,7 +130,7 @@ fn a_long_read_keeps_its_version_which_counts_as_its_memory() {
     runner.run("SET g text");
     assert!(graphs.count_bytes() > 2 << 20);
     assert!(go_on(&mut runner, LONG_READ, job).is_ok_and(|reply| reply.contains(":100000\r")));
-    assert_eq!((graphs.bytes(), graphs.jobs().len()), (0, 0));
+    assert_eq!((graphs.count_bytes(), graphs.jobs().len()), (0, 0));
 }
 
 #[test]

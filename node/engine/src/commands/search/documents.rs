@@ -168,6 +168,10 @@ impl Documents for KeyDocuments<'_, '_> {
         self.round.clone()
     }
 
+    fn query_share(&self) -> Option<Arc<storage::meter::Share>> {
+        self.keys.query_share()
+    }
+
     fn go_on(&mut self) -> bool {
         self.slices += 1;
         self.failure = self.failure.take().or(self

@@ -8,8 +8,8 @@ use crate::keys::size_limit::SizeLimit;
 use crate::settings::CuckooOptions;
 use crate::spec::{Arg, Command, Group, Handler, KeySpec, flag, key};
 use crate::text::number::parse_i64;
-use search::work::{NS_MAX, TOO_LONG};
 use smallvec::SmallVec;
+use storage::meter::{NS_MAX, TOO_LONG};
 use storage::value::sketch::cuckoo::Insertion;
 use storage::{Collection, Cuckoo, CuckooParams};
 

@@ -11,11 +11,11 @@ fn start_of(reply: String) -> String {
 
 #[test]
 fn after_one_refusal_it_refuses_everything() {
-    let budget = Budget::of(1_000_000, 100);
+    let budget = Budget::of(1_000_000, 100, None);
     assert_eq!(budget.take(100), Ok(()));
     assert_eq!(budget.take(1), Err(TOO_LARGE));
     assert_eq!(budget.spend(1), Err(TOO_LARGE));
-    let budget = Budget::of(1_000_000, 100);
+    let budget = Budget::of(1_000_000, 100, None);
     budget.allow_for(1000);
     assert_eq!((budget.take(8100), budget.spend(1_200_000)), (Ok(()), Ok(())));
     assert_eq!(budget.spend(100_000), Err(TOO_LONG));

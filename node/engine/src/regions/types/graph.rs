@@ -9,7 +9,7 @@ use super::super::trail::{self, Trail};
 use super::whole::FORMAT;
 use super::{Change, Item, Rule, kind_of};
 use crate::commands::graph::attached::Attached;
-use crate::commands::graph::meter::Timer;
+use crate::commands::graph::meter::{Memory, Timer};
 use crate::commands::graph::swap;
 use crate::keys::Keys;
 use crate::settings::notify;
@@ -115,7 +115,7 @@ fn arrival(keys: &mut Keys<'_>, key: &[u8], value: &[u8]) -> Result<Arrival, Err
         budget.spend(ns)
     };
     // One meter for all steps: it reports whole slices of work only, and most steps are shorter.
-    Timer::default().meter(None, usize::MAX, &mut check, |work| {
+    Timer::default().meter(None, Memory::alone(usize::MAX), &mut check, |work| {
         let mut commits: Vec<Commit> = Vec::new();
         for effects in steps {
             let version = commits.last().map_or(graph.version(), |last| &last.version);

@@ -17,7 +17,7 @@ use crate::results::search::reply_fields;
 use crate::schema::{Kind, Schema};
 use crate::value::Value;
 use crate::value::vectors::Metric;
-use crate::work::{Work, check_memory};
+use crate::work::Work;
 use proto::resp::Reply;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -104,7 +104,7 @@ impl Hybrid {
                     Entry::Vacant(free) => {
                         let Some(item) = prepared.item(&matches, &hit, &work)? else { continue };
                         bytes += item.bytes();
-                        check_memory(bytes)?;
+                        work.check_memory(bytes)?;
                         free.insert(Candidate {
                             key: table.key(hit.document).to_vec(),
                             scores: [None; 2],
