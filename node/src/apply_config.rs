@@ -12,19 +12,23 @@ impl<E: Env> Shared<E> {
     pub fn publish_config(&self, config: &Config) {
         let mut settings = NodeSettings::from(config);
         settings.engine.thresholds.hash_seed = self.settings().engine.thresholds.hash_seed;
-        self.clients.bytes_max.store(settings.clients_bytes_max, Ordering::Relaxed);
         self.engine.rdb_version.store(settings.rdb_version as u16, Ordering::Relaxed);
-        self.engine.search.set_defaults(crate::config::search::defaults(config));
+        self.publish_limits(config, &settings);
         self.evict_clients();
         self.settings.store(Arc::new(settings));
         self.renew_observe();
     }
 
+    /// Gives the directives that are not read from the settings to what they limit.
+    pub(crate) fn publish_limits(&self, config: &Config, settings: &NodeSettings) {
+        self.clients.bytes_max.store(settings.clients_bytes_max, Ordering::Relaxed);
+        self.engine.search.set_defaults(crate::config::search::defaults(config));
+        self.engine.keyspace.query_share().set_max(crate::memory::queries::bytes_max(config));
+    }
+
     /// Puts a changed configuration in force.
     pub fn replace_config(&self, mut next: Config) {
-        if next.has_memory_share() {
-            next.set_memory_limit(limit_bytes(&self.env));
-        }
+        next.set_memory_limit(limit_bytes(&self.env));
         let mut config = self.config();
         if config.get("loglevel") != next.get("loglevel") {
             crate::observe::log_format::set_level(next.get("loglevel"));

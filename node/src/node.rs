@@ -78,7 +78,7 @@ pub async fn run_until<E: Env>(
     }
     let workers = worker_count(settings.workers);
     let (shared, persist_inbox, control_inbox) = build(env, config, settings, workers);
-    shared.engine.search.set_defaults(crate::config::search::defaults(&shared.config()));
+    shared.publish_limits(&shared.config(), &shared.settings());
     crate::cold::open(&shared)?;
     let _supply = shared.env.has_side_threads().then(|| crate::memory::huge_pages::start(&shared));
     crate::acl::change::load_at_start(&shared)?;
@@ -87,7 +87,6 @@ pub async fn run_until<E: Env>(
     let warnings = crate::config::traps::warnings(&shared.config(), &shared.users.default_user());
     warnings.iter().for_each(|text| tracing::warn!("{text}"));
     shared.config().without_effect().for_each(|text| tracing::info!("{text}"));
-    shared.clients.bytes_max.store(shared.settings().clients_bytes_max, Ordering::Relaxed);
     shared.state.is_loading.store(true, Ordering::Release);
     shared.persist.progress.begin(shared.env.now().wall.0 / 1000, 0);
     // As soon as may be: who saw the process start connects.

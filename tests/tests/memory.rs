@@ -12,7 +12,7 @@ fn fill(client: &mut Client) {
 }
 
 #[test]
-fn replies_that_nobody_reads_count() {
+fn replies_that_nobody_reads_count_and_evict_no_key() {
     let server =
         Server::start(&["--save", "", "--maxmemory", "16mb", "--maxmemory-policy", "allkeys-random"]);
     let mut client = server.client();
@@ -21,12 +21,14 @@ fn replies_that_nobody_reads_count() {
     let mut lazy = server.client();
     // Sockets take some megabytes.
     const ASKED_MAX: usize = 1000;
-    let has_evicted = (0..ASKED_MAX).any(|i| {
-        lazy.send(&["GET", &format!("key:{}", i % 50)]).expect("it serves");
-        number(&mut client, "evicted_keys") > 0
-    });
-    assert!(has_evicted);
-    assert!(number(&mut client, "used_memory_overhead") > 5_000_000);
+    (0..ASKED_MAX).for_each(|i| lazy.send(&["GET", &format!("key:{}", i % 50)]).expect("it serves"));
+    tests::eventually("the replies count", || number(&mut client, "mem_queries") > 50_000_000);
+    assert!(number(&mut client, "used_memory_overhead") > 50_000_000);
+    client.ok("SET one more");
+    assert_eq!(number(&mut client, "evicted_keys"), 0);
+    assert!(client.run("GRAPH.QUERY g RETURN(size(range(1,1000000)))").starts_with("OOM"));
+    drop(lazy);
+    tests::eventually("they are gone", || number(&mut client, "mem_queries") < 1_000_000);
 }
 
 /// Kilobytes of memory that the process has had at most.

@@ -386,9 +386,17 @@ impl Catalogue {
     }
     /// The other part.
     pub fn bytes_beside_documents(&self) -> usize {
+        self.defined_bytes() + self.cursor_bytes()
+    }
+    /// Of definitions, synonyms and dictionaries.
+    #[doc(hidden)]
+    pub fn defined_bytes(&self) -> usize {
         let indexes: usize = self.all().iter().map(|index| index.defined_bytes()).sum();
-        let words = self.names().word_bytes;
-        indexes + words + lock(&self.cursors).bytes()
+        indexes + self.names().word_bytes
+    }
+    #[doc(hidden)]
+    pub fn cursor_bytes(&self) -> usize {
+        lock(&self.cursors).bytes()
     }
     /// Keys have changed as a whole.
     pub fn reset(&self) {
@@ -427,8 +435,7 @@ impl Catalogue {
         self.open_cursor_within(0, index, rows, options, now_ms, out)
     }
 
-    /// As [`Catalogue::open_cursor`]. All cursors together may have half of `maxmemory`, which is 0 if there is none: readers must not
-    /// push all keys out.
+    /// As [`Catalogue::open_cursor`]. All cursors together may have half of `maxmemory`, which is 0 if there is none.
     pub fn open_cursor_within(
         &self,
         maxmemory: u64,

@@ -58,6 +58,7 @@ pub struct Client {
     /// What of its memory, and of what it shares, stands in the sums over all clients.
     counted: AtomicUsize,
     counted_shared: AtomicUsize,
+    counted_for_eviction: AtomicUsize,
     pub resp: AtomicU32,
     /// Id of the last command's spec plus one; 0: none yet.
     pub command: AtomicUsize,
@@ -142,6 +143,8 @@ pub struct Clients {
     bytes: AtomicUsize,
     /// What of that is shared.
     shared_bytes: AtomicUsize,
+    /// What of that is neither shared nor a reply.
+    bytes_for_eviction: AtomicUsize,
     /// What they may be at most, `maxmemory-clients`; 0: any number.
     pub bytes_max: AtomicUsize,
 }
@@ -246,6 +249,7 @@ impl Clients {
             watched: AtomicUsize::new(0),
             counted: AtomicUsize::new(0),
             counted_shared: AtomicUsize::new(0),
+            counted_for_eviction: AtomicUsize::new(0),
             resp: AtomicU32::new(2),
             command: AtomicUsize::new(0),
             total_commands: AtomicU64::new(0),
@@ -279,6 +283,14 @@ impl Clients {
     pub fn shared_bytes(&self) -> usize {
         self.shared_bytes.load(Ordering::Relaxed)
     }
+    /// What counts for `maxmemory`, beside the messages that clients share.
+    pub(crate) fn bytes_for_eviction(&self) -> usize {
+        self.bytes_for_eviction.load(Ordering::Relaxed)
+    }
+    /// Replies that clients have not read yet.
+    pub(crate) fn reply_bytes(&self) -> usize {
+        self.bytes().saturating_sub(self.shared_bytes()).saturating_sub(self.bytes_for_eviction())
+    }
     /// Counts what a client takes now, unless it has ended or is about to.
     pub fn count_bytes(&self, client: &Client) {
         let now = client.memory_bytes();
@@ -294,6 +306,13 @@ impl Clients {
         if client.counted_shared.load(Ordering::Relaxed) != shared {
             renew(&self.shared_bytes, &client.counted_shared, shared);
         }
+        // The output of a subscriber or a monitor comes of what others write.
+        let is_listening = client.has(state::SUBSCRIBED | state::MONITOR);
+        let left_out = if is_listening { shared } else { client.output_bytes.load(Ordering::Relaxed) };
+        let for_eviction = now.saturating_sub(left_out);
+        if client.counted_for_eviction.load(Ordering::Relaxed) != for_eviction {
+            renew(&self.bytes_for_eviction, &client.counted_for_eviction, for_eviction);
+        }
         if has_ended() {
             self.uncount(client);
         }
@@ -301,6 +320,8 @@ impl Clients {
     fn uncount(&self, client: &Client) {
         self.bytes.fetch_sub(client.counted.swap(0, Ordering::AcqRel), Ordering::Relaxed);
         self.shared_bytes.fetch_sub(client.counted_shared.swap(0, Ordering::AcqRel), Ordering::Relaxed);
+        let for_eviction = client.counted_for_eviction.swap(0, Ordering::AcqRel);
+        self.bytes_for_eviction.fetch_sub(for_eviction, Ordering::Relaxed);
     }
     /// Chooses clients to be disconnected, the largest first, until the others take at most `max` bytes. Links of
     /// replicas and of the primary stay, and who said CLIENT NO-EVICT ON.

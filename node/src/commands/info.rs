@@ -343,7 +343,8 @@ fn memory_section<E: Env>(i: &mut Info<'_, E>) {
     i.line("maxmemory_policy", policy);
     i.line("mem_fragmentation_ratio", format!("{:.2}", rss as f64 / used.max(1) as f64));
     i.line("mem_fragmentation_bytes", rss as i64 - used as i64);
-    i.line("mem_not_counted_for_evict", beside.not_counted());
+    let of_reads = crate::memory::queries::replies_and_cursors(i.shared) as u64;
+    i.line("mem_not_counted_for_evict", beside.not_counted() + of_reads);
     i.line("mem_replication_backlog", beside.backlog);
     i.line("mem_total_replication_buffers", beside.backlog + beside.replicas);
     i.line("mem_clients_slaves", usage::replica_buffer_bytes(i.shared, &beside));
@@ -352,6 +353,9 @@ fn memory_section<E: Env>(i: &mut Info<'_, E>) {
     i.line("mem_cluster_links", queued);
     i.line("mem_aof_buffer", beside.log);
     i.line("mem_graph_queries", beside.graph_queries);
+    let share = i.shared.engine.keyspace.query_share();
+    i.line("mem_queries", share.used());
+    i.line("maxmemory_queries", share.max());
     i.line("mem_allocator", allocator.map_or("system", |(name, _)| name));
     if let Some((_, m)) = allocator {
         // Spans of the slab are the kernel's pages and not the allocator's.
@@ -534,6 +538,7 @@ fn stats<E: Env>(i: &mut Info<'_, E>) {
     i.line("evicted_scripts", load(&s.engine.scripts.cache.evicted));
     i.line("evicted_keys", total.evicted.get());
     i.line("evicted_clients", load(&s.clients.evicted));
+    i.line("rejected_queries", load(&s.engine.keyspace.query_share().refusals));
     i.line("keyspace_hits", total.hits.get());
     i.line("keyspace_misses", total.misses.get());
     i.line("pubsub_channels", s.pubsub.len(crate::client::pubsub::Space::Channel));

@@ -1437,6 +1437,13 @@ pub static DIRECTIVES: &[Directive] = &[
         Any,
         "Bytes that a link to another region may have on their way.",
     ),
+    d(
+        "maxmemory-queries",
+        Memory(0, u64::MAX),
+        "0",
+        Any,
+        "Bytes for all running queries, scripts and unsent replies, beside maxmemory; 0: half of maxmemory, or of the RAM that it leaves.",
+    ),
     d("spare", Bool, "no", Any, "Hold no data until a shard of the cluster lacks a copy."),
     d(
         "tls-auto-reload-interval",

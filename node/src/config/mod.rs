@@ -150,6 +150,10 @@ impl Config {
     pub fn has_memory_share(&self) -> bool {
         self.memory_percent.is_some()
     }
+    /// What [`Config::set_memory_limit`] was told last; 0: nothing.
+    pub(crate) fn memory_limit(&self) -> u64 {
+        self.memory_limit
+    }
     /// Says how many bytes the process may use. True: `maxmemory` is a share of them, and has changed.
     pub fn set_memory_limit(&mut self, bytes: u64) -> bool {
         self.memory_limit = bytes;

@@ -4,6 +4,7 @@ pub mod defrag;
 pub mod huge_pages;
 pub mod lazy_free;
 pub(crate) mod process;
+pub(crate) mod queries;
 pub mod usage;
 
 // Old paths, for programs that use this crate as a library. Nothing in the workspace uses them.

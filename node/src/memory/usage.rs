@@ -3,6 +3,8 @@
 //! Follows Redis's `used_memory` without what `freeMemoryGetNotCountedMemory` leaves out: bytes of the feed that are held
 //! beyond the backlog's size, since replicas or the log are behind. Were they counted, each eviction would be a command
 //! that makes them more. Interpreters are left out as well, whose memory is not in Redis's `used_memory` either.
+//!
+//! Unlike in Redis, what reads take does not count: it has a limit of its own (`queries.rs`).
 
 use crate::client::registry::state;
 use crate::env::Env;
@@ -27,7 +29,7 @@ pub struct Overhead {
     pub tracking: u64,
     /// What is kept for other regions.
     pub ledgers: u64,
-    /// Long queries of graphs, and the old versions that they still read.
+    /// Long queries of graphs, the old versions that they still read, and cached plans.
     pub graph_queries: u64,
 }
 
@@ -55,10 +57,11 @@ impl Overhead {
     }
     /// What `maxmemory` does not limit: evicting keys would make it grow.
     pub fn not_counted(&self) -> u64 {
-        self.replicas + self.log + self.ledgers
+        self.replicas + self.log + self.ledgers + self.graph_queries
     }
+    /// With replies and cursors, which eviction leaves out as well.
     pub fn counted(&self) -> u64 {
-        self.clients + self.backlog + self.tracking + self.graph_queries + self.texts()
+        self.clients + self.backlog + self.tracking + self.texts()
     }
     /// What is seldom changed, and takes time to sum up.
     fn texts(&self) -> u64 {
@@ -97,14 +100,16 @@ pub(crate) fn counted_beside_documents<E: Env>(shared: &Shared<E>) -> u64 {
     let feed = &shared.feed;
     let backlog = feed.held_bytes().saturating_sub(feed.surplus_bytes());
     let texts = shared.counters.text_bytes.load(Ordering::Relaxed);
-    client_bytes(shared) + backlog + shared.tracking.bytes() as u64 + shared.graphs.bytes() + texts
+    let clients = shared.clients.bytes_for_eviction() + shared.messages.held_bytes();
+    (clients + shared.tracking.bytes()) as u64 + backlog + texts
 }
 
 /// Renews what [`counted`] takes from the last cron run.
 pub fn renew<E: Env>(shared: &Shared<E>) {
     shared.engine.search.close_idle_cursors(shared.env.now().wall.0);
+    super::queries::renew(shared);
     if shared.settings().engine.maxmemory > 0 {
-        let indexes = shared.engine.search.bytes_beside_documents() as u64;
+        let indexes = shared.engine.search.defined_bytes() as u64;
         shared
             .counters
             .text_bytes

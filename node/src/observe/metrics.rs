@@ -220,6 +220,9 @@ const FIELDS: &[(&str, &str, Kind)] = &[
     ("graph_restarted_queries", "shoal_graph_restarted_queries_total", C),
     ("graph_timed_out_queries", "shoal_graph_timed_out_queries_total", C),
     ("mem_graph_queries", "shoal_graph_queries_bytes", G),
+    ("mem_queries", "shoal_queries_bytes", G),
+    ("maxmemory_queries", "shoal_queries_max_bytes", G),
+    ("rejected_queries", "shoal_rejected_queries_total", C),
     ("region_clock_ahead_ms", "shoal_region_clock_ahead_ms", G),
     // Replication
     ("connected_slaves", "connected_slaves", G),

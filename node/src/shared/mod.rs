@@ -423,6 +423,7 @@ impl<E: Env> Shared<E> {
         self.clients.evicted.store(0, Ordering::Relaxed);
         self.users.log.reset_counts();
         self.graphs.reset_counts();
+        self.engine.keyspace.query_share().refusals.store(0, Ordering::Relaxed);
         self.counters.tallies.reset();
         self.replication.reset_counts();
         self.engine.scripts.cache.evicted.store(0, Ordering::Relaxed);

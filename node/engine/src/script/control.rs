@@ -4,6 +4,7 @@
 //! transition of one atomic.
 
 use super::debug::Debugger;
+use super::memory::Memory;
 use crate::{Args, Error};
 use proto::Mono;
 use std::cell::{Cell, OnceCell, RefCell};
@@ -250,6 +251,7 @@ pub struct Watch {
     end: Cell<Option<End>>,
     short_looks: Cell<u32>,
     debugger: OnceCell<Rc<Debugger>>,
+    pub(super) memory: Rc<Memory>,
 }
 
 /// Looks at the watch that count as one: what takes long is judged after 100 000 instructions, as by Redis.
@@ -296,6 +298,7 @@ impl Watch {
             self.end.set(Some(End::Killed));
             return true;
         }
+        self.memory.follow_share();
         self.short_looks.set((self.short_looks.get() + 1) % LOOKS);
         match self.short_looks.get() {
             0 => self.is_too_long(),

@@ -8,7 +8,7 @@
 
 use super::args::number_of;
 use super::format::format_g;
-use super::limits::MEMORY_MAX;
+use super::memory::Memory;
 use super::native::closure_of;
 use mlua::ffi::{self, lua_State, lua_upvalueindex};
 use mlua::{Function, LightUserData, Lua};
@@ -239,21 +239,26 @@ pub enum Step {
 }
 
 /// What a function answers. An interpreter has one, which keeps its room.
-#[derive(Default)]
 pub struct Results {
     pub steps: Vec<Step>,
     /// The strings of the steps, one after the other.
     pub bytes: Vec<u8>,
+    memory: Rc<Memory>,
 }
 
 impl Results {
+    pub fn new(memory: Rc<Memory>) -> Results {
+        Results { steps: Vec::new(), bytes: Vec::new(), memory }
+    }
+
+    /// Steps may take as much as the interpreter has left. Each value has two, and takes half of their size in a table.
     pub fn push(&mut self, step: Step) -> Result<(), Stop> {
         self.steps.push(step);
-        // Each value has two steps, and takes half of their size in a table.
-        match self.steps.len() * size_of::<Step>() > 2 * MEMORY_MAX {
-            true => Stop::at("not enough memory"),
-            false => Ok(()),
+        let bytes = self.steps.len() * size_of::<Step>();
+        if bytes.is_multiple_of(KEPT_BYTES) && bytes > self.memory.room() {
+            return Stop::at("not enough memory");
         }
+        Ok(())
     }
 
     pub fn push_string(&mut self, bytes: &[u8]) -> Result<(), Stop> {

@@ -2,8 +2,6 @@
 //!
 //! Invariant: whatever a script does, the next one finds the globals as they were.
 
-pub use super::limits::MEMORY_MAX;
-
 use super::api::{self, LogLine, State};
 use super::cache::{Script, Sha};
 use super::control::{End, Running, Watch};
@@ -81,6 +79,20 @@ pub enum Finish {
     Broken(String),
 }
 
+impl Finish {
+    /// Lua's allocator has refused, and the script has not caught that.
+    pub(super) fn is_out_of_memory(&self) -> bool {
+        const TEXT: &str = "not enough memory";
+        match self {
+            Finish::Failed(Value::String(text)) => text.as_bytes() == TEXT.as_bytes(),
+            Finish::Failed(Value::Table(table)) => super::convert::ScriptError::of(table)
+                .is_some_and(|error| error.text.ends_with(TEXT.as_bytes())),
+            Finish::Broken(text) => text == TEXT,
+            _ => false,
+        }
+    }
+}
+
 impl Interpreter {
     pub fn new(kind: Kind) -> Interpreter {
         Self::build(kind).expect("an empty interpreter has room for its libraries")
@@ -107,7 +119,7 @@ impl Interpreter {
             Kind::Eval => None,
             Kind::Function => Some(load_globals(&lua, &sandbox, &state, &collected)?),
         };
-        lua.set_memory_limit(MEMORY_MAX)?;
+        watch.memory.attach(&lua)?;
         Ok(Interpreter {
             lua,
             sandbox,

@@ -51,6 +51,7 @@ mod interpreter;
 mod known;
 pub mod library;
 pub mod limits;
+mod memory;
 mod native;
 mod os;
 mod pack;

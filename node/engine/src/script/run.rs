@@ -11,7 +11,6 @@ use super::debug::Debugger;
 use super::exclusion::{self, Taken};
 use super::interpreter::{Compiled, Finish, Interpreter, Invocation, Kind};
 use super::known::{Known, Source};
-use super::limits::MEMORY_MAX;
 use super::native::Served;
 use super::reach::{self, Bounds, Plan};
 use super::{LastRun, native};
@@ -437,6 +436,8 @@ fn invoke<'g>(
     }
     let vm = context.local.scripts.take(prepared.kind);
     vm.state().clock.get_or_init(|| engine.scripts.clock.clone());
+    let memory = &vm.watch().memory;
+    memory.begin(engine.keyspace.query_share(), !session.is_primary_link);
     let db = keys.db;
     keys.size_limit = SizeLimit::NONE;
     // The script gets the replies, and no node that joins a search.
@@ -487,7 +488,15 @@ fn invoke<'g>(
     if retry.is_none() {
         context.local.lap(context.ticks);
         let ticks = context.local.ticked.wrapping_sub(started);
-        let error = answer(finish, &prepared.known.name, running.is_stopped(), out, start);
+        let error = match finish {
+            finish if memory.is_lowered() && finish.is_out_of_memory() => {
+                memory.count_refusal();
+                out.truncate(start);
+                out.error(storage::meter::SHARE_IS_FULL);
+                Some("OOM".into())
+            }
+            finish => answer(finish, &prepared.known.name, running.is_stopped(), out, start),
+        };
         if ticks >= context.report_ticks {
             execute::tell(context, spec, args, ticks, db, false);
         }
@@ -502,8 +511,7 @@ fn invoke<'g>(
     for (level, line) in vm.take_log() {
         context.host.log(level, &line);
     }
-    // One that kept half of its memory would fail its next scripts: what it has compiled is compiled again.
-    if vm.used_bytes() < MEMORY_MAX / 2 || vm.lua().gc_collect().is_ok() && vm.used_bytes() < MEMORY_MAX / 2 {
+    if memory.end(vm.lua()) {
         context.local.scripts.put_back(prepared.kind, vm, &engine.scripts);
     }
     (slots, retry)
@@ -941,6 +949,7 @@ impl Run<'_, '_> {
                 return Err(Refusal::End(End::Killed));
             }
             self.has_written = true;
+            self.vm.watch().memory.stop_refusing();
         }
         Ok(())
     }

@@ -7,6 +7,7 @@
 //! Invariant: a script never holds the table behind a protected one, nor a metatable that can be changed.
 
 use super::args::{Answer, Fail, function, one};
+use super::direct::{Results, SharedResults};
 use super::control::Watch;
 use super::{bit, cjson, cmsgpack, native, pack, search};
 use mlua::{Function, IntoLua, Lua, Table, Value};
@@ -168,7 +169,7 @@ impl Sandbox {
         let coroutine: Table = original.raw_get("coroutine")?;
         coroutine.raw_set("resume", native::resume(lua, watch, coroutine.raw_get("resume")?)?)?;
         let math: Table = original.raw_get("math")?;
-        let results = super::direct::SharedResults::default();
+        let results = SharedResults::new(Results::new(watch.memory.clone()).into());
         for (name, library) in [
             ("table", table),
             ("string", string),

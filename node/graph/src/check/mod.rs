@@ -36,7 +36,7 @@ pub fn check(statement: &Statement, has_rewrites: bool, work: &Work) -> Result<P
     let write = match statement {
         Statement::Query(query) => {
             let (query, header) = checker.union(query, &Imports::All, Ending::Query)?;
-            return Ok(Program { query, header, ..checker.program });
+            return Ok(Program { query, header, reads: checker.reads.len(), ..checker.program });
         }
         Statement::CreateIndex(index, options) => {
             let options = options.as_ref().map(|map| checker.typed(map, Types::MAP)).transpose()?;

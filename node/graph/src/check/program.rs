@@ -31,8 +31,17 @@ pub struct Program {
     pub constants: usize,
     pub matchings: usize,
     pub memberships: usize,
+    /// Of variables, also those that a `*` stands for.
+    pub reads: usize,
     pub has_rewrites: bool,
     pub calls_procedures: bool,
+}
+
+impl Program {
+    /// The memory that can grow faster than the text, about.
+    pub fn bytes_beside_text(&self) -> usize {
+        2 * (self.reads * size_of::<Place>() + self.variables.len() * size_of::<Variable>())
+    }
 }
 
 pub struct Variable {

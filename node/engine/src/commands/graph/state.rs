@@ -46,14 +46,22 @@ pub struct LocalGraphs {
     pub is_reply_outdated: bool,
     /// No room could be made for the last write that was admitted.
     pub(crate) is_memory_full: bool,
-    pub(super) cache: OnceCell<Cache>,
+    cache: OnceCell<Cache>,
+}
+
+impl LocalGraphs {
+    pub(super) fn cache(&self) -> &Cache {
+        self.cache.get_or_init(|| self.shared.as_deref().map(Graphs::new_cache).unwrap_or_default())
+    }
 }
 
 /// Of a node.
 pub struct Graphs {
     clock: Box<dyn Fn() -> Mono + Send + Sync>,
     /// For texts that jobs parse.
-    pub(super) cache: OnceLock<Cache>,
+    cache: OnceLock<Cache>,
+    /// Of the caches of all threads.
+    plan_bytes: Arc<AtomicUsize>,
     pub(super) turns: Arc<Turns>,
     jobs: Mutex<BTreeMap<u64, Arc<JobStatus>>>,
     bytes: AtomicU64,
@@ -91,6 +99,7 @@ impl Graphs {
         Graphs {
             clock: Box::new(clock),
             cache: OnceLock::new(),
+            plan_bytes: Arc::default(),
             turns: Arc::default(),
             jobs: Mutex::default(),
             bytes: AtomicU64::new(0),
@@ -103,6 +112,14 @@ impl Graphs {
 
     pub(super) fn now(&self) -> Mono {
         (self.clock)()
+    }
+
+    fn new_cache(&self) -> Cache {
+        Cache::counted_in(self.plan_bytes.clone())
+    }
+
+    pub(super) fn cache(&self) -> &Cache {
+        self.cache.get_or_init(|| self.new_cache())
     }
 
     /// The oldest first.
@@ -129,19 +146,25 @@ impl Graphs {
         self.bytes.load(Relaxed)
     }
 
-    /// The memory of jobs: their own, and for each graph what its oldest version in use keeps alive.
+    /// The memory of jobs, and what queries have left behind.
     pub fn count_bytes(&self) -> u64 {
-        let (jobs, mut pinned, mut held) = (lock(&self.jobs), BTreeMap::new(), 0);
-        for job in jobs.values() {
-            held += job.held_bytes.load(Relaxed);
+        let held: usize = lock(&self.jobs).values().map(|job| job.held_bytes.load(Relaxed)).sum();
+        let bytes = (held + self.left_behind_bytes()) as u64;
+        self.bytes.store(bytes, Relaxed);
+        bytes
+    }
+
+    /// Cached plans, and for each graph what its oldest version in use keeps alive.
+    #[doc(hidden)]
+    pub fn left_behind_bytes(&self) -> usize {
+        let mut pinned = BTreeMap::new();
+        for job in lock(&self.jobs).values() {
             if let Some(pin) = &*lock(&job.pin) {
                 let most = pinned.entry(pin.graph()).or_insert(0);
                 *most = pin.bytes().max(*most);
             }
         }
-        let bytes = (held + pinned.values().sum::<usize>()) as u64;
-        self.bytes.store(bytes, Relaxed);
-        bytes
+        pinned.values().sum::<usize>() + self.plan_bytes.load(Relaxed)
     }
 
     pub fn reset_counts(&self) {

@@ -130,7 +130,38 @@ fn a_long_read_keeps_its_version_which_counts_as_its_memory() {
     runner.run("SET g text");
     assert!(graphs.count_bytes() > 2 << 20);
     assert!(go_on(&mut runner, LONG_READ, job).is_ok_and(|reply| reply.contains(":100000\r")));
-    assert_eq!((graphs.count_bytes(), graphs.jobs().len()), (0, 0));
+    assert!(graphs.count_bytes() < 64 << 10 && graphs.jobs().is_empty());
+}
+
+#[test]
+fn cached_plans_are_counted_and_bounded() {
+    let mut runner = node();
+    let graphs = runner.local.effects.graphs.shared.clone().unwrap();
+    let columns = (0..50).map(|column| format!("1 AS a{column}")).collect::<Vec<_>>().join(",");
+    for number in 0..100 {
+        let text = format!("WITH {columns} {} RETURN {number}", "WITH DISTINCT * ".repeat(100));
+        assert!(runner.run(&format!("GRAPH.EXPLAIN g \"{text}\"")).starts_with('*'));
+    }
+    assert!((3 << 20..=4 << 20).contains(&graphs.left_behind_bytes()), "{}", graphs.left_behind_bytes());
+    drop(runner);
+    assert_eq!(graphs.left_behind_bytes(), 0);
+}
+
+#[test]
+fn a_query_is_refused_where_others_have_taken_the_share() {
+    const SORTS: &str = "UNWIND range(1, 50000) AS i WITH i ORDER BY -i RETURN count(i)";
+    let mut runner = node();
+    let share = runner.engine.keyspace.query_share().clone();
+    share.set_max(64 << 20);
+    for (left_behind, is_refused) in [(64 << 20, true), (0, false)] {
+        share.set_left_behind(left_behind);
+        let job = step(&mut runner, SORTS, None).unwrap_err();
+        let replies =
+            [go_on(&mut runner, SORTS, job).ok().unwrap(), runner.run(&format!("GRAPH.QUERY g \"{SORTS}\""))];
+        assert_eq!(replies.map(|reply| reply.starts_with("-OOM")), [is_refused; 2]);
+        assert!(step(&mut runner, "RETURN 1", None).is_ok_and(|reply| reply.starts_with('*')));
+        assert_eq!(share.used(), left_behind);
+    }
 }
 
 #[test]

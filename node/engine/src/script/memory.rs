@@ -1,0 +1,169 @@
+//! The memory of an interpreter: its own limit, and while a script runs, the share of all queries.
+//!
+//! Lua's allocator knows one limit. So that limit follows the share's room, at the start of a script and at each look at the watch.
+//!
+//! Invariant: a script that has written is refused nothing for what others take. It would be left half done.
+
+use super::limits::MEMORY_MAX;
+use mlua::{Lua, WeakLua};
+use std::cell::{Cell, OnceCell};
+use std::sync::Arc;
+use storage::meter::Share;
+
+/// An interpreter has so much without the share, beside its compiled scripts. Half of it may be the garbage of earlier scripts.
+/// Choice: far more than ordinary scripts need.
+const FREE_BYTES: usize = 8 << 20;
+
+/// See the module's head.
+#[derive(Default)]
+pub(super) struct Memory {
+    lua: OnceCell<WeakLua>,
+    share: OnceCell<Arc<Share>>,
+    /// What was left after the last full collection.
+    kept: Cell<usize>,
+    claimed: Cell<usize>,
+    may_refuse: Cell<bool>,
+    /// By how much the allocator's limit is below [`MEMORY_MAX`].
+    lowered: Cell<usize>,
+}
+
+impl std::fmt::Debug for Memory {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Memory({} claimed)", self.claimed.get())
+    }
+}
+
+impl Memory {
+    pub fn attach(&self, lua: &Lua) -> mlua::Result<()> {
+        self.lua.get_or_init(|| lua.weak());
+        lua.set_memory_limit(MEMORY_MAX).map(drop)
+    }
+
+    /// A script begins. `may_refuse`: false for one that a primary has run.
+    #[inline]
+    pub fn begin(&self, share: &Arc<Share>, may_refuse: bool) {
+        self.may_refuse.set(may_refuse);
+        if self.share.get_or_init(|| share.clone()).room() < MEMORY_MAX {
+            self.follow_share();
+        }
+    }
+
+    /// The script has begun to write, or has ended.
+    #[inline]
+    pub fn stop_refusing(&self) {
+        self.may_refuse.set(false);
+        self.lower_to(MEMORY_MAX);
+    }
+
+    /// Claims what the script has taken since the last look, and leaves it the room that the share has now.
+    pub fn follow_share(&self) {
+        let Some(share) = self.share.get() else { return };
+        self.claim(self.used().saturating_sub(self.free()));
+        if self.may_refuse.get() {
+            self.lower_to((self.free() + self.claimed.get()).saturating_add(share.room()).min(MEMORY_MAX));
+        }
+    }
+
+    /// The allocator's limit is the share's doing.
+    pub fn is_lowered(&self) -> bool {
+        self.lowered.get() > 0
+    }
+
+    /// What the allocator still gives.
+    pub fn room(&self) -> usize {
+        (MEMORY_MAX - self.lowered.get()).saturating_sub(self.used())
+    }
+
+    /// Counts a script that has failed for lack of room in the share.
+    pub fn count_refusal(&self) {
+        if let Some(share) = self.share.get() {
+            share.refusals.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+        }
+    }
+
+    /// A script has ended. Its garbage is collected if there is much. False: the interpreter is of no more use, since it keeps half of its
+    /// memory and would fail its next scripts.
+    #[inline]
+    pub fn end(&self, lua: &Lua) -> bool {
+        self.stop_refusing();
+        let mut is_usable = true;
+        if lua.used_memory() > (self.free() - FREE_BYTES / 2).min(MEMORY_MAX / 2) {
+            is_usable = lua.gc_collect().is_ok() && lua.used_memory() < MEMORY_MAX / 2;
+            self.kept.set(lua.used_memory());
+        }
+        self.claim(0);
+        is_usable
+    }
+
+    /// Lua collects when its memory has doubled.
+    fn free(&self) -> usize {
+        2 * self.kept.get() + FREE_BYTES
+    }
+
+    fn used(&self) -> usize {
+        self.lua.get().and_then(WeakLua::try_upgrade).map_or(0, |lua| lua.used_memory())
+    }
+
+    #[inline]
+    fn claim(&self, bytes: usize) {
+        if bytes != self.claimed.get()
+            && let Some(share) = self.share.get()
+        {
+            share.replace_claim(self.claimed.replace(bytes), bytes);
+        }
+    }
+
+    #[inline]
+    fn lower_to(&self, limit: usize) {
+        if self.lowered.replace(MEMORY_MAX - limit) != MEMORY_MAX - limit
+            && let Some(lua) = self.lua.get().and_then(WeakLua::try_upgrade)
+        {
+            lua.set_memory_limit(limit).expect("it has had a limit before");
+        }
+    }
+}
+
+impl Drop for Memory {
+    fn drop(&mut self) {
+        self.claim(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::Runner;
+
+    const TAKES_40_MB: &str =
+        "local t = {} for i = 1, 40 do t[i] = string.rep('x', 1000000 + i) end return #t";
+
+    fn runner_with_share(bytes: usize) -> Runner {
+        let runner = Runner::hot();
+        runner.engine.keyspace.query_share().set_max(bytes);
+        runner
+    }
+
+    #[test]
+    fn a_script_is_refused_beyond_the_share_and_gives_it_back() {
+        let mut runner = runner_with_share(16 << 20);
+        assert!(runner.eval(TAKES_40_MB).starts_with("-OOM"), "{}", runner.eval(TAKES_40_MB));
+        let share = runner.engine.keyspace.query_share().clone();
+        assert_eq!((share.used(), runner.eval("return 1")), (0, ":1\r\n".into()));
+        share.set_max(128 << 20);
+        assert_eq!((runner.eval(TAKES_40_MB), share.used()), (":40\r\n".into(), 0));
+        assert!(runner.engine.scripts.eval_vm_bytes() < 8 << 20);
+    }
+
+    #[test]
+    fn a_script_that_has_written_is_not_left_half_done() {
+        let mut runner = runner_with_share(16 << 20);
+        assert_eq!(runner.eval(&format!("redis.call('SET', 'a', 1) {TAKES_40_MB}")), ":40\r\n");
+    }
+
+    #[test]
+    fn what_a_library_builds_beside_the_interpreter_counts() {
+        let unpack =
+            "return #cmsgpack.unpack(string.char(221, 0, 15, 66, 64) .. string.rep(string.char(1), 1000000))";
+        assert!(runner_with_share(16 << 20).eval(unpack).starts_with("-OOM"));
+        assert_eq!(runner_with_share(128 << 20).eval(unpack), ":1000000\r\n");
+    }
+}
