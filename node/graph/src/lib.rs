@@ -9,6 +9,8 @@
 
 pub mod bulk;
 mod cache;
+#[doc(hidden)]
+pub mod case_folding;
 mod check;
 mod context;
 pub mod draft;

@@ -1,6 +1,7 @@
 //! Regular expressions of clients. A short one may compile to megabytes, so a command's budget pays for compiling and for matching.
 
 use crate::keys::Budget;
+use graph::case_folding;
 use regex::bytes::{Regex, RegexBuilder};
 
 /// Sizes of compiled expressions, the last being the crate's limit. Each has the time to compile one, and to match a byte if the
@@ -20,12 +21,18 @@ pub struct CostlyRegex {
 impl CostlyRegex {
     /// `None`: it is no expression, or too large, or the budget has refused it. `is_kept`: it lives until the command ends.
     pub fn new(pattern: &str, is_unicode: bool, is_kept: bool, budget: &Budget) -> Option<CostlyRegex> {
+        let mut folding_ns = None;
         for (bytes, compile_ns, byte_ns) in CLASSES {
             let ns = compile_ns + pattern.len() * PARSE_NS;
             if let Err(error) =
                 budget.expect_bytes(bytes + pattern.len() * PARSED_BYTES).and_then(|()| budget.spend(ns))
             {
                 budget.refuse(error);
+                return None;
+            }
+            let folding_ns =
+                *folding_ns.get_or_insert_with(|| if is_unicode { case_folding::ns(pattern) } else { 0 });
+            if !budget.has_time(folding_ns) || folding_ns > case_folding::NS_MAX {
                 return None;
             }
             match RegexBuilder::new(pattern)

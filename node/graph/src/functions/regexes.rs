@@ -2,10 +2,10 @@
 
 use super::strings::joined;
 use super::{Function, LIST, TEXT, function, gather};
-use crate::Result;
 use crate::context::Context;
 use crate::error::refuse;
 use crate::value::{Text, Value};
+use crate::{Result, case_folding};
 use regex::{Regex, RegexBuilder};
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -80,9 +80,13 @@ fn compile(cx: &Context, source: &str, is_whole: bool) -> Result<Pattern> {
         refuse!("Invalid regex, err=it is longer than {SOURCE_BYTES_MAX} bytes");
     }
     let plain = if is_whole { &with_ascii_classes(source) } else { source };
+    let folding_ns = case_folding::ns(plain).saturating_mul(1 + usize::from(is_whole));
+    if folding_ns > case_folding::NS_MAX {
+        refuse!("Invalid regex, err=it is too large");
+    }
     for bytes in SIZES {
         cx.work.check_room(bytes)?;
-        cx.work.spend(4 * bytes + 2000 * source.len())?;
+        cx.work.spend(4 * bytes + 2000 * source.len() + folding_ns)?;
         let build =
             |source: &str| RegexBuilder::new(source).size_limit(bytes).dfa_size_limit(1 << 20).build();
         // By itself first, because `a)(b` would be valid inside brackets. The line break ends a comment, and is no part of the pattern.

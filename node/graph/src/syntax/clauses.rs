@@ -89,7 +89,11 @@ impl Parser<'_> {
             _ if self.take("AS") => self.variable()?,
             Form::Variable(name) => name.clone(),
             _ if needs_name => refuse!("WITH clause projections must be aliased"),
-            _ => self.text[start..last.start + last.text.len()].into(),
+            _ => {
+                let text = &self.text[start..last.start + last.text.len()];
+                self.names.add(text.len())?;
+                text.into()
+            }
         };
         Ok((name, expr))
     }

@@ -14,7 +14,7 @@ pub mod tree;
 
 use crate::error::refuse;
 use crate::value::Text;
-use crate::work::Work;
+use crate::work::{Held, Work};
 use crate::{Error, Result};
 use lexer::{Kind, Token};
 pub use parameters::parameters;
@@ -25,7 +25,8 @@ const HEIGHT_MAX: usize = 200;
 const TOO_DEEP: &str = "fewer levels of nesting";
 
 pub fn parse(text: &str, work: &Work) -> Result<Statement> {
-    let mut parser = Parser { text, tokens: lexer::tokens(text, work)?, at: 0, depth: 0, height: 0 };
+    let mut parser =
+        Parser { text, tokens: lexer::tokens(text, work)?, at: 0, depth: 0, height: 0, names: work.held() };
     if parser.is_at_end() {
         refuse!("Error: empty query.");
     }
@@ -51,6 +52,8 @@ struct Parser<'t> {
     depth: usize,
     /// Of the highest expression in the current subquery.
     height: usize,
+    /// Of columns that are named by their text. Those of a subquery stand in that of the column around it again.
+    names: Held<'t>,
 }
 
 impl<'t> Parser<'t> {

@@ -70,3 +70,26 @@ fn chains_and_scripts_may_be_long() {
     assert_eq!(graph.ask(&script), "Nodes created: 5001, Relationships created: 5000");
     assert_eq!(graph.ask("MATCH (a)-[*]->() WHERE id(a) = 0 RETURN count(*)"), "5000");
 }
+
+#[test]
+fn names_of_nested_columns_count_as_memory() {
+    let text = format!(
+        "RETURN {}size('{}'){} AS a",
+        "COLLECT { RETURN ".repeat(40),
+        "x".repeat(2 << 20),
+        " }".repeat(40)
+    );
+    assert_eq!(Graph::default().ask(&text), "Query's mem consumption exceeded capacity");
+}
+
+#[test]
+fn classes_that_ignore_case_are_paid_for_before_they_are_compiled() {
+    let matches = |classes: usize| {
+        format!("RETURN size(string.matchRegEx('a', '(?i){}'))", r"[\\s\\S]".repeat(classes))
+    };
+    let mut graph = Graph::default();
+    assert_eq!(graph.ask(&matches(1)), "1");
+    assert!(graph.spent_ns > 4_000_000);
+    assert_eq!(graph.ask(&matches(30)), "Query timed out");
+    assert_eq!(graph.ask(&matches(2000)), "Invalid regex, err=it is too large");
+}

@@ -11,6 +11,7 @@ use crate::matching::matcher::MatcherKind;
 use crate::matching::options::Matches;
 use crate::schema::{Field, Kind, Schema};
 use crate::value::Value;
+use crate::work::Work;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -41,6 +42,29 @@ pub struct Summary {
 const TOGETHER: usize = 8;
 /// As in RediSearch, LEN counts words of this length.
 const WORD_BYTES: usize = 6;
+
+/// What it takes to split off one word of a text, and to look it up.
+const SPLIT_WORD_BYTES: usize = 128;
+const SPLIT_WORD_NS: usize = 100;
+
+/// The query's limits, of which the fields before have taken some.
+struct Room<'a, 'w> {
+    work: &'a Work<'w>,
+    taken_bytes: usize,
+}
+
+impl Room<'_, '_> {
+    fn check(&self, bytes: usize, ns: usize) -> Result<()> {
+        self.work.check_memory(self.taken_bytes + bytes)?;
+        self.work.spend(ns)
+    }
+    /// Twice the bytes count, since the value is a copy of `out`.
+    fn append(&self, out: &mut Vec<u8>, part: &[u8]) -> Result<()> {
+        self.check(2 * (out.len() + part.len()), part.len() / 4)?;
+        out.extend_from_slice(part);
+        Ok(())
+    }
+}
 
 /// Where a word of a text begins and ends, and whether the query finds it.
 type Span = (usize, usize, bool);
@@ -78,9 +102,15 @@ impl Words {
             .sum()
     }
 
-    fn in_text(&self, field: &Field, text: &[u8]) -> Vec<Span> {
-        let (mut words, mut all) = (Vec::new(), Vec::new());
-        self.language.split(text, &mut |word| words.push(word));
+    fn in_text(&self, field: &Field, text: &[u8], room: &Room) -> Result<Vec<Span>> {
+        let (mut words, mut all, mut fits) = (Vec::new(), Vec::new(), Ok(()));
+        self.language.split(text, &mut |word| {
+            if fits.is_ok() {
+                fits = room.check(words.len() * SPLIT_WORD_BYTES, SPLIT_WORD_NS);
+                words.push(word);
+            }
+        });
+        fits?;
         let mut rest = &words[..];
         while let Some(first) = rest.first() {
             let is_here =
@@ -93,7 +123,7 @@ impl Words {
             all.push((first.start, rest[len - 1].end, is_found));
             rest = &rest[len..];
         }
-        all
+        Ok(all)
     }
     fn has(&self, field: &Field, word: &[u8]) -> bool {
         let has_stem = || {
@@ -143,14 +173,21 @@ impl Summary {
     }
 
     /// The best parts of a text, each with the words around it. Without any, its beginning.
-    fn apply(&self, words: &Words, schema: &Schema, field: &Field, text: &[u8]) -> Vec<u8> {
-        let all = words.in_text(field, text);
+    fn apply(
+        &self,
+        words: &Words,
+        schema: &Schema,
+        field: &Field,
+        text: &[u8],
+        room: &Room,
+    ) -> Result<Vec<u8>> {
+        let all = words.in_text(field, text, room)?;
         let end_up_to = |limit| all[..all.partition_point(|word| word.1 <= limit)].last().map(|word| word.1);
         let parts = self.best_parts(schema, text, &all);
         if parts.is_empty() {
             let limit = self.words.saturating_mul(self.parts).saturating_add(1).saturating_mul(WORD_BYTES);
             let end = end_up_to(limit - 1).or(all.first().map(|word| word.1)).filter(|_| text.len() > limit);
-            return text[..end.unwrap_or(text.len())].to_vec();
+            return Ok(text[..end.unwrap_or(text.len())].to_vec());
         }
         let (mut out, mut done) = (Vec::new(), 0);
         for (at, (found, others)) in parts.iter().enumerate() {
@@ -163,11 +200,11 @@ impl Summary {
                 // As in RediSearch, what ends with a word that was found keeps the space behind it.
                 _ => found.end + usize::from(text.get(found.end).is_some_and(|byte| is_separator(*byte))),
             };
-            out.extend_from_slice(&text[all[all.partition_point(|word| word.0 < from)].0..end]);
-            out.extend_from_slice(&self.separator);
+            room.append(&mut out, &text[all[all.partition_point(|word| word.0 < from)].0..end])?;
+            room.append(&mut out, &self.separator)?;
             done = found.end;
         }
-        out
+        Ok(out)
     }
 
     /// The stretches with the most different words that were found, in the order of the text. Each has the number of its other words.
@@ -205,35 +242,46 @@ impl Highlight {
     }
 
     /// Changes the values of text fields.
-    pub fn apply(&self, words: &Words, schema: &Schema, fields: &mut [(Vec<u8>, Value)]) {
+    pub(crate) fn apply(
+        &self,
+        words: &Words,
+        schema: &Schema,
+        fields: &mut [(Vec<u8>, Value)],
+        work: &Work<'_>,
+    ) -> Result<()> {
+        let mut room = Room { work, taken_bytes: 0 };
         for (name, value) in fields {
             let field = schema.field(name).filter(|field| matches!(field.kind, Kind::Text { .. }));
             let (Some(field), Value::Text(text)) = (field, &value) else { continue };
             let is_meant = |of: &[Vec<u8>]| of.is_empty() || of.contains(name);
             let mut changed = text.to_vec();
             if let Some(summary) = self.summary.as_ref().filter(|summary| is_meant(&summary.fields)) {
-                changed = summary.apply(words, schema, field, &changed);
+                changed = summary.apply(words, schema, field, &changed, &room)?;
             }
             if let Some(marks) =
                 self.marks.as_ref().filter(|marks| field.is_indexed && is_meant(&marks.fields))
             {
-                changed = marks.apply(words, field, &changed);
+                changed = marks.apply(words, field, &changed, &room)?;
             }
+            room.taken_bytes += changed.len();
             *value = Value::text(changed);
         }
+        Ok(())
     }
 }
 
 impl Marks {
-    fn apply(&self, words: &Words, field: &Field, text: &[u8]) -> Vec<u8> {
+    fn apply(&self, words: &Words, field: &Field, text: &[u8], room: &Room) -> Result<Vec<u8>> {
         let (mut out, mut last) = (Vec::new(), 0);
-        for (start, end, _) in words.in_text(field, text).into_iter().filter(|(.., is_found)| *is_found) {
-            [&text[last..start], &self.open, &text[start..end], &self.close]
-                .iter()
-                .for_each(|part| out.extend_from_slice(part));
+        for (start, end, _) in
+            words.in_text(field, text, room)?.into_iter().filter(|(.., is_found)| *is_found)
+        {
+            for part in [&text[last..start], &self.open, &text[start..end], &self.close] {
+                room.append(&mut out, part)?;
+            }
             last = end;
         }
         out.extend_from_slice(&text[last..]);
-        out
+        Ok(out)
     }
 }

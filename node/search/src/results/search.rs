@@ -539,7 +539,8 @@ impl<'a> Reader<'a> {
                 &words[&hit.document],
                 &matches.generation.schema,
                 &mut result.fields,
-            );
+                work,
+            )?;
             work.count(Stage::Highlighter, 1);
         }
         Ok(Some(result))

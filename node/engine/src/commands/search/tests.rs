@@ -456,3 +456,16 @@ fn a_document_is_as_near_as_the_nearest_of_its_vectors() {
         r.run("FT.DROPINDEX i");
     }
 }
+
+#[test]
+fn marks_and_separators_keep_to_the_memory_of_a_query() {
+    let mut r = Runner::hot();
+    r.engine.keyspace.query_share().set_max(16 << 20);
+    r.run("FT.CREATE i SCHEMA t TEXT");
+    r.run(&format!("HSET h t \"{}\"", "hello b c d e f g h i j k l ".repeat(1000)));
+    let long = "x".repeat(100_000);
+    for words in [format!("HIGHLIGHT TAGS {long} y"), format!("SUMMARIZE FRAGS 1000 SEPARATOR {long}")] {
+        assert!(r.run(&format!("FT.SEARCH i hello {words}")).starts_with("-OOM"));
+    }
+    assert!(r.run("FT.SEARCH i hello HIGHLIGHT SUMMARIZE").contains("<b>hello</b>"));
+}
