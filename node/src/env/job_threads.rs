@@ -1,10 +1,20 @@
-//! The threads for long queries of graphs. They are made when they are first needed, step back behind the workers, and end with the node.
+//! The threads for long queries of graphs. They are made when they are first needed, and step back behind the workers.
 
 use super::Env;
+use super::job_places::{Place, Places};
 use engine::Error;
+use proto::Mono;
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Mutex, MutexGuard, PoisonError};
-use tokio::sync::{Semaphore, SemaphorePermit, mpsc, oneshot};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::{mpsc, oneshot};
+
+/// A query that has run so long gives way to others. Choice: ordinary queries end sooner, and so run in the order of their arrival.
+const TURN: Duration = Duration::from_millis(100);
+/// Between two looks at the queue.
+const LOOK: Duration = Duration::from_millis(1);
+/// Between two looks at whether a query that waits is still wanted.
+pub(crate) const WAITING_LOOK: Duration = Duration::from_millis(50);
 
 type Work = Box<dyn FnOnce() + Send>;
 /// It has one piece of work at a time.
@@ -12,9 +22,9 @@ type Inbox = mpsc::UnboundedSender<Work>;
 
 pub(crate) struct JobThreads {
     pub max: usize,
-    /// Jobs that wait for a thread or for their graph.
+    /// Jobs that wait for a place or for their graph.
     pub waiting: AtomicUsize,
-    free: Semaphore,
+    places: Arc<Places>,
     idle: Mutex<Vec<Inbox>>,
 }
 
@@ -22,19 +32,28 @@ pub(crate) struct JobThreads {
 pub(crate) struct JobThread<'a> {
     all: &'a JobThreads,
     inbox: Inbox,
-    _permit: SemaphorePermit<'a>,
+    place: Place,
+}
+
+/// A query's place while it runs.
+pub(crate) struct Running {
+    places: Arc<Places>,
+    /// `None`: it has stopped waiting, and is about to fail.
+    place: Option<Place>,
+    next_look: Mono,
+    turn_begun: Mono,
 }
 
 impl JobThreads {
     pub fn new(max: usize) -> JobThreads {
-        JobThreads { max, waiting: AtomicUsize::new(0), free: Semaphore::new(max), idle: Mutex::default() }
+        JobThreads { max, waiting: AtomicUsize::new(0), places: Places::new(max), idle: Mutex::default() }
     }
 
-    /// Callers get theirs in the order in which they have asked. `Err`: the system refuses a new one.
-    pub async fn take<E: Env>(&self, env: &E) -> Result<JobThread<'_>, Error> {
-        let _permit = self.free.acquire().await.expect("it is never closed");
+    /// `Err`: the system refuses a new one.
+    pub async fn take<E: Env>(&self, env: &E, user_id: u64) -> Result<JobThread<'_>, Error> {
+        let place = self.places.ask(user_id).await.expect("the queue forgets nobody");
         let idle = self.idle().pop();
-        Ok(JobThread { all: self, inbox: idle.map_or_else(|| spawn(env), Ok)?, _permit })
+        Ok(JobThread { all: self, inbox: idle.map_or_else(|| spawn(env), Ok)?, place })
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<Inbox>> {
@@ -44,12 +63,42 @@ impl JobThreads {
 
 impl JobThread<'_> {
     /// `None`: the thread has ended.
-    pub async fn run<T: Send + 'static>(self, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    pub async fn run<T: Send + 'static>(
+        self,
+        now: Mono,
+        work: impl FnOnce(&mut Running) -> T + Send + 'static,
+    ) -> Option<T> {
         let (tell, told) = oneshot::channel();
-        self.inbox.send(Box::new(move || drop(tell.send(work())))).ok()?;
-        let result = told.await.ok()?;
-        self.all.idle().push(self.inbox);
+        let (places, place) = (self.all.places.clone(), Some(self.place));
+        let mut running = Running { places, place, next_look: now + TURN, turn_begun: now };
+        self.inbox.send(Box::new(move || drop(tell.send((work(&mut running), running))))).ok()?;
+        // The next query gets the place when this thread is idle.
+        let (result, _running) = told.await.ok()?;
+        let mut idle = self.all.idle();
+        if idle.len() < self.all.max {
+            idle.push(self.inbox);
+        }
         Some(result)
+    }
+}
+
+impl Running {
+    pub fn must_give_way(&mut self, now: Mono) -> bool {
+        if now < self.next_look {
+            return false;
+        }
+        self.next_look = now + LOOK;
+        self.places.is_wanted(now.since(self.turn_begun) >= TURN)
+    }
+
+    /// Blocks until the query has a place again, or is no longer wanted.
+    pub fn give_way<E: Env>(&mut self, env: &E, is_wanted: impl Fn() -> bool) {
+        let Some(place) = self.place.take() else { return };
+        let given = self.places.give_way(place);
+        while self.place.is_none() && is_wanted() {
+            self.place = given.recv_timeout(WAITING_LOOK).ok();
+        }
+        self.turn_begun = env.now().mono;
     }
 }
 

@@ -5,6 +5,7 @@
 
 pub mod allocator;
 mod cgroup;
+mod job_places;
 pub(crate) mod job_threads;
 pub mod open_files;
 pub mod process_title;

@@ -10,6 +10,7 @@ use super::batch::{Batch, Item};
 use super::connection::{Connection, Phase};
 use super::long_commands::abandonment;
 use crate::env::Env;
+use crate::env::job_threads::{Running, WAITING_LOOK};
 use crate::shared::Shared;
 use engine::commands::graph::Job;
 use engine::keys::budget::IsAbandoned;
@@ -21,10 +22,6 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
-
-/// Between two looks at whether a job that waits is still wanted.
-const LOOK: Duration = Duration::from_millis(50);
 
 /// A job with what its worker knows of it.
 pub(super) struct Detached {
@@ -32,6 +29,7 @@ pub(super) struct Detached {
     /// Its time on a thread, which counts as the command's.
     ticks: u64,
     tenure: Tenure,
+    user_id: u64,
     /// See [`Worker::fingerprint`].
     command: (usize, [u64; 2]),
 }
@@ -84,7 +82,8 @@ impl<E: Env> Worker<E> {
             crate::shared::invalidate::invalidate(&self.shared, None, &[changed]);
         }
         let Some(job) = local.job.take() else { return outcome };
-        let detached = Detached { job, ticks, tenure, command: command() };
+        let user_id = session.user().map_or(0, |user| user.id);
+        let detached = Detached { job, ticks, tenure, user_id, command: command() };
         match outcome {
             Outcome::Elsewhere => {
                 connection.is_long_command.set(true);
@@ -120,20 +119,25 @@ impl<E: Env> Worker<E> {
         let is_abandoned = move || is_abandoned() || Tenure::of(&shared) != tenure;
         let ready = async {
             poll_fn(|cx| detached.job.poll_turn(cx.waker())).await;
-            if detached.job.has_work() { threads.take(&self.shared.env).await.map(Some) } else { Ok(None) }
+            if detached.job.has_work() {
+                threads.take(&self.shared.env, detached.user_id).await.map(Some)
+            } else {
+                Ok(None)
+            }
         };
         let thread = wait(&self.shared, &detached.job, &is_abandoned, ready).await;
         let Ok(Some(thread)) = thread.map_err(|error| detached.job.fail(error)) else {
             return self.take_back(client, detached, raw.to_vec());
         };
-        let ticks = self.shared.env.ticks();
-        let work = move || {
+        let (shared, ticks) = (self.shared.clone(), self.shared.env.ticks());
+        let work = move |running: &mut Running| {
             let (begun, args) = (ticks(), Vec::from_iter(spans.iter().map(|span| span.of(&raw))));
-            detached.job.run(&args, true, &is_abandoned);
+            let mut give_way = |job: &Job| give_way(&shared, running, job, &is_abandoned);
+            detached.job.run_in_turns(&args, true, &is_abandoned, &mut give_way);
             detached.ticks += ticks().wrapping_sub(begun);
             (detached, raw.to_vec())
         };
-        let done = thread.run(work).await;
+        let done = thread.run(self.shared.env.now().mono, work).await;
         self.shared.env.end_job().await;
         match done {
             Some((detached, command)) => self.take_back(client, detached, command),
@@ -168,6 +172,18 @@ impl<E: Env> Worker<E> {
     }
 }
 
+/// Pauses a job on its thread if others are to run. A simulation has one thread, and a slot that arrives must not wait for clients.
+fn give_way<E: Env>(shared: &Shared<E>, running: &mut Running, job: &Job, is_abandoned: &dyn Fn() -> bool) {
+    let (status, waiting) = (job.status(), &shared.graph_threads.waiting);
+    if shared.env.has_side_threads() && !status.is_replayed && running.must_give_way(shared.env.now().mono) {
+        status.is_running.store(false, Relaxed);
+        waiting.fetch_add(1, Relaxed);
+        running.give_way(&shared.env, || job.check(is_abandoned).is_ok());
+        waiting.fetch_sub(1, Relaxed);
+        status.is_running.store(true, Relaxed);
+    }
+}
+
 /// Waits within `graph-queue-max` and the job's timeout.
 async fn wait<E: Env, T>(
     shared: &Arc<Shared<E>>,
@@ -185,7 +201,7 @@ async fn wait<E: Env, T>(
             return Err(Error::text("Max pending queries exceeded"));
         }
         loop {
-            let result = tokio::time::timeout(LOOK, ready.as_mut()).await;
+            let result = tokio::time::timeout(WAITING_LOOK, ready.as_mut()).await;
             job.check(is_abandoned)?;
             if let Ok(result) = result {
                 return result;

@@ -130,9 +130,21 @@ impl Job {
 
     /// Does the work. `args`: those of its command. `is_replicated`: false where the changes go into no stream.
     pub fn run(&mut self, args: Args, is_replicated: bool, is_abandoned: &dyn Fn() -> bool) {
+        self.run_in_turns(args, is_replicated, is_abandoned, &mut |_| {});
+    }
+
+    /// As [`Job::run`]. `give_way` is called after each slice of work, and may block.
+    #[doc(hidden)]
+    pub fn run_in_turns(
+        &mut self,
+        args: Args,
+        is_replicated: bool,
+        is_abandoned: &dyn Fn() -> bool,
+        give_way: &mut dyn FnMut(&Job),
+    ) {
         let (mut task, base) = self.task.take().zip(self.base.take()).expect("it has work");
         self.status.is_running.store(true, Relaxed);
-        match self.work(&mut task, args, &base, is_abandoned) {
+        match self.work(&mut task, args, &base, is_abandoned, give_way) {
             Ok(Some(mut answer)) => {
                 answer.replayed = answer.commit.as_ref().filter(|_| is_replicated).map(|commit| {
                     let mut bytes = Vec::new();
@@ -161,11 +173,13 @@ impl Job {
         args: Args,
         base: &Base,
         is_abandoned: &dyn Fn() -> bool,
+        give_way: &mut dyn FnMut(&Job),
     ) -> Result<Option<Answer>, Error> {
         let (mut spent_ns, mut out) = (0usize, Reply::new(self.is_resp3));
         let mut check = |ns, held_bytes| {
             spent_ns = spent_ns.saturating_add(ns);
             self.status.held_bytes.store(held_bytes, Relaxed);
+            give_way(self);
             if is_abandoned() { Err(ABANDONED) } else { Ok(()) }
         };
         let ran = self.timer.meter(Some(&self.graphs), self.memory.clone(), &mut check, |work| {

@@ -80,7 +80,7 @@ pub struct JobStatus {
     pub received_ms: i64,
     pub begun: Mono,
     pub is_replayed: bool,
-    /// Else it waits for its graph or for a thread.
+    /// Else it waits for its graph or for a thread, or has given way to others.
     pub is_running: AtomicBool,
     pub(super) text: Mutex<String>,
     pub(super) held_bytes: AtomicUsize,
