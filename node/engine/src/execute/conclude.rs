@@ -10,8 +10,14 @@ use crate::Rng;
 use crate::keys::{Keys, blocking};
 use proto::Slot;
 
-/// What follows from a command or a transaction: waiters are served, the unit goes into the feed, the locks are
-/// released, replies of the served and notifications go out.
+/// Who has written.
+enum Author<'s> {
+    Client(&'s mut Session),
+    /// The node has removed keys by itself.
+    Node(Cause),
+}
+
+/// Ends a command or a transaction, and hands back what its [`Keys`] have borrowed.
 #[inline]
 pub(crate) fn conclude<'g>(
     context: &mut ExecContext<'g>,
@@ -39,7 +45,7 @@ pub(crate) fn settle<'g>(
         keys.stats.dirty.add(keys.effects.dirty);
     }
     if !keys.effects.ready.is_empty() {
-        serve(context, session, keys, slots);
+        append_and_serve(context, Author::Client(session), keys, slots);
     } else if !keys.unit.is_empty() && !session.is_primary_link {
         let slot = slot_of_unit(keys, slots);
         session.written = context.local.staging.propagate(context.engine, slot, &keys.unit, &mut keys.locks);
@@ -47,31 +53,64 @@ pub(crate) fn settle<'g>(
     keys.release(context);
 }
 
+/// As [`conclude`], for keys of one slot that have expired or were evicted.
+pub(crate) fn conclude_removal<'g>(
+    context: &mut ExecContext<'g>,
+    keys: &mut Keys<'g>,
+    slot: Slot,
+    cause: Cause,
+) {
+    keys.record_notes(keys.effects.dirty > 0);
+    append_and_serve(context, Author::Node(cause), keys, &[slot]);
+    keys.give_back(context);
+}
+
 /// What serves a client that waited is replayed after what it waited for, as a unit of its own. Their slots are locked:
 /// nothing comes between them.
-#[cold]
-fn serve<'g>(context: &mut ExecContext<'g>, session: &mut Session, keys: &mut Keys<'g>, slots: &[Slot]) {
-    append(context, session, keys, slots);
-    keys.unit.clear();
+#[inline(never)]
+fn append_and_serve<'g>(
+    context: &mut ExecContext<'g>,
+    mut author: Author,
+    keys: &mut Keys<'g>,
+    slots: &[Slot],
+) {
+    author.append(context, keys, slots);
+    if keys.effects.ready.is_empty() {
+        return;
+    }
+    if let Author::Node(cause) = &mut author {
+        *cause = Cause::Command;
+    }
     let mut rng = std::mem::replace(&mut context.local.rng, Rng::new(0));
     let mut served = Vec::new();
     blocking::serve(keys, &mut rng, &mut |keys, waiter| {
-        served.push((append(context, session, keys, &[]), waiter));
-        keys.unit.clear();
+        served.push((author.append(context, keys, &[]), waiter))
     });
-    append(context, session, keys, &[]);
+    author.append(context, keys, &[]);
     context.local.rng = rng;
     served.into_iter().for_each(|(written, served)| served.deliver(written));
 }
 
-/// Appends the unit at once: the clients that it serves wait for its offset at other workers.
-fn append(context: &ExecContext, session: &mut Session, keys: &Keys<'_>, slots: &[Slot]) -> u64 {
-    if !keys.unit.is_empty() && !session.is_primary_link {
-        session.written =
-            context.local.staging.propagate_now(context.engine, slot_of_unit(keys, slots), &keys.unit);
+impl Author<'_> {
+    /// Appends the unit at once, and empties it. Returns the offset that served clients wait for at their workers.
+    fn append(&mut self, context: &ExecContext, keys: &mut Keys<'_>, slots: &[Slot]) -> u64 {
+        let slot = || slot_of_unit(keys, slots);
+        let written = match self {
+            Author::Node(_) if keys.unit.is_empty() => 0,
+            Author::Node(cause) => {
+                propagate::propagate(context.engine, slots.first().copied().or_else(slot), &keys.unit, *cause)
+            }
+            Author::Client(session) => {
+                if !keys.unit.is_empty() && !session.is_primary_link {
+                    session.written = context.local.staging.propagate_now(context.engine, slot(), &keys.unit);
+                }
+                session.written
+            }
+        };
+        keys.unit.clear();
+        // Nothing was appended, and the offset of an earlier write is not known yet.
+        if written >= propagate::STAGED { 0 } else { written }
     }
-    // Nothing was appended, and the offset of an earlier write is not known yet.
-    if session.written >= propagate::STAGED { 0 } else { session.written }
 }
 
 #[inline]
@@ -84,5 +123,41 @@ fn slot_of_unit(keys: &Keys<'_>, slots: &[Slot]) -> Option<Slot> {
             [slot] => Some(slot),
             _ => None,
         },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::settings::EvictionPolicy;
+    use crate::testing::Runner;
+    use crate::{Outcome, Session};
+
+    #[test]
+    fn a_reader_of_a_group_learns_however_its_stream_goes() {
+        let ways: [fn(&mut Runner); 3] = [
+            |r| _ = r.run("DEL s"),
+            |r| {
+                r.now_ms += 200;
+                assert_eq!(r.expire_cycle(), 1);
+            },
+            |r| {
+                (r.settings.maxmemory, r.settings.maxmemory_policy) = (1, EvictionPolicy::AllKeysLru);
+                _ = r.make_room();
+            },
+        ];
+        for remove in ways {
+            let mut r = Runner::hot();
+            r.all(&["XGROUP CREATE s g $ MKSTREAM", "PEXPIRE s 100"]);
+            let own = std::mem::replace(&mut r.session, Session::new(7));
+            let words: Vec<&[u8]> =
+                "XREADGROUP GROUP g c BLOCK 0 STREAMS s >".split(' ').map(str::as_bytes).collect();
+            assert!(matches!(r.answer(&words).0, Outcome::Blocked(_)));
+            r.session = own;
+            r.replayed();
+            remove(&mut r);
+            let letters = r.letters.0.lock().unwrap().clone();
+            assert!(matches!(&letters[..], [(7, reply)] if reply.starts_with("-NOGROUP")), "{letters:?}");
+            assert_eq!(r.replayed(), ["DEL s"]);
+        }
     }
 }

@@ -26,7 +26,7 @@ use crate::spec::table::Spec;
 use crate::spec::{FlowCommand, Handler, flag};
 use crate::{Args, Error, script};
 use admission::Route;
-pub(crate) use conclude::{conclude, settle};
+pub(crate) use conclude::{conclude, conclude_removal, settle};
 use command_context::{Cx, EngineCx, Replay, Unfinished, Waiting};
 use exec_context::{ExecContext, HostOutcome, Ran};
 use locks::{Locks, Place, Places};

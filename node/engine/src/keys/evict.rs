@@ -15,8 +15,9 @@ pub use super::lru::{fresh, idle_s, lfu_decayed, plain_clock, touched};
 
 use super::index_filling::renew_some;
 use super::{Keys, may_remove_from};
+use crate::execute::conclude_removal;
 use crate::execute::locks::Locks;
-use crate::execute::propagate::{Cause, propagate};
+use crate::execute::propagate::Cause;
 use crate::settings::{EvictionPolicy, notify};
 use crate::{Error, ExecContext, Settings, Status};
 use proto::Slot;
@@ -93,7 +94,7 @@ pub fn make_room(context: &mut ExecContext) -> Result<(), Error> {
     if !is_cache(context) {
         return Err(Error::Oom);
     }
-    let dbs = dbs_with_victims(context);
+    let (dbs, mut failures) = (dbs_with_victims(context), 0);
     for count in 1..=OVERDRAWN_EVICTIONS_MAX {
         let mut sample = Sample::drawn(context, &dbs, false);
         // The keys that are left over may be those in use.
@@ -104,8 +105,8 @@ pub fn make_room(context: &mut ExecContext) -> Result<(), Error> {
         let Some(victim) = sample.best else {
             return if is_over(context) { Err(Error::Oom) } else { Ok(()) };
         };
-        evict(context, &victim);
-        if !wants_room(context) || count >= EVICTIONS_PER_COMMAND_MAX && !is_overdrawn(context) {
+        failures += usize::from(!evict(context, &victim));
+        if !wants_room(context) || failures == EVICTIONS_PER_COMMAND_MAX || count >= EVICTIONS_PER_COMMAND_MAX && !is_overdrawn(context) {
             break;
         }
     }
@@ -121,8 +122,9 @@ pub fn make_room_on_flash(context: &mut ExecContext, bytes: u64) -> bool {
     let (dbs, mut freed) = (dbs_with_victims(context), 0);
     for _ in 0..EVICTIONS_PER_COMMAND_MAX {
         let Some(victim) = Sample::drawn(context, &dbs, true).best else { break };
-        evict(context, &victim);
-        freed += victim.flash_bytes;
+        if evict(context, &victim) {
+            freed += victim.flash_bytes;
+        }
         if freed >= bytes {
             break;
         }
@@ -158,20 +160,24 @@ fn dbs_with_victims(context: &ExecContext) -> SmallVec<[u16; 16]> {
     (0..keyspace.databases()).filter(has_any).collect()
 }
 
-fn evict(context: &mut ExecContext, victim: &Candidate) {
-    // Another command uses the slot: it may free memory as well.
-    let Ok(locks) = Locks::take_for(context, &[victim.slot]) else { return };
+/// False: the key is in use, or has gone meanwhile.
+fn evict(context: &mut ExecContext, victim: &Candidate) -> bool {
+    let Ok(locks) = Locks::take_for(context, &[victim.slot]) else { return false };
     let mut keys = Keys::new(context, locks, victim.db);
     keys.sees_expired = true;
-    let may_remove = may_remove_from(context.cluster, keys.locks.guard(victim.slot));
-    if may_remove && !Keys::is_unfilled(context.engine, victim.slot) && keys.delete_quietly(&victim.key) {
+    let is_evicted = may_evict_from(context, keys.locks.guard(victim.slot)) && keys.delete_quietly(&victim.key);
+    keys.sees_expired = false;
+    if is_evicted {
         keys.stats.evicted.add(1);
         keys.changed(&victim.key, notify::EVICTED, "evicted");
         keys.unit.push(victim.db, &[b"DEL".as_slice(), &victim.key]);
-        keys.record_notes(true);
-        propagate(context.engine, Some(victim.slot), &keys.unit, Cause::Eviction);
     }
-    keys.give_back(context);
+    conclude_removal(context, &mut keys, victim.slot, Cause::Eviction);
+    is_evicted
+}
+
+fn may_evict_from(context: &ExecContext, guard: &SlotGuard<'_>) -> bool {
+    may_remove_from(context.cluster, guard) && !Keys::is_unfilled(context.engine, guard.slot())
 }
 
 /// What was seen of the keyspace.
@@ -244,7 +250,7 @@ impl<'a> Sample<'a> {
     }
 
     fn consider(&mut self, context: &mut ExecContext, guard: &SlotGuard<'_>, db: u16, entry: Entry<'_>) {
-        if !may_remove_from(context.cluster, guard) || self.is_for_flash && entry.cold().is_none() {
+        if !may_evict_from(context, guard) || self.is_for_flash && entry.cold().is_none() {
             return;
         }
         let is_last = !self.is_for_flash && goes_last(context, entry);

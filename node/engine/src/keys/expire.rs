@@ -7,8 +7,9 @@
 
 use super::{FIELDS_MAX, Keys, may_remove_from};
 use crate::ExecContext;
+use crate::execute::conclude_removal;
 use crate::execute::locks::Locks;
-use crate::execute::propagate::{Cause, propagate};
+use crate::execute::propagate::Cause;
 use proto::Slot;
 use smallvec::SmallVec;
 use storage::Due;
@@ -143,10 +144,6 @@ fn expire_part(context: &mut ExecContext, slot: Slot, db: u16, segment: u64) -> 
             }
         };
     }
-    keys.record_notes(false);
-    if !keys.unit.is_empty() {
-        propagate(context.engine, Some(slot), &keys.unit, Cause::Expiry);
-    }
-    keys.give_back(context);
+    conclude_removal(context, &mut keys, slot, Cause::Expiry);
     Some(Part { removed, next, has_more })
 }

@@ -71,6 +71,8 @@ pub fn take(engine: &Engine, guard: &mut SlotGuard<'_>, db: u16, keys: &[&[u8]])
         }
         if let Some(side) = guard.state_mut().side.as_mut().and_then(|s| s.downcast_mut::<SlotWaiters>()) {
             side.mark_watchers(db, key, Presence::Live, Presence::Absent);
+            // Readers of a group learn that their stream is gone.
+            (0..).map_while(|place| side.nth(db, key, place, false)).for_each(|waiter| waiter.ask_again());
         }
     }
     if args.len() > 1 {
