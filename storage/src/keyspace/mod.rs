@@ -320,6 +320,12 @@ impl Keyspace {
     pub fn next_occupied(&self, db: u16, from: Slot) -> Option<Slot> {
         next_bit(&self.homes[self.place(db) as usize].get()?.occupied, from)
     }
+    /// All slots from `from` on that have keys in `db`, without locks.
+    #[doc(hidden)]
+    pub fn occupied(&self, db: u16, from: Slot) -> impl Iterator<Item = Slot> {
+        let next = move |slot: &Slot| self.next_occupied(db, Slot::new(slot.number() + 1)?);
+        std::iter::successors(self.next_occupied(db, from), next)
+    }
     /// Notes whether a slot has something in [`slot::SlotState::side`]. That it has nothing any more need not be said.
     pub fn set_has_side(&self, slot: Slot, yes: bool) {
         set_bit(&self.sides, slot, yes);

@@ -231,19 +231,16 @@ impl<'a> Sample<'a> {
             return;
         }
         let keyspace = &*context.engine.keyspace;
-        let start = context.local.rng.below(Slot::COUNT as u64) as u16;
+        let start = Slot::new(context.local.rng.below(Slot::COUNT as u64) as u16).expect("below their number");
         for &db in self.dbs {
-            for range in [start..Slot::COUNT as u16, 0..start] {
-                let next = |from: u16| keyspace.next_occupied(db, Slot::new(from)?);
-                let slots = std::iter::successors(next(range.start), |slot| next(slot.number() + 1));
-                for slot in slots.take_while(|slot| range.contains(&slot.number())) {
-                    let Some(guard) = keyspace.try_lock(slot) else { continue };
-                    if let Some(entry) = guard.db(db).sample_among(self.among, context.local.rng.next_u64()) {
-                        self.consider(context, &guard, db, entry);
-                    }
-                    if self.best.is_some() {
-                        return;
-                    }
+            let before = keyspace.occupied(db, Slot::default()).take_while(|slot| *slot < start);
+            for slot in keyspace.occupied(db, start).chain(before) {
+                let Some(guard) = keyspace.try_lock(slot) else { continue };
+                if let Some(entry) = guard.db(db).sample_among(self.among, context.local.rng.next_u64()) {
+                    self.consider(context, &guard, db, entry);
+                }
+                if self.best.is_some() {
+                    return;
                 }
             }
         }

@@ -920,10 +920,10 @@ impl<'g> Keys<'g> {
             self.effects.ready.extend(waited);
         }
         if all.contains(&0) {
-            self.record_flush(slots_by(|from| keyspace.next_occupied(0, from)));
+            self.record_flush(keyspace.occupied(0, Slot::default()));
         }
         for db in all {
-            for slot in slots_by(|from| keyspace.next_occupied(db, from)) {
+            for slot in keyspace.occupied(db, Slot::default()) {
                 if let Some(table) = self.locks.guard(slot).db_mut(db).take_table() {
                     self.effects.garbage.push(Box::new(table));
                 }

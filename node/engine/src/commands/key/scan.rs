@@ -408,8 +408,7 @@ fn randomkey(cx: &mut Cx) -> Result<(), Error> {
         tries += 1;
     }
     // Nearly all keys have expired, or are in slots that arrive or have left.
-    let next = |from: u16| keyspace.next_occupied(db, Slot::new(from)?);
-    for slot in std::iter::successors(next(0), |slot| next(slot.number() + 1)).filter(is_own) {
+    for slot in keyspace.occupied(db, Slot::default()).filter(is_own) {
         let rand = cx.rng.next_u64();
         if let Some(key) =
             cx.keys.locks.visit(slot, |guard| Some(guard.db(db).sample(rand)?.key().to_vec()))?
