@@ -24,6 +24,8 @@ impl<E: Env> Shared<E> {
         self.clients.bytes_max.store(settings.clients_bytes_max, Ordering::Relaxed);
         self.engine.search.set_defaults(crate::config::search::defaults(config));
         self.engine.keyspace.query_share().set_max(crate::memory::queries::bytes_max(config));
+        let spared = config.get("maxmemory-except").split_whitespace().map(crate::config::bytes::to_bytes);
+        self.engine.keyspace.spare_from_eviction(spared.map(|pattern| pattern.to_vec()).collect());
     }
 
     /// Puts a changed configuration in force.

@@ -1437,6 +1437,7 @@ pub static DIRECTIVES: &[Directive] = &[
         Any,
         "Bytes that a link to another region may have on their way.",
     ),
+    d("maxmemory-except", Words, "", Any, "Patterns of keys that are never evicted, whatever maxmemory-policy says."),
     d(
         "maxmemory-queries",
         Memory(0, u64::MAX),

@@ -41,7 +41,7 @@ use proto::Slot;
 use slot::{SlotGuard, SlotLine};
 use snapshot::Snapshot;
 use std::cell::UnsafeCell;
-use std::sync::atomic::{AtomicI64, AtomicU16, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU16, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use tier::Tier;
 use token::Token;
@@ -73,6 +73,9 @@ pub struct Keyspace {
     sides: Box<[AtomicU64]>,
     on_staged: OnceLock<Box<dyn Fn(u16) + Send + Sync>>,
     query_share: Arc<crate::meter::Share>,
+    /// Patterns of the keys that are never evicted, and whether there are any.
+    spared: Mutex<Arc<[Vec<u8>]>>,
+    has_spared: AtomicBool,
 }
 
 /// One database's tables and the hints about them that are read without locks.
@@ -152,6 +155,8 @@ impl Keyspace {
             sides: (0..Slot::COUNT / 64).map(|_| AtomicU64::new(0)).collect(),
             on_staged: OnceLock::new(),
             query_share: Arc::default(),
+            spared: Mutex::default(),
+            has_spared: AtomicBool::new(false),
         };
         keyspace.counters.add_bytes(keyspace.own_bytes() as isize);
         keyspace
@@ -314,6 +319,20 @@ impl Keyspace {
     #[inline]
     pub fn query_share(&self) -> &Arc<crate::meter::Share> {
         &self.query_share
+    }
+
+    /// Sets the patterns of `maxmemory-except`.
+    #[doc(hidden)]
+    pub fn spare_from_eviction(&self, patterns: Vec<Vec<u8>>) {
+        let mut spared = self.spared.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        self.has_spared.store(!patterns.is_empty(), Ordering::Relaxed);
+        *spared = patterns.into();
+    }
+    /// `None`: any key may be evicted.
+    #[doc(hidden)]
+    pub fn spared_from_eviction(&self) -> Option<Arc<[Vec<u8>]>> {
+        let patterns = || self.spared.lock().unwrap_or_else(std::sync::PoisonError::into_inner).clone();
+        self.has_spared.load(Ordering::Relaxed).then(patterns)
     }
 
     /// The first slot from `from` on that has keys in `db`, without locks.

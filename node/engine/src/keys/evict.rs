@@ -19,9 +19,11 @@ use crate::execute::conclude_removal;
 use crate::execute::locks::Locks;
 use crate::execute::propagate::Cause;
 use crate::settings::{EvictionPolicy, notify};
+use crate::text::glob;
 use crate::{Error, ExecContext, Settings, Status};
 use proto::Slot;
 use smallvec::SmallVec;
+use std::sync::Arc;
 use storage::{Among, Entry, SlotGuard};
 
 /// Keys removed before a command goes on although more room is wanted. Bounds the pause of one command.
@@ -31,8 +33,8 @@ const EVICTIONS_PER_COMMAND_MAX: usize = 64;
 const OVERDRAWN_EVICTIONS_MAX: usize = 4096;
 /// Keys looked at for one victim, beyond `maxmemory-samples`: some may not go, or go last.
 const EXTRA_KEYS_MAX: u32 = 64;
-/// The same for a victim on flash, where a few large values among many keys may take all room.
-const EXTRA_KEYS_FOR_FLASH_MAX: u32 = 2048;
+/// The same where few keys may go: for a victim on flash, and with `maxmemory-except`. A few large values among many keys may take all room.
+const EXTRA_KEYS_AMONG_FEW_MAX: u32 = 2048;
 /// Draws that may miss for one victim. After many keys were deleted, each slot misses once.
 const MISSES_MAX: usize = 4 * Slot::COUNT;
 /// Memory is *overdrawn* when it is over the limit by this part of it. Until then eviction delays no command for long, and waits for slots that
@@ -106,7 +108,10 @@ pub fn make_room(context: &mut ExecContext) -> Result<(), Error> {
             return if is_over(context) { Err(Error::Oom) } else { Ok(()) };
         };
         failures += usize::from(!evict(context, &victim));
-        if !wants_room(context) || failures == EVICTIONS_PER_COMMAND_MAX || count >= EVICTIONS_PER_COMMAND_MAX && !is_overdrawn(context) {
+        if !wants_room(context)
+            || failures == EVICTIONS_PER_COMMAND_MAX
+            || count >= EVICTIONS_PER_COMMAND_MAX && !is_overdrawn(context)
+        {
             break;
         }
     }
@@ -165,7 +170,8 @@ fn evict(context: &mut ExecContext, victim: &Candidate) -> bool {
     let Ok(locks) = Locks::take_for(context, &[victim.slot]) else { return false };
     let mut keys = Keys::new(context, locks, victim.db);
     keys.sees_expired = true;
-    let is_evicted = may_evict_from(context, keys.locks.guard(victim.slot)) && keys.delete_quietly(&victim.key);
+    let is_evicted =
+        may_evict_from(context, keys.locks.guard(victim.slot)) && keys.delete_quietly(&victim.key);
     keys.sees_expired = false;
     if is_evicted {
         keys.stats.evicted.add(1);
@@ -186,6 +192,10 @@ struct Sample<'a> {
     among: Among,
     /// Only keys count whose values are on flash.
     is_for_flash: bool,
+    /// Patterns of keys that may not go.
+    spared: Option<Arc<[Vec<u8>]>>,
+    /// Keys that have matched one of them.
+    spared_seen: u32,
     best: Option<Candidate>,
     /// Keys that may go, and need not go last.
     seen: u32,
@@ -199,8 +209,11 @@ impl<'a> Sample<'a> {
         let (keyspace, wanted) = (&*context.engine.keyspace, context.settings.maxmemory_samples);
         let among =
             if context.settings.maxmemory_policy.is_volatile() { Among::Expiring } else { Among::All };
-        let mut sample = Sample { dbs, among, is_for_flash, best: None, seen: 0, held: 0 };
-        let keys_max = wanted + if is_for_flash { EXTRA_KEYS_FOR_FLASH_MAX } else { EXTRA_KEYS_MAX };
+        let spared = keyspace.spared_from_eviction();
+        let keys_max =
+            wanted + if is_for_flash || spared.is_some() { EXTRA_KEYS_AMONG_FEW_MAX } else { EXTRA_KEYS_MAX };
+        let mut sample =
+            Sample { dbs, among, is_for_flash, spared, spared_seen: 0, best: None, seen: 0, held: 0 };
         let (mut keys, mut misses) = (0, 0);
         while sample.seen + sample.held < wanted && keys < keys_max && misses < MISSES_MAX {
             let draw = |_| keyspace.draw(dbs, among, context.local.rng.next_u64());
@@ -227,11 +240,13 @@ impl<'a> Sample<'a> {
 
     /// If no drawn key may go: takes one from the next slot that has some. Most keys may be held, or be in slots that arrive.
     fn find_any(&mut self, context: &mut ExecContext) {
-        if self.best.is_some() {
+        // Where all are spared, each refused write would visit all slots.
+        if self.best.is_some() || self.spared_seen >= EXTRA_KEYS_AMONG_FEW_MAX {
             return;
         }
         let keyspace = &*context.engine.keyspace;
-        let start = Slot::new(context.local.rng.below(Slot::COUNT as u64) as u16).expect("below their number");
+        let start =
+            Slot::new(context.local.rng.below(Slot::COUNT as u64) as u16).expect("below their number");
         for &db in self.dbs {
             let before = keyspace.occupied(db, Slot::default()).take_while(|slot| *slot < start);
             for slot in keyspace.occupied(db, start).chain(before) {
@@ -248,6 +263,12 @@ impl<'a> Sample<'a> {
 
     fn consider(&mut self, context: &mut ExecContext, guard: &SlotGuard<'_>, db: u16, entry: Entry<'_>) {
         if !may_evict_from(context, guard) || self.is_for_flash && entry.cold().is_none() {
+            return;
+        }
+        let is_spared =
+            |patterns: &[Vec<u8>]| patterns.iter().any(|pattern| glob::matches(pattern, entry.key(), false));
+        if self.spared.as_deref().is_some_and(is_spared) {
+            self.spared_seen += 1;
             return;
         }
         let is_last = !self.is_for_flash && goes_last(context, entry);
@@ -303,6 +324,18 @@ mod tests {
         r.settings.maxmemory_policy = EvictionPolicy::AllKeysLru;
         r.run("SET d 1");
         assert_eq!(r.run("EXISTS a c"), ":0\r\n");
+    }
+
+    #[test]
+    fn spared_keys_stay_and_alone_they_fill_the_server() {
+        let mut r = crate::testing::Runner::hot();
+        let [jobs, cached] =
+            [("jobs", 3000), ("cache", 100)].map(|(prefix, count)| add_keys(&mut r, prefix, count, 100));
+        r.engine.keyspace.spare_from_eviction(vec![b"lock".to_vec(), b"jobs:*".to_vec()]);
+        (r.settings.maxmemory, r.settings.maxmemory_policy) = (1, EvictionPolicy::AllKeysLru);
+        assert_eq!(r.make_room(), Err(Error::Oom));
+        assert_eq!(r.run(&jobs), ":3000\r\n");
+        assert!(r.run(&cached).len() <= ":9\r\n".len(), "only a few are not found");
     }
 
     #[test]
