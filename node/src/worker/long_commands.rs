@@ -552,12 +552,19 @@ impl<E: Env> Side<E> {
                 done.unrun = Some(long_command.raw.clone());
                 return true;
             }
-            Outcome::Busy(_) | Outcome::Cold => return false,
+            Outcome::Busy(_) | Outcome::NeedsGate | Outcome::Elsewhere | Outcome::Cold => return false,
             Outcome::Later if host.errand.is_some() => {
                 (done.errand, done.script) = (host.errand.take(), 0);
                 return true;
             }
-            _ => unreachable!("{} answers", long_command.spec.full_name),
+            // No answer could reach the client from here, and the command may have had its effect.
+            Outcome::Blocked(_) | Outcome::Later => {
+                tracing::error!(
+                    "'{}' has not answered on its thread. Its client is disconnected",
+                    long_command.spec.full_name
+                );
+                done.is_last = true;
+            }
         }
         // W12: as for a worker's commands.
         done.is_void = batch_state.has_lost_lease(shared);

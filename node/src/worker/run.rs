@@ -407,7 +407,7 @@ impl<E: Env> Worker<E> {
         batch_state: &BatchState,
         result: &mut GroupResult,
     ) {
-        if connection.has_values.get() && !matches!(outcome, Outcome::Busy(_) | Outcome::Cold) {
+        if connection.has_values.get() && !outcome.is_to_run_again() {
             // It may wait for long.
             self.postpone(connection, false);
         }
@@ -415,7 +415,8 @@ impl<E: Env> Worker<E> {
             Outcome::Done => {}
             // Its values are on their way.
             Outcome::Cold => result.ran -= 1,
-            Outcome::Busy(_) => {
+            // Nothing was done, so the command starts over.
+            Outcome::Busy(_) | Outcome::NeedsGate | Outcome::Elsewhere => {
                 if !connection.has_values.get() {
                     self.postpone(connection, batch_state.status.is_paused);
                 }
@@ -432,9 +433,6 @@ impl<E: Env> Worker<E> {
                 result.later += 1;
             }
             Outcome::Close => connection.set_phase(Phase::Closing),
-            Outcome::NeedsGate | Outcome::Elsewhere => {
-                unreachable!("run_item closes the gate, or sends it on")
-            }
         }
     }
 

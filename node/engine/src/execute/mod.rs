@@ -62,6 +62,15 @@ impl Outcome {
     pub fn again_later() -> Outcome {
         Outcome::Busy(Slot::default())
     }
+    /// Nothing was done, for whichever reason.
+    #[doc(hidden)]
+    #[inline]
+    pub fn is_to_run_again(&self) -> bool {
+        match self {
+            Outcome::Busy(_) | Outcome::NeedsGate | Outcome::Elsewhere | Outcome::Cold => true,
+            Outcome::Done | Outcome::Blocked(_) | Outcome::Later | Outcome::Close => false,
+        }
+    }
 }
 
 /// Runs a command of `args`, the name first. `resolved`: what [`crate::Table::resolve`] says of them.
@@ -104,9 +113,7 @@ pub fn execute(
             if flags & flag::ENDS_IF_REFUSED != 0 { Outcome::Close } else { outcome }
         }
     };
-    let is_final =
-        !matches!(outcome, Outcome::Busy(_) | Outcome::NeedsGate | Outcome::Elsewhere | Outcome::Cold);
-    if is_final {
+    if !outcome.is_to_run_again() {
         if session.importing.is_some() {
             session.import_checksum.add(args);
         }
@@ -337,7 +344,7 @@ fn run_flow(
         _ => transaction::unlocked(command, session, context.engine, out).map(|()| Outcome::Done),
     };
     match &result {
-        Ok(Outcome::Busy(_) | Outcome::NeedsGate | Outcome::Elsewhere | Outcome::Cold) => return result,
+        Ok(outcome) if outcome.is_to_run_again() => return result,
         Err(error) if hop::is_for_router(context, session, spec, error) => return result,
         Err(_) if command == FlowCommand::Exec && session.in_multi() => {
             transaction::discard(session, context.engine);

@@ -9,6 +9,7 @@ use crate::shared::Shared;
 use crate::shared::batch_state::BatchState;
 use engine::keys::waiters::Mailbox;
 use engine::regions::piece;
+use engine::stats::Stats;
 use engine::spec::Handler;
 use engine::{Args, Error, Host, HostOutcome, Local, Session, Spec, Status};
 use proto::resp::Reply;
@@ -77,6 +78,12 @@ pub(super) fn report(errors: &mut Failures, spec: &Spec, out: &Reply) {
             crate::observe::user_data::shown(reply.trim_end())
         );
     }
+}
+
+/// For a thread that can give a command nothing but its keys, and has asked for more. Counts it as failed.
+pub(super) fn refuse_unfinished(stats: &Stats, out: &mut Reply) {
+    stats.count_error("ERR".to_string());
+    out.error("ERR The command needs more than its keys");
 }
 
 /// The host of a stream: of the commands that the node runs itself, it has those that a stream may hold.

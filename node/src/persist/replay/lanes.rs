@@ -296,7 +296,7 @@ fn run_lane<E: Env>(
                     Outcome::Done => break,
                     // Background work holds the slot for a moment.
                     Outcome::Busy(_) => shared.env.stall(PAUSE),
-                    _ => unreachable!("{} needs nothing but its keys", spec.full_name),
+                    _ => break super::host::refuse_unfinished(stats, &mut out),
                 }
             }
             if stats.errors.get() > failed {

@@ -143,7 +143,7 @@ fn run<E: Env>(shared: &Shared<E>, index: usize, local: &mut Local, job: &Job, e
         match execute(&mut context, &mut session, &Ok(job.spec), &args, None, &mut out) {
             Outcome::Done => break,
             Outcome::Busy(_) => shared.end_slow_scripts(),
-            _ => unreachable!("{} needs nothing but its keys", job.spec.full_name),
+            _ => break super::host::refuse_unfinished(stats, &mut out),
         }
         shared.env.stall(PAUSE);
     }
