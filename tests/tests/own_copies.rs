@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use tests::cluster_node::ClusterNode;
-use tests::{Client, Server, cli, wait_for};
+use tests::{Client, Server, cli, eventually, wait_for};
 
 const LOG: [&str; 6] = ["--appendonly", "yes", "--save", "", "--workers", "1"];
 const PLAIN: [&str; 4] = ["--save", "", "--workers", "1"];
@@ -130,6 +130,19 @@ fn a_replica_of_a_cluster_asks_only_its_primary_for_a_sync() {
 fn send_snapshot(replica: &mut Client, snapshot: &[u8]) -> TcpStream {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     replica.ok(&format!("REPLICAOF 127.0.0.1 {}", listener.local_addr().unwrap().port()));
+    accept_with_snapshot(&listener, snapshot)
+}
+
+/// Commands with semicolons between them, as a primary sends them.
+fn encoded(lines: &str) -> Vec<u8> {
+    let mut stream = Vec::new();
+    for line in lines.split("; ") {
+        proto::resp::encode_command(&line.split(' ').collect::<Vec<_>>(), &mut stream);
+    }
+    stream
+}
+
+fn accept_with_snapshot(listener: &TcpListener, snapshot: &[u8]) -> TcpStream {
     let (mut link, _) = listener.accept().expect("a replica");
     assert!(greet(&mut link, |_| "+OK".into()));
     let head = format!("+FULLRESYNC {} 0\r\n${}\r\n", "a".repeat(40), snapshot.len());
@@ -138,17 +151,42 @@ fn send_snapshot(replica: &mut Client, snapshot: &[u8]) -> TcpStream {
 }
 
 #[test]
-fn a_replica_counts_what_it_drops() {
-    let replica = Server::start(&PLAIN);
+fn a_replica_that_fails_a_write_acknowledges_no_more_and_syncs_anew() {
+    for failing in ["INCR s", "NO.ADD t 1 1", "MULTI; SET half 1; LPUSH s 1; EXEC"] {
+        let replica = Server::start(&PLAIN);
+        let (mut client, listener) = (replica.client(), TcpListener::bind("127.0.0.1:0").expect("a port"));
+        client.ok(&format!("REPLICAOF 127.0.0.1 {}", listener.local_addr().unwrap().port()));
+        let mut link = accept_with_snapshot(&listener, EMPTY);
+        let before = encoded("SET s text");
+        // A line break has followed the snapshot.
+        let end = 1 + before.len();
+        link.write_all(&before).expect("it reads");
+        eventually("the first write", || client.call("EXISTS s").as_int() == Some(1));
+        link.write_all(&encoded(&format!("{failing}; SET last 1; REPLCONF GETACK *"))).expect("it reads");
+        let mut acks = Vec::new();
+        // The replica may close the link with bytes unread.
+        _ = link.read_to_end(&mut acks);
+        let acks = String::from_utf8_lossy(&acks).into_owned();
+        let mut offsets = acks.lines().filter_map(|line| line.parse::<usize>().ok());
+        assert!(offsets.all(|offset| offset <= end), "{failing}: {acks}");
+        assert_eq!(client.info("slave_repl_offset"), end.to_string());
+        assert_ne!(client.info("master_replid"), "a".repeat(40));
+        assert_eq!(client.info("unexpected_error_replies"), "1");
+
+        let _link = accept_with_snapshot(&listener, EMPTY);
+        eventually("the copy is whole", || client.info("master_link_status") == "up");
+        assert_eq!(client.call("DBSIZE").as_int(), Some(0));
+    }
+}
+
+#[test]
+fn a_replica_that_may_skip_counts_what_it_drops() {
+    let replica = Server::start(&[&PLAIN[..], &["--rdb-skip-unknown", "yes"]].concat());
     let mut client = replica.client();
     let mut link = send_snapshot(&mut client, EMPTY);
-    let mut stream = Vec::new();
     let lines = "SET s text; NO.ADD t 1 1; INCR s; MULTI; LPUSH s 1; SET half 1; EXEC; \
                  MULTI; SET order paid; SELECT 1; NO.ADD t 1 1; EXEC; SET last 1";
-    for line in lines.split("; ") {
-        proto::resp::encode_command(&line.split(' ').collect::<Vec<_>>(), &mut stream);
-    }
-    link.write_all(&stream).expect("it reads");
+    link.write_all(&encoded(lines)).expect("it reads");
     // The dropped transaction has selected this database.
     client.ok("SELECT 1");
     wait_for("the last write", || (client.call("EXISTS last").as_int() == Some(1)).then_some(()));

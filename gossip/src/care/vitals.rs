@@ -20,12 +20,16 @@ impl Vitals {
     pub const CPU_TAKEN: Vitals = Vitals(1 << 3);
     /// The disk of the cold tier gives errors, hangs or has lost files.
     pub const FLASH_FAILS: Vitals = Vitals(1 << 4);
-    const WORDS: [(Vitals, &'static str); 5] = [
+    /// A replica has failed a write of its primary. The node says so itself: there is nothing to judge.
+    #[doc(hidden)]
+    pub const WRITE_FAILS: Vitals = Vitals(1 << 5);
+    const WORDS: [(Vitals, &'static str); 6] = [
         (Vitals::LOG_FAILS, "its append-only file cannot be written"),
         (Vitals::DISK_FULL, "its disk is full or will be soon"),
         (Vitals::DISK_SLOW, "its disk has become slow"),
         (Vitals::CPU_TAKEN, "its host gives the processor to others"),
         (Vitals::FLASH_FAILS, "the disk of its cold-dir fails (replace the node)"),
+        (Vitals::WRITE_FAILS, "a write of its primary has failed there (its log names the command)"),
     ];
 
     pub fn is_well(self) -> bool {

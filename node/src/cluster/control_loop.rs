@@ -405,7 +405,9 @@ impl<E: Env> Driver<E> {
             self.step(Event::Followed(at), effects);
         }
         let (epoch, offset) = self.roles.position();
-        let is_draining = self.shared.state.is_paused.load(Ordering::Relaxed);
+        // A member that drains is promoted only if there is no other.
+        let is_draining = self.shared.state.is_paused.load(Ordering::Relaxed)
+            || self.shared.replication.failed_writes().is_differing;
         let position = Position {
             generation: self.core.generation(),
             epoch,

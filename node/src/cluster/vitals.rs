@@ -45,7 +45,10 @@ impl Watch {
             taken_percent: if is_first { 0 } else { (taken * 100 / PERIOD.as_micros() as u64) as u32 },
         };
         self.ask_for_space(shared);
-        let vitals = self.pulse.beat(sample);
+        let mut vitals = self.pulse.beat(sample);
+        if shared.replication.failed_writes().is_ill(now) {
+            vitals.0 |= Vitals::WRITE_FAILS.0;
+        }
         if self.pulse.needs_room() && settings.heal != Heal::No {
             shared.persist.request(PersistRequest::Relieve);
         }

@@ -15,6 +15,7 @@ mod run;
 mod side_threads;
 
 use super::thread_pool::ThreadPool;
+use crate::config::NodeSettings;
 use crate::env::Env;
 use crate::shared::Shared;
 use engine::{Local, Session};
@@ -92,6 +93,7 @@ pub struct Applier<E: Env> {
     errors: Failures,
     /// The link whose stream this is. Nothing is carried out once that has ended.
     link: Option<u64>,
+    ends_at_failures: bool,
     side_threads: SideThreads,
     pool: ThreadPool,
     /// So many of the next stretches do not run in lanes.
@@ -109,6 +111,7 @@ impl<E: Env> Applier<E> {
             parser: Parser::default(),
             errors: Failures::new(&shared),
             link: None,
+            ends_at_failures: false,
             side_threads: SideThreads::new(),
             pool: ThreadPool::default(),
             passed_stretches: 0,
@@ -118,6 +121,11 @@ impl<E: Env> Applier<E> {
     /// As [`Applier::new`], for the stream of this link to a primary.
     pub fn of_link(shared: Arc<Shared<E>>, link: u64) -> Applier<E> {
         Applier { link: Some(link), ..Applier::new(shared) }
+    }
+
+    /// The stream is to end at a write that fails, unless the node differs from its primary on purpose.
+    pub(crate) fn ending_at_failures(self) -> Applier<E> {
+        Applier { ends_at_failures: true, ..self }
     }
 
     /// The database that is selected.
@@ -136,6 +144,10 @@ impl<E: Env> Applier<E> {
     pub fn errors(&self) -> u64 {
         self.errors.count
     }
+    /// The stream has ended at a write that failed, or that this node does not know.
+    pub(crate) fn has_failed_write(&self) -> bool {
+        self.errors.has_failed_write
+    }
     /// Bytes that came and belong to no whole unit yet.
     pub fn pending_bytes(&self) -> usize {
         self.buffer.len()
@@ -146,10 +158,11 @@ impl<E: Env> Applier<E> {
         self.buffer.extend_from_slice(bytes);
         let buffer = std::mem::take(&mut self.buffer);
         let (plans, parsed) = self.plan(&buffer, bytes.len());
+        self.errors.is_copy = self.ends_at_failures && is_copy(&self.shared.settings());
         for (why, is_transaction) in self.parser.unknown.drain(..) {
             report_unknown(&mut self.errors, &why, is_transaction);
         }
-        let result = self.run_parts(plans, each).and(parsed);
+        let result = self.errors.check().and_then(|()| self.run_parts(plans, each)).and(parsed);
         self.buffer = buffer;
         self.parser.forget_units(&mut self.buffer);
         result?;
@@ -206,7 +219,13 @@ impl<E: Env> Applier<E> {
     }
 }
 
+/// A replica that takes writes of its own, or leaves out what it does not know, differs from its primary on purpose.
+fn is_copy(settings: &NodeSettings) -> bool {
+    settings.is_cluster || settings.engine.replica_read_only && !settings.is_unknown_skipped
+}
+
 fn report_unknown(errors: &mut Failures, why: &str, is_transaction: bool) {
+    errors.has_failed_write |= errors.is_copy;
     if errors.add() {
         let why = crate::observe::user_data::shown(why);
         let (what, count) = (if is_transaction { "whole transaction" } else { "command" }, errors.count);

@@ -52,6 +52,23 @@ fn follow(shared: &Arc<Shared<Real>>) -> Applier<Real> {
 }
 
 #[test]
+fn nothing_is_relayed_from_a_write_on_that_fails() {
+    let lines: Vec<String> = (0..5000).map(|i| format!("SET k{i} text")).collect();
+    let before = stream(&lines.iter().map(String::as_str).collect::<Vec<_>>());
+    let bytes = [&before[..], &stream(&["INCR k1"]), &before].concat();
+    for workers in [1, 3] {
+        let (shared, mut relayed) = (node_of(workers), 0);
+        let mut applier = follow(&shared).ending_at_failures();
+        assert!(
+            applier.push(&bytes, &mut |unit| relayed += unit.raw.len()).is_err()
+                && applier.has_failed_write()
+        );
+        assert!(relayed <= before.len(), "{workers}");
+        assert_eq!(has_used_lanes(&shared), workers > 1);
+    }
+}
+
+#[test]
 fn a_stream_in_lanes_gives_the_same_data_and_is_relayed_as_it_came() {
     for seed in 0..4 {
         let bytes = drawn(seed);

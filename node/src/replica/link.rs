@@ -80,10 +80,11 @@ pub async fn run<E: Env>(shared: &Arc<Shared<E>>) {
             _ if was_up && is_new => PAUSE_MIN,
             _ => (pause * 2).min(PAUSE_MAX),
         };
+        let after_failure = shared.replication.failed_writes().pause_left(shared.env.now().mono);
         tokio::select! {
             biased;
             () = changed(shared, number) => pause = PAUSE_MIN,
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep(pause.max(after_failure)) => {}
         }
     }
 }
@@ -276,7 +277,7 @@ async fn sync<E: Env>(
     if is_stuck && has_history && target.node.is_some() && end > Offset(0) {
         // D10, as below.
         refuse(shared, target);
-        return Err(LinkEnd::Io(std::io::Error::other("this copy lacks a value, and is given up first")));
+        return Err(LinkEnd::Io(std::io::Error::other("this copy lacks a write, and is given up first")));
     }
     let has_history = has_history && !is_stuck;
     let is_hand_over = failover::is_in_progress(shared);

@@ -364,6 +364,7 @@ fn begin_history<E: Env>(shared: &Shared<E>, (replid, offset): (ReplId, Offset))
     state.is_history_loaded = false;
     state.may_discard = None;
     state.is_stuck = false;
+    state.failed_writes.is_differing = false;
     shared.state.is_partial.store(false, Ordering::Release);
     shared.feed.restart(offset);
     shared.restart_release(offset.0);

@@ -7,6 +7,7 @@
 
 pub mod arrivals;
 mod describe;
+mod failed_writes;
 pub mod failover;
 mod full_sync;
 pub(crate) mod identity;

@@ -95,6 +95,7 @@ pub fn lead_closed<E: Env>(shared: &Shared<E>) {
     state.is_history_loaded = false;
     state.is_following = false;
     state.is_stuck = false;
+    state.failed_writes = Default::default();
     state.target = None;
     shared.replication.end_link(&mut state);
     state.link = LinkState { stage: LinkStage::Connect, ..LinkState::default() };

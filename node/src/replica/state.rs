@@ -1,6 +1,7 @@
 //! What all threads see of replication: its history, replicas, and the link to the primary.
 
 use super::arrivals::Arrivals;
+use super::failed_writes::FailedWrites;
 use super::outlets::Outlets;
 use super::peer_version::PeerVersion;
 use super::stream_queue::StreamQueue;
@@ -80,8 +81,9 @@ pub struct State {
     pub(super) is_refused: Option<u64>,
     /// The generation that has begun so that the copy may be thrown away; nothing was acknowledged in it.
     pub(super) may_discard: Option<u64>,
-    /// The next command of the stream needs a value that cannot be read: only a full sync gets past it.
+    /// The next command of the stream has failed, or needs a value that cannot be read: only a full sync gets past it.
     pub(super) is_stuck: bool,
+    pub(super) failed_writes: FailedWrites,
     pub(super) target: Option<Target>,
     pub(super) failover: Option<Failover>,
     pub(super) is_following: bool,
@@ -187,6 +189,7 @@ impl ReplicationState {
             greetings: BTreeMap::new(),
             levels: BTreeMap::new(),
             is_stuck: false,
+            failed_writes: FailedWrites::default(),
             target: None,
             failover: None,
             is_following: false,
@@ -294,6 +297,18 @@ impl ReplicationState {
     pub fn has_copy(&self) -> bool {
         let state = self.state();
         state.has_synced && state.has_history
+    }
+
+    pub(crate) fn failed_writes(&self) -> FailedWrites {
+        self.state().failed_writes
+    }
+    /// Later writes may have run here too. So the history gets a new name, and nobody continues from these data.
+    pub(super) fn note_failed_write<E: Env>(&self, env: &E) {
+        let mut state = self.state();
+        state.is_stuck = true;
+        state.failed_writes.add(env.now().mono);
+        drop(state);
+        self.rename_history(env);
     }
 
     /// The link to the primary that is to be.

@@ -63,7 +63,7 @@ async fn run<E: Env>(shared: Arc<Shared<E>>) {
     while let Some(order) = queue.next().await {
         match order {
             Order::Begin { link, db } => {
-                let next = applier.insert(Applier::of_link(shared.clone(), link));
+                let next = applier.insert(Applier::of_link(shared.clone(), link).ending_at_failures());
                 assert!(next.select(db), "the link has looked whether the database is there");
             }
             Order::Bytes { bytes, round } => {
@@ -99,6 +99,9 @@ async fn carry_out<E: Env>(shared: &Arc<Shared<E>>, applier: &mut Option<Applier
                 Err(ApplyError::Ended) => *applier = None,
                 Err(error) => {
                     shared.replication.state().is_stuck |= error == ApplyError::Unreadable;
+                    if current.has_failed_write() {
+                        shared.replication.note_failed_write(&shared.env);
+                    }
                     told.error = Some(error.to_string());
                     *applier = None;
                 }

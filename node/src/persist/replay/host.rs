@@ -1,6 +1,6 @@
 //! What surrounds commands that are carried out again: no client, no limits, and few of the node's own commands.
 
-use super::{ERRORS_LOGGED_MAX, selected};
+use super::{ApplyError, ERRORS_LOGGED_MAX, selected};
 use crate::client::pubsub::Space;
 use crate::client::registry::Door;
 use crate::config::NodeSettings;
@@ -9,8 +9,8 @@ use crate::shared::Shared;
 use crate::shared::batch_state::BatchState;
 use engine::keys::waiters::Mailbox;
 use engine::regions::piece;
+use engine::spec::{Handler, flag};
 use engine::stats::Stats;
-use engine::spec::Handler;
 use engine::{Args, Error, Host, HostOutcome, Local, Session, Spec, Status};
 use proto::resp::Reply;
 use std::any::Any;
@@ -49,11 +49,31 @@ pub(super) struct Failures {
     total: Arc<AtomicU64>,
     /// One needed a value that cannot be read from flash. No unit counts as carried out from then on.
     pub lacks_value: bool,
+    /// The same for any write that fails, where the node is to be a copy of its primary.
+    pub is_copy: bool,
+    pub has_failed_write: bool,
 }
 
 impl Failures {
     pub fn new<E: Env>(shared: &Shared<E>) -> Failures {
-        Failures { count: 0, total: shared.replication.dropped.clone(), lacks_value: false }
+        let total = shared.replication.dropped.clone();
+        Failures { count: 0, total, lacks_value: false, is_copy: false, has_failed_write: false }
+    }
+
+    #[inline]
+    pub fn has_stopped(&self) -> bool {
+        self.lacks_value || self.has_failed_write
+    }
+
+    /// `Err`: why the stream goes no further.
+    pub fn check(&self) -> Result<(), ApplyError> {
+        match (self.lacks_value, self.has_failed_write) {
+            (true, _) => Err(ApplyError::Unreadable),
+            (_, true) => Err(ApplyError::Command(
+                "a write of the primary has failed here, so this replica syncs anew".into(),
+            )),
+            _ => Ok(()),
+        }
     }
 
     /// Counts one more. Returns whether it is to be logged: it is one of the first, or their number has doubled.
@@ -69,6 +89,7 @@ pub(super) fn report(errors: &mut Failures, spec: &Spec, out: &Reply) {
     let unreadable = format!("-{}", Error::Unreadable);
     errors.lacks_value |=
         out.as_bytes().split(|byte| *byte == b'\n').any(|line| line.starts_with(unreadable.as_bytes()));
+    errors.has_failed_write |= errors.is_copy && !errors.lacks_value && !spec.has(flag::PUBSUB);
     if errors.add() {
         let reply = String::from_utf8_lossy(&out.as_bytes()[..out.len().min(200)]).into_owned();
         tracing::warn!(

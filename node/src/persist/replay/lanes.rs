@@ -203,6 +203,7 @@ impl<E: Env> Applier<E> {
         let failures =
             pool.map(shared, lanes, |thread, lane| run_lane(shared, &state, thread, seed, db_of, lane));
         failures.iter().flatten().for_each(|(spec, reply)| report(errors, spec, reply));
+        errors.check()?;
         then();
         Ok(true)
     }

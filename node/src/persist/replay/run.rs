@@ -38,7 +38,7 @@ impl Progress<'_> {
 
     /// Tells of all units before the one that is still `running`.
     fn tell(&mut self, running: Option<usize>, errors: &Failures) {
-        if errors.lacks_value {
+        if errors.has_stopped() {
             return;
         }
         while self.told < running.unwrap_or(self.next()) {
@@ -96,9 +96,7 @@ impl<E: Env> Applier<E> {
                 }
                 _ => {}
             }
-            if self.errors.lacks_value {
-                return Err(ApplyError::Unreadable);
-            }
+            self.errors.check()?;
             if let (Some(at), Some(link)) = (progress.mark.take(), self.link) {
                 marks::take(&self.shared, link, plan.args(&plan.units[at]));
             }
@@ -176,7 +174,7 @@ impl<E: Env> Applier<E> {
             }
             progress.dbs.push(session.db);
             progress.tell(side_threads.oldest(errors), errors);
-            if keyspace.gate().is_closed() || errors.lacks_value || progress.mark.is_some() {
+            if keyspace.gate().is_closed() || errors.has_stopped() || progress.mark.is_some() {
                 break;
             }
         }
