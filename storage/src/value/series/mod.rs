@@ -258,6 +258,11 @@ impl Series {
         let passed = |min| self.0.samples.unpacked(0).partition_point(|sample| sample.time < min) as u64;
         self.0.samples.len() as u64 - Some(self.time_min()).filter(|min| *min > 0).map_or(0, passed)
     }
+    /// The samples from this time on, or at most one block more. It unpacks none.
+    #[doc(hidden)]
+    pub fn count_from(&self, from: u64) -> u64 {
+        self.0.samples.len_from(self.0.samples.parts(from.max(self.time_min()), u64::MAX).start) as u64
+    }
     /// About how many samples are unpacked to read these times.
     pub fn cost_of(&self, from: u64, to: u64) -> usize {
         self.0.samples.len_about(self.0.samples.parts(from, to))

@@ -73,6 +73,16 @@ impl Samples {
     pub fn may_have(&self, time: u64) -> bool {
         self.blocks().get(self.part_of(time)).is_none_or(|block| block.may_have(time))
     }
+    /// The samples of this part and of all later ones. It counts the shorter side.
+    pub fn len_from(&self, part: usize) -> usize {
+        let (blocks, part) = (self.blocks(), part.min(self.blocks().len()));
+        let sum = |parts: Range<usize>| blocks.range(parts).map(Block::len).sum::<usize>();
+        if 2 * part < blocks.len() {
+            self.len() - sum(0..part)
+        } else {
+            sum(part..blocks.len()) + self.end_len()
+        }
+    }
     /// About how many samples these parts have.
     pub fn len_about(&self, parts: Range<usize>) -> usize {
         (parts.len() * block::LEN).min(self.len())

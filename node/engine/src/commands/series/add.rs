@@ -47,7 +47,7 @@ pub const ADD: Command = Command {
     ..WRITE
 };
 fn add(cx: &mut Cx) -> Result<(), Error> {
-    let (key, words) = (cx.args[1], Words::of(cx.args, 4));
+    let (key, words) = (cx.args[1], Words::with_labels(cx.args, 4));
     let sample = parse_sample(cx.keys, cx.args[2], cx.args[3])?;
     let policy = parse_policy(words, "ON_DUPLICATE");
     let is_appended = policy.is_ok() && try_append(cx.keys, key, sample);
@@ -151,7 +151,7 @@ pub const DECRBY: Command = Command {
     ..INCRBY
 };
 fn increment(cx: &mut Cx, sign: f64, name: &'static str) -> Result<(), Error> {
-    let (key, words) = (cx.args[1], Words::of(cx.args, 3));
+    let (key, words) = (cx.args[1], Words::with_labels(cx.args, 3));
     let is_new = !cx.keys.exists(key);
     let last = if is_new { None } else { peek(cx.keys, key)?.last() }.unwrap_or_default();
     let step = parse_f64(cx.args[2]).filter(|step| step.is_finite() || cx.keys.is_replayed);

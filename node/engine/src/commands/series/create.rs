@@ -46,7 +46,7 @@ pub const CREATE: Command = Command {
     ..WRITE
 };
 fn create(cx: &mut Cx) -> Result<(), Error> {
-    let series = parse_series(cx, Words::of(cx.args, 2))?;
+    let series = parse_series(cx, Words::with_labels(cx.args, 2))?;
     if cx.keys.exists(cx.args[1]) {
         return Err(refusal!("key already exists"));
     }
@@ -66,7 +66,7 @@ pub const ALTER: Command = Command {
     ..CREATE
 };
 fn alter(cx: &mut Cx) -> Result<(), Error> {
-    let (key, words) = (cx.args[1], Words::of(cx.args, 2));
+    let (key, words) = (cx.args[1], Words::with_labels(cx.args, 2));
     let labels = parse_labels(key, words)?;
     let old = peek(cx.keys, key).map(Series::options);
     let options = parse_options(words, old.clone().unwrap_or_default())?;

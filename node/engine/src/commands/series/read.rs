@@ -4,7 +4,7 @@ use super::query::Query;
 use super::range::rows_of;
 use super::rows::reply_rows;
 use super::words::{is, parse_time};
-use super::{KEY, NO_KEY, READ, read};
+use super::{KEY, NO_KEY, READ, peek, read};
 use crate::execute::command_context::{Cx, Waiting};
 use crate::keys::waiters::{Nothing, WaitRequest, Waiter};
 use crate::spec::{Arg, Command, Group, Handler, flag};
@@ -51,7 +51,13 @@ fn read_from(cx: &mut Cx) -> Result<(), Error> {
         word => parse_time(word).ok_or(refusal!("invalid timestamp"))?,
     };
     let query = Query::starting(from, limits.count_max as usize);
-    let rows = if is_there { rows_of(cx.keys, key, &query, 0, &cx.keys.budget())? } else { Vec::new() };
+    // Each write of the series asks a waiting reader again.
+    let is_in_vain = cx.is_resumed && is_there && peek(cx.keys, key)?.count_from(from) < limits.count_min;
+    let rows = if is_there && !is_in_vain {
+        rows_of(cx.keys, key, &query, 0, &cx.keys.budget())?
+    } else {
+        Vec::new()
+    };
     let is_deleted = cx.is_resumed && !is_there;
     if rows.len() as u64 >= limits.count_min
         || cx.waiting != Waiting::Allowed

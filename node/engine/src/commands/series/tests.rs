@@ -141,3 +141,32 @@ fn a_long_range_leaves_the_worker() {
         assert_eq!(matches!(outcome, Outcome::Elsewhere), is_long, "{line}");
     }
 }
+
+#[test]
+fn labels_in_small_letters_are_no_options() {
+    let mut r = Runner::default();
+    for time in [1000, 2000, 3000] {
+        r.run(&format!("TS.ADD s {time} 1 LABELS retention 30 cause encoding job node"));
+    }
+    assert!(r.run("TS.RANGE s - +").starts_with("*3\r\n"));
+    assert!(r.run("TS.INCRBY t 1 LABELS timestamp x").starts_with(':'));
+    assert_eq!(r.run("TS.ADD s 3000 2 LABELS site north ON_DUPLICATE LAST"), ":3000\r\n");
+}
+
+#[test]
+fn a_waiting_reader_is_served_by_the_sample_that_completes_its_count() {
+    for from in [0, 700, 2900] {
+        let mut r = Runner::hot();
+        (1..=3000).for_each(|time| _ = r.run(&format!("TS.ADD s {time} 1")));
+        let (own, count) =
+            (std::mem::replace(&mut r.session, crate::Session::new(7)), 4000 - from.max(1) + 1);
+        let line = format!("TS.READ s {from} BLOCK 0 {count}");
+        r.answer(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
+        r.session = own;
+        for time in 3001..=4000 {
+            assert!(r.letters.0.lock().unwrap().is_empty());
+            r.run(&format!("TS.ADD s {time} 1"));
+        }
+        assert!(r.letters.0.lock().unwrap()[0].1.starts_with(&format!("*{count}\r\n")));
+    }
+}

@@ -6,12 +6,13 @@ use arrayvec::ArrayVec;
 use proto::resp::Reply;
 use storage::value::series::Sample;
 
-/// The arguments behind a command's fixed ones. As in Redis an option is found anywhere, also among labels, and its first mention counts:
-/// several clients write IGNORE behind LABELS.
+/// The arguments behind a command's fixed ones. As in Redis an option is found anywhere, and its first mention counts.
 #[derive(Clone, Copy)]
 pub(super) struct Words<'a> {
     pub all: Args<'a>,
     pub command: &'a [u8],
+    /// Where labels begin. Several clients write IGNORE or ON_DUPLICATE behind them, so there a word in capitals is an option too.
+    pub first_label: usize,
 }
 
 pub(super) fn is(word: &[u8], name: &str) -> bool {
@@ -20,10 +21,18 @@ pub(super) fn is(word: &[u8], name: &str) -> bool {
 
 impl<'a> Words<'a> {
     pub fn of(args: Args<'a>, first: usize) -> Words<'a> {
-        Words { all: &args[first..], command: args[0] }
+        Words { all: &args[first..], command: args[0], first_label: usize::MAX }
+    }
+    /// For a command that may have LABELS.
+    pub fn with_labels(args: Args<'a>, first: usize) -> Words<'a> {
+        let words = Words::of(args, first);
+        Words { first_label: words.position("LABELS").map_or(usize::MAX, |at| at + 1), ..words }
     }
     pub fn position(self, name: &str) -> Option<usize> {
-        self.all.iter().position(|word| is(word, name))
+        let is_it = |(at, word): (usize, &&[u8])| {
+            is(word, name) && (at < self.first_label || *word == name.as_bytes())
+        };
+        self.all.iter().enumerate().position(is_it)
     }
     pub fn has(self, name: &str) -> bool {
         self.position(name).is_some()
