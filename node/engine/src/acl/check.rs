@@ -173,8 +173,9 @@ impl Selector {
         if !self.has_all_keys && !spec.command.keys.is_empty() {
             // Arguments that fit no key spec name no key: the command says what is wrong with them.
             let places = places.get_or_insert_with(|| spec.keys_with_flags(args).unwrap_or_default());
+            let is_reset = spec.has(flag::MAY_RESET) && args.len() > 2 && args[args.len() - 1].eq_ignore_ascii_case(b"RESET");
             for (place, flags) in places {
-                if !self.allows_key(args[*place], *flags) {
+                if !self.allows_key(args[*place], if is_reset { *flags | key::UPDATE } else { *flags }) {
                     return Err(Denied { reason: Reason::Key, place: *place });
                 }
             }

@@ -256,3 +256,12 @@ fn patterns_and_arguments_add_no_rules() {
     }
     assert!(wrong("+get|0 +@all").ends_with("Syntax error"));
 }
+
+#[test]
+fn who_may_only_read_a_key_changes_neither_its_rules_nor_its_log() {
+    for line in ["TS.CREATERULE raw mine AGGREGATION max 1", "TS.DELETERULE raw mine", "GRAPH.SLOWLOG raw reset"] {
+        assert_eq!(denied("+@all %R~raw ~mine", line), Some(Reason::Key), "{line}");
+        assert_eq!(denied("+@all ~raw ~mine", line), None, "{line}");
+    }
+    assert_eq!(denied("+@all %R~reset", "GRAPH.SLOWLOG reset"), None);
+}

@@ -996,6 +996,8 @@ impl<'g> Keys<'g> {
     /// command is replayed elsewhere.
     #[inline]
     pub fn changed(&mut self, key: &[u8], class: u32, event: &'static str) {
+        #[cfg(test)]
+        touched::note_change(key);
         self.effects.dirty += 1;
         self.touched(key);
         self.event(key, class, event);

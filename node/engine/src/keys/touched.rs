@@ -13,6 +13,7 @@ struct Noted {
     touched: BTreeSet<Vec<u8>>,
     /// Keys that patterns of SORT make: who may not read every key may give it no pattern.
     allowed: BTreeSet<Vec<u8>>,
+    changed: BTreeSet<Vec<u8>>,
 }
 
 thread_local! {
@@ -22,6 +23,10 @@ thread_local! {
 /// A command looks for this key.
 pub fn note(key: &[u8]) {
     NOTED.with_borrow_mut(|noted| noted.touched.insert(key.to_vec()));
+}
+/// A command says that it has changed this key.
+pub fn note_change(key: &[u8]) {
+    NOTED.with_borrow_mut(|noted| noted.changed.insert(key.to_vec()));
 }
 /// A command says that it needs a key which its arguments do not name.
 pub fn allow(key: &[u8]) {
@@ -144,6 +149,25 @@ fn runner_for(spec: &Spec) -> Runner {
     runner
 }
 
+const WRITES: u16 = key::INSERT | key::UPDATE | key::DELETE;
+
+/// Redis asks only for the right to read: a HyperLogLog may be stored in another form, and a reader moves its group.
+fn needs_only_reading(spec: &Spec) -> bool {
+    ["pfcount", "pfdebug", "xreadgroup"].contains(&spec.command.name)
+}
+
+/// Also for the types that no drawn line finds at its keys.
+#[test]
+fn a_key_that_is_declared_as_changed_needs_the_right_to_write() {
+    for spec in Runner::default().engine.table.specs().iter().filter(|spec| !needs_only_reading(spec)) {
+        let flags = || spec.command.keys.iter().map(|key| key.flags);
+        let is_right = flags().all(|flags| flags & (key::RW | key::OW | key::RM) == 0 || flags & WRITES != 0);
+        let writes_one =
+            flags().any(|flags| flags & WRITES != 0) || flags().all(|flags| flags & key::NOT_KEY != 0);
+        assert!(is_right && (writes_one || !spec.is_write()), "{}", spec.full_name);
+    }
+}
+
 #[test]
 fn commands_touch_the_keys_that_their_key_specs_name_and_no_others() {
     const SEED: u64 = 7;
@@ -173,6 +197,15 @@ fn commands_touch_the_keys_that_their_key_specs_name_and_no_others() {
                 noted.touched.iter().find(|key| !named.contains(*key) && !noted.allowed.contains(*key));
             let is_free = spec.has(flag::WHOLE_DB | flag::EXCLUSIVE) && spec.command.keys.is_empty();
             assert!(is_free || other.is_none(), "{line:?} touches {other:?}, its key specs name {named:?}");
+            let places = spec.keys_with_flags(&args).unwrap_or_default();
+            let is_written = |key: &Vec<u8>| {
+                places.iter().any(|(place, flags)| args[*place] == key && flags & WRITES != 0)
+            };
+            let only_read = noted.changed.iter().find(|key| named.contains(*key) && !is_written(key));
+            assert!(
+                only_read.is_none() || needs_only_reading(spec),
+                "{line:?} changes {only_read:?} without the right to write it"
+            );
             has_touched_all |= !named.is_empty() && named.is_subset(&noted.touched);
             if !matches!(outcome, crate::Outcome::Done) || words.one_in(100) {
                 // Who waits would be served by a later command.

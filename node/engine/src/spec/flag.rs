@@ -87,6 +87,9 @@ pub const SHARED: u64 = 1 << 41;
 
 /// With LONG: it may leave a job that holds no lock, and run again with its result ([`crate::commands::graph::Job`]).
 pub const DETACHES: u64 = 1 << 42;
+/// A read whose last word may be RESET. With that it changes what is kept about its key, and needs the right to write the key.
+#[doc(hidden)]
+pub const MAY_RESET: u64 = 1 << 43;
 /// Counts as set on every command.
 pub const ANY: u64 = 1 << 31;
 /// While its answer is made elsewhere, its client counts as blocked.

@@ -5,7 +5,7 @@ use super::key::peek;
 use super::{KEY, NO_KEY, READ};
 use crate::Error;
 use crate::execute::command_context::Cx;
-use crate::spec::{Arg, Command, Handler, KeySpec, key};
+use crate::spec::{Arg, Command, Handler, KeySpec, flag, key};
 use crate::text::number::parse_u64;
 use proto::resp::{Reply, percent_g};
 use storage::value::property_graph::{Entity, Version};
@@ -15,6 +15,7 @@ pub const SLOWLOG: Command = Command {
     summary: "Returns or forgets the ten slowest queries of a graph at this node.",
     arity: -2,
     args: &[KEY, Arg::word("reset", "RESET").optional()],
+    flags: READ.flags | flag::MAY_RESET,
     run: Handler::Keys(slow_log),
     ..READ
 };

@@ -16,7 +16,7 @@ pub const CREATERULE: Command = Command {
     name: "ts.createrule",
     summary: "Creates a rule that writes each bucket of a time series as one sample to another.",
     arity: -6,
-    keys: &[KeySpec::one(1, key::RW | key::ACCESS), KeySpec::one(2, key::RW | key::UPDATE)],
+    keys: &[KeySpec::one(1, key::RW | key::ACCESS | key::UPDATE), KeySpec::one(2, key::RW | key::UPDATE)],
     args: &[SOURCE, DESTINATION, AGGREGATOR, DURATION, Arg::integer("alignment").optional()],
     run: Handler::Keys(create_rule),
     ..WRITE
