@@ -10,6 +10,8 @@ pub mod ids;
 pub mod limits;
 mod release;
 pub mod resp;
+#[doc(hidden)]
+pub mod secrets;
 pub mod shared_bytes;
 pub mod slot;
 pub mod time;

@@ -50,7 +50,7 @@ pub static COMMANDS: &[Command] = &[Command {
             complexity: "O(1) for a user of usual size",
             arity: -3,
             args: &[USERNAME.multiple()],
-            is_secret: Some(|_, i| i > 1),
+            is_secret: Some(proto::secrets::of_user),
             tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
             ..CHANGE
         },
@@ -61,7 +61,7 @@ pub static COMMANDS: &[Command] = &[Command {
             complexity: "O(1).",
             arity: -4,
             args: &[USERNAME, Arg::string("command"), Arg::string("arg").multiple().optional()],
-            is_secret: Some(|args, index| crate::observe::redact::is_in_command(args, 3, index)),
+            is_secret: Some(proto::secrets::dry_run),
             ..ADMIN
         },
         Command {
@@ -78,7 +78,7 @@ pub static COMMANDS: &[Command] = &[Command {
             complexity: "O(N) for a user with N rules",
             arity: 3,
             args: &[USERNAME],
-            is_secret: Some(|_, i| i > 1),
+            is_secret: Some(proto::secrets::of_user),
             history: &[
                 ("6.2.0", "Covers the channels that a user may use."),
                 ("7.0.0", "The reply has selectors, and gives keys and channels as rules."),
@@ -128,7 +128,7 @@ pub static COMMANDS: &[Command] = &[Command {
             complexity: "O(N) for N rules",
             arity: -3,
             args: &[USERNAME, Arg::string("rule").multiple().optional()],
-            is_secret: Some(|_, i| i > 1),
+            is_secret: Some(proto::secrets::of_user),
             tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
             history: &[
                 ("6.2.0", "Covers the channels that a user may use."),

@@ -39,7 +39,7 @@ pub const COMMAND: Command = Command {
             summary: "Says which words of a command line are keys.",
             arity: -3,
             args: &[Arg::string("command"), Arg::string("arg").multiple().optional()],
-            is_secret: Some(|args, index| crate::observe::redact::is_in_command(args, 2, index)),
+            is_secret: Some(proto::secrets::get_keys),
             ..SUB
         },
         Command {
@@ -48,7 +48,7 @@ pub const COMMAND: Command = Command {
             since: "7.0.0",
             arity: -3,
             args: &[Arg::string("command"), Arg::string("arg").multiple().optional()],
-            is_secret: Some(|args, index| crate::observe::redact::is_in_command(args, 2, index)),
+            is_secret: Some(proto::secrets::get_keys),
             ..SUB
         },
         Command {

@@ -99,7 +99,7 @@ const AUTH: Command = Command {
     summary: "Logs in with a password, as a named user or as `default`.",
     arity: -2,
     flags: OPEN | flag::NO_AUTH | flag::ALLOW_BUSY,
-    is_secret: Some(|_, i| i > 0),
+    is_secret: Some(proto::secrets::auth),
     args: &[Arg::string("username").since("6.0.0").optional(), Arg::string("password")],
     history: &[("6.0.0", "Takes a user's name before the password.")],
     ..BASE
@@ -141,10 +141,7 @@ const HELLO: Command = Command {
     since: "6.0.0",
     arity: -1,
     flags: OPEN | flag::NO_AUTH | flag::ALLOW_BUSY,
-    is_secret: Some(|args, i| {
-        let is_auth = |i: Option<usize>| i.is_some_and(|i| args[i].eq_ignore_ascii_case(b"AUTH"));
-        i > 2 && (is_auth(i.checked_sub(1)) || i > 3 && is_auth(i.checked_sub(2)))
-    }),
+    is_secret: Some(proto::secrets::hello),
     args: &[Arg::block(
         "arguments",
         &[

@@ -72,27 +72,10 @@ pub static COMMANDS: &[Command] = &[Command {
         Arg::key("keys", 1).token("KEYS").since("3.0.6").multiple().optional(),
     ],
     tips: &["nondeterministic_output"],
-    is_secret: Some(is_secret),
+    is_secret: Some(proto::secrets::migrate),
     run: Handler::Host,
     ..Command::BASE
 }];
-
-/// What follows AUTH and AUTH2, up to KEYS.
-fn is_secret(args: Args, index: usize) -> bool {
-    let mut i = OPTIONS_FROM;
-    while i < args.len() && !args[i].eq_ignore_ascii_case(b"KEYS") {
-        let secrets = match () {
-            _ if args[i].eq_ignore_ascii_case(b"AUTH") => 1,
-            _ if args[i].eq_ignore_ascii_case(b"AUTH2") => 2,
-            _ => 0,
-        };
-        if index > i && index <= i + secrets {
-            return true;
-        }
-        i += 1 + secrets;
-    }
-    false
-}
 
 /// What a call asks for.
 struct Request {

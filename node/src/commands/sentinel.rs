@@ -68,7 +68,7 @@ pub static COMMANDS: &[Command] = &[Command {
             summary: "Shows or accepts a setting of Sentinel.",
             since: "6.2.0",
             arity: -4,
-            is_secret: Some(follows_password_option),
+            is_secret: Some(proto::secrets::sentinel_option),
             args: &[
                 Arg::one_of("action", &[Arg::word("get", "GET"), Arg::word("set", "SET")]),
                 Arg::string("parameter"),
@@ -128,7 +128,7 @@ pub static COMMANDS: &[Command] = &[Command {
             name: "set",
             summary: "Sets how a primary of other servers is followed.",
             arity: -5,
-            is_secret: Some(follows_password_option),
+            is_secret: Some(proto::secrets::sentinel_option),
             args: &[
                 Arg::string("master-name"),
                 Arg::block("data", &[Arg::string("option"), Arg::string("value")]).multiple(),
@@ -144,11 +144,6 @@ pub static COMMANDS: &[Command] = &[Command {
     ],
     ..SUB
 }];
-
-/// The values of `auth-pass` and `sentinel-pass`.
-fn follows_password_option(args: engine::Args, index: usize) -> bool {
-    index > 2 && args[index - 1].to_ascii_lowercase().ends_with(b"-pass")
-}
 
 fn picture<E: Env>(cx: &HostCx<E>) -> Picture {
     if !cx.host.batch_state.settings.is_cluster {

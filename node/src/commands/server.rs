@@ -63,9 +63,9 @@ pub static COMMANDS: &[Command] = &[
                 summary: "Changes directives while the server runs.",
                 arity: -4,
                 args: &[Arg::block("data", &[Arg::string("parameter"), Arg::string("value")]).multiple()],
-                is_secret: Some(|args, i| {
-                    let name = |i: usize| String::from_utf8_lossy(args[i]).into_owned();
-                    i > 2 && i % 2 == 1 && Config::directive(&name(i - 1)).is_none_or(|d| d.kind.is_secret())
+                is_secret: Some(|args, index| {
+                    let is_unknown = || Config::directive(&String::from_utf8_lossy(args[index - 1])).is_none();
+                    proto::secrets::config_set(args, index) || index > 2 && index % 2 == 1 && is_unknown()
                 }),
                 tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
                 ..CONFIG_SUB

@@ -15,9 +15,7 @@ pub fn is_secret(spec: &Spec, args: Args, index: usize) -> bool {
 
 /// For the declaration of a command whose arguments from `first` on are another command, as those of ACL DRYRUN.
 pub fn is_in_command(args: Args, first: usize, index: usize) -> bool {
-    const WITH_SECRETS: [&[u8]; 7] =
-        [b"auth", b"hello", b"migrate", b"config", b"acl", b"sentinel", b"command"];
-    index > first && WITH_SECRETS.iter().any(|name| args[first].eq_ignore_ascii_case(name))
+    proto::secrets::is_in_command(args, first, index)
 }
 
 #[cfg(test)]

@@ -30,7 +30,7 @@ pub(super) const BASE: Command = Command {
     complexity: "O(N) where N is the number of items.",
     flags: flag::WRITE | flag::DENYOOM | flag::ADMIN | flag::NOSCRIPT | flag::NO_MULTI | flag::ANY_KEY,
     keys: &[KeySpec::one(2, key::RW | key::ACCESS | key::UPDATE | key::DELETE)],
-    is_secret: Some(|_, index| index > 2),
+    is_secret: Some(proto::secrets::region_batch),
     ..Command::BASE
 };
 
