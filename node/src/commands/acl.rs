@@ -23,7 +23,7 @@ const SUB: Command = Command {
     ..Command::BASE
 };
 const ADMIN: Command = Command { flags: SUB.flags | flag::ADMIN, ..SUB };
-const CHANGE: Command = Command { flags: ADMIN.flags | flag::SHARED, ..ADMIN };
+const CHANGE: Command = Command { flags: ADMIN.flags | flag::SHARED | flag::LOGGED, ..ADMIN };
 /// With thousands of users these take milliseconds.
 const OF_ALL_USERS: Command = Command { flags: ADMIN.flags | flag::LONG, ..ADMIN };
 const USERNAME: Arg = Arg::string("username");

@@ -63,6 +63,7 @@ pub static COMMANDS: &[Command] = &[
                 summary: "Changes directives while the server runs.",
                 arity: -4,
                 args: &[Arg::block("data", &[Arg::string("parameter"), Arg::string("value")]).multiple()],
+                flags: CONFIG_SUB.flags | flag::LOGGED,
                 is_secret: Some(|args, index| {
                     let is_unknown = || Config::directive(&String::from_utf8_lossy(args[index - 1])).is_none();
                     proto::secrets::config_set(args, index) || index > 2 && index % 2 == 1 && is_unknown()

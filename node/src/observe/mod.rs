@@ -4,6 +4,7 @@
 //! Commands are judged by the clock that is read at the end of each one anyway: the engine tells only those that took as
 //! long as one number, which is the smaller of all limits, and 0 while a client monitors. What is told is cold.
 
+pub(crate) mod audit;
 pub mod census;
 pub mod history;
 pub mod hot_keys;

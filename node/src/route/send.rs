@@ -200,6 +200,10 @@ impl<E: Env> Worker<E> {
         (spec, args, raw): (&'static Spec, Args, &[u8]),
         plan: Plan,
     ) {
+        if spec.has(flag::LOGGED) {
+            // The other nodes see only the address of this one.
+            crate::observe::audit::command(&connection.client, spec, args);
+        }
         self.note_away(connection, std::iter::once((spec, args)));
         let mut answer = self.expect_answer(connection, spec, To::Slot(Slot::default())).under_way(raw.len());
         let waits = spec.has(flag::BLOCKING) && wait_of(spec, args).is_some();

@@ -180,7 +180,17 @@ impl<E: Env> Host for NodeHost<'_, E> {
         out: &mut Reply,
     ) -> Result<HostOutcome, Error> {
         let run = self.functions[spec.id].expect("every command of the node has a function");
-        run(&mut HostCx { host: self, spec, args, session, out })
+        let outcome = run(&mut HostCx { host: self, spec, args, session, out })?;
+        if spec.has(engine::spec::flag::LOGGED) && outcome != HostOutcome::NeedsGate {
+            self.log_command(spec, args);
+        }
+        Ok(outcome)
+    }
+    fn log_command(&mut self, spec: &Spec, args: Args) {
+        crate::observe::audit::command(self.client, spec, args);
+    }
+    fn log_flush(&mut self, db: Option<u16>) {
+        crate::observe::audit::flush(self.client, db);
     }
     fn run_later(&mut self, queue: &[(&'static Spec, Vec<Vec<u8>>)], session: &mut Session) {
         let all = Arc::new(Together::new(self.pending_reply(session), queue.len()));

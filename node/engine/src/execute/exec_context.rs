@@ -202,6 +202,12 @@ pub trait Host {
     fn invalidate_all(&mut self) {}
     /// A command has emptied all databases. No slot is locked, the command is replayed, its reply not yet sent.
     fn emptied(&mut self, _closed: &GateClosed<'_>) {}
+    /// A command of the engine with the flag LOGGED has succeeded.
+    #[doc(hidden)]
+    fn log_command(&mut self, _spec: &Spec, _args: Args) {}
+    /// FLUSHDB has emptied this database, or FLUSHALL all.
+    #[doc(hidden)]
+    fn log_flush(&mut self, _db: Option<u16>) {}
     /// A command ran that took as long as [`ExecContext::report_ticks`], maybe with slots locked.
     fn ran(&mut self, _ran: &Ran) {}
     /// A script begins, while all commands are told.

@@ -26,8 +26,8 @@ use crate::spec::table::Spec;
 use crate::spec::{FlowCommand, Handler, flag};
 use crate::{Args, Error, script};
 use admission::Route;
-pub(crate) use conclude::{conclude, conclude_removal, settle};
 use command_context::{Cx, EngineCx, Replay, Unfinished, Waiting};
+pub(crate) use conclude::{conclude, conclude_removal, settle};
 use exec_context::{ExecContext, HostOutcome, Ran};
 use locks::{Locks, Place, Places};
 use proto::Slot;
@@ -464,6 +464,9 @@ pub(crate) fn run_engine(
         out.truncate(start);
         out.error(&error.to_string());
         return false;
+    }
+    if spec.has(flag::LOGGED) {
+        context.host.log_command(spec, args);
     }
     has_changed
 }

@@ -25,6 +25,8 @@ pub struct Effects {
     pub(super) is_flushed: bool,
     /// All databases were emptied.
     pub(super) is_emptied: bool,
+    /// For the log: what FLUSHDB and FLUSHALL have emptied. `has_rest` is set with it.
+    pub(crate) flushes: Vec<Option<u16>>,
     /// What the command has changed, for other regions.
     pub(crate) notes: crate::regions::notes::Notes,
     /// Values from the store.
@@ -50,6 +52,7 @@ impl Effects {
         if !garbage.is_empty() {
             host.dispose(garbage);
         }
+        self.flushes.drain(..).for_each(|db| host.log_flush(db));
         self.events.drain(..).for_each(|e| e.publish(notified, host));
     }
 }

@@ -90,6 +90,9 @@ pub const DETACHES: u64 = 1 << 42;
 /// A read whose last word may be RESET. With that it changes what is kept about its key, and needs the right to write the key.
 #[doc(hidden)]
 pub const MAY_RESET: u64 = 1 << 43;
+/// The log says who has run it.
+#[doc(hidden)]
+pub const LOGGED: u64 = 1 << 44;
 /// Counts as set on every command.
 pub const ANY: u64 = 1 << 31;
 /// While its answer is made elsewhere, its client counts as blocked.

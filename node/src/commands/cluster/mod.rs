@@ -187,7 +187,7 @@ pub static COMMANDS: &[Command] = &[Command {
             complexity: "O(N) for a slot with N keys",
             since: "9.0.0",
             arity: -3,
-            flags: flag::ADMIN | flag::WRITE | flag::WHOLE_DB | flag::NO_MULTI,
+            flags: flag::ADMIN | flag::WRITE | flag::WHOLE_DB | flag::NO_MULTI | flag::LOGGED,
             args: &[
                 Arg::integer("slot"),
                 Arg::one_of("flush-type", &[Arg::word("async", "ASYNC"), Arg::word("sync", "SYNC")])

@@ -402,7 +402,7 @@ pub const FLUSHALL: Command = Command {
     group: Group::Server,
     complexity: "O(1) for clients: memory is freed in the background.",
     arity: -1,
-    flags: flag::WRITE | flag::EXCLUSIVE | flag::WHOLE_DB,
+    flags: flag::WRITE | flag::EXCLUSIVE | flag::WHOLE_DB | flag::LOGGED,
     acl: acl::KEYSPACE | acl::DANGEROUS,
     args: &[FLUSH_MODE],
     tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
@@ -423,6 +423,7 @@ fn flush(cx: &mut Cx, db: Option<u16>) -> Result<(), Error> {
         return Err(Error::Syntax);
     }
     cx.keys.flush(db);
+    cx.keys.effects.flushes.push(db);
     // Redis counts a flush as a change even of an empty database, so that it is always replayed.
     cx.keys.effects.dirty += 1;
     cx.out.ok();

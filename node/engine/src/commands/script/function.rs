@@ -73,7 +73,7 @@ pub const FUNCTION: Command = Command {
             summary: "Unloads every library.",
             complexity: "O(N) for N functions",
             arity: -2,
-            flags: CHANGE,
+            flags: CHANGE | flag::LOGGED,
             args: &[FLUSH_MODE],
             tips: ON_SHARDS,
             run: Handler::Engine(|cx| change(cx, flush)),

@@ -107,7 +107,7 @@ pub const SCRIPT: Command = Command {
             summary: "Forgets every cached script.",
             complexity: "O(N) for N cached scripts",
             arity: -2,
-            flags: flag::NOSCRIPT | flag::SHARED,
+            flags: flag::NOSCRIPT | flag::SHARED | flag::LOGGED,
             args: &[FLUSH_MODE],
             history: &[("6.2.0", "Takes `ASYNC` and `SYNC`.")],
             tips: ON_ALL,
