@@ -11,7 +11,9 @@ pub struct FeatureLevel(NonZeroU16);
 
 impl FeatureLevel {
     /// The level of this release. `docs/upgrades.md` lists what each level can do.
-    pub const CURRENT: FeatureLevel = FeatureLevel(NonZeroU16::MIN);
+    pub const CURRENT: FeatureLevel = FeatureLevel::DATABASE_RULES;
+    /// Users may have the rules `db=` and `resetdbs`.
+    pub const DATABASE_RULES: FeatureLevel = FeatureLevel(NonZeroU16::new(2).unwrap());
 
     /// Reads a decimal number from 1 on.
     pub fn parse(text: &str) -> Option<FeatureLevel> {

@@ -3,6 +3,7 @@
 //! A new file is named here, or `house.rs` fails.
 
 #[path = "../src/certificates.rs"]
+mod acl_databases;
 mod audit;
 mod certificates;
 

@@ -51,6 +51,7 @@ impl Entry {
 /// The command, key or channel that was denied.
 pub fn object_of<'a>(denied: &Denied, spec: &'a Spec, args: Args<'a>) -> &'a [u8] {
     match denied.reason {
+        _ if let Some(place @ 1..) = denied.database_place() => args[place],
         Reason::Key | Reason::Channel => args[denied.place],
         Reason::Command | Reason::Auth | Reason::Certificate => spec.full_name.as_bytes(),
     }
@@ -61,12 +62,13 @@ pub fn object_of<'a>(denied: &Denied, spec: &'a Spec, args: Args<'a>) -> &'a [u8
 pub struct AclLog {
     state: Mutex<State>,
     counts: [AtomicU64; 5],
+    database_count: AtomicU64,
 }
 
 #[derive(Default)]
 struct State {
-    /// The newest first.
-    entries: VecDeque<Entry>,
+    /// The newest first, each with the name of its reason.
+    entries: VecDeque<(Entry, &'static str)>,
     next_id: u64,
 }
 
@@ -77,20 +79,31 @@ impl AclLog {
 
     /// Adds an entry, of which id, count and creation are set here. At most `max` entries are kept.
     pub fn add(&self, entry: Entry, max: usize) {
+        self.counts[entry.reason as usize].fetch_add(1, Ordering::Relaxed);
+        self.add_as(entry.reason.name(), entry, max);
+    }
+    /// As [`AclLog::add`], for a denied command.
+    pub(crate) fn add_denied(&self, denied: &Denied, entry: Entry, max: usize) {
+        if denied.database_place().is_none() {
+            return self.add(entry, max);
+        }
+        self.database_count.fetch_add(1, Ordering::Relaxed);
+        self.add_as("database", entry, max);
+    }
+    fn add_as(&self, reason: &'static str, entry: Entry, max: usize) {
         /// Entries among which one that is alike is looked for, and for how long.
         const LOOKED_AT: usize = 10;
         const ALIKE_MS: i64 = 60_000;
-        self.counts[entry.reason as usize].fetch_add(1, Ordering::Relaxed);
         let mut state = self.lock();
-        let is_alike = |e: &Entry| {
-            (e.reason, e.context) == (entry.reason, entry.context)
+        let is_alike = |(e, known): &(Entry, &str)| {
+            (*known, e.context) == (reason, entry.context)
                 && (e.updated_ms - entry.updated_ms).abs() <= ALIKE_MS
                 && e.object == entry.object
                 && e.user == entry.user
         };
         let known = state.entries.iter().take(LOOKED_AT).position(is_alike);
         let entry = match known.and_then(|place| state.entries.remove(place)) {
-            Some(known) => {
+            Some((known, _)) => {
                 Entry { count: known.count + 1, client: entry.client, updated_ms: entry.updated_ms, ..known }
             }
             None => {
@@ -98,13 +111,19 @@ impl AclLog {
                 Entry { id: state.next_id - 1, count: 1, created_ms: entry.updated_ms, ..entry }
             }
         };
-        state.entries.push_front(entry);
+        state.entries.push_front((entry, reason));
         state.entries.truncate(max);
     }
 
     /// The newest entries, the newest first.
     pub fn newest(&self, count: usize) -> Vec<Entry> {
+        self.newest_with_reasons(count).into_iter().map(|(entry, _)| entry).collect()
+    }
+    pub(crate) fn newest_with_reasons(&self, count: usize) -> Vec<(Entry, &'static str)> {
         self.lock().entries.iter().take(count).cloned().collect()
+    }
+    pub(crate) fn denied_databases(&self) -> u64 {
+        self.database_count.load(Ordering::Relaxed)
     }
     pub fn clear(&self) {
         self.lock().entries.clear();
@@ -114,7 +133,7 @@ impl AclLog {
         self.counts[reason as usize].load(Ordering::Relaxed)
     }
     pub fn reset_counts(&self) {
-        self.counts.iter().for_each(|c| c.store(0, Ordering::Relaxed));
+        self.counts.iter().chain([&self.database_count]).for_each(|c| c.store(0, Ordering::Relaxed));
     }
 }
 

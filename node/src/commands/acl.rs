@@ -230,11 +230,13 @@ fn get_user<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     Ok(HostOutcome::Done)
 }
 
-/// Three fields.
 fn selector(selector: &Selector, table: &engine::Table, f: &mut Fields) {
     f.text("commands", selector.describe_commands(table));
     f.text("keys", selector.describe_keys());
     f.text("channels", selector.describe_channels());
+    if let Some(rule) = selector.describe_databases() {
+        f.text("databases", if rule == "resetdbs" { "" } else { &rule });
+    }
 }
 
 fn list<E: Env>(cx: &mut HostCx<E>) -> Outcome {
@@ -322,14 +324,14 @@ fn log<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         3 => cx.int(2)?,
         _ => return Err(cx.unknown_form()),
     };
-    let entries = cx.shared().users.log.newest(count.max(0) as usize);
+    let entries = cx.shared().users.log.newest_with_reasons(count.max(0) as usize);
     let now_ms = cx.host.batch_state.now.wall.0;
     let out = &mut *cx.out;
     out.array(entries.len());
-    for entry in entries {
+    for (entry, reason) in entries {
         out.fields(|f| {
             f.int("count", entry.count as i64);
-            f.text("reason", entry.reason.name());
+            f.text("reason", reason);
             f.text("context", entry.context.name());
             f.text("object", &entry.object);
             f.text("username", &entry.user);
@@ -361,7 +363,10 @@ fn dry_run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         return Err(Error::Arity(spec.full_name.clone()));
     }
     let (indexes, now_ms) = (&cx.host.shared.engine.search, cx.host.batch_state.now.wall.0);
-    match user.check(spec, args).map(|()| check_deleting(indexes, &user, spec, args, now_ms)) {
+    match user
+        .check_in(Some(cx.session.db), spec, args)
+        .map(|()| check_deleting(indexes, &user, spec, args, now_ms))
+    {
         Ok(Ok(())) => cx.out.ok(),
         Ok(Err(error)) => cx.out.bulk(error.to_string().trim_start_matches("NOPERM ").as_bytes()),
         Err(denied) => cx.out.bulk(&denied.explain(&user, spec, args)),

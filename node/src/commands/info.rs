@@ -557,6 +557,7 @@ fn stats<E: Env>(i: &mut Info<'_, E>) {
     ] {
         i.named_line(&format!("acl_access_denied_{name}"), s.users.log.count(reason));
     }
+    i.line("acl_access_denied_db", s.users.log.denied_databases());
     let [_, keys, items, prefixes] = s.tracking.figures();
     i.line("tracking_total_keys", keys);
     i.line("tracking_total_items", items);

@@ -160,6 +160,7 @@ const FIELDS: &[(&str, &str, Kind)] = &[
     ("client_output_buffer_limit_disconnections", "client_output_buffer_limit_disconnections_total", C),
     ("eventloop_duration_sum", "eventloop_duration_sum_usec_total", C),
     ("eventloop_duration_cmd_sum", "eventloop_duration_cmd_sum_usec_total", C),
+    ("acl_access_denied_db", "shoal_acl_access_denied_db_total", C),
     ("acl_access_denied_tls_cert", "shoal_acl_access_denied_tls_cert_total", C),
     ("slowlog_commands_count", "shoal_slowlog_commands_total", C),
     ("evicted_keys", "evicted_keys_total", C),

@@ -6,7 +6,8 @@ use crate::acl::state::Renewed;
 use crate::client::registry::{Client, Door};
 use crate::env::Env;
 use crate::shared::Shared;
-use engine::acl::{Context, DEFAULT, Reason};
+use engine::Spec;
+use engine::acl::{Context, DEFAULT, Reason, selected_by};
 use engine::spec::flag;
 use engine::{Args, Error, Session};
 use proto::resp::Limits;
@@ -27,6 +28,7 @@ pub struct Guard<E: Env> {
     client: Arc<Client>,
     is_registered: bool,
     session: Session,
+    is_in_multi: bool,
 }
 
 impl<E: Env> Guard<E> {
@@ -34,7 +36,7 @@ impl<E: Env> Guard<E> {
     pub fn new(shared: Arc<Shared<E>>, client: Arc<Client>) -> Guard<E> {
         let mut session = Session::new(client.id);
         shared.users.begin(&mut session);
-        Guard { shared, client, is_registered: true, session }
+        Guard { shared, client, is_registered: true, session, is_in_multi: false }
     }
 
     /// While this node serves the client, it is listed by the connection that the relay has to `port`.
@@ -82,6 +84,7 @@ impl<E: Env> Guard<E> {
                 .map(|words| (words[1], words[2])),
             ("reset", _) => {
                 self.shared.users.begin(&mut self.session);
+                (self.session.db, self.is_in_multi) = (0, false);
                 None
             }
             _ => None,
@@ -94,17 +97,32 @@ impl<E: Env> Guard<E> {
         }
         let (Some(spec), Some(user)) = (spec, self.session.user()) else { return Ok(()) };
         self.session.check(spec, args).map_err(|denied| {
-            self.log_denied(denied.reason, object_of(&denied, spec, args), &user.name);
+            let entry = self.denial(denied.reason, object_of(&denied, spec, args), &user.name);
+            self.shared.users.log.add_denied(&denied, entry, self.shared.settings().acl_log_max);
             denied.error(user, spec)
-        })
+        })?;
+        self.follow_database(spec, args)
     }
 
-    fn log_denied(&self, reason: Reason, object: &[u8], user: &[u8]) {
+    /// Users' rights depend on the client's database. The guard sees no replies, so it must know that a SELECT takes effect.
+    fn follow_database(&mut self, spec: &Spec, args: Args) -> Result<(), Error> {
+        self.is_in_multi =
+            spec.full_name == "multi" || self.is_in_multi && !["exec", "discard"].contains(&&*spec.full_name);
+        let Some(db) = selected_by(spec, args) else { return Ok(()) };
+        let is_sure = !self.is_in_multi && db < self.shared.engine.keyspace.databases();
+        if is_sure {
+            self.session.db = db;
+        } else if self.session.user().is_some_and(|user| user.has_database_rules()) {
+            return Err(Error::text("NOPERM No permissions to access database"));
+        }
+        Ok(())
+    }
+
+    fn denial(&self, reason: Reason, object: &[u8], user: &[u8]) -> Entry {
         let Guard { shared, client, .. } = self;
         let now_ms = shared.env.now().wall.0;
         let line = client.full_line(&shared.engine.table, now_ms, None);
-        let entry = Entry::new(reason, Context::Toplevel, object, user, now_ms, line);
-        shared.users.log.add(entry, shared.settings().acl_log_max);
+        Entry::new(reason, Context::Toplevel, object, user, now_ms, line)
     }
 
     fn log_in(&mut self, name: &[u8], password: &[u8]) -> Result<(), Error> {
@@ -116,7 +134,10 @@ impl<E: Env> Guard<E> {
             // The other server may know the user. Here the client keeps the rights that it has.
             None if self.session.is_authenticated() => {}
             None => {
-                self.log_denied(Reason::Auth, b"AUTH", name);
+                self.shared
+                    .users
+                    .log
+                    .add(self.denial(Reason::Auth, b"AUTH", name), self.shared.settings().acl_log_max);
                 return Err(Error::text("WRONGPASS invalid username-password pair or user is disabled."));
             }
         }

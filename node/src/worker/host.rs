@@ -164,10 +164,15 @@ impl<'a, E: Env> NodeHost<'a, E> {
     }
     /// Puts something that was denied into ACL LOG.
     pub fn log_denied(&self, reason: Reason, context: Context, object: &[u8], user: &[u8]) {
+        self.shared
+            .users
+            .log
+            .add(self.denial(reason, context, object, user), self.batch_state.settings.acl_log_max);
+    }
+    fn denial(&self, reason: Reason, context: Context, object: &[u8], user: &[u8]) -> crate::acl::log::Entry {
         let now_ms = self.batch_state.now.wall.0;
         let client = self.client.full_line(&self.shared.engine.table, now_ms, None);
-        let entry = crate::acl::log::Entry::new(reason, context, object, user, now_ms, client);
-        self.shared.users.log.add(entry, self.batch_state.settings.acl_log_max);
+        crate::acl::log::Entry::new(reason, context, object, user, now_ms, client)
     }
 }
 
@@ -266,7 +271,8 @@ impl<E: Env> Host for NodeHost<'_, E> {
     fn denied(&mut self, denied: &Denied, context: Context, spec: &Spec, args: Args, session: &Session) {
         let object = crate::acl::log::object_of(denied, spec, args);
         let user = session.user().map_or(&b""[..], |u| &u.name);
-        self.log_denied(denied.reason, context, object, user);
+        let entry = self.denial(denied.reason, context, object, user);
+        self.shared.users.log.add_denied(denied, entry, self.batch_state.settings.acl_log_max);
     }
     fn log(&mut self, level: u8, line: &[u8]) {
         let line = String::from_utf8_lossy(line);

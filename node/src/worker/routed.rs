@@ -376,16 +376,12 @@ fn why_it_cannot_leave<E: Env>(
     if !connection.routed().watching.borrow().iter().all(|link| link.key.fits(session)) {
         return Some("the user, the database or the protocol has changed since WATCH".into());
     }
-    multi.queue.iter().find_map(|(spec, args)| {
-        if stays_here(spec) {
-            return Some(format!(
-                "'{}' is about this connection or node, and the keys are another node's",
-                spec.full_name
-            ));
-        }
-        // Its rights may have changed since the command was queued.
-        let user = session.user().filter(|_| !session.is_free())?;
-        let denied = user.check(spec, &args.iter().map(Vec::as_slice).collect::<Vec<_>>()).err()?;
-        Some(denied.error(user, spec).to_string())
-    })
+    if let Some((spec, _)) = multi.queue.iter().find(|(spec, _)| stays_here(spec)) {
+        return Some(format!(
+            "'{}' is about this connection or node, and the keys are another node's",
+            spec.full_name
+        ));
+    }
+    // Its rights may have changed since the commands were queued.
+    session.check_queue().err().map(|error| error.to_string())
 }

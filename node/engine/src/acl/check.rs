@@ -1,6 +1,7 @@
 //! Whether a user may run a command with these arguments.
 
 use super::User;
+use super::databases::Databases;
 use super::selector::Selector;
 use crate::spec::channel;
 use crate::spec::table::{KeyPlaces, Spec};
@@ -57,7 +58,24 @@ pub struct Denied {
     pub place: usize,
 }
 
+/// [`Reason`] is closed to new variants. So a denied database is a denied command, and this is added to its place.
+const OF_DATABASE: usize = 1 << (usize::BITS - 1);
+
 impl Denied {
+    /// `place`: of the argument that names the database, or 0.
+    pub(super) fn of_database(place: usize) -> Denied {
+        Denied { reason: Reason::Command, place: OF_DATABASE + place }
+    }
+    /// If a database was denied: the argument that names it, or 0.
+    #[doc(hidden)]
+    pub fn database_place(&self) -> Option<usize> {
+        self.place.checked_sub(OF_DATABASE)
+    }
+    /// Of the denials of several selectors the highest is told.
+    fn rank(&self) -> (bool, Reason, usize) {
+        (self.database_place().is_none(), self.reason, self.place)
+    }
+
     /// What a client is told whose command came by itself.
     pub fn error(&self, user: &User, spec: &Spec) -> Error {
         Error::Text(format!("NOPERM {}", self.reason_for(user, spec)).into())
@@ -65,6 +83,7 @@ impl Denied {
     /// What stands in the reply of EXEC.
     pub fn error_in_exec(&self) -> Error {
         let reason = match self.reason {
+            _ if self.database_place().is_some() => "no permission to access the database",
             Reason::Command | Reason::Auth | Reason::Certificate => {
                 "no permission to execute the command or subcommand"
             }
@@ -82,6 +101,10 @@ impl Denied {
     }
     /// What ACL DRYRUN answers.
     pub fn explain(&self, user: &User, spec: &Spec, args: Args) -> Vec<u8> {
+        if let Some(place) = self.database_place() {
+            return [b"User ", user.name.as_slice(), b" has no permissions to access database ", args[place]]
+                .concat();
+        }
         let what = match self.reason {
             Reason::Key => "key",
             Reason::Channel => "channel",
@@ -97,6 +120,7 @@ impl Denied {
     /// Names no keys and channels: they would stand in logs.
     pub fn reason_for(&self, user: &User, spec: &Spec) -> String {
         match self.reason {
+            _ if self.database_place().is_some() => "No permissions to access database".into(),
             Reason::Key => "No permissions to access a key".into(),
             Reason::Channel => "No permissions to access a channel".into(),
             Reason::Command | Reason::Auth | Reason::Certificate => {
@@ -108,52 +132,62 @@ impl Denied {
 }
 
 impl User {
-    /// Whether one selector allows all of it. `args` are as many as the command wants.
+    /// Whether one selector allows all of it, in some database. `args` are as many as the command wants.
     pub fn check(&self, spec: &Spec, args: Args) -> Result<(), Denied> {
+        self.check_in(None, spec, args)
+    }
+    /// As [`User::check`], for a client that has selected `db`.
+    #[doc(hidden)]
+    pub fn check_in(&self, db: Option<u16>, spec: &Spec, args: Args) -> Result<(), Denied> {
         if let Some(limits) = &self.limits {
-            limits.check(spec, args)?;
+            limits.check_in(db, spec, args)?;
         }
-        let mut places: Option<KeyPlaces> = None;
-        let mut worst = Denied { reason: Reason::Command, place: 0 };
+        let (mut places, mut worst) = (None, None::<Denied>);
         for selector in &self.selectors {
-            match selector.check(spec, args, &mut places) {
-                Ok(()) => return Ok(()),
-                Err(denied) => {
-                    if (denied.reason, denied.place) > (worst.reason, worst.place) {
-                        worst = denied;
-                    }
-                }
-            }
+            let Err(denied) = selector.check(db, spec, args, &mut places) else { return Ok(()) };
+            worst = worst.filter(|worst| worst.rank() >= denied.rank()).or(Some(denied));
         }
-        Err(worst)
+        Err(worst.expect("a user has a selector"))
     }
 
     /// Whether a selector that allows the command allows every key to be used in this way (flags of a key spec), also
-    /// those that the arguments do not name.
+    /// those that the arguments do not name. Selectors with a rule about databases do not count.
     pub fn may_use_any_key(&self, spec: &Spec, args: Args, flags: u16) -> bool {
-        let mut places = None;
-        self.selectors.iter().any(|s| s.check(spec, args, &mut places).is_ok() && s.allows_any_key(flags))
-            && self.limits.as_ref().is_none_or(|limits| limits.may_use_any_key(spec, args, flags))
+        self.may_use_any_key_in(None, spec, args, flags)
     }
-    /// Whether such a selector allows that for all keys which begin with a prefix.
+    /// As [`User::may_use_any_key`], with the selectors that allow `db`.
+    pub(crate) fn may_use_any_key_in(&self, db: Option<u16>, spec: &Spec, args: Args, flags: u16) -> bool {
+        self.selectors_for(db, spec, args).any(|selector| selector.allows_any_key(flags))
+            && self.limits.as_ref().is_none_or(|limits| limits.may_use_any_key_in(db, spec, args, flags))
+    }
+    /// Whether a selector that allows the command allows that for all keys which begin with a prefix, in the database of indexes.
     pub fn may_use_all_with(&self, spec: &Spec, args: Args, flags: u16, prefix: &[u8]) -> bool {
-        self.may_use_any_key(spec, args, flags) || covers(&self.key_patterns(spec, args, flags), prefix)
+        self.may_use_any_key_in(Some(0), spec, args, flags)
+            || covers(&self.key_patterns(0, spec, args, flags), prefix)
     }
     /// The patterns of keys that those selectors have. With limits: those that both users have.
-    pub(crate) fn key_patterns(&self, spec: &Spec, args: Args, flags: u16) -> Vec<Vec<u8>> {
-        let mut places = None;
-        let selectors: Vec<_> =
-            self.selectors.iter().filter(|s| s.check(spec, args, &mut places).is_ok()).collect();
+    pub(crate) fn key_patterns(&self, db: u16, spec: &Spec, args: Args, flags: u16) -> Vec<Vec<u8>> {
+        let selectors: Vec<_> = self.selectors_for(Some(db), spec, args).collect();
         let own = selectors.iter().flat_map(|s| s.key_patterns(flags)).map(<[u8]>::to_vec);
-        let Some(limits) = self.limits.as_ref().filter(|limits| !limits.may_use_any_key(spec, args, flags))
+        let Some(limits) =
+            self.limits.as_ref().filter(|limits| !limits.may_use_any_key_in(Some(db), spec, args, flags))
         else {
             return own.collect();
         };
-        let allowed = limits.key_patterns(spec, args, flags);
+        let allowed = limits.key_patterns(db, spec, args, flags);
         match selectors.iter().any(|s| s.allows_any_key(flags)) {
             true => allowed,
             false => own.filter(|pattern| allowed.contains(pattern)).collect(),
         }
+    }
+
+    /// Those that allow the command in this database. `None`: in every database.
+    fn selectors_for(&self, db: Option<u16>, spec: &Spec, args: Args) -> impl Iterator<Item = &Selector> {
+        let mut places = None;
+        self.selectors.iter().filter(move |selector| {
+            (db.is_some() || selector.databases == Databases::All)
+                && selector.check(db, spec, args, &mut places).is_ok()
+        })
     }
 }
 
@@ -166,14 +200,23 @@ pub(crate) fn covers(patterns: &[Vec<u8>], prefix: &[u8]) -> bool {
 }
 
 impl Selector {
-    fn check(&self, spec: &Spec, args: Args, places: &mut Option<KeyPlaces>) -> Result<(), Denied> {
+    fn check(
+        &self,
+        db: Option<u16>,
+        spec: &Spec,
+        args: Args,
+        places: &mut Option<KeyPlaces>,
+    ) -> Result<(), Denied> {
+        self.databases.check(db, spec, args)?;
         if !self.allows_command(spec, args) {
             return Err(Denied { reason: Reason::Command, place: 0 });
         }
         if !self.has_all_keys && !spec.command.keys.is_empty() {
             // Arguments that fit no key spec name no key: the command says what is wrong with them.
             let places = places.get_or_insert_with(|| spec.keys_with_flags(args).unwrap_or_default());
-            let is_reset = spec.has(flag::MAY_RESET) && args.len() > 2 && args[args.len() - 1].eq_ignore_ascii_case(b"RESET");
+            let is_reset = spec.has(flag::MAY_RESET)
+                && args.len() > 2
+                && args[args.len() - 1].eq_ignore_ascii_case(b"RESET");
             for (place, flags) in places {
                 if !self.allows_key(args[*place], if is_reset { *flags | key::UPDATE } else { *flags }) {
                     return Err(Denied { reason: Reason::Key, place: *place });

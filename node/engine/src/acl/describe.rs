@@ -82,6 +82,9 @@ impl Selector {
             push_word(text, "", b"resetchannels");
         }
         self.write_channels(text);
+        if let Some(rule) = self.databases.rule() {
+            push_word(text, "", rule.as_bytes());
+        }
         push_word(text, "", self.describe_commands(table).as_bytes());
     }
     fn word_lens(&self) -> impl Iterator<Item = usize> {
@@ -90,7 +93,7 @@ impl Selector {
             Subject::Category(_) | Subject::Command(_) => 0,
         });
         let patterns = self.keys.iter().map(|key| &key.pattern).chain(&self.channels);
-        once(0).chain(rules).chain(patterns.map(Vec::len))
+        once(self.databases.rule().map_or(0, |rule| rule.len())).chain(rules).chain(patterns.map(Vec::len))
     }
 
     /// Patterns of keys, with a space between.
@@ -109,6 +112,12 @@ impl Selector {
             _ => "~",
         };
         self.keys.iter().for_each(|key| push_word(text, sign(key.access), &key.pattern));
+    }
+
+    /// `None`: all are allowed.
+    #[doc(hidden)]
+    pub fn describe_databases(&self) -> Option<String> {
+        self.databases.rule()
     }
 
     /// Patterns of channels, with a space between.

@@ -1,5 +1,5 @@
 //! Users and what they may do. Follows ACL of Redis 7.4: selectors, of which one must allow all of a command; each with
-//! commands, patterns of keys to read and to write, and patterns of channels.
+//! commands, patterns of keys to read and to write, patterns of channels, and databases.
 //!
 //! A [`User`] is immutable: a change makes a new one, and connections take it up with their next batch. The places of
 //! keys and channels are those of the command's own declaration, with which it runs; nothing parses arguments twice.
@@ -9,12 +9,15 @@
 
 mod check;
 mod command_rule;
+mod databases;
 mod describe;
 mod rules;
 mod selector;
 
 pub(crate) use check::covers;
 pub use check::{Context, Denied, Reason};
+#[doc(hidden)]
+pub use databases::selected_by;
 pub use rules::{RuleError, Rules, has_spaces, hash_password, merge_selectors};
 pub use selector::Selector;
 use std::sync::Arc;
@@ -47,6 +50,11 @@ impl User {
     /// May do anything: no check is needed.
     pub fn is_unrestricted(&self) -> bool {
         self.selectors.iter().any(Selector::is_unrestricted) && self.limits.is_none()
+    }
+    /// Some selector does not allow all databases.
+    #[doc(hidden)]
+    pub fn has_database_rules(&self) -> bool {
+        self.selectors.iter().any(|selector| selector.describe_databases().is_some())
     }
     /// This user, with no more rights than `limits` has.
     pub fn within(&self, limits: Arc<User>) -> Arc<User> {

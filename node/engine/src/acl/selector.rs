@@ -1,6 +1,7 @@
-//! A selector: commands, keys and channels that are allowed together.
+//! A selector: commands, keys, channels and databases that are allowed together.
 
 use super::command_rule::{CommandRule, Subject};
+use super::databases::Databases;
 use super::rules::RuleError;
 use crate::spec::table::{Spec, Table};
 use crate::spec::{acl, flag, key};
@@ -40,6 +41,7 @@ pub struct Selector {
     pub(super) rules: Vec<CommandRule>,
     pub(super) keys: Vec<KeyPattern>,
     pub(super) channels: Vec<Vec<u8>>,
+    pub(super) databases: Databases,
 }
 
 impl Selector {
@@ -55,11 +57,15 @@ impl Selector {
             rules: Vec::new(),
             keys: Vec::new(),
             channels: Vec::new(),
+            databases: Databases::All,
         }
     }
 
     pub(super) fn is_unrestricted(&self) -> bool {
-        self.has_all_keys && self.has_all_channels && self.has_all_commands
+        self.has_all_keys
+            && self.has_all_channels
+            && self.has_all_commands
+            && self.databases == Databases::All
     }
     pub fn has_all_channels(&self) -> bool {
         self.has_all_channels
@@ -161,8 +167,8 @@ impl Selector {
         if is("allkeys") || is("~*") {
             self.has_all_keys = true;
             self.keys.clear();
-        } else if is("alldbs") {
-            // Valkey 9.1 writes it for each user. Here all users have all databases.
+        } else if let Some(databases) = Databases::of_rule(op) {
+            self.databases = databases?;
         } else if is("resetkeys") {
             self.has_all_keys = false;
             self.keys.clear();

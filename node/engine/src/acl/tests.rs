@@ -259,9 +259,62 @@ fn patterns_and_arguments_add_no_rules() {
 
 #[test]
 fn who_may_only_read_a_key_changes_neither_its_rules_nor_its_log() {
-    for line in ["TS.CREATERULE raw mine AGGREGATION max 1", "TS.DELETERULE raw mine", "GRAPH.SLOWLOG raw reset"] {
+    for line in
+        ["TS.CREATERULE raw mine AGGREGATION max 1", "TS.DELETERULE raw mine", "GRAPH.SLOWLOG raw reset"]
+    {
         assert_eq!(denied("+@all %R~raw ~mine", line), Some(Reason::Key), "{line}");
         assert_eq!(denied("+@all ~raw ~mine", line), None, "{line}");
     }
     assert_eq!(denied("+@all %R~reset", "GRAPH.SLOWLOG reset"), None);
+}
+
+#[test]
+fn rules_about_databases_replace_each_other_and_are_read_back() {
+    assert!(
+        described("DB=3,1,3 (resetdbs) (+get)")
+            .contains("db=1,3 -@all (resetchannels resetdbs -@all) (resetchannels -@all +get)")
+    );
+    assert_eq!(described("db=1 alldbs"), described("db=2 reset"));
+    for rule in ["db=", "db=1,", "db=a", "db=-1", "db=1-3"] {
+        assert!(wrong(rule).ends_with("Syntax error"), "{rule}");
+    }
+}
+
+#[test]
+fn a_command_needs_each_database_that_it_uses() {
+    let table = table();
+    let is_denied = |rules: &str, db: u16, line: &str| {
+        let (user, args) = (user(&table, rules), words(line));
+        let denied = user.check_in(Some(db), table.find(&args).unwrap(), &args).err();
+        denied.is_some_and(|denied| denied.database_place().is_some())
+    };
+    let lines = [
+        "GET k",
+        "DBSIZE",
+        "KEYS *",
+        "EVAL x 0",
+        "WATCH k",
+        "FLUSHDB",
+        "MOVE k 2",
+        "COPY a b DB 2",
+        "TS.MGET FILTER a=b",
+    ];
+    for line in lines {
+        assert_eq!([0, 1].map(|db| is_denied("+@all ~* db=1,2", db, line)), [true, false], "{line}");
+    }
+    for line in
+        ["MOVE k 3", "COPY a b REPLACE DB 3", "COPY a b DB 2 DB 3", "SWAPDB 1 3", "FLUSHALL", "FT.SEARCH i *"]
+    {
+        assert!(is_denied("+@all ~* db=1,2", 1, line), "{line}");
+    }
+    assert!(!is_denied("+@all ~* db=1,2", 0, "SWAPDB 1 2") && !is_denied("+@all resetdbs", 0, "MULTI"));
+    assert!(is_denied("+@all ~* db=1 (+@all ~* db=2)", 1, "SWAPDB 1 2"));
+}
+
+#[test]
+fn keys_that_no_argument_names_need_a_selector_of_the_clients_database() {
+    let (table, args) = (table(), words("SORT a BY *"));
+    let user = user(&table, "+@all ~a db=0 (+@all ~* db=1)");
+    let may = |db| user.may_use_any_key_in(db, table.find(&args).unwrap(), &args, crate::spec::key::ACCESS);
+    assert_eq!([Some(0), Some(1), None].map(may), [false, true, false]);
 }

@@ -197,10 +197,7 @@ fn admit(context: &mut ExecContext, session: &Session) -> Result<(u64, Vec<Slot>
     let exec = context.engine.table.declared(b"exec").expect("EXEC is declared");
     let abort = |error: Error| if is_misplaced(&error) { error } else { super::abort(&error) };
     admission::admit(context, session, exec, &[b"exec"]).map_err(abort)?;
-    for (spec, args) in &multi.queue {
-        let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
-        session.check(spec, &args).map_err(|denied| abort(denied.error(session.denied_user(), spec)))?;
-    }
+    session.check_queue().map_err(abort)?;
     Ok((multi.flags(), multi.slots().into_vec()))
 }
 

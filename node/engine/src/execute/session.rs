@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::acl::{Denied, User};
+use crate::Error;
+use crate::acl::{Denied, User, selected_by};
 
 /// State of a connection that commands read and change.
 pub struct Session {
@@ -221,9 +222,24 @@ impl Session {
     #[inline]
     pub fn check(&self, spec: &Spec, args: Args) -> Result<(), Denied> {
         match &self.user {
-            Some(user) if !self.is_free => user.check(spec, args),
+            Some(user) if !self.is_free => {
+                let db = self.multi.as_ref().and_then(|multi| multi.selected).unwrap_or(self.db);
+                user.check_in(Some(db), spec, args)
+            }
             _ => Ok(()),
         }
+    }
+    /// Whether the user may still run all that is queued. `Err`: what its client is told.
+    #[doc(hidden)]
+    pub fn check_queue(&self) -> Result<(), Error> {
+        let (Some(user), Some(multi), false) = (&self.user, &self.multi, self.is_free) else { return Ok(()) };
+        let mut db = self.db;
+        for (spec, args) in &multi.queue {
+            let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+            user.check_in(Some(db), spec, &args).map_err(|denied| denied.error(user, spec))?;
+            db = selected_by(spec, &args).unwrap_or(db);
+        }
+        Ok(())
     }
     /// Of whom [`Session::check`] has denied something.
     pub(crate) fn denied_user(&self) -> &User {
@@ -239,7 +255,8 @@ impl Session {
     }
     /// Whether the command may read keys that its arguments do not name.
     pub fn may_read_any_key(&self, spec: &Spec, args: Args) -> bool {
-        self.is_free || self.user.as_ref().is_none_or(|u| u.may_use_any_key(spec, args, key::ACCESS))
+        self.is_free
+            || self.user.as_ref().is_none_or(|u| u.may_use_any_key_in(Some(self.db), spec, args, key::ACCESS))
     }
 
     /// Nothing about this connection makes its commands different from those of others.
@@ -396,6 +413,8 @@ pub struct Multi {
     slots: SmallVec<[Slot; 8]>,
     /// A command changes what the connection is subscribed to.
     subscribes: bool,
+    /// By the last SELECT. Users' rights hold for that database from there on.
+    selected: Option<u16>,
 }
 
 impl Multi {
@@ -404,6 +423,7 @@ impl Multi {
     }
     /// As [`Multi::push`], with other flags than the declared ones: a script may say what it will do.
     pub fn push_as(&mut self, spec: &'static Spec, args: Args, flags: u64) {
+        self.selected = selected_by(spec, args).or(self.selected);
         self.some |= flags;
         self.lacking |= !flags;
         self.args += args.len();

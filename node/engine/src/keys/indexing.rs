@@ -32,9 +32,9 @@ impl Keys<'_> {
             && !session.is_free()
             && let Some(user) = session.user()
         {
-            self.effects.readable = user.key_patterns(spec, args, key::ACCESS);
-            self.may_delete_any = user.may_use_any_key(spec, args, key::DELETE);
-            self.effects.deletable = user.key_patterns(spec, args, key::DELETE);
+            self.effects.readable = user.key_patterns(session.db, spec, args, key::ACCESS);
+            self.may_delete_any = user.may_use_any_key_in(Some(session.db), spec, args, key::DELETE);
+            self.effects.deletable = user.key_patterns(session.db, spec, args, key::DELETE);
         }
     }
     /// Whether the user of a search command may read all keys that begin with a prefix.

@@ -68,7 +68,7 @@ pub fn check_deleting(
     if !search::variants::deletes_documents(&spec.full_name, args) {
         return Ok(());
     }
-    check_user(user.may_use_any_key(spec, args, key::ACCESS))?;
+    check_user(user.may_use_any_key_in(Some(0), spec, args, key::ACCESS))?;
     let may_delete = |prefix: &[u8]| user.may_use_all_with(spec, args, key::DELETE, prefix);
     catalogue.find(args[1], now_ms).map_or(Ok(()), |index| check_deleter(&index, may_delete))
 }

@@ -137,6 +137,24 @@ impl<E: Env> Sharer<E> {
         }
     }
 
+    /// A node of an earlier release could not read the first user with a rule about databases.
+    fn check_database_rules(&self, list: &List) -> Result<(), String> {
+        let has_rule = |text: &[u8]| {
+            text.split(|byte| *byte == b' ').any(|word| word.starts_with(b"db=") || word == b"resetdbs")
+        };
+        let has_any =
+            |list: &List| list.kind == Kind::Users && list.texts.values().any(|text| has_rule(text));
+        let is_first = has_any(list)
+            && !self.current().is_some_and(|now| has_any(&now.lists[Kind::Users as usize].list));
+        let level = || self.shared.lowest_level(self.topology().members.iter().map(|member| member.id));
+        if is_first && level() < Some(proto::FeatureLevel::DATABASE_RULES) {
+            return Err(unchanged(
+                "a node runs a release without the rules db= and resetdbs, or has not been heard yet".into(),
+            ));
+        }
+        Ok(())
+    }
+
     pub(super) fn salt(&self) -> Vec<u8> {
         [(); 2].map(|()| self.shared.env.rand().to_le_bytes()).concat()
     }
@@ -153,6 +171,7 @@ impl<E: Env> Sharer<E> {
             || Version::last(&self.topology()).as_ref() != base || self.topology().cluster != cluster;
         let mut ids = [0, 1, 2].map(|place| base.map(|base| base.lists[place].clone()));
         for list in lists {
+            self.check_database_rules(&list)?;
             let prepared = self
                 .aside(move |shared| Prepared::new(shared, list.encode(number)))
                 .await
