@@ -1,5 +1,6 @@
 //! What follows from a changed configuration: limits, the backlog, the password of the default user, the process title.
 
+use crate::client::reserve::Reserve;
 use crate::config::{Config, NodeSettings};
 use crate::env::Env;
 use crate::memory::process::limit_bytes;
@@ -24,8 +25,11 @@ impl<E: Env> Shared<E> {
         self.clients.bytes_max.store(settings.clients_bytes_max, Ordering::Relaxed);
         self.engine.search.set_defaults(crate::config::search::defaults(config));
         self.engine.keyspace.query_share().set_max(crate::memory::queries::bytes_max(config));
+        let reserved = config.get("maxclients-reserved").parse().expect("checked when it was set");
+        *self.clients.reserve() =
+            Reserve::new(config.get("priority-subnets"), reserved).expect("checked when it was set");
         let spared = config.get("maxmemory-except").split_whitespace().map(crate::config::bytes::to_bytes);
-        self.engine.keyspace.spare_from_eviction(spared.map(|pattern| pattern.to_vec()).collect());
+        self.engine.keyspace.spare_from_eviction(spared.collect());
     }
 
     /// Puts a changed configuration in force.

@@ -3,11 +3,11 @@
 //! A new file is named here, or `house.rs` fails.
 
 #[path = "../src/certificates.rs"]
-mod acl_databases;
-mod audit;
 mod certificates;
 
+mod acl_databases;
 mod addresses;
+mod audit;
 mod backup;
 mod busy_replicas;
 mod clients;
@@ -62,6 +62,7 @@ mod regions_under_load;
 mod replicas_first;
 mod replication;
 mod reply_fields;
+mod reserved_connections;
 mod rights;
 mod rolling_restart;
 mod router;

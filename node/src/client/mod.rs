@@ -9,4 +9,5 @@ pub mod message;
 pub mod pause;
 pub mod pubsub;
 pub mod registry;
+pub(crate) mod reserve;
 pub mod tracking;

@@ -1,6 +1,7 @@
 //! The register of clients: what CLIENT LIST shows of connections that other threads serve.
 
 use super::maintenance::Notified;
+use super::reserve::Reserve;
 use crate::env::socket::UNIX_ADDRESS;
 use engine::Session;
 use engine::keys::waiters::Waiter;
@@ -55,6 +56,8 @@ pub struct Client {
     pub prefix_bytes: AtomicUsize,
     /// Keys that it watches.
     pub watched: AtomicUsize,
+    /// It came from `priority-subnets`, as they were then.
+    has_priority: bool,
     /// What of its memory, and of what it shares, stands in the sums over all clients.
     counted: AtomicUsize,
     counted_shared: AtomicUsize,
@@ -147,6 +150,10 @@ pub struct Clients {
     bytes_for_eviction: AtomicUsize,
     /// What they may be at most, `maxmemory-clients`; 0: any number.
     pub bytes_max: AtomicUsize,
+    reserve: Mutex<Reserve>,
+    /// Clients that came from `priority-subnets`, and those of them that were refused.
+    pub(crate) priority_count: AtomicUsize,
+    pub(crate) priority_rejected: AtomicU64,
 }
 
 impl Client {
@@ -247,6 +254,7 @@ impl Clients {
             name_bytes: AtomicUsize::new(0),
             prefix_bytes: AtomicUsize::new(0),
             watched: AtomicUsize::new(0),
+            has_priority: self.has_priority(peer),
             counted: AtomicUsize::new(0),
             counted_shared: AtomicUsize::new(0),
             counted_for_eviction: AtomicUsize::new(0),
@@ -263,6 +271,7 @@ impl Clients {
             routed_bytes: AtomicUsize::new(0),
         });
         self.lock().insert(id, client.clone());
+        self.priority_count.fetch_add(client.has_priority.into(), Ordering::Relaxed);
         self.count.fetch_add(1, Ordering::Relaxed);
         client
     }
@@ -272,8 +281,24 @@ impl Clients {
         if let Some(client) = removed {
             client.is_gone.store(true, Ordering::Relaxed);
             self.uncount(&client);
+            self.priority_count.fetch_sub(client.has_priority.into(), Ordering::Relaxed);
             self.count.fetch_sub(1, Ordering::Relaxed);
         }
+    }
+    pub(crate) fn reserve(&self) -> MutexGuard<'_, Reserve> {
+        self.reserve.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+    fn has_priority(&self, peer: SocketAddr) -> bool {
+        peer != UNIX_ADDRESS && self.reserve().has_priority(peer.ip())
+    }
+    /// Whether one more client may come from this address, where `count` are there.
+    pub(crate) fn has_room_for(&self, peer: SocketAddr, count: usize, maxclients: usize) -> bool {
+        if self.has_priority(peer) {
+            self.priority_rejected.fetch_add((count >= maxclients).into(), Ordering::Relaxed);
+            return count < maxclients;
+        }
+        let others = count.saturating_sub(self.priority_count.load(Ordering::Relaxed));
+        count < maxclients && others < self.reserve().left_of(maxclients)
     }
     /// Bytes of all clients' buffers; what several share counts for each.
     pub fn bytes(&self) -> usize {

@@ -268,6 +268,7 @@ fn clients<E: Env>(i: &mut Info<'_, E>) {
     let count = |states: u32| all.iter().filter(|c| c.has(states)).count();
     let pubsub = count(state::SUBSCRIBED);
     i.line("connected_clients", all.iter().filter(|c| !c.has(state::REPLICA)).count());
+    i.line("connected_priority_clients", i.shared.clients.priority_count.load(Ordering::Relaxed));
     i.line("cluster_connections", i.shared.control.links());
     i.line("maxclients", i.shared.settings().maxclients);
     i.line(
@@ -538,6 +539,7 @@ fn stats<E: Env>(i: &mut Info<'_, E>) {
     i.line("evicted_scripts", load(&s.engine.scripts.cache.evicted));
     i.line("evicted_keys", total.evicted.get());
     i.line("evicted_clients", load(&s.clients.evicted));
+    i.line("rejected_priority_connections", load(&s.clients.priority_rejected));
     i.line("rejected_queries", load(&s.engine.keyspace.query_share().refusals));
     i.line("keyspace_hits", total.hits.get());
     i.line("keyspace_misses", total.misses.get());

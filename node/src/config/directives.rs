@@ -538,6 +538,13 @@ pub static DIRECTIVES: &[Directive] = &[
         "Connections are accepted as they come.",
     ),
     d("maxclients", Int(1, U32), "10000", Any, "Clients at one time."),
+    d(
+        "maxclients-reserved",
+        Int(0, U32),
+        "0",
+        Any,
+        "Connections within maxclients that only clients of priority-subnets get.",
+    ),
     d("maxmemory", MemoryOrShare, "0", Any, "Bytes of keys and values; 0: no limit."),
     d("maxmemory-clients", MemoryOrPercent, "0", Any, "Bytes of client buffers; 0: no limit."),
     idle(
@@ -617,7 +624,7 @@ pub static DIRECTIVES: &[Directive] = &[
         Enum(&["ignore", "panic", "panic-on-replicas"]),
         "ignore",
         Any,
-        "A command that a replica cannot carry out is logged.",
+        "A replica that cannot carry out a write logs it and syncs anew.",
     ),
     d(
         "proto-max-bulk-len",
@@ -1437,13 +1444,26 @@ pub static DIRECTIVES: &[Directive] = &[
         Any,
         "Bytes that a link to another region may have on their way.",
     ),
-    d("maxmemory-except", Words, "", Any, "Patterns of keys that are never evicted, whatever maxmemory-policy says."),
+    d(
+        "maxmemory-except",
+        Words,
+        "",
+        Any,
+        "Patterns of keys that are never evicted, whatever maxmemory-policy says.",
+    ),
     d(
         "maxmemory-queries",
         Memory(0, u64::MAX),
         "0",
         Any,
         "Bytes for all running queries, scripts and unsent replies, beside maxmemory; 0: half of maxmemory, or of the RAM that it leaves.",
+    ),
+    d(
+        "priority-subnets",
+        Words,
+        "",
+        Any,
+        "Addresses and CIDR ranges whose clients may use maxclients-reserved.",
     ),
     d("spare", Bool, "no", Any, "Hold no data until a shard of the cluster lacks a copy."),
     d(

@@ -234,6 +234,9 @@ impl Config {
         let exact = directive.kind.canonical(words, old);
         let is_exact = exact.is_ok();
         let text = exact.or_else(|why| ranges::nearest(directive, words).ok_or(SetError::Invalid(why)))?;
+        if directive.name == "priority-subnets" {
+            crate::client::reserve::Reserve::new(&text, 0).map_err(|why| SetError::Invalid(why.into()))?;
+        }
         if directive.change == Change::Repeatable && !at_start && text != old {
             return Err(SetError::Immutable);
         }

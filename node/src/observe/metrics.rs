@@ -223,6 +223,8 @@ const FIELDS: &[(&str, &str, Kind)] = &[
     ("mem_graph_queries", "shoal_graph_queries_bytes", G),
     ("mem_queries", "shoal_queries_bytes", G),
     ("maxmemory_queries", "shoal_queries_max_bytes", G),
+    ("connected_priority_clients", "shoal_connected_priority_clients", G),
+    ("rejected_priority_connections", "shoal_rejected_priority_connections_total", C),
     ("rejected_queries", "shoal_rejected_queries_total", C),
     ("region_clock_ahead_ms", "shoal_region_clock_ahead_ms", G),
     // Replication

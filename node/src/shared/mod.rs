@@ -420,6 +420,7 @@ impl<E: Env> Shared<E> {
         self.disposal.total.store(0, Ordering::Relaxed);
         self.clients.accepted.store(0, Ordering::Relaxed);
         self.clients.rejected.store(0, Ordering::Relaxed);
+        self.clients.priority_rejected.store(0, Ordering::Relaxed);
         self.clients.evicted.store(0, Ordering::Relaxed);
         self.users.log.reset_counts();
         self.graphs.reset_counts();
