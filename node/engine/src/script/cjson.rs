@@ -1,62 +1,18 @@
 //! The library `cjson`: values as JSON. Behaves as lua-cjson 2.1.0, which Redis carries.
-//!
-//! Settings that scripts change hold for the interpreter, as in Redis; each worker has its own.
 
 use super::args::{Answer, Args, Fail, function, one};
 use super::direct::{self, Results, Seen, SharedResults, Stack, Step, Stop};
 use super::format::format_g;
+use super::json_settings::{Invalid, OwnSettings, Settings};
 use super::pack::BYTES_MAX;
 use mlua::{Lua, MultiValue, Table, Value};
 use smallvec::SmallVec;
-use std::cell::RefCell;
 use std::rc::Rc;
 
-/// What scripts can change.
-#[derive(Clone, Copy, Debug)]
-struct Settings {
-    converts_sparse: bool,
-    sparse_ratio: i64,
-    sparse_safe: i64,
-    encode_depth_max: i64,
-    decode_depth_max: i64,
-    encode_invalid: Invalid,
-    decode_invalid: bool,
-    precision: i64,
-    keeps_buffer: bool,
-}
-
-/// What becomes of numbers that JSON does not have.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Invalid {
-    Refused,
-    Written,
-    Null,
-}
-
-impl Default for Settings {
-    fn default() -> Settings {
-        Settings {
-            converts_sparse: false,
-            sparse_ratio: 2,
-            sparse_safe: 10,
-            encode_depth_max: DEPTH_MAX,
-            decode_depth_max: DEPTH_MAX,
-            encode_invalid: Invalid::Refused,
-            decode_invalid: true,
-            precision: 14,
-            keeps_buffer: true,
-        }
-    }
-}
-
-/// Tables inside one another, unless a script sets it otherwise.
-const DEPTH_MAX: i64 = 1000;
-
-pub fn library(lua: &Lua, results: &SharedResults) -> mlua::Result<Table> {
+pub fn library(lua: &Lua, results: &SharedResults, settings: Rc<OwnSettings>) -> mlua::Result<Table> {
     let table = lua.create_table()?;
-    let settings = Rc::new(RefCell::new(Settings::default()));
     type Setter = fn(&Lua, &Args, &mut Settings) -> Answer;
-    let functions: [(&'static str, Setter); 7] = [
+    let functions: [(&'static str, Setter); 8] = [
         ("encode_sparse_array", |lua, a, s| {
             at_most(a, 3)?;
             set_flag(a, 0, &mut s.converts_sparse)?;
@@ -93,6 +49,11 @@ pub fn library(lua: &Lua, results: &SharedResults) -> mlua::Result<Table> {
             set_flag(a, 0, &mut s.keeps_buffer)?;
             one(lua, s.keeps_buffer)
         }),
+        ("decode_array_with_array_mt", |lua, a, s| {
+            at_most(a, 1)?;
+            set_flag(a, 0, &mut s.marks_arrays)?;
+            one(lua, s.marks_arrays)
+        }),
         ("encode_invalid_numbers", encode_invalid),
         ("decode_invalid_numbers", |lua, a, s| {
             at_most(a, 1)?;
@@ -102,20 +63,26 @@ pub fn library(lua: &Lua, results: &SharedResults) -> mlua::Result<Table> {
     ];
     for (name, f) in functions {
         let settings = settings.clone();
-        let run = move |lua: &Lua, args: &Args| f(lua, args, &mut settings.borrow_mut());
+        let run = move |lua: &Lua, args: &Args| {
+            let mut changed = settings.get();
+            f(lua, args, &mut changed).inspect(|_| settings.set(changed))
+        };
         table.raw_set(name, function(lua, name, run)?)?;
     }
     type Coder = fn(&mut Stack, &mut Results, &Settings) -> Result<(), Stop>;
     for (name, f) in [("encode", encode as Coder), ("decode", decode)] {
         let settings = settings.clone();
         let run = move |stack: &mut Stack, results: &mut Results| match stack.args() {
-            1 => f(stack, results, &settings.borrow()),
+            1 => f(stack, results, &settings.get()),
             _ => stack.bad_arg(0, "expected 1 argument"),
         };
         table.raw_set(name, direct::function(lua, results, name, run)?)?;
     }
     let results = results.clone();
-    table.raw_set("new", function(lua, "new", move |lua, _| one(lua, library(lua, &results)?))?)?;
+    table.raw_set(
+        "new",
+        function(lua, "new", move |lua, _| one(lua, library(lua, &results, Rc::default())?))?,
+    )?;
     table.raw_set("null", Value::NULL)?;
     table.raw_set("_NAME", "cjson")?;
     table.raw_set("_VERSION", "2.1.0")?;
@@ -242,7 +209,10 @@ fn begin(
             return Stop::at(format!("Cannot serialise, excessive nesting ({depth})"));
         }
         Seen::Table(table) => {
-            let len = array_len(stack, table, settings)?.filter(|len| *len > 0);
+            let len = match stack.len_if_marked(table)? {
+                Some(len) => Some(len),
+                None => array_len(stack, table, settings)?.filter(|len| *len > 0),
+            };
             out.push(if len.is_some() { b'[' } else { b'{' });
             return Ok(Some(Open { table, len, written: 0 }));
         }
@@ -269,7 +239,10 @@ fn put_key(out: &mut Vec<u8>, key: Seen, settings: &Settings) -> Result<(), Stop
 fn array_len(stack: &mut Stack, table: direct::Table, settings: &Settings) -> Result<Option<i64>, Stop> {
     let (mut max, mut items) = (0i64, 0i64);
     while let Some((key, _)) = stack.next_pair(table)? {
-        let Some(index) = key.index() else { return stack.rewind(table).map(|()| None) };
+        // As in Redis a larger number, such as a time in ms, is the key of an object.
+        let Some(index) = key.index().filter(|index| *index <= i32::MAX.into()) else {
+            return stack.rewind(table).map(|()| None);
+        };
         (max, items) = (max.max(index), items + 1);
     }
     let is_sparse = settings.sparse_ratio > 0
@@ -532,6 +505,9 @@ impl Reader<'_> {
                 Token::ObjectBegin | Token::ArrayBegin => {
                     let is_object = matches!(token, Token::ObjectBegin);
                     self.descend(open.len() as i64 + 1)?;
+                    if !is_object && self.settings.marks_arrays {
+                        self.results.push(Step::MarkArray)?;
+                    }
                     token = self.token();
                     match (is_object, &token) {
                         (true, Token::ObjectEnd) | (false, Token::ArrayEnd) => {}

@@ -4,6 +4,7 @@
 //! transition of one atomic.
 
 use super::debug::Debugger;
+use super::json_settings::OwnSettings;
 use super::memory::Memory;
 use crate::{Args, Error};
 use proto::Mono;
@@ -252,6 +253,7 @@ pub struct Watch {
     short_looks: Cell<u32>,
     debugger: OnceCell<Rc<Debugger>>,
     pub(super) memory: Rc<Memory>,
+    pub(super) json: Rc<OwnSettings>,
 }
 
 /// Looks at the watch that count as one: what takes long is judged after 100 000 instructions, as by Redis.

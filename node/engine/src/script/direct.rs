@@ -24,6 +24,9 @@ const ROOM: [c_int; 3] = [ffi::LUA_MINSTACK, 256, 7000];
 /// Room of the results that is kept between calls.
 const KEPT_BYTES: usize = 64 * 1024;
 
+/// The field of a metatable by which `cjson` knows an array.
+const ARRAY_MARK: &std::ffi::CStr = c"__is_cjson_array";
+
 /// Why a function has no results.
 #[derive(Debug)]
 pub enum Stop {
@@ -161,6 +164,26 @@ impl<'l> Stack<'l> {
             Ok(Some((self.see(table.0 + 1)?, value)))
         }
     }
+    /// The length of a table whose metatable says that it is an array. Looking the mark up would allocate its name.
+    pub fn len_if_marked(&mut self, table: Table) -> Result<Option<i64>, Stop> {
+        self.return_to(table)?;
+        // SAFETY: it is a table, and there is room for its metatable.
+        let found = unsafe {
+            if ffi::lua_getmetatable(self.l, table.0) == 0 {
+                return Ok(None);
+            }
+            self.see(table.0 + 2)?
+        };
+        let Seen::Table(metatable) = found else { return Ok(None) };
+        while let Some(pair) = self.next_pair(metatable)? {
+            if matches!(pair, (Seen::String(name), value) if name == ARRAY_MARK.to_bytes() && !matches!(value, Seen::Boolean(false)))
+            {
+                // SAFETY: it is a table, and its length calls no metamethod.
+                return Ok(Some(unsafe { ffi::lua_objlen(self.l, table.0) } as i64));
+            }
+        }
+        Ok(None)
+    }
     /// The next pair is the first again.
     pub fn rewind(&mut self, table: Table) -> Result<(), Stop> {
         self.return_to(table)?;
@@ -232,6 +255,8 @@ pub enum Step {
     /// The next so many of [`Results::bytes`].
     String(usize),
     Table,
+    /// The last value, a table, gets a metatable with [`ARRAY_MARK`].
+    MarkArray,
     /// The last value becomes an element of the table before it.
     SetElement(i64),
     /// The last two values become a pair of the table before them.
@@ -409,6 +434,16 @@ unsafe fn push_results(l: *mut lua_State, results: &Results) -> c_int {
                 }
                 // Without room for its pairs, so that they come in the same order as in Redis.
                 Step::Table => ffi::lua_createtable(l, 0, 0),
+                Step::MarkArray => {
+                    assert!(top >= 1 && ffi::lua_istable(l, -1) != 0);
+                    if ffi::lua_checkstack(l, 3) == 0 {
+                        raise(l, b"stack overflow");
+                    }
+                    ffi::lua_createtable(l, 0, 1);
+                    ffi::lua_pushboolean(l, 1);
+                    ffi::lua_setfield(l, -2, ARRAY_MARK.as_ptr());
+                    ffi::lua_setmetatable(l, -2);
+                }
                 Step::SetElement(index) => {
                     assert!(top >= 2 && ffi::lua_istable(l, -2) != 0);
                     ffi::lua_rawseti(l, -2, index);

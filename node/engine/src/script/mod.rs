@@ -48,6 +48,7 @@ mod direct;
 mod exclusion;
 mod format;
 mod interpreter;
+mod json_settings;
 mod known;
 pub mod library;
 pub mod limits;
@@ -84,6 +85,8 @@ pub struct Scripts {
     pub(crate) left: std::sync::Mutex<Vec<crate::keys::watched::WatchedKey>>,
     /// Bytes in the interpreters of all threads, for scripts and for functions.
     vm_bytes: [AtomicI64; 2],
+    /// Of scripts and of functions.
+    json: [json_settings::NodeSettings; 2],
     clock: os::Clock,
 }
 

@@ -438,6 +438,9 @@ fn invoke<'g>(
     vm.state().clock.get_or_init(|| engine.scripts.clock.clone());
     let memory = &vm.watch().memory;
     memory.begin(engine.keyspace.query_share(), !session.is_primary_link);
+    let json = &engine.scripts.json[usize::from(!is_eval)];
+    let flushes = || if is_eval { engine.scripts.cache.flushes() } else { 0 };
+    vm.watch().json.begin(json, flushes);
     let db = keys.db;
     keys.size_limit = SizeLimit::NONE;
     // The script gets the replies, and no node that joins a search.
@@ -471,6 +474,7 @@ fn invoke<'g>(
     };
     let finish = vm.run(&invocation, &mut |what, args, out| run.serve(what, args, out), out);
     engine.scripts.control.end_in(lane, &running);
+    vm.watch().json.end(json, flushes);
     run.context.is_script = false;
     let (mut retry, slots) = (run.retry, run.slots);
     run.context.local.scripts.user = run.session.into_user();

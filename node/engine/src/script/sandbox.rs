@@ -7,8 +7,8 @@
 //! Invariant: a script never holds the table behind a protected one, nor a metatable that can be changed.
 
 use super::args::{Answer, Fail, function, one};
-use super::direct::{Results, SharedResults};
 use super::control::Watch;
+use super::direct::{Results, SharedResults};
 use super::{bit, cjson, cmsgpack, native, pack, search};
 use mlua::{Function, IntoLua, Lua, Table, Value};
 
@@ -178,7 +178,7 @@ impl Sandbox {
             ("bit", bit::library(lua, &results)?),
             ("struct", pack::library(lua, &results)?),
             ("cmsgpack", cmsgpack::library(lua, &results)?),
-            ("cjson", cjson::library(lua, &results)?),
+            ("cjson", cjson::library(lua, &results, watch.json.clone())?),
         ] {
             self.behind.raw_set(name, self.protect(lua, &library)?)?;
         }
