@@ -231,9 +231,18 @@ fn json(value: &Value, is_quoted: bool, out: &mut String) {
     }
 }
 
+/// A byte that is no UTF-8 becomes a lone surrogate, as with Python's `surrogateescape`. So different values stay different.
 fn json_text(bytes: &[u8], out: &mut String) {
     out.push('"');
-    for c in String::from_utf8_lossy(bytes).chars() {
+    for chunk in bytes.utf8_chunks() {
+        json_characters(chunk.valid(), out);
+        chunk.invalid().iter().for_each(|byte| _ = write!(out, "\\udc{byte:02x}"));
+    }
+    out.push('"');
+}
+
+fn json_characters(text: &str, out: &mut String) {
+    for c in text.chars() {
         match c {
             '"' | '\\' => out.extend(['\\', c]),
             '\n' => out.push_str("\\n"),
@@ -245,7 +254,6 @@ fn json_text(bytes: &[u8], out: &mut String) {
             c => out.push(c),
         }
     }
-    out.push('"');
 }
 
 #[cfg(test)]
@@ -257,6 +265,12 @@ mod tests {
     }
     fn bulk(text: &str) -> Value {
         Value::Bulk(text.as_bytes().to_vec())
+    }
+
+    #[test]
+    fn json_tells_bytes_apart_that_are_no_text() {
+        let value = Value::Bulk(b"a\xff\xfe".to_vec());
+        assert_eq!(show(&value, Style::Json).trim_end(), r#""a\udcff\udcfe""#);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 
 Each server is asked for its names, by topic. Some names have a value: the type of a name in Lua, the categories of a command.
 A name differs if a peer has it, and Shoal lacks it or gives it another value. What Shoal alone has is no difference. Each
-difference must be in `KNOWN` or in `TO_MEND`, and each entry there must still differ.
+difference must be in `KNOWN`, and each entry there must still differ.
 
 usage: names.py
 """
@@ -52,13 +52,13 @@ def main() -> None:
     ours = topics_of(SERVER)
     theirs = {peer: topics_of(program) for peer, package in PACKAGES.items() if (program := peers.conda_server(package))}
     found = dict(pair for peer, topics in theirs.items() for pair in differences(ours, peer, topics))
-    listed = {entry for group in (*KNOWN, *TO_MEND) for entry in group.differences() if entry.peer in theirs}
+    listed = {entry for group in KNOWN for entry in group.differences() if entry.peer in theirs}
     new, stale = found.keys() - listed, listed - found.keys()
     for entry in sorted(new):
         print(f"{entry.topic}: {entry.name}: {found[entry]}")
     for entry in sorted(stale):
         print(f"{entry.topic}: {entry.name}: does not differ from {entry.peer}, so remove it from the table")
-    check(not new and not stale, f"{len(new)} differences are in no table, and {len(stale)} entries do not differ")
+    check(not new and not stale, f"{len(new)} differences are not in the table, and {len(stale)} entries do not differ")
     count = sum(len(names) for topics in theirs.values() for names in topics.values())
     print(f"ok: {count} names of {' and '.join(theirs) or 'no peer'}, with {len(listed)} listed differences")
 
@@ -378,15 +378,7 @@ KNOWN: tuple[Group, ...] = (
         ("MEMORY STATS",),
         "cluster.slot_export cluster.slot_import replicas.repl.buffer",
     ),
-)
-
-TO_MEND: tuple[Group, ...] = (
-    Group("An empty array cannot stay an array", REDIS, IN_SCRIPTS, "cjson.decode_array_with_array_mt"),
-    Group("Rules with categories allow other commands", BOTH, ("categories",), "WAIT WAITAOF"),
-    Group("Rules with categories allow other commands", VALKEY, ("categories",), "CLUSTER|FLUSHSLOT CLUSTER|GETSLOTMIGRATIONS"),
-    Group("A key has other flags", BOTH, ("key flags",), "MOVE SINTERSTORE"),
-    Group("A key has other flags", REDIS, ("key flags",), "XACKDEL"),
-    Group("The key spec for BY and GET is missing", BOTH, ("key flags",), "SORT SORT_RO"),
+    Group("BY and GET have no key spec, but need the right to read all keys", BOTH, ("key flags",), "SORT SORT_RO"),
     Group("The empty token is shown as two quotation marks", BOTH, ("options",), "MIGRATE:"),
     Group(
         "Shoal takes these filters, but COMMAND DOCS does not show them",
@@ -412,9 +404,8 @@ TO_MEND: tuple[Group, ...] = (
     Group("The traffic of a client is not shown", BOTH, ("CLIENT INFO",), "tot-net-in tot-net-out"),
     Group("The worker of a client is not shown", REDIS, ("CLIENT INFO",), "io-thread"),
     Group("Only INFO has the memory of the interpreters", REDIS, ("MEMORY STATS",), "script.VMs"),
-    Group("A user cannot be limited to databases", VALKEY, ("ACL SETUSER",), "db=0,1 resetdbs"),
-    Group("A user cannot be limited to databases", VALKEY, ("ACL GETUSER",), "databases selectors.databases"),
-    Group("A user cannot be limited to databases", VALKEY, ("INFO",), "acl_access_denied_db"),
+    Group("Every user may ask for it, as in earlier releases", VALKEY, ("categories",), "CLUSTER|GETSLOTMIGRATIONS"),
+    Group("Shown only where not all databases are allowed", VALKEY, ("ACL GETUSER",), "databases selectors.databases"),
 )
 
 if __name__ == "__main__":

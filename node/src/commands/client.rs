@@ -835,7 +835,7 @@ pub fn functions<E: Env>() -> Functions<E> {
         }),
         ("client|import-source", |cx| {
             let is_on = on_off(cx)?;
-            if !cx.shared().settings().engine.is_importing {
+            if is_on && !cx.shared().settings().engine.is_importing {
                 return Err(Error::err("Server is not in import mode"));
             }
             cx.session.is_import_source = is_on;

@@ -127,7 +127,7 @@ fn parse<E: Env>(cx: &HostCx<E>) -> Result<Request, Error> {
         } else if cx.is_word(i, "AUTH2") && left >= 2 {
             request.target.login = vec![cx.args[i + 1].to_vec(), cx.args[i + 2].to_vec()];
             i += 2;
-        } else if cx.is_word(i, "KEYS") && left >= 1 {
+        } else if cx.is_word(i, "KEYS") {
             if !cx.args[3].is_empty() {
                 return Err(Error::text(
                     "ERR When using MIGRATE KEYS option, the key argument must be set to the empty string",

@@ -320,7 +320,7 @@ const WAIT: Command = Command {
     arity: 3,
     flags: flag::BLOCKING | flag::WAITS,
     acl: acl::CONNECTION,
-    not_acl: acl::KEYSPACE | acl::BLOCKING,
+    not_acl: acl::KEYSPACE,
     args: &[Arg::integer("numreplicas"), Arg::integer("timeout")],
     tips: &["request_policy:all_shards", "response_policy:agg_min"],
     ..BASE
@@ -346,6 +346,8 @@ const WAITAOF: Command = Command {
     group: Group::Generic,
     arity: 4,
     flags: flag::BLOCKING | flag::WAITS,
+    acl: acl::CONNECTION,
+    not_acl: acl::KEYSPACE,
     args: &[Arg::integer("numlocal"), Arg::integer("numreplicas"), Arg::integer("timeout")],
     tips: &["request_policy:all_shards", "response_policy:agg_min"],
     ..BASE

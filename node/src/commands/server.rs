@@ -65,7 +65,8 @@ pub static COMMANDS: &[Command] = &[
                 args: &[Arg::block("data", &[Arg::string("parameter"), Arg::string("value")]).multiple()],
                 flags: CONFIG_SUB.flags | flag::LOGGED,
                 is_secret: Some(|args, index| {
-                    let is_unknown = || Config::directive(&String::from_utf8_lossy(args[index - 1])).is_none();
+                    let is_unknown =
+                        || Config::directive(&String::from_utf8_lossy(args[index - 1])).is_none();
                     proto::secrets::config_set(args, index) || index > 2 && index % 2 == 1 && is_unknown()
                 }),
                 tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
@@ -178,6 +179,8 @@ fn config_get<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     for (name, value) in found {
         let is_of_cluster = name == "databases" && cx.host.batch_state.settings.is_cluster;
         let value = if is_of_cluster { config.get("cluster-databases") } else { value };
+        // As INFO says it there: clients see one server.
+        let value = if name == "cluster-enabled" && cx.host.client.door.is_routed() { "no" } else { value };
         cx.out.bulk(name.as_bytes());
         cx.out.bulk(&to_bytes(value));
     }

@@ -3,13 +3,27 @@
 //!
 //! Rust has no such type, and clients see its digits: 9223372036854775807 plus 10.1 is 9223372036854775817. Only what Redis
 //! needs is here: reading decimal text, one addition, printing. Rounding is to nearest, ties to even, as the hardware and glibc do.
-//! Bounds: texts are at most 330 bytes and within the range of `f64`, which the callers check; exponents of x87 are wider.
+//! Bounds: texts have at most 5 KiB, and numbers at most [`DIGITS_MAX`] digits before the point.
 
 use super::number::parse_f64;
 
 /// The sum of two numbers in text. `None`: one is no number, or infinite.
 pub fn add(a: &[u8], b: &[u8]) -> Option<String> {
-    Some(Float::parse(a)?.plus(Float::parse(b)?).print())
+    let sum = Float::parse(a)?.plus(Float::parse(b)?).print();
+    (sum.trim_start_matches('-').len() <= DIGITS_MAX).then_some(sum)
+}
+
+/// The largest x87 number has one more.
+const DIGITS_MAX: usize = 4932;
+
+/// Whether a stored text can be added to. Sums may be larger than any `f64`, and are printed without an exponent.
+pub(crate) fn is_number(text: &[u8]) -> bool {
+    parse_f64(text).is_some() || is_printed_sum(text)
+}
+
+fn is_printed_sum(text: &[u8]) -> bool {
+    let digits = text.strip_prefix(b"-").unwrap_or(text);
+    (1..=DIGITS_MAX).contains(&digits.len()) && digits.iter().all(u8::is_ascii_digit)
 }
 
 /// A number as AROP reads it.
@@ -199,7 +213,7 @@ impl Float {
     }
 
     fn parse_any(text: &[u8]) -> Option<Float> {
-        if !parse_f64(text)?.is_finite() {
+        if !parse_f64(text).is_some_and(f64::is_finite) && !is_printed_sum(text) {
             return None;
         }
         let (is_negative, digits) = match text {
@@ -450,6 +464,13 @@ mod tests {
 
     fn sum(a: &str, b: &str) -> String {
         add(a.as_bytes(), b.as_bytes()).unwrap()
+    }
+
+    #[test]
+    fn a_sum_beyond_f64_can_be_added_to() {
+        let large = sum("1e308", "1e308");
+        assert!(is_number(large.as_bytes()));
+        assert_eq!(sum(&large, "-1e308"), sum("1e308", "0"));
     }
 
     #[test]

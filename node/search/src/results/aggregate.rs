@@ -203,7 +203,10 @@ fn arranged(steps: Vec<Step>) -> Result<Vec<Step>> {
         match step {
             Step::Sort { by, most } => {
                 let open = open.get_or_insert_with(begin);
-                open.count = most.or(open.count);
+                // As in RediSearch, `LIMIT 0 0` asks for no rows at all.
+                if (open.offset, open.count) != (Some(0), Some(0)) {
+                    open.count = most.or(open.count);
+                }
                 if open.by.replace(by).is_some() {
                     return Err(SORTED_TWICE);
                 }

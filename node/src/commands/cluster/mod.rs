@@ -188,6 +188,7 @@ pub static COMMANDS: &[Command] = &[Command {
             since: "9.0.0",
             arity: -3,
             flags: flag::ADMIN | flag::WRITE | flag::WHOLE_DB | flag::NO_MULTI | flag::LOGGED,
+            acl: engine::spec::acl::KEYSPACE,
             args: &[
                 Arg::integer("slot"),
                 Arg::one_of("flush-type", &[Arg::word("async", "ASYNC"), Arg::word("sync", "SYNC")])

@@ -12,7 +12,7 @@ use crate::keys::{Keys, take_due};
 use crate::settings::notify;
 use crate::spec::{Arg, Command, Deprecated, Group, Handler, KeySpec, flag, key};
 use crate::text::long_double;
-use crate::text::number::{parse_f64, parse_i64};
+use crate::text::number::parse_i64;
 use storage::{Hash, Kind, Live, ValueRef};
 
 pub(super) const BASE: Command = Command { group: Group::Hash, ..Command::BASE };
@@ -369,7 +369,7 @@ fn hincrbyfloat(cx: &mut Cx) -> Result<(), Error> {
     settle(cx.keys, key, &[field])?;
     let hash = held::<Hash>(cx.keys, key)?;
     let old = hash.and_then(|hash| hash.get(field)).unwrap_or(b"0");
-    if parse_f64(old).is_none() {
+    if !long_double::is_number(old) {
         return Err(Error::text("ERR hash value is not a float"));
     }
     let new = long_double::add(old, cx.args[3]).ok_or(Error::IncrementNanOrInfinity)?;

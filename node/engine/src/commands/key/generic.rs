@@ -217,7 +217,7 @@ pub const MOVE: Command = Command {
     summary: "Takes a key from this database into another, unless its name is taken there.",
     arity: 3,
     flags: flag::WRITE | flag::FAST | flag::OTHER_DB,
-    keys: &[KeySpec::one(1, key::RW | key::ACCESS | key::DELETE)],
+    keys: &[KeySpec::one(1, key::RW | key::ACCESS | key::UPDATE)],
     args: &[Arg::key("key", 0), Arg::integer("db")],
     run: Handler::Keys(move_key),
     ..BASE

@@ -95,7 +95,7 @@ pub const SINTERSTORE: Command = Command {
     complexity: "O(N*M) at most, for M sets of which the smallest has N members",
     arity: -3,
     flags: flag::WRITE | flag::DENYOOM,
-    keys: &[KeySpec::one(1, key::RW | key::UPDATE), KeySpec::range(2, -1, 1, key::RO | key::ACCESS)],
+    keys: &[KeySpec::one(1, key::OW | key::UPDATE), KeySpec::range(2, -1, 1, key::RO | key::ACCESS)],
     args: &[Arg::key("destination", 0), Arg::key("key", 1).multiple()],
     run: Handler::Keys(|cx| store(cx, Op::Intersection, "sinterstore")),
     ..BASE

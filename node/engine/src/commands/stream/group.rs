@@ -322,7 +322,7 @@ pub const XACKDEL: Command = Command {
     complexity: "O(N) for N named ids",
     arity: -6,
     flags: flag::WRITE | flag::FAST,
-    keys: &[KeySpec::one(1, key::RW | key::DELETE)],
+    keys: &[KeySpec::one(1, key::RW | key::UPDATE | key::DELETE)],
     args: &[Arg::key("key", 0), Arg::string("group"), REFERENCES, IDS],
     run: Handler::Keys(xackdel),
     ..BASE

@@ -656,7 +656,7 @@ pub const INCRBYFLOAT: Command = Command {
 fn incrbyfloat(cx: &mut Cx) -> Result<(), Error> {
     let key = cx.args[1];
     let old = cx.keys.read_str(key)?.unwrap_or(b"0").to_vec();
-    if parse_f64(&old).is_none() || parse_f64(cx.args[2]).is_none() {
+    if !crate::text::long_double::is_number(&old) || parse_f64(cx.args[2]).is_none() {
         return Err(Error::NotFloat);
     }
     let text = crate::text::long_double::add(&old, cx.args[2]).ok_or(Error::IncrementNanOrInfinity)?;

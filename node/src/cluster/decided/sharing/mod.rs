@@ -149,7 +149,9 @@ impl<E: Env> Sharer<E> {
             self.answered.iter().chain([&self.everywhere]).for_each(|number| number.set(0));
             self.saved.borrow_mut().take_if(|_| self.number() > 0);
         }
-        self.install(false);
+        // A process that was paused may have the lists already, and has been away all the same.
+        let was_away = topology.members.len() > 1 && self.now() >= self.confirmed_until.get();
+        self.install(was_away);
         self.publish();
     }
 
