@@ -46,7 +46,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has dropped {{ $value }} writes of its primary or of its append-only file"
-          description: "Its copy differs, and its log says why. Sync it again before it is promoted. CONFIG RESETSTAT ends this alert."
+          description: "Its log says why. A read-only replica syncs anew by itself; any other copy still differs. CONFIG RESETSTAT ends this alert."
 
       - alert: ShoalMemoryLimitNear
         expr: redis_memory_used_bytes{job="shoal"} / (redis_memory_max_bytes{job="shoal"} > 0) > 0.9
