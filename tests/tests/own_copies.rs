@@ -152,7 +152,7 @@ fn accept_with_snapshot(listener: &TcpListener, snapshot: &[u8]) -> TcpStream {
 
 #[test]
 fn a_replica_that_fails_a_write_acknowledges_no_more_and_syncs_anew() {
-    for failing in ["INCR s", "NO.ADD t 1 1", "MULTI; SET half 1; LPUSH s 1; EXEC"] {
+    for failing in ["INCR s", "TS.MADD s 1 1", "NO.ADD t 1 1", "MULTI; SET half 1; LPUSH s 1; EXEC"] {
         let replica = Server::start(&PLAIN);
         let (mut client, listener) = (replica.client(), TcpListener::bind("127.0.0.1:0").expect("a port"));
         client.ok(&format!("REPLICAOF 127.0.0.1 {}", listener.local_addr().unwrap().port()));

@@ -111,7 +111,7 @@ fn madd(cx: &mut Cx) -> Result<(), Error> {
                 true => Ok((sample.time, Added::New)),
                 false => Ok((sample.time, put(cx.keys, key, sample, None)?)),
             });
-        let Ok((ms, added)) = added.inspect_err(|error| cx.out.error(&error.to_string())) else { continue };
+        let Ok((ms, added)) = added.inspect_err(|error| refuse_sample(cx, error)) else { continue };
         conclude(cx, key, (ms, time), added);
         match added {
             _ if !is_logged => {}
@@ -124,6 +124,14 @@ fn madd(cx: &mut Cx) -> Result<(), Error> {
     }
     log(cx, &mut logged);
     Ok(())
+}
+
+/// A primary passes on only the samples that it has taken. So at a replica the whole command counts as failed.
+fn refuse_sample(cx: &mut Cx, error: &Error) {
+    cx.out.error(&error.to_string());
+    if cx.keys.is_replayed {
+        cx.keys.stats.count_error(error.code());
+    }
 }
 
 pub const INCRBY: Command = Command {
