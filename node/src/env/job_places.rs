@@ -1,24 +1,26 @@
 //! Which long queries of graphs run now. There are `graph-threads` places.
 //!
-//! A query that has run for a whole turn gives its place to one that has not begun. It keeps its thread and its memory, and takes turns with
-//! the other paused ones. Among queries that have not begun the users take turns, and those of one user keep their order.
+//! A query that has run for a whole turn gives its place to one that waits. It keeps its thread and its memory meanwhile. Users take turns.
+//! Among the queries of one user, those that have not begun take turns with the paused ones, so neither kind starves.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use tokio::sync::oneshot;
 
 pub(super) struct Places(Mutex<Queue>);
 
-#[derive(Default)]
 struct Queue {
     free: usize,
-    /// By round, and in it by arrival. Each user has one query in a round.
-    new: BTreeMap<(u64, u64), oneshot::Sender<Place>>,
+    /// Those who have a query that waits. The first is next.
+    users: VecDeque<UserQueue>,
+}
+
+#[derive(Default)]
+struct UserQueue {
+    id: u64,
+    new: VecDeque<oneshot::Sender<Place>>,
     paused: VecDeque<mpsc::Sender<Place>>,
-    round: u64,
-    arrivals: u64,
-    /// By the id of a user.
-    next_rounds: BTreeMap<u64, u64>,
+    was_last_new: bool,
 }
 
 enum Next {
@@ -31,7 +33,7 @@ pub(super) struct Place(Option<Arc<Places>>);
 
 impl Places {
     pub fn new(count: usize) -> Arc<Places> {
-        Arc::new(Places(Mutex::new(Queue { free: count, ..Queue::default() })))
+        Arc::new(Places(Mutex::new(Queue { free: count, users: VecDeque::new() })))
     }
 
     /// For a query that has not begun.
@@ -40,26 +42,20 @@ impl Places {
         if queue.free > 0 {
             queue.free -= 1;
             _ = give.send(Place(Some(self.clone())));
-            return given;
+        } else {
+            queue.of_user(user_id).new.push_back(give);
         }
-        let round = queue.next_rounds.get(&user_id).map_or(queue.round, |next| queue.round.max(*next));
-        queue.next_rounds.insert(user_id, round + 1);
-        queue.arrivals += 1;
-        let order = (round, queue.arrivals);
-        queue.new.insert(order, give);
         given
     }
 
-    /// Whether a query that has run for long is to pause. `is_turn_over`: it has had a whole turn since it paused last.
-    pub fn is_wanted(&self, is_turn_over: bool) -> bool {
-        let queue = self.queue();
-        !queue.new.is_empty() || is_turn_over && !queue.paused.is_empty()
+    pub fn is_wanted(&self) -> bool {
+        !self.queue().users.is_empty()
     }
 
-    /// Gives up a place, and asks for the next one behind all others.
-    pub fn give_way(&self, place: Place) -> mpsc::Receiver<Place> {
+    /// Gives up a place, and asks for another.
+    pub fn give_way(&self, place: Place, user_id: u64) -> mpsc::Receiver<Place> {
         let (give, given) = mpsc::channel();
-        self.queue().paused.push_back(give);
+        self.queue().of_user(user_id).paused.push_back(give);
         drop(place);
         given
     }
@@ -70,16 +66,30 @@ impl Places {
 }
 
 impl Queue {
+    fn of_user(&mut self, id: u64) -> &mut UserQueue {
+        let place = self.users.iter().position(|user| user.id == id).unwrap_or(self.users.len());
+        if place == self.users.len() {
+            self.users.push_back(UserQueue { id, ..UserQueue::default() });
+        }
+        &mut self.users[place]
+    }
+
     /// `None`: nobody waits, and the place is free.
     fn next(&mut self) -> Option<Next> {
-        if let Some(((round, _), give)) = self.new.pop_first() {
-            self.round = round;
-            return Some(Next::New(give));
+        let Some(mut user) = self.users.pop_front() else {
+            self.free += 1;
+            return None;
+        };
+        user.was_last_new = !user.new.is_empty() && (user.paused.is_empty() || !user.was_last_new);
+        let next = if user.was_last_new {
+            user.new.pop_front().map(Next::New)
+        } else {
+            user.paused.pop_front().map(Next::Paused)
+        };
+        if !user.new.is_empty() || !user.paused.is_empty() {
+            self.users.push_back(user);
         }
-        self.next_rounds.clear();
-        let paused = self.paused.pop_front();
-        self.free += usize::from(paused.is_none());
-        paused.map(Next::Paused)
+        next
     }
 }
 
@@ -105,20 +115,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn users_take_turns_and_paused_queries_come_last() {
+    fn users_take_turns_and_so_do_new_and_paused_queries() {
         let places = Places::new(1);
         let place = places.ask(1).try_recv().ok().unwrap();
-        assert!(!places.is_wanted(true));
-        let mut waiting = [1, 1, 1, 2].map(|user| places.ask(user));
-        assert!(places.is_wanted(false));
-        let paused = places.give_way(place);
-        for next in [0, 3, 1, 2] {
-            assert!(paused.try_recv().is_err());
-            let place = waiting[next].try_recv().ok().unwrap();
-            assert_eq!((places.is_wanted(false), places.is_wanted(true)), (next != 2, true));
-            drop(place);
-        }
-        assert!(paused.try_recv().is_ok());
+        assert!(!places.is_wanted());
+        let [mut first, mut second, mut of_other] = [1, 1, 2].map(|user| places.ask(user));
+        let paused = places.give_way(place, 1);
+        // There is one place, so each step shows that no other query has got it.
+        drop(first.try_recv().ok().unwrap());
+        drop(of_other.try_recv().ok().unwrap());
+        drop(paused.try_recv().ok().unwrap());
+        assert!(!places.is_wanted() && second.try_recv().is_ok());
     }
 
     #[test]
@@ -127,7 +134,7 @@ mod tests {
         let place = places.ask(1).try_recv().ok().unwrap();
         drop(places.ask(1));
         let unread = places.ask(1);
-        drop(places.give_way(place));
+        drop(places.give_way(place, 1));
         drop(unread);
         assert!(places.ask(1).try_recv().is_ok());
     }

@@ -33,6 +33,7 @@ pub(crate) struct JobThread<'a> {
     all: &'a JobThreads,
     inbox: Inbox,
     place: Place,
+    user_id: u64,
 }
 
 /// A query's place while it runs.
@@ -40,8 +41,8 @@ pub(crate) struct Running {
     places: Arc<Places>,
     /// `None`: it has stopped waiting, and is about to fail.
     place: Option<Place>,
+    user_id: u64,
     next_look: Mono,
-    turn_begun: Mono,
 }
 
 impl JobThreads {
@@ -53,7 +54,7 @@ impl JobThreads {
     pub async fn take<E: Env>(&self, env: &E, user_id: u64) -> Result<JobThread<'_>, Error> {
         let place = self.places.ask(user_id).await.expect("the queue forgets nobody");
         let idle = self.idle().pop();
-        Ok(JobThread { all: self, inbox: idle.map_or_else(|| spawn(env), Ok)?, place })
+        Ok(JobThread { all: self, inbox: idle.map_or_else(|| spawn(env), Ok)?, place, user_id })
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<Inbox>> {
@@ -70,7 +71,7 @@ impl JobThread<'_> {
     ) -> Option<T> {
         let (tell, told) = oneshot::channel();
         let (places, place) = (self.all.places.clone(), Some(self.place));
-        let mut running = Running { places, place, next_look: now + TURN, turn_begun: now };
+        let mut running = Running { places, place, user_id: self.user_id, next_look: now + TURN };
         self.inbox.send(Box::new(move || drop(tell.send((work(&mut running), running))))).ok()?;
         // The next query gets the place when this thread is idle.
         let (result, _running) = told.await.ok()?;
@@ -88,17 +89,17 @@ impl Running {
             return false;
         }
         self.next_look = now + LOOK;
-        self.places.is_wanted(now.since(self.turn_begun) >= TURN)
+        self.places.is_wanted()
     }
 
     /// Blocks until the query has a place again, or is no longer wanted.
     pub fn give_way<E: Env>(&mut self, env: &E, is_wanted: impl Fn() -> bool) {
         let Some(place) = self.place.take() else { return };
-        let given = self.places.give_way(place);
+        let given = self.places.give_way(place, self.user_id);
         while self.place.is_none() && is_wanted() {
             self.place = given.recv_timeout(WAITING_LOOK).ok();
         }
-        self.turn_begun = env.now().mono;
+        self.next_look = env.now().mono + TURN;
     }
 }
 
