@@ -126,7 +126,9 @@ fn info<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     // A text holds data, so it is for those who may see the graph's slow log.
     let slow_log = cx.shared().engine.table.declared(b"graph.slowlog").expect("it is declared");
     let (mut jobs, now) = (cx.shared().graphs.jobs(), cx.shared().env.now().mono);
-    jobs.retain(|job| cx.session.check(slow_log, &[b"graph.slowlog", &job.key]).is_ok());
+    if let Some(user) = cx.session.user() {
+        jobs.retain(|job| user.check_in(Some(job.db), slow_log, &[b"graph.slowlog", &job.key]).is_ok());
+    }
     let (running, waiting): (Vec<_>, _) = jobs.iter().partition(|job| job.is_running.load(Ordering::Relaxed));
     cx.out.array(2 * sections.len());
     for (_, title, is_running) in sections {

@@ -69,8 +69,10 @@ impl Databases {
     }
 }
 
-const OF_ALL_DATABASES: [&str; 6] = [
+const OF_ALL_DATABASES: [&str; 8] = [
     "flushall",
+    "sync",
+    "psync",
     "trimslots",
     "cluster|flushslot",
     "cluster|migrateslots",
