@@ -34,7 +34,7 @@ const CONFIG: Command = Command {
             name: "set",
             summary: "Changes settings of graphs.",
             arity: -4,
-            flags: BASE.flags | flag::ADMIN,
+            flags: BASE.flags | flag::ADMIN | flag::LOGGED,
             // A user of graphs may not lift their limits.
             not_acl: acl::GRAPH,
             args: &[Arg::block("setting", &[Arg::string("name"), Arg::string("value")]).multiple()],

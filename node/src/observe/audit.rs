@@ -13,6 +13,8 @@ const WORDS_MAX: usize = 32;
 pub fn command(client: &Client, spec: &Spec, args: Args) {
     let names = spec.full_name.split('|').count();
     let words: Vec<&[u8]> = match spec.full_name.as_str() {
+        // Without the name, the first rule stands in its place.
+        "acl|setuser" if matches!(args[2], [b'>' | b'<' | b'#' | b'!', ..]) => vec![b"(redacted)"],
         "acl|setuser" => vec![args[2]],
         "acl|deluser" => args[2..].to_vec(),
         _ => redacted(spec, args).skip(names).collect(),
@@ -24,22 +26,20 @@ pub fn command(client: &Client, spec: &Spec, args: Args) {
     if words.len() > WORDS_MAX {
         line += &format!(" and {} more", words.len() - WORDS_MAX);
     }
-    write(client, &line);
+    // The new level may hide a notice.
+    let sets_level = words.iter().any(|word| word.eq_ignore_ascii_case(b"loglevel"));
+    if sets_level { tracing::warn!("{line} {}", by(client)) } else { tracing::info!("{line} {}", by(client)) }
 }
 
 /// `db`: `None` for all.
 pub fn flush(client: &Client, db: Option<u16>) {
-    write(client, &db.map_or("FLUSHALL".to_string(), |db| format!("FLUSHDB of database {db}")));
+    let what = db.map_or("FLUSHALL".to_string(), |db| format!("FLUSHDB of database {db}"));
+    tracing::info!("{what} {}", by(client));
 }
 
-fn write(client: &Client, what: &str) {
+fn by(client: &Client) -> String {
     let user = escaped(client.text().user.as_bytes());
-    tracing::info!(
-        "{what} by user '{}' at {} (client {})",
-        user_data::shown(&user),
-        client.peer_text(),
-        client.id
-    );
+    format!("by user '{}' at {} (client {})", user_data::shown(&user), client.peer_text(), client.id)
 }
 
 fn escaped(word: &[u8]) -> String {
