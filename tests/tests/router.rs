@@ -136,6 +136,21 @@ fn a_transaction_runs_where_its_keys_are() {
 }
 
 #[test]
+fn a_shutdown_waits_for_a_transaction_over_several_shards() {
+    let mut cluster = Cluster::start();
+    let (mut client, mut owner) = (cluster.client(), cluster.nodes[1].client());
+    owner.ok("CONFIG SET busy-reply-threshold 1");
+    client.ok("MULTI");
+    client.ok("SET a 1");
+    client.try_call(&["EVAL", "while true do end", "1", "c"]).expect("it serves");
+    client.send(&["EXEC"]).expect("it serves");
+    wait_for("the script to run", || owner.run("PING").contains("BUSY").then_some(()));
+    let router = &mut cluster.nodes[0].server;
+    router.shut_down("NOSAVE");
+    assert!(router.log().contains("Waiting for transactions over several shards"), "{}", router.log());
+}
+
+#[test]
 fn blpop_through_the_router() {
     let cluster = Cluster::start();
     for key in KEYS {

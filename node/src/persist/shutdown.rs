@@ -14,6 +14,7 @@ use crate::client::inbox::ClientMessage;
 use crate::client::registry::state;
 use crate::env::Env;
 use crate::shared::{Shared, throttle};
+use engine::execute::hop::HOLD_MAX;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::GateClosed;
@@ -83,6 +84,7 @@ impl<E: Env> Persist<E> {
                 return true;
             }
             shared.state.is_shutting_down.store(false, Ordering::Relaxed);
+            shared.state.commits.set_closed(false);
             shared.state.set_throttle(throttle::SHUTDOWN | throttle::LAST_FILES, false);
             if end == End::Later {
                 state.begin();
@@ -140,6 +142,7 @@ impl<E: Env> Persist<E> {
         if may_hand_over && !self.hand_over(asked).await {
             return End::Failed;
         }
+        self.wait_for_commits(asked).await;
         self.resign(asked).await;
         self.wait_for_cluster_file(asked).await;
         if self.saving.is_some() {
@@ -322,6 +325,22 @@ impl<E: Env> Persist<E> {
             tracing::warn!("No replica has taken over in time");
         });
         waiting.await.is_some()
+    }
+
+    /// F10: the EXEC of a transaction over several shards leaves for one after the other, so the process must not end in between.
+    async fn wait_for_commits(&mut self, asked: &mut Asked<E::Socket>) {
+        let shared = self.shared.clone();
+        let commits = &shared.state.commits;
+        commits.set_closed(true);
+        if commits.is_idle() {
+            return;
+        }
+        tracing::info!("Waiting for transactions over several shards before shutting down.");
+        // A shard that has not got its EXEC by then has given up its part.
+        let deadline = shared.env.now().mono + HOLD_MAX;
+        while !commits.is_idle() && shared.env.now().mono < deadline {
+            self.hear(asked, LOOK).await;
+        }
     }
 
     /// Tells the others that this process ends. The leader of the voters names its successor, so that the next hand-over need not wait

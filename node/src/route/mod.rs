@@ -11,6 +11,7 @@
 mod all_keys;
 pub mod answer;
 mod ask;
+pub(crate) mod commits;
 pub mod dry_run;
 pub mod everywhere;
 pub mod hold;

@@ -143,6 +143,9 @@ impl<E: Env> Worker<E> {
         if watching.iter().any(|link| link.has_ended()) {
             return Err(Stop::Answer(connection.nil().to_vec()));
         }
+        if self.shared.state.commits.is_closed() {
+            return Err(again());
+        }
         let mut shares = match Shares::of(&self.shared.engine, &view, queue, *is_command) {
             Ok(shares) => shares,
             Err(Unshared::NoOwner) => return Err(again()),
@@ -274,6 +277,7 @@ impl<E: Env> Worker<E> {
         view: &ClusterView,
         links: &[Rc<Link<E>>],
     ) -> Result<Vec<Vec<u8>>, Stop> {
+        let _commit = self.shared.state.commits.begin().ok_or(Stop::Again(Vec::new()))?;
         let ask = |link: &Rc<Link<E>>| {
             link.is_committing.set(true);
             if !answer.is_read {

@@ -145,6 +145,7 @@ pub struct State {
     /// Until when searches ask as an earlier release does, in microseconds of the monotonic clock.
     pub(crate) plain_searches_until: AtomicU64,
     pub(crate) sharing: crate::cluster::decided::sharing::state::SharingState,
+    pub(crate) commits: crate::route::commits::Commits,
 }
 
 /// Causes for writes to wait: a reader that must keep what they bring is behind.
