@@ -56,6 +56,8 @@ struct Inode {
     durable: Vec<u8>,
     changes: Vec<Change>,
     poisoned: bool,
+    /// Each handle has a clone.
+    handles: Arc<()>,
 }
 
 enum Change {
@@ -153,9 +155,19 @@ impl State {
         if file.poisoned {
             return Err(if fails { io::Error::other("injected sync error") } else { poisoned() });
         }
-        file.changes.clear();
-        file.durable.clone_from(&file.data);
+        file.changes.drain(..).for_each(|change| change.apply(&mut file.durable));
         Ok(())
+    }
+    /// Frees the files that are not open and that no crash could bring back.
+    fn free_removed(&mut self) {
+        let mut named: BTreeSet<u64> =
+            self.names.values().chain(self.durable_names.values()).copied().collect();
+        for change in &self.dir_changes {
+            if let NameChange::Link(_, inode) = change.what {
+                named.insert(inode);
+            }
+        }
+        self.inodes.retain(|inode, file| named.contains(inode) || Arc::strong_count(&file.handles) > 1);
     }
     fn check_read(&mut self) -> io::Result<()> {
         if take(&mut self.faults.failing_reads) {
@@ -277,7 +289,7 @@ impl Disk for MemDisk {
             Some(&inode) => inode,
             None => state.new_name(path),
         };
-        Ok(Box::new(MemFile { disk: self.clone(), inode, life: state.life }))
+        Ok(Box::new(MemFile::open(self, &state, inode)))
     }
     fn create(&self, path: &str) -> io::Result<Box<dyn DiskFile>> {
         let file = self.open_append(path)?;
@@ -307,7 +319,7 @@ impl Disk for MemDisk {
     fn open_at(&self, path: &str) -> io::Result<Box<dyn ReadAt>> {
         let state = self.state();
         let inode = state.find(path)?;
-        Ok(Box::new(MemFile { disk: self.clone(), inode, life: state.life }))
+        Ok(Box::new(MemFile::open(self, &state, inode)))
     }
     fn truncate(&self, path: &str, len: u64) -> io::Result<()> {
         let mut state = self.state();
@@ -349,6 +361,7 @@ impl Disk for MemDisk {
         for change in state.dir_changes.extract_if(.., |change| change.dir == path) {
             change.what.apply(&mut state.durable_names);
         }
+        state.free_removed();
         Ok(())
     }
     fn list(&self, path: &str) -> io::Result<Vec<String>> {
@@ -399,13 +412,18 @@ impl Drop for MemLock {
     }
 }
 
+#[derive(Clone)]
 struct MemFile {
     disk: MemDisk,
     inode: u64,
     life: u64,
+    _handle: Arc<()>,
 }
 
 impl MemFile {
+    fn open(disk: &MemDisk, state: &State, inode: u64) -> MemFile {
+        MemFile { disk: disk.clone(), inode, life: state.life, _handle: state.inodes[&inode].handles.clone() }
+    }
     fn state(&self) -> io::Result<MutexGuard<'_, State>> {
         let state = self.disk.state();
         if state.life != self.life {
@@ -453,7 +471,7 @@ impl DiskFile for MemFile {
         Ok(())
     }
     fn another(&self) -> io::Result<Box<dyn DiskFile>> {
-        Ok(Box::new(MemFile { disk: self.disk.clone(), inode: self.inode, life: self.life }))
+        Ok(Box::new(self.clone()))
     }
     fn len(&self) -> u64 {
         self.state().map_or(0, |mut state| state.inode(self.inode).data.len() as u64)
@@ -464,6 +482,18 @@ impl DiskFile for MemFile {
 mod tests {
     use super::*;
     use crate::disk::write_atomic;
+
+    #[test]
+    fn a_removed_file_is_freed_once_it_is_closed_and_cannot_come_back() {
+        let disk = MemDisk::new();
+        let mut file = disk.create("f").unwrap();
+        disk.remove("f").unwrap();
+        disk.sync_dir("").unwrap();
+        file.write(b"still open").unwrap();
+        drop(file);
+        disk.sync_dir("").unwrap();
+        assert!(disk.state().inodes.is_empty());
+    }
 
     #[test]
     fn synced_bytes_survive_and_unsynced_ones_at_most_as_a_torn_tail() {
