@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn a_level_is_a_number_from_one_on() {
-        assert_eq!(FeatureLevel::parse("1"), Some(FeatureLevel::CURRENT));
+        assert_eq!(FeatureLevel::parse("2"), Some(FeatureLevel::DATABASE_RULES));
         assert_eq!(["0", "", "-1", "65536", "one"].map(FeatureLevel::parse), [None; 5]);
     }
 
