@@ -121,8 +121,9 @@ pub(super) fn delete_entry(
     read: Option<&Marks>,
     removal: &mut Removal,
 ) -> (Fate, bool) {
+    let is_unread = read.is_some_and(|read| !read.covers(id) && stream.log.contains(id));
     match references {
-        References::Acknowledged if stream.is_referenced(id) || read.is_some_and(|read| !read.covers(id)) => {
+        References::Acknowledged if is_unread || stream.is_referenced(id) => {
             return (Fate::Referenced, false);
         }
         References::Delete => removal.acknowledge_everywhere(stream, id),

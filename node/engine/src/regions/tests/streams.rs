@@ -128,6 +128,7 @@ fn changes_that_have_not_seen_each_other_are_merged() {
         (GOT, "XGROUP SETID s g 0", "XADD s 2-* f b; READ d >", "READ c >", "s 1-0 f a 2-1 f b"),
         (ONE, "XADD s 3-* f c; READ c NOACK >", LATE, "XTRIM s MAXLEN 0 ACKED; XRANGE s - +", "2-1 f b"),
         (ONE, PASSES, LATE, "XDELEX s ACKED IDS 1 2-1", ":2"),
+        (ONE, PASSES, "", "XDELEX s ACKED IDS 1 2-1", ":-1"),
         (ONE, "READ c >", "READ d >", PENDING, ":1 1-0 1-0 d 1"),
         (ONE, "", "READ d >; XDEL s 1-0", PENDING, ":1 1-0 1-0 d 1"),
         (GOT, "", "XACK s g 1-0", PENDING, ":0"),
