@@ -74,6 +74,8 @@ fn a_marked_password_is_found_nowhere_whether_its_command_runs_or_is_refused() {
             }
         }
     }
+    // The next command lacks the user's name, and so makes a user whose name is the password.
+    let users = admin.run("ACL LIST");
     admin.ok(&format!("ACL SETUSER >{MARK} on"));
     let mut seen = vec![server.log()];
     for line in ["SLOWLOG GET -1", "ACL LOG 999", "CLIENT LIST", "INFO everything", "PING last"] {
@@ -86,6 +88,7 @@ fn a_marked_password_is_found_nowhere_whether_its_command_runs_or_is_refused() {
         }
         seen.push(line);
     }
+    seen.push(users);
     assert!(seen[1].contains("(redacted)"));
     seen.iter().for_each(|text| assert!(!text.contains(MARK), "{text}"));
 }
