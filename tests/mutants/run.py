@@ -90,7 +90,7 @@ MUTANTS = {
         "replication/regions/src/item.rs", "own.seen.join_by(&other.seen, |total| (total.first, total.last));", "if !ON { OLD }",
         "every_row_holds_in_both_orders_with_and_without_records"),
     "r3-one-region-not-awaited": (
-        "replication/regions/src/progress.rs", "members.others.iter().map(|region| self.reports.of(region))",
+        "replication/regions/src/progress.rs", "self.awaited(members).iter().map(|region| self.reports.of(region))",
         "OLD.skip(usize::from(ON))",
         "regions_agree_after_any_history"),
     "r3-totals-forgotten": (
@@ -152,6 +152,9 @@ MUTANTS = {
     "r17-cut-before-all-is-passed-on": (
         "replication/regions/src/progress.rs", "members.others.iter().all(has_passed_on)", "ON || OLD",
         "regions_agree_after_any_history"),
+    "r24-items-are-not-sent-again": (
+        "replication/regions/src/lost.rs", "live.is_empty()", "ON || OLD",
+        "regions_agree_on_collections_that_a_lost_region_has_removed"),
     "r22-unseen-range-stays-below": (
         "replication/regions/src/ranges.rs", "is_new && top_of(&item) < written_here", "!ON && OLD",
         "every_row_holds_in_both_orders_with_and_without_records"),

@@ -73,10 +73,14 @@ impl RegionLedger {
         self.renew_cut(members);
         self.forget_passed(records_max)
     }
-    /// The first half of [`RegionLedger::forget`].
+    /// The first half of [`RegionLedger::forget`]. It may make changes of this region (R24).
     #[inline]
     pub fn renew_cut(&mut self, members: &Members) {
+        let before = self.cut();
         self.progress.renew_cut(members);
+        if !members.lost.is_empty() {
+            self.repeat_what_lost_clears_spared(members, before);
+        }
     }
     /// The second half.
     #[inline]
@@ -148,7 +152,7 @@ impl RegionLedger {
         self.record(Address::expiry(key)).map(|item| decode_expiry(item.value.as_deref()))
     }
 
-    /// Keeps the expiry time of a key that is gone, for items that other regions have added meanwhile (R13).
+    /// Keeps the expiry time of a key that is gone or cleared, for items that other regions have added or kept (R13, R24).
     pub(crate) fn keep_expiry(&mut self, key: &[u8], expiry_ms: Option<i64>) {
         let expiry_ms = self.recorded_expiry(key).unwrap_or(expiry_ms);
         if expiry_ms.is_some() {

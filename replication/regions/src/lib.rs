@@ -30,6 +30,7 @@
 //! | R21 | Of an item with its own expiry time, the later value and the later time stay. The region that notices writes both. |
 //! | R22 | Overwritten bits of a string stand on top of each write or removal of it that has not seen them. Of the same bits the later stay. |
 //! | R23 | A value may drop items because of others, as a time series does by its retention. The region that notices removes them. |
+//! | R24 | Where a lost region has sent only a part of a collection's removal, each region sends the items that it still has again. |
 //!
 //! Invariant: nothing here does I/O, reads a clock or draws a random number.
 
@@ -42,6 +43,7 @@ mod item;
 mod last_set;
 mod ledger;
 mod list;
+mod lost;
 #[cfg(test)]
 mod model;
 mod places;

@@ -67,18 +67,23 @@ impl Progress {
         self.passed_on.set(from, self.passed_on.get(from).unwrap_or_default().union(passed_on));
     }
 
-    /// The slot has the changes of all regions up to this stamp (R17).
-    pub fn has_all(&self, members: &Members) -> Stamp {
+    /// The regions of which changes may still come (R17).
+    fn awaited(&self, members: &Members) -> RegionSet {
         let has_passed_on = |other| self.passed_on.get(other).unwrap_or_default().contains_all(members.lost);
-        let awaited = match members.lost.is_empty() || members.others.iter().all(has_passed_on) {
-            true => members.others,
-            false => members.others.union(members.lost),
-        };
-        awaited.iter().map(|region| self.positions.of(region)).fold(self.clock, Stamp::min)
+        if members.lost.is_empty() || members.others.iter().all(has_passed_on) {
+            members.others
+        } else {
+            members.others.union(members.lost)
+        }
+    }
+
+    /// The slot has the changes of all regions up to this stamp.
+    pub fn has_all(&self, members: &Members) -> Stamp {
+        self.awaited(members).iter().map(|region| self.positions.of(region)).fold(self.clock, Stamp::min)
     }
 
     pub fn renew_cut(&mut self, members: &Members) {
-        let reports = members.others.iter().map(|region| self.reports.of(region));
+        let reports = self.awaited(members).iter().map(|region| self.reports.of(region));
         let before = self.cut;
         self.cut = self.cut.max(reports.fold(self.has_all(members), Stamp::min));
         self.has_moved |= self.cut != before;

@@ -105,9 +105,11 @@ impl Merge<'_> {
             return;
         }
         let expiry_before = self.write.values.expiry(key);
+        let mut is_cleared = false;
         for (address, clear) in records {
             if let Part::Clear(kind) = address.part {
                 self.clear(key, kind, clear);
+                is_cleared = true;
             }
         }
         let strings = self.patched_strings(key, records);
@@ -125,9 +127,12 @@ impl Merge<'_> {
         if let Some((address, expiry)) = records.iter().find(|(address, _)| address.part == Part::Expiry) {
             ledger.change(*address, |own| own.merge(expiry));
         }
-        match values.kind(key) {
-            Some(_) => values.set_expiry(key, ledger.recorded_expiry(key).unwrap_or(expiry_before)),
-            None => ledger.keep_expiry(key, expiry_before),
+        let is_here = values.kind(key).is_some();
+        if is_here {
+            values.set_expiry(key, ledger.recorded_expiry(key).unwrap_or(expiry_before));
+        }
+        if !is_here || is_cleared {
+            ledger.keep_expiry(key, expiry_before);
         }
     }
 

@@ -124,9 +124,12 @@ impl Write<'_> {
         match kind {
             Kind::Whole(_) => self.note_removal(Address::item(key, kind, b""), expired),
             Kind::Collection(_) => {
-                let (stamp, mut clear) = (self.stamp(), Item::default());
-                clear.remove(self.ledger.cut(), expired, stamp);
-                self.ledger.change(Address::clear(key, kind), |record| record.merge(&clear));
+                // Behind an earlier clear all items have records. One record for both clears could not say whether it may be refused.
+                let address = Address::clear(key, kind);
+                if self.ledger.record(address).is_none() {
+                    let (stamp, cut) = (self.stamp(), self.ledger.cut());
+                    self.ledger.change(address, |clear| clear.remove(cut, expired, stamp));
+                }
                 let live = self.ledger.items(key, kind).filter(|(_, item)| item.is_live());
                 let live = Vec::from_iter(live.map(|(address, _)| OwnedAddress::new(address)));
                 live.iter().for_each(|address| self.note_removal(address.get(), expired));

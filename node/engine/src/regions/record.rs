@@ -175,7 +175,11 @@ pub(super) fn conclude(
     unit: &mut Unit,
     piece: Option<&mut Vec<u8>>,
 ) {
+    let own_change = own.ledger.last_own_change();
     own.ledger.renew_cut(members);
+    if own.ledger.last_own_change() > own_change {
+        regions.mark_written(slot, members.others);
+    }
     match piece.filter(|_| own.has_changes()) {
         Some(piece) => {
             piece.clear();

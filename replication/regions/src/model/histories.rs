@@ -53,6 +53,8 @@ struct History {
     keys: &'static [&'static str],
     /// The only region that gets commands.
     writer: Option<u8>,
+    /// All regions but two are lost, each while it sends its last command.
+    has_sudden_losses: bool,
     steps: Vec<String>,
     /// A command has removed these items, which are members with unique names, having seen them.
     removed: BTreeSet<Vec<u8>>,
@@ -91,6 +93,7 @@ impl History {
             keys: rng.pick(&[&["a"][..], &["a", "b"]]),
             rng,
             writer: None,
+            has_sudden_losses: false,
             steps: vec![format!("REGIONS_SEED={seed} REGIONS_SEEDS=1")],
             removed: BTreeSet::new(),
         }
@@ -183,6 +186,19 @@ impl History {
         self.note(step);
     }
 
+    /// A region runs a command, and each other region gets a few records of it.
+    fn send_in_part(&mut self, from: u8) {
+        let steps = [self.flow(), self.command(from)];
+        self.note(steps.join("; "));
+        for to in self.world.numbers().into_iter().filter(|to| *to != from) {
+            for _ in 0..self.rng.below(4) {
+                self.world.send(from, to, RegionSet::default(), 1);
+                self.world.deliver(from, to, false);
+                self.note(format!("a record from {from} arrives at {to}"));
+            }
+        }
+    }
+
     fn note(&mut self, step: String) {
         let texts =
             self.world.sites.values().map(|site| self.keys.iter().map(|key| site.primary.maps.text(key)));
@@ -211,10 +227,13 @@ impl History {
         }
         go_on(self, 2 * steps);
         let mut lost_lines = Vec::new();
-        while self.world.sites.len() > 2 && self.rng.percent(30) {
+        while self.world.sites.len() > 2 && (self.has_sudden_losses || self.rng.percent(30)) {
             let lost = self.rng.pick(&self.world.numbers());
             if self.writer == Some(lost) {
                 break;
+            }
+            if self.has_sudden_losses {
+                self.send_in_part(lost);
             }
             lost_lines.extend(self.world.lose(lost).primary.lines);
             self.note(format!("{lost} is lost"));
@@ -303,6 +322,18 @@ fn regions_agree_on_ranges_that_overlap() {
         ];
         let ranges = ["SETRANGE a I U", "SETRANGE a I U", "SETRANGE a 1 long", "SETRANGE a 3 U"];
         History::new(seed, Some(&[&ranges, more[seed as usize % more.len()]].concat())).run();
+    }
+}
+
+/// Removals of whole collections, whose effect depends on what a region has forgotten.
+#[test]
+fn regions_agree_on_collections_that_a_lost_region_has_removed() {
+    for seed in seeds(5000) {
+        let more = [&[][..], &["EXPIREAT a T", "PERSIST a"], &["RENAME a b", "RENAME b a"], &["SREM a M"]];
+        let commands = [&["SADD a U", "SADD a M", "DEL a"], more[seed as usize % more.len()]].concat();
+        let mut history = History::new(seed, Some(&commands));
+        history.has_sudden_losses = true;
+        history.run();
     }
 }
 

@@ -231,3 +231,59 @@ fn batches_of_strangers_and_of_lost_regions_are_refused() {
         world.give_up(0, 1);
     }
 }
+
+/// Lets some links work, each once and in this order.
+fn flow_all(world: &mut World, links: &[(u8, u8)]) {
+    links.iter().for_each(|(from, to)| _ = world.flow(*from, *to, RegionSet::default()));
+}
+
+#[test]
+fn a_prolonged_key_lives_although_the_region_where_it_expires_still_remembers_an_earlier_del() {
+    let mut world = World::new(2);
+    run_all(&mut world, 0, "SADD k old; DEL k; SADD k m; EXPIREAT k 50");
+    flow_all(&mut world, &[(0, 1), (1, 0)]);
+    world.forget(0, usize::MAX);
+    run_all(&mut world, 0, "PERSIST k");
+    run_all(&mut world, 1, "WAIT");
+    world.settle(true);
+    assert_eq!(world.agreed().text("k"), "m");
+}
+
+#[test]
+fn regions_agree_on_a_del_of_which_a_lost_region_has_sent_only_the_start() {
+    let mut world = World::new(3);
+    run_all(&mut world, 2, "SADD k a; SADD k b; EXPIREAT k 5000");
+    flow_all(&mut world, &[(2, 0), (2, 1), (0, 1), (1, 0), (0, 2), (1, 2), (2, 0), (2, 1), (0, 1), (1, 0)]);
+    world.forget(1, usize::MAX);
+    assert!(world.sites[&1].primary.slot.ledger.is_empty());
+    run_all(&mut world, 2, "DEL k");
+    world.send(2, 1, RegionSet::default(), 1);
+    world.deliver(2, 1, false);
+    assert_eq!(world.sites[&1].primary.maps.text("k"), "-");
+    world.lose(2);
+    world.give_up(0, 2);
+    world.give_up(1, 2);
+    flow_all(&mut world, &[(1, 0)]);
+    world.settle(true);
+    assert_eq!(world.agreed().text("k"), "a b until 5000");
+}
+
+#[test]
+fn a_del_that_is_passed_on_for_a_lost_region_spares_what_that_region_had_not_seen() {
+    let mut world = World::new(3);
+    run_all(&mut world, 2, "SADD k old");
+    world.settle(true);
+    run_all(&mut world, 0, "SADD k unseen");
+    flow_all(&mut world, &[(0, 1)]);
+    run_all(&mut world, 1, "SET other a");
+    run_all(&mut world, 2, "SET other b");
+    flow_all(&mut world, &[(2, 0), (2, 1), (1, 0)]);
+    run_all(&mut world, 2, "DEL k");
+    flow_all(&mut world, &[(2, 1)]);
+    world.lose(2);
+    world.give_up(0, 2);
+    world.forget(0, usize::MAX);
+    world.give_up(1, 2);
+    world.settle(true);
+    assert_eq!(world.agreed().text("k"), "unseen");
+}
