@@ -1,7 +1,7 @@
 //! The values of the `ts-*` directives.
 
 use super::{Config, Kind};
-use engine::commands::series::defaults::{Compaction, SeriesSettings};
+use engine::settings::series::{Compaction, SeriesSettings};
 use storage::value::series::{DuplicatePolicy, Options};
 
 pub(super) const POLICY: Kind = Kind::Enum(DuplicatePolicy::NAMES);

@@ -1,7 +1,7 @@
 //! Which nodes run a command whose client sees the whole cluster as one server. It follows from what the command declares: its keys,
 //! and the tips that clients of clusters go by (`request_policy`, `response_policy`).
 
-use crate::commands::key::scan::slot_of_cursor;
+use crate::keys::scan_cursor::slot_of_cursor;
 use crate::spec::{Begin, Find, Group, KeySpec, flag, key};
 use crate::{Args, Spec};
 use proto::{ClusterView, Slot};
@@ -263,7 +263,9 @@ pub fn wait_of(spec: &Spec, args: Args) -> Option<Wait> {
     let (place, unit_ms) = match spec.command.keys.first().filter(|_| spec.has(flag::BLOCKING))? {
         KeySpec { begin: Begin::AfterOptions { .. }, .. } => (option(spec, args, "BLOCK")?, 1),
         KeySpec { find: Find::Count { .. }, .. } => (1, 1000),
-        _ if spec.command.group == Group::Series => (crate::commands::series::read::timeout_place(args)?, 1),
+        _ if spec.command.group == Group::Series => {
+            ((4..args.len()).find(|place| args[place - 1].eq_ignore_ascii_case(b"BLOCK"))?, 1)
+        }
         _ => (args.len() - 1, 1000),
     };
     let ms =

@@ -1,5 +1,6 @@
 //! What a command's function gets.
 
+use super::outcome::Unfinished;
 use crate::keys::Keys;
 use crate::keys::waiters::{Nothing, WaitRequest};
 use crate::text::number;
@@ -28,18 +29,6 @@ pub struct Cx<'a, 'g> {
     pub(crate) is_resumed: bool,
     pub(crate) unfinished: Option<Unfinished>,
     pub(crate) replay: Replay,
-}
-
-/// Why a command has no reply yet.
-pub(crate) enum Unfinished {
-    /// Its client waits.
-    Waits(Box<WaitRequest>),
-    /// It is to run again under the exclusive global lock, and has changed nothing.
-    NeedsGate,
-    /// It takes long, is to run where it makes no client wait, and has changed nothing.
-    Elsewhere,
-    /// It needs values that are to be read first, and has changed nothing.
-    Cold,
 }
 
 /// What replicas and the log get for this command.

@@ -1,8 +1,9 @@
 //! WATCH and EXEC: the steps of a transaction that take locks.
 
 use super::admission::{self, Route};
-use super::command_context::{Unfinished, Waiting};
+use super::command_context::Waiting;
 use super::locks::{Locks, Place, Places};
+use super::outcome::Unfinished;
 use super::session::Multi;
 use super::{
     Outcome, abort, away, conclude, held, hop, is_copied, keys, paused, push, remember, run_engine, run_host,

@@ -3,7 +3,7 @@
 pub mod admission;
 pub mod away;
 pub mod command_context;
-mod conclude;
+pub(crate) mod conclude;
 mod exec;
 pub mod exec_context;
 pub mod fast_path;
@@ -13,6 +13,7 @@ pub mod mirror;
 #[cfg(test)]
 mod moving_test;
 pub mod on_copies;
+pub(crate) mod outcome;
 pub mod propagate;
 #[cfg(test)]
 mod reserved_test;
@@ -20,58 +21,20 @@ pub mod session;
 pub mod sharing;
 pub mod transaction;
 
-use crate::keys::waiters::Waiter;
 use crate::keys::{Keys, SLOT_COPIED, SLOT_HELD, blocking};
 use crate::spec::table::Spec;
 use crate::spec::{FlowCommand, Handler, flag};
 use crate::{Args, Error, script};
 use admission::Route;
-use command_context::{Cx, EngineCx, Replay, Unfinished, Waiting};
-pub(crate) use conclude::{conclude, conclude_removal, settle};
+use command_context::{Cx, EngineCx, Replay, Waiting};
+pub(crate) use conclude::{conclude, settle};
 use exec_context::{ExecContext, HostOutcome, Ran};
 use locks::{Locks, Place, Places};
+pub use outcome::Outcome;
+use outcome::Unfinished;
 use proto::Slot;
 use proto::resp::Reply;
 use session::{Face, ReplyMode, Session};
-use std::sync::Arc;
-
-/// What became of a command.
-pub enum Outcome {
-    /// The reply was written.
-    Done,
-    /// The slot is held by another for longer than one spins, or pauses for a move. Nothing was done: run it again.
-    Busy(Slot),
-    /// Nothing was done: run it again under the exclusive global lock.
-    NeedsGate,
-    /// Nothing was done: it takes long, and is to run where it makes no client wait. Only with [`ExecContext::may_move`].
-    Elsewhere,
-    /// Nothing was done: run it again when the values are there that [`crate::keys::guests::Guests::take_wanted`] gives. Only with
-    /// [`crate::keys::guests::Guests::gives_up`].
-    Cold,
-    /// The client waits for keys; the reply comes through the mailbox.
-    Blocked(Arc<Waiter>),
-    /// The host answers later.
-    Later,
-    /// The connection ends after its replies are sent.
-    Close,
-}
-
-impl Outcome {
-    /// Nothing was done, and no slot is to blame: run it again a moment later.
-    #[inline]
-    pub fn again_later() -> Outcome {
-        Outcome::Busy(Slot::default())
-    }
-    /// Nothing was done, for whichever reason.
-    #[doc(hidden)]
-    #[inline]
-    pub fn is_to_run_again(&self) -> bool {
-        match self {
-            Outcome::Busy(_) | Outcome::NeedsGate | Outcome::Elsewhere | Outcome::Cold => true,
-            Outcome::Done | Outcome::Blocked(_) | Outcome::Later | Outcome::Close => false,
-        }
-    }
-}
 
 /// Runs a command of `args`, the name first. `resolved`: what [`crate::Table::resolve`] says of them.
 /// `raw`: the command as it stood on the wire, if it was RESP.

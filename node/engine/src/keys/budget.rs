@@ -5,12 +5,14 @@
 //!
 //! Invariant: the budget is asked before memory is taken, and before anything has changed. After one refusal it refuses everything.
 
-use super::{Keys, SizeLimit};
+use super::size_limit::SizeLimit;
 use crate::Error;
 use std::cell::{Cell, OnceCell};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use storage::meter::{self, BYTES_MAX, Meter, NS_MAX, NoRoom, Share};
+
+// Old paths, for programs that use this crate as a library.
+pub use super::limits::Repeats;
 
 /// Tells a command that nobody needs its result any more: its client has gone, or the server ends.
 pub type IsAbandoned = Arc<dyn Fn() -> bool + Send + Sync>;
@@ -22,7 +24,8 @@ const BYTES_OF_BYTE: usize = 8;
 const ELEMENT_NS: usize = 100;
 
 const TOO_LONG: Error = Error::text(meter::TOO_LONG);
-const TOO_LARGE: Error = Error::text("ERR The command needs more than its limit of 256 MiB of memory");
+pub(super) const TOO_LARGE: Error =
+    Error::text("ERR The command needs more than its limit of 256 MiB of memory");
 pub(crate) const ABANDONED: Error =
     Error::text("ERR The command was stopped: its client has left, or the server ends");
 
@@ -35,33 +38,7 @@ pub struct Budget {
     refusal: OnceCell<Error>,
 }
 
-impl Keys<'_> {
-    /// A new budget for the command that runs.
-    #[inline]
-    pub fn budget(&self) -> Budget {
-        let (ns_max, bytes_max) =
-            if self.is_replayed { (usize::MAX, usize::MAX) } else { (NS_MAX, BYTES_MAX) };
-        let is_abandoned = self.effects.is_abandoned.clone();
-        Budget {
-            size_limit: self.size_limit,
-            is_abandoned,
-            ..Budget::of(ns_max, bytes_max, self.query_share())
-        }
-    }
-    /// What the command's memory counts against. `None`: it leaves its worker before it takes much, or it cannot be refused,
-    /// as in a script or a transaction that has written.
-    #[inline]
-    pub(crate) fn query_share(&self) -> Option<Arc<Share>> {
-        let is_limited = self.size_limit == SizeLimit::NONE && !self.is_replayed && self.effects.dirty == 0;
-        is_limited.then(|| self.engine.keyspace.query_share().clone())
-    }
-    /// For a command that counts its work by itself. `Err`: nobody needs its result any more.
-    pub fn check_wanted(&self) -> Result<(), Error> {
-        check_wanted(&self.effects.is_abandoned)
-    }
-}
-
-fn check_wanted(is_abandoned: &Option<IsAbandoned>) -> Result<(), Error> {
+pub(super) fn check_wanted(is_abandoned: &Option<IsAbandoned>) -> Result<(), Error> {
     if is_abandoned.as_ref().is_some_and(|is_abandoned| is_abandoned()) { Err(ABANDONED) } else { Ok(()) }
 }
 
@@ -74,7 +51,7 @@ impl Budget {
         Budget::of(usize::MAX, usize::MAX, None)
     }
     #[inline]
-    fn of(ns_max: usize, bytes_max: usize, share: Option<Arc<Share>>) -> Budget {
+    pub(super) fn of(ns_max: usize, bytes_max: usize, share: Option<Arc<Share>>) -> Budget {
         Budget {
             meter: Meter::new(bytes_max, share),
             ns_max: Cell::new(ns_max),
@@ -82,6 +59,11 @@ impl Budget {
             is_abandoned: None,
             refusal: OnceCell::new(),
         }
+    }
+
+    #[inline]
+    pub(super) fn of_command(self, size_limit: SizeLimit, is_abandoned: Option<IsAbandoned>) -> Budget {
+        Budget { size_limit, is_abandoned, ..self }
     }
 
     /// The command was accepted before, by a primary or by whoever wrote a file.
@@ -165,43 +147,6 @@ fn no_room(why: NoRoom) -> Error {
     match why {
         NoRoom::Query => TOO_LARGE,
         NoRoom::Share => Error::text(meter::SHARE_IS_FULL),
-    }
-}
-
-/// The limit of memory for a reply whose arguments name stored values, as that of MGET. Only values that it has had before count.
-pub struct Repeats {
-    size_limit: SizeLimit,
-    bytes: usize,
-    repeated_bytes: usize,
-    /// Addresses of the values that came after the first [`Repeats::UNWATCHED_BYTES`].
-    seen: BTreeSet<usize>,
-}
-
-impl Repeats {
-    /// Choice: nearly all replies are smaller, and pay one addition for each value.
-    const UNWATCHED_BYTES: usize = 8 << 20;
-
-    #[inline]
-    pub fn new(keys: &Keys<'_>) -> Repeats {
-        Repeats { size_limit: keys.size_limit, bytes: 0, repeated_bytes: 0, seen: BTreeSet::new() }
-    }
-    /// For a command that cannot begin again on another thread.
-    pub fn in_place(self) -> Repeats {
-        Repeats { size_limit: SizeLimit::NONE, ..self }
-    }
-    /// Comes before a value is copied from where it is stored.
-    #[inline]
-    pub fn note(&mut self, value: &[u8]) -> Result<(), Error> {
-        self.bytes += value.len();
-        if self.bytes <= Repeats::UNWATCHED_BYTES { Ok(()) } else { self.watch(value) }
-    }
-    #[cold]
-    fn watch(&mut self, value: &[u8]) -> Result<(), Error> {
-        self.size_limit.check_bytes(self.bytes)?;
-        if !self.seen.insert(value.as_ptr().addr()) {
-            self.repeated_bytes += value.len();
-        }
-        if self.repeated_bytes > BYTES_MAX { Err(TOO_LARGE) } else { Ok(()) }
     }
 }
 

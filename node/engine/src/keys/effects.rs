@@ -1,6 +1,6 @@
 //! What a command has done to keys: what others are told of it.
 
-use super::Event;
+use super::events::Event;
 use super::guests::Guests;
 use crate::execute::exec_context::{ChangedKey, Host};
 use std::any::Any;
@@ -28,7 +28,7 @@ pub struct Effects {
     /// For the log: what FLUSHDB and FLUSHALL have emptied. `has_rest` is set with it.
     pub(crate) flushes: Vec<Option<u16>>,
     /// What the command has changed, for other regions.
-    pub(crate) notes: crate::regions::notes::Notes,
+    pub(crate) notes: super::notes::Notes,
     /// Values from the store.
     pub guests: Guests,
     /// There is more than the lists say: `is_emptied`, or there are guests.

@@ -15,7 +15,7 @@ pub use super::lru::{fresh, idle_s, lfu_decayed, plain_clock, touched};
 
 use super::index_filling::renew_some;
 use super::{Keys, may_remove_from};
-use crate::execute::conclude_removal;
+use crate::execute::conclude::conclude_removal;
 use crate::execute::locks::Locks;
 use crate::execute::propagate::Cause;
 use crate::settings::{EvictionPolicy, notify};

@@ -7,7 +7,7 @@
 
 use super::{FIELDS_MAX, Keys, may_remove_from};
 use crate::ExecContext;
-use crate::execute::conclude_removal;
+use crate::execute::conclude::conclude_removal;
 use crate::execute::locks::Locks;
 use crate::execute::propagate::Cause;
 use proto::Slot;
@@ -125,7 +125,7 @@ fn expire_part(context: &mut ExecContext, slot: Slot, db: u16, segment: u64) -> 
     let mut due: Vec<(Vec<u8>, Due)> = Vec::new();
     let next =
         read.collect_due(now_ms, segment, SEGMENTS_MAX, &mut |key, what| due.push((key.to_vec(), what)));
-    due.retain(|(key, _)| !crate::regions::home::is_abroad(context.engine, context.settings, key));
+    due.retain(|(key, _)| !super::is_abroad(context.engine, context.settings, key));
     if due.is_empty() {
         return Some(Part { removed: 0, next, has_more: false });
     }

@@ -1,26 +1,12 @@
 //! The access clock of an entry, 24 bits: seconds for LRU; minutes (16 bits) and a logarithmic counter (8) for LFU.
 
+pub use crate::settings::Lfu;
 use crate::settings::Settings;
 
 pub(super) const CLOCK_MAX: u32 = (1 << 24) - 1;
 
 /// Counter of a new key: high enough not to be evicted at once. Redis's LFU_INIT_VAL.
 pub(super) const LFU_NEW: u32 = 5;
-
-/// How counters of an LFU policy grow and fall: `lfu-log-factor` and `lfu-decay-time`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Lfu {
-    /// The higher, the more uses it takes to count as often used.
-    pub log_factor: u32,
-    /// Minutes after which an unused key counts as used once less; 0: never.
-    pub decay_minutes: u32,
-}
-
-impl Default for Lfu {
-    fn default() -> Lfu {
-        Lfu { log_factor: 10, decay_minutes: 1 }
-    }
-}
 
 impl Lfu {
     /// The clock of an entry that is used now, from what it was.

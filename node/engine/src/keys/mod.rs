@@ -6,18 +6,22 @@ mod all_cold;
 pub mod blocking;
 pub mod budget;
 pub mod cold_ahead;
+mod databases;
 pub mod effects;
+mod events;
 pub mod evict;
 pub mod expire;
-mod field_events;
 pub mod guests;
 pub mod index_check;
 mod index_filling;
 pub mod indexing;
+pub(crate) mod limits;
 pub mod lru;
+pub(crate) mod notes;
 mod page_cache;
 pub mod partners;
 pub mod replace;
+pub(crate) mod scan_cursor;
 pub mod size_limit;
 pub mod slot_delete;
 pub mod survey;
@@ -35,16 +39,17 @@ use crate::execute::exec_context::{ChangedKey, ExecContext, Host, YieldPoint};
 use crate::execute::locks::{At, Locks, Place, Places};
 use crate::execute::propagate::Unit;
 use crate::regions::Regions;
-use crate::regions::home::is_abroad;
-use crate::regions::notes::Opening;
+use crate::regions::abroad::is_abroad;
 use crate::settings::{Settings, notify};
 use crate::stats::Stats;
 pub use budget::Budget;
 pub use effects::Effects;
+use events::Event;
+pub use events::publish_event;
+use notes::Opening;
 use proto::resp::Reply;
 use proto::{ClusterView, SharedBytes, Slot};
 pub use size_limit::SizeLimit;
-use smallvec::SmallVec;
 pub use storage::Collection;
 use storage::{
     Db, DbMut, Entry, EntryMut, Expiry, Hash, Keyspace, Kind, Ownership, SlotGuard, Value, ValueRef,
@@ -74,34 +79,6 @@ pub(crate) fn may_remove_from(cluster: Option<&ClusterView>, guard: &SlotGuard<'
 #[inline]
 fn regions_of(engine: &Engine) -> Option<&Regions> {
     engine.feed.regions().filter(|regions| regions.is_on())
-}
-
-/// A change that notifications tell of.
-struct Event {
-    name: &'static str,
-    db: u16,
-    key: Vec<u8>,
-    /// Of a hash, if there are channels that name them.
-    fields: Vec<Vec<u8>>,
-}
-
-impl Event {
-    fn publish(&self, set: u32, host: &mut dyn Host) {
-        publish_event(set, self.name, self.db, &self.key, &mut |channel, message| {
-            host.publish(channel, message)
-        });
-        self.publish_fields(set, host);
-    }
-}
-
-/// Tells the subscribers of an event what happened to a key. `set`: `notify-keyspace-events`.
-pub fn publish_event(set: u32, name: &str, db: u16, key: &[u8], publish: &mut dyn FnMut(&[u8], &[u8])) {
-    if set & notify::KEYSPACE != 0 {
-        publish(&[format!("__keyspace@{db}__:").as_bytes(), key].concat(), name.as_bytes());
-    }
-    if set & notify::KEYEVENT != 0 {
-        publish(format!("__keyevent@{db}__:{name}").as_bytes(), key);
-    }
 }
 
 /// The keyspace as one command sees it.
@@ -213,6 +190,21 @@ pub(crate) const FREED_HERE_MAX: usize = 64 * 1024;
 /// Whether others would wait while a value is freed.
 pub fn is_freed_later(value: &Value) -> bool {
     value.as_ref().outside_bytes() > FREED_HERE_MAX
+}
+
+#[doc(hidden)]
+pub fn copy_of(value: ValueRef<'_>) -> Value {
+    match value {
+        ValueRef::Str(v) => Value::str(v),
+        ValueRef::List(v) => Value::List(v.clone()),
+        ValueRef::Set(v) => Value::Set(v.clone()),
+        ValueRef::Hash(v) => Value::Hash(v.clone()),
+        ValueRef::ZSet(v) => Value::ZSet(v.clone()),
+        ValueRef::Stream(v) => Value::Stream(Box::new(v.clone())),
+        ValueRef::Array(v) => Value::Array(Box::new(v.clone())),
+        ValueRef::Model(v) => Value::Model(Box::new(v.clone())),
+        ValueRef::Cold(_) => panic!("who copies a value reads it first"),
+    }
 }
 
 /// Fields of one hash that expire at once: some hundred microseconds of work.
@@ -905,87 +897,6 @@ impl<'g> Keys<'g> {
         }
     }
 
-    /// Removes all keys of a database, or of all. Only under the exclusive global lock.
-    pub fn flush(&mut self, db: Option<u16>) {
-        self.effects.is_flushed |= self.is_tracked;
-        self.effects.is_emptied |= db.is_none();
-        self.drop_indexes(db);
-        self.effects.has_rest = true;
-        let keyspace = &*self.engine.keyspace;
-        let all: SmallVec<[u16; 16]> = db.map_or(0..keyspace.databases(), |db| db..db + 1).collect();
-        for slot in self.slots_with_side() {
-            self.mark_watched(slot, |of| db.is_none_or(|db| db == of).then_some(None));
-            // Readers of groups learn that their stream is gone.
-            let waited = self.side(slot).waited_keys(&all);
-            self.effects.ready.extend(waited);
-        }
-        if all.contains(&0) {
-            self.record_flush(keyspace.occupied(0, Slot::default()));
-        }
-        for db in all {
-            for slot in keyspace.occupied(db, Slot::default()) {
-                if let Some(table) = self.locks.guard(slot).db_mut(db).take_table() {
-                    self.effects.garbage.push(Box::new(table));
-                }
-            }
-        }
-    }
-
-    /// The slots in which clients watch keys or wait for them. Only under the exclusive global lock.
-    fn slots_with_side(&mut self) -> Vec<Slot> {
-        let keyspace = &*self.engine.keyspace;
-        let has_side = |slot: &Slot| {
-            let has_side = self.locks.guard(*slot).state().side.is_some();
-            keyspace.set_has_side(*slot, has_side);
-            has_side
-        };
-        slots_by(|from| keyspace.next_with_side(from)).filter(has_side).collect()
-    }
-
-    /// The databases of a slot are about to change as a whole. `becomes`: for those that do, the number of the one that
-    /// takes its place, or none if it will be empty.
-    fn mark_watched(&mut self, slot: Slot, becomes: impl Fn(u16) -> Option<Option<u16>>) {
-        let state = self.locks.guard(slot).state_mut();
-        let side = state.side.as_mut().and_then(|s| s.downcast_mut::<SlotWaiters>());
-        let watched = side.map(|s| s.watched_keys()).unwrap_or_default();
-        let own_db = self.db;
-        for (db, key) in watched {
-            let Some(next) = becomes(db) else { continue };
-            self.db = db;
-            let before = self.presence(&key);
-            let now = match next {
-                Some(next) => {
-                    self.db = next;
-                    self.presence(&key)
-                }
-                None => Presence::Absent,
-            };
-            self.side(slot).mark_watchers(db, &key, before, now);
-        }
-        self.db = own_db;
-    }
-
-    /// Swaps two databases. Only under the exclusive global lock. Clients that wait for keys of either may find them now.
-    pub fn swap_dbs(&mut self, a: u16, b: u16) {
-        let closed = self.locks.closed().expect("runs with the gate closed");
-        let slots = self.slots_with_side();
-        for slot in slots.iter().copied() {
-            let other = |db| if db == a { Some(Some(b)) } else { (db == b).then_some(Some(a)) };
-            self.mark_watched(slot, other);
-        }
-        self.locks.release();
-        self.engine.keyspace.swap_dbs(a, b, closed);
-        if [a, b].contains(&indexing::DB) {
-            self.engine.search.reset();
-        }
-        for slot in slots {
-            let state = self.locks.guard(slot).state_mut();
-            if let Some(side) = state.side.as_mut().and_then(|s| s.downcast_mut::<SlotWaiters>()) {
-                self.effects.ready.extend(side.waited_keys(&[a, b]));
-            }
-        }
-    }
-
     /// Sets or removes (`None`) the expiry time of a key. False: no such key.
     pub fn set_expire(&mut self, key: &[u8], at_ms: Option<i64>) -> bool {
         let (mut db, hash) = self.db_mut(key, Opening::Expiry);
@@ -1075,9 +986,4 @@ impl<'g> Keys<'g> {
         });
         side.downcast_mut::<SlotWaiters>().expect("only the engine uses the side of a slot")
     }
-}
-
-/// The slots that `next` finds, which gives the first one from a slot on.
-fn slots_by(next: impl Fn(Slot) -> Option<Slot>) -> impl Iterator<Item = Slot> {
-    std::iter::successors(next(Slot::default()), move |slot| next(Slot::new(slot.number() + 1)?))
 }

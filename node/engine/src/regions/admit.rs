@@ -57,7 +57,7 @@ pub(crate) fn admit_graph(
     key: &[u8],
     commit: &graph::draft::Commit,
 ) -> Result<(), Error> {
-    if super::home::home_of(settings, key).is_none() {
+    if super::abroad::home_of(settings, key).is_none() {
         return Err(Error::text(
             "ERR With regions a graph needs a home: add a pattern for its key to region-home",
         ));

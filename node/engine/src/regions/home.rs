@@ -3,11 +3,12 @@
 //!
 //! Invariant: outside of its home no command of a client changes such a key, and it does not expire.
 
+use super::abroad::{home_of, is_abroad, is_other};
 use crate::execute::admission::route;
-use crate::execute::{Outcome, transaction};
+use crate::execute::outcome::Outcome;
+use crate::execute::transaction;
 use crate::script::cache::parse_sha;
 use crate::spec::{FlowCommand, Handler, ScriptCommand, flag};
-use crate::text::glob;
 use crate::{Args, Engine, Error, ExecContext, Session, Settings, Spec, script};
 use proto::Slot;
 
@@ -24,29 +25,6 @@ pub struct Errand {
 }
 
 const TWO_HOMES: Error = Error::text("CROSSHOME The keys have their homes in different regions");
-
-/// The home of a key. The first pattern that matches counts.
-pub(super) fn home_of<'a>(settings: &'a Settings, key: &[u8]) -> Option<&'a str> {
-    settings
-        .region_homes
-        .iter()
-        .find(|(pattern, _)| glob::matches(pattern, key, false))
-        .map(|(_, home)| &**home)
-}
-
-fn is_other(engine: &Engine, home: &str) -> bool {
-    engine
-        .feed
-        .regions()
-        .and_then(|regions| regions.registry())
-        .is_some_and(|registry| registry.own().name != home)
-}
-
-/// Whether the key has its home in another region.
-#[inline]
-pub(crate) fn is_abroad(engine: &Engine, settings: &Settings, key: &[u8]) -> bool {
-    home_of(settings, key).is_some_and(|home| is_other(engine, home))
-}
 
 /// Refuses a write in a script or a transaction that runs here, of a key whose home is elsewhere.
 #[inline]

@@ -7,11 +7,12 @@
 //! Invariant: a ledger changes only while its slot is locked, and its piece is in the same unit as the change of the keys.
 //! Invariant: a command that says nothing of its items counts as having replaced the whole value. That is coarse, and never wrong.
 
+pub(crate) mod abroad;
 mod admit;
 pub mod definitions;
 mod fill;
 pub(crate) mod home;
-pub(crate) mod notes;
+mod notes;
 pub mod piece;
 mod prefetch;
 mod receive;

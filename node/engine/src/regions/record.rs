@@ -1,12 +1,12 @@
 //! Puts the notes of a command that has ended into the ledgers of its slots, which are still locked.
 
-use super::notes::{Before, ListEdit, Note, Noted, Notes, Opening};
 use super::state::Cell;
 use super::types::json::Difference;
 use super::types::{Item, kind_of, rule_of, rule_of_kind, series};
 use super::{DB, Regions, piece};
 use crate::Unit;
 use crate::keys::Keys;
+use crate::keys::notes::{Before, ListEdit, Note, Noted, Notes, Opening};
 use proto::{Slot, WallMs};
 use regions::{Amount, Bits, Extras, Gap, Kind, Members, Region, RegionLedger, SlotLedger, Values, Write};
 use std::collections::BTreeSet;

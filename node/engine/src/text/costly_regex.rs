@@ -1,6 +1,6 @@
 //! Regular expressions of clients. A short one may compile to megabytes, so a command's budget pays for compiling and for matching.
 
-use crate::keys::Budget;
+use crate::keys::budget::Budget;
 use graph::case_folding;
 use regex::bytes::{Regex, RegexBuilder};
 

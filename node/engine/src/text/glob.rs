@@ -3,7 +3,7 @@
 //! Invariant: time is at most the product of both lengths; there is no recursion.
 
 use crate::Error;
-use crate::keys::Budget;
+use crate::keys::budget::Budget;
 
 /// Stars with something behind them that a pattern may have. Redis, which recurses there, gives up at more: such a
 /// pattern matches nothing.

@@ -8,7 +8,7 @@ pub mod search;
 use super::collection::{changed, held, wrong_arity};
 use crate::Error;
 use crate::execute::command_context::Cx;
-use crate::keys::budget::Repeats;
+use crate::keys::limits::Repeats;
 use crate::settings::notify;
 use crate::spec::{Arg, Command, Group, Handler, KeySpec, flag, key};
 use proto::resp::Reply;

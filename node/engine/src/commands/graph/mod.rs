@@ -20,7 +20,10 @@ mod turn;
 
 pub use job::Job;
 pub use key::{EXISTS, NO_KEY};
-pub use state::{GraphSettings, Graphs, JobStatus, LocalGraphs};
+pub use state::{Graphs, JobStatus, LocalGraphs};
+
+// Old paths, for programs that use this crate as a library.
+pub use crate::settings::graph::GraphSettings;
 
 use crate::spec::{self, Arg, Command, Group, KeySpec, flag};
 

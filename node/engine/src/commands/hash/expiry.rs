@@ -11,7 +11,7 @@ use crate::commands::collection::{changed, held};
 use crate::commands::key::expiry::{TIMES, Unit};
 use crate::execute::command_context::Cx;
 use crate::keys::Keys;
-use crate::keys::budget::Repeats;
+use crate::keys::limits::Repeats;
 use crate::settings::notify;
 use crate::spec::{Arg, Command, Handler, KeySpec, flag, key};
 use std::collections::BTreeMap;

@@ -7,7 +7,7 @@ use super::collection::{RandomCount, changed, held, wrong_arity};
 use super::key::scan;
 use crate::Error;
 use crate::execute::command_context::Cx;
-use crate::keys::budget::Repeats;
+use crate::keys::limits::Repeats;
 use crate::keys::{Keys, take_due};
 use crate::settings::notify;
 use crate::spec::{Arg, Command, Deprecated, Group, Handler, KeySpec, flag, key};

@@ -2,11 +2,12 @@
 
 use crate::Error;
 use crate::execute::command_context::Cx;
+pub use crate::keys::copy_of;
 use crate::regions::ONE_DATABASE;
 use crate::settings::{Settings, notify};
 use crate::spec::{Arg, Command, Group, Handler, KeySpec, acl, flag, key};
 use crate::text::number::{self, parse_within};
-use storage::{Value, ValueRef};
+use storage::ValueRef;
 
 const BASE: Command = Command { group: Group::Generic, ..Command::BASE };
 
@@ -184,20 +185,6 @@ fn copy(cx: &mut Cx) -> Result<(), Error> {
     cx.keys.db = source_db;
     cx.out.int((!is_taken || is_replace) as i64);
     Ok(())
-}
-
-pub fn copy_of(value: ValueRef<'_>) -> Value {
-    match value {
-        ValueRef::Str(v) => Value::str(v),
-        ValueRef::List(v) => Value::List(v.clone()),
-        ValueRef::Set(v) => Value::Set(v.clone()),
-        ValueRef::Hash(v) => Value::Hash(v.clone()),
-        ValueRef::ZSet(v) => Value::ZSet(v.clone()),
-        ValueRef::Stream(v) => Value::Stream(Box::new(v.clone())),
-        ValueRef::Array(v) => Value::Array(Box::new(v.clone())),
-        ValueRef::Model(v) => Value::Model(Box::new(v.clone())),
-        ValueRef::Cold(_) => panic!("who copies a value reads it first"),
-    }
 }
 
 /// A database number among the arguments.

@@ -6,18 +6,17 @@
 
 use crate::Error;
 use crate::execute::command_context::Cx;
+use crate::keys::scan_cursor::{PLACE_BITS, SLOT_BITS, from_cursor, parse_cursor, to_cursor};
 use crate::keys::{Budget, Collection, Keys};
 use crate::spec::{Arg, Command, Group, Handler, KeySpec, acl, flag, key};
 use crate::text::glob;
-use crate::text::number::parse_u64;
 use proto::resp::Reply;
 use proto::{ClusterView, Slot};
 use storage::Among;
 
+pub use crate::keys::scan_cursor::slot_of_cursor;
+
 const BASE: Command = Command { group: Group::Generic, ..Command::BASE };
-const SLOT_BITS: u32 = Slot::COUNT.trailing_zeros();
-/// Of places within a slot: they are the upper bits of hashes, so a few of them differ, at their upper end.
-const PLACE_BITS: u32 = 48;
 /// Slots visited by one SCAN although they gave nothing. Bounds the time of one call over a sparse database.
 const SLOTS_PER_CALL_MAX: usize = 256;
 /// Keys that KEYS looks at before it lets others take the exclusive global lock: a slot or two, some ten microseconds.
@@ -80,15 +79,6 @@ impl<'a> Filter<'a> {
     pub fn takes_within(&self, key: &[u8], kind: &str, budget: &Budget) -> bool {
         self.kind.is_none_or(|k| k.eq_ignore_ascii_case(kind.as_bytes())) && self.is_match_within(key, budget)
     }
-}
-
-/// A cursor among the arguments, as `strtoul` reads it: with zeros and signs, and nothing at all as zero.
-fn parse_cursor(text: &[u8]) -> Result<u64, Error> {
-    let digits = text.strip_prefix(b"-").or(text.strip_prefix(b"+")).unwrap_or(text);
-    let first = digits.iter().position(|c| *c != b'0').unwrap_or(digits.len().saturating_sub(1));
-    let number = if text.is_empty() { Some(0) } else { parse_u64(&digits[first..]) };
-    let number = number.ok_or(Error::text("ERR invalid cursor"))?;
-    Ok(if text.starts_with(b"-") { number.wrapping_neg() } else { number })
 }
 
 /// A page of SCAN and its kin: the next cursor, and the header of its `len` elements, which follow.
@@ -182,24 +172,6 @@ fn scan(cx: &mut Cx) -> Result<(), Error> {
     page(cx.out, next, found.len());
     found.iter().for_each(|key| cx.out.bulk(key));
     Ok(())
-}
-
-fn to_cursor(slot: Slot, place: u64) -> u64 {
-    (place.reverse_bits() >> (u64::BITS - PLACE_BITS)) << SLOT_BITS | u64::from(slot.number())
-}
-
-fn from_cursor(cursor: u64) -> (Option<Slot>, u64) {
-    if cursor >> PLACE_BITS != 0 {
-        // Of release 0.1.0 and before, which goes on here: the slot above the place.
-        return (Slot::new((cursor >> PLACE_BITS) as u16), cursor & ((1 << PLACE_BITS) - 1));
-    }
-    let slot = cursor as u16 & (Slot::COUNT as u16 - 1);
-    (Slot::new(slot), (cursor >> SLOT_BITS).reverse_bits() >> (u64::BITS - PLACE_BITS))
-}
-
-/// The slot where a scan goes on, by its cursor.
-pub fn slot_of_cursor(cursor: &[u8]) -> Option<Slot> {
-    from_cursor(parse_cursor(cursor).ok()?).0
 }
 
 /// As [`scan_from`] for a client that sees one server: to the last of the slots that this node has in a row. The next cursor leads to

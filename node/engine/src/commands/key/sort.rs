@@ -7,7 +7,7 @@
 use crate::Error;
 use crate::execute::command_context::{Cx, Waiting};
 use crate::keys::Keys;
-use crate::keys::budget::Repeats;
+use crate::keys::limits::Repeats;
 use crate::keys::size_limit::BUILT;
 use crate::settings::notify;
 use crate::spec::{Arg, Begin, Command, Find, Group, Handler, KeySpec, acl, flag, key};

@@ -7,7 +7,7 @@ use super::collection::{at_least, changed, held, index_range, pop_count, wrong_a
 use crate::Error;
 use crate::execute::command_context::Cx;
 use crate::keys::Keys;
-use crate::regions::notes::ListEdit;
+use crate::keys::notes::ListEdit;
 use crate::settings::notify;
 use crate::spec::{Arg, Command, Deprecated, Group, Handler, KeySpec, flag, key};
 use crate::text::number::parse_i64;

@@ -1,11 +1,11 @@
 //! TS.CREATE and TS.ALTER, and the series that a first sample creates.
 
-use super::defaults::Compaction;
 use super::words::{Words, is, text_of};
 use super::{KEY, WRITE, admit, links, peek, redescribe};
 use crate::Error;
 use crate::execute::command_context::Cx;
 use crate::settings::notify;
+use crate::settings::series::Compaction;
 use crate::spec::{Arg, Command, Handler, KeySpec, flag, key};
 use crate::text::number::{parse_f64, parse_i64};
 use storage::value::series::{DuplicatePolicy, Labels, Options, Rule};

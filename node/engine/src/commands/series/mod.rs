@@ -13,7 +13,6 @@ macro_rules! refusal {
 pub mod add;
 pub mod by_label;
 pub mod create;
-pub mod defaults;
 mod filter;
 mod info;
 pub mod joining;
@@ -21,13 +20,16 @@ pub(crate) mod links;
 mod query;
 mod question;
 mod range;
-pub(crate) mod read;
+mod read;
 mod rows;
 mod rule;
 mod scan;
 #[cfg(test)]
 mod tests;
 pub(crate) mod words;
+
+// Old paths, for programs that use this crate as a library.
+pub use crate::settings::series as defaults;
 
 use crate::keys::Keys;
 use crate::spec::{Arg, Command, Group, KeySpec, flag, key};

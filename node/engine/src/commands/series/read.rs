@@ -89,11 +89,6 @@ impl Waiter {
     }
 }
 
-/// Which argument says for how long it waits.
-pub(crate) fn timeout_place(args: Args) -> Option<usize> {
-    (4..args.len()).find(|place| is(args[place - 1], "BLOCK"))
-}
-
 struct Limits {
     timeout_ms: u64,
     /// 0: it does not wait.

@@ -1,7 +1,7 @@
 //! What the comparison with Redis Stack 7.4 (`tests/stock/series.py`) cannot show: newer commands, locks, limits and replication.
 
-use super::defaults::Compaction;
 use crate::Outcome;
+use crate::settings::series::Compaction;
 use crate::testing::Runner;
 use proto::Slot;
 

@@ -8,7 +8,7 @@ pub mod lcs;
 
 use super::key::expiry::{self, TIMES};
 use crate::execute::command_context::Cx;
-use crate::keys::budget::Repeats;
+use crate::keys::limits::Repeats;
 use crate::settings::notify;
 use crate::spec::{Arg, Command, Deprecated, Group, Handler, KeySpec, flag, key};
 use crate::text::number::{parse_f64, parse_i64};

@@ -41,7 +41,7 @@ pub fn copies_of(keyspace: &Keyspace, keys: &[&[u8]]) -> Result<Vec<Copied>, Slo
         let guard = locks.guard(Slot::of_key(key));
         for db in 0..keyspace.databases() {
             if let Some(entry) = guard.db(db).get(key, keyspace.hash(key)) {
-                let copied = keyspace.with_value(entry, crate::commands::key::generic::copy_of);
+                let copied = keyspace.with_value(entry, crate::keys::copy_of);
                 copies.push(Copied {
                     db,
                     key: key.to_vec(),

@@ -1,7 +1,7 @@
 //! Conditions on a value: `[?(@.price < 10 && @.name =~ "a.*")]`.
 
 use super::{BYTES_IN_NS, Search, Step, VISIT_NS};
-use crate::keys::Budget;
+use crate::keys::budget::Budget;
 use crate::text::costly_regex::CostlyRegex;
 use std::cmp::Ordering;
 use std::sync::OnceLock;

@@ -5,7 +5,7 @@ mod members;
 mod parse;
 
 use crate::Error;
-use crate::keys::Budget;
+use crate::keys::budget::Budget;
 use filter::Filter;
 use members::MemberPath;
 use smallvec::SmallVec;

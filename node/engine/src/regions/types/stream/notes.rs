@@ -9,7 +9,7 @@ use super::{implied, members};
 use crate::Error;
 use crate::commands::collection::held;
 use crate::keys::Keys;
-use crate::regions::notes::Note;
+use crate::keys::notes::Note;
 use regions::Region;
 use std::collections::BTreeMap;
 use storage::value::stream::{Entry, Group, Log, References};

@@ -1,8 +1,27 @@
 //! The part of the configuration that the engine reads: one immutable value, replaced whole.
 
-use crate::keys::lru::Lfu;
+#[doc(hidden)]
+pub mod graph;
+#[doc(hidden)]
+pub mod series;
+
 use proto::view::EndpointType;
 use storage::{BloomParams, Thresholds};
+
+/// How counters of an LFU policy grow and fall: `lfu-log-factor` and `lfu-decay-time`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Lfu {
+    /// The higher, the more uses it takes to count as often used.
+    pub log_factor: u32,
+    /// Minutes after which an unused key counts as used once less; 0: never.
+    pub decay_minutes: u32,
+}
+
+impl Default for Lfu {
+    fn default() -> Lfu {
+        Lfu { log_factor: 10, decay_minutes: 1 }
+    }
+}
 
 /// How a cuckoo filter is made.
 #[derive(Clone, Copy, Debug)]
@@ -35,8 +54,8 @@ pub struct Settings {
     /// The same of a cuckoo filter, and how many tables one has to which no item is added.
     pub cuckoo: CuckooOptions,
     pub cuckoo_tables_max: usize,
-    pub series: crate::commands::series::defaults::SeriesSettings,
-    pub graph: crate::commands::graph::GraphSettings,
+    pub series: series::SeriesSettings,
+    pub graph: graph::GraphSettings,
     /// Expired keys stay, and clients that import see them.
     pub is_importing: bool,
     /// Set of [`notify`] classes; 0: no keyspace notifications.

@@ -14,9 +14,9 @@ pub struct SeriesSettings {
 /// A part of `ts-compaction-policy`: a rule with its destination.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Compaction {
-    pub(super) aggregator: Aggregator,
-    pub(super) buckets: Buckets,
-    pub(super) retention_ms: u64,
+    pub(crate) aggregator: Aggregator,
+    pub(crate) buckets: Buckets,
+    pub(crate) retention_ms: u64,
 }
 
 impl Compaction {

@@ -1,8 +1,36 @@
-//! Notifications that name the fields of a hash: the classes `S`, `T`, `I` and `V` of Redis 8.8.
+//! Keyspace notifications, also those that name the fields of a hash: the classes `S`, `T`, `I` and `V` of Redis 8.8.
 
-use super::{Event, Keys};
+use super::Keys;
 use crate::execute::exec_context::Host;
 use crate::settings::notify;
+
+/// A change that notifications tell of.
+pub(super) struct Event {
+    pub name: &'static str,
+    pub db: u16,
+    pub key: Vec<u8>,
+    /// Of a hash, if there are channels that name them.
+    pub fields: Vec<Vec<u8>>,
+}
+
+impl Event {
+    pub(super) fn publish(&self, set: u32, host: &mut dyn Host) {
+        publish_event(set, self.name, self.db, &self.key, &mut |channel, message| {
+            host.publish(channel, message)
+        });
+        self.publish_fields(set, host);
+    }
+}
+
+/// Tells the subscribers of an event what happened to a key. `set`: `notify-keyspace-events`.
+pub fn publish_event(set: u32, name: &str, db: u16, key: &[u8], publish: &mut dyn FnMut(&[u8], &[u8])) {
+    if set & notify::KEYSPACE != 0 {
+        publish(&[format!("__keyspace@{db}__:").as_bytes(), key].concat(), name.as_bytes());
+    }
+    if set & notify::KEYEVENT != 0 {
+        publish(format!("__keyevent@{db}__:{name}").as_bytes(), key);
+    }
+}
 
 impl Keys<'_> {
     /// Whether [`Keys::name_fields`] has an effect.
@@ -25,7 +53,7 @@ impl Keys<'_> {
 }
 
 impl Event {
-    pub(super) fn publish_fields(&self, set: u32, host: &mut dyn Host) {
+    fn publish_fields(&self, set: u32, host: &mut dyn Host) {
         if self.fields.is_empty() {
             return;
         }
