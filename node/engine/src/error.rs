@@ -41,6 +41,9 @@ pub enum Error {
     Text(Cow<'static, str>),
 }
 
+/// The reply to a command of a transaction or a script that would have to run again, but cannot: others have run before it.
+pub(crate) const KEYS_IN_USE: &str = "TRYAGAIN Keys are in use";
+
 impl Error {
     pub const CLUSTER_DOWN: Error = Error::text("CLUSTERDOWN The cluster is down");
 
@@ -91,7 +94,7 @@ impl fmt::Display for Error {
                 return write!(f, "ERR wrong number of arguments for '{name}' command");
             }
             Error::Unreadable => "IOERR The value of this key cannot be read from flash",
-            Error::NeedsGate | Error::Elsewhere | Error::Cold => "TRYAGAIN Keys are in use",
+            Error::NeedsGate | Error::Elsewhere | Error::Cold => KEYS_IN_USE,
             Error::Text(text) => text,
         };
         f.write_str(text)

@@ -3,13 +3,14 @@
 use super::admission::{self, Route};
 use super::command_context::Waiting;
 use super::locks::{Locks, Place, Places};
-use super::outcome::Unfinished;
+use super::outcome::{Again, Unfinished};
 use super::session::Multi;
 use super::{
     Outcome, abort, away, conclude, held, hop, is_copied, keys, paused, push, remember, run_engine, run_host,
     run_one, transaction,
 };
 use crate::acl::Context;
+use crate::error::KEYS_IN_USE;
 use crate::keys::{Keys, SizeLimit};
 use crate::spec::{Handler, flag};
 use crate::{Args, Error, ExecContext, Session, Spec, script};
@@ -190,24 +191,29 @@ fn run_queue<'g>(
                 if spec.is_single_key {
                     keys.set_only_place(Place::new(args[1], context.engine.keyspace.key_ahead(args[1])));
                 }
-                let unfinished = run_one(context, spec, &args, None, out, keys, Waiting::Refused);
-                if matches!(unfinished, Some(Unfinished::Elsewhere)) {
-                    out.truncate(start);
-                    keys.set_gives_up(gives_up);
-                    return false;
-                }
-                if unfinished.is_some() {
+                match run_one(context, spec, &args, None, out, keys, Waiting::Refused) {
+                    None => {}
+                    Some(Unfinished::Again(Again::Elsewhere)) => {
+                        out.truncate(start);
+                        keys.set_gives_up(gives_up);
+                        return false;
+                    }
                     // The transaction has restored a series, and another client holds a partner of it.
-                    out.error(&Error::NeedsGate.to_string());
+                    Some(Unfinished::Again(_) | Unfinished::Waits(_)) => out.error(KEYS_IN_USE),
                 }
                 if session.is_watched() {
                     remember(context, session, keys, spec, &args);
                 }
             }
             Handler::Host => match run_host(context, session, spec, &args, out) {
-                Ok((Outcome::Done, true)) => push(keys, &args, None),
-                Ok((Outcome::Done, false)) => {}
-                _ => panic!("{} in a transaction answers at once", spec.full_name),
+                (Outcome::Done, true) => push(keys, &args, None),
+                (Outcome::Done | Outcome::Close, _) => {}
+                (Outcome::Later | Outcome::Blocked(_), _) => {
+                    out.error("ERR Command not allowed inside a transaction")
+                }
+                (Outcome::Busy(_) | Outcome::NeedsGate | Outcome::Elsewhere | Outcome::Cold, _) => {
+                    out.error(KEYS_IN_USE)
+                }
             },
             Handler::Script(command) => {
                 script::run::execute_queued(context, session, spec, command, &args, keys, out);

@@ -31,7 +31,7 @@ pub(crate) use conclude::{conclude, settle};
 use exec_context::{ExecContext, HostOutcome, Ran};
 use locks::{Locks, Place, Places};
 pub use outcome::Outcome;
-use outcome::Unfinished;
+use outcome::{Again, Unfinished};
 use proto::Slot;
 use proto::resp::Reply;
 use session::{Face, ReplyMode, Session};
@@ -223,13 +223,13 @@ fn run_resolved(
         return Ok(Outcome::Done);
     }
     if context.status.sharing.decides(spec) && !session.is_primary_link {
-        return run_host(context, session, spec, args, out).map(|(outcome, _)| outcome);
+        return Ok(run_host(context, session, spec, args, out).0);
     }
     if spec.has(flag::SCATTERED) && context.cluster.is_some() && !session.is_primary_link {
         match session.face {
             Face::Hop if context.status.has_lease => {}
             Face::Hop => return Err(Error::CLUSTER_DOWN),
-            _ => return run_host(context, session, spec, args, out).map(|(outcome, _)| outcome),
+            _ => return Ok(run_host(context, session, spec, args, out).0),
         }
     }
     if spec.has(flag::EXCLUSIVE) && context.exclusive.is_none() {
@@ -257,7 +257,7 @@ fn run_resolved(
             if spec.has(flag::WAITS) && session.marks_refusals {
                 admission::route(context, session, &[], flag::WRITE)?;
             }
-            let (outcome, is_replayed) = run_host(context, session, spec, args, out)?;
+            let (outcome, is_replayed) = run_host(context, session, spec, args, out);
             if is_replayed {
                 replay(context, session, args, raw, 0);
             }
@@ -367,7 +367,7 @@ pub(crate) fn run_host(
     spec: &'static Spec,
     args: Args,
     out: &mut Reply,
-) -> Result<(Outcome, bool), Error> {
+) -> (Outcome, bool) {
     let result = context.host.run(spec, args, session, out);
     if !matches!(result, Ok(HostOutcome::NeedsGate)) {
         let ticks = context.local.lap(context.ticks);
@@ -380,16 +380,16 @@ pub(crate) fn run_host(
     }
     let stats = &context.stats.commands[spec.id];
     match result {
-        Ok(HostOutcome::Done) => Ok((Outcome::Done, false)),
-        Ok(HostOutcome::Replayed) => Ok((Outcome::Done, true)),
-        Ok(HostOutcome::Later) => Ok((Outcome::Later, false)),
-        Ok(HostOutcome::Close) => Ok((Outcome::Close, false)),
-        Ok(HostOutcome::NeedsGate) => Ok((Outcome::NeedsGate, false)),
+        Ok(HostOutcome::Done) => (Outcome::Done, false),
+        Ok(HostOutcome::Replayed) => (Outcome::Done, true),
+        Ok(HostOutcome::Later) => (Outcome::Later, false),
+        Ok(HostOutcome::Close) => (Outcome::Close, false),
+        Ok(HostOutcome::NeedsGate) => (Outcome::NeedsGate, false),
         Err(error) => {
             stats.failed.add(1);
             context.stats.count_error(error.code());
             out.error(&error.to_string());
-            Ok((if spec.has(flag::ENDS_IF_REFUSED) { Outcome::Close } else { Outcome::Done }, false))
+            (if spec.has(flag::ENDS_IF_REFUSED) { Outcome::Close } else { Outcome::Done }, false)
         }
     }
 }
@@ -561,9 +561,7 @@ fn outcome_of(
     unfinished: Unfinished,
 ) -> Outcome {
     match unfinished {
-        Unfinished::NeedsGate => Outcome::NeedsGate,
-        Unfinished::Elsewhere => Outcome::Elsewhere,
-        Unfinished::Cold => Outcome::Cold,
+        Unfinished::Again(again) => again.into(),
         Unfinished::Waits(request) => {
             let mailbox = &context.local.mailbox;
             Outcome::Blocked(blocking::enqueue(keys, session, spec, args, *request, mailbox))
@@ -624,18 +622,14 @@ pub(crate) fn run_one(
     let mut cx = Cx::new(args, keys, out, &mut context.local.rng, waiting);
     let result = run(&mut cx);
     let (unfinished, replay) = (cx.unfinished, cx.replay);
-    if let Err(Error::NeedsGate | Error::Elsewhere | Error::Cold) = result {
+    if let Some(again) = result.as_ref().err().and_then(Again::of) {
         assert!(keys.effects.dirty == dirty, "{} gives up although it has changed something", spec.full_name);
         out.truncate(start);
         keys.record_notes(false);
-        if !matches!(result, Err(Error::Cold)) {
+        if again != Again::Cold {
             keys.effects.guests.take_wanted();
         }
-        return Some(match result {
-            Err(Error::NeedsGate) => Unfinished::NeedsGate,
-            Err(Error::Elsewhere) => Unfinished::Elsewhere,
-            _ => Unfinished::Cold,
-        });
+        return Some(Unfinished::Again(again));
     }
     let ticks = context.local.lap(context.ticks);
     let stats = keys.stats.ran(spec.id, ticks);

@@ -1,5 +1,6 @@
-//! What became of a command.
+//! What became of a command, and why one is to run again.
 
+use crate::Error;
 use crate::keys::waiters::{WaitRequest, Waiter};
 use proto::Slot;
 use std::sync::Arc;
@@ -42,14 +43,48 @@ impl Outcome {
     }
 }
 
+/// Why a command or a script that has changed nothing is to run again. [`Error`] and [`Outcome`] have the same cases for other crates.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Again {
+    /// Another client holds this slot.
+    Held(Slot),
+    /// This slot pauses for a move.
+    Paused(Slot),
+    /// It needs the exclusive global lock.
+    NeedsGate,
+    /// It takes long, and is to run where it makes no client wait.
+    Elsewhere,
+    /// It needs values that are to be read from flash first.
+    Cold,
+}
+
+impl Again {
+    /// `None`: the error is for the client.
+    #[inline]
+    pub fn of(error: &Error) -> Option<Again> {
+        match error {
+            Error::NeedsGate => Some(Again::NeedsGate),
+            Error::Elsewhere => Some(Again::Elsewhere),
+            Error::Cold => Some(Again::Cold),
+            _ => None,
+        }
+    }
+}
+
+impl From<Again> for Outcome {
+    fn from(again: Again) -> Outcome {
+        match again {
+            Again::Held(slot) | Again::Paused(slot) => Outcome::Busy(slot),
+            Again::NeedsGate => Outcome::NeedsGate,
+            Again::Elsewhere => Outcome::Elsewhere,
+            Again::Cold => Outcome::Cold,
+        }
+    }
+}
+
 /// Why a command has no reply yet.
 pub(crate) enum Unfinished {
-    /// Its client waits.
+    /// Its client waits for keys.
     Waits(Box<WaitRequest>),
-    /// It is to run again under the exclusive global lock, and has changed nothing.
-    NeedsGate,
-    /// It takes long, is to run where it makes no client wait, and has changed nothing.
-    Elsewhere,
-    /// It needs values that are to be read first, and has changed nothing.
-    Cold,
+    Again(Again),
 }

@@ -15,10 +15,12 @@ use super::native::Served;
 use super::reach::{self, Bounds, Plan};
 use super::{LastRun, native};
 use crate::acl::Context;
+use crate::error::KEYS_IN_USE;
 use crate::execute::admission::{self, Route};
 use crate::execute::command_context::Waiting;
 use crate::execute::exec_context::Ran;
 use crate::execute::locks::{Locks, Places};
+use crate::execute::outcome::Again;
 use crate::execute::session::Face;
 use crate::execute::{self, Outcome, away};
 use crate::keys::{Keys, SizeLimit, evict};
@@ -316,21 +318,11 @@ pub(crate) fn execute(
     }
     let start = out.len();
     let terms = Terms { is_oom, token: token.as_ref(), may_begin_again: true };
-    let (slots, retry) = invoke(context, session, spec, &mut keys, &prepared, args, terms, slots, out);
+    let (slots, again) = invoke(context, session, spec, &mut keys, &prepared, args, terms, slots, out);
     execute::conclude(context, session, &mut keys, &slots);
-    match retry {
-        None => Ok(Outcome::Done),
-        Some(retry) => {
-            out.truncate(start);
-            Ok(match retry {
-                Retry::Gate => Outcome::NeedsGate,
-                Retry::Elsewhere => Outcome::Elsewhere,
-                Retry::Held(slot) => return execute::held(context, slot),
-                Retry::Paused(slot) => Outcome::Busy(slot),
-                Retry::Cold => Outcome::Cold,
-            })
-        }
-    }
+    let Some(again) = again else { return Ok(Outcome::Done) };
+    out.truncate(start);
+    if let Again::Held(slot) = again { execute::held(context, slot) } else { Ok(again.into()) }
 }
 
 /// Runs EVAL and its kin in a transaction, under the exclusive global lock.
@@ -352,8 +344,8 @@ pub(crate) fn execute_queued<'g>(
     if let Ok((prepared, is_oom)) = prepared {
         let slots = spec.slots(args).unwrap_or_default();
         let terms = Terms { is_oom, token: None, may_begin_again: false };
-        let (_, retry) = invoke(context, session, spec, keys, &prepared, args, terms, slots, out);
-        assert_eq!(retry, None, "a script in a transaction runs once");
+        let (_, again) = invoke(context, session, spec, keys, &prepared, args, terms, slots, out);
+        assert_eq!(again, None, "a script in a transaction runs once");
     }
 }
 
@@ -386,17 +378,6 @@ fn show_to_monitors(context: &mut ExecContext, spec: &'static Spec, args: Args, 
     }
 }
 
-/// Why a run that changed nothing has to be repeated.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Retry {
-    Gate,
-    Elsewhere,
-    Held(Slot),
-    Paused(Slot),
-    /// It needs values that are to be read first.
-    Cold,
-}
-
 type Slots = SmallVec<[Slot; 4]>;
 
 /// What a run may count on.
@@ -419,7 +400,7 @@ fn invoke<'g>(
     terms: Terms<'_>,
     slots: Slots,
     out: &mut Reply,
-) -> (Slots, Option<Retry>) {
+) -> (Slots, Option<Again>) {
     let engine = context.engine;
     let started = context.local.ticked;
     context.first_key = None;
@@ -455,7 +436,7 @@ fn invoke<'g>(
         running: &running,
         terms,
         slots,
-        retry: None,
+        again: None,
         has_written: false,
         has_acted: false,
         local_keys: BTreeSet::new(),
@@ -476,7 +457,7 @@ fn invoke<'g>(
     engine.scripts.control.end_in(lane, &running);
     vm.watch().json.end(json, flushes);
     run.context.is_script = false;
-    let (mut retry, slots) = (run.retry, run.slots);
+    let (mut again, slots) = (run.again, run.slots);
     run.context.local.scripts.user = run.session.into_user();
     run.keys.set_gives_up(gives_up);
     let last = LastRun {
@@ -485,11 +466,11 @@ fn invoke<'g>(
         has_waited: std::mem::take(&mut run.keys.effects.guests.has_waited),
     };
     if matches!(finish, Finish::Moved) {
-        retry = Some(Retry::Elsewhere);
+        again = Some(Again::Elsewhere);
     }
     keys.db = db;
     context.local.scripts.last = last;
-    if retry.is_none() {
+    if again.is_none() {
         context.local.lap(context.ticks);
         let ticks = context.local.ticked.wrapping_sub(started);
         let error = match finish {
@@ -518,7 +499,7 @@ fn invoke<'g>(
     if memory.end(vm.lua()) {
         context.local.scripts.put_back(prepared.kind, vm, &engine.scripts);
     }
-    (slots, retry)
+    (slots, again)
 }
 
 /// Writes what a script ended with, whose reply begins at `start`. Gives the code of an error; an empty one if it is counted already.
@@ -559,7 +540,8 @@ fn answer(finish: Finish, name: &str, is_stopped: bool, out: &mut Reply, start: 
             };
             plain(out, format!("{text} script: {name}, on {}:{}.", place.0, place.1))
         }
-        Finish::Moved => unreachable!("one that is given up gives no answer"),
+        // It answers when it has run again.
+        Finish::Moved => None,
         Finish::Broken(text) => plain(out, format!("ERR Error running script {name}, {text}")),
     }
 }
@@ -600,7 +582,7 @@ struct Run<'r, 'g> {
     terms: Terms<'r>,
     /// The slots whose keys it declared or has used.
     slots: Slots,
-    retry: Option<Retry>,
+    again: Option<Again>,
     has_written: bool,
     /// It has done what a second run would do again.
     has_acted: bool,
@@ -709,7 +691,7 @@ impl Run<'_, '_> {
                     .is_some()
                 {
                     // The node's first rule across slots is newer than this run, and another client holds its partner.
-                    out.error(&Error::NeedsGate.to_string());
+                    out.error(KEYS_IN_USE);
                 }
                 if self.session.remembers_keys() && spec.has(flag::READONLY) {
                     execute::remember_keys(self.context, self.keys, spec, args);
@@ -725,10 +707,10 @@ impl Run<'_, '_> {
                             self.keys.locks.release();
                         }
                         let result = execute::run_host(self.context, &mut self.session, spec, args, out);
-                        if let Ok((Outcome::Done, true)) = result {
+                        if let (Outcome::Done, true) = result {
                             self.keys.unit.push(self.keys.db, args);
                         }
-                        matches!(result, Ok((Outcome::Done, _)))
+                        matches!(result, (Outcome::Done, _))
                     }
                     _ => {
                         execute::run_engine(self.context, spec, args, self.session.db, out);
@@ -872,7 +854,7 @@ impl Run<'_, '_> {
     fn lock(&mut self, spec: &Spec, args: Args, slots: &[Slot]) -> Result<(), Refusal> {
         let is_exclusive = self.context.exclusive.is_some();
         if !is_exclusive && reach::needs_gate(spec, || reach::has_pattern(args)) {
-            return self.give_up(Retry::Gate);
+            return self.give_up(Again::NeedsGate);
         }
         for slot in slots {
             let Err(place) = self.slots.binary_search(slot) else { continue };
@@ -882,7 +864,7 @@ impl Run<'_, '_> {
             if execute::paused(self.keys, &self.session, &[*slot]).is_some() {
                 // For who cannot begin again it is the script's first slot, and about to be another node's.
                 return if self.may_begin_again() {
-                    self.give_up(Retry::Paused(*slot))
+                    self.give_up(Again::Paused(*slot))
                 } else {
                     refused(NOT_LOCAL)
                 };
@@ -900,14 +882,14 @@ impl Run<'_, '_> {
                 }
                 std::hint::spin_loop();
             }
-            return self.give_up(Retry::Gate);
+            return self.give_up(Again::NeedsGate);
         };
         while !self.keys.locks.extend_soon(slot, token) {
             if self.running.is_killed() || self.running.is_stopped() {
                 return Err(Refusal::End(End::Killed));
             }
             if self.may_begin_again() {
-                return self.give_up(Retry::Held(slot));
+                return self.give_up(Again::Held(slot));
             }
         }
         Ok(())
@@ -925,11 +907,11 @@ impl Run<'_, '_> {
         self.keys.set_gives_up(true);
         let is_lacking = self.keys.lacks_values(spec, args);
         self.keys.set_gives_up(false);
-        if is_lacking { self.give_up(Retry::Cold) } else { Ok(()) }
+        if is_lacking { self.give_up(Again::Cold) } else { Ok(()) }
     }
 
-    fn give_up<T>(&mut self, retry: Retry) -> Result<T, Refusal> {
-        if retry == Retry::Gate {
+    fn give_up<T>(&mut self, again: Again) -> Result<T, Refusal> {
+        if again == Again::NeedsGate {
             self.prepared.known.source.needs_gate().store(true, Ordering::Relaxed);
         }
         if !self.may_begin_again() {
@@ -938,7 +920,7 @@ impl Run<'_, '_> {
                 "ERR Internal error: the script went beyond what was known of it. Please report this",
             );
         }
-        self.retry = Some(retry);
+        self.again = Some(again);
         Err(Refusal::End(End::NeedsGate))
     }
 
