@@ -5,7 +5,8 @@
 
 use crate::args::Args;
 use crate::error::{Error, Result};
-use crate::index::{Common, Index, Room, Synonyms};
+use crate::index::{Common, Index, Room, Synonyms, word_bytes};
+use crate::lock::lock;
 use crate::matching::options::Defaults;
 use crate::prefixes::{Covering, Prefixes};
 use crate::results::parts::leaving::Leaving;
@@ -16,7 +17,7 @@ use proto::Mono;
 use proto::resp::Reply;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 
 /// Indexes of a node.
 const INDEXES_MAX: usize = 10_000;
@@ -104,17 +105,13 @@ struct Cursor {
     /// What these take, about.
     bytes: usize,
     count: usize,
-    format: crate::format::Format,
+    format: crate::results::format::Format,
     idle_ms: u64,
     used_ms: i64,
 }
 
 pub(crate) const NO_INDEX: Error = Error::text("Unknown index name");
 const NO_CURSOR: Error = Error::text("Cursor not found");
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 impl Catalogue {
     pub fn with_clock(clock: impl Fn() -> Mono + Send + Sync + 'static) -> Catalogue {
@@ -539,11 +536,6 @@ impl Cursor {
 
 fn row_bytes(row: &Row) -> usize {
     size_of_val(row) + Value::bytes_of(row)
-}
-
-/// A word with its place in a tree and the allocator's rounding.
-pub(crate) fn word_bytes(word: &[u8]) -> usize {
-    48 + word.len()
 }
 
 /// A temporary index that nobody has used for its time.

@@ -1,9 +1,10 @@
 //! The reply of FT.INFO.
 
-use crate::catalogue::{Catalogue, lock};
+use crate::catalogue::Catalogue;
 use crate::error::Result;
 use crate::index::Index;
 use crate::index::statistics::{MISFIT, Misfits, Renewals};
+use crate::lock::lock;
 use crate::results::parts::codec::{Reader, put_bytes, put_float, put_len};
 use crate::schema::{Field, Kind, Schema};
 use proto::resp::{Fields, Reply};

@@ -18,11 +18,13 @@ pub mod files;
 pub mod index;
 pub mod info;
 mod language;
+mod lock;
 mod matching;
 mod prefixes;
 pub mod query;
 mod results;
 pub mod schema;
+mod scorer;
 pub mod settings;
 pub mod spelling;
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! The settings that act on searches, by the names of FT.CONFIG. A server gives them the values of its `search-*` directives.
 
 use crate::error::{Error, Result, shown};
-use crate::matching::score::Scorer;
+use crate::scorer::Scorer;
 use crate::work::RESULTS_MAX;
 
 /// A number of results that stands for any, as in Redis 8.

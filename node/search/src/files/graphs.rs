@@ -7,11 +7,12 @@
 //! writes them. Each vector follows with its hash, a byte for its highest level, and for each level 2 bytes for the number of links and
 //! 4 for each link. All numbers are little-endian.
 
-use crate::catalogue::{Catalogue, lock};
+use crate::catalogue::Catalogue;
 use crate::error::Result;
 use crate::index::Index;
 use crate::index::linked::{Linked, State, Unlinked};
 use crate::index::table::Table;
+use crate::lock::lock;
 use crate::results::parts::codec::{Reader, put_bytes, put_len};
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! A column of numbers that are small nearly always. It is as wide as its largest number needs.
 
-use crate::index::table::put;
+use crate::index::column::put;
 
 #[derive(Clone, Debug)]
 pub enum Counts {

@@ -3,9 +3,10 @@
 //!
 //! Several threads may fill one generation. Each puts the next keys in and then says so: to put a key in twice changes nothing.
 
+use super::Generation;
 use super::table::Table;
-use super::{Generation, lock};
 use crate::bits::PAGE;
+use crate::lock::lock;
 use proto::Slot;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

@@ -9,6 +9,7 @@
 //! Invariant: the lock of a shelf is taken last, after those of slots, and never twice.
 
 mod check;
+mod column;
 pub(crate) mod counts;
 pub(crate) mod dictionary;
 pub mod document;
@@ -36,6 +37,7 @@ use crate::index::room::{Role, Total};
 use crate::index::shelf::Shelf;
 use crate::index::statistics::Statistics;
 use crate::index::table::Table;
+use crate::lock::lock;
 use crate::schema::{Kind, Schema};
 use crate::value::vectors::Coding;
 use proto::Slot;
@@ -193,10 +195,6 @@ impl Update<'_> {
             next.apply(self.next_changes);
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl std::fmt::Debug for Generation {
@@ -438,8 +436,8 @@ impl Index {
     pub(crate) fn define<'a>(&self, command: impl Iterator<Item = &'a [u8]>) {
         let words: Vec<Vec<u8>> = command.map(<[u8]>::to_vec).collect();
         // Each word stands in the schema or among the synonyms as well.
-        self.count_defined(2 * words.iter().map(|word| crate::catalogue::word_bytes(word)).sum::<usize>());
-        crate::catalogue::lock(&self.definition).push(words);
+        self.count_defined(2 * words.iter().map(|word| word_bytes(word)).sum::<usize>());
+        lock(&self.definition).push(words);
     }
     pub(crate) fn count_defined(&self, bytes: usize) {
         self.defined_bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -561,4 +559,9 @@ impl Index {
         generation.apply(vec![generation.change(slot, 0, document, None)?]);
         Some(Arc::new(generation))
     }
+}
+
+/// A word with its place in a tree and the allocator's rounding.
+pub(crate) fn word_bytes(word: &[u8]) -> usize {
+    48 + word.len()
 }

@@ -1,7 +1,7 @@
 //! The values of a NUMERIC field in one page. A full page also has their order, for ranges and for SORTBY.
 
 use crate::bits::{Bits, PAGE};
-use crate::index::table::put;
+use crate::index::column::put;
 use crate::value::Bound;
 use std::ops::Range;
 

@@ -1,8 +1,9 @@
 //! The memory that the documents of all indexes take, for `maxmemory`. It is up to date after each write, so an eviction sees at once
 //! what it has freed.
 
+use super::Generation;
 use super::shelf::Shelf;
-use super::{Generation, lock};
+use crate::lock::lock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// In bytes, about.

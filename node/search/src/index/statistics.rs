@@ -1,8 +1,9 @@
 //! What has happened to an index at this node, for FT.INFO.
 
+use super::Index;
 use super::document::{Document, Input};
-use super::{Index, lock};
 use crate::error::shown;
+use crate::lock::lock;
 use crate::schema::{Kind, Schema};
 use std::collections::BTreeMap;
 use std::sync::Mutex;

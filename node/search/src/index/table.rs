@@ -4,6 +4,7 @@
 //! A column ends with the last document that has a value in it, so an index pays only for what it uses.
 
 use crate::bits::{Bits, PAGE, locate};
+use crate::index::column::put;
 use crate::index::counts::Counts;
 use crate::index::document::{Entry, Extra, NEVER, Record};
 use crate::index::linked::Unlinked;
@@ -79,15 +80,6 @@ pub struct Labels {
     pub values: Arc<Vec<Arc<[u8]>>>,
     /// Some value has no label: it is long, or there are too many.
     pub is_partial: bool,
-}
-
-/// Sets a value of a column, which has `none` for the documents between its end and this one.
-pub fn put<T: Clone>(column: &mut Vec<T>, place: usize, value: T, none: T) {
-    if column.len() <= place {
-        column.reserve_exact((place + 1).next_power_of_two() - column.len());
-        column.resize(place + 1, none);
-    }
-    column[place] = value;
 }
 
 fn column_of<T: Default>(columns: &mut Vec<T>, field: usize) -> &mut T {

@@ -4,7 +4,8 @@ use crate::bits::Bits;
 use crate::error::shown;
 use crate::index::table::Page;
 use crate::matching::matcher::{Matcher, MatcherKind};
-use crate::matching::score::{Formula, Scorer, count, of_document};
+use crate::matching::score::{Formula, count, of_document};
+use crate::scorer::Scorer;
 use proto::resp::Reply;
 
 /// A line for each part, behind as many tabs as parts stand above it. In this form it travels between nodes.

@@ -11,7 +11,7 @@ use crate::index::postings::{FieldSet, List, Reader};
 use crate::index::shelf::Shelf;
 use crate::index::slots::Slots;
 use crate::index::table::Table;
-use crate::matching::score::Scorer;
+use crate::scorer::Scorer;
 use crate::work::Work;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

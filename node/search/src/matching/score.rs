@@ -6,51 +6,13 @@ use crate::index::postings::Written;
 use crate::index::table::{Page, Table};
 use crate::matching::matcher::{Matcher, MatcherKind, Positions, Rarity};
 use crate::matching::options::Options;
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Scorer {
-    #[default]
-    TfIdf,
-    TfIdfDocNorm,
-    Bm25,
-    Bm25Std,
-    /// Divided by the best score.
-    Bm25StdNorm,
-    Bm25StdTanh,
-    DisMax,
-    DocScore,
-    Hamming,
-}
-
-const SCORERS: [(&str, Scorer); 9] = [
-    ("TFIDF", Scorer::TfIdf),
-    ("TFIDF.DOCNORM", Scorer::TfIdfDocNorm),
-    ("BM25", Scorer::Bm25),
-    ("BM25STD", Scorer::Bm25Std),
-    ("BM25STD.NORM", Scorer::Bm25StdNorm),
-    ("BM25STD.TANH", Scorer::Bm25StdTanh),
-    ("DISMAX", Scorer::DisMax),
-    ("DOCSCORE", Scorer::DocScore),
-    ("HAMMING", Scorer::Hamming),
-];
+use crate::scorer::Scorer;
 
 /// Parameters of BM25, as RediSearch has them.
 const K1: f64 = 1.2f32 as f64;
 const K1_STD: f64 = 1.2;
 const B: f64 = 0.5;
 const B_REDIS_8: f64 = 0.75;
-
-impl Scorer {
-    pub fn name(self) -> &'static str {
-        SCORERS.iter().find(|(_, scorer)| *scorer == self).expect("all are there").0
-    }
-    pub fn named(name: &[u8]) -> Option<Scorer> {
-        SCORERS
-            .iter()
-            .find(|(known, _)| known.as_bytes().eq_ignore_ascii_case(name))
-            .map(|(_, scorer)| *scorer)
-    }
-}
 
 /// What a scorer makes of the words of a document.
 pub struct Formula {

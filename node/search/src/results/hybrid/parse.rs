@@ -4,9 +4,9 @@ use super::{Fusion, Hybrid, TEXT, VECTOR, Yield, Yielded};
 use crate::args::{Args, bad, float, integer};
 use crate::error::{Error, Result, shown};
 use crate::matching::options::{Defaults, Options, RESULTS_MAX};
-use crate::matching::score::Scorer;
 use crate::query::Nearest;
 use crate::results::aggregate::{Aggregate, Step};
+use crate::scorer::Scorer;
 
 /// The defaults of Redis 8.4.
 const COUNT: usize = 10;
