@@ -4,9 +4,8 @@
 //!
 //! Invariant: a vector is in the graph before it leaves the unlinked ones. So a query finds it in one of the two.
 
-use crate::files::graphs::Restoring;
+use crate::index::restoring::Restoring;
 use crate::index::table::Table;
-use crate::query::Nearest;
 use crate::value::vectors::{Coding, VectorKind};
 use crate::work::SLICE_NS;
 use std::collections::VecDeque;
@@ -132,9 +131,9 @@ impl Linked {
         let state = self.state();
         state.graph.heap_bytes() + size_of_val(&state.documents[..])
     }
-    /// Vectors that a search keeps on its way.
-    pub(crate) fn effort(&self, asked: &Nearest) -> usize {
-        asked.effort.unwrap_or(self.effort).max(asked.count)
+    /// Vectors that a search keeps on its way, unless the query says how many.
+    pub(crate) fn effort(&self) -> usize {
+        self.effort
     }
 
     /// The links of a file, until the graph is made of them.

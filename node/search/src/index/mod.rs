@@ -18,6 +18,7 @@ pub mod linked;
 pub(crate) mod lookup;
 pub(crate) mod numbers;
 pub(crate) mod postings;
+pub(crate) mod restoring;
 mod room;
 pub(crate) mod shelf;
 pub(crate) mod slots;

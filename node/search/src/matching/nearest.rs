@@ -129,7 +129,7 @@ impl<'a> Measure<'a> {
     ) -> Result<Distances> {
         let matching = filter.map_or(self.table.living, |pages| pages.iter().map(Bits::len).sum());
         if let Some(graph) = self.graph.filter(|_| !asked.compares_all) {
-            let effort = graph.effort(asked);
+            let effort = asked.effort.unwrap_or(graph.effort()).max(asked.count);
             if matching.saturating_pow(2) >= (FEW * effort).saturating_mul(self.table.given as usize) {
                 let mut candidates = self.follow_links(graph, effort, matching, is_wanted, work)?;
                 if candidates.len() >= asked.count {

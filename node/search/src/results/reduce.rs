@@ -3,8 +3,8 @@
 use crate::args::{Args, float, integer};
 use crate::error::{Error, Result, shown};
 use crate::matching::ranking::by_value;
-use crate::results::parts::codec::{Reader, put_bytes, put_float, put_len, put_option, put_value};
 use crate::value::Value;
+use crate::value::codec::{Reader, put_bytes, put_float, put_len, put_option, put_value};
 use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -1,5 +1,6 @@
 //! Values of the fields of results: what APPLY, FILTER, SORTBY and reducers work with.
 
+pub(crate) mod codec;
 pub(crate) mod geo;
 mod json;
 pub(crate) mod pairs;

@@ -1,11 +1,11 @@
 //! How [`Figures`] travel. A question ends with [`MARK`] and one argument: the settings of the asking node, and the figures of all.
 //! The answer has the node's own figures, and then its part if it has got so far.
 
-use super::codec::{BROKEN, Reader, put_bytes, put_float, put_len, put_option};
 use super::write_list;
 use crate::error::Result;
 use crate::matching::figures::{Among, Counts, Figures};
 use crate::settings::Defaults;
+use crate::value::codec::{BROKEN, Reader, put_bytes, put_float, put_len, put_option};
 
 /// A node of an earlier release names it as an unknown argument.
 pub const MARK: &str = "_FIGURES_OF_ALL_NODES_1";

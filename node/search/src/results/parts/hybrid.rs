@@ -1,9 +1,9 @@
 //! Parts of FT.HYBRID: the best of each node in both searches, with their scores and rows.
 
-use super::codec::{Reader, put_bytes, put_float, put_len, put_option};
 use super::rows::{put_item, read_item};
 use crate::error::Result;
 use crate::results::hybrid::Candidate;
+use crate::value::codec::{Reader, put_bytes, put_float, put_len, put_option};
 use crate::work::check_memory;
 
 impl Candidate {

@@ -3,7 +3,6 @@
 //! A part holds what is needed to join it: by what its results are ordered, how far its groups have got, and which slots it is
 //! about. Whoever joins makes sure that each slot is there once.
 
-pub mod codec;
 mod figures;
 mod hybrid;
 pub mod leaving;
@@ -14,8 +13,13 @@ pub use crate::index::slots::Slots;
 pub use crate::matching::figures::{Figures, LACKS_FIGURES, Round};
 pub use figures::MARK as FIGURES_MARK;
 
+// Old paths, for programs that use this crate as a library.
+pub mod codec {
+    pub use crate::value::codec::*;
+}
+
 use crate::error::Result;
-use codec::{BROKEN, Reader};
+use crate::value::codec::{BROKEN, Reader, put_bytes, put_len};
 use proto::{Slot, SlotRange};
 use std::collections::BTreeSet;
 
@@ -26,7 +30,7 @@ impl Slots {
     /// Writes what a part begins with.
     pub fn write(&self, out: &mut Vec<u8>) {
         out.push(FORM);
-        codec::put_len(self.0.len(), out);
+        put_len(self.0.len(), out);
         for range in self.0.iter() {
             out.extend_from_slice(&range.first.number().to_le_bytes());
             out.extend_from_slice(&range.last.number().to_le_bytes());
@@ -36,8 +40,8 @@ impl Slots {
 
 /// Texts, such as tags.
 pub fn write_list(texts: &[Vec<u8>], out: &mut Vec<u8>) {
-    codec::put_len(texts.len(), out);
-    texts.iter().for_each(|text| codec::put_bytes(text, out));
+    put_len(texts.len(), out);
+    texts.iter().for_each(|text| put_bytes(text, out));
 }
 /// All texts of several such lists, each once.
 pub fn join_lists(parts: &[&[u8]]) -> Result<BTreeSet<Vec<u8>>> {

@@ -1,13 +1,13 @@
 //! Parts of FT.AGGREGATE. Each node lets its rows go as far as they can go by themselves: into groups, or to the first step that counts
 //! or sorts all rows. Who joins the parts goes on from there.
 
-use super::codec::{BROKEN, Reader, put_bytes, put_fields, put_float, put_len, put_option, put_value};
 use crate::error::{Error, Result};
 use crate::matching::options::{Documents, Matches};
 use crate::results::aggregate::Aggregate;
 use crate::results::groups::{Group, Groups};
 use crate::results::reduce::State;
 use crate::results::rows::{Gathered, Item, Prepared, Ready, Rows, Run};
+use crate::value::codec::{BROKEN, Reader, put_bytes, put_fields, put_float, put_len, put_option, put_value};
 use crate::work::{Work, check_memory};
 
 impl Prepared {

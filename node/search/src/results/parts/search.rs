@@ -1,9 +1,9 @@
 //! Parts of FT.SEARCH: the first results of each node, and what they are ordered by.
 
-use super::codec::{Reader, put_bytes, put_fields, put_float, put_len, put_option, put_value};
 use crate::error::Result;
 use crate::matching::ranking::by_value;
 use crate::results::search::{Found, FoundDocument, Search};
+use crate::value::codec::{Reader, put_bytes, put_fields, put_float, put_len, put_option, put_value};
 use crate::value::pairs::Pairs;
 use std::cmp::Ordering;
 

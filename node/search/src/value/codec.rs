@@ -1,4 +1,4 @@
-//! How numbers, texts and values travel between nodes.
+//! How numbers, texts and values travel between nodes. Saved graphs have the same form.
 
 use crate::error::{Error, Result};
 use crate::value::Value;
