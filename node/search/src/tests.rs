@@ -1,10 +1,11 @@
 //! Queries over several pages of documents, beside what a plain look at each document finds.
 
 use crate::index::document::{Document, Input, Json, NEVER, Record};
-use crate::matching::options::{Defaults, Documents, Judge, Read, Wanted};
+use crate::matching::documents::{Documents, Judge, Read, Wanted};
 use crate::results::aggregate::Aggregate;
 use crate::results::search::{Found, Search};
 use crate::schema::{Field, Kind};
+use crate::settings::Defaults;
 use crate::value::Value;
 use crate::{Catalogue, Index};
 use proto::Slot;

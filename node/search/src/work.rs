@@ -6,9 +6,10 @@
 use crate::error::{Error, Result};
 use crate::index::document::Record;
 use crate::index::table::Table;
+use crate::matching::documents::{Documents, Judge, Read, Wanted};
 use crate::matching::figures::Round;
-use crate::matching::options::{Documents, Judge, Pairs, Read, Wanted};
 use crate::schema::Field;
+use crate::value::pairs::Pairs;
 use crate::watch::{Stage, Watch};
 use proto::Mono;
 use smallvec::SmallVec;

@@ -6,8 +6,8 @@
 use crate::index::postings::{ShortList, Written};
 use crate::index::table::{Page, Table};
 use crate::matching::ahead;
+use crate::matching::hit::Hit;
 use crate::matching::matcher::{Matcher, MatcherKind, Rarity};
-use crate::matching::matches::Hit;
 use crate::matching::score::{Formula, distance_of};
 use smallvec::SmallVec;
 

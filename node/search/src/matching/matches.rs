@@ -8,10 +8,12 @@ use crate::index::table::{Page, Table};
 use crate::index::{Generation, Index};
 use crate::language::Language;
 use crate::matching::ahead;
+use crate::matching::documents::{Documents, Read, Wanted};
 use crate::matching::few::Few;
+use crate::matching::hit::Hit;
 use crate::matching::matcher::{Matcher, MatcherKind};
 use crate::matching::nearest::{Distances, Measure};
-use crate::matching::options::{Documents, Options, Read, Wanted};
+use crate::matching::options::Options;
 use crate::matching::plan::{Plan, Planner};
 use crate::matching::score::Scores;
 use crate::query::Query;
@@ -42,19 +44,19 @@ pub struct Matches {
     touched: usize,
 }
 
-/// A document that matches.
-#[derive(Clone, Debug)]
-pub struct Hit {
-    pub document: u32,
-    pub score: f64,
-    /// In the order of [`Plan::distances`]; that of KNN is the last.
-    pub distances: SmallVec<[f32; 1]>,
-}
-
-impl Hit {
-    /// 0 where the query has no vector.
-    pub fn distance(&self) -> f32 {
-        self.distances.last().copied().unwrap_or(0.0)
+impl Options {
+    /// What matches the query now, in a generation of the index.
+    pub(crate) fn run(
+        self: &Arc<Self>,
+        index: &Index,
+        generation: Arc<Generation>,
+        text: &[u8],
+        now_ms: i64,
+        work: &Work<'_>,
+    ) -> Result<Matches> {
+        let (query, table) = (self.query(index, &generation.schema, text, work)?, generation.table());
+        work.enter(Stage::Planning);
+        Matches::new(generation, table, query, self.clone(), now_ms, work)
     }
 }
 

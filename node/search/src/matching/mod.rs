@@ -1,9 +1,11 @@
 //! Which documents a query finds, and their scores.
 
 pub(crate) mod ahead;
+pub(crate) mod documents;
 pub(crate) mod explanation;
 pub(crate) mod few;
 pub(crate) mod figures;
+pub(crate) mod hit;
 pub(crate) mod matcher;
 pub(crate) mod matches;
 pub(crate) mod nearest;

@@ -1,7 +1,9 @@
 //! Properties of results: what the index knows of a document by itself, and what has to be read.
 
 use crate::index::table::Table;
-use crate::matching::options::{Hit, Matches, Stored};
+use crate::matching::documents::Stored;
+use crate::matching::hit::Hit;
+use crate::matching::matches::Matches;
 use crate::schema::{Field, Kind};
 use crate::value::Value;
 

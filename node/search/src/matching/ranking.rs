@@ -4,9 +4,10 @@
 use crate::bits::{Bits, locate};
 use crate::error::Result;
 use crate::index::table::Table;
+use crate::matching::documents::{Stored, Wanted};
 use crate::matching::few::{Few, MATCH_NS};
-use crate::matching::matches::{Hit, Matches};
-use crate::matching::options::{Stored, Wanted};
+use crate::matching::hit::Hit;
+use crate::matching::matches::Matches;
 use crate::matching::property::Source;
 use crate::value::Value;
 use crate::watch::Stage;

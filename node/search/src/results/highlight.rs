@@ -8,7 +8,7 @@ use crate::language::chinese::is_han;
 use crate::language::sound::sound;
 use crate::language::words::{is_separator, lower};
 use crate::matching::matcher::MatcherKind;
-use crate::matching::options::Matches;
+use crate::matching::matches::Matches;
 use crate::schema::{Field, Kind, Schema};
 use crate::value::Value;
 use crate::work::Work;

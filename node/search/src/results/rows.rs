@@ -4,7 +4,9 @@
 use crate::bits::Bits;
 use crate::error::{Error, Result};
 use crate::expression::{Expression, Subject};
-use crate::matching::options::{Documents, Hit, Matches};
+use crate::matching::documents::Documents;
+use crate::matching::hit::Hit;
+use crate::matching::matches::Matches;
 use crate::matching::property::Source;
 use crate::results::aggregate::Aggregate;
 use crate::results::format::Format;

@@ -3,7 +3,9 @@
 use crate::error::{Error, Result, shown};
 use crate::expression::Expression;
 use crate::index::table::Table;
-use crate::matching::options::{Hit, Matches, Read, Stored, Wanted};
+use crate::matching::documents::{Read, Stored, Wanted};
+use crate::matching::hit::Hit;
+use crate::matching::matches::Matches;
 use crate::matching::property::Source;
 use crate::results::aggregate::Step;
 use crate::results::format::Format;

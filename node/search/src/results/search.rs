@@ -3,13 +3,17 @@
 use crate::args::{Args, integer, unknown};
 use crate::error::{Error, Result, shown};
 use crate::index::Index;
+use crate::matching::documents::{Documents, Read, Stored, Wanted};
 use crate::matching::explanation;
-use crate::matching::options::{Defaults, Documents, Matches, Options, Pairs, Read, Stored, Wanted};
+use crate::matching::matches::Matches;
+use crate::matching::options::Options;
 use crate::matching::property::Source;
 use crate::matching::ranking::{Order, Ranked, Ranking};
 use crate::results::format::Format;
 use crate::results::highlight::{Highlight, Marks, Summary, Words};
 use crate::schema::Schema;
+use crate::settings::Defaults;
+use crate::value::pairs::Pairs;
 use crate::value::{Value, number_text};
 use crate::watch::Stage;
 use crate::work::{AHEAD, Work};

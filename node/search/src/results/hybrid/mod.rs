@@ -7,7 +7,8 @@ mod parse;
 
 use crate::error::{Error, Result, shown};
 use crate::index::Index;
-use crate::matching::options::{Documents, Matches};
+use crate::matching::documents::Documents;
+use crate::matching::matches::Matches;
 use crate::matching::ranking::{Order, Ranked, Ranking};
 use crate::query::{Nearest, Node, NodeKind, Query};
 use crate::results::aggregate::Aggregate;

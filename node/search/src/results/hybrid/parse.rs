@@ -3,10 +3,12 @@
 use super::{Fusion, Hybrid, TEXT, VECTOR, Yield, Yielded};
 use crate::args::{Args, bad, float, integer};
 use crate::error::{Error, Result, shown};
-use crate::matching::options::{Defaults, Options, RESULTS_MAX};
+use crate::matching::options::Options;
 use crate::query::Nearest;
 use crate::results::aggregate::{Aggregate, Step};
 use crate::scorer::Scorer;
+use crate::settings::Defaults;
+use crate::work::RESULTS_MAX;
 
 /// The defaults of Redis 8.4.
 const COUNT: usize = 10;

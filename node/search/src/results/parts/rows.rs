@@ -2,7 +2,8 @@
 //! or sorts all rows. Who joins the parts goes on from there.
 
 use crate::error::{Error, Result};
-use crate::matching::options::{Documents, Matches};
+use crate::matching::documents::Documents;
+use crate::matching::matches::Matches;
 use crate::results::aggregate::Aggregate;
 use crate::results::groups::{Group, Groups};
 use crate::results::reduce::State;

@@ -3,11 +3,12 @@
 use super::*;
 use crate::index::Index;
 use crate::index::document::{Document, Input, NEVER, Record};
-use crate::matching::options::{Defaults, Documents, Judge, Read, Wanted};
+use crate::matching::documents::{Documents, Judge, Read, Wanted};
 use crate::results::aggregate::Aggregate;
 use crate::results::rows::Rows;
 use crate::results::search::{Found, Search};
 use crate::schema::Schema;
+use crate::settings::Defaults;
 use crate::value::Value;
 use proto::resp::Reply;
 use std::sync::Arc;

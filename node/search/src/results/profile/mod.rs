@@ -7,7 +7,8 @@ pub use part::Part;
 
 use crate::error::{Error, Result};
 use crate::index::Index;
-use crate::matching::options::{Documents, Matches};
+use crate::matching::documents::Documents;
+use crate::matching::matches::Matches;
 use crate::results::aggregate::Aggregate;
 use crate::results::rows::{Ready, Rows};
 use crate::results::search::{Found, Search};

@@ -3,7 +3,7 @@
 use super::{begin_list, begin_reply, reply_tally};
 use crate::error::shown;
 use crate::matching::matcher::{Matcher, MatcherKind};
-use crate::matching::options::Matches;
+use crate::matching::matches::Matches;
 use crate::value::number_text;
 use crate::watch::Tally;
 use proto::resp::Reply;
