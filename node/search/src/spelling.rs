@@ -8,10 +8,10 @@ use crate::language::words::lower;
 use crate::matching::documents::Documents;
 use crate::matching::options::Options as QueryOptions;
 use crate::matching::patterns::{distance_within, expand};
+use crate::matching::query_work::QueryWork;
 use crate::query::Pattern;
 use crate::schema::FieldSet;
 use crate::value::codec::{Reader, put_bytes, put_float, put_len};
-use crate::work::Work;
 use proto::resp::Reply;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +24,7 @@ struct Options {
 }
 
 impl Options {
-    fn parse(catalogue: &Catalogue, args: &mut Args<'_>, work: &Work<'_>) -> Result<Options> {
+    fn parse(catalogue: &Catalogue, args: &mut Args<'_>, work: &QueryWork<'_>) -> Result<Options> {
         let mut options = Options {
             distance: 1,
             query: QueryOptions::new(catalogue.defaults()),
@@ -74,7 +74,7 @@ type Scores = BTreeMap<Vec<u8>, f64>;
 
 impl Checked {
     pub fn of(catalogue: &Catalogue, index: &Index, args: &[&[u8]]) -> Result<Checked> {
-        Checked::find(catalogue, index, args, &Work::default().limited())
+        Checked::find(catalogue, index, args, &QueryWork::default().limited())
     }
     /// As [`Checked::of`], for as long as `documents` lets it go on.
     pub fn of_with(
@@ -83,9 +83,9 @@ impl Checked {
         args: &[&[u8]],
         documents: &mut dyn Documents,
     ) -> Result<Checked> {
-        Checked::find(catalogue, index, args, &Work::new(documents).limited())
+        Checked::find(catalogue, index, args, &QueryWork::new(documents).limited())
     }
-    fn find(catalogue: &Catalogue, index: &Index, args: &[&[u8]], work: &Work<'_>) -> Result<Checked> {
+    fn find(catalogue: &Catalogue, index: &Index, args: &[&[u8]], work: &QueryWork<'_>) -> Result<Checked> {
         let mut args = Args::new(args);
         let text = args.next().ok_or(Error::text("No query string provided"))?;
         let options = Options::parse(catalogue, &mut args, work)?;
@@ -212,7 +212,12 @@ fn count(index: &Index, word: &[u8]) -> usize {
 }
 
 /// Whether a document has the word in one of these fields.
-fn is_in_fields(generation: &Generation, word: &[u8], fields: FieldSet, work: &Work<'_>) -> Result<bool> {
+fn is_in_fields(
+    generation: &Generation,
+    word: &[u8],
+    fields: FieldSet,
+    work: &QueryWork<'_>,
+) -> Result<bool> {
     let (table, mut from) = (generation.table(), 0);
     let reader =
         generation.shelf().words.get(word).and_then(|list| postings::Reader::new(list, Some(fields)));
@@ -236,7 +241,7 @@ fn suggestions(
     fields: FieldSet,
     options: &Options,
     in_other_fields: &mut Scores,
-    work: &Work<'_>,
+    work: &QueryWork<'_>,
 ) -> Result<Vec<(f64, Vec<u8>)>> {
     let generation = index.current();
     let pattern = Pattern::Fuzzy(word.to_vec(), options.distance);

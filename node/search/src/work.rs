@@ -4,30 +4,20 @@
 //! Invariant: a query that may not go on fails. It never answers with a part of its results.
 
 use crate::error::{Error, Result};
-use crate::index::document::Record;
-use crate::index::table::Table;
-use crate::matching::documents::{Documents, Judge, Read, Wanted};
-use crate::matching::figures::Round;
-use crate::schema::Field;
-use crate::value::pairs::Pairs;
 use crate::watch::{Stage, Watch};
 use proto::Mono;
-use smallvec::SmallVec;
-use std::cell::{Cell, RefCell};
-use std::rc::Rc;
+use std::cell::RefCell;
 use std::sync::Arc;
-use storage::meter::{self, Meter, NoRoom};
+use storage::meter::{self, Meter, NoRoom, Share};
 
 pub const TIMED_OUT: Error = Error::text("Timeout limit was reached");
 pub const TOO_LONG: &str = meter::TOO_LONG;
 /// Results that one command may ask for.
 pub const RESULTS_MAX: usize = 1_000_000;
-/// Work between two calls of [`Documents::go_on`].
+/// Work after which a query asks whether it may go on.
 pub const SLICE_NS: usize = meter::SLICE_NS;
 /// Documents whose memory is asked for at a time.
 pub const AHEAD: usize = 16;
-/// To find a key and read a small document.
-const READ_NS: usize = 500;
 
 /// Memory that a query may build: its lists, and results, rows and groups that wait at the same time.
 pub const BYTES_MAX: usize = meter::BYTES_MAX;
@@ -41,40 +31,53 @@ pub fn check_memory(bytes: usize) -> Result<()> {
     if bytes > BYTES_MAX { Err(TOO_LARGE) } else { Ok(()) }
 }
 
-pub(crate) struct Work<'a> {
-    documents: Option<RefCell<&'a mut dyn Documents>>,
+/// Whoever runs a query.
+pub(crate) trait Caller {
+    /// Called after each [`SLICE_NS`] of work. False: the query is to fail.
+    fn go_on(&self) -> bool;
+}
+
+/// Nobody, so the query has no timeout.
+impl Caller for () {
+    fn go_on(&self) -> bool {
+        true
+    }
+}
+
+/// Code that only counts takes `&Work<'_>`. A reference to the work of any caller coerces to that.
+pub(crate) struct Work<'a, C: ?Sized = dyn Caller + 'a> {
     meter: Meter,
     /// It has no timeout, and [`NS_MAX`] instead.
     is_limited: bool,
     watch: Option<RefCell<Watch<'a>>>,
-    /// See [`Documents::round`].
-    pub round: Option<Rc<Round>>,
+    pub caller: C,
 }
 
-/// Without documents, and without a limit of time.
-impl Default for Work<'_> {
-    fn default() -> Self {
-        let meter = Meter::new(BYTES_MAX, None);
-        Work { documents: None, meter, is_limited: false, watch: None, round: None }
+impl Work<'_, ()> {
+    /// Without a limit of time.
+    pub fn without_caller() -> Self {
+        Work::of((), None)
     }
 }
 
-impl<'a> Work<'a> {
-    pub fn new(documents: &'a mut dyn Documents) -> Work<'a> {
-        let (round, meter) = (documents.round(), Meter::new(BYTES_MAX, documents.query_share()));
-        Work { documents: Some(RefCell::new(documents)), meter, is_limited: false, watch: None, round }
+impl<'a, C> Work<'a, C> {
+    /// `share`: what its memory counts against, beside its own limit.
+    pub fn of(caller: C, share: Option<Arc<Share>>) -> Self {
+        Work { meter: Meter::new(BYTES_MAX, share), is_limited: false, watch: None, caller }
     }
-    pub fn watched(documents: &'a mut dyn Documents, watch: Watch<'a>) -> Work<'a> {
-        Work { watch: Some(RefCell::new(watch)), ..Work::new(documents) }
+    pub fn watched(self, watch: Watch<'a>) -> Self {
+        Work { watch: Some(RefCell::new(watch)), ..self }
     }
     /// For what no TIMEOUT ends. It has the limit of any command.
-    pub fn limited(self) -> Work<'a> {
+    pub fn limited(self) -> Self {
         Work { is_limited: true, ..self }
     }
     pub fn into_watch(self) -> Option<Watch<'a>> {
         self.watch.map(RefCell::into_inner)
     }
+}
 
+impl<'a, C: Caller + ?Sized> Work<'a, C> {
     /// Does nothing unless the query is profiled.
     #[inline]
     pub fn watch(&self, note: impl FnOnce(&mut Watch<'a>)) {
@@ -108,9 +111,7 @@ impl<'a> Work<'a> {
             return Err(Error::text(TOO_LONG));
         }
         let slices = spent.end / SLICE_NS - spent.start / SLICE_NS;
-        let go_on =
-            |documents: &RefCell<&mut dyn Documents>| (0..slices).all(|_| documents.borrow_mut().go_on());
-        if self.documents.as_ref().is_none_or(go_on) { Ok(()) } else { Err(TIMED_OUT) }
+        if (0..slices).all(|_| self.caller.go_on()) { Ok(()) } else { Err(TIMED_OUT) }
     }
 
     /// Fails unless one stage of the query may have so many bytes.
@@ -121,73 +122,4 @@ impl<'a> Work<'a> {
             NoRoom::Share => Error::text(meter::SHARE_IS_FULL),
         })
     }
-
-    /// See [`Documents::prefetch`]. It takes the first [`AHEAD`] documents.
-    pub fn prefetch(&self, table: &Table, next: impl Iterator<Item = u32>, fields: &[&[u8]]) {
-        if let Some(documents) = self.documents.as_ref().filter(|_| !fields.is_empty()) {
-            documents.borrow_mut().prefetch(&keys_ahead(table, next), fields);
-        }
-    }
-    /// The same for [`Documents::prefetch_whole`].
-    pub fn prefetch_whole(&self, table: &Table, next: impl Iterator<Item = u32>) {
-        if let Some(documents) = &self.documents {
-            documents.borrow_mut().prefetch_whole(&keys_ahead(table, next));
-        }
-    }
-    /// See [`Documents::read_hash`].
-    pub fn read_hash(&self, table: &Table, document: u32) -> Result<Option<Pairs>> {
-        let Some(documents) = &self.documents else { return Ok(None) };
-        let pairs = documents.borrow_mut().read_hash(table.key(document), &|| table.record(document));
-        self.spend(pairs.as_ref().map_or(0, copy_ns))?;
-        Ok(pairs)
-    }
-    /// See [`Documents::read_hashes`]. It takes the first [`AHEAD`] documents.
-    pub fn read_hashes(&self, table: &Table, next: impl Iterator<Item = u32>) -> Result<Vec<Option<Pairs>>> {
-        let keys = keys_ahead(table, next);
-        let mut hashes: Vec<Option<Pairs>> = keys.iter().map(|_| None).collect();
-        if let Some(documents) = &self.documents {
-            documents.borrow_mut().read_hashes(&keys, &mut hashes);
-        }
-        self.spend(hashes.iter().flatten().map(copy_ns).sum()).map(|()| hashes)
-    }
-    /// See [`Documents::read`].
-    pub fn read(&self, record: &Arc<Record>, wanted: &Wanted, judge: Judge<'_>) -> Result<Option<Read>> {
-        let read =
-            self.documents.as_ref().and_then(|documents| documents.borrow_mut().read(record, wanted, judge));
-        let bytes = read.as_ref().map_or(0, Read::bytes);
-        self.check_memory(bytes)?;
-        self.spend(READ_NS + bytes / 4)?;
-        Ok(read)
-    }
-    /// See [`Documents::distances`]. It takes the first [`AHEAD`] documents.
-    pub fn distances(
-        &self,
-        table: &Table,
-        next: impl Iterator<Item = u32>,
-        field: &Field,
-        distance: impl Fn(&[f32]) -> f32,
-    ) -> Result<[Option<f32>; AHEAD]> {
-        let (keys, mut least) = (keys_ahead(table, next), [None; AHEAD]);
-        let cost_ns = Cell::new(READ_NS * keys.len());
-        let distance = |vector: &[f32]| {
-            cost_ns.set(cost_ns.get() + 2 * vector.len());
-            distance(vector)
-        };
-        if let Some(documents) = &self.documents {
-            documents.borrow_mut().distances(&keys, field, &distance, &mut least[..keys.len()]);
-        }
-        self.spend(cost_ns.get()).map(|()| least)
-    }
-}
-
-fn copy_ns(hash: &Pairs) -> usize {
-    READ_NS + hash.bytes() / 4
-}
-
-/// The keys of the first [`AHEAD`] documents, which are read side by side.
-fn keys_ahead(table: &Table, next: impl Iterator<Item = u32>) -> SmallVec<[&[u8]; AHEAD]> {
-    let mut keys = SmallVec::<[&[u8]; AHEAD]>::new();
-    next.take(AHEAD).for_each(|document| keys.push(table.key(document)));
-    std::hint::black_box(keys.iter().fold(0, |all, key| all ^ key.first().unwrap_or(&0)));
-    keys
 }

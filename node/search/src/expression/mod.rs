@@ -89,7 +89,7 @@ impl Expression {
         asks(&self.root)
     }
     pub fn evaluate(&self, subject: &Subject<'_>) -> Result<Value> {
-        self.evaluate_within(subject, 0, &Work::default().limited())
+        self.evaluate_within(subject, 0, &Work::without_caller().limited())
     }
     /// `held`: bytes that the query has taken already.
     pub(crate) fn evaluate_within(

@@ -15,11 +15,11 @@ use crate::matching::matcher::{Matcher, MatcherKind};
 use crate::matching::nearest::{Distances, Measure};
 use crate::matching::options::Options;
 use crate::matching::plan::{Plan, Planner};
+use crate::matching::query_work::QueryWork;
 use crate::matching::score::Scores;
 use crate::query::Query;
 use crate::scorer::Scorer;
 use crate::watch::{Stage, Watch};
-use crate::work::Work;
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -52,7 +52,7 @@ impl Options {
         generation: Arc<Generation>,
         text: &[u8],
         now_ms: i64,
-        work: &Work<'_>,
+        work: &QueryWork<'_>,
     ) -> Result<Matches> {
         let (query, table) = (self.query(index, &generation.schema, text, work)?, generation.table());
         work.enter(Stage::Planning);
@@ -67,7 +67,7 @@ impl Matches {
         query: Query,
         options: Arc<Options>,
         now_ms: i64,
-        work: &Work<'_>,
+        work: &QueryWork<'_>,
     ) -> Result<Matches> {
         let mut plan = Planner::plan(&generation, &table, &query, &options, work)?;
         plan.distances.extend(query.nearest.iter().map(|nearest| nearest.distance_as.clone()));
@@ -124,7 +124,7 @@ impl Matches {
         has_scores: bool,
         each: &mut dyn FnMut(Hit, &Matcher),
     ) -> Result<()> {
-        let (work, mut nearest) = (Work::new(documents), Vec::new());
+        let (work, mut nearest) = (QueryWork::new(documents), Vec::new());
         self.start(has_scores, &work)?;
         while let Some(bits) = self.next_page(&work)? {
             let hits = bits.iter().map(|place| self.hit(place));
@@ -139,12 +139,12 @@ impl Matches {
     }
 
     /// Does what has to precede the first page. `has_scores`: hits are to have scores.
-    pub(crate) fn start(&mut self, has_scores: bool, work: &Work<'_>) -> Result<()> {
+    pub(crate) fn start(&mut self, has_scores: bool, work: &QueryWork<'_>) -> Result<()> {
         work.enter(Stage::Index);
         let is_all = matches!(self.plan.matcher.kind, MatcherKind::All);
         let needs_words = !matches!(self.options.scorer, Scorer::DocScore | Scorer::Hamming);
         let has_scores = has_scores && !(is_all && needs_words && self.query.nearest.is_some());
-        if let Some(round) = work.round.as_ref().filter(|_| has_scores)
+        if let Some(round) = work.round().filter(|_| has_scores)
             && let Some(mean) = round.len_mean(self.options.scorer, &self.generation, &self.table, work)?
         {
             self.scores.set_len_mean(mean);
@@ -158,14 +158,14 @@ impl Matches {
             while let Some(bits) = self.next_page(work)? {
                 best = bits.iter().map(|place| self.score_max(place)).fold(best, f64::max);
             }
-            self.scores.set_best(work.round.as_ref().map_or(Ok(best), |round| round.best(best))?);
+            self.scores.set_best(work.round().map_or(Ok(best), |round| round.best(best))?);
             self.rewind(work);
         }
         self.count(&Bits::NONE, work);
         Ok(())
     }
 
-    fn find_nearest(&mut self, is_all: bool, work: &Work<'_>) -> Result<Distances> {
+    fn find_nearest(&mut self, is_all: bool, work: &QueryWork<'_>) -> Result<Distances> {
         let mut filter = None;
         if !is_all || self.options.keys.is_some() {
             let pages = filter.insert(vec![Bits::NONE; self.table.pages.len()]);
@@ -212,7 +212,7 @@ impl Matches {
     pub(crate) fn revisit<T>(
         &mut self,
         documents: impl Iterator<Item = u32>,
-        work: &Work<'_>,
+        work: &QueryWork<'_>,
         mut look: impl FnMut(&Matches, usize) -> Result<T>,
     ) -> Result<BTreeMap<u32, T>> {
         let (mut documents, mut seen): (Vec<u32>, _) = (documents.collect(), BTreeMap::new());
@@ -230,14 +230,14 @@ impl Matches {
         Ok(seen)
     }
 
-    fn rewind(&mut self, work: &Work<'_>) {
+    fn rewind(&mut self, work: &QueryWork<'_>) {
         work.watch(Watch::forget_counts);
         self.next = 0;
         self.plan.matcher.rewind();
     }
 
     /// The matches of the next page that has some.
-    pub(crate) fn next_page(&mut self, work: &Work<'_>) -> Result<Option<Bits>> {
+    pub(crate) fn next_page(&mut self, work: &QueryWork<'_>) -> Result<Option<Bits>> {
         work.enter(Stage::Index);
         loop {
             let from = self.nearest.as_ref().map_or(Some(self.next), |nearest| nearest.next_page(self.next));
@@ -268,7 +268,7 @@ impl Matches {
 
     /// Counts matches in the stages of a profile that all of them pass.
     #[inline]
-    fn count(&self, bits: &Bits, work: &Work<'_>) {
+    fn count(&self, bits: &Bits, work: &QueryWork<'_>) {
         work.watch(|watch| {
             let distances =
                 self.plan.distances.iter().any(|name| !name.is_empty()).then_some(Stage::Distances);
@@ -342,7 +342,7 @@ impl Matches {
     }
 
     /// Reads a document as it stands. `None`: it is gone, or matches no more.
-    pub(crate) fn read(&self, hit: &Hit, wanted: &Wanted, work: &Work<'_>) -> Result<Option<Read>> {
+    pub(crate) fn read(&self, hit: &Hit, wanted: &Wanted, work: &QueryWork<'_>) -> Result<Option<Read>> {
         if wanted.fields.is_empty() && !wanted.has_all {
             return Ok(Some(Read::default()));
         }
@@ -357,7 +357,7 @@ impl Matches {
     /// Whether a document that has changed since still matches.
     pub fn judge(&self, document: &Document<'_>) -> bool {
         let Some(generation) = Index::of_one(&self.generation.schema, document) else { return false };
-        let (table, work) = (generation.table(), Work::default());
+        let (table, work) = (generation.table(), QueryWork::default());
         let alone =
             Matches::new(generation, table, self.query.clone(), self.options.clone(), i64::MIN, &work);
         alone.and_then(|mut alone| alone.next_page(&work)).is_ok_and(|page| page.is_some())

@@ -13,5 +13,6 @@ pub mod options;
 pub(crate) mod patterns;
 pub(crate) mod plan;
 pub(crate) mod property;
+pub(crate) mod query_work;
 pub(crate) mod ranking;
 pub(crate) mod score;

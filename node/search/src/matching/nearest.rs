@@ -7,10 +7,11 @@ use crate::error::{Error, Result};
 use crate::index::Generation;
 use crate::index::linked::{Linked, Unlinked};
 use crate::index::table::Table;
+use crate::matching::query_work::QueryWork;
 use crate::query::{Nearest, Parameter};
 use crate::schema::{Field, Kind};
 use crate::value::vectors::Coding;
-use crate::work::{AHEAD, Work};
+use crate::work::AHEAD;
 use std::cmp::Ordering;
 use storage::vector::Code;
 
@@ -125,7 +126,7 @@ impl<'a> Measure<'a> {
         asked: &Nearest,
         filter: Option<&[Bits]>,
         is_wanted: IsWanted<'_>,
-        work: &Work<'_>,
+        work: &QueryWork<'_>,
     ) -> Result<Distances> {
         let matching = filter.map_or(self.table.living, |pages| pages.iter().map(Bits::len).sum());
         if let Some(graph) = self.graph.filter(|_| !asked.compares_all) {
@@ -155,7 +156,7 @@ impl<'a> Measure<'a> {
     }
 
     /// The living documents that are not farther than `radius`.
-    pub fn within(&self, radius: f64, work: &Work<'_>) -> Result<Distances> {
+    pub fn within(&self, radius: f64, work: &QueryWork<'_>) -> Result<Distances> {
         let (is_in, is_living) =
             (|near: &Near| f64::from(near.distance) <= radius, |of| self.table.is_living(of));
         let mut linked = None;
@@ -192,7 +193,7 @@ impl<'a> Measure<'a> {
         effort: usize,
         matching: usize,
         is_wanted: IsWanted<'_>,
-        work: &Work<'_>,
+        work: &QueryWork<'_>,
     ) -> Result<Vec<Near>> {
         let mut vectors = effort;
         loop {
@@ -217,7 +218,7 @@ impl<'a> Measure<'a> {
         effort: usize,
         matching: usize,
         is_wanted: IsWanted<'_>,
-        work: &Work<'_>,
+        work: &QueryWork<'_>,
     ) -> Result<Vec<Near>> {
         let thinning = self.table.given as usize / matching.max(1);
         let cost_ns = (10 * effort * thinning).min(self.table.given as usize) * self.coding.cost_ns();
@@ -244,7 +245,7 @@ impl<'a> Measure<'a> {
         filter: Option<&[Bits]>,
         is_wanted: IsWanted<'_>,
         each: &mut impl FnMut(Near),
-        work: &Work<'_>,
+        work: &QueryWork<'_>,
     ) -> Result<()> {
         let Some(state) = self.graph.map(Linked::shared) else { return Ok(()) };
         let len = state.documents.partition_point(|document| *document < self.unlinked.from);
@@ -262,7 +263,7 @@ impl<'a> Measure<'a> {
         filter: Option<&[Bits]>,
         is_wanted: IsWanted<'_>,
         each: &mut impl FnMut(Near),
-        work: &Work<'_>,
+        work: &QueryWork<'_>,
     ) -> Result<()> {
         let is_wanted = |document| document >= self.unlinked.from && is_wanted(document);
         let mut chunks = self.unlinked.chunks();
@@ -277,7 +278,7 @@ impl<'a> Measure<'a> {
         filter: Option<&[Bits]>,
         is_wanted: IsWanted<'_>,
         each: &mut impl FnMut(Near),
-        work: &Work<'_>,
+        work: &QueryWork<'_>,
     ) -> Result<()> {
         let mut at = 0;
         while let Some(&document) = documents.get(at) {
@@ -306,7 +307,7 @@ impl<'a> Measure<'a> {
         mut candidates: Vec<Near>,
         count: usize,
         least: usize,
-        work: &Work<'_>,
+        work: &QueryWork<'_>,
     ) -> Result<Vec<Near>> {
         // One more than is wanted is nearly always needed.
         let first = least.max(count + 1).min(candidates.len());
@@ -340,7 +341,11 @@ impl<'a> Measure<'a> {
     }
 
     /// Up to [`AHEAD`] candidates with their true distances. Those whose keys have no vector any more are left out.
-    fn exactly<'c>(&self, some: &'c [Near], work: &Work<'_>) -> Result<impl Iterator<Item = Near> + use<'c>> {
+    fn exactly<'c>(
+        &self,
+        some: &'c [Near],
+        work: &QueryWork<'_>,
+    ) -> Result<impl Iterator<Item = Near> + use<'c>> {
         let mut distances = [None; AHEAD];
         if self.coding.is_exact && !self.coding.is_rounded {
             work.spend(50 * some.len())?;

@@ -211,6 +211,6 @@ impl Options {
 
     pub fn explain(&self, index: &Index, text: &[u8]) -> Result<String> {
         let schema = index.schema();
-        Ok(explain::explain(&self.query(index, &schema, text, &Work::default().limited())?, &schema))
+        Ok(explain::explain(&self.query(index, &schema, text, &Work::without_caller().limited())?, &schema))
     }
 }

@@ -3,8 +3,9 @@
 use crate::error::Result;
 use crate::index::Generation;
 use crate::index::postings::List;
+use crate::matching::query_work::QueryWork;
 use crate::query::Pattern;
-use crate::work::{SLICE_NS, Work};
+use crate::work::SLICE_NS;
 use smallvec::SmallVec;
 
 /// The first `most` words that a pattern means, or tags of the field at place `tags`. What comes into a dictionary meanwhile belongs to
@@ -14,7 +15,7 @@ pub fn expand(
     tags: Option<usize>,
     pattern: &Pattern,
     most: usize,
-    work: &Work<'_>,
+    work: &QueryWork<'_>,
 ) -> Result<Vec<Vec<u8>>> {
     let prefix = fixed_start(pattern);
     let cost_ns = match pattern {
@@ -28,7 +29,7 @@ pub fn expand(
         Pattern::Infix(_) | Pattern::Fuzzy(..) => cost_ns + word.len(),
     };
     let is_word = |word: &[u8]| tags.is_some() || !is_stem_or_sound(word);
-    let (mut found, mut next, unlimited) = (Vec::new(), Some(prefix.to_vec()), Work::default());
+    let (mut found, mut next, unlimited) = (Vec::new(), Some(prefix.to_vec()), QueryWork::default());
     while let Some(from) = next.take().filter(|_| found.len() < most) {
         let (mut spent_ns, mut long) = (0, None);
         {
@@ -59,7 +60,7 @@ pub fn expand(
         }
     }
     found.truncate(most);
-    work.round.iter().for_each(|round| round.limit_words(&mut found));
+    work.round().iter().for_each(|round| round.limit_words(&mut found));
     Ok(found)
 }
 
@@ -74,14 +75,14 @@ pub fn fixed_start(pattern: &Pattern) -> &[u8] {
 
 /// Whether a pattern means this entry of a dictionary of words. The caller counts the work.
 pub fn matches(pattern: &Pattern, word: &[u8]) -> bool {
-    !is_stem_or_sound(word) && matches_within(pattern, word, &Work::default()) == Ok(true)
+    !is_stem_or_sound(word) && matches_within(pattern, word, &QueryWork::default()) == Ok(true)
 }
 
 fn is_stem_or_sound(word: &[u8]) -> bool {
     matches!(word, [b'+' | b'<', ..])
 }
 
-fn matches_within(pattern: &Pattern, word: &[u8], work: &Work<'_>) -> Result<bool> {
+fn matches_within(pattern: &Pattern, word: &[u8], work: &QueryWork<'_>) -> Result<bool> {
     Ok(match pattern {
         Pattern::Exact(of) => word == of.as_slice(),
         Pattern::Prefix(start) => word.starts_with(start),
@@ -93,7 +94,7 @@ fn matches_within(pattern: &Pattern, word: &[u8], work: &Work<'_>) -> Result<boo
 }
 
 /// `?` is one byte, `*` any number. Goes back to the last `*` only, so the time is at most the product of the lengths.
-fn is_wildcard(pattern: &[u8], word: &[u8], work: &Work<'_>) -> Result<bool> {
+fn is_wildcard(pattern: &[u8], word: &[u8], work: &QueryWork<'_>) -> Result<bool> {
     let (mut p, mut w, mut back) = (0, 0, None);
     while w < word.len() {
         let escaped = pattern.get(p) == Some(&b'\\') && p + 1 < pattern.len();
@@ -169,7 +170,7 @@ mod tests {
             (Pattern::Fuzzy("größe".into(), 1), "große", true),
         ] {
             assert_eq!(
-                matches_within(&pattern, word.as_bytes(), &Work::default()),
+                matches_within(&pattern, word.as_bytes(), &QueryWork::default()),
                 Ok(is_match),
                 "{pattern:?} {word}"
             );

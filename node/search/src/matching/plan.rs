@@ -9,11 +9,11 @@ use crate::matching::matcher::{Matcher, MatcherKind, Rarity};
 use crate::matching::nearest::Measure;
 use crate::matching::options::Options;
 use crate::matching::patterns::expand;
+use crate::matching::query_work::QueryWork;
 use crate::query::{Node, NodeKind, Pattern, Query};
 use crate::schema::{Field, Kind, Schema};
 use crate::value::shape::Shape;
 use crate::watch::Stage;
-use crate::work::Work;
 use proto::Mono;
 use std::collections::BTreeSet;
 
@@ -40,7 +40,7 @@ pub(crate) struct Planner<'a, 'w> {
     generation: &'a Generation,
     table: &'a Table,
     options: &'a Options,
-    work: &'a Work<'w>,
+    work: &'a QueryWork<'w>,
     distances: Vec<Vec<u8>>,
     bytes: usize,
 }
@@ -51,7 +51,7 @@ impl<'a> Planner<'a, '_> {
         table: &Table,
         query: &Query,
         options: &Options,
-        work: &Work<'_>,
+        work: &QueryWork<'_>,
     ) -> Result<Plan> {
         let mut planner = Planner { generation, table, options, work, distances: Vec::new(), bytes: 0 };
         let mut matcher = planner.node(&query.root)?;
@@ -63,7 +63,7 @@ impl<'a> Planner<'a, '_> {
     }
 
     fn matcher(&self, kind: MatcherKind, weight: f64) -> Matcher {
-        let of_all = self.work.round.as_ref().and_then(|round| round.documents()).unwrap_or(0);
+        let of_all = self.work.round().and_then(|round| round.documents()).unwrap_or(0);
         let mut matcher = Matcher::new(kind, weight, of_all.max(self.table.given as usize));
         matcher.size = matcher.size.min(self.table.given as usize);
         matcher
@@ -202,7 +202,7 @@ impl<'a> Planner<'a, '_> {
 
     /// `fields`: as of [`Reader::new`].
     fn list(&mut self, fields: Option<FieldSet>, among: Among, word: &[u8]) -> Result<Matcher> {
-        let of_all = self.work.round.as_ref().and_then(|round| round.look_up(among, word));
+        let of_all = self.work.round().and_then(|round| round.look_up(among, word));
         let found = among
             .list(&self.generation.shelf(), word)
             .and_then(|list| Some((Reader::new(list, fields)?, list.word().into())));

@@ -9,9 +9,9 @@ use crate::matching::few::{Few, MATCH_NS};
 use crate::matching::hit::Hit;
 use crate::matching::matches::Matches;
 use crate::matching::property::Source;
+use crate::matching::query_work::QueryWork;
 use crate::value::Value;
 use crate::watch::Stage;
-use crate::work::Work;
 use std::cmp::Ordering;
 
 /// What results are ordered by.
@@ -73,7 +73,7 @@ impl Ranking {
     }
 
     /// The number of all matches, and the first in their order.
-    pub fn run(mut self, matches: &mut Matches, work: &Work<'_>) -> Result<(usize, Vec<Ranked>)> {
+    pub fn run(mut self, matches: &mut Matches, work: &QueryWork<'_>) -> Result<(usize, Vec<Ranked>)> {
         matches.start((self.has_scores || self.explains_scores) && self.wanted > 0, work)?;
         self.ceiling = matches
             .scores
@@ -104,14 +104,14 @@ impl Ranking {
         &mut self,
         matches: &Matches,
         mut hits: impl Iterator<Item = Hit>,
-        work: &Work<'_>,
+        work: &QueryWork<'_>,
     ) -> Result<usize> {
         if self.wanted == 0 {
             return Ok(hits.count());
         }
         hits.try_fold(0, |total, hit| self.add(matches, hit, work).map(|()| total + 1))
     }
-    fn add_few(&mut self, matches: &Matches, mut few: Few, work: &Work<'_>) -> Result<usize> {
+    fn add_few(&mut self, matches: &Matches, mut few: Few, work: &QueryWork<'_>) -> Result<usize> {
         let total = few.len();
         work.spend(total * MATCH_NS)?;
         if self.is_by_score(matches) && !matches.is_part() {
@@ -119,7 +119,7 @@ impl Ranking {
         }
         self.add_hits(matches, few.hits(), work).map(|_| total)
     }
-    fn add_pages(&mut self, matches: &mut Matches, stage: Stage, work: &Work<'_>) -> Result<usize> {
+    fn add_pages(&mut self, matches: &mut Matches, stage: Stage, work: &QueryWork<'_>) -> Result<usize> {
         let mut total = 0;
         while let Some(bits) = matches.next_page(work)? {
             work.enter(stage);
@@ -144,7 +144,7 @@ impl Ranking {
         self.has_bar.then(|| &self.best[self.wanted - 1])
     }
 
-    fn add_page(&mut self, matches: &Matches, mut bits: Bits, work: &Work<'_>) -> Result<()> {
+    fn add_page(&mut self, matches: &Matches, mut bits: Bits, work: &QueryWork<'_>) -> Result<()> {
         let is_by_score = self.is_by_score(matches);
         // What a match has to exceed.
         let score_min = |ranking: &Ranking| {
@@ -180,7 +180,7 @@ impl Ranking {
     }
 
     #[inline(never)]
-    fn add(&mut self, matches: &Matches, hit: Hit, work: &Work<'_>) -> Result<()> {
+    fn add(&mut self, matches: &Matches, hit: Hit, work: &QueryWork<'_>) -> Result<()> {
         work.spend(50)?;
         let (place, table) = (locate(hit.document).1, &matches.table);
         let value = match &self.by {
@@ -210,7 +210,7 @@ impl Ranking {
 }
 
 /// What a document is sorted by, where the index lacks it.
-fn load(table: &Table, document: u32, field: &Stored, work: &Work<'_>) -> Result<Option<Value>> {
+fn load(table: &Table, document: u32, field: &Stored, work: &QueryWork<'_>) -> Result<Option<Value>> {
     work.enter(Stage::EarlyLoader);
     let wanted = Wanted { fields: vec![field.clone()], ..Wanted::default() };
     let read = work.read(&table.record(document), &wanted, &|_| true)?;

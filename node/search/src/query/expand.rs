@@ -11,7 +11,7 @@ use crate::work::Work;
 /// Adds other forms to the words of a query, but not to those that are to be missing or may be so.
 pub fn expand(node: &mut Node, schema: &Schema, stems: &Stems, synonyms: &Synonyms) {
     // What passes the limits keeps the words that it has by then.
-    _ = expand_within(node, schema, stems, synonyms, &mut 0, &Work::default());
+    _ = expand_within(node, schema, stems, synonyms, &mut 0, &Work::without_caller());
 }
 
 /// `bytes`: of the synonyms that were added so far.

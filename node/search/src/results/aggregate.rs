@@ -7,11 +7,11 @@ use crate::index::{Generation, Index};
 use crate::matching::documents::Documents;
 use crate::matching::matches::Matches;
 use crate::matching::options::Options;
+use crate::matching::query_work::QueryWork;
 use crate::results::format::Format;
 use crate::results::reduce::{Function, Reducer};
 use crate::results::search::read_limit;
 use crate::settings::Defaults;
-use crate::work::Work;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -168,18 +168,24 @@ impl Aggregate {
     }
     /// As [`Self::begin_with`], without limits and for vectors that the index has exactly.
     pub fn begin(&self, index: &Index, now_ms: i64) -> Result<Matches> {
-        self.plan(index, now_ms, &Work::default())
+        self.plan(index, now_ms, &QueryWork::default())
     }
     /// Finds the lists of the query.
     pub fn begin_with(&self, index: &Index, now_ms: i64, documents: &mut dyn Documents) -> Result<Matches> {
-        self.plan(index, now_ms, &Work::new(documents))
+        self.plan(index, now_ms, &QueryWork::new(documents))
     }
-    pub(crate) fn plan(&self, index: &Index, now_ms: i64, work: &Work<'_>) -> Result<Matches> {
+    pub(crate) fn plan(&self, index: &Index, now_ms: i64, work: &QueryWork<'_>) -> Result<Matches> {
         self.options.run(index, index.current(), &self.text, now_ms, work)
     }
     /// The query over no documents, which is all that [`Self::join`] needs.
     pub fn outline(&self, index: &Index) -> Result<Matches> {
-        self.options.run(index, Arc::new(Generation::apart(index.schema())), &self.text, 0, &Work::default())
+        self.options.run(
+            index,
+            Arc::new(Generation::apart(index.schema())),
+            &self.text,
+            0,
+            &QueryWork::default(),
+        )
     }
     pub fn dialect(&self) -> u8 {
         self.options.dialect

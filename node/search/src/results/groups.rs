@@ -3,11 +3,11 @@
 use crate::error::{Error, Result};
 use crate::matching::matches::Matches;
 use crate::matching::property::Source;
+use crate::matching::query_work::QueryWork;
 use crate::results::reduce::{Reducer, State};
 use crate::results::rows::Item;
 use crate::value::Value;
 use crate::watch::Stage;
-use crate::work::Work;
 use hashbrown::HashTable;
 use smallvec::SmallVec;
 
@@ -49,7 +49,7 @@ impl<'a> Groups<'a> {
         reducers: &'a [(Vec<usize>, Reducer)],
         sources: &[(usize, Source)],
         matches: &mut Matches,
-        work: &Work<'_>,
+        work: &QueryWork<'_>,
     ) -> Result<Option<Groups<'a>>> {
         /// The place of a group that was not met yet.
         const NONE: u32 = u32::MAX;
@@ -93,7 +93,7 @@ impl<'a> Groups<'a> {
     }
 
     /// A row with lists belongs to a group for each combination of their values. Returns the bytes that it has taken.
-    pub fn add(&mut self, item: &Item, work: &Work<'_>) -> Result<usize> {
+    pub fn add(&mut self, item: &Item, work: &QueryWork<'_>) -> Result<usize> {
         let lists: SmallVec<[&[Value]; 4]> =
             self.by.iter().map(|name| item.value(*name).elements()).collect();
         if lists.iter().fold(1, |count, list| list.len().max(1).saturating_mul(count)) > GROUPS_MAX {
@@ -118,7 +118,7 @@ impl<'a> Groups<'a> {
         &mut self,
         values: impl Iterator<Item = &'v Value> + Clone,
         item: &Item,
-        work: &Work<'_>,
+        work: &QueryWork<'_>,
     ) -> Result<usize> {
         let (reducers, before) = (self.reducers, self.groups.len());
         let mut key = std::mem::take(&mut self.key);

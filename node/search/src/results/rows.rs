@@ -8,6 +8,7 @@ use crate::matching::documents::Documents;
 use crate::matching::hit::Hit;
 use crate::matching::matches::Matches;
 use crate::matching::property::Source;
+use crate::matching::query_work::QueryWork;
 use crate::results::aggregate::Aggregate;
 use crate::results::format::Format;
 use crate::results::groups::Groups;
@@ -15,7 +16,6 @@ use crate::results::reduce::Reducer;
 use crate::results::scope::Scope;
 use crate::value::Value;
 use crate::watch::Stage;
-use crate::work::Work;
 use proto::resp::Reply;
 use std::cmp::Ordering;
 
@@ -138,7 +138,7 @@ impl Prepared {
     }
 
     /// What is known of a document when its row begins. `None`: it is gone.
-    pub fn item(&self, matches: &Matches, hit: &Hit, work: &Work<'_>) -> Result<Option<Item>> {
+    pub fn item(&self, matches: &Matches, hit: &Hit, work: &QueryWork<'_>) -> Result<Option<Item>> {
         let Some(read) = matches.read(hit, &self.scope.wanted, work)? else { return Ok(None) };
         Ok(Some(self.scope.item(&matches.table, hit, read)))
     }
@@ -147,7 +147,7 @@ impl Prepared {
     fn items(
         &self,
         matches: &mut Matches,
-        work: &Work<'_>,
+        work: &QueryWork<'_>,
     ) -> Result<impl Iterator<Item = Result<(f32, Item)>>> {
         matches.start(self.scope.sources.iter().any(|(_, source)| matches!(source, Source::Score)), work)?;
         let (mut bits, mut from) = (Bits::NONE, 0);
@@ -174,7 +174,7 @@ impl Prepared {
     }
 
     /// The rows of a query with KNN, the nearest first.
-    pub fn nearest(&self, matches: &mut Matches, work: &Work<'_>) -> Result<Vec<(f32, Item)>> {
+    pub fn nearest(&self, matches: &mut Matches, work: &QueryWork<'_>) -> Result<Vec<(f32, Item)>> {
         let (mut rows, mut bytes) = (Vec::new(), 0);
         for row in self.items(matches, work)? {
             bytes += rows.push_mut(row?).1.bytes();
@@ -185,7 +185,7 @@ impl Prepared {
     }
 
     /// Lets all that match go through all steps.
-    pub fn run(&self, matches: &mut Matches, work: &Work<'_>) -> Result<Rows> {
+    pub fn run(&self, matches: &mut Matches, work: &QueryWork<'_>) -> Result<Rows> {
         work.watch(|watch| (0..self.steps.len()).for_each(|step| watch.count(Stage::Step(step), 0)));
         let mut run = Run::new(self, work);
         let gathered = self.gather(matches, &mut run)?;
@@ -211,7 +211,7 @@ impl Prepared {
 
 impl Aggregate {
     pub fn run(&self, mut matches: Matches, documents: &mut dyn Documents) -> Result<Rows> {
-        self.prepare(&matches, &[])?.run(&mut matches, &Work::new(documents))
+        self.prepare(&matches, &[])?.run(&mut matches, &QueryWork::new(documents))
     }
 
     /// `given`: names whose values the caller sets. They get the first numbers.
@@ -235,7 +235,7 @@ impl Ready {
 
 pub(crate) struct Run<'a, 'w> {
     steps: &'a [Ready],
-    work: &'a Work<'w>,
+    work: &'a QueryWork<'w>,
     /// What each row of the reply takes for the names of its values.
     name_bytes: usize,
     pub total: usize,
@@ -248,7 +248,7 @@ pub(crate) enum Gathered<'a> {
 }
 
 impl<'a, 'w> Run<'a, 'w> {
-    pub fn new(prepared: &'a Prepared, work: &'a Work<'w>) -> Run<'a, 'w> {
+    pub fn new(prepared: &'a Prepared, work: &'a QueryWork<'w>) -> Run<'a, 'w> {
         Run {
             steps: &prepared.steps,
             work,
@@ -357,7 +357,7 @@ fn passes(
     item: &mut Item,
     passed: &mut usize,
     held: &mut usize,
-    work: &Work<'_>,
+    work: &QueryWork<'_>,
 ) -> Result<bool> {
     let before = *held;
     let evaluate = |expression: &Expression, names: &[usize], item: &Item| {
@@ -383,7 +383,7 @@ fn passes(
 }
 
 /// Rows without a value come last, whatever the direction; null is the least value. Equal ones stay in their order.
-fn keep_first(items: &mut Vec<Item>, by: &[(usize, bool)], most: usize, work: &Work<'_>) -> Result<()> {
+fn keep_first(items: &mut Vec<Item>, by: &[(usize, bool)], most: usize, work: &QueryWork<'_>) -> Result<()> {
     const COMPARISON_NS: usize = 5;
     work.spend(items.len() * items.len().max(2).ilog2() as usize * by.len() * COMPARISON_NS)?;
     items.sort_by(|a, b| {

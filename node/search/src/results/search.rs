@@ -8,6 +8,7 @@ use crate::matching::explanation;
 use crate::matching::matches::Matches;
 use crate::matching::options::Options;
 use crate::matching::property::Source;
+use crate::matching::query_work::QueryWork;
 use crate::matching::ranking::{Order, Ranked, Ranking};
 use crate::results::format::Format;
 use crate::results::highlight::{Highlight, Marks, Summary, Words};
@@ -16,7 +17,7 @@ use crate::settings::Defaults;
 use crate::value::pairs::Pairs;
 use crate::value::{Value, number_text};
 use crate::watch::Stage;
-use crate::work::{AHEAD, Work};
+use crate::work::AHEAD;
 use proto::resp::Reply;
 use smallvec::SmallVec;
 use std::borrow::Cow;
@@ -167,21 +168,21 @@ impl Search {
     }
     /// As [`Self::begin_with`], without limits and for vectors that the index has exactly.
     pub fn begin(&self, index: &Index, now_ms: i64) -> Result<Matches> {
-        self.plan(index, now_ms, &Work::default())
+        self.plan(index, now_ms, &QueryWork::default())
     }
     /// Finds the lists of the query.
     pub fn begin_with(&self, index: &Index, now_ms: i64, documents: &mut dyn Documents) -> Result<Matches> {
-        self.plan(index, now_ms, &Work::new(documents))
+        self.plan(index, now_ms, &QueryWork::new(documents))
     }
-    pub(crate) fn plan(&self, index: &Index, now_ms: i64, work: &Work<'_>) -> Result<Matches> {
+    pub(crate) fn plan(&self, index: &Index, now_ms: i64, work: &QueryWork<'_>) -> Result<Matches> {
         self.options.run(index, index.current(), &self.text, now_ms, work)
     }
 
     pub fn run(&self, mut matches: Matches, documents: &mut dyn Documents) -> Result<Found> {
-        self.find(&mut matches, &Work::new(documents))
+        self.find(&mut matches, &QueryWork::new(documents))
     }
 
-    pub(crate) fn find(&self, matches: &mut Matches, work: &Work<'_>) -> Result<Found> {
+    pub(crate) fn find(&self, matches: &mut Matches, work: &QueryWork<'_>) -> Result<Found> {
         if self.highlight.is_on() && !matches.generation.schema.has_highlighting {
             return Err(Error::text(
                 "Cannot use highlight/summarize because NOOFSETS was specified at index level",
@@ -358,7 +359,11 @@ fn read_returned(args: &mut Args<'_>) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
 }
 
 /// For HIGHLIGHT and SUMMARIZE.
-fn found_words(matches: &mut Matches, results: &[Ranked], work: &Work<'_>) -> Result<BTreeMap<u32, Words>> {
+fn found_words(
+    matches: &mut Matches,
+    results: &[Ranked],
+    work: &QueryWork<'_>,
+) -> Result<BTreeMap<u32, Words>> {
     let (mut bytes, mut leaves) = (0, 0);
     matches.plan.matcher.each_leaf(None, &mut |_| leaves += 1);
     matches.revisit(results.iter().map(|result| result.hit.document), work, |matches, place| {
@@ -438,7 +443,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The results that are still there.
-    fn results(&self, best: Vec<Ranked>, work: &Work<'_>) -> Result<Vec<FoundDocument>> {
+    fn results(&self, best: Vec<Ranked>, work: &QueryWork<'_>) -> Result<Vec<FoundDocument>> {
         let (mut results, mut bytes) = (Vec::with_capacity(best.len()), 0);
         let is_loaded = self.wanted.has_all || !self.wanted.fields.is_empty();
         let (stage, mut rest) = (if is_loaded { Stage::Loader } else { Stage::Sorter }, best.into_iter());
@@ -461,7 +466,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Asks for the memory of the next [`AHEAD`] documents. Returns those that could be copied on the way.
-    fn read_ahead(&self, next: &[Ranked], work: &Work<'_>) -> Result<Vec<Option<Pairs>>> {
+    fn read_ahead(&self, next: &[Ranked], work: &QueryWork<'_>) -> Result<Vec<Option<Pairs>>> {
         const FIELDS_MAX: usize = 8;
         let (table, next) = (&self.matches.table, next.iter().map(|ranked| ranked.hit.document));
         if self.copies_hashes() {
@@ -504,7 +509,7 @@ impl<'a> Reader<'a> {
         &self,
         ranked: Ranked,
         mut hash: Option<Pairs>,
-        work: &Work<'_>,
+        work: &QueryWork<'_>,
     ) -> Result<Option<FoundDocument>> {
         let (Ranked { hit, value, explanation }, matches) = (ranked, self.matches);
         work.spend(100)?;

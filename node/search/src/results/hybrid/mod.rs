@@ -9,6 +9,7 @@ use crate::error::{Error, Result, shown};
 use crate::index::Index;
 use crate::matching::documents::Documents;
 use crate::matching::matches::Matches;
+use crate::matching::query_work::QueryWork;
 use crate::matching::ranking::{Order, Ranked, Ranking};
 use crate::query::{Nearest, Node, NodeKind, Query};
 use crate::results::aggregate::Aggregate;
@@ -18,7 +19,6 @@ use crate::results::search::reply_fields;
 use crate::schema::{Kind, Schema};
 use crate::value::Value;
 use crate::value::vectors::Metric;
-use crate::work::Work;
 use proto::resp::Reply;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -90,7 +90,7 @@ impl Hybrid {
         now_ms: i64,
         documents: &mut dyn Documents,
     ) -> Result<Vec<Candidate>> {
-        let (generation, work) = (index.current(), Work::new(documents));
+        let (generation, work) = (index.current(), QueryWork::new(documents));
         let (table, metric) = (generation.table(), self.metric(&generation.schema)?);
         let (mut found, mut bytes) = (BTreeMap::new(), 0);
         for (search, query) in self.queries(index, &generation.schema)?.into_iter().enumerate() {
@@ -140,7 +140,7 @@ impl Hybrid {
 
     fn queries(&self, index: &Index, schema: &Schema) -> Result<[Query; 2]> {
         let query = |text: &[u8], of: &str| {
-            let query = self.aggregate.options.query(index, schema, text, &Work::default().limited())?;
+            let query = self.aggregate.options.query(index, schema, text, &QueryWork::default().limited())?;
             match query.nearest.is_some() || has_vector(&query.root) {
                 true => Err(Error::new(format!("Vector expressions are not allowed in FT.HYBRID {of}"))),
                 false => Ok(query),
@@ -185,8 +185,10 @@ impl Hybrid {
             }
             item
         });
-        let (prepared, work) =
-            (self.prepare(&self.aggregate.outline(index)?)?, documents.map(Work::new).unwrap_or_default());
+        let (prepared, work) = (
+            self.prepare(&self.aggregate.outline(index)?)?,
+            documents.map(QueryWork::new).unwrap_or_default(),
+        );
         let (mut run, count) = (Run::new(&prepared, &work), items.len());
         let mut rows = prepared.rows(run.go(items.collect(), 0)?);
         for hidden in self.yielded.iter().filter(|yielded| yielded.is_hidden) {

@@ -4,12 +4,13 @@
 use crate::error::{Error, Result};
 use crate::matching::documents::Documents;
 use crate::matching::matches::Matches;
+use crate::matching::query_work::QueryWork;
 use crate::results::aggregate::Aggregate;
 use crate::results::groups::{Group, Groups};
 use crate::results::reduce::State;
 use crate::results::rows::{Gathered, Item, Prepared, Ready, Rows, Run};
 use crate::value::codec::{BROKEN, Reader, put_bytes, put_fields, put_float, put_len, put_option, put_value};
-use crate::work::{Work, check_memory};
+use crate::work::check_memory;
 
 impl Prepared {
     /// The first step that one node cannot do alone; behind the last if it can do all.
@@ -31,7 +32,7 @@ impl Aggregate {
         documents: &mut dyn Documents,
         out: &mut Vec<u8>,
     ) -> Result<()> {
-        let (mut prepared, work) = (self.prepare(&matches, &[])?, Work::new(documents));
+        let (mut prepared, work) = (self.prepare(&matches, &[])?, QueryWork::new(documents));
         put_len(prepared.names().len(), out);
         prepared.names().iter().for_each(|name| put_bytes(name, out));
         if matches.nearest().is_some() {
@@ -64,7 +65,7 @@ impl Aggregate {
     /// One answer of those that several nodes have given. `matches`: what the query finds here, whatever that is.
     pub fn join(&self, matches: &Matches, parts: &[&[u8]]) -> Result<Rows> {
         check_memory(parts.iter().map(|part| part.len()).sum())?;
-        let (prepared, work) = (self.prepare(matches, &[])?, Work::default().limited());
+        let (prepared, work) = (self.prepare(matches, &[])?, QueryWork::default().limited());
         let cut = prepared.cut(matches);
         let mut run = Run::new(&prepared, &work);
         if let Some(Ready::Group { by, reducers, .. }) =

@@ -9,11 +9,11 @@ use crate::error::{Error, Result};
 use crate::index::Index;
 use crate::matching::documents::Documents;
 use crate::matching::matches::Matches;
+use crate::matching::query_work::QueryWork;
 use crate::results::aggregate::Aggregate;
 use crate::results::rows::{Ready, Rows};
 use crate::results::search::{Found, Search};
 use crate::watch::{Stage, Tally, Watch};
-use crate::work::Work;
 use proto::Mono;
 use proto::resp::Reply;
 use std::time::Duration;
@@ -35,7 +35,7 @@ impl Profile {
         documents: &mut dyn Documents,
         clock: &dyn Fn() -> Mono,
     ) -> Result<(Found, Profile)> {
-        let work = Work::watched(documents, Watch::start(clock));
+        let work = QueryWork::new(documents).watched(Watch::start(clock));
         let mut matches = search.plan(index, now_ms, &work)?;
         let found = search.find(&mut matches, &work)?;
         Ok((found, Profile::new(&matches, &[], work)))
@@ -52,14 +52,14 @@ impl Profile {
         if aggregate.cursor.is_some() {
             return Err(Error::text("FT.PROFILE does not support cursor"));
         }
-        let work = Work::watched(documents, Watch::start(clock));
+        let work = QueryWork::new(documents).watched(Watch::start(clock));
         let mut matches = aggregate.plan(index, now_ms, &work)?;
         let prepared = aggregate.prepare(&matches, &[])?;
         let rows = prepared.run(&mut matches, &work)?;
         Ok((rows, Profile::new(&matches, &prepared.steps, work)))
     }
 
-    fn new(matches: &Matches, steps: &[Ready], work: Work<'_>) -> Profile {
+    fn new(matches: &Matches, steps: &[Ready], work: QueryWork<'_>) -> Profile {
         let tallies = work.into_watch().expect("it was watched").stop();
         let of = |stage| tallies.get(&stage).copied().unwrap_or_default();
         let named = |(stage, tally): (&Stage, &Tally)| Some((processor(*stage, steps)?, *tally));
