@@ -429,3 +429,22 @@ fn a_graph_finds_each_document_with_several_vectors_once() {
         assert_eq!(found.len(), 10);
     }
 }
+
+#[test]
+fn a_range_of_float64_vectors_is_compared_with_64_bits() {
+    let count = |algorithm: &str, dimensions: usize, stored: f64, radius: f64| {
+        let blob = |first: f64| [&first.to_le_bytes()[..], &vec![0; 8 * (dimensions - 1)]].concat();
+        let mut store =
+            Store::new(&format!("v VECTOR {algorithm} 6 TYPE FLOAT64 DIM {dimensions} DISTANCE_METRIC L2"));
+        store.put(0, vec![blob(stored)]);
+        store.search(&format!("@v:[VECTOR_RANGE {radius} $b]"), "", &blob(0.0)).results.len()
+    };
+    for (algorithm, dimensions) in [("FLAT", 1), ("HNSW", 40)] {
+        // With 32 bits 0.09 is rounded up, and 0.01 down.
+        assert_eq!(count(algorithm, dimensions, 0.3, 0.090000001), 1, "{algorithm}");
+        assert_eq!(count(algorithm, dimensions, 0.1, 0.0099999999), 0, "{algorithm}");
+        for stored in (0..20).map(|tenths| f64::from(tenths) / 10.0) {
+            assert_eq!(count(algorithm, dimensions, stored, stored * stored), 1, "{algorithm} {stored}");
+        }
+    }
+}

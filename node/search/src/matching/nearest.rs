@@ -174,8 +174,19 @@ impl<'a> Measure<'a> {
             None => self.compare_linked(None, &is_living, &mut add, work)?,
         }
         self.compare_unlinked(None, &is_living, &mut add, work)?;
+        // A distance of FLOAT64 vectors is compared before it is rounded to 32 bits, which may carry it over the radius.
+        let if_within = |vector: &[f32]| {
+            self.coding.distance_within(&self.exact, vector, radius).unwrap_or(f32::INFINITY)
+        };
         for some in candidates.chunks(AHEAD) {
-            found.extend(self.exactly(some, work)?.filter(is_in));
+            if self.coding.is_rounded {
+                found.extend(
+                    self.measured(some, &if_within, work)?
+                        .filter(|near| near.distance.is_finite() || is_in(near)),
+                );
+            } else {
+                found.extend(self.exactly(some, work)?.filter(is_in));
+            }
         }
         Ok(Distances::new(found))
     }
@@ -346,11 +357,19 @@ impl<'a> Measure<'a> {
         some: &'c [Near],
         work: &QueryWork<'_>,
     ) -> Result<impl Iterator<Item = Near> + use<'c>> {
+        self.measured(some, &|vector| self.coding.distance(&self.exact, vector), work)
+    }
+    /// The same with what `distance` says of the vectors that have to be read from their keys.
+    fn measured<'c>(
+        &self,
+        some: &'c [Near],
+        distance: &dyn Fn(&[f32]) -> f32,
+        work: &QueryWork<'_>,
+    ) -> Result<impl Iterator<Item = Near> + use<'c>> {
         let mut distances = [None; AHEAD];
         if self.coding.is_exact && !self.coding.is_rounded {
             work.spend(50 * some.len())?;
         } else {
-            let distance = |vector: &[f32]| self.coding.distance(&self.exact, vector);
             distances =
                 work.distances(self.table, some.iter().map(|near| near.document), self.field, distance)?;
         }

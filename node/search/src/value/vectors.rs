@@ -303,14 +303,35 @@ impl Coding {
         if a.len() == len {
             return if self.metric == Metric::L2 { squares_of(a, b) } else { product_of(a, b) };
         }
-        let double =
-            |of: &[f32], at: usize| f64::from(of[at]) + of.get(len + at).map_or(0.0, |lost| f64::from(*lost));
-        let pairs = (0..len).map(|at| (double(a, at), double(b, at)));
+        self.double_distance(a, b) as f32
+    }
+    /// [`Coding::distance`] of FLOAT64 vectors. `None`: with 64 bits it is more than `radius`.
+    pub(crate) fn distance_within(&self, a: &[f32], b: &[f32], radius: f64) -> Option<f32> {
+        /// Two floats keep 48 bits of a number. What the others can change must not push a vector over the radius.
+        const LOST: f64 = 1.0 / (1u64 << 47) as f64;
+        let size = |(a, b): (f64, f64)| match self.metric {
+            Metric::L2 => (a - b).abs() * (a.abs() + b.abs()),
+            _ => (a * b).abs(),
+        };
+        let (distance, slack) =
+            (self.double_distance(a, b), LOST * self.doubles(a, b).map(size).sum::<f64>());
+        (distance - slack <= radius).then_some(distance as f32)
+    }
+    fn double_distance(&self, a: &[f32], b: &[f32]) -> f64 {
+        let pairs = self.doubles(a, b);
         let distance = match self.metric {
             Metric::L2 => pairs.map(|(a, b)| (a - b) * (a - b)).sum::<f64>(),
             _ => 1.0 - pairs.map(|(a, b)| a * b).sum::<f64>(),
         };
-        if distance.is_nan() { f32::INFINITY } else { distance as f32 }
+        if distance.is_nan() { f64::INFINITY } else { distance }
+    }
+    /// The numbers of two vectors that [`VectorKind::of_doubles`] has prepared.
+    fn doubles(&self, a: &[f32], b: &[f32]) -> impl Iterator<Item = (f64, f64)> {
+        let len = self.dimensions as usize;
+        let double = move |of: &[f32], at: usize| {
+            f64::from(of[at]) + of.get(len + at).map_or(0.0, |lost| f64::from(*lost))
+        };
+        (0..len).map(move |at| (double(a, at), double(b, at)))
     }
     /// What a graph of this coding says of two codes.
     #[inline]
