@@ -448,3 +448,16 @@ fn a_range_of_float64_vectors_is_compared_with_64_bits() {
         }
     }
 }
+
+#[test]
+fn limit_0_0_before_sortby_with_max_gives_no_rows() {
+    let mut store = Store::new("t TEXT");
+    store.put(0, vec![b"word".to_vec()]);
+    let mut count = |line: &str| {
+        let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        let aggregate = Aggregate::parse(&args, Defaults::default()).unwrap();
+        aggregate.run(aggregate.begin(&store.index, 0).unwrap(), &mut store).unwrap().rows.len()
+    };
+    assert_eq!(count("* SORTBY 2 @t DESC MAX 1"), 1);
+    assert_eq!(count("* LIMIT 0 0 SORTBY 2 @t DESC MAX 1"), 0);
+}
