@@ -222,12 +222,12 @@ impl Catalogue {
         self.change(|names| {
             let over = names.temporary.iter().filter(|name| is_over(&names.indexes[*name], now_ms));
             for name in Vec::from_iter(over.cloned()) {
-                names.remove(&name);
+                self.remove_from(names, &name);
             }
             if is_replayed
                 && names.indexes.get(*name).is_some_and(|index| index.schema().temporary_s.is_some())
             {
-                names.remove(name);
+                self.remove_from(names, name);
             }
             if names.indexes.contains_key(*name) || names.aliases.contains_key(*name) {
                 return Err(Error::text("Index already exists"));
@@ -248,12 +248,17 @@ impl Catalogue {
         })
     }
 
-    /// Forgets an index and its aliases. `None`: there is none.
+    /// Forgets an index with its aliases and cursors. `None`: there is none.
     pub fn remove(&self, name: &[u8]) -> Option<Arc<Index>> {
         self.change(|names| {
             let name = names.aliases.get(name).cloned().unwrap_or_else(|| name.to_vec());
-            names.remove(&name)
+            self.remove_from(names, &name)
         })
+    }
+    fn remove_from(&self, names: &mut Names, name: &[u8]) -> Option<Arc<Index>> {
+        let index = names.remove(name)?;
+        lock(&self.cursors).open.retain(|_, cursor| cursor.index != name);
+        Some(index)
     }
 
     /// FT.ALTER: `args` begin with the name.
@@ -474,7 +479,8 @@ impl Catalogue {
         // Numbers that follow one another would be guessed by mistake.
         let number = cursors.given.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 12 | 1;
         cursor.answer(rows.total, number, out);
-        if cursor.rows.len() > 0 {
+        // The index may have been dropped while the query ran.
+        if cursor.rows.len() > 0 && !index.is_dropped() {
             cursors.open.insert(number, cursor);
         }
         Ok(())
@@ -542,4 +548,49 @@ fn row_bytes(row: &Row) -> usize {
 fn is_over(index: &Index, now_ms: i64) -> bool {
     let idle_ms = now_ms.saturating_sub(index.used_ms.load(Ordering::Relaxed) as i64);
     index.schema().temporary_s.is_some_and(|seconds| idle_ms > (seconds as i64).saturating_mul(1000))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::results::aggregate::CursorOptions;
+
+    fn create(catalogue: &Catalogue, head: &str, now_ms: i64) -> Arc<Index> {
+        let args: Vec<&[u8]> = head.split(' ').chain(["SCHEMA", "t", "TEXT"]).map(str::as_bytes).collect();
+        catalogue.create(&args, 1, now_ms, false).unwrap()
+    }
+    /// Opens a cursor that keeps one row.
+    fn open(catalogue: &Catalogue, index: &Index) {
+        let rows = Rows { total: 2, rows: vec![Row::new(); 2] };
+        let options = CursorOptions { count: 1, idle_ms: None, format: Default::default() };
+        catalogue.open_cursor_within(0, index, rows, options, 0, &mut Reply::new(false)).unwrap();
+    }
+
+    #[test]
+    fn cursors_go_with_their_index() {
+        let catalogue = Catalogue::default();
+        ["a", "b"].into_iter().for_each(|name| open(&catalogue, &create(&catalogue, name, 0)));
+        catalogue.add_alias(b"alias", b"a", false).unwrap();
+        catalogue.remove(b"alias");
+        assert_eq!(catalogue.open_cursors(b"a"), (0, 1));
+        catalogue.remove(b"b");
+        assert_eq!(catalogue.cursor_bytes(), 0);
+    }
+
+    #[test]
+    fn cursors_go_with_a_temporary_index_that_has_expired() {
+        let catalogue = Catalogue::default();
+        open(&catalogue, &create(&catalogue, "a TEMPORARY 1", 0));
+        create(&catalogue, "b", 2000);
+        assert_eq!(catalogue.open_cursors(b"a"), (0, 0));
+    }
+
+    #[test]
+    fn a_query_that_outlives_its_index_leaves_no_cursor() {
+        let catalogue = Catalogue::default();
+        let index = create(&catalogue, "a", 0);
+        catalogue.remove(b"a");
+        open(&catalogue, &index);
+        assert_eq!(catalogue.open_cursors(b"a"), (0, 0));
+    }
 }
