@@ -3,7 +3,7 @@
 use super::exec_context::{Host, HostOutcome, Ran, Status};
 use super::propagate::{Feed, Unit};
 use crate::acl::{Context, Denied};
-use crate::commands::series;
+use crate::keys::partners;
 use crate::script::cache::parse_sha;
 use crate::script::{self, Scripts};
 use crate::spec::{Handler, flag};
@@ -183,7 +183,7 @@ struct Confined<'a> {
     names: BTreeSet<&'a [u8]>,
     db: u16,
     beyond: Option<&'static str>,
-    /// The keys of commands for which [`series::depends_on_partners`] holds.
+    /// The keys of commands for which [`partners::depends_on_partners`] holds.
     linked: BTreeSet<Vec<u8>>,
 }
 
@@ -216,7 +216,7 @@ impl Host for Confined<'_> {
             self.beyond = Some("another database");
         } else if is_of_all || has_pattern || places.iter().any(|place| !self.names.contains(args[*place])) {
             self.beyond = Some("other keys");
-        } else if series::depends_on_partners(spec, args) {
+        } else if partners::depends_on_partners(spec, args) {
             self.linked.extend(places.iter().map(|place| args[*place].to_vec()));
         }
     }

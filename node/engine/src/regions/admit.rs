@@ -1,7 +1,7 @@
 //! What a node of a region refuses.
 
 use crate::execute::admission::route;
-use crate::spec::flag;
+use crate::spec::{FlowCommand, Handler, flag};
 use crate::{Args, Error, ExecContext, Session, Settings, Spec};
 use regions::Phase;
 
@@ -21,7 +21,9 @@ pub(crate) fn admit(context: &ExecContext, session: &Session, spec: &Spec, args:
         return Ok(());
     }
     let (flags, slots) = match session.multi.as_ref().filter(|_| spec.has(flag::NOT_QUEUED)) {
-        Some(multi) if spec.full_name == "exec" => (multi.flags(), multi.slots().to_vec()),
+        Some(multi) if matches!(spec.command.run, Handler::Flow(FlowCommand::Exec)) => {
+            (multi.flags(), multi.slots().to_vec())
+        }
         _ => (spec.command.flags, spec.slots(args).unwrap_or_default().to_vec()),
     };
     let uses_any = flags & (flag::WHOLE_DB | flag::SCRIPT | flag::ANY_KEY) != 0;

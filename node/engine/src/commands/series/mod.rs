@@ -31,9 +31,9 @@ pub(crate) mod words;
 // Old paths, for programs that use this crate as a library.
 pub use crate::settings::series as defaults;
 
+use crate::Error;
 use crate::keys::Keys;
 use crate::spec::{Arg, Command, Group, KeySpec, flag, key};
-use crate::{Args, Error, Spec};
 use storage::{Collection, Series};
 
 const READ: Command = Command {
@@ -76,17 +76,6 @@ fn peek<'k>(keys: &'k mut Keys<'_>, key: &[u8]) -> Result<&'k Series, Error> {
 /// Comes before a command makes a series.
 pub(crate) fn admit(keys: &Keys<'_>) -> Result<(), Error> {
     if keys.is_settled() || keys.engine.keyspace.admit_series() { Ok(()) } else { Err(OLDER_REPLICA) }
-}
-
-/// Whether the reply of a command may depend on the other keys of its series' rules.
-pub(crate) fn depends_on_partners(spec: &Spec, args: Args) -> bool {
-    match spec.has(flag::READONLY) {
-        _ if !spec.has(flag::LINKED) => false,
-        true => spec.command.name == info::INFO.name || words::Words::of(args, 1).has("LATEST"),
-        false => {
-            ![add::ADD, add::MADD, add::INCRBY, add::DECRBY].iter().any(|own| own.name == spec.command.name)
-        }
-    }
 }
 
 /// Changes more than the samples of a series that was found. The index of labels follows.
