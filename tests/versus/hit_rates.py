@@ -2,7 +2,8 @@
 """Hit rates of each eviction policy, beside Redis 8.8.
 
 A client asks for keys by Zipf's law, and sets those that it misses. Each row has three servers that get the same requests: Redis,
-a Shoal with as much memory, and a Shoal whose maxmemory is adjusted so that it holds as many keys as Redis.
+a Shoal with as much memory for keys, and a Shoal whose maxmemory is adjusted so that it holds as many keys as Redis.
+What a server takes without keys comes on top. The part of that which Shoal's databases take is printed.
 """
 
 import argparse
@@ -77,6 +78,11 @@ class Cache:
         self.places, self.values = PLACES[row.places], [b"v" * size for size in SIZES[row.sizes]]
         self.base_bytes = self.room_bytes = self.hits = self.requests = 0
         self.key_counts: list[int] = []
+        # The first key of a database brings its fixed memory, which is no room for keys in either server.
+        before = self.figure("used_memory")
+        for db in sorted({db for db, _ in self.places}, reverse=True):
+            client.calls([("SELECT", db), ("SET", "first", "v", "EX", 3600), ("DEL", "first")])
+        self.fixed_bytes = self.figure("used_memory") - before
         for start in range(0, keys * row.lasting, PIPELINE):
             ranks = range(start, min(start + PIPELINE, keys * row.lasting))
             client.calls([("SET", self.name(rank) + ":lasting", "v") for rank in ranks])
@@ -200,6 +206,8 @@ def main() -> None:
         play(trios, STEPS - WARM_UP_STEPS, keys, rng)
     below = report("The same memory", [(redis, shoal) for redis, shoal, _ in trios])
     below += report("The same number of keys", [(redis, shoal) for redis, _, shoal in trios])
+    fixed = sorted({(len({db for db, _ in shoal.places}), shoal.fixed_bytes // 100_000 / 10) for _, shoal, _ in trios})
+    print("\nFixed memory of Shoal's databases:", ", ".join(f"{megabytes} MB for {count}" for count, megabytes in fixed))
     for redis, _, shoal in trios:
         check(abs(shoal.mean_keys() / redis.mean_keys() - 1) <= KEYS_TOLERANCE, f"the numbers of keys differ: {redis.row}")
     if arguments.check:

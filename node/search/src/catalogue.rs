@@ -6,7 +6,6 @@
 use crate::args::Args;
 use crate::error::{Error, Result};
 use crate::index::{Common, Index, Room, Synonyms, word_bytes};
-use crate::lock::lock;
 use crate::prefixes::{Covering, Prefixes};
 use crate::results::parts::leaving::Leaving;
 use crate::results::rows::{Row, Rows};
@@ -14,6 +13,7 @@ use crate::schema::Schema;
 use crate::settings::Defaults;
 use crate::value::Value;
 use proto::Mono;
+use proto::lock;
 use proto::resp::Reply;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

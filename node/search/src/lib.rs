@@ -18,7 +18,6 @@ pub mod files;
 pub mod index;
 pub mod info;
 mod language;
-mod lock;
 mod matching;
 mod prefixes;
 pub mod query;

@@ -45,7 +45,7 @@ fn lolwut<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
 /// Water with fish in it. What finds no free place after a few tries is left out.
 fn drawing([columns, rows, fish]: Size, seed: u64) -> String {
     const TRIES: usize = 8;
-    let mut random = Random(seed);
+    let mut random = Random(proto::SplitMix(seed));
     let mut water = vec![vec![b' '; columns]; rows];
     let is_rightward = random.below(2) == 0;
     for _ in 0..fish {
@@ -71,16 +71,11 @@ fn drawing([columns, rows, fish]: Size, seed: u64) -> String {
     lines.collect()
 }
 
-/// SplitMix64 (Steele et al. 2014).
-struct Random(u64);
+struct Random(proto::SplitMix);
 
 impl Random {
     fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((z ^ (z >> 31)) % bound as u64) as usize
+        self.0.below(bound as u64) as usize
     }
 }
 

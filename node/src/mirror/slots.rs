@@ -2,6 +2,7 @@
 //! are like those of the whole.
 
 use proto::Slot;
+use proto::SplitMix;
 
 /// By slot, whether it is among so many percent of them.
 pub fn chosen(percent: u8) -> Box<[bool]> {
@@ -13,12 +14,9 @@ pub fn chosen(percent: u8) -> Box<[bool]> {
     is_chosen
 }
 
-/// Follows splitmix64. The order must be the same on all nodes and in all versions.
+/// The order must be the same on all nodes and in all versions.
 fn shuffled(number: u64) -> u64 {
-    let mut z = number.wrapping_add(1).wrapping_mul(0x9E37_79B9_7F4A_7C15);
-    z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-    z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-    z ^ (z >> 31)
+    SplitMix(number.wrapping_mul(SplitMix::STEP)).draw()
 }
 
 #[cfg(test)]

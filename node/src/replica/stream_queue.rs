@@ -1,8 +1,9 @@
 //! The primary's stream on its way from the link, which reads it, to the thread that carries it out ([`super::stream_thread`]).
 
+use proto::lock;
 use std::collections::VecDeque;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Notify, oneshot};
 
 /// Reads that wait are joined up to this size. A piece that grew further would be copied again and again, into new pages.
@@ -109,10 +110,6 @@ impl StreamQueue {
     pub fn take_told(&self) -> Told {
         std::mem::take(&mut *lock(&self.told))
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -24,6 +24,7 @@ use engine::script::debug::{DebugClient, Debugger, Heard};
 use engine::spec::{Handler, ScriptCommand};
 use engine::{Args, Local, Outcome, Session, Spec, execute};
 use proto::Now;
+use proto::lock;
 use proto::resp::{Reply, Span};
 use smallvec::SmallVec;
 use std::cell::Cell;
@@ -31,7 +32,7 @@ use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 use storage::GateReader;
@@ -99,10 +100,6 @@ struct Said {
 struct Told {
     bytes: Vec<u8>,
     answer: Option<Answer>,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Line {

@@ -6,7 +6,8 @@
 //! Invariant: a thread that wakes a connection or the worker after the worker looked also wakes the worker's task.
 
 use crate::client::inbox::WorkerWaker;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use proto::lock;
+use std::sync::{Arc, Mutex};
 use std::task::{Wake, Waker};
 
 /// The connections of a worker that have something to do, in the order in which they were woken.
@@ -70,11 +71,6 @@ impl Wake for Caller {
     fn wake_by_ref(self: &Arc<Self>) {
         self.ready.call(self.place);
     }
-}
-
-/// What is never left half done: who panics with it has done no harm.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

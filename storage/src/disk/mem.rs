@@ -5,6 +5,7 @@
 //! prefix of the changes since. Everything random comes from the seed handed to `crash`.
 
 use super::{Disk, DiskFile, ReadAt, check_path, parent, poisoned};
+use proto::SplitMix;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Cursor, Read};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -210,7 +211,7 @@ impl MemDisk {
 
     /// Power is lost and comes back: see the module's head. Faults and handles of before are gone.
     pub fn crash(&self, seed: u64) {
-        let mut random = Random(seed);
+        let mut random = SplitMix(seed);
         let mut state = self.state();
         let state = &mut *state;
         state.life += 1;
@@ -245,7 +246,7 @@ impl Inode {
         into[..n].copy_from_slice(&self.data[from..from + n]);
         n
     }
-    fn crash(&mut self, random: &mut Random) {
+    fn crash(&mut self, random: &mut SplitMix) {
         let changes = std::mem::take(&mut self.changes);
         let whole = if self.poisoned { 0 } else { random.below(changes.len() as u64 + 1) as usize };
         let mut data = std::mem::take(&mut self.durable);
@@ -265,19 +266,6 @@ impl Inode {
         self.durable = data.clone();
         self.data = data;
         self.poisoned = false;
-    }
-}
-
-/// SplitMix64.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, n: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        (z ^ (z >> 31)) % n
     }
 }
 

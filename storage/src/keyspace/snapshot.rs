@@ -30,11 +30,12 @@ use super::tier::{ColdValue, Tier, Unreadable};
 use crate::Scale;
 use crate::cold::{Hold, Named, ReadError, read_ahead};
 use crate::rdb::{Access, Format, Pieces, PlainRecords, ThinValue, shared_record};
+use proto::lock;
 use proto::{Slot, SlotRange};
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 
 /// What to write and how.
 #[derive(Clone)]
@@ -681,10 +682,6 @@ enum SavedBy {
 
 fn bit(slot: Slot) -> u64 {
     1 << (slot.index() % 64)
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

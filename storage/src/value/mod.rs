@@ -20,6 +20,7 @@ pub mod sketch;
 pub mod stream;
 pub mod suggestions;
 pub mod thresholds;
+mod varint;
 pub mod vector_set;
 pub mod zset;
 

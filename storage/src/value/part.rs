@@ -181,33 +181,10 @@ fn shape(bytes: &[u8], at: usize) -> (usize, usize, bool) {
     }
 }
 
-/// Appends a number, seven bits a byte, the lowest first.
-pub(super) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
-    while value > 0x7F {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
-}
-
-/// Reads the number at `at`, which moves behind it.
-#[inline]
-pub(super) fn varint(bytes: &[u8], at: &mut usize) -> u64 {
-    let (mut value, mut shift) = (0, 0);
-    loop {
-        let byte = bytes[*at];
-        *at += 1;
-        value |= ((byte & 0x7F) as u64) << shift;
-        shift += 7;
-        if byte & 0x80 == 0 {
-            return value;
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::value::varint::{put_varint, varint};
 
     #[test]
     fn integers_and_strings_of_all_widths() {

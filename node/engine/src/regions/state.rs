@@ -2,13 +2,14 @@
 
 use super::prefetch::Hints;
 use super::slot_set::{Marks, SlotSet};
+use proto::lock;
 use proto::{Slot, WallMs};
 use regions::{
     Conflict, LastSet, Members, Phase, Positions, Received, Region, RegionSet, Registry, SlotLedger, Tenure,
 };
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 /// Conflicts that are kept for REGION CONFLICTS, and the bytes of each key and item there.
 const CONFLICTS_MAX: usize = 128;
@@ -119,10 +120,6 @@ pub struct NotedConflict {
 const ON: u64 = 1 << 40;
 const FILLING: u64 = 1 << 41;
 const TAKES_NO_WRITES: u64 = 1 << 42;
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// Returns whether one of the marks is new.
 fn mark(by_region: &[Marks], slot: Slot, regions: RegionSet) -> bool {

@@ -12,8 +12,8 @@ use crate::error::Result;
 use crate::index::Index;
 use crate::index::linked::State;
 use crate::index::restoring::Restoring;
-use crate::lock::lock;
 use crate::value::codec::{Reader, put_bytes, put_len};
+use proto::lock;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 

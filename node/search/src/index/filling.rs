@@ -6,8 +6,8 @@
 use super::Generation;
 use super::table::Table;
 use crate::bits::PAGE;
-use crate::lock::lock;
 use proto::Slot;
+use proto::lock;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};

@@ -3,7 +3,7 @@
 
 use super::Generation;
 use super::shelf::Shelf;
-use crate::lock::lock;
+use proto::lock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// In bytes, about.

@@ -3,8 +3,8 @@
 use super::Index;
 use super::document::{Document, Input};
 use crate::error::shown;
-use crate::lock::lock;
 use crate::schema::{Kind, Schema};
+use proto::lock;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};

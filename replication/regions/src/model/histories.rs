@@ -6,18 +6,15 @@ use super::commands::run_plain;
 use super::maps::Maps;
 use super::world::{Counts, World, region};
 use crate::RegionSet;
+use proto::SplitMix;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-/// Follows SplitMix64.
-struct Rng(u64);
+struct Rng(SplitMix);
 
 impl Rng {
     fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mixed = (self.0 ^ self.0 >> 30).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94D0_49BB_1331_11EB);
-        ((mixed ^ mixed >> 31) % bound as u64) as usize
+        self.0.below(bound as u64) as usize
     }
     fn percent(&mut self, chance: usize) -> bool {
         self.below(100) < chance
@@ -72,7 +69,7 @@ impl Drop for History {
 impl History {
     /// `commands`: `None` for a random choice of them.
     fn new(seed: u64, commands: Option<&[&'static str]>) -> History {
-        let mut rng = Rng(seed.wrapping_mul(0xD134_2543_DE82_EF95));
+        let mut rng = Rng(SplitMix(seed.wrapping_mul(0xD134_2543_DE82_EF95)));
         let mut drawn = rng.pick(&[STRINGS, RANGES, SETS, HASHES, ZSETS, LISTS]).to_vec();
         for (more, chance) in [
             (STRINGS, 20),

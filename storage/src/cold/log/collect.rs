@@ -1,8 +1,9 @@
 //! Gives room back: files without wanted records are removed, and of files with few these are written again.
 
+use super::Log;
 use super::file::File;
-use super::{Log, lock};
 use crate::cold::{ColdStore, Owner, Place, Record, Waste};
+use proto::lock;
 use std::io;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};

@@ -3,8 +3,8 @@
 use super::super::hold::Moment;
 use super::super::record::{HEAD, STEP, length};
 use super::super::{Place, Record};
-use super::lock;
 use crate::disk::{Disk, DiskFile, Extent, ReadAt};
+use proto::lock;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};

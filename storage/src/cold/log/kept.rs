@@ -10,10 +10,11 @@
 //! Invariant: under one identity no number that a list has named is given to another file, so an outdated base finds its own values
 //! or none.
 
+use super::Log;
 use super::file::{self, File, number_of_file};
-use super::{Log, lock};
 use crate::cold::{Keeper, Kept, Named, Place};
 use crate::disk::{Disk, write_atomic};
+use proto::lock;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::io::{self, ErrorKind};

@@ -15,10 +15,11 @@ use collect::Cursor;
 use file::{File, Writer};
 pub(super) use file::{number_in_name, number_of_file};
 pub(super) use kept::{LIST, List};
+use proto::lock;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 
 /// Bytes after which a file is closed. Its last record may reach beyond.
 const FILE_BYTES: u64 = 64 << 20;
@@ -47,10 +48,6 @@ pub struct Log {
     collecting: Mutex<Option<Cursor>>,
     written: AtomicU64,
     moved: AtomicU64,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Log {

@@ -9,6 +9,7 @@
 
 use crate::value::collection_ptr::Bytes;
 use crate::value::part::{self, Encoded, Part};
+use crate::value::varint::varint;
 
 /// Elements of a run: a look-up passes over half of them.
 pub(super) const ELEMENTS_MAX: usize = 64;
@@ -238,7 +239,7 @@ impl<'a> Cursor<'a> {
         let (at, mut part, mut index) = (self.at, self.at, self.next);
         if *self.bytes.get(at)? == GAP {
             part += 1;
-            index += part::varint(self.bytes, &mut part);
+            index += varint(self.bytes, &mut part);
         }
         Some(Place { index, at, part })
     }

@@ -35,6 +35,7 @@ pub use patch::Patch;
 pub use text::{Style, write_string};
 pub use write::Writer;
 
+use crate::value::varint::varint as number;
 use buffer::Buffer;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -330,19 +331,6 @@ impl<'a> Iterator for Members<'a> {
 }
 impl ExactSizeIterator for Members<'_> {}
 
-#[inline(always)] // nearly all are one byte
-fn number(bytes: &[u8], at: &mut usize) -> u64 {
-    let (mut value, mut shift) = (0, 0);
-    loop {
-        let byte = bytes[*at];
-        *at += 1;
-        value |= u64::from(byte & 0x7F) << shift;
-        if byte < 0x80 {
-            return value;
-        }
-        shift += 7;
-    }
-}
 fn string<'a>(bytes: &'a [u8], at: &mut usize) -> &'a [u8] {
     let len = number(bytes, at) as usize;
     take(bytes, at, len)

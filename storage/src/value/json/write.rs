@@ -2,6 +2,7 @@
 
 use super::names::{self, MEMBERS_MAX};
 use super::{Item, Names, POWERS, SHORT_STRING_MAX, SMALL_INT_MAX, SMALL_INT_MIN, View, decimal, tag};
+use crate::value::varint;
 use arrayvec::ArrayVec;
 
 /// Appends values. Whoever begins an array or object ends it.
@@ -191,7 +192,7 @@ impl Writer {
 
     #[inline(always)]
     fn number(&mut self, value: u64) {
-        put_number(value, |byte| self.out.push(byte));
+        varint::write(value, |byte| self.out.push(byte));
     }
 }
 
@@ -201,8 +202,8 @@ pub(super) fn head(is_object: bool, len: usize, count: usize) -> ArrayVec<u8, 24
     let mut head = ArrayVec::new();
     // The length has two bytes at least, so that most heads fit the room that was left for them.
     head.extend([if is_object { tag::OBJECT } else { tag::ARRAY }, len as u8 | 0x80]);
-    put_number(len as u64 >> 7, |byte| head.push(byte));
-    put_number(count as u64, |byte| head.push(byte));
+    varint::write(len as u64 >> 7, |byte| head.push(byte));
+    varint::write(count as u64, |byte| head.push(byte));
     head
 }
 
@@ -211,15 +212,6 @@ pub(super) fn head(is_object: bool, len: usize, count: usize) -> ArrayVec<u8, 24
 fn short_head(is_object: bool, len: usize, count: usize) -> Option<[u8; HEAD_BYTES]> {
     let tag = if is_object { tag::OBJECT } else { tag::ARRAY };
     (len < 1 << 14 && count < 1 << 7).then_some([tag, len as u8 | 0x80, (len >> 7) as u8, count as u8])
-}
-
-#[inline(always)]
-fn put_number(mut value: u64, mut put: impl FnMut(u8)) {
-    while value >= 0x80 {
-        put(value as u8 | 0x80);
-        value >>= 7;
-    }
-    put(value as u8);
 }
 
 fn zigzag(value: i64) -> u64 {

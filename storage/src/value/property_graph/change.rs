@@ -8,7 +8,7 @@ use super::records::{Entity, Head, Record};
 use super::stored::{DEPTH_MAX, Reader, Stored, put_counted, tag};
 use super::text_index::TextOptions;
 use super::vector_index::VectorOptions;
-use crate::value::part::put_varint;
+use crate::value::varint::put_varint;
 use std::sync::Arc;
 
 pub(super) mod op {

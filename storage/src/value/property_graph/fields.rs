@@ -10,7 +10,7 @@ use super::index::{Index, IndexKind};
 use super::ordered::key_of;
 use super::records::Entity;
 use super::version::Version;
-use crate::value::part::put_varint;
+use crate::value::varint::put_varint;
 use std::sync::Arc;
 
 /// A field ends with the change that reaches this. Choice: most then fit one page of [`crate::value::pages`], and are compressed.

@@ -11,7 +11,7 @@ use super::stored::{
 use super::tree::Tree;
 use crate::value::cpu_prefetch::prefetch_bytes;
 use crate::value::free_in_steps;
-use crate::value::part::put_varint;
+use crate::value::varint::put_varint;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;

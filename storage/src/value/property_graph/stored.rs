@@ -1,7 +1,7 @@
 //! The values of properties, and their bytes in pages, effects and files: a tag, then the content, little-endian.
 //! In a page the tag alone says how long a value is, so that a reader skips it without a branch.
 
-use crate::value::part::put_varint;
+use crate::value::varint::put_varint;
 use std::sync::Arc;
 
 /// Levels of lists.

@@ -5,7 +5,7 @@
 use super::account::Account;
 use super::ordered::Ordered;
 use super::stored::{Reader, Stored};
-use crate::value::part::put_varint;
+use crate::value::varint::put_varint;
 use crate::vector::distance::{encode, encode_unscaled};
 use crate::vector::graph::{LEN_MAX, LEVEL_MAX, M_MIN};
 use crate::vector::rows::Rows;

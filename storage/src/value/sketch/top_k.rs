@@ -129,12 +129,9 @@ impl TopK {
 
     /// Whether a counter of so many is lowered.
     fn decays(&mut self, count: u32) -> bool {
-        // SplitMix64, which takes any state.
-        self.0.random = self.0.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut bits = self.0.random;
-        bits = (bits ^ bits >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        bits = (bits ^ bits >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        let chance = ((bits ^ bits >> 31) >> 11) as f64 / (1u64 << 53) as f64;
+        let mut random = proto::SplitMix(self.0.random);
+        let chance = (random.draw() >> 11) as f64 / (1u64 << 53) as f64;
+        self.0.random = random.0;
         chance < power(self.0.params.decay, count)
     }
 

@@ -11,7 +11,8 @@
 //! Deleted entries are taken out at once; only their count stays, since a block is full by what was put into it.
 
 use super::id::StreamId;
-use crate::value::part::{self, Part, put_varint, varint};
+use crate::value::part::{self, Part};
+use crate::value::varint::{put_varint, varint};
 
 const SEQ: u8 = 1;
 const OWN: u8 = 2;

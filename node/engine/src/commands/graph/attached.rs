@@ -1,7 +1,7 @@
 //! What a graph has beside its data, once it needs any of it. None of it is saved, copied or replicated.
 
-use super::state::lock;
 use crate::regions::trail::Trail;
+use proto::lock;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use storage::value::property_graph::PropertyGraph;
 

@@ -5,7 +5,6 @@
 
 use super::attached::{Pin, shown};
 use super::meter::{Memory, Timer};
-use super::state::lock;
 use super::task::Task;
 use super::turn::Turn;
 use super::{Graphs, JobStatus, swap};
@@ -14,6 +13,7 @@ use crate::keys::budget::ABANDONED;
 use crate::{Args, Error};
 use graph::draft::Commit;
 use proto::SharedBytes;
+use proto::lock;
 use proto::resp::{Reply, encode_command};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, Weak};

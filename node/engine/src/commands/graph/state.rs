@@ -5,10 +5,11 @@ use super::attached::Pin;
 use super::turn::Turns;
 use graph::Cache;
 use proto::Mono;
+use proto::lock;
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 
 /// Of one thread.
 #[derive(Default)]
@@ -147,8 +148,4 @@ impl Graphs {
     pub fn reset_counts(&self) {
         [&self.detached, &self.restarted, &self.timed_out].iter().for_each(|count| count.store(0, Relaxed));
     }
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

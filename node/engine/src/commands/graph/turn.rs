@@ -2,7 +2,7 @@
 //!
 //! The turn only saves work: a swap checks the version in any case. It goes by the name of the key, which need not exist yet.
 
-use super::state::lock;
+use proto::lock;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};

@@ -6,7 +6,7 @@ use super::super::range_index::{Entry, sortable, with_id};
 use super::super::records::{Ends, Entity, Head};
 use super::super::stored::{Reader, Stored};
 use super::{Editor, Fault, Result, require};
-use crate::value::part::put_varint;
+use crate::value::varint::put_varint;
 use crate::vector::graph::LEN_MAX;
 use smallvec::SmallVec;
 
