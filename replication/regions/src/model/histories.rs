@@ -325,7 +325,7 @@ fn regions_agree_on_ranges_that_overlap() {
 /// Removals of whole collections, whose effect depends on what a region has forgotten.
 #[test]
 fn regions_agree_on_collections_that_a_lost_region_has_removed() {
-    for seed in seeds(5000) {
+    for seed in seeds(5000).chain([72_679]) {
         let more = [&[][..], &["EXPIREAT a T", "PERSIST a"], &["RENAME a b", "RENAME b a"], &["SREM a M"]];
         let commands = [&["SADD a U", "SADD a M", "DEL a"], more[seed as usize % more.len()]].concat();
         let mut history = History::new(seed, Some(&commands));

@@ -3,7 +3,8 @@
 use super::commands::{Change, LIST, STRING, changes, gap};
 use super::maps::Maps;
 use crate::{
-    Batch, Cursor, LastSet, Members, Positions, Refusal, Region, RegionSet, SlotLedger, Tenure, WrittenBatch,
+    Batch, Cursor, LastSet, Members, Positions, Refusal, Region, RegionSet, SlotLedger, Stamp, Tenure,
+    WrittenBatch,
 };
 use proto::WallMs;
 use std::collections::{BTreeMap, VecDeque};
@@ -260,12 +261,18 @@ impl World {
                 .into_iter()
                 .filter(|(from, to)| self.flow(*from, *to, RegionSet::default()))
                 .count();
+            let before = self.last_changes();
             self.numbers().into_iter().filter(|_| forgets).for_each(|at| self.forget(at, usize::MAX));
-            if flows == 0 {
+            // A region that moves its cut may have something to send again (R24).
+            if flows == 0 && self.last_changes() == before {
                 return;
             }
         }
         panic!("the regions never stop sending");
+    }
+
+    fn last_changes(&self) -> Vec<Stamp> {
+        self.sites.values().map(|site| site.primary.slot.ledger.last_own_change()).collect()
     }
 
     /// A new region gets the slot from `source`.
