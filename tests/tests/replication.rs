@@ -200,7 +200,8 @@ fn replicas_of_replicas_have_the_same_offsets() {
     load.stop();
     assert_same(&a, &b);
     assert_same(&b, &c);
-    assert_eq!(a.info("master_repl_offset"), c.info("master_repl_offset"));
+    // Keys of the load still expire, so the offsets may move between two looks.
+    eventually("the offsets are equal", || a.info("master_repl_offset") == c.info("master_repl_offset"));
     assert_eq!(a.info("master_replid"), c.info("master_replid"));
 }
 
