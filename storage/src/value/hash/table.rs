@@ -3,13 +3,14 @@
 //! Top bits of the hash choose a segment of at most 63 items; a full one splits by one more bit. A directory consumes
 //! eight bits and holds at most 256 segments; where more bits are needed a child directory takes the segment's place. So the most an
 //! insertion ever copies is one segment and one directory of 256 entries, whatever the size of the table.
-//! A segment is one interval of the hash space. Splits divide intervals and merges join them, therefore a scan whose cursor is the
-//! start of the next interval returns each item that was present throughout, as SCAN promises.
+//! A segment is one interval of the hash space. Splits divide intervals and merges join them, therefore a scan whose cursor is a
+//! place in that space returns each item that was present throughout, as SCAN promises.
 //! Invariants: `count` of a directory is the number of items below it; local depth <= 8.
 
 use super::segment::{Segment, segment_bytes};
 use crate::value::cpu_prefetch::prefetch;
 use crate::value::saving::{self, Saving};
+use smallvec::SmallVec;
 
 /// What a table holds: a word with some bits of the item's hash on top.
 pub trait Slot {
@@ -66,6 +67,9 @@ enum Child<T> {
     Segment(u8, Segment<T>),
     Dir(Box<Dir<T>>),
 }
+
+/// Items of a segment, each behind the place at which a scan meets it.
+type Placed<'a, T> = SmallVec<[(u64, &'a T); 64]>;
 
 /// Items per segment: a measured choice of the data plane, so that splits stay below 4 us; with tags, 576 bytes.
 const SEGMENT_MAX: usize = 63;
@@ -203,20 +207,46 @@ impl<T: Slot> Table<T> {
         }
     }
 
-    /// Items of whole segments from `cursor` on, at least `count` if there are as many; returns the next cursor, 0 at the end.
+    /// About `count` items from `cursor` on. Returns the next cursor, 0 at the end.
     pub fn scan<'a>(&'a self, cursor: u64, count: usize, mut f: impl FnMut(&'a T)) -> u64 {
         let mut from = cursor << (64 - Self::HASH_BITS);
         let mut seen = 0;
         loop {
-            let (items, next) = self.segment(from);
-            items.iter().for_each(&mut f);
-            seen += items.len().max(1);
+            let (items, first, next) = self.segment(from);
+            // To divide a segment its items must be hashed. That is not worth it for a tenth more than was asked for.
+            let wanted = count.saturating_sub(seen).max(1);
+            if from == first && items.len() <= wanted.saturating_add(count / 10) {
+                items.iter().for_each(&mut f);
+                seen += items.len().max(1);
+            } else {
+                let (taken, rest) = self.first_of(items, Self::place(from), wanted);
+                taken.iter().for_each(|(_, item)| f(item));
+                if let Some(rest) = rest {
+                    return rest;
+                }
+                seen += taken.len().max(1);
+            }
             match next {
                 None => return 0,
                 Some(next) if seen >= count => return next >> (64 - Self::HASH_BITS),
                 Some(next) => from = next,
             }
         }
+    }
+
+    /// The `count` items of a segment that a scan meets first from `cursor` on, with their places, and the cursor of the others.
+    fn first_of<'a>(&self, items: &'a [T], cursor: u64, count: usize) -> (Placed<'a, T>, Option<u64>) {
+        items.iter().for_each(T::prefetch);
+        let placed = items.iter().map(|item| (Self::place(item.hash(self.seed)), item));
+        let mut placed: Placed<'a, T> = placed.filter(|(place, _)| *place >= cursor).collect();
+        if placed.len() <= count {
+            return (placed, None);
+        }
+        // No cursor lies between items with the same place.
+        let last = placed.select_nth_unstable_by_key(count - 1, |(place, _)| *place).1.0;
+        let rest = placed.iter().map(|(place, _)| *place).filter(|place| *place > last).min();
+        placed.retain(|(place, _)| *place <= last);
+        (placed, rest)
     }
 
     /// The hashes that a scan passes between a cursor and the next one.
@@ -234,12 +264,7 @@ impl<T: Slot> Table<T> {
     pub fn save_some(&mut self, count: usize, show: impl Fn(&T) -> saving::Element<'_>) {
         let mut saving = std::mem::take(&mut self.saving);
         saving.go_on(|from, take| {
-            // Segments may have merged since: what stands before the cursor was passed.
-            let next = self.scan(*from, count, |item| {
-                if Self::place(item.hash(self.seed)) >= *from {
-                    take(show(item));
-                }
-            });
+            let next = self.scan(*from, count, |item| take(show(item)));
             (next != 0).then_some(next)
         });
         self.saving = saving;
@@ -252,16 +277,16 @@ impl<T: Slot> Table<T> {
         iter
     }
 
-    /// The segment that covers a hash, and where the next interval starts.
-    fn segment(&self, hash: u64) -> (&[T], Option<u64>) {
+    /// The segment that covers a hash, where its interval starts, and where the next one does.
+    fn segment(&self, hash: u64) -> (&[T], u64, Option<u64>) {
         let (mut dir, mut level) = (&self.root, 0);
         loop {
             match dir.child(hash, level) {
                 Child::Dir(next) => dir = next,
                 Child::Segment(local, items) => {
                     let bits = u32::from(level * DIR_BITS + local);
-                    let last = hash | u64::MAX.checked_shr(bits).unwrap_or(0);
-                    return (items.items(), last.checked_add(1));
+                    let low = u64::MAX.checked_shr(bits).unwrap_or(0);
+                    return (items.items(), hash & !low, (hash | low).checked_add(1));
                 }
             }
             level += 1;
@@ -504,7 +529,7 @@ const AHEAD: usize = 8;
 impl<T: Slot> Iter<'_, T> {
     /// Goes to the next segment. `None`: there is none.
     fn enter(&mut self) -> Option<()> {
-        let (items, next) = self.table.segment(self.next?);
+        let (items, _, next) = self.table.segment(self.next?);
         (self.items, self.next) = (items.iter(), next);
         items.iter().take(AHEAD).for_each(Slot::prefetch);
         if let Some(next) = next {
@@ -641,6 +666,25 @@ mod tests {
             assert!(table.remove(u64::MAX, |_| true).is_some());
         }
         table.check();
+    }
+
+    #[test]
+    fn a_scan_gives_each_item_once_in_pages_of_the_size_that_is_asked_for() {
+        let mut table = Table::new(0);
+        (0..3000).map(mix).for_each(|hash| table.insert(hash, Bare(hash)));
+        for count in [1, 10, 20, 100, 1000] {
+            let (mut seen, mut cursor) = (BTreeSet::new(), 0);
+            loop {
+                let before = seen.len();
+                cursor = table.scan(cursor, count, |item| assert!(seen.insert(item.0)));
+                assert!(seen.len() - before <= count + count / 10, "COUNT {count}");
+                if cursor == 0 {
+                    break;
+                }
+                assert!(seen.len() - before >= count, "COUNT {count}");
+            }
+            assert_eq!(seen.len(), 3000);
+        }
     }
 
     #[test]
