@@ -401,7 +401,6 @@ KNOWN: tuple[Group, ...] = (
         "CLIENT|KILL:CAPA CLIENT|KILL:NOT-CAPA CLIENT|LIST:CAPA CLIENT|LIST:NOT-CAPA",
     ),
     Group("What CLIENT CAPA has set is not shown", VALKEY, ("CLIENT INFO",), "capa"),
-    Group("The traffic of a client is not shown", BOTH, ("CLIENT INFO",), "tot-net-in tot-net-out"),
     Group("The worker of a client is not shown", REDIS, ("CLIENT INFO",), "io-thread"),
     Group("Only INFO has the memory of the interpreters", REDIS, ("MEMORY STATS",), "script.VMs"),
     Group("Every user may ask for it, as in earlier releases", VALKEY, ("categories",), "CLUSTER|GETSLOTMIGRATIONS"),

@@ -5,6 +5,7 @@ use super::reserve::Reserve;
 use crate::env::socket::UNIX_ADDRESS;
 use engine::Session;
 use engine::keys::waiters::Waiter;
+use engine::stats::Stats;
 use proto::Now;
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -66,6 +67,9 @@ pub struct Client {
     /// Id of the last command's spec plus one; 0: none yet.
     pub command: AtomicUsize,
     pub total_commands: AtomicU64,
+    /// Bytes that it has sent, and that were written for it.
+    net_in: AtomicU64,
+    net_out: AtomicU64,
     is_killed: AtomicBool,
     /// What it waits for.
     waiter: Mutex<Option<Arc<Waiter>>>,
@@ -174,6 +178,18 @@ impl Client {
         let before = self.total_commands.load(Ordering::Relaxed);
         self.total_commands.store(before + ran as u64, Ordering::Relaxed);
     }
+    /// So many bytes of it were read.
+    #[inline]
+    pub(crate) fn count_input(&self, stats: &Stats, bytes: usize) {
+        stats.net_in.add(bytes as u64);
+        self.net_in.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+    /// So many bytes were written for it.
+    #[inline]
+    pub(crate) fn count_output(&self, stats: &Stats, bytes: usize) {
+        stats.net_out.add(bytes as u64);
+        self.net_out.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
     /// Renews what CLIENT LIST and INFO show of its session.
     pub fn show(&self, session: &Session, is_blocked: bool) {
         self.db.store(session.db, Ordering::Relaxed);
@@ -261,6 +277,8 @@ impl Clients {
             resp: AtomicU32::new(2),
             command: AtomicUsize::new(0),
             total_commands: AtomicU64::new(0),
+            net_in: AtomicU64::new(0),
+            net_out: AtomicU64::new(0),
             is_killed: AtomicBool::new(false),
             waiter: Mutex::default(),
             is_gone: AtomicBool::new(false),
@@ -533,6 +551,8 @@ impl Client {
         line.number(" redir=", self.redirect.load(Ordering::Relaxed));
         line.number(" resp=", self.resp.load(Ordering::Relaxed));
         line.text(" lib-name=", &text.lib_name).text(" lib-ver=", &text.lib_version);
+        line.number(" tot-net-in=", self.net_in.load(Ordering::Relaxed));
+        line.number(" tot-net-out=", self.net_out.load(Ordering::Relaxed));
         line.number(" tot-cmds=", self.total_commands.load(Ordering::Relaxed));
         line.0
     }

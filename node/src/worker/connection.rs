@@ -497,7 +497,7 @@ impl<E: Env> Connection<E> {
             Poll::Ready(Ok(n)) if n > 0 => n,
             Poll::Ready(_) => return Poll::Ready(false),
         };
-        worker.stats().net_in.add(n as u64);
+        self.client.count_input(worker.stats(), n);
         worker.stats().reads.add(1);
         *taken += n;
         let alive = match is_own {
@@ -559,7 +559,7 @@ impl<E: Env> Connection<E> {
         match read {
             Poll::Pending => Poll::Pending,
             Poll::Ready(Ok(n)) if n > 0 => {
-                worker.stats().net_in.add(n as u64);
+                self.client.count_input(worker.stats(), n);
                 worker.stats().reads.add(1);
                 *copied += n;
                 self.has_deferred.set(true);

@@ -242,7 +242,7 @@ async fn converse<E: Env>(
             while sent < out.len() {
                 match connection.poll_output(cx, &out[sent..]) {
                     Poll::Ready(Ok(n)) if n > 0 => {
-                        worker.stats().net_out.add(n as u64);
+                        connection.client.count_output(worker.stats(), n);
                         sent += n;
                     }
                     Poll::Ready(_) => return Poll::Ready(Some(None)),
@@ -261,7 +261,7 @@ async fn converse<E: Env>(
             while !is_gone && lock(&line.said).bytes.len() < INPUT_BYTES_MAX {
                 match connection.poll_input(cx) {
                     Poll::Ready(Ok(n)) if n > 0 => {
-                        worker.stats().net_in.add(n as u64);
+                        connection.client.count_input(worker.stats(), n);
                         line.say(&std::mem::take(&mut *connection.input.borrow_mut()));
                     }
                     // Who will send no more still gets its reply.
