@@ -73,6 +73,8 @@ pub struct Client {
     is_killed: AtomicBool,
     /// What it waits for.
     waiter: Mutex<Option<Arc<Waiter>>>,
+    /// There is one. For who looks at all clients.
+    has_waiter: AtomicBool,
     /// Its connection has ended.
     pub is_gone: AtomicBool,
     /// It sends no more, while a command of it is in progress. Whether it still reads is not known.
@@ -281,6 +283,7 @@ impl Clients {
             net_out: AtomicU64::new(0),
             is_killed: AtomicBool::new(false),
             waiter: Mutex::default(),
+            has_waiter: AtomicBool::new(false),
             is_gone: AtomicBool::new(false),
             has_hung_up: AtomicBool::new(false),
             waits_away: AtomicBool::new(false),
@@ -394,6 +397,10 @@ impl Clients {
     pub fn all(&self) -> Vec<Arc<Client>> {
         self.lock().values().cloned().collect()
     }
+    /// As [`Clients::all`], without a reference for each. No client comes or goes meanwhile, so `look` must be quick.
+    pub(crate) fn look_at_all(&self, mut look: impl FnMut(&Client)) {
+        self.lock().values().for_each(|client| look(client));
+    }
     /// An id for something that behaves like a client but has no connection to a worker.
     pub fn next_id(&self) -> u64 {
         self.next.fetch_add(1, Ordering::Relaxed) + 1
@@ -432,10 +439,11 @@ impl Client {
     }
     /// What it waits for.
     pub(crate) fn waits_for(&self) -> Option<Arc<Waiter>> {
-        self.waiter().clone()
+        if self.has_waiter.load(Ordering::Acquire) { self.waiter().clone() } else { None }
     }
     /// Says what it waits for.
     pub fn set_waiter(&self, waiter: Option<Arc<Waiter>>) {
+        self.has_waiter.store(waiter.is_some(), Ordering::Release);
         *self.waiter() = waiter;
         if self.is_killed() {
             self.claim_wait();

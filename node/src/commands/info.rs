@@ -264,31 +264,29 @@ fn clients<E: Env>(i: &mut Info<'_, E>) {
     use crate::client::registry::state;
     /// A client counts as active for so long after a command.
     const ACTIVE_MS: i64 = 512;
-    let all = i.shared.clients.all();
-    let count = |states: u32| all.iter().filter(|c| c.has(states)).count();
-    let pubsub = count(state::SUBSCRIBED);
-    i.line("connected_clients", all.iter().filter(|c| !c.has(state::REPLICA)).count());
+    let (mut connected, mut pubsub, mut active, mut watching) = (0usize, 0usize, 0usize, 0usize);
+    let (mut input_max, mut output_max, mut waiters) = (0, 0, Vec::new());
+    i.shared.clients.look_at_all(|client| {
+        connected += usize::from(!client.has(state::REPLICA));
+        pubsub += usize::from(client.has(state::SUBSCRIBED));
+        active += usize::from(i.now.wall.0 - client.last_active_ms.load(Ordering::Relaxed) < ACTIVE_MS);
+        watching += usize::from(client.watched.load(Ordering::Relaxed) > 0);
+        input_max = client.query_bytes.load(Ordering::Relaxed).max(input_max);
+        output_max = client.output_bytes.load(Ordering::Relaxed).max(output_max);
+        waiters.extend(client.waits_for());
+    });
+    i.line("connected_clients", connected);
     i.line("connected_priority_clients", i.shared.clients.priority_count.load(Ordering::Relaxed));
     i.line("cluster_connections", i.shared.control.links());
     i.line("maxclients", i.shared.settings().maxclients);
-    i.line(
-        "client_recent_max_input_buffer",
-        all.iter().map(|c| c.query_bytes.load(Ordering::Relaxed)).max().unwrap_or(0),
-    );
-    i.line(
-        "client_recent_max_output_buffer",
-        all.iter().map(|c| c.output_bytes.load(Ordering::Relaxed)).max().unwrap_or(0),
-    );
+    i.line("client_recent_max_input_buffer", input_max);
+    i.line("client_recent_max_output_buffer", output_max);
     i.line("blocked_clients", i.shared.counters.blocked.load(Ordering::Relaxed));
     i.line("tracking_clients", i.shared.tracking.figures()[0]);
     i.line("pubsub_clients", pubsub);
-    let is_active =
-        |client: &Client| i.now.wall.0 - client.last_active_ms.load(Ordering::Relaxed) < ACTIVE_MS;
-    let active = all.iter().filter(|client| is_active(client)).count();
     i.line("active_clients", active);
-    i.line("watching_clients", all.iter().filter(|c| c.watched.load(Ordering::Relaxed) > 0).count());
+    i.line("watching_clients", watching);
     i.line("total_watched_keys", i.shared.stats.iter().map(|stats| stats.watched_keys()).sum::<usize>());
-    let waiters: Vec<_> = all.iter().filter_map(|client| client.waits_for()).collect();
     let keys = |is_meant: fn(&Spec) -> bool| {
         let meant = waiters.iter().filter(|waiter| is_meant(waiter.spec));
         meant
