@@ -1,4 +1,4 @@
-//! The reply of FT.INFO.
+//! The reply of FT.INFO, and the section `search` of INFO.
 
 use crate::catalogue::Catalogue;
 use crate::error::Result;
@@ -112,6 +112,30 @@ impl Sums {
         }
         Ok(())
     }
+}
+
+/// The fields of `INFO search` with the names of RediSearch: sums over the indexes of this node.
+#[doc(hidden)]
+pub fn totals(catalogue: &Catalogue) -> Vec<(&'static str, u64)> {
+    let all = catalogue.all();
+    let sum = |of: &dyn Fn(&Index) -> u64| all.iter().map(|index| of(index)).sum();
+    let bytes = || all.iter().map(|index| index.bytes() as u64);
+    let queries = |dialect: usize| sum(&|index| index.statistics.queries[dialect].load(Ordering::Relaxed));
+    let dialects = ["search_dialect_1", "search_dialect_2", "search_dialect_3", "search_dialect_4"];
+    let mut fields = vec![
+        ("search_number_of_indexes", all.len() as u64),
+        ("search_number_of_active_indexes_indexing", sum(&|index| (!index.current().is_filled()).into())),
+        ("search_total_num_docs_in_indexes", sum(&|index| index.current().documents() as u64)),
+        ("search_used_memory_indexes", bytes().sum()),
+        ("search_smallest_memory_index", bytes().min().unwrap_or(0)),
+        ("search_largest_memory_index", bytes().max().unwrap_or(0)),
+        ("search_global_total_user", catalogue.open_cursors(b"").1 as u64),
+        ("search_total_queries_processed", (0..dialects.len()).map(queries).sum()),
+        ("search_errors_indexing_failures", sum(&|index| index.failures.count.load(Ordering::Relaxed))),
+    ];
+    // Whether a query has used it.
+    fields.extend(dialects.into_iter().enumerate().map(|(dialect, name)| (name, queries(dialect).min(1))));
+    fields
 }
 
 pub fn reply(catalogue: &Catalogue, index: &Index, sums: &Sums, out: &mut Reply) {

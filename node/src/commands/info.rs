@@ -33,7 +33,7 @@ struct Info<'a, E: Env> {
 
 type Section<E> = fn(&mut Info<'_, E>);
 
-fn sections<E: Env>() -> [(&'static str, bool, Section<E>); 19] {
+fn sections<E: Env>() -> [(&'static str, bool, Section<E>); 20] {
     // Name, shown by default, function.
     [
         ("server", true, server),
@@ -47,6 +47,7 @@ fn sections<E: Env>() -> [(&'static str, bool, Section<E>); 19] {
         ("mirror", true, mirror),
         ("regions", true, regions),
         ("graph", true, graph),
+        ("search", false, search),
         ("cpu", true, cpu),
         ("commandstats", false, command_stats),
         ("latencystats", false, latency_stats),
@@ -82,7 +83,9 @@ fn text_at<E: Env>(shared: &Shared<E>, client: Option<&Client>, asked: &[String]
     let is_default = asked.is_empty() || asked.iter().any(|a| a == "default");
     let is_all = asked.iter().any(|a| a == "all" || a == "everything");
     for (name, is_shown, section) in sections::<E>().into_iter().filter(|(name, ..)| is_at(door, name)) {
-        if is_all || is_default && is_shown || asked.iter().any(|a| a == name) {
+        // In Redis the sections of modules are part of INFO MODULES.
+        let is_asked = asked.iter().any(|a| a == name || name == "search" && a == "modules");
+        if is_all || is_default && is_shown || is_asked {
             if !info.out.is_empty() {
                 info.out.push_str("\r\n");
             }
@@ -251,6 +254,12 @@ fn graph<E: Env>(i: &mut Info<'_, E>) {
     i.line("graph_long_queries", graphs.detached.load(Ordering::Relaxed));
     i.line("graph_restarted_queries", graphs.restarted.load(Ordering::Relaxed));
     i.line("graph_timed_out_queries", graphs.timed_out.load(Ordering::Relaxed));
+}
+
+fn search<E: Env>(i: &mut Info<'_, E>) {
+    for (name, value) in ::search::info::totals(&i.shared.engine.search) {
+        i.line(name, value);
+    }
 }
 
 fn sentinel<E: Env>(i: &mut Info<'_, E>) {
