@@ -341,6 +341,11 @@ impl<E: Env> Persist<E> {
         while !commits.is_idle() && shared.env.now().mono < deadline {
             self.hear(asked, LOOK).await;
         }
+        if !commits.is_idle() {
+            tracing::warn!(
+                "A transaction over several shards has not ended in time. Only some of its shards may have carried it out."
+            );
+        }
     }
 
     /// Tells the others that this process ends. The leader of the voters names its successor, so that the next hand-over need not wait

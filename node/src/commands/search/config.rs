@@ -9,7 +9,7 @@ use crate::worker::host::HostCx;
 use ::search::settings::{Defaults, OUT_OF_BOUNDS, UNKNOWN_SETTING, WRONG_TYPE};
 use engine::commands::search::definition::{self, CONFIG_GET, CONFIG_SET};
 use engine::commands::search::error;
-use engine::spec::Handler;
+use engine::spec::{Handler, flag};
 use engine::text::glob;
 use engine::{Command, Error, HostOutcome};
 use proto::resp::Reply;
@@ -24,7 +24,7 @@ pub static CONFIG: Command = Command {
             run: Handler::Host,
             ..CONFIG_GET
         },
-        Command { run: Handler::Host, ..CONFIG_SET },
+        Command { flags: CONFIG_SET.flags | flag::LOGGED, run: Handler::Host, ..CONFIG_SET },
     ],
     ..definition::CONFIG
 };
