@@ -68,10 +68,18 @@ fn compare(kind: &str, all: &[(String, Texts)]) -> Vec<String> {
 }
 
 fn users(client: &mut Client) -> Result<Texts> {
-    listed(client, &["ACL", "LIST"], |line| {
+    let mut users = listed(client, &["ACL", "LIST"], |line| {
         let line = line.as_bytes()?;
         Some((line.split(|c| *c == b' ').nth(1)?, line))
-    })
+    })?;
+    users.values_mut().for_each(|line| *line = without_default_flag(line));
+    Ok(users)
+}
+
+/// The first release does not list `sanitize-payload`, which all users have unless a rule says otherwise.
+fn without_default_flag(line: &[u8]) -> Vec<u8> {
+    let rules = line.split(|c| *c == b' ').skip(2).filter(|word| *word != b"sanitize-payload");
+    rules.collect::<Vec<_>>().join(&b' ')
 }
 
 fn libraries(client: &mut Client) -> Result<Texts> {
