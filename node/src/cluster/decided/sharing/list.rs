@@ -120,6 +120,20 @@ impl List {
         read().ok_or_else(|| format!("the list {id} has the format of another release"))
     }
 
+    fn users<E: Env>(&self, shared: &Shared<E>) -> Result<Vec<User>, String> {
+        let (rules, read) = (rules(shared), &shared.state.sharing.read_users);
+        let (mut before, mut by_line) = (std::mem::take(&mut *proto::lock(read)), BTreeMap::new());
+        let mut users = Vec::with_capacity(self.texts.len());
+        for (name, line) in &self.texts {
+            let user = before.remove(line).map_or_else(|| read_user(&rules, line), Ok);
+            let user = user.map_err(|error| format!("user {}: {error}", name.escape_ascii()))?;
+            users.push(user.clone());
+            by_line.insert(line.clone(), user);
+        }
+        *proto::lock(read) = by_line;
+        Ok(users)
+    }
+
     /// Reads the rules of users, and compiles libraries.
     fn contents<E: Env>(&self, shared: &Shared<E>) -> Result<Contents, String> {
         let engine = &shared.engine;
@@ -128,13 +142,7 @@ impl List {
             Kind::Users if !self.texts.contains_key(DEFAULT) => {
                 return Err("the default user is missing".into());
             }
-            Kind::Users => {
-                let rules = rules(shared);
-                let users = self.texts.iter().map(|(name, line)| {
-                    read_user(&rules, line).map_err(|error| format!("user {}: {error}", name.escape_ascii()))
-                });
-                Contents::Users(users.collect::<Result<_, _>>()?)
-            }
+            Kind::Users => Contents::Users(self.users(shared)?),
             Kind::Indexes => {
                 let all = self.texts.iter().map(|(name, text)| {
                     Some((indexes::defined(std::str::from_utf8(name).ok()?)?, text.clone()))

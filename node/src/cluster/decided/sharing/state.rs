@@ -24,6 +24,8 @@ pub struct SharingState {
     pub(super) has_job: Notify,
     indexes: Mutex<Indexes>,
     pub(super) wants_list: Notify,
+    /// The users of the list that was read last, by their lines. Rules take long to read, and a change leaves most of them alone.
+    pub(super) read_users: Mutex<BTreeMap<Vec<u8>, User>>,
 }
 
 #[derive(Default)]
