@@ -766,3 +766,165 @@ fn a_script_that_could_hold_its_worker_after_a_write_says_so() {
         assert_eq!((last.has_acted, last.may_loop), (true, may_loop), "{rest}");
     }
 }
+
+/// The results of a call, as text.
+fn results(call: &str) -> String {
+    let reply = eval(&format!(
+        "local function all(...) local t = {{...}} for i = 1, select('#', ...) do \
+        t[i] = type(t[i]) == 'table' and cjson.encode(t[i]) or tostring(t[i]) end \
+        return table.concat(t, ', ') end return all({call})"
+    ));
+    assert!(reply.starts_with('$'), "{reply}");
+    reply.lines().nth(1).unwrap().to_string()
+}
+
+#[test]
+fn functions_of_the_sandbox_answer() {
+    for (call, text) in [
+        ("redis.sha1hex({}) == redis.sha1hex('')", "true"),
+        ("redis.sha1hex(1e-20) == redis.sha1hex('1e-20')", "true"),
+        ("redis.sha1hex(-tonumber('0')) == redis.sha1hex('-0')", "true"),
+        ("redis.sha1hex(2^53) == redis.sha1hex(tostring(2^53))", "true"),
+        ("redis.log('0.5', {}, 1, nil)", ""),
+        ("redis.error_reply()", "{\"err\":\"ERR wrong number or type of arguments\"}"),
+        ("redis.error_reply(1)", "{\"err\":\"ERR wrong number or type of arguments\"}"),
+        ("redis.error_reply('-x \\r\\n')", "{\"err\":\"ERR x\"}"),
+        ("redis.error_reply('')", "{\"err\":\"ERR \"}"),
+        ("redis.status_reply('a', 'b')", "{\"err\":\"ERR wrong number or type of arguments\"}"),
+        ("redis.status_reply('a')", "{\"ok\":\"a\"}"),
+        ("redis.setresp('3.5')", ""),
+        ("redis.set_repl({})", ""),
+        ("redis.breakpoint(), redis.replicate_commands(1)", "false, true"),
+        ("redis.debug({}, nil)", ""),
+        ("pcall(redis.setresp, 4)", "false, ERR RESP version must be 2 or 3."),
+        ("xpcall(redis.sha1hex, type)", "false, table"),
+        ("pcall(math.random, 0)", "false, bad argument #1 to 'random' (interval is empty)"),
+        ("math.random('7', 2^32 + 7.9)", "7"),
+        ("math.randomseed('0x10')", ""),
+        ("type(os.clock(1))", "number"),
+        ("#select(2, pcall(function() return _G[('x'):rep(1e5)] end))", "100072"),
+        ("#('ab'):rep('40000.5'), #(''):rep(2^31 - 1)", "80000, 0"),
+        ("pcall(string.rep, 'x', 2^28 - 1)", "false, not enough memory"),
+        ("cjson.new().encode_sparse_array()", "false, 2, 10"),
+        ("cjson.new().encode_sparse_array('on', '3', 4.5)", "true, 3, 4"),
+        ("cjson.new().encode_max_depth(5), cjson.encode_max_depth()", "5, 1000"),
+        ("cjson.new().decode_max_depth(7)", "7"),
+        ("cjson.new().encode_keep_buffer('off')", "false"),
+        ("cjson.new().decode_invalid_numbers(false)", "false"),
+        ("cjson.new().encode_invalid_numbers('null')", "null"),
+        ("cjson.new().encode_invalid_numbers(true)", "true"),
+        ("cjson.new() == cjson.new()", "false"),
+        ("coroutine.wrap(function() return cjson.new() end)().new().encode({1})", "[1]"),
+    ] {
+        assert_eq!(results(call), text, "{call}");
+    }
+}
+
+#[test]
+fn some_functions_fail_without_a_position() {
+    for (call, text) in [
+        ("redis.sha1hex()", "wrong number of arguments"),
+        ("redis.log(1)", "redis.log() requires two arguments or more."),
+        ("redis.log('x', 'y')", "First argument must be a number (log level)."),
+        ("redis.log(4, 'y')", "Invalid debug level."),
+        ("redis.setresp()", "redis.setresp() requires one argument."),
+        ("redis.setresp({})", "RESP version must be 2 or 3."),
+        ("redis.set_repl()", "redis.set_repl() requires two arguments."),
+        (
+            "redis.set_repl(4)",
+            "Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.",
+        ),
+        ("('x'):rep(2^28 - 1)", "not enough memory"),
+    ] {
+        assert_eq!(error(&format!("return {call}")), format!("ERR {text}"), "{call}");
+    }
+}
+
+#[test]
+fn other_functions_fail_with_a_position() {
+    for (call, text) in [
+        ("math.random({})", "bad argument #1 to 'random' (number expected, got table)"),
+        ("math.random(1, nil)", "bad argument #2 to 'random' (number expected, got nil)"),
+        ("math.random(2, 1)", "bad argument #2 to 'random' (interval is empty)"),
+        ("math.random(1, 2, 3)", "wrong number of arguments"),
+        ("math.randomseed()", "bad argument #1 to 'randomseed' (number expected, got no value)"),
+        ("math.randomseed(cjson.null)", "bad argument #1 to 'randomseed' (number expected, got userdata)"),
+        ("_G[{}]", "Second argument to luaProtectedTableError must be a string or number"),
+        ("_G[1.5]", "Script attempted to access nonexistent global variable '1.5'"),
+        (
+            "cjson.encode_sparse_array(1, 2, 3, 4)",
+            "bad argument #4 to 'encode_sparse_array' (found too many arguments)",
+        ),
+        (
+            "cjson.encode_sparse_array(nil, -1)",
+            "bad argument #1 to 'encode_sparse_array' (expected integer between 0 and 2147483647)",
+        ),
+        (
+            "cjson.encode_sparse_array(nil, 1, {})",
+            "bad argument #3 to 'encode_sparse_array' (number expected, got table)",
+        ),
+        (
+            "cjson.encode_max_depth(0)",
+            "bad argument #1 to 'encode_max_depth' (expected integer between 1 and 2147483647)",
+        ),
+        (
+            "cjson.decode_max_depth(nil, nil)",
+            "bad argument #2 to 'decode_max_depth' (found too many arguments)",
+        ),
+        (
+            "cjson.encode_number_precision(15)",
+            "bad argument #1 to 'encode_number_precision' (expected integer between 1 and 14)",
+        ),
+        ("cjson.encode_keep_buffer(1)", "bad argument #1 to 'encode_keep_buffer' (invalid option '1')"),
+        (
+            "cjson.encode_keep_buffer({})",
+            "bad argument #1 to 'encode_keep_buffer' (string expected, got table)",
+        ),
+        (
+            "cjson.encode_invalid_numbers('x')",
+            "bad argument #1 to 'encode_invalid_numbers' (invalid option 'x')",
+        ),
+        ("redis.error_reply(('x'):rep(2^27))", "not enough memory"),
+    ] {
+        assert_eq!(error(&format!("return {call}")), format!("ERR user_script:1: {text}"), "{call}");
+    }
+}
+
+#[test]
+fn register_function_checks_its_arguments() {
+    let load = |r: &mut Runner, args: &str| {
+        let text = format!("#!lua name=x\nlocal r, f = redis.register_function, function() end r{args}");
+        r.run_args(&[b"FUNCTION", b"LOAD", b"REPLACE", text.as_bytes()])
+    };
+    let mut r = Runner::default();
+    for (args, text) in [
+        ("()", "wrong number of arguments to redis.register_function"),
+        (
+            "('f')",
+            "calling redis.register_function with a single argument is only applicable to Lua table (representing named arguments).",
+        ),
+        ("({}, f)", "first argument to redis.register_function must be a string"),
+        ("('f', 1)", "second argument to redis.register_function must be a function"),
+        ("('f', f) r('f', f)", "Function already exists in the library"),
+        ("{f}", "unknown argument given to redis.register_function"),
+        ("{[true] = 1}", "named argument key given to redis.register_function is not a string"),
+        ("{function_name = f}", "function_name argument given to redis.register_function must be a string"),
+        ("{description = f}", "description argument given to redis.register_function must be a string"),
+        ("{callback = 1}", "callback argument given to redis.register_function must be a function"),
+        (
+            "{flags = 1}",
+            "flags argument to redis.register_function must be a table representing function flags",
+        ),
+        ("{flags = {'x'}}", "unknown flag given"),
+        ("{callback = f}", "redis.register_function must get a function name argument"),
+        ("{function_name = 'f'}", "redis.register_function must get a callback argument"),
+        ("('f', f) redis.log()", "redis.log() requires two arguments or more."),
+    ] {
+        assert_eq!(load(&mut r, args), format!("-ERR Error registering functions: ERR {text}\r\n"));
+    }
+    assert_eq!(load(&mut r, "{FUNCTION_NAME = 2, callback = f}"), "$1\r\nx\r\n");
+    assert_eq!(load(&mut r, "(1, function() r('g', f) end)"), "$1\r\nx\r\n");
+    assert!(
+        r.run("FCALL 1 0").starts_with("-ERR redis.register_function can only be called on FUNCTION LOAD")
+    );
+}
