@@ -4,7 +4,7 @@ use super::args::{Answer, Args, Fail, function, one};
 use super::direct::{self, Results, Seen, SharedResults, Stack, Step, Stop};
 use super::format::format_g;
 use super::json_settings::{Invalid, OwnSettings, Settings};
-use super::pack::BYTES_MAX;
+use super::limits::BYTES_MAX;
 use mlua::{Lua, MultiValue, Table, Value};
 use smallvec::SmallVec;
 use std::rc::Rc;

@@ -3,7 +3,7 @@
 //! Invariant: no length that the input claims makes room for anything; depth is bounded both ways.
 
 use super::direct::{self, Results, Seen, SharedResults, Stack, Step, Stop};
-use super::pack::{BYTES_MAX, RESULTS_MAX};
+use super::limits::{BYTES_MAX, RESULTS_MAX};
 use mlua::{Lua, Table};
 
 pub fn library(lua: &Lua, results: &SharedResults) -> mlua::Result<Table> {

@@ -5,7 +5,7 @@
 #![allow(unsafe_code)]
 
 use super::format::format_g;
-use super::pack::BYTES_MAX;
+use super::limits::BYTES_MAX;
 use mlua::ffi::{self, lua_State};
 use mlua::{Lua, Table, Value};
 use proto::resp::Reply;

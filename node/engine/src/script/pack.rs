@@ -4,6 +4,7 @@
 
 use super::args::number_of;
 use super::direct::{self, Results, SharedResults, Stack, Step, Stop};
+use super::limits::{BYTES_MAX, RESULTS_MAX};
 use mlua::{Lua, Table};
 
 pub fn library(lua: &Lua, results: &SharedResults) -> mlua::Result<Table> {
@@ -14,8 +15,6 @@ pub fn library(lua: &Lua, results: &SharedResults) -> mlua::Result<Table> {
 const INTEGER_BYTES_MAX: usize = 32;
 /// Alignment of `!` without a number: that of a double.
 const ALIGN_NATIVE: usize = 8;
-/// Longest string that a library makes. What is longer would not fit into the interpreter.
-pub const BYTES_MAX: usize = super::limits::MEMORY_MAX;
 
 /// A format as far as it is read.
 struct Format<'a> {
@@ -233,9 +232,6 @@ fn pop_number(results: &mut Results) -> Option<f64> {
         _ => None,
     }
 }
-
-/// Results of one call. Below what Lua's stack takes.
-pub const RESULTS_MAX: usize = 7000;
 
 fn size(args: &mut Stack, results: &mut Results) -> Result<(), Stop> {
     let text = args.bytes(0)?;
