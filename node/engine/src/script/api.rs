@@ -4,8 +4,7 @@ use super::args::{Answer, Args, Fail, function, one, to_number};
 use super::convert::error_table;
 use super::debug::Debugger;
 use super::native;
-use super::sandbox::{add, constant};
-use mlua::{Lua, Table, Value};
+use mlua::{Function, IntoLua, Lua, Table, Value};
 use sha1::{Digest, Sha1};
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
@@ -295,4 +294,14 @@ fn draw(lua: &Lua, args: &Args, state: &State) -> Answer {
         return args.error(args.len() - 1, "interval is empty");
     }
     one(lua, (r * (high - low + 1.0)).floor() + low)
+}
+
+/// A constant or function of the table `redis`.
+fn add(table: &Table, lua: &Lua, name: &str, value: impl IntoLua) -> mlua::Result<()> {
+    table.raw_set(name, value.into_lua(lua)?)
+}
+
+/// A function that answers with one value.
+fn constant(lua: &Lua, name: &'static str, value: bool) -> mlua::Result<Function> {
+    function(lua, name, move |lua, _| one(lua, value))
 }

@@ -1,6 +1,7 @@
 //! Arguments of the sandbox's functions, taken as Lua's auxiliary library takes them, and their answers.
 
-use super::format::format_g;
+pub use super::convert::to_bytes;
+use super::format::number_of;
 use super::native::{self, ERROR, ERROR_AT, OK};
 use mlua::{Function, IntoLua, Lua, MultiValue, Value};
 
@@ -120,28 +121,6 @@ pub fn to_number(value: &Value) -> Option<f64> {
         Value::Integer(n) => Some(*n as f64),
         Value::Number(n) => Some(*n),
         Value::String(s) => number_of(&s.as_bytes()),
-        _ => None,
-    }
-}
-
-/// The number that a text is. Follows Lua: space around it, and hexadecimal.
-pub fn number_of(text: &[u8]) -> Option<f64> {
-    let text = std::str::from_utf8(text).ok()?.trim();
-    let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
-    if let Some(hex) = unsigned.strip_prefix("0x").or(unsigned.strip_prefix("0X")) {
-        let number = u64::from_str_radix(hex, 16).ok()? as f64;
-        return Some(if text.starts_with('-') { -number } else { number });
-    }
-    let is_number = |c: u8| c.is_ascii_digit() || matches!(c, b'.' | b'e' | b'E' | b'+' | b'-');
-    text.bytes().all(is_number).then(|| text.parse().ok())?
-}
-
-/// The bytes of a string, or of a number as Lua writes it.
-pub fn to_bytes(value: &Value) -> Option<Vec<u8>> {
-    match value {
-        Value::String(s) => Some(s.as_bytes().to_vec()),
-        Value::Integer(n) => Some(format_g(*n as f64, 14).into_bytes()),
-        Value::Number(n) => Some(format_g(*n, 14).into_bytes()),
         _ => None,
     }
 }

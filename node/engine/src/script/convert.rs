@@ -215,6 +215,16 @@ impl<'a> Reader<'a> {
     }
 }
 
+/// The bytes of a string, or of a number as Lua writes it.
+pub fn to_bytes(value: &Value) -> Option<Vec<u8>> {
+    match value {
+        Value::String(s) => Some(s.as_bytes().to_vec()),
+        Value::Integer(n) => Some(format_g(*n as f64, 14).into_bytes()),
+        Value::Number(n) => Some(format_g(*n, 14).into_bytes()),
+        _ => None,
+    }
+}
+
 /// An error as scripts see it. `text`: code and message.
 pub fn error_table(lua: &Lua, text: &str) -> mlua::Result<Table> {
     let text = text.trim_matches(['\r', '\n']);
@@ -239,7 +249,7 @@ pub struct ScriptError {
 impl ScriptError {
     /// `None`: the value is no table with an error.
     pub fn of(table: &Table) -> Option<ScriptError> {
-        let text = |name: &str| super::args::to_bytes(&table.raw_get::<Value>(name).ok()?);
+        let text = |name: &str| to_bytes(&table.raw_get::<Value>(name).ok()?);
         let lossy = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
         Some(ScriptError {
             text: text("err")?,

@@ -6,8 +6,7 @@
 //! Invariant: Lua raises no error while a function runs, since [`Stack`] allocates nothing. Its results are made after it has returned.
 #![allow(unsafe_code)]
 
-use super::args::number_of;
-use super::format::format_g;
+use super::format::{format_g, number_of};
 use super::memory::Memory;
 use super::native::closure_of;
 use mlua::ffi::{self, lua_State, lua_upvalueindex};

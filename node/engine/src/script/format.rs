@@ -1,4 +1,4 @@
-//! Numbers as C's `%g` writes them.
+//! Numbers as C's `%g` writes them, and as Lua reads them.
 
 /// `%.<precision>g`.
 pub fn format_g(value: f64, precision: usize) -> String {
@@ -29,6 +29,18 @@ pub fn format_g(value: f64, precision: usize) -> String {
 
 fn trim(text: &str) -> &str {
     if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text }
+}
+
+/// The number that a text is. Follows Lua: space around it, and hexadecimal.
+pub fn number_of(text: &[u8]) -> Option<f64> {
+    let text = std::str::from_utf8(text).ok()?.trim();
+    let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
+    if let Some(hex) = unsigned.strip_prefix("0x").or(unsigned.strip_prefix("0X")) {
+        let number = u64::from_str_radix(hex, 16).ok()? as f64;
+        return Some(if text.starts_with('-') { -number } else { number });
+    }
+    let is_number = |c: u8| c.is_ascii_digit() || matches!(c, b'.' | b'e' | b'E' | b'+' | b'-');
+    text.bytes().all(is_number).then(|| text.parse().ok())?
 }
 
 #[cfg(test)]

@@ -247,7 +247,7 @@ impl Interpreter {
                 None => "ERR unknown error".into(),
             },
             (None, Ok((false, value))) => {
-                let text = args::to_bytes(&value).unwrap_or_else(|| b"unknown error".to_vec());
+                let text = super::convert::to_bytes(&value).unwrap_or_else(|| b"unknown error".to_vec());
                 format!("ERR {}", String::from_utf8_lossy(&text))
             }
             (None, Err(error)) => format!("ERR {error}"),

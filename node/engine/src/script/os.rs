@@ -2,7 +2,6 @@
 
 use super::api::State;
 use super::args::{function, one};
-use super::sandbox::add;
 use mlua::{Lua, Table};
 use std::fmt;
 use std::rc::Rc;
@@ -28,6 +27,6 @@ impl fmt::Debug for Clock {
 pub(super) fn library(lua: &Lua, state: &Rc<State>) -> mlua::Result<Table> {
     let (os, state) = (lua.create_table()?, state.clone());
     let seconds = move || state.clock.get().map_or(0.0, |clock| clock.0().as_secs_f64());
-    add(&os, lua, "clock", function(lua, "clock", move |lua, _| one(lua, seconds()))?)?;
+    os.raw_set("clock", function(lua, "clock", move |lua, _| one(lua, seconds()))?)?;
     Ok(os)
 }

@@ -2,8 +2,8 @@
 //!
 //! Invariant: no length of a format makes anything larger than what the format's values need.
 
-use super::args::number_of;
 use super::direct::{self, Results, SharedResults, Stack, Step, Stop};
+use super::format::number_of;
 use super::limits::{BYTES_MAX, RESULTS_MAX};
 use mlua::{Lua, Table};
 

@@ -10,7 +10,7 @@ use super::args::{Answer, Fail, function, one};
 use super::control::Watch;
 use super::direct::{Results, SharedResults};
 use super::{bit, cjson, cmsgpack, native, pack, search};
-use mlua::{Function, IntoLua, Lua, Table, Value};
+use mlua::{Function, Lua, Table, Value};
 
 /// Functions of Lua's base library that scripts may call as they are.
 const PLAIN: &[&str] = &[
@@ -200,14 +200,4 @@ fn repeat(lua: &Lua, args: &super::args::Args) -> Answer {
     let text = args.bytes(0)?;
     let count = usize::try_from(args.integer(1)? as i32).unwrap_or(0);
     one(lua, lua.create_string(text.repeat(count))?)
-}
-
-/// A constant or function of the table `redis`.
-pub fn add(table: &Table, lua: &Lua, name: &str, value: impl IntoLua) -> mlua::Result<()> {
-    table.raw_set(name, value.into_lua(lua)?)
-}
-
-/// A function that answers with one value.
-pub fn constant(lua: &Lua, name: &'static str, value: bool) -> mlua::Result<Function> {
-    function(lua, name, move |lua, _| one(lua, value))
 }

@@ -482,7 +482,7 @@ impl Debugger {
             false => {
                 let text = match value {
                     Value::Table(table) => super::convert::ScriptError::of(table).map(|error| error.text),
-                    value => super::args::to_bytes(value),
+                    value => super::convert::to_bytes(value),
                 };
                 let mut line = b"<error> ".to_vec();
                 match text {
