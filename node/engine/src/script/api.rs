@@ -44,7 +44,7 @@ pub struct State {
     /// Who debugs the script, and the tables behind read-only ones.
     pub debugger: RefCell<Option<(Rc<Debugger>, Table)>>,
     random: Cell<u64>,
-    pub(super) clock: OnceCell<super::os::Clock>,
+    pub(super) clock: Rc<OnceCell<super::os::Clock>>,
 }
 
 impl Default for State {
@@ -54,7 +54,7 @@ impl Default for State {
             is_resp3: Cell::new(false),
             log: RefCell::default(),
             debugger: RefCell::default(),
-            clock: OnceCell::new(),
+            clock: Rc::default(),
             // As POSIX's generator begins, and Redis's.
             random: Cell::new(0x1234_ABCD_330E),
         }

@@ -108,7 +108,9 @@ impl Interpreter {
         api::random(&lua, &math, &state)?;
         let redis = api::redis(&lua, &state, &server, kind == Kind::Eval)?;
         let sandbox = Sandbox::new(&lua, &watch, redis)?;
-        sandbox.behind.raw_set("os", sandbox.protect(&lua, &super::os::library(&lua, &state)?)?)?;
+        sandbox
+            .behind
+            .raw_set("os", sandbox.protect(&lua, &super::os::library(&lua, state.clock.clone())?)?)?;
         let handler = native::handler(&lua, tostring)?;
         let globals = (kind == Kind::Eval).then_some(&sandbox.behind);
         let starter = native::starter(&lua, &watch, &handler, globals)?;
@@ -138,7 +140,8 @@ impl Interpreter {
     /// Makes its scripts stop for a debugger.
     pub fn debug(&self, debugger: Rc<Debugger>) {
         *self.state.debugger.borrow_mut() = Some((debugger.clone(), self.sandbox.protected.clone()));
-        Console::open(&self.lua, debugger, &self.sandbox, self.server.clone(), &self.watch)
+        let Sandbox { protected, behind, globals, .. } = &self.sandbox;
+        Console::open(&self.lua, debugger, protected, behind, globals, self.server.clone(), &self.watch)
             .expect("a new interpreter has room for a debugger");
     }
 
@@ -204,7 +207,7 @@ impl Interpreter {
         self.watch.begin(Some(running.clone()));
         self.watch.set_may_move(may_move);
         let writer = Writer { tables: 0, out, is_script_resp3: false, error: None };
-        let mut start = Start { function, keys, argv, state: &self.state, writer, written: None };
+        let mut start = Start { function, keys, argv, is_resp3: &self.state.is_resp3, writer, written: None };
         let result = self.server.during(call, || self.starter.call::<Option<Value>>(start.pointer()));
         self.state.is_running.set(false);
         match (self.watch.finish(), start.written, result) {

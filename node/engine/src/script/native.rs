@@ -8,7 +8,6 @@
 //! called, and at most [`ffi::LUA_MINSTACK`] slots are used beyond the arguments.
 #![allow(unsafe_code)]
 
-use super::api::State;
 use super::control::Watch;
 use super::convert::{self, TooLong, Writer};
 use super::limits::MEMORY_MAX;
@@ -118,7 +117,8 @@ pub struct Start<'a> {
     pub function: c_int,
     pub keys: &'a [&'a [u8]],
     pub argv: &'a [&'a [u8]],
-    pub state: &'a State,
+    /// The script has asked for RESP3.
+    pub is_resp3: &'a Cell<bool>,
     pub writer: Writer<'a>,
     /// What came of writing the result. `None`: the function has failed, or was ended.
     pub written: Option<std::result::Result<(), TooLong>>,
@@ -604,7 +604,7 @@ unsafe extern "C-unwind" fn starter_c(l: *mut lua_State) -> c_int {
             return 1;
         }
         if !watch_of(l).has_ended() {
-            start.writer.is_script_resp3 = start.state.is_resp3.get();
+            start.writer.is_script_resp3 = start.is_resp3.get();
             start.written = Some(start.writer.put_top(l, 0));
         }
         0

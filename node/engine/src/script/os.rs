@@ -1,8 +1,8 @@
 //! The table `os`. As in Redis it has only `clock`, with which a script measures how long its parts take.
 
-use super::api::State;
 use super::args::{function, one};
 use mlua::{Lua, Table};
+use std::cell::OnceCell;
 use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -24,9 +24,9 @@ impl fmt::Debug for Clock {
     }
 }
 
-pub(super) fn library(lua: &Lua, state: &Rc<State>) -> mlua::Result<Table> {
-    let (os, state) = (lua.create_table()?, state.clone());
-    let seconds = move || state.clock.get().map_or(0.0, |clock| clock.0().as_secs_f64());
+pub(super) fn library(lua: &Lua, clock: Rc<OnceCell<Clock>>) -> mlua::Result<Table> {
+    let os = lua.create_table()?;
+    let seconds = move || clock.get().map_or(0.0, |clock| clock.0().as_secs_f64());
     os.raw_set("clock", function(lua, "clock", move |lua, _| one(lua, seconds()))?)?;
     Ok(os)
 }

@@ -19,7 +19,6 @@ mod tests;
 
 use super::control::{End, Running, Watch};
 use super::native::{CALL, Server};
-use super::sandbox::Sandbox;
 use crate::Args;
 use copied::{Copied, Copies};
 use input::leading_number;
@@ -649,16 +648,18 @@ impl Console {
     pub fn open(
         lua: &Lua,
         debugger: Rc<Debugger>,
-        sandbox: &Sandbox,
+        protected: &Table,
+        globals: &Table,
+        environment: &Table,
         server: Rc<Server>,
         watch: &Watch,
     ) -> mlua::Result<()> {
         watch.set_debugger(debugger.clone());
         let console = Console {
             debugger,
-            protected: sandbox.protected.clone(),
-            globals: sandbox.behind.clone(),
-            environment: sandbox.globals.clone(),
+            protected: protected.clone(),
+            globals: globals.clone(),
+            environment: environment.clone(),
             server,
             watch,
         };
