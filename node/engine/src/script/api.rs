@@ -1,10 +1,9 @@
 //! The tables `redis` and `server`, and `math.random`, which behaves the same on every machine.
 
-use super::args::{Answer, Args, Fail, function, one, to_number};
-use super::convert::error_table;
 use super::debug::Debugger;
+use super::direct::{self, Results, Seen, Stack, Step, Stop};
 use super::native;
-use mlua::{Function, IntoLua, Lua, Table, Value};
+use mlua::{IntoLua, Lua, Table, Value};
 use sha1::{Digest, Sha1};
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
@@ -80,13 +79,25 @@ impl State {
     }
 }
 
+type Run = fn(&mut Stack, &mut Results, &State) -> Result<(), Stop>;
+
+/// Puts functions that know the state into a table.
+fn add_functions(
+    table: &Table,
+    lua: &Lua,
+    state: &Rc<State>,
+    functions: &[(&'static str, Run)],
+) -> mlua::Result<()> {
+    functions.iter().try_for_each(|&(name, run)| {
+        let state = state.clone();
+        table.raw_set(name, direct::function(lua, name, move |args, results| run(args, results, &state))?)
+    })
+}
+
 /// An error as `redis.error_reply` makes it.
-fn error(lua: &Lua, state: &State, text: &str) -> Fail {
+fn error(state: &State, text: &str) -> Result<(), Stop> {
     state.tell_error(text.as_bytes());
-    match error_table(lua, &format!("ERR {text}")) {
-        Ok(table) => Fail::Raw(Value::Table(table)),
-        Err(error) => error.into(),
-    }
+    Err(Stop::Reply(text.into()))
 }
 
 /// What libraries see while they load, beside `register_function`: the log and the version.
@@ -97,8 +108,7 @@ pub fn common(lua: &Lua, state: &Rc<State>) -> mlua::Result<Table> {
     }
     add(&redis, lua, "REDIS_VERSION", REDIS_VERSION)?;
     add(&redis, lua, "REDIS_VERSION_NUM", REDIS_VERSION_NUM)?;
-    let state = state.clone();
-    add(&redis, lua, "log", function(lua, "log", move |lua, args| log(lua, args, &state))?)?;
+    add_functions(&redis, lua, state, &[("log", log)])?;
     Ok(redis)
 }
 
@@ -123,185 +133,160 @@ pub fn redis(lua: &Lua, state: &Rc<State>, server: &native::Server, is_eval: boo
     add(&redis, lua, "pcall", native::call(lua, server, native::CALL, false, outside)?)?;
     let outside = "ERR redis.acl_check_cmd can only be called inside a script invocation";
     add(&redis, lua, "acl_check_cmd", native::call(lua, server, native::CHECK, true, outside)?)?;
-    for (name, run) in [
-        ("sha1hex", sha1hex as fn(&Lua, &Args, &State) -> Answer),
+    let functions: [(&'static str, Run); 5] = [
+        ("sha1hex", sha1hex),
         ("error_reply", error_reply),
         ("status_reply", status_reply),
-    ] {
-        let of = state.clone();
-        add(&redis, lua, name, function(lua, name, move |lua, args| run(lua, args, &of))?)?;
-    }
-    let of = state.clone();
-    add(&redis, lua, "setresp", function(lua, "setresp", move |lua, args| set_resp(lua, args, &of))?)?;
-    let of = state.clone();
-    add(&redis, lua, "set_repl", function(lua, "set_repl", move |lua, args| set_repl(lua, args, &of))?)?;
+        ("setresp", set_resp),
+        ("set_repl", set_repl),
+    ];
+    add_functions(&redis, lua, state, &functions)?;
     for (name, flags) in
         [("REPL_NONE", 0), ("REPL_AOF", 1), ("REPL_SLAVE", 2), ("REPL_REPLICA", 2), ("REPL_ALL", 3)]
     {
         add(&redis, lua, name, flags)?;
     }
     if is_eval {
-        let of = state.clone();
-        let breakpoint = function(lua, "breakpoint", move |lua, _| breakpoint(lua, &of))?;
-        add(&redis, lua, "breakpoint", breakpoint)?;
-        let of = state.clone();
-        add(&redis, lua, "debug", function(lua, "debug", move |_, args| debug(args, &of))?)?;
-        add(&redis, lua, "replicate_commands", constant(lua, "replicate_commands", true)?)?;
+        let functions: [(&'static str, Run); 3] = [
+            ("breakpoint", breakpoint),
+            ("debug", debug),
+            ("replicate_commands", |_, results, _| results.push(Step::Boolean(true))),
+        ];
+        add_functions(&redis, lua, state, &functions)?;
     }
     Ok(redis)
 }
 
 /// Stops a script that is debugged at its next line; says whether it is.
-fn breakpoint(lua: &Lua, state: &State) -> Answer {
+fn breakpoint(_: &mut Stack, results: &mut Results, state: &State) -> Result<(), Stop> {
     let debugger = state.debugger.borrow();
     debugger.iter().for_each(|(debugger, _)| debugger.stop_soon());
-    one(lua, debugger.is_some())
+    results.push(Step::Boolean(debugger.is_some()))
 }
 
 /// Shows values to the person who debugs the script.
-fn debug(args: &Args, state: &State) -> Answer {
+fn debug(args: &mut Stack, _: &mut Results, state: &State) -> Result<(), Stop> {
     if let Some((debugger, protected)) = &*state.debugger.borrow() {
-        debugger.tell_values(args.all(), protected);
+        debugger.tell_values(&args.values()?, protected);
     }
-    Ok(mlua::MultiValue::new())
+    Ok(())
 }
 
-fn log(lua: &Lua, args: &Args, state: &State) -> Answer {
-    if args.len() < 2 {
-        return Err(error(lua, state, "redis.log() requires two arguments or more."));
+fn log(args: &mut Stack, _: &mut Results, state: &State) -> Result<(), Stop> {
+    if args.args() < 2 {
+        return error(state, "redis.log() requires two arguments or more.");
     }
-    let Some(level) = to_number(args.value(0)) else {
-        return Err(error(lua, state, "First argument must be a number (log level)."));
+    let Some(level) = args.arg(0)?.number() else {
+        return error(state, "First argument must be a number (log level).");
     };
     if !(0..=3).contains(&(level as i64)) {
-        return Err(error(lua, state, "Invalid debug level."));
+        return error(state, "Invalid debug level.");
     }
-    let words: Vec<Vec<u8>> = args.all()[1..].iter().filter_map(super::args::to_bytes).collect();
+    let mut words = Vec::new();
+    for index in 1..args.args() {
+        words.extend(args.arg(index)?.bytes());
+    }
     let mut lines = state.log.borrow_mut();
     if lines.len() < LOG_LINES_MAX {
         lines.push((level as u8, words.join(&b' ')));
     }
-    Ok(mlua::MultiValue::new())
+    Ok(())
 }
 
-fn sha1hex(lua: &Lua, args: &Args, state: &State) -> Answer {
-    if args.len() != 1 {
-        return Err(error(lua, state, "wrong number of arguments"));
+fn sha1hex(args: &mut Stack, results: &mut Results, state: &State) -> Result<(), Stop> {
+    if args.args() != 1 {
+        return error(state, "wrong number of arguments");
     }
-    let bytes = super::args::to_bytes(args.value(0)).unwrap_or_default();
-    one(lua, super::cache::hex(&Sha1::digest(bytes).into()))
+    let bytes = args.arg(0)?.bytes().unwrap_or_default();
+    results.push_string(super::cache::hex(&Sha1::digest(bytes).into()).as_bytes())
 }
 
 /// Redis answers with an error instead of raising it where the argument is no string.
-fn one_string(lua: &Lua, args: &Args, state: &State) -> Result<Vec<u8>, Answer> {
-    match args.all() {
-        [Value::String(text)] => Ok(text.as_bytes().to_vec()),
-        _ => Err(match error(lua, state, "wrong number or type of arguments") {
-            Fail::Raw(table) => one(lua, table),
-            fail => Err(fail),
-        }),
-    }
+fn not_one_string(results: &mut Results, state: &State) -> Result<(), Stop> {
+    let text = "wrong number or type of arguments";
+    state.tell_error(text.as_bytes());
+    results.push_reply("err", format!("ERR {text}").as_bytes())
 }
 
-fn error_reply(lua: &Lua, args: &Args, state: &State) -> Answer {
-    match one_string(lua, args, state) {
-        Ok(bytes) => {
-            let text = bytes.strip_prefix(b"-").unwrap_or(&bytes);
-            state.tell_error(&[b"-", text].concat());
-            let text = text.trim_ascii_end();
-            let table = lua.create_table()?;
-            let has_code = text.contains(&b' ');
-            let text = if has_code { text.to_vec() } else { [b"ERR ", text].concat() };
-            table.raw_set("err", lua.create_string(text)?)?;
-            one(lua, table)
-        }
-        Err(answer) => answer,
-    }
+fn error_reply(args: &mut Stack, results: &mut Results, state: &State) -> Result<(), Stop> {
+    let (1, Seen::String(bytes)) = (args.args(), args.arg(0)?) else { return not_one_string(results, state) };
+    let text = bytes.strip_prefix(b"-").unwrap_or(bytes);
+    state.tell_error(&[b"-", text].concat());
+    let text = text.trim_ascii_end();
+    let has_code = text.contains(&b' ');
+    let text = if has_code { text.to_vec() } else { [b"ERR ", text].concat() };
+    // Not in steps: if there is no memory for a long text, the error has a position.
+    let lua = args.lua();
+    results.push_value(lua, lua.create_table_from([("err", lua.create_string(text)?)])?)
 }
 
-fn status_reply(lua: &Lua, args: &Args, state: &State) -> Answer {
-    match one_string(lua, args, state) {
-        Ok(text) => {
-            let table = lua.create_table()?;
-            table.raw_set("ok", lua.create_string(text)?)?;
-            one(lua, table)
-        }
-        Err(answer) => answer,
-    }
+fn status_reply(args: &mut Stack, results: &mut Results, state: &State) -> Result<(), Stop> {
+    let (1, Seen::String(text)) = (args.args(), args.arg(0)?) else { return not_one_string(results, state) };
+    results.push_reply("ok", text)
 }
 
-fn set_resp(lua: &Lua, args: &Args, state: &State) -> Answer {
+fn set_resp(args: &mut Stack, _: &mut Results, state: &State) -> Result<(), Stop> {
     if !state.is_running.get() {
-        return Err(error(lua, state, "redis.setresp can only be called inside a script invocation"));
+        return error(state, "redis.setresp can only be called inside a script invocation");
     }
-    if args.len() != 1 {
-        return Err(error(lua, state, "redis.setresp() requires one argument."));
+    if args.args() != 1 {
+        return error(state, "redis.setresp() requires one argument.");
     }
-    match to_number(args.value(0)).map(|n| n as i64) {
+    match args.arg(0)?.number().map(|n| n as i64) {
         Some(version @ (2 | 3)) => state.is_resp3.set(version == 3),
-        _ => return Err(error(lua, state, "RESP version must be 2 or 3.")),
+        _ => return error(state, "RESP version must be 2 or 3."),
     }
-    Ok(mlua::MultiValue::new())
+    Ok(())
 }
 
 /// Accepted and without effect: copies that lack what their primary has would break what replication promises.
-fn set_repl(lua: &Lua, args: &Args, state: &State) -> Answer {
+fn set_repl(args: &mut Stack, _: &mut Results, state: &State) -> Result<(), Stop> {
     if !state.is_running.get() {
-        return Err(error(lua, state, "redis.set_repl can only be called inside a script invocation"));
+        return error(state, "redis.set_repl can only be called inside a script invocation");
     }
-    if args.len() != 1 {
-        return Err(error(lua, state, "redis.set_repl() requires two arguments."));
+    if args.args() != 1 {
+        return error(state, "redis.set_repl() requires two arguments.");
     }
-    match to_number(args.value(0)).unwrap_or(0.0) as i64 {
-        0..=3 => Ok(mlua::MultiValue::new()),
-        _ => Err(error(
-            lua,
-            state,
-            "Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.",
-        )),
+    match args.arg(0)?.number().unwrap_or(0.0) as i64 {
+        0..=3 => Ok(()),
+        _ => error(state, "Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE."),
     }
 }
 
 /// Puts Redis's generator into the library `math`.
 pub fn random(lua: &Lua, math: &Table, state: &Rc<State>) -> mlua::Result<()> {
-    let of = state.clone();
-    math.raw_set("random", function(lua, "random", move |lua, args| draw(lua, args, &of))?)?;
-    let of = state.clone();
-    let seed = function(lua, "randomseed", move |_, args| {
-        if !of.is_running.get() {
-            return Fail::at("math.randomseed can only be called inside a script invocation");
-        }
-        of.seed(args.integer(0)?);
-        Ok(mlua::MultiValue::new())
-    })?;
-    math.raw_set("randomseed", seed)
+    add_functions(math, lua, state, &[("random", draw), ("randomseed", seed)])
 }
 
-fn draw(lua: &Lua, args: &Args, state: &State) -> Answer {
+fn seed(args: &mut Stack, _: &mut Results, state: &State) -> Result<(), Stop> {
     if !state.is_running.get() {
-        return Fail::at("math.random can only be called inside a script invocation");
+        return Stop::at("math.randomseed can only be called inside a script invocation");
+    }
+    state.seed(args.integer(0, None)?);
+    Ok(())
+}
+
+fn draw(args: &mut Stack, results: &mut Results, state: &State) -> Result<(), Stop> {
+    if !state.is_running.get() {
+        return Stop::at("math.random can only be called inside a script invocation");
     }
     const MAX: u32 = i32::MAX as u32;
     let r = f64::from(state.random() % MAX) / f64::from(MAX);
-    let int = |index: usize| args.integer(index).map(|n| f64::from(n as i32));
-    let (low, high) = match args.len() {
-        0 => return one(lua, r),
+    let count = args.args();
+    let mut int = |index: usize| args.integer(index, None).map(|n| f64::from(n as i32));
+    let (low, high) = match count {
+        0 => return results.push(Step::Number(r)),
         1 => (1.0, int(0)?),
         2 => (int(0)?, int(1)?),
-        _ => return Fail::at("wrong number of arguments"),
+        _ => return Stop::at("wrong number of arguments"),
     };
     if low > high {
-        return args.error(args.len() - 1, "interval is empty");
+        return args.bad_arg(count - 1, "interval is empty");
     }
-    one(lua, (r * (high - low + 1.0)).floor() + low)
+    results.push(Step::Number((r * (high - low + 1.0)).floor() + low))
 }
 
 /// A constant or function of the table `redis`.
 fn add(table: &Table, lua: &Lua, name: &str, value: impl IntoLua) -> mlua::Result<()> {
     table.raw_set(name, value.into_lua(lua)?)
-}
-
-/// A function that answers with one value.
-fn constant(lua: &Lua, name: &'static str, value: bool) -> mlua::Result<Function> {
-    function(lua, name, move |lua, _| one(lua, value))
 }

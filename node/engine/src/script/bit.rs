@@ -1,9 +1,9 @@
 //! The library `bit`: operations on 32 bits. Behaves as LuaBitOp 1.0.2, which Redis carries.
 
-use super::direct::{self, Results, SharedResults, Stack, Step, Stop};
+use super::direct::{self, Results, Stack, Step, Stop};
 use mlua::{Lua, Table};
 
-pub fn library(lua: &Lua, results: &SharedResults) -> mlua::Result<Table> {
+pub fn library(lua: &Lua) -> mlua::Result<Table> {
     let functions: [(&'static str, direct::Run); 12] = [
         ("tobit", |s, out| signed(out, bits(s, 0)?)),
         ("bnot", |s, out| signed(out, !bits(s, 0)?)),
@@ -18,7 +18,7 @@ pub fn library(lua: &Lua, results: &SharedResults) -> mlua::Result<Table> {
         ("bswap", |s, out| signed(out, bits(s, 0)?.swap_bytes())),
         ("tohex", to_hex),
     ];
-    direct::library(lua, results, &functions)
+    direct::library(lua, &functions)
 }
 
 /// An argument modulo 2^32. Fractions round to even, as adding 2^52 + 2^51 does.

@@ -1,73 +1,46 @@
 //! The library `cjson`: values as JSON. Behaves as lua-cjson 2.1.0, which Redis carries.
 
-use super::args::{Answer, Args, Fail, function, one};
-use super::direct::{self, Results, Seen, SharedResults, Stack, Step, Stop};
+use super::direct::{self, Results, Seen, Stack, Step, Stop};
 use super::format::format_g;
 use super::json_settings::{Invalid, OwnSettings, Settings};
 use super::limits::BYTES_MAX;
-use mlua::{Lua, MultiValue, Table, Value};
+use mlua::{Lua, Table, Value};
 use smallvec::SmallVec;
 use std::rc::Rc;
 
-pub fn library(lua: &Lua, results: &SharedResults, settings: Rc<OwnSettings>) -> mlua::Result<Table> {
+pub fn library(lua: &Lua, settings: Rc<OwnSettings>) -> mlua::Result<Table> {
     let table = lua.create_table()?;
-    type Setter = fn(&Lua, &Args, &mut Settings) -> Answer;
-    let functions: [(&'static str, Setter); 8] = [
-        ("encode_sparse_array", |lua, a, s| {
-            at_most(a, 3)?;
-            set_flag(a, 0, &mut s.converts_sparse)?;
-            set_number(a, 1, &mut s.sparse_ratio, 0)?;
-            set_number(a, 2, &mut s.sparse_safe, 0)?;
-            let values = [
-                Value::Boolean(s.converts_sparse),
-                Value::Integer(s.sparse_ratio),
-                Value::Integer(s.sparse_safe),
-            ];
-            let _ = lua;
-            Ok(MultiValue::from_iter(values))
+    type Setter = fn(&mut Stack, &mut Results, &mut Settings) -> Result<(), Stop>;
+    // With the most arguments that each takes.
+    let functions: [(&'static str, usize, Setter); 8] = [
+        ("encode_sparse_array", 3, |a, out, s| {
+            set_flag(a, out, &mut s.converts_sparse)?;
+            set_number(a, out, 1, &mut s.sparse_ratio, 0)?;
+            set_number(a, out, 2, &mut s.sparse_safe, 0)
         }),
-        ("encode_max_depth", |lua, a, s| {
-            at_most(a, 1)?;
-            set_number(a, 0, &mut s.encode_depth_max, 1)?;
-            one(lua, s.encode_depth_max)
-        }),
-        ("decode_max_depth", |lua, a, s| {
-            at_most(a, 1)?;
-            set_number(a, 0, &mut s.decode_depth_max, 1)?;
-            one(lua, s.decode_depth_max)
-        }),
-        ("encode_number_precision", |lua, a, s| {
-            at_most(a, 1)?;
-            if !a.value(0).is_nil() && !(1..=14).contains(&a.integer(0)?) {
-                return a.error(0, "expected integer between 1 and 14");
+        ("encode_max_depth", 1, |a, out, s| set_number(a, out, 0, &mut s.encode_depth_max, 1)),
+        ("decode_max_depth", 1, |a, out, s| set_number(a, out, 0, &mut s.decode_depth_max, 1)),
+        ("encode_number_precision", 1, |a, out, s| {
+            if !(1..=14).contains(&a.integer(0, Some(s.precision))?) {
+                return a.bad_arg(0, "expected integer between 1 and 14");
             }
-            set_number(a, 0, &mut s.precision, 1)?;
-            one(lua, s.precision)
+            set_number(a, out, 0, &mut s.precision, 1)
         }),
-        ("encode_keep_buffer", |lua, a, s| {
-            at_most(a, 1)?;
-            set_flag(a, 0, &mut s.keeps_buffer)?;
-            one(lua, s.keeps_buffer)
-        }),
-        ("decode_array_with_array_mt", |lua, a, s| {
-            at_most(a, 1)?;
-            set_flag(a, 0, &mut s.marks_arrays)?;
-            one(lua, s.marks_arrays)
-        }),
-        ("encode_invalid_numbers", encode_invalid),
-        ("decode_invalid_numbers", |lua, a, s| {
-            at_most(a, 1)?;
-            set_flag(a, 0, &mut s.decode_invalid)?;
-            one(lua, s.decode_invalid)
-        }),
+        ("encode_keep_buffer", 1, |a, out, s| set_flag(a, out, &mut s.keeps_buffer)),
+        ("decode_array_with_array_mt", 1, |a, out, s| set_flag(a, out, &mut s.marks_arrays)),
+        ("encode_invalid_numbers", 1, encode_invalid),
+        ("decode_invalid_numbers", 1, |a, out, s| set_flag(a, out, &mut s.decode_invalid)),
     ];
-    for (name, f) in functions {
+    for (name, args_max, f) in functions {
         let settings = settings.clone();
-        let run = move |lua: &Lua, args: &Args| {
+        let run = move |stack: &mut Stack, results: &mut Results| {
+            if stack.args() > args_max {
+                return stack.bad_arg(args_max, "found too many arguments");
+            }
             let mut changed = settings.get();
-            f(lua, args, &mut changed).inspect(|_| settings.set(changed))
+            f(stack, results, &mut changed).map(|()| settings.set(changed))
         };
-        table.raw_set(name, function(lua, name, run)?)?;
+        table.raw_set(name, direct::function(lua, name, run)?)?;
     }
     type Coder = fn(&mut Stack, &mut Results, &Settings) -> Result<(), Stop>;
     for (name, f) in [("encode", encode as Coder), ("decode", decode)] {
@@ -76,66 +49,63 @@ pub fn library(lua: &Lua, results: &SharedResults, settings: Rc<OwnSettings>) ->
             1 => f(stack, results, &settings.get()),
             _ => stack.bad_arg(0, "expected 1 argument"),
         };
-        table.raw_set(name, direct::function(lua, results, name, run)?)?;
+        table.raw_set(name, direct::function(lua, name, run)?)?;
     }
-    let results = results.clone();
-    table.raw_set(
-        "new",
-        function(lua, "new", move |lua, _| one(lua, library(lua, &results, Rc::default())?))?,
-    )?;
+    let new = direct::function(lua, "new", |stack, results| {
+        let lua = stack.lua();
+        results.push_value(lua, library(lua, Rc::default())?)
+    })?;
+    table.raw_set("new", new)?;
     table.raw_set("null", Value::NULL)?;
     table.raw_set("_NAME", "cjson")?;
     table.raw_set("_VERSION", "2.1.0")?;
     Ok(table)
 }
 
-fn at_most(args: &Args, count: usize) -> Result<(), Fail> {
-    match args.len() > count {
-        true => args.error(count, "found too many arguments"),
-        false => Ok(()),
-    }
-}
-
-fn set_number(args: &Args, index: usize, setting: &mut i64, min: i64) -> Result<(), Fail> {
+/// Sets a number unless its argument is nil, and answers with the setting.
+fn set_number(
+    args: &mut Stack,
+    out: &mut Results,
+    index: usize,
+    setting: &mut i64,
+    min: i64,
+) -> Result<(), Stop> {
     const MAX: i64 = i32::MAX as i64;
-    if !args.value(index).is_nil() {
-        let value = args.integer(index)?;
-        if !(min..=MAX).contains(&value) {
-            return args.error(0, &format!("expected integer between {min} and {MAX}"));
-        }
-        *setting = value;
+    *setting = args.integer(index, Some(*setting))?;
+    if !(min..=MAX).contains(setting) {
+        return args.bad_arg(0, &format!("expected integer between {min} and {MAX}"));
     }
-    Ok(())
+    out.push(Step::Number(*setting as f64))
 }
 
-fn word(args: &Args, words: &[&str]) -> Result<usize, Fail> {
+fn word(args: &mut Stack, words: &[&str]) -> Result<usize, Stop> {
     let text = args.bytes(0)?;
-    match words.iter().position(|w| w.as_bytes() == text) {
+    match words.iter().position(|w| w.as_bytes() == &*text) {
         Some(place) => Ok(place),
-        None => args.error(0, &format!("invalid option '{}'", String::from_utf8_lossy(&text))),
+        None => args.bad_arg(0, &format!("invalid option '{}'", String::from_utf8_lossy(&text))),
     }
 }
 
-fn set_flag(args: &Args, index: usize, setting: &mut bool) -> Result<(), Fail> {
-    match args.value(index) {
-        Value::Nil => {}
-        Value::Boolean(value) => *setting = *value,
+/// Sets a flag unless the first argument is nil, and answers with the setting.
+fn set_flag(args: &mut Stack, out: &mut Results, setting: &mut bool) -> Result<(), Stop> {
+    match args.arg(0)? {
+        Seen::Nil => {}
+        Seen::Boolean(value) => *setting = value,
         _ => *setting = word(args, &["off", "on"])? == 1,
     }
-    Ok(())
+    out.push(Step::Boolean(*setting))
 }
 
-fn encode_invalid(lua: &Lua, args: &Args, settings: &mut Settings) -> Answer {
-    at_most(args, 1)?;
-    settings.encode_invalid = match args.value(0) {
-        Value::Nil => settings.encode_invalid,
-        Value::Boolean(true) => Invalid::Written,
-        Value::Boolean(false) => Invalid::Refused,
+fn encode_invalid(args: &mut Stack, out: &mut Results, settings: &mut Settings) -> Result<(), Stop> {
+    settings.encode_invalid = match args.arg(0)? {
+        Seen::Nil => settings.encode_invalid,
+        Seen::Boolean(true) => Invalid::Written,
+        Seen::Boolean(false) => Invalid::Refused,
         _ => [Invalid::Refused, Invalid::Written, Invalid::Null][word(args, &["off", "on", "null"])?],
     };
     match settings.encode_invalid {
-        Invalid::Null => one(lua, "null"),
-        other => one(lua, other == Invalid::Written),
+        Invalid::Null => out.push_string(b"null"),
+        other => out.push(Step::Boolean(other == Invalid::Written)),
     }
 }
 

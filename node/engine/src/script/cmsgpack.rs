@@ -2,11 +2,11 @@
 //!
 //! Invariant: no length that the input claims makes room for anything; depth is bounded both ways.
 
-use super::direct::{self, Results, Seen, SharedResults, Stack, Step, Stop};
+use super::direct::{self, Results, Seen, Stack, Step, Stop};
 use super::limits::{BYTES_MAX, RESULTS_MAX};
 use mlua::{Lua, Table};
 
-pub fn library(lua: &Lua, results: &SharedResults) -> mlua::Result<Table> {
+pub fn library(lua: &Lua) -> mlua::Result<Table> {
     let functions: [(&'static str, direct::Run); 4] = [
         ("pack", pack),
         ("unpack", |s, results| unpack(results, &s.bytes(0)?, 0, 0)),
@@ -15,7 +15,7 @@ pub fn library(lua: &Lua, results: &SharedResults) -> mlua::Result<Table> {
             unpack(results, &s.bytes(0)?, s.integer(1, None)?, s.integer(2, Some(0))?)
         }),
     ];
-    let table = direct::library(lua, results, &functions)?;
+    let table = direct::library(lua, &functions)?;
     for (name, text) in [
         ("_NAME", "cmsgpack"),
         ("_VERSION", "lua-cmsgpack 0.4.0"),

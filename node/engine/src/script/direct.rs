@@ -1,16 +1,17 @@
-//! Library functions that read their arguments on Lua's stack, and describe their results in a list.
+//! Functions for scripts that read their arguments on Lua's stack, and describe their results in a list.
 //!
 //! Why not closures: `mlua` makes a reference for each string and table that it hands over, and a protected call for each that it makes.
 //! With those, a short script that uses `cjson` or `bit` takes nearly twice as long as in Redis.
 //!
-//! Invariant: Lua raises no error while a function runs, since [`Stack`] allocates nothing. Its results are made after it has returned.
+//! Invariant: Lua raises no error while a function runs, since [`Stack`] allocates nothing and `mlua` protects its own calls.
+//! The function's results and errors are made after it has returned.
 #![allow(unsafe_code)]
 
 use super::format::{format_g, number_of};
 use super::memory::Memory;
 use super::native::closure_of;
 use mlua::ffi::{self, lua_State, lua_upvalueindex};
-use mlua::{Function, LightUserData, Lua};
+use mlua::{Function, IntoLua, LightUserData, Lua, Value};
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::ffi::c_int;
@@ -26,11 +27,16 @@ const KEPT_BYTES: usize = 64 * 1024;
 /// The field of a metatable by which `cjson` knows an array.
 const ARRAY_MARK: &std::ffi::CStr = c"__is_cjson_array";
 
+/// The field of the registry through which a value passes between the stack and `mlua`. It is never nil, so setting it allocates nothing.
+const PASSED: &std::ffi::CStr = c"passed value";
+
 /// Why a function has no results.
 #[derive(Debug)]
 pub enum Stop {
     /// The script gets this error, with its position before it.
     Error(String),
+    /// The script gets a table whose `err` is this text after the code ERR, as from a command.
+    Reply(String),
     /// Its tables are nested too deeply for the stack. It runs again with more.
     Room,
 }
@@ -38,6 +44,15 @@ pub enum Stop {
 impl Stop {
     pub fn at<T>(text: impl Into<String>) -> Result<T, Stop> {
         Err(Stop::Error(text.into()))
+    }
+}
+
+impl From<mlua::Error> for Stop {
+    fn from(error: mlua::Error) -> Stop {
+        Stop::Error(match error {
+            mlua::Error::MemoryError(_) => "not enough memory".into(),
+            other => other.to_string(),
+        })
     }
 }
 
@@ -55,7 +70,7 @@ pub enum Seen<'l> {
     Other(&'static str),
 }
 
-impl Seen<'_> {
+impl<'l> Seen<'l> {
     pub fn type_name(self) -> &'static str {
         match self {
             Seen::Nil => "nil",
@@ -65,6 +80,22 @@ impl Seen<'_> {
             Seen::String(_) => "string",
             Seen::Table(_) => "table",
             Seen::Other(name) => name,
+        }
+    }
+    /// The bytes of a string, or of a number's text.
+    pub fn bytes(self) -> Option<Cow<'l, [u8]>> {
+        match self {
+            Seen::String(bytes) => Some(bytes.into()),
+            Seen::Number(number) => Some(format_g(number, 14).into_bytes().into()),
+            _ => None,
+        }
+    }
+    /// A number, or a text that is one.
+    pub fn number(self) -> Option<f64> {
+        match self {
+            Seen::Number(number) => Some(number),
+            Seen::String(text) => number_of(text),
+            _ => None,
         }
     }
     /// The number, if it is one that an array has as a key.
@@ -115,20 +146,13 @@ impl<'l> Stack<'l> {
     }
     /// The bytes of a string, or of a number's text.
     pub fn bytes(&mut self, index: usize) -> Result<Cow<'l, [u8]>, Stop> {
-        match self.arg(index)? {
-            Seen::String(bytes) => Ok(bytes.into()),
-            Seen::Number(number) => Ok(format_g(number, 14).into_bytes().into()),
-            other => self.bad_type(index, "string", other),
-        }
+        let arg = self.arg(index)?;
+        arg.bytes().map_or_else(|| self.bad_type(index, "string", arg), Ok)
     }
     /// A number, or a text that is one.
     pub fn number(&mut self, index: usize) -> Result<f64, Stop> {
         let arg = self.arg(index)?;
-        match arg {
-            Seen::Number(number) => Ok(number),
-            Seen::String(text) if let Some(number) = number_of(text) => Ok(number),
-            _ => self.bad_type(index, "number", arg),
-        }
+        arg.number().map_or_else(|| self.bad_type(index, "number", arg), Ok)
     }
     /// The same without its fraction. `default`: for an argument that may be left out.
     pub fn integer(&mut self, index: usize, default: Option<i64>) -> Result<i64, Stop> {
@@ -140,6 +164,33 @@ impl<'l> Stack<'l> {
     /// From now on errors call an argument that is missing "nil".
     pub fn fill_with_nil(&mut self) {
         self.missing = "nil";
+    }
+
+    /// The interpreter, for what steps cannot make. It is slow, and must not be used to run a script or to change an argument.
+    pub fn lua(&mut self) -> &'l Lua {
+        // SAFETY: the interpreter is running. Above the arguments `mlua` has the room that Lua gives to each C function.
+        unsafe {
+            ffi::lua_settop(self.l, self.args);
+            Lua::get_or_init_from_ptr(self.l)
+        }
+    }
+    /// All arguments as `mlua` has them, for a function that keeps or shows them. It ends the reading of all tables.
+    pub fn values(&mut self) -> Result<Vec<Value>, Stop> {
+        let (lua, name) = (self.lua(), PASSED.to_string_lossy());
+        let values = (1..=self.args).map(|place| {
+            // SAFETY: there is room for one value. Nil would remove the field.
+            unsafe {
+                if ffi::lua_isnil(self.l, place) != 0 {
+                    return Ok(Value::Nil);
+                }
+                ffi::lua_pushvalue(self.l, place);
+                ffi::lua_setfield(self.l, ffi::LUA_REGISTRYINDEX, PASSED.as_ptr());
+            }
+            lua.named_registry_value(&name)
+        });
+        let values = values.collect::<mlua::Result<_>>();
+        pass(lua, false)?;
+        Ok(values?)
     }
 
     pub fn element(&mut self, table: Table, index: i64) -> Result<Seen<'l>, Stop> {
@@ -213,7 +264,7 @@ impl<'l> Stack<'l> {
     /// The place is in use.
     unsafe fn see(&mut self, place: c_int) -> Result<Seen<'l>, Stop> {
         let l = self.l;
-        // SAFETY: a string lives until the function returns, since nothing is collected before that.
+        // SAFETY: a string lives until the function returns, since the arguments refer to it until then.
         unsafe {
             Ok(match ffi::lua_type(l, place) {
                 ffi::LUA_TNIL => Seen::Nil,
@@ -254,6 +305,8 @@ pub enum Step {
     /// The next so many of [`Results::bytes`].
     String(usize),
     Table,
+    /// The value of [`Results::push_value`].
+    Passed,
     /// The last value, a table, gets a metatable with [`ARRAY_MARK`].
     MarkArray,
     /// The last value becomes an element of the table before it.
@@ -271,10 +324,6 @@ pub struct Results {
 }
 
 impl Results {
-    pub fn new(memory: Rc<Memory>) -> Results {
-        Results { steps: Vec::new(), bytes: Vec::new(), memory }
-    }
-
     /// Steps may take as much as the interpreter has left. Each value has two, and takes half of their size in a table.
     pub fn push(&mut self, step: Step) -> Result<(), Stop> {
         self.steps.push(step);
@@ -290,6 +339,20 @@ impl Results {
         self.push(Step::String(bytes.len()))
     }
 
+    /// A table with one field, as scripts see a status or an error.
+    pub fn push_reply(&mut self, field: &str, text: &[u8]) -> Result<(), Stop> {
+        self.push(Step::Table)?;
+        self.push_string(field.as_bytes())?;
+        self.push_string(text)?;
+        self.push(Step::SetPair)
+    }
+
+    /// A value that was made with [`Stack::lua`]. A call may have one, and it is not nil.
+    pub fn push_value(&mut self, lua: &Lua, value: impl IntoLua) -> Result<(), Stop> {
+        pass(lua, value)?;
+        self.push(Step::Passed)
+    }
+
     fn is_large(&self) -> bool {
         self.bytes.capacity().max(self.steps.capacity() * size_of::<Step>()) > KEPT_BYTES
     }
@@ -303,7 +366,17 @@ impl Results {
 }
 
 pub type Run = fn(&mut Stack, &mut Results) -> Result<(), Stop>;
-pub type SharedResults = Rc<RefCell<Results>>;
+type SharedResults = Rc<RefCell<Results>>;
+
+/// Prepares an interpreter for [`function`].
+pub fn attach(lua: &Lua, memory: Rc<Memory>) -> mlua::Result<()> {
+    lua.set_app_data(SharedResults::new(Results { steps: Vec::new(), bytes: Vec::new(), memory }.into()));
+    pass(lua, false)
+}
+
+fn pass(lua: &Lua, value: impl IntoLua) -> mlua::Result<()> {
+    lua.set_named_registry_value(&PASSED.to_string_lossy(), value)
+}
 
 struct Direct {
     name: &'static str,
@@ -311,36 +384,35 @@ struct Direct {
     results: SharedResults,
 }
 
-/// A function that scripts can call. `name` stands in what it says of its arguments. `run` may be called several times for one call.
+/// A function that scripts can call. `name` stands in what it says of its arguments. If `run` reads tables inside one another,
+/// it may be called several times for one call.
 pub fn function(
     lua: &Lua,
-    results: &SharedResults,
     name: &'static str,
     run: impl Fn(&mut Stack, &mut Results) -> Result<(), Stop> + 'static,
 ) -> mlua::Result<Function> {
-    let direct = Rc::new(Direct { name, run: Box::new(run), results: results.clone() });
+    let results = lua.app_data_ref::<SharedResults>().expect("the interpreter is attached").clone();
+    let direct = Rc::new(Direct { name, run: Box::new(run), results });
     let address = LightUserData(Rc::as_ptr(&direct).cast_mut().cast());
     let owner = lua.create_function(move |_, ()| Ok(direct.name))?;
     closure_of(lua, direct_c, (address, owner))
 }
 
 /// A library with these functions.
-pub fn library(
-    lua: &Lua,
-    results: &SharedResults,
-    functions: &[(&'static str, Run)],
-) -> mlua::Result<mlua::Table> {
+pub fn library(lua: &Lua, functions: &[(&'static str, Run)]) -> mlua::Result<mlua::Table> {
     let table = lua.create_table()?;
     for (name, run) in functions {
-        table.raw_set(*name, function(lua, results, name, *run)?)?;
+        table.raw_set(*name, function(lua, name, *run)?)?;
     }
     Ok(table)
 }
 
 enum Outcome {
     Done,
-    /// The bytes of the results are the error's text.
+    /// The result is the error's text, which still lacks its position.
     Failed,
+    /// The result is the error.
+    Raised,
     Room,
 }
 
@@ -348,15 +420,17 @@ impl Direct {
     fn call(&self, mut stack: Stack) -> Outcome {
         let results = &mut *self.results.borrow_mut();
         results.clear();
-        match (self.run)(&mut stack, results) {
-            Ok(()) => Outcome::Done,
-            Err(Stop::Room) => Outcome::Room,
-            Err(Stop::Error(text)) => {
-                results.clear();
-                results.bytes.extend_from_slice(text.as_bytes());
-                Outcome::Failed
+        let Err(stop) = (self.run)(&mut stack, results) else { return Outcome::Done };
+        results.clear();
+        let (outcome, pushed) = match stop {
+            Stop::Room => return Outcome::Room,
+            Stop::Error(text) => (Outcome::Failed, results.push_string(text.as_bytes())),
+            Stop::Reply(text) => {
+                (Outcome::Raised, results.push_reply("err", format!("ERR {text}").as_bytes()))
             }
-        }
+        };
+        pushed.expect("so few steps are not refused");
+        outcome
     }
 }
 
@@ -379,19 +453,26 @@ unsafe extern "C-unwind" fn direct_c(l: *mut lua_State) -> c_int {
                 strings: PhantomData,
             });
             let results = direct.results.as_ptr();
-            match outcome {
-                Outcome::Done if (*results).is_large() => {
+            let count = match outcome {
+                Outcome::Room => {
+                    ffi::lua_settop(l, args);
+                    continue;
+                }
+                _ if (*results).is_large() => {
                     // They are freed also if Lua has no memory for them.
                     ffi::lua_settop(l, 0);
                     ffi::lua_pushcfunction(l, push_results_c);
                     ffi::lua_pushlightuserdata(l, results.cast());
                     let status = ffi::lua_pcall(l, 1, ffi::LUA_MULTRET, 0);
                     (*results).clear();
-                    return if status == 0 { ffi::lua_gettop(l) } else { ffi::lua_error(l) };
+                    if status == 0 { ffi::lua_gettop(l) } else { ffi::lua_error(l) }
                 }
-                Outcome::Done => return push_results(l, &*results),
-                Outcome::Failed => raise(l, &(*results).bytes),
-                Outcome::Room => ffi::lua_settop(l, args),
+                _ => push_results(l, &*results),
+            };
+            match outcome {
+                Outcome::Failed => raise_top(l),
+                Outcome::Raised => ffi::lua_error(l),
+                _ => return count,
             }
         }
         raise(l, b"stack overflow")
@@ -433,6 +514,14 @@ unsafe fn push_results(l: *mut lua_State, results: &Results) -> c_int {
                 }
                 // Without room for its pairs, so that they come in the same order as in Redis.
                 Step::Table => ffi::lua_createtable(l, 0, 0),
+                Step::Passed => {
+                    if ffi::lua_checkstack(l, 2) == 0 {
+                        raise(l, b"stack overflow");
+                    }
+                    ffi::lua_getfield(l, ffi::LUA_REGISTRYINDEX, PASSED.as_ptr());
+                    ffi::lua_pushboolean(l, 0);
+                    ffi::lua_setfield(l, ffi::LUA_REGISTRYINDEX, PASSED.as_ptr());
+                }
                 Step::MarkArray => {
                     assert!(top >= 1 && ffi::lua_istable(l, -1) != 0);
                     if ffi::lua_checkstack(l, 3) == 0 {
@@ -466,8 +555,20 @@ unsafe fn raise(l: *mut lua_State, text: &[u8]) -> ! {
     // SAFETY: as the caller's.
     unsafe {
         ffi::lua_settop(l, 0);
-        ffi::luaL_where(l, 1);
         ffi::lua_pushlstring(l, text.as_ptr().cast(), text.len());
+        raise_top(l)
+    }
+}
+
+/// The same for the text on top of the stack.
+///
+/// # Safety
+/// As [`push_results`], with room for one value.
+unsafe fn raise_top(l: *mut lua_State) -> ! {
+    // SAFETY: as the caller's.
+    unsafe {
+        ffi::luaL_where(l, 1);
+        ffi::lua_insert(l, -2);
         ffi::lua_concat(l, 2);
         ffi::lua_error(l)
     }

@@ -10,7 +10,7 @@ use super::debug::{Console, Debugger};
 use super::library::{Collected, Library};
 use super::native::{Serve, Server, Start};
 use super::sandbox::Sandbox;
-use super::{args, native};
+use super::{direct, native};
 use crate::Error;
 use mlua::chunk::ChunkMode;
 use mlua::{Function, Lua, LuaOptions, RegistryKey, StdLib, Table, Value};
@@ -101,6 +101,7 @@ impl Interpreter {
     fn build(kind: Kind) -> mlua::Result<Interpreter> {
         let lua = Lua::new_with(StdLib::TABLE | StdLib::STRING | StdLib::MATH, LuaOptions::default())?;
         let watch = Box::<Watch>::default();
+        direct::attach(&lua, watch.memory.clone())?;
         let state = Rc::<State>::default();
         let server = Rc::<Server>::default();
         let tostring: Function = lua.globals().raw_get("tostring")?;
@@ -293,8 +294,8 @@ fn load_globals(
 ) -> mlua::Result<Table> {
     let redis = api::common(lua, state)?;
     let collected = collected.clone();
-    let register = args::function(lua, "register_function", move |lua, args| {
-        super::library::register(lua, args, &mut collected.borrow_mut())
+    let register = direct::function(lua, "register_function", move |args, _| {
+        super::library::register(args, &mut collected.borrow_mut())
     })?;
     redis.raw_set("register_function", register)?;
     let globals = lua.create_table()?;

@@ -6,13 +6,13 @@
 //! Invariant: the libraries of the data change only under the exclusive global lock, so that a snapshot has them as they were at its
 //! instant. Those that a cluster shares change at any time, and follow in the replication stream as a whole.
 
-use super::args::{Answer, Args, Fail, to_bytes};
 use super::cache::ScriptFlags;
-use super::convert::error_table;
+use super::convert::to_bytes;
+use super::direct::{Stack, Stop};
 use super::interpreter::{Interpreter, Kind};
 use super::reach::Plan;
 use crate::Error;
-use mlua::{Function, Lua, MultiValue, Table, Value};
+use mlua::{Function, Table, Value};
 use proto::resp::split_inline;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -307,51 +307,49 @@ fn is_name(name: &[u8]) -> bool {
     !name.is_empty() && name.iter().all(|c| c.is_ascii_alphanumeric() || *c == b'_')
 }
 
-fn raise<T>(lua: &Lua, text: &str) -> Result<T, Fail> {
-    let text = if text.starts_with("ERR ") { text.to_string() } else { format!("ERR {text}") };
-    Err(Fail::Raw(Value::Table(error_table(lua, &text)?)))
+fn raise<T>(text: &str) -> Result<T, Stop> {
+    Err(Stop::Reply(text.strip_prefix("ERR ").unwrap_or(text).into()))
 }
 
 /// `redis.register_function`. `collected`: `None` while no library is loaded.
-pub fn register(lua: &Lua, args: &Args, collected: &mut Option<Collected>) -> Answer {
+pub fn register(args: &mut Stack, collected: &mut Option<Collected>) -> Result<(), Stop> {
     let Some(collected) = collected else {
-        return raise(lua, "redis.register_function can only be called on FUNCTION LOAD command");
+        return raise("redis.register_function can only be called on FUNCTION LOAD command");
     };
-    let (function, callback) = match args.all() {
-        [named] => named_arguments(lua, named)?,
+    let (function, callback) = match &args.values()?[..] {
+        [named] => named_arguments(named)?,
         [name, callback] => {
             let Some(name) = to_bytes(name) else {
-                return raise(lua, "first argument to redis.register_function must be a string");
+                return raise("first argument to redis.register_function must be a string");
             };
             let Value::Function(callback) = callback else {
-                return raise(lua, "second argument to redis.register_function must be a function");
+                return raise("second argument to redis.register_function must be a function");
             };
             (
                 LibraryFunction { name: text(name), description: None, flags: ScriptFlags::default() },
                 callback.clone(),
             )
         }
-        _ => return raise(lua, "wrong number of arguments to redis.register_function"),
+        _ => return raise("wrong number of arguments to redis.register_function"),
     };
     if !is_name(function.name.as_bytes()) {
-        return raise(lua, NAME_ERROR);
+        return raise(NAME_ERROR);
     }
     if !collected.callbacks.raw_get::<Value>(function.name.as_str())?.is_nil() {
-        return raise(lua, "Function already exists in the library");
+        return raise("Function already exists in the library");
     }
     collected.callbacks.raw_set(function.name.as_str(), callback)?;
     collected.functions.push(function);
-    Ok(MultiValue::new())
+    Ok(())
 }
 
 fn text(bytes: Vec<u8>) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-fn named_arguments(lua: &Lua, named: &Value) -> Result<(LibraryFunction, Function), Fail> {
+fn named_arguments(named: &Value) -> Result<(LibraryFunction, Function), Stop> {
     let Value::Table(named) = named else {
         return raise(
-            lua,
             "calling redis.register_function with a single argument is only applicable to Lua table (representing named arguments).",
         );
     };
@@ -360,58 +358,48 @@ fn named_arguments(lua: &Lua, named: &Value) -> Result<(LibraryFunction, Functio
     for pair in named.pairs::<Value, Value>() {
         let (key, value) = pair?;
         let Some(key) = to_bytes(&key) else {
-            return raise(lua, "named argument key given to redis.register_function is not a string");
+            return raise("named argument key given to redis.register_function is not a string");
         };
         match key.to_ascii_lowercase().as_slice() {
             b"function_name" => match to_bytes(&value) {
                 Some(bytes) => name = Some(text(bytes)),
                 None => {
-                    return raise(
-                        lua,
-                        "function_name argument given to redis.register_function must be a string",
-                    );
+                    return raise("function_name argument given to redis.register_function must be a string");
                 }
             },
             b"description" => match to_bytes(&value) {
                 Some(bytes) => description = Some(bytes),
                 None => {
-                    return raise(
-                        lua,
-                        "description argument given to redis.register_function must be a string",
-                    );
+                    return raise("description argument given to redis.register_function must be a string");
                 }
             },
             b"callback" => match value {
                 Value::Function(f) => callback = Some(f),
                 _ => {
-                    return raise(
-                        lua,
-                        "callback argument given to redis.register_function must be a function",
-                    );
+                    return raise("callback argument given to redis.register_function must be a function");
                 }
             },
             b"flags" => match value {
-                Value::Table(table) => flags = read_flags(lua, &table)?,
+                Value::Table(table) => flags = read_flags(&table)?,
                 _ => {
                     return raise(
-                        lua,
                         "flags argument to redis.register_function must be a table representing function flags",
                     );
                 }
             },
-            _ => return raise(lua, "unknown argument given to redis.register_function"),
+            _ => return raise("unknown argument given to redis.register_function"),
         }
     }
     let Some(name) = name else {
-        return raise(lua, "redis.register_function must get a function name argument");
+        return raise("redis.register_function must get a function name argument");
     };
     let Some(callback) = callback else {
-        return raise(lua, "redis.register_function must get a callback argument");
+        return raise("redis.register_function must get a callback argument");
     };
     Ok((LibraryFunction { name, description, flags }, callback))
 }
 
-fn read_flags(lua: &Lua, table: &Table) -> Result<ScriptFlags, Fail> {
+fn read_flags(table: &Table) -> Result<ScriptFlags, Stop> {
     let mut flags = ScriptFlags::default();
     for i in 1.. {
         let value: Value = table.raw_get(i)?;
@@ -420,7 +408,7 @@ fn read_flags(lua: &Lua, table: &Table) -> Result<ScriptFlags, Fail> {
         }
         match to_bytes(&value).and_then(|name| ScriptFlags::by_name(&name, true)) {
             Some(flag) => flags.add(flag),
-            None => return raise(lua, "unknown flag given"),
+            None => return raise("unknown flag given"),
         }
     }
     Ok(flags)

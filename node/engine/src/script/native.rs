@@ -23,13 +23,6 @@ use std::ptr::NonNull;
 pub const CALL: i32 = 1;
 pub const CHECK: i32 = 2;
 
-/// First result of a closure behind [`api`]: the rest are results.
-pub const OK: i32 = 1;
-/// The second result is a text; the position in the script is put before it.
-pub const ERROR_AT: i32 = 2;
-/// The second result is the error as it is.
-pub const ERROR: i32 = 3;
-
 /// Instructions between two looks at whether the script was killed. Redis has 100 000; but functions in C that take long are
 /// one instruction each, and so many of them would be an hour.
 pub(super) const HOOK_COUNT: c_int = 1000;
@@ -38,10 +31,6 @@ const MOVED_MAX: i64 = 1 << 24;
 /// Bytes that Lua's own `string.rep` makes: some tens of microseconds.
 const REPEATED_BYTES_MAX: usize = 1 << 16;
 
-/// Makes a C function of a closure that answers `(OK, results...)` or `(ERROR.., error)`.
-pub fn api(lua: &Lua, closure: Function) -> Result<Function> {
-    closure_of(lua, api_c, (closure,))
-}
 /// A function that asks `server` for `what`, and answers with one value. `raises`: an error is raised, not returned. `outside`: what it
 /// says while no script runs. The server must live as long as the interpreter.
 pub fn call(lua: &Lua, server: &Server, what: i32, raises: bool, outside: &str) -> Result<Function> {
@@ -228,26 +217,6 @@ pub(super) fn closure_of(
             let count = ffi::lua_gettop(l);
             ffi::lua_pushcclosure(l, f, count);
         })
-    }
-}
-
-unsafe extern "C-unwind" fn api_c(l: *mut lua_State) -> c_int {
-    // SAFETY: the first bound value is the closure; see the module's head for the rest.
-    unsafe {
-        let count = ffi::lua_gettop(l);
-        ffi::lua_pushvalue(l, lua_upvalueindex(1));
-        ffi::lua_insert(l, 1);
-        ffi::lua_call(l, count, ffi::LUA_MULTRET);
-        let outcome = ffi::lua_tonumber(l, 1) as i32;
-        if outcome == OK {
-            return ffi::lua_gettop(l) - 1;
-        }
-        if outcome == ERROR_AT {
-            ffi::luaL_where(l, 1);
-            ffi::lua_insert(l, -2);
-            ffi::lua_concat(l, 2);
-        }
-        ffi::lua_error(l)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The table `os`. As in Redis it has only `clock`, with which a script measures how long its parts take.
 
-use super::args::{function, one};
+use super::direct::{Step, function};
 use mlua::{Lua, Table};
 use std::cell::OnceCell;
 use std::fmt;
@@ -27,6 +27,6 @@ impl fmt::Debug for Clock {
 pub(super) fn library(lua: &Lua, clock: Rc<OnceCell<Clock>>) -> mlua::Result<Table> {
     let os = lua.create_table()?;
     let seconds = move || clock.get().map_or(0.0, |clock| clock.0().as_secs_f64());
-    os.raw_set("clock", function(lua, "clock", move |lua, _| one(lua, seconds()))?)?;
+    os.raw_set("clock", function(lua, "clock", move |_, results| results.push(Step::Number(seconds())))?)?;
     Ok(os)
 }

@@ -2,13 +2,13 @@
 //!
 //! Invariant: no length of a format makes anything larger than what the format's values need.
 
-use super::direct::{self, Results, SharedResults, Stack, Step, Stop};
+use super::direct::{self, Results, Stack, Step, Stop};
 use super::format::number_of;
 use super::limits::{BYTES_MAX, RESULTS_MAX};
 use mlua::{Lua, Table};
 
-pub fn library(lua: &Lua, results: &SharedResults) -> mlua::Result<Table> {
-    direct::library(lua, results, &[("pack", pack), ("unpack", unpack), ("size", size)])
+pub fn library(lua: &Lua) -> mlua::Result<Table> {
+    direct::library(lua, &[("pack", pack), ("unpack", unpack), ("size", size)])
 }
 
 /// Longest integer, in bytes.

@@ -6,9 +6,8 @@
 //!
 //! Invariant: a script never holds the table behind a protected one, nor a metatable that can be changed.
 
-use super::args::{Answer, Fail, function, one};
 use super::control::Watch;
-use super::direct::{Results, SharedResults};
+use super::direct::{Results, Stack, Step, Stop, function};
 use super::{bit, cjson, cmsgpack, native, pack, search};
 use mlua::{Function, Lua, Table, Value};
 
@@ -45,7 +44,7 @@ impl Sandbox {
     pub fn new(lua: &Lua, watch: &Watch, redis: Table) -> mlua::Result<Sandbox> {
         let original = lua.globals();
         let protected = lua.create_table()?;
-        let refuse = function(lua, "newindex", |_, _| Fail::at("Attempt to modify a readonly table"))?;
+        let refuse = function(lua, "newindex", |_, _| Stop::at("Attempt to modify a readonly table"))?;
         let behind = lua.create_table()?;
         let (globals, meta) = (lua.create_table()?, lua.create_table()?);
         let sandbox = Sandbox { globals, meta, behind, protected, refuse };
@@ -82,12 +81,12 @@ impl Sandbox {
     /// A metatable that makes reading what is not there an error.
     pub fn no_such_global(&self, lua: &Lua) -> mlua::Result<Table> {
         let meta = lua.create_table()?;
-        let fail = function(lua, "index", |_, args| -> Answer {
-            let Some(name) = super::args::to_bytes(args.value(1)) else {
-                return Fail::at("Second argument to luaProtectedTableError must be a string or number");
+        let fail = function(lua, "index", |args, _| {
+            let Some(name) = args.arg(1)?.bytes() else {
+                return Stop::at("Second argument to luaProtectedTableError must be a string or number");
             };
             let name = String::from_utf8_lossy(&name);
-            Fail::at(format!("Script attempted to access nonexistent global variable '{name}'"))
+            Stop::at(format!("Script attempted to access nonexistent global variable '{name}'"))
         })?;
         meta.raw_set("__index", fail)?;
         Ok(meta)
@@ -169,16 +168,15 @@ impl Sandbox {
         let coroutine: Table = original.raw_get("coroutine")?;
         coroutine.raw_set("resume", native::resume(lua, watch, coroutine.raw_get("resume")?)?)?;
         let math: Table = original.raw_get("math")?;
-        let results = SharedResults::new(Results::new(watch.memory.clone()).into());
         for (name, library) in [
             ("table", table),
             ("string", string),
             ("coroutine", coroutine),
             ("math", math),
-            ("bit", bit::library(lua, &results)?),
-            ("struct", pack::library(lua, &results)?),
-            ("cmsgpack", cmsgpack::library(lua, &results)?),
-            ("cjson", cjson::library(lua, &results, watch.json.clone())?),
+            ("bit", bit::library(lua)?),
+            ("struct", pack::library(lua)?),
+            ("cmsgpack", cmsgpack::library(lua)?),
+            ("cjson", cjson::library(lua, watch.json.clone())?),
         ] {
             self.behind.raw_set(name, self.protect(lua, &library)?)?;
         }
@@ -196,8 +194,9 @@ impl Sandbox {
 }
 
 /// `string.rep` for long results within the interpreter's memory, which Lua makes byte by byte where nothing can end it.
-fn repeat(lua: &Lua, args: &super::args::Args) -> Answer {
+fn repeat(args: &mut Stack, results: &mut Results) -> Result<(), Stop> {
     let text = args.bytes(0)?;
-    let count = usize::try_from(args.integer(1)? as i32).unwrap_or(0);
-    one(lua, lua.create_string(text.repeat(count))?)
+    let count = usize::try_from(args.integer(1, None)? as i32).unwrap_or(0);
+    results.bytes = text.repeat(count);
+    results.push(Step::String(results.bytes.len()))
 }

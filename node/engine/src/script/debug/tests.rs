@@ -352,6 +352,12 @@ fn a_function_of_the_script_does_not_stop_within_eval() {
 }
 
 #[test]
+fn a_coroutine_shows_its_values() {
+    let (told, _) = run("coroutine.wrap(function() redis.debug({1}, nil, false, 'a') end)()", &[&["c"]]);
+    assert!(told.last().unwrap().contains("<debug> line 1: {1}, nil, false, \"a\""), "{told:?}");
+}
+
+#[test]
 fn what_is_told_has_bounds() {
     let (told, reply) = run("for i = 1, 20000 do redis.debug(i) end return 1", &[&["c"]]);
     let last = told.last().unwrap();
