@@ -36,7 +36,6 @@
 //! Invariant: a script that has written is refused no lock.
 
 mod api;
-mod args;
 mod bit;
 pub mod cache;
 mod cjson;

@@ -527,7 +527,7 @@ fn answer(finish: Finish, name: &str, is_stopped: bool, out: &mut Reply, start: 
             Some(if error.is_counted { String::new() } else { code })
         }
         Finish::Failed(value) => {
-            let text = super::args::to_bytes(&value).unwrap_or_else(|| b"execution failure".to_vec());
+            let text = convert::to_bytes(&value).unwrap_or_else(|| b"execution failure".to_vec());
             let text = String::from_utf8_lossy(&text[..text.len().min(100)]).into_owned();
             plain(out, format!("ERR Error running script {name}, {text}"))
         }

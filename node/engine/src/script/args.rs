@@ -1,1 +1,0 @@
-pub use super::convert::to_bytes;
