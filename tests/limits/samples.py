@@ -14,6 +14,9 @@ LIBRARY = (
     "#!lua name=%s\nredis.register_function{function_name='%s', callback=function(k, a) return {k, a} end, flags={'no-writes'}}"
 )
 SCHEMA = "t TEXT WITHSUFFIXTRIE tag TAG n NUMERIC SORTABLE g GEO s GEOSHAPE v VECTOR HNSW 6 TYPE FLOAT32 DIM 4 DISTANCE_METRIC L2"
+# SUMMARIZE makes a fragment of each word that is this far from the next.
+# As the most frequent word, "hello" ranks the text first.
+TEXT = "hello " * 10_000 + "hello b c d e f g h j k l " * 3000
 DOCUMENT = {"a": [1, 2, 3], "n": 2, "b": True, "s": LONG, "o": [{"a": [i], "n": i, "s": "text", "b": False} for i in NUMBERS]}
 
 
@@ -72,7 +75,7 @@ FIXTURES: dict[str, list[list[Word]]] = {
     "search": [
         *commands(f"FT.CREATE i PREFIX 1 d LANGUAGE_FIELD l PAYLOAD_FIELD p SCHEMA {SCHEMA}"),
         *commands("FT.CREATE j ON JSON PREFIX 1 j SCHEMA $..s AS s TAG"),
-        ["HSET", "d", "t", "hello " * 10_000 + "hello b c d e " * 5000, "tag", LONG, "n", 1, "v", VECTOR, "s", "POINT(1 1)"],
+        ["HSET", "d", "t", TEXT, "tag", LONG, "n", 1, "v", VECTOR, "s", "POINT(1 1)"],
         *lines("HSET d{0} t hello,world,word{0} tag a,t{0} n {0} g 1,1.{0} v {0:016}", range(100)),
         ["JSON.SET", "j", "$", json.dumps(DOCUMENT)],
         *commands("FT.ALIASADD alias i; FT.DICTADD dict hello help; FT.SYNUPDATE i group SKIPINITIALSCAN hello hi"),
