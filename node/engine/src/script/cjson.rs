@@ -3,7 +3,6 @@
 use super::direct::{self, Results, Seen, Stack, Step, Stop};
 use super::format::format_g;
 use super::json_settings::{Invalid, OwnSettings, Settings};
-use super::limits::BYTES_MAX;
 use mlua::{Lua, Table, Value};
 use smallvec::SmallVec;
 use std::rc::Rc;
@@ -113,7 +112,7 @@ fn encode_invalid(args: &mut Stack, out: &mut Results, settings: &mut Settings) 
 
 fn encode(stack: &mut Stack, results: &mut Results, settings: &Settings) -> Result<(), Stop> {
     let value = stack.arg(0)?;
-    put(&mut results.bytes, stack, value, settings)?;
+    put(results, stack, value, settings)?;
     results.push(Step::String(results.bytes.len()))
 }
 
@@ -130,12 +129,13 @@ struct Open {
 }
 
 /// Writes a value. Tables inside one another stand in a list, not on the thread's stack.
-fn put(out: &mut Vec<u8>, stack: &mut Stack, value: Seen, settings: &Settings) -> Result<(), Stop> {
+fn put(results: &mut Results, stack: &mut Stack, value: Seen, settings: &Settings) -> Result<(), Stop> {
+    let (out, memory) = results.text();
     let mut open = SmallVec::<[Open; 8]>::new();
     open.extend(begin(out, stack, value, settings, 1)?);
     while let Some(Open { table, len, written }) = open.last_mut() {
         // A table may stand in another many times over.
-        if out.len() > BYTES_MAX {
+        if !memory.has_room_for_text(out.len()) {
             return Stop::at("not enough memory");
         }
         *written += 1;

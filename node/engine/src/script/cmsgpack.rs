@@ -3,7 +3,7 @@
 //! Invariant: no length that the input claims makes room for anything; depth is bounded both ways.
 
 use super::direct::{self, Results, Seen, Stack, Step, Stop};
-use super::limits::{BYTES_MAX, RESULTS_MAX};
+use super::limits::RESULTS_MAX;
 use mlua::{Lua, Table};
 
 pub fn library(lua: &Lua) -> mlua::Result<Table> {
@@ -38,14 +38,15 @@ fn pack(stack: &mut Stack, results: &mut Results) -> Result<(), Stop> {
     }
     for index in 0..stack.args() {
         let value = stack.arg(index)?;
-        put(&mut results.bytes, stack, value, 0)?;
+        put(results, stack, value, 0)?;
     }
     results.push(Step::String(results.bytes.len()))
 }
 
-fn put(out: &mut Vec<u8>, stack: &mut Stack, value: Seen, depth: usize) -> Result<(), Stop> {
+fn put(results: &mut Results, stack: &mut Stack, value: Seen, depth: usize) -> Result<(), Stop> {
+    let (out, memory) = results.text();
     // A table may stand in another many times over.
-    if out.len() > BYTES_MAX {
+    if !memory.has_room_for_text(out.len()) {
         return Stop::at("not enough memory");
     }
     match value {
@@ -55,13 +56,18 @@ fn put(out: &mut Vec<u8>, stack: &mut Stack, value: Seen, depth: usize) -> Resul
             true => put_integer(out, n as i64),
             false => put_double(out, n),
         },
-        Seen::Table(table) if depth < PACK_DEPTH_MAX => put_table(out, stack, table, depth)?,
+        Seen::Table(table) if depth < PACK_DEPTH_MAX => put_table(results, stack, table, depth)?,
         _ => out.push(0xC0),
     }
     Ok(())
 }
 
-fn put_table(out: &mut Vec<u8>, stack: &mut Stack, table: direct::Table, depth: usize) -> Result<(), Stop> {
+fn put_table(
+    results: &mut Results,
+    stack: &mut Stack,
+    table: direct::Table,
+    depth: usize,
+) -> Result<(), Stop> {
     // An array: whole numbers from 1 without a hole.
     let (mut count, mut max) = (0usize, Some(0i64));
     while let Some((key, _)) = stack.next_pair(table)? {
@@ -69,17 +75,17 @@ fn put_table(out: &mut Vec<u8>, stack: &mut Stack, table: direct::Table, depth: 
         count += 1;
     }
     if max == Some(count as i64) {
-        put_header(out, count, (0x90, 0xDC, 0xDD));
+        put_header(&mut results.bytes, count, (0x90, 0xDC, 0xDD));
         for index in 1..=count as i64 {
             let element = stack.element(table, index)?;
-            put(out, stack, element, depth + 1)?;
+            put(results, stack, element, depth + 1)?;
         }
         return Ok(());
     }
-    put_header(out, count, (0x80, 0xDE, 0xDF));
+    put_header(&mut results.bytes, count, (0x80, 0xDE, 0xDF));
     while let Some((key, value)) = stack.next_pair(table)? {
-        put(out, stack, key, depth + 1)?;
-        put(out, stack, value, depth + 1)?;
+        put(results, stack, key, depth + 1)?;
+        put(results, stack, value, depth + 1)?;
     }
     Ok(())
 }

@@ -6,6 +6,7 @@
 
 use super::format::format_g;
 use super::limits::BYTES_MAX;
+use super::memory::Memory;
 use mlua::ffi::{self, lua_State};
 use mlua::{Lua, Table, Value};
 use proto::resp::Reply;
@@ -284,6 +285,9 @@ pub struct Writer<'a> {
     /// Tables written so far.
     pub tables: usize,
     pub out: &'a mut Reply,
+    /// Where the script's reply begins in it.
+    pub start: usize,
+    pub memory: &'a Memory,
     /// The script has chosen RESP3: its booleans are booleans.
     pub is_script_resp3: bool,
     /// The first error that is not counted yet, by its code.
@@ -299,7 +303,7 @@ impl Writer<'_> {
     /// # Safety
     /// Inside a protected call, with a value on the stack. So for the functions below.
     pub unsafe fn put_top(&mut self, l: *mut lua_State, depth: usize) -> Result<(), TooLong> {
-        if self.out.len() > BYTES_MAX || self.tables > TABLES_MAX {
+        if !self.memory.has_room_for_text(self.out.len() - self.start) || self.tables > TABLES_MAX {
             return Err(TooLong);
         }
         // SAFETY: as the caller's.

@@ -334,6 +334,11 @@ impl Results {
         Ok(())
     }
 
+    /// For a function that writes a string piece by piece, and asks the memory as it goes.
+    pub fn text(&mut self) -> (&mut Vec<u8>, &Memory) {
+        (&mut self.bytes, &self.memory)
+    }
+
     pub fn push_string(&mut self, bytes: &[u8]) -> Result<(), Stop> {
         self.bytes.extend_from_slice(bytes);
         self.push(Step::String(bytes.len()))

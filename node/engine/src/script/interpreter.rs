@@ -207,12 +207,16 @@ impl Interpreter {
         self.state.is_resp3.set(false);
         self.watch.begin(Some(running.clone()));
         self.watch.set_may_move(may_move);
-        let writer = Writer { tables: 0, out, is_script_resp3: false, error: None };
+        let memory = &*self.watch.memory;
+        let writer = Writer { tables: 0, start: out.len(), out, memory, is_script_resp3: false, error: None };
         let mut start = Start { function, keys, argv, is_resp3: &self.state.is_resp3, writer, written: None };
         let result = self.server.during(call, || self.starter.call::<Option<Value>>(start.pointer()));
         self.state.is_running.set(false);
         match (self.watch.finish(), start.written, result) {
             (None, Some(Ok(())), _) => Finish::Answered(start.writer.error),
+            (None, Some(Err(TooLong)), _) if memory.is_lowered() => {
+                Finish::Broken("not enough memory".into())
+            }
             (None, Some(Err(TooLong)), _) => Finish::Broken("the reply is too long".into()),
             (None, None, Ok(error)) => Finish::Failed(error.unwrap_or(Value::Nil)),
             (None, None, Err(mlua::Error::MemoryError(_))) => Finish::Broken("not enough memory".into()),

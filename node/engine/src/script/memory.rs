@@ -4,7 +4,7 @@
 //!
 //! Invariant: a script that has written is refused nothing for what others take. It would be left half done.
 
-use super::limits::MEMORY_MAX;
+use super::limits::{BYTES_MAX, MEMORY_MAX};
 use mlua::{Lua, WeakLua};
 use std::cell::{Cell, OnceCell};
 use std::sync::Arc;
@@ -72,6 +72,12 @@ impl Memory {
     /// What the allocator still gives.
     pub fn room(&self) -> usize {
         (MEMORY_MAX - self.lowered.get()).saturating_sub(self.used())
+    }
+
+    /// Whether there is room for a text that is being built beside the interpreter, and for its copy: in the interpreter, or in a reply.
+    #[inline]
+    pub fn has_room_for_text(&self, bytes: usize) -> bool {
+        bytes <= FREE_BYTES / 4 || bytes <= if self.is_lowered() { self.room() / 2 } else { BYTES_MAX }
     }
 
     /// Counts a script that has failed for lack of room in the share.
@@ -157,6 +163,17 @@ mod tests {
     fn a_script_that_has_written_is_not_left_half_done() {
         let mut runner = runner_with_share(16 << 20);
         assert_eq!(runner.eval(&format!("redis.call('SET', 'a', 1) {TAKES_40_MB}")), ":40\r\n");
+    }
+
+    #[test]
+    fn a_string_that_a_table_has_many_times_counts_each_time_when_it_is_written_out() {
+        for written in ["#cjson.encode(t)", "#cmsgpack.pack(t)", "t"] {
+            let script = format!(
+                "local s, t = string.rep('x', 1e5), {{}} for i = 1, 300 do t[i] = s end return {written}"
+            );
+            assert!(runner_with_share(16 << 20).eval(&script).starts_with("-OOM"), "{written}");
+            assert!(runner_with_share(128 << 20).eval(&script).starts_with([':', '*']), "{written}");
+        }
     }
 
     #[test]
