@@ -46,6 +46,10 @@ impl Share {
     pub fn max(&self) -> usize {
         self.max.load(Relaxed)
     }
+    /// The most that one query can ever have.
+    pub fn query_bytes_max(&self) -> usize {
+        self.max().max(STEP_BYTES)
+    }
     pub fn set_max(&self, bytes: usize) {
         self.max.store(bytes, Relaxed);
     }

@@ -77,10 +77,50 @@ unsafe impl GlobalAlloc for Jemalloc {
                 }
                 return new;
             }
+            if layout.size() >= HUGE_MIN && size > layout.size() {
+                return self.grow_huge(p, layout, size);
+            }
             match request(size, layout.align()) {
                 (size, 0) => je::realloc(p.cast(), size).cast(),
                 (size, flags) => je::rallocx(p.cast(), size, flags).cast(),
             }
+        }
+    }
+}
+
+/// From this size on an object that moves gives its old pages back at once. Choice: the earlier sizes of a buffer that doubles sum up to it.
+const HUGE_MIN: usize = 8 << 20;
+
+impl Jemalloc {
+    /// Freed pages stay resident for a second. So a reply that grows would take twice its size, and three times while it is copied.
+    ///
+    /// # Safety
+    /// As [`GlobalAlloc::realloc`], to a greater size.
+    #[cold]
+    unsafe fn grow_huge(&self, old: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        /// A multiple of every size of pages.
+        const PIECE: usize = 2 << 20;
+        let (asked, flags) = request(size, layout.align());
+        // SAFETY: both objects have the bytes that are copied. The pages that are given back lie within the old one, and are not read again.
+        unsafe {
+            if je::xallocx(old.cast(), asked, 0, flags) >= asked {
+                return old;
+            }
+            let new = self.alloc(Layout::from_size_align_unchecked(size, layout.align()));
+            if new.is_null() {
+                return new;
+            }
+            let mut copied = old.align_offset(PIECE);
+            new.copy_from_nonoverlapping(old, copied);
+            while copied + PIECE <= layout.size() {
+                new.add(copied).copy_from_nonoverlapping(old.add(copied), PIECE);
+                // If it fails, the pages go back a second later.
+                libc::madvise(old.add(copied).cast(), PIECE, libc::MADV_DONTNEED);
+                copied += PIECE;
+            }
+            new.add(copied).copy_from_nonoverlapping(old.add(copied), layout.size() - copied);
+            self.dealloc(old, layout);
+            new
         }
     }
 }
@@ -155,6 +195,27 @@ mod tests {
         assert!(quantum().is_some_and(|bytes| [8, 16].contains(&bytes)));
         // Other tests allocate between one number and the next.
         assert!(memory().is_some_and(|m| m.resident > 0 && m.active > 0 && m.allocated > 0));
+    }
+
+    #[test]
+    fn a_huge_object_that_grows_keeps_its_bytes() {
+        let byte_at = |at: usize| (at % 251) as u8 + 1;
+        let (mut size, mut moves) = (HUGE_MIN + 12_345, 0);
+        let layout = |size| Layout::from_size_align(size, 8).unwrap();
+        // SAFETY: allocated, grown and freed with matching layouts. Only written bytes are read.
+        unsafe {
+            let mut p = Jemalloc.alloc(layout(size));
+            (0..size).for_each(|at| p.add(at).write(byte_at(at)));
+            let written = size;
+            for grown in [size + 1, 2 * size, 5 * size, 40 * size] {
+                let before = p;
+                p = Jemalloc.realloc(before, layout(size), grown);
+                (size, moves) = (grown, moves + usize::from(p != before));
+                assert!((0..written).all(|at| p.add(at).read() == byte_at(at)), "grown to {grown}");
+            }
+            Jemalloc.dealloc(p, layout(size));
+        }
+        assert!(moves > 0);
     }
 
     #[test]

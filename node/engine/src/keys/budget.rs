@@ -24,8 +24,7 @@ const BYTES_OF_BYTE: usize = 8;
 const ELEMENT_NS: usize = 100;
 
 const TOO_LONG: Error = Error::text(meter::TOO_LONG);
-pub(super) const TOO_LARGE: Error =
-    Error::text("ERR The command needs more than its limit of 256 MiB of memory");
+const TOO_LARGE: Error = Error::text("ERR The command needs more than its limit of 256 MiB of memory");
 pub(crate) const ABANDONED: Error =
     Error::text("ERR The command was stopped: its client has left, or the server ends");
 
@@ -111,10 +110,12 @@ impl Budget {
     pub fn fits(&self, bytes: usize) -> bool {
         bytes <= self.meter.room()
     }
-    /// Refuses now what would pass the limit of memory later. It counts nothing.
+    /// Refuses now what would pass the limit of memory later. It counts nothing. For much memory the command leaves its worker, where the
+    /// share of all queries is not asked.
     #[inline]
     pub fn expect_bytes(&self, bytes: usize) -> Result<(), Error> {
-        self.meter.check_room(bytes).map_err(no_room)
+        self.meter.check_room(bytes).map_err(no_room)?;
+        self.size_limit.check_bytes(bytes)
     }
 
     /// Ends the command for a reason of the caller. Returns false.
@@ -143,7 +144,7 @@ impl Budget {
 }
 
 #[cold]
-fn no_room(why: NoRoom) -> Error {
+pub(super) fn no_room(why: NoRoom) -> Error {
     match why {
         NoRoom::Query => TOO_LARGE,
         NoRoom::Share => Error::text(meter::SHARE_IS_FULL),

@@ -1,12 +1,12 @@
 //! The limits of the command that runs: its budget, and the size of a reply that repeats values.
 
 use super::Keys;
-use super::budget::{Budget, TOO_LARGE, check_wanted};
+use super::budget::{Budget, check_wanted, no_room};
 use super::size_limit::SizeLimit;
 use crate::Error;
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use storage::meter::{BYTES_MAX, NS_MAX, Share};
+use std::sync::{Arc, Mutex};
+use storage::meter::{BYTES_MAX, Meter, NS_MAX, Share};
 
 impl Keys<'_> {
     /// A new budget for the command that runs.
@@ -34,7 +34,9 @@ impl Keys<'_> {
 pub struct Repeats {
     size_limit: SizeLimit,
     bytes: usize,
-    repeated_bytes: usize,
+    /// Holds the values that were repeated. It is made with the first of them. The mutex only keeps this public type `Sync`.
+    repeated: Option<Mutex<Meter>>,
+    share: Option<Arc<Share>>,
     /// Addresses of the values that came after the first [`Repeats::UNWATCHED_BYTES`].
     seen: BTreeSet<usize>,
 }
@@ -45,7 +47,8 @@ impl Repeats {
 
     #[inline]
     pub fn new(keys: &Keys<'_>) -> Repeats {
-        Repeats { size_limit: keys.size_limit, bytes: 0, repeated_bytes: 0, seen: BTreeSet::new() }
+        let (size_limit, share) = (keys.size_limit, keys.query_share());
+        Repeats { size_limit, bytes: 0, repeated: None, share, seen: BTreeSet::new() }
     }
     /// For a command that cannot begin again on another thread.
     pub fn in_place(self) -> Repeats {
@@ -60,9 +63,10 @@ impl Repeats {
     #[cold]
     fn watch(&mut self, value: &[u8]) -> Result<(), Error> {
         self.size_limit.check_bytes(self.bytes)?;
-        if !self.seen.insert(value.as_ptr().addr()) {
-            self.repeated_bytes += value.len();
+        if self.seen.insert(value.as_ptr().addr()) {
+            return Ok(());
         }
-        if self.repeated_bytes > BYTES_MAX { Err(TOO_LARGE) } else { Ok(()) }
+        let repeated = self.repeated.get_or_insert_with(|| Meter::new(BYTES_MAX, self.share.take()).into());
+        proto::lock(repeated).hold(value.len()).map_err(no_room)
     }
 }

@@ -51,7 +51,13 @@ fn get(cx: &mut Cx) -> Result<(), Error> {
         [path] => text.list(&find(path, &json, budget)?, 0)?,
         _ => text.by_path(&json, &paths)?,
     }
-    cx.out.bulk(&text.out);
+    // A long text is not copied, so that it is in memory once.
+    const COPIED_MAX: usize = 1 << 20;
+    if text.out.len() > COPIED_MAX {
+        cx.out.bulk_shared(&text.out.into());
+    } else {
+        cx.out.bulk(&text.out);
+    }
     Ok(())
 }
 

@@ -13,10 +13,11 @@ use search::options::{Documents, Judge, Pairs, Read, Stored, Wanted};
 use search::parts::Round;
 use search::schema::{Field, Kind, Schema};
 use search::value::Value;
-use search::work::{TIMED_OUT, check_memory};
+use search::work::TIMED_OUT;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
+use storage::meter::{BYTES_MAX, SHARE_IS_FULL};
 use storage::value::json::{Item, Json};
 use storage::{Entry, Hash};
 
@@ -101,14 +102,21 @@ impl<'k, 'g> KeyDocuments<'k, 'g> {
 impl Documents for KeyDocuments<'_, '_> {
     fn read(&mut self, record: &Arc<Record>, wanted: &Wanted, judge: Judge<'_>) -> Option<Read> {
         let (now_ms, changes) = (self.keys.now_ms, self.changes);
-        self.look(&record.key, |index, schema, entry| {
+        let bytes_max = self.keys.engine.keyspace.query_share().query_bytes_max().min(BYTES_MAX);
+        let read = self.look(&record.key, |index, schema, entry| {
             let content = Content::of(schema.is_json, entry, now_ms)?;
             let is_result = || document(schema, &record.key, entry, now_ms).is_some_and(|now| judge(&now));
             (changes == Some(index.changes())
                 || index.is_current(Slot::of_key(&record.key), record)
                 || is_result())
-            .then(|| read(content, wanted))
-        })
+            .then(|| read(content, wanted, bytes_max))
+        })?;
+        // It has ended early. Past `BYTES_MAX` the query itself says so.
+        if read.values.len() < wanted.fields.len() && bytes_max < BYTES_MAX {
+            self.failure = Some(Error::text(SHARE_IS_FULL));
+            return None;
+        }
+        Some(read)
     }
 
     fn read_hash(&mut self, key: &[u8], record: &dyn Fn() -> Arc<Record>) -> Option<Pairs> {
@@ -197,11 +205,11 @@ fn copy(hash: &Hash, now_ms: i64) -> Pairs {
     pairs
 }
 
-fn read(content: Content<'_>, wanted: &Wanted) -> Read {
+fn read(content: Content<'_>, wanted: &Wanted, bytes_max: usize) -> Read {
     let mut read = Read::default();
     match content {
         Content::Hash(hash, now_ms) => {
-            read.values = values(wanted, |field| content.first(&field.path, field.is_number));
+            read.values = values(wanted, bytes_max, |field| content.first(&field.path, field.is_number));
             if wanted.has_all {
                 read.all.reserve_exact(hash.len());
                 read.all.extend(
@@ -211,7 +219,7 @@ fn read(content: Content<'_>, wanted: &Wanted) -> Read {
         }
         Content::Json(json) => {
             let value = |field: &Stored| at(json, &field.path, wanted.as_lists);
-            read.values = values(wanted, value);
+            read.values = values(wanted, bytes_max, value);
             if wanted.has_all {
                 let text = json.to_text();
                 let text = if wanted.as_lists { [b"[", text.as_slice(), b"]"].concat() } else { text };
@@ -223,10 +231,9 @@ fn read(content: Content<'_>, wanted: &Wanted) -> Read {
 }
 
 /// The wanted fields, until they take more memory than a query may have: it fails then.
-fn values(wanted: &Wanted, value: impl Fn(&Stored) -> Option<Value>) -> Vec<Option<Value>> {
+fn values(wanted: &Wanted, bytes_max: usize, value: impl Fn(&Stored) -> Option<Value>) -> Vec<Option<Value>> {
     let next = |bytes: &mut usize, field| {
-        check_memory(*bytes).ok()?;
-        Some(value(field).inspect(|value| *bytes += value.bytes()))
+        (*bytes <= bytes_max).then(|| value(field).inspect(|value| *bytes += value.bytes()))
     };
     wanted.fields.iter().scan(0, next).collect()
 }

@@ -161,3 +161,34 @@ fn the_largest_count_of_suggestions_is_taken() {
     let reply = crate::testing::run(&["FT.SUGADD s word 1", "FT.SUGGET s w MAX 9223372036854775807"]);
     assert_eq!(reply, "*1\r\n$4\r\nword\r\n");
 }
+
+#[test]
+fn long_replies_count_for_the_share_of_all_queries() {
+    let mut runner = Runner::hot();
+    let long = "x".repeat(100_000);
+    runner.all(&[
+        &format!("SET k {long}"),
+        &format!("HSET d t {long}"),
+        "FT.CREATE i PREFIX 1 d SCHEMA n NUMERIC",
+    ]);
+    runner.run(&format!("JSON.SET j $ [{}1]", "1,".repeat(300)));
+    let lines = [
+        format!("MGET{}", " k".repeat(300)),
+        format!("JSON.GET j NEWLINE {long}"),
+        format!("FT.AGGREGATE i * LOAD 300{}", " @t".repeat(300)),
+    ];
+    for line in lines {
+        let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        runner.engine.keyspace.query_share().set_max(16 << 20);
+        runner.may_move = true;
+        assert!(
+            line.starts_with("FT") || matches!(runner.first_attempt(&args), Outcome::Elsewhere),
+            "{}",
+            &line[..12]
+        );
+        runner.may_move = false;
+        assert!(runner.run(&line).starts_with("-OOM"), "{}", &line[..12]);
+        runner.engine.keyspace.query_share().set_max(128 << 20);
+        assert!(runner.run(&line).len() > 100_000, "{}", &line[..12]);
+    }
+}
