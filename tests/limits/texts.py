@@ -58,6 +58,8 @@ CYPHER = [
     f"WITH '{LONG}' AS s RETURN size(string.replaceRegEx(s, 'x', s))",
     f"WITH '{LONG}' AS s RETURN size(string.join(split(s, ''), s))",
     f"RETURN size(string.matchRegEx('{LONG}', '{'(x?)' * 60}'))",
+    f"RETURN size(string.matchRegEx('{LONG}', '(x{{100}}){{100}}y'))",
+    f"RETURN '{LONG}' =~ '.*(x{{100}}){{100}}y'",
     *("RETURN size(string.matchRegEx('a', '(?i)" + r"[\\s\\S]" * classes + "'))" for classes in (20, 2000)),
     "RETURN size([" + "1," * 1_000_000 + "1])",
 ]
@@ -76,7 +78,7 @@ QUERIES = [
 EXPRESSIONS = [
     'format("' + "%s" * 5000 + '"' + ",@t" * 5000 + ")",
     'split(format("' + "%s" * 100 + '"' + ",@t" * 100 + '), " ")',
-    'timefmt(@n, "' + "%c" * 1_500_000 + '")',
+    *('timefmt(@n, "' + "%c" * count + '")' for count in (30_000, 1_500_000)),
     "+".join(["strlen(upper(@t))"] * 20_000),
     "+".join(["contains(@tag, @tag)"] * 20_000),
 ]

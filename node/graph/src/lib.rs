@@ -19,6 +19,8 @@ mod functions;
 mod plan;
 mod procedures;
 mod query;
+#[doc(hidden)]
+pub mod regex_states;
 mod reply;
 mod run;
 mod syntax;

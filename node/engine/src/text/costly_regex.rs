@@ -1,7 +1,7 @@
 //! Regular expressions of clients. A short one may compile to megabytes, so a command's budget pays for compiling and for matching.
 
 use crate::keys::budget::Budget;
-use graph::case_folding;
+use graph::{case_folding, regex_states};
 use regex::bytes::{Regex, RegexBuilder};
 
 /// Sizes of compiled expressions, the last being the crate's limit. Each has the time to compile one, and to match a byte if the
@@ -42,7 +42,7 @@ impl CostlyRegex {
                 .build()
             {
                 Ok(regex) if !is_kept || budget.has_room(bytes) => {
-                    return Some(CostlyRegex { regex, byte_ns });
+                    return Some(CostlyRegex { regex, byte_ns: byte_ns.max(regex_states::byte_ns(pattern)) });
                 }
                 Err(regex::Error::CompiledTooBig(_)) => {}
                 _ => return None,

@@ -5,7 +5,7 @@ use super::{Function, LIST, TEXT, function, gather};
 use crate::context::Context;
 use crate::error::refuse;
 use crate::value::{Text, Value};
-use crate::{Result, case_folding};
+use crate::{Result, case_folding, regex_states};
 use regex::{Regex, RegexBuilder};
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -23,8 +23,8 @@ struct Pattern {
     source: Text,
     is_whole: bool,
     regex: Regex,
-    /// One of [`SIZES`].
-    bytes: usize,
+    /// Of a search, for each byte of the text.
+    byte_ns: usize,
 }
 
 /// The operator `=~`: whether the whole text matches.
@@ -68,7 +68,7 @@ fn prepare(cx: &Context, source: &str, is_whole: bool, text: &str) -> Result<Rc<
             kept[0].clone()
         }
     };
-    let ns = text.len().saturating_mul(pattern.bytes >> 10);
+    let ns = text.len().saturating_mul(pattern.byte_ns);
     if ns > SEARCH_NS_MAX {
         refuse!("A string of {} bytes is too long for this regular expression", text.len());
     }
@@ -94,7 +94,10 @@ fn compile(cx: &Context, source: &str, is_whole: bool) -> Result<Pattern> {
             .and_then(|regex| if is_whole { build(&format!("\\A(?:{plain}(?x)\n)\\z")) } else { Ok(regex) })
         {
             Ok(regex) if regex.captures_len() > GROUPS_MAX + 1 => break,
-            Ok(regex) => return Ok(Pattern { source: source.into(), is_whole, regex, bytes }),
+            Ok(regex) => {
+                let byte_ns = (bytes >> 10).max(regex_states::byte_ns(plain));
+                return Ok(Pattern { source: source.into(), is_whole, regex, byte_ns });
+            }
             Err(regex::Error::CompiledTooBig(_)) => {}
             Err(error) => {
                 refuse!(

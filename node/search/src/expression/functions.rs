@@ -167,10 +167,17 @@ fn split(args: &[Value], work: &Work<'_>) -> Result<Value> {
     Ok(Value::list(parts.filter(|part| !part.is_empty()).map(Value::text).collect()))
 }
 
+/// A timeout cannot interrupt one call. Choice: 10 ms of work, and 64 times the longest result of RediSearch.
+const TIME_FORMAT_BYTES_MAX: usize = 64 << 10;
+
 fn timefmt(args: &[Value], work: &Work<'_>) -> Result<Value> {
     let format = if args.len() > 1 { text(args, 1)? } else { b"%FT%TZ" };
-    // Two bytes of it stand for up to 24.
+    if format.len() > TIME_FORMAT_BYTES_MAX {
+        return Err(Error::text("The format of timefmt is longer than 64 KiB"));
+    }
+    // Two bytes of it stand for up to 24, which take about 300 ns.
     work.check_memory(format.len() * 12)?;
+    work.spend(format.len() * 150)?;
     let Some(seconds) = args[0].number().filter(|seconds| seconds.abs() < time::SECONDS_MAX) else {
         return Ok(Value::Null);
     };

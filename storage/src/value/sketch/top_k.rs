@@ -127,12 +127,12 @@ impl TopK {
         [cell as u32, (cell >> 32) as u32]
     }
 
-    /// Whether a counter of so many is lowered.
-    fn decays(&mut self, count: u32) -> bool {
+    /// True with this chance.
+    fn happens(&mut self, chance: f64) -> bool {
         let mut random = proto::SplitMix(self.0.random);
-        let chance = (random.draw() >> 11) as f64 / (1u64 << 53) as f64;
+        let drawn = (random.draw() >> 11) as f64 / (1u64 << 53) as f64;
         self.0.random = random.0;
-        chance < power(self.0.params.decay, count)
+        drawn < chance
     }
 
     /// The counter of a cell after so many of an item have come to it; `None`: it counts another.
@@ -143,8 +143,13 @@ impl TopK {
             _ if owner == fingerprint => Some(count.saturating_add(increment)),
             _ => {
                 // Each of them may lower it. Who brings it to nothing takes it over for the rest.
+                let decay = self.0.params.decay;
+                let mut chance = power(decay, count);
                 (1..=increment).rev().find(|_| {
-                    count -= u32::from(self.decays(count));
+                    if self.happens(chance) {
+                        count -= 1;
+                        chance = power(decay, count);
+                    }
                     count == 0
                 })
             }

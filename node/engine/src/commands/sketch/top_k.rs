@@ -64,7 +64,7 @@ fn reserve_options(cx: &Cx) -> Result<TopKParams, Error> {
 /// Each item is looked for in the list, and each increment may lower a counter in each row.
 fn item_ns(top: &TopK, item: &[u8], increment: u32) -> usize {
     let TopKParams { k, depth, .. } = *top.params();
-    100 + 2 * k as usize + (depth as usize).saturating_mul(12 + item.len() / 4 + increment as usize)
+    100 + 2 * k as usize + (depth as usize).saturating_mul(12 + item.len() / 4 + 2 * increment as usize)
 }
 
 /// Counts items, and replies with those that leave the list for them.
