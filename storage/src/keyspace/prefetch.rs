@@ -95,17 +95,19 @@ impl Keyspace {
 
     /// As [`Keyspace::prefetch`], for what [`Db::sample`] will choose in these slots by these random numbers.
     pub fn prefetch_samples(&self, db: u16, draws: &[(Slot, u64)]) {
-        const TOGETHER: usize = 16;
-        for draws in draws.chunks(TOGETHER) {
-            draws.iter().for_each(|(slot, _)| prefetch(std::ptr::from_ref(self.line(*slot)).cast::<u8>()));
-            let held: ArrayVec<_, TOGETHER> = draws
-                .iter()
-                .filter_map(|(slot, rand)| Some((self.try_lock_to_prefetch(*slot)?, *rand)))
-                .collect();
-            held.iter().for_each(|(guard, rand)| _ = guard.db(db).look_ahead(*rand));
-            held.iter()
-                .filter_map(|(guard, rand)| guard.db(db).sample(*rand))
-                .for_each(|entry| prefetch(entry.address()));
+        draws.iter().for_each(|(slot, _)| prefetch(std::ptr::from_ref(self.line(*slot)).cast::<u8>()));
+        // One slot at a time is locked, since all draws may be of the same.
+        for (slot, rand) in draws {
+            if let Some(guard) = self.try_lock_to_prefetch(*slot) {
+                guard.db(db).look_ahead(*rand);
+            }
+        }
+        for (slot, rand) in draws {
+            if let Some(guard) = self.try_lock_to_prefetch(*slot)
+                && let Some(entry) = guard.db(db).sample(*rand)
+            {
+                prefetch(entry.address());
+            }
         }
     }
 

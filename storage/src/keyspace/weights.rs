@@ -135,11 +135,13 @@ impl Weights {
         let load = |sum: &AtomicU64| sum.load(Ordering::Relaxed);
         let (mut at, mut point) = locate(self.quarters.iter().map(load), point);
         for level in [&self.blocks[..], &self.groups[..]] {
-            let (child, rest) = locate(level[at * FAN..][..FAN].iter().map(load), point);
+            let (child, rest) =
+                locate_in_fan(std::array::from_fn(|child| load(&level[at * FAN..][..FAN][child])), point);
             (at, point) = (at * FAN + child, rest);
         }
-        let slots = self.slots[at * FAN..][..FAN].iter();
-        let (child, rank) = locate(slots.map(|weight| weight.load(Ordering::Relaxed).into()), point);
+        let slots = &self.slots[at * FAN..][..FAN];
+        let (child, rank) =
+            locate_in_fan(std::array::from_fn(|child| slots[child].load(Ordering::Relaxed).into()), point);
         (Slot::new((at * FAN + child) as u16).expect("below the count"), rank)
     }
 }
@@ -147,15 +149,24 @@ impl Weights {
 /// The index of the weight in which `point` lies, and how far into it. While another thread changes a weight the sums may disagree. A
 /// point behind the end then counts for the last weight, and the draw misses.
 #[inline]
-fn locate(weights: impl ExactSizeIterator<Item = u64>, mut point: u64) -> (usize, u64) {
-    let last = weights.len() - 1;
-    for (index, weight) in weights.take(last).enumerate() {
-        if point < weight {
-            return (index, point);
-        }
-        point -= weight;
+fn locate(weights: impl ExactSizeIterator<Item = u64>, point: u64) -> (usize, u64) {
+    // Without a branch, which would be mispredicted at each level of each draw.
+    let (last, mut sum, mut index, mut before) = (weights.len() - 1, 0u64, 0, 0);
+    for weight in weights.take(last) {
+        sum = sum.wrapping_add(weight);
+        index += usize::from(point >= sum);
+        before = std::hint::select_unpredictable(point >= sum, sum, before);
     }
-    (last, point)
+    (index, point - before)
+}
+
+/// As [`locate`], first among the sums of four. That takes six comparisons instead of fifteen.
+#[inline]
+fn locate_in_fan(weights: [u64; FAN], point: u64) -> (usize, u64) {
+    let (fours, _) = weights.as_chunks::<4>();
+    let (four, point) = locate(fours.iter().map(|four| four.iter().sum()), point);
+    let (index, point) = locate(fours[four].into_iter(), point);
+    (4 * four + index, point)
 }
 
 /// The next number with at most three significant bits: 7, 8, 10, 12, 14, 16, 20 and so on.

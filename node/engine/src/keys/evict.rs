@@ -1,4 +1,4 @@
-//! Room for new data when `maxmemory` is reached: keys are sampled and the best of the sample goes, as in Redis. What the
+//! Room for new data when `maxmemory` is reached: keys are sampled and the best of the sample go, as in Redis. What the
 //! node says it takes beside keys and values counts as well ([`ExecContext::beside_bytes`]), but not what replicas are behind by: each
 //! eviction is a write, and would make that more.
 //!
@@ -31,6 +31,10 @@ const EVICTIONS_PER_COMMAND_MAX: usize = 64;
 /// The same while memory is overdrawn, as when large values replace small ones. Choice: some milliseconds, and more bytes than a worker reads
 /// of a client at a time.
 const OVERDRAWN_EVICTIONS_MAX: usize = 4096;
+/// One sample yields up to so many victims. Its reads from memory then overlap, and the next writes find room. Choice: 30 draws by default, about what a core reads at a time.
+const VICTIMS_MAX: usize = 6;
+/// There is one victim for so many keys that may go. Memory stays within the same part of the limit, but for the last victim.
+const KEYS_FOR_A_VICTIM: u64 = 1024;
 /// Keys looked at for one victim, beyond `maxmemory-samples`: some may not go, or go last.
 const EXTRA_KEYS_MAX: u32 = 64;
 /// The same where few keys may go: for a victim on flash, and with `maxmemory-except`. A few large values among many keys may take all room.
@@ -66,6 +70,11 @@ fn wants_room(context: &ExecContext) -> bool {
         || peak > 0 && is_cache(context) && bytes_with(context, peak) > limit.saturating_add(limit / 4)
 }
 
+fn is_nearly_full(context: &ExecContext) -> bool {
+    let limit = context.settings.maxmemory;
+    bytes_with(context, context.engine.search.room().needed) > limit - limit / KEYS_FOR_A_VICTIM
+}
+
 fn is_overdrawn(context: &ExecContext) -> bool {
     let limit = context.settings.maxmemory;
     bytes_with(context, context.engine.search.room().needed) > limit.saturating_add(limit / OVERDRAFT_DIVISOR)
@@ -96,18 +105,27 @@ pub fn make_room(context: &mut ExecContext) -> Result<(), Error> {
     if !is_cache(context) {
         return Err(Error::Oom);
     }
-    let (dbs, mut failures) = (dbs_with_victims(context), 0);
-    for count in 1..=OVERDRAWN_EVICTIONS_MAX {
-        let mut sample = Sample::drawn(context, &dbs, false);
+    let (dbs, keys) = dbs_with_victims(context);
+    let (victims, mut failures) = ((keys / KEYS_FOR_A_VICTIM).clamp(1, VICTIMS_MAX as u64) as usize, 0);
+    for count in (victims..=OVERDRAWN_EVICTIONS_MAX).step_by(victims) {
+        let mut sample = Sample::drawn(context, &dbs, victims, false);
         // The keys that are left over may be those in use.
         if sample.held > sample.seen && !is_overdrawn(context) {
             break;
         }
         sample.find_any(context);
-        let Some(victim) = sample.best else {
+        let Some((victim, others)) = sample.best.split_first() else {
             return if is_over(context) { Err(Error::Oom) } else { Ok(()) };
         };
-        failures += usize::from(!evict(context, &victim));
+        failures += usize::from(!evict(context, victim));
+        // Each of the others stands for as many keys of the sample as the first.
+        let backed = (sample.seen / samples_for_a_victim(context.settings)).saturating_sub(1);
+        for victim in others.iter().take(backed as usize) {
+            if !wants_room(context) && !is_nearly_full(context) {
+                break;
+            }
+            evict(context, victim);
+        }
         if !wants_room(context)
             || failures == EVICTIONS_PER_COMMAND_MAX
             || count >= EVICTIONS_PER_COMMAND_MAX && !is_overdrawn(context)
@@ -124,9 +142,9 @@ pub fn make_room_on_flash(context: &mut ExecContext, bytes: u64) -> bool {
     if context.settings.maxmemory_policy == EvictionPolicy::NoEviction || !may_evict(context) {
         return false;
     }
-    let (dbs, mut freed) = (dbs_with_victims(context), 0);
+    let ((dbs, _), mut freed) = (dbs_with_victims(context), 0);
     for _ in 0..EVICTIONS_PER_COMMAND_MAX {
-        let Some(victim) = Sample::drawn(context, &dbs, true).best else { break };
+        let Some(victim) = Sample::drawn(context, &dbs, 1, true).best.pop() else { break };
         if evict(context, &victim) {
             freed += victim.flash_bytes;
         }
@@ -147,7 +165,7 @@ fn may_evict(context: &ExecContext) -> bool {
 struct Candidate {
     db: u16,
     slot: Slot,
-    key: Vec<u8>,
+    key: SmallVec<[u8; 48]>,
     /// See [`goes_last`].
     is_last: bool,
     flash_bytes: u64,
@@ -155,14 +173,27 @@ struct Candidate {
     score: u64,
 }
 
-/// Databases that have keys which may go.
-fn dbs_with_victims(context: &ExecContext) -> SmallVec<[u16; 16]> {
-    let keyspace = &*context.engine.keyspace;
-    let has_any = |db: &u16| match context.settings.maxmemory_policy.is_volatile() {
-        true => keyspace.expires_len(*db) > 0,
-        false => keyspace.len(*db) > 0,
-    };
-    (0..keyspace.databases()).filter(has_any).collect()
+/// Databases that have keys which may go, and the number of these keys.
+fn dbs_with_victims(context: &ExecContext) -> (SmallVec<[u16; 16]>, u64) {
+    let (keyspace, is_volatile) =
+        (&*context.engine.keyspace, context.settings.maxmemory_policy.is_volatile());
+    let (mut dbs, mut all) = (SmallVec::new(), 0);
+    for db in 0..keyspace.databases() {
+        let keys = if is_volatile { keyspace.expires_len(db) } else { keyspace.len(db) };
+        if keys > 0 {
+            dbs.push(db);
+            all += keys;
+        }
+    }
+    (dbs, all)
+}
+
+/// A random policy has nothing to choose by.
+fn samples_for_a_victim(settings: &Settings) -> u32 {
+    match settings.maxmemory_policy {
+        EvictionPolicy::AllKeysRandom | EvictionPolicy::VolatileRandom => 1,
+        _ => settings.maxmemory_samples.max(1),
+    }
 }
 
 /// False: the key is in use, or has gone meanwhile.
@@ -196,7 +227,9 @@ struct Sample<'a> {
     spared: Option<Arc<[Vec<u8>]>>,
     /// Keys that have matched one of them.
     spared_seen: u32,
-    best: Option<Candidate>,
+    /// The best first, and at most `victims`.
+    best: SmallVec<[Candidate; VICTIMS_MAX]>,
+    victims: usize,
     /// Keys that may go, and need not go last.
     seen: u32,
     /// Draws of slots that another command holds.
@@ -204,22 +237,32 @@ struct Sample<'a> {
 }
 
 impl<'a> Sample<'a> {
-    /// Draws keys until `maxmemory-samples` of them may go.
-    fn drawn(context: &mut ExecContext, dbs: &'a [u16], is_for_flash: bool) -> Sample<'a> {
-        let (keyspace, wanted) = (&*context.engine.keyspace, context.settings.maxmemory_samples);
+    /// Draws keys until `maxmemory-samples` of them for each victim may go.
+    fn drawn(context: &mut ExecContext, dbs: &'a [u16], victims: usize, is_for_flash: bool) -> Sample<'a> {
+        let keyspace = &*context.engine.keyspace;
+        let wanted = samples_for_a_victim(context.settings).saturating_mul(victims as u32);
         let among =
             if context.settings.maxmemory_policy.is_volatile() { Among::Expiring } else { Among::All };
         let spared = keyspace.spared_from_eviction();
         let keys_max =
             wanted + if is_for_flash || spared.is_some() { EXTRA_KEYS_AMONG_FEW_MAX } else { EXTRA_KEYS_MAX };
-        let mut sample =
-            Sample { dbs, among, is_for_flash, spared, spared_seen: 0, best: None, seen: 0, held: 0 };
+        let mut sample = Sample {
+            dbs,
+            among,
+            is_for_flash,
+            spared,
+            spared_seen: 0,
+            best: SmallVec::new(),
+            victims,
+            seen: 0,
+            held: 0,
+        };
         let (mut keys, mut misses) = (0, 0);
         while sample.seen + sample.held < wanted && keys < keys_max && misses < MISSES_MAX {
             let draw = |_| keyspace.draw(dbs, among, context.local.rng.next_u64());
-            let draws: SmallVec<[_; 8]> = (sample.seen + sample.held..wanted).map_while(draw).collect();
+            let draws: SmallVec<[_; 32]> = (sample.seen + sample.held..wanted).map_while(draw).collect();
             let Some(first) = draws.first() else { break };
-            let places: SmallVec<[_; 8]> = draws.iter().map(|draw| (draw.slot, draw.rand)).collect();
+            let places: SmallVec<[_; 32]> = draws.iter().map(|draw| (draw.slot, draw.rand)).collect();
             keyspace.prefetch_samples(first.db, &places);
             for draw in &draws {
                 let Some(guard) = keyspace.lock(draw.slot) else {
@@ -241,7 +284,7 @@ impl<'a> Sample<'a> {
     /// If no drawn key may go: takes one from the next slot that has some. Most keys may be held, or be in slots that arrive.
     fn find_any(&mut self, context: &mut ExecContext) {
         // Where all are spared, each refused write would visit all slots.
-        if self.best.is_some() || self.spared_seen >= EXTRA_KEYS_AMONG_FEW_MAX {
+        if !self.best.is_empty() || self.spared_seen >= EXTRA_KEYS_AMONG_FEW_MAX {
             return;
         }
         let keyspace = &*context.engine.keyspace;
@@ -254,7 +297,7 @@ impl<'a> Sample<'a> {
                 if let Some(entry) = guard.db(db).sample_among(self.among, context.local.rng.next_u64()) {
                     self.consider(context, &guard, db, entry);
                 }
-                if self.best.is_some() {
+                if !self.best.is_empty() {
                     return;
                 }
             }
@@ -275,10 +318,12 @@ impl<'a> Sample<'a> {
         self.seen += u32::from(!is_last);
         let (now_ms, rng) = (context.now.wall.0, &mut context.local.rng);
         let score = score(context.settings, entry.clock(), entry.expire_ms(), now_ms, rng);
-        if self.best.as_ref().is_none_or(|best| (!is_last, score) > (!best.is_last, best.score)) {
+        let place = self.best.partition_point(|best| (!best.is_last, best.score) >= (!is_last, score));
+        if place < self.victims {
             let flash_bytes = entry.wanted(db, None).map_or(0, |value| value.bytes());
-            let (slot, key) = (guard.slot(), entry.key().to_vec());
-            self.best = Some(Candidate { db, slot, key, is_last, flash_bytes, score });
+            let (slot, key) = (guard.slot(), SmallVec::from_slice(entry.key()));
+            self.best.truncate(self.victims - 1);
+            self.best.insert(place, Candidate { db, slot, key, is_last, flash_bytes, score });
         }
     }
 }
@@ -409,6 +454,24 @@ mod tests {
             ("v".repeat(value_bytes), (0..count).map(|i| format!("{prefix}:{i}")).collect());
         keys.iter().for_each(|key| _ = r.run_args(&[b"SET", key.as_bytes(), value.as_bytes()]));
         format!("EXISTS {}", keys.join(" "))
+    }
+
+    #[test]
+    fn a_sample_for_several_victims_takes_idle_keys_and_leaves_the_cache_full() {
+        let mut r = crate::testing::Runner::hot();
+        add_keys(&mut r, "idle", 9000, 100);
+        let in_use = add_keys(&mut r, "used", 1000, 100);
+        let limit = r.engine.keyspace.used_bytes();
+        (r.settings.maxmemory, r.settings.maxmemory_policy) = (limit, EvictionPolicy::AllKeysLru);
+        let mut most_at_once = 0;
+        for number in 0..2000 {
+            let before = r.engine.keyspace.len(0);
+            assert_eq!(r.run(&format!("SET new:{number:04} {}", "v".repeat(100))), "+OK\r\n");
+            most_at_once = most_at_once.max(before + 1 - r.engine.keyspace.len(0));
+            assert!(r.engine.keyspace.used_bytes() > limit - limit / 500);
+        }
+        assert!(most_at_once >= VICTIMS_MAX as u64);
+        assert_eq!(r.run(&in_use), ":1000\r\n");
     }
 
     /// 3,000 idle keys of one tag and 200 newer ones without, a little over the limit. Returns the command that counts the newer ones.
