@@ -15,6 +15,7 @@ fn the_log_names_who_flushes_and_who_changes_directives_and_users() {
         client.ok(line);
     }
     client.ok("EVAL return(redis.call('FLUSHDB')) 0");
+    client.ok("FT.CONFIG SET TIMEOUT 900");
     assert!(client.run("CONFIG SET maxmemory much").starts_with("ERR"));
     let log = server.log();
     let said: Vec<_> =
@@ -29,6 +30,7 @@ fn the_log_names_who_flushes_and_who_changes_directives_and_users() {
             "FLUSHALL by user 'ops'",
             r#"ACL DELUSER "a" "b" by user 'ops'"#,
             "FLUSHDB of database 3 by user 'ops'",
+            r#"FT.CONFIG SET "TIMEOUT" "900" by user 'ops'"#,
         ]
     );
 }

@@ -234,3 +234,49 @@ fn malformed_input_behind_a_command_that_waits_is_refused_in_its_turn() {
     }
     assert_eq!(server.client().ok("EXISTS k").as_int(), Some(0));
 }
+
+#[test]
+fn client_info_counts_the_bytes_of_its_own_connection() {
+    let server = Server::start(&["--save", ""]);
+    let (mut client, mut other) = (server.client(), server.client());
+    let traffic = |client: &mut Client| {
+        let line = client.run("CLIENT INFO");
+        let field = |name| line.split(' ').find_map(|field| field.strip_prefix(name)?.parse::<usize>().ok());
+        ["tot-net-in=", "tot-net-out="].map(|name| field(name).expect("it is a field") / 10_000)
+    };
+    client.ok(&format!("SET k {}", "v".repeat(30_000)));
+    (0..2).for_each(|_| _ = client.run("GET k"));
+    assert_eq!((traffic(&mut client), traffic(&mut other)), ([3, 6], [0, 0]));
+}
+
+#[test]
+fn info_search_has_sums_over_the_indexes() {
+    let server = Server::start(&["--save", ""]);
+    let mut client = server.client();
+    for line in [
+        "FT.CREATE a PREFIX 1 a SCHEMA n NUMERIC",
+        "FT.CREATE b SKIPINITIALSCAN SCHEMA n NUMERIC",
+        "HSET a1 n 1",
+        "HSET b1 n 2",
+    ] {
+        client.ok(line);
+    }
+    client.ok("HSET b2 n text");
+    client.ok("FT.AGGREGATE b * LOAD 1 @n WITHCURSOR COUNT 1 DIALECT 2");
+    let expected = [
+        "number_of_indexes:2",
+        "total_num_docs_in_indexes:3",
+        "global_total_user:1",
+        "total_queries_processed:1",
+        "errors_indexing_failures:1",
+        "dialect_1:0",
+        "dialect_2:1",
+    ];
+    for section in ["search", "modules"] {
+        let info = client.run(&format!("INFO {section}"));
+        expected
+            .iter()
+            .for_each(|line| assert!(info.contains(&format!("search_{line}")), "{line} in {info}"));
+    }
+    assert!(!client.run("INFO").contains("search_number_of_indexes"));
+}

@@ -97,3 +97,18 @@ fn listed(client: &mut Client, words: &[&str], read: fn(&Value) -> Option<(&[u8]
         AdminError::Refused(format!("{} at {}: the reply cannot be read", words.join(" "), client.address))
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_user_is_the_same_in_the_words_of_each_release() {
+        let rules = |line: &str| without_default_flag(line.as_bytes());
+        assert_eq!(rules("user u on nopass ~* +@all"), rules("user u on nopass sanitize-payload ~* +@all"));
+        assert_ne!(
+            rules("user u on nopass ~* +@all"),
+            rules("user u on nopass skip-sanitize-payload ~* +@all")
+        );
+    }
+}
