@@ -95,7 +95,9 @@ impl Accumulator {
         match self {
             Accumulator::Count(count) => *count += 1,
             Accumulator::Collect(items) => {
-                held.add(size_of::<Value>() + value.bytes())?;
+                // A list begins with room for four.
+                let places = if items.is_empty() { 4 } else { 1 };
+                held.add(places * size_of::<Value>() + value.bytes())?;
                 items.push(value.clone());
             }
             Accumulator::IntSum(sum) => match value {
