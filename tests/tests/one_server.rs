@@ -258,3 +258,17 @@ fn a_node_that_has_met_no_other_watches_keys() {
     client.ok("WATCH a");
     assert_eq!(numbers(&transaction(&mut client, &["INCR a", "INCR b"])), [1, 1]);
 }
+
+#[test]
+fn a_refusal_of_the_router_heeds_client_reply() {
+    let routers = Routers::start();
+    let mut client = routers.client(0);
+    let refused = "SUNION a b c";
+    for line in
+        ["CLIENT REPLY OFF", refused, "CLIENT REPLY ON", "CLIENT REPLY SKIP", refused, "ECHO one", refused]
+    {
+        send(&mut client, line);
+    }
+    assert_eq!([client.receive_text(), client.receive_text()], ["OK", "one"]);
+    assert!(client.receive_text().contains("CROSSSLOT"));
+}

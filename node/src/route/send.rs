@@ -88,6 +88,18 @@ fn dry_run(session: &Session, spec: &Spec, args: Args, plan: &Plan) -> Option<Dr
     DryRun::of(session, spec, args, slots)
 }
 
+/// Whether the client gets the reply to its next command, by CLIENT REPLY. A SKIP ends with this call.
+pub(crate) fn takes_reply(session: &mut Session) -> bool {
+    match session.reply_mode {
+        ReplyMode::On | ReplyMode::SkipNext => true,
+        ReplyMode::Off => false,
+        ReplyMode::Skip => {
+            session.reply_mode = ReplyMode::On;
+            false
+        }
+    }
+}
+
 impl<E: Env> Worker<E> {
     /// The client's next command runs when all before it are answered.
     pub(crate) fn await_answers(&self, connection: &Rc<Connection<E>>, is_blocked: bool) {
@@ -171,19 +183,9 @@ impl<E: Env> Worker<E> {
     /// Keeps a place for the answer to a command.
     pub(super) fn expect_answer(&self, connection: &Rc<Connection<E>>, spec: &Spec, to: To) -> Answer<E> {
         let number = connection.routed().expect();
-        let mut session = connection.session.borrow_mut();
-        let is_silent = match session.reply_mode {
-            ReplyMode::On | ReplyMode::SkipNext => false,
-            ReplyMode::Off => true,
-            ReplyMode::Skip => {
-                session.reply_mode = ReplyMode::On;
-                true
-            }
-        };
-        if !is_silent {
+        if takes_reply(&mut connection.session.borrow_mut()) {
             connection.await_answer(number, self.released());
         }
-        drop(session);
         Answer {
             is_read: spec.has(flag::READONLY) || is_watch(spec),
             is_own: is_alone(spec) || self.has_own_links(connection),

@@ -308,9 +308,12 @@ impl<E: Env> Worker<E> {
             transaction::discard(&mut session, &self.shared.engine);
             end_remote_watch(connection);
         }
+        let takes_reply = crate::route::send::takes_reply(&mut session);
         drop(session);
         self.stats().count_error(error.code());
-        connection.send(format!("-{error}\r\n").as_bytes(), 0, self.released());
+        if takes_reply {
+            connection.send(format!("-{error}\r\n").as_bytes(), 0, self.released());
+        }
     }
 }
 
