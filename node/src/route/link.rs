@@ -242,7 +242,10 @@ impl<E: Env> Link<E> {
         }
         self.reply_end.set(reply_end);
         input.drain(..at);
-        input.shrink_to(READ_BYTES);
+        // Not while a long reply arrives: each read would copy all of it.
+        if at > 0 {
+            input.shrink_to(READ_BYTES);
+        }
         *self.input.borrow_mut() = input;
         worker.send_answers(answered);
         Ok(())
