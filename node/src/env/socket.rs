@@ -137,11 +137,14 @@ impl Stream {
         }
     }
 
-    /// See [`crate::Env::drop_unsent`]. Not under TLS.
+    /// See [`crate::Env::drop_unsent`].
     pub fn drop_unsent(&self) {
-        if let Stream::Tcp(stream) = self
-            && let Err(error) = SockRef::from(stream).set_linger(Some(std::time::Duration::ZERO))
-        {
+        let socket = match self {
+            Stream::Tcp(stream) => SockRef::from(stream),
+            Stream::Tls(stream) => SockRef::from(stream.tcp()),
+            Stream::Unix(_) => return,
+        };
+        if let Err(error) = socket.set_linger(Some(std::time::Duration::ZERO)) {
             tracing::debug!(%error, "what is unsent when a connection ends may still arrive");
         }
     }

@@ -183,7 +183,12 @@ impl<E: Env> Link<E> {
             },
         };
         *self.end.borrow_mut() = Some(end.clone());
-        *self.stream.borrow_mut() = None;
+        if let Some(stream) = self.stream.take()
+            && matches!(end, End::Unknown)
+        {
+            // The kernel would go on sending a write that was given up, which could then overwrite a later one.
+            worker.shared.env.drop_unsent(&stream);
+        }
         worker.link_ended(&self, &end);
     }
 
