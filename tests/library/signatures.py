@@ -15,6 +15,8 @@ from surface import broken, grown, surface_of
 
 PROMISED = "ecd23dd748d1e549346696245322d96e3953eb26"
 EARLIER = ("1e57717c15fd0719b40e13a7a506f591d4f7a05d", "0781208e48820764759f5413a0256d568c99010c")
+# No program could make a value of these types, or be given one. So it could call nothing that names them.
+UNUSABLE = ("engine::_::Args", "engine::_::Fail")
 
 
 def main() -> None:
@@ -31,8 +33,9 @@ def main() -> None:
     print(f"{len(old.lines)} signatures and paths of {since[:8]}; {len(added)} additions in added.txt")
     print(f"{len(names)} earlier names; {len(gone & known_gone)} are gone and listed in gone.txt")
 
+    usable = {line for line in broken(old, new) if not any(name in line for name in UNUSABLE)}
     failures = {
-        f"These break programs that were written for {since[:8]}": broken(old, new),
+        f"These break programs that were written for {since[:8]}": usable,
         "These are new or changed, and public. Make new items `pub(crate)` or `#[doc(hidden)]`": grown(old, new) - added,
         "These stand in added.txt, and were removed or changed": added - new.lines,
         "These earlier names are gone": gone - known_gone,

@@ -312,7 +312,7 @@ fn raise<T>(text: &str) -> Result<T, Stop> {
 }
 
 /// `redis.register_function`. `collected`: `None` while no library is loaded.
-pub fn register(args: &mut Stack, collected: &mut Option<Collected>) -> Result<(), Stop> {
+pub(super) fn register(args: &mut Stack, collected: &mut Option<Collected>) -> Result<(), Stop> {
     let Some(collected) = collected else {
         return raise("redis.register_function can only be called on FUNCTION LOAD command");
     };
