@@ -5,6 +5,7 @@
 //! Invariant: a script that has written is refused nothing for what others take. It would be left half done.
 
 use super::limits::{BYTES_MAX, MEMORY_MAX};
+use mlua::state::{GcIncParams, GcMode};
 use mlua::{Lua, WeakLua};
 use std::cell::{Cell, OnceCell};
 use std::sync::Arc;
@@ -13,6 +14,12 @@ use storage::meter::Share;
 /// An interpreter has so much without the share, beside its compiled scripts. Half of it may be the garbage of earlier scripts.
 /// Choice: far more than ordinary scripts need.
 const FREE_BYTES: usize = 8 << 20;
+
+/// Lua 5.1 takes one step of collection for each allocation, however large that is, and does not collect when the allocator refuses.
+/// With its default steps a loop over strings of 1 MB leaves hundreds of them behind. These steps are 100 times as long.
+const STEP_PERCENT: i32 = 20_000;
+/// A collection begins when memory has grown to this share of what the last one left. It is above Lua's 200, since collections end sooner.
+const PAUSE_PERCENT: i32 = 250;
 
 /// See the module's head.
 #[derive(Default)]
@@ -36,6 +43,9 @@ impl std::fmt::Debug for Memory {
 impl Memory {
     pub fn attach(&self, lua: &Lua) -> mlua::Result<()> {
         self.lua.get_or_init(|| lua.weak());
+        lua.gc_set_mode(GcMode::Incremental(
+            GcIncParams::default().pause(PAUSE_PERCENT).step_multiplier(STEP_PERCENT),
+        ));
         lua.set_memory_limit(MEMORY_MAX).map(drop)
     }
 
@@ -101,9 +111,9 @@ impl Memory {
         is_usable
     }
 
-    /// Lua collects when its memory has doubled.
+    /// What is kept, with the garbage that Lua allows beside it.
     fn free(&self) -> usize {
-        2 * self.kept.get() + FREE_BYTES
+        self.kept.get() / 100 * PAUSE_PERCENT as usize + FREE_BYTES
     }
 
     fn used(&self) -> usize {
@@ -157,6 +167,20 @@ mod tests {
         share.set_max(128 << 20);
         assert_eq!((runner.eval(TAKES_40_MB), share.used()), (":40\r\n".into(), 0));
         assert!(runner.engine.scripts.eval_vm_bytes() < 8 << 20);
+    }
+
+    #[test]
+    fn long_strings_that_a_script_has_dropped_are_collected_in_time() {
+        let mut runner = runner_with_share(32 << 20);
+        runner.run("SETRANGE long 1000000 x");
+        runner
+            .run(&format!("RPUSH list{}", String::from_iter((0..50_000).map(|number| format!(" {number}")))));
+        for _ in 0..3 {
+            assert_eq!(runner.eval("return #redis.call('LRANGE', 'list', 0, -1)"), ":50000\r\n");
+            let script =
+                "local n = 0 for i = 1, 100 do n = n + #(redis.call('GET', 'long') .. i) end return n";
+            assert_eq!(runner.eval(script), ":100000292\r\n");
+        }
     }
 
     #[test]
