@@ -180,7 +180,7 @@ fn log(args: &mut Stack, _: &mut Results, state: &State) -> Result<(), Stop> {
         return error(state, "First argument must be a number (log level).");
     };
     if !(0..=3).contains(&(level as i64)) {
-        return error(state, "Invalid debug level.");
+        return error(state, "Invalid log level.");
     }
     let mut words = Vec::new();
     for index in 1..args.args() {
@@ -245,7 +245,7 @@ fn set_repl(args: &mut Stack, _: &mut Results, state: &State) -> Result<(), Stop
         return error(state, "redis.set_repl can only be called inside a script invocation");
     }
     if args.args() != 1 {
-        return error(state, "redis.set_repl() requires two arguments.");
+        return error(state, "redis.set_repl() requires one argument.");
     }
     match args.arg(0)?.number().unwrap_or(0.0) as i64 {
         0..=3 => Ok(()),

@@ -826,10 +826,10 @@ fn some_functions_fail_without_a_position() {
         ("redis.sha1hex()", "wrong number of arguments"),
         ("redis.log(1)", "redis.log() requires two arguments or more."),
         ("redis.log('x', 'y')", "First argument must be a number (log level)."),
-        ("redis.log(4, 'y')", "Invalid debug level."),
+        ("redis.log(4, 'y')", "Invalid log level."),
         ("redis.setresp()", "redis.setresp() requires one argument."),
         ("redis.setresp({})", "RESP version must be 2 or 3."),
-        ("redis.set_repl()", "redis.set_repl() requires two arguments."),
+        ("redis.set_repl()", "redis.set_repl() requires one argument."),
         (
             "redis.set_repl(4)",
             "Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.",
