@@ -6,7 +6,7 @@ use proto::Slot;
 
 pub(crate) const SLOT_BITS: u32 = Slot::COUNT.trailing_zeros();
 /// Of places within a slot: they are the upper bits of hashes, so a few of them differ, at their upper end.
-pub(crate) const PLACE_BITS: u32 = 48;
+const PLACE_BITS: u32 = 48;
 
 /// A cursor among the arguments, as `strtoul` reads it: with zeros and signs, and nothing at all as zero.
 pub(crate) fn parse_cursor(text: &[u8]) -> Result<u64, Error> {
@@ -17,8 +17,13 @@ pub(crate) fn parse_cursor(text: &[u8]) -> Result<u64, Error> {
     Ok(if text.starts_with(b"-") { number.wrapping_neg() } else { number })
 }
 
+/// Turns a place into a small number, and back. Lua writes numbers with 14 digits, and scripts pass cursors through it.
+pub(crate) fn reversed(place: u64) -> u64 {
+    place.reverse_bits() >> (u64::BITS - PLACE_BITS)
+}
+
 pub(crate) fn to_cursor(slot: Slot, place: u64) -> u64 {
-    (place.reverse_bits() >> (u64::BITS - PLACE_BITS)) << SLOT_BITS | u64::from(slot.number())
+    reversed(place) << SLOT_BITS | u64::from(slot.number())
 }
 
 pub(crate) fn from_cursor(cursor: u64) -> (Option<Slot>, u64) {
@@ -27,7 +32,7 @@ pub(crate) fn from_cursor(cursor: u64) -> (Option<Slot>, u64) {
         return (Slot::new((cursor >> PLACE_BITS) as u16), cursor & ((1 << PLACE_BITS) - 1));
     }
     let slot = cursor as u16 & (Slot::COUNT as u16 - 1);
-    (Slot::new(slot), (cursor >> SLOT_BITS).reverse_bits() >> (u64::BITS - PLACE_BITS))
+    (Slot::new(slot), reversed(cursor >> SLOT_BITS))
 }
 
 /// The slot where a scan goes on, by its cursor.

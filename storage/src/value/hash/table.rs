@@ -246,7 +246,8 @@ impl<T: Slot> Table<T> {
         let last = placed.select_nth_unstable_by_key(count - 1, |(place, _)| *place).1.0;
         let rest = placed.iter().map(|(place, _)| *place).filter(|place| *place > last).min();
         placed.retain(|(place, _)| *place <= last);
-        (placed, rest)
+        // Of the cursors in between, the one with the most zeros at its end.
+        (placed, rest.map(|rest| rest & u64::MAX << (rest ^ last).ilog2()))
     }
 
     /// The hashes that a scan passes between a cursor and the next one.

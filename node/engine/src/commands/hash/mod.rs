@@ -545,7 +545,7 @@ fn hscan(cx: &mut Cx) -> Result<(), Error> {
         })
     });
     budget.verdict()?;
-    scan::page(cx.out, next, if filter.is_bare { found.len() } else { found.len() * 2 });
+    scan::page_of_collection(cx.out, next, if filter.is_bare { found.len() } else { found.len() * 2 });
     for (field, value) in found {
         cx.out.bulk(field);
         if !filter.is_bare {

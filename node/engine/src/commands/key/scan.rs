@@ -6,7 +6,7 @@
 
 use crate::Error;
 use crate::execute::command_context::Cx;
-use crate::keys::scan_cursor::{PLACE_BITS, SLOT_BITS, from_cursor, parse_cursor, to_cursor};
+use crate::keys::scan_cursor::{SLOT_BITS, from_cursor, parse_cursor, reversed, to_cursor};
 use crate::keys::{Budget, Collection, Keys};
 use crate::spec::{Arg, Command, Group, Handler, KeySpec, acl, flag, key};
 use crate::text::glob;
@@ -134,7 +134,12 @@ pub fn begin_of_collection<'a, C: Collection + 'static>(
             at += 2;
         }
     }
-    Ok(Some((cursor, filter)))
+    Ok(Some((reversed(cursor), filter)))
+}
+
+/// As [`page`], for HSCAN, SSCAN and ZSCAN. `next`: as the collection has given it.
+pub(crate) fn page_of_collection(out: &mut Reply, next: u64, len: usize) {
+    page(out, reversed(next), len);
 }
 
 pub const SCAN: Command = Command {
@@ -187,7 +192,7 @@ fn scan_all_nodes(
     let whose = keys.engine.keyspace.hash(b"layout") & ((1 << WHOSE_BITS) - 1);
     let slot = Slot::new(cursor as u16 & (Slot::COUNT as u16 - 1)).expect("below the count");
     let (maker, place) = (cursor >> SLOT_BITS & ((1 << WHOSE_BITS) - 1), cursor >> (SLOT_BITS + WHOSE_BITS));
-    let place = if maker == whose { place.reverse_bits() >> (u64::BITS - PLACE_BITS) } else { 0 };
+    let place = if maker == whose { reversed(place) } else { 0 };
     // A slot that moves key by key begins a page of its own, which waits until it has moved.
     let moving = view
         .hints
@@ -198,7 +203,7 @@ fn scan_all_nodes(
     Ok(match (Scan { slot, place, last, count }).run(keys, each)? {
         Some((slot, 0)) => slot.number().into(),
         Some((slot, place)) => {
-            let place = place.reverse_bits() >> (u64::BITS - PLACE_BITS);
+            let place = reversed(place);
             (place << WHOSE_BITS | whose) << SLOT_BITS | u64::from(slot.number())
         }
         None => (u64::from(last.number()) + 1) % Slot::COUNT as u64,
@@ -436,5 +441,31 @@ mod tests {
         }
         // As releases before wrote it.
         assert_eq!(from_cursor(7 << 48 | 3 << 46), (Slot::new(7), 3 << 46));
+    }
+
+    #[test]
+    fn a_script_may_pass_the_cursor_of_a_collection_through_a_number_and_its_text() {
+        let mut r = crate::testing::Runner::default();
+        (0..3000).for_each(|n| {
+            r.all(&[
+                &format!("HSET HSCAN m{n} v"),
+                &format!("SADD SSCAN m{n}"),
+                &format!("ZADD ZSCAN 1 m{n}"),
+            ]);
+        });
+        for (command, words) in [("HSCAN", 6000), ("SSCAN", 3000), ("ZSCAN", 6000)] {
+            let script = format!(
+                "local cursor, words = 0, 0 repeat local page = redis.call('{command}', '{command}', tostring(cursor)) \
+                 cursor, words = tonumber(page[1]), words + #page[2] until cursor == 0 return words"
+            );
+            assert_eq!(
+                r.eval(&script),
+                format!(
+                    ":{words}
+"
+                ),
+                "{command}"
+            );
+        }
     }
 }

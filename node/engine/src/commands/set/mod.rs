@@ -297,7 +297,7 @@ fn sscan(cx: &mut Cx) -> Result<(), Error> {
         })
     });
     budget.verdict()?;
-    scan::page(cx.out, next, found.len());
+    scan::page_of_collection(cx.out, next, found.len());
     found.iter().for_each(|m| cx.out.bulk(m));
     Ok(())
 }

@@ -445,7 +445,7 @@ fn zscan(cx: &mut Cx) -> Result<(), Error> {
         })
     });
     budget.verdict()?;
-    scan::page(cx.out, next, if filter.is_bare { found.len() } else { found.len() * 2 });
+    scan::page_of_collection(cx.out, next, if filter.is_bare { found.len() } else { found.len() * 2 });
     for (member, score) in found {
         cx.out.bulk(member);
         if filter.is_bare {
