@@ -247,6 +247,11 @@ fn client_info_counts_the_bytes_of_its_own_connection() {
     client.ok(&format!("SET k {}", "v".repeat(30_000)));
     (0..2).for_each(|_| _ = client.run("GET k"));
     assert_eq!((traffic(&mut client), traffic(&mut other)), ([3, 6], [0, 0]));
+    other.send(&["BLPOP", "list", "0"]).expect("the server reads");
+    wait_for_blocked(&mut client, "1");
+    client.ok(&format!("RPUSH list {}", "v".repeat(20_000)));
+    other.receive_text();
+    assert_eq!(traffic(&mut other), [0, 2]);
 }
 
 #[test]

@@ -186,10 +186,9 @@ impl Client {
         stats.net_in.add(bytes as u64);
         self.net_in.fetch_add(bytes as u64, Ordering::Relaxed);
     }
-    /// So many bytes were written for it.
+    /// So many bytes were written to its socket.
     #[inline]
-    pub(crate) fn count_output(&self, stats: &Stats, bytes: usize) {
-        stats.net_out.add(bytes as u64);
+    pub(crate) fn count_output(&self, bytes: usize) {
         self.net_out.fetch_add(bytes as u64, Ordering::Relaxed);
     }
     /// Renews what CLIENT LIST and INFO show of its session.

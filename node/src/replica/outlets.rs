@@ -26,6 +26,7 @@ pub struct Outlets {
 
 /// A link that its task has lent.
 pub(super) struct Outlet {
+    pub client: Arc<crate::client::registry::Client>,
     pub reader: Reader,
     /// Does not block.
     pub socket: Box<dyn Write + Send>,
@@ -142,6 +143,7 @@ impl Outlet {
                 let sent = self.socket.write(&piece).unwrap_or(0);
                 self.reader.advance(self.reader.position().plus(sent as u64));
                 net_out.fetch_add(sent as u64, Ordering::Relaxed);
+                self.client.count_output(sent);
                 self.is_over = sent < piece.len();
             }
             if self.is_over {

@@ -554,7 +554,8 @@ impl<E: Env> Link<'_, E> {
             }
             return reader;
         };
-        let outlet = Outlet { reader, socket, turn: self.turn, wake: self.wake.clone(), is_over: false };
+        let (client, wake) = (self.connection.client.clone(), self.wake.clone());
+        let outlet = Outlet { client, reader, socket, turn: self.turn, wake, is_over: false };
         self.shared.replication.lend(self.connection.id, outlet, &self.shared.counters.net_out);
         let lent = Lent(self);
         self.wake.notified().await;

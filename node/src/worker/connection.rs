@@ -597,7 +597,11 @@ impl<E: Env> Connection<E> {
     }
     /// Writes once, for the task that took the connection over.
     pub fn poll_output(&self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<std::io::Result<usize>> {
-        E::poll_write(&mut self.stream.borrow_mut(), cx, bytes)
+        let written = E::poll_write(&mut self.stream.borrow_mut(), cx, bytes);
+        if let Poll::Ready(Ok(bytes)) = written {
+            self.client.count_output(bytes);
+        }
+        written
     }
 
     fn read_into(&self, cx: &mut Context<'_>, buf: &mut Vec<u8>, max: usize) -> Poll<std::io::Result<usize>> {
@@ -756,6 +760,7 @@ impl<E: Env> Connection<E> {
                 Poll::Ready(Err(e)) => return Err(e),
             }
         }
+        self.client.count_output(sent);
         Ok(sent)
     }
 
@@ -770,6 +775,7 @@ impl<E: Env> Connection<E> {
                 Poll::Ready(0) => return Err(std::io::ErrorKind::WriteZero.into()),
                 Poll::Ready(n) => {
                     sent += n;
+                    self.client.count_output(n);
                     IoSlice::advance_slices(&mut pieces, n);
                 }
             }

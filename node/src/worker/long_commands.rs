@@ -582,7 +582,7 @@ impl<E: Env> Side<E> {
         sample.tell(&Ran { spec, args, ticks, db, is_script: false, is_waiting: false });
         let bytes = (long_command.raw.len(), done.reply.total_len());
         shared.observe.samples.add(&mut sample, bytes, batch_state.now.mono);
-        long_command.client.count_output(stats, bytes.1);
+        stats.net_out.add(bytes.1 as u64);
         stats.writes.add(1);
         true
     }

@@ -242,7 +242,7 @@ async fn converse<E: Env>(
             while sent < out.len() {
                 match connection.poll_output(cx, &out[sent..]) {
                     Poll::Ready(Ok(n)) if n > 0 => {
-                        connection.client.count_output(worker.stats(), n);
+                        worker.stats().net_out.add(n as u64);
                         sent += n;
                     }
                     Poll::Ready(_) => return Poll::Ready(Some(None)),

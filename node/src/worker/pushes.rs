@@ -58,6 +58,7 @@ impl<E: Env> Worker<E> {
     ) {
         let (released, is_single) = (self.released(), pushes.len() == 1);
         for message in pushes {
+            self.stats().net_out.add(message.len() as u64);
             if joined.len() + message.len() > JOINED_BYTES_MAX {
                 connection.send(joined, 0, released);
                 joined.clear();

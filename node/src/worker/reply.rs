@@ -57,7 +57,7 @@ impl<E: Env> Worker<E> {
             self.leave(connection);
         }
         let bytes = core.out.total_len();
-        connection.client.count_output(self.stats(), bytes);
+        self.stats().net_out.add(bytes as u64);
         self.stats().writes.add((bytes > 0) as u64);
         let released = self.released();
         let is_of_term = result.is_data || until > 0;
