@@ -12,7 +12,7 @@
 use crate::address::{Address, Part};
 use crate::item::{Item, Version};
 use crate::receive::Merge;
-use crate::{Kind, RegionLedger, Stamp, Write};
+use crate::{Kind, Region, RegionLedger, Stamp, Write};
 use std::borrow::Cow;
 use std::ops::Range;
 
@@ -80,6 +80,19 @@ fn address<'a>(key: &'a [u8], kind: Kind, name: &'a [u8]) -> Address<'a> {
 /// The time of a whole value or of its removal. Ranges from before it are not visible.
 pub(crate) fn time_of(whole: &Item) -> Stamp {
     if whole.version.is_removed() { whole.changes.greatest() } else { whole.version.stamp }
+}
+
+/// When a region has last written or removed a whole value. Its expiry does not count: a range from before expires with the value, or the
+/// expiry is refused. A range on top of it would stand on top of later values of its own region too.
+fn last_write_of(region: Region, whole: &Item) -> Stamp {
+    let has_expired = whole.version.is_removed() && whole.expired.is_some() && !whole.is_written;
+    if !has_expired {
+        whole.changes.of(region)
+    } else if whole.version.stamp.region() == region {
+        whole.version.stamp
+    } else {
+        Stamp::default()
+    }
 }
 
 /// The latest time of a whole value on top of which a range is visible.
@@ -223,7 +236,7 @@ impl Merge<'_> {
     /// Returns the bits of the ranges.
     fn take_ranges(&mut self, key: &[u8], kind: Kind, records: &[(Address<'_>, &Item)]) -> Vec<Bits> {
         let whole = self.write.ledger.record(Address::item(key, kind, b""));
-        let written_here = whole.map(|whole| whole.changes.of(self.write.me)).unwrap_or_default();
+        let written_here = whole.map(|whole| last_write_of(self.write.me, &whole)).unwrap_or_default();
         let mut taken = Vec::new();
         for (own, other) in records.iter().filter(|(own, _)| own.part == address(key, kind, b"").part) {
             let mut item = self.write.ledger.record(*own).unwrap_or_default().into_owned();

@@ -28,6 +28,8 @@ const ROWS: &[(&str, &str, &str, &str)] = &[
     ("SET k abcd; SETRANGE k 1 P", "SETRANGE k 0 Q", "DEL k", "Q"),
     ("SET k abcd", "DEL k; SETRANGE k 0 P", "SETRANGE k 1 Q", "PQ"),
     ("SET k a; SETRANGE k 1 b; EXPIREAT k 50", "PERSIST k", "WAIT", "ab"),
+    ("SET k ab; EXPIREAT k 50", "SET k cd; SETRANGE k 1 XY; SET k ef", "WAIT", "ef"),
+    ("SET k ab; EXPIREAT k 50", "PERSIST k; SETRANGE k 1 XY", "WAIT", "aXY"),
     ("", "SADD k m", "SETRANGE k 0 v", "v"),
     ("", "SETRANGE k 0 v", "SADD k m", "m"),
     ("SET k a", "EXPIREAT k 9000", "EXPIREAT k 5000", "a until 5000"),
