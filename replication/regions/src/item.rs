@@ -132,6 +132,14 @@ impl Item {
             .flat_map(|own| own.totals.iter())
             .any(|(region, own)| Some(own.last) > last_of(region))
     }
+    /// Whether a write or a removal has taken increments here that another state still shows.
+    pub fn has_seen_more_than(&self, other: &Item) -> bool {
+        let last_of = |region| other.counter.as_ref()?.seen.get(region).map(|total| total.last);
+        self.counter
+            .iter()
+            .flat_map(|own| own.seen.iter())
+            .any(|(region, own)| Some(own.last) > last_of(region))
+    }
     /// Whether the keyspace shows the written value as it is.
     pub fn is_in_keyspace(&self) -> bool {
         self.is_written && self.added().is_none()

@@ -67,7 +67,12 @@ impl Merge<'_> {
     /// A removal takes the increments that it has seen. Where this region has prolonged the item meanwhile, it writes their sum.
     pub(crate) fn keep_sum_if_retimed(&mut self, kind: Kind, own: &mut Item, removal: &Item) {
         let is_mine = is_retimed(own.version) && own.version.stamp.region() == self.write.me;
-        let is_refused = removal.version.is_removed() && removal.version < own.version;
+        // The region of the removal may have merged it with the new time already. Then only the increments tell of it.
+        let is_merged = is_retimed(removal.version)
+            && removal.version.stamp.region() == self.write.me
+            && value_ms(removal.version) <= value_ms(own.version)
+            && removal.has_seen_more_than(own);
+        let is_refused = (removal.version.is_removed() || is_merged) && removal.version <= own.version;
         if is_mine && is_refused && own.added().is_some() && self.has_missed(own, removal) {
             let (shown, stamp) = (self.write.shown(kind, own), self.write.stamp());
             own.write(retimed(stamp, value_ms(own.version)), shown, stamp);

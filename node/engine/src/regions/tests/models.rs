@@ -308,3 +308,21 @@ fn a_small_change_of_a_large_value_sends_little() {
         assert!((1..400).contains(&sent) && replayed < 800, "{line}: {sent}, {replayed}");
     }
 }
+
+#[test]
+fn a_counter_in_a_field_that_was_prolonged_keeps_its_value_whichever_region_sends_first() {
+    for (first, second) in [(0, 1), (1, 0)] {
+        let mut world = World::new(2);
+        for line in ["HSET k other 1", "HINCRBY k f 7", "HPEXPIRE k 50 FIELDS 1 f"] {
+            world.run(0, line);
+        }
+        world.settle("before");
+        world.run(0, "HPERSIST k FIELDS 1 f");
+        world.wait(100);
+        world.runner(1).expire_cycle();
+        assert_eq!(world.run(1, "HEXISTS k f"), ":0\r\n");
+        world.flow(first, second);
+        world.settle("after");
+        assert_eq!(world.run(0, "HGET k f"), "$1\r\n7\r\n", "region {first} sends first");
+    }
+}
