@@ -458,14 +458,7 @@ mod tests {
                 "local cursor, words = 0, 0 repeat local page = redis.call('{command}', '{command}', tostring(cursor)) \
                  cursor, words = tonumber(page[1]), words + #page[2] until cursor == 0 return words"
             );
-            assert_eq!(
-                r.eval(&script),
-                format!(
-                    ":{words}
-"
-                ),
-                "{command}"
-            );
+            assert_eq!(r.eval(&script), format!(":{words}\r\n"), "{command}");
         }
     }
 }
