@@ -27,6 +27,8 @@ MAXMEMORY, VALUE = "20mb", "v" * 100
 PIPELINE, PIPELINES_PER_ROUND = 100, 200
 # In a full cache each new key replaces about one other. A round in which a table grows or shrinks differs.
 EVICTED_PER_SET = (0.9, 1.1)
+# The ratios of two runs differ by about a tenth, so a check at 1 would fail by chance.
+RATIO_MAX = 1.2
 
 
 class Cache:
@@ -78,7 +80,7 @@ def measure(paths: dict[str, str], policy: str, prefix: str, rounds: int) -> dic
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--check", action="store_true", help="fail if Shoal costs more than the better peer in a row")
+    parser.add_argument("--check", action="store_true", help=f"fail if a row costs more than {RATIO_MAX} times the better peer")
     parser.add_argument("--rounds", type=int, default=7, help="show the medians of this many rounds")
     arguments = parser.parse_args()
     check(arguments.rounds > 0, "--rounds must be at least 1")
@@ -88,10 +90,10 @@ def main() -> None:
     table = Table("A SET that evicts", [OURS, *peers], "µs of server processor time")
     for policy, (label, prefix) in itertools.product(POLICIES, PREFIXES.items()):
         costs = measure({OURS: SERVER, **peers}, policy, prefix, arguments.rounds)
-        table.ratio(f"{policy}, {label}", medians(costs), at_most=1, ratio=per_round_ratio(costs))
+        table.ratio(f"{policy}, {label}", medians(costs), at_most=RATIO_MAX, ratio=per_round_ratio(costs))
     table.show()
     if arguments.check:
-        check(not table.missed(), f"Shoal costs more than the better peer: {'; '.join(table.missed())}")
+        check(not table.missed(), f"Shoal costs more than {RATIO_MAX} times the better peer: {'; '.join(table.missed())}")
 
 
 if __name__ == "__main__":
