@@ -7,6 +7,7 @@
 """
 
 import argparse
+from collections.abc import Iterable
 
 from build import HERE, documents_of, documents_of_today
 from old_names import names_in, names_of
@@ -15,8 +16,8 @@ from surface import broken, grown, surface_of
 
 PROMISED = "ecd23dd748d1e549346696245322d96e3953eb26"
 EARLIER = ("1e57717c15fd0719b40e13a7a506f591d4f7a05d", "0781208e48820764759f5413a0256d568c99010c")
-# No program could make a value of these types, or be given one. So it could call nothing that names them.
-UNUSABLE = ("engine::_::Args", "engine::_::Fail")
+# No program could make a value of these two types, or be given one. So it could not call the function that takes them.
+UNUSABLE = ("engine::_::Args", "engine::_::Fail", "engine::script::library::register")
 
 
 def main() -> None:
@@ -33,12 +34,11 @@ def main() -> None:
     print(f"{len(old.lines)} signatures and paths of {since[:8]}; {len(added)} additions in added.txt")
     print(f"{len(names)} earlier names; {len(gone & known_gone)} are gone and listed in gone.txt")
 
-    usable = {line for line in broken(old, new) if not any(name in line for name in UNUSABLE)}
     failures = {
-        f"These break programs that were written for {since[:8]}": usable,
+        f"These break programs that were written for {since[:8]}": usable(broken(old, new)),
         "These are new or changed, and public. Make new items `pub(crate)` or `#[doc(hidden)]`": grown(old, new) - added,
         "These stand in added.txt, and were removed or changed": added - new.lines,
-        "These earlier names are gone": gone - known_gone,
+        "These earlier names are gone": usable(gone - known_gone),
         "These stand in gone.txt, and are not gone": known_gone - gone,
     }
     for heading, lines in failures.items():
@@ -46,6 +46,10 @@ def main() -> None:
             print(f"\n{heading}:", *sorted(lines), sep="\n  ")
     if any(failures.values()):
         raise SystemExit(1)
+
+
+def usable(lines: Iterable[str]) -> set[str]:
+    return {line for line in lines if not any(name in line for name in UNUSABLE)}
 
 
 def listed(file: str) -> set[str]:
