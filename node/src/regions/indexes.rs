@@ -35,7 +35,22 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
             true => decide(&shared, has, &possible).await,
             false => carry_out(&shared, has, &possible),
         }
+        if possible != *has {
+            note_change(&shared, &mut gate, has).await;
+        }
         refused = (possible == *has).then_some(states);
+    }
+}
+
+/// Compares as soon as the region's definitions differ from `before`. An index that a client made again before that would look as if it
+/// had never been dropped here, and would be dropped once more.
+async fn note_change<E: Env>(shared: &Shared<E>, gate: &mut GateReader, before: &Definitions) {
+    const TRIES: u32 = 50;
+    for _ in 0..TRIES {
+        if compare(shared, gate).is_some_and(|(has, _)| has != *before) {
+            return;
+        }
+        tokio::time::sleep(LOOK / TRIES).await;
     }
 }
 
