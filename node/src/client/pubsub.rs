@@ -79,7 +79,7 @@ pub struct PubSub {
 }
 
 /// Whether channels of keyspace events may have this name, or match this pattern.
-fn is_about_events(space: Space, name: &[u8]) -> bool {
+pub(crate) fn is_about_events(space: Space, name: &[u8]) -> bool {
     let literal = match space {
         Space::Channel => name.len(),
         Space::Pattern => name.iter().position(|c| b"*?[\\".contains(c)).unwrap_or(name.len()),

@@ -71,6 +71,8 @@ pub struct Client {
     net_in: AtomicU64,
     net_out: AtomicU64,
     is_killed: AtomicBool,
+    /// It brings slots from another shard.
+    pub(crate) is_importing: AtomicBool,
     /// What it waits for.
     waiter: Mutex<Option<Arc<Waiter>>>,
     /// There is one. For who looks at all clients.
@@ -281,6 +283,7 @@ impl Clients {
             net_in: AtomicU64::new(0),
             net_out: AtomicU64::new(0),
             is_killed: AtomicBool::new(false),
+            is_importing: AtomicBool::new(false),
             waiter: Mutex::default(),
             has_waiter: AtomicBool::new(false),
             is_gone: AtomicBool::new(false),

@@ -1,8 +1,9 @@
 //! The bus: TCP links between nodes that carry frames. A link is opened when there is something to send and carries one
 //! way; the receiver answers on it only with how many frames it has got, so that a link which swallows bytes is noticed
 //! and replaced. Frames may be lost with a link; the protocols above expect that. With `tls-cluster` links are under TLS,
-//! and both sides show certificates.
+//! and both sides show certificates. Published messages have links of their own ([`super::messages`]).
 
+use super::messages::receive::{self, Incoming, Senders};
 use super::releases::Releases;
 use crate::config::NodeSettings;
 use crate::env::Env;
@@ -24,7 +25,7 @@ const QUEUE_FRAMES_MAX: usize = 4096;
 /// Frames that wait for the control loop; then links are not read.
 const INBOUND_MAX: usize = 8192;
 /// A link that carried nothing for so long is closed.
-const IDLE: Duration = Duration::from_secs(60);
+pub(super) const IDLE: Duration = Duration::from_secs(60);
 
 /// Links on which nothing valid has come yet; more are not accepted. Choice: far above what a cluster that starts needs
 /// at one instant, far below what processes may open.
@@ -48,6 +49,7 @@ pub struct Bus<E: Env> {
     pub sent: Cell<u64>,
     pub received: Cell<u64>,
     pub(super) releases: RefCell<Releases>,
+    senders: Senders,
     strangers: Cell<usize>,
     refused: Cell<u64>,
     /// When the log was last told of a refused link.
@@ -81,6 +83,7 @@ impl<E: Env> Bus<E> {
             sent: Cell::new(0),
             received: Cell::new(0),
             releases: RefCell::default(),
+            senders: Senders::default(),
             strangers: Cell::new(0),
             refused: Cell::new(0),
             refused_line: Cell::new(None),
@@ -93,6 +96,9 @@ impl<E: Env> Bus<E> {
         let settings = self.shared.settings();
         wire::encode_with_release(packet, &self.shared.release, speaks, signing_secret(&settings))
             .map(Rc::new)
+    }
+    pub fn silence(&self) -> Duration {
+        self.silence.get()
     }
     pub fn set_silence(&self, silence: Duration) {
         self.silence.set(silence);
@@ -124,18 +130,17 @@ impl<E: Env> Bus<E> {
         self.links.borrow().iter().filter(|(_, l)| !l.is_closed()).map(|(a, _)| a.clone()).collect()
     }
 
-    async fn run_link(self: Rc<Self>, key: (String, u16), mut frames: mpsc::Receiver<Rc<Vec<u8>>>) {
+    /// Opens a connection to the bus port of a node.
+    pub async fn connect(&self, ip: &str, port: u16) -> std::io::Result<E::Stream> {
         let is_tls = self.shared.settings().is_cluster_tls;
-        let connect = crate::shared::connect::connect(&self.shared, "", &key.0, key.1, is_tls);
-        let stream = match tokio::time::timeout(self.silence.get(), connect).await {
-            Ok(Ok(stream)) => stream,
-            // What waits is stale by the time the peer is back. Closing the queue makes the next send try again.
-            Ok(Err(error)) => {
-                tracing::debug!(to = %key.0, port = key.1, %error, "cluster bus: no link");
-                return frames.close();
-            }
-            Err(_) => return frames.close(),
-        };
+        let connect = crate::shared::connect::connect(&self.shared, "", ip, port, is_tls);
+        let stream = tokio::time::timeout(self.silence.get(), connect).await?;
+        stream.inspect_err(|error| tracing::debug!(to = %ip, port, %error, "cluster bus: no link"))
+    }
+
+    async fn run_link(self: Rc<Self>, key: (String, u16), mut frames: mpsc::Receiver<Rc<Vec<u8>>>) {
+        // What waits is stale by the time the peer is back. Closing the queue makes the next send try again.
+        let Ok(stream) = self.connect(&key.0, key.1).await else { return frames.close() };
         let (reader, writer) = tokio::io::split(stream);
         let progress = Rc::new(Progress::default());
         let acks = tokio::task::spawn_local(read_acks(reader, progress.clone()));
@@ -227,11 +232,13 @@ impl<E: Env> Bus<E> {
         let (mut reader, mut writer) = tokio::io::split(stream);
         let (mut buf, mut count) = (Vec::new(), 0u64);
         let mut stranger = Some(Stranger::new(&self.strangers));
+        let mut messages: Option<Incoming> = None;
         loop {
-            let before = count;
+            let (before, mut taken) = (count, 0);
             loop {
-                let frame = decode_frame(&self.shared.settings(), &buf);
-                match frame {
+                let frame = decode_frame(&self.shared.settings(), &buf[taken..]);
+                let (header, body, used) = match frame {
+                    Ok(frame) => frame,
                     Err(FrameError::Incomplete) => break,
                     Err(FrameError::Forged) => {
                         return self.refuse(
@@ -242,29 +249,35 @@ impl<E: Env> Bus<E> {
                     Err(error) => {
                         return self.refuse(&from_ip, &format!("bytes that are no frame of ours: {error:?}"));
                     }
-                    Ok((header, body, used)) => {
-                        count += 1;
-                        self.received.set(self.received.get() + 1);
-                        let inbound = match header.kind {
-                            KIND_CONTROL => match wire::decode(&header, body) {
-                                Ok(packet) => {
-                                    self.note_release(&packet, body);
-                                    Inbound::Packet { from_ip: from_ip.clone(), packet: Box::new(packet) }
-                                }
-                                Err(error) => {
-                                    return self.refuse(&from_ip, &format!("a bad packet: {error:?}"));
-                                }
-                            },
-                            _ => Inbound::Data { cluster: header.cluster, body: body.to_vec() },
-                        };
-                        buf.drain(..used);
-                        stranger = None;
-                        if self.inbound.send(inbound).await.is_err() {
+                };
+                (count, taken, stranger) = (count + 1, taken + used, None);
+                self.received.set(self.received.get() + 1);
+                if let Some(messages) = &mut messages {
+                    messages.hear(&self.shared, body).await;
+                    continue;
+                }
+                let inbound = match header.kind {
+                    KIND_CONTROL => match wire::decode(&header, body) {
+                        Ok(packet) => {
+                            self.note_release(&packet, body);
+                            Inbound::Packet { from_ip: from_ip.clone(), packet: Box::new(packet) }
+                        }
+                        Err(error) => return self.refuse(&from_ip, &format!("a bad packet: {error:?}")),
+                    },
+                    _ if count == 1 && receive::is_hello(body) => {
+                        messages = self.senders.greet(&self.shared, header.cluster, body).await;
+                        if messages.is_none() {
                             return;
                         }
+                        continue;
                     }
+                    _ => Inbound::Data { cluster: header.cluster, body: body.to_vec() },
+                };
+                if self.inbound.send(inbound).await.is_err() {
+                    return;
                 }
             }
+            buf.drain(..taken);
             if count != before {
                 let ack =
                     tokio::time::timeout(self.silence.get(), writer.write_all(&count.to_le_bytes())).await;

@@ -3,6 +3,7 @@
 use super::bus::{Bus, Inbound};
 use super::decided::sharing::{self, Sharer};
 use super::lookup::Resolver;
+use super::messages::{receive, send::Sender};
 use super::readiness::Readiness;
 use super::record_files::RecordFiles;
 use super::recovery::{cluster_file, lock, read_record, recovered, stream_file};
@@ -10,7 +11,6 @@ use super::roles::Roles;
 use super::state::{Answer, ControlInbox, ControlRequest, LinkInfo};
 use super::vitals::Watch;
 use super::{history, passwords, state_files};
-use crate::client::pubsub::Space;
 use crate::config::{Durability, NodeSettings};
 use crate::env::Env;
 use crate::shared::{Shared, throttle};
@@ -33,7 +33,7 @@ use tokio::sync::mpsc;
 const PENDING_MAX: usize = 10_000;
 /// Time goes on between two looks at the deadlines.
 const STEP: Duration = Duration::from_millis(1);
-/// Data of the bus that is a line for the history; messages of clients begin with their [`Space`].
+/// Data of the bus that is a line for the history. [`super::messages`] has the numbers 0, 2, 4 and 5.
 const NOTE: u8 = 3;
 /// The loop runs at least this often, to keep positions fresh.
 const PERIOD: Duration = Duration::from_millis(50);
@@ -48,6 +48,7 @@ struct Driver<E: Env> {
     core: Core,
     bus: Rc<Bus<E>>,
     sharer: Rc<Sharer<E>>,
+    messages: Rc<Sender<E>>,
     /// Where `file` stands.
     disk: Arc<dyn Disk>,
     file: String,
@@ -123,6 +124,7 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>, inbox: ControlInbox) -> Result<
     let roles = Roles::new(shared.clone(), core.id(), stream_epoch);
     let mut driver = Driver {
         sharer: Sharer::start(&shared, &bus, &core),
+        messages: Sender::start(&shared, &bus, &core),
         shared,
         files,
         unsaved: None,
@@ -303,9 +305,7 @@ impl<E: Env> Driver<E> {
     fn on_request(&mut self, request: ControlRequest, effects: &mut Vec<Effect>) {
         match request {
             ControlRequest::Publish { space, channel, message } => {
-                // Sharded channels live in one shard.
-                let is_wide = space != Space::Sharded;
-                self.spread(space as u8, &[&channel, &message], is_wide);
+                self.shared.control.publish(space, &channel, &message)
             }
             ControlRequest::Note(line) => self.tell_all(line),
             ControlRequest::Command { command, answer } => {
@@ -338,52 +338,14 @@ impl<E: Env> Driver<E> {
         }
     }
 
-    /// Sends data to the other nodes, or to those of our shard: what it is, then its parts with their lengths.
-    fn spread(&self, kind: u8, parts: &[&[u8]], is_wide: bool) {
-        if self.core.is_halted() {
-            return;
-        }
-        let mut body = vec![kind];
-        for part in parts {
-            body.extend_from_slice(&(part.len() as u32).to_le_bytes());
-            body.extend_from_slice(part);
-        }
-        if body.len() > gossip::wire::FRAME_BODY_BYTES_MAX {
-            tracing::warn!(bytes = body.len(), "a published message is too long for the cluster bus");
-            return;
-        }
-        let frame = self.bus.encode_data(self.core.cluster(), &body);
-        let topo = self.core.topology().clone();
-        let shard = topo.shard_of(self.core.id()).map(|s| s.id);
-        for member in topo.members.iter().filter(|m| m.id != self.core.id()) {
-            if (is_wide || topo.shard_of(member.id).map(|s| s.id) == shard)
-                && let Some(at) = self.core.bus_address(member.id)
-            {
-                self.bus.send(&at.ip, at.port, frame.clone());
-            }
-        }
-    }
-
     fn hear(&self, body: &[u8]) {
-        let part = |from: usize| -> Option<(&[u8], usize)> {
-            let len = u32::from_le_bytes(body.get(from..from + 4)?.try_into().ok()?) as usize;
-            let start = from + 4;
-            Some((body.get(start..start.checked_add(len)?)?, start + len))
-        };
-        let space = match body.first() {
-            Some(0) => Space::Channel,
-            Some(2) => Space::Sharded,
-            Some(&sharing::BUS_DATA) => return self.sharer.hear(&body[1..]),
-            Some(&NOTE) => {
-                let line = part(1).and_then(|(line, _)| std::str::from_utf8(line).ok());
-                return line.into_iter().for_each(|line| self.tell(line.to_string()));
+        match body {
+            [sharing::BUS_DATA, rest @ ..] => self.sharer.hear(rest),
+            [NOTE, _, _, _, _, line @ ..] => {
+                std::str::from_utf8(line).into_iter().for_each(|line| self.tell(line.to_string()))
             }
-            _ => return,
-        };
-        if let Some((channel, next)) = part(1)
-            && let Some((message, _)) = part(next)
-        {
-            self.shared.pass_on(space, channel, message);
+            // An older node sends its messages beside its packets.
+            _ => receive::deliver(&self.shared, body),
         }
     }
 
@@ -610,7 +572,14 @@ impl<E: Env> Driver<E> {
 
     /// As [`Driver::tell`], at all nodes.
     fn tell_all(&self, line: String) {
-        self.spread(NOTE, &[line.as_bytes()], true);
+        let body = [&[NOTE][..], &(line.len() as u32).to_le_bytes(), line.as_bytes()].concat();
+        if !self.core.is_halted() && body.len() <= gossip::wire::FRAME_BODY_BYTES_MAX {
+            let frame = self.bus.encode_data(self.core.cluster(), &body);
+            let others = self.core.topology().members.iter().filter(|member| member.id != self.core.id());
+            for at in others.filter_map(|member| self.core.bus_address(member.id)) {
+                self.bus.send(&at.ip, at.port, frame.clone());
+            }
+        }
         self.tell(line);
     }
 
@@ -719,6 +688,7 @@ impl<E: Env> Driver<E> {
         let mut releases = self.bus.releases.borrow_mut().of_members(&self.core);
         releases.insert(self.core.id(), self.shared.release.clone());
         let view = Arc::new(view.with_releases(releases));
+        self.messages.follow(&self.core, &view);
         let before = self.shared.view.swap(Some(view.clone()));
         if before.as_ref().is_some_and(|before| before.is_ok) != view.is_ok {
             self.tell(format!("Cluster state changed: {}", if view.is_ok { "ok" } else { "fail" }));

@@ -9,6 +9,7 @@ pub mod decided;
 pub mod history;
 mod in_sync;
 mod lookup;
+pub(crate) mod messages;
 pub mod migration;
 pub mod passwords;
 mod readiness;

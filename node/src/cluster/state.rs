@@ -1,6 +1,7 @@
 //! What other threads see of the control loop, and the requests that they leave for it.
 
 use super::history::History;
+use super::messages::state::Outbox;
 use crate::client::pubsub::Space;
 use gossip::{Command, Outcome, Refusal};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -57,6 +58,7 @@ pub struct ControlHandle {
     pub is_file_late: AtomicBool,
     pub(super) status: Mutex<ControlStatus>,
     history: Mutex<History>,
+    pub(crate) outbox: Outbox,
 }
 
 /// What the loop receives.
@@ -75,14 +77,14 @@ impl ControlHandle {
                 ..ControlStatus::default()
             }),
             history: Mutex::default(),
+            outbox: Outbox::default(),
         };
         (handle, inbox)
     }
     /// Sends a message to the subscribers of the other nodes.
     pub fn publish(&self, space: Space, channel: &[u8], message: &[u8]) {
         if self.is_cluster {
-            let (channel, message) = (channel.to_vec(), message.to_vec());
-            let _ = self.requests.send(ControlRequest::Publish { space, channel, message });
+            self.outbox.add(space, channel, message);
         }
     }
     /// Says in the log and the history of every node who has asked for something.

@@ -553,6 +553,8 @@ fn stats<E: Env>(i: &mut Info<'_, E>) {
     i.line("pubsub_channels", s.pubsub.len(crate::client::pubsub::Space::Channel));
     i.line("pubsub_patterns", s.pubsub.len(crate::client::pubsub::Space::Pattern));
     i.line("pubsubshard_channels", s.pubsub.len(crate::client::pubsub::Space::Sharded));
+    i.line("pubsub_dropped_messages", load(&s.control.outbox.dropped));
+    i.line("pubsub_loss_disconnections", load(&s.control.outbox.disconnected));
     i.line("latest_fork_usec", 0);
     i.line("total_forks", 0);
     i.line("migrate_cached_sockets", s.migrate_links.len());

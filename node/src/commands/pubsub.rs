@@ -1,7 +1,10 @@
 //! Channels: SUBSCRIBE and its kin, PUBLISH, PUBSUB.
 
 use crate::client::pubsub::{Receiver, Space};
+use crate::cluster::messages::state::Outbox;
 use crate::env::Env;
+use crate::shared::throttle;
+use engine::execute::session::ReplyMode;
 use crate::worker::host::{Functions, HostCx};
 use engine::spec::{Arg, Channels, Command, Group, Handler, KeySpec, acl, channel, flag, key};
 use engine::text::glob;
@@ -269,13 +272,30 @@ fn publish<E: Env>(cx: &mut HostCx<E>, space: Space) -> Outcome {
             }
         }
     }
-    let receivers = cx.shared().try_publish(space, cx.args[1], cx.args[2])?;
-    let shared = cx.host.shared;
-    shared.control.publish(space, cx.args[1], cx.args[2]);
-    cx.out.int(receivers as i64);
-    // In a cluster it travels over the bus.
-    let has_replicas = cx.host.batch_state.view.is_none() && shared.feed.is_backlog_on();
-    Ok(if has_replicas { HostOutcome::Replayed } else { HostOutcome::Done })
+    let (channel, message, shared) = (cx.args[1], cx.args[2], cx.host.shared);
+    let is_cluster = cx.host.batch_state.settings.is_cluster;
+    if is_cluster && channel.len().max(message.len()) > Outbox::PART_BYTES_MAX {
+        return Err(Error::text("ERR A message in a cluster must be shorter than 4 GiB"));
+    }
+    let receivers = shared.try_publish(space, channel, message)? as i64;
+    if !is_cluster {
+        cx.out.int(receivers);
+        return Ok(if shared.feed.is_backlog_on() { HostOutcome::Replayed } else { HostOutcome::Done });
+    }
+    let outbox = &shared.control.outbox;
+    let backlog = outbox.add(space, channel, message);
+    if Outbox::is_full(backlog) && !cx.is_nested() {
+        let (reply, is_answered) = (cx.pending_reply(), cx.session.reply_mode == ReplyMode::On);
+        outbox.when_room(move || reply.answer(|out| is_answered.then(|| out.int(receivers)).unwrap_or_default()));
+        return Ok(HostOutcome::Later);
+    }
+    if Outbox::is_overfull(backlog) {
+        shared.state.set_throttle(throttle::MESSAGES, true);
+        let node = shared.clone();
+        outbox.when_room(move || node.state.set_throttle(throttle::MESSAGES, false));
+    }
+    cx.out.int(receivers);
+    Ok(HostOutcome::Done)
 }
 
 fn channels<E: Env>(cx: &mut HostCx<E>, space: Space) -> Outcome {

@@ -172,6 +172,8 @@ const FIELDS: &[(&str, &str, Kind)] = &[
     ("pubsub_channels", "pubsub_channels", G),
     ("pubsub_patterns", "pubsub_patterns", G),
     ("pubsubshard_channels", "pubsubshard_channels", G),
+    ("pubsub_dropped_messages", "pubsub_dropped_messages_total", C),
+    ("pubsub_loss_disconnections", "pubsub_loss_disconnections_total", C),
     ("latest_fork_usec", "latest_fork_seconds", G),
     ("migrate_cached_sockets", "migrate_cached_sockets_total", G),
     ("slave_expires_tracked_keys", "slave_expires_tracked_keys", G),

@@ -143,6 +143,7 @@ impl<E: Env> Persist<E> {
             return End::Failed;
         }
         self.wait_for_commits(asked).await;
+        self.wait_for_messages(asked).await;
         self.resign(asked).await;
         self.wait_for_cluster_file(asked).await;
         if self.saving.is_some() {
@@ -345,6 +346,19 @@ impl<E: Env> Persist<E> {
             tracing::warn!(
                 "A transaction over several shards has not ended in time. Only some of its shards may have carried it out."
             );
+        }
+    }
+
+    /// Publishers have their replies, so their messages are to reach the other nodes.
+    async fn wait_for_messages(&mut self, asked: &mut Asked<E::Socket>) {
+        const PATIENCE: Duration = Duration::from_secs(1);
+        let shared = self.shared.clone();
+        let deadline = shared.env.now().mono + PATIENCE;
+        while !shared.control.outbox.is_empty() {
+            if shared.env.now().mono >= deadline {
+                return tracing::warn!("Some published messages have not reached all nodes.");
+            }
+            self.hear(asked, LOOK).await;
         }
     }
 

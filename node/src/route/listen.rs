@@ -1,111 +1,137 @@
 //! What other nodes tell clients by themselves: keyspace events, and keys that have changed (CLIENT TRACKING). One connection to each
-//! primary brings both for all clients of the router, so that one subscription sees the whole cluster.
+//! node brings one of these for all clients of the router, so that one subscription sees the whole cluster.
 //!
-//! There is none while no such client listens.
+//! There is none while no such client listens. Replicas and nodes without slots are listened to as well. They say nothing, but their
+//! first event as an owner is heard.
 //!
 //! Invariant: what is heard from another node is never passed to another router.
 
 use super::link::{Greeting, NAME, Opened, Refused, greet};
-use crate::client::pubsub::Space;
+use crate::client::pubsub::{Space, is_about_events};
 use crate::client::registry::Door;
 use crate::env::Env;
 use crate::peer::{Connection, LinkEnd};
 use crate::shared::Shared;
 use crate::shared::invalidate::{invalidate_all_routed, invalidate_routed};
-use crate::worker::Worker;
 use engine::ChangedKey;
 use proto::resp::Value;
-use proto::{ClusterView, NodeId};
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use proto::{ClusterView, FeatureLevel, NodeId};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinHandle;
+use tokio::time::timeout;
 
 /// Before a connection that has failed is tried again.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// What clients of this node's router want to hear.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-struct Wanted {
-    events: bool,
-    changes: bool,
+/// It may be repeated, and is answered during CLIENT PAUSE too.
+const JOIN: &[&[u8]] = &[b"CLUSTER", b"SUBSCRIBERS", b"JOIN"];
+
+/// What a connection brings.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum News {
+    Events,
+    Changes,
 }
 
-/// The connections, by node. The first worker has them.
+/// The connections. The first worker has them.
 #[derive(Default)]
 pub struct Listeners {
-    wanted: Cell<Wanted>,
-    tasks: RefCell<BTreeMap<NodeId, JoinHandle<()>>>,
+    tasks: RefCell<BTreeMap<(NodeId, News), JoinHandle<()>>>,
 }
 
-impl<E: Env> Worker<E> {
-    /// Listens to all other primaries while a client wants that.
-    pub(crate) fn renew_listeners(&self, view: &ClusterView) {
-        let shared = &self.shared;
-        let wanted =
-            Wanted { events: shared.pubsub.has_event_listeners(), changes: shared.tracking.has_routed() };
-        let Listeners { wanted: last, tasks } = &self.router.listeners;
-        let mut tasks = tasks.borrow_mut();
-        let is_none = wanted == Wanted::default();
-        if last.replace(wanted) != wanted {
-            std::mem::take(&mut *tasks).into_values().for_each(|task| task.abort());
-        }
-        let is_primary = |id: &NodeId| view.node(id).is_some_and(|node| node.serves_slots());
-        tasks.retain(|id, task| {
-            let is_kept = is_primary(id);
-            if !is_kept {
-                task.abort();
-            }
-            is_kept
-        });
-        for node in view.nodes.iter().filter(|n| !is_none && n.serves_slots() && n.id != view.myself) {
-            tasks
-                .entry(node.id)
-                .or_insert_with(|| tokio::task::spawn_local(listen(shared.clone(), node.id, wanted)));
+impl Listeners {
+    /// Listens to all other nodes while a client wants that.
+    pub(super) fn renew<E: Env>(&self, shared: &Arc<Shared<E>>, view: &ClusterView) {
+        let is_wanted = |&(id, news): &(NodeId, News)| {
+            // An older replica would repeat the events of its primary.
+            let is_heard = serves_slots(view, id) || view.lowest_level([id]) >= Some(FeatureLevel::WHOLE_CLUSTER);
+            let has_clients = match news {
+                News::Events => shared.pubsub.has_event_listeners(),
+                News::Changes => shared.tracking.has_routed(),
+            };
+            has_clients && is_heard && id != view.myself
+        };
+        let all = view.nodes.iter().flat_map(|node| [(node.id, News::Events), (node.id, News::Changes)]);
+        let wanted: BTreeSet<(NodeId, News)> = all.filter(is_wanted).collect();
+        let mut tasks = self.tasks.borrow_mut();
+        tasks.extract_if(.., |key, _| !wanted.contains(key)).for_each(|(_, task)| task.abort());
+        for (id, news) in wanted {
+            tasks.entry((id, news)).or_insert_with(|| tokio::task::spawn_local(listen(shared.clone(), id, news)));
         }
     }
 }
 
-async fn listen<E: Env>(shared: Arc<Shared<E>>, node: NodeId, wanted: Wanted) {
+fn serves_slots(view: &ClusterView, id: NodeId) -> bool {
+    view.node(&id).is_some_and(|node| node.serves_slots())
+}
+
+async fn listen<E: Env>(shared: Arc<Shared<E>>, node: NodeId, news: News) {
+    let is_owner = || shared.view.load().as_ref().is_some_and(|view| serves_slots(view, node));
+    let mut is_first = true;
     loop {
-        if let Ok(Opened { stream, input, .. }) = begin(&shared, node, wanted).await {
-            if wanted.changes {
-                // What changed before is not known.
-                invalidate_all_routed(&shared);
+        if let Ok(Ok(Opened { stream, input, .. })) = timeout(patience(&shared), begin(&shared, node, news)).await {
+            // The first subscriber has just come, or the node has. A cache may have keys already.
+            if is_owner() && (!is_first || news == News::Changes) {
+                tell_of_gap(&shared, node, news);
             }
-            hear(&shared, stream, input).await;
-            if wanted.changes {
-                invalidate_all_routed(&shared);
+            let was_owner = hear(&shared, stream, input, is_owner).await;
+            if was_owner {
+                tell_of_gap(&shared, node, news);
             }
         }
+        is_first = false;
         tokio::time::sleep(PAUSE).await;
     }
 }
 
-async fn begin<E: Env>(
-    shared: &Arc<Shared<E>>,
-    node: NodeId,
-    wanted: Wanted,
-) -> Result<Opened<E::Stream>, Refused> {
+/// M3: something may have happened at this node that clients were not told of.
+fn tell_of_gap<E: Env>(shared: &Shared<E>, node: NodeId, news: News) {
+    match news {
+        News::Events => shared.disconnect_subscribers(node, |client, space, name| {
+            client.door == Door::Router && is_about_events(space, name)
+        }),
+        News::Changes => invalidate_all_routed(shared),
+    }
+}
+
+/// A node that has been silent for so long is asked whether it is there, and has as long again to answer.
+fn patience<E: Env>(shared: &Shared<E>) -> Duration {
+    Duration::from_millis(shared.settings().router_hold_ms / 2).max(Duration::from_millis(500))
+}
+
+async fn begin<E: Env>(shared: &Arc<Shared<E>>, node: NodeId, news: News) -> Result<Opened<E::Stream>, Refused> {
     let words = |line: &str| line.split(' ').map(Vec::from).collect();
-    let mut greeting =
-        vec![Greeting::Need(words("HELLO 3")), Greeting::Wish(words("CLUSTER SUBSCRIBERS JOIN"))];
-    greeting.extend(wanted.changes.then(|| Greeting::Need(words("CLIENT TRACKING ON BCAST"))));
-    greeting.extend(wanted.events.then(|| Greeting::Need(words("PSUBSCRIBE __*key*@*__:*"))));
+    let wish = match news {
+        News::Events => "PSUBSCRIBE __*key*@*__:*",
+        News::Changes => "CLIENT TRACKING ON BCAST",
+    };
+    let greeting = [
+        Greeting::Need(words("HELLO 3")),
+        Greeting::Wish(JOIN.iter().map(|word| word.to_vec()).collect()),
+        Greeting::Need(words(wish)),
+    ];
     greet(shared, node, &greeting).await
 }
 
-/// Hands on what comes, until the node is gone.
-async fn hear<E: Env>(shared: &Arc<Shared<E>>, stream: E::Stream, input: Vec<u8>) {
-    let mut connection = Connection::new(stream, Duration::from_secs(3600)).with_replies_up_to(usize::MAX);
+/// Hands on what comes, until the node is gone. Returns whether it had slots when it was last heard, or has some now.
+async fn hear<E: Env>(shared: &Arc<Shared<E>>, stream: E::Stream, input: Vec<u8>, is_owner: impl Fn() -> bool) -> bool {
+    let mut connection = Connection::new(stream, patience(shared)).with_replies_up_to(usize::MAX);
     connection.give_back(&input);
+    // When it was asked whether it is there.
+    let mut was_owner: Option<bool> = None;
     loop {
         match connection.any_reply().await {
-            Ok(value) => hand_on(shared, value),
-            // Nothing has changed there.
-            Err(LinkEnd::TimedOut) => {}
-            Err(_) => return,
+            Ok(value) => {
+                was_owner = None;
+                hand_on(shared, value);
+            }
+            Err(LinkEnd::TimedOut) if was_owner.is_none() && connection.command(JOIN).await.is_ok() => {
+                was_owner = Some(is_owner());
+            }
+            Err(_) => return was_owner == Some(true) || is_owner(),
         }
     }
 }

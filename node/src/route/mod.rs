@@ -27,6 +27,7 @@ mod shares;
 mod transaction;
 
 use crate::env::Env;
+use crate::shared::Shared;
 use crate::worker::Worker;
 use crate::worker::connection::Connection;
 use answer::{Answer, Heard, To, Unrun};
@@ -38,6 +39,7 @@ use proto::{ClusterView, Mono, NodeId};
 use std::cell::{Cell, RefCell};
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::Duration;
 use tokio::io::AsyncWrite;
@@ -68,6 +70,12 @@ impl<E: Env> Default for Router<E> {
             is_retrying: Cell::new(false),
             listeners: Listeners::default(),
         }
+    }
+}
+
+impl<E: Env> Router<E> {
+    pub(crate) fn renew_listeners(&self, shared: &Arc<Shared<E>>, view: &ClusterView) {
+        self.listeners.renew(shared, view);
     }
 }
 

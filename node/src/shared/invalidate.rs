@@ -33,7 +33,15 @@ pub fn remember<E: Env>(shared: &Shared<E>, client: u64, keys: &mut dyn Iterator
 /// Keys changed, whose slots are locked. `by`: the client whose command it was.
 pub fn invalidate<E: Env>(shared: &Shared<E>, by: Option<u64>, changed: &[ChangedKey]) {
     tell_readers(shared, by, changed);
-    broadcast(shared, by, changed, |_| true);
+    broadcast(shared, by, changed, told_of_own_keys(shared));
+}
+
+/// Other routers hear of a replica's changes from its primary.
+fn told_of_own_keys<E: Env>(shared: &Shared<E>) -> fn(&Tracker) -> bool {
+    match shared.state.is_replica.load(Ordering::Relaxed) {
+        true => |tracker| !tracker.client.is_listener(),
+        false => |_| true,
+    }
 }
 
 /// Keys have changed at another node. Other routers have heard that themselves. If they were told too, they would tell this one again.
@@ -126,7 +134,7 @@ pub fn invalidate_all<E: Env>(shared: &Shared<E>) {
         return;
     }
     shared.tracking.clear();
-    tell_all(shared, |_| true);
+    tell_all(shared, told_of_own_keys(shared));
 }
 
 fn tell_all<E: Env>(shared: &Shared<E>, is_told: fn(&Tracker) -> bool) {

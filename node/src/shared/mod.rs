@@ -160,6 +160,8 @@ pub mod throttle {
     pub const SHUTDOWN: u32 = 1 << 3;
     /// The node writes its last files. A primary's stream waits as well.
     pub const LAST_FILES: u32 = 1 << 4;
+    /// Another node, with the messages that scripts and transactions have published.
+    pub(crate) const MESSAGES: u32 = 1 << 5;
 }
 
 impl State {
@@ -354,6 +356,12 @@ impl<E: Env> Shared<E> {
     pub fn pass_on(&self, space: Space, channel: &[u8], message: &[u8]) -> usize {
         self.publish_anyway(&self.pubsub, &|client| !client.is_listener(), space, channel, message)
     }
+    /// Sends the keyspace event of a write that has run at another node before. Clients of routers have heard it from there.
+    pub(crate) fn repeat_event(&self, channel: &[u8], message: &[u8]) {
+        let is_cluster = self.settings().is_cluster;
+        let is_meant = |client: &Client| !is_cluster || client.door != Door::Router && !client.is_listener();
+        self.publish_anyway(&self.pubsub, &is_meant, Space::Channel, channel, message);
+    }
     /// As [`Shared::publish`], for a client that can be refused. `Err`: nobody has got the message.
     pub fn try_publish(&self, space: Space, channel: &[u8], message: &[u8]) -> Result<usize, engine::Error> {
         self.deliver(&self.pubsub, &|client| !client.is_listener(), space, channel, message)
@@ -410,6 +418,23 @@ impl<E: Env> Shared<E> {
         Ok(count)
     }
 
+    /// Disconnects the subscribers that may have missed a message of another node, so that they know it (M3).
+    pub(crate) fn disconnect_subscribers(&self, node: NodeId, is_meant: impl Fn(&Client, Space, &[u8]) -> bool) {
+        let mut clients = Vec::new();
+        for space in [Space::Channel, Space::Pattern, Space::Sharded] {
+            self.pubsub.for_each(space, |name, receivers| {
+                let all = receivers.values().map(|receiver| &receiver.client);
+                let meant = all.filter(|client| !client.is_listener() && is_meant(client, space, name));
+                clients.extend(meant.filter(|client| client.kill()).cloned());
+            });
+        }
+        if !clients.is_empty() {
+            tracing::warn!(%node, count = clients.len(), "Subscribers are disconnected: they may have missed messages of a node");
+        }
+        self.control.outbox.disconnected.fetch_add(clients.len() as u64, Ordering::Relaxed);
+        clients.iter().for_each(|client| self.tell(client, ClientMessage::Kill { is_soft: false }));
+    }
+
     /// The subscriptions of those who came by this port.
     pub fn pubsub_at(&self, door: Door) -> &PubSub {
         if door == Door::Sentinel { &self.sentinel.pubsub } else { &self.pubsub }
@@ -427,6 +452,8 @@ impl<E: Env> Shared<E> {
         self.graphs.reset_counts();
         self.engine.keyspace.query_share().refusals.store(0, Ordering::Relaxed);
         self.counters.tallies.reset();
+        self.control.outbox.dropped.store(0, Ordering::Relaxed);
+        self.control.outbox.disconnected.store(0, Ordering::Relaxed);
         self.replication.reset_counts();
         self.engine.scripts.cache.evicted.store(0, Ordering::Relaxed);
         self.replication.dropped.store(0, Ordering::Relaxed);

@@ -62,7 +62,7 @@ impl<E: Env> Worker<E> {
         if let Some(view) = batch_state.view {
             self.check_links(view, now.mono);
             if self.index == 0 {
-                self.renew_listeners(view);
+                self.router.renew_listeners(&self.shared, view);
             }
         }
         for connection in connections {

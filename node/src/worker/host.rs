@@ -230,7 +230,10 @@ impl<E: Env> Host for NodeHost<'_, E> {
         self.shared.dispose_at(self.shared.inbox_of(self.client), garbage);
     }
     fn publish(&mut self, channel: &[u8], message: &[u8]) {
-        self.shared.publish(Space::Channel, channel, message);
+        match self.client.is_importing.load(std::sync::atomic::Ordering::Relaxed) {
+            true => self.shared.repeat_event(channel, message),
+            false => _ = self.shared.publish(Space::Channel, channel, message),
+        }
     }
     fn is_slot_due(&self, slot: proto::Slot) -> bool {
         self.shared.migrations.is_due(slot, self.batch_state.now.mono)

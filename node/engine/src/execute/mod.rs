@@ -240,8 +240,8 @@ fn run_resolved(
     }
     // Scripts say themselves whether they write.
     let may_write = spec.has(flag::WRITE | flag::MAY_REPLICATE) && !spec.has(flag::SCRIPT);
-    if (context.status.is_paused && may_write || context.status.is_paused_for_all) && !session.is_primary_link
-    {
+    let is_paused_for_all = context.status.is_paused_for_all && !spec.has(flag::FOR_ROUTER);
+    if (context.status.is_paused && may_write || is_paused_for_all) && !session.is_primary_link {
         // What belongs to another node does not wait for this one.
         admission::route(context, session, &spec.slots(args).unwrap_or_default(), spec.command.flags)?;
         return Ok(Outcome::again_later());

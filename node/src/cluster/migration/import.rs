@@ -95,6 +95,7 @@ fn begin<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
     }
     cx.session.importing = Some(connection);
     cx.session.face = Face::Cluster;
+    cx.host.client.is_importing.store(true, std::sync::atomic::Ordering::Relaxed);
     // S5: the reply, which makes BEGIN safe, waits for these deletions like that of a write.
     cx.session.written = shared.feed.end().0;
     cx.out.simple(BEGUN);

@@ -2,7 +2,6 @@
 
 use super::{ApplyError, ERRORS_LOGGED_MAX, selected};
 use crate::client::pubsub::Space;
-use crate::client::registry::Door;
 use crate::config::NodeSettings;
 use crate::env::Env;
 use crate::shared::Shared;
@@ -166,9 +165,7 @@ impl<E: Env> Host for StreamHost<'_, E> {
         self.shared.dispose(garbage);
     }
     fn publish(&mut self, channel: &[u8], message: &[u8]) {
-        // The router's clients hear of it from the primary, which has carried it out.
-        let is_cluster = self.shared.settings().is_cluster;
-        self.shared.publish_to(|door| door != Door::Router || !is_cluster, Space::Channel, channel, message);
+        self.shared.repeat_event(channel, message);
     }
 }
 

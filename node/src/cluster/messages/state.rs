@@ -1,0 +1,157 @@
+//! Messages that this node's clients have published, until they are on the links to other nodes.
+
+use crate::client::pubsub::Space;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use tokio::sync::Notify;
+
+/// Bytes that the slowest node may be behind before publishers wait. Choice: a fraction of a second on a slow network.
+pub(super) const BACKLOG_BYTES_MAX: usize = 8 << 20;
+/// Bytes of messages that travel in one frame.
+pub(super) const FRAME_BYTES: usize = 64 << 10;
+
+/// See the module's head.
+#[derive(Default)]
+pub(crate) struct Outbox {
+    waiting: Mutex<Waiting>,
+    /// Rings when the first message comes.
+    pub(super) bell: Notify,
+    /// Messages that a node has not acknowledged and will not get again, once for each such node.
+    pub dropped: AtomicU64,
+    /// Subscribers of this node that were disconnected because they may have missed a message.
+    pub disconnected: AtomicU64,
+}
+
+#[derive(Default)]
+struct Waiting {
+    batches: Vec<Batch>,
+    /// Of the messages that are on no link yet.
+    unsent_bytes: usize,
+    /// Of those that the slowest node which answers has not acknowledged.
+    unacknowledged_bytes: usize,
+    /// Each lets a publisher go on.
+    publishers: Vec<Box<dyn FnOnce() + Send>>,
+}
+
+/// Messages for the same nodes, in their order.
+pub(super) struct Batch {
+    /// They are for this node's shard alone.
+    pub is_sharded: bool,
+    /// Of each: its [`Space`], then channel and text, both behind their lengths.
+    pub bytes: Vec<u8>,
+    pub count: u64,
+}
+
+impl Waiting {
+    fn backlog(&self) -> usize {
+        self.unsent_bytes + self.unacknowledged_bytes
+    }
+}
+
+impl Outbox {
+    /// The length of a channel or a text takes four bytes.
+    pub const PART_BYTES_MAX: usize = u32::MAX as usize;
+
+    fn lock(&self) -> MutexGuard<'_, Waiting> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Adds a message. Returns how many bytes the slowest node is behind.
+    pub fn add(&self, space: Space, channel: &[u8], message: &[u8]) -> usize {
+        let (is_sharded, len) = (space == Space::Sharded, 9 + channel.len() + message.len());
+        let mut waiting = self.lock();
+        let is_first = waiting.batches.is_empty();
+        let has_room = |batch: &Batch| batch.is_sharded == is_sharded && batch.bytes.len() + len <= FRAME_BYTES;
+        if !waiting.batches.last().is_some_and(has_room) {
+            waiting.batches.push(Batch { is_sharded, bytes: Vec::with_capacity(len), count: 0 });
+        }
+        let batch = waiting.batches.last_mut().expect("just seen");
+        batch.bytes.push(space as u8);
+        for part in [channel, message] {
+            batch.bytes.extend_from_slice(&(part.len() as u32).to_le_bytes());
+            batch.bytes.extend_from_slice(part);
+        }
+        batch.count += 1;
+        waiting.unsent_bytes += len;
+        let backlog = waiting.backlog();
+        drop(waiting);
+        if is_first {
+            self.bell.notify_one();
+        }
+        backlog
+    }
+
+    /// Whether a publisher has to wait at this backlog (M2).
+    pub fn is_full(backlog: usize) -> bool {
+        backlog > BACKLOG_BYTES_MAX
+    }
+
+    /// Whether scripts and transactions have to wait too, before they begin. A PUBLISH inside them cannot.
+    pub fn is_overfull(backlog: usize) -> bool {
+        backlog > 8 * BACKLOG_BYTES_MAX
+    }
+
+    /// Calls `go_on` as soon as there is room, which may be at once.
+    pub fn when_room(&self, go_on: impl FnOnce() + Send + 'static) {
+        let mut waiting = self.lock();
+        if Outbox::is_full(waiting.backlog()) {
+            return waiting.publishers.push(Box::new(go_on));
+        }
+        drop(waiting);
+        go_on();
+    }
+
+    /// All nodes that answer have acknowledged all messages.
+    pub fn is_empty(&self) -> bool {
+        self.lock().backlog() == 0
+    }
+
+    /// They count as unsent until [`Outbox::note_links`] is told otherwise.
+    pub(super) fn take(&self) -> Vec<Batch> {
+        std::mem::take(&mut self.lock().batches)
+    }
+
+    /// Another `sent_bytes` are on the links, of which the slowest has `unacknowledged_bytes`.
+    pub(super) fn note_links(&self, sent_bytes: usize, unacknowledged_bytes: usize) {
+        let mut waiting = self.lock();
+        waiting.unsent_bytes -= sent_bytes;
+        waiting.unacknowledged_bytes = unacknowledged_bytes;
+        if !Outbox::is_full(waiting.backlog()) {
+            let publishers = std::mem::take(&mut waiting.publishers);
+            drop(waiting);
+            publishers.into_iter().for_each(|go_on| go_on());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    #[test]
+    fn a_publisher_waits_until_the_slowest_node_has_caught_up() {
+        let (outbox, goes_on) = (Outbox::default(), Arc::new(AtomicBool::new(false)));
+        let backlog = outbox.add(Space::Channel, b"news", &vec![0; BACKLOG_BYTES_MAX]);
+        assert!(Outbox::is_full(backlog));
+        let told = goes_on.clone();
+        outbox.when_room(move || told.store(true, Ordering::Relaxed));
+        assert_eq!(outbox.take().len(), 1);
+        outbox.note_links(backlog, backlog);
+        assert!(!goes_on.load(Ordering::Relaxed));
+        outbox.note_links(0, 1);
+        assert!(goes_on.load(Ordering::Relaxed) && !outbox.is_empty());
+    }
+
+    #[test]
+    fn a_batch_is_for_the_same_nodes_and_fits_a_frame_unless_it_is_one_message() {
+        let outbox = Outbox::default();
+        let (channel, sharded) = (Space::Channel, Space::Sharded);
+        for (space, len) in [(channel, 1), (channel, 1), (sharded, 1), (sharded, FRAME_BYTES), (sharded, 1)] {
+            outbox.add(space, b"", &vec![0; len]);
+        }
+        let batches = Vec::from_iter(outbox.take().iter().map(|batch| (batch.is_sharded, batch.count)));
+        assert_eq!(batches, [(false, 2), (true, 1), (true, 1), (true, 1)]);
+    }
+}
