@@ -143,6 +143,9 @@ async fn serve<E: Env>(
     persist_inbox: persist::state::PersistInbox<E::Socket>,
     control_inbox: crate::cluster::state::ControlInbox,
 ) -> Result<(), String> {
+    if shared.settings().is_cluster {
+        crate::cluster::take_up_directives(shared).await;
+    }
     let Some(persist) = Persist::start(shared.clone(), persist_inbox).await? else {
         // It was told to end while it loaded.
         shared.env.exit(0);

@@ -15,6 +15,8 @@ pub mod resp;
 pub mod secrets;
 pub mod shared_bytes;
 pub mod slot;
+#[doc(hidden)]
+pub mod slot_groups;
 mod split_mix;
 pub mod time;
 pub mod view;

@@ -40,18 +40,20 @@ fn what_refusals_say_leads_to_a_cluster_that_serves() {
     nodes[3].server.kill();
     let lost = nodes[2].address();
     let (first, ids) = (&nodes[0], [nodes[2].id.clone(), nodes[3].id.clone()]);
-    wait_for("the failure to be seen", || {
-        let text = refusal(first, "CLUSTER DELSLOTS 16383");
-        if text.starts_with("NOQUORUM") {
+    // A node refuses some commands by itself, so only a change shows whether a majority of the voters is left.
+    wait_for("the voters", || match first.client().run("CONFIG SET search-default-dialect 2") {
+        text if text.starts_with("NOQUORUM") => {
             // Two of three voters were in this shard: the text says what to do first.
             assert!(
                 text.contains("CLUSTER FAILOVER TAKEOVER to a replica of a lost primary, or to any primary")
             );
             first.client().ok("CLUSTER FAILOVER TAKEOVER");
-            // The shard has been silent for so long by now that DELSLOTS would succeed (S9).
-            return Some(());
+            Some(())
         }
-        text.contains("shoal-cli cluster fix").then_some(())
+        text => (text == "OK").then_some(()),
+    });
+    wait_for("the failure to be seen", || {
+        refusal(first, "CLUSTER ADDSLOTS 16383").contains("shoal-cli cluster fix").then_some(())
     });
     for line in ["ADDSLOTS 16383".to_string(), format!("SETSLOT 16383 NODE {}", first.id)] {
         let text = refusal(first, &format!("CLUSTER {line}"));

@@ -6,6 +6,7 @@
 mod certificates;
 
 mod acl_databases;
+mod across_shards;
 mod addresses;
 mod audit;
 mod backup;
@@ -39,6 +40,7 @@ mod loading;
 mod local_cluster;
 mod lost_shards;
 mod memory;
+mod messages;
 mod mirror;
 mod notifications;
 mod odd_words;
@@ -84,6 +86,7 @@ mod vectors;
 mod verify;
 mod versions;
 mod wait;
+mod whole_cluster;
 mod whole_copies;
 mod whole_scripts;
 mod workers;

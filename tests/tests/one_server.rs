@@ -7,23 +7,23 @@ use tests::{Client, Cluster, Value, eventually};
 const KEYS: [&str; 3] = ["b", "c", "a"];
 
 /// Three shards, and a router at each node.
-struct Routers {
-    nodes: Vec<ClusterNode>,
+pub struct Routers {
+    pub nodes: Vec<ClusterNode>,
     ports: Vec<u16>,
 }
 
 impl Routers {
-    fn start() -> Routers {
+    pub fn start() -> Routers {
         Routers::of(Cluster::new().shards(3))
     }
-    fn of(cluster: Cluster) -> Routers {
+    pub fn of(cluster: Cluster) -> Routers {
         let nodes = cluster.start();
         Routers { ports: nodes.iter().map(ClusterNode::open_router).collect(), nodes }
     }
-    fn client(&self, node: usize) -> Client {
+    pub fn client(&self, node: usize) -> Client {
         Client::connect(self.ports[node]).expect("the router listens")
     }
-    fn count_blocked(&self, node: usize, count: &str) {
+    pub fn count_blocked(&self, node: usize, count: &str) {
         eventually("the clients wait", || self.nodes[node].server.info("blocked_clients") == count);
     }
 }
@@ -263,12 +263,12 @@ fn a_node_that_has_met_no_other_watches_keys() {
 fn a_refusal_of_the_router_heeds_client_reply() {
     let routers = Routers::start();
     let mut client = routers.client(0);
-    let refused = "SUNION a b c";
+    let refused = "SSUBSCRIBE a";
     for line in
         ["CLIENT REPLY OFF", refused, "CLIENT REPLY ON", "CLIENT REPLY SKIP", refused, "ECHO one", refused]
     {
         send(&mut client, line);
     }
     assert_eq!([client.receive_text(), client.receive_text()], ["OK", "one"]);
-    assert!(client.receive_text().contains("CROSSSLOT"));
+    assert!(client.receive_text().contains("no shard channels"));
 }

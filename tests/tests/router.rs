@@ -48,8 +48,7 @@ fn a_plain_client_sees_one_server() {
     assert_eq!((cursor.as_text(), keys), (Some("0"), 3));
     assert_eq!(client.text("MSET a 2 b 2 c 2"), "OK");
     assert_eq!(client.ok("DEL a b c").as_int(), Some(3));
-    let error = format!("{:?}", client.call("SMOVE a b member"));
-    assert!(error.contains("CROSSSLOT"), "{error}");
+    assert_eq!(client.run("SMOVE a b member"), "0");
     let error = format!("{:?}", client.call("CLUSTER NODES"));
     assert!(error.contains("This instance has cluster support disabled"), "{error}");
     assert!(client.text("INFO").contains("redis_mode:standalone"));
@@ -124,8 +123,7 @@ fn a_transaction_runs_where_its_keys_are() {
     client.ok("MULTI");
     client.ok("SET a 1");
     client.ok("RENAME a b");
-    assert!(format!("{:?}", client.call("EXEC")).contains("CROSSSLOT"));
-    assert_eq!(client.text("GET a"), "5");
+    assert_eq!([client.run("EXEC"), client.run("EXISTS a"), client.run("GET b")], ["OK OK", "0", "1"]);
     // What was watched is forgotten with UNWATCH.
     client.ok("WATCH a");
     client.ok("UNWATCH");

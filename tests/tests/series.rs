@@ -200,12 +200,12 @@ fn a_series_with_a_rule_keeps_its_slot() {
 }
 
 #[test]
-fn a_script_over_several_shards_needs_both_keys_of_a_rule() {
+fn a_script_over_several_shards_finds_the_other_key_of_a_rule() {
     let cluster = Cluster::start();
     let mut router = cluster.client();
     fill(&mut router);
     let mut latest = |keys| router.run(&format!("EVAL return(redis.call('TS.GET',KEYS[1],'LATEST')) {keys}"));
-    assert!(latest("2 sum:{3} a").ends_with("uses the other key of a compaction rule"));
+    assert_eq!(latest("2 sum:{3} a"), "0 1");
     assert_eq!(latest("3 sum:{3} a raw:{3}"), "0 1");
     assert!(router.run("EVAL redis.call('RENAME',KEYS[1],KEYS[2]) 3 sum:{3} b a").starts_with("CROSSSLOT"));
 }

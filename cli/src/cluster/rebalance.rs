@@ -7,7 +7,9 @@ use super::{AdminError, Output, Result};
 use crate::client::{Address, Client, Login};
 use clap::ValueEnum;
 use proto::resp::Value;
+use proto::slot_groups::{self, SlotGroup};
 use proto::{Slot, SlotRange};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// What is made even.
@@ -55,7 +57,15 @@ pub fn run(address: &Address, plan: &Plan, login: &Login, out: &Output) -> Resul
     let primaries: Vec<&Node> = nodes.primaries().filter(|n| !n.is_failed()).collect();
     let takers = if plan.uses_empty { nodes.primaries_for_slots(out)? } else { Vec::new() };
     let weights = weights(&nodes, &primaries, &takers, plan)?;
-    let owned = measure(&nodes, &primaries, plan, out)?;
+    let mut owned = measure(&nodes, &primaries, plan, out)?;
+    let groups = match setting(&mut nodes.connect(primaries[0])?, slot_groups::DIRECTIVE) {
+        Err(AdminError::Refused(reason)) => {
+            out.warn(format!("Slots that routers have moved together may be parted. {reason}"));
+            Vec::new()
+        }
+        text => slot_groups::parse(&text?).unwrap_or_default(),
+    };
+    let followers: Vec<Followers> = owned.iter_mut().map(|owned| join_groups(owned, &groups)).collect();
     let shares = shares(&owned, &weights);
     for (i, node) in primaries.iter().enumerate() {
         let (has, share) = (sum(&owned[i]), shares[i]);
@@ -80,7 +90,11 @@ pub fn run(address: &Address, plan: &Plan, login: &Login, out: &Output) -> Resul
     }
     let moves: Vec<Move> = exchange
         .into_iter()
-        .map(|(from, to, slots)| Move { from: primaries[from], to: primaries[to], slots })
+        .map(|(from, to, slots)| Move {
+            from: primaries[from],
+            to: primaries[to],
+            slots: with_followers(&slots, &followers[from]),
+        })
         .collect();
     moves::announce(&moves, out);
     out.accept("Move these slots?", plan.yes)?;
@@ -133,6 +147,30 @@ const LARGE: f64 = 8.0;
 
 /// The slots of a primary, each with what it holds or takes.
 type Owned = Vec<(Slot, f64)>;
+
+/// Slots that go wherever another one goes.
+type Followers = BTreeMap<Slot, Vec<Slot>>;
+
+/// Makes one slot stand for all that a primary has of a group.
+fn join_groups(owned: &mut Owned, groups: &[SlotGroup]) -> Followers {
+    let mut followers = Followers::new();
+    for group in groups {
+        let members: Owned = owned.extract_if(.., |(slot, _)| group.contains(slot)).collect();
+        if let Some(((first, _), others)) = members.split_first() {
+            owned.insert(owned.partition_point(|(slot, _)| slot < first), (*first, sum(&members)));
+            followers.insert(*first, others.iter().map(|(slot, _)| *slot).collect());
+        }
+    }
+    followers
+}
+
+fn with_followers(ranges: &[SlotRange], followers: &Followers) -> Vec<SlotRange> {
+    let slots = || ranges.iter().flat_map(|range| range.iter());
+    let mut all: Vec<Slot> =
+        slots().chain(slots().filter_map(|slot| followers.get(&slot)).flatten().copied()).collect();
+    all.sort();
+    SlotRange::compact(all)
+}
 
 fn sum(owned: &Owned) -> f64 {
     owned.iter().fold(0.0, |sum, (_, value)| sum + value)

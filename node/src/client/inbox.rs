@@ -93,11 +93,18 @@ pub struct WorkerInbox<S> {
     pub waker: Arc<WorkerWaker>,
     /// A message for a cron run is on its way.
     is_cron_due: AtomicBool,
+    /// Some of its worker's clients wait for a slot.
+    pub(crate) has_parked: AtomicBool,
 }
 
 impl<S> Default for WorkerInbox<S> {
     fn default() -> Self {
-        WorkerInbox { messages: SegQueue::new(), waker: Arc::default(), is_cron_due: AtomicBool::new(false) }
+        WorkerInbox {
+            messages: SegQueue::new(),
+            waker: Arc::default(),
+            is_cron_due: AtomicBool::new(false),
+            has_parked: AtomicBool::new(false),
+        }
     }
 }
 

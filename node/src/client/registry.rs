@@ -73,6 +73,8 @@ pub struct Client {
     is_killed: AtomicBool,
     /// It brings slots from another shard.
     pub(crate) is_importing: AtomicBool,
+    /// It is another node, and takes no client's place.
+    is_node: AtomicBool,
     /// What it waits for.
     waiter: Mutex<Option<Arc<Waiter>>>,
     /// There is one. For who looks at all clients.
@@ -147,6 +149,8 @@ pub struct Clients {
     all: Mutex<BTreeMap<u64, Arc<Client>>>,
     next: AtomicU64,
     pub count: AtomicUsize,
+    /// Those of them that are other nodes.
+    nodes: AtomicUsize,
     pub accepted: AtomicU64,
     pub rejected: AtomicU64,
     pub evicted: AtomicU64,
@@ -284,6 +288,7 @@ impl Clients {
             net_out: AtomicU64::new(0),
             is_killed: AtomicBool::new(false),
             is_importing: AtomicBool::new(false),
+            is_node: AtomicBool::new(false),
             waiter: Mutex::default(),
             has_waiter: AtomicBool::new(false),
             is_gone: AtomicBool::new(false),
@@ -304,8 +309,15 @@ impl Clients {
         if let Some(client) = removed {
             client.is_gone.store(true, Ordering::Relaxed);
             self.uncount(&client);
+            self.nodes.fetch_sub(client.is_node.load(Ordering::Relaxed).into(), Ordering::Relaxed);
             self.priority_count.fetch_sub(client.has_priority.into(), Ordering::Relaxed);
             self.count.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+    /// The connection is a link of another node's router, and no longer counts for `maxclients`.
+    pub(crate) fn count_as_node(&self, client: &Client) {
+        if !client.has_priority && !client.is_node.swap(true, Ordering::Relaxed) {
+            self.nodes.fetch_add(1, Ordering::Relaxed);
         }
     }
     pub(crate) fn reserve(&self) -> MutexGuard<'_, Reserve> {
@@ -316,6 +328,7 @@ impl Clients {
     }
     /// Whether one more client may come from this address, where `count` are there.
     pub(crate) fn has_room_for(&self, peer: SocketAddr, count: usize, maxclients: usize) -> bool {
+        let count = count.saturating_sub(self.nodes.load(Ordering::Relaxed));
         if self.has_priority(peer) {
             self.priority_rejected.fetch_add((count >= maxclients).into(), Ordering::Relaxed);
             return count < maxclients;
@@ -455,6 +468,10 @@ impl Client {
     /// served.
     pub fn claim_wait(&self) -> bool {
         self.waiter().as_ref().is_some_and(|waiter| waiter.claim())
+    }
+    /// Bytes that have come and left.
+    pub(crate) fn traffic(&self) -> u64 {
+        self.net_in.load(Ordering::Relaxed) + self.net_out.load(Ordering::Relaxed)
     }
     pub fn is_listener(&self) -> bool {
         self.is_listener.load(Ordering::Relaxed)

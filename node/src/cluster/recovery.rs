@@ -52,6 +52,15 @@ pub async fn was_replica<E: Env>(shared: &Shared<E>) -> Result<bool, String> {
     Ok(record.is_some_and(|r| r.topology.shard_of(r.node).is_some_and(|shard| shard.primary.node != r.node)))
 }
 
+/// Puts the directives about data in force that the cluster had decided when this node ended. A file that cannot be read is told of later.
+pub(crate) async fn take_up_directives<E: Env>(shared: &Shared<E>) {
+    let (disk, file) = cluster_file(&shared.env, &shared.settings().cluster_config_file);
+    let bytes = shared.env.blocking(move || RecordFiles::new(&file).read(&*disk)).await;
+    if let Some(record) = bytes.ok().flatten().and_then(|bytes| Record::decode(&bytes).ok()) {
+        super::decided::directives::take_up_before_loading(shared, &record.topology);
+    }
+}
+
 /// Redis writes the lines of CLUSTER NODES, each of which begins with a node's id.
 fn is_of_redis(bytes: &[u8]) -> bool {
     bytes.split(|byte| *byte == b' ').next().and_then(proto::NodeId::from_hex).is_some()

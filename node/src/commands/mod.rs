@@ -12,6 +12,7 @@ pub mod failover;
 mod graph;
 pub mod hotkeys;
 pub mod info;
+mod keyspace_info;
 pub mod latency;
 pub mod lolwut;
 pub mod memory;

@@ -4,8 +4,8 @@ use crate::client::pubsub::{Receiver, Space};
 use crate::cluster::messages::state::Outbox;
 use crate::env::Env;
 use crate::shared::throttle;
-use engine::execute::session::ReplyMode;
 use crate::worker::host::{Functions, HostCx};
+use engine::execute::session::ReplyMode;
 use engine::spec::{Arg, Channels, Command, Group, Handler, KeySpec, acl, channel, flag, key};
 use engine::text::glob;
 use engine::{Error, HostOutcome};
@@ -286,7 +286,9 @@ fn publish<E: Env>(cx: &mut HostCx<E>, space: Space) -> Outcome {
     let backlog = outbox.add(space, channel, message);
     if Outbox::is_full(backlog) && !cx.is_nested() {
         let (reply, is_answered) = (cx.pending_reply(), cx.session.reply_mode == ReplyMode::On);
-        outbox.when_room(move || reply.answer(|out| is_answered.then(|| out.int(receivers)).unwrap_or_default()));
+        outbox.when_room(move || {
+            reply.answer(|out| is_answered.then(|| out.int(receivers)).unwrap_or_default())
+        });
         return Ok(HostOutcome::Later);
     }
     if Outbox::is_overfull(backlog) {

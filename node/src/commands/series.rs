@@ -3,7 +3,7 @@
 
 use crate::env::Env;
 use crate::peer::older;
-use crate::peer::scatter::{Failure, ask_primaries_in, on_behalf_of, with_retries};
+use crate::peer::scatter::{Failure, ask_primaries_in, with_retries, within_rules};
 use crate::worker::host::{Functions, HostCx};
 use engine::commands::series::{OLDER_PRIMARY, joining};
 use engine::{Error, HostOutcome};
@@ -17,7 +17,10 @@ fn scatter<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
     let name = cx.spec.command.name;
     joining::check(name, cx.args)?;
     let words = [&[name.as_bytes()], &cx.args[1..]].concat();
-    let commands = on_behalf_of(cx.session.user().map_or(b"default", |user| &user.name), &words);
+    // No argument names the series, so only their owners can apply the rights that the user has here.
+    let limited = cx.session.user().filter(|_| !cx.session.is_free());
+    let rules = limited.map(|user| user.rights(&cx.shared().engine.table)).unwrap_or_default();
+    let commands = within_rules(cx.session.user().map_or(b"default", |user| &user.name), &rules, &words);
     let words: Vec<Vec<u8>> = words.into_iter().map(Vec::from).collect();
     let (shared, reply, db) = (cx.shared().clone(), cx.pending_reply(), cx.session.db);
     let mut joined = Reply::new(cx.session.is_resp3);

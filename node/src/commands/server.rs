@@ -167,8 +167,7 @@ pub static COMMANDS: &[Command] = &[
 fn info<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let sections: Vec<String> = (1..cx.args.len()).map(|i| cx.text(i).to_lowercase()).collect();
     let text = super::info::text_for(cx.shared(), cx.host.client, &sections, cx.host.batch_state.now);
-    cx.out.verbatim("txt", text.as_bytes());
-    Ok(HostOutcome::Done)
+    Ok(super::keyspace_info::answer(cx, text))
 }
 
 fn config_get<E: Env>(cx: &mut HostCx<E>) -> Outcome {
@@ -213,7 +212,8 @@ fn config_set<E: Env>(cx: &mut HostCx<E>) -> Outcome {
             Error::err(&format!("CONFIG SET failed (possibly related to argument 'appendonly') - {reason}"))
         })?;
     }
-    let wide: Vec<_> = pairs.iter().filter(|(name, _)| cluster::settings::is_decided(name)).collect();
+    let (wide, own): (Pairs, Pairs) =
+        pairs.iter().cloned().partition(|(name, _)| cluster::settings::is_for_all_nodes(cx, name));
     if sharing::is_on(cx) && pairs.iter().any(|(name, _)| *name == "requirepass") {
         return match is_concerned || !wide.is_empty() {
             true => Err(not_alone("requirepass")),
@@ -224,9 +224,7 @@ fn config_set<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         if is_concerned {
             return Err(not_alone(wide[0].0));
         }
-        let values = wide.iter().map(|(name, _)| (*name, next.get(name).to_string())).collect();
-        let own: Pairs =
-            pairs.iter().filter(|(name, _)| !cluster::settings::is_decided(name)).cloned().collect();
+        let values = wide.iter().map(|(name, _)| (*name, next.as_set(name))).collect();
         return cluster::settings::decide(cx, values, move || set_now(&shared, &own));
     }
     if !is_concerned {

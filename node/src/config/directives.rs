@@ -1336,6 +1336,20 @@ pub static DIRECTIVES: &[Directive] = &[
         Any,
         "Version of the snapshots that are written. 80 is that of Valkey 9.",
     ),
+    cluster_wide(d(
+        "router-gather-slots",
+        Int(0, 512),
+        "256",
+        Any,
+        "How many slots routers may move in all, so that keys which are used together are in one shard; 0: none.",
+    )),
+    cluster_wide(d(
+        "cluster-slots-together",
+        Checked(|text| proto::slot_groups::parse(text).is_some(), "groups of slots, such as '12,3300 7,99'"),
+        "",
+        Any,
+        "Groups of slots that rebalance keeps in one shard, such as 12,3300 7,99. Routers add those that they move.",
+    )),
     d(
         "router-hold",
         Int(0, I32),

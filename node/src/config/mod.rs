@@ -126,6 +126,13 @@ impl Config {
     pub fn get(&self, name: &str) -> &str {
         self.values.get(name).unwrap_or_else(|| panic!("{name} is not a directive"))
     }
+    /// As [`Config::get`], but a share of the memory stays one: other nodes have other limits.
+    pub(crate) fn as_set(&self, name: &str) -> String {
+        match self.memory_percent.filter(|_| name == "maxmemory") {
+            Some(percent) => format!("{percent}%"),
+            None => self.get(name).to_string(),
+        }
+    }
     /// Why what was set differs from what is so: a sentence for each directive that has another value than its default, and no
     /// effect. Also for modules, and for numbers that were brought into range.
     pub fn without_effect(&self) -> impl Iterator<Item = String> {

@@ -12,6 +12,7 @@ mod open;
 pub mod pool;
 pub mod scatter;
 pub mod target;
+pub(crate) mod versions;
 
 pub use connection::{Connection, LinkEnd};
 pub use open::{connect, open};

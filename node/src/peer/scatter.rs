@@ -66,8 +66,14 @@ pub(crate) async fn with_retries<E: Env, T, F: Future<Output = Result<T, Failure
 
 /// The two commands by which a node runs `words` with the rights of a user, and answers in RESP3.
 pub(crate) fn on_behalf_of(user: &[u8], words: &[&[u8]]) -> Arc<Vec<u8>> {
+    within_rules(user, &[], words)
+}
+
+/// As [`on_behalf_of`], as far as these ACL rules allow it too.
+pub(crate) fn within_rules(user: &[u8], rules: &[Vec<u8>], words: &[&[u8]]) -> Arc<Vec<u8>> {
+    let route = [b"CLUSTER", &b"ROUTE"[..], user, b"3"].into_iter().chain(rules.iter().map(Vec::as_slice));
     let mut commands = Vec::new();
-    encode_command(&[b"CLUSTER", &b"ROUTE"[..], user, b"3"], &mut commands);
+    encode_command(&Vec::from_iter(route), &mut commands);
     encode_command(words, &mut commands);
     Arc::new(commands)
 }

@@ -2,24 +2,32 @@
 //! if all knew the same owners, before the command and after it. Otherwise a slot has moved, and all are asked again.
 
 use super::answer::{Answer, Heard, To};
-use super::ask::hop;
+use super::ask::{error_reply, hop};
 use super::hold::{LOOK, last_word, target};
 use super::join::{join, say_if_partial};
-use super::link::Link;
+use super::link::{Greeting, Link, Refused, greet};
 use crate::env::Env;
 use crate::peer::older;
+use crate::shared::Shared;
 use crate::worker::Worker;
 use engine::execute::away::Join;
 use futures_util::future::join_all;
 use proto::ClusterView;
 use proto::view::NodeView;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 const MOVING: &[u8] = b"-TRYAGAIN Slots are on their way to other nodes\r\n";
 
 impl<E: Env> Worker<E> {
-    pub(super) async fn run_for_all_keys(self: Rc<Self>, command: Vec<u8>, how: Join, answer: Answer<E>) {
+    pub(super) async fn run_for_all_keys(
+        self: Rc<Self>,
+        command: Vec<u8>,
+        how: Join,
+        drops_indexes: bool,
+        answer: Answer<E>,
+    ) {
         let hold = Duration::from_millis(self.shared.settings().router_hold_ms);
         let (begun, mut has_begun, mut pause) = (self.shared.env.now().mono, false, LOOK);
         let (answers, has_hints) = loop {
@@ -40,6 +48,9 @@ impl<E: Env> Worker<E> {
         let mut reply = join(how, &answers, &[], self.shared.env.rand(), answer.connection.is_resp3());
         if !answer.is_read {
             say_if_partial(&mut reply, &answers);
+        }
+        if drops_indexes && !reply.starts_with(b"-") {
+            reply = drop_indexes(&self.shared).await.err().unwrap_or(reply);
         }
         self.answer_later(answer, &reply);
     }
@@ -95,4 +106,18 @@ impl<E: Env> Worker<E> {
         };
         join_all(asked).await.into_iter().map(reply).collect()
     }
+}
+
+/// As a client of this node's `port` would. `Err`: the reply to the flush.
+async fn drop_indexes<E: Env>(shared: &Shared<E>) -> Result<(), Vec<u8>> {
+    let drop =
+        |index: &Arc<search::Index>| Greeting::Need(vec![b"FT._DROPINDEXIFX".to_vec(), index.name.to_vec()]);
+    let commands = Vec::from_iter(shared.engine.search.all().iter().map(drop));
+    let myself = shared.view.load().as_ref().map(|view| view.myself).ok_or_else(|| last_word(b""))?;
+    let reason = match greet(shared, myself, &commands).await {
+        Ok(_) => return Ok(()),
+        Err(Refused::Io(error)) => error.to_string(),
+        Err(Refused::Denied(reply)) => String::from_utf8_lossy(&reply[1..]).trim_end().to_string(),
+    };
+    Err(error_reply(&format!("ERR The keys are deleted, but some indexes are not: {reason}")))
 }

@@ -1,17 +1,19 @@
 //! Commands for several nodes that name no key: who is asked, and who may be missing.
 
 use super::answer::{Answer, Parts, To};
+use super::scope::Scope;
 use crate::client::inbox::ClientMessage;
 use crate::client::registry::{Door, state};
 use crate::env::Env;
 use crate::shared::Shared;
 use crate::worker::Worker;
+use crate::worker::connection::Connection;
 use engine::execute::away::{Join, is_for_all_nodes, is_of_all_keys};
 use engine::spec::{Group, flag};
 use engine::{Args, Error, Spec};
-use proto::ClusterView;
 use proto::resp::encode_command;
 use proto::view::{NodeView, Role};
+use proto::{ClusterView, FeatureLevel};
 use std::rc::Rc;
 
 const EVENTS: &[u8] = b"notify-keyspace-events";
@@ -25,8 +27,13 @@ pub fn of_all_nodes(view: &ClusterView, door: Door, spec: &Spec, args: Args) -> 
     if door != Door::Router {
         return Ok(None);
     }
-    let join = match &*spec.full_name {
-        "config|set" if args.iter().skip(2).step_by(2).any(|name| name.eq_ignore_ascii_case(EVENTS)) => {
+    let is_older =
+        || view.lowest_level(view.nodes.iter().map(|node| node.id)) < Some(FeatureLevel::WHOLE_CLUSTER);
+    let join = match (&*spec.full_name, Scope::of(spec)) {
+        // An older node would not take it from the voters.
+        ("config|set", _)
+            if args.iter().skip(2).step_by(2).any(|name| name.eq_ignore_ascii_case(EVENTS)) && is_older() =>
+        {
             return match args.len() {
                 4 => Ok(Some(Join::AllSucceeded)),
                 _ => Err(Error::text(
@@ -34,13 +41,8 @@ pub fn of_all_nodes(view: &ClusterView, door: Door, spec: &Spec, args: Args) -> 
                 )),
             };
         }
-        "sync" | "psync" if !view.has_all_slots(view.my_primary()) => return Err(NO_SYNC),
-        "save" | "bgsave" | "bgrewriteaof" => Join::AllSucceeded,
-        "lastsave" => Join::Min,
-        "publish" => Join::Sum,
-        "pubsub|numsub" => Join::SumByName,
-        "pubsub|channels" => Join::Distinct,
-        "pubsub|numpat" => Join::DistinctCount,
+        ("sync" | "psync", _) if !view.has_all_slots(view.my_primary()) => return Err(NO_SYNC),
+        (_, Some(Scope::AllNodes(join))) => join,
         _ => return Ok(None),
     };
     Ok((view.nodes.len() > 1).then_some(join))
@@ -54,6 +56,13 @@ pub(crate) fn drop_routed_replicas<E: Env>(shared: &Shared<E>) {
             shared.tell(&client, ClientMessage::Kill { is_soft: false });
         }
     }
+}
+
+/// On one server indexes go with the keys of database 0. A node of a cluster keeps them, so the router has the voters drop them.
+pub(crate) fn drops_indexes<E: Env>(shared: &Shared<E>, connection: &Connection<E>, spec: &Spec) -> bool {
+    let is_meant =
+        spec.full_name == "flushall" || spec.full_name == "flushdb" && connection.session.borrow().db == 0;
+    is_meant && connection.client.door == Door::Router && shared.engine.search.is_on()
 }
 
 pub fn is_publish(spec: &Spec) -> bool {
@@ -72,7 +81,9 @@ impl<E: Env> Worker<E> {
             return self.send_wait(view, (args, raw), answer);
         }
         if is_of_all_keys(spec) {
-            return drop(tokio::task::spawn_local(self.clone().run_for_all_keys(raw.to_vec(), how, answer)));
+            let drops_indexes = drops_indexes(&self.shared, &answer.connection, spec);
+            let run = self.clone().run_for_all_keys(raw.to_vec(), how, drops_indexes, answer);
+            return drop(tokio::task::spawn_local(run));
         }
         // Other nodes only count the subscribers: a message reaches them over the bus.
         let mut other = Vec::new();
@@ -140,6 +151,8 @@ fn whom(view: &ClusterView, spec: &Spec, node: &NodeView) -> Option<To> {
         (_, true) => (node.role == Role::Primary).then_some(To::Optional(node.id)),
         // Scripts and directives are kept by each node for itself.
         (true, false) if !spec.has(flag::WRITE) => Some(To::Node(node.id)),
-        _ => is_for_all_nodes(spec).then_some(To::Optional(node.id)),
+        // Their routers are to know of a pause.
+        _ => (is_for_all_nodes(spec) || spec.command.group == Group::Connection)
+            .then_some(To::Optional(node.id)),
     }
 }

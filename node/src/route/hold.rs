@@ -171,7 +171,7 @@ impl<E: Env> Worker<E> {
         let mut queue = if is_of_keys { self.commands_of(&bytes) } else { Vec::new() };
         if answer.kind == Kind::Transaction {
             if !super::send::is_of_one_owner(view, &queue) {
-                let across = Across { queue, is_command: false, watching: Vec::new(), answer };
+                let across = Across::new(queue, false, Vec::new(), answer);
                 return drop(tokio::task::spawn_local(self.clone().run_across(across)));
             }
         } else if let Some((spec, mut args)) = queue.pop() {

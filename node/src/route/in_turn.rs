@@ -1,7 +1,7 @@
-//! BLPOP and its relatives, and XREAD with BLOCK, with keys of several shards.
+//! Commands that may wait for keys of several shards: BLPOP and its relatives, BLMOVE, XREAD and XREADGROUP.
 //!
-//! The keys are tried in their order, without waiting. If none has anything, the router waits at all owners until one of the keys
-//! exists, and tries again.
+//! The command is tried without waiting: key by key in their order, or as a whole if it needs them together. If it finds nothing, the router
+//! waits at all owners until one of the keys has news, and tries again.
 //!
 //! Invariant: one command that takes an element is under way at a time, and its reply goes to the client. A wait takes nothing.
 
@@ -9,13 +9,18 @@ use super::answer::{Answer, Heard};
 use super::ask::{OLDER_NODE, error_reply, hop, is_nil};
 use super::hold::{LOOK, target};
 use super::join::join;
+use super::on_copies::encoded;
+use super::transaction::Across;
 use crate::env::Env;
 use crate::peer::older;
 use crate::worker::Worker;
-use engine::execute::away::{Join, by_owner, in_order, wait_of};
+use engine::execute::away::{Join, Part, by_owner, in_order, wait_of};
+use engine::spec::{Group, key};
 use engine::{Error, Spec};
 use futures_util::future::select_all;
-use proto::resp::encode_command;
+use proto::resp::{Value, decode, encode_command};
+use proto::{ClusterView, NodeId, Slot};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -27,15 +32,27 @@ enum Found {
     Lost,
 }
 
+impl Found {
+    fn of(reply: Vec<u8>) -> Found {
+        if is_nil(&reply) { Found::Nothing } else { Found::Reply(reply) }
+    }
+}
+
+/// After an owner has refused to wait, as it does while a slot moves, or has had news that were of no use.
+const PAUSE: Duration = LOOK.saturating_mul(5);
+/// A reader of a group also looks this often: its stream may go, and entries of others may become idle.
+const GROUP_LOOK: Duration = Duration::from_secs(1);
+
 impl<E: Env> Worker<E> {
+    /// `is_whole`: the command cannot be tried key by key.
     pub(super) async fn run_in_turn(
         self: Rc<Self>,
         spec: &'static Spec,
-        args: Vec<Vec<u8>>,
+        mut args: Vec<Vec<u8>>,
+        is_whole: bool,
         answer: Answer<E>,
     ) {
-        let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
-        let (connection, wait) = (answer.connection.clone(), wait_of(spec, &args));
+        let (connection, wait) = (answer.connection.clone(), wait_of(spec, &slices(&args)));
         let begun = self.shared.env.now().mono;
         let left = || match wait {
             None => Some(Duration::ZERO),
@@ -45,20 +62,76 @@ impl<E: Env> Worker<E> {
             }
         };
         let is_over = || left() == Some(Duration::ZERO) || connection.routed().unblocked.get().is_some();
+        let places = spec.key_positions(&slices(&args)).unwrap_or_default();
+        let is_of_streams = spec.command.group == Group::Stream;
+        // `$` stands for what is there now, and not at each try.
+        for place in
+            places.iter().filter(|_| is_of_streams && answer.is_read && !self.shared.regions.data.is_on())
+        {
+            if args.get(place + places.len()).is_some_and(|id| id == b"$") {
+                args[place + places.len()] = self.last_id(&args[*place], &answer).await;
+            }
+        }
+        let whole = is_whole
+            .then(|| Across::new(vec![(spec, args.clone())], true, Vec::new(), answer.like(answer.to)));
+        let (args, mut has_waited) = (slices(&args), false);
         let reply = loop {
-            match self.try_each(spec, &args, &answer).await {
+            // An entry that comes behind the try is news.
+            let mut last_ids = Vec::new();
+            for place in places.iter().filter(|_| is_of_streams && is_whole && has_waited) {
+                last_ids.push(self.last_id(args[*place], &answer).await);
+            }
+            let found = match &whole {
+                Some(across) => self.reply_to(across).await.map_or(Found::Lost, Found::of),
+                None => self.try_each(spec, &args, &answer).await,
+            };
+            match found {
                 Found::Reply(reply) => break reply,
                 Found::Lost => return self.disconnect(&connection),
                 Found::Nothing if is_over() => break connection.nil().to_vec(),
                 Found::Nothing => {}
             }
-            match self.wait_at_all(spec, &args, &answer, left()).await {
-                Some(reply) => break reply,
-                None if is_over() || connection.is_closed() => break connection.nil().to_vec(),
-                None => {}
+            let (waits, left) = match (is_whole, is_of_streams) {
+                (true, true) if !std::mem::replace(&mut has_waited, true) => continue,
+                (true, true) => {
+                    let streams = places.iter().map(|place| args[*place]).zip(&last_ids);
+                    let view = self.shared.view.load_full();
+                    let waits = view.map(|view| waits_for_entries(&view, streams)).unwrap_or_default();
+                    (waits, Some(left().map_or(GROUP_LOOK, |left| left.min(GROUP_LOOK))))
+                }
+                (true, false) => {
+                    if std::mem::replace(&mut has_waited, true) {
+                        tokio::time::sleep(PAUSE).await;
+                    }
+                    (waits_for_keys(spec, &args), left())
+                }
+                (false, _) => (self.waits_by_owner(spec, &args, answer.is_read), left()),
+            };
+            match self.wait_at_all(&waits, &answer, left).await {
+                Some(reply) if answer.is_read && !is_whole => break reply,
+                _ if is_over() || connection.is_closed() => break connection.nil().to_vec(),
+                _ => {}
             }
         };
         self.answer_later(answer, &reply);
+    }
+
+    /// Of the last entry of a stream. `$` if its owner does not say.
+    async fn last_id(self: &Rc<Self>, key: &[u8], answer: &Answer<E>) -> Vec<u8> {
+        let (read, command) = (
+            Answer { is_read: true, ..answer.like(answer.to) },
+            encoded(&[b"XREVRANGE", key, b"+", b"-", b"COUNT", b"1"]),
+        );
+        let Heard::Reply(reply) = self.ask_owner(&read, Slot::of_key(key), &command).await else {
+            return b"$".into();
+        };
+        match decode(&reply) {
+            Ok(Some((Value::Array(entries), _))) => {
+                let id = entries.first().and_then(|entry| entry.as_list()?.first()?.as_bytes());
+                id.unwrap_or(b"0-0").into()
+            }
+            _ => b"$".into(),
+        }
     }
 
     /// A pop ends at the first key that has something. A read goes on to the last.
@@ -91,45 +164,48 @@ impl<E: Env> Worker<E> {
         }
     }
 
-    /// Waits until an owner has news, for `left` at most. Returns the reply if it is that of a read.
+    /// For a command that is tried key by key. The reply to a read is the client's.
+    fn waits_by_owner(&self, spec: &Spec, args: &[&[u8]], is_read: bool) -> Vec<Wait> {
+        let Some(view) = self.shared.view.load_full() else { return Vec::new() };
+        let places = spec.key_positions(args).unwrap_or_default();
+        let wait = |part: Part| {
+            let words = match is_read {
+                true => part.words(spec, args),
+                false => {
+                    let keys = part.keys.iter().map(|number| args[places[*number]]);
+                    [&b"CLUSTER"[..], b"AWAIT"].into_iter().chain(keys).map(Into::into).collect()
+                }
+            };
+            let mut command = Vec::new();
+            encode_command(&words, &mut command);
+            (part.slot, command)
+        };
+        by_owner(&view, spec, args).into_iter().map(wait).collect()
+    }
+
+    /// Waits until an owner has news, for `left` at most. Returns what it has said.
     async fn wait_at_all(
         self: &Rc<Self>,
-        spec: &Spec,
-        args: &[&[u8]],
+        waits: &[Wait],
         answer: &Answer<E>,
-        left: Option<Duration>,
+        mut left: Option<Duration>,
     ) -> Option<Vec<u8>> {
-        /// After an owner has refused to wait, as it does while a slot moves.
-        const PAUSE: Duration = LOOK.saturating_mul(5);
         let (view, connection) = (self.shared.view.load_full()?, &answer.connection);
-        let places = spec.key_positions(args).unwrap_or_default();
-        let (mut links, mut waits) = (Vec::new(), Vec::new());
-        let mut left = left;
-        for part in by_owner(&view, spec, args).into_iter().filter(|_| !connection.is_closed()) {
-            let Some(node) = target(&view, super::To::Slot(part.slot), b"") else {
+        let (mut links, mut asked) = (Vec::new(), Vec::new());
+        for (slot, command) in waits.iter().filter(|_| !connection.is_closed()) {
+            let Some(node) = target(&view, super::To::Slot(*slot), b"") else {
                 left = Some(left.map_or(PAUSE, |left| left.min(PAUSE)));
                 continue;
             };
-            let mut bytes = Vec::new();
-            match answer.is_read {
-                true => encode_command(&part.words(spec, args), &mut bytes),
-                false => {
-                    let keys = part.keys.iter().map(|number| args[places[*number]]);
-                    encode_command(
-                        &[&b"CLUSTER"[..], b"AWAIT"].into_iter().chain(keys).collect::<Vec<_>>(),
-                        &mut bytes,
-                    );
-                }
-            }
             let link = self.link(connection, node, true);
-            waits.push(Box::pin(self.ask_link(answer, &link, &bytes, 1)));
+            asked.push(Box::pin(self.ask_link(answer, &link, command, 1)));
             links.push(link);
         }
         self.flush_links();
         let first = async {
-            match waits.is_empty() {
+            match asked.is_empty() {
                 true => std::future::pending().await,
-                false => select_all(waits).await.0,
+                false => select_all(asked).await.0,
             }
         };
         let heard = tokio::select! {
@@ -141,10 +217,47 @@ impl<E: Env> Worker<E> {
         links.iter().filter(|link| !link.is_idle()).for_each(|link| self.release(answer, link));
         self.flush_links();
         match heard? {
-            Heard::Reply(reply) if answer.is_read && !is_nil(&reply) => return Some(reply),
-            Heard::Reply(reply) if !reply.starts_with(b"-") => {}
-            _ => tokio::time::sleep(PAUSE).await,
+            Heard::Reply(reply) if is_nil(&reply) => None,
+            Heard::Reply(reply) if answer.is_read || !reply.starts_with(b"-") => Some(reply),
+            _ => {
+                tokio::time::sleep(PAUSE).await;
+                None
+            }
         }
-        None
     }
+}
+
+fn slices(args: &[Vec<u8>]) -> Vec<&[u8]> {
+    args.iter().map(Vec::as_slice).collect()
+}
+
+/// A command that waits at the owner of a slot.
+type Wait = (Slot, Vec<u8>);
+
+/// For the key that a command takes from.
+fn waits_for_keys(spec: &Spec, args: &[&[u8]]) -> Vec<Wait> {
+    let sources = spec
+        .keys_with_flags(args)
+        .unwrap_or_default()
+        .into_iter()
+        .filter(|(_, flags)| flags & key::DELETE != 0);
+    sources.map(|(at, _)| (Slot::of_key(args[at]), encoded(&[b"CLUSTER", b"AWAIT", args[at]]))).collect()
+}
+
+/// For an entry behind each of these ids: one command for each owner.
+fn waits_for_entries<'a>(
+    view: &ClusterView,
+    streams: impl Iterator<Item = (&'a [u8], &'a Vec<u8>)>,
+) -> Vec<Wait> {
+    let mut by_owner: BTreeMap<Option<NodeId>, [Vec<&[u8]>; 2]> = BTreeMap::new();
+    for (key, id) in streams {
+        let [keys, ids] = by_owner.entry(view.owner(Slot::of_key(key)).map(|node| node.id)).or_default();
+        keys.push(key);
+        ids.push(id);
+    }
+    let read: &[&[u8]] = &[b"XREAD", b"COUNT", b"1", b"BLOCK", b"0", b"STREAMS"];
+    by_owner
+        .into_values()
+        .map(|[keys, ids]| (Slot::of_key(keys[0]), encoded(&[read, &keys, &ids].concat())))
+        .collect()
 }

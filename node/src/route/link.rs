@@ -20,6 +20,7 @@ use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::io;
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -42,6 +43,11 @@ pub struct Key {
 }
 
 impl Key {
+    /// Whether they differ in the client alone.
+    pub(super) fn is_like(&self, other: &Key) -> bool {
+        (self.node, &self.user, &self.rules, self.is_resp3, self.db)
+            == (other.node, &other.user, &other.rules, other.is_resp3, other.db)
+    }
     /// Whether the client still has the user, the database and the protocol of this link.
     pub fn fits(&self, session: &Session) -> bool {
         let user = session.user().map_or(DEFAULT, |user| &user.name);
@@ -76,6 +82,11 @@ pub struct Link<E: Env> {
     pub is_committing: Cell<bool>,
     /// The node is of a release that marks no refusals.
     is_of_older_node: Cell<bool>,
+    /// The node knows whose it is, so that it can heed NOLOOP.
+    pub(super) is_named: Cell<bool>,
+    /// When bytes last came, or it had nothing to wait for.
+    pub(super) active: Cell<Mono>,
+    has_traffic: Cell<bool>,
 }
 
 /// What is known of the commands that are not answered when a link ends.
@@ -105,6 +116,9 @@ impl<E: Env> Link<E> {
             is_watching: Cell::new(false),
             is_committing: Cell::new(false),
             is_of_older_node: Cell::new(false),
+            is_named: Cell::new(false),
+            active: Cell::new(now),
+            has_traffic: Cell::new(false),
         })
     }
 
@@ -128,6 +142,32 @@ impl<E: Env> Link<E> {
     /// No command may be added any more.
     pub fn has_ended(&self) -> bool {
         self.has_refused.get() || self.end.borrow().is_some()
+    }
+    /// Notes whether anything has happened since the last look. A command that waits for keys need get no answer.
+    pub(super) fn look_at_traffic(&self, now: Mono) {
+        let is_due = self
+            .unanswered
+            .borrow_mut()
+            .front()
+            .is_some_and(|sent| !sent.answer.connection.client.waits_away.load(Ordering::Relaxed));
+        if self.has_traffic.take() || !is_due {
+            self.active.set(now);
+        }
+    }
+    /// It is one client's, and nothing of that client is left on it or at its node.
+    pub(super) fn is_spare(&self) -> bool {
+        let is_used = self.is_watching.get() || self.is_committing.get() || self.is_named.get();
+        ![0, OPTIONAL].contains(&self.key.client)
+            && self.is_open()
+            && self.is_idle()
+            && !is_used
+            && !self.has_ended()
+    }
+    /// Goes on over the connection of a spare link, which ends.
+    pub(super) fn take_over(&self, spare: &Link<E>) {
+        spare.close(End::Unrun);
+        self.is_of_older_node.set(spare.is_of_older_node.get());
+        self.stream.swap(&spare.stream);
     }
     /// Ends it.
     pub fn close(&self, end: End) {
@@ -168,7 +208,14 @@ impl<E: Env> Link<E> {
 
     /// Carries commands until it ends.
     pub async fn run(self: Rc<Self>, worker: Rc<Worker<E>>) {
-        let open = tokio::time::timeout(OPEN, open(&worker.shared, &self.key));
+        let open = async {
+            match self.stream.take() {
+                Some(stream) => Ok(Ok((stream, !self.is_of_older_node.get()))),
+                None => {
+                    tokio::time::timeout(OPEN, open(&worker.shared, &self.key, self.is_named.get())).await
+                }
+            }
+        };
         let end = tokio::select! {
             biased;
             end = poll_fn(|cx| self.poll_end(cx)) => end,
@@ -240,6 +287,7 @@ impl<E: Env> Link<E> {
 
     fn take_replies(self: &Rc<Self>, worker: &Rc<Worker<E>>) -> Result<(), DecodeError> {
         let mut input = self.input.take();
+        self.has_traffic.set(true);
         let (mut at, mut reply_end, mut answered) = (0, self.reply_end.get(), Vec::new());
         while let Some(len) = reply_end.find(&input[at..])? {
             self.take_reply(worker, &input[at..at + len], &mut answered);
@@ -341,7 +389,7 @@ impl<E: Env> Link<E> {
 }
 
 /// A node that has not answered by then is connected to again. Choice: far above the time in which it counts as failed.
-const GREETING_SILENCE: Duration = Duration::from_secs(60);
+pub(super) const GREETING_SILENCE: Duration = Duration::from_secs(60);
 
 /// Why there is no link.
 pub enum Refused {
@@ -355,14 +403,13 @@ impl From<io::Error> for Refused {
     }
 }
 
-/// What the link of one client is called at the owner, before the ids of the router and of the client.
+/// What the link of a client with NOLOOP is called at the owner, before the ids of the router and of the client.
 pub const NAME: &str = "router:";
 
 /// Opens a link, which is its user's from then on. Says whether the node marks its refusals.
-async fn open<E: Env>(shared: &Shared<E>, key: &Key) -> Result<(E::Stream, bool), Refused> {
+async fn open<E: Env>(shared: &Shared<E>, key: &Key, is_named: bool) -> Result<(E::Stream, bool), Refused> {
     let words = |line: &str| -> Vec<Vec<u8>> { line.split(' ').map(Vec::from).collect() };
-    let me =
-        shared.view.load().as_ref().map(|view| view.myself).filter(|_| ![0, OPTIONAL].contains(&key.client));
+    let me = shared.view.load().as_ref().map(|view| view.myself).filter(|_| is_named);
     let protocol = if key.is_resp3 { b"3" } else { b"2" };
     let open = async |rules: &[Vec<u8>]| {
         let route = [&words("CLUSTER ROUTE")[..], &[key.user.clone(), protocol.to_vec()], rules].concat();
@@ -410,21 +457,22 @@ pub async fn connect<E: Env>(
     greet(shared, id, &greeting).await.map(|opened| (opened.stream, opened.input))
 }
 
+/// Where a node listens for clients.
+pub(super) fn target_of<E: Env>(shared: &Shared<E>, id: NodeId) -> io::Result<Target> {
+    let (view, settings) = (shared.view.load(), shared.settings());
+    let node = view.as_ref().and_then(|view| view.node(&id)).ok_or(io::ErrorKind::NotFound)?;
+    // A node that has met no other does not know its address.
+    let host = if node.ip.is_empty() { peer::target::own_host(&settings) } else { &node.ip };
+    Ok(Target::of_node(&settings, host, |is_tls| node.client_port(is_tls)))
+}
+
 /// Connects to a node, logs in as links of replication do, and greets it.
 pub async fn greet<E: Env>(
     shared: &Shared<E>,
     id: NodeId,
     greeting: &[Greeting],
 ) -> Result<Opened<E::Stream>, Refused> {
-    let target = {
-        let view = shared.view.load();
-        let node = view.as_ref().and_then(|view| view.node(&id));
-        let node = node.ok_or(io::Error::from(io::ErrorKind::NotFound))?;
-        let settings = shared.settings();
-        // A node that has met no other does not know its address.
-        let host = if node.ip.is_empty() { peer::target::own_host(&settings) } else { &node.ip };
-        Target::of_node(&settings, host, |is_tls| node.client_port(is_tls))
-    };
+    let target = target_of(shared, id)?;
     let login = peer::target::auth_command(&target.login);
     let mut commands = Vec::new();
     login.iter().for_each(|command| encode_command(command, &mut commands));

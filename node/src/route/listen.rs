@@ -47,7 +47,8 @@ impl Listeners {
     pub(super) fn renew<E: Env>(&self, shared: &Arc<Shared<E>>, view: &ClusterView) {
         let is_wanted = |&(id, news): &(NodeId, News)| {
             // An older replica would repeat the events of its primary.
-            let is_heard = serves_slots(view, id) || view.lowest_level([id]) >= Some(FeatureLevel::WHOLE_CLUSTER);
+            let is_heard =
+                serves_slots(view, id) || view.lowest_level([id]) >= Some(FeatureLevel::WHOLE_CLUSTER);
             let has_clients = match news {
                 News::Events => shared.pubsub.has_event_listeners(),
                 News::Changes => shared.tracking.has_routed(),
@@ -59,7 +60,9 @@ impl Listeners {
         let mut tasks = self.tasks.borrow_mut();
         tasks.extract_if(.., |key, _| !wanted.contains(key)).for_each(|(_, task)| task.abort());
         for (id, news) in wanted {
-            tasks.entry((id, news)).or_insert_with(|| tokio::task::spawn_local(listen(shared.clone(), id, news)));
+            tasks
+                .entry((id, news))
+                .or_insert_with(|| tokio::task::spawn_local(listen(shared.clone(), id, news)));
         }
     }
 }
@@ -72,7 +75,9 @@ async fn listen<E: Env>(shared: Arc<Shared<E>>, node: NodeId, news: News) {
     let is_owner = || shared.view.load().as_ref().is_some_and(|view| serves_slots(view, node));
     let mut is_first = true;
     loop {
-        if let Ok(Ok(Opened { stream, input, .. })) = timeout(patience(&shared), begin(&shared, node, news)).await {
+        if let Ok(Ok(Opened { stream, input, .. })) =
+            timeout(patience(&shared), begin(&shared, node, news)).await
+        {
             // The first subscriber has just come, or the node has. A cache may have keys already.
             if is_owner() && (!is_first || news == News::Changes) {
                 tell_of_gap(&shared, node, news);
@@ -102,7 +107,11 @@ fn patience<E: Env>(shared: &Shared<E>) -> Duration {
     Duration::from_millis(shared.settings().router_hold_ms / 2).max(Duration::from_millis(500))
 }
 
-async fn begin<E: Env>(shared: &Arc<Shared<E>>, node: NodeId, news: News) -> Result<Opened<E::Stream>, Refused> {
+async fn begin<E: Env>(
+    shared: &Arc<Shared<E>>,
+    node: NodeId,
+    news: News,
+) -> Result<Opened<E::Stream>, Refused> {
     let words = |line: &str| line.split(' ').map(Vec::from).collect();
     let wish = match news {
         News::Events => "PSUBSCRIBE __*key*@*__:*",
@@ -117,7 +126,12 @@ async fn begin<E: Env>(shared: &Arc<Shared<E>>, node: NodeId, news: News) -> Res
 }
 
 /// Hands on what comes, until the node is gone. Returns whether it had slots when it was last heard, or has some now.
-async fn hear<E: Env>(shared: &Arc<Shared<E>>, stream: E::Stream, input: Vec<u8>, is_owner: impl Fn() -> bool) -> bool {
+async fn hear<E: Env>(
+    shared: &Arc<Shared<E>>,
+    stream: E::Stream,
+    input: Vec<u8>,
+    is_owner: impl Fn() -> bool,
+) -> bool {
     let mut connection = Connection::new(stream, patience(shared)).with_replies_up_to(usize::MAX);
     connection.give_back(&input);
     // When it was asked whether it is there.

@@ -6,7 +6,8 @@
 //!
 //! Rules, explained in `docs/protocol.md`: F1 answers leave in the order of the commands; F2 commands of one client go to a slot one way
 //! at a time; F3 what the owner marks as not run is sent again in order; F4 a write whose outcome is unknown ends its client's connection;
-//! F10 a transaction over several shards holds its slots everywhere before any part runs.
+//! F10 a transaction over several shards holds its slots everywhere before any part runs; F11 what cannot be split runs on copies, under
+//! such a hold.
 
 mod all_keys;
 pub mod answer;
@@ -14,13 +15,19 @@ mod ask;
 pub(crate) mod commits;
 pub mod dry_run;
 pub mod everywhere;
+mod gather;
 pub mod hold;
+mod holding;
 mod in_turn;
 mod join;
 pub mod link;
 mod listen;
+mod older_copies;
 pub mod on_copies;
 pub mod pages;
+mod probe;
+mod scope;
+mod scratch;
 pub mod send;
 mod sent;
 mod shares;
@@ -30,7 +37,7 @@ use crate::env::Env;
 use crate::shared::Shared;
 use crate::worker::Worker;
 use crate::worker::connection::Connection;
-use answer::{Answer, Heard, To, Unrun};
+use answer::{Answer, Heard, Kind, To, Unrun};
 use engine::{Session, Table};
 use link::{ASIDE, End, Key, Link, OPTIONAL};
 use listen::Listeners;
@@ -59,6 +66,9 @@ pub struct Router<E: Env> {
     held: RefCell<Vec<Rc<Connection<E>>>>,
     is_retrying: Cell<bool>,
     listeners: Listeners,
+    probes: Rc<probe::Probes>,
+    scratch: scratch::ScratchThread,
+    gathering: gather::Gathering,
 }
 
 impl<E: Env> Default for Router<E> {
@@ -69,6 +79,9 @@ impl<E: Env> Default for Router<E> {
             held: RefCell::default(),
             is_retrying: Cell::new(false),
             listeners: Listeners::default(),
+            probes: Rc::default(),
+            scratch: Default::default(),
+            gathering: Default::default(),
         }
     }
 }
@@ -100,16 +113,35 @@ impl<E: Env> Worker<E> {
             return link.clone();
         }
         let key = key(&self.shared.engine.table, &connection.session.borrow(), node, client);
-        let found = self.router.links.borrow().iter().find(|l| l.key == key && !l.has_ended()).cloned();
-        let link = found.unwrap_or_else(|| self.new_link(key));
+        let is_named = ![0, OPTIONAL].contains(&client) && self.has_own_links(connection);
+        let fits = |l: &&Rc<Link<E>>| l.key == key && !l.has_ended() && (l.is_named.get() || !is_named);
+        let found = self.router.links.borrow().iter().find(fits).cloned();
+        let link = found.unwrap_or_else(|| self.new_link(key, is_named));
         let mut links = routed.links.borrow_mut();
         links.retain(|link| !link.has_ended());
         links.push(link.clone());
         link
     }
 
-    fn new_link(self: &Rc<Self>, key: Key) -> Rc<Link<E>> {
+    /// A link of one client takes the connection that another has left idle. So there are as many as clients use at a time.
+    fn new_link(self: &Rc<Self>, key: Key, is_named: bool) -> Rc<Link<E>> {
         let link = Link::new(key, self.shared.env.now().mono);
+        link.is_named.set(is_named);
+        let is_free = |other: &&Rc<Link<E>>| {
+            let client = || self.connection(other.key.client & !ASIDE);
+            other.is_spare()
+                && other.key.is_like(&link.key)
+                && client().is_none_or(|client| !client.routed().is_awaiting())
+        };
+        if !is_named && ![0, OPTIONAL].contains(&link.key.client) {
+            self.router
+                .links
+                .borrow()
+                .iter()
+                .rfind(is_free)
+                .into_iter()
+                .for_each(|spare| link.take_over(spare));
+        }
         self.router.links.borrow_mut().push(link.clone());
         tokio::task::spawn_local(link.clone().run(self.clone()));
         link
@@ -198,8 +230,14 @@ impl<E: Env> Worker<E> {
 
     /// F4: a read is asked again. Of a write nobody can say whether it has run, as if the server had died.
     fn outcome_unknown(self: &Rc<Self>, mut unrun: Unrun<E>) {
+        // XREAD with `$` would skip what has been added since it was first sent.
+        let is_from_now = |(_, args): &(_, Vec<Vec<u8>>)| args.iter().any(|arg| arg == b"$");
+        let has_position = !matches!(unrun.answer.kind, Kind::Wait(_))
+            || !self.commands_of(&unrun.bytes).iter().any(is_from_now);
         let Answer { connection, is_read, to, asker, .. } = &mut unrun.answer;
-        if (*is_read || self.shared.env.lacks_rule("F4")) && (*to != To::Watched || asker.is_none()) {
+        if (*is_read && has_position || self.shared.env.lacks_rule("F4"))
+            && (*to != To::Watched || asker.is_none())
+        {
             return self.hold_back(unrun);
         }
         match asker.take() {
@@ -210,19 +248,22 @@ impl<E: Env> Worker<E> {
 
     fn disconnect(&self, connection: &Connection<E>) {
         if !connection.is_closed() {
-            tracing::info!(client = connection.id, "closed: the node that had its write has failed");
+            tracing::info!(
+                client = connection.id,
+                "closed: a node has failed, and nobody knows what became of its command"
+            );
             connection.close(false);
         }
     }
 
-    /// A client has gone: so do its own links, and with them what waits for it at other nodes.
+    /// A client has gone: so do the own links that it was using, and with them what waits for it at other nodes.
     pub(crate) fn end_route(&self, connection: &Connection<E>) {
         let Some(routed) = &connection.routed else { return };
         let links = self.router.links.borrow();
         let own = links
             .iter()
             .filter(|link| link.key.client & !ASIDE == connection.id && !link.is_committing.get());
-        own.for_each(|link| link.close(End::Unrun));
+        own.filter(|link| routed.is_awaiting() || !link.is_spare()).for_each(|link| link.close(End::Unrun));
         // These refer to the connection, which would never be freed.
         drop((routed.unrun.take(), routed.watching.take(), routed.links.take()));
         routed.wait_ends.notify_one();
@@ -253,6 +294,13 @@ impl<E: Env> Worker<E> {
             link.unserved_since.set(since);
             if since.zip(patience).is_some_and(|(since, patience)| now.since(since) >= patience) {
                 link.close(if link.is_open() { End::Unknown } else { End::Unrun });
+            }
+            link.look_at_traffic(now);
+            if link.is_open()
+                && link.key.node != view.myself
+                && self.router.probes.is_lost(&self.shared, link.key.node, link.active.get(), hold)
+            {
+                link.close(End::Unknown);
             }
             let idle_max = if [0, OPTIONAL].contains(&link.key.client) { SHARED_IDLE } else { OWN_IDLE };
             if link.is_idle() && now.since(link.used.get()) > idle_max && !link.is_watching.get() {

@@ -1,271 +1,350 @@
-//! Scripts whose declared keys are of several shards, alone or in a transaction, and RENAME from one shard to another.
+//! Whatever needs keys of several shards together (F11): a script, a function, a command such as LMOVE or SUNION, or a transaction with one
+//! of these.
 //!
-//! The router watches the keys, fetches copies of them, and runs the script on these. It then sends what the script has written as a
-//! transaction over the shards. If one of the keys has changed meanwhile, all of it begins again.
+//! The router holds the slots, copies the keys, and runs the commands on the copies. What they have written it sends to the owners, under
+//! the same holds. Slots for which that is dear are moved to one shard ([`super::gather`]).
 //!
-//! Invariant: nothing of a run is seen unless its transaction has run.
+//! Invariant: nothing of a run is seen unless its writes have been committed.
 
-use super::answer::{Heard, To};
-use super::ask::{error_reply, is_nil};
+use super::answer::To;
+use super::ask::{error_reply, hop};
 use super::hold::target;
+use super::holding::{EXEC, Holding, Offer, reply_of};
 use super::join::elements;
-use super::link::{End, Link};
-use super::shares::Queue;
+use super::link::Link;
+use super::scratch::Job;
 use super::transaction::{Across, Stop};
 use crate::env::Env;
-use crate::peer::older;
-use crate::shared::batch_state::BatchState;
 use crate::worker::Worker;
-use crate::worker::host::NodeHost;
-use engine::commands::series;
-use engine::execute::on_copies::{self, Dumped, Run};
-use engine::script::Scripts;
-use engine::spec::{Handler, ScriptCommand};
-use engine::{Error, Local, Session, Spec};
+use engine::Spec;
+use engine::execute::lend::EVENT;
+use engine::execute::on_copies::{Changes, Dumped, Name, Verdict};
+use engine::spec::{Handler, ScriptCommand, flag};
+use futures_util::future::join_all;
 use proto::resp::{Value, decode, encode_command};
-use proto::{ClusterView, Slot};
-use std::collections::BTreeSet;
+use proto::{ClusterView, FeatureLevel, NodeId, ShardId, Slot};
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-use std::sync::Arc;
-use std::time::Duration;
+use storage::meter::{self, Meter};
 
-/// Bytes of all copies of one run, as DUMP gives them. Choice: some ten milliseconds of copying.
-const COPIES_BYTES_MAX: usize = 16 << 20;
-const TOO_LARGE: &str =
+/// Bytes of one shard's values that are copied without asking whether their slots can move. Choice: some ten milliseconds.
+pub(super) const SMALL_BYTES_MAX: usize = 16 << 20;
+/// A shard's writes go with EXEC up to this size. Longer ones may meet a limit of the shard, so it takes them first.
+const WITH_EXEC_BYTES_MAX: usize = 64 << 10;
+pub(super) const TOO_LARGE: &str =
     "CROSSSLOT The keys are of several shards, and too large to be copied: give them one tag";
-const TOO_SLOW: &str = "ERR A script with keys of several shards has run for longer than busy-reply-threshold, and has changed nothing";
-const CHANGING: &[u8] =
-    b"-TRYAGAIN The keys are of several shards, and have changed each time they were copied\r\n";
+const GATHERING: &[u8] = b"-TRYAGAIN The slots of the keys are being moved to one shard\r\n";
 
 pub fn is_eval(spec: &Spec) -> bool {
     matches!(spec.command.run, Handler::Script(ScriptCommand::Eval { .. }))
 }
 
-/// Whether a command outside of MULTI runs although its keys are of several shards and it cannot be split.
+/// Whether a command runs on copies if its keys are of several shards and it cannot be split.
 pub fn runs_on_copies(spec: &Spec) -> bool {
-    is_eval(spec) || matches!(&*spec.full_name, "rename" | "renamenx" | "graph.copy")
+    matches!(spec.command.run, Handler::Keys(_) | Handler::Script(_))
+        && !spec.is_single_key
+        && !spec.command.keys.is_empty()
 }
 
-/// RENAME or RENAMENX of two keys that differ.
-fn rename(spec: &Spec, args: &[Vec<u8>], copies: &[Dumped]) -> Run {
-    let [source, target] = source_and_target(args, copies);
-    let (keeps_target, mut writes) = (&*spec.full_name == "renamenx", Vec::new());
-    let reply: &[u8] = match &source.payload {
-        None => b"-ERR no such key\r\n",
-        Some(_) if keeps_target && target.payload.is_some() => b":0\r\n",
-        Some(payload) => {
-            let at = source.expire_ms.max(0).to_string();
-            encode_command(&[b"UNLINK", &source.key[..]], &mut writes);
-            encode_command(
-                &[b"RESTORE", &target.key[..], at.as_bytes(), payload, b"ABSTTL", b"REPLACE"],
-                &mut writes,
-            );
-            if keeps_target { b":1\r\n" } else { b"+OK\r\n" }
-        }
-    };
-    Run { reply: reply.to_vec(), writes }
+/// What an owner has said of itself: see `CLUSTER HOP TERMS`.
+struct Terms {
+    now_ms: i64,
+    events: u32,
+    judges: bool,
+    no_writes: Option<String>,
+    no_room: Option<String>,
 }
 
-fn source_and_target<'a>(args: &[Vec<u8>], copies: &'a [Dumped]) -> [&'a Dumped; 2] {
-    [1, 2].map(|at| copies.iter().find(|copy| copy.key == args[at]).expect("it was fetched"))
+impl Terms {
+    fn read(reply: &[u8]) -> Option<Terms> {
+        let (Value::Array(fields), _) = decode(reply).ok()?? else { return None };
+        let [now_ms, events, judges, no_writes, no_room, ..] = &fields[..] else { return None };
+        Some(Terms {
+            now_ms: now_ms.as_int()?,
+            events: events.as_int()?.try_into().ok()?,
+            judges: judges.as_int()? != 0,
+            no_writes: no_writes.as_text().map(String::from),
+            no_room: no_room.as_text().map(String::from),
+        })
+    }
 }
 
-/// GRAPH.COPY.
-fn copy_graph(args: &[Vec<u8>], copies: &[Dumped]) -> Run {
-    let ([source, target], mut writes) = (source_and_target(args, copies), Vec::new());
-    let error = match (&source.payload, &target.payload) {
-        (_, Some(_)) => engine::commands::graph::EXISTS,
-        (None, _) => engine::commands::graph::NO_KEY,
-        (Some(payload), _) if storage::rdb::is_payload_of(storage::Kind::PropertyGraph, payload) => {
-            encode_command(&[b"RESTORE", &target.key[..], b"0", payload], &mut writes);
-            return Run { reply: b"$2\r\nOK\r\n".to_vec(), writes };
-        }
-        _ => engine::Error::WrongType,
-    };
-    Run { reply: error_reply(&error.to_string()), writes }
+/// The primaries of a run, in the order in which all routers hold them.
+struct Owners<'v> {
+    view: &'v ClusterView,
+    nodes: Vec<NodeId>,
 }
 
-fn is_series(copy: &Dumped) -> bool {
-    copy.payload.as_ref().is_some_and(|payload| storage::rdb::is_payload_of(storage::Kind::Series, payload))
-}
-
-/// Whether a reply to TS.INFO names a source or a destination.
-fn has_rule(info: &[u8]) -> bool {
-    elements(info).as_chunks().0.iter().any(|[name, value]| match *name {
-        b"+sourceKey\r\n" => !is_nil(value),
-        b"+rules\r\n" => !elements(value).is_empty(),
-        _ => false,
-    })
-}
-
-impl<E: Env> Worker<E> {
-    /// `links`: gets those that its transaction uses.
-    pub(super) async fn attempt_on_copies(
-        self: &Rc<Self>,
-        across: &Across<E>,
-        view: &ClusterView,
-        links: &mut Vec<Rc<Link<E>>>,
-    ) -> Result<Vec<u8>, Stop> {
-        let answer = across.answer.like(To::Watched);
-        let mut writing =
-            Across { queue: Queue::new(), is_command: false, watching: across.watching.clone(), answer };
-        let mut attempt = async || {
-            let copies = self.fetch_copies(across, view, &mut writing.watching).await?;
-            // A message goes to the shard of the first key, where something is watched.
-            let mut commands = Vec::new();
-            encode_command(&[b"PEXPIRETIME", &copies[0].key[..]], &mut commands);
-            let Run { reply, writes } = match &across.queue[..] {
-                [(spec, args)] if spec.full_name == "graph.copy" => copy_graph(args, &copies),
-                [(spec, args)] if !is_eval(spec) => {
-                    let run = rename(spec, args, &copies);
-                    if !run.writes.is_empty()
-                        && copies.iter().any(|copy| copy.key == args[1] && is_series(copy))
-                    {
-                        self.check_series_rename(across, &args[1], &args[2]).await?;
-                    }
-                    run
-                }
-                _ => self.run_script(across, copies).await?,
-            };
-            writing.queue = self.commands_of(&[commands, writes].concat());
-            match Box::pin(self.attempt(&writing, links)).await {
-                Ok(replies) if elements(&replies).iter().any(|reply| reply.starts_with(b"-")) => {
-                    Err(Stop::Lost)
-                }
-                Ok(_) => Ok(reply),
-                Err(Stop::Answer(nil)) if is_nil(&nil) && across.watching.is_empty() => {
-                    Err(Stop::Again(CHANGING.to_vec()))
-                }
-                Err(stop) => Err(stop),
-            }
-        };
-        let outcome = attempt().await;
-        for link in &writing.watching {
-            link.is_watching.set(false);
-            if outcome.is_err() {
-                link.close(End::Unrun);
-            }
-        }
-        outcome
+impl Owners<'_> {
+    /// The place of the owner of a slot that is held.
+    fn place_of(&self, slot: Slot) -> usize {
+        let owner = self.view.owner(slot).map(|node| node.id);
+        self.nodes.iter().position(|id| Some(*id) == owner).expect("only slots that are held are used")
     }
 
-    /// Refuses a RENAME that would lose the rules of a series, or all of it at a shard that takes none yet. The payload does not tell
-    /// which rules still hold.
-    async fn check_series_rename(
-        self: &Rc<Self>,
-        across: &Across<E>,
-        from: &[u8],
-        to: &[u8],
-    ) -> Result<(), Stop> {
-        for key in [from, to] {
-            let mut command = Vec::new();
-            encode_command(&[b"TS.INFO", key], &mut command);
-            let Heard::Reply(info) = self.ask_owner(&across.answer, Slot::of_key(key), &command).await else {
-                return Err(Stop::Again(Vec::new()));
-            };
-            let is = |error: Error| info == error_reply(&error.to_string());
-            let level = self.shared.level_of_owner(Slot::of_key(key));
-            let refusal = match info.starts_with(b"-") {
-                true if older::lacks_series(level, &info[1..]) => series::OLDER_PRIMARY,
-                true if !is(series::NO_KEY) && !is(series::WRONG_TYPE) => return Err(Stop::Answer(info)),
-                false if key == from && has_rule(&info) => series::KEEPS_SLOT,
-                _ => continue,
-            };
-            return Err(Stop::Answer(error_reply(&refusal.to_string())));
+    fn split<'n>(&self, names: &'n BTreeSet<Name>) -> Vec<Vec<&'n Name>> {
+        let mut by_owner = vec![Vec::new(); self.nodes.len()];
+        names.iter().for_each(|name| by_owner[self.place_of(Slot::of_key(&name.1))].push(name));
+        by_owner
+    }
+}
+
+/// `CLUSTER HOP` with a database and an encoded command in each pair of arguments.
+fn hop_with_commands<'c>(first: &[&[u8]], pairs: impl Iterator<Item = (Vec<u8>, &'c [u8])>) -> Vec<u8> {
+    let pairs: Vec<(Vec<u8>, &[u8])> = pairs.collect();
+    let rest = pairs.iter().flat_map(|(db, command)| [&db[..], command]);
+    hop(&Vec::from_iter(first.iter().copied().chain(rest)))
+}
+
+pub(super) fn encoded(words: &[&[u8]]) -> Vec<u8> {
+    let mut command = Vec::new();
+    encode_command(words, &mut command);
+    command
+}
+
+fn text(number: impl ToString) -> Vec<u8> {
+    number.to_string().into_bytes()
+}
+
+/// Queues the commands that copy these keys.
+fn read_command(names: &[&Name], bytes_max: usize) -> Vec<u8> {
+    let commands = names
+        .iter()
+        .flat_map(|(db, key)| [&b"DUMP"[..], b"PEXPIRETIME"].map(|verb| (*db, encoded(&[verb, key]))));
+    let commands: Vec<(u16, Vec<u8>)> = commands.collect();
+    hop_with_commands(
+        &[b"READ", &text(bytes_max)],
+        commands.iter().map(|(db, command)| (text(db), &command[..])),
+    )
+}
+
+/// The reply to the EXEC behind a [`read_command`].
+enum Read {
+    Copies(Vec<(u16, Dumped)>),
+    /// The values have so many bytes.
+    TooLarge(usize),
+}
+
+impl Read {
+    fn of(names: &[&Name], reply: Vec<u8>) -> Result<Read, Stop> {
+        let values = match decode(&reply) {
+            Ok(Some((Value::Int(bytes), _))) => return Ok(Read::TooLarge(bytes.unsigned_abs() as usize)),
+            Ok(Some((Value::Array(values), _))) if values.len() == 2 * names.len() => values,
+            _ => return Err(Stop::Answer(reply)),
+        };
+        let (mut values, mut copies) = (values.into_iter(), Vec::new());
+        for (db, key) in names {
+            let (payload, expiry) = (values.next(), values.next());
+            copies.push((*db, dumped(key, payload.unwrap_or(Value::Null), expiry.unwrap_or(Value::Null))?));
         }
-        Ok(())
+        Ok(Read::Copies(copies))
     }
 
-    /// Watches and reads the keys of all commands. `watching`: gets the links over which that is done.
-    async fn fetch_copies(
-        self: &Rc<Self>,
-        across: &Across<E>,
-        view: &ClusterView,
-        watching: &mut Vec<Rc<Link<E>>>,
-    ) -> Result<Vec<Dumped>, Stop> {
-        let mut keys = BTreeSet::new();
-        for (spec, args) in &across.queue {
-            let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
-            keys.extend(spec.key_positions(&args).unwrap_or_default().iter().map(|place| args[*place]));
+    fn bytes(&self) -> usize {
+        match self {
+            Read::Copies(copies) => copies.iter().flat_map(|(_, copy)| &copy.payload).map(Vec::len).sum(),
+            Read::TooLarge(bytes) => *bytes,
         }
-        let mut asked = Vec::new();
-        for key in &keys {
-            let node = target(view, To::Slot(Slot::of_key(key)), b"").ok_or(Stop::Again(Vec::new()))?;
-            let known = watching.iter().position(|link| link.key.node == node).unwrap_or_else(|| {
-                watching.push(self.link_of(&across.answer.connection, node, across.client()));
-                watching.len() - 1
-            });
-            watching[known].is_watching.set(true);
-            asked.push([&b"WATCH"[..], b"DUMP", b"PEXPIRETIME"].map(|name| {
-                let mut command = Vec::new();
-                encode_command(&[name, key], &mut command);
-                self.ask_link(&across.answer, &watching[known], &command, 1)
-            }));
+    }
+}
+
+/// Of the replies to DUMP and PEXPIRETIME.
+pub(super) fn dumped(key: &[u8], payload: Value, expiry: Value) -> Result<Dumped, Stop> {
+    match (payload, expiry) {
+        (Value::Error(error), _) | (_, Value::Error(error)) => Err(Stop::Answer(error_reply(&error))),
+        (payload, expiry) => {
+            let payload = if let Value::Bulk(bytes) = payload { Some(bytes) } else { None };
+            Ok(Dumped { key: key.to_vec(), payload, expire_ms: expiry.as_int().unwrap_or(-1) })
         }
-        self.flush_links();
-        let value = |heard| match heard {
-            Heard::Reply(reply) if reply.starts_with(b"-") => Err(Stop::Answer(reply)),
-            Heard::Reply(reply) => Ok(decode(&reply).ok().flatten().map_or(Value::Null, |(value, _)| value)),
-            Heard::Unrun(refusal) => Err(Stop::Again(refusal)),
-            Heard::Unknown => Err(Stop::Again(Vec::new())),
+    }
+}
+
+/// The keys that the commands name.
+pub(super) fn declared<E: Env>(across: &Across<E>) -> BTreeSet<Name> {
+    let (db, mut names) = (across.answer.connection.session.borrow().db, BTreeSet::new());
+    for (spec, args) in &across.queue {
+        let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+        names.extend(spec.key_positions(&args).unwrap_or_default().iter().map(|at| (db, args[*at].to_vec())));
+    }
+    names
+}
+
+/// One attempt. `links`: gets those that it uses.
+pub(super) async fn attempt<E: Env>(
+    worker: &Rc<Worker<E>>,
+    across: &Across<E>,
+    view: &ClusterView,
+    links: &mut Vec<Rc<Link<E>>>,
+) -> Result<Vec<u8>, Stop> {
+    let names = declared(across);
+    let slots: BTreeSet<Slot> = names.iter().map(|(_, key)| Slot::of_key(key)).collect();
+    let mut by_shard: BTreeMap<ShardId, NodeId> = BTreeMap::new();
+    for slot in &slots {
+        let node = target(view, To::Slot(*slot), b"")
+            .and_then(|id| view.node(&id))
+            .ok_or(Stop::Again(Vec::new()))?;
+        by_shard.insert(node.shard, node.id);
+    }
+    for link in &across.watching {
+        // What a node watched that is gone or replaced counts as changed (F9).
+        let node = view.node(&link.key.node).filter(|node| node.serves_slots());
+        let node = node.ok_or_else(|| Stop::Answer(across.answer.connection.nil().to_vec()))?;
+        by_shard.insert(node.shard, node.id);
+    }
+    let owners = Owners { view, nodes: by_shard.into_values().collect() };
+    if view.lowest_level(owners.nodes.iter().copied()) < Some(FeatureLevel::WHOLE_CLUSTER) {
+        return super::older_copies::attempt(worker, across, view, links).await;
+    }
+    links.extend(owners.nodes.iter().map(|node| across.link_to(worker, *node)));
+    let share = worker.shared.engine.keyspace.query_share();
+    let memory = Meter::new(usize::MAX, Some(share.clone()));
+    let run = Attempt { worker, across, owners, slots, holding: Holding::new(worker, across, links), memory };
+    run.carry_out(names).await
+}
+
+struct Attempt<'a, E: Env> {
+    worker: &'a Rc<Worker<E>>,
+    across: &'a Across<E>,
+    owners: Owners<'a>,
+    slots: BTreeSet<Slot>,
+    holding: Holding<'a, E>,
+    /// Counts the copies in the memory of queries.
+    memory: Meter,
+}
+
+impl<E: Env> Attempt<'_, E> {
+    async fn carry_out(&self, names: BTreeSet<Name>) -> Result<Vec<u8>, Stop> {
+        let names = self.owners.split(&names);
+        let offer = |names: &Vec<&Name>| Offer {
+            queue: (read_command(names, SMALL_BYTES_MAX), 1),
+            then: vec![EXEC.to_vec(), hop(&[b"TERMS"])],
         };
-        let (mut copies, mut bytes) = (Vec::new(), 0);
-        for (key, [watched, dumped, expires]) in keys.iter().zip(asked) {
-            value(watched.await)?;
-            let payload = value(dumped.await)?.as_bytes().map(<[u8]>::to_vec);
-            bytes += payload.as_ref().map_or(0, Vec::len);
-            if bytes > COPIES_BYTES_MAX {
-                return Err(Stop::Answer(error_reply(TOO_LARGE)));
-            }
-            copies.push(Dumped {
-                key: key.to_vec(),
-                payload,
-                expire_ms: value(expires.await)?.as_int().unwrap_or(-1),
-            });
+        let (mut reads, mut terms) = (Vec::new(), Vec::new());
+        for (names, replies) in
+            names.iter().zip(self.holding.take(&Vec::from_iter(names.iter().map(offer))).await?)
+        {
+            let [read, said] = <[Vec<u8>; 2]>::try_from(replies).expect("two commands have followed");
+            reads.push(Read::of(names, read)?);
+            terms.push(Terms::read(&said).ok_or(Stop::Answer(said))?);
+        }
+        let bytes: Vec<(NodeId, usize)> =
+            self.owners.nodes.iter().copied().zip(reads.iter().map(Read::bytes)).collect();
+        let is_large = reads.iter().any(|read| matches!(read, Read::TooLarge(_)));
+        let is_gathering =
+            self.worker.router.gathering.note(&self.worker.shared, &self.slots, &bytes, is_large);
+        if is_large && is_gathering && self.across.may_wait_for_a_move(self.worker) {
+            return Err(Stop::Again(GATHERING.to_vec()));
+        }
+        let copies = self.complete(&names, reads).await?;
+        let changes = self.run(copies, &terms).await?;
+        self.judge(&changes, &terms).await?;
+        self.write(changes, &terms).await
+    }
+
+    /// The copies of all these keys. Those that were too large at first are read again.
+    async fn complete(&self, names: &[Vec<&Name>], reads: Vec<Read>) -> Result<Vec<(u16, Dumped)>, Stop> {
+        // The router has the reply, the payloads and the values.
+        self.memory.hold(3 * reads.iter().map(Read::bytes).sum::<usize>()).map_err(|_| self.no_room())?;
+        let mut copies = Vec::new();
+        for (at, read) in reads.into_iter().enumerate() {
+            let read = match read {
+                Read::TooLarge(_) => self.read(at, &names[at], meter::BYTES_MAX).await?,
+                read => read,
+            };
+            let Read::Copies(more) = read else { return Err(Stop::Answer(error_reply(TOO_LARGE))) };
+            copies.extend(more);
         }
         Ok(copies)
     }
 
-    /// Runs the commands on another thread.
-    async fn run_script(&self, across: &Across<E>, copies: Vec<Dumped>) -> Result<Run, Stop> {
-        let (shared, functions, connection) =
-            (self.shared.clone(), self.functions.clone(), &across.answer.connection);
-        let (client, scripts) = (connection.client.clone(), Arc::<Scripts>::default());
-        let mut session = Session::new(connection.id);
-        {
-            let own = connection.session.borrow();
-            (session.db, session.is_resp3, session.users_epoch) = (own.db, own.is_resp3, own.users_epoch);
-            session.set_user(own.user().cloned(), true);
+    fn no_room(&self) -> Stop {
+        Stop::Answer(error_reply(meter::SHARE_IS_FULL))
+    }
+
+    fn read(&self, at: usize, names: &[&Name], bytes_max: usize) -> impl Future<Output = Result<Read, Stop>> {
+        let asked = self.holding.ask(at, &[&read_command(names, bytes_max), EXEC].concat(), 2);
+        async move { Read::of(names, reply_of(self.holding.during(asked).await)?) }
+    }
+
+    /// Runs the commands, again and again while they meet further keys of their slots.
+    async fn run(&self, copies: Vec<(u16, Dumped)>, terms: &[Terms]) -> Result<Changes, Stop> {
+        // By the earliest clock none of the copies has expired.
+        let now_ms = terms.iter().map(|terms| terms.now_ms).min();
+        let events = terms.iter().fold(0, |all, terms| all | terms.events);
+        let mut job = Job::new(self.across, copies, now_ms, events);
+        loop {
+            let (verdict, back) =
+                self.holding.during(self.worker.router.scratch.run(self.worker, job)).await?;
+            let needed = match verdict {
+                Verdict::Ran(changes) => return Ok(changes),
+                Verdict::Needs(needed) => needed,
+            };
+            let names = self.owners.split(&needed);
+            let reads = names.iter().enumerate().map(|(at, names)| self.read(at, names, SMALL_BYTES_MAX));
+            let reads = join_all(reads).await.into_iter().collect::<Result<_, _>>()?;
+            job = back;
+            job.copies.extend(self.complete(&names, reads).await?);
         }
-        let mut commands = across.queue.clone();
-        if !across.is_command {
-            let flow =
-                |name: &[u8]| (shared.engine.table.declared(name).expect("declared"), vec![name.to_vec()]);
-            commands.insert(0, flow(b"multi"));
-            commands.push(flow(b"exec"));
+    }
+
+    /// F7: the owners judge the commands that have run, unless the user has no limits there.
+    async fn judge(&self, changes: &Changes, terms: &[Terms]) -> Result<(), Stop> {
+        let calls = || changes.calls.iter().map(|(db, command)| (text(db), &command[..]));
+        let asked = Vec::from_iter(
+            terms.iter().map(|terms| terms.judges.then(|| hop_with_commands(&[b"JUDGE"], calls()))),
+        );
+        self.ask_for_consent(&asked).await
+    }
+
+    async fn ask_for_consent(&self, commands: &[Option<Vec<u8>>]) -> Result<(), Stop> {
+        let refusal =
+            self.holding.ask_each(commands).await?.into_iter().find(|reply| reply.starts_with(b"-"));
+        refusal.map_or(Ok(()), |refusal| Err(Stop::Answer(refusal)))
+    }
+
+    async fn write(&self, changes: Changes, terms: &[Terms]) -> Result<Vec<u8>, Stop> {
+        let Changes { reply, writes, events, .. } = changes;
+        // Only EXEC ends a WATCH.
+        if writes.is_empty() && events.is_empty() && self.across.watching.is_empty() {
+            self.holding.confirm().await?;
+            self.holding.release();
+            return Ok(reply);
         }
-        let own_scripts = scripts.clone();
-        let work = move || {
-            BatchState::with(&shared, |batch_state| {
-                let mut host = NodeHost::new(&functions, &shared, &client, batch_state);
-                let mut local = Local::new(shared.env.rand(), shared.inbox_of(&client).clone());
-                // The copies have counters of their own, so these are only read.
-                let mut context =
-                    batch_state.exec_context(&shared, &shared.stats[0], &mut local, &mut host, None);
-                let seed = [shared.env.rand(), shared.env.rand()];
-                on_copies::run(&mut context, &mut session, (&copies, &commands), own_scripts, seed)
-            })
-        };
-        let mut work = std::pin::pin!(self.shared.env.blocking(work));
-        let patience = Duration::from_millis(self.shared.settings().engine.busy_reply_threshold_ms)
-            .max(Duration::from_secs(1));
-        if let Ok(run) = tokio::time::timeout(patience, &mut work).await {
-            return run.map_err(|error| Stop::Answer(error_reply(&error.to_string())));
+        let events =
+            Vec::from_iter(events.iter().map(|(slot, channel, text)| (*slot, encoded(&[channel, text]))));
+        let mut parts: Vec<Vec<(Vec<u8>, &[u8])>> = vec![Vec::new(); terms.len()];
+        let mut flags = vec![0; terms.len()];
+        for write in &writes {
+            let at = write.slot.map_or(0, |slot| self.owners.place_of(slot));
+            parts[at].push((text(write.db), &write.command));
+            flags[at] |= write.flags;
         }
-        // A transaction may have more scripts than the one that runs now.
-        while tokio::time::timeout(super::hold::LOOK, &mut work).await.is_err() {
-            scripts.control.stop(self.shared.env.now().mono, 0);
+        events
+            .iter()
+            .for_each(|(slot, event)| parts[self.owners.place_of(*slot)].push((EVENT.to_vec(), event)));
+        for (terms, flags) in terms.iter().zip(&flags) {
+            let refusals = [(&terms.no_room, flag::DENYOOM), (&terms.no_writes, flag::WRITE)];
+            if let Some(refusal) =
+                refusals.iter().find_map(|(text, of)| text.as_ref().filter(|_| flags & of != 0))
+            {
+                return Err(Stop::Answer(self.across.refusal(refusal)));
+            }
         }
-        Err(Stop::Answer(error_reply(TOO_SLOW)))
+        let mut queues =
+            Vec::from_iter(parts.into_iter().map(|part| hop_with_commands(&[b"WRITE"], part.into_iter())));
+        if queues.iter().any(|queue| queue.len() > WITH_EXEC_BYTES_MAX) {
+            self.ask_for_consent(&Vec::from_iter(queues.drain(..).map(Some))).await?;
+        }
+        for of_shard in self.holding.commit(self.owners.view, &queues, |at| flags[at] != 0).await? {
+            let is_error = |reply: &&[u8]| reply.starts_with(b"-");
+            if let Some(error) = elements(&of_shard).into_iter().chain([&of_shard[..]]).find(is_error) {
+                tracing::warn!(
+                    "A shard has refused a part of a command over several shards: {}",
+                    error.escape_ascii()
+                );
+                return Err(Stop::Lost);
+            }
+        }
+        Ok(reply)
     }
 }

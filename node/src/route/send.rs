@@ -14,7 +14,7 @@ use crate::observe;
 use crate::shared::invalidate::remember;
 use crate::worker::Worker;
 use crate::worker::connection::{Connection, Phase};
-use engine::execute::away::{Join, Plan, wait_of};
+use engine::execute::away::{Join, Plan, has_parts, wait_of};
 use engine::execute::session::ReplyMode;
 use engine::spec::{FlowCommand, Handler, ScriptCommand, flag};
 use engine::{Args, Error, Ran, Session, Spec};
@@ -37,7 +37,8 @@ pub fn must_run_alone(session: &Session, spec: &Spec, plan: &Plan) -> bool {
     let is_of_server = matches!(plan, Plan::Everywhere(_)) && !super::everywhere::is_publish(spec);
     is_alone(spec)
         || spec.has(flag::FIRST_KEY | flag::ALL_OR_NOTHING)
-        || runs_on_copies(spec)
+        || runs_on_copies(spec) && !has_parts(spec)
+        || *plan == Plan::CrossSlot
         || is_of_server
         || session.is_sent_on
         || needs_dry_run(session, spec, plan)
@@ -186,11 +187,15 @@ impl<E: Env> Worker<E> {
         if takes_reply(&mut connection.session.borrow_mut()) {
             connection.await_answer(number, self.released());
         }
+        let answer = self.new_answer(connection, number, to);
         Answer {
             is_read: spec.has(flag::READONLY) || is_watch(spec),
-            is_own: is_alone(spec) || self.has_own_links(connection),
+            // A write that CLIENT PAUSE holds up must not stand before the reads of others, or before UNPAUSE.
+            is_own: is_alone(spec)
+                || self.has_own_links(connection)
+                || self.shared.pause.holds_writes(answer.since),
             is_watch: is_watch(spec),
-            ..self.new_answer(connection, number, to)
+            ..answer
         }
     }
 
@@ -217,7 +222,7 @@ impl<E: Env> Worker<E> {
             let session = connection.session.borrow();
             (dry_run(&session, spec, args, &plan), must_run_alone(&session, spec, &plan))
         };
-        if must_wait {
+        if must_wait || answer.is_own && !self.has_own_links(connection) {
             connection.client.command.store(spec.id + 1, Ordering::Relaxed);
             self.await_answers(connection, waits || spec.has(flag::WAITS));
         }
@@ -278,14 +283,16 @@ impl<E: Env> Worker<E> {
                 }
             }
             Plan::Everywhere(how) => self.send_everywhere(view, (spec, args, raw), how, answer),
-            Plan::InTurn(_) => _ = tokio::task::spawn_local(self.clone().run_in_turn(spec, owned(), answer)),
             Plan::CrossSlot if !runs_on_copies(spec) => {
                 self.answer_later(answer, &error_reply(&Error::CrossSlot.to_string()))
             }
-            Plan::Together(_) | Plan::CrossSlot => {
-                let across =
-                    Across { queue: vec![(spec, owned())], is_command: true, watching: Vec::new(), answer };
+            Plan::Together(_) | Plan::CrossSlot if wait_of(spec, args).is_none() => {
+                let across = Across::new(vec![(spec, owned())], true, Vec::new(), answer);
                 tokio::task::spawn_local(self.clone().run_across(across));
+            }
+            Plan::InTurn(_) | Plan::Together(_) | Plan::CrossSlot => {
+                let is_whole = !matches!(plan, Plan::InTurn(_));
+                tokio::task::spawn_local(self.clone().run_in_turn(spec, owned(), is_whole, answer));
             }
             Plan::Here => unreachable!("this way leads not away"),
         }

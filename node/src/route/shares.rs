@@ -71,6 +71,7 @@ pub struct Shares {
 pub enum Unshared {
     /// One of its slots has no primary.
     NoOwner,
+    /// [`Error::CrossSlot`]: a command cannot be split.
     Refused(Error),
 }
 
@@ -105,6 +106,9 @@ impl Shares {
                 Plan::Everywhere(how) => (primaries().collect(), how, false),
                 Plan::Parts(parts, how) => (parts, how, true),
                 Plan::InTurn(parts) if spec.has(flag::READONLY) => (parts, Join::Streams, true),
+                Plan::Together(parts) if is_command && spec.has(flag::BLOCKING) => {
+                    (parts, Join::Streams, true)
+                }
                 Plan::Together(parts) if is_command => (parts, Join::AllSucceeded, true),
                 Plan::InTurn(_) | Plan::Together(_) | Plan::CrossSlot => {
                     return Err(Unshared::Refused(Error::CrossSlot));

@@ -419,7 +419,11 @@ impl<E: Env> Shared<E> {
     }
 
     /// Disconnects the subscribers that may have missed a message of another node, so that they know it (M3).
-    pub(crate) fn disconnect_subscribers(&self, node: NodeId, is_meant: impl Fn(&Client, Space, &[u8]) -> bool) {
+    pub(crate) fn disconnect_subscribers(
+        &self,
+        node: NodeId,
+        is_meant: impl Fn(&Client, Space, &[u8]) -> bool,
+    ) {
         let mut clients = Vec::new();
         for space in [Space::Channel, Space::Pattern, Space::Sharded] {
             self.pubsub.for_each(space, |name, receivers| {

@@ -12,11 +12,28 @@ use engine::ExecContext;
 use engine::execute::hop::HOLD_MAX;
 use engine::execute::session::Face;
 use engine::keys::evict;
+use proto::Mono;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 /// Keys that are removed in one round, since their time has come, before the next begins.
 const EXPIRED_PER_ROUND_MAX: usize = 20_000;
+
+/// F10. An EXEC that has come runs, however long it has to wait. It may still stand in the socket if this worker was busy, and long
+/// values may be on their way. So a hold ends only when nothing has come or left between two looks.
+fn has_abandoned_hold<E: Env>(connection: &Connection<E>, now: Mono) -> bool {
+    const BETWEEN_LOOKS: Duration = Duration::from_millis(150);
+    let since = connection.session.borrow().multi.as_ref().and_then(|multi| Some(multi.hold.as_ref()?.1));
+    if since.is_none_or(|since| now.since(since) <= HOLD_MAX) || connection.has_deferred.get() {
+        return false;
+    }
+    let (traffic, (seen, at)) = (connection.client.traffic(), connection.hold_look.get());
+    if traffic != seen {
+        connection.hold_look.set((traffic, now));
+    }
+    traffic == seen && now.since(at) >= BETWEEN_LOOKS
+}
 
 impl<E: Env> Worker<E> {
     pub(super) fn cron(self: &Rc<Self>) {
@@ -83,13 +100,7 @@ impl<E: Env> Worker<E> {
             if !is_waiting && connection.routed.as_ref().is_some_and(|routed| routed.is_leaving.get()) {
                 connection.close(true);
             }
-            // F10. An EXEC that has come runs, however long it has to wait.
-            let since =
-                connection.session.borrow().multi.as_ref().and_then(|multi| Some(multi.hold.as_ref()?.1));
-            if since.is_some_and(|since| now.mono.since(since) > HOLD_MAX)
-                && !is_waiting
-                && !connection.has_deferred.get()
-            {
+            if !is_waiting && has_abandoned_hold(&connection, now.mono) {
                 tracing::warn!(
                     client = connection.id,
                     "closed: a router has held slots for a transaction, and sent no EXEC"

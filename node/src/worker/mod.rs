@@ -106,6 +106,8 @@ pub struct Worker<E: Env> {
     cached: RefCell<CachedState<E>>,
     poll_delay: RefCell<PollDelay>,
     parked: RefCell<Vec<Rc<Connection<E>>>>,
+    /// See [`storage::Holds::ended`].
+    holds_ended: Cell<u64>,
     /// Connections of this batch whose replies wait for the append-only file or for replicas.
     held: RefCell<Vec<Rc<Connection<E>>>>,
     /// Room for the messages that are gathered from the inbox.
@@ -184,6 +186,7 @@ impl<E: Env> Worker<E> {
             cached: RefCell::new(CachedState::new(&shared)),
             poll_delay: RefCell::default(),
             parked: RefCell::default(),
+            holds_ended: Cell::new(0),
             held: RefCell::default(),
             pushes: Cell::default(),
             trips: RefCell::default(),
@@ -262,7 +265,24 @@ impl<E: Env> Worker<E> {
         }
         self.send_held();
         self.flush_links();
+        self.see_to_holds();
         self.see_to_parked();
+    }
+
+    /// Those who wait for a transaction over several shards go on as soon as a hold has ended, at whichever worker.
+    fn see_to_holds(&self) {
+        let is_any_parked = !self.parked.borrow().is_empty();
+        if self.inbox.has_parked.load(Ordering::Relaxed) != is_any_parked {
+            self.inbox.has_parked.store(is_any_parked, Ordering::SeqCst);
+        }
+        let ended = self.shared.engine.keyspace.holds().ended();
+        if self.holds_ended.replace(ended) != ended {
+            let waiting = self.shared.inboxes.iter().filter(|inbox| inbox.has_parked.load(Ordering::SeqCst));
+            waiting.for_each(|inbox| inbox.waker.wake());
+            if is_any_parked {
+                self.retry_parked();
+            }
+        }
     }
 
     fn poll_wait(&self, cx: &mut Context<'_>) -> Poll<()> {

@@ -8,7 +8,7 @@ use super::{Core, Worker};
 use crate::client::registry::Door;
 use crate::env::Env;
 use crate::route::answer::{Seen, To};
-use crate::route::everywhere::{is_publish, of_all_nodes};
+use crate::route::everywhere::{drops_indexes, is_publish, of_all_nodes};
 use crate::route::hold::{self, home};
 use crate::route::link::End;
 use crate::route::on_copies::runs_on_copies;
@@ -74,6 +74,7 @@ impl<E: Env> Worker<E> {
         let connection = &group.connection;
         let (mut at, end) = (group.items.start, group.items.end);
         let seen = Seen { epoch: view.epoch, has_lease: batch_state.status.has_lease };
+        let is_paused = self.shared.pause.holds_writes(batch_state.now.mono);
         while at < end && self.has_current_user(connection) && connection.is_ready() {
             let routed = connection.routed();
             if routed.is_leaving.get() {
@@ -83,8 +84,9 @@ impl<E: Env> Worker<E> {
             let way = self.way(batch, &batch.items[at], connection, batch_state, view);
             // While the client does not read, one answer at a time comes, which can be dropped and asked for again.
             // Messages follow each other, but not a write whose effect their receivers expect.
-            let is_alone =
-                way.is_alone(&connection.session.borrow()) || way.is_publish() && !routed.is_publishing.get();
+            let is_alone = way.is_alone(&connection.session.borrow())
+                || is_paused
+                || way.is_publish() && !routed.is_publishing.get();
             let must_wait = routed.must_wait(is_alone, seen)
                 || routed.is_awaiting() && (way.lacks_owner(view) || connection.is_behind());
             if must_wait && (is_alone || !self.shared.env.lacks_rule("F2")) {
@@ -274,7 +276,9 @@ impl<E: Env> Worker<E> {
             // SCRIPT EXISTS: this router hands the scripts that it has to whichever node lacks them.
             Plan::Everywhere(Join::And) => Way::Alone,
             Plan::Everywhere(_) | Plan::Pages(_)
-                if is_only() && !(door == Door::Router && is_for_all_nodes(spec)) =>
+                if is_only()
+                    && !(door == Door::Router && is_for_all_nodes(spec))
+                    && !drops_indexes(&self.shared, connection, spec) =>
             {
                 Way::Alone
             }

@@ -14,6 +14,8 @@ pub use fields::Fields;
 pub use refusal::Refusal;
 pub use reply::{Piece, Reply, format_double, percent_g, push_bulk};
 pub use reply_end::ReplyEnd;
+#[doc(hidden)]
+pub use request::arguments;
 pub use request::{
     Limits, Partial, ProtocolError, Request, Span, encode_command, parse_request, short_command, split_inline,
 };

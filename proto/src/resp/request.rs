@@ -87,6 +87,18 @@ fn error<T>(text: impl Into<String>) -> Result<T, ProtocolError> {
     Err(ProtocolError(text.into()))
 }
 
+/// The arguments of one encoded command. `None`: the bytes are more or less than that.
+#[doc(hidden)]
+pub fn arguments(command: &[u8]) -> Option<Vec<&[u8]>> {
+    let mut spans = Vec::new();
+    match parse_request(command, 0, &Limits::authenticated(usize::MAX), &mut spans, &mut None) {
+        Ok(Request::Command { end }) if end == command.len() && !spans.is_empty() => {
+            Some(spans.iter().map(|span| span.of(command)).collect())
+        }
+        _ => None,
+    }
+}
+
 /// Parses the request at `at`. On `Command` its arguments stand at the end of `args`; otherwise `args` is as it was.
 /// `partial` belongs to the connection: it must be handed back unchanged with a buffer in which the same bytes start
 /// at `at`. Buffers are shorter than 4 GiB.

@@ -12,6 +12,7 @@ pub struct Holds {
     /// One bit for each slot.
     slots: [AtomicU64; Slot::COUNT / 64],
     count: AtomicUsize,
+    ended: AtomicU64,
 }
 
 /// The slots of one transaction. Dropping it frees them.
@@ -22,7 +23,11 @@ pub struct Hold {
 
 impl Default for Holds {
     fn default() -> Holds {
-        Holds { slots: std::array::from_fn(|_| AtomicU64::new(0)), count: AtomicUsize::new(0) }
+        Holds {
+            slots: std::array::from_fn(|_| AtomicU64::new(0)),
+            count: AtomicUsize::new(0),
+            ended: AtomicU64::new(0),
+        }
     }
 }
 
@@ -43,6 +48,12 @@ impl Holds {
     pub fn is_any(&self) -> bool {
         self.count.load(Ordering::SeqCst) > 0
     }
+    /// How many holds have ended.
+    #[doc(hidden)]
+    #[inline]
+    pub fn ended(&self) -> u64 {
+        self.ended.load(Ordering::SeqCst)
+    }
     fn bit(&self, slot: Slot) -> (&AtomicU64, u64) {
         (&self.slots[slot.index() / 64], 1 << (slot.index() % 64))
     }
@@ -55,5 +66,6 @@ impl Drop for Hold {
             word.fetch_and(!bit, Ordering::SeqCst);
         }
         self.all.count.fetch_sub(1, Ordering::SeqCst);
+        self.all.ended.fetch_add(1, Ordering::SeqCst);
     }
 }

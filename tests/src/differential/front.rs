@@ -51,7 +51,8 @@ impl Front {
         };
         let (servers, ports) = match way {
             Way::Router => {
-                let nodes = cluster(&[], 3, 1);
+                // The drawn keys are to stay in several shards.
+                let nodes = cluster(&["--router-gather-slots", "0"], 3, 1);
                 let ports: Vec<u16> = nodes.iter().map(ClusterNode::open_router).collect();
                 (Servers::Cluster(nodes), ports)
             }

@@ -24,14 +24,14 @@ const fn of_any(what: &'static str, texts: &'static [&'static str], remedy: &'st
 
 pub const REFUSALS: &[Refusal] = &[
     of_several(
-        "One command that needs keys of several shards together: LMOVE, SUNION, COPY, XREADGROUP, FCALL and their like. In a \
-         transaction also RENAME, a pop, MSETNX and JSON.MSET",
-        &["CROSSSLOT Keys in request"],
-        TAG,
+        "In a script with keys of several shards: an undeclared key of another slot, or a command about all keys. So it is in a transaction \
+         that runs on copies. Nothing is written",
+        &["CROSSSLOT A script with keys of several shards"],
+        "Declare the keys",
     ),
     of_several(
-        "A script with keys of several shards that uses undeclared keys or another database. Such a script, RENAME or GRAPH.COPY whose keys have more than 16 MiB",
-        &["CROSSSLOT A script with keys of several shards", "too large to be copied"],
+        "A command that runs on copies, if its keys in one shard have more than 256 MiB and their slots cannot be moved together",
+        &["too large to be copied"],
         TAG,
     ),
     of_several(
@@ -57,14 +57,9 @@ pub const REFUSALS: &[Refusal] = &[
         OUTSIDE,
     ),
     of_any(
-        "PUBSUB, BGSAVE, BGREWRITEAOF, LASTSAVE or CONFIG SET notify-keyspace-events in a transaction at `router-port`",
+        "PUBSUB, BGSAVE, BGREWRITEAOF, LASTSAVE or CLIENT PAUSE in a transaction at `router-port`",
         &["is for all nodes"],
         OUTSIDE,
-    ),
-    of_any(
-        "CONFIG SET of notify-keyspace-events with other directives at `router-port`",
-        &["set it by itself"],
-        "Send two commands",
     ),
     of_any(
         "EXEC after the user, the database or the protocol has changed since WATCH",

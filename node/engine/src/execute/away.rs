@@ -20,7 +20,7 @@ pub enum Plan {
     Everywhere(Join),
     /// At one owner after the other, until a page is full; this slot is next.
     Pages(Slot),
-    /// Its keys belong to several nodes, and it cannot be split.
+    /// Its keys belong to several nodes, and it cannot be split. It runs on copies.
     CrossSlot,
     /// In parts, each at one owner, which run all or not at all.
     Together(Vec<Part>),
@@ -191,6 +191,10 @@ fn split(view: &ClusterView, spec: &Spec, args: Args) -> Option<Plan> {
         Some(Join::Streams) => Some(Plan::Parts(in_order(spec, args), Join::Streams)),
         Some(join) => Some(Plan::Parts(by_owner(view, spec, args), join)),
         None if spec.has(flag::FIRST_KEY) => Some(Plan::InTurn(in_order(spec, args))),
+        None if has_common_limit(spec, args) => None,
+        None if spec.has(flag::ALL_OR_NOTHING) && spec.has(flag::BLOCKING) => {
+            Some(Plan::Together(in_order(spec, args)))
+        }
         None if spec.has(flag::ALL_OR_NOTHING) => Some(Plan::Together(by_owner(view, spec, args))),
         None => None,
     }

@@ -69,6 +69,13 @@ impl<'a, 'g> Cx<'a, 'g> {
         self.keys.unit.push(self.keys.db, args);
     }
 
+    /// As [`Cx::replay`], unless something has been replayed in the place of the command already.
+    pub(crate) fn replay_unless_replayed<A: AsRef<[u8]>>(&mut self, args: &[A]) {
+        if self.replay == Replay::AsIs {
+            self.replay(args);
+        }
+    }
+
     /// Replays this command behind the others, and not in one transaction with them: see [`Unit::push_apart`].
     ///
     /// [`Unit::push_apart`]: crate::execute::propagate::Unit::push_apart

@@ -4,10 +4,10 @@ use super::admission::{self, Route};
 use super::command_context::Waiting;
 use super::locks::{Locks, Place, Places};
 use super::outcome::{Again, Unfinished};
-use super::session::Multi;
+use super::session::{Multi, Step};
 use super::{
-    Outcome, abort, away, conclude, held, hop, is_copied, keys, paused, push, remember, run_engine, run_host,
-    run_one, transaction,
+    Outcome, abort, conclude, held, hop, keys, lend, paused, push, refuse_abroad, remember, run_engine,
+    run_host, run_one, transaction,
 };
 use crate::acl::Context;
 use crate::error::KEYS_IN_USE;
@@ -60,7 +60,16 @@ pub(super) fn exec(
         return Ok(Outcome::NeedsGate);
     }
     let (slots, is_held) = (transaction.slots(), transaction.hold.is_some());
-    let route = match is_held {
+    let step = transaction.lending.as_ref().map(|lending| lending.step);
+    if step.is_some() && !is_held {
+        // The router has sent it behind a TRY.
+        out.simple("BUSY");
+        return Ok(Outcome::Done);
+    }
+    // What a router reads under its hold may have left with MIGRATE before.
+    let is_checked = is_held && step.is_none_or(|step| step == Step::Write);
+    let now_ms = if step.is_some() { transaction.held_at_ms } else { context.now.wall.0 };
+    let route = match is_checked {
         true => admission::route_held(context, &slots)?,
         false => admission::route(context, session, &slots, flags & !flag::ASKING)?,
     };
@@ -78,6 +87,7 @@ pub(super) fn exec(
     };
     admission::check_import(session)?;
     let mut keys = keys(context, session, locks);
+    keys.now_ms = now_ms;
     let waits = match (is_held, &session.watches) {
         (true, _) => hop::paused_for_holder(&mut keys, &slots),
         (false, None) => paused(&mut keys, session, &slots),
@@ -87,7 +97,7 @@ pub(super) fn exec(
         keys.give_back(context);
         return Ok(Outcome::Busy(slot));
     }
-    if !is_held && let Err(error) = check_moves(context, session, &mut keys, route, &slots) {
+    if !is_checked && let Err(error) = check_moves(context, session, &mut keys, route, &slots) {
         conclude(context, session, &mut keys, &slots);
         return Err(error);
     }
@@ -106,12 +116,24 @@ pub(super) fn exec(
     let mut later = None;
     if is_broken {
         out.null_array();
+    } else if let Some(bytes) = lend::too_many_bytes(&transaction, &mut keys) {
+        out.int(bytes as i64);
     } else if transaction.flags() & flag::LATER != 0 {
         later = Some(std::mem::take(&mut transaction.queue));
     } else if !run_queue(context, session, &mut keys, &transaction, out) {
         session.multi = Some(transaction);
         conclude(context, session, &mut keys, &slots);
         return Ok(Outcome::Elsewhere);
+    }
+    if let Some(lending) = &transaction.lending {
+        (keys.db, keys.now_ms) = (session.db, context.now.wall.0);
+        keys.forget_events();
+        lending.events.iter().for_each(|(channel, message)| context.host.publish(channel, message));
+        if lending.step != Step::Write {
+            session.multi = Some(transaction);
+            conclude(context, session, &mut keys, &slots);
+            return Ok(Outcome::Done);
+        }
     }
     // The slots are still locked, and those who wait for their keys are served next.
     transaction.hold = None;
@@ -132,16 +154,6 @@ pub(super) fn check_moves(
     route: Route,
     slots: &[Slot],
 ) -> Result<(), Error> {
-    let multi = session.multi.as_ref().expect("in a transaction");
-    if is_copied(context, keys, slots, multi.flags()) {
-        for (spec, args) in multi.queue.iter().filter(|(spec, _)| !away::has_parts(spec)) {
-            let slots = spec.slots(&args.iter().map(Vec::as_slice).collect::<Vec<_>>()).unwrap_or_default();
-            let writes = if spec.has(flag::SCRIPT) { multi.flags() } else { spec.command.flags };
-            if is_copied(context, keys, &slots, writes) {
-                return Err(Error::TryAgain);
-            }
-        }
-    }
     match route {
         Route::Here => Ok(()),
         _ => admission::check_presence_of_queued(context, session, route, keys, slots[0]),
@@ -163,24 +175,26 @@ fn run_queue<'g>(
     let gives_up = keys.set_gives_up(false);
     out.array(transaction.queue.len());
     let may_take_long = transaction.flags() & flag::LONG != 0;
-    for (spec, args) in &transaction.queue {
+    for (at, (spec, args)) in transaction.queue.iter().enumerate() {
         if may_take_long {
             context.host.renew_user(session);
         }
         let args: SmallVec<[&[u8]; 8]> = args.iter().map(|a| a.as_slice()).collect();
-        keys.db = session.db;
+        keys.db = transaction.lending.as_ref().map_or(session.db, |lending| lending.dbs[at]);
         keys.locks.give_way();
         if keys.effects.dirty > 0 || !keys.unit.is_empty() || !spec.names_its_keys() {
             keys.size_limit = SizeLimit::NONE;
         }
-        if let Err(denied) = session.check(spec, &args) {
+        if transaction.lending.is_none()
+            && let Err(denied) = session.check(spec, &args)
+        {
             context.host.denied(&denied, Context::Multi, spec, &args, session);
             let error = denied.error_in_exec();
             keys.stats.count_error(error.code());
             out.error(&error.to_string());
             continue;
         }
-        if let Err(error) = crate::regions::home::refuse_abroad(context, session, spec, &args) {
+        if let Err(error) = refuse_abroad(context, session, spec, &args) {
             keys.stats.count_error(error.code());
             out.error(&error.to_string());
             continue;

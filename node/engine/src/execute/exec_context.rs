@@ -181,6 +181,9 @@ pub trait Host {
     fn dispose(&mut self, garbage: Vec<Box<dyn Any + Send>>);
     /// A keyspace notification that a client may have subscribed to.
     fn publish(&mut self, channel: &[u8], message: &[u8]);
+    /// The next notifications are about this key.
+    #[doc(hidden)]
+    fn will_publish_about(&mut self, _key: &[u8]) {}
     /// A user was denied a command.
     fn denied(&mut self, _denied: &Denied, _context: Context, _spec: &Spec, _args: Args, _session: &Session) {
     }

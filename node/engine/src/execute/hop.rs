@@ -1,5 +1,5 @@
 //! What the engine does for a router: it marks the commands that did not run, and holds slots for a transaction over several shards.
-//! The rules are F3 and F10 of `docs/protocol.md`.
+//! The rules are F3, F10 and F11 of `docs/protocol.md`.
 //!
 //! Invariant: once CLUSTER HOP HOLD has answered HELD, EXEC is refused only if this node has lost its lease or the slots.
 
@@ -8,7 +8,7 @@ use super::away::Plan;
 use super::command_context::{Cx, Waiting};
 use super::locks::{Locks, ascending};
 use super::session::Face;
-use super::{Outcome, conclude, exec, keys, paused, run_one, run_resolved, transaction};
+use super::{Outcome, conclude, exec, keys, lend, paused, run_one, run_resolved, transaction};
 use crate::keys::waiters::Nothing;
 use crate::keys::{Keys, SLOT_AWAITS_HOLD, SLOT_HELD};
 use crate::spec::{FlowCommand, Handler, flag};
@@ -19,7 +19,7 @@ use std::time::Duration;
 use storage::Ownership;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// A router that has not sent EXEC by then loses its hold. Choice: far above a round trip on a busy machine, and below the time after
+/// A router that has sent neither KEEP nor EXEC by then loses its hold. Choice: far above a round trip on a busy machine, and below the time after
 /// which clients give up.
 pub const HOLD_MAX: Duration = Duration::from_secs(2);
 
@@ -68,7 +68,7 @@ pub fn refuse(session: &Session, flags: u64, args: Args, error: &Error, out: &mu
 /// Whether a command of a router passes no gate: CLUSTER HOP asks those that matter to it, and for EXEC it has asked them.
 pub(super) fn is_admitted(session: &Session, spec: &Spec) -> Option<FlowCommand> {
     let Handler::Flow(command) = spec.command.run else { return None };
-    let is_held = session.multi.as_ref().is_some_and(|multi| multi.hold.is_some());
+    let is_held = session.multi.as_ref().is_some_and(|multi| multi.hold.is_some() || multi.lending.is_some());
     (command == FlowCommand::Hop || command == FlowCommand::Exec && is_held).then_some(command)
 }
 
@@ -76,6 +76,7 @@ pub(super) fn is_admitted(session: &Session, spec: &Spec) -> Option<FlowCommand>
 pub(super) fn run(
     context: &mut ExecContext,
     session: &mut Session,
+    spec: &Spec,
     args: Args,
     out: &mut Reply,
 ) -> Result<Outcome, Error> {
@@ -91,8 +92,23 @@ pub(super) fn run(
         (b"SCRIPT", [text]) => script::run::keep(context.engine, text),
         // The keys stay watched.
         (b"RELEASE", []) => session.multi = None,
+        (b"READ" | b"WRITE", _) => lend::queue(context, session, &args[2..])?,
+        (b"JUDGE", calls) => lend::judge(context, session, calls)?,
+        (b"TERMS", []) => {
+            return Ok(if lend::terms(context, session, spec, out) {
+                Outcome::Done
+            } else {
+                Outcome::again_later()
+            });
+        }
+        (b"KEEP", []) => {
+            let hold = session.multi.as_mut().and_then(|multi| multi.hold.as_mut());
+            out.simple(if hold.is_some() { "HELD" } else { "BUSY" });
+            hold.into_iter().for_each(|(_, since)| *since = context.now.mono);
+            return Ok(Outcome::Done);
+        }
         (verb @ (b"TRY" | b"HOLD"), rest @ ([] | [b"PROBE"])) => {
-            return match hold(context, session, !rest.is_empty(), out)? {
+            return match hold(context, session, spec, !rest.is_empty(), out)? {
                 Outcome::Busy(_) if verb == b"TRY" => {
                     out.simple("BUSY");
                     Ok(Outcome::Done)
@@ -149,10 +165,11 @@ pub(super) fn route_page(
 fn hold(
     context: &mut ExecContext,
     session: &mut Session,
+    spec: &Spec,
     is_probed: bool,
     out: &mut Reply,
 ) -> Result<Outcome, Error> {
-    let (flags, slots) = admit(context, session)?;
+    let (flags, slots) = admit(context, session, spec)?;
     let status = &context.status;
     if status.is_paused || status.is_paused_for_all || status.is_changing_role {
         return Ok(Outcome::again_later());
@@ -180,7 +197,8 @@ fn hold(
     if let Ok(None) = result {
         held.iter().for_each(|slot| keys.locks.guard(*slot).state_mut().flags |= SLOT_HELD);
         let hold = context.engine.keyspace.holds().take(held);
-        session.multi.as_mut().expect("admitted").hold = Some((hold, context.now.mono));
+        let multi = session.multi.as_mut().expect("admitted");
+        (multi.hold, multi.held_at_ms) = (Some((hold, context.now.mono)), context.now.wall.0);
         out.simple("HELD");
     }
     conclude(context, session, &mut keys, &[]);
@@ -188,13 +206,15 @@ fn hold(
 }
 
 /// The gates of EXEC, and the rights for each command. Returns the flags and the slots of the transaction.
-fn admit(context: &mut ExecContext, session: &Session) -> Result<(u64, Vec<Slot>), Error> {
+fn admit(context: &mut ExecContext, session: &Session, hop: &Spec) -> Result<(u64, Vec<Slot>), Error> {
     let multi = session.multi.as_ref().filter(|multi| multi.hold.is_none());
     let multi = multi.ok_or(Error::text("ERR There is no transaction to hold"))?;
     if multi.is_aborted {
         return Err(exec::ABORTED);
     }
+    // The client of a command on copies need not have the right to EXEC.
     let exec = context.engine.table.declared(b"exec").expect("EXEC is declared");
+    let exec = if multi.lending.is_some() { hop } else { exec };
     let abort = |error: Error| if is_misplaced(&error) { error } else { super::abort(&error) };
     admission::admit(context, session, exec, &[b"exec"]).map_err(abort)?;
     session.check_queue().map_err(abort)?;

@@ -8,6 +8,8 @@ mod exec;
 pub mod exec_context;
 pub mod fast_path;
 pub mod hop;
+#[doc(hidden)]
+pub mod lend;
 pub mod locks;
 pub mod mirror;
 #[cfg(test)]
@@ -19,9 +21,11 @@ pub mod propagate;
 mod reserved_test;
 pub mod session;
 pub mod sharing;
+mod split;
 pub mod transaction;
 
-use crate::keys::{Keys, SLOT_COPIED, SLOT_HELD, blocking};
+use crate::keys::{Keys, SLOT_HELD, blocking};
+use crate::regions::home::refuse_abroad;
 use crate::spec::table::Spec;
 use crate::spec::{FlowCommand, Handler, flag};
 use crate::{Args, Error, script};
@@ -303,7 +307,7 @@ fn run_flow(
     let result = match command {
         FlowCommand::Exec => exec::exec(context, session, out),
         FlowCommand::Watch => exec::watch(context, session, spec, args, out),
-        FlowCommand::Hop => hop::run(context, session, args, out),
+        FlowCommand::Hop => hop::run(context, session, spec, args, out),
         _ => transaction::unlocked(command, session, context.engine, out).map(|()| Outcome::Done),
     };
     match &result {
@@ -497,10 +501,6 @@ fn run_placed(
         keys.give_back(context);
         return Ok(Outcome::Busy(slot));
     }
-    if slots.len() > 1 && is_copied(context, &mut keys, slots, spec.command.flags) && !away::has_parts(spec) {
-        keys.give_back(context);
-        return Err(Error::TryAgain);
-    }
     if let [slot, ..] = *slots
         && route != Route::Here
         && let Err(error) = admission::check_presence(context, session, route, &mut keys, spec, args, slot)
@@ -581,13 +581,6 @@ pub(crate) fn paused(keys: &mut Keys<'_>, session: &Session, slots: &[Slot]) -> 
     })
 }
 
-/// A change of several slots could not follow one of them that is being copied to another shard, unless it has a part for each slot.
-pub(crate) fn is_copied(context: &ExecContext, keys: &mut Keys<'_>, slots: &[Slot], flags: u64) -> bool {
-    let is_change = flags & (flag::WRITE | flag::MAY_REPLICATE) != 0;
-    let mut is_one = |slot: &Slot| keys.locks.guard(*slot).state().flags & SLOT_COPIED != 0;
-    slots.len() > 1 && context.cluster.is_some() && is_change && slots.iter().any(&mut is_one)
-}
-
 /// The keyspace as this session's commands see it.
 #[inline]
 pub(crate) fn keys<'g>(context: &mut ExecContext<'g>, session: &Session, locks: Locks<'g>) -> Keys<'g> {
@@ -645,8 +638,13 @@ pub(crate) fn run_one(
         tell(context, spec, args, ticks, keys.db, unfinished.is_some());
     }
     let is_as_is = replay == Replay::AsIs && spec.has(flag::WRITE | flag::MAY_REPLICATE);
-    if keys.effects.dirty > dirty && is_as_is && context.engine.feed.is_attached() {
-        push(keys, args, raw);
+    if keys.effects.dirty > dirty {
+        if is_as_is && context.engine.feed.is_attached() {
+            push(keys, args, raw);
+        }
+        if !spec.is_single_key {
+            split::split_last(keys);
+        }
     }
     if keys.regions.is_some() {
         keys.record_notes(keys.effects.dirty > dirty);

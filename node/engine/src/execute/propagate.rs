@@ -15,6 +15,8 @@ pub struct Unit {
     shared: Option<SharedBytes>,
     apart: Vec<Unit>,
     is_mirrored: bool,
+    /// So many of the commands need not be split any more.
+    split: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -49,6 +51,7 @@ impl Unit {
         self.ops.clear();
         self.shared = None;
         self.apart.clear();
+        self.split = 0;
     }
     /// Adds a command that follows this unit as one of its own. An older replica that does not know it then has the rest all
     /// the same: one unknown command makes it refuse a whole transaction.
@@ -111,6 +114,24 @@ impl Unit {
         })
     }
 
+    /// Takes out the commands that came since [`Unit::mark_split`] and the last removal of what had expired.
+    pub(crate) fn take_unsplit(&mut self) -> Vec<(u16, Vec<u8>)> {
+        let first =
+            self.split + self.ops[self.split..].iter().rposition(|op| op.is_expired).map_or(0, |at| at + 1);
+        let start = first.checked_sub(1).map_or(0, |last| self.ops[last].end);
+        let (mut from, mut taken) = (start, Vec::new());
+        for op in self.ops.drain(first..) {
+            let shared = self.shared.take_if(|_| op.is_shared);
+            taken.push((op.db, shared.as_deref().unwrap_or(&self.buf[from..op.end]).to_vec()));
+            from = op.end;
+        }
+        self.buf.truncate(start);
+        taken
+    }
+    pub(crate) fn mark_split(&mut self) {
+        self.split = self.ops.len();
+    }
+
     /// The mirror has the command itself, and needs none of this.
     pub(crate) fn set_mirrored(&mut self) {
         self.is_mirrored = true;
@@ -138,6 +159,11 @@ pub trait Feed: Send + Sync {
     /// Puts a command's unit into a worker's stage, and returns the mark for its slots. `None`: it is to be appended.
     fn stage(&self, _stage: usize, _slot: Option<Slot>, _unit: &Unit) -> Option<u16> {
         None
+    }
+    /// Whether it needs commands that can be split by slots, since the keys are of several shards.
+    #[doc(hidden)]
+    fn takes_single_slots(&self) -> bool {
+        false
     }
     /// Appends what waits in a stage.
     fn commit(&self, _stage: usize) {}

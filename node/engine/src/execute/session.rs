@@ -234,7 +234,7 @@ impl Session {
     pub fn check_queue(&self) -> Result<(), Error> {
         let (Some(user), Some(multi), false) = (&self.user, &self.multi, self.is_free) else { return Ok(()) };
         let mut db = self.db;
-        for (spec, args) in &multi.queue {
+        for (spec, args) in multi.queue.iter().filter(|_| multi.lending.is_none()) {
             let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
             user.check_in(Some(db), spec, &args).map_err(|denied| denied.error(user, spec))?;
             db = selected_by(spec, &args).unwrap_or(db);
@@ -404,6 +404,10 @@ pub struct Multi {
     pub bytes: usize,
     /// Its slots are held until EXEC, since that time.
     pub hold: Option<(storage::Hold, Mono)>,
+    /// The wall clock when the hold was taken.
+    pub(super) held_at_ms: i64,
+    /// The commands are a router's own.
+    pub(super) lending: Option<Box<Lending>>,
     /// Flags that some of them has, and those that some of them lacks.
     some: u64,
     lacking: u64,
@@ -415,6 +419,24 @@ pub struct Multi {
     subscribes: bool,
     /// By the last SELECT. Users' rights hold for that database from there on.
     selected: Option<u16>,
+}
+
+/// A step of a command that a router runs on copies: see [`super::lend`].
+pub(super) struct Lending {
+    pub step: Step,
+    /// Of each queued command.
+    pub dbs: Vec<u16>,
+    /// Channel and text of the keyspace events. They stand for those of the queued commands.
+    pub events: Vec<(Vec<u8>, Vec<u8>)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Step {
+    /// EXEC keeps the hold. If the values have more bytes, it answers with their number.
+    Read {
+        bytes_max: usize,
+    },
+    Write,
 }
 
 impl Multi {
@@ -462,6 +484,7 @@ impl Multi {
         self.flags() & (flag::SCRIPT | flag::DETACHES) != 0
             || self.queue.len() > COMMANDS_MAX
             || self.args > ARGS_MAX
+            || self.lending.is_some() && self.bytes > 1 << 20
     }
     /// Union of the queued commands' flags.
     pub fn flags(&self) -> u64 {

@@ -15,6 +15,7 @@ pub(super) struct Event {
 
 impl Event {
     pub(super) fn publish(&self, set: u32, host: &mut dyn Host) {
+        host.will_publish_about(&self.key);
         publish_event(set, self.name, self.db, &self.key, &mut |channel, message| {
             host.publish(channel, message)
         });
@@ -33,6 +34,11 @@ pub fn publish_event(set: u32, name: &str, db: u16, key: &[u8], publish: &mut dy
 }
 
 impl Keys<'_> {
+    /// Forgets the events that the commands so far have caused. Keys that have expired meanwhile are still told of.
+    pub(crate) fn forget_events(&mut self) {
+        self.effects.events.retain(|event| matches!(event.name, "expired" | "hexpired"));
+    }
+
     /// Whether [`Keys::name_fields`] has an effect.
     #[inline]
     pub(crate) fn are_fields_told(&self) -> bool {

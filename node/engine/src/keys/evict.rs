@@ -214,7 +214,7 @@ fn evict(context: &mut ExecContext, victim: &Candidate) -> bool {
 }
 
 fn may_evict_from(context: &ExecContext, guard: &SlotGuard<'_>) -> bool {
-    may_remove_from(context.cluster, guard) && !Keys::is_unfilled(context.engine, guard.slot())
+    may_remove_from(context.cluster, guard) && !Keys::must_stay(context.engine, guard)
 }
 
 /// What was seen of the keyspace.

@@ -115,7 +115,9 @@ fn expire_part(context: &mut ExecContext, slot: Slot, db: u16, segment: u64) -> 
     let keyspace = &*context.engine.keyspace;
     let now_ms = context.now.wall.0;
     let mut locks = Locks::take(keyspace, &[slot]).ok()?;
-    if !may_remove_from(context.cluster, locks.guard(slot)) || Keys::is_unfilled(context.engine, slot) {
+    if !may_remove_from(context.cluster, locks.guard(slot))
+        || Keys::must_stay(context.engine, locks.guard(slot))
+    {
         return None;
     }
     let read = locks.guard(slot).db(db);

@@ -271,8 +271,14 @@ impl<'g> Keys<'g> {
     }
 
     /// Whether the slot waits for the keys of other regions. Until then none of its keys expires or is evicted.
-    pub(crate) fn is_unfilled(engine: &Engine, slot: Slot) -> bool {
+    fn is_unfilled(engine: &Engine, slot: Slot) -> bool {
         regions_of(engine).is_some_and(|regions| regions.is_unfilled(slot))
+    }
+
+    /// Whether background work leaves the keys of a locked slot alone: it is unfilled, or a router holds it.
+    pub(crate) fn must_stay(engine: &Engine, guard: &SlotGuard<'_>) -> bool {
+        guard.state().flags & SLOT_HELD != 0 && engine.keyspace.holds().has(guard.slot())
+            || Keys::is_unfilled(engine, guard.slot())
     }
 
     /// Ends a command: unlocks; what was removed and what is to be told goes to the host. Others may follow.

@@ -6,7 +6,7 @@
 use super::Keys;
 use crate::execute::session::Multi;
 use crate::spec::{Group, flag};
-use crate::{Args, Error, ExecContext, Spec};
+use crate::{Error, ExecContext};
 use proto::Slot;
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -14,16 +14,6 @@ use storage::{Collection, Linking, Series};
 
 /// Choice: some microseconds.
 const SPINS_MAX: usize = 200;
-
-/// Whether the reply of a command may depend on the partners of its keys.
-pub(crate) fn depends_on_partners(spec: &Spec, args: Args) -> bool {
-    if !spec.has(flag::LINKED) || spec.has(flag::IGNORES_PARTNERS) {
-        return false;
-    }
-    !spec.has(flag::READONLY)
-        || spec.has(flag::SHOWS_PARTNERS)
-        || args[1..].iter().any(|word| word.eq_ignore_ascii_case(b"LATEST"))
-}
 
 impl ExecContext<'_> {
     /// Whether a partner may be in another slot than its series.

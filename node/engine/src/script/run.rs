@@ -299,10 +299,6 @@ pub(crate) fn execute(
         keys.give_back(context);
         return Ok(Outcome::Busy(slot));
     }
-    if execute::is_copied(context, &mut keys, &slots, flags) {
-        keys.give_back(context);
-        return Err(Error::TryAgain);
-    }
     let brought = debugger.map_or(Ok(true), |debugger| debugger.bring(&mut keys, spec, args));
     let may_run = brought.and_then(|_| match *slots {
         [slot, ..] => admission::check_presence(context, session, route, &mut keys, spec, args, slot),

@@ -93,10 +93,6 @@ pub const MAY_RESET: u64 = 1 << 43;
 /// The log says who has run it.
 #[doc(hidden)]
 pub const LOGGED: u64 = 1 << 44;
-/// With LINKED: a write whose reply is the same whatever the partners hold.
-pub(crate) const IGNORES_PARTNERS: u64 = 1 << 45;
-/// With LINKED: a read whose reply tells of the partners. Other reads do so only with the option LATEST.
-pub(crate) const SHOWS_PARTNERS: u64 = 1 << 46;
 /// Counts as set on every command.
 pub const ANY: u64 = 1 << 31;
 /// While its answer is made elsewhere, its client counts as blocked.

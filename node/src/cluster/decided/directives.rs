@@ -1,23 +1,62 @@
 //! Directives that all nodes of a cluster must agree on: CONFIG SET at one node has the voters decide the value, and every
 //! node takes it from the topology. A value that was decided counts for more than a node's configuration file.
 
-use crate::config::DIRECTIVES;
+use crate::config::{Config, DIRECTIVES, Directive};
 use crate::env::Env;
 use crate::shared::Shared;
 use gossip::Topology;
 
+/// Directives that say what becomes of keys. Each node has its own values, until a client of the router sets one.
+pub(crate) fn is_about_data(name: &str) -> bool {
+    const NAMES: &str = "appendfsync appendonly auto-aof-rewrite-min-size auto-aof-rewrite-percentage busy-reply-threshold \
+        hll-sparse-max-bytes lazyfree-lazy-expire lfu-decay-time lfu-log-factor maxmemory maxmemory-except maxmemory-policy \
+        maxmemory-samples min-replicas-max-lag min-replicas-to-write notify-keyspace-events proto-max-bulk-len save \
+        stop-writes-on-bgsave-error graph-query-memory graph-rows-max graph-timeout graph-timeout-max";
+    const FAMILIES: [&str; 9] =
+        ["array-", "bf-", "cf-", "hash-", "list-", "set-max-", "stream-", "ts-", "zset-"];
+    NAMES.split(' ').any(|listed| listed == name) || FAMILIES.iter().any(|family| name.starts_with(family))
+}
+
 /// What was decided, with canonical values.
 pub fn decided(topology: &Topology) -> impl Iterator<Item = (&'static str, &str)> {
-    let is_wide = DIRECTIVES.iter().filter(|directive| directive.is_cluster_wide);
-    is_wide.filter_map(|directive| Some((directive.name, topology.setting(directive.name)?)))
+    let may_be_decided = |directive: &&Directive| directive.is_cluster_wide || is_about_data(directive.name);
+    let with_value = DIRECTIVES.iter().filter(|directive| topology.setting(directive.name).is_some());
+    with_value
+        .filter(may_be_decided)
+        .filter_map(|directive| Some((directive.name, topology.setting(directive.name)?)))
 }
 
 /// Puts the decided values in force that are not.
 pub fn take_up<E: Env>(shared: &Shared<E>, topology: &Topology) {
+    let Some(next) = with_values(shared, decided(topology)) else { return };
+    if next.get("appendonly") == "yes"
+        && !shared.settings().appendonly
+        && let Err(reason) = shared.persist.claims.lock_log(&*shared.env.disk(), &shared.settings())
+    {
+        tracing::error!("appendonly stays no here, although the cluster has decided yes: {reason}");
+        let others = with_values(shared, decided(topology).filter(|(name, _)| *name != "appendonly"));
+        return others.into_iter().for_each(|next| shared.replace_config(next));
+    }
+    shared.replace_config(next);
+}
+
+/// As [`take_up`], before the data are loaded. `appendonly` says from which file.
+pub(in crate::cluster) fn take_up_before_loading<E: Env>(shared: &Shared<E>, topology: &Topology) {
+    if let Some(next) = with_values(shared, decided(topology).filter(|(name, _)| is_about_data(name))) {
+        shared.publish_config(&next);
+        *shared.config() = next;
+    }
+}
+
+/// The node's configuration with these values. `None`: it has them.
+fn with_values<'t, E: Env>(
+    shared: &Shared<E>,
+    values: impl Iterator<Item = (&'static str, &'t str)>,
+) -> Option<Config> {
     let mut next = shared.config().clone();
     let mut is_changed = false;
-    for (name, value) in decided(topology) {
-        let own = next.get(name).to_string();
+    for (name, value) in values {
+        let own = next.as_set(name);
         if own == value {
             continue;
         }
@@ -32,7 +71,5 @@ pub fn take_up<E: Env>(shared: &Shared<E>, topology: &Topology) {
             Err(reason) => tracing::warn!("{name} {value}, as the cluster has decided: {reason}"),
         }
     }
-    if is_changed {
-        shared.replace_config(next);
-    }
+    is_changed.then_some(next)
 }

@@ -203,6 +203,10 @@ pub fn take_up<E: Env>(shared: &Shared<E>, topology: &Topology) {
         None => (catalogue.defined(), decided.all()),
     };
     wanted.retain(|defined, text| !decided.is_orphan(defined, text));
+    let has_joined = last.as_ref().is_some_and(|(last, _)| last.cluster != decided.cluster);
+    if has_joined && brings_slots(shared, topology) {
+        propose(shared, before.iter().filter(|(defined, _)| !wanted.contains_key(defined)));
+    }
     if wanted != before {
         let (seed, now_ms) = (shared.engine.keyspace.hash(b"search"), shared.env.now().wall.0);
         let closed = shared.close_gate();
@@ -210,9 +214,7 @@ pub fn take_up<E: Env>(shared: &Shared<E>, topology: &Topology) {
             catalogue.redefine(&before, &wanted, seed, now_ms, last.is_none() || catalogue.is_behind());
         drop(closed);
         errors.iter().for_each(|error| tracing::error!("An index of the cluster is missing here: {error}"));
-        for index in
-            gone.iter().filter(|_| last.as_ref().is_some_and(|(last, _)| last.cluster != decided.cluster))
-        {
+        for index in gone.iter().filter(|_| has_joined) {
             tracing::warn!(
                 "The index {} is dropped: this node has the indexes of its new cluster",
                 index.name.escape_ascii()
@@ -222,6 +224,29 @@ pub fn take_up<E: Env>(shared: &Shared<E>, topology: &Topology) {
     }
     catalogue.set_behind(false);
     state.indexes().in_force = Some((decided, catalogue.changes()));
+}
+
+fn brings_slots<E: Env>(shared: &Shared<E>, topology: &Topology) -> bool {
+    let shard = shared.view.load().as_ref().and_then(|view| topology.shard_of(view.myself));
+    shard.is_some_and(|shard| topology.has_slots(shard.id))
+}
+
+/// Asks the voters of a cluster that this node has joined to take over its definitions, since it has keys that they are about.
+fn propose<'d, E: Env>(shared: &Shared<E>, definitions: impl Iterator<Item = (&'d Defined, &'d Vec<u8>)>) {
+    for (defined, text) in definitions {
+        let (Defined::Index(shown) | Defined::Alias(shown) | Defined::Dictionary(shown)) = defined;
+        let shown = shown.escape_ascii().to_string();
+        let answer = move |result: Result<_, gossip::Refusal>| match result {
+            Ok(_) => {
+                tracing::info!("The new cluster has taken over the definition of {shown} from this node")
+            }
+            Err(refusal) => {
+                tracing::error!("The new cluster has not taken over the definition of {shown}: {refusal}")
+            }
+        };
+        let request = gossip::Request::Setting { name: name(defined), value: Some(value(text)) };
+        shared.control.ask(gossip::Command::Decide(request), Box::new(answer));
+    }
 }
 
 #[cfg(test)]

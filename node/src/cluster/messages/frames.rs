@@ -36,7 +36,12 @@ impl Hello {
     pub fn decode(body: &[u8]) -> Option<Hello> {
         let (from, rest) = body.strip_prefix(&[HELLO])?.split_first_chunk()?;
         let [run, next, dropped] = rest.as_chunks().0.first_chunk()?.map(u64::from_le_bytes);
-        Some(Hello { from: NodeId(*from), run, next, dropped_ms_ago: (dropped != NONE_DROPPED).then_some(dropped) })
+        Some(Hello {
+            from: NodeId(*from),
+            run,
+            next,
+            dropped_ms_ago: (dropped != NONE_DROPPED).then_some(dropped),
+        })
     }
 }
 
@@ -57,7 +62,9 @@ impl Piece<'_> {
     /// A frame that is one message counts as a piece too.
     pub fn decode(body: &[u8]) -> Piece<'_> {
         match body {
-            [PIECE, flags, bytes @ ..] => Piece { begins: flags & BEGINS != 0, ends: flags & ENDS != 0, bytes },
+            [PIECE, flags, bytes @ ..] => {
+                Piece { begins: flags & BEGINS != 0, ends: flags & ENDS != 0, bytes }
+            }
             bytes => Piece { begins: true, ends: true, bytes },
         }
     }
@@ -94,7 +101,8 @@ mod tests {
     #[test]
     fn frames_have_the_bytes_of_the_format() {
         let hello = Hello { from: NodeId([7; 20]), run: 1, next: 2, dropped_ms_ago: None };
-        let bytes = [&[4][..], &[7; 20], &[1, 0, 0, 0, 0, 0, 0, 0], &[2, 0, 0, 0, 0, 0, 0, 0], &[255; 8]].concat();
+        let bytes =
+            [&[4][..], &[7; 20], &[1, 0, 0, 0, 0, 0, 0, 0], &[2, 0, 0, 0, 0, 0, 0, 0], &[255; 8]].concat();
         assert_eq!((hello.encode(), Hello::decode(&bytes)), (bytes.clone(), Some(hello)));
         assert!((0..bytes.len()).all(|len| Hello::decode(&bytes[..len]).is_none()));
         let piece = Piece { begins: false, ends: true, bytes: b"x" };

@@ -116,11 +116,14 @@ impl Link {
                 self.is_down.set(!self.queue.borrow().frames.is_empty() || self.is_down.get());
             }
             // An older node would deliver a frame twice.
-            self.drop_while(&sender, |queue| !self.peer.borrow().reads_pieces && queue.first < queue.unwritten);
+            self.drop_while(&sender, |queue| {
+                !self.peer.borrow().reads_pieces && queue.first < queue.unwritten
+            });
             let patience = Duration::from_millis(sender.shared.settings().node_timeout_ms);
             let is_old = |frame: &Frame| now.since(frame.made) > patience;
             self.drop_while(&sender, |queue| {
-                self.is_down.get() && (queue.bytes > BACKLOG_BYTES_MAX || queue.frames.front().is_some_and(is_old))
+                self.is_down.get()
+                    && (queue.bytes > BACKLOG_BYTES_MAX || queue.frames.front().is_some_and(is_old))
             });
             sender.note_links(0);
             tokio::time::sleep(if self.is_down.get() { PAUSE } else { PAUSE / 20 }).await;

@@ -42,7 +42,12 @@ pub(in crate::cluster) fn is_hello(body: &[u8]) -> bool {
 
 impl Senders {
     /// `None`: the sender is of another cluster.
-    pub async fn greet<E: Env>(&self, shared: &Shared<E>, cluster: ClusterId, body: &[u8]) -> Option<Incoming> {
+    pub async fn greet<E: Env>(
+        &self,
+        shared: &Shared<E>,
+        cluster: ClusterId,
+        body: &[u8],
+    ) -> Option<Incoming> {
         let (hello, topology) = (Hello::decode(body)?, shared.topology.load_full()?);
         if topology.cluster != cluster {
             return None;

@@ -38,7 +38,8 @@ pub(in crate::cluster) struct Sender<E: Env> {
 impl<E: Env> Sender<E> {
     pub fn start(shared: &Arc<Shared<E>>, bus: &Rc<Bus<E>>, core: &Core) -> Rc<Sender<E>> {
         let identity = Cell::new((core.cluster(), core.id()));
-        let sender = Rc::new(Sender { shared: shared.clone(), bus: bus.clone(), identity, links: RefCell::default() });
+        let sender =
+            Rc::new(Sender { shared: shared.clone(), bus: bus.clone(), identity, links: RefCell::default() });
         tokio::task::spawn_local(sender.clone().run());
         sender
     }
@@ -52,7 +53,15 @@ impl<E: Env> Sender<E> {
         let peer = |id: NodeId| {
             let at = core.bus_address(id).filter(|at| !at.ip.is_empty() && at.port != 0)?;
             let reads_pieces = view.lowest_level([id]) >= Some(FeatureLevel::WHOLE_CLUSTER);
-            Some((id, Peer { id, address: (at.ip, at.port), is_of_this_shard: shard_of(id) == own_shard, reads_pieces }))
+            Some((
+                id,
+                Peer {
+                    id,
+                    address: (at.ip, at.port),
+                    is_of_this_shard: shard_of(id) == own_shard,
+                    reads_pieces,
+                },
+            ))
         };
         let others = topology.members.iter().map(|member| member.id).filter(|id| *id != core.id());
         let peers: BTreeMap<NodeId, Peer> = others.filter(|_| !core.is_halted()).filter_map(peer).collect();
@@ -84,7 +93,11 @@ impl<E: Env> Sender<E> {
         let (new, old): (Vec<Rc<Link>>, Vec<Rc<Link>>) = {
             let links = self.links.borrow();
             let is_meant = |link: &Rc<Link>| !batch.is_sharded || link.peer.borrow().is_of_this_shard;
-            links.values().map(|(link, _)| link.clone()).filter(is_meant).partition(|link| link.peer.borrow().reads_pieces)
+            links
+                .values()
+                .map(|(link, _)| link.clone())
+                .filter(is_meant)
+                .partition(|link| link.peer.borrow().reads_pieces)
         };
         let last = (batch.bytes.len() - 1) / FRAME_BYTES;
         for (at, bytes) in batch.bytes.chunks(FRAME_BYTES).enumerate().filter(|_| !new.is_empty()) {
@@ -100,7 +113,10 @@ impl<E: Env> Sender<E> {
             if message.encoded.len() <= FRAME_BODY_BYTES_MAX {
                 self.push(&old, message.encoded, 1);
             } else {
-                tracing::warn!(bytes = message.encoded.len(), "A published message is too long for nodes of an older release");
+                tracing::warn!(
+                    bytes = message.encoded.len(),
+                    "A published message is too long for nodes of an older release"
+                );
                 self.outbox().dropped.fetch_add(old.len() as u64, Ordering::Relaxed);
             }
         }

@@ -61,7 +61,8 @@ impl Outbox {
         let (is_sharded, len) = (space == Space::Sharded, 9 + channel.len() + message.len());
         let mut waiting = self.lock();
         let is_first = waiting.batches.is_empty();
-        let has_room = |batch: &Batch| batch.is_sharded == is_sharded && batch.bytes.len() + len <= FRAME_BYTES;
+        let has_room =
+            |batch: &Batch| batch.is_sharded == is_sharded && batch.bytes.len() + len <= FRAME_BYTES;
         if !waiting.batches.last().is_some_and(has_room) {
             waiting.batches.push(Batch { is_sharded, bytes: Vec::with_capacity(len), count: 0 });
         }

@@ -20,7 +20,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::rdb::Format;
-use tokio::io::{AsyncWriteExt, ReadHalf, WriteHalf};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::sync::Notify;
 
 /// Longest silence of the target while something is unacknowledged.
@@ -111,7 +111,7 @@ impl<E: Env> Sender<E> {
         result
     }
 
-    /// A shard gets the libraries with its first slots. Those that it has already stay as they are.
+    /// A shard gets the libraries with its first slots. Those that it has already must be the same.
     async fn send_libraries(&self, target: &mut Connection<E::Stream>) -> Result<(), LinkEnd> {
         let has_slots =
             self.shared.topology.load().as_ref().is_some_and(|topology| topology.has_slots(self.mv.to));
@@ -121,7 +121,21 @@ impl<E: Env> Sender<E> {
         for (name, library) in &self.shared.engine.scripts.libraries.set().libraries {
             target.command(&[b"FUNCTION", b"LOAD", &library.text]).await?;
             match target.any_reply().await? {
-                Value::Error(error) if error == format!("ERR Library '{name}' already exists") => {}
+                Value::Error(error) if error == format!("ERR Library '{name}' already exists") => {
+                    if has_other_text(target, name, &library.text).await? {
+                        return Err(LinkEnd::Refused(format!(
+                            "ERR It has another version of library {name}. {REMEDY}"
+                        )));
+                    }
+                }
+                // Other code would run on the keys.
+                Value::Error(error)
+                    if error.starts_with("ERR Function ") && error.ends_with(" already exists") =>
+                {
+                    return Err(LinkEnd::Refused(format!(
+                        "{error} there, so it cannot load library {name}. {REMEDY}"
+                    )));
+                }
                 // Another attempt would not help, and the slots can move without it.
                 Value::Error(error) if error.starts_with("ERR ") || error.starts_with("NOPERM ") => {
                     let (id, reason) = (self.mv.id, refusal(&error));
@@ -283,6 +297,26 @@ impl<E: Env> Sender<E> {
         }
         Ok(())
     }
+}
+
+const REMEDY: &str = "Remove that with FUNCTION DELETE at the target, and move the slots again";
+
+/// Whether a node shows a library with another text than this.
+async fn has_other_text<S: AsyncRead + AsyncWrite + Unpin>(
+    node: &mut Connection<S>,
+    name: &str,
+    text: &[u8],
+) -> Result<bool, LinkEnd> {
+    node.command(&[b"FUNCTION", b"LIST", b"WITHCODE", b"LIBRARYNAME", name.as_bytes()]).await?;
+    let listed = node.any_reply().await?;
+    let fields = listed
+        .as_list()
+        .unwrap_or_default()
+        .iter()
+        .filter_map(Value::as_list)
+        .flat_map(|fields| fields.chunks_exact(2));
+    let mut texts = fields.filter(|field| field[0].as_text() == Some("library_code")).peekable();
+    Ok(texts.peek().is_some() && texts.all(|field| field[1].as_bytes() != Some(text)))
 }
 
 /// Commands on their way.

@@ -12,7 +12,7 @@ use gossip::care::{Drained, drain_setting};
 use gossip::explain::{Finding, Question, Severity};
 use gossip::{Command, Outcome as Decided, Refusal, Request};
 use proto::resp::Reply;
-use proto::{ClusterView, ShardId};
+use proto::{ClusterView, ShardId, slot_groups};
 use std::sync::Arc;
 
 /// CLUSTER EXPLAIN [SHARD slot|shard-id|node-id | LOSS node-id | LOSS ZONE zone].
@@ -28,28 +28,49 @@ pub fn explain<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let (pending_reply, shared) = (cx.pending_reply(), cx.shared().clone());
     let user = cx.session.user().map_or(&b"default"[..], |user| &user.name).to_vec();
     tokio::task::spawn_local(async move {
-        let of_regions = match question {
-            Question::All => crate::regions::findings::of_all_primaries(&shared, &user).await,
-            _ => Vec::new(),
-        };
-        ask(&shared, question, of_regions, pending_reply);
+        let mut others = Vec::new();
+        if question == Question::All {
+            others = crate::regions::findings::of_all_primaries(&shared, &user).await;
+            others.extend(slots_together(&shared));
+        }
+        ask(&shared, question, others, pending_reply);
     });
     Ok(HostOutcome::Later)
 }
 
-/// Answers with the findings of the cluster and with those of regions.
+/// The slots that routers have moved to one shard.
+fn slots_together<E: Env>(shared: &Shared<E>) -> Option<Finding> {
+    let config = shared.config();
+    let (text, slots_max) = (config.get(slot_groups::DIRECTIVE), config.get("router-gather-slots"));
+    let groups = slot_groups::parse(text).filter(|groups| !groups.is_empty())?;
+    let count: usize = groups.iter().map(|group| group.len()).sum();
+    let is_full = slots_max.parse().is_ok_and(|max: usize| count + 2 > max);
+    Some(Finding {
+        severity: Severity::Notice,
+        code: "slots-together".into(),
+        subject: "cluster".into(),
+        text: format!(
+            "Clients of the router use the keys of these slots together, so each group is kept in one shard: {text}. They are {count} \
+             slots, and router-gather-slots allows {slots_max}."
+        ),
+        since_ms: 0,
+        remedy: if is_full { format!("CONFIG SET {} \"\"", slot_groups::DIRECTIVE) } else { String::new() },
+    })
+}
+
+/// Answers with the findings of the cluster and with the others.
 fn ask<E: Env>(
     node: &Arc<Shared<E>>,
     question: Question,
-    of_regions: Vec<Finding>,
+    others: Vec<Finding>,
     pending_reply: PendingReply<E::Socket>,
 ) {
     let shared = node.clone();
     let answer = Box::new(move |result: Result<Decided, Refusal>| {
         pending_reply.answer(|out| match result {
             Ok(Decided::Explained(mut findings)) => {
-                findings.retain(|finding| of_regions.is_empty() || finding.severity != Severity::Ok);
-                findings.extend(of_regions);
+                findings.retain(|finding| others.is_empty() || finding.severity != Severity::Ok);
+                findings.extend(others);
                 findings.sort_by_key(|finding| finding.severity);
                 out.array(findings.len());
                 findings.iter().for_each(|finding| write(out, finding));

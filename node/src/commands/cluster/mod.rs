@@ -90,6 +90,7 @@ pub static COMMANDS: &[Command] = &[Command {
                     Arg::block("set", &[Arg::string("parameter"), Arg::string("value")])
                         .token("SET")
                         .multiple(),
+                    Arg::string("parameter").token("UNSET").multiple(),
                 ],
             )],
             ..CHANGE

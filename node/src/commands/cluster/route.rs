@@ -30,6 +30,7 @@ pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         user = user.within(limits.into());
     }
     cx.host.client.set_user(&user);
+    cx.shared().clients.count_as_node(cx.host.client);
     cx.session.users_epoch = epoch;
     cx.session.set_user(Some(user), true);
     cx.session.is_resp3 = is_resp3;

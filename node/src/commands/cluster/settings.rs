@@ -3,18 +3,34 @@
 use super::change::note;
 use super::{Outcome, view};
 use crate::client::inbox::PendingReply;
+use crate::client::registry::Door;
 pub use crate::cluster::decided::ask_voters;
-use crate::cluster::decided::directives::decided;
+use crate::cluster::decided::directives::{decided, is_about_data};
 use crate::cluster::decided::sharing;
 use crate::config::bytes::{from_bytes, to_bytes};
 use crate::config::{Config, DIRECTIVES};
 use crate::env::Env;
+use crate::peer::versions::until_all_have_this_version;
 use crate::worker::host::HostCx;
 use engine::{Error, HostOutcome};
+use proto::{ClusterView, FeatureLevel};
 
 /// Whether the voters decide this directive.
 pub fn is_decided(name: &str) -> bool {
     Config::directive(name).is_some_and(|directive| directive.is_cluster_wide)
+}
+
+/// Whether this client's CONFIG SET of a directive is for the whole cluster. One about data is so at `router-port`, and from then on
+/// at every port.
+pub(crate) fn is_for_all_nodes<E: Env>(cx: &HostCx<E>, name: &str) -> bool {
+    let is_at_router = |view: &ClusterView| {
+        cx.host.client.door == Door::Router
+            && view.lowest_level(view.nodes.iter().map(|node| node.id)) >= Some(FeatureLevel::WHOLE_CLUSTER)
+    };
+    let has_value =
+        || cx.shared().topology.load().as_ref().is_some_and(|topology| topology.setting(name).is_some());
+    is_decided(name)
+        || is_about_data(name) && (cx.host.batch_state.view.is_some_and(is_at_router) || has_value())
 }
 
 /// Has the voters decide these values. `then` runs on the control thread when all nodes will take them, and the client is
@@ -28,13 +44,21 @@ pub fn decide<E: Env>(
     let (is_nested, shared) = (cx.is_nested(), cx.shared().clone());
     let begins_sharing = values.iter().any(|(name, value)| *name == sharing::DIRECTIVE && value == "yes");
     let values = values.into_iter().map(|(name, value)| (name.to_string(), Some(value))).collect();
+    // A client of the router cannot choose the node that gets its next command.
+    let awaits_all = cx.host.client.door == Door::Router;
     let ask = move |reply: PendingReply<E::Socket>| {
-        ask_voters(&shared, values, move |result| match result {
-            Ok(()) => {
-                then();
-                reply.answer(|out| out.ok());
+        ask_voters(&shared.clone(), values, move |result| {
+            if let Err(text) = result {
+                return reply.answer(|out| out.error(&text));
             }
-            Err(text) => reply.answer(|out| out.error(&text)),
+            then();
+            if !awaits_all {
+                return reply.answer(|out| out.ok());
+            }
+            tokio::task::spawn_local(async move {
+                until_all_have_this_version(&shared).await;
+                reply.answer(|out| out.ok());
+            });
         })
     };
     if begins_sharing {
@@ -44,7 +68,27 @@ pub fn decide<E: Env>(
     if is_nested { cx.ok() } else { Ok(HostOutcome::Later) }
 }
 
-/// CLUSTER CONFIG GET and SET.
+/// Leaves directives about data to the single nodes again. Each keeps the value that it has, until it restarts.
+fn unset<E: Env>(cx: &mut HostCx<E>) -> Outcome {
+    let mut names = Vec::new();
+    for name in (3..cx.args.len()).map(|i| cx.text(i).to_lowercase()) {
+        let directive = Config::directive(&name).filter(|directive| is_about_data(directive.name));
+        let directive =
+            directive.ok_or_else(|| Error::err(&format!("'{name}' is no directive about data")))?;
+        names.push((directive.name.to_string(), None));
+    }
+    note(cx);
+    let reply = cx.pending_reply();
+    ask_voters(cx.shared(), names, move |result| {
+        reply.answer(|out| match result {
+            Ok(()) => out.ok(),
+            Err(text) => out.error(&text),
+        })
+    });
+    Ok(HostOutcome::Later)
+}
+
+/// CLUSTER CONFIG GET, SET and UNSET.
 pub fn config<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     view(cx)?;
     if cx.is_word(2, "GET") {
@@ -58,6 +102,9 @@ pub fn config<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         }
         return Ok(HostOutcome::Done);
     }
+    if cx.is_word(2, "UNSET") {
+        return unset(cx);
+    }
     if !cx.is_word(2, "SET") || cx.args.len().is_multiple_of(2) {
         return Err(Error::Syntax);
     }
@@ -65,16 +112,17 @@ pub fn config<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let mut values = Vec::new();
     for i in (3..cx.args.len()).step_by(2) {
         let name = cx.text(i).to_lowercase();
-        let Some(directive) = Config::directive(&name).filter(|directive| directive.is_cluster_wide) else {
+        let Some(directive) = Config::directive(&name).filter(|d| d.is_cluster_wide || is_about_data(d.name))
+        else {
             let known: Vec<_> =
                 DIRECTIVES.iter().filter(|d| d.is_cluster_wide).map(|directive| directive.name).collect();
             return Err(Error::err(&format!(
-                "'{name}' is no setting of the whole cluster. Those are {}; CONFIG SET changes others, at each node",
+                "'{name}' is no setting of the whole cluster. Those are {}, and the directives about data; CONFIG SET changes others, at each node",
                 known.join(", ")
             )));
         };
         next.reset_and_set(&name, &[from_bytes(cx.args[i + 1])]).map_err(|text| Error::Text(text.into()))?;
-        values.push((directive.name, next.get(directive.name).to_string()));
+        values.push((directive.name, next.as_set(directive.name)));
     }
     decide(cx, values, || {})
 }

@@ -4,6 +4,7 @@ use super::Outcome;
 use crate::cluster::decided::indexes::{changes, decide};
 use crate::cluster::decided::sharing::state::Decided;
 use crate::env::Env;
+use crate::peer::versions::until_all_have_this_version;
 use crate::route::dry_run::DryRun;
 use crate::search::ask;
 use crate::worker::host::HostCx;
@@ -80,6 +81,7 @@ pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         if let Err(text) = decide(&shared, settings).await {
             return reply.answer(|out| out.error(&text));
         }
+        until_all_have_this_version(&shared).await;
         if let Some(question) = awaited
             && let Err(text) = ask::ask_all(&shared, &question).await
         {

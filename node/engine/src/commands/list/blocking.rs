@@ -78,7 +78,13 @@ fn blmove(cx: &mut Cx) -> Result<(), Error> {
     let (source, target) = (cx.args[1], cx.args[2]);
     match element_moved(cx, from, to)? {
         Some(value) => {
-            cx.replay(&[b"LMOVE".as_slice(), source, target, from.word().as_bytes(), to.word().as_bytes()]);
+            cx.replay_unless_replayed(&[
+                b"LMOVE".as_slice(),
+                source,
+                target,
+                from.word().as_bytes(),
+                to.word().as_bytes(),
+            ]);
             cx.out.bulk(&value);
         }
         None => wait_for_element(cx, timeout_ms),
@@ -108,7 +114,7 @@ fn brpoplpush(cx: &mut Cx) -> Result<(), Error> {
     let (source, target) = (cx.args[1], cx.args[2]);
     match element_moved(cx, End::Right, End::Left)? {
         Some(value) => {
-            cx.replay(&[b"RPOPLPUSH".as_slice(), source, target]);
+            cx.replay_unless_replayed(&[b"RPOPLPUSH".as_slice(), source, target]);
             cx.out.bulk(&value);
         }
         None => wait_for_element(cx, timeout_ms),

@@ -63,6 +63,9 @@ impl End {
     }
 
     /// The command that pops at this end, and its word.
+    fn push_command(self) -> &'static str {
+        if self == End::Left { "LPUSH" } else { "RPUSH" }
+    }
     pub(super) fn pop_command(self) -> &'static str {
         if self == End::Left { "LPOP" } else { "RPOP" }
     }
@@ -577,6 +580,10 @@ pub(super) fn move_element(cx: &mut Cx, from: End, to: End) -> Result<Option<Vec
     cx.keys.changed(source, notify::LIST, from.pop_event());
     if source != target {
         cx.keys.update(source, |list: &mut List| from.pop(list))?;
+    }
+    if cx.keys.are_keys_apart(source, target) {
+        cx.replay(&[to.push_command().as_bytes(), target, &value]);
+        cx.replay(&[from.pop_command().as_bytes(), source]);
     }
     Ok(Some(value))
 }

@@ -150,7 +150,7 @@ impl Request {
             }
             return;
         }
-        let push = if self.to == End::Left { &b"LPUSH"[..] } else { b"RPUSH" };
+        let push = self.to.push_command().as_bytes();
         let args: Vec<&[u8]> = [push, target].into_iter().chain(moved.iter().map(Vec::as_slice)).collect();
         cx.replay(&args);
         cx.replay(&[self.from.pop_command().as_bytes(), source, moved.len().to_string().as_bytes()]);

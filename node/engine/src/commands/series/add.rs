@@ -30,7 +30,7 @@ pub const ADD: Command = Command {
     summary: "Adds a sample to a time series. Creates the series if it doesn't exist.",
     complexity: "O(M) where M is the number of its rules",
     arity: -4,
-    flags: WRITE.flags | flag::SHORT | flag::IGNORES_PARTNERS,
+    flags: WRITE.flags | flag::SHORT,
     args: &[
         KEY,
         TIME,

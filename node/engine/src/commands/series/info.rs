@@ -5,7 +5,7 @@ use super::{KEY, READ, links, peek, read};
 use crate::Error;
 use crate::commands::collection::wrong_arity;
 use crate::execute::command_context::Cx;
-use crate::spec::{Arg, Command, Handler, flag};
+use crate::spec::{Arg, Command, Handler};
 use proto::resp::Reply;
 use storage::value::series::{Rule, Sample};
 use storage::{Collection, Series};
@@ -14,7 +14,6 @@ pub const INFO: Command = Command {
     name: "ts.info",
     summary: "Returns information about a time series.",
     arity: -2,
-    flags: READ.flags | flag::SHOWS_PARTNERS,
     args: &[KEY, Arg::word("debug", "DEBUG").optional()],
     tips: &["dont_cache", "nondeterministic_output"],
     run: Handler::Keys(info),

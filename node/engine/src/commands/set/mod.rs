@@ -98,6 +98,10 @@ fn smove(cx: &mut Cx) -> Result<(), Error> {
         if cx.keys.update_or_new(target, |set: &mut Set| set.insert(member, thresholds))? {
             cx.keys.changed(target, notify::SET, "sadd");
         }
+        if cx.keys.are_keys_apart(source, target) {
+            cx.replay(&[b"SREM", source, member]);
+            cx.replay(&[b"SADD", target, member]);
+        }
     }
     cx.out.int(is_there as i64);
     Ok(())

@@ -74,7 +74,7 @@ pub const XREADGROUP: Command = Command {
     summary: "Returns entries that a consumer group has not read yet, waiting until there are any, or what a consumer has not acknowledged.",
     complexity: "O(N) for N entries in the reply. Each client that waits adds to the cost of XADD",
     arity: -7,
-    flags: flag::WRITE | flag::BLOCKING | flag::MOVABLE_KEYS,
+    flags: flag::WRITE | flag::BLOCKING | flag::MOVABLE_KEYS | flag::ALL_OR_NOTHING,
     keys: &[streams(4)],
     args: &[
         Arg::block("group_consumer", &[Arg::string("group"), Arg::string("consumer")]).token("GROUP"),
@@ -446,6 +446,10 @@ fn xreadgroup(cx: &mut Cx) -> Result<(), Error> {
         wants.push(parse_want(text)?);
     }
     check_repeated_keys(cx, request.keys)?;
+    if cx.keys.is_probe {
+        cx.out.ok();
+        return Ok(());
+    }
     let (mut answer, mut budget) = (Answer::begin(cx.out), request.budget(cx.out));
     let mut look_ms = None;
     for (key, want) in request.keys.iter().zip(wants) {

@@ -1,0 +1,104 @@
+//! The owner's side of a command that a router runs on copies of its keys (F11). The router holds the slots, reads the keys, and sends
+//! what the command has written. Both go through the queue of a transaction, whose commands are the router's own and need no rights.
+//!
+//! Invariant: from the hold to the end of the writes, keys are looked at as of one moment, and none expires or is evicted.
+
+use super::admission;
+use super::session::{Lending, Multi, Step};
+use crate::acl::Context;
+use crate::keys::{Keys, evict};
+use crate::text::number::parse_i64;
+use crate::{Args, Error, ExecContext, Session, Spec};
+use proto::resp::{Reply, arguments};
+use storage::ValueRef;
+
+/// In the place of a database: the command is the channel and the text of a keyspace event.
+pub const EVENT: &[u8] = b"EVENT";
+
+fn number<T: TryFrom<i64>>(text: &[u8]) -> Result<T, Error> {
+    parse_i64(text).and_then(|number| number.try_into().ok()).ok_or(Error::NotInteger)
+}
+
+fn database(context: &ExecContext, text: &[u8]) -> Result<u16, Error> {
+    let db = number(text).ok().filter(|db| *db < context.engine.keyspace.databases());
+    db.ok_or(Error::text("ERR DB index is out of range"))
+}
+
+/// `READ bytes-max [db command ...]` and `WRITE [db command ...]` replace the queue. A hold stays.
+pub(super) fn queue(context: &ExecContext, session: &mut Session, args: Args) -> Result<(), Error> {
+    let (step, pairs) = match args {
+        [b"READ", bytes_max, pairs @ ..] => (Step::Read { bytes_max: number(bytes_max)? }, pairs),
+        [b"WRITE", pairs @ ..] => (Step::Write, pairs),
+        _ => return Err(Error::Syntax),
+    };
+    let (pairs, []) = pairs.as_chunks() else { return Err(Error::Syntax) };
+    let (mut multi, mut lending) = (Multi::default(), Lending { step, dbs: Vec::new(), events: Vec::new() });
+    for [db, command] in pairs {
+        match (*db, &arguments(command).ok_or(Error::Syntax)?[..]) {
+            (EVENT, [channel, message]) => lending.events.push((channel.to_vec(), message.to_vec())),
+            (db, args) => {
+                lending.dbs.push(database(context, db)?);
+                multi.push(context.engine.table.resolve_replayed(args)?, args);
+            }
+        }
+    }
+    if let Some(before) = session.multi.take() {
+        (multi.hold, multi.held_at_ms) = (before.hold, before.held_at_ms);
+    }
+    multi.lending = Some(Box::new(lending));
+    session.multi = Some(Box::new(multi));
+    Ok(())
+}
+
+/// `TERMS` answers what a run on copies has to know of this node: the time of the hold, `notify-keyspace-events`, whether JUDGE can refuse
+/// anything, why it takes no writes, and why none that need memory. False: room is being made, so the router is to wait.
+pub(super) fn terms(context: &mut ExecContext, session: &Session, spec: &Spec, out: &mut Reply) -> bool {
+    let room = evict::make_room(context);
+    if room.is_err() && context.status.is_room_coming {
+        return false;
+    }
+    out.array(5);
+    out.int(session.multi.as_ref().map_or(0, |multi| multi.held_at_ms));
+    out.int(context.settings.notify_keyspace_events.into());
+    out.int((!session.is_free() || !context.settings.region_homes.is_empty()).into());
+    for verdict in [admission::may_write(context, spec), room] {
+        match verdict {
+            Ok(()) => out.null(),
+            Err(error) => out.bulk(error.to_string().as_bytes()),
+        }
+    }
+    true
+}
+
+/// `JUDGE [db command ...]`: whether the user may run these commands here (F7).
+pub(super) fn judge(context: &mut ExecContext, session: &Session, args: Args) -> Result<(), Error> {
+    let mut own = session.for_script();
+    for [db, command] in args.as_chunks().0 {
+        let args = arguments(command).ok_or(Error::Syntax)?;
+        let spec = context.engine.table.resolve_replayed(&args)?;
+        own.db = database(context, db)?;
+        if let Err(denied) = own.check(spec, &args) {
+            context.host.denied(&denied, Context::Toplevel, spec, &args, &own);
+            return Err(denied.error(own.denied_user(), spec));
+        }
+        super::refuse_abroad(context, &own, spec, &args)?;
+    }
+    Ok(())
+}
+
+/// The bytes of the values that a READ would copy, if they are more than it allows. Their slots are locked.
+pub(super) fn too_many_bytes(multi: &Multi, keys: &mut Keys<'_>) -> Option<usize> {
+    let Lending { step: Step::Read { bytes_max }, dbs, .. } = &**multi.lending.as_ref()? else { return None };
+    let (own_db, gives_up, mut bytes) = (keys.db, keys.set_gives_up(false), 0);
+    for ((_, args), db) in multi.queue.iter().zip(dbs).filter(|((spec, _), _)| spec.full_name == "dump") {
+        keys.db = *db;
+        bytes += match keys.peek_value(&args[1]).ok().flatten().map(|entry| entry.value()) {
+            Some(ValueRef::Str(text)) => text.len(),
+            Some(value) => value.outside_bytes(),
+            None => 0,
+        };
+    }
+    keys.db = own_db;
+    keys.set_gives_up(gives_up);
+    (bytes > *bytes_max).then_some(bytes)
+}

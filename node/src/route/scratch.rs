@@ -1,0 +1,135 @@
+//! The thread on which a worker's commands run on copies. It is made when it is first needed, and keeps its engine and its Lua.
+
+use super::ask::error_reply;
+use super::shares::Queue;
+use super::transaction::{Across, Stop};
+use crate::client::registry::Client;
+use crate::env::Env;
+use crate::shared::Shared;
+use crate::shared::batch_state::BatchState;
+use crate::worker::Worker;
+use crate::worker::host::{HostFns, NodeHost};
+use engine::execute::on_copies::{Dumped, Scratch, Verdict};
+use engine::script::Scripts;
+use engine::{Error, Local, Session};
+use std::cell::RefCell;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{mpsc, oneshot};
+
+const TOO_SLOW: Error = Error::text(
+    "ERR A script with keys of several shards has run for longer than busy-reply-threshold, and has changed nothing",
+);
+/// Between two looks at whether a script is to be stopped.
+const LOOK: Duration = Duration::from_millis(100);
+
+/// A client's commands with the copies of their keys.
+pub(super) struct Job {
+    pub copies: Vec<(u16, Dumped)>,
+    commands: Queue,
+    is_command: bool,
+    client: Arc<Client>,
+    session: Session,
+    /// `None`: this node's clock.
+    now_ms: Option<i64>,
+    events: u32,
+}
+
+impl Job {
+    /// `events`: as `notify-keyspace-events`.
+    pub fn new<E: Env>(
+        across: &Across<E>,
+        copies: Vec<(u16, Dumped)>,
+        now_ms: Option<i64>,
+        events: u32,
+    ) -> Box<Job> {
+        let connection = &across.answer.connection;
+        let (own, mut session) = (connection.session.borrow(), Session::new(connection.id));
+        (session.db, session.is_resp3, session.users_epoch) = (own.db, own.is_resp3, own.users_epoch);
+        session.set_user(own.user().cloned(), true);
+        let (commands, is_command, client) =
+            (across.queue.clone(), across.is_command, connection.client.clone());
+        Box::new(Job { copies, commands, is_command, client, session, now_ms, events })
+    }
+}
+
+type Order = (Box<Job>, oneshot::Sender<(Result<Verdict, Error>, Box<Job>)>);
+
+/// See the module's head. Each client has one job at a time.
+#[derive(Default)]
+pub(super) struct ScratchThread {
+    orders: RefCell<Option<mpsc::UnboundedSender<Order>>>,
+    scripts: std::cell::OnceCell<Arc<Scripts>>,
+}
+
+impl ScratchThread {
+    /// Returns the job too, so that it can run again.
+    pub async fn run<E: Env>(&self, worker: &Worker<E>, job: Box<Job>) -> Result<(Verdict, Box<Job>), Stop> {
+        let refuse = |error: &dyn ToString| Stop::Answer(error_reply(&error.to_string()));
+        let (shared, scripts) = (&worker.shared, self.scripts.get_or_init(Arc::default));
+        if self.orders.borrow().is_none() {
+            let (orders, jobs) = mpsc::unbounded_channel();
+            let (node, functions, scripts, index) =
+                (shared.clone(), worker.functions.clone(), scripts.clone(), worker.index);
+            let main = move || -> Pin<Box<dyn Future<Output = ()>>> {
+                Box::pin(serve(node, functions, scripts, index, jobs))
+            };
+            let started = shared.env.try_spawn_plain_thread(&format!("copies-{index}"), Box::new(main));
+            started.map_err(|refused| refuse(&format!("ERR {refused}")))?;
+            self.orders.replace(Some(orders));
+        }
+        let (done, mut answer) = oneshot::channel();
+        self.orders.borrow().iter().zip([(job, done)]).for_each(|(orders, order)| _ = orders.send(order));
+        loop {
+            match tokio::time::timeout(LOOK, &mut answer).await {
+                Ok(Ok((verdict, job))) => return Ok((verdict.map_err(|error| refuse(&error))?, job)),
+                Ok(Err(_)) => return Err(Stop::Again(Vec::new())),
+                Err(_) => {
+                    _ = scripts.control.stop(shared.env.now().mono, patience(shared).as_millis() as u64)
+                }
+            }
+        }
+    }
+}
+
+fn patience<E: Env>(shared: &Shared<E>) -> Duration {
+    Duration::from_millis(shared.settings().engine.busy_reply_threshold_ms).max(Duration::from_secs(1))
+}
+
+/// Works until its worker ends.
+async fn serve<E: Env>(
+    shared: Arc<Shared<E>>,
+    functions: HostFns<E>,
+    scripts: Arc<Scripts>,
+    worker: usize,
+    mut jobs: mpsc::UnboundedReceiver<Order>,
+) {
+    let mut scratch = Scratch::new(&shared.engine, scripts, [shared.env.rand(), shared.env.rand()]);
+    let mut local = Local::new(shared.env.rand(), shared.inboxes[worker].clone());
+    while let Some((job, done)) = jobs.recv().await {
+        let begun = shared.env.now().mono;
+        let verdict = BatchState::with(&shared, |batch_state| {
+            let mut host = NodeHost::new(&functions, &shared, &job.client, batch_state);
+            // The copies have counters of their own, so these are only read.
+            let mut context =
+                batch_state.exec_context(&shared, &shared.stats[0], &mut local, &mut host, None);
+            context.now.wall.0 = job.now_ms.unwrap_or(context.now.wall.0);
+            let copies = Vec::from_iter(job.copies.iter().map(|(db, copy)| (*db, copy)));
+            let flow =
+                |name: &[u8]| (shared.engine.table.declared(name).expect("declared"), vec![name.to_vec()]);
+            let transaction;
+            let commands = if job.is_command {
+                &job.commands
+            } else {
+                transaction = [&[flow(b"multi")], &job.commands[..], &[flow(b"exec")]].concat();
+                &transaction
+            };
+            scratch.run(&mut context, &mut job.session.lend(), &copies, commands, job.events)
+        });
+        let has_script = job.commands.iter().any(|(spec, _)| spec.has(engine::spec::flag::SCRIPT));
+        // A script that was stopped has done a part of its work.
+        let is_stopped = has_script && shared.env.now().mono.since(begun) + LOOK / 10 >= patience(&shared);
+        _ = done.send((if is_stopped { Err(TOO_SLOW) } else { verdict }, job));
+    }
+}

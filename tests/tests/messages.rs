@@ -1,0 +1,86 @@
+//! Published messages and keyspace events between the nodes of a cluster: each arrives once and in order, or its subscriber is told.
+
+use tests::cluster_node::ClusterNode;
+use tests::{Client, Cluster, Value, eventually};
+
+const PATIENT: &[&str] = &["--cluster-node-timeout", "15000"];
+
+fn subscriber(node: &ClusterNode) -> Client {
+    let mut client = node.client();
+    client.ok("SUBSCRIBE news");
+    client
+}
+
+fn next_text(client: &mut Client) -> Vec<u8> {
+    let message = client.receive().expect("a message");
+    message.as_list().and_then(<[Value]>::last).and_then(Value::as_bytes).expect("a text").to_vec()
+}
+
+fn all_read_pieces(nodes: &[ClusterNode]) {
+    nodes.iter().for_each(|node| node.waits_for("cluster_feature_level", "3"));
+}
+
+#[test]
+fn a_burst_and_a_very_long_message_arrive_whole_and_in_order() {
+    let nodes = Cluster::new().shards(3).args(PATIENT).start();
+    all_read_pieces(&nodes);
+    let (mut listener, mut publisher) = (subscriber(&nodes[1]), nodes[0].client());
+    let long = Vec::from_iter((0..20_000_000u32).map(|at| (at % 251) as u8));
+    for round in 0..30 {
+        let lines = String::from_iter((0..1000).map(|i| format!("PUBLISH news {}\r\n", round * 1000 + i)));
+        publisher.send_raw(lines.as_bytes()).expect("sent");
+        (0..1000).for_each(|_| assert_eq!(publisher.receive_text(), "0"));
+    }
+    assert_eq!(publisher.try_call(&[&b"PUBLISH"[..], b"news", &long]).expect("it serves"), Value::Int(0));
+    publisher.ok("PUBLISH news last");
+    (0..30_000).for_each(|i| assert_eq!(next_text(&mut listener), i.to_string().as_bytes()));
+    assert!(next_text(&mut listener) == long);
+    assert_eq!(
+        (next_text(&mut listener), nodes[0].server.info("pubsub_dropped_messages")),
+        (b"last".into(), "0".into())
+    );
+}
+
+#[test]
+fn a_subscriber_whose_node_has_missed_messages_is_disconnected() {
+    let nodes = Cluster::new().shards(3).start();
+    all_read_pieces(&nodes);
+    let (mut missing, mut publisher) = (subscriber(&nodes[1]), nodes[0].client());
+    nodes[1].server.freeze();
+    // Publishers wait for it at first, and then go on without it.
+    let line = format!("PUBLISH other {}", "x".repeat(1 << 20));
+    (0..32).for_each(|_| _ = publisher.ok(&line));
+    eventually("messages are dropped", || nodes[0].server.info("pubsub_dropped_messages") != "0");
+    nodes[1].server.signal(libc::SIGCONT);
+    assert!(missing.receive().is_err());
+    assert_eq!(nodes[1].server.info("pubsub_loss_disconnections"), "1");
+    let mut listener = subscriber(&nodes[1]);
+    publisher.ok("PUBLISH news again");
+    assert_eq!(next_text(&mut listener), b"again");
+}
+
+#[test]
+fn each_event_comes_once_through_a_failover_and_a_slot_move_and_a_crash_is_told() {
+    let mut nodes = Cluster::new().shards(2).replicas(1).args(PATIENT).start();
+    all_read_pieces(&nodes);
+    let port = nodes[0].open_router();
+    let [mut listener, mut client] = [port; 2].map(|port| Client::connect(port).expect("the router listens"));
+    client.ok("CONFIG SET notify-keyspace-events KA");
+    listener.ok("SUBSCRIBE __keyspace@0__:a");
+    eventually("all nodes are listened to", || {
+        nodes[1..].iter().all(|node| node.client().text("CLIENT LIST").contains("psub=1"))
+    });
+    let mut expect = |command: &str, event: &str| {
+        client.ok(command);
+        assert_eq!(next_text(&mut listener), event.as_bytes());
+    };
+    expect("SET a 1", "set");
+    nodes[3].insist("CLUSTER FAILOVER");
+    eventually("it has taken over", || nodes[3].server.info("role") == "master");
+    expect("INCR a", "incrby");
+    nodes[3].insist(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 15495 15495 NODE {}", nodes[0].id));
+    eventually("the slot has moved", || nodes[0].owns(proto::Slot::of_key(b"a")));
+    expect("APPEND a 1", "append");
+    nodes[3].server.kill();
+    assert!(listener.receive().is_err());
+}
