@@ -17,19 +17,18 @@ usage: suites.py [redis-py] [modules] [hiredis] [router] [search]     (all but s
 Needs redis-server, a C compiler and make.
 """
 
-import glob
 import os
 import re
 import shutil
 import subprocess
 import sys
-import tarfile
 import tempfile
 import time
 
-from harness import ROOT, SERVER, Cluster, Failure, Server, check, raise_loopback, skip
+from harness import ROOT, SERVER, Failure, Server, check, raise_loopback, skip
+from harness.suites import Router, debian_source, own_network, run, unpack
 
-REDIS_PY, DEBIAN = "8.2.1", "trixie"
+REDIS_PY = "8.2.1"
 # Fails with Shoal and not with Redis 7.0, and why.
 DIFFERS = {
     "test_info_with_non_utf8_errorstat": "INFO shows what is no UTF-8 in the name of an error as U+FFFD",
@@ -61,13 +60,6 @@ ROUTER_FILES = ["commands", "pipeline", "scripting", "lock"]
 MARKS = "not redismod and not onlycluster and not ssl and not replica"
 
 
-def run(*command, **options):
-    """A command that has to succeed; what it printed."""
-    done = subprocess.run(list(map(str, command)), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, **options)
-    check(done.returncode == 0, f"{' '.join(map(str, command))}: {done.stdout[-2000:]}")
-    return done.stdout
-
-
 # What needs the network.
 
 def fetch_redis_py(folder, *more):
@@ -81,25 +73,8 @@ def fetch_redis_py(folder, *more):
 
 def fetch_hiredis(folder):
     """The folder with the program of its tests."""
-    lists = f"{folder}/lists"
-    os.makedirs(f"{lists}/partial")
-    with open(f"{folder}/sources", "w") as file:
-        key = "/usr/share/keyrings/debian-archive-keyring.gpg"
-        file.write(f"deb-src [signed-by={key}] http://deb.debian.org/debian {DEBIAN} main\n")
-    apt = ["apt-get", "-qq", "-o", f"Dir::Etc::sourcelist={folder}/sources", "-o", "Dir::Etc::sourceparts=-",
-           "-o", f"Dir::State::lists={lists}"]
-    run(*apt, "update")
-    run(*apt, "source", "--download-only", "hiredis", cwd=folder)
-    source = unpack(folder, "hiredis_*.orig.tar.gz")
+    source = debian_source(folder, "hiredis")
     run("make", "hiredis-test", cwd=source)
-    return source
-
-
-def unpack(folder, pattern):
-    [archive] = glob.glob(f"{folder}/{pattern}")
-    with tarfile.open(archive) as tar:
-        tar.extractall(f"{folder}/source", filter="data")
-    [source] = glob.glob(f"{folder}/source/*")
     return source
 
 
@@ -110,22 +85,6 @@ def single(binary):
     server = Server(binary, "--bind", "127.0.0.1", "-::1", "--enable-debug-command", "yes")
     server.command += ["--unixsocket", f"{server.dir}/socket"]
     return server
-
-
-class Router:
-    """The router of a cluster of three shards."""
-
-    def __init__(self, binary):
-        self.cluster = Cluster(3, ["--cluster-databases", 16])
-
-    def __enter__(self):
-        self.cluster.__enter__()
-        self.cluster.create(0)
-        self.port = self.cluster.open_router(self.cluster.nodes[0])
-        return self
-
-    def __exit__(self, *error):
-        self.cluster.__exit__(*error)
 
 
 def redis_py(source, binary, tests, server=single, marks=MARKS):
@@ -176,7 +135,7 @@ def check_search(source):
 
 
 def check_router(source):
-    failed, summary = redis_py(source, SERVER, [f"tests/test_{name}.py" for name in ROUTER_FILES], Router)
+    failed, summary = redis_py(source, SERVER, [f"tests/test_{name}.py" for name in ROUTER_FILES], lambda _: Router())
     unknown = {test for test, why in failed.items() if not APART.search(f"{test} {why}")}
     print(f"redis-py {REDIS_PY} through the router: {summary}; {len(failed) - len(unknown)} of these need one shard", flush=True)
     # What fails without the router too does not count here.
@@ -216,9 +175,8 @@ def main():
             failed |= SUITES[name][1](source)
         check(not failed, "with Shoal alone:\n" + "\n".join(sorted(failed)))
         return
-    user = [] if os.geteuid() == 0 else ["--map-root-user"]
-    if subprocess.run(["unshare", *user, "--net", "true"]).returncode != 0:
-        return skip("a network namespace", "there is no right to make one")
+    if not (unshare := own_network()):
+        return
     begun = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="shoal-suites-") as folder:
         sources = []
@@ -228,7 +186,7 @@ def main():
                 sources += [name, SUITES[name][0](f"{folder}/{name}")]
             except Failure as reason:
                 skip(f"the suite {name}", f"it could not be fetched: {reason}")
-        inside = subprocess.run(["unshare", *user, "--net", sys.executable, __file__, "--inside", *sources])
+        inside = subprocess.run([*unshare, sys.executable, __file__, "--inside", *sources])
     print(f"{time.monotonic() - begun:.0f} s")
     sys.exit(inside.returncode)
 
