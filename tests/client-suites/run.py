@@ -6,7 +6,7 @@ shrink. The check fails if a test fails that is not listed, if a listed test doe
 A line that begins with "? " names a test whose result depends on chance. It may pass.
 
 A test that fails and is not listed runs against Redis 8.8 with the modules of Redis Stack. What fails there too does not count.
-Some tests measure time, so the others run again on a new server, and count if they fail again.
+Some tests measure time, so run this on a machine that has nothing else to do.
 
 The suites use fixed ports, so they run in a network namespace. The script needs the right to make one, Go and PHPUnit 9.
 """
@@ -32,8 +32,6 @@ KNOWN = Path(__file__).resolve().with_name("known")
 BY_CHANCE = "? "
 OPTIONS = ["--bind", "127.0.0.1", "-::1", "--enable-debug-command", "yes"]
 MODULES = ["rejson.so", "redisbloom.so", "redistimeseries.so", "redisearch.so"]
-# A busy machine makes a few tests fail once. More are a sign that one test has spoiled the server for the others.
-UNSTEADY_MAX = 10
 WHY_LENGTH_MAX = 600
 
 
@@ -73,25 +71,19 @@ def passes(library: str, place: str, way: str) -> bool:
     path = KNOWN / f"{library}-{way}.txt"
     lines = {line for line in path.read_text().splitlines() if line and not line.startswith("#")}
     results, counted = run_all(library, place, way, {line.removeprefix(BY_CHANCE) for line in lines})
-    again = run_on(way, library, place, counted.keys())
-    unsteady = [name for name in counted if name in again and again[name] is None]
-    for name in unsteady:
-        print(f"    failed only once: {name}: {counted.pop(name)}", flush=True)
     faults = [f"{name}\n    fails with Shoal alone: {why}" for name, why in counted.items()]
     for line in sorted(lines):
         if line.removeprefix(BY_CHANCE) not in results:
             faults.append(f"{line}\n    does not run: remove its line from {path.name}")
         elif line in results and results[line] is None:
             faults.append(f"{line}\n    passes: remove its line from {path.name}")
-    if len(unsteady) > UNSTEADY_MAX:
-        faults.append(f"{len(unsteady)} tests fail in the whole suite and pass when they run again")
     for fault in faults:
         print(f"FAILED: {library}, {way}: {fault}", flush=True)
     return not faults
 
 
 def print_failures(library: str, place: str, way: str) -> bool:
-    """Each test stands under a comment with what it reported. None runs again, so some may have failed by chance."""
+    """Each test stands under a comment with what it reported."""
     _, counted = run_all(library, place, way, set())
     print(f"# {library}-{way}.txt")
     for name, why in counted.items():
