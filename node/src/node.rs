@@ -169,6 +169,7 @@ async fn serve<E: Env>(
             shared.adopted.notified().await;
         }
         tokio::task::spawn_local(crate::cluster::migration::run(shared.clone()));
+        tokio::task::spawn_local(crate::cluster::transactions::run(shared.clone()));
     } else {
         shared.state.is_loading.store(false, Ordering::Release);
     }

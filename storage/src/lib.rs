@@ -24,6 +24,8 @@ pub use keyspace::chill::{ChillBatch, Chilled, Walk};
 pub use keyspace::db::{Db, DbMut, Due, EntryMut, LookAhead, Table};
 pub use keyspace::entry::{Content, Entry, Expiry};
 pub use keyspace::gate::{Gate, GateClosed, GateInside, GateReader};
+#[doc(hidden)]
+pub use keyspace::holds::Open as OpenTransaction;
 pub use keyspace::holds::{Hold, Holds};
 pub use keyspace::keyhash::KeyHasher;
 pub use keyspace::label_index::{LabelHash, Linking};

@@ -49,11 +49,10 @@ const ENGINE: [&str; 5] = [
 ];
 
 /// The files of the engine that use a folder above them. This list may only become shorter.
-const ENGINE_UPWARDS: [(&str, &str); 15] = [
+const ENGINE_UPWARDS: [(&str, &str); 14] = [
     // The core calls regions at these points.
     ("execute", "regions"),
     ("execute::admission", "regions"),
-    ("execute::exec", "regions"),
     ("keys", "regions"),
     ("keys::slot_delete", "regions"),
     ("script::run", "regions"),

@@ -17,6 +17,7 @@ mod cluster_secret;
 mod cluster_tool;
 mod containers;
 mod debugger;
+mod decisions;
 mod durability;
 mod errands;
 mod everything;

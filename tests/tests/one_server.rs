@@ -97,8 +97,8 @@ fn a_limited_user_has_transactions_and_scripts_over_shards() {
     let script = "redis.call('incr', KEYS[1]) return redis.call('incr', KEYS[2])";
     assert_eq!(client.try_call(&["EVAL", script, "2", "a", "c"]).unwrap(), Value::Int(2));
     assert_error(&transaction(&mut client, &["INCR a", "INCR other"]), "EXECABORT");
-    assert_error(&client.call("RENAME a b"), "restore");
-    assert_eq!(numbers(&client.ok("MGET a b c")), [2, 0, 2]);
+    client.ok("RENAME a b");
+    assert_eq!(numbers(&client.ok("MGET a b c")), [0, 2, 2]);
 }
 
 #[test]
@@ -132,7 +132,9 @@ fn rename_takes_a_key_to_another_shard() {
     let mut rng = tests::differential::draw::Rng(1);
     let large: Vec<u8> = (0..17 << 20).map(|_| rng.below(256) as u8).collect();
     client.try_call(&[&b"SET"[..], b"a", &large]).unwrap();
-    assert_error(&client.call("RENAME a b"), "too large to be copied");
+    client.ok("CONFIG SET router-gather-slots 0");
+    client.ok("RENAME a b");
+    assert!(client.ok("GET b").as_bytes() == Some(&large[..]));
     assert_eq!(client.ok("EXISTS a b"), Value::Int(1));
 }
 

@@ -21,6 +21,7 @@ mod roles;
 pub mod slot_delete;
 pub mod state;
 mod state_files;
+pub(crate) mod transactions;
 mod vitals;
 
 /// What a node that was removed from its cluster tells its operator.

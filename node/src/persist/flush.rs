@@ -106,7 +106,12 @@ impl<E: Env> Shared<E> {
         closed: &storage::GateClosed<'_>,
     ) -> crate::memory::lazy_free::Garbage {
         let now_ms = self.env.now().wall.0;
+        let records = next.as_ref().map(|next| next.holds().records()).unwrap_or_default();
         let before = engine::keys::replace::replace(&self.engine.keyspace, next, now_ms, closed);
+        self.engine.keyspace.holds().forget_all();
+        for record in records {
+            engine::execute::decision::take(&self.engine.keyspace, &record).expect("it was taken before");
+        }
         // Whoever brings other data brings their indexes.
         self.engine.search.on_emptied(self.settings().is_cluster);
         crate::shared::invalidate::invalidate_all(self);

@@ -10,6 +10,7 @@ use super::thread_pool::ThreadPool;
 use crate::cold::loading::RoomMaker;
 use crate::env::Env;
 use crate::shared::Shared;
+use engine::execute::decision;
 use engine::regions::{Regions, piece};
 use proto::{Epoch, Offset, ReplId, Slot};
 use std::fmt;
@@ -353,6 +354,11 @@ impl Into {
                 let regions = self.beside.as_ref().map_or(&*shared.regions.data, |beside| &beside.regions);
                 let taken = regions.take_piece(&value, shared.settings().is_cluster);
                 taken.map_err(|error| LoadError::Regions(error.to_string()))?;
+            }
+            Event::Aux(name, record) if name == decision::AUX && shared.settings().is_cluster => {
+                if let Err(error) = decision::take(self.keyspace(shared), &record) {
+                    tracing::error!("A transaction over several shards may be half done: {error}");
+                }
             }
             Event::Search(_) if self.has_own_indexes => {}
             Event::Search(data) => match search::files::definitions_of(&data) {

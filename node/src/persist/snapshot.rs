@@ -275,13 +275,17 @@ fn begin<E: Env>(
     (Active { shared: shared.clone(), snapshot, libraries, indexes, regions }, start)
 }
 
-/// What a snapshot holds for regions.
+/// What a snapshot holds for regions, and for transactions over several shards.
 #[derive(Default)]
 struct RegionParts {
     /// The piece with the registry of a single server.
     registry: Option<Vec<u8>>,
     ledgers: Ledgers,
+    records: Vec<Arc<[u8]>>,
 }
+
+/// Fields of a file: name and value.
+type AuxFields = Box<dyn Iterator<Item = (&'static [u8], Vec<u8>)>>;
 
 impl RegionParts {
     fn of<E: Env>(shared: &Shared<E>, request: &SnapshotRequest) -> RegionParts {
@@ -292,11 +296,20 @@ impl RegionParts {
             None => regions.ledgers(Slot::all()),
             Some(ranges) => regions.ledgers(ranges.iter().flat_map(|range| range.iter())),
         };
-        RegionParts { registry: registry.map(|registry| piece::of_registry(Some(&registry))), ledgers }
+        let records =
+            if request.slots.is_none() { shared.engine.keyspace.holds().records() } else { Vec::new() };
+        RegionParts {
+            registry: registry.map(|registry| piece::of_registry(Some(&registry))),
+            ledgers,
+            records,
+        }
     }
 
-    fn into_pieces(self) -> Box<dyn Iterator<Item = Vec<u8>>> {
-        Box::new(self.registry.into_iter().chain(piece::of_ledgers(self.ledgers, None)))
+    fn into_pieces(self) -> AuxFields {
+        let pieces = self.registry.into_iter().chain(piece::of_ledgers(self.ledgers, None));
+        let records =
+            self.records.into_iter().map(|record| (engine::execute::decision::AUX, record.to_vec()));
+        Box::new(pieces.map(|piece| (piece::AUX, piece)).chain(records))
     }
 }
 
@@ -422,7 +435,7 @@ struct File {
     writer: Option<RdbWriter>,
     /// They follow the keys.
     graphs: Pieces,
-    regions: Box<dyn Iterator<Item = Vec<u8>>>,
+    regions: AuxFields,
     out: Vec<u8>,
     /// What is to be read before it can be added.
     cold: Vec<ColdPart>,
@@ -553,7 +566,7 @@ impl File {
     /// False: there is none left.
     fn add_region_piece(&mut self) -> bool {
         let next = self.regions.next().zip(self.writer.as_mut());
-        next.map(|(piece, writer)| writer.aux(piece::AUX, &piece, &mut self.out)).is_some()
+        next.map(|((name, piece), writer)| writer.aux(name, &piece, &mut self.out)).is_some()
     }
     fn add_all(&mut self, blocks: Vec<Block>) {
         blocks.iter().for_each(|block| self.add(block));

@@ -68,6 +68,7 @@ pub fn follow_closed<E: Env>(shared: &Shared<E>, target: Option<Target>) {
     drop(state);
     if !was_following {
         crate::observe::log_format::set_role(true);
+        shared.engine.keyspace.holds().close_all();
         tell_routed_clients(shared);
         wait::end_all(shared);
         unblock_clients(shared);

@@ -1,12 +1,15 @@
 //! The slots of a transaction, held at all their owners (F10). They are tried all at once. From the first shard that is busy on, they are
 //! taken one after the other. All routers keep one order, so rivals take turns, and no two wait for each other.
 //!
-//! Invariant: EXEC goes to all shards in one pass, or to none, and only while each hold has half of its time left.
+//! With `durability in-sync` the first shard that writes decides, after the others have prepared (F12, [`engine::execute::decision`]).
+//!
+//! Invariant: without a decision EXEC goes to all shards in one pass, or to none, and only while each hold has half of its time left.
 
 use super::answer::Heard;
 use super::ask::{OLDER_NODE, error_reply, hop, is_nil};
 use super::link::{End, Link};
 use super::transaction::{Across, Stop};
+use crate::config::Durability;
 use crate::env::Env;
 use crate::peer::older;
 use crate::worker::Worker;
@@ -41,6 +44,8 @@ pub(super) struct Holding<'a, E: Env> {
     pub links: &'a [Rc<Link<E>>],
     /// All owners know CLUSTER HOP KEEP.
     can_renew: bool,
+    /// Of the transaction, if its decision is to outlive a node.
+    id: Option<Vec<u8>>,
     /// No hold is older than this.
     confirmed: Cell<Mono>,
     renewed: Cell<Mono>,
@@ -50,7 +55,18 @@ impl<'a, E: Env> Holding<'a, E> {
     pub fn new(worker: &'a Worker<E>, across: &'a Across<E>, links: &'a [Rc<Link<E>>]) -> Holding<'a, E> {
         let level = worker.shared.lowest_level(links.iter().map(|link| link.key.node));
         let now = Cell::new(worker.shared.env.now().mono);
+        let (shared, view) = (&worker.shared, worker.shared.view.load());
+        // Replicas have to keep the records too.
+        let keeps_records = |view: &ClusterView| {
+            view.lowest_level(view.nodes.iter().map(|node| node.id)) >= Some(FeatureLevel::WHOLE_CLUSTER)
+        };
+        let is_decided = shared.settings().durability != Durability::Async
+            && !across.answer.is_read
+            && links.len() > 1
+            && view.as_deref().is_some_and(keeps_records);
         Holding {
+            id: is_decided
+                .then(|| format!("{:016x}{:016x}", shared.env.rand(), shared.env.rand()).into_bytes()),
             worker,
             across,
             links,
@@ -64,6 +80,8 @@ impl<'a, E: Env> Holding<'a, E> {
     pub async fn take(&self, offers: &[Offer]) -> Result<Vec<Vec<Vec<u8>>>, Stop> {
         let ask = |at: usize, bytes: &[u8], replies: usize| {
             let verdict = self.ask(at, bytes, replies);
+            // If this fails, so do PREPARE and DECIDE.
+            self.id.iter().for_each(|id| drop(self.ask(at, &hop(&[b"OPEN", id]), 1)));
             (verdict, Vec::from_iter(offers[at].then.iter().map(|command| self.ask(at, command, 1))))
         };
         let try_hold = self.across.hold_command(b"TRY");
@@ -133,36 +151,79 @@ impl<'a, E: Env> Holding<'a, E> {
         }
     }
 
-    /// Sends EXEC to all, and returns their replies. `before`: for each shard, a command that goes with it. `writes`: which of them write.
+    /// As [`Holding::ask_each`], for commands that may be refused.
+    pub async fn ask_for_consent(&self, commands: &[Option<Vec<u8>>]) -> Result<(), Stop> {
+        let refusal = self.ask_each(commands).await?.into_iter().find(|reply| reply.starts_with(b"-"));
+        refusal.map_or(Ok(()), |refusal| Err(Stop::Answer(refusal)))
+    }
+
+    /// Has all shards run their parts, and returns their replies to EXEC. `before`: for each shard a command that goes first, or none for
+    /// any. `writes`: whether each of them does.
     pub async fn commit(
         &self,
         view: &ClusterView,
         before: &[Vec<u8>],
-        writes: impl Fn(usize) -> bool,
+        writes: &[bool],
     ) -> Result<Vec<Vec<u8>>, Stop> {
+        let mut commands: Vec<Vec<Vec<u8>>> =
+            (0..self.links.len()).map(|at| Vec::from_iter(before.get(at).cloned())).collect();
+        let writers = Vec::from_iter((0..self.links.len()).filter(|at| writes[*at]));
+        let shard = |at: &usize| {
+            view.node(&self.links[*at].key.node).map(|node| node.shard.to_string()).unwrap_or_default()
+        };
+        let (decider, prepared) = match (&self.id, &writers[..]) {
+            (Some(_), [decider, others @ ..]) if !others.is_empty() => (Some(*decider), others),
+            _ => (None, &[][..]),
+        };
+        if let Some(decider) = decider {
+            let prepare = hop(&[b"PREPARE", shard(&decider).as_bytes()]);
+            let asked =
+                prepared.iter().map(|at| self.ask_all(*at, std::mem::take(&mut commands[*at]), &prepare));
+            let asked = join_all(asked);
+            for heard in self.during(asked).await {
+                let reply = reply_of(heard)?;
+                if reply.starts_with(b"-") {
+                    return Err(Stop::Again(reply));
+                }
+            }
+            let shards = Vec::from_iter(prepared.iter().map(shard));
+            let words = [&b"DECIDE"[..]].into_iter().chain(shards.iter().map(String::as_bytes));
+            commands[decider].push(hop(&Vec::from_iter(words)));
+        }
         self.confirm().await?;
         let _commit = self.worker.shared.state.commits.begin().ok_or(Stop::Again(Vec::new()))?;
-        let ask = |(at, link): (usize, &Rc<Link<E>>)| {
-            link.is_committing.set(true);
-            if writes(at) {
-                self.across.answer.connection.routed().writes_at(view, link.key.node);
-            }
-            match before.get(at) {
-                Some(command) => self.ask(at, &[command, EXEC].concat(), 2),
-                None => self.ask(at, EXEC, 1),
-            }
-        };
-        let asked = join_all(self.links.iter().enumerate().map(ask));
-        self.worker.flush_links();
-        let heard = asked.await;
-        let has_written = |(at, heard): (usize, &Heard)| writes(at) && !matches!(heard, Heard::Unrun(_));
-        let may_repeat = !heard.iter().enumerate().any(has_written);
-        let reply = |heard| match heard {
-            Heard::Reply(reply) => Ok(reply),
-            _ if may_repeat => Err(Stop::Again(Vec::new())),
-            _ => Err(Stop::Lost),
-        };
-        heard.into_iter().map(reply).collect()
+        self.links.iter().for_each(|link| link.is_committing.set(true));
+        writers
+            .iter()
+            .for_each(|at| self.across.answer.connection.routed().writes_at(view, self.links[*at].key.node));
+        let mut replies = vec![Vec::new(); self.links.len()];
+        let first = Vec::from_iter((0..self.links.len()).filter(|at| !prepared.contains(at)));
+        let asked =
+            join_all(first.iter().map(|at| self.ask_all(*at, std::mem::take(&mut commands[*at]), EXEC)));
+        let heard = self.during(asked).await;
+        let has_written = |(at, heard): (&usize, &Heard)| writes[*at] && !matches!(heard, Heard::Unrun(_));
+        let may_repeat = !first.iter().zip(&heard).any(has_written);
+        for (at, heard) in first.iter().zip(heard) {
+            replies[*at] = match heard {
+                Heard::Reply(reply) if decider != Some(*at) || reply.starts_with(b"*") => reply,
+                _ if may_repeat => return Err(Stop::Again(Vec::new())),
+                _ => return Err(Stop::Lost),
+            };
+        }
+        // Those that do not get this find out by themselves.
+        let asked = join_all(prepared.iter().map(|at| self.ask(*at, EXEC, 1)));
+        for (at, heard) in prepared.iter().zip(self.during(asked).await) {
+            replies[*at] = reply_of(heard).ok().filter(|reply| reply.starts_with(b"*")).ok_or(Stop::Lost)?;
+        }
+        if let Some((decider, id)) = decider.zip(self.id.as_ref()) {
+            drop(self.ask(decider, &hop(&[b"FORGET", id]), 1));
+        }
+        Ok(replies)
+    }
+
+    /// The answer is that to the last command.
+    fn ask_all(&self, at: usize, first: Vec<Vec<u8>>, last: &[u8]) -> impl Future<Output = Heard> + use<E> {
+        self.ask(at, &[&first.concat(), last].concat(), first.len() + 1)
     }
 
     /// Frees the slots, without waiting for the owners.

@@ -7,7 +7,7 @@
 //! Rules, explained in `docs/protocol.md`: F1 answers leave in the order of the commands; F2 commands of one client go to a slot one way
 //! at a time; F3 what the owner marks as not run is sent again in order; F4 a write whose outcome is unknown ends its client's connection;
 //! F10 a transaction over several shards holds its slots everywhere before any part runs; F11 what cannot be split runs on copies, under
-//! such a hold.
+//! such a hold; F12 with `durability in-sync` its decision outlives a node.
 
 mod all_keys;
 pub mod answer;

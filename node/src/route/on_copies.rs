@@ -293,13 +293,7 @@ impl<E: Env> Attempt<'_, E> {
         let asked = Vec::from_iter(
             terms.iter().map(|terms| terms.judges.then(|| hop_with_commands(&[b"JUDGE"], calls()))),
         );
-        self.ask_for_consent(&asked).await
-    }
-
-    async fn ask_for_consent(&self, commands: &[Option<Vec<u8>>]) -> Result<(), Stop> {
-        let refusal =
-            self.holding.ask_each(commands).await?.into_iter().find(|reply| reply.starts_with(b"-"));
-        refusal.map_or(Ok(()), |refusal| Err(Stop::Answer(refusal)))
+        self.holding.ask_for_consent(&asked).await
     }
 
     async fn write(&self, changes: Changes, terms: &[Terms]) -> Result<Vec<u8>, Stop> {
@@ -332,10 +326,13 @@ impl<E: Env> Attempt<'_, E> {
         }
         let mut queues =
             Vec::from_iter(parts.into_iter().map(|part| hop_with_commands(&[b"WRITE"], part.into_iter())));
-        if queues.iter().any(|queue| queue.len() > WITH_EXEC_BYTES_MAX) {
-            self.ask_for_consent(&Vec::from_iter(queues.drain(..).map(Some))).await?;
+        if queues.iter().any(|queue| queue.len() > WITH_EXEC_BYTES_MAX)
+            || writes.iter().any(|write| write.needs_consent)
+        {
+            self.holding.ask_for_consent(&Vec::from_iter(queues.drain(..).map(Some))).await?;
         }
-        for of_shard in self.holding.commit(self.owners.view, &queues, |at| flags[at] != 0).await? {
+        let writes = Vec::from_iter(flags.iter().map(|flags| *flags != 0));
+        for of_shard in self.holding.commit(self.owners.view, &queues, &writes).await? {
             let is_error = |reply: &&[u8]| reply.starts_with(b"-");
             if let Some(error) = elements(&of_shard).into_iter().chain([&of_shard[..]]).find(is_error) {
                 tracing::warn!(

@@ -22,6 +22,7 @@ pub struct Share {
     script_count: usize,
     commands: Vec<u8>,
     count: usize,
+    pub may_write: bool,
 }
 
 impl Share {
@@ -32,6 +33,7 @@ impl Share {
             self.script_count += 1;
         }
         encode_command(args, &mut self.commands);
+        self.may_write |= !spec.has(flag::READONLY);
         self.count += 1;
         self.count - 1
     }

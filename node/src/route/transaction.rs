@@ -167,7 +167,8 @@ impl<E: Env> Worker<E> {
         } else {
             holding.take(&Vec::from_iter(offers)).await?;
         }
-        let of_shards = holding.commit(&view, &[], |_| !answer.is_read).await?;
+        let writes = Vec::from_iter(shares.by_shard.values().map(|(_, share)| share.may_write));
+        let of_shards = holding.commit(&view, &[], &writes).await?;
         let replies =
             shares.replies(&of_shards, self.shared.env.rand(), connection.is_resp3()).ok_or(Stop::Lost)?;
         match (is_command, &replies[..]) {

@@ -235,6 +235,9 @@ impl<E: Env> Host for NodeHost<'_, E> {
             false => _ = self.shared.publish(Space::Channel, channel, message),
         }
     }
+    fn stream_end(&self) -> u64 {
+        self.shared.feed.end().0
+    }
     fn is_slot_due(&self, slot: proto::Slot) -> bool {
         self.shared.migrations.is_due(slot, self.batch_state.now.mono)
     }

@@ -349,6 +349,8 @@ impl Pair<'_> {
                 return lost(text(ours), text(theirs));
             }
         };
+        let has_shards = self.front.is_some_and(|front| front.way == Way::Router);
+        let is_about_a_key = |reply: &Reply| matches!(&reply.value, Value::Error(text) if text.starts_with("NOGROUP") || text.starts_with("WRONGTYPE"));
         let mut queued: Vec<&Args> = Vec::new();
         for ((args, ours), theirs) in commands.iter().zip(&ours).zip(&theirs) {
             let is_same = match args[0].as_slice() {
@@ -357,6 +359,8 @@ impl Pair<'_> {
                     ours == theirs
                 }
                 b"EXEC" => self.agree_all(&queued, ours, theirs),
+                // Each shard finds the first of its own keys that is wrong.
+                b"XREADGROUP" if has_shards && [ours, theirs].into_iter().all(is_about_a_key) => true,
                 _ => {
                     queued.push(args);
                     agree(args, ours, theirs, &self.grammars)

@@ -6,8 +6,8 @@ use super::locks::{Locks, Place, Places};
 use super::outcome::{Again, Unfinished};
 use super::session::{Multi, Step};
 use super::{
-    Outcome, abort, conclude, held, hop, keys, lend, paused, push, refuse_abroad, remember, run_engine,
-    run_host, run_one, transaction,
+    Outcome, abort, conclude, decision, held, hop, keys, lend, paused, push, refuse_abroad, remember,
+    run_engine, run_host, run_one, transaction,
 };
 use crate::acl::Context;
 use crate::error::KEYS_IN_USE;
@@ -65,6 +65,10 @@ pub(super) fn exec(
         // The router has sent it behind a TRY.
         out.simple("BUSY");
         return Ok(Outcome::Done);
+    }
+    if transaction.open.as_ref().is_some_and(|(open, _)| !open.is_valid()) {
+        // This node was a replica in between, and another may have answered for the transaction.
+        return Err(Error::CLUSTER_DOWN);
     }
     // What a router reads under its hold may have left with MIGRATE before.
     let is_checked = is_held && step.is_none_or(|step| step == Step::Write);
@@ -127,14 +131,17 @@ pub(super) fn exec(
     }
     if let Some(lending) = &transaction.lending {
         (keys.db, keys.now_ms) = (session.db, context.now.wall.0);
-        keys.forget_events();
-        lending.events.iter().for_each(|(channel, message)| context.host.publish(channel, message));
+        if let Some(events) = &lending.events {
+            keys.forget_events();
+            events.iter().for_each(|(channel, message)| context.host.publish(channel, message));
+        }
         if lending.step != Step::Write {
             session.multi = Some(transaction);
             conclude(context, session, &mut keys, &slots);
             return Ok(Outcome::Done);
         }
     }
+    decision::conclude(&transaction, &mut keys);
     // The slots are still locked, and those who wait for their keys are served next.
     transaction.hold = None;
     conclude(context, session, &mut keys, &slots);

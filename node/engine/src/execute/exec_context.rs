@@ -181,6 +181,11 @@ pub trait Host {
     fn dispose(&mut self, garbage: Vec<Box<dyn Any + Send>>);
     /// A keyspace notification that a client may have subscribed to.
     fn publish(&mut self, channel: &[u8], message: &[u8]);
+    /// The offset up to which writes have run.
+    #[doc(hidden)]
+    fn stream_end(&self) -> u64 {
+        0
+    }
     /// The next notifications are about this key.
     #[doc(hidden)]
     fn will_publish_about(&mut self, _key: &[u8]) {}

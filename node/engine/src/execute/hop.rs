@@ -1,5 +1,5 @@
 //! What the engine does for a router: it marks the commands that did not run, and holds slots for a transaction over several shards.
-//! The rules are F3, F10 and F11 of `docs/protocol.md`.
+//! The rules are F3 and F10 to F12 of `docs/protocol.md`.
 //!
 //! Invariant: once CLUSTER HOP HOLD has answered HELD, EXEC is refused only if this node has lost its lease or the slots.
 
@@ -8,7 +8,7 @@ use super::away::Plan;
 use super::command_context::{Cx, Waiting};
 use super::locks::{Locks, ascending};
 use super::session::Face;
-use super::{Outcome, conclude, exec, keys, lend, paused, run_one, run_resolved, transaction};
+use super::{Outcome, conclude, decision, exec, keys, lend, paused, run_one, run_resolved, transaction};
 use crate::keys::waiters::Nothing;
 use crate::keys::{Keys, SLOT_AWAITS_HOLD, SLOT_HELD};
 use crate::spec::{FlowCommand, Handler, flag};
@@ -93,6 +93,9 @@ pub(super) fn run(
         // The keys stay watched.
         (b"RELEASE", []) => session.multi = None,
         (b"READ" | b"WRITE", _) => lend::queue(context, session, &args[2..])?,
+        (b"OPEN" | b"PREPARE" | b"DECIDE" | b"OUTCOME" | b"FINISH" | b"FORGET", _) => {
+            return decision::run(context, session, &args[2..], out).map(|()| Outcome::Done);
+        }
         (b"JUDGE", calls) => lend::judge(context, session, calls)?,
         (b"TERMS", []) => {
             return Ok(if lend::terms(context, session, spec, out) {

@@ -7,10 +7,11 @@ use super::admission;
 use super::session::{Lending, Multi, Step};
 use crate::acl::Context;
 use crate::keys::{Keys, evict};
+use crate::spec::Group;
 use crate::text::number::parse_i64;
 use crate::{Args, Error, ExecContext, Session, Spec};
 use proto::resp::{Reply, arguments};
-use storage::ValueRef;
+use storage::{Keyspace, Kind, ValueRef};
 
 /// In the place of a database: the command is the channel and the text of a keyspace event.
 pub const EVENT: &[u8] = b"EVENT";
@@ -31,23 +32,52 @@ pub(super) fn queue(context: &ExecContext, session: &mut Session, args: Args) ->
         [b"WRITE", pairs @ ..] => (Step::Write, pairs),
         _ => return Err(Error::Syntax),
     };
+    // If this fails, the EXEC behind it finds nothing to run.
+    let (before, mut events) = (session.multi.take(), Vec::new());
     let (pairs, []) = pairs.as_chunks() else { return Err(Error::Syntax) };
-    let (mut multi, mut lending) = (Multi::default(), Lending { step, dbs: Vec::new(), events: Vec::new() });
+    let (mut multi, mut lending) = (Multi::default(), Lending { step, dbs: Vec::new(), events: None });
     for [db, command] in pairs {
         match (*db, &arguments(command).ok_or(Error::Syntax)?[..]) {
-            (EVENT, [channel, message]) => lending.events.push((channel.to_vec(), message.to_vec())),
+            (EVENT, [channel, message]) => events.push((channel.to_vec(), message.to_vec())),
             (db, args) => {
                 lending.dbs.push(database(context, db)?);
-                multi.push(context.engine.table.resolve_replayed(args)?, args);
+                let spec = context.engine.table.resolve_replayed(args)?;
+                admit_type(&context.engine.keyspace, spec, args)?;
+                multi.push(spec, args);
             }
         }
     }
-    if let Some(before) = session.multi.take() {
-        (multi.hold, multi.held_at_ms) = (before.hold, before.held_at_ms);
+    if let Some(before) = before {
+        (multi.hold, multi.held_at_ms, multi.open) = (before.hold, before.held_at_ms, before.open);
     }
+    lending.events = Some(events);
     multi.lending = Some(Box::new(lending));
     session.multi = Some(Box::new(multi));
     Ok(())
+}
+
+/// The type that a write may bring to a shard, if an older replica would drop it.
+pub(super) fn newer_type(spec: &Spec, args: Args) -> Option<Kind> {
+    let is_restored =
+        |kind: &Kind| spec.full_name == "restore" && storage::rdb::is_payload_of(*kind, args[3]);
+    match spec.command.group {
+        _ if !spec.is_write() => None,
+        Group::Series => Some(Kind::Series),
+        Group::Graph => Some(Kind::PropertyGraph),
+        _ => [Kind::Series, Kind::PropertyGraph].into_iter().find(is_restored),
+    }
+}
+
+fn admit_type(keyspace: &Keyspace, spec: &Spec, args: Args) -> Result<(), Error> {
+    match newer_type(spec, args) {
+        Some(Kind::Series) if !keyspace.admit_series() => {
+            Err(Error::text("ERR A replica has no time series yet: upgrade all nodes"))
+        }
+        Some(Kind::PropertyGraph) if !keyspace.admit_graphs() => {
+            Err(Error::text("ERR A replica has no graphs yet: upgrade all nodes"))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// `TERMS` answers what a run on copies has to know of this node: the time of the hold, `notify-keyspace-events`, whether JUDGE can refuse

@@ -4,6 +4,8 @@ pub mod admission;
 pub mod away;
 pub mod command_context;
 pub(crate) mod conclude;
+#[doc(hidden)]
+pub mod decision;
 mod exec;
 pub mod exec_context;
 pub mod fast_path;

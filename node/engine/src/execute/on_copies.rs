@@ -60,6 +60,8 @@ pub struct Write {
     pub db: u16,
     pub command: Vec<u8>,
     pub flags: u64,
+    /// The owner may refuse its type.
+    pub needs_consent: bool,
 }
 
 /// An engine that is empty between two runs. Its thread keeps it together with a [`crate::Local`], so that scripts stay compiled.
@@ -178,16 +180,17 @@ impl Scratch {
             let args = arguments(&command).expect("the engine has encoded it");
             let spec = self.engine.table.resolve_replayed(&args).expect("it has run");
             let (flags, slots) = (spec.command.flags, spec.slots(&args).unwrap_or_default());
+            let needs_consent = super::lend::newer_type(spec, &args).is_some();
             if slots.len() <= 1 {
                 let slot = slots.first().copied().or(shard_channel(spec, &args));
                 drop(args);
-                writes.push(Write { slot, db, command, flags });
+                writes.push(Write { slot, db, command, flags, needs_consent });
                 continue;
             }
             for (slot, places) in by_slot(spec, &args).expect("the engine has split the others") {
                 let mut command = Vec::new();
                 encode_command(&Vec::from_iter(places.iter().map(|place| args[*place])), &mut command);
-                writes.push(Write { slot: Some(slot), db, command, flags });
+                writes.push(Write { slot: Some(slot), db, command, flags, needs_consent });
             }
         }
         writes

@@ -408,6 +408,8 @@ pub struct Multi {
     pub(super) held_at_ms: i64,
     /// The commands are a router's own.
     pub(super) lending: Option<Box<Lending>>,
+    /// It is a part of a transaction whose decision outlives a node: see [`super::decision`].
+    pub(super) open: Option<(storage::OpenTransaction, Role)>,
     /// Flags that some of them has, and those that some of them lacks.
     some: u64,
     lacking: u64,
@@ -426,8 +428,15 @@ pub(super) struct Lending {
     pub step: Step,
     /// Of each queued command.
     pub dbs: Vec<u16>,
-    /// Channel and text of the keyspace events. They stand for those of the queued commands.
-    pub events: Vec<(Vec<u8>, Vec<u8>)>,
+    /// Channel and text of the keyspace events that stand for those of the queued commands. `None`: they have their own.
+    pub events: Option<Vec<(Vec<u8>, Vec<u8>)>>,
+}
+
+pub(super) enum Role {
+    Undecided,
+    Prepared,
+    /// With the shards that have prepared.
+    Decides(Vec<Vec<u8>>),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -6,6 +6,7 @@ use crate::config::NodeSettings;
 use crate::env::Env;
 use crate::shared::Shared;
 use crate::shared::batch_state::BatchState;
+use engine::execute::decision;
 use engine::keys::waiters::Mailbox;
 use engine::regions::piece;
 use engine::spec::{Handler, flag};
@@ -142,6 +143,13 @@ impl<E: Env> Host for StreamHost<'_, E> {
             }
             ("ping", _) if let Some(piece) = piece::of_command(args) => {
                 self.shared.regions.data.take_piece(piece, self.shared.settings().is_cluster)?;
+                out.ok();
+            }
+            ("ping", _) if let Some(record) = decision::of_command(args) => {
+                // No other server could find out what became of it.
+                if self.shared.settings().is_cluster {
+                    decision::take(&self.shared.engine.keyspace, record)?;
+                }
                 out.ok();
             }
             // REPLCONF GETACK: a question of the primary, which stands in its stream.
