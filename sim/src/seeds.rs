@@ -19,7 +19,7 @@ pub struct Seeds {
 }
 
 /// Rules that can be taken out of whole nodes.
-const MUTATIONS: [&str; 7] = ["F2", "F3", "F4", "F10", "Q1", "Q2", "R6"];
+const MUTATIONS: [&str; 9] = ["F2", "F3", "F4", "F10", "F12", "M3", "Q1", "Q2", "R6"];
 
 impl Seeds {
     /// Reads the command line of `binary`, and begins to log if that is asked for. Ends the process if the line is wrong.

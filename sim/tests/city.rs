@@ -1,6 +1,6 @@
 //! The city's own checks: a seed decides a run, and runs of some seeds keep every promise.
 
-use sim::city::{Coverage, Fault, Plan, run};
+use sim::city::{Coverage, Durability, Fault, Plan, run};
 use std::process::Command;
 
 fn city(args: &[&str]) -> String {
@@ -124,4 +124,25 @@ fn a_watch_that_has_waited_for_an_owner_belongs_to_its_transaction() {
 #[test]
 fn a_transaction_that_holds_no_slots_is_noticed() {
     assert_ne!(assert_noticed("F10", "bank-", Plan::plain).bank_rounds, 0);
+}
+
+#[test]
+fn a_decision_that_ends_with_its_node_is_noticed() {
+    let coverage = assert_noticed("F12", "bank-", |seed| {
+        let plan = Plan::plain(seed);
+        let crash = |turn| (300, Fault::CrashPrimary { shard: turn % plan.shards, down_ms: 1500 });
+        let faults = (0..6).map(crash).collect();
+        Plan { durability: Durability::InSync, flash: None, busy_ms_max: 0, faults, ..plan }
+    });
+    assert_ne!(coverage.bank_failures, 0);
+}
+
+#[test]
+fn a_listener_that_is_not_told_of_a_gap_is_noticed() {
+    let coverage = assert_noticed("M3", "news-", |seed| {
+        let plan = Plan::plain(seed);
+        let cut = |turn| (700, Fault::CutPrimary { shard: turn % plan.shards, for_ms: 3000 });
+        Plan { has_listeners: true, flash: None, faults: (0..4).map(cut).collect(), ..plan }
+    });
+    assert_ne!(coverage.news, 0);
 }

@@ -63,6 +63,7 @@ impl<'a, E: Env> Holding<'a, E> {
         let is_decided = shared.settings().durability != Durability::Async
             && !across.answer.is_read
             && links.len() > 1
+            && !shared.env.lacks_rule("F12")
             && view.as_deref().is_some_and(keeps_records);
         Holding {
             id: is_decided

@@ -95,6 +95,7 @@ async fn listen<E: Env>(shared: Arc<Shared<E>>, node: NodeId, news: News) {
 /// M3: something may have happened at this node that clients were not told of.
 fn tell_of_gap<E: Env>(shared: &Shared<E>, node: NodeId, news: News) {
     match news {
+        _ if shared.env.lacks_rule("M3") => {}
         News::Events => shared.disconnect_subscribers(node, |client, space, name| {
             client.door == Door::Router && is_about_events(space, name)
         }),

@@ -41,6 +41,7 @@ fn main() {
         );
         if plan.flash.is_some()
             || plan.has_searches
+            || plan.has_listeners
             || plan.everything.is_some()
             || report.coverage.bank_rounds > 0
         {

@@ -1,10 +1,11 @@
 //! A bank whose accounts are on all shards (F10). Tellers move money by transactions through the routers, while an auditor reads all
 //! accounts in one transaction, and a reader looks at two counters one after the other.
 //!
-//! A node that fails may leave a transaction half done. So each round has new accounts, and counts only if every command was answered
-//! and no node was struck. Planned failovers and slot moves are no excuse.
+//! Each round has new accounts. All is judged if every command was answered and no node was struck: planned failovers and slot moves are no
+//! excuse. After a failure, with `durability in-sync`, each transfer has to be whole or absent (F12).
 
 use super::client::{PATIENCE, read_replies};
+use super::plan::Durability;
 use super::run::{ROUTER_PORT, Stage};
 use gossip::rng::Rng;
 use proto::resp::{Value, encode_command};
@@ -17,12 +18,15 @@ use turmoil::net::TcpStream;
 const ACCOUNTS: u64 = 6;
 /// Of each teller, and of the auditor, in one round.
 const STEPS: usize = 4;
+/// Reads of the accounts that may fail while the cluster is whole.
+const AUDITS_MAX: usize = 5;
+const PAUSE: Duration = Duration::from_millis(50);
 const PAY: &str = "redis.call('set', KEYS[1], (redis.call('get', KEYS[1]) or 0) - ARGV[1]) return redis.call('incrby', KEYS[2], ARGV[1])";
 
-pub(super) async fn work(ips: Vec<IpAddr>, stage: &Stage, seed: u64) {
+pub(super) async fn work(ips: Vec<IpAddr>, stage: &Stage, seed: u64, durability: Durability) {
     let mut rng = Rng::new(seed ^ 0xBA2C);
     for number in 0.. {
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        tokio::time::sleep(PAUSE).await;
         let strikes = stage.strikes.get();
         if stage.is_over.get() {
             return;
@@ -39,6 +43,10 @@ pub(super) async fn work(ips: Vec<IpAddr>, stage: &Stage, seed: u64) {
             stage.note(&format!("bank-{number} is judged"));
             stage.coverage.borrow_mut().bank_rounds += 1;
             round.fault.take().into_iter().for_each(|fault| stage.fail(format!("bank-{number}: {fault}")));
+        } else if durability != Durability::Async
+            && let Err(fault) = round.audit_after_failure(stage, &mut rng).await
+        {
+            stage.fail(format!("bank-{number}, after a failure: {fault}"));
         }
     }
 }
@@ -114,6 +122,32 @@ impl Round<'_> {
             last = count;
         }
         Some(())
+    }
+
+    async fn audit_after_failure(&self, stage: &Stage, rng: &mut Rng) -> Result<(), String> {
+        let names =
+            ["x".into(), "y".into()].into_iter().chain((0..ACCOUNTS).map(|account| account.to_string()));
+        let lines = Vec::from_iter(names.map(|name| format!("GET {}", self.key(name))));
+        let mut failed = 0;
+        while failed < AUDITS_MAX {
+            tokio::time::sleep(PAUSE).await;
+            let strikes = stage.strikes.get();
+            if strikes % 2 == 1 {
+                continue;
+            }
+            let read = async { transaction(&mut self.connect(rng).await?, lines.clone()).await };
+            match read.await.as_ref().map(numbers).as_deref() {
+                Some([x, y, accounts @ ..]) if x != y || accounts.iter().sum::<i64>() != 0 => {
+                    return Err(format!("the counters are {x} and {y}, and the accounts {accounts:?}"));
+                }
+                Some(_) => {
+                    stage.coverage.borrow_mut().bank_failures += 1;
+                    return Ok(());
+                }
+                None => failed += usize::from(stage.strikes.get() == strikes),
+            }
+        }
+        Err("its accounts cannot be read".into())
     }
 
     async fn close(&self, rng: &mut Rng) -> Option<()> {

@@ -47,7 +47,7 @@ impl Director<'_, '_> {
             self.until(|stage| stage.is_formed.get(), "the cluster heals");
             self.stage.strikes.update(|count| count + u64::from(!is_planned));
         }
-        self.wait(500);
+        self.wait(if plan.has_listeners { 2 * super::listeners::NEWS_MS_MAX } else { 500 });
         self.stage.is_over.set(true);
         self.until(|stage| stage.is_judged.get(), "the end is judged");
     }

@@ -149,6 +149,7 @@ impl Plan {
             clients: 0,
             routed: 0,
             has_searches: false,
+            has_listeners: false,
             latency_ms_max: plain.latency_ms_max.div_ceil(4),
             drift_ppm: plain.drift_ppm[..plain.shards * 2].to_vec(),
             flash: Flash::roomy(seed, faults.len()),

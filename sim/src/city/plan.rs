@@ -84,6 +84,8 @@ pub struct Plan {
     pub has_series: bool,
     /// One of the clients writes and reads graphs, unless there is flash.
     pub has_graphs: bool,
+    /// Subscribers and caching clients listen at the routers.
+    pub has_listeners: bool,
     /// The workload of everything runs in the place of the clients above.
     pub everything: Option<Everything>,
 }
@@ -142,6 +144,7 @@ impl Plan {
             has_searches: Rng::new(seed ^ 0x5EC6).below(3) == 0,
             has_series: Rng::new(seed ^ 0x75DB).below(3) == 0,
             has_graphs: Rng::new(seed ^ 0x62A3).below(3) == 0,
+            has_listeners: Rng::new(seed ^ 0x4EA3).below(2) == 0,
             faults: faults.into_iter().chain(operators).collect(),
             everything: None,
         }

@@ -10,7 +10,7 @@ use super::flash::Flash;
 use super::oracle::Oracle;
 use super::plan::{Durability, Fault, Plan};
 use super::workload::write;
-use super::{archive, bank, chains, routed, searches, stranger};
+use super::{archive, bank, chains, listeners, routed, searches, stranger};
 use node::load_config::load_args;
 use std::cell::{Cell, RefCell};
 use std::net::IpAddr;
@@ -50,6 +50,10 @@ pub struct Coverage {
     pub compared: u64,
     /// Rounds of the bank that were judged.
     pub bank_rounds: u64,
+    /// Those that were judged after a failure.
+    pub bank_failures: u64,
+    /// Messages and changes of keys that listeners were to hear.
+    pub news: u64,
     /// Writes of graphs that were promised.
     pub graph_steps: u64,
 }
@@ -175,9 +179,16 @@ pub fn run(plan: &Plan) -> Report {
         });
     }
     if plan.routed > 0 && plan.flash.is_none() {
-        let (stage, ips, seed) = (stage.clone(), ips.clone(), plan.seed);
+        let (stage, ips, seed, durability) = (stage.clone(), ips.clone(), plan.seed, plan.durability);
         sim.client("bank", async move {
-            bank::work(ips, &stage, seed).await;
+            bank::work(ips, &stage, seed, durability).await;
+            Ok(())
+        });
+    }
+    if plan.has_listeners {
+        let (stage, ips, seed) = (stage.clone(), ips.clone(), plan.seed);
+        sim.client("listeners", async move {
+            listeners::work(ips, &stage, seed).await;
             Ok(())
         });
     }
@@ -242,6 +253,9 @@ fn directives(plan: &Plan) -> Vec<String> {
     ];
     let mut words = single_server();
     words.extend(cluster.iter().flatten().map(|word| word.to_string()));
+    if plan.has_listeners {
+        words.extend(["--notify-keyspace-events", "K$"].map(String::from));
+    }
     words.extend(plan.flash.iter().flat_map(Flash::directives));
     words.extend(plan.everything.iter().flat_map(Everything::directives));
     words
