@@ -136,3 +136,17 @@ fn a_reader_of_new_entries_is_disconnected_when_its_primary_fails() {
     nodes[3].insist("XADD a 1-1 f v");
     assert_eq!(from_an_id.receive_text(), "a 1-1 f v");
 }
+
+#[test]
+fn info_counts_the_bytes_of_routed_answers_and_of_those_that_end_a_wait() {
+    let routers = Routers::start();
+    let (mut client, mut waiter) = (routers.client(0), routers.client(0));
+    client.ok(&format!("SET a {}", "v".repeat(300_000)));
+    client.run("GET a");
+    waiter.send(&["BLPOP", "b", "0"]).expect("the server reads");
+    eventually("it waits", || client.info("blocked_clients") == "1");
+    client.ok(&format!("RPUSH b {}", "v".repeat(10_000_000)));
+    waiter.receive_text();
+    let sent: u64 = client.info("total_net_output_bytes").parse().expect("a number");
+    assert!((10_300_000..20_000_000).contains(&sent), "{sent}");
+}

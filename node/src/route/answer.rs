@@ -499,6 +499,7 @@ impl<E: Env> Worker<E> {
             true => connection.fill(answer.number, crate::worker::wait::UNBLOCKED),
             false => connection.fill(answer.number, reply),
         }
+        self.stats().net_out.add(reply.len() as u64);
         routed.missing.set(routed.missing.get() - 1);
         routed.bytes.update(|sum| sum - answer.bytes);
         connection.client.routed_bytes.store(routed.bytes.get(), Ordering::Relaxed);

@@ -51,6 +51,7 @@ impl<E: Env> Worker<E> {
             connection.set_phase(Phase::Ready);
         }
         self.describe(connection, 0, self.shared.env.now());
+        self.stats().net_out.add(bytes.len() as u64);
         connection.send(bytes, until, released);
         self.hold(connection, until, released, false);
         self.go_on(connection);
@@ -164,6 +165,7 @@ impl<E: Env> Worker<E> {
     pub(super) fn finish_wait(&self, connection: &Rc<Connection<E>>, reply: &[u8]) {
         connection.set_phase(Phase::Ready);
         self.describe(connection, 0, self.shared.env.now());
+        self.stats().net_out.add(reply.len() as u64);
         connection.send(reply, 0, self.released());
         self.go_on(connection);
     }
