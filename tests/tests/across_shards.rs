@@ -106,17 +106,32 @@ fn a_command_needs_its_own_rights_at_all_owners_and_no_others() {
 }
 
 #[test]
-fn a_full_shard_takes_nothing_and_the_other_keeps_its_part() {
+fn with_a_full_shard_commands_run_as_at_a_full_server() {
     let routers = without_moves();
     let mut client = routers.client(1);
     client.ok("RPUSH a 1 2");
     routers.nodes[0].client().ok("CONFIG SET maxmemory 1");
     assert!(client.run("LMOVE a b LEFT LEFT").starts_with("OOM"));
-    assert!(client.run("RENAME a b").starts_with("OOM"));
-    assert_eq!(
-        eval(&mut client, "redis.call('del', KEYS[2]) return redis.call('lpop', KEYS[1])", "2 a b"),
-        "1"
-    );
+    assert!(eval(&mut client, "#!lua\nreturn 1", "2 a b").starts_with("OOM"));
+    let replies = ["MULTI", "LMOVE a b LEFT LEFT", "EXEC"].map(|line| client.run(line));
+    assert!(replies[2].starts_with("EXECABORT") && replies[2].contains("OOM"), "{replies:?}");
+    let pop = "local job = redis.call('lpop', KEYS[1]) redis.call('zadd', KEYS[2], 1, job) return job";
+    assert_eq!(eval(&mut client, pop, "2 a b"), "1");
+    assert_eq!([client.run("RENAME a b"), client.run("LRANGE b 0 -1")], ["OK", "2"]);
+}
+
+#[test]
+fn a_script_ends_although_it_makes_new_names_of_keys_each_time() {
+    let routers = without_moves();
+    let mut client = routers.client(1);
+    (0..2000).for_each(|number| _ = client.ok(&format!("SET {{a}}{number} {}", number + 1)));
+    let script = "redis.log(redis.LOG_WARNING, 'a run')
+        local number, sum = 0, 0
+        while number do sum, number = sum + number, redis.call('get', '{a}' .. number) end
+        redis.call('set', '{b}' .. redis.call('time')[2] .. os.clock(), 1)
+        return {sum, os.clock() > 0}";
+    assert_eq!([eval(&mut client, script, "2 a b"), client.run("DBSIZE")], ["2001000 1", "2001"]);
+    assert_eq!(routers.nodes[1].server.log().matches("a run").count(), 4);
 }
 
 #[test]

@@ -12,12 +12,14 @@ use super::scratch::Job;
 use super::transaction::{Across, Stop};
 use crate::env::Env;
 use crate::worker::Worker;
-use engine::execute::on_copies::{Dumped, Name, Verdict};
+use engine::execute::on_copies::{Conditions, Dumped, Name, Verdict};
 use proto::resp::{Value, decode};
 use proto::{ClusterView, Slot};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+/// A script may meet new keys each time that it runs.
+const RUNS_MAX: usize = 16;
 const CHANGING: &[u8] =
     b"-TRYAGAIN The keys are of several shards, and have changed each time they were copied\r\n";
 
@@ -34,10 +36,13 @@ pub(super) async fn attempt<E: Env>(
         let copies = fetch(worker, across, view, &declared(across), &mut writing.watching).await?;
         // A message goes to the shard of the first key, where something is watched.
         let first = encoded(&[b"PEXPIRETIME", &copies[0].1.key]);
-        let mut job = Job::new(across, copies, None, 0);
+        let mut job = Job::new(across, copies, None, Conditions::default());
+        let mut runs = 0;
         let changes = loop {
+            runs += 1;
             match worker.router.scratch.run(worker, job).await? {
                 (Verdict::Ran(changes), _) => break changes,
+                _ if runs == RUNS_MAX => return Err(Stop::Answer(error_reply(super::ask::OLDER_NODE))),
                 (Verdict::Needs(names), back) => {
                     job = back;
                     job.copies.extend(fetch(worker, across, view, &names, &mut writing.watching).await?);

@@ -18,7 +18,7 @@ use crate::env::Env;
 use crate::worker::Worker;
 use engine::Spec;
 use engine::execute::lend::EVENT;
-use engine::execute::on_copies::{Changes, Dumped, Name, Verdict};
+use engine::execute::on_copies::{Changes, Conditions, Dumped, Name, Verdict};
 use engine::spec::{Handler, ScriptCommand, flag};
 use futures_util::future::join_all;
 use proto::resp::{Value, decode, encode_command};
@@ -31,6 +31,10 @@ use storage::meter::{self, Meter};
 pub(super) const SMALL_BYTES_MAX: usize = 16 << 20;
 /// A shard's writes go with EXEC up to this size. Longer ones may meet a limit of the shard, so it takes them first.
 const WITH_EXEC_BYTES_MAX: usize = 64 << 10;
+/// Runs that may meet further keys one by one. After them their slots are copied whole, since a script may make new names each time.
+const RUNS_BY_NAME: usize = 3;
+/// Of a slot that is copied whole. Choice: some hundred milliseconds.
+const SLOT_KEYS_MAX: usize = 65_536;
 pub(super) const TOO_LARGE: &str =
     "CROSSSLOT The keys are of several shards, and too large to be copied: give them one tag";
 const GATHERING: &[u8] = b"-TRYAGAIN The slots of the keys are being moved to one shard\r\n";
@@ -52,7 +56,7 @@ struct Terms {
     events: u32,
     judges: bool,
     no_writes: Option<String>,
-    no_room: Option<String>,
+    is_full: bool,
 }
 
 impl Terms {
@@ -64,7 +68,7 @@ impl Terms {
             events: events.as_int()?.try_into().ok()?,
             judges: judges.as_int()? != 0,
             no_writes: no_writes.as_text().map(String::from),
-            no_room: no_room.as_text().map(String::from),
+            is_full: no_room.as_text().is_some(),
         })
     }
 }
@@ -230,9 +234,7 @@ impl<E: Env> Attempt<'_, E> {
         let bytes: Vec<(NodeId, usize)> =
             self.owners.nodes.iter().copied().zip(reads.iter().map(Read::bytes)).collect();
         let is_large = reads.iter().any(|read| matches!(read, Read::TooLarge(_)));
-        let is_gathering =
-            self.worker.router.gathering.note(&self.worker.shared, &self.slots, &bytes, is_large);
-        if is_large && is_gathering && self.across.may_wait_for_a_move(self.worker) {
+        if self.waits_for_a_move(&bytes, is_large) {
             return Err(Stop::Again(GATHERING.to_vec()));
         }
         let copies = self.complete(&names, reads).await?;
@@ -271,20 +273,55 @@ impl<E: Env> Attempt<'_, E> {
         // By the earliest clock none of the copies has expired.
         let now_ms = terms.iter().map(|terms| terms.now_ms).min();
         let events = terms.iter().fold(0, |all, terms| all | terms.events);
-        let mut job = Job::new(self.across, copies, now_ms, events);
+        let is_full = terms.iter().any(|terms| terms.is_full);
+        let mut job =
+            Job::new(self.across, copies, now_ms, Conditions { events, is_full, ..Conditions::default() });
+        let mut runs = 0;
         loop {
             let (verdict, back) =
                 self.holding.during(self.worker.router.scratch.run(self.worker, job)).await?;
+            (job, runs) = (back, runs + 1);
             let needed = match verdict {
                 Verdict::Ran(changes) => return Ok(changes),
-                Verdict::Needs(needed) => needed,
+                Verdict::Needs(needed) if runs < RUNS_BY_NAME => needed,
+                Verdict::Needs(needed) => self.rest_of_slots(&mut job, &needed).await?,
             };
             let names = self.owners.split(&needed);
             let reads = names.iter().enumerate().map(|(at, names)| self.read(at, names, SMALL_BYTES_MAX));
             let reads = join_all(reads).await.into_iter().collect::<Result<_, _>>()?;
-            job = back;
             job.copies.extend(self.complete(&names, reads).await?);
         }
+    }
+
+    /// All keys in the slots of these, as far as the job has no copies of them yet. It notes the slots as whole.
+    async fn rest_of_slots(&self, job: &mut Job, needed: &BTreeSet<Name>) -> Result<BTreeSet<Name>, Stop> {
+        let mut names = BTreeSet::new();
+        for (db, slot) in BTreeSet::from_iter(needed.iter().map(|(db, key)| (*db, Slot::of_key(key)))) {
+            let at = self.owners.place_of(slot);
+            let command = hop(&[b"KEYS", &text(SLOT_KEYS_MAX), &text(db), &text(slot.number())]);
+            let reply = reply_of(self.holding.during(self.holding.ask(at, &command, 1)).await)?;
+            let keys = match decode(&reply) {
+                Ok(Some((Value::Array(keys), _))) => keys,
+                Ok(Some((Value::Int(_), _)))
+                    if self.waits_for_a_move(&[(self.owners.nodes[at], meter::BYTES_MAX)], true) =>
+                {
+                    return Err(Stop::Again(GATHERING.to_vec()));
+                }
+                Ok(Some((Value::Int(_), _))) => return Err(Stop::Answer(error_reply(TOO_LARGE))),
+                _ => return Err(Stop::Answer(reply)),
+            };
+            names.extend(keys.iter().filter_map(Value::as_bytes).map(|key| (db, key.to_vec())));
+            job.conditions.whole_slots.insert((db, slot));
+        }
+        job.copies.iter().for_each(|(db, copy)| _ = names.remove(&(*db, copy.key.clone())));
+        Ok(names)
+    }
+
+    /// Counts the bytes that are copied from each node. True: that is too much, and the slots are on their way to one shard.
+    fn waits_for_a_move(&self, bytes: &[(NodeId, usize)], is_large: bool) -> bool {
+        let is_gathering =
+            self.worker.router.gathering.note(&self.worker.shared, &self.slots, bytes, is_large);
+        is_large && is_gathering && self.across.may_wait_for_a_move(self.worker)
     }
 
     /// F7: the owners judge the commands that have run, unless the user has no limits there.
@@ -317,10 +354,7 @@ impl<E: Env> Attempt<'_, E> {
             .iter()
             .for_each(|(slot, event)| parts[self.owners.place_of(*slot)].push((EVENT.to_vec(), event)));
         for (terms, flags) in terms.iter().zip(&flags) {
-            let refusals = [(&terms.no_room, flag::DENYOOM), (&terms.no_writes, flag::WRITE)];
-            if let Some(refusal) =
-                refusals.iter().find_map(|(text, of)| text.as_ref().filter(|_| flags & of != 0))
-            {
+            if let Some(refusal) = terms.no_writes.as_ref().filter(|_| flags & flag::WRITE != 0) {
                 return Err(Stop::Answer(self.across.refusal(refusal)));
             }
         }

@@ -9,7 +9,7 @@ use crate::shared::Shared;
 use crate::shared::batch_state::BatchState;
 use crate::worker::Worker;
 use crate::worker::host::{HostFns, NodeHost};
-use engine::execute::on_copies::{Dumped, Scratch, Verdict};
+use engine::execute::on_copies::{Conditions, Dumped, Scratch, Verdict};
 use engine::script::Scripts;
 use engine::{Error, Local, Session};
 use std::cell::RefCell;
@@ -33,16 +33,15 @@ pub(super) struct Job {
     session: Session,
     /// `None`: this node's clock.
     now_ms: Option<i64>,
-    events: u32,
+    pub conditions: Conditions,
 }
 
 impl Job {
-    /// `events`: as `notify-keyspace-events`.
     pub fn new<E: Env>(
         across: &Across<E>,
         copies: Vec<(u16, Dumped)>,
         now_ms: Option<i64>,
-        events: u32,
+        conditions: Conditions,
     ) -> Box<Job> {
         let connection = &across.answer.connection;
         let (own, mut session) = (connection.session.borrow(), Session::new(connection.id));
@@ -50,7 +49,7 @@ impl Job {
         session.set_user(own.user().cloned(), true);
         let (commands, is_command, client) =
             (across.queue.clone(), across.is_command, connection.client.clone());
-        Box::new(Job { copies, commands, is_command, client, session, now_ms, events })
+        Box::new(Job { copies, commands, is_command, client, session, now_ms, conditions })
     }
 }
 
@@ -67,7 +66,11 @@ impl ScratchThread {
     /// Returns the job too, so that it can run again.
     pub async fn run<E: Env>(&self, worker: &Worker<E>, job: Box<Job>) -> Result<(Verdict, Box<Job>), Stop> {
         let refuse = |error: &dyn ToString| Stop::Answer(error_reply(&error.to_string()));
-        let (shared, scripts) = (&worker.shared, self.scripts.get_or_init(Arc::default));
+        let shared = &worker.shared;
+        let scripts = self.scripts.get_or_init(|| {
+            let (env, begun) = (shared.env.clone(), shared.env.now().mono);
+            Arc::new(Scripts::with_clock(move || env.now().mono.since(begun)))
+        });
         if self.orders.borrow().is_none() {
             let (orders, jobs) = mpsc::unbounded_channel();
             let (node, functions, scripts, index) =
@@ -125,7 +128,7 @@ async fn serve<E: Env>(
                 transaction = [&[flow(b"multi")], &job.commands[..], &[flow(b"exec")]].concat();
                 &transaction
             };
-            scratch.run(&mut context, &mut job.session.lend(), &copies, commands, job.events)
+            scratch.run(&mut context, &mut job.session.lend(), &copies, commands, &job.conditions)
         });
         let has_script = job.commands.iter().any(|(spec, _)| spec.has(engine::spec::flag::SCRIPT));
         // A script that was stopped has done a part of its work.

@@ -96,6 +96,9 @@ pub(super) fn run(
         (b"OPEN" | b"PREPARE" | b"DECIDE" | b"OUTCOME" | b"FINISH" | b"FORGET", _) => {
             return decision::run(context, session, &args[2..], out).map(|()| Outcome::Done);
         }
+        (b"KEYS", &[count_max, db, slot]) => {
+            return lend::list_keys(context, session, [count_max, db, slot], out);
+        }
         (b"JUDGE", calls) => lend::judge(context, session, calls)?,
         (b"TERMS", []) => {
             return Ok(if lend::terms(context, session, spec, out) {

@@ -3,13 +3,16 @@
 //!
 //! Invariant: from the hold to the end of the writes, keys are looked at as of one moment, and none expires or is evicted.
 
-use super::admission;
+use super::Outcome;
+use super::admission::{self, Route};
+use super::locks::Locks;
 use super::session::{Lending, Multi, Step};
 use crate::acl::Context;
 use crate::keys::{Keys, evict};
 use crate::spec::Group;
 use crate::text::number::parse_i64;
 use crate::{Args, Error, ExecContext, Session, Spec};
+use proto::Slot;
 use proto::resp::{Reply, arguments};
 use storage::{Keyspace, Kind, ValueRef};
 
@@ -54,6 +57,38 @@ pub(super) fn queue(context: &ExecContext, session: &mut Session, args: Args) ->
     multi.lending = Some(Box::new(lending));
     session.multi = Some(Box::new(multi));
     Ok(())
+}
+
+/// `KEYS count-max db slot` answers the keys of a slot that the router holds, or their number if they are more.
+pub(super) fn list_keys(
+    context: &mut ExecContext,
+    session: &Session,
+    [count_max, db, slot]: [&[u8]; 3],
+    out: &mut Reply,
+) -> Result<Outcome, Error> {
+    let (count_max, db): (u64, u16) = (number(count_max)?, database(context, db)?);
+    let slot = Slot::new(number(slot)?).ok_or(Error::Syntax)?;
+    if !matches!(admission::route(context, session, &[slot], 0)?, Route::Here) {
+        return Err(Error::TryAgain);
+    }
+    let Ok(mut locks) = Locks::take(&context.engine.keyspace, &[slot]) else {
+        return Ok(Outcome::Busy(slot));
+    };
+    let table = locks.guard(slot).db(db);
+    if table.len() > count_max {
+        out.int(table.len() as i64);
+        return Ok(Outcome::Done);
+    }
+    let (mut names, mut cursor) = (Vec::new(), 0);
+    loop {
+        cursor = table.scan(cursor, &mut |entry| names.push(entry.key().to_vec()));
+        if cursor == 0 {
+            break;
+        }
+    }
+    out.array(names.len());
+    names.iter().for_each(|name| out.bulk(name));
+    Ok(Outcome::Done)
 }
 
 /// The type that a write may bring to a shard, if an older replica would drop it.

@@ -8,6 +8,7 @@ use super::split::other_db;
 use crate::acl::{Context, Denied};
 use crate::script::cache::parse_sha;
 use crate::script::{self, Scripts};
+use crate::settings::EvictionPolicy;
 use crate::spec::{Handler, flag};
 use crate::stats::Stats;
 use crate::{Args, Engine, Error, ExecContext, Session, Settings, Spec, execute};
@@ -31,6 +32,18 @@ pub struct Dumped {
 /// A database and a key.
 #[doc(hidden)]
 pub type Name = (u16, Vec<u8>);
+
+/// What the owners of the copies have said beside them.
+#[doc(hidden)]
+#[derive(Default)]
+pub struct Conditions {
+    /// As `notify-keyspace-events`.
+    pub events: u32,
+    /// One of them has no memory left, so the commands run as at a full server.
+    pub is_full: bool,
+    /// Slots, each with a database, that have no other keys than the copies.
+    pub whole_slots: BTreeSet<(u16, Slot)>,
+}
 
 /// What a run on copies has come to.
 #[doc(hidden)]
@@ -83,7 +96,7 @@ impl Scratch {
         Scratch { stats: Stats::new(engine.table.len()), engine, writes, seed, scripts_seen: None }
     }
 
-    /// Runs a client's commands, at the time of `context`. `events`: as `notify-keyspace-events`. `Err`: they have used more than the slots
+    /// Runs a client's commands, at the time of `context`. `Err`: they have used more than the slots
     /// of the copies, or a copy cannot be made.
     pub fn run(
         &mut self,
@@ -91,7 +104,7 @@ impl Scratch {
         session: &mut Session,
         copies: &[(u16, &Dumped)],
         commands: &[(&'static Spec, Vec<Vec<u8>>)],
-        events: u32,
+        conditions: &Conditions,
     ) -> Result<Verdict, Error> {
         self.take_scripts(context.engine, commands);
         self.engine.keyspace.query_share().set_max(context.engine.keyspace.query_share().room());
@@ -100,10 +113,16 @@ impl Scratch {
             maxmemory: 0,
             min_replicas_to_write: 0,
             region_homes: Default::default(),
-            notify_keyspace_events: events,
+            notify_keyspace_events: conditions.events,
             ..context.settings.clone()
         };
-        let mut host = Confined::new(context.host, copies, self.engine.keyspace.databases());
+        let full = conditions.is_full.then(|| Settings {
+            maxmemory: 1,
+            maxmemory_policy: EvictionPolicy::NoEviction,
+            ..settings.clone()
+        });
+        let mut host =
+            Confined::new(context.host, copies, &conditions.whole_slots, self.engine.keyspace.databases());
         let restored = copies.iter().try_for_each(|(db, copy)| self.restore(*db, copy, &settings, &mut host));
         if restored.is_ok() && host.needs.is_empty() {
             let closed = self.engine.keyspace.gate().close();
@@ -127,7 +146,12 @@ impl Scratch {
             };
             let mut out = Reply::new(session.is_resp3);
             session.never_waits = true;
-            for (spec, args) in commands {
+            for (at, (spec, args)) in commands.iter().enumerate() {
+                // Those before the last one are only queued.
+                if let Some(full) = full.as_ref().filter(|_| at + 1 == commands.len()) {
+                    (own.settings, own.beside_bytes) = (full, full.maxmemory + 1);
+                    own.watched = super::admission::watched(&own.status, full);
+                }
                 out.clear();
                 let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
                 execute(&mut own, session, &Ok(spec), &args, None, &mut out);
@@ -234,7 +258,13 @@ pub fn run(
     seed: [u64; 2],
 ) -> Result<Run, Error> {
     let copies = Vec::from_iter(keys.iter().map(|copy| (session.db, copy)));
-    match Scratch::new(context.engine, scripts, seed).run(context, session, &copies, commands, 0)? {
+    match Scratch::new(context.engine, scripts, seed).run(
+        context,
+        session,
+        &copies,
+        commands,
+        &Conditions::default(),
+    )? {
         Verdict::Needs(_) => Err(beyond("other keys")),
         Verdict::Ran(Changes { reply, writes, .. }) => {
             Ok(Run { reply, writes: writes.into_iter().flat_map(|write| write.command).collect() })
@@ -295,6 +325,7 @@ struct Confined<'a> {
     databases: u16,
     names: BTreeSet<Name>,
     slots: BTreeSet<Slot>,
+    whole_slots: &'a BTreeSet<(u16, Slot)>,
     needs: BTreeSet<Name>,
     beyond: Option<&'static str>,
     /// Of the key whose event is published next.
@@ -303,12 +334,18 @@ struct Confined<'a> {
 }
 
 impl<'a> Confined<'a> {
-    fn new(node: &'a mut dyn Host, copies: &[(u16, &Dumped)], databases: u16) -> Confined<'a> {
+    fn new(
+        node: &'a mut dyn Host,
+        copies: &[(u16, &Dumped)],
+        whole_slots: &'a BTreeSet<(u16, Slot)>,
+        databases: u16,
+    ) -> Confined<'a> {
         Confined {
             node,
             databases,
             names: copies.iter().map(|(db, copy)| (*db, copy.key.clone())).collect(),
             slots: copies.iter().map(|(_, copy)| Slot::of_key(&copy.key)).collect(),
+            whole_slots,
             needs: BTreeSet::new(),
             beyond: None,
             event_slot: Slot::default(),
@@ -317,9 +354,13 @@ impl<'a> Confined<'a> {
     }
 
     fn uses(&mut self, name: Name) {
-        if !self.slots.contains(&Slot::of_key(&name.1)) {
+        let slot = Slot::of_key(&name.1);
+        if !self.slots.contains(&slot) {
             self.beyond = Some("other keys");
-        } else if name.0 < self.databases && !self.names.contains(&name) {
+        } else if name.0 < self.databases
+            && !self.names.contains(&name)
+            && !self.whole_slots.contains(&(name.0, slot))
+        {
             self.needs.insert(name);
         }
     }
@@ -351,10 +392,10 @@ impl Host for Confined<'_> {
         let Ran { spec, args, db, .. } = *ran;
         let places = spec.key_positions(args).unwrap_or_default();
         let has_pattern = spec.has(flag::ANY_KEY) && script::reach::has_pattern(args);
-        let is_of_all = spec.has(flag::WHOLE_DB | flag::EXCLUSIVE | flag::SCATTERED)
-            || matches!(spec.command.run, Handler::Engine(_));
-        if is_of_all || has_pattern {
+        if spec.has(flag::WHOLE_DB | flag::EXCLUSIVE | flag::SCATTERED) || has_pattern {
             self.beyond = Some("other keys");
+        } else if matches!(spec.command.run, Handler::Engine(_)) {
+            self.beyond = Some("a command of the server");
         }
         places.iter().for_each(|place| self.uses((db, args[*place].to_vec())));
         other_db(spec, args).into_iter().for_each(|(db, key)| self.uses((db, key.to_vec())));
