@@ -35,7 +35,7 @@ fn a_setting_of_the_cluster_is_set_at_one_node() {
     wait_for("the setting after a restart", || (timeout_of(&nodes[1]) == "3000").then_some(()));
     nodes[1].client().ok("CLUSTER CONFIG SET cluster-node-timeout 15000");
     wait_for("the next value", || (timeout_of(&nodes[0]) == "15000").then_some(()));
-    let refused = nodes[0].client().call("CLUSTER CONFIG SET maxmemory 1gb");
+    let refused = nodes[0].client().call("CLUSTER CONFIG SET maxclients 100");
     assert!(
         matches!(&refused, Value::Error(text) if text.contains("CONFIG SET changes others")),
         "{refused:?}"

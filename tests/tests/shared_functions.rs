@@ -109,12 +109,15 @@ fn without_the_directive_a_shard_gets_the_libraries_with_its_first_slots() {
         [load(old, "app", "1"), load(old, "both", "2"), load(new, "both", "3")],
         ["app", "both", "both"]
     );
-    let reshard =
-        || cli::succeeds(cli::cluster(&[], &["reshard", &address, "--to", &new.id, "--slots", "5", "--yes"]));
-    reshard();
-    assert_eq!([new.server.run("FCALL app 0"), new.server.run("FCALL both 0")], ["1", "3"]);
-    new.client().ok("FUNCTION DELETE app");
-    reshard();
+    let reshard = || cli::cluster(&[], &["reshard", &address, "--to", &new.id, "--slots", "5", "--yes"]);
+    let refused = reshard().output().expect("it runs");
+    assert!(!refused.status.success() && cli::text(&refused).contains("another version of library both"));
+    new.client().ok("FUNCTION DELETE both");
+    cli::succeeds(reshard());
+    assert_eq!([new.server.run("FCALL app 0"), new.server.run("FCALL both 0")], ["1", "2"]);
+    ["app", "both"].iter().for_each(|name| _ = new.client().ok(&format!("FUNCTION DELETE {name}")));
+    load(new, "both", "3");
+    cli::succeeds(reshard());
     let said = cli::text(&cli::cluster(&[], &["check", &address]).output().unwrap());
     assert!(said.contains(&format!("Library app is missing at {}.", new.address())), "{said}");
     assert!(said.contains("Library both differs"), "{said}");

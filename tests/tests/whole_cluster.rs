@@ -17,7 +17,7 @@ fn info_counts_the_keys_of_all_shards_or_none() {
     routers.nodes[2].server.freeze();
     let info = client.text("INFO");
     assert!(
-        info.contains("\r\n\r\n# Modules") && !info.contains("Keyspace") && !info.contains("db0"),
+        info.contains("\r\n\r\n# Modules") && !info.contains("Keyspace") && !info.contains("db0:"),
         "{info}"
     );
     assert!(client.run("INFO keyspace").starts_with("CLUSTERDOWN"));

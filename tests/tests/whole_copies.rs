@@ -119,7 +119,7 @@ fn a_slot_gets_no_new_owner_that_has_lost_keys_of_it() {
 fn a_refused_transaction_of_the_router_ends_its_watch() {
     let cluster = Cluster::start();
     let (mut client, mut other) = (cluster.client(), cluster.client());
-    for refused in ["RENAME a b", "NO-SUCH-COMMAND"] {
+    for refused in ["SCAN 0", "NO-SUCH-COMMAND"] {
         client.ok("WATCH c");
         client.ok("MULTI");
         client.call(refused);

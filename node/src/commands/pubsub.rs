@@ -287,7 +287,11 @@ fn publish<E: Env>(cx: &mut HostCx<E>, space: Space) -> Outcome {
     if Outbox::is_full(backlog) && !cx.is_nested() {
         let (reply, is_answered) = (cx.pending_reply(), cx.session.reply_mode == ReplyMode::On);
         outbox.when_room(move || {
-            reply.answer(|out| is_answered.then(|| out.int(receivers)).unwrap_or_default())
+            reply.answer(|out| {
+                if is_answered {
+                    out.int(receivers)
+                }
+            })
         });
         return Ok(HostOutcome::Later);
     }

@@ -172,8 +172,6 @@ const FIELDS: &[(&str, &str, Kind)] = &[
     ("pubsub_channels", "pubsub_channels", G),
     ("pubsub_patterns", "pubsub_patterns", G),
     ("pubsubshard_channels", "pubsubshard_channels", G),
-    ("pubsub_dropped_messages", "pubsub_dropped_messages_total", C),
-    ("pubsub_loss_disconnections", "pubsub_loss_disconnections_total", C),
     ("latest_fork_usec", "latest_fork_seconds", G),
     ("migrate_cached_sockets", "migrate_cached_sockets_total", G),
     ("slave_expires_tracked_keys", "slave_expires_tracked_keys", G),
@@ -228,6 +226,8 @@ const FIELDS: &[(&str, &str, Kind)] = &[
     ("connected_priority_clients", "shoal_connected_priority_clients", G),
     ("rejected_priority_connections", "shoal_rejected_priority_connections_total", C),
     ("rejected_queries", "shoal_rejected_queries_total", C),
+    ("pubsub_dropped_messages", "shoal_pubsub_dropped_messages_total", C),
+    ("pubsub_loss_disconnections", "shoal_pubsub_loss_disconnections_total", C),
     ("region_clock_ahead_ms", "shoal_region_clock_ahead_ms", G),
     // Replication
     ("connected_slaves", "connected_slaves", G),

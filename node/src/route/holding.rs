@@ -124,7 +124,10 @@ impl<'a, E: Env> Holding<'a, E> {
     pub async fn during<T>(&self, work: impl Future<Output = T>) -> T {
         self.worker.flush_links();
         let mut work = std::pin::pin!(work);
-        while self.can_renew {
+        if !self.can_renew {
+            return work.await;
+        }
+        loop {
             let left = RENEWAL.saturating_sub(self.now().since(self.renewed.get()));
             if let Ok(done) = tokio::time::timeout(left, &mut work).await {
                 return done;
@@ -133,7 +136,6 @@ impl<'a, E: Env> Holding<'a, E> {
             (0..self.links.len()).for_each(|at| drop(self.ask(at, &hop(&[b"KEEP"]), 1)));
             self.worker.flush_links();
         }
-        work.await
     }
 
     /// Makes sure that no hold has ended, nor will at once.

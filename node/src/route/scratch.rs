@@ -88,9 +88,7 @@ impl ScratchThread {
             match tokio::time::timeout(LOOK, &mut answer).await {
                 Ok(Ok((verdict, job))) => return Ok((verdict.map_err(|error| refuse(&error))?, job)),
                 Ok(Err(_)) => return Err(Stop::Again(Vec::new())),
-                Err(_) => {
-                    _ = scripts.control.stop(shared.env.now().mono, patience(shared).as_millis() as u64)
-                }
+                Err(_) => scripts.control.stop(shared.env.now().mono, patience(shared).as_millis() as u64),
             }
         }
     }

@@ -122,7 +122,8 @@ impl<E: Env> Sender<E> {
             target.command(&[b"FUNCTION", b"LOAD", &library.text]).await?;
             match target.any_reply().await? {
                 Value::Error(error) if error == format!("ERR Library '{name}' already exists") => {
-                    if has_other_text(target, name, &library.text).await? {
+                    let differs = has_other_text(target, name, &library.text).await?;
+                    if differs {
                         return Err(LinkEnd::Refused(format!(
                             "ERR It has another version of library {name}. {REMEDY}"
                         )));
