@@ -159,7 +159,7 @@ fn an_earlier_release_in_another_region_has_no_level() {
     let (eu, mut us) = (Server::shoal(args), Server::start_binary(&earlier_release(), args));
     regions::unite(&[&eu, &us]);
     let before = earlier_release();
-    for (program, level) in [(&*before, "0"), (shoal_binary(), "2"), (&*before, "0")] {
+    for (program, level) in [(&*before, "0"), (shoal_binary(), "3"), (&*before, "0")] {
         us.shut_down("SAVE");
         us.restart_as(program, args);
         [&eu, &us].iter().for_each(|region| _ = region.client().ok("INCR count"));
