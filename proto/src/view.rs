@@ -198,6 +198,11 @@ impl ClusterView {
     pub fn lowest_level(&self, nodes: impl IntoIterator<Item = NodeId>) -> Option<FeatureLevel> {
         FeatureLevel::lowest(nodes.into_iter().map(|id| self.release(id).map(Release::level)))
     }
+    /// As [`ClusterView::lowest_level`], among all nodes.
+    #[doc(hidden)]
+    pub fn lowest_level_of_all(&self) -> Option<FeatureLevel> {
+        self.lowest_level(self.nodes.iter().map(|node| node.id))
+    }
 
     #[inline]
     pub fn owner(&self, slot: Slot) -> Option<&NodeView> {

@@ -24,8 +24,7 @@ pub fn is_decided(name: &str) -> bool {
 /// at every port.
 pub(crate) fn is_for_all_nodes<E: Env>(cx: &HostCx<E>, name: &str) -> bool {
     let is_at_router = |view: &ClusterView| {
-        cx.host.client.door == Door::Router
-            && view.lowest_level(view.nodes.iter().map(|node| node.id)) >= Some(FeatureLevel::WHOLE_CLUSTER)
+        cx.host.client.door == Door::Router && view.lowest_level_of_all() >= Some(FeatureLevel::WHOLE_CLUSTER)
     };
     let has_value =
         || cx.shared().topology.load().as_ref().is_some_and(|topology| topology.setting(name).is_some());
@@ -56,8 +55,10 @@ pub fn decide<E: Env>(
                 return reply.answer(|out| out.ok());
             }
             tokio::task::spawn_local(async move {
-                until_all_have_this_version(&shared).await;
-                reply.answer(|out| out.ok());
+                match until_all_have_this_version(&shared).await {
+                    Ok(()) => reply.answer(|out| out.ok()),
+                    Err(text) => reply.answer(|out| out.error(&text)),
+                }
             });
         })
     };

@@ -24,7 +24,7 @@ pub fn info_text<E: Env>(shared: &Shared<E>, view: &ClusterView) -> String {
     const USUAL_BYTES: usize = 672;
     let status = shared.control.status().clone();
     let yes_or_no = |is| if is { &"yes" } else { &"no" };
-    let level = view.lowest_level(view.nodes.iter().map(|node| node.id));
+    let level = view.lowest_level_of_all();
     let lines: [(&str, &dyn Display); _] = [
         ("cluster_state", if view.is_ok { &"ok" } else { &"fail" }),
         ("cluster_slots_assigned", &view.slots_assigned()),

@@ -81,7 +81,9 @@ pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         if let Err(text) = decide(&shared, settings).await {
             return reply.answer(|out| out.error(&text));
         }
-        until_all_have_this_version(&shared).await;
+        if let Err(text) = until_all_have_this_version(&shared).await {
+            return reply.answer(|out| out.error(&text));
+        }
         if let Some(question) = awaited
             && let Err(text) = ask::ask_all(&shared, &question).await
         {
