@@ -5,6 +5,8 @@
 #![forbid(unsafe_code)]
 
 pub mod copy;
+#[doc(hidden)]
+pub mod decision;
 pub mod file_text;
 pub mod ids;
 pub mod limits;

@@ -19,6 +19,12 @@ CARGO_TEST = [os.environ.get("CARGO", "cargo"), "test", "--workspace", "--lib"]
 
 # Name: the file, a text that it has once, what stands there instead, and the test. ON is true in the mutant, and OLD is the text.
 MUTANTS = {
+    "x6-part-dropped-while-open": (
+        "proto/src/decision.rs", "Known::Open | Known::Prepared => None,", "Known::Open if ON => Some(Fate::Drop), OLD",
+        "a_transaction_is_whole_or_absent_in_every_order_of_steps_and_failures"),
+    "x7-decision-forgotten-while-prepared": (
+        "proto/src/decision.rs", "self != Known::Nothing", "OLD && !(ON && self == Known::Prepared)",
+        "a_transaction_is_whole_or_absent_in_every_order_of_steps_and_failures"),
     "writes-pass-a-job": (
         "node/engine/src/commands/graph/turn.rs", "queue.is_in_use |= is_first;", "if !ON { OLD }",
         "writes_queue_behind_a_job_in_order_and_reads_pass"),

@@ -1,4 +1,4 @@
-//! Transactions over several shards whose router or whose former primary is gone (F12). The primary asks the other shards, and then runs
+//! Transactions over several shards whose router or whose former primary is gone (X6, X7). The primary asks the other shards, and then runs
 //! its part, drops it, or forgets its decision.
 
 use crate::env::Env;
@@ -10,6 +10,7 @@ use crate::shared::Shared;
 use engine::execute::decision::Record;
 use futures_util::future::join_all;
 use proto::NodeId;
+use proto::decision::{Fate, Known};
 use proto::resp::Value;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,19 +41,16 @@ pub(crate) async fn run<E: Env>(shared: Arc<Shared<E>>) {
 async fn resolve<E: Env>(shared: &Shared<E>, record: Record<'_>) -> Option<()> {
     let myself = shared.view.load().as_ref()?.myself;
     let id = match record {
-        Record::Prepared { id, decider, user } => match outcome(shared, decider, id).await?.as_str() {
-            "COMMITTED" => return finish(shared, myself, id, user).await,
-            "NONE" => {
-                tracing::info!(
-                    "The part of a transaction over several shards is dropped: it was not committed"
-                );
-                id
+        Record::Prepared { id, decider, user } => {
+            if outcome(shared, decider, id).await?.fate_of_part()? == Fate::Run {
+                return finish(shared, myself, id, user).await;
             }
-            _ => return None,
-        },
+            tracing::info!("The part of a transaction over several shards is dropped: it was not committed");
+            id
+        }
         Record::Committed { id, shards } => {
             for shard in shards {
-                outcome(shared, shard, id).await.filter(|outcome| outcome == "NONE")?;
+                outcome(shared, shard, id).await.filter(|known| !known.needs_decision())?;
             }
             id
         }
@@ -62,14 +60,14 @@ async fn resolve<E: Env>(shared: &Shared<E>, record: Record<'_>) -> Option<()> {
 }
 
 /// What the primary of a shard knows of a transaction.
-async fn outcome<E: Env>(shared: &Shared<E>, shard: &[u8], id: &[u8]) -> Option<String> {
+async fn outcome<E: Env>(shared: &Shared<E>, shard: &[u8], id: &[u8]) -> Option<Known> {
     let view = shared.view.load_full()?;
     let Some(member) = view.nodes.iter().find(|node| node.shard.to_string().as_bytes() == shard) else {
         tracing::warn!("A transaction over several shards may be half done: one of its shards is no more");
-        return Some("NONE".into());
+        return Some(Known::Nothing);
     };
     let mut link = open(shared, target(&view, To::Shard(member.shard), b"")?, None).await.ok()?;
-    call(&mut link, &[b"CLUSTER", b"HOP", b"OUTCOME", id]).await?.as_text().map(String::from)
+    call(&mut link, &[b"CLUSTER", b"HOP", b"OUTCOME", id]).await?.as_text().and_then(Known::of_word)
 }
 
 /// Runs a part with the rights of its user, if there still is one.

@@ -17,6 +17,8 @@ mod plan;
 mod world;
 
 #[cfg(test)]
+mod decisions;
+#[cfg(test)]
 mod directed;
 #[cfg(test)]
 mod directed_care;

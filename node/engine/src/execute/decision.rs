@@ -1,4 +1,4 @@
-//! The decision about a transaction over several shards, where it is to outlive a node (F12).
+//! The decision about a transaction over several shards, where it is to outlive a node (F12, with the rules X1 to X7).
 //!
 //! One shard *decides*: its part and the record `committed` are one unit of its replication stream. Before that, each other shard has
 //! `prepared`: its stream has its part, whose slots stay held at every copy until `done`. So whoever serves these slots next can ask the
@@ -23,6 +23,7 @@ use crate::spec::{Handler, ScriptCommand};
 use crate::text::number::parse_i64;
 use crate::{Args, Engine, Error, ExecContext, Session, Spec};
 use proto::Slot;
+use proto::decision::Known;
 use proto::resp::{Reply, arguments, encode_command};
 use storage::Keyspace;
 
@@ -122,13 +123,14 @@ pub(super) fn run(
         [b"OUTCOME", id] => {
             // Its record is kept before it is closed.
             let is_open = holds.is_open(id);
-            out.simple(match holds.record(id).as_deref().and_then(Record::read) {
-                _ if is_open => "OPEN",
-                Some(Record::Prepared { .. }) => "PREPARED",
-                Some(Record::Committed { .. }) => "COMMITTED",
-                None => "NONE",
-            });
-            // The reply waits until the replicas know as much.
+            let known = match holds.record(id).as_deref().and_then(Record::read) {
+                _ if is_open => Known::Open,
+                Some(Record::Prepared { .. }) => Known::Prepared,
+                Some(Record::Committed { .. }) => Known::Committed,
+                None => Known::Nothing,
+            };
+            out.simple(known.word());
+            // X5: the reply waits until the replicas know as much.
             session.written = context.host.stream_end();
             return Ok(());
         }
