@@ -126,3 +126,43 @@ fn a_router_takes_these_steps() {
     };
     assert_eq!([count(b"prepared"), count(b"committed")], [2, 2]);
 }
+
+/// A prepared part that waits for a deciding shard, at which the transaction stays open while the result lives.
+fn undecided(nodes: &[ClusterNode]) -> impl FnMut() + use<> {
+    let [mut decider, other] = prepared(nodes);
+    drop(other);
+    move || assert_eq!(decider.text("CLUSTER HOP KEEP"), "HELD")
+}
+
+#[test]
+fn a_client_that_waits_for_a_held_slot_holds_up_no_other_and_no_longer_than_router_hold() {
+    let nodes = cluster();
+    let ports = [4, 1].map(|at| nodes[at].open_router());
+    let mut keep_open = undecided(&nodes);
+    for port in ports {
+        let [mut waiting, mut other] =
+            [port; 2].map(|port| Client::connect(port).expect("the router listens"));
+        waiting.send_raw(b"GET a\r\nSET a 0\r\n").expect("sent");
+        // The key `d` is of the same shard.
+        eventually("it has waited for long enough", || {
+            keep_open();
+            assert_eq!(other.run("EXISTS d"), "0");
+            waiting.has_reply()
+        });
+        assert!(waiting.receive_text().starts_with("TRYAGAIN"));
+        eventually("so has its next command", || (keep_open(), waiting.has_reply()).1);
+        assert!(waiting.receive_text().starts_with("TRYAGAIN"));
+    }
+    drop(keep_open);
+    assert_eq!(value(&nodes[1], "a"), "100");
+}
+
+#[test]
+fn flushall_waits_for_a_part_that_is_held() {
+    let nodes = cluster();
+    let ([mut decider, mut other], mut client) = (prepared(&nodes), nodes[1].client());
+    client.send(&["FLUSHALL"]).expect("sent");
+    commit(&nodes, &mut decider);
+    assert_eq!((other.run("EXEC"), client.receive_text()), ("130".into(), "OK".into()));
+    assert_eq!(client.run("EXISTS a"), "0");
+}

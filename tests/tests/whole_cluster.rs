@@ -150,3 +150,25 @@ fn info_counts_the_bytes_of_routed_answers_and_of_those_that_end_a_wait() {
     let sent: u64 = client.info("total_net_output_bytes").parse().expect("a number");
     assert!((10_300_000..20_000_000).contains(&sent), "{sent}");
 }
+
+#[test]
+fn a_change_that_a_serving_primary_has_not_confirmed_is_not_ok() {
+    let routers = Routers::of(Cluster::new().shards(3).args(&[
+        "--cluster-node-timeout",
+        "15000",
+        "--router-hold",
+        "500",
+    ]));
+    let mut client = routers.client(0);
+    routers.nodes[2].server.freeze();
+    for line in ["FT.CREATE index SCHEMA name TEXT", "CONFIG SET maxmemory-policy allkeys-lru"] {
+        let reply = client.run(line);
+        assert!(
+            reply.contains(&format!("the primary {} has not confirmed it", routers.nodes[2].id)),
+            "{reply}"
+        );
+    }
+    routers.nodes[2].server.signal(libc::SIGCONT);
+    eventually("it has the index", || routers.client(2).run("FT._LIST") == "index");
+    assert!(client.run("FT.PROFILE index SEARCH QUERY *").contains("would search one shard only"));
+}

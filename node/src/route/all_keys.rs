@@ -98,7 +98,7 @@ impl<E: Env> Worker<E> {
         command: &[u8],
     ) -> Result<Vec<Vec<u8>>, Vec<u8>> {
         let asked: Vec<_> = links.iter().map(|link| self.ask_link(answer, link, command, 1)).collect();
-        self.flush_links();
+        self.router.links.flush();
         let reply = |heard| match heard {
             Heard::Reply(reply) => Ok(reply),
             Heard::Unrun(refusal) => Err(refusal),

@@ -11,6 +11,7 @@ use crate::worker::connection::{Connection, Phase};
 use engine::execute::away::Join;
 use proto::view::Role;
 use proto::{ClusterView, Epoch, Mono, NodeId, ShardId, Slot};
+use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
@@ -56,6 +57,8 @@ pub struct Routed<E: Env> {
     has_sent_here: Cell<bool>,
     /// Commands that were sent again and are on a link.
     pub(super) resent: Cell<usize>,
+    /// Since nothing was missing, an owner has told it to try again. Each refusal ends a link, so it tries over links of its own.
+    pub(super) is_held_up: Cell<bool>,
     /// All commands whose answers are missing are PUBLISH.
     pub is_publishing: Cell<bool>,
     /// The links to the nodes that watch keys for it. One that has ended stays here until EXEC, which then answers nil.
@@ -293,9 +296,9 @@ impl Parts {
         self.how == Join::AllSucceeded && !error.starts_with(b"-ERR Library not found")
     }
     /// The whole answer, when the last part has come.
-    fn put(&self, place: usize, reply: &[u8]) -> Option<Vec<u8>> {
+    fn put(&self, place: usize, reply: Vec<u8>) -> Option<Vec<u8>> {
         let mut answers = self.answers.borrow_mut();
-        answers[place] = reply.to_vec();
+        answers[place] = reply;
         if answers.iter().any(Vec::is_empty) {
             return None;
         }
@@ -305,7 +308,7 @@ impl Parts {
             say_if_partial(&mut whole, &answers);
         }
         match &self.parent {
-            Some((parent, place)) => parent.put(*place, &whole),
+            Some((parent, place)) => parent.put(*place, whole),
             None => Some(whole),
         }
     }
@@ -325,6 +328,7 @@ impl<E: Env> Default for Routed<E> {
             is_waiting: Cell::new(false),
             has_sent_here: Cell::new(false),
             resent: Cell::new(0),
+            is_held_up: Cell::new(false),
             is_publishing: Cell::new(false),
             watching: RefCell::default(),
             unblocked: Cell::new(None),
@@ -384,6 +388,7 @@ impl<E: Env> Routed<E> {
     /// Another answer is waited for.
     pub fn expect(&self) -> u64 {
         self.has_sent_here.set(self.goes_by_link());
+        self.is_held_up.update(|is| is && self.is_awaiting());
         self.missing.set(self.missing.get() + 1);
         self.last.set(self.last.get() + 1);
         self.last.get()
@@ -455,51 +460,52 @@ impl<E: Env> Routed<E> {
 
 impl<E: Env> Worker<E> {
     /// An answer has come. Its client is added to those that [`Worker::send_answers`] is for.
-    pub(crate) fn answered(
+    pub(crate) fn answered<'r>(
         self: &Rc<Self>,
         mut answer: Answer<E>,
-        reply: &[u8],
+        reply: impl Into<Cow<'r, [u8]>>,
         answered: &mut Vec<Rc<Connection<E>>>,
     ) {
+        let mut reply = reply.into();
         if let Some(asker) = answer.asker.take() {
-            return drop(asker.send(Heard::Reply(reply.to_vec())));
+            return drop(asker.send(Heard::Reply(reply.into_owned())));
         }
         let is_left_out = matches!(answer.to, To::Optional(_))
             && reply.starts_with(b"-")
-            && !answer.part.as_ref().is_some_and(|(parts, _)| parts.fails_by(reply));
-        let reply = if is_left_out { ABSENT } else { reply };
+            && !answer.part.as_ref().is_some_and(|(parts, _)| parts.fails_by(&reply));
+        if is_left_out {
+            reply = ABSENT.into();
+        }
         if let Some(mut page) = answer.page.take() {
-            return match page.add(reply) {
-                Next::Whole(whole) => self.answered(answer, &whole, answered),
+            return match page.add(&reply) {
+                Next::Whole(whole) => self.answered(answer, whole, answered),
                 Next::Ask(slot, command) => {
                     (answer.to, answer.page) = (To::Slot(slot), Some(page));
                     self.ask_on(answer, &command);
                 }
             };
         }
-        let whole = answer.part.as_ref().map(|(parts, place)| parts.put(*place, reply));
-        let reply = match &whole {
-            None => reply,
-            Some(Some(whole)) => whole,
-            Some(None) => return,
-        };
+        if let Some((parts, place)) = &answer.part {
+            let Some(whole) = parts.put(*place, reply.into_owned()) else { return };
+            reply = whole.into();
+        }
         let connection = answer.connection;
         if connection.is_closed() {
             return;
         }
         let routed = connection.routed();
         if routed.last_wait.get() == LastWait::UnderWay {
-            routed.note_reply_to_wait(reply);
+            routed.note_reply_to_wait(&reply);
         }
         let is_wait = matches!(answer.kind, Kind::Wait(_));
         if is_wait {
             connection.client.waits_away.store(false, Ordering::Relaxed);
         }
-        match is_wait && routed.unblocked.take() == Some(true) && is_nil(reply) {
-            true => connection.fill(answer.number, crate::worker::wait::UNBLOCKED),
-            false => connection.fill(answer.number, reply),
+        if is_wait && routed.unblocked.take() == Some(true) && is_nil(&reply) {
+            reply = crate::worker::wait::UNBLOCKED.into();
         }
         self.stats().net_out.add(reply.len() as u64);
+        connection.fill_with(answer.number, reply.into_owned());
         routed.missing.set(routed.missing.get() - 1);
         routed.bytes.update(|sum| sum - answer.bytes);
         connection.client.routed_bytes.store(routed.bytes.get(), Ordering::Relaxed);

@@ -36,7 +36,7 @@ fn question<E: Env>(of: &Answer<E>, to: To) -> (Answer<E>, impl Future<Output = 
 }
 
 impl<E: Env> Worker<E> {
-    /// Sends commands with so many replies over this link, once. They leave with [`Worker::flush_links`].
+    /// Sends commands with so many replies over this link, once. They leave with [`super::links::Links::flush`].
     pub(super) fn ask_link(
         &self,
         of: &Answer<E>,

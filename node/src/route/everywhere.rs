@@ -21,14 +21,16 @@ const REPLACED: &[u8] = b"-ERR A primary was replaced after this connection wrot
 const NO_SYNC: Error = Error::text(
     "ERR SYNC at the router would give the keys of one shard only. Use 'shoal-cli cluster backup', or connect to the port of each primary",
 );
+const NO_PROFILE: Error = Error::text(
+    "ERR FT.PROFILE at the router would search one shard only. Connect to the port of a primary to see its work",
+);
 
 /// For a command of the server that one node cannot answer for all at `router-port`: how the answers of all are joined.
 pub fn of_all_nodes(view: &ClusterView, door: Door, spec: &Spec, args: Args) -> Result<Option<Join>, Error> {
     if door != Door::Router {
         return Ok(None);
     }
-    let is_older =
-        || view.lowest_level(view.nodes.iter().map(|node| node.id)) < Some(FeatureLevel::WHOLE_CLUSTER);
+    let is_older = || view.lowest_level_of_all() < Some(FeatureLevel::WHOLE_CLUSTER);
     let join = match (&*spec.full_name, Scope::of(spec)) {
         // An older node would not take it from the voters.
         ("config|set", _)
@@ -42,6 +44,7 @@ pub fn of_all_nodes(view: &ClusterView, door: Door, spec: &Spec, args: Args) -> 
             };
         }
         ("sync" | "psync", _) if !view.has_all_slots(view.my_primary()) => return Err(NO_SYNC),
+        ("ft.profile", _) if !view.has_all_slots(view.my_primary()) => return Err(NO_PROFILE),
         (_, Some(Scope::AllNodes(join))) => join,
         _ => return Ok(None),
     };
@@ -101,7 +104,7 @@ impl<E: Env> Worker<E> {
         self.send_to_all(view, &asked, how, super::hold::DOWN, answer);
     }
 
-    /// WAIT is about what the client has written, wherever that was.
+    /// F15: WAIT is about what the client has written, wherever that was.
     fn send_wait(self: &Rc<Self>, view: &ClusterView, (args, raw): (Args, &[u8]), answer: Answer<E>) {
         let routed = answer.connection.routed();
         routed.note_written_here(view, answer.connection.session.borrow().written);
@@ -110,6 +113,9 @@ impl<E: Env> Worker<E> {
         // Programs repeat WAIT until it says 1, which it never would after a primary was replaced.
         let in_doubt = if routed.has_waited_in_vain() { REPLACED } else { nobody };
         let Some(mut nodes) = routed.take_written(view) else { return self.answer_later(answer, in_doubt) };
+        if self.shared.env.lacks_rule("F15") {
+            routed.written.take();
+        }
         if nodes.is_empty() {
             nodes.push(view.my_primary());
         }

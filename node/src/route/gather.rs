@@ -88,7 +88,7 @@ fn gather<E: Env>(shared: &Shared<E>, slots: &SlotGroup, bytes: &[(NodeId, usize
     let Some(view) = shared.view.load_full().filter(|view| view.is_ok && view.hints.is_empty()) else {
         return false;
     };
-    if view.lowest_level(view.nodes.iter().map(|node| node.id)) < Some(FeatureLevel::WHOLE_CLUSTER) {
+    if view.lowest_level_of_all() < Some(FeatureLevel::WHOLE_CLUSTER) {
         return false;
     }
     let Some(plan) = Plan::of(&view, known.unwrap_or_default(), slots, bytes, slots_max) else {

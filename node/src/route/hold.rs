@@ -13,6 +13,7 @@ use engine::{Args, Spec};
 use proto::resp::{Refusal, decode, encode_command};
 use proto::view::{Health, Role};
 use proto::{ClusterView, Mono, NodeId, Slot};
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -26,6 +27,30 @@ const ASKING: &[u8] = b"*1\r\n$6\r\nASKING\r\n";
 const OPTIONAL_TRIES: u32 = 2;
 
 pub(super) const DOWN: &[u8] = b"-CLUSTERDOWN The cluster is down\r\n";
+const BEHIND: &[u8] =
+    b"-TRYAGAIN The command has waited behind an earlier one of this client, which had to try again\r\n";
+
+/// The clients with commands that are to be sent again.
+pub(super) struct Retries<E: Env> {
+    clients: RefCell<Vec<Rc<Connection<E>>>>,
+    /// A task sends them.
+    is_running: Cell<bool>,
+}
+
+impl<E: Env> Default for Retries<E> {
+    fn default() -> Self {
+        Retries { clients: RefCell::default(), is_running: Cell::new(false) }
+    }
+}
+
+impl<E: Env> Retries<E> {
+    fn add(&self, connection: Rc<Connection<E>>) {
+        let mut clients = self.clients.borrow_mut();
+        if !clients.iter().any(|other| Rc::ptr_eq(other, &connection)) {
+            clients.push(connection);
+        }
+    }
+}
 
 impl<E: Env> Worker<E> {
     /// The time that a command has spent at an owner does not count as waiting for one.
@@ -59,35 +84,31 @@ impl<E: Env> Worker<E> {
         let place = waiting.partition_point(|other| other.answer.number <= unrun.answer.number);
         waiting.insert(place, unrun);
         drop(waiting);
-        let mut held = self.router.held.borrow_mut();
-        if !held.iter().any(|c| Rc::ptr_eq(c, &connection)) {
-            held.push(connection);
-        }
-        drop(held);
-        if !self.router.is_retrying.replace(true) {
+        self.router.retries.add(connection);
+        if !self.router.retries.is_running.replace(true) {
             tokio::task::spawn_local(self.clone().retry());
         }
     }
 
     async fn retry(self: Rc<Self>) {
         let mut looks = 0u32;
-        while !self.router.held.borrow().is_empty() && !self.is_stopped() {
+        while !self.router.retries.clients.borrow().is_empty() && !self.is_stopped() {
             looks = looks.wrapping_add(1);
             self.retry_held(looks);
-            self.flush_links();
+            self.router.links.flush();
             tokio::time::sleep(LOOK).await;
         }
-        self.router.is_retrying.set(false);
+        self.router.retries.is_running.set(false);
     }
 
     fn retry_held(self: &Rc<Self>, looks: u32) {
         let Some(view) = self.shared.view.load_full() else { return };
-        let held = self.router.held.take();
+        let held = self.router.retries.clients.take();
         let mut answered = Vec::new();
         for connection in held.into_iter().filter(|c| !c.is_closed()) {
             self.send_again(&connection, &view, looks, &mut answered);
             if !connection.routed().unrun.borrow().is_empty() {
-                self.router.held.borrow_mut().push(connection);
+                self.router.retries.clients.borrow_mut().push(connection);
             }
         }
         self.send_answers(answered);
@@ -150,8 +171,9 @@ impl<E: Env> Worker<E> {
                 }
                 Some(node) if !is_over => self.send_anew(view, node, unrun, answered),
                 _ => {
-                    let reply =
-                        unrun.answer.stand_in().map_or_else(|| last_word(&unrun.refusal), <[u8]>::to_vec);
+                    let is_behind = unrun.refusal.is_empty() && connection.routed().is_held_up.get();
+                    let refusal = if is_behind { BEHIND } else { &unrun.refusal };
+                    let reply = unrun.answer.stand_in().map_or_else(|| last_word(refusal), <[u8]>::to_vec);
                     self.answered(unrun.answer, &reply, answered);
                 }
             }
@@ -167,6 +189,8 @@ impl<E: Env> Worker<E> {
         answered: &mut Vec<Rc<Connection<E>>>,
     ) {
         let Unrun { mut answer, mut bytes, mut replies, refusal, .. } = unrun;
+        // F13: all of them, so that they keep their order.
+        answer.is_own |= answer.connection.routed().is_held_up.get();
         let is_of_keys = matches!(answer.to, To::Slot(_)) && answer.asker.is_none() && answer.page.is_none();
         let mut queue = if is_of_keys { self.commands_of(&bytes) } else { Vec::new() };
         if answer.kind == Kind::Transaction {

@@ -57,9 +57,8 @@ impl<'a, E: Env> Holding<'a, E> {
         let now = Cell::new(worker.shared.env.now().mono);
         let (shared, view) = (&worker.shared, worker.shared.view.load());
         // Replicas have to keep the records too.
-        let keeps_records = |view: &ClusterView| {
-            view.lowest_level(view.nodes.iter().map(|node| node.id)) >= Some(FeatureLevel::WHOLE_CLUSTER)
-        };
+        let keeps_records =
+            |view: &ClusterView| view.lowest_level_of_all() >= Some(FeatureLevel::WHOLE_CLUSTER);
         let is_decided = shared.settings().durability != Durability::Async
             && !across.answer.is_read
             && links.len() > 1
@@ -122,7 +121,7 @@ impl<'a, E: Env> Holding<'a, E> {
 
     /// Sends what was asked, and waits for something. Meanwhile the holds are renewed.
     pub async fn during<T>(&self, work: impl Future<Output = T>) -> T {
-        self.worker.flush_links();
+        self.worker.router.links.flush();
         let mut work = std::pin::pin!(work);
         if !self.can_renew {
             return work.await;
@@ -134,7 +133,7 @@ impl<'a, E: Env> Holding<'a, E> {
             }
             self.renewed.set(self.now());
             (0..self.links.len()).for_each(|at| drop(self.ask(at, &hop(&[b"KEEP"]), 1)));
-            self.worker.flush_links();
+            self.worker.router.links.flush();
         }
     }
 
@@ -232,7 +231,7 @@ impl<'a, E: Env> Holding<'a, E> {
     /// Frees the slots, without waiting for the owners.
     pub fn release(&self) {
         self.links.iter().for_each(|link| self.worker.release(&self.across.answer, link));
-        self.worker.flush_links();
+        self.worker.router.links.flush();
     }
 
     /// The command leaves with the next [`Holding::during`].

@@ -201,7 +201,7 @@ impl<E: Env> Worker<E> {
             asked.push(Box::pin(self.ask_link(answer, &link, command, 1)));
             links.push(link);
         }
-        self.flush_links();
+        self.router.links.flush();
         let first = async {
             match asked.is_empty() {
                 true => std::future::pending().await,
@@ -215,7 +215,7 @@ impl<E: Env> Worker<E> {
             () = tokio::time::sleep(left.unwrap_or(Duration::MAX).min(Duration::from_secs(3600))) => None,
         };
         links.iter().filter(|link| !link.is_idle()).for_each(|link| self.release(answer, link));
-        self.flush_links();
+        self.router.links.flush();
         match heard? {
             Heard::Reply(reply) if is_nil(&reply) => None,
             Heard::Reply(reply) if answer.is_read || !reply.starts_with(b"-") => Some(reply),

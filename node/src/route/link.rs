@@ -16,6 +16,7 @@ use engine::Session;
 use engine::acl::DEFAULT;
 use proto::resp::{DecodeError, Refusal, ReplyEnd, encode_command};
 use proto::{Mono, NodeId};
+use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::io;
@@ -26,6 +27,8 @@ use std::time::Duration;
 
 /// Bytes read at one wake.
 const READ_BYTES: usize = 64 * 1024;
+/// A longer reply goes to its client in the buffer that it was read into.
+const LARGE_BYTES: usize = 1 << 20;
 /// Time for a connection and its greeting.
 const OPEN: Duration = Duration::from_secs(1);
 
@@ -43,6 +46,9 @@ pub struct Key {
 }
 
 impl Key {
+    pub(super) fn is_shared(&self) -> bool {
+        [0, OPTIONAL].contains(&self.client)
+    }
     /// Whether they differ in the client alone.
     pub(super) fn is_like(&self, other: &Key) -> bool {
         (self.node, &self.user, &self.rules, self.is_resp3, self.db)
@@ -143,25 +149,22 @@ impl<E: Env> Link<E> {
     pub fn has_ended(&self) -> bool {
         self.has_refused.get() || self.end.borrow().is_some()
     }
-    /// Notes whether anything has happened since the last look. A command that waits for keys need get no answer.
+    /// Notes whether anything has happened since the last look.
     pub(super) fn look_at_traffic(&self, now: Mono) {
-        let is_due = self
-            .unanswered
-            .borrow_mut()
-            .front()
-            .is_some_and(|sent| !sent.answer.connection.client.waits_away.load(Ordering::Relaxed));
-        if self.has_traffic.take() || !is_due {
+        if self.has_traffic.take() || self.is_idle() {
             self.active.set(now);
         }
+    }
+    pub(super) fn waits_for_keys(&self) -> bool {
+        let mut unanswered = self.unanswered.borrow_mut();
+        unanswered
+            .front()
+            .is_some_and(|sent| sent.answer.connection.client.waits_away.load(Ordering::Relaxed))
     }
     /// It is one client's, and nothing of that client is left on it or at its node.
     pub(super) fn is_spare(&self) -> bool {
         let is_used = self.is_watching.get() || self.is_committing.get() || self.is_named.get();
-        ![0, OPTIONAL].contains(&self.key.client)
-            && self.is_open()
-            && self.is_idle()
-            && !is_used
-            && !self.has_ended()
+        !self.key.is_shared() && self.is_open() && self.is_idle() && !is_used && !self.has_ended()
     }
     /// Goes on over the connection of a spare link, which ends.
     pub(super) fn take_over(&self, spare: &Link<E>) {
@@ -290,7 +293,13 @@ impl<E: Env> Link<E> {
         self.has_traffic.set(true);
         let (mut at, mut reply_end, mut answered) = (0, self.reply_end.get(), Vec::new());
         while let Some(len) = reply_end.find(&input[at..])? {
-            self.take_reply(worker, &input[at..at + len], &mut answered);
+            if at == 0 && len > LARGE_BYTES {
+                let rest = input.split_off(len);
+                input.shrink_to_fit();
+                self.take_reply(worker, std::mem::replace(&mut input, rest).into(), &mut answered);
+                continue;
+            }
+            self.take_reply(worker, input[at..at + len].into(), &mut answered);
             at += len;
         }
         self.reply_end.set(reply_end);
@@ -299,6 +308,7 @@ impl<E: Env> Link<E> {
         if at > 0 {
             input.shrink_to(READ_BYTES);
         }
+        make_room(&mut input);
         *self.input.borrow_mut() = input;
         worker.send_answers(answered);
         Ok(())
@@ -318,11 +328,11 @@ impl<E: Env> Link<E> {
     fn take_reply(
         self: &Rc<Self>,
         worker: &Rc<Worker<E>>,
-        reply: &[u8],
+        reply: Cow<[u8]>,
         answered: &mut Vec<Rc<Connection<E>>>,
     ) {
         self.unserved_since.set(None);
-        if let Some((refusal, command)) = self.refusal(reply) {
+        if let Some((refusal, command)) = self.refusal(&reply) {
             return self.take_refusal(worker, &refusal, command);
         }
         let (lacks_room, error) = {
@@ -331,7 +341,7 @@ impl<E: Env> Link<E> {
             sent.seen += 1;
             if sent.seen < sent.replies {
                 if reply.starts_with(b"-") && sent.error.is_none() {
-                    sent.error = Some(reply.into());
+                    sent.error = Some((*reply).into());
                 }
                 return;
             }
@@ -343,7 +353,7 @@ impl<E: Env> Link<E> {
         let answer = self.unanswered.borrow_mut().pop(|answer, _, _| answer).expect("just seen");
         answer.count_resent(-1);
         if answer.is_watch
-            && reply == b"+OK\r\n"
+            && *reply == *b"+OK\r\n"
             && !answer.connection.is_closed()
             && !self.is_watching.replace(true)
         {
@@ -353,7 +363,7 @@ impl<E: Env> Link<E> {
             // The client has heard QUEUED from the router, and not this error.
             Some(error) => {
                 let reply = [b"-EXECABORT Transaction discarded because of: ", &error[1..]].concat();
-                worker.answered(answer, &reply, answered);
+                worker.answered(answer, reply, answered);
             }
             None => worker.answered(answer, reply, answered),
         }
@@ -365,6 +375,9 @@ impl<E: Env> Link<E> {
         let goes_on = refusal.starts_with(b"-ASK ") || refusal.starts_with(b"-NOSCRIPT ");
         self.has_refused.set(self.has_refused.get() || !goes_on);
         let Some(mut unrun) = self.pop_unrun(refusal) else { return };
+        if refusal.starts_with(b"-TRYAGAIN ") {
+            unrun.answer.connection.routed().is_held_up.set(true);
+        }
         if !command.is_empty() && unrun.replies == 1 && matches!(unrun.answer.kind, Kind::Wait(_)) {
             unrun.bytes = command.to_vec();
         }
@@ -385,6 +398,17 @@ impl<E: Env> Link<E> {
             refusal: refusal.to_vec(),
             is_written,
         })
+    }
+}
+
+/// Lets the buffer of a large string grow eightfold, up to the string's length, since each growth may copy it.
+fn make_room(input: &mut Vec<u8>) {
+    if input.len() < LARGE_BYTES || input.capacity() - input.len() >= READ_BYTES || input[0] != b'$' {
+        return;
+    }
+    let digits = input[1..].split(|byte| *byte == b'\r').next().unwrap_or_default();
+    if let Some(len) = engine::text::number::parse_i64(digits) {
+        input.reserve_exact((len as usize).min(8 * input.len()).saturating_sub(input.len()) + 2 * READ_BYTES);
     }
 }
 

@@ -15,9 +15,11 @@ use crate::shared::Shared;
 use crate::shared::invalidate::{invalidate_all_routed, invalidate_routed};
 use engine::ChangedKey;
 use proto::resp::Value;
+use proto::view::Health;
 use proto::{ClusterView, FeatureLevel, NodeId};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinHandle;
@@ -40,17 +42,21 @@ enum News {
 #[derive(Default)]
 pub struct Listeners {
     tasks: RefCell<BTreeMap<(NodeId, News), JoinHandle<()>>>,
+    /// Nodes that are asked for their events, and have neither answered nor failed to.
+    awaited: Rc<RefCell<BTreeSet<NodeId>>>,
 }
 
 impl Listeners {
     /// Listens to all other nodes while a client wants that.
-    pub(super) fn renew<E: Env>(&self, shared: &Arc<Shared<E>>, view: &ClusterView) {
+    pub(crate) fn renew<E: Env>(&self, shared: &Arc<Shared<E>>, view: &ClusterView) {
+        let hearing = &shared.state.hearing;
+        let wants_events = hearing.is_wanted(shared.env.now().mono, shared.pubsub.has_event_listeners());
         let is_wanted = |&(id, news): &(NodeId, News)| {
             // An older replica would repeat the events of its primary.
             let is_heard =
                 serves_slots(view, id) || view.lowest_level([id]) >= Some(FeatureLevel::WHOLE_CLUSTER);
             let has_clients = match news {
-                News::Events => shared.pubsub.has_event_listeners(),
+                News::Events => wants_events,
                 News::Changes => shared.tracking.has_routed(),
             };
             has_clients && is_heard && id != view.myself
@@ -59,11 +65,17 @@ impl Listeners {
         let wanted: BTreeSet<(NodeId, News)> = all.filter(is_wanted).collect();
         let mut tasks = self.tasks.borrow_mut();
         tasks.extract_if(.., |key, _| !wanted.contains(key)).for_each(|(_, task)| task.abort());
-        for (id, news) in wanted {
-            tasks
-                .entry((id, news))
-                .or_insert_with(|| tokio::task::spawn_local(listen(shared.clone(), id, news)));
+        let mut awaited = self.awaited.borrow_mut();
+        for &(id, news) in &wanted {
+            tasks.entry((id, news)).or_insert_with(|| {
+                awaited.extend((news == News::Events).then_some(id));
+                tokio::task::spawn_local(listen(shared.clone(), id, news, self.awaited.clone()))
+            });
         }
+        // If a node that is not waited for answers later, its subscribers are told of the gap.
+        let is_online = |id: &NodeId| view.node(id).is_some_and(|node| node.health != Health::Failed);
+        awaited.retain(|id| wanted.contains(&(*id, News::Events)) && is_online(id));
+        hearing.set_whole(wants_events && awaited.is_empty());
     }
 }
 
@@ -71,15 +83,22 @@ fn serves_slots(view: &ClusterView, id: NodeId) -> bool {
     view.node(&id).is_some_and(|node| node.serves_slots())
 }
 
-async fn listen<E: Env>(shared: Arc<Shared<E>>, node: NodeId, news: News) {
+async fn listen<E: Env>(
+    shared: Arc<Shared<E>>,
+    node: NodeId,
+    news: News,
+    awaited: Rc<RefCell<BTreeSet<NodeId>>>,
+) {
     let is_owner = || shared.view.load().as_ref().is_some_and(|view| serves_slots(view, node));
-    let mut is_first = true;
     loop {
-        if let Ok(Ok(Opened { stream, input, .. })) =
-            timeout(patience(&shared), begin(&shared, node, news)).await
-        {
-            // The first subscriber has just come, or the node has. A cache may have keys already.
-            if is_owner() && (!is_first || news == News::Changes) {
+        let opened = timeout(patience(&shared), begin(&shared, node, news)).await;
+        // Subscribers have waited for this attempt, or the node has just come. A cache may have keys already.
+        let was_awaited = news == News::Events && awaited.borrow_mut().remove(&node);
+        if was_awaited && awaited.borrow().is_empty() {
+            shared.state.hearing.set_whole(true);
+        }
+        if let Ok(Ok(Opened { stream, input, .. })) = opened {
+            if is_owner() && !was_awaited {
                 tell_of_gap(&shared, node, news);
             }
             let was_owner = hear(&shared, stream, input, is_owner).await;
@@ -87,7 +106,6 @@ async fn listen<E: Env>(shared: Arc<Shared<E>>, node: NodeId, news: News) {
                 tell_of_gap(&shared, node, news);
             }
         }
-        is_first = false;
         tokio::time::sleep(PAUSE).await;
     }
 }

@@ -88,14 +88,14 @@ async fn fetch<E: Env>(
         }
         let node = target(view, To::Slot(Slot::of_key(key)), b"").ok_or(Stop::Again(Vec::new()))?;
         let known = watching.iter().position(|link| link.key.node == node).unwrap_or_else(|| {
-            watching.push(worker.link_of(connection, node, across.client()));
+            watching.push(worker.router.links.of(worker, connection, node, across.client()));
             watching.len() - 1
         });
         watching[known].is_watching.set(true);
         let ask = |verb: &[u8]| worker.ask_link(&across.answer, &watching[known], &encoded(&[verb, key]), 1);
         asked.push([ask(b"WATCH"), ask(b"DUMP"), ask(b"PEXPIRETIME")]);
     }
-    worker.flush_links();
+    worker.router.links.flush();
     let value = |heard| match reply_of(heard)? {
         reply if reply.starts_with(b"-") => Err(Stop::Answer(reply)),
         reply => Ok(decode(&reply).ok().flatten().map_or(Value::Null, |(value, _)| value)),

@@ -4,6 +4,8 @@
 use engine::Spec;
 use engine::execute::away::Join;
 use engine::spec::key;
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Scope {
@@ -47,25 +49,23 @@ const SCOPES: &[(Scope, &str)] = &[
     ),
     (
         Scope::Node,
-        "acl client|kill client|list client|unblock command commandlog config|get config|resetstat config|rewrite debug ft.cursor ft.profile \
+        "acl client|kill client|list client|unblock command commandlog config|get config|resetstat config|rewrite debug ft.cursor \
          graph.config graph.info hotkeys latency lolwut memory mirror module monitor observe pfselftest pubsub|shardchannels \
          pubsub|shardnumsub role script|show shutdown slowlog time",
     ),
     (
         Scope::Refused,
-        "cluster failover psync readonly readwrite replicaof sentinel slaveof ssubscribe swapdb sync trimslots",
+        "cluster failover ft.profile psync readonly readwrite replicaof sentinel slaveof ssubscribe swapdb sync trimslots",
     ),
 ];
 
 impl Scope {
     /// `None`: it has no declaration.
     pub fn of(spec: &Spec) -> Option<Scope> {
-        let listed = |name: &str| {
-            SCOPES
-                .iter()
-                .find(|(_, names)| names.split(' ').any(|listed| listed == name))
-                .map(|(scope, _)| *scope)
-        };
+        static BY_NAME: LazyLock<BTreeMap<&str, Scope>> = LazyLock::new(|| {
+            SCOPES.iter().flat_map(|(scope, names)| names.split(' ').map(|name| (name, *scope))).collect()
+        });
+        let listed = |name: &str| BY_NAME.get(name).copied();
         if spec.command.keys.iter().any(|keys| keys.flags & key::NOT_KEY == 0) || spec.is_routed {
             return Some(Scope::Keys);
         }
@@ -116,9 +116,8 @@ mod tests {
         assert!(wrong.is_empty(), "{wrong:?}");
     }
 
-    /// They have the flags of reads or writes, as in Redis and its modules. FT.PROFILE shows the work of one node.
-    const ABOUT_NO_KEYS: [&str; 6] =
-        ["lolwut", "ft.config|help", "ft.cursor", "ft.profile", "graph.config", "graph.info"];
+    /// They have the flags of reads or writes, as in Redis and its modules.
+    const ABOUT_NO_KEYS: [&str; 5] = ["lolwut", "ft.config|help", "ft.cursor", "graph.config", "graph.info"];
 
     #[test]
     fn each_listed_name_is_a_command() {

@@ -120,7 +120,7 @@ impl<E: Env> Worker<E> {
         }
         routed.unblocked.set(Some(is_error));
         routed.wait_ends.notify_waiters();
-        let links = self.router.links.borrow().clone();
+        let links = self.router.links.of_client(connection.id);
         let answer = self.new_answer(connection, 0, To::Watched);
         for link in links.iter().filter(|link| link.key.client == connection.id && !link.is_idle()) {
             match link.is_of_older_node() {
@@ -128,7 +128,7 @@ impl<E: Env> Worker<E> {
                 false => self.release(&answer, link),
             }
         }
-        self.flush_links();
+        self.router.links.flush();
     }
 
     /// Whether all commands of a client go over links of its own. With NOLOOP the owners have to know whose a write is.
@@ -250,7 +250,7 @@ impl<E: Env> Worker<E> {
                 let plan = Plan::of(&view, spec, &args);
                 answer.since = self.shared.env.now().mono;
                 self.send_by_plan(&view, (spec, &args, &raw), &plan, answer);
-                self.flush_links();
+                self.router.links.flush();
             }
             Err(text) => self.answer_later(answer, &error_reply(&text)),
         }

@@ -109,7 +109,7 @@ impl<E: Env> Worker<E> {
                     false => {}
                 }
             }
-            self.flush_links();
+            self.router.links.flush();
             match outcome {
                 Err(Stop::Again(_)) if connection.is_closed() => return None,
                 Err(Stop::Again(refusal)) if across.time_left(self).is_zero() => {
@@ -193,7 +193,8 @@ impl<E: Env> Across<E> {
 
     pub fn link_to(&self, worker: &Rc<Worker<E>>, node: NodeId) -> Rc<Link<E>> {
         let watched = self.watching.iter().find(|link| link.key.node == node).cloned();
-        watched.unwrap_or_else(|| worker.link_of(&self.answer.connection, node, self.client()))
+        watched
+            .unwrap_or_else(|| worker.router.links.of(worker, &self.answer.connection, node, self.client()))
     }
 
     pub fn hold_command(&self, verb: &[u8]) -> Vec<u8> {

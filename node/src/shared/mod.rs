@@ -146,6 +146,7 @@ pub struct State {
     pub(crate) plain_searches_until: AtomicU64,
     pub(crate) sharing: crate::cluster::decided::sharing::state::SharingState,
     pub(crate) commits: crate::route::commits::Commits,
+    pub(crate) hearing: crate::route::hearing::Hearing,
 }
 
 /// Causes for writes to wait: a reader that must keep what they bring is behind.

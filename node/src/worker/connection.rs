@@ -716,11 +716,14 @@ impl<E: Env> Connection<E> {
     }
     /// The answer has come. One that no place is kept for goes nowhere: the client wants none.
     pub fn fill(&self, number: u64, answer: &[u8]) {
+        self.fill_with(number, answer.to_vec());
+    }
+    pub(crate) fn fill_with(&self, number: u64, answer: Vec<u8>) {
         let mut output = self.output.borrow_mut();
         let is_it = |o: &&mut Output| matches!(o.bytes, Bytes::Awaited(awaited) if awaited == number);
         if let Some(place) = output.iter_mut().find(is_it) {
-            place.bytes = Bytes::Owned(answer.to_vec());
             self.output_bytes.set(self.output_bytes.get() + answer.len());
+            place.bytes = Bytes::Owned(answer);
         }
     }
     /// Joins small replies that may leave now, so that one system call sends them.

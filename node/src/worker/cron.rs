@@ -77,9 +77,10 @@ impl<E: Env> Worker<E> {
             connections.iter().for_each(|c| self.redirect_waiter(c, batch_state));
         }
         if let Some(view) = batch_state.view {
-            self.check_links(view, now.mono);
+            self.router.links.check(&self.shared, view, now.mono);
             if self.index == 0 {
-                self.router.renew_listeners(&self.shared, view);
+                self.router.listeners.renew(&self.shared, view);
+                self.shared.engine.keyspace.holds().age(now.mono);
             }
         }
         for connection in connections {

@@ -264,7 +264,7 @@ impl<E: Env> Worker<E> {
             replication.end_round(!self.held.borrow().is_empty(), &self.shared.counters.net_out);
         }
         self.send_held();
-        self.flush_links();
+        self.router.links.flush();
         self.see_to_holds();
         self.see_to_parked();
     }

@@ -5,6 +5,7 @@ use super::batch::{Batch, Group, Item};
 use super::connection::{Connection, Phase};
 use super::run::{Ahead, Inside};
 use super::{Core, Worker};
+use crate::client::pubsub::{Space, is_about_events};
 use crate::client::registry::Door;
 use crate::env::Env;
 use crate::route::answer::{Seen, To};
@@ -18,7 +19,7 @@ use engine::execute::away::{Join, Plan, is_for_all_nodes};
 use engine::execute::session::Multi;
 use engine::execute::transaction;
 use engine::spec::{FlowCommand, Handler, flag};
-use engine::{Error, Session, Spec};
+use engine::{Args, Error, Session, Spec};
 use proto::{ClusterView, Slot};
 use std::rc::Rc;
 
@@ -93,6 +94,13 @@ impl<E: Env> Worker<E> {
                 self.await_answers(connection, false);
                 break;
             }
+            if matches!(way, Way::Alone)
+                && self.would_miss_events(connection, &batch.args(&batch.items[at]), view)
+            {
+                connection.set_phase(Phase::Parked);
+                self.parked.borrow_mut().push(connection.clone());
+                return self.put_off(connection, batch, at..end);
+            }
             routed.go_by(seen);
             routed.is_publishing.set(way.is_publish());
             routed.has_used_keys.update(|has| has || !matches!(way, Way::Alone));
@@ -128,6 +136,20 @@ impl<E: Env> Worker<E> {
         if connection.phase() != Phase::Waiting && !connection.is_at_ease() {
             connection.wake();
         }
+    }
+
+    /// Whether a command subscribes to keyspace events which the router does not hear yet.
+    fn would_miss_events(&self, connection: &Connection<E>, args: Args, view: &ClusterView) -> bool {
+        let space = match self.shared.engine.table.resolve(args).map(|spec| &*spec.full_name) {
+            Ok("subscribe") => Space::Channel,
+            Ok("psubscribe") => Space::Pattern,
+            _ => return false,
+        };
+        connection.client.door == Door::Router
+            && view.nodes.len() > 1
+            && connection.session.borrow().is_authenticated()
+            && args[1..].iter().any(|name| is_about_events(space, name))
+            && !self.shared.state.hearing.ask(self.shared.env.now().mono)
     }
 
     /// This node was a primary, and is a replica now. Sentinel disconnects the clients of such a server, so that they ask for the new

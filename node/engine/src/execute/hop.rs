@@ -1,5 +1,5 @@
 //! What the engine does for a router: it marks the commands that did not run, and holds slots for a transaction over several shards.
-//! The rules are F3 and F10 to F12 of `docs/protocol.md`.
+//! The rules are F3 and F10 to F13 of `docs/protocol.md`.
 //!
 //! Invariant: once CLUSTER HOP HOLD has answered HELD, EXEC is refused only if this node has lost its lease or the slots.
 
@@ -70,6 +70,38 @@ pub(super) fn is_admitted(session: &Session, spec: &Spec) -> Option<FlowCommand>
     let Handler::Flow(command) = spec.command.run else { return None };
     let is_held = session.multi.as_ref().is_some_and(|multi| multi.hold.is_some() || multi.lending.is_some());
     (command == FlowCommand::Hop || command == FlowCommand::Exec && is_held).then_some(command)
+}
+
+/// F13: a router's command does not wait here for a hold that lasts. The router has it wait, for as long as `router-hold`, and sends what
+/// stood behind it again. A transaction that waits for its own hold has its own time.
+#[cold]
+pub(super) fn wait_or_refuse(
+    context: &ExecContext,
+    session: &Session,
+    spec: &Spec,
+    slot: Slot,
+) -> Result<Outcome, Error> {
+    const HELD: Error = Error::text("TRYAGAIN A transaction over several shards holds the slot of a key");
+    let is_of_router = session.marks_refusals || is_for_router(context, session, spec, &HELD);
+    let is_holder = session.in_multi() && is_admitted(session, spec).is_some();
+    if is_of_router && !is_holder && context.engine.keyspace.holds().lasts(slot) {
+        return Err(HELD);
+    }
+    Ok(Outcome::Busy(slot))
+}
+
+/// For a command under the exclusive global lock: a held slot, if the command may change keys that it does not name, as FLUSHALL does.
+#[cold]
+pub(super) fn held_against_all_keys(context: &ExecContext, session: &Session, spec: &Spec) -> Option<Slot> {
+    const FLUSHES: u64 = flag::WHOLE_DB | flag::WRITE;
+    let flushes = |spec: &Spec| spec.command.flags & (FLUSHES | flag::SCATTERED) == FLUSHES;
+    let may_flush = flushes(spec)
+        || spec.has(flag::SCRIPT)
+        || session.multi.iter().flat_map(|multi| &multi.queue).any(|(spec, _)| flushes(spec));
+    if !may_flush || session.is_primary_link || session.importing.is_some() {
+        return None;
+    }
+    context.engine.keyspace.holds().ask_for_none(context.now.mono)
 }
 
 /// `CLUSTER HOP verb ...`
@@ -177,7 +209,8 @@ fn hold(
 ) -> Result<Outcome, Error> {
     let (flags, slots) = admit(context, session, spec)?;
     let status = &context.status;
-    if status.is_paused || status.is_paused_for_all || status.is_changing_role {
+    let is_barred = context.engine.keyspace.holds().is_barred(context.now.mono);
+    if status.is_paused || status.is_paused_for_all || status.is_changing_role || is_barred {
         return Ok(Outcome::again_later());
     }
     // Also where only watched keys are here.

@@ -55,7 +55,10 @@ pub fn execute(
     let start = out.len();
     out.set_resp3(session.is_resp3);
     let result = match resolved {
-        Ok(spec) => run_resolved(context, session, spec, args, raw, out),
+        Ok(spec) => match run_resolved(context, session, spec, args, raw, out) {
+            Ok(Outcome::Busy(slot)) => hop::wait_or_refuse(context, session, spec, slot),
+            result => result,
+        },
         Err(Error::Arity(name)) if name == "exec" && session.in_multi() => {
             Err(discard(context, session, &Error::Arity(name.clone())))
         }
@@ -243,6 +246,11 @@ fn run_resolved(
             prepare(context, args);
         }
         return Ok(Outcome::NeedsGate);
+    }
+    if context.exclusive.is_some()
+        && let Some(slot) = hop::held_against_all_keys(context, session, spec)
+    {
+        return Ok(Outcome::Busy(slot));
     }
     // Scripts say themselves whether they write.
     let may_write = spec.has(flag::WRITE | flag::MAY_REPLICATE) && !spec.has(flag::SCRIPT);
