@@ -67,9 +67,10 @@ fn each_event_comes_once_through_a_failover_and_a_slot_move_and_a_crash_is_told(
     let [mut listener, mut client] = [port; 2].map(|port| Client::connect(port).expect("the router listens"));
     client.ok("CONFIG SET notify-keyspace-events KA");
     listener.ok("SUBSCRIBE __keyspace@0__:a");
-    eventually("all nodes are listened to", || {
-        nodes[1..].iter().all(|node| node.client().text("CLIENT LIST").contains("psub=1"))
-    });
+    assert!(
+        nodes[1..].iter().all(|node| node.client().text("CLIENT LIST").contains("psub=1")),
+        "it has waited until all are heard"
+    );
     let mut expect = |command: &str, event: &str| {
         client.ok(command);
         assert_eq!(next_text(&mut listener), event.as_bytes());
@@ -83,4 +84,26 @@ fn each_event_comes_once_through_a_failover_and_a_slot_move_and_a_crash_is_told(
     expect("APPEND a 1", "append");
     nodes[3].server.kill();
     assert!(listener.receive().is_err());
+}
+
+#[test]
+fn subscribers_are_told_when_a_node_dies_that_publishes_and_not_when_it_shuts_down_or_has_published_nothing()
+{
+    let mut nodes = Cluster::new().shards(1).witnesses(3).args(PATIENT).start();
+    all_read_pieces(&nodes);
+    let mut listener = subscriber(&nodes[0]);
+    let mut passes = |node: &ClusterNode, text: &str| {
+        node.client().ok(&format!("PUBLISH news {text}"));
+        assert_eq!(next_text(&mut listener), text.as_bytes());
+    };
+    passes(&nodes[1], "before");
+    nodes[1].server.shut_down("");
+    nodes[1].start_again();
+    nodes[2].restart();
+    all_read_pieces(&nodes);
+    passes(&nodes[1], "after");
+    passes(&nodes[2], "last");
+    nodes[2].restart();
+    assert!(listener.receive().is_err());
+    assert_eq!(nodes[0].server.info("pubsub_loss_disconnections"), "1");
 }

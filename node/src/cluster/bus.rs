@@ -49,7 +49,7 @@ pub struct Bus<E: Env> {
     pub sent: Cell<u64>,
     pub received: Cell<u64>,
     pub(super) releases: RefCell<Releases>,
-    senders: Senders,
+    pub(super) senders: Senders,
     strangers: Cell<usize>,
     refused: Cell<u64>,
     /// When the log was last told of a refused link.
@@ -225,6 +225,7 @@ impl<E: Env> Bus<E> {
     fn note_release(&self, packet: &Packet, body: &[u8]) {
         if let Some(envelope) = &packet.envelope {
             self.releases.borrow_mut().note(packet.from, envelope.run, || wire::release_in(body));
+            self.senders.note_process(&self.shared, packet.from, envelope.run);
         }
     }
 

@@ -354,6 +354,7 @@ impl<E: Env> Persist<E> {
         const PATIENCE: Duration = Duration::from_secs(1);
         let shared = self.shared.clone();
         let deadline = shared.env.now().mono + PATIENCE;
+        shared.control.outbox.say_quiet();
         while !shared.control.outbox.is_empty() {
             if shared.env.now().mono >= deadline {
                 return tracing::warn!("Some published messages have not reached all nodes.");

@@ -4,6 +4,7 @@
 //! hello     4   sender (20)   its run (8)   number of the next frame (8)   ms since the last message that was dropped (8)
 //! piece     5   1: a message begins with it, 2: one ends with it           messages, or a part of one
 //! message   0: PUBLISH, 2: SPUBLISH   length (4)   channel   length (4)   text
+//! quiet   255   in the place of a piece's messages: the sender has published nothing else
 //! ```
 //! A node below feature level 3 ignores the first two, and gets each message as a frame.
 

@@ -24,8 +24,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 #[derive(Clone)]
 pub(super) struct Frame {
     pub bytes: Rc<Vec<u8>>,
-    /// Those that end in it.
-    pub messages: u64,
+    /// Those that end in it. `None`: it has no part of any.
+    pub messages: Option<u64>,
     pub made: Mono,
 }
 
@@ -97,10 +97,11 @@ impl Link {
         while is_dropped(&queue)
             && let Some(frame) = queue.pop()
         {
+            let Some(messages) = frame.messages else { continue };
             if self.dropped.replace(Some(frame.made)).is_none() {
                 tracing::warn!(node = %self.peer.borrow().id, "Published messages are dropped: a node does not take them");
             }
-            sender.outbox().dropped.fetch_add(frame.messages, Ordering::Relaxed);
+            sender.outbox().dropped.fetch_add(messages, Ordering::Relaxed);
         }
     }
 

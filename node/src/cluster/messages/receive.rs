@@ -1,12 +1,13 @@
 //! Messages of other nodes, on their way to this node's subscribers.
 
 use super::frames::{Hello, Piece, messages};
-use super::state::FRAME_BYTES;
+use super::state::{FRAME_BYTES, QUIET};
 use crate::env::Env;
 use crate::shared::Shared;
 use gossip::topology::ClusterId;
-use proto::NodeId;
-use std::cell::RefCell;
+use proto::view::Health;
+use proto::{ClusterView, NodeId};
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -17,7 +18,25 @@ const MESSAGES_AT_ONCE: usize = 128;
 
 /// How far the messages of each node have come.
 #[derive(Default)]
-pub(in crate::cluster) struct Senders(RefCell<BTreeMap<NodeId, Rc<Mutex<Position>>>>);
+pub(in crate::cluster) struct Senders(RefCell<BTreeMap<NodeId, Rc<Origin>>>);
+
+#[derive(Default)]
+struct Origin {
+    position: Mutex<Position>,
+    /// It has sent a message, and has not said since that it is quiet.
+    is_publishing: Cell<bool>,
+    /// What its last packet has said of its process.
+    process: Cell<Option<u64>>,
+}
+
+impl Origin {
+    /// M4: the node has ended or is cut off. If it was publishing, its clients may have replies for messages that have not come.
+    fn is_gone<E: Env>(&self, shared: &Shared<E>, id: NodeId) {
+        if self.is_publishing.take() {
+            shared.disconnect_subscribers(id, |_, _, _| true);
+        }
+    }
+}
 
 #[derive(Default)]
 struct Position {
@@ -30,7 +49,7 @@ struct Position {
 
 /// A connection that brings messages. A node's next connection may come before this one has ended.
 pub(in crate::cluster) struct Incoming {
-    position: Rc<Mutex<Position>>,
+    origin: Rc<Origin>,
     run: u64,
     next: u64,
 }
@@ -41,6 +60,26 @@ pub(in crate::cluster) fn is_hello(body: &[u8]) -> bool {
 }
 
 impl Senders {
+    pub(super) fn follow<E: Env>(&self, shared: &Shared<E>, view: &ClusterView) {
+        let mut senders = self.0.borrow_mut();
+        senders.retain(|id, origin| view.node(id).is_some() || Rc::strong_count(origin) > 1);
+        for node in &view.nodes {
+            let origin = senders.entry(node.id).or_default();
+            if node.health == Health::Failed {
+                origin.is_gone(shared, node.id);
+            }
+        }
+    }
+
+    /// A node may start again before it counts as failed.
+    pub fn note_process<E: Env>(&self, shared: &Shared<E>, id: NodeId, process: u64) {
+        if let Some(origin) = self.0.borrow().get(&id)
+            && origin.process.replace(Some(process)).is_some_and(|before| before != process)
+        {
+            origin.is_gone(shared, id);
+        }
+    }
+
     /// `None`: the sender is of another cluster.
     pub async fn greet<E: Env>(
         &self,
@@ -52,13 +91,12 @@ impl Senders {
         if topology.cluster != cluster {
             return None;
         }
-        let position = {
-            let mut senders = self.0.borrow_mut();
-            senders.retain(|id, position| topology.member(*id).is_some() || Rc::strong_count(position) > 1);
-            senders.entry(hello.from).or_default().clone()
-        };
-        let mut known = position.lock().await;
+        let origin = self.0.borrow_mut().entry(hello.from).or_default().clone();
+        let mut known = origin.position.lock().await;
         let is_same_run = known.run == hello.run;
+        if !is_same_run {
+            origin.is_gone(shared, hello.from);
+        }
         // Frames may have come whose acknowledgements were lost.
         if !is_same_run || known.next < hello.next {
             *known = Position { run: hello.run, next: hello.next, begun: Vec::new() };
@@ -68,14 +106,14 @@ impl Senders {
             }
         }
         drop(known);
-        Some(Incoming { position, run: hello.run, next: hello.next })
+        Some(Incoming { origin, run: hello.run, next: hello.next })
     }
 }
 
 impl Incoming {
     /// Delivers the next frame, unless an earlier connection has brought it.
     pub async fn hear<E: Env>(&mut self, shared: &Arc<Shared<E>>, body: &[u8]) {
-        let mut known = self.position.lock().await;
+        let mut known = self.origin.position.lock().await;
         let is_due = (known.run, known.next) == (self.run, self.next);
         self.next = self.next.wrapping_add(1);
         if !is_due {
@@ -83,6 +121,7 @@ impl Incoming {
         }
         known.next = self.next;
         let piece = Piece::decode(body);
+        self.origin.is_publishing.set(piece != Piece { begins: true, ends: true, bytes: QUIET });
         if piece.begins && piece.ends && piece.bytes.len() <= FRAME_BYTES {
             for (count, message) in (1..).zip(messages(piece.bytes)) {
                 shared.pass_on(message.space, message.channel, message.text);

@@ -15,7 +15,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 use tokio::task::JoinHandle;
+
+/// A node counts as publishing for so long after its last message. Choice: longer than the pauses of most programs that publish.
+const QUIET_AFTER: Duration = Duration::from_secs(50);
 
 /// Another member.
 #[derive(Clone)]
@@ -47,6 +51,7 @@ impl<E: Env> Sender<E> {
     /// Takes up who the members are, where they are and what they read.
     pub fn follow(self: &Rc<Self>, core: &Core, view: &ClusterView) {
         self.identity.set((core.cluster(), core.id()));
+        self.bus.senders.follow(&self.shared, view);
         let topology = core.topology();
         let shard_of = |id: NodeId| topology.shard_of(id).map(|shard| shard.id);
         let own_shard = shard_of(core.id());
@@ -81,7 +86,9 @@ impl<E: Env> Sender<E> {
 
     async fn run(self: Rc<Self>) {
         loop {
-            self.outbox().bell.notified().await;
+            if tokio::time::timeout(QUIET_AFTER, self.outbox().bell.notified()).await.is_err() {
+                self.outbox().say_quiet();
+            }
             for batch in self.outbox().take() {
                 self.send(&batch).await;
                 self.note_links(batch.bytes.len());
@@ -102,7 +109,11 @@ impl<E: Env> Sender<E> {
         let last = (batch.bytes.len() - 1) / FRAME_BYTES;
         for (at, bytes) in batch.bytes.chunks(FRAME_BYTES).enumerate().filter(|_| !new.is_empty()) {
             let piece = Piece { begins: at == 0, ends: at == last, bytes };
-            self.push(&new, &piece.encode(), if piece.ends { batch.count } else { 0 });
+            self.push(
+                &new,
+                &piece.encode(),
+                (batch.count > 0).then_some(if piece.ends { batch.count } else { 0 }),
+            );
             // The control loop runs on this thread.
             tokio::task::yield_now().await;
         }
@@ -111,7 +122,7 @@ impl<E: Env> Sender<E> {
         }
         for message in messages(&batch.bytes) {
             if message.encoded.len() <= FRAME_BODY_BYTES_MAX {
-                self.push(&old, message.encoded, 1);
+                self.push(&old, message.encoded, Some(1));
             } else {
                 tracing::warn!(
                     bytes = message.encoded.len(),
@@ -123,7 +134,7 @@ impl<E: Env> Sender<E> {
         tokio::task::yield_now().await;
     }
 
-    fn push(&self, links: &[Rc<Link>], body: &[u8], messages: u64) {
+    fn push(&self, links: &[Rc<Link>], body: &[u8], messages: Option<u64>) {
         let frame = Frame { bytes: self.frame(body), messages, made: self.now() };
         self.bus.sent.update(|sent| sent + links.len() as u64);
         links.iter().for_each(|link| link.push(self, frame.clone()));

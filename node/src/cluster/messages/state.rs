@@ -9,6 +9,8 @@ use tokio::sync::Notify;
 pub(super) const BACKLOG_BYTES_MAX: usize = 8 << 20;
 /// Bytes of messages that travel in one frame.
 pub(super) const FRAME_BYTES: usize = 64 << 10;
+/// In the place of messages: the sender has published nothing else. A node that does not know it passes over it, as over a damaged message.
+pub(super) const QUIET: &[u8] = &[255];
 
 /// See the module's head.
 #[derive(Default)]
@@ -25,6 +27,8 @@ pub(crate) struct Outbox {
 #[derive(Default)]
 struct Waiting {
     batches: Vec<Batch>,
+    /// Something was published since other nodes were last told that this one is quiet.
+    is_publishing: bool,
     /// Of the messages that are on no link yet.
     unsent_bytes: usize,
     /// Of those that the slowest node which answers has not acknowledged.
@@ -61,8 +65,9 @@ impl Outbox {
         let (is_sharded, len) = (space == Space::Sharded, 9 + channel.len() + message.len());
         let mut waiting = self.lock();
         let is_first = waiting.batches.is_empty();
-        let has_room =
-            |batch: &Batch| batch.is_sharded == is_sharded && batch.bytes.len() + len <= FRAME_BYTES;
+        let has_room = |batch: &Batch| {
+            batch.count > 0 && batch.is_sharded == is_sharded && batch.bytes.len() + len <= FRAME_BYTES
+        };
         if !waiting.batches.last().is_some_and(has_room) {
             waiting.batches.push(Batch { is_sharded, bytes: Vec::with_capacity(len), count: 0 });
         }
@@ -73,6 +78,7 @@ impl Outbox {
             batch.bytes.extend_from_slice(part);
         }
         batch.count += 1;
+        waiting.is_publishing = true;
         waiting.unsent_bytes += len;
         let backlog = waiting.backlog();
         drop(waiting);
@@ -80,6 +86,16 @@ impl Outbox {
             self.bell.notify_one();
         }
         backlog
+    }
+
+    /// Tells the other nodes, behind all messages, that the end of this one would cost them none (M4).
+    pub fn say_quiet(&self) {
+        let mut waiting = self.lock();
+        if std::mem::take(&mut waiting.is_publishing) {
+            waiting.batches.push(Batch { is_sharded: false, bytes: QUIET.into(), count: 0 });
+            waiting.unsent_bytes += QUIET.len();
+            self.bell.notify_one();
+        }
     }
 
     /// Whether a publisher has to wait at this backlog (M2).
