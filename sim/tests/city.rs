@@ -1,7 +1,8 @@
 //! The city's own checks: a seed decides a run, and runs of some seeds keep every promise.
 
-use sim::city::{Coverage, Durability, Fault, Plan, run};
+use sim::city::{Coverage, Durability, Fault, Operation, Plan, run};
 use std::process::Command;
+use workload::rounds::Story;
 
 fn city(args: &[&str]) -> String {
     let output = Command::new(env!("CARGO_BIN_EXE_city")).args(args).output().expect("the binary runs");
@@ -45,11 +46,13 @@ fn assert_noticed(rule: &'static str, finding: &str, plan_of: impl Fn(u64) -> Pl
 }
 
 #[test]
+#[ignore = "a step of .ci/long"]
 fn a_search_that_does_not_check_its_slots_is_noticed() {
     assert_slots_are_checked(false);
 }
 
 #[test]
+#[ignore = "a step of .ci/long"]
 fn a_query_of_time_series_that_does_not_check_its_slots_is_noticed() {
     assert_slots_are_checked(true);
 }
@@ -63,6 +66,7 @@ fn assert_slots_are_checked(has_series: bool) {
 }
 
 #[test]
+#[ignore = "a step of .ci/long"]
 fn a_long_query_that_replaces_a_newer_graph_is_noticed() {
     let plan_of = |seed| Plan { has_graphs: true, flash: None, ..Plan::plain(seed) };
     assert_ne!(assert_noticed("Q2", "chain:", plan_of).graph_steps, 0);
@@ -122,11 +126,13 @@ fn a_watch_that_has_waited_for_an_owner_belongs_to_its_transaction() {
 }
 
 #[test]
+#[ignore = "a step of .ci/long"]
 fn a_transaction_that_holds_no_slots_is_noticed() {
     assert_ne!(assert_noticed("F10", "bank-", Plan::plain).bank_rounds, 0);
 }
 
 #[test]
+#[ignore = "a step of .ci/long"]
 fn a_decision_that_ends_with_its_node_is_noticed() {
     let coverage = assert_noticed("F12", "bank-", |seed| {
         let plan = Plan::plain(seed);
@@ -137,12 +143,50 @@ fn a_decision_that_ends_with_its_node_is_noticed() {
     assert_ne!(coverage.bank_failures, 0);
 }
 
+/// The rounds of one story alone, with these faults, each of which gets its number and the count of shards.
+fn story(seed: u64, story: Story, durability: Durability, fault: impl Fn(usize, usize) -> Fault) -> Plan {
+    let mut plan = Plan { durability, flash: None, busy_ms_max: 0, ..Plan::everything(seed) };
+    plan.faults = (0..5)
+        .map(|turn| (900, fault(turn, plan.shards)))
+        .chain([(100, Fault::Operate(Operation::Check))])
+        .collect();
+    let everything = plan.everything.as_mut().expect("it has the workload");
+    (everything.clients, everything.stories, everything.has_mirror) = (Vec::new(), vec![story], false);
+    plan
+}
+
+fn crash(turn: usize, shards: usize) -> Fault {
+    Fault::CrashPrimary { shard: turn % shards, down_ms: 1500 }
+}
+
 #[test]
+#[ignore = "a step of .ci/long"]
 fn a_listener_that_is_not_told_of_a_gap_is_noticed() {
-    let coverage = assert_noticed("M3", "news-", |seed| {
-        let plan = Plan::plain(seed);
-        let cut = |turn| (700, Fault::CutPrimary { shard: turn % plan.shards, for_ms: 3000 });
-        Plan { has_listeners: true, flash: None, faults: (0..4).map(cut).collect(), ..plan }
-    });
-    assert_ne!(coverage.news, 0);
+    let cut = |turn, shards| Fault::CutPrimary { shard: turn % shards, for_ms: 3000 };
+    assert_noticed("M3", "news:", |seed| story(seed, Story::News, Durability::Async, cut));
+}
+
+#[test]
+#[ignore = "a step of .ci/long"]
+fn a_rename_that_loses_its_value_is_noticed() {
+    assert_noticed("F12", "renames:", |seed| story(seed, Story::Renames, Durability::InSync, crash));
+}
+
+#[test]
+#[ignore = "a step of .ci/long"]
+fn a_wait_without_end_between_two_nodes_is_noticed() {
+    let cut = |turn, shards| Fault::Firewall {
+        from: turn % shards,
+        to: shards + (turn + 1) % shards,
+        for_ms: 8000,
+    };
+    assert_noticed("F14", "copies:", |seed| story(seed, Story::Copies, Durability::Async, cut));
+}
+
+#[test]
+#[ignore = "a step of .ci/long"]
+fn a_second_wait_that_forgets_the_writes_is_noticed() {
+    let cut =
+        |turn, shards| Fault::Firewall { from: turn % shards, to: shards + turn % shards, for_ms: 3000 };
+    assert_noticed("F15", "copies:", |seed| story(seed, Story::Copies, Durability::Async, cut));
 }

@@ -11,11 +11,17 @@ use tests::{Server, regions};
 use tokio::task::{JoinHandle, LocalSet};
 use workload::client::{self, Role};
 use workload::operator::Operator;
-use workload::{Node, Scale, Setup, Stream, Workload};
+use workload::rounds::{self, Story};
+use workload::{Node, Scale, Setup, Stream, Trouble, Workload};
 
 /// With flash, to which all values go that may.
 const FLASH: [&str; 8] =
     ["--cold-dir", "flash", "--maxmemory", "256mb", "--cold-from", "1", "--cold-value-min", "16"];
+
+/// The arguments of a server for the clients of the workload, with these.
+fn for_clients(more: &[&'static str]) -> Vec<&'static str> {
+    client::DIRECTIVES.split(' ').chain(more.iter().copied()).collect()
+}
 
 fn local(port: u16) -> SocketAddr {
     (Ipv4Addr::LOCALHOST, port).into()
@@ -33,6 +39,7 @@ fn setup(nodes: Vec<Node>, is_cluster: bool) -> Setup {
         bytes_max: 1 << 20,
         patience: tests::DEADLINE,
         pause: Duration::ZERO,
+        burst: 20_000,
         connect: |to| {
             Box::pin(async move {
                 let stream = tokio::net::TcpStream::connect(to).await?;
@@ -64,11 +71,19 @@ fn with_router(node: &ClusterNode) -> Node {
     Node { address: local(node.server.port), router: Some(local(port)) }
 }
 
-/// Runs six clients while `plan` does its work, and checks everything at its end.
-fn run(setup: Setup, plan: impl AsyncFnOnce(&Workload, &mut Operator<'_>) -> Result<(), String>) {
+/// Runs six clients and the rounds of these stories while `plan` does its work, and checks everything at its end.
+fn run(
+    setup: Setup,
+    stories: &[Story],
+    plan: impl AsyncFnOnce(&Workload, &mut Operator<'_>) -> Result<(), String>,
+) {
     let (seed, is_cluster) = (setup.seed, setup.is_cluster);
     let (workload, tasks) = (Rc::new(Workload::new(setup)), LocalSet::new());
-    let clients = add_clients(&tasks, &workload, is_cluster);
+    let mut clients = add_clients(&tasks, &workload, is_cluster);
+    for story in stories.iter().copied() {
+        let workload = workload.clone();
+        clients.push(tasks.spawn_local(async move { rounds::run(&workload, story).await }));
+    }
     let aside = workload.clone();
     tasks.spawn_local(async move { client::run_aside(&aside).await });
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -87,15 +102,18 @@ fn run(setup: Setup, plan: impl AsyncFnOnce(&Workload, &mut Operator<'_>) -> Res
 
 #[test]
 fn a_single_server_and_its_replica_keep_everything() {
-    let common =
-        [&FLASH[..], &["--workers", "4", "--workers-active", "4", "--repl-backlog-size", "16kb"]].concat();
+    let common = [
+        &for_clients(&FLASH)[..],
+        &["--workers", "4", "--workers-active", "4", "--repl-backlog-size", "16kb"],
+    ]
+    .concat();
     let logged = [&common[..], &["--save", "", "--appendonly", "yes", "--cold-base", "thin"]].concat();
     let mut primary = Server::start(&logged);
     let port = primary.port.to_string();
     let following = [&common[..], &["--save", "3600 1", "--replicaof", "127.0.0.1", &port]].concat();
     let mut replica = Server::start(&following);
     let nodes = [&primary, &replica].map(|server| Node { address: local(server.port), router: None });
-    run(setup(nodes.into(), false), async |workload, operator| {
+    run(setup(nodes.into(), false), &[], async |workload, operator| {
         workload.wait_for_steps(1000).await?;
         operator.save().await;
         workload.wait_for_steps(500).await?;
@@ -112,9 +130,11 @@ fn a_single_server_and_its_replica_keep_everything() {
 
 #[test]
 fn a_cluster_keeps_everything_while_slots_move_and_primaries_change() {
-    let args = [&FLASH[..], &["--workers", "2", "--workers-active", "2", "--appendonly", "yes"]].concat();
+    let args =
+        [&for_clients(&FLASH)[..], &["--workers", "2", "--workers-active", "2", "--appendonly", "yes"]]
+            .concat();
     let mut nodes = formed(3, &args);
-    run(setup(nodes.iter().map(with_router).collect(), true), async |workload, operator| {
+    run(setup(nodes.iter().map(with_router).collect(), true), &[], async |workload, operator| {
         for _ in 0..2 {
             workload.wait_for_steps(400).await?;
             let mv = operator.begin_move().await?;
@@ -133,9 +153,42 @@ fn a_cluster_keeps_everything_while_slots_move_and_primaries_change() {
 }
 
 #[test]
+fn listeners_users_and_databases_get_what_one_server_gives_through_a_move_evictions_and_a_crash() {
+    let mut args = for_clients(&[
+        "--workers",
+        "2",
+        "--workers-active",
+        "2",
+        "--durability",
+        "in-sync",
+        "--appendonly",
+        "yes",
+    ]);
+    args.extend(rounds::DIRECTIVES.split(' '));
+    let mut nodes = formed(3, &args);
+    let routed = setup(nodes.iter().map(with_router).collect(), true);
+    let quiet = Setup { needs_wait: false, bytes_max: 64 << 10, pause: Duration::from_millis(20), ..routed };
+    run(quiet, &Story::ALL, async |workload, operator| {
+        workload.wait_for_rounds(&Story::ALL, 2).await?;
+        let mv = operator.begin_move().await?;
+        operator.end_move(&mv).await?;
+        operator.evict().await;
+        assert!(workload.told(Story::Eviction) == 1 || workload.has_failed());
+        operator.hand_over_all().await?;
+        workload.wait_for_rounds(&[Story::News], 1).await?;
+        workload.begin(Trouble::Crash);
+        nodes[0].restart();
+        workload.wait_for_steps(100).await
+    });
+}
+
+#[test]
 fn three_regions_keep_everything_through_a_cut_a_move_hand_overs_and_a_join() {
-    let args =
-        [&FLASH[..], &["--workers", "2", "--workers-active", "2", "--region-stream-ids", "any"]].concat();
+    let args = [
+        &for_clients(&FLASH)[..],
+        &["--workers", "2", "--workers-active", "2", "--region-stream-ids", "any"],
+    ]
+    .concat();
     let nodes = formed(2, &args);
     let [single, third] = ["zstd", "no"]
         .map(|method| Server::start(&[&args[..], &["--save", "", "--region-compression", method]].concat()));

@@ -41,7 +41,6 @@ fn main() {
         );
         if plan.flash.is_some()
             || plan.has_searches
-            || plan.has_listeners
             || plan.everything.is_some()
             || report.coverage.bank_rounds > 0
         {

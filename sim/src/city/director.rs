@@ -40,14 +40,18 @@ impl Director<'_, '_> {
             self.stage.note(&format!("{fault:?}"));
             let is_planned = matches!(fault, Fault::MoveSlots { .. } | Fault::HandOver { .. });
             self.stage.strikes.update(|count| count + u64::from(!is_planned));
+            let trouble = self.workload.zip(fault.trouble());
+            trouble.iter().for_each(|(workload, trouble)| workload.begin(*trouble));
             self.strike(*fault);
             self.envs.iter().for_each(FlashFault::end);
             // A shard of two copies stands the next fault only when both are whole again.
             self.stage.is_formed.set(false);
             self.until(|stage| stage.is_formed.get(), "the cluster heals");
+            let now_ms = self.sim.since_epoch().as_millis() as i64;
+            trouble.iter().for_each(|(workload, trouble)| workload.end(*trouble, now_ms));
             self.stage.strikes.update(|count| count + u64::from(!is_planned));
         }
-        self.wait(if plan.has_listeners { 2 * super::listeners::NEWS_MS_MAX } else { 500 });
+        self.wait(500);
         self.stage.is_over.set(true);
         self.until(|stage| stage.is_judged.get(), "the end is judged");
     }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use storage::Scale;
 use workload::client::Role;
 use workload::operator::{Move, Operator};
+use workload::rounds::{self, Story};
 use workload::{Node, Setup, Stream, Workload};
 
 /// The clients of such a run, and the sizes that it works with.
@@ -27,6 +28,8 @@ pub struct Everything {
     pub backlog_bytes: u64,
     /// The primaries mirror all slots to a single server.
     pub has_mirror: bool,
+    /// What rounds at the routers are about.
+    pub stories: Vec<Story>,
 }
 
 /// What the operator does.
@@ -43,6 +46,7 @@ pub enum Operation {
     HandOverAll,
     Save,
     Flush,
+    Evict,
     Check,
 }
 
@@ -73,12 +77,18 @@ impl Everything {
             save_delay_us: [0, 1000, 20_000][rng.below(3) as usize],
             backlog_bytes: [16 << 10, 4 << 20][rng.below(2) as usize],
             has_mirror: has_router && rng.chance(200),
+            stories: Vec::new(),
         }
     }
 
     pub(crate) fn directives(&self) -> Vec<String> {
         let Everything { save_delay_us, backlog_bytes, .. } = self;
-        let mut words = format!("--rdb-key-save-delay {save_delay_us} --repl-backlog-size {backlog_bytes}");
+        let users = workload::client::DIRECTIVES;
+        let mut words =
+            format!("--rdb-key-save-delay {save_delay_us} --repl-backlog-size {backlog_bytes} {users}");
+        if !self.stories.is_empty() {
+            words = format!("{words} {}", rounds::DIRECTIVES);
+        }
         if self.has_small_listpacks {
             words += " --hash-max-listpack-entries 8 --zset-max-listpack-entries 8 --set-max-intset-entries 8 \
                 --list-max-listpack-size 4 --stream-node-max-entries 4";
@@ -98,6 +108,7 @@ impl Everything {
             bytes_max: self.bytes_max,
             patience: super::client::PATIENCE,
             pause: Duration::from_millis(1),
+            burst: 200,
             connect: |to| {
                 Box::pin(async move {
                     Ok(Box::new(turmoil::net::TcpStream::connect(to).await?) as Box<dyn Stream>)
@@ -117,6 +128,13 @@ impl Everything {
                 Ok(())
             });
         }
+        for story in self.stories.iter().copied() {
+            let workload = workload.clone();
+            sim.client(format!("{story:?}"), async move {
+                rounds::run(&workload, story).await;
+                Ok(())
+            });
+        }
         let workload = workload.clone();
         sim.client("aside", async move {
             workload::client::run_aside(&workload).await;
@@ -129,7 +147,7 @@ impl Plan {
     /// The faults of [`Plan::plain`] with operations between them, and the workload of everything in the place of its clients.
     pub fn everything(seed: u64) -> Plan {
         let (plain, mut rng) = (Plan::plain(seed), Rng::new(seed ^ 0xE7E2));
-        let everything = Everything::draw(&mut rng, true);
+        let everything = Everything { stories: Story::ALL.into(), ..Everything::draw(&mut rng, true) };
         let mut faults = Vec::new();
         for (gap_ms, fault) in plain.faults.iter().copied() {
             faults.push((rng.between(500, 2000), operation(&mut rng, &plain)));
@@ -139,6 +157,13 @@ impl Plan {
                 fault => faults.push((gap_ms, fault)),
             }
         }
+        let nodes = plain.shards as u64 * 2;
+        let from = rng.below(nodes);
+        let (from, to) = (from as usize, ((from + rng.between(1, nodes - 1)) % nodes) as usize);
+        faults.extend(
+            rng.chance(500).then(|| (500, Fault::Firewall { from, to, for_ms: rng.between(1000, 8000) })),
+        );
+        faults.extend(plain.flash.is_none().then_some((500, Fault::Operate(Operation::Evict))));
         // The second check sees the indexes of the replicas, and the third what is in the files.
         let restart = Fault::RestartAll { down_ms: 100, order: seed };
         let check = Fault::Operate(Operation::Check);
@@ -149,7 +174,6 @@ impl Plan {
             clients: 0,
             routed: 0,
             has_searches: false,
-            has_listeners: false,
             latency_ms_max: plain.latency_ms_max.div_ceil(4),
             drift_ppm: plain.drift_ppm[..plain.shards * 2].to_vec(),
             flash: Flash::roomy(seed, faults.len()),
@@ -230,6 +254,7 @@ impl<'a> Staff<'a> {
             Operation::HandOverAll => self.operator.hand_over_all().await?,
             Operation::Save => self.operator.save().await,
             Operation::Flush => self.operator.flush(true).await?,
+            Operation::Evict => self.operator.evict().await,
             Operation::Check => self.operator.check(self.mirror).await,
         }
         Ok(())

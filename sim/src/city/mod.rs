@@ -12,7 +12,6 @@ mod director;
 pub(crate) mod env;
 pub(crate) mod everything;
 pub(crate) mod flash;
-mod listeners;
 mod oracle;
 mod plan;
 pub mod regions;

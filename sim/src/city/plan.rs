@@ -1,8 +1,9 @@
 //! What happens in a run: drawn from its seed, printed at its start.
 
-use super::everything::{Everything, Operation};
+use super::everything::{Beside, Everything, Operation};
 use super::flash::Flash;
 use gossip::rng::Rng;
+use workload::Trouble;
 
 /// A fault, and how long it lasts in ms.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,6 +36,19 @@ pub enum Fault {
     Stranger { shard: usize, for_ms: u64 },
     /// The operator of the workload of everything does something.
     Operate(Operation),
+}
+
+impl Fault {
+    /// `None`: it is none, or the operator tells the workload itself.
+    pub(super) fn trouble(self) -> Option<Trouble> {
+        match self {
+            Fault::Operate(Operation::Move { beside: Beside::Crash { .. }, .. }) => Some(Trouble::Crash),
+            Fault::Operate(_) => None,
+            Fault::MoveSlots { .. } | Fault::HandOver { .. } => Some(Trouble::Move),
+            Fault::CutPrimary { .. } | Fault::Firewall { .. } => Some(Trouble::Cut),
+            _ => Some(Trouble::Crash),
+        }
+    }
 }
 
 /// What a reply to a write promises.
@@ -84,8 +98,6 @@ pub struct Plan {
     pub has_series: bool,
     /// One of the clients writes and reads graphs, unless there is flash.
     pub has_graphs: bool,
-    /// Subscribers and caching clients listen at the routers.
-    pub has_listeners: bool,
     /// The workload of everything runs in the place of the clients above.
     pub everything: Option<Everything>,
 }
@@ -144,7 +156,6 @@ impl Plan {
             has_searches: Rng::new(seed ^ 0x5EC6).below(3) == 0,
             has_series: Rng::new(seed ^ 0x75DB).below(3) == 0,
             has_graphs: Rng::new(seed ^ 0x62A3).below(3) == 0,
-            has_listeners: Rng::new(seed ^ 0x4EA3).below(2) == 0,
             faults: faults.into_iter().chain(operators).collect(),
             everything: None,
         }

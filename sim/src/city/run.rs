@@ -10,13 +10,14 @@ use super::flash::Flash;
 use super::oracle::Oracle;
 use super::plan::{Durability, Fault, Plan};
 use super::workload::write;
-use super::{archive, bank, chains, listeners, routed, searches, stranger};
+use super::{archive, bank, chains, routed, searches, stranger};
 use node::load_config::load_args;
 use std::cell::{Cell, RefCell};
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::{Duration, UNIX_EPOCH};
 use turmoil::Sim;
+use workload::rounds::Story;
 
 /// What a run did.
 #[derive(Clone, Debug)]
@@ -52,8 +53,9 @@ pub struct Coverage {
     pub bank_rounds: u64,
     /// Those that were judged after a failure.
     pub bank_failures: u64,
-    /// Messages and changes of keys that listeners were to hear.
-    pub news: u64,
+    /// Rounds of the workload that were judged: those of [`Story::ALL`], and evictions.
+    pub rounds: [u64; 5],
+    pub evictions: u64,
     /// Writes of graphs that were promised.
     pub graph_steps: u64,
 }
@@ -185,13 +187,6 @@ pub fn run(plan: &Plan) -> Report {
             Ok(())
         });
     }
-    if plan.has_listeners {
-        let (stage, ips, seed) = (stage.clone(), ips.clone(), plan.seed);
-        sim.client("listeners", async move {
-            listeners::work(ips, &stage, seed).await;
-            Ok(())
-        });
-    }
     {
         let (stage, ips, shards, workload) = (stage.clone(), ips.clone(), plan.shards, workload.clone());
         sim.client("admin", async move {
@@ -211,6 +206,7 @@ pub fn run(plan: &Plan) -> Report {
     .direct();
     let (oracle, counts) =
         (stage.oracle.borrow(), workload.as_ref().map(|workload| workload.counts()).unwrap_or_default());
+    let told = |story| workload.as_ref().map_or(0, |workload| workload.told(story));
     let found = workload.iter().flat_map(|workload| workload.failures());
     Report {
         seed: plan.seed,
@@ -220,7 +216,12 @@ pub fn run(plan: &Plan) -> Report {
         sim_ms: sim.elapsed().as_millis() as u64,
         faults: plan.faults.len(),
         moves: envs.iter().map(SimEnv::moves).sum(),
-        coverage: Coverage { compared: counts.compared, ..*stage.coverage.borrow() },
+        coverage: Coverage {
+            compared: counts.compared,
+            rounds: Story::ALL.map(told),
+            evictions: told(Story::Eviction),
+            ..*stage.coverage.borrow()
+        },
         failures: found.chain(stage.failures.borrow().clone()).collect(),
     }
 }
@@ -253,9 +254,6 @@ fn directives(plan: &Plan) -> Vec<String> {
     ];
     let mut words = single_server();
     words.extend(cluster.iter().flatten().map(|word| word.to_string()));
-    if plan.has_listeners {
-        words.extend(["--notify-keyspace-events", "K$"].map(String::from));
-    }
     words.extend(plan.flash.iter().flat_map(Flash::directives));
     words.extend(plan.everything.iter().flat_map(Everything::directives));
     words

@@ -15,6 +15,9 @@ use std::time::Duration;
 use storage::Kind;
 use tokio::time::sleep;
 
+/// What the servers need for the clients. A user with any limit is judged command by command, also by the owners of its keys.
+pub const DIRECTIVES: &str = "--user member on >secret ~* &* +@all -shutdown";
+
 /// What a client does, and how it reaches the servers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Role {
@@ -122,19 +125,23 @@ struct Client<'a> {
     workload: &'a Workload,
     number: usize,
     role: Role,
+    is_resp3: bool,
     route: Route<'a>,
     rng: Rng,
 }
 
 impl<'a> Client<'a> {
     fn new(workload: &'a Workload, number: usize, role: Role, seed: u64) -> Client<'a> {
-        Client {
-            workload,
-            number,
-            role,
-            route: Route::new(workload, role.is_routed, seed),
-            rng: Rng::new(!seed),
-        }
+        let turn = workload.setup.seed % 4 + number as u64;
+        let (is_resp3, is_member) = (turn % 2 == 1, turn % 4 >= 2);
+        let mut route = Route::new(workload, role.is_routed, seed);
+        let greeting = format!(
+            "HELLO {}{}",
+            if is_resp3 { 3 } else { 2 },
+            if is_member { " AUTH member secret" } else { "" }
+        );
+        route.links.greeting = (is_resp3 || is_member).then(|| command(&greeting));
+        Client { workload, number, role, is_resp3, route, rng: Rng::new(!seed) }
     }
 
     /// Sends a step and checks it. True: it has run, and the model has it.
@@ -237,7 +244,10 @@ impl<'a> Client<'a> {
             model.set_time(workload.now_ms());
             model.expire(sent.sent_ms - CLOCK_MS - workload.drift_ms.get());
             step.keys.iter().for_each(|key| model.note_use(key));
-            step.run_on(&mut model)
+            model.runner.session.is_resp3 = self.is_resp3;
+            let expected = step.run_on(&mut model);
+            model.runner.session.is_resp3 = false;
+            expected
         };
         if let Err(difference) = compare(step, shown, &expected) {
             workload.fail(format!("client-{}: {:?} {difference}", self.number, step.wrap));
@@ -338,7 +348,12 @@ fn compare(step: &Step, shown: &Value, expected: &Value) -> Result<(), String> {
         let is_same = match (error_of(shown), error_of(expected)) {
             (Some(shown), Some(expected)) => code_of(shown) == code_of(expected),
             (None, None) if is_whole && step.is_unordered[place] => sorted(shown) == sorted(expected),
-            (None, None) => is_whole && !step.is_exact[place] || shown == expected,
+            // NaN differs from itself, but its text does not.
+            (None, None) => {
+                is_whole && !step.is_exact[place]
+                    || shown == expected
+                    || format!("{shown:?}") == format!("{expected:?}")
+            }
             _ => false,
         };
         if !is_same {
@@ -351,7 +366,12 @@ fn compare(step: &Step, shown: &Value, expected: &Value) -> Result<(), String> {
 }
 
 fn sorted(reply: &Value) -> Vec<Option<&[u8]>> {
-    let mut items: Vec<_> = reply.as_list().unwrap_or_default().iter().map(Value::as_bytes).collect();
+    let mut items: Vec<_> = match reply {
+        Value::Map(pairs) => {
+            pairs.iter().flat_map(|(name, value)| [name, value]).map(Value::as_bytes).collect()
+        }
+        _ => reply.as_list().unwrap_or_default().iter().map(Value::as_bytes).collect(),
+    };
     items.sort_unstable();
     items
 }

@@ -6,6 +6,8 @@
 //! slot moves. Replies and values must equal the model's. When the outcome of a command is not known, its keys are *in doubt*: no
 //! client uses them again, and only their copies are compared.
 //!
+//! In a cluster [`rounds`] adds what the model does not have: messages, events, caches, WAIT, rights, eviction and other databases.
+//!
 //! A new command with keys joins by its row in the command table. A new type needs a row in [`shapes::SHAPES`].
 //!
 //! Invariant: the workload reads the clock and the network through [`Setup`] alone, so a seed decides a simulated run.
@@ -20,6 +22,7 @@ mod keys;
 mod link;
 pub mod model;
 pub mod operator;
+pub mod rounds;
 mod route;
 pub mod shapes;
 mod state;
@@ -29,7 +32,7 @@ mod tests;
 mod words;
 
 pub use link::{Connect, Stream};
-pub use state::{Counts, Node, Setup, Workload};
+pub use state::{Counts, Node, Setup, Trouble, Workload};
 pub use storage::Scale;
 
 /// The words of a command, its name first.

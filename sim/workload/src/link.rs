@@ -30,27 +30,32 @@ pub(crate) struct Links<'a> {
     workload: &'a Workload,
     streams: BTreeMap<SocketAddr, Box<dyn Stream>>,
     pub patience: Duration,
+    /// The first command of each connection.
+    pub greeting: Option<Command>,
 }
 
 impl<'a> Links<'a> {
     pub fn new(workload: &'a Workload) -> Links<'a> {
-        Links { workload, streams: BTreeMap::new(), patience: workload.setup.patience }
+        Links { workload, streams: BTreeMap::new(), patience: workload.setup.patience, greeting: None }
     }
 
     /// Sends commands at once, and returns one reply for each.
     pub async fn pipeline(&mut self, to: SocketAddr, commands: &[Command]) -> Result<Vec<Value>, Silence> {
         let mut stream = match self.streams.remove(&to) {
             Some(stream) => stream,
-            None => match timeout(self.patience, (self.workload.setup.connect)(to)).await {
-                Ok(Ok(stream)) => stream,
-                _ => return Err(Silence::NotSent),
-            },
+            None => timeout(self.patience, self.connect(to)).await.ok().flatten().ok_or(Silence::NotSent)?,
         };
         let Ok(Ok(replies)) = timeout(self.patience, exchange(&mut stream, commands)).await else {
             return Err(Silence::Unanswered);
         };
         self.streams.insert(to, stream);
         Ok(replies)
+    }
+
+    async fn connect(&self, to: SocketAddr) -> Option<Box<dyn Stream>> {
+        let mut stream = (self.workload.setup.connect)(to).await.ok()?;
+        let replies = exchange(&mut stream, self.greeting.as_slice()).await.ok()?;
+        (!replies.iter().any(Value::is_error)).then_some(stream)
     }
 
     /// The reply to one command, which may be an error.

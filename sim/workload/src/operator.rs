@@ -2,7 +2,8 @@
 
 use crate::keys::{TAGS, slot_of_tag};
 use crate::link::{Links, eventually, field};
-use crate::state::Parting;
+use crate::rounds::{self, Story};
+use crate::state::{Parting, Trouble};
 use crate::words::WAIT_MS;
 use crate::{Workload, command};
 use gossip::rng::Rng;
@@ -126,6 +127,7 @@ impl<'a> Operator<'a> {
     /// Begins to move a slot with keys, and some around it, by CLUSTER MIGRATESLOTS.
     pub async fn begin_move(&mut self) -> Result<Move, String> {
         let mv = self.choose_move().await?;
+        self.workload.begin(Trouble::Move);
         let slot = mv.slot.number();
         let range = mv.source.slots.iter().find(|range| range.contains(&slot)).expect("it owns the slot");
         // Half the way to each end at most, so that the source keeps slots.
@@ -176,6 +178,7 @@ impl<'a> Operator<'a> {
             .await?;
         }
         self.workload.parting.set(None);
+        self.workload.end(Trouble::Move, self.workload.now_ms());
         let is_source =
             |address: &SocketAddr| *address == mv.source.primary || mv.source.replicas.contains(address);
         Ok(self.shards().await?.iter().any(|shard| shard.owns(mv.slot) && !is_source(&shard.primary)))
@@ -214,6 +217,7 @@ impl<'a> Operator<'a> {
 
     /// Makes a replica of each shard its primary.
     pub async fn hand_over_all(&mut self) -> Result<(), String> {
+        self.workload.begin(Trouble::Move);
         for replica in self.shards().await?.iter().filter_map(|shard| shard.replicas.first()) {
             eventually(async || {
                 if self.links.text(*replica, "INFO replication").await?.contains("role:master") {
@@ -224,7 +228,13 @@ impl<'a> Operator<'a> {
             })
             .await?;
         }
+        self.workload.end(Trouble::Move, self.workload.now_ms());
         Ok(())
+    }
+
+    /// Leaves the primaries without room until they have evicted some keys. The nodes need [`rounds::DIRECTIVES`].
+    pub async fn evict(&mut self) {
+        rounds::tell(self.workload, Story::Eviction, self.rng.below(1 << 32)).await;
     }
 
     /// Begins a snapshot or a rewrite of the log at each node. A node that is busy with one may refuse.

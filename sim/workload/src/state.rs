@@ -2,7 +2,9 @@
 
 use crate::link::{Connect, eventually};
 use crate::model::Model;
+use crate::rounds::Story;
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 use storage::Scale;
@@ -33,6 +35,8 @@ pub struct Setup {
     pub patience: Duration,
     /// Between two steps of a client.
     pub pause: Duration,
+    /// Messages of the longest pipeline of PUBLISH.
+    pub burst: usize,
     pub connect: Connect,
     /// The wall clock of the servers.
     pub now_ms: fn() -> i64,
@@ -53,6 +57,17 @@ pub struct Counts {
     pub compared: u64,
 }
 
+/// What may make a round see less than it would in a quiet cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Trouble {
+    /// Slots or primaries change on purpose.
+    Move,
+    /// Nodes cannot reach each other.
+    Cut,
+    /// Any other failure.
+    Crash,
+}
+
 /// The state of one run.
 pub struct Workload {
     pub(crate) setup: Setup,
@@ -71,6 +86,10 @@ pub struct Workload {
     pub(crate) parting: Cell<Option<Parting>>,
     /// The seeds of the workloads in other regions, whose keys come here too.
     pub(crate) others: Vec<u64>,
+    /// For each [`Trouble`]: how many are under way, and when the last has ended.
+    troubles: [Cell<(u32, i64)>; 3],
+    /// Rounds that have come to a good end.
+    pub(crate) told: RefCell<BTreeMap<Story, u64>>,
 }
 
 /// Two tags of one shard, of which one is about to leave it.
@@ -94,6 +113,8 @@ impl Workload {
             drift_ms: Cell::new(0),
             parting: Cell::new(None),
             others: Vec::new(),
+            troubles: Default::default(),
+            told: RefCell::default(),
         }
     }
     /// The same in a region, beside workloads with these seeds in the others.
@@ -127,9 +148,37 @@ impl Workload {
         }
         Ok(())
     }
+    /// As [`Workload::wait_for_steps`], for rounds of each of these stories.
+    pub async fn wait_for_rounds(&self, stories: &[Story], count: u64) -> Result<(), String> {
+        for (story, goal) in Vec::from_iter(stories.iter().map(|story| (*story, self.told(*story) + count))) {
+            let is_told = || self.told(story) >= goal || self.has_failed();
+            eventually(async || {
+                is_told().then_some(()).ok_or(format!("no round of {story:?} comes to its end"))
+            })
+            .await?;
+        }
+        Ok(())
+    }
     /// The server was allowed to lose what it acknowledged from this time on.
     pub fn doubt_since(&self, at_ms: i64) {
         self.model.borrow_mut().doubt_since(at_ms);
+    }
+
+    pub fn begin(&self, trouble: Trouble) {
+        self.troubles[trouble as usize].update(|(count, ended_ms)| (count + 1, ended_ms));
+    }
+    /// The cluster is whole again. `now_ms`: a simulation has no clock between its steps.
+    pub fn end(&self, trouble: Trouble, now_ms: i64) {
+        self.troubles[trouble as usize].update(|(count, _)| (count - 1, now_ms));
+    }
+    /// Whether it is under way, or has been since then.
+    pub(crate) fn has_met(&self, trouble: Trouble, since_ms: i64) -> bool {
+        let (count, ended_ms) = self.troubles[trouble as usize].get();
+        count > 0 || ended_ms >= since_ms
+    }
+    /// How many rounds of a story have come to a good end.
+    pub fn told(&self, story: Story) -> u64 {
+        self.told.borrow().get(&story).copied().unwrap_or(0)
     }
 
     pub fn counts(&self) -> Counts {
