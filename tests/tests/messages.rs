@@ -107,3 +107,27 @@ fn subscribers_are_told_when_a_node_dies_that_publishes_and_not_when_it_shuts_do
     assert!(listener.receive().is_err());
     assert_eq!(nodes[0].server.info("pubsub_loss_disconnections"), "1");
 }
+
+#[test]
+fn events_come_once_after_a_replica_has_loaded_slowly_and_from_the_first_on_for_a_subscription_in_a_transaction()
+ {
+    let args =
+        [PATIENT, &["--notify-keyspace-events", "K$", "--appendonly", "yes", "--key-load-delay", "2000"]]
+            .concat();
+    let mut nodes = Cluster::new().shards(2).replicas(1).args(&args).start();
+    all_read_pieces(&nodes);
+    let port = nodes[0].open_router();
+    let [mut listener, mut client] = [port; 2].map(|port| Client::connect(port).expect("the router listens"));
+    (0..300).for_each(|i| _ = client.ok(&format!("SET {{a}}{i} 1")));
+    ["MULTI", "PSUBSCRIBE __keyspace@0__:*a*", "EXEC"].iter().for_each(|line| _ = listener.ok(line));
+    client.ok("SET a 1");
+    assert_eq!(next_text(&mut listener), b"set");
+    nodes[3].server.catch_up(&nodes[1].server);
+    nodes[3].restart();
+    eventually("it is listened to", || nodes[3].client().run("CLIENT LIST").contains("psub=1"));
+    for (line, event) in [("INCR a", "incrby"), ("APPEND a 1", "append"), ("SETRANGE a 0 1", "setrange")] {
+        client.ok(line);
+        nodes[3].server.catch_up(&nodes[1].server);
+        assert_eq!(next_text(&mut listener), event.as_bytes());
+    }
+}

@@ -172,3 +172,19 @@ fn a_change_that_a_serving_primary_has_not_confirmed_is_not_ok() {
     eventually("it has the index", || routers.client(2).run("FT._LIST") == "index");
     assert!(client.run("FT.PROFILE index SEARCH QUERY *").contains("would search one shard only"));
 }
+
+#[test]
+fn a_flush_divides_no_transaction() {
+    let routers = Routers::start();
+    routers.nodes.iter().for_each(|node| node.waits_for("cluster_feature_level", "3"));
+    let (mut writer, mut flusher) = (routers.client(0), routers.client(1));
+    assert_eq!(flusher.run("FLUSHALL NOW"), "ERR syntax error");
+    for round in 0..100 {
+        writer.send_raw(&b"MULTI\r\nINCR a\r\nINCR b\r\nINCR c\r\nEXEC\r\n".repeat(4)).expect("sent");
+        flusher.ok(["FLUSHALL", "FLUSHDB"][round % 2]);
+        for counters in (0..20).map(|_| writer.receive_text()).filter(|reply| reply.contains(' ')) {
+            let counters = Vec::from_iter(counters.split(' '));
+            assert_eq!(counters, [counters[0]; 3]);
+        }
+    }
+}

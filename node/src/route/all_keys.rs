@@ -1,19 +1,22 @@
 //! KEYS, DBSIZE, RANDOMKEY, FLUSHDB and FLUSHALL at all primaries. Each answers for the slots that it owns. So the answers count only
 //! if all knew the same owners, before the command and after it. Otherwise a slot has moved, and all are asked again.
+//!
+//! A flush is a transaction, so that it divides no other.
 
 use super::answer::{Answer, Heard, To};
 use super::ask::{error_reply, hop};
 use super::hold::{LOOK, last_word, target};
 use super::join::{join, say_if_partial};
 use super::link::{Greeting, Link, Refused, greet};
+use super::transaction::Across;
 use crate::env::Env;
 use crate::peer::older;
 use crate::shared::Shared;
 use crate::worker::Worker;
 use engine::execute::away::Join;
 use futures_util::future::join_all;
-use proto::ClusterView;
 use proto::view::NodeView;
+use proto::{ClusterView, FeatureLevel};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -83,12 +86,28 @@ impl<E: Env> Worker<E> {
         };
         agree().await?;
         *has_begun = true;
+        if !answer.is_read && self.can_flush_at_once(view, answer) {
+            let across = Across::new(self.commands_of(command), true, Vec::new(), answer.like(answer.to));
+            let reply = self.reply_to(&across).await.ok_or_else(Vec::new)?;
+            return agree().await.map(|()| vec![reply]);
+        }
         if !answer.is_read {
             links.iter().for_each(|link| answer.connection.routed().writes_at(view, link.key.node));
         }
         let mut answers = self.ask_each(answer, &links[..sources.len()], command).await?;
         answers.extend(self.ask_each(answer, &links[sources.len()..], command).await?);
         agree().await.map(|()| answers)
+    }
+
+    /// A node that gets its first slot key by key is no part of a transaction.
+    fn can_flush_at_once(&self, view: &ClusterView, answer: &Answer<E>) -> bool {
+        let (session, table) = (answer.connection.session.borrow(), &self.shared.engine.table);
+        let may_send =
+            |name: &[u8]| table.resolve(&[name]).is_ok_and(|spec| session.check(spec, &[name]).is_ok());
+        view.hints.is_empty()
+            && view.lowest_level_of_all() >= Some(FeatureLevel::WHOLE_CLUSTER)
+            && may_send(b"multi")
+            && may_send(b"exec")
     }
 
     async fn ask_each(

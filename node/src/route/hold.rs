@@ -151,6 +151,10 @@ impl<E: Env> Worker<E> {
             }
             let first = &waiting[0];
             let (to, tries) = (first.answer.to, first.answer.tries);
+            if to == To::Node(view.myself) && self.shared.state.commits.is_closed() {
+                // This node is about to end, which closes the connection. Nothing is wrong with the cluster.
+                return;
+            }
             let target = target(view, to, &first.refusal);
             let is_over = now.since(first.answer.since) > hold
                 || !view.can_fail_over && is_down(&first.refusal)

@@ -14,7 +14,7 @@ use crate::worker::Worker;
 use crate::worker::connection::Connection;
 use engine::Session;
 use engine::acl::DEFAULT;
-use proto::resp::{DecodeError, Refusal, ReplyEnd, encode_command};
+use proto::resp::{DecodeError, Refusal, ReplyEnd, Value, encode_command};
 use proto::{Mono, NodeId};
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
@@ -513,17 +513,17 @@ pub async fn greet<E: Env>(
         for command in greeting {
             match command {
                 Greeting::Need(_) => drop(connection.reply().await?),
-                Greeting::Wish(_) => has_last_wish = !connection.any_reply().await?.is_error(),
+                Greeting::Wish(_) => match connection.any_reply().await? {
+                    Value::Error(text) if is_passing(&text) => return Err(LinkEnd::Refused(text)),
+                    reply => has_last_wish = !reply.is_error(),
+                },
             }
         }
         let (stream, input) = connection.into_parts();
         Ok(Opened { stream, input, has_last_wish })
     };
     greet.await.map_err(|end| match end {
-        // It starts or ends, and will know better later.
-        LinkEnd::Refused(text) if Refusal::of(text.as_bytes()).is_some_and(Refusal::is_of_cluster) => {
-            Refused::Io(io::Error::other(text))
-        }
+        LinkEnd::Refused(text) if is_passing(&text) => Refused::Io(io::Error::other(text)),
         LinkEnd::Refused(text) => {
             tracing::warn!(node = %id, "a node refuses commands of clients of this one's router-port: {text}");
             Refused::Denied(format!("-{text}\r\n").into_bytes())
@@ -531,4 +531,9 @@ pub async fn greet<E: Env>(
         LinkEnd::Io(error) => Refused::Io(error),
         end => Refused::Io(io::Error::other(end.to_string())),
     })
+}
+
+/// Whether an error is that of a node which starts, ends or runs a slow script, and will know better later.
+fn is_passing(error: &str) -> bool {
+    Refusal::of(error.as_bytes()).is_some_and(|refusal| refusal.is_of_cluster() || refusal == Refusal::Held)
 }

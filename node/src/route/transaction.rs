@@ -173,7 +173,11 @@ impl<E: Env> Worker<E> {
             shares.replies(&of_shards, self.shared.env.rand(), connection.is_resp3()).ok_or(Stop::Lost)?;
         match (is_command, &replies[..]) {
             // A key has expired since the probe, and the other parts have run.
-            (true, [reply]) if reply.starts_with(b"-") && links.len() > 1 => Err(Stop::Lost),
+            (true, [reply])
+                if reply.starts_with(b"-") && links.len() > 1 && !queue[0].0.has(flag::WHOLE_DB) =>
+            {
+                Err(Stop::Lost)
+            }
             (true, [reply]) => Ok(reply.clone()),
             _ => Ok(list_of(&replies)),
         }

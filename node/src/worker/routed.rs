@@ -268,7 +268,8 @@ impl<E: Env> Worker<E> {
             return Way::Alone;
         }
         if session.in_multi() && !spec.has(flag::NOT_QUEUED) {
-            return Way::Here;
+            // A subscription may have to wait until the router listens.
+            return if spec.has(flag::PUBSUB) { Way::Alone } else { Way::Here };
         }
         if batch_state.status.sharing.decides(spec) {
             return Way::Alone;

@@ -209,8 +209,13 @@ fn hold(
 ) -> Result<Outcome, Error> {
     let (flags, slots) = admit(context, session, spec)?;
     let status = &context.status;
-    let is_barred = context.engine.keyspace.holds().is_barred(context.now.mono);
-    if status.is_paused || status.is_paused_for_all || status.is_changing_role || is_barred {
+    if status.is_paused || status.is_paused_for_all || status.is_changing_role {
+        return Ok(Outcome::again_later());
+    }
+    let (holds, now) = (context.engine.keyspace.holds(), context.now.mono);
+    let must_wait =
+        if flags & flag::WHOLE_DB != 0 { holds.ask_for_none(now).is_some() } else { holds.is_barred(now) };
+    if must_wait {
         return Ok(Outcome::again_later());
     }
     // Also where only watched keys are here.

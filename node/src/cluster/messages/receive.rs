@@ -6,11 +6,12 @@ use crate::env::Env;
 use crate::shared::Shared;
 use gossip::topology::ClusterId;
 use proto::view::Health;
-use proto::{ClusterView, NodeId};
+use proto::{ClusterView, Mono, NodeId};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::Mutex;
 
 /// Messages that are delivered before the control loop gets a turn. Choice: some ms with a thousand subscribers.
@@ -25,6 +26,8 @@ struct Origin {
     position: Mutex<Position>,
     /// It has sent a message, and has not said since that it is quiet.
     is_publishing: Cell<bool>,
+    /// Since when it counts as failed.
+    failed_since: Cell<Option<Mono>>,
     /// What its last packet has said of its process.
     process: Cell<Option<u64>>,
 }
@@ -34,6 +37,22 @@ impl Origin {
     fn is_gone<E: Env>(&self, shared: &Shared<E>, id: NodeId) {
         if self.is_publishing.take() {
             shared.disconnect_subscribers(id, |_, _, _| true);
+        }
+    }
+
+    /// A node that has only stood still keeps its messages for the node timeout.
+    fn wait_for_return<E: Env>(
+        self: Rc<Self>,
+        shared: Arc<Shared<E>>,
+        id: NodeId,
+    ) -> impl Future<Output = ()> {
+        let since = Some(shared.env.now().mono);
+        self.failed_since.set(since);
+        async move {
+            tokio::time::sleep(Duration::from_millis(shared.settings().node_timeout_ms)).await;
+            if self.failed_since.get() == since {
+                self.is_gone(&shared, id);
+            }
         }
     }
 }
@@ -60,13 +79,15 @@ pub(in crate::cluster) fn is_hello(body: &[u8]) -> bool {
 }
 
 impl Senders {
-    pub(super) fn follow<E: Env>(&self, shared: &Shared<E>, view: &ClusterView) {
+    pub(super) fn follow<E: Env>(&self, shared: &Arc<Shared<E>>, view: &ClusterView) {
         let mut senders = self.0.borrow_mut();
         senders.retain(|id, origin| view.node(id).is_some() || Rc::strong_count(origin) > 1);
         for node in &view.nodes {
             let origin = senders.entry(node.id).or_default();
-            if node.health == Health::Failed {
-                origin.is_gone(shared, node.id);
+            if node.health != Health::Failed {
+                origin.failed_since.set(None);
+            } else if origin.failed_since.get().is_none() {
+                tokio::task::spawn_local(origin.clone().wait_for_return(shared.clone(), node.id));
             }
         }
     }
