@@ -6,8 +6,7 @@ use crate::state::Trouble;
 use proto::resp::Value;
 
 pub(super) async fn tell(round: &mut Round<'_>) -> Result<(), End> {
-    let (mut writer, mut reader, keys) =
-        (round.session().await?, round.session().await?, round.keys(&round.name, 5));
+    let (mut writer, mut reader, keys) = (round.session().await?, round.session().await?, round.keys("", 5));
     let ([first, renamed, moved, copied, copy], all) =
         (<&[String; 5]>::try_from(&keys[..]).expect("five keys"), keys.join(" "));
     writer.call(&format!("MSET {moved} moved {copied} copied")).await?;
@@ -36,7 +35,5 @@ pub(super) async fn tell(round: &mut Round<'_>) -> Result<(), End> {
     })?;
     let deleted = reader.call(&format!("DEL {all}")).await?;
     round.writes_must_stay()?;
-    expect(deleted == Value::Int(3), || format!("DEL of 3 keys answers {deleted:?}"))?;
-    writer.call("SELECT 0").await?;
-    writer.call(&format!("DEL {copied}")).await.map(drop)
+    expect(deleted == Value::Int(3), || format!("DEL of 3 keys answers {deleted:?}"))
 }

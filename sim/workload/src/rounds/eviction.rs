@@ -10,7 +10,7 @@ pub(super) async fn tell(round: &mut Round<'_>) -> Result<(), End> {
     let mut operator = Operator::new(round.workload);
     let shards = operator.shards().await.map_err(End::Wrong)?;
     let (mut writer, mut subscriber, keys) =
-        (round.session().await?, round.session().await?, round.keys(&round.name, 12));
+        (round.session().await?, round.session().await?, round.keys("", 12));
     for key in &keys {
         writer.call(&format!("SET {key} 1 EX 100000")).await?;
     }

@@ -65,6 +65,7 @@ pub(crate) async fn tell(workload: &Workload, story: Story, number: u64) {
         rng: Rng::new(workload.setup.seed ^ (number << 8 | story as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15)),
         begun_ms: workload.now_ms(),
         flushes: workload.flushes.get(),
+        named: Vec::new(),
     };
     workload.note(&round.name);
     let told = match story {
@@ -80,6 +81,8 @@ pub(crate) async fn tell(workload: &Workload, story: Story, number: u64) {
         Err(End::Early(why)) => workload.note(&format!("{} ends early: {why}", round.name)),
         Err(End::Wrong(what)) => workload.fail(format!("{}: {what}", round.name)),
     }
+    // Thousands of small keys would keep a delayed snapshot silent for longer than `repl-timeout`.
+    _ = round.delete_keys().await;
 }
 
 /// Why a round has not come to a good end.
@@ -99,6 +102,8 @@ struct Round<'a> {
     rng: Rng,
     begun_ms: i64,
     flushes: u64,
+    /// Its own keys.
+    named: Vec<String>,
 }
 
 impl<'a> Round<'a> {
@@ -114,8 +119,26 @@ impl<'a> Round<'a> {
         Session::connect(self.workload, router).await
     }
 
+    /// Keys of its own, whose names begin so.
+    fn keys(&mut self, start: &str, count: usize) -> Vec<String> {
+        let keys = self.names(&format!("{start}{}", self.name), count);
+        self.named.extend_from_slice(&keys);
+        keys
+    }
+
+    async fn delete_keys(&mut self) -> Result<(), End> {
+        if self.named.is_empty() {
+            return Ok(());
+        }
+        let (mut client, delete) = (self.session().await?, format!("DEL {}", self.named.join(" ")));
+        for line in [&delete, "SELECT 1", &delete] {
+            client.ask(line).await?;
+        }
+        Ok(())
+    }
+
     /// Keys that begin so, in slots that are not moved key by key.
-    fn keys(&self, start: &str, count: usize) -> Vec<String> {
+    fn names(&self, start: &str, count: usize) -> Vec<String> {
         let is_spared = |key: &String| {
             (0..TAGS).all(|tag| slot_of_tag(self.workload.setup.seed, tag) != Slot::of_key(key.as_bytes()))
         };

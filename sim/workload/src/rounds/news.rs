@@ -15,14 +15,14 @@ const KEYS: usize = 12;
 const FLUSHES_MAX: usize = 50;
 
 pub(super) async fn tell(round: &mut Round<'_>) -> Result<(), End> {
-    let (name, keys) = (round.name.clone(), round.keys(&round.name, KEYS));
+    let (name, keys) = (round.name.clone(), round.keys("", KEYS));
     let (mut writer, mut subscriber) = (round.session().await?, round.session().await?);
     let mut publisher = match round.rng.chance(500) {
         true => round.session().await?,
         false => Session::connect(round.workload, round.any_node().address).await?,
     };
     // These stay, so a slot move meets some.
-    writer.call(&format!("MSET {} 1", round.keys("news:old", KEYS).join(" 1 "))).await?;
+    writer.call(&format!("MSET {} 1", round.names("news:old", KEYS).join(" 1 "))).await?;
     subscriber.subscribe(&format!("SUBSCRIBE {name}")).await?;
     // From its first message on, other nodes know that this one publishes.
     publisher.call(&format!("PUBLISH {name} 0")).await?;
@@ -56,7 +56,7 @@ pub(super) async fn tell(round: &mut Round<'_>) -> Result<(), End> {
         let flushes = cache.pushed("invalidate").filter(|parts| parts[0] == Value::Null).count();
         expect(flushes <= FLUSHES_MAX, || format!("a cache is told to flush {flushes} times"))?;
     }
-    writer.call(&format!("DEL {}", round.keys(&name, KEYS).join(" "))).await.map(drop)
+    Ok(())
 }
 
 /// Publishes the next numbers in one pipeline, and counts those that are acknowledged.

@@ -1,6 +1,6 @@
 //! What the router promises of writes and of time: WAIT (F15), the limit of a wait (F14), and transactions that are whole (F12).
 
-use super::session::{SILENCE, Session};
+use super::session::SILENCE;
 use super::{End, PAUSE, Round, expect};
 use crate::command;
 use crate::link::{Links, eventually};
@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 /// When WAIT says 1, also after it has said 0, two nodes have each write. A read is answered in time although two nodes have lost each other.
 pub(super) async fn copies(round: &mut Round<'_>) -> Result<(), End> {
-    let (mut client, keys) = (round.session().await?, round.keys(&round.name, 3));
+    let (mut client, keys) = (round.session().await?, round.keys("", 3));
     match client.ask(&format!("MGET {}", keys.join(" "))).await {
         Err(End::Early(why))
             if why == SILENCE && round.has_met(&[Trouble::Cut]) && !round.has_met(&[Trouble::Crash]) =>
@@ -49,12 +49,12 @@ pub(super) async fn copies(round: &mut Round<'_>) -> Result<(), End> {
             format!("WAIT says 1 after {waits} times 0, and only {holders:?} have {key}")
         })?;
     }
-    client.call(&format!("DEL {}", keys.join(" "))).await.map(drop)
+    Ok(())
 }
 
 /// A value that goes from name to name has one of them, wherever a failure meets it.
 pub(super) async fn renames(round: &mut Round<'_>) -> Result<(), End> {
-    let (mut client, keys) = (round.session().await?, round.keys(&round.name, 8));
+    let (mut client, keys) = (round.session().await?, round.keys("", 8));
     client.call(&format!("SET {} 1", keys[0])).await?;
     for pair in keys.windows(2) {
         if client.call(&format!("RENAME {} {}", pair[0], pair[1])).await.is_err() {
@@ -66,16 +66,15 @@ pub(super) async fn renames(round: &mut Round<'_>) -> Result<(), End> {
     let counted =
         eventually(async || count(round, &keys).await.map_err(|_| "the keys cannot be read".into())).await;
     round.writes_must_stay()?;
-    let (mut reader, names) = counted.map_err(End::Early)?;
-    expect(names == 1, || format!("the value has {names} names"))?;
-    reader.call(&format!("DEL {keys}")).await.map(drop)
+    let names = counted.map_err(End::Early)?;
+    expect(names == 1, || format!("the value has {names} names"))
 }
 
 /// How many of these keys there are at one moment.
-async fn count(round: &mut Round<'_>, keys: &str) -> Result<(Session, i64), End> {
+async fn count(round: &mut Round<'_>, keys: &str) -> Result<i64, End> {
     let mut reader = round.session().await?;
     reader.call("MULTI").await?;
     reader.call(&format!("EXISTS {keys}")).await?;
     let count = reader.call("EXEC").await?.as_list().and_then(|replies| replies[0].as_int());
-    Ok((reader, count.ok_or(End::Early("EXISTS has failed".into()))?))
+    count.ok_or(End::Early("EXISTS has failed".into()))
 }

@@ -6,7 +6,7 @@ use proto::resp::Value;
 
 pub(super) async fn tell(round: &mut Round<'_>) -> Result<(), End> {
     let (mut guest, mut owner) = (round.session().await?, round.session().await?);
-    let (own, secret) = (round.keys(&format!("guest:{}", round.name), 2), &round.keys(&round.name, 1)[0]);
+    let (own, secret) = (round.keys("guest:", 2), &round.keys("", 1)[0]);
     let (first, second) = (&own[0], &own[1]);
     guest.call("AUTH guest secret").await?;
     guest.call(&format!("SET {first} 1")).await?;
@@ -25,6 +25,5 @@ pub(super) async fn tell(round: &mut Round<'_>) -> Result<(), End> {
     let values = owner.call(&format!("MGET {first} {second} {secret}")).await?;
     round.writes_must_stay()?;
     let one = || Value::Bulk(b"1".into());
-    expect(values == Value::Array(vec![one(), one(), Value::Null]), || format!("the keys are {values:?}"))?;
-    owner.call(&format!("DEL {first} {second}")).await.map(drop)
+    expect(values == Value::Array(vec![one(), one(), Value::Null]), || format!("the keys are {values:?}"))
 }
