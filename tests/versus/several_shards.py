@@ -87,8 +87,9 @@ def beside_redis(redis: str, rounds: int) -> None:
         show("Laravel, filling the queue", systems, 1, lambda system: system.queue("push", JOBS_WAITING, 2))
         show("Laravel, 1 worker", systems, rounds, lambda system: system.queue("work", JOBS, 1))
         show("Laravel, 4 workers", systems, rounds, lambda system: system.queue("work", JOBS, 4))
-        script = ["-c", 30, "EVAL", RATE_LIMITER, 2, "total", "user:__rand_int__"]
-        show("30 clients, a common key and 100,000 others", systems, rounds, lambda system: system.benchmark(SCRIPTS, *script))
+        for others in 30, 100_000:
+            run = methodcaller("benchmark", SCRIPTS, "-r", others, "-c", 30, "EVAL", RATE_LIMITER, 2, "total", "user:__rand_int__")
+            show(f"30 clients, a common key and {others} others", systems, rounds, run)
 
 
 def publish(peers: dict[str, str], rounds: int) -> None:
