@@ -25,6 +25,8 @@ const HELD: &[u8] = b"+HELD\r\n";
 /// EXEC is sent only if all holds were taken or renewed within this time. The rest of [`HOLD_MAX`] is for its way.
 const FRESH: Duration = Duration::from_millis(HOLD_MAX.as_millis() as u64 / 2);
 const RENEWAL: Duration = Duration::from_millis(HOLD_MAX.as_millis() as u64 / 4);
+/// A shard may take so long for its part without a word, whatever `router-hold` is. Choice: twice the default of `busy-reply-threshold`.
+const SILENCE_MIN: Duration = Duration::from_secs(10);
 const HELD_BY_OTHERS: &[u8] =
     b"-TRYAGAIN The slots of the transaction could not be held at all shards in time\r\n";
 
@@ -132,8 +134,18 @@ impl<'a, E: Env> Holding<'a, E> {
                 return done;
             }
             self.renewed.set(self.now());
+            self.give_up_silent_links();
             (0..self.links.len()).for_each(|at| drop(self.ask(at, &hop(&[b"KEEP"]), 1)));
             self.worker.router.links.flush();
+        }
+    }
+
+    /// A firewall may swallow one connection while its node answers others. The other shards must not hold their slots for ever then.
+    fn give_up_silent_links(&self) {
+        let patience =
+            Duration::from_millis(3 * self.worker.shared.settings().router_hold_ms).max(SILENCE_MIN);
+        for link in self.links.iter().filter(|link| self.now().since(link.active.get()) > patience) {
+            link.close(End::Unknown);
         }
     }
 
