@@ -170,7 +170,6 @@ fn a_change_that_a_serving_primary_has_not_confirmed_is_not_ok() {
     }
     routers.nodes[2].server.signal(libc::SIGCONT);
     eventually("it has the index", || routers.client(2).run("FT._LIST") == "index");
-    assert!(client.run("FT.PROFILE index SEARCH QUERY *").contains("would search one shard only"));
 }
 
 #[test]

@@ -21,9 +21,6 @@ const REPLACED: &[u8] = b"-ERR A primary was replaced after this connection wrot
 const NO_SYNC: Error = Error::text(
     "ERR SYNC at the router would give the keys of one shard only. Use 'shoal-cli cluster backup', or connect to the port of each primary",
 );
-const NO_PROFILE: Error = Error::text(
-    "ERR FT.PROFILE at the router would search one shard only. Connect to the port of a primary to see its work",
-);
 
 /// For a command of the server that one node cannot answer for all at `router-port`: how the answers of all are joined.
 pub fn of_all_nodes(view: &ClusterView, door: Door, spec: &Spec, args: Args) -> Result<Option<Join>, Error> {
@@ -44,7 +41,6 @@ pub fn of_all_nodes(view: &ClusterView, door: Door, spec: &Spec, args: Args) -> 
             };
         }
         ("sync" | "psync", _) if !view.has_all_slots(view.my_primary()) => return Err(NO_SYNC),
-        ("ft.profile", _) if !view.has_all_slots(view.my_primary()) => return Err(NO_PROFILE),
         (_, Some(Scope::AllNodes(join))) => join,
         _ => return Ok(None),
     };

@@ -49,13 +49,13 @@ const SCOPES: &[(Scope, &str)] = &[
     ),
     (
         Scope::Node,
-        "acl client|kill client|list client|unblock command commandlog config|get config|resetstat config|rewrite debug ft.cursor \
+        "acl client|kill client|list client|unblock command commandlog config|get config|resetstat config|rewrite debug ft.cursor ft.profile \
          graph.config graph.info hotkeys latency lolwut memory mirror module monitor observe pfselftest pubsub|shardchannels \
          pubsub|shardnumsub role script|show shutdown slowlog time",
     ),
     (
         Scope::Refused,
-        "cluster failover ft.profile psync readonly readwrite replicaof sentinel slaveof ssubscribe swapdb sync trimslots",
+        "cluster failover psync readonly readwrite replicaof sentinel slaveof ssubscribe swapdb sync trimslots",
     ),
 ];
 
@@ -116,8 +116,9 @@ mod tests {
         assert!(wrong.is_empty(), "{wrong:?}");
     }
 
-    /// They have the flags of reads or writes, as in Redis and its modules.
-    const ABOUT_NO_KEYS: [&str; 5] = ["lolwut", "ft.config|help", "ft.cursor", "graph.config", "graph.info"];
+    /// They have the flags of reads or writes, as in Redis and its modules. FT.PROFILE shows the work of one node.
+    const ABOUT_NO_KEYS: [&str; 6] =
+        ["lolwut", "ft.config|help", "ft.cursor", "ft.profile", "graph.config", "graph.info"];
 
     #[test]
     fn each_listed_name_is_a_command() {
