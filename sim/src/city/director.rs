@@ -43,6 +43,9 @@ impl Director<'_, '_> {
             let trouble = self.workload.zip(fault.trouble());
             trouble.iter().for_each(|(workload, trouble)| workload.begin(*trouble));
             self.strike(*fault);
+            if matches!(fault, Fault::CutPrimary { .. } | Fault::Firewall { .. } | Fault::Retime { .. }) {
+                self.workload.iter().for_each(|workload| workload.has_dead_links.set(true));
+            }
             self.envs.iter().for_each(FlashFault::end);
             // A shard of two copies stands the next fault only when both are whole again.
             self.stage.is_formed.set(false);

@@ -88,6 +88,8 @@ pub struct Workload {
     pub(crate) others: Vec<u64>,
     /// For each [`Trouble`]: how many are under way, and when the last has ended.
     troubles: [Cell<(u32, i64)>; 3],
+    /// A simulated cut has ended. Unlike TCP, turmoil never sends again what that has swallowed, so links may be silent for ever.
+    pub has_dead_links: Cell<bool>,
     /// Rounds that have come to a good end.
     pub(crate) told: RefCell<BTreeMap<Story, u64>>,
 }
@@ -114,6 +116,7 @@ impl Workload {
             parting: Cell::new(None),
             others: Vec::new(),
             troubles: Default::default(),
+            has_dead_links: Cell::new(false),
             told: RefCell::default(),
         }
     }

@@ -12,14 +12,13 @@ use tokio::time::sleep;
 /// When WAIT says 1, also after it has said 0, two nodes have each write. A read is answered in time although two nodes have lost each other.
 pub(super) async fn copies(round: &mut Round<'_>) -> Result<(), End> {
     let (mut client, keys) = (round.session().await?, round.keys("", 3));
-    match client.ask(&format!("MGET {}", keys.join(" "))).await {
-        Err(End::Early(why))
-            if why == SILENCE && round.has_met(&[Trouble::Cut]) && !round.has_met(&[Trouble::Crash]) =>
-        {
-            return Err(End::Wrong("a read waits far beyond router-hold".into()));
-        }
-        read => drop(read?),
-    }
+    let read = client.ask(&format!("MGET {}", keys.join(" "))).await;
+    let is_silent = matches!(&read, Err(End::Early(why)) if why == SILENCE);
+    let has_excuse = round.has_met(&[Trouble::Crash]) || round.workload.has_dead_links.get();
+    expect(!is_silent || !round.has_met(&[Trouble::Cut]) || has_excuse, || {
+        "a read waits far beyond router-hold".into()
+    })?;
+    read?;
     for key in &keys {
         client.call(&format!("SET {key} 1")).await?;
     }
