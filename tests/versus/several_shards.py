@@ -88,7 +88,8 @@ def beside_redis(redis: str, rounds: int) -> None:
         show("Laravel, 1 worker", systems, rounds, lambda system: system.queue("work", JOBS, 1))
         show("Laravel, 4 workers", systems, rounds, lambda system: system.queue("work", JOBS, 4))
         for others in 30, 100_000:
-            run = methodcaller("benchmark", SCRIPTS, "-r", others, "-c", 30, "EVAL", RATE_LIMITER, 2, "total", "user:__rand_int__")
+            script = ["EVAL", RATE_LIMITER, 2, "total", "user:__rand_int__"]
+            run = methodcaller("benchmark", SCRIPTS, "-r", others, "-c", 30, *script)
             show(f"30 clients, a common key and {others} others", systems, rounds, run)
 
 
