@@ -155,6 +155,18 @@ fn story(seed: u64, story: Story, durability: Durability, fault: impl Fn(usize, 
     plan
 }
 
+/// With the rule, some rounds of the story come to their verdict.
+fn assert_story_notices(
+    rule: &'static str,
+    told: Story,
+    durability: Durability,
+    fault: impl Fn(usize, usize) -> Fault,
+) {
+    let finding = format!("{told:?}:").to_lowercase();
+    let coverage = assert_noticed(rule, &finding, |seed| story(seed, told, durability, &fault));
+    assert_ne!(coverage.rounds[told as usize], 0);
+}
+
 fn crash(turn: usize, shards: usize) -> Fault {
     Fault::CrashPrimary { shard: turn % shards, down_ms: 1500 }
 }
@@ -163,13 +175,13 @@ fn crash(turn: usize, shards: usize) -> Fault {
 #[ignore = "a step of .ci/long"]
 fn a_listener_that_is_not_told_of_a_gap_is_noticed() {
     let cut = |turn, shards| Fault::CutPrimary { shard: turn % shards, for_ms: 3000 };
-    assert_noticed("M3", "news:", |seed| story(seed, Story::News, Durability::Async, cut));
+    assert_story_notices("M3", Story::News, Durability::Async, cut);
 }
 
 #[test]
 #[ignore = "a step of .ci/long"]
 fn a_rename_that_loses_its_value_is_noticed() {
-    assert_noticed("F12", "renames:", |seed| story(seed, Story::Renames, Durability::InSync, crash));
+    assert_story_notices("F12", Story::Renames, Durability::InSync, crash);
 }
 
 #[test]
@@ -180,7 +192,7 @@ fn a_wait_without_end_between_two_nodes_is_noticed() {
         to: shards + (turn + 1) % shards,
         for_ms: 8000,
     };
-    assert_noticed("F14", "copies:", |seed| story(seed, Story::Copies, Durability::Async, cut));
+    assert_story_notices("F14", Story::Copies, Durability::Async, cut);
 }
 
 #[test]
@@ -188,5 +200,5 @@ fn a_wait_without_end_between_two_nodes_is_noticed() {
 fn a_second_wait_that_forgets_the_writes_is_noticed() {
     let cut =
         |turn, shards| Fault::Firewall { from: turn % shards, to: shards + turn % shards, for_ms: 3000 };
-    assert_noticed("F15", "copies:", |seed| story(seed, Story::Copies, Durability::Async, cut));
+    assert_story_notices("F15", Story::Copies, Durability::Async, cut);
 }
