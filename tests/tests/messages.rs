@@ -131,3 +131,16 @@ fn events_come_once_after_a_replica_has_loaded_slowly_and_from_the_first_on_for_
         assert_eq!(next_text(&mut listener), event.as_bytes());
     }
 }
+
+#[test]
+fn a_subscriber_to_events_is_told_when_an_owner_that_was_never_heard_is_replaced() {
+    let mut nodes = Cluster::new().shards(2).replicas(1).witnesses(1).args(PATIENT).start();
+    all_read_pieces(&nodes);
+    let mut listener = Client::connect(nodes[0].open_router()).expect("the router listens");
+    nodes[3].server.catch_up(&nodes[1].server);
+    nodes[1].server.kill();
+    listener.ok("SUBSCRIBE __keyspace@0__:a");
+    nodes[3].insist("CLUSTER FAILOVER FORCE");
+    eventually("it is disconnected", || nodes[0].server.info("pubsub_loss_disconnections") == "1");
+    assert!(listener.receive().is_err());
+}

@@ -10,6 +10,7 @@ pub(crate) mod job_threads;
 pub mod open_files;
 pub mod process_title;
 pub mod rewritten;
+mod silence;
 pub mod socket;
 mod supervisor;
 pub mod threads;
@@ -57,6 +58,14 @@ pub trait Env: Clone + Send + Sync + 'static {
     fn keep_alive(&self, _socket: &Self::Socket, _seconds: u32) {}
     /// When this connection is closed, what the peer has not taken by then is dropped.
     fn drop_unsent(&self, _stream: &Self::Stream) {}
+    /// Has the kernel probe this connection while it is silent, so that [`Env::is_cut`] knows the answer after `silence`.
+    #[doc(hidden)]
+    fn probe_when_silent(&self, _stream: &Self::Stream, _silence: Duration) {}
+    /// Whether the peer's kernel has acknowledged nothing for so long, although it was asked again. A slow program does not cause that.
+    #[doc(hidden)]
+    fn is_cut(&self, _stream: &Self::Stream, _silence: Duration) -> bool {
+        false
+    }
     /// Listens at a path of this machine; see [`socket::listen_at`].
     fn listen_unix(&self, _path: &str, _mode: u32) -> io::Result<Self::Listener> {
         Err(io::ErrorKind::Unsupported.into())
@@ -395,6 +404,14 @@ impl Env for Real {
 
     fn drop_unsent(&self, stream: &Self::Stream) {
         stream.drop_unsent();
+    }
+
+    fn probe_when_silent(&self, stream: &Self::Stream, silence: Duration) {
+        stream.tcp().iter().for_each(|socket| silence::probe(socket, silence));
+    }
+
+    fn is_cut(&self, stream: &Self::Stream, silence: Duration) -> bool {
+        stream.tcp().is_some_and(|socket| silence::is_cut(&socket, silence))
     }
 
     fn listen_unix(&self, path: &str, mode: u32) -> io::Result<Self::Listener> {

@@ -137,13 +137,17 @@ impl Stream {
         }
     }
 
+    pub(super) fn tcp(&self) -> Option<SockRef<'_>> {
+        match self {
+            Stream::Tcp(stream) => Some(SockRef::from(stream)),
+            Stream::Tls(stream) => Some(SockRef::from(stream.tcp())),
+            Stream::Unix(_) => None,
+        }
+    }
+
     /// See [`crate::Env::drop_unsent`].
     pub fn drop_unsent(&self) {
-        let socket = match self {
-            Stream::Tcp(stream) => SockRef::from(stream),
-            Stream::Tls(stream) => SockRef::from(stream.tcp()),
-            Stream::Unix(_) => return,
-        };
+        let Some(socket) = self.tcp() else { return };
         if let Err(error) = socket.set_linger(Some(std::time::Duration::ZERO)) {
             tracing::debug!(%error, "what is unsent when a connection ends may still arrive");
         }

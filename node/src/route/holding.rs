@@ -140,7 +140,7 @@ impl<'a, E: Env> Holding<'a, E> {
         }
     }
 
-    /// A firewall may swallow one connection while its node answers others. The other shards must not hold their slots for ever then.
+    /// A proxy between two nodes may swallow what it has acknowledged. The other shards must not hold their slots for ever then.
     fn give_up_silent_links(&self) {
         let patience =
             Duration::from_millis(3 * self.worker.shared.settings().router_hold_ms).max(SILENCE_MIN);

@@ -155,6 +155,11 @@ impl<E: Env> Link<E> {
             self.active.set(now);
         }
     }
+    /// See [`Env::is_cut`].
+    pub(super) fn is_cut(&self, env: &E, now: Mono, silence: Duration) -> bool {
+        now.since(self.active.get()) >= silence
+            && self.stream.borrow().as_ref().is_some_and(|stream| env.is_cut(stream, silence))
+    }
     pub(super) fn waits_for_keys(&self) -> bool {
         let mut unanswered = self.unanswered.borrow_mut();
         unanswered
@@ -444,7 +449,9 @@ async fn open<E: Env>(shared: &Shared<E>, key: &Key, is_named: bool) -> Result<(
         let greeting: Vec<_> =
             [name, Some(Greeting::Need(route)), select, Some(mark)].into_iter().flatten().collect();
         // Nothing comes that was not asked for.
-        greet(shared, key.node, &greeting).await.map(|opened| (opened.stream, opened.has_last_wish))
+        let opened = greet(shared, key.node, &greeting).await?;
+        shared.env.probe_when_silent(&opened.stream, Duration::from_millis(shared.settings().router_hold_ms));
+        Ok((opened.stream, opened.has_last_wish))
     };
     match open(&key.rules).await {
         Err(Refused::Denied(reply)) if older::lacks_route_rules(shared.lowest_level([key.node]), &reply) => {

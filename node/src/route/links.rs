@@ -123,7 +123,8 @@ impl<E: Env> Links<E> {
             if link.is_open()
                 && link.key.node != view.myself
                 && !shared.env.lacks_rule("F14")
-                && self.probes.is_lost(shared, link.key.node, link.active.get(), silence)
+                && (link.is_cut(&shared.env, now, silence)
+                    || self.probes.is_lost(shared, link.key.node, link.active.get(), silence))
             {
                 link.close(End::Unknown);
             }

@@ -90,7 +90,9 @@ async fn listen<E: Env>(
     awaited: Rc<RefCell<BTreeSet<NodeId>>>,
 ) {
     let is_owner = || shared.view.load().as_ref().is_some_and(|view| serves_slots(view, node));
+    let mut gap = OpenGap { shared: &shared, node, news, is_open: false };
     loop {
+        gap.is_open |= is_owner();
         let opened = timeout(patience(&shared), begin(&shared, node, news)).await;
         // Subscribers have waited for this attempt, or the node has just come. A cache may have keys already.
         let was_awaited = news == News::Events && awaited.borrow_mut().remove(&node);
@@ -98,15 +100,39 @@ async fn listen<E: Env>(
             shared.state.hearing.set_whole(true);
         }
         if let Ok(Ok(Opened { stream, input, .. })) = opened {
-            if is_owner() && !was_awaited {
-                tell_of_gap(&shared, node, news);
-            }
+            gap.is_open = !was_awaited && (gap.is_open || is_owner());
+            gap.end();
             let was_owner = hear(&shared, stream, input, is_owner).await;
             if was_owner {
                 tell_of_gap(&shared, node, news);
             }
+        } else if !is_owner() {
+            gap.end();
         }
         tokio::time::sleep(PAUSE).await;
+    }
+}
+
+/// A time in which an owner is not heard. Clients may subscribe during it, so it is told when it ends: when the node is heard, has lost its
+/// slots, or is no longer listened to.
+struct OpenGap<'a, E: Env> {
+    shared: &'a Shared<E>,
+    node: NodeId,
+    news: News,
+    is_open: bool,
+}
+
+impl<E: Env> OpenGap<'_, E> {
+    fn end(&mut self) {
+        if std::mem::take(&mut self.is_open) {
+            tell_of_gap(self.shared, self.node, self.news);
+        }
+    }
+}
+
+impl<E: Env> Drop for OpenGap<'_, E> {
+    fn drop(&mut self) {
+        self.end();
     }
 }
 

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// A hold *lasts* when it is older than this, or at most twice as old. Choice: far above a round trip, and short for a client.
+/// Holds are looked at this often. One that is seen twice counts as lasting, so it is one to two times this old by then. Choice: far above a round trip, and short for a client.
 const AGE: Duration = Duration::from_millis(100);
 /// No hold is taken for so long after a call of [`Holds::ask_for_none`]. Who still waits asks again before that.
 const BARRED: Duration = Duration::from_millis(20);
