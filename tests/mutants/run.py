@@ -140,14 +140,23 @@ MUTANTS = {
         "OLD let others = if ON { newest } else { others };",
         "every_row_holds_in_both_orders_with_and_without_records"),
     "r13-new-key-without-expiry": (
-        "replication/regions/src/write.rs", "None => self.note_expiry(key, None),", "None if ON => {} OLD",
+        "replication/regions/src/write.rs", "None => {", "None if ON => {} OLD",
         "regions_agree_after_any_history"),
     "r13-expiry-goes-with-the-key": (
         "replication/regions/src/ledger.rs", "expiry_ms.is_some()", "!ON && OLD",
         "every_row_holds_in_both_orders_with_and_without_records"),
     "r14-no-revival": (
-        "replication/regions/src/receive.rs", "stamp > known", "!ON && OLD",
+        "replication/regions/src/receive.rs", "written.region() == *me", "!ON && OLD",
         "every_row_holds_in_both_orders_with_and_without_records"),
+    "r25-removal-before-the-sum": (
+        "replication/regions/src/item.rs", "if self.added().is_some() {", "if !ON && self.added().is_some() {",
+        "the_sum_of_a_counter_loses_against_each_write_that_has_not_seen_it"),
+    "r26-early-expiry-taken": (
+        "replication/regions/src/receive.rs", "is_same_time &&", "!ON && OLD",
+        "a_key_outlives_its_expiry_in_a_region_whose_clock_is_far_ahead"),
+    "r28-inherited-total-added-again": (
+        "replication/regions/src/hand_in.rs", "if position > inherited {", "if !ON && position > inherited {",
+        "a_region_that_has_lost_data_keeps_what_it_has_added_since"),
     "r15-place-given-again": (
         "replication/regions/src/list.rs", "Gap::Back(_) => [high, high].concat(),",
         "Gap::Back(Some(last)) if ON => [last, &last[..STEP_BYTES]].concat(), OLD",

@@ -162,6 +162,10 @@ impl Item {
     }
     /// A removal in this region.
     pub fn remove(&mut self, cut: Stamp, expired: Option<Stamp>, stamp: Stamp) {
+        // It stands behind the sum that another region may have written (R25).
+        if self.added().is_some() {
+            self.version = self.version_of_sum();
+        }
         // Ranges have made a removed string anew (R22).
         if self.version.is_removed() && self.is_written {
             self.version = self.version.revived(stamp.region());
@@ -169,6 +173,16 @@ impl Item {
         (self.version, self.value, self.is_written) = (self.version.removed(cut), None, false);
         self.expired = expired;
         self.see_totals(stamp);
+    }
+    /// The version with which the sum of all that it has is written (R25). It is right above its changes, so any other write wins.
+    pub fn version_of_sum(&self) -> Version {
+        match self.changes.greatest() {
+            last if last > self.version.stamp => Version::written(last),
+            _ if self.version.is_removed() => {
+                Version { turns: self.version.turns.saturating_add(1), ..self.version }
+            }
+            _ => Version { reviver: Region::new(Region::COUNT - 1), ..self.version },
+        }
     }
     fn see_totals(&mut self, stamp: Stamp) {
         if let Some(counter) = &mut self.counter {

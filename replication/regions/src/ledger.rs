@@ -5,6 +5,7 @@
 //! Invariant: the keyspace shows each live record, and none that is not.
 
 use crate::address::{Address, Part};
+use crate::hand_in::InheritedTotals;
 use crate::item::Item;
 use crate::progress::Progress;
 use crate::records::Records;
@@ -14,11 +15,12 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-/// The records of one slot. It holds none for values that all regions have, except for counters.
+/// The records of one slot. It holds none for values that all regions have, except for counters until their sum is written.
 #[derive(Clone, Debug, Default)]
 pub struct RegionLedger {
     pub(crate) records: Records,
     pub(crate) progress: Progress,
+    pub(crate) inherited_totals: InheritedTotals,
 }
 
 impl RegionLedger {
@@ -98,6 +100,14 @@ impl RegionLedger {
     /// The records of the items of one kind at a key.
     pub(crate) fn items(&self, key: &[u8], kind: Kind) -> impl Iterator<Item = (Address<'_>, Cow<'_, Item>)> {
         self.records.items(key, kind).into_iter()
+    }
+    /// Those of them that are live.
+    pub(crate) fn live_items(
+        &self,
+        key: &[u8],
+        kind: Kind,
+    ) -> impl Iterator<Item = (Address<'_>, Cow<'_, Item>)> {
+        self.records.live_items(key, kind).into_iter()
     }
     pub(crate) fn log_end(&self) -> u64 {
         self.records.end()

@@ -9,7 +9,7 @@
 //! |---|---|
 //! | R1 | The stamps of a slot only grow, and stand above all that the slot has received. |
 //! | R2 | A merge takes the greater version with its value, and the later of each region's totals. Order and repetition do not matter. |
-//! | R3 | A record is forgotten when the *cut* has passed it: every region has reported that it has it. Counters keep theirs. |
+//! | R3 | A record is forgotten when the *cut* has passed it: every region has reported that it has it. Counters keep theirs until R25. |
 //! | R4 | A region reports what it has only behind all that it wrote before. The cut never goes back. |
 //! | R5 | A position covers all changes up to it. So it moves only with the batch that leaves nothing to send. |
 //! | R6 | A batch leaves a region only when the state that it was made from survives a failover there. The caller sees to that. |
@@ -19,7 +19,7 @@
 //! | R10 | A removal stands right behind the write that it has seen, and at the cut if that has no record. |
 //! | R11 | A *clear* removes all items of a collection that have no record, and all that were written up to its cut. |
 //! | R12 | Of two types at one key the one that was written later stays. The region that notices removes the other. |
-//! | R13 | The expiry time is an item of its key. A new key writes it. It outlives the key until the cut has passed the key's end. |
+//! | R13 | The expiry time is an item of its key. A new key removes the one that it has seen. It outlives the key until the cut has passed the key's end. |
 //! | R14 | A region that has prolonged a key refuses its expiry elsewhere, and writes its items again. |
 //! | R15 | A place in a list is given once, also after its entry was popped. |
 //! | R16 | A slot's ledger and values change in one unit. The caller sees to that. |
@@ -31,6 +31,11 @@
 //! | R22 | Overwritten bits of a string stand on top of each write or removal of it that has not seen them. Of the same bits the later stay. |
 //! | R23 | A value may drop items because of others, as a time series does by its retention. The region that notices removes them. |
 //! | R24 | Where a lost region has sent only a part of a collection's removal, each region sends the items that it still has again. |
+//! | R25 | The sum of a counter that all regions have is written, right above its increments. A removal stands behind all that it has seen of them. |
+//! | R26 | A region refuses the expiry of a key that is far from due by its own clock, as with R14. |
+//! | R27 | Stamps from the future that no other region has taken are replaced, in their order. |
+//! | R28 | A slot that has lost data hands in what only it has, and is filled again. The region that fills it adopts these changes as its own. |
+//! | R29 | One process at a time speaks for a region's slot. The caller sees to that. |
 //!
 //! Invariant: nothing here does I/O, reads a clock or draws a random number.
 
@@ -38,7 +43,9 @@
 
 mod address;
 mod entry;
+mod hand_in;
 mod hidden;
+mod index;
 mod item;
 mod last_set;
 mod ledger;
@@ -53,10 +60,12 @@ mod receive;
 mod records;
 mod region;
 mod registry;
+mod restamp;
 mod send;
 mod shape;
 mod slot;
 mod stamp;
+mod sums;
 mod tenure;
 mod timed;
 mod values;
@@ -77,6 +86,8 @@ pub use send::{Batch, Cursor, Positions, SentItem, WrittenBatch};
 pub use slot::{Extras, SlotLedger};
 pub use stamp::Stamp;
 pub use tenure::Tenure;
+#[doc(hidden)]
+pub use values::Cause;
 pub use values::{Kind, Rivals, Values};
 pub use wire::{Damaged, WIRE_VERSION};
 pub use write::Write;

@@ -37,7 +37,7 @@ impl RegionLedger {
 
     /// Sends the live items and the expiry time of a collection to all regions again. The items keep their versions.
     fn repeat_items(&mut self, key: &[u8], kind: Kind, me: Region) {
-        let live = self.items(key, kind).filter(|(_, item)| item.is_live());
+        let live = self.live_items(key, kind);
         let live = Vec::from_iter(live.map(|(address, _)| OwnedAddress::new(address)));
         if live.is_empty() {
             return;
@@ -48,6 +48,9 @@ impl RegionLedger {
         }
         if self.record(Address::expiry(key)).is_some() {
             self.change(Address::expiry(key), |expiry| {
+                if expiry.version.is_removed() {
+                    return expiry.changes.set(me, stamp);
+                }
                 let is_only_kept = expiry.version == Version::default();
                 let version = if is_only_kept { Version::written(cut) } else { expiry.version };
                 let at_ms = expiry.value.take();

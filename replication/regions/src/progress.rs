@@ -11,6 +11,8 @@ pub(crate) struct Progress {
     clock: Stamp,
     /// No change of this region is above it. It is not stored: another copy of the slot takes the clock.
     given: Stamp,
+    /// The clock when the slot last took a piece of another copy. It is not stored.
+    inherited: Stamp,
     /// The slot has all changes of each other region up to here.
     positions: ByRegion<Stamp>,
     /// Each other region has reported that it has the changes of all up to here.
@@ -28,6 +30,9 @@ impl Progress {
     }
     pub fn given(&self) -> Stamp {
         self.given
+    }
+    pub fn inherited(&self) -> Stamp {
+        self.inherited
     }
     pub fn cut(&self) -> Stamp {
         self.cut
@@ -89,6 +94,15 @@ impl Progress {
         self.has_moved |= self.cut != before;
     }
 
+    /// The greatest stamp that another region is known to have.
+    pub fn greatest_shared(&self) -> Stamp {
+        self.cut.max(self.positions.greatest()).max(self.reports.greatest())
+    }
+    /// The slot's stamps were given anew, and this is the last (R27).
+    pub fn set_back(&mut self, last: Stamp) {
+        (self.clock, self.given, self.inherited) = (last.closed(), last.closed(), last.closed());
+    }
+
     /// For a copy of the slot in a new region. `source` has made it.
     pub fn copied(&self, source: Region) -> Progress {
         let mut positions = self.positions.clone();
@@ -106,7 +120,7 @@ impl Progress {
     /// Takes what another copy of the slot has written. Nothing goes back: a long command and a short one may change places.
     pub fn read(&mut self, input: &mut In<'_>) -> Result<(), Damaged> {
         self.observe(input.stamp()?);
-        self.given = self.clock;
+        (self.given, self.inherited) = (self.clock, self.clock);
         self.cut = self.cut.max(input.stamp()?);
         self.positions.join(&input.stamps()?);
         self.reports.join(&input.stamps()?);

@@ -5,7 +5,7 @@ use crate::item::{Item, Version};
 use crate::ledger::replacement;
 use crate::ranges::time_of;
 use crate::shape::State;
-use crate::{Batch, Kind, Members, Region, RegionLedger, Stamp, Values, Write};
+use crate::{Batch, Cause, Kind, Members, Region, RegionLedger, Stamp, Values, Write};
 use proto::WallMs;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
@@ -76,25 +76,42 @@ impl RegionLedger {
                 news.push((address.get(), item));
             }
         }
-        news.sort_by_key(|(address, _)| address.key);
-        let clock = self.progress.clock();
-        let write = self.write(values, members.me, now);
-        let mut merge = Merge { write, senders_cut: batch.cut, received: Received::default() };
-        news.chunk_by(|a, b| a.0.key == b.0.key).for_each(|records| merge.key(records[0].0.key, records));
-        let mut received = merge.received;
-        received.has_written = self.progress.clock() > clock;
+        let received = self.merge(values, members.me, &mut news, batch.cut, now);
         if let Some(report) = &batch.report {
             report.positions.iter().for_each(|(region, position)| self.progress.advance(region, position));
             self.progress.take_report(batch.from, report.has_all, report.passed_on);
         }
         Ok(received)
     }
+
+    #[inline]
+    pub(crate) fn merge(
+        &mut self,
+        values: &mut dyn Values,
+        me: Region,
+        records: &mut [(Address<'_>, &Item)],
+        senders_cut: Stamp,
+        now: WallMs,
+    ) -> Received {
+        records.sort_by_key(|(address, _)| address.key);
+        let clock = self.progress.clock();
+        let write = self.write(values, me, now);
+        let mut merge = Merge { write, senders_cut, received: Received::default(), expiry_ms: None };
+        records.chunk_by(|a, b| a.0.key == b.0.key).for_each(|records| merge.key(records[0].0.key, records));
+        let received = merge.received;
+        Received { has_written: self.progress.clock() > clock, ..received }
+    }
 }
+
+/// Another region's clock is wrong if a key has expired there that has so long to live here (R26). Choice: far above what clocks in step differ by.
+const EARLY_MS: i64 = 5000;
 
 pub(crate) struct Merge<'a> {
     pub write: Write<'a>,
     pub senders_cut: Stamp,
     pub received: Received,
+    /// Of the key that is being merged, as it was before.
+    expiry_ms: Option<i64>,
 }
 
 impl Merge<'_> {
@@ -102,9 +119,10 @@ impl Merge<'_> {
         self.write.values.begin_merge(key);
         let kind_before = self.write.values.kind(key);
         if self.replace(key, kind_before, records) {
-            return;
+            return self.write.values.end_merge(key, Cause::Replaced);
         }
-        let expiry_before = self.write.values.expiry(key);
+        let (expiry_before, cause) = (self.write.values.expiry(key), self.cause(records));
+        self.expiry_ms = expiry_before;
         let mut is_cleared = false;
         for (address, clear) in records {
             if let Part::Clear(kind) = address.part {
@@ -134,6 +152,27 @@ impl Merge<'_> {
         if !is_here || is_cleared {
             ledger.keep_expiry(key, expiry_before);
         }
+        values.end_merge(key, cause);
+    }
+
+    /// What has happened to a key in the region that sends these records.
+    fn cause(&self, records: &[(Address<'_>, &Item)]) -> Cause {
+        let of_record = |(address, item): &(Address<'_>, &Item)| match address.part {
+            Part::Clear(_) | Part::Item(Kind::Whole(_)) if !item.is_live() => {
+                if item.expired.is_some() {
+                    Cause::Expired
+                } else {
+                    Cause::Deleted
+                }
+            }
+            Part::Item(Kind::Collection(_)) if item.expired > Some(Stamp::default()) => Cause::Expired,
+            Part::Item(_) if item.added().is_some() => {
+                let own = self.write.ledger.record(*address).unwrap_or_default();
+                if item.has_added_more_than(&own) { Cause::Added } else { Cause::Edited }
+            }
+            _ => Cause::Edited,
+        };
+        records.iter().map(of_record).max().unwrap_or(Cause::Edited)
     }
 
     /// Carries out a SET that meets nothing but earlier writes of its own region, as most do. False: nothing has changed.
@@ -199,9 +238,15 @@ impl Merge<'_> {
     fn has_prolonged(&self, key: &[u8], removal: &Item) -> bool {
         let Write { ledger, me, now, .. } = &self.write;
         let Some(known) = removal.expired.filter(|_| removal.version.is_removed()) else { return false };
-        let written = ledger.record(Address::expiry(key)).map(|expiry| expiry.version.stamp);
-        written.is_some_and(|stamp| stamp > known && stamp.region() == *me)
-            && ledger.recorded_expiry(key).flatten().is_none_or(|at_ms| at_ms > now.0)
+        let written =
+            ledger.record(Address::expiry(key)).map(|expiry| expiry.version.stamp).unwrap_or_default();
+        if written > known {
+            return written.region() == *me
+                && ledger.recorded_expiry(key).flatten().is_none_or(|at_ms| at_ms > now.0);
+        }
+        // R26: both regions have the same time for the key, and it is far from due here.
+        let is_same_time = written == known || known <= self.senders_cut.max(ledger.cut());
+        is_same_time && self.expiry_ms.is_some_and(|at_ms| at_ms > now.0 + EARLY_MS)
     }
 
     /// Counts a write that loses unseen. Where two such values can be united, it returns their union instead (R18).
@@ -285,7 +330,7 @@ impl Merge<'_> {
     /// Whether the key has another kind that was written after `newest`. One that was written before is removed (R12).
     pub(crate) fn loses_to_other_kind(&mut self, key: &[u8], kind: Kind, newest: Stamp) -> bool {
         let Some(other) = self.write.values.kind(key).filter(|other| *other != kind) else { return false };
-        let others = self.write.ledger.items(key, other).map(|(_, item)| item.newest());
+        let others = self.write.ledger.live_items(key, other).map(|(_, item)| item.newest());
         let others = others.fold(self.write.ledger.newest_range(key, other), Stamp::max);
         let (winner, loser) = (newest.max(others), newest.min(others));
         self.received.conflicts.push(Conflict { key: key.to_vec(), name: None, winner, loser });

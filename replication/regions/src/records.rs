@@ -7,6 +7,7 @@
 
 use crate::address::{Address, KEY_BITS, KeyFilter, OwnedAddress, Part};
 use crate::entry::{Entry, Expiry, State};
+use crate::index::Index;
 use crate::item::Item;
 use crate::{Kind, Stamp};
 use smallvec::SmallVec;
@@ -27,7 +28,7 @@ pub(crate) struct Records {
     /// Of the keys in the log, and of some that were.
     keys: KeyFilter,
     /// The places of the entries; empty while the log is short.
-    index: BTreeMap<OwnedAddress, u64>,
+    index: Index,
     /// Records in the log, ranges among them, and its entries that are no gaps.
     logged: usize,
     ranges: usize,
@@ -93,7 +94,7 @@ impl Records {
         if self.index.is_empty() {
             return self.scan(hash, u32::MAX).into_iter().find(holds);
         }
-        let own = self.index.get(&OwnedAddress::new(address)).map(|place| self.count_before(*place));
+        let own = self.index.get(&OwnedAddress::new(address)).map(|place| self.count_before(place));
         own.or_else(|| {
             // An expiry time may stand in the entry of its key's value.
             let first = Some(Address::item(address.key, Kind::Whole(0), b""))
@@ -123,14 +124,12 @@ impl Records {
         found
     }
 
-    /// The entries of a key in a log with an index, from an address on.
+    /// The entries of a key in a log with an index, from an address on. Removed items of collections are left out.
     fn indexed<'s, 'a>(
         &'s self,
         from: Address<'a>,
     ) -> impl Iterator<Item = (Address<'s>, usize)> + use<'s, 'a> {
-        let all = self.index.range(OwnedAddress::new(from)..).map(|(address, place)| (address.get(), *place));
-        all.take_while(move |(own, _)| own.key == from.key)
-            .map(|(own, place)| (own, self.count_before(place)))
+        self.index.others(from).map(|(own, place)| (own, self.count_before(place)))
     }
 
     /// The entries with a lower place.
@@ -144,6 +143,7 @@ impl Records {
     }
 
     /// The records in the log that have the key and the part of an address, from its name on and in the order of their names.
+    /// Removed items of collections may be left out.
     pub fn logged_from<'s, 'a>(
         &'s self,
         from: Address<'a>,
@@ -162,12 +162,27 @@ impl Records {
     /// The records of the items of one kind at a key, in the order of their names.
     pub fn items(&self, key: &[u8], kind: Kind) -> Vec<(Address<'_>, Cow<'_, Item>)> {
         let first = Address::item(key, kind, b"");
-        let settled = self.settled.range(OwnedAddress::new(first)..);
-        let settled = settled.map(|(address, item)| (address.get(), Cow::Borrowed(item)));
-        let settled = settled.take_while(|(own, _)| (own.part, own.key) == (first.part, key));
-        let mut all = Vec::from_iter(settled.chain(self.logged_from(first)));
+        let removed = self.index.removed(first).take_while(|(own, _)| own.part == first.part);
+        let removed = removed.map(|(own, place)| (own, self.log[self.count_before(place)].state.item()));
+        let mut all = Vec::from_iter(self.settled_of(first).chain(self.logged_from(first)).chain(removed));
         all.sort_by_key(|(address, _)| address.name);
         all
+    }
+    /// Those of them that are live. Its time does not grow with the others.
+    pub fn live_items(&self, key: &[u8], kind: Kind) -> Vec<(Address<'_>, Cow<'_, Item>)> {
+        let first = Address::item(key, kind, b"");
+        let all = self.settled_of(first).chain(self.logged_from(first));
+        let mut live = Vec::from_iter(all.filter(|(_, item)| item.is_live()));
+        live.sort_by_key(|(address, _)| address.name);
+        live
+    }
+    fn settled_of<'s, 'a>(
+        &'s self,
+        first: Address<'a>,
+    ) -> impl Iterator<Item = (Address<'s>, Cow<'s, Item>)> + use<'s, 'a> {
+        let settled = self.settled.range(OwnedAddress::new(first)..);
+        let settled = settled.map(|(address, item)| (address.get(), Cow::Borrowed(item)));
+        settled.take_while(move |(own, _)| (own.part, own.key) == (first.part, first.key))
     }
 
     /// The entries behind a place in the log.
@@ -221,6 +236,7 @@ impl Records {
         let mut before = match self.index.is_empty() {
             true => self.scan(hash, KEY_BITS),
             // A third is neither of the two.
+            false if self.index.removed(Address::first(key)).next().is_some() => return false,
             false => self.indexed(Address::first(key)).take(3).map(|(_, at)| at).collect(),
         };
         before.retain(|at| !self.log[*at].is_gap() && self.log[*at].address.get().key == key);
@@ -238,7 +254,7 @@ impl Records {
     fn edit<T>(&mut self, at: usize, edit: impl FnOnce(&mut Entry) -> T) -> T {
         let (entry, has_index) = (&mut self.log[at], !self.index.is_empty());
         if has_index {
-            self.index.remove(&entry.address);
+            self.index.remove(entry);
         }
         self.ranges -= usize::from(self.ranges > 0 && matches!(entry.address.get().part, Part::Range(_)));
         let before = (entry.len(), entry.outside_bytes());
@@ -248,7 +264,7 @@ impl Records {
         if entry.is_gap() {
             (self.hashes[at], self.filled) = (0, self.filled - 1);
         } else if has_index {
-            self.index.insert(entry.address.clone(), entry.place);
+            self.index.insert(entry);
         }
         result
     }
@@ -265,7 +281,7 @@ impl Records {
         self.ranges += usize::from(matches!(entry.address.get().part, Part::Range(_)));
         self.outside_bytes += entry.outside_bytes();
         if !self.index.is_empty() {
-            self.index.insert(entry.address.clone(), self.end);
+            self.index.insert(&entry);
         }
         self.log.push_back(entry);
         self.hashes.push_back(hash);
@@ -277,7 +293,7 @@ impl Records {
 
     #[cold]
     fn make_index(&mut self) {
-        self.index = self.after(0).map(|entry| (entry.address.clone(), entry.place)).collect();
+        self.log.iter().filter(|entry| !entry.is_gap()).for_each(|entry| self.index.insert(entry));
     }
 
     #[cold]
@@ -319,7 +335,7 @@ impl Records {
             (self.logged, self.filled) = (self.logged - entry.len(), self.filled - 1);
             if !self.index.is_empty() {
                 self.ranges -= usize::from(matches!(entry.address.get().part, Part::Range(_)));
-                self.index.remove(&entry.address);
+                self.index.remove(&entry);
             }
             if let State::Other(item) = entry.state
                 && is_kept(&item)
@@ -345,7 +361,7 @@ impl Records {
             self.hashes.shrink_to(2 * self.log.len());
         }
         if self.log.len() <= SCANNED_MAX / 2 && self.ranges == 0 {
-            self.index.clear();
+            self.index = Index::default();
         }
     }
 }

@@ -159,6 +159,19 @@ impl Registry {
     pub fn exchanges(&self) -> bool {
         !matches!(self.phase, Phase::Joining | Phase::Behind)
     }
+    /// Whether another process speaks for this region. That is stored as the phase `behind` and a pause of itself, which older releases read.
+    #[doc(hidden)]
+    pub fn is_copy(&self) -> bool {
+        self.phase == Phase::Behind && self.paused.contains(self.me)
+    }
+    /// See [`Registry::is_copy`].
+    #[doc(hidden)]
+    pub fn set_copy(&mut self, is_copy: bool) {
+        (self.phase, self.paused) = match is_copy {
+            true => (Phase::Behind, self.paused.with(self.me)),
+            false => (Phase::Online, self.paused.without(self.me)),
+        };
+    }
     pub fn own(&self) -> &Member {
         &self.regions[&self.me]
     }

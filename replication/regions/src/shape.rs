@@ -84,7 +84,7 @@ impl Merge<'_> {
                 names.iter().map(|name| newest(name).unwrap_or_default()).max()
             }
             Rivals::All => {
-                let others = || ledger.items(key, kind).filter(|(other, _)| other.name != address.name);
+                let others = || ledger.live_items(key, kind).filter(|(other, _)| other.name != address.name);
                 let stamps = || others().map(|(_, item)| item.newest());
                 Some(stamps().find(|stamp| *stamp >= own).or_else(|| stamps().max()).unwrap_or_default())
             }

@@ -29,6 +29,11 @@ impl Stamp {
         Stamp(self.0 | REGION_MASK)
     }
 
+    /// The stamp of the same instant in a region.
+    pub(crate) fn of(self, region: Region) -> Stamp {
+        Stamp(self.0 & !REGION_MASK | u64::from(region.number()))
+    }
+
     pub(crate) fn to_bits(self) -> u64 {
         self.0
     }

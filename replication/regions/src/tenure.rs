@@ -3,8 +3,10 @@
 //! With that it notices batches that do not follow each other (R7), and that its region has lost what it had sent or reported (R6). That
 //! happens when a node starts from an old file, or when a replica that was far behind is promoted.
 
+use crate::address::Address;
 use crate::region::ByRegion;
 use crate::{Batch, Positions, Refusal, Region, RegionLedger, Stamp};
+use std::collections::BTreeSet;
 
 /// See the module's head. It is not stored.
 #[derive(Clone, Debug, Default)]
@@ -13,13 +15,31 @@ pub struct Tenure {
     inherited: Stamp,
     /// The first position above that which another region was told.
     first_claim: Option<Stamp>,
+    more: Option<Box<More>>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct More {
     /// For each region whose last batch was not complete: its link, and how many batches it has brought.
-    parts: Option<Box<ByRegion<(u64, u32)>>>,
+    parts: ByRegion<(u64, u32)>,
+    /// Hashes of the addresses of the changes that other regions have handed in, each with its stamp.
+    adopted: BTreeSet<(Stamp, u32)>,
 }
 
 impl Tenure {
     pub fn new(ledger: &RegionLedger) -> Tenure {
         Tenure { inherited: ledger.progress.clock(), ..Tenure::default() }
+    }
+
+    /// Of a slot that another region has filled, with this region's changes up to `own_changes`.
+    pub(crate) fn refilled(own_changes: Stamp, before: Option<&Tenure>) -> Tenure {
+        let first_claim = before.and_then(|before| before.first_claim).filter(|claim| *claim > own_changes);
+        Tenure { inherited: own_changes, first_claim, more: None }
+    }
+
+    /// Whether a change that another region hands in is new (R28).
+    pub(crate) fn adopts(&mut self, address: Address<'_>, change: Stamp) -> bool {
+        self.more.get_or_insert_default().adopted.insert((change, address.hash()))
     }
 
     /// Another region may be told that it has all of this ledger.
@@ -47,17 +67,20 @@ impl Tenure {
         let bases = batch.report.iter().flat_map(|report| report.bases.iter());
         let has_gap = bases.into_iter().any(|(region, base)| base > progress.positions().of(region))
             || batch.parts_before > 0
-                && self.parts.as_ref().and_then(|parts| parts.get(batch.from))
+                && self.more.as_ref().and_then(|more| more.parts.get(batch.from))
                     != Some((batch.link, batch.parts_before));
         if has_gap { Err(Refusal::Gap) } else { Ok(()) }
     }
 
     /// The batch was received.
     pub fn follow(&mut self, batch: &Batch) {
+        if let Some(more) = &mut self.more {
+            // A region that sends batches hands nothing in any more.
+            more.adopted.retain(|(change, _)| change.region() != batch.from);
+        }
         if !batch.is_last() {
-            self.parts
-                .get_or_insert_default()
-                .set(batch.from, (batch.link, batch.parts_before.saturating_add(1)));
+            let parts = &mut self.more.get_or_insert_default().parts;
+            parts.set(batch.from, (batch.link, batch.parts_before.saturating_add(1)));
         }
     }
 }

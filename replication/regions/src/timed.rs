@@ -56,6 +56,10 @@ impl Merge<'_> {
             return false;
         }
         let version = retimed(winner.version.stamp, value_ms(loser.version));
+        // The loser's value may be a sum of the same millisecond (R25).
+        let is_sum = version <= winner.version && loser.has_seen_more_than(winner);
+        let version =
+            if is_sum { Version { reviver: Some(self.write.me), ..winner.version } } else { version };
         let values = loser.value.as_deref().zip(winner.value.as_deref()).filter(|_| version > winner.version);
         let Some((value, timed)) = values else { return false };
         let (value, stamp) = (self.write.values.with_time_of(kind, Some(value), timed), self.write.stamp());

@@ -25,6 +25,18 @@ impl Rivals {
     pub const NONE: Rivals = Rivals::Named(Vec::new());
 }
 
+/// What has happened to a key in another region. Of several causes the one that stands last here counts.
+#[doc(hidden)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Cause {
+    Edited,
+    /// It has got a whole value together with its expiry time.
+    Replaced,
+    Added,
+    Deleted,
+    Expired,
+}
+
 /// The keys of one slot, expired ones included. A key has one kind, and is there for as long as it has an item.
 pub trait Values {
     fn kind(&self, key: &[u8]) -> Option<Kind>;
@@ -43,6 +55,9 @@ pub trait Values {
 
     /// The next calls are about this key, whose bytes stay where they are until the batch is merged.
     fn begin_merge(&mut self, _key: &[u8]) {}
+    /// The last call about the key of [`Values::begin_merge`].
+    #[doc(hidden)]
+    fn end_merge(&mut self, _key: &[u8], _cause: Cause) {}
     /// The key is of this kind, or is not there.
     fn set(&mut self, key: &[u8], kind: Kind, name: &[u8], value: &[u8]);
     /// Overwrites bits of a whole value, which is made or grows by zeros as need be (R22). `bytes`: see [`Bits::copy`].

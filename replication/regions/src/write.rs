@@ -57,6 +57,7 @@ impl Write<'_> {
         let address = Address::item(key, kind, name);
         let mut item = self.ledger.state(address, self.values);
         let is_patched = self.is_patched(key, kind, &item);
+        self.ledger.keep_inherited_total(address, &item, self.me);
         item.add(amount, self.stamp());
         let shown = self.shown(kind, &item).expect("it has an increment");
         self.values.set(key, kind, name, &shown);
@@ -95,10 +96,13 @@ impl Write<'_> {
         self.note_expiry(key, at_ms);
     }
 
-    /// Before an item is written. A new key writes that it does not expire (R13).
+    /// Before an item is written. A new key removes the expiry time that its region has seen, and so none that another has set (R13).
     pub(crate) fn open(&mut self, key: &[u8], kind: Kind) {
         match self.values.kind(key) {
-            None => self.note_expiry(key, None),
+            None => {
+                let (stamp, cut) = (self.stamp(), self.ledger.cut());
+                self.ledger.change(Address::expiry(key), |expiry| expiry.remove(cut, None, stamp));
+            }
             Some(own) => assert_eq!(own, kind, "the caller has checked the type"),
         }
     }
@@ -130,7 +134,7 @@ impl Write<'_> {
                     let (stamp, cut) = (self.stamp(), self.ledger.cut());
                     self.ledger.change(address, |clear| clear.remove(cut, expired, stamp));
                 }
-                let live = self.ledger.items(key, kind).filter(|(_, item)| item.is_live());
+                let live = self.ledger.live_items(key, kind);
                 let live = Vec::from_iter(live.map(|(address, _)| OwnedAddress::new(address)));
                 live.iter().for_each(|address| self.note_removal(address.get(), expired));
             }

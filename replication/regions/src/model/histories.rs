@@ -138,7 +138,9 @@ impl History {
         }
         let forgetting: Vec<u8> = self.world.numbers().into_iter().filter(|_| self.rng.percent(60)).collect();
         forgetting.iter().for_each(|at| self.world.forget(*at, usize::MAX));
-        format!("all links but {slow:?} work, and {forgetting:?} forget")
+        let summing: Vec<u8> = forgetting.iter().copied().filter(|_| self.rng.percent(40)).collect();
+        summing.iter().for_each(|at| self.world.write_sums(*at, usize::MAX));
+        format!("all links but {slow:?} work, {forgetting:?} forget, and {summing:?} write sums")
     }
 
     fn step(&mut self, commands_percent: usize, flows_percent: usize) {
@@ -162,7 +164,8 @@ impl History {
             }
             4..8 => {
                 self.world.forget(from, self.rng.pick(&[1, 100]));
-                format!("{from} forgets")
+                self.world.write_sums(from, self.rng.pick(&[0, 1, 100]));
+                format!("{from} forgets, and may write sums")
             }
             8..14 => {
                 let (detours, bytes_max) = (self.detours(), self.rng.pick(&[1, 70, 1000]));
@@ -246,16 +249,11 @@ impl History {
         self.world.now_ms += 1000;
         self.world.numbers().into_iter().for_each(|at| self.world.expire(at));
         self.world.settle(true);
+        self.world.write_sums(self.world.numbers()[0], usize::MAX);
+        self.world.settle(true);
         self.note("all has settled".into());
-        for site in self.world.sites.values() {
-            let items = site.primary.maps.0.values().map(|entry| entry.items.len()).sum();
-            let has_counters = self.commands.iter().any(|command| command.contains("INCRBY"));
-            assert_eq!(site.primary.slot.ledger.unsettled(), 0);
-            assert!(
-                site.primary.slot.ledger.len() <= if has_counters { items } else { 0 },
-                "{:?}",
-                site.primary.slot.ledger
-            );
+        for ledger in self.world.sites.values().map(|site| &site.primary.slot.ledger) {
+            assert!(ledger.is_empty(), "{ledger:?}");
         }
         (self.world.sites.values().flat_map(|site| site.primary.lines.clone()).collect(), lost_lines)
     }
@@ -401,5 +399,85 @@ fn what_one_region_writes_alone_is_what_a_plain_server_has() {
         let mut plain = Maps::default();
         history.run().0.iter().for_each(|line| run_plain(&mut plain, line));
         assert_eq!(history.world.agreed().without_places(), plain.without_places());
+    }
+}
+
+impl History {
+    /// One region goes back to an earlier state and takes writes before it notices.
+    fn lose_data(&mut self) {
+        let go_on = |history: &mut History| (0..history.rng.below(25)).for_each(|_| history.step(40, 30));
+        go_on(self);
+        self.world.replicate(0);
+        let file = if self.rng.percent(20) { Default::default() } else { self.world.site(0).primary.clone() };
+        self.note("0 saves".into());
+        go_on(self);
+        self.world
+            .pairs()
+            .into_iter()
+            .for_each(|(from, to)| _ = self.world.flow(from, to, RegionSet::default()));
+        let lines = self.world.site(0).primary.lines.clone();
+        self.world.now_ms += 1000;
+        self.world.restore(0, &file);
+        self.world.site(0).primary.lines = lines;
+        self.note("0 starts from its file".into());
+        for _ in 0..self.rng.below(6) {
+            let at = self.rng.pick(&[0, 0, 1]);
+            let step = self.command(at);
+            self.note(step);
+        }
+        let is_mended = self.world.mend(0);
+        self.note(format!("0 is filled again: {is_mended}"));
+        self.world.has_loss = true;
+        (0..self.rng.below(4)).for_each(|_| drop(self.flow()));
+        self.world.settle(true);
+        self.world.has_loss = false;
+    }
+}
+
+#[test]
+fn regions_agree_after_one_has_lost_data() {
+    for seed in seeds(3000) {
+        let mut history = History::new(seed, None);
+        history.lose_data();
+        history.run();
+        history.world.agreed();
+    }
+}
+
+#[test]
+fn a_region_that_has_lost_data_keeps_what_it_has_added_since() {
+    for seed in seeds(3000) {
+        let commands = [&["INCRBY a U"], &["SADD a U"]][seed as usize % 2];
+        let mut history = History::new(seed, Some(commands));
+        history.lose_data();
+        let lines = history.world.sites.values().flat_map(|site| &site.primary.lines);
+        let mut numbers = Vec::from_iter(lines.map(|line| line.rsplit(' ').next().unwrap().to_string()));
+        numbers.sort();
+        let expected = match seed % 2 {
+            _ if numbers.is_empty() => "-".into(),
+            0 => numbers.iter().map(|number| number.parse::<i64>().unwrap()).sum::<i64>().to_string(),
+            _ => numbers.join(" "),
+        };
+        assert_eq!(history.world.agreed().text("a"), expected);
+    }
+}
+
+#[test]
+fn regions_agree_after_stamps_from_the_future_are_replaced() {
+    for seed in seeds(3000) {
+        let mut history = History::new(seed, None);
+        history.commands.retain(|command| !EXPIRIES.contains(command));
+        (0..15).for_each(|_| history.step(40, 30));
+        history.world.site(0).skew_ms = 365 * 86_400_000;
+        history.world.run(0, "SET other 1");
+        (0..6).for_each(|at| drop(history.command(u8::from(at % 3 == 2))));
+        history.world.flow(1, 0, RegionSet::default());
+        history.world.now_ms += 1000;
+        history.world.site(0).skew_ms = 0;
+        history.world.restamp(0);
+        history.run();
+        history.world.agreed();
+        let times = history.world.sites.values().map(|site| site.primary.slot.ledger.clock_time().0);
+        assert!(times.max() < Some(super::world::START_MS + 60_000));
     }
 }

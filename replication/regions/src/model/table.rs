@@ -42,6 +42,9 @@ const ROWS: &[(&str, &str, &str, &str)] = &[
     ("HSET k f 1; EXPIREAT k 50", "SET other b", "WAIT; HSET k g 2", "g=2"),
     ("HSET k f 1; EXPIREAT k 5000", "DEL k", "HSET k g 2", "g=2 until 5000"),
     ("SADD k a; EXPIREAT k 5000", "SADD k b", "SREM k a", "b until 5000"),
+    ("", "HSET k f 1; EXPIREAT k 5000", "HSET k g 2", "f=1 g=2 until 5000"),
+    ("", "INCRBY k 1; EXPIREAT k 5000", "INCRBY k 1", "2 until 5000"),
+    ("HSET k f 1; EXPIREAT k 5000", "DEL k; HSET k g 2", "SET other b", "g=2"),
     ("", "SADD k m", "SET k v", "v"),
     ("", "SET k v", "SADD k m; SADD k n", "m n"),
     ("SADD k a", "SET k v", "SET other b", "v"),
@@ -288,4 +291,39 @@ fn a_del_that_is_passed_on_for_a_lost_region_spares_what_that_region_had_not_see
     world.give_up(1, 2);
     world.settle(true);
     assert_eq!(world.agreed().text("k"), "unseen");
+}
+
+#[test]
+fn a_key_outlives_its_expiry_in_a_region_whose_clock_is_far_ahead() {
+    for (lines, forgets) in [("SET k v", true), ("SET k v", false), ("SADD k v", true), ("SADD k v", false)] {
+        let mut world = World::new(2);
+        run_all(&mut world, 0, &format!("{lines}; EXPIREAT k 20000"));
+        world.settle(forgets);
+        world.site(1).skew_ms = 30_000;
+        world.expire(1);
+        world.settle(true);
+        assert_eq!(world.agreed().text("k"), "v until 20000");
+    }
+}
+
+#[test]
+fn the_sum_of_a_counter_loses_against_each_write_that_has_not_seen_it() {
+    for (before, line, expected) in [
+        ("INCRBY k 4", "DEL k", "-"),
+        ("SET k 1; DEL k; INCRBY k 4", "DEL k", "-"),
+        ("INCRBY k 4", "SET k 9", "9"),
+        ("INCRBY k 4", "INCRBY k 1", "5"),
+        ("ZINCRBY k 4 m", "DEL k", "-"),
+    ] {
+        let mut world = World::new(2);
+        run_all(&mut world, 1, before);
+        world.settle(false);
+        world.forget(0, usize::MAX);
+        assert!(world.sites[&0].primary.slot.ledger.has_settled_counters());
+        run_all(&mut world, 1, line);
+        world.now_ms += 100;
+        world.write_sums(0, usize::MAX);
+        world.settle(true);
+        assert_eq!(world.agreed().text("k"), expected, "{before} | {line}");
+    }
 }

@@ -55,6 +55,8 @@ pub struct World {
     connections: u64,
     pub now_ms: i64,
     pub counts: Counts,
+    /// A region has lost data, and may notice that only with a later batch.
+    pub has_loss: bool,
 }
 
 pub fn region(number: u8) -> Region {
@@ -106,7 +108,14 @@ impl World {
         let members = |me| Members { me, others: all.without(me), lost: RegionSet::default() };
         let sites =
             (0..count).map(|number| (number, Site::new(members(region(number)), Copy::default()))).collect();
-        World { sites, links: BTreeMap::new(), connections: 0, now_ms: 0, counts: Counts::default() }
+        World {
+            sites,
+            links: BTreeMap::new(),
+            connections: 0,
+            now_ms: 0,
+            counts: Counts::default(),
+            has_loss: false,
+        }
     }
 
     pub fn site(&mut self, number: u8) -> &mut Site {
@@ -173,6 +182,67 @@ impl World {
         self.counts.forgotten += before - self.sites[&at].primary.slot.ledger.len();
     }
 
+    pub fn write_sums(&mut self, at: u8, count_max: usize) {
+        let now = self.now(at);
+        let site = self.site(at);
+        site.last_set.clear();
+        site.primary.slot.ledger.write_sums(region(at), now, count_max);
+    }
+
+    /// A region gives new stamps for those that are more than a minute ahead of its clock.
+    pub fn restamp(&mut self, at: u8) {
+        let now = self.now(at);
+        let (limit, ledger) = (WallMs(now.0 + 60_000), &self.sites[&at].primary.slot.ledger);
+        assert!(ledger.needs_new_stamps(limit));
+        let mut copy = self.sites[&at].primary.clone();
+        copy.slot.ledger = ledger.restamped(region(at), now, limit);
+        self.restore(at, &copy);
+    }
+
+    /// A region starts from a file.
+    pub fn restore(&mut self, at: u8, file: &Copy) {
+        let mut slot = SlotLedger::default();
+        file.slot.pieces(&[]).iter().for_each(|piece| slot.take_piece(piece).unwrap());
+        let site = Site::new(self.sites[&at].members, Copy { slot, ..file.clone() });
+        self.sites.insert(at, site);
+        self.links.retain(|(from, to), _| *from != at && *to != at);
+    }
+
+    /// A region asks all others for their positions. If it has lost something, it hands in its changes and is filled again.
+    pub fn mend(&mut self, at: u8) -> bool {
+        let (me, now, site) = (region(at), self.now(at), &self.sites[&at]);
+        let others = self.sites.iter().filter(|(number, _)| **number != at);
+        let positions =
+            others.clone().map(|(number, other)| (*number, other.primary.slot.ledger.positions(me)));
+        let (source, positions) = positions.max_by_key(|(_, positions)| positions.of_region(me)).unwrap();
+        let ledger = &site.primary.slot.ledger;
+        let lacks = |(number, other): (&u8, &Site)| {
+            other.primary.slot.ledger.cut()
+                > ledger.positions(me).of_region(region(*number)).max(ledger.cut())
+        };
+        if !site.tenure.has_lost(me, &positions) && !others.clone().any(lacks) {
+            return false;
+        }
+        let batches = ledger.hand_in(&site.primary.maps, me, positions.of_region(me), 100);
+        let (before, lines) = (site.tenure.clone(), site.primary.lines.clone());
+        let Site { primary, tenure, last_set, .. } = self.site(source);
+        last_set.clear();
+        // Each may come twice.
+        for batch in batches.iter().chain(&batches) {
+            let mut bytes = Vec::new();
+            batch.encode(&mut bytes);
+            let batch = Batch::decode(&bytes).unwrap();
+            primary.slot.ledger.adopt(&mut primary.maps, region(source), &batch, tenure, now);
+        }
+        self.links.retain(|(from, to), _| *from != at && *to != at);
+        self.fill(at, source);
+        let site = self.site(at);
+        site.primary.lines = lines;
+        site.tenure = site.primary.slot.ledger.take_over(me, now, Some(&before));
+        self.replicate(at);
+        true
+    }
+
     /// Makes a region's state survive a failover.
     pub fn replicate(&mut self, at: u8) {
         let site = self.site(at);
@@ -229,6 +299,10 @@ impl World {
         let Some(link) = self.links.get_mut(&(from, to)) else { return false };
         let batch = if is_repeated { link.on_the_way.front().cloned() } else { link.on_the_way.pop_front() };
         let (Some(batch), now) = (batch, self.now(to)) else { return false };
+        let Site { primary, tenure, .. } = &self.sites[&to];
+        if self.has_loss && tenure.admit(&primary.slot.ledger, &batch) == Err(Refusal::Behind) {
+            return self.mend(to);
+        }
         let Site { primary, members, tenure, last_set, .. } = self.site(to);
         last_set.clear();
         let admitted = tenure.admit(&primary.slot.ledger, &batch);

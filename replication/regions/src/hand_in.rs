@@ -1,0 +1,183 @@
+//! A slot that has lost data is filled again from another region. Before, it *hands in* the changes that only it has (R28).
+//!
+//! The other region *adopts* them: they become changes of its own. So positions stay true, and all regions get them in the usual way.
+
+use crate::address::{Address, OwnedAddress, Part};
+use crate::item::{Counter, Item, Total, Version};
+use crate::region::ByRegion;
+use crate::{Amount, Batch, Positions, Received, Region, RegionLedger, Stamp, Tenure, Values};
+use proto::WallMs;
+use std::collections::BTreeMap;
+
+/// What a record counts in a batch beside its name and value.
+const RECORD_BYTES: usize = 32;
+
+/// This region's totals as the slot has inherited them, of counters that it has added to since. Another region may have later ones that
+/// the slot has lost, so only the difference is new to it.
+pub(crate) type InheritedTotals = BTreeMap<OwnedAddress, Total>;
+
+#[doc(hidden)]
+impl Positions {
+    /// How far the slot has a region's changes.
+    pub fn of_region(&self, region: Region) -> Stamp {
+        self.of.of(region)
+    }
+}
+
+#[doc(hidden)]
+impl RegionLedger {
+    /// Gives a slot with keys and without any stamp one. Other regions then notice if it comes back empty. False: it had one.
+    pub fn give_first_stamp(&mut self, me: Region, now: WallMs) -> bool {
+        let is_first = self.progress.clock() == Stamp::default();
+        if is_first {
+            self.progress.next_stamp(me, now);
+        }
+        is_first
+    }
+
+    /// The slot has got this ledger from another region. Returns its tenure. `before`: the one that it had.
+    pub fn take_over(&mut self, me: Region, now: WallMs, before: Option<&Tenure>) -> Tenure {
+        let own_changes = self.progress.positions().of(me);
+        if own_changes != Stamp::default() {
+            // Its next claim stands above all that it may have lost.
+            self.progress.next_stamp(me, now);
+        }
+        Tenure::refilled(own_changes, before)
+    }
+
+    /// The changes of this region that one with this `position` lacks, in batches of about `bytes_max` bytes.
+    pub fn hand_in(&self, values: &dyn Values, me: Region, position: Stamp, bytes_max: usize) -> Vec<Batch> {
+        let inherited = self.progress.inherited();
+        let (known, mut batches, mut bytes) = (position.min(inherited), Vec::<Batch>::new(), bytes_max);
+        let records = self.records.after(0).flat_map(|entry| entry.records());
+        for (address, record) in records.filter(|(_, record)| record.changes.of(me) > known) {
+            let mut item = self.state_of(address, Some(record), values);
+            // The other region knows better when the key expires.
+            let is_by_time =
+                item.version.is_removed() && (item.expired.is_some() || address.part == Part::Expiry);
+            if is_by_time && item.added().is_none() {
+                continue;
+            }
+            if item.version.is_removed() {
+                (item.value, item.is_written) = (None, false);
+            }
+            if position > inherited {
+                self.keep_only_new_increments(address, &mut item, me);
+            }
+            if bytes >= bytes_max {
+                let records = Vec::new();
+                batches.push(Batch { from: me, records, cut: known, report: None, link: 0, parts_before: 0 });
+                bytes = 0;
+            }
+            bytes += RECORD_BYTES + address.key.len() + address.name.len() + item.outside_bytes();
+            batches.last_mut().expect("just made").records.push((OwnedAddress::new(address), item));
+        }
+        batches
+    }
+
+    /// Takes a batch of [`RegionLedger::hand_in`]. One that has come before changes nothing.
+    pub fn adopt(
+        &mut self,
+        values: &mut dyn Values,
+        me: Region,
+        batch: &Batch,
+        tenure: &mut Tenure,
+        now: WallMs,
+    ) -> Received {
+        self.progress.observe(batch.newest());
+        let mut adopted = Vec::new();
+        for (address, item) in batch.records.iter().map(|(address, item)| (address.get(), item)) {
+            if tenure.adopts(address, item.changes.of(batch.from)) {
+                let stamp = self.progress.next_stamp(me, now);
+                adopted.push((address, self.adopted(address, item, batch, values, stamp)));
+            }
+        }
+        let mut records = Vec::from_iter(adopted.iter().map(|(address, item)| (*address, item)));
+        self.merge(values, me, &mut records, self.cut(), now)
+    }
+
+    /// This region's state of an item with the other's change in it. `stamp`: of this change.
+    fn adopted(
+        &self,
+        address: Address<'_>,
+        other: &Item,
+        batch: &Batch,
+        values: &dyn Values,
+        stamp: Stamp,
+    ) -> Item {
+        let (mut own, cut) = (self.state(address, values), self.cut());
+        let changed = other.changes.of(batch.from);
+        let version = match other.version.is_removed() {
+            // Only increments are new.
+            true if other.is_live() => Version::default(),
+            // It was made after all that this region has forgotten.
+            true => Version { stamp: other.version.stamp.max(cut), ..other.version },
+            false if other.version.stamp > cut => other.version,
+            false => Version::default(),
+        };
+        if version > own.version {
+            (own.version, own.is_written, own.expired) = (version, other.is_written, None);
+            own.value.clone_from(&other.value);
+            if let Some(Counter { totals, seen }) = own.counter.as_deref_mut() {
+                let made = if version.is_removed() { changed } else { version.stamp };
+                totals
+                    .iter()
+                    .filter(|(_, total)| total.last < made)
+                    .for_each(|(region, total)| seen.set(region, total));
+            }
+        }
+        if let Some(amount) = new_increments(other, &own, batch.from) {
+            own.add(amount, stamp);
+        }
+        own.changes.set(stamp.region(), stamp);
+        own
+    }
+}
+
+impl RegionLedger {
+    /// Before this region adds to a counter.
+    pub(crate) fn keep_inherited_total(&mut self, address: Address<'_>, item: &Item, me: Region) {
+        let total = item.counter.as_ref().and_then(|counter| counter.totals.get(me));
+        if let Some(total) = total.filter(|total| total.last <= self.progress.inherited()) {
+            self.inherited_totals.insert(OwnedAddress::new(address), total);
+        }
+    }
+
+    /// Once the cut has passed them, no region has lost ones.
+    pub(crate) fn drop_inherited_totals(&mut self) {
+        if self.cut() > self.progress.inherited() {
+            self.inherited_totals.clear();
+        }
+    }
+
+    /// Makes this region's total a new one, of what was added since the slot was inherited.
+    fn keep_only_new_increments(&self, address: Address<'_>, item: &mut Item, me: Region) {
+        let Some(counter) = item.counter.take() else { return };
+        let Some(total) = counter.totals.get(me).filter(|total| total.last > self.progress.inherited())
+        else {
+            return;
+        };
+        let inherited = self.inherited_totals.get(&OwnedAddress::new(address)).copied();
+        let Some(sum) = added_since(total, [counter.seen.get(me), inherited]) else { return };
+        let mut totals = ByRegion::default();
+        totals.set(me, Total { first: total.last, sum, ..total });
+        item.counter = Some(Box::new(Counter { totals, seen: ByRegion::default() }));
+    }
+}
+
+/// What a region has added in `other`, and `own` lacks.
+fn new_increments(other: &Item, own: &Item, region: Region) -> Option<Amount> {
+    let Counter { totals, seen } = other.counter.as_deref()?;
+    let known = own.counter.as_ref().and_then(|counter| counter.totals.get(region));
+    added_since(totals.get(region)?, [seen.get(region), known])
+}
+
+/// What a total has beyond the latest of its earlier states. `None`: nothing.
+fn added_since(total: Total, earlier: [Option<Total>; 2]) -> Option<Amount> {
+    let earlier = earlier.into_iter().flatten().filter(|earlier| earlier.first == total.first);
+    match earlier.max_by_key(|earlier| earlier.last) {
+        Some(earlier) if earlier.last >= total.last => None,
+        Some(earlier) => Some(total.sum.minus(earlier.sum)),
+        None => Some(total.sum),
+    }
+}

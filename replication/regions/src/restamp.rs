@@ -1,0 +1,73 @@
+//! Stamps that a wrong clock has given are replaced, while no other region has taken them (R27).
+//!
+//! Other regions refuse stamps from the future, and a slot's stamps only grow. Without this the slot would send nothing until that time.
+
+use crate::item::{Item, Total};
+use crate::records::Records;
+use crate::region::ByRegion;
+use crate::{Region, RegionLedger, Stamp};
+use proto::WallMs;
+use std::collections::BTreeMap;
+
+#[doc(hidden)]
+impl RegionLedger {
+    /// The time of the slot's greatest stamp.
+    pub fn clock_time(&self) -> WallMs {
+        self.progress.clock().time()
+    }
+
+    /// Whether it has stamps after `limit`, and no other region is known to have one.
+    pub fn needs_new_stamps(&self, limit: WallMs) -> bool {
+        self.clock_time() > limit && self.progress.greatest_shared().time() <= limit
+    }
+
+    /// The same ledger with new stamps for those after `limit`. They keep their order, and stand above all others.
+    pub fn restamped(&self, me: Region, now: WallMs, limit: WallMs) -> RegionLedger {
+        let (mut late, mut last) = (BTreeMap::new(), self.progress.greatest_shared());
+        let mut look = |stamp: Stamp| {
+            match stamp.time() > limit {
+                true => _ = late.insert(stamp.closed(), stamp),
+                false => last = last.max(stamp),
+            }
+            stamp
+        };
+        for entry in self.records.after(0) {
+            look(entry.clock);
+            entry.records().for_each(|(_, item)| drop(with_stamps(&item, &mut look)));
+        }
+        for new in late.values_mut() {
+            last = last.next(me, now);
+            *new = last;
+        }
+        let mut renew = |stamp: Stamp| late.get(&stamp.closed()).map_or(stamp, |new| new.of(stamp.region()));
+        let mut ledger = RegionLedger {
+            records: Records::default(),
+            progress: self.progress.clone(),
+            ..Default::default()
+        };
+        ledger.progress.set_back(last.next(me, now));
+        self.records.settled().for_each(|(address, item)| ledger.restore(None, address, item.clone()));
+        for entry in self.records.after(0) {
+            for (address, item) in entry.records() {
+                ledger.restore(Some(renew(entry.clock)), address, with_stamps(&item, &mut renew));
+            }
+        }
+        ledger
+    }
+}
+
+fn with_stamps(item: &Item, renew: &mut dyn FnMut(Stamp) -> Stamp) -> Item {
+    let mut new = item.clone();
+    (new.version.stamp, new.expired) = (renew(item.version.stamp), item.expired.map(&mut *renew));
+    item.changes.iter().for_each(|(region, stamp)| new.changes.set(region, renew(stamp)));
+    let mut renew_all = |totals: &mut ByRegion<Total>| {
+        for (region, total) in totals.clone().iter() {
+            totals.set(region, Total { first: renew(total.first), last: renew(total.last), ..total });
+        }
+    };
+    if let Some(counter) = &mut new.counter {
+        renew_all(&mut counter.totals);
+        renew_all(&mut counter.seen);
+    }
+    new
+}
