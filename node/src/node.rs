@@ -171,6 +171,7 @@ async fn serve<E: Env>(
         tokio::task::spawn_local(crate::cluster::migration::run(shared.clone()));
         tokio::task::spawn_local(crate::cluster::transactions::run(shared.clone()));
     } else {
+        crate::regions::file::take_up(shared).await;
         shared.state.is_loading.store(false, Ordering::Release);
     }
     tokio::task::spawn_local(crate::mirror::run(shared.clone()));

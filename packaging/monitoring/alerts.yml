@@ -86,6 +86,33 @@ groups:
           summary: "Region {{ $labels.region }} lacks changes of {{ $labels.instance }} that are {{ $value }} ms old"
           description: "They are lost if this region is. shoal-cli region status says why."
 
+      - alert: ShoalRegionChangesMissing
+        expr: shoal_region_missing_ms{job="shoal"} > 30000
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Changes of region {{ $labels.region }} have not reached {{ $labels.instance }} for {{ $value }} ms"
+          description: "Its reads may be that old. shoal-cli region status in that region says why."
+
+      - alert: ShoalRegionCopy
+        expr: shoal_region_state{job="shoal", state="copy"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is a copy of a region that runs elsewhere, and takes no writes"
+
+      - alert: ShoalRegionMending
+        expr: shoal_region_state{job="shoal", state="mending"} == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has lost data, and no other region has filled its slots again yet"
+
+      - alert: ShoalRegionClockWrong
+        expr: shoal_region_clock_error_ms{job="shoal"} != 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The system's clock of {{ $labels.instance }} differs by {{ $value }} ms from the time of the regions"
+
       - alert: ShoalRegionBehind
         expr: shoal_region_state{job="shoal", state="behind"} == 1
         labels: {severity: critical}

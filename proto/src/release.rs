@@ -11,12 +11,15 @@ pub struct FeatureLevel(NonZeroU16);
 
 impl FeatureLevel {
     /// The level of this release. `docs/upgrades.md` lists what each level can do.
-    pub const CURRENT: FeatureLevel = FeatureLevel::WHOLE_CLUSTER;
+    pub const CURRENT: FeatureLevel = FeatureLevel::MENDING_REGIONS;
     /// Users may have the rules `db=` and `resetdbs`.
     pub const DATABASE_RULES: FeatureLevel = FeatureLevel(NonZeroU16::new(2).unwrap());
     /// Published messages come in numbered pieces, and a router may read keys under a hold.
     #[doc(hidden)]
     pub const WHOLE_CLUSTER: FeatureLevel = FeatureLevel(NonZeroU16::new(3).unwrap());
+    /// Regions fill each other's lost slots, compare their clocks, and write the sums of counters.
+    #[doc(hidden)]
+    pub const MENDING_REGIONS: FeatureLevel = FeatureLevel(NonZeroU16::new(4).unwrap());
 
     /// Reads a decimal number from 1 on.
     pub fn parse(text: &str) -> Option<FeatureLevel> {

@@ -47,3 +47,33 @@ fn nothing_is_lost_in_a_cut_of_an_hour() {
     assert_eq!(report.failures, [""; 0]);
     assert!(report.acknowledged > 5000);
 }
+
+fn two_servers(faults: Vec<(u64, Fault)>) -> Plan {
+    Plan {
+        regions: vec![Region { shards: 0, skew_ms: 0 }; 2],
+        lag_ms: 20,
+        faults,
+        ..Plan::from_seed(1, Some(false))
+    }
+}
+
+/// R29: one process at a time speaks for a region.
+#[test]
+fn a_copy_that_is_taken_for_its_region_is_noticed() {
+    let plan = two_servers(vec![(1000, Fault::Copy(1))]);
+    assert_ne!(run(&Plan { mutation: Some("R29"), ..plan.clone() }).failures, [""; 0]);
+    assert_eq!(run(&plan).failures, [""; 0]);
+}
+
+#[test]
+fn a_start_with_a_wrong_clock_or_from_old_files_in_a_cut_leaves_no_harm() {
+    let cut = (100, Fault::Cut { from: 0, to: 1, is_one_way: false });
+    let wrong_clock = (1000, Fault::WrongClock { region: 1, ahead_ms: 365 * 86_400_000, restarts: true });
+    for fault in [wrong_clock, (0, Fault::Restore { region: 1, age_ms: None })] {
+        assert_eq!(
+            run(&two_servers(vec![(1000, Fault::Repair), cut, fault, (1000, Fault::Repair)])).failures,
+            [""; 0],
+            "{fault:?}"
+        );
+    }
+}

@@ -238,22 +238,6 @@ fn stock_redis_follows_a_region_and_reads_its_file() {
 }
 
 #[test]
-fn a_region_that_comes_back_with_an_old_file_takes_no_writes_until_it_has_joined_again() {
-    let [eu, mut us] = regions::start(&[]);
-    write(&us, &["INCRBY count 3", "SAVE", "INCRBY count 4"]);
-    settle(&[&eu, &us], 1);
-    rest(&[&eu, &us]);
-    us.kill();
-    us.restart(&["--save", ""]);
-    eventually("it knows that it lacks changes", || status(&us, "state") == "behind");
-    has(&us.run("INCR count"), "takes no writes");
-    assert_eq!([eu.run("GET count"), us.run("GET count")], ["7", "3"]);
-    write(&us, &["REGION LEAVE", "FLUSHALL"]);
-    regions::join(&us, "us", &eu);
-    assert_eq!(us.run("INCR count"), "8");
-}
-
-#[test]
 fn strangers_and_damaged_batches_change_nothing() {
     let ([eu, us], [other]) = (regions::start(&[]), regions::start(&[]));
     write(&other, &["SET k stranger"]);

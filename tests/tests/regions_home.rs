@@ -2,7 +2,7 @@
 
 use std::thread;
 use tests::regions::{self, settle, wait_for_link};
-use tests::{Server, eventually};
+use tests::{Client, Cluster, Server, eventually};
 
 /// Keys that begin with `eu:` or `us:` have their homes there.
 fn pair() -> [Server; 2] {
@@ -57,7 +57,7 @@ fn scripts_transactions_and_blocking_commands_go_home() {
     for line in ["WATCH eu:n", "MULTI", "INCR eu:n"] {
         client.ok(line);
     }
-    assert!(client.run("EXEC").contains("only in its home"));
+    assert_eq!(client.run("EXEC"), "7");
 
     client.send(&["BLPOP", "eu:jobs", "0"]).unwrap();
     eventually("it waits in the home", || eu.client().info("blocked_clients") == "1");
@@ -115,4 +115,112 @@ fn wait_covers_what_went_home() {
     eu.client().ok("REGION RESUME asia");
     regions::wait_for_others(&mut client, 2);
     assert_eq!(asia.run("GET eu:lock"), "held");
+}
+
+/// What rq, Celery and redis-py's lock do. `client` and `rival` are in different regions.
+fn is_as_in_the_home(client: &mut Client, rival: &mut Client) {
+    for round in 0..10 {
+        let job = format!("eu:job:{round}");
+        client.send(&["BLPOP", "eu:queue", "0"]).unwrap();
+        for line in ["MULTI", &format!("HSET {job} state new"), &format!("RPUSH eu:queue {job}"), "EXEC"] {
+            rival.ok(line);
+        }
+        assert_eq!(client.receive_text(), format!("eu:queue {job}"));
+        assert_eq!(client.run(&format!("HGET {job} state")), "new");
+        client.ok(&format!("MSET eu:lock {round} free {round}"));
+        assert_eq!(
+            [client.run("GET eu:lock"), client.run("GET free")],
+            [round.to_string(), round.to_string()]
+        );
+    }
+    for (is_disturbed, reply) in [(true, "(nil)"), (false, "OK 0 PONG 1")] {
+        client.ok("WATCH eu:lock eu:job:1");
+        if is_disturbed {
+            rival.ok("HSET eu:job:1 state taken");
+        }
+        ["MULTI", "SET eu:result 1", "PUBLISH eu:result 1", "PING", "INCR eu:count", "EXEC"].iter().for_each(
+            |line| {
+                let said = client.run(line);
+                assert!(*line != "EXEC" || said == reply, "{said}");
+            },
+        );
+    }
+    client
+        .send_raw(b"INCR eu:a\r\nINCR eu:b\r\nHSET eu:a f v\r\nGET eu:b\r\nINCR own\r\nINCR eu:a\r\n")
+        .unwrap();
+    let replies = [(); 6].map(|()| client.receive_text());
+    assert_eq!(
+        replies.map(|reply| reply.split(' ').next().unwrap().to_string()),
+        ["1", "1", "WRONGTYPE", "1", "1", "2"]
+    );
+    client.ok("ACL SETUSER app on nopass ~eu:lock +@all -@admin");
+    client.ok("AUTH app any");
+    assert_eq!(client.run("EVAL return(redis.call('del',KEYS[1])) 1 eu:lock"), "1");
+    let refusal = client.run("EVAL return(redis.call('del','{eu:lock}x')) 1 eu:lock");
+    assert!(refusal.contains("ACL failure in script"), "{refusal}");
+}
+
+#[test]
+fn a_client_gets_what_it_would_get_in_the_home() {
+    let [eu, us] = regions::start(&["--region-home", "eu:* eu", "--region-batch-ms", "50"]);
+    settle(&[&eu, &us], 1);
+    is_as_in_the_home(&mut us.client(), &mut eu.client());
+}
+
+#[test]
+fn so_does_a_client_of_the_router_at_any_node() {
+    let args = ["--region-home", "eu:* eu", "--region-batch-ms", "50", "--cluster-node-timeout", "15000"];
+    let (eu, us) = (
+        Cluster::new().shards(2).args(&args).start(),
+        Cluster::new().shards(2).witnesses(1).args(&args).start(),
+    );
+    regions::unite(&[&eu[0].server, &us[0].server]);
+    settle(&[&eu[0].server, &eu[1].server, &us[0].server, &us[1].server], 1);
+    let [mut client, mut rival] = [&us[2], &eu[0]].map(|node| Client::connect(node.open_router()).unwrap());
+    is_as_in_the_home(&mut client, &mut rival);
+}
+
+#[test]
+fn a_pipeline_goes_home_at_once() {
+    let [eu, us] = pair();
+    let mut client = us.client();
+    client.ok("INCR eu:n");
+    eu.client().ok("CONFIG RESETSTAT");
+    client.send_raw("INCR eu:n\r\n".repeat(100).as_bytes()).unwrap();
+    (2..102).for_each(|count| assert_eq!(client.receive_text(), count.to_string()));
+    assert!(eu.info("cmdstat_region|home").starts_with("calls=1,"), "{}", eu.run("INFO commandstats"));
+}
+
+#[test]
+fn a_client_that_waits_in_the_home_loses_its_rights_there_too() {
+    let [eu, us] = pair();
+    let mut client = us.client();
+    ["ACL SETUSER u on nopass ~eu:* +@all", "AUTH u any"].iter().for_each(|line| _ = client.ok(line));
+    client.send(&["BLPOP", "eu:jobs", "0"]).unwrap();
+    eventually("it waits in the home", || eu.info("blocked_clients") == "1");
+    us.client().ok("ACL SETUSER u resetkeys");
+    assert!(client.receive_text().starts_with("NOPERM"));
+    eventually("nobody waits", || eu.info("blocked_clients") == "0");
+}
+
+#[test]
+fn messages_of_some_channels_reach_each_region_once_and_behind_the_changes_before_them() {
+    let all = regions::start::<3>(&["--region-batch-ms", "50"]);
+    assert!(regions::tool(&all[1], &["set", "region-channels", "news* other"]).contains("3 nodes"));
+    settle(&all.each_ref(), 2);
+    let mut listeners = all.each_ref().map(Server::client);
+    listeners.iter_mut().for_each(|listener| _ = listener.ok("PSUBSCRIBE *"));
+    for (at, server) in all.iter().enumerate() {
+        let mut publisher = server.client();
+        [format!("SET k {at}"), "PUBLISH local x".into(), format!("PUBLISH news {at}")]
+            .iter()
+            .for_each(|line| _ = publisher.ok(line));
+        assert_eq!(listeners[at].receive_text(), "pmessage * local x");
+        for (listener, server) in listeners.iter_mut().zip(&all) {
+            assert_eq!(
+                [listener.receive_text(), server.run("GET k")],
+                [format!("pmessage * news {at}"), at.to_string()]
+            );
+        }
+    }
 }

@@ -247,7 +247,6 @@ fn what_regions_cannot_merge_is_refused() {
     assert_eq!(eu.run("SELECT 0"), "OK");
     let full = Server::shoal(&[]);
     (0..12).for_each(|number| _ = full.client().ok(&format!("SET {number} v")));
-    assert_eq!(eu.run(&format!("REPLICAOF 127.0.0.1 {}", full.port)), "ERR This node belongs to region eu");
     let refusal = full.run(&format!("REGION JOIN us 127.0.0.1 {}", eu.port));
     assert_eq!(refusal, "ERR This cluster holds 12 keys; a region joins empty");
     assert_eq!(full.run("REGION STATUS"), "ERR This node belongs to no region");
@@ -288,4 +287,29 @@ fn a_directive_makes_each_xread_settled() {
         eventually("it waits", || eu.client().info("blocked_clients") == "1");
     });
     assert!(reader.receive_text().ends_with("from us"));
+}
+
+#[test]
+fn key_events_name_what_has_happened_in_the_other_region() {
+    let [eu, us] = regions::start(&["--notify-keyspace-events", "KA", "--enable-debug-command", "yes"]);
+    let (mut listener, mut writer) = (us.client(), eu.client());
+    ["DEBUG SET-ACTIVE-EXPIRE 0", "SUBSCRIBE __keyspace@0__:k"].iter().for_each(|line| _ = listener.ok(line));
+    for (line, events) in [
+        ("SET k 1 EX 100", &["set", "expire"][..]),
+        ("SET k 2", &["set"]),
+        ("INCR k", &["incrby"]),
+        ("PEXPIRE k 100000", &["expire"]),
+        ("DEL k", &["del"]),
+        ("HINCRBY k f 1", &["hincrby"]),
+        ("HDEL k f", &["hdel", "del"]),
+        ("SADD k m", &["sadd"]),
+        ("PEXPIRE k 1", &["expired"]),
+    ] {
+        writer.ok(line);
+        let heard =
+            std::iter::repeat_with(|| listener.receive_text().rsplit(' ').next().unwrap().to_string());
+        // The new time may arrive before the key has expired.
+        let heard = heard.filter(|event| event != "expire" || events != ["expired"]);
+        assert_eq!(Vec::from_iter(heard.take(events.len())), events, "{line}");
+    }
 }

@@ -6,14 +6,14 @@
 //! Invariant: it says OK only when each slot was compared between all regions.
 
 use super::compare::{self, Compared, compare};
+use super::others::Others;
 use super::primaries::Primaries;
 use super::status::Status;
-use crate::client::Address;
 use crate::cluster::nodes::Node;
 use crate::cluster::output::{Output, key_fields};
 use crate::cluster::verify::digests::{Digest, NO_KEY};
 use crate::cluster::verify::peer::{Peer, Trouble};
-use crate::cluster::{AdminError, Result, address, fleet};
+use crate::cluster::{AdminError, Result, fleet};
 use crate::format::quoted;
 use proto::{Slot, SlotRange};
 use std::time::{Duration, Instant};
@@ -25,20 +25,14 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// Where this machine reaches a node of another region, if not at the address that the regions use. Can be given several times.
-    #[arg(long, value_name = "NAME=HOST:PORT", value_parser = named_address)]
-    region: Vec<(String, Address)>,
+    #[command(flatten)]
+    others: Others,
     /// Seconds to wait for a node that does not answer.
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..))]
     timeout: u32,
     /// Keys to name. The rest is not compared then.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
-}
-
-fn named_address(text: &str) -> std::result::Result<(String, Address), String> {
-    let (name, node) = text.split_once('=').ok_or_else(|| format!("{text} is no name=host:port"))?;
-    Ok((name.into(), address(node)?))
 }
 
 struct Region {
@@ -63,7 +57,7 @@ pub fn run(own: Primaries, options: &Options, out: &Output) -> Result<()> {
     let mut check =
         Check { regions: Vec::new(), given_up: 0, keys: 0, different: 0, left_out: 0, patience, limit, out };
     ["differences", "not_compared"].iter().for_each(|list| out.set(list, Vec::<String>::new()));
-    check.find_regions(own, &options.region)?;
+    check.find_regions(own, &options.others)?;
     let bar = out.progress(Slot::COUNT as u64, "slots compared");
     let mut next = Slot::new(0);
     while let Some(first) = next.filter(|_| check.different < limit) {
@@ -77,17 +71,11 @@ pub fn run(own: Primaries, options: &Options, out: &Output) -> Result<()> {
 }
 
 impl Check<'_> {
-    fn find_regions(&mut self, own: Primaries, named: &[(String, Address)]) -> Result<()> {
-        let (status, login) = (Status::of_those_that_answer(&own)?.0, own.login.clone());
-        if let Some((name, _)) = named.iter().find(|(name, _)| status.links.iter().all(|l| l.name != *name)) {
-            return Err(AdminError::Usage(format!("No other region has the name {name}")));
-        }
+    fn find_regions(&mut self, own: Primaries, others: &Others) -> Result<()> {
+        let status = Status::of_those_that_answer(&own)?.0;
+        let others = others.load(&status, &own.login)?;
         self.admit(&status.name, Ok(own));
-        for link in &status.links {
-            let given = named.iter().find(|(name, _)| *name == link.name).map(|(_, node)| node.clone());
-            let node = given.map_or_else(|| address(&link.address).map_err(AdminError::Refused), Ok);
-            self.admit(&link.name, node.and_then(|node| Primaries::load(&node, &login)));
-        }
+        others.into_iter().for_each(|(name, primaries)| self.admit(&name, primaries));
         Ok(())
     }
 
@@ -237,6 +225,7 @@ fn group<'a>(digests: impl Iterator<Item = (&'a str, Digest)>) -> (Vec<Vec<&'a s
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::client::Address;
     use crate::cluster::nodes::parse_line;
 
     #[test]

@@ -1,4 +1,4 @@
-//! `region create`, `join`, `leave`, `forget`, `pause` and `resume`. One primary gets the command, and its cluster decides it for all.
+//! `region create`, `join`, `leave`, `detach`, `forget`, `pause` and `resume`. One primary gets the command, and its cluster decides it for all.
 
 use super::primaries::Primaries;
 use super::status::Status;
@@ -30,12 +30,13 @@ pub fn create(mut primaries: Primaries, name: &str, out: &Output) -> Result<()> 
 pub fn join(
     mut primaries: Primaries,
     name: &str,
-    other: &Address,
+    (other, replaces): (&Address, bool),
     patience: Duration,
     out: &Output,
 ) -> Result<()> {
     if !Status::of_all(&primaries).is_ok_and(|status| status.name == name && status.state == "filling") {
-        change(&primaries, &["REGION", "JOIN", name, &other.host, &other.port.to_string()])?;
+        let words = ["REGION", "JOIN", name, &other.host, &other.port.to_string(), "REPLACE"];
+        change(&primaries, &words[..if replaces { 6 } else { 5 }])?;
     }
     out.notice(format!(
         "Region {name} has joined and is being filled. Each slot serves as soon as it is there."
@@ -55,7 +56,7 @@ fn wait_until_filled(primaries: &mut Primaries, patience: Duration, out: &Output
                 return Ok(());
             }
             // A primary is `joining` until it hears of the decision.
-            Ok(status) if !["online", "filling", "joining"].contains(&status.state.as_str()) => {
+            Ok(status) if !["online", "filling", "joining", "mending"].contains(&status.state.as_str()) => {
                 return Err(AdminError::Refused(format!("Region {} is {}", status.name, status.state)));
             }
             Ok(status) => {
@@ -77,15 +78,21 @@ fn wait_until_filled(primaries: &mut Primaries, patience: Duration, out: &Output
     }
 }
 
-pub fn leave(mut primaries: Primaries, out: &Output) -> Result<()> {
+/// `way`: LEAVE or DETACH.
+pub fn leave(mut primaries: Primaries, way: &str, out: &Output) -> Result<()> {
     let name = Status::of_those_that_answer(&primaries)?.0.name;
-    change(&primaries, &["REGION", "LEAVE"])?;
+    change(&primaries, &["REGION", way])?;
     let has_left =
         |reply: &Result<_>| matches!(reply, Err(AdminError::Refused(text)) if text.contains(NO_REGION));
     wait("all primaries to leave the region", SPREAD, || {
         Ok(primaries.reload().is_ok() && primaries.ask_each(&["REGION", "STATUS"]).iter().all(has_left))
     })?;
-    done(&name, format!("Region {name} has left. It keeps its data."), out)
+    let what = if way == "LEAVE" {
+        format!("Region {name} has left")
+    } else {
+        format!("This belongs to region {name} no more, and no region was told")
+    };
+    done(&name, format!("{what}. It keeps its data."), out)
 }
 
 pub fn forget(primaries: &Primaries, name: &str, out: &Output) -> Result<()> {

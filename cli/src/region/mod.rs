@@ -4,13 +4,16 @@ mod check;
 mod compare;
 mod conflicts;
 mod membership;
+mod others;
 mod primaries;
+mod set;
 mod status;
 
 use crate::client::{Address, Login};
 use crate::cluster::output::Output;
 use crate::cluster::{Mode, Result, address, name, parse};
 use clap::{CommandFactory, Parser, Subcommand};
+use others::Others;
 use primaries::Primaries;
 use std::time::Duration;
 
@@ -47,6 +50,9 @@ enum Sub {
         /// Seconds to wait while no further slot is filled.
         #[arg(long, default_value_t = 600, value_parser = clap::value_parser!(u32).range(1..))]
         timeout: u32,
+        /// Take the place of the region with this name, which is lost for good.
+        #[arg(long)]
+        replace: bool,
     },
     /// Shows this region, and how far behind the others are.
     Status(At),
@@ -70,6 +76,19 @@ enum Sub {
     },
     /// Sends what the others still lack, and takes this region out. It keeps its data.
     Leave(At),
+    /// Makes a copy of a region a plain cluster or server with its data. No region is told.
+    Detach(At),
+    /// Sets a directive in all regions, such as region-home or region-channels.
+    ///
+    /// Nothing is set unless all regions answer.
+    Set {
+        directive: String,
+        value: String,
+        #[command(flatten)]
+        at: At,
+        #[command(flatten)]
+        others: Others,
+    },
     /// Gives up a region that is lost for good.
     Forget {
         name: String,
@@ -82,7 +101,7 @@ enum Sub {
         #[command(flatten)]
         at: At,
     },
-    /// Sends to a paused region again.
+    /// Sends to a paused region again. With its own name, a copy asks to speak for its region.
     Resume {
         name: String,
         #[command(flatten)]
@@ -115,13 +134,21 @@ impl Sub {
         let load = |at: At| Primaries::load(at.node.as_ref().unwrap_or(server), login);
         match self {
             Sub::Create { name, at } => membership::create(load(at)?, &name, out),
-            Sub::Join { name, other, at, timeout } => {
-                membership::join(load(at)?, &name, &other, Duration::from_secs(timeout.into()), out)
-            }
+            Sub::Join { name, other, at, timeout, replace } => membership::join(
+                load(at)?,
+                &name,
+                (&other, replace),
+                Duration::from_secs(timeout.into()),
+                out,
+            ),
             Sub::Status(at) => status::run(&load(at)?, out),
             Sub::Check { at, options } => check::run(load(at)?, &options, out),
             Sub::Conflicts { at, count } => conflicts::run(&load(at)?, count, out),
-            Sub::Leave(at) => membership::leave(load(at)?, out),
+            Sub::Leave(at) => membership::leave(load(at)?, "LEAVE", out),
+            Sub::Detach(at) => membership::leave(load(at)?, "DETACH", out),
+            Sub::Set { directive, value, at, others } => {
+                set::run(load(at)?, &others, &directive, &value, out)
+            }
             Sub::Forget { name, at } => membership::forget(&load(at)?, &name, out),
             Sub::Pause { name, at } => membership::pause(&load(at)?, &name, out),
             Sub::Resume { name, at } => membership::resume(&load(at)?, &name, out),

@@ -8,7 +8,8 @@ use proto::resp::Value;
 use serde_json::Value as Json;
 
 /// States of a region and of a link, from good to bad. One that is not listed is the worst.
-const STATES: [&str; 7] = ["online", "leaving", "filling", "paused", "clock", "unreachable", "behind"];
+const STATES: [&str; 8] =
+    ["online", "leaving", "filling", "mending", "paused", "clock", "unreachable", "behind"];
 /// In the place of a time: never.
 const NEVER: i64 = -1;
 
@@ -27,6 +28,7 @@ pub struct Status {
     type_conflicts: i64,
     revived: i64,
     clock_ahead_ms: i64,
+    clock_error_ms: i64,
     pub links: Vec<Link>,
 }
 
@@ -38,6 +40,7 @@ pub struct Link {
     pub address: String,
     state: String,
     lag_ms: i64,
+    missing_ms: i64,
     rtt_ms: i64,
     sent_bytes: i64,
     received_bytes: i64,
@@ -89,6 +92,7 @@ impl Status {
             type_conflicts: map.int("type_conflicts"),
             revived: map.int("revived"),
             clock_ahead_ms: map.int("clock_ahead_ms"),
+            clock_error_ms: map.int("clock_error_ms"),
             links: links.iter().map(Link::parse).collect(),
         }
     }
@@ -106,6 +110,8 @@ impl Status {
         self.type_conflicts += other.type_conflicts;
         self.revived += other.revived;
         self.clock_ahead_ms = self.clock_ahead_ms.max(other.clock_ahead_ms);
+        self.clock_error_ms =
+            std::cmp::max_by_key(self.clock_error_ms, other.clock_error_ms, |ms| ms.unsigned_abs());
         for link in other.links {
             match self.links.iter_mut().find(|known| known.name == link.name) {
                 Some(known) => known.join(link),
@@ -131,6 +137,7 @@ impl Status {
             ("type_conflicts", type_conflicts),
             ("revived", revived),
             ("clock_ahead_ms", clock_ahead_ms),
+            ("clock_error_ms", &self.clock_error_ms),
         ];
         figures.into_iter().for_each(|(name, figure)| out.set(name, *figure));
         out.say(format!("Region {name} is {state}. {slots_filled} of {slots} slots are filled."));
@@ -139,10 +146,16 @@ impl Status {
         out.say(format!("Clock ahead: {clock_ahead_ms} ms."));
         out.say(if self.links.is_empty() { "There is no other region." } else { "" });
         out.table("regions", &self.links.iter().map(|link| link.row(out.is_json())).collect::<Vec<_>>());
-        if state == "behind" {
-            out.warn(
-                "This region has lost data that the others count on. Let it leave, empty it, and join again.",
-            );
+        if self.clock_error_ms != 0 {
+            out.warn(format!(
+                "The system's clock of a primary differs by {:+} s from the time of the regions.",
+                self.clock_error_ms / 1000
+            ));
+        }
+        match state.as_str() {
+            "behind" => out.warn("This region lacks changes that the others count on. Let it leave, empty it, and join again."),
+            "copy" => out.warn("This is a copy of the region, which runs elsewhere. `region detach` lets it take writes of its own."),
+            _ => {}
         }
     }
 }
@@ -156,6 +169,7 @@ impl Link {
             address: map.text("address"),
             state: map.text("state"),
             lag_ms: map.int("lag_ms"),
+            missing_ms: map.int("missing_ms"),
             rtt_ms: map.int("rtt_ms"),
             sent_bytes: map.int("sent_bytes"),
             received_bytes: map.int("received_bytes"),
@@ -173,6 +187,7 @@ impl Link {
             self.last_error = other.last_error;
         }
         self.lag_ms = self.lag_ms.max(other.lag_ms);
+        self.missing_ms = self.missing_ms.max(other.missing_ms);
         self.rtt_ms = self.rtt_ms.max(other.rtt_ms);
         self.sent_bytes += other.sent_bytes;
         self.received_bytes += other.received_bytes;
@@ -188,6 +203,7 @@ impl Link {
             ("address", self.address.as_str().into()),
             ("state", self.state.as_str().into()),
             ("lag_ms", self.lag_ms.into()),
+            ("missing_ms", self.missing_ms.into()),
             ("rtt_ms", self.rtt_ms.into()),
             ("sent_bytes", self.sent_bytes.into()),
             ("received_bytes", self.received_bytes.into()),

@@ -670,10 +670,13 @@ fn regions<E: Env>(i: &mut Info<'_, E>) {
     i.line("region_state", status.state);
     i.line("region_name", status.name);
     status.numbers.into_iter().for_each(|(name, number)| i.named_line(&format!("region_{name}"), number));
+    let more = crate::regions::status::more_numbers(i.shared);
+    more.into_iter().for_each(|(name, number)| i.named_line(&format!("region_{name}"), number));
     i.line("region_ledger_limit", crate::regions::status::ledger_limit(i.shared));
     for (index, other) in status.others.into_iter().enumerate() {
+        let more = crate::regions::status::more_numbers_of(i.shared, &other);
         let numbers: String =
-            other.numbers.iter().map(|(name, number)| format!(",{name}={number}")).collect();
+            other.numbers.iter().chain(&more).map(|(name, number)| format!(",{name}={number}")).collect();
         let (name, level) = (&other.name, crate::regions::status::feature_level(i.shared, &other));
         let text = format!(
             "name={name},state={},lag_ms={}{numbers},feature_level={level}",

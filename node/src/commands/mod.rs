@@ -23,6 +23,7 @@ pub mod observe;
 pub mod pubsub;
 pub mod reference;
 mod region;
+mod region_home;
 pub mod replication;
 pub mod script;
 mod search;

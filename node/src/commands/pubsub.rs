@@ -278,6 +278,15 @@ fn publish<E: Env>(cx: &mut HostCx<E>, space: Space) -> Outcome {
         return Err(Error::text("ERR A message in a cluster must be shorter than 4 GiB"));
     }
     let receivers = shared.try_publish(space, channel, message)? as i64;
+    let is_passed_on = cx.session.is_primary_link || cx.session.is_region_link && !cx.session.is_from_region;
+    if space == Space::Channel && !is_passed_on {
+        crate::regions::messages::offer(
+            shared,
+            &cx.host.batch_state.settings.regions.channels,
+            channel,
+            message,
+        );
+    }
     if !is_cluster {
         cx.out.int(receivers);
         return Ok(if shared.feed.is_backlog_on() { HostOutcome::Replayed } else { HostOutcome::Done });

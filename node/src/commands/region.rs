@@ -5,8 +5,9 @@ use crate::env::Env;
 use crate::peer::compression::Decompressor;
 use crate::regions::directory::{self, is_serving};
 use crate::regions::membership::{self, Holdings};
+use crate::regions::speakers::{self, Beat, Process};
 use crate::regions::wait::Wait;
-use crate::regions::{hello, positions, registry, status};
+use crate::regions::{clock, hello, positions, registry, room, status};
 use crate::shared::Shared;
 use crate::worker::host::{Functions, HostCx};
 use engine::execute::session::Face;
@@ -14,8 +15,8 @@ use engine::regions::definitions::DEFINE;
 use engine::regions::{APPLY, LOAD, NO_REGION, piece};
 use engine::spec::{Arg, Command, Group, Handler, flag};
 use engine::{Error, HostOutcome};
-use proto::Slot;
 use proto::resp::Reply;
+use proto::{NodeId, Slot};
 use regions::{Member, Phase, Region, RegionSet, Registry, WIRE_VERSION, is_region_name};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -35,8 +36,15 @@ const SHOW: Command = Command {
 const ADMIN: Command =
     Command { flags: flag::ADMIN | flag::NOSCRIPT | flag::NO_MULTI | flag::STALE, tips: &[], ..SHOW };
 const OF_REGION: Command = Command { arity: 3, args: &[Arg::string("name")], ..ADMIN };
-const OF_LINK: Command =
-    Command { arity: 4, args: &[Arg::string("region-id"), Arg::integer("sender")], ..ADMIN };
+const OF_LINK: Command = Command {
+    arity: -4,
+    args: &[
+        Arg::string("region-id"),
+        Arg::integer("sender"),
+        Arg::block("link", &[Arg::integer("slots"), Arg::integer("lag")]).optional(),
+    ],
+    ..ADMIN
+};
 
 pub static COMMANDS: &[Command] = &[Command {
     name: "region",
@@ -55,8 +63,13 @@ pub static COMMANDS: &[Command] = &[Command {
         Command {
             name: "join",
             summary: "Makes this empty cluster or server a region, which the one at this address fills.",
-            arity: 5,
-            args: &[Arg::string("name"), Arg::string("host"), Arg::integer("port")],
+            arity: -5,
+            args: &[
+                Arg::string("name"),
+                Arg::string("host"),
+                Arg::integer("port"),
+                Arg::word("replace", "REPLACE").optional(),
+            ],
             ..ADMIN
         },
         Command {
@@ -64,9 +77,18 @@ pub static COMMANDS: &[Command] = &[Command {
             summary: "Stops writes, sends the other regions what they lack, and goes on alone with the data.",
             ..ADMIN
         },
+        Command {
+            name: "detach",
+            summary: "Makes this copy of a region a plain server or cluster with its data. No region is told.",
+            ..ADMIN
+        },
         Command { name: "forget", summary: "Gives up another region for good.", ..OF_REGION },
         Command { name: "pause", summary: "Stops sending to another region.", ..OF_REGION },
-        Command { name: "resume", summary: "Sends to another region again.", ..OF_REGION },
+        Command {
+            name: "resume",
+            summary: "Sends to another region again. With its own name, a copy asks to speak for its region.",
+            ..OF_REGION
+        },
         Command { name: "list", summary: "Returns all regions that have ever joined.", ..SHOW },
         Command {
             name: "status",
@@ -129,7 +151,7 @@ pub static COMMANDS: &[Command] = &[Command {
             name: "home",
             summary: "An internal command: this connection brings commands on keys whose home is here.",
             arity: -2,
-            args: &[Arg::word("mark", "MARK").optional()],
+            args: &[Arg::string("step").optional().multiple()],
             ..ADMIN
         },
         Command {
@@ -163,7 +185,11 @@ pub fn functions<E: Env>() -> Functions<E> {
         ("region|leave", |cx| later(cx, membership::leave)),
         ("region|forget", |cx| with_other(cx, |own, other| own.forgotten = own.forgotten.with(other))),
         ("region|pause", |cx| with_other(cx, |own, other| own.paused = own.paused.with(other))),
-        ("region|resume", |cx| with_other(cx, |own, other| own.paused = own.paused.without(other))),
+        ("region|detach", |cx| later(cx, membership::detach)),
+        ("region|resume", |cx| {
+            let name = name(cx)?;
+            later(cx, |shared| membership::resume(shared, name))
+        }),
         ("region|list", list::<E>),
         ("region|status", show_status::<E>),
         ("region|wait", wait::<E>),
@@ -180,26 +206,21 @@ pub fn functions<E: Env>() -> Functions<E> {
         }),
         ("region|positions", |cx| {
             let (registry, sender) = link_of(cx)?;
-            positions::write(cx.host.shared, &registry, sender, cx.out);
+            let write = if cx.args.len() > 4 { positions::write_with_losses } else { positions::write };
+            write(cx.host.shared, &registry, sender, cx.out);
             Ok(HostOutcome::Done)
         }),
         ("region|beat", |cx| {
-            let (registry, sender) = link_of(cx)?;
-            cx.out.array(2);
+            let ((registry, sender), wants_time) = (link_of(cx)?, cx.args.len() > 4);
+            cx.out.array(if wants_time { 5 } else { 2 });
             cx.out.int(status::beat(cx.host.shared, &registry, sender).to_bits().into());
             cx.out.bulk(cx.host.batch_state.settings.regions.homes.as_bytes());
+            if wants_time {
+                clock::write(cx.host.shared, cx.out);
+            }
             Ok(HostOutcome::Done)
         }),
-        ("region|home", |cx| {
-            match cx.args.len() {
-                2 => {}
-                // Commands that did not run are then answered as for a router.
-                3 if cx.is_word(2, "MARK") => cx.session.marks_refusals = true,
-                _ => return Err(Error::Syntax),
-            }
-            cx.session.is_from_region = true;
-            cx.ok()
-        }),
+        ("region|home", super::region_home::run::<E>),
         ("region|compress", compress::<E>),
         ("region|help", |cx| cx.help()),
     ]
@@ -266,7 +287,11 @@ fn join<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     if !is_host(&host) {
         return Err(Error::text("ERR Invalid host"));
     }
-    later(cx, move |shared| membership::join(shared, name, directory::address(&host, port)))
+    let replaces = cx.args.len() == 6 && cx.is_word(5, "REPLACE");
+    if cx.args.len() > 5 && !replaces {
+        return Err(Error::Syntax);
+    }
+    later(cx, move |shared| membership::join_as(shared, name, directory::address(&host, port), replaces))
 }
 
 fn with_other<E: Env>(cx: &mut HostCx<E>, change: fn(&mut Registry, Region)) -> Outcome {
@@ -304,6 +329,7 @@ fn show_status<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         f.text("name", &status.name);
         f.text("state", status.state);
         status.numbers.into_iter().for_each(|(name, number)| f.int(name, number as i64));
+        status::more_numbers(shared).into_iter().for_each(|(name, number)| f.int(name, number));
         let out = f.field("regions");
         out.array(status.others.len());
         for other in &status.others {
@@ -312,7 +338,11 @@ fn show_status<E: Env>(cx: &mut HostCx<E>) -> Outcome {
                 f.text("address", &other.address);
                 f.text("state", other.state);
                 f.int("lag_ms", other.lag_ms as i64);
-                other.numbers.into_iter().for_each(|(name, number)| f.int(name, number));
+                other
+                    .numbers
+                    .into_iter()
+                    .chain(status::more_numbers_of(shared, other))
+                    .for_each(|(name, number)| f.int(name, number));
                 f.int("feature_level", status::feature_level(shared, other).into());
                 f.text("last_error", &other.last_error);
             });
@@ -418,21 +448,28 @@ fn answer_hello<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let other = hello::heard(cx.args[3], &peer_host(cx)).ok_or(Error::Syntax)?;
     let mut wiser = Registry::clone(&known);
     hello::learn(&mut wiser, &other).map_err(|why| Error::Text(why.into()))?;
-    if wiser == *known {
+    cx.session.is_region_link = true;
+    let (client, region, process) = (cx.session.id, other.me, Process::of(&cx.text(3)));
+    let is_checked = speakers::enter(cx.shared(), client, region, process);
+    if is_checked && wiser == *known {
         hello::greet(cx.host.shared, cx.out);
         return Ok(HostOutcome::Done);
     }
-    later_with(
-        cx,
-        |shared| async move { registry::change(&shared, |own| hello::learn(own, &other)).await },
-        hello::greet,
-    )
+    let learn = move |shared: Arc<Shared<E>>| async move {
+        if !is_checked {
+            speakers::check(&shared, client, region, process).await?;
+        }
+        registry::change(&shared, |own| hello::learn(own, &other)).await
+    };
+    later_with(cx, learn, hello::greet)
 }
 
 fn admit<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     registry_for_peer(cx)?;
     if cx.args.len() < 6 {
-        hello::greet(cx.host.shared, cx.out);
+        let node = cx.args.get(3).and_then(|id| NodeId::from_hex(id));
+        let lines = speakers::about_itself(cx.shared(), node) + &room::line(cx.shared());
+        hello::greet_with(cx.host.shared, &lines, cx.out);
         return Ok(HostOutcome::Done);
     }
     let id = u64::from_str_radix(&cx.text(3), 16).map_err(|_| Error::Syntax)?;
@@ -470,6 +507,17 @@ fn link_of<E: Env>(cx: &HostCx<E>) -> Result<(Arc<Registry>, Region), Error> {
             Err(Error::text("ERR This region takes nothing from the sender"))
         }
         () if !is_serving(cx.shared()) => Err(Error::text("TRYAGAIN This node is not a primary that serves")),
-        () => Ok((registry, sender)),
+        () => {
+            // A link of an older release says nothing of itself.
+            let number =
+                |index: usize| cx.args.get(index).and_then(|_| u64::try_from(cx.int(index).ok()?).ok());
+            let slots = number(4).map_or(Slot::COUNT, |slots| slots.min(Slot::COUNT as u64) as usize);
+            speakers::note_beat(
+                cx.shared(),
+                cx.session.id,
+                Beat { at: cx.shared().env.now().mono, slots, lag_ms: number(5).unwrap_or(0) },
+            );
+            Ok((registry, sender))
+        }
     }
 }

@@ -68,11 +68,6 @@ fn replicaof<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         remember(&shared, &[]);
         return cx.ok();
     }
-    if let Some(registry) =
-        shared.regions.data.registry().filter(|_| !shared.state.is_replica.load(Ordering::Acquire))
-    {
-        return Err(Error::Text(crate::regions::membership::belongs_to(&registry).into()));
-    }
     let port = engine::text::number::parse_i64(cx.args[2])
         .and_then(|n| u16::try_from(n).ok())
         .ok_or(Error::text("ERR Invalid master port"))?;

@@ -1422,6 +1422,13 @@ pub static DIRECTIVES: &[Directive] = &[
         "Seconds. Changes from another region wait while they are further in the future.",
     ),
     cluster_wide(d(
+        "region-channels",
+        Words,
+        "",
+        Any,
+        "Patterns of Pub/Sub channels whose messages also reach the subscribers in other regions.",
+    )),
+    cluster_wide(d(
         "region-home",
         Homes,
         "",

@@ -30,6 +30,9 @@ pub struct RegionSettings {
     pub address_map: String,
     /// `region-home`, as it is written.
     pub homes: String,
+    /// `region-channels`, as it is written.
+    #[doc(hidden)]
+    pub channels: String,
     pub batch: std::time::Duration,
     pub window_bytes: usize,
     pub is_causal: bool,
@@ -400,6 +403,7 @@ impl NodeSettings {
                 is_tls: flag("tls-region"),
                 address_map: text("region-address-map"),
                 homes: text("region-home"),
+                channels: text("region-channels"),
                 batch: std::time::Duration::from_millis(num("region-batch-ms")),
                 window_bytes: num("region-window") as usize,
                 is_compressed: config.get("region-compression") == "zstd",

@@ -4,6 +4,8 @@
 //! Invariant: nothing else in the node names a socket type, a clock, a random source or a file system.
 
 pub mod allocator;
+#[doc(hidden)]
+pub mod anchor;
 mod cgroup;
 mod job_places;
 pub(crate) mod job_threads;
@@ -162,6 +164,11 @@ pub trait Env: Clone + Send + Sync + 'static {
     }
 
     fn now(&self) -> Now;
+    /// What corrects the wall clock of [`Env::now`]. `None`: that is always the system's.
+    #[doc(hidden)]
+    fn anchor(&self) -> Option<&anchor::Anchor> {
+        None
+    }
     /// How long a task sleeps that works once in each `period`. Tasks whose periods are multiples of each other may so wake together.
     fn until_next(&self, period: Duration) -> Duration {
         period
@@ -305,6 +312,7 @@ struct WallClock {
     ahead_us: AtomicI64,
     /// When it was looked at, on the monotonic clock; 0: never.
     looked_us: AtomicI64,
+    anchor: anchor::Anchor,
 }
 
 impl WallClock {
@@ -315,7 +323,8 @@ impl WallClock {
         if looked != 0 && (0..VALID_US).contains(&(mono_us - looked)) {
             return self.ahead_us.load(Ordering::Relaxed);
         }
-        let ahead = wall_us() - mono_us;
+        let system = wall_us() - mono_us;
+        let ahead = system + 1000 * self.anchor.correction_ms(system / 1000);
         self.ahead_us.store(ahead, Ordering::Relaxed);
         self.looked_us.store(mono_us.max(1), Ordering::Release);
         ahead
@@ -560,6 +569,10 @@ impl Env for Real {
         let mono = micros(clock(libc::CLOCK_BOOTTIME));
         let ahead = self.wall.ahead_us(mono, || micros(clock(libc::CLOCK_REALTIME)));
         Now { mono: Mono(mono as u64), wall: WallMs((mono + ahead) / 1000) }
+    }
+
+    fn anchor(&self) -> Option<&anchor::Anchor> {
+        Some(&self.wall.anchor)
     }
 
     fn until_next(&self, period: Duration) -> Duration {

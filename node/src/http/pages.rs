@@ -145,7 +145,10 @@ pub async fn answer<E: Env, B: Body>(
     match route {
         Route::Live => Page::sentence(StatusCode::OK, "The server runs."),
         Route::Ready => match ready::obstacle(shared) {
-            None => Page::sentence(StatusCode::OK, "The server is ready for clients."),
+            None => Page::sentence(
+                StatusCode::OK,
+                &format!("The server is ready for clients.{}", ready::remark(shared)),
+            ),
             Some(why) => Page::sentence(StatusCode::SERVICE_UNAVAILABLE, &why),
         },
         Route::Metrics => Page::ok("text/plain; version=0.0.4; charset=utf-8", metrics::text(shared)),

@@ -1,8 +1,19 @@
 //! Whether a balancer should send clients here, and whether a rollout may stop the next node.
 
 use crate::env::Env;
+use crate::regions::status;
 use crate::shared::Shared;
 use std::sync::atomic::Ordering;
+
+/// What a server that is ready has to add. Both sides of a cut between regions serve, so they stay ready.
+pub fn remark<E: Env>(shared: &Shared<E>) -> String {
+    let others = status::of(shared).map(|status| status.others).unwrap_or_default();
+    let missing = others
+        .iter()
+        .map(|other| (&other.name, status::missing_ms(shared, other) / 1000))
+        .filter(|(_, s)| *s > 0);
+    missing.map(|(name, s)| format!(" Changes of region {name} have been missing for {s} s.")).collect()
+}
 
 /// Why clients are better served elsewhere; `None`: this node serves them.
 pub fn obstacle<E: Env>(shared: &Shared<E>) -> Option<String> {
@@ -14,6 +25,19 @@ pub fn obstacle<E: Env>(shared: &Shared<E>) -> Option<String> {
     }
     if status.is_loading {
         return Some("The server is loading its data.".into());
+    }
+    if let Some(registry) =
+        shared.regions.data.registry().filter(|registry| registry.phase == regions::Phase::Behind)
+    {
+        let what = if registry.is_copy() {
+            "is a copy of"
+        } else {
+            "lacks changes of the other regions, and belongs to"
+        };
+        return Some(format!(
+            "This server {what} region {}. It takes no writes, and its data get no newer.",
+            registry.own().name
+        ));
     }
     let settings = shared.settings();
     if settings.is_cluster {

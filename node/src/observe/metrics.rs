@@ -229,6 +229,9 @@ const FIELDS: &[(&str, &str, Kind)] = &[
     ("pubsub_dropped_messages", "shoal_pubsub_dropped_messages_total", C),
     ("pubsub_loss_disconnections", "shoal_pubsub_loss_disconnections_total", C),
     ("region_clock_ahead_ms", "shoal_region_clock_ahead_ms", G),
+    ("region_slots_refilled", "shoal_region_slots_refilled_total", C),
+    ("region_clock_error_ms", "shoal_region_clock_error_ms", G),
+    ("region_messages_dropped", "shoal_region_messages_dropped_total", C),
     // Replication
     ("connected_slaves", "connected_slaves", G),
     ("slave_priority", "slave_priority", G),
@@ -491,6 +494,8 @@ impl Metrics {
         for (field, name, kind) in [
             ("lag_ms", "shoal_region_lag_ms", G),
             ("rtt_ms", "shoal_region_rtt_ms", G),
+            ("missing_ms", "shoal_region_missing_ms", G),
+            ("clock_offset_ms", "shoal_region_clock_offset_ms", G),
             ("sent_bytes", "shoal_region_sent_bytes_total", C),
             ("received_bytes", "shoal_region_received_bytes_total", C),
         ] {

@@ -48,7 +48,7 @@ pub fn address(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-fn address_of(settings: &NodeSettings, node: &NodeView) -> String {
+pub(super) fn address_of(settings: &NodeSettings, node: &NodeView) -> String {
     address(&node.ip, node.client_port(settings.regions.is_tls))
 }
 

@@ -1,4 +1,4 @@
-//! Fills slots of a region that has joined: a snapshot of their keys, and then their ledgers of the same instant.
+//! Fills slots of a region that has joined or has lost them: a snapshot of their keys, and then their ledgers of the same instant.
 //!
 //! Invariant: the snapshot begins only when every primary of the other regions counts the new one (R9 of the crate `regions`).
 
@@ -24,33 +24,41 @@ const UNANSWERED_MAX: usize = 64 * 1024;
 /// The newest version leaves nothing of a value out.
 const VERSION: u16 = 12;
 
-/// Has the control thread fill the slots of a route. It stops when the receiver is dropped.
+/// Has the control thread fill the slots of a route. It stops when the receiver is dropped. `is_new`: the region has just joined.
 pub fn start<E: Env>(
     shared: &Arc<Shared<E>>,
     route: Route,
     receiver_id: [u8; 8],
+    is_new: bool,
 ) -> oneshot::Receiver<Result<(), String>> {
     let ((mut sender, result), own) = (oneshot::channel(), shared.clone());
     shared.regions.spawn(move || async move {
         tokio::select! {
             biased;
             () = sender.closed() => {}
-            result = fill(&own, &route, receiver_id) => drop(sender.send(result.map_err(|why| format!("filling: {why}")))),
+            result = fill(&own, &route, receiver_id, is_new) => drop(sender.send(result.map_err(|why| format!("filling: {why}")))),
         }
     });
     result
 }
 
-async fn fill<E: Env>(shared: &Arc<Shared<E>>, route: &Route, receiver_id: [u8; 8]) -> Result<(), String> {
+async fn fill<E: Env>(
+    shared: &Arc<Shared<E>>,
+    route: &Route,
+    receiver_id: [u8; 8],
+    is_new: bool,
+) -> Result<(), String> {
     let registry = shared.regions.data.registry().ok_or_else(|| NO_REGION.to_string())?;
-    for other in registry.members().others.without(route.to).iter() {
+    // All regions count one whose lost slots are filled.
+    let unaware = if is_new { registry.members().others.without(route.to) } else { Default::default() };
+    for other in unaware.iter() {
         let unaware = |why| format!("region {} must know of the new one first: {why}", registry.name(other));
         for (address, _) in hello::discover(shared, other, &[]).await.map_err(unaware)? {
             hello::open(shared, other, &address).await.map_err(unaware)?;
         }
     }
     let wants_compression = shared.settings().regions.is_compressed;
-    let connection = hello::open_for_data(shared, route.to, &route.address, wants_compression).await?;
+    let (connection, _) = hello::open_for_data(shared, route.to, &route.address, wants_compression).await?;
     let number = (shared.env.rand() >> 1).to_string();
     let mut out =
         Out { shared, route, connection, receiver_id, number, bytes: Vec::new(), unanswered: 0, taken: None };
@@ -119,7 +127,7 @@ impl<E: Env> Restorer for Out<'_, E> {
         let (regions, slots) = (&self.shared.regions.data, &self.route.slots);
         let instant = Instant { term: self.shared.released().term, end: start.offset };
         self.taken = Some(check_slots(self.shared, self.route).and_then(|()| {
-            match slots.iter().any(|slot| regions.is_unfilled(slot)) {
+            match slots.iter().any(|slot| regions.is_unfilled(slot) || regions.losses.stage(slot).is_some()) {
                 true => Err("this region is being filled itself".into()),
                 false => Ok((instant, regions.ledgers_for_new_region(slots.iter()))),
             }

@@ -34,6 +34,14 @@ pub fn findings<E: Env>(shared: &Shared<E>) -> Vec<Finding> {
             "lacks changes that the other regions count on, and takes no writes",
             "REGION LEAVE",
         )),
+        "copy" => Some((
+            Severity::Error,
+            "runs elsewhere. This is a copy of it, and takes no writes",
+            "REGION DETACH",
+        )),
+        "mending" => {
+            Some((Severity::Warning, "has lost data in some slots, which another region fills again", ""))
+        }
         "joining" | "leaving" => {
             Some((Severity::Error, "takes no writes until it has joined or left", "REGION LEAVE"))
         }
@@ -48,9 +56,22 @@ pub fn findings<E: Env>(shared: &Shared<E>) -> Vec<Finding> {
         to: &other.name,
         state: other.state,
         lag_ms: other.lag_ms,
+        missing_ms: status::missing_ms(shared, other),
         last_error: &other.last_error,
     });
-    own.into_iter().chain(links.filter_map(|link| link.finding("this node", &status.name))).collect()
+    let clock = clock_finding("this node", &status.name, super::clock::error_ms(shared));
+    own.into_iter()
+        .chain(clock)
+        .chain(links.flat_map(|link| link.findings("this node", &status.name)))
+        .collect()
+}
+
+fn clock_finding(node: &str, region: &str, error_ms: i64) -> Option<Finding> {
+    let text = format!(
+        "The system's clock of {node} differs by {:+} s from the time of the regions, which it uses instead.",
+        error_ms / 1000
+    );
+    (error_ms != 0).then(|| finding(Severity::Warning, "region-clock", region, text, ""))
 }
 
 /// The same with the regions that lag behind other primaries, which are asked with the rights of `user`.
@@ -72,7 +93,14 @@ pub async fn of_all_primaries<E: Env>(shared: &Arc<Shared<E>>, user: &[u8]) -> V
         match answer.await.unwrap_or_else(|error| Err(error.to_string())) {
             Ok(status) => {
                 let links = field(&status, "regions").and_then(Value::as_list).unwrap_or_default();
-                all.extend(links.iter().filter_map(|link| Link::read(link)?.finding(&address, region)));
+                all.extend(
+                    links.iter().filter_map(Link::read).flat_map(|link| link.findings(&address, region)),
+                );
+                all.extend(clock_finding(
+                    &address,
+                    region,
+                    field(&status, "clock_error_ms").and_then(Value::as_int).unwrap_or(0),
+                ));
             }
             Err(why) => {
                 let text =
@@ -108,6 +136,7 @@ struct Link<'a> {
     to: &'a str,
     state: &'a str,
     lag_ms: u64,
+    missing_ms: u64,
     last_error: &'a str,
 }
 
@@ -116,12 +145,31 @@ impl Link<'_> {
     fn read(map: &Value) -> Option<Link<'_>> {
         let text = |name| field(map, name)?.as_text();
         let lag_ms = field(map, "lag_ms")?.as_int()?.try_into().ok()?;
-        Some(Link { to: text("name")?, state: text("state")?, lag_ms, last_error: text("last_error")? })
+        let missing_ms = field(map, "missing_ms").and_then(Value::as_int).unwrap_or(0) as u64;
+        Some(Link {
+            to: text("name")?,
+            state: text("state")?,
+            lag_ms,
+            missing_ms,
+            last_error: text("last_error")?,
+        })
     }
 
     /// `node`: the primary, of the region `from`.
-    fn finding(&self, node: &str, from: &str) -> Option<Finding> {
-        let Link { to, state, lag_ms, last_error } = *self;
+    fn findings(&self, node: &str, from: &str) -> Vec<Finding> {
+        let missing = (self.missing_ms > LAG_MS_MAX).then(|| {
+            let text = format!(
+                "Changes of region {} have not reached {node} for {} s. Its reads may be that old.",
+                self.to,
+                self.missing_ms / 1000
+            );
+            finding(Severity::Warning, "region-missing", self.to, text, "")
+        });
+        self.lag_finding(node, from).into_iter().chain(missing).collect()
+    }
+
+    fn lag_finding(&self, node: &str, from: &str) -> Option<Finding> {
+        let Link { to, state, lag_ms, last_error, .. } = *self;
         let is_stopped = matches!(state, "paused" | "clock");
         (is_stopped || state != "filling" && lag_ms > LAG_MS_MAX).then(|| {
             let why = if last_error.is_empty() { state } else { last_error };

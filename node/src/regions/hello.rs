@@ -3,6 +3,7 @@
 
 use super::directory::{self, call, completed, own_addresses, own_directory};
 use super::registry;
+use super::speakers::Process;
 use super::state::Directory;
 use crate::config::host::host_and_port;
 use crate::env::Env;
@@ -24,19 +25,25 @@ const LEVEL_LINE: &str = "feature-level ";
 pub struct Greeting {
     pub registry: Registry,
     pub directory: Directory,
+    #[doc(hidden)]
+    pub level: Option<FeatureLevel>,
 }
 
-/// The registry as other regions are told it: with this region's addresses as they are now, and this node's feature level.
+/// The registry as other regions are told it: with this region's addresses as they are now, and this node's process and feature level.
 pub fn told<E: Env>(shared: &Shared<E>, registry: &Registry) -> String {
     let mut told = registry.clone();
     told.regions.insert(registry.me, Member { addresses: own_addresses(shared), ..registry.own().clone() });
-    format!("{}{LEVEL_LINE}{}\n", told.to_text(), FeatureLevel::CURRENT)
+    format!("{}{}{LEVEL_LINE}{}\n", told.to_text(), Process::own(shared).line(), FeatureLevel::CURRENT)
 }
 
-/// The feature level of the node that has written a [`Greeting`].
-fn level_in(reply: &Value) -> Option<FeatureLevel> {
-    let told = reply.as_list()?.first()?.as_text()?;
-    told.lines().find_map(|line| FeatureLevel::parse(line.strip_prefix(LEVEL_LINE)?))
+/// What the node has told that has written a [`Greeting`].
+pub(super) fn text_of(reply: &Value) -> Option<&str> {
+    reply.as_list()?.first()?.as_text()
+}
+
+/// The rest of the line that begins so.
+pub(super) fn line_in<'a>(told: &'a str, start: &str) -> Option<&'a str> {
+    told.lines().find_map(|line| line.strip_prefix(start))
 }
 
 /// Reads a registry that a node at `host` has told.
@@ -48,10 +55,15 @@ pub fn heard(text: &[u8], host: &str) -> Option<Registry> {
 
 /// Writes a [`Greeting`].
 pub fn greet<E: Env>(shared: &Shared<E>, out: &mut Reply) {
+    greet_with(shared, "", out);
+}
+
+/// The same with further lines behind the registry.
+pub(crate) fn greet_with<E: Env>(shared: &Shared<E>, lines: &str, out: &mut Reply) {
     let Some(registry) = shared.regions.data.registry() else { return out.error(&NO_REGION.to_string()) };
     let directory = own_directory(shared);
     out.array(1 + directory.len());
-    out.bulk(told(shared, &registry).as_bytes());
+    out.bulk((told(shared, &registry) + lines).as_bytes());
     for (address, ranges) in directory {
         out.array(1 + 2 * ranges.len());
         out.bulk(address.as_bytes());
@@ -83,7 +95,12 @@ impl Greeting {
         let read = || {
             let (text, primaries) = reply.as_list()?.split_first()?;
             let registry = heard(text.as_bytes()?, &host_and_port(address)?.0)?;
-            Some(Greeting { registry, directory: primaries.iter().map(primary).collect::<Option<_>>()? })
+            let level = text.as_text().and_then(|told| FeatureLevel::parse(line_in(told, LEVEL_LINE)?));
+            Some(Greeting {
+                registry,
+                directory: primaries.iter().map(primary).collect::<Option<_>>()?,
+                level,
+            })
         };
         read().ok_or_else(|| format!("{address} does not answer as a node of a region"))
     }
@@ -126,7 +143,7 @@ pub async fn say<E: Env>(
     if greeting.registry.me != to {
         return Err(format!("{address} belongs to region {}", greeting.registry.own().name));
     }
-    shared.regions.note_level(to, address, level_in(&reply));
+    shared.regions.note_level(to, address, greeting.level);
     Ok((connection, greeting))
 }
 
@@ -136,28 +153,43 @@ pub async fn open<E: Env>(
     to: Region,
     address: &str,
 ) -> Result<(Connection<E::Stream>, Directory), String> {
+    open_greeted(shared, to, address).await.map(|(connection, greeting)| (connection, greeting.directory))
+}
+
+/// As [`open`], with all that the node has said.
+pub(super) async fn open_greeted<E: Env>(
+    shared: &Arc<Shared<E>>,
+    to: Region,
+    address: &str,
+) -> Result<(Connection<E::Stream>, Greeting), String> {
     let own = shared.regions.data.registry().ok_or_else(|| NO_REGION.to_string())?;
-    let (connection, Greeting { mut registry, directory }) = say(shared, &own, to, address).await?;
+    let (connection, Greeting { mut registry, directory, level }) = say(shared, &own, to, address).await?;
     // Its addresses are those that it names when it calls: only then is it seen where a single server is.
     registry.regions.entry(to).and_modify(|member| member.addresses.clear());
-    registry::change(shared, |own| learn(own, &registry)).await?;
+    // A node without links, such as a replica, may ask too. It cannot change the registry.
+    match directory::own_slots(shared).is_empty() {
+        true => learn(&mut Registry::clone(&own), &registry)?,
+        false => registry::change(shared, |own| learn(own, &registry)).await?,
+    }
     match registry.phase {
+        _ if registry.is_copy() => Err(format!("{address} is a copy of it")),
         Phase::Behind => {
             Err("it lacks changes that the other regions count on: REGION FORGET gives it up".into())
         }
         _ if registry.forgotten.contains(own.me) => Err("it has forgotten this region".into()),
-        _ => Ok((connection, directory)),
+        _ => Ok((connection, Greeting { registry, directory, level })),
     }
 }
 
 /// As [`open`], for a connection that brings data. With `wants_compression` it is compressed, unless the other side refuses that.
+/// Also returns the node's feature level.
 pub(super) async fn open_for_data<E: Env>(
     shared: &Arc<Shared<E>>,
     to: Region,
     address: &str,
     wants_compression: bool,
-) -> Result<Connection<E::Stream>, String> {
-    let ((mut connection, _), mut refusal) = (open(shared, to, address).await?, None);
+) -> Result<(Connection<E::Stream>, Option<FeatureLevel>), String> {
+    let ((mut connection, greeting), mut refusal) = (open_greeted(shared, to, address).await?, None);
     let ended = |end| format!("{address}: {end}");
     if wants_compression {
         match connection.call(&[b"REGION", b"COMPRESS", b"ZSTD"]).await.map_err(ended)? {
@@ -175,7 +207,7 @@ pub(super) async fn open_for_data<E: Env>(
     if let Some(why) = refusal.filter(|_| !was_refused) {
         tracing::warn!("The link to {address} of another region is not compressed: {why}");
     }
-    Ok(connection)
+    Ok((connection, greeting.level))
 }
 
 /// The primaries of a region, as the first of its nodes names them that knows some. `first`: addresses to try before the known ones.
@@ -189,6 +221,7 @@ pub async fn discover<E: Env>(
     let mut failure = String::from("no address of it is known");
     for address in first.iter().chain(known.filter(|address| !first.contains(address))) {
         failure = match open(shared, to, address).await {
+            Err(why) if why.ends_with(super::speakers::IS_COPY) => return Err(why),
             Ok((_, directory)) if directory.iter().any(|(_, slots)| !slots.is_empty()) => {
                 return Ok(directory);
             }

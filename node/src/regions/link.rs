@@ -7,7 +7,7 @@
 use super::directory::{is_serving, own_slots};
 use super::reports::Reports;
 use super::survive::{Instant, NOT_SERVING, survive};
-use super::{SILENCE, fill, hello, positions};
+use super::{SILENCE, clock, fill, hello, mend, positions};
 use crate::env::Env;
 use crate::peer::{Connection, LinkEnd};
 use crate::persist::slot_copy::RESTORED_BYTES_PER_S;
@@ -15,7 +15,7 @@ use crate::shared::Shared;
 use engine::regions::send::{Hindrance, Progress, write_batch};
 use engine::regions::{ApplyEncoder, NO_REGION, SlotSet, definitions};
 use proto::resp::{Value, encode_command};
-use proto::{Mono, Slot, SlotRange};
+use proto::{FeatureLevel, Mono, Slot, SlotRange};
 use regions::{Region, RegionSet, WIRE_VERSION, WrittenBatch};
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -42,6 +42,8 @@ pub struct Route {
     pub slots: SlotSet,
     /// All slots of this node. The link ends when they change.
     pub own: Vec<SlotRange>,
+    /// It also ends when another survey begins (`mend.rs`).
+    pub survey: u64,
 }
 
 /// Runs a link. Returns why it has ended.
@@ -68,6 +70,9 @@ struct Link<E: Env> {
     connection: Connection<E::Stream>,
     /// `region-compression`, as it was when the link began.
     wants_compression: bool,
+    /// The receiver has the level [`FeatureLevel::MENDING_REGIONS`].
+    is_mending: bool,
+    is_surveyed: bool,
     gate: GateReader,
     /// Of the receiver's region, of this one, and of this connection.
     receiver_id: [u8; 8],
@@ -118,10 +123,13 @@ impl<E: Env> Link<E> {
         let registry = shared.regions.data.registry().ok_or_else(|| NO_REGION.to_string())?;
         let told = hello::told(&shared, &registry);
         let wants_compression = shared.settings().regions.is_compressed;
-        let connection = hello::open_for_data(&shared, route.to, &route.address, wants_compression).await?;
+        let (connection, level) =
+            hello::open_for_data(&shared, route.to, &route.address, wants_compression).await?;
         Ok(Link {
             connection,
             wants_compression,
+            is_mending: level >= Some(FeatureLevel::MENDING_REGIONS),
+            is_surveyed: false,
             gate: shared.engine.keyspace.gate().register(),
             receiver_id: registry.regions.get(&route.to).map_or(0, |member| member.id).to_be_bytes(),
             me: registry.me,
@@ -155,7 +163,9 @@ impl<E: Env> Link<E> {
                 beat_at = now + BEAT;
                 self.beat(now).await?;
             }
-            let has_room = self.unacked_bytes < window;
+            check_slots(&self.shared, &self.route)?;
+            self.is_surveyed = self.is_surveyed || mend::is_surveyed(&self.shared);
+            let has_room = self.is_surveyed && self.unacked_bytes < window;
             let has_more = has_room && self.round(now, window).await?;
             self.listen(if has_more { now } else { now + pause }).await?;
         }
@@ -220,7 +230,11 @@ impl<E: Env> Link<E> {
 
     async fn ask(&mut self, word: &[u8], awaited: Awaited) -> Result<(), String> {
         let (mut bytes, me) = (Vec::new(), self.me.number().to_string());
-        encode_command(&[b"REGION", word, &self.receiver_id, me.as_bytes()], &mut bytes);
+        let lag_ms =
+            self.shared.regions.with_peer(self.route.to, |peer| peer.lag_ms(self.shared.env.now().mono));
+        let (slots, lag_ms) = (self.route.slots.len().to_string(), lag_ms.to_string());
+        let words = [b"REGION", word, &self.receiver_id, me.as_bytes(), slots.as_bytes(), lag_ms.as_bytes()];
+        encode_command(&words[..if self.is_mending { 6 } else { 4 }], &mut bytes);
         self.send(&bytes, awaited).await
     }
 
@@ -267,7 +281,7 @@ impl<E: Env> Link<E> {
             }
         }
         check_slots(&self.shared, &self.route)?;
-        if self.due.is_empty() && self.waiting.is_empty() {
+        if self.due.is_empty() && self.waiting.is_empty() && self.shared.regions.data.losses.is_empty() {
             self.awaited.pop_back_if(|last| matches!(last, Awaited::RoundEnd(_)));
             self.awaited.push_back(Awaited::RoundEnd(began));
         }
@@ -374,7 +388,8 @@ impl<E: Env> Link<E> {
                 Awaited::Batches { bytes, .. } => self.unacked_bytes -= *bytes,
                 Awaited::Beat(sent) => {
                     rtt = Some(now.since(*sent));
-                    self.take_beat(&reply);
+                    let round_trip = now.since(*sent);
+                    self.take_beat(&reply, round_trip);
                 }
                 Awaited::Positions | Awaited::RoundEnd(_) => self.take_positions(&reply)?,
             }
@@ -405,9 +420,10 @@ impl<E: Env> Link<E> {
         self.shared.regions.acknowledged.notify_waiters();
     }
 
-    /// The reply names the regions that the receiver does not hear of, and its `region-home`.
-    fn take_beat(&mut self, reply: &Value) {
-        let Some([silent, homes]) = reply.as_list() else { return };
+    /// The reply names the regions that the receiver does not hear of, its `region-home`, and its time.
+    fn take_beat(&mut self, reply: &Value, round_trip: Duration) {
+        let Some([silent, homes, time @ ..]) = reply.as_list() else { return };
+        clock::measure(&self.shared, self.route.to, time, round_trip);
         let differs = homes.as_bytes() != Some(self.shared.settings().regions.homes.as_bytes());
         let is_new = self.shared.regions.with_peer(self.route.to, |peer| {
             std::mem::replace(&mut peer.has_other_homes, differs) != differs
@@ -426,6 +442,7 @@ impl<E: Env> Link<E> {
     }
 
     fn take_positions(&mut self, reply: &Value) -> Result<(), String> {
+        check_slots(&self.shared, &self.route)?;
         let address = &self.route.address;
         let mut told = positions::read(reply)
             .ok_or_else(|| format!("{address} names its positions in an unknown form"))?;
@@ -435,15 +452,26 @@ impl<E: Env> Link<E> {
                 .remove(&slot)
                 .ok_or_else(|| format!("{address} does not serve slot {slot} any more"))?;
             if let Some(positions) = own {
-                self.slots[slot.index()] =
-                    Some(Box::new(SlotState { tag: slot.tag(), progress: Progress::new(positions) }));
+                let progress = Progress::new(positions);
+                progress.look_for_loss(&self.shared.regions.data, slot, self.route.to);
+                self.slots[slot.index()] = Some(Box::new(SlotState { tag: slot.tag(), progress }));
                 self.waiting.remove(slot);
                 self.due.insert(slot);
             }
         }
-        if told.source == Some(self.me) && !self.waiting.is_empty() {
-            let route = Route { slots: self.waiting.clone(), ..self.route.clone() };
-            self.filling = Some(fill::start(&self.shared, route, self.receiver_id));
+        self.shared.regions.with_peer(self.route.to, |peer| {
+            peer.links.get_mut(address).into_iter().for_each(|link| link.is_surveyed = true)
+        });
+        let wanted = positions::wanted(reply);
+        let slots: SlotSet = self
+            .waiting
+            .iter()
+            .filter(|slot| told.source == Some(self.me) || wanted.contains(*slot))
+            .collect();
+        if !slots.is_empty() {
+            let route = Route { slots, ..self.route.clone() };
+            self.filling =
+                Some(fill::start(&self.shared, route, self.receiver_id, told.source == Some(self.me)));
         }
         Ok(())
     }
@@ -483,11 +511,14 @@ pub fn check_slots<E: Env>(shared: &Shared<E>, route: &Route) -> Result<(), Stri
         () if !is_serving(shared) => Err(NOT_SERVING.into()),
         () if is_paused => Err("it is paused".into()),
         () if own_slots(shared) != route.own => Err("the slots of this node have changed".into()),
+        () if mend::survey_number(shared) != route.survey => {
+            Err("this node has lost data, and asks for the positions again".into())
+        }
         () => Ok(()),
     }
 }
 
-fn hindered(hindrance: Hindrance) -> String {
+pub fn hindered(hindrance: Hindrance) -> String {
     match hindrance {
         Hindrance::Behind => "it has changes of this region that this node has lost".into(),
         Hindrance::Unreadable(key) => {

@@ -3,7 +3,7 @@
 use super::directory::{each_slot, own_slots};
 use super::link::{self, Route};
 use super::state::{Directory, LinkState};
-use super::{Task, hello};
+use super::{Task, hello, mend};
 use crate::env::Env;
 use crate::shared::Shared;
 use engine::regions::SlotSet;
@@ -30,8 +30,15 @@ struct Links<E: Env> {
 pub async fn keep<E: Env>(shared: Arc<Shared<E>>, to: Region) {
     let (mut retry, mut answering) = (RETRY_MIN, Vec::new());
     let mut links = Links { shared: shared.clone(), to, running: BTreeMap::new() };
+    let addresses =
+        || shared.regions.data.registry().and_then(|own| Some(own.regions.get(&to)?.addresses.clone()));
+    let mut known = addresses();
     loop {
         let own = own_slots(&shared);
+        if std::mem::replace(&mut known, addresses()) != known {
+            // Another process may speak for that region now, while the former still answers.
+            answering.splice(0..0, known.iter().flatten().take(1).cloned());
+        }
         let is_covered = match hello::discover(&shared, to, &answering).await {
             Ok(directory) => {
                 answering = directory.iter().map(|(address, _)| address.clone()).collect();
@@ -43,7 +50,7 @@ pub async fn keep<E: Env>(shared: Arc<Shared<E>>, to: Region) {
             }
         };
         let began = shared.env.now().mono;
-        while !links.take_ended().await && is_covered && own_slots(&shared) == own {
+        while !links.take_ended().await && is_covered && own_slots(&shared) == own && addresses() == known {
             tokio::time::sleep(LOOK).await;
         }
         // Those that work are asked first: one that does not answer takes long to say so.
@@ -67,7 +74,13 @@ impl<E: Env> Links<E> {
                 continue;
             }
             slots.iter().for_each(|slot| left.remove(slot));
-            let route = Route { to: self.to, address: address.clone(), slots, own: own.to_vec() };
+            let route = Route {
+                to: self.to,
+                address: address.clone(),
+                slots,
+                own: own.to_vec(),
+                survey: mend::survey_number(&self.shared),
+            };
             let kept = before.remove(&address).filter(|(known, _)| *known == route);
             let state = self.shared.regions.with_peer(self.to, |peer| peer.links.get(&address).copied());
             states.insert(address.clone(), state.filter(|_| kept.is_some()).unwrap_or_default());

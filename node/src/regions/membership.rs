@@ -2,8 +2,8 @@
 
 use super::directory::{self, call, is_serving, open_own, own_addresses, own_slots};
 use super::hello::{self, Greeting};
-use super::registry;
 pub use super::wait::wait;
+use super::{registry, room, speakers};
 use crate::env::Env;
 use crate::shared::Shared;
 use engine::regions::{NO_KEY_BY_KEY, NO_REGION, ONE_DATABASE};
@@ -110,6 +110,16 @@ pub async fn create<E: Env>(shared: Arc<Shared<E>>, name: String) -> Result<(), 
 
 /// REGION JOIN.
 pub async fn join<E: Env>(shared: Arc<Shared<E>>, name: String, address: String) -> Result<(), String> {
+    join_as(shared, name, address, false).await
+}
+
+/// `replaces`: it takes the place and the number of the region with its name, of which no node runs any more.
+pub(crate) async fn join_as<E: Env>(
+    shared: Arc<Shared<E>>,
+    name: String,
+    address: String,
+    replaces: bool,
+) -> Result<(), String> {
     let refuse_keys = |held: Holdings| match held.keys + held.other_keys {
         0 => Ok(()),
         keys => Err(format!("ERR This cluster holds {keys} keys; a region joins empty")),
@@ -121,7 +131,9 @@ pub async fn join<E: Env>(shared: Arc<Shared<E>>, name: String, address: String)
     let admitted = async {
         // No write comes between this count and the filling.
         refuse_keys(holdings(&shared, first.phase.name(), true).await?)?;
-        ask_to_join(&shared, first.own(), &address).await.map_err(|why| format!("ERR Could not join: {why}"))
+        ask_to_join(&shared, first.own(), &address, replaces)
+            .await
+            .map_err(|why| format!("ERR Could not join: {why}"))
     };
     match admitted.await {
         Ok(registry) => registry::replace(&shared, |_| Ok(Some(registry))).await,
@@ -130,10 +142,29 @@ pub async fn join<E: Env>(shared: Arc<Shared<E>>, name: String, address: String)
 }
 
 /// Gets a number from the region with the lowest one, so that no two regions get the same. Returns the registry to begin with.
-async fn ask_to_join<E: Env>(shared: &Shared<E>, own: &Member, address: &str) -> Result<Registry, String> {
-    let source = admit_at(shared, address, &[]).await?.registry;
+async fn ask_to_join<E: Env>(
+    shared: &Shared<E>,
+    own: &Member,
+    address: &str,
+    replaces: bool,
+) -> Result<Registry, String> {
+    let Greeting { registry: source, directory, .. } = admit_at(shared, address, &[]).await?;
+    room::check(shared, &directory).await?;
+    let namesake = source.find(&own.name);
+    match namesake {
+        Some(number) if number == source.me || speakers::is_alive(shared, &source, number).await => {
+            return Err(format!("There is a region {} already, and it runs", own.name));
+        }
+        Some(_) if !replaces => {
+            return Err(format!(
+                "There is a region {} already. If it is lost for good, join with REPLACE",
+                own.name
+            ));
+        }
+        _ => {}
+    }
     let mut reached = vec![(source.me, address.to_string())];
-    for other in source.members().others.iter() {
+    for other in source.members().others.iter().filter(|other| Some(*other) != namesake) {
         let mut failure = String::from("no address of it is known");
         for address in &source.regions[&other].addresses {
             match admit_at(shared, address, &[]).await {
@@ -149,14 +180,15 @@ async fn ask_to_join<E: Env>(shared: &Shared<E>, own: &Member, address: &str) ->
             return Err(format!("region {} must be up, or be forgotten: {failure}", source.name(other)));
         }
     }
+    let own = Member { id: namesake.map_or(own.id, |number| source.regions[&number].id), ..own.clone() };
     let words = [vec![format!("{:x}", own.id), own.name.clone()], own_addresses(shared)].concat();
     let (_, lowest) = reached.iter().min().expect("the source is there");
-    let admitting = admit_at(shared, lowest, &words).await?.registry;
+    let admitting = admit_at(shared, lowest, if namesake.is_some() { &[] } else { &words }).await?.registry;
     let found = admitting.regions.iter().find(|(_, member)| member.id == own.id);
     let me = *found.ok_or("the other region has not counted this one")?.0;
     let mut registry =
         Registry { me, phase: Phase::Filling(source.me), paused: Default::default(), ..admitting };
-    registry.regions.insert(me, own.clone());
+    registry.regions.insert(me, own);
     registry.learn(&source);
     for (number, address) in reached {
         let addresses =
@@ -217,7 +249,7 @@ pub async fn leave<E: Env>(shared: Arc<Shared<E>>) -> Result<(), String> {
                 .await
                 .map_err(|why| format!("ERR No other region could be told, try again: {why}"))?;
         }
-        Phase::Behind if has_others => {
+        Phase::Behind if has_others && !registry.is_copy() => {
             if let Err(why) = say_goodbye(&shared, &registry).await {
                 tracing::warn!(
                     "No other region was told that this one leaves, so say REGION FORGET there: {why}"
@@ -226,7 +258,25 @@ pub async fn leave<E: Env>(shared: Arc<Shared<E>>) -> Result<(), String> {
         }
         _ => {}
     }
-    registry::replace(&shared, |_| Ok(None)).await
+    detach(shared).await
+}
+
+/// REGION DETACH: no other region is told.
+pub(crate) async fn detach<E: Env>(shared: Arc<Shared<E>>) -> Result<(), String> {
+    registry::replace(&shared, |before| before.map(|_| None).ok_or_else(|| NO_REGION.to_string())).await
+}
+
+/// REGION RESUME. With its own name a copy asks again to speak for its region.
+pub(crate) async fn resume<E: Env>(shared: Arc<Shared<E>>, name: String) -> Result<(), String> {
+    if !shared.regions.data.registry().is_some_and(|own| own.is_copy() && own.own().name == name) {
+        return with_other(shared, name, |own, other| own.paused = own.paused.without(other)).await;
+    }
+    shared.regions.peers().clear();
+    registry::change(&shared, |own| {
+        own.set_copy(false);
+        Ok(())
+    })
+    .await
 }
 
 /// Waits until all other regions have what all primaries have written.
@@ -236,6 +286,9 @@ async fn drain<E: Env>(shared: &Arc<Shared<E>>, registry: &Registry) -> Result<(
     let (count, step_ms) = (wanted.to_string(), DRAIN_STEP.as_millis().to_string());
     let mut primaries = open_own(shared, true).await.map_err(|why| format!("ERR {why}"))?;
     for _ in 0..DRAIN_STEPS {
+        if shared.regions.data.registry().is_some_and(|own| own.is_copy()) {
+            return Err("ERR This is a copy of the region. REGION DETACH makes it a plain server".into());
+        }
         let now = shared.env.now().mono;
         let mut is_drained = own_slots(shared).is_empty()
             || wait(shared, now, wanted, Some(DRAIN_STEP), &|| false).await >= wanted;

@@ -2,7 +2,8 @@
 //!
 //! The crate `regions` has the rules, and `engine::regions` notes writes and merges batches. This folder connects the nodes.
 //! Each primary keeps a link to each primary of another region with which it has slots in common (`links.rs`, `link.rs`). It is a
-//! client there, so routing, users, TLS and durability are those of any client. A region that has joined gets a snapshot first (`fill.rs`).
+//! client there, so routing, users, TLS and durability are those of any client. A region that has joined gets a snapshot first (`fill.rs`),
+//! and so do slots that have lost data (`mend.rs`). Links also show who speaks for a region (`speakers.rs`), and what time it is (`clock.rs`).
 //!
 //! Links run on a thread of their own. Changes of membership (`membership.rs`), snapshots and commands for a key's home region (`home.rs`)
 //! are for the control thread.
@@ -10,7 +11,9 @@
 //! Invariant: no client waits for another region, unless it says REGION WAIT or writes a key that has its home there.
 //! Invariant: nothing leaves this region before it would survive a failover here (`survive.rs`).
 
+pub(crate) mod clock;
 pub mod directory;
+pub(crate) mod file;
 mod fill;
 pub mod findings;
 pub mod hello;
@@ -19,9 +22,13 @@ mod indexes;
 mod link;
 mod links;
 pub mod membership;
+mod mend;
+pub(crate) mod messages;
 pub mod positions;
 pub mod registry;
 mod reports;
+pub(crate) mod room;
+pub(crate) mod speakers;
 pub mod state;
 pub mod status;
 mod survive;

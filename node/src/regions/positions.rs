@@ -1,10 +1,13 @@
 //! REGION POSITIONS: what a primary tells a new link of each of its slots.
 
 use super::directory::{each_slot, own_slots};
+use super::hello::{read_ranges, write_ranges};
 use crate::env::Env;
 use crate::shared::Shared;
-use proto::Slot;
+use engine::regions::SlotSet;
+use engine::regions::losses::Stage;
 use proto::resp::{Reply, Value};
+use proto::{Slot, SlotRange};
 use regions::{Positions, Region, Registry};
 use std::collections::BTreeMap;
 
@@ -18,6 +21,34 @@ pub struct Told {
 
 /// The number of the source or -1, and a string. That has for each slot two bytes of its number, one of a length, and its positions.
 pub fn write<E: Env>(shared: &Shared<E>, registry: &Registry, sender: Region, out: &mut Reply) {
+    out.array(2);
+    write_both(shared, registry, sender, out);
+}
+
+/// As [`write`], with a third part: the ranges of the lost slots that the sender is to fill.
+pub(crate) fn write_with_losses<E: Env>(
+    shared: &Shared<E>,
+    registry: &Registry,
+    sender: Region,
+    out: &mut Reply,
+) {
+    let handed_in = shared.regions.data.losses.at(Stage::HandedIn);
+    let wanted = SlotRange::compact(
+        handed_in.iter().filter(|(_, source, _)| *source == sender).map(|(slot, ..)| *slot),
+    );
+    out.array(3);
+    write_both(shared, registry, sender, out);
+    out.array(2 * wanted.len());
+    write_ranges(&wanted, out);
+}
+
+/// The third part of [`write_with_losses`].
+pub(super) fn wanted(reply: &Value) -> SlotSet {
+    let ranges = || read_ranges(reply.as_list()?.get(2)?.as_list()?);
+    each_slot(&ranges().unwrap_or_default()).collect()
+}
+
+fn write_both<E: Env>(shared: &Shared<E>, registry: &Registry, sender: Region, out: &mut Reply) {
     let (mut all, mut own) = (Vec::new(), Vec::new());
     for slot in each_slot(&own_slots(shared)) {
         own.clear();
@@ -26,13 +57,12 @@ pub fn write<E: Env>(shared: &Shared<E>, registry: &Registry, sender: Region, ou
         all.push(own.len().try_into().expect("sixteen stamps and a report"));
         all.extend_from_slice(&own);
     }
-    out.array(2);
     out.int(registry.source().map_or(-1, |source| source.number().into()));
     out.bulk(&all);
 }
 
 pub fn read(reply: &Value) -> Option<Told> {
-    let [source, all] = reply.as_list()? else { return None };
+    let [source, all, ..] = reply.as_list()? else { return None };
     let (mut rest, mut slots) = (all.as_bytes()?, BTreeMap::new());
     while !rest.is_empty() {
         let ([high, low, len], behind) = rest.split_first_chunk()?;

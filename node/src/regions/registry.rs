@@ -57,5 +57,6 @@ async fn replace_alone<E: Env>(shared: &Arc<Shared<E>>, next: Option<Registry>) 
         adopt(shared, next, &closed);
         Instant::now(shared)
     };
+    super::file::keep(shared, shared.regions.data.registry().as_deref()).await;
     survive(shared, instant).await.map_err(|why| format!("ERR {why}"))
 }

@@ -1,5 +1,9 @@
 //! What the threads of a node see of its links to other regions.
 
+use super::clock::Clocks;
+use super::mend::Survey;
+use super::messages::Messages;
+use super::speakers::Speakers;
 use crate::client::inbox::PendingReply;
 use engine::Session;
 use engine::regions::{Errand, Regions};
@@ -8,7 +12,7 @@ use regions::Region;
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
 
@@ -39,6 +43,12 @@ pub struct RegionState<S> {
     pub ledger_bytes: AtomicU64,
     pub has_thread: AtomicBool,
     pub is_stopped: AtomicBool,
+    /// Drawn at its first use: see [`super::speakers::Process`].
+    pub(super) run: OnceLock<u64>,
+    pub(super) speakers: Mutex<Speakers>,
+    pub(super) clocks: Mutex<Clocks>,
+    pub(super) survey: Mutex<Survey>,
+    pub(crate) messages: Messages,
     peers: Mutex<BTreeMap<Region, Peer>>,
     /// Of nodes of other regions by address, as their last answers to REGION HELLO have named them.
     levels: Mutex<BTreeMap<(Region, String), Option<FeatureLevel>>>,
@@ -77,6 +87,9 @@ pub struct Peer {
     /// When one of its nodes last answered, and when one of its links last called.
     pub last_seen: Option<Mono>,
     pub last_heard: Option<Mono>,
+    /// When its links last brought all slots of this node without lag.
+    #[doc(hidden)]
+    pub heard_whole_at: Option<Mono>,
     /// Why the last link has ended.
     pub error: String,
 }
@@ -87,6 +100,9 @@ pub struct LinkState {
     /// Some of its slots are not filled yet over there.
     pub is_filling: bool,
     pub is_compressed: bool,
+    /// Its positions have been looked at for what this node has lost.
+    #[doc(hidden)]
+    pub is_surveyed: bool,
     pub acked_until: Mono,
 }
 
@@ -116,6 +132,11 @@ impl<S> RegionState<S> {
             ledger_bytes: Default::default(),
             has_thread: Default::default(),
             is_stopped: Default::default(),
+            run: OnceLock::new(),
+            speakers: Mutex::default(),
+            clocks: Mutex::default(),
+            survey: Mutex::default(),
+            messages: Messages::default(),
             peers: Mutex::default(),
             levels: Mutex::default(),
             known_slots: Mutex::default(),

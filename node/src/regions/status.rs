@@ -1,11 +1,12 @@
 //! The figures of REGION STATUS and INFO regions.
 
+use super::clock;
 use super::directory::{each_slot, own_slots};
 use super::state::Peer;
 use crate::env::Env;
 use crate::shared::Shared;
 use engine::regions::CLOCK_ERROR;
-use proto::{FeatureLevel, Mono};
+use proto::{FeatureLevel, Mono, lock};
 use regions::{Region, RegionSet, Registry};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -15,6 +16,9 @@ pub use super::findings::findings;
 
 /// A region that has not called for so long gets its changes here by way of the others.
 const DETOUR_AFTER: Duration = Duration::from_secs(5);
+
+/// Between two signs of life of a link that works.
+const BEAT_GAP_MAX: Duration = Duration::from_secs(2);
 
 /// A link is not that far behind for as long as it works.
 pub(super) const LAG_MS_MAX: u64 = 10_000;
@@ -59,7 +63,12 @@ pub fn of<E: Env>(shared: &Shared<E>) -> Option<Status> {
         ("clock_ahead_ms", ahead_ms.unwrap_or(0) as u64),
     ];
     let others = others.iter().map(|region| other(shared, &registry, region, !own.is_empty(), now)).collect();
-    Some(Status { name: registry.own().name.clone(), state: registry.phase.name(), numbers, others })
+    let state = match () {
+        () if registry.is_copy() => "copy",
+        () if !regions.losses.is_empty() => "mending",
+        () => registry.phase.name(),
+    };
+    Some(Status { name: registry.own().name.clone(), state, numbers, others })
 }
 
 fn other<E: Env>(
@@ -104,6 +113,49 @@ fn other<E: Env>(
         } else {
             peer.error
         },
+    }
+}
+
+/// Fields behind [`Status::numbers`].
+pub(crate) fn more_numbers<E: Env>(shared: &Shared<E>) -> [(&'static str, i64); 3] {
+    [
+        ("slots_refilled", shared.regions.data.losses.refilled() as i64),
+        ("clock_error_ms", clock::error_ms(shared)),
+        ("messages_dropped", shared.regions.messages.dropped.load(Relaxed) as i64),
+    ]
+}
+
+/// Fields behind [`Other::numbers`].
+pub(crate) fn more_numbers_of<E: Env>(shared: &Shared<E>, other: &Other) -> [(&'static str, i64); 2] {
+    let region = shared.regions.data.registry().and_then(|registry| registry.find(&other.name));
+    let offset_ms = region.map_or(0, |region| clock::offset_ms(shared, region));
+    [("missing_ms", missing_ms(shared, other) as i64), ("clock_offset_ms", offset_ms)]
+}
+
+/// For how long changes of another region have not arrived here, or only late. 0: they arrive.
+pub(crate) fn missing_ms<E: Env>(shared: &Shared<E>, other: &Other) -> u64 {
+    let region = shared.regions.data.registry().and_then(|registry| registry.find(&other.name));
+    let since = region.and_then(|region| shared.regions.with_peer(region, |peer| peer.heard_whole_at));
+    since
+        .map(|since| shared.env.now().mono.since(since))
+        .filter(|time| *time > DETOUR_AFTER)
+        .map_or(0, |time| time.as_millis() as u64)
+}
+
+/// Notes the regions whose links bring all slots of this node, and do not lag.
+pub(super) fn note_whole_links<E: Env>(shared: &Shared<E>, registry: &Registry) {
+    let (now, own) =
+        (shared.env.now().mono, own_slots(shared).iter().map(|range| range.iter().count()).sum::<usize>());
+    let mut slots = [0; Region::COUNT as usize];
+    for caller in lock(&shared.regions.speakers).callers.values() {
+        let beat = caller.beat.filter(|beat| now.since(beat.at) < BEAT_GAP_MAX && beat.lag_ms < LAG_MS_MAX);
+        slots[usize::from(caller.region.number())] += beat.map_or(0, |beat| beat.slots);
+    }
+    for region in registry.members().others.iter() {
+        let is_whole = slots[usize::from(region.number())] >= own;
+        shared.regions.with_peer(region, |peer| {
+            peer.heard_whole_at = peer.heard_whole_at.filter(|_| !is_whole).or(Some(now))
+        });
     }
 }
 

@@ -1,13 +1,15 @@
 //! The main task of the thread for regions. It starts and ends links, has ledgers forget, and notices when this region is filled, has
-//! lost data, or keeps too much for another.
+//! lost data, is a copy, or keeps too much for another.
 
 use super::directory::{call, each_slot, is_serving, open_own, own_slots};
-use super::{Task, links, positions, registry, status};
+use super::speakers::IS_COPY;
+use super::{Task, clock, file, links, mend, messages, positions, registry, status};
 use crate::env::Env;
 use crate::memory::usage::Human;
 use crate::shared::Shared;
+use engine::regions::send::Chores;
 use engine::regions::{SlotSet, piece, send};
-use proto::Slot;
+use proto::{FeatureLevel, Mono, Slot, WallMs};
 use regions::{Phase, Region, Registry};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,6 +20,10 @@ use storage::GateReader;
 const LOOK: Duration = Duration::from_millis(50);
 /// Looks between two counts of the ledgers' memory.
 const LOOKS_PER_COUNT: u64 = 20;
+/// Looks between two searches for counters whose sums can be written, and for stamps of a wrong clock. A counter in use is sent once more each time.
+const LOOKS_PER_SEARCH: u64 = 100;
+/// A promoted replica takes writes for so long while its former primary still speaks. Choice: Sentinel makes that a replica within ten seconds.
+const HAND_OVER: Duration = Duration::from_secs(30);
 /// Slots that are tidied before the links have their turn.
 const SLOTS_PER_TURN: usize = 64;
 
@@ -27,6 +33,12 @@ struct Upkeep<E: Env> {
     /// The id of the region whose links these are.
     id: Option<u64>,
     links: BTreeMap<Region, Task<()>>,
+    /// The tasks that send published messages.
+    messengers: BTreeMap<Region, Task<()>>,
+    handing_in: Option<Task<()>>,
+    /// When this single server was last seen to be a replica.
+    replica_at: Option<Mono>,
+    was_replica: Option<bool>,
     /// A change of the region's phase that is under way.
     deciding: Option<Task<()>>,
     untidy: SlotSet,
@@ -41,6 +53,10 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
         shared: shared.clone(),
         id: None,
         links: BTreeMap::new(),
+        messengers: BTreeMap::new(),
+        handing_in: None,
+        replica_at: None,
+        was_replica: None,
         deciding: None,
         untidy: SlotSet::default(),
         was_serving: false,
@@ -48,9 +64,21 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
     };
     let _indexes = Task::spawn(super::indexes::run(shared.clone()));
     for looks in (0..).take_while(|_| !shared.regions.is_stopped.load(Ordering::Relaxed)) {
+        upkeep.renew_role().await;
         let (registry, is_serving) = (shared.regions.data.registry(), is_serving(&shared));
         super::wait::last_departure_ms(&shared);
         upkeep.renew_links(registry.as_deref());
+        let is_sender = |own: &Registry| {
+            own.exchanges() && !own.members().others.is_empty() && !own_slots(&shared).is_empty()
+        };
+        clock::steer(&shared, registry.as_deref().is_some_and(is_sender));
+        if let Some(registry) = &registry {
+            mend::look(&shared, registry, &mut upkeep.handing_in);
+            status::note_whole_links(&shared, registry);
+        }
+        if looks % LOOKS_PER_SEARCH == 0 && is_serving {
+            shared.regions.data.mark_untidy_by_time(stamp_limit(&shared).unwrap_or(WallMs(i64::MAX)));
+        }
         match &registry {
             Some(registry) if is_serving => {
                 upkeep.renew_phase(registry);
@@ -75,11 +103,45 @@ fn drop_ledgers<E: Env>(shared: &Shared<E>) {
     }
 }
 
+/// Other regions refuse later stamps. `None`: it may be this node's clock that is wrong.
+fn stamp_limit<E: Env>(shared: &Shared<E>) -> Option<WallMs> {
+    let limit = shared.env.now().wall.0.saturating_add_unsigned(shared.settings().engine.region_clock_max_ms);
+    clock::is_confirmed(shared).then_some(WallMs(limit))
+}
+
 impl<E: Env> Upkeep<E> {
+    /// A single server has its file for as long as it is a primary.
+    async fn renew_role(&mut self) {
+        let shared = &self.shared;
+        if shared.settings().is_cluster || shared.state.is_loading.load(Ordering::Acquire) {
+            return;
+        }
+        let is_replica = shared.state.is_replica.load(Ordering::Acquire);
+        self.replica_at = if is_replica { Some(shared.env.now().mono) } else { self.replica_at };
+        if self.was_replica.replace(is_replica) != Some(is_replica) {
+            let _turn = shared.regions.turn.lock().await;
+            shared.regions.peers().clear();
+            file::keep(shared, shared.regions.data.registry().as_deref().filter(|_| !is_replica)).await;
+        }
+    }
+
+    /// Whether another region has said that this is a copy, and no primary before this one can be meant.
+    fn is_refused_as_copy(&self) -> bool {
+        let now = self.shared.env.now().mono;
+        self.replica_at.is_none_or(|at| now.since(at) > HAND_OVER)
+            && self
+                .shared
+                .regions
+                .peers()
+                .values()
+                .any(|peer| peer.error.ends_with(IS_COPY) && peer.links.values().all(|link| !link.is_up))
+    }
+
     fn renew_links(&mut self, registry: Option<&Registry>) {
         let (shared, id) = (&self.shared, registry.map(|registry| registry.own().id));
         if std::mem::replace(&mut self.id, id) != id {
             self.links.clear();
+            self.messengers.clear();
             shared.regions.peers().clear();
         }
         let Some(registry) = registry else { return };
@@ -88,7 +150,9 @@ impl<E: Env> Upkeep<E> {
         let sends_to =
             |to| is_primary && registry.exchanges() && others.contains(to) && !registry.paused.contains(to);
         self.links.retain(|to, _| sends_to(*to));
+        self.messengers.retain(|to, _| others.contains(*to));
         for to in others.iter() {
+            self.messengers.entry(to).or_insert_with(|| Task::spawn(messages::send(shared.clone(), to)));
             shared
                 .regions
                 .with_peer(to, |peer| peer.owed_since = peer.owed_since.or(Some(now)).filter(|_| is_primary));
@@ -103,8 +167,9 @@ impl<E: Env> Upkeep<E> {
             return;
         }
         let (shared, regions) = (self.shared.clone(), &self.shared.regions.data);
-        if regions.is_behind.load(Ordering::Relaxed) && registry.exchanges() {
-            self.deciding = Some(Task::spawn(fall_behind(shared)));
+        let is_copy = self.is_refused_as_copy();
+        if (is_copy || regions.is_behind.load(Ordering::Relaxed)) && registry.exchanges() {
+            self.deciding = Some(Task::spawn(fall_behind(shared, is_copy)));
         } else if registry.source().is_some()
             && !each_slot(&own_slots(&shared)).any(|slot| regions.is_unfilled(slot))
         {
@@ -123,13 +188,18 @@ impl<E: Env> Upkeep<E> {
         let mut owned = SlotSet::default();
         own.iter().for_each(|range| owned.insert_range(*range));
         regions.take_untidy(&owned, untidy);
+        let others = regions.registry().map(|registry| registry.members().others).unwrap_or_default();
+        let may_write_sums = others
+            .iter()
+            .all(|other| shared.regions.lowest_level(other) >= Some(FeatureLevel::MENDING_REGIONS));
+        let chores = Chores { now: shared.env.now().wall, may_write_sums, stamp_limit: stamp_limit(shared) };
         for slots in Vec::from_iter(untidy.iter()).chunks(SLOTS_PER_TURN) {
             let inside = gate.enter_wait();
             if !is_serving(shared) || shared.state.holds_writes() || own_slots(shared) != own {
                 return;
             }
             for slot in slots {
-                let is_tidied = |guard| send::tidy(&shared.engine, regions, &guard);
+                let is_tidied = |guard| send::tidy_with(&shared.engine, regions, &guard, chores);
                 if !owned.contains(*slot) || shared.engine.keyspace.lock(*slot).is_some_and(is_tidied) {
                     untidy.remove(*slot);
                 }
@@ -164,14 +234,18 @@ impl<E: Env> Upkeep<E> {
     }
 }
 
-async fn fall_behind<E: Env>(shared: Arc<Shared<E>>) {
+async fn fall_behind<E: Env>(shared: Arc<Shared<E>>, is_copy: bool) {
     let decided = registry::change(&shared, |registry| {
-        registry.phase = Phase::Behind;
+        if is_copy {
+            registry.set_copy(true)
+        } else {
+            registry.phase = Phase::Behind
+        }
         Ok(())
     });
     if let Err(why) = decided.await {
         tracing::warn!(
-            "This node has lost changes that other regions count on, and cannot tell its region: {why}"
+            "This node must not write for its region any more, and cannot tell its cluster: {why}"
         );
         tokio::time::sleep(LOOK * LOOKS_PER_COUNT as u32).await;
     }

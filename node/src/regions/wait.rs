@@ -7,10 +7,11 @@ use super::directory::{call, each_slot, own_slots};
 use super::{SILENCE, hello};
 use crate::env::Env;
 use crate::peer::older;
-use crate::peer::scatter::{Failure, ask_primaries, on_behalf_of, with_retries};
+use crate::peer::scatter::{Failure, ask_nodes, ask_primaries, on_behalf_of, with_retries};
 use crate::shared::Shared;
 use engine::regions::SlotSet;
 use proto::resp::{Reply, Value};
+use proto::view::{Health, NodeView};
 use proto::{Mono, Slot, SlotRange};
 use regions::{Region, RegionSet};
 use std::sync::Arc;
@@ -175,4 +176,40 @@ pub async fn wait<E: Env>(
         }
         _ = tokio::time::timeout(left.min(LOOK), rung).await;
     }
+}
+
+/// Waits until a region has all that this node had written at `since`, the link to it is down, or `patience` is over.
+pub(super) async fn until_region_has<E: Env>(
+    shared: &Shared<E>,
+    region: Region,
+    since: Mono,
+    patience: Duration,
+) {
+    loop {
+        let mut rung = std::pin::pin!(shared.regions.acknowledged.notified());
+        rung.as_mut().enable();
+        let is_coming = shared.regions.with_peer(region, |peer| {
+            peer.is_covered
+                && peer.links.values().all(|link| link.is_up && !link.is_filling)
+                && !peer.has_all_before(since)
+        });
+        let left = patience.saturating_sub(shared.env.now().mono.since(since));
+        if !is_coming || left.is_zero() {
+            return;
+        }
+        _ = tokio::time::timeout(left.min(LOOK), rung).await;
+    }
+}
+
+/// REGION HOME SYNC: as [`until_region_has`], at all primaries of this region. `user`: `None` if this node alone is asked.
+pub(crate) async fn sync<E: Env>(shared: &Arc<Shared<E>>, region: Region, user: Option<Vec<u8>>) {
+    let here = until_region_has(shared, region, shared.env.now().mono, STEP);
+    let Some((view, user)) = shared.view.load_full().zip(user) else { return here.await };
+    let commands =
+        on_behalf_of(&user, &[b"REGION", b"HOME", b"SYNC", region.number().to_string().as_bytes()]);
+    let is_asked =
+        |node: &NodeView| node.id != view.myself && node.serves_slots() && node.health != Health::Failed;
+    // The command has run, so its client gets the reply also if a primary does not answer.
+    let others = tokio::time::timeout(STEP, ask_nodes(shared, &view, is_asked, &commands, |_| Ok(())));
+    _ = tokio::join!(here, others);
 }

@@ -179,7 +179,7 @@ impl<E: Env> Worker<E> {
 
     /// A client has gone: so do the own links that it was using, and with them what waits for it at other nodes.
     pub(crate) fn end_route(&self, connection: &Connection<E>) {
-        let Some(routed) = &connection.routed else { return };
+        let Some(routed) = connection.routing() else { return };
         for link in self.router.links.of_client(connection.id) {
             if !link.is_committing.get() && (routed.is_awaiting() || !link.is_spare()) {
                 link.close(End::Unrun);
@@ -199,6 +199,8 @@ impl<E: Env> Worker<E> {
 pub(crate) fn key(table: &Table, session: &Session, node: NodeId, client: u64) -> Key {
     let user = session.user().map_or(b"default".to_vec(), |user| user.name.to_vec());
     let limited = session.user().filter(|_| ![0, OPTIONAL].contains(&client) && !session.is_free());
-    let rules = limited.map(|user| user.rights(table)).unwrap_or_default();
+    // The limits of a client of another region are those that count.
+    let rules =
+        limited.map(|user| user.limits().map_or(&**user, |limits| limits).rights(table)).unwrap_or_default();
     Key { node, user, rules, is_resp3: session.is_resp3, db: session.db, client }
 }

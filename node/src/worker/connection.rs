@@ -128,6 +128,10 @@ pub struct Connection<E: Env> {
     pub subscriptions: RefCell<Subscriptions>,
     /// For a client that sees one server.
     pub routed: Option<Box<Routed<E>>>,
+    /// The same of a connection from another region, after REGION HOME ROUTE.
+    pub(crate) routed_as_home: OnceCell<Box<Routed<E>>>,
+    /// Its last command, which is for another region. The next ones may be added.
+    pub(crate) errand: Cell<Option<Box<engine::regions::Errand>>>,
     /// Where its worker finds it.
     pub place: u32,
     pub last_seen: LastSeen,
@@ -198,6 +202,8 @@ impl<E: Env> Connection<E> {
             client,
             stream: RefCell::new(stream),
             decompressor: OnceCell::new(),
+            routed_as_home: OnceCell::new(),
+            errand: Cell::new(None),
             session: RefCell::new(session),
             subscriptions: RefCell::default(),
             routed,
@@ -302,7 +308,7 @@ impl<E: Env> Connection<E> {
             || self.is_postponed.get()
             || self.has_left.get()
             || self.decompressor.get().is_some()
-            || self.routed.as_ref().is_some_and(|routed| !routed.is_idle());
+            || self.routing().is_some_and(|routed| !routed.is_idle());
         is_silent && !is_special && !self.client.is_killed() && self.session.borrow().may_move()
     }
     /// What another worker needs to serve it, if it is at rest.
@@ -362,7 +368,7 @@ impl<E: Env> Connection<E> {
                         }
                     }
                     // Who will send no more still gets what other nodes answer.
-                    Poll::Ready(false) if self.has_output() && self.routed.is_some() => {
+                    Poll::Ready(false) if self.has_output() && self.routing().is_some() => {
                         self.set_phase(Phase::Closing);
                     }
                     Poll::Ready(false) => self.set_phase(Phase::Closed),
@@ -398,7 +404,7 @@ impl<E: Env> Connection<E> {
     /// Its command runs elsewhere, and will be answered soon.
     fn awaits_reply(&self) -> bool {
         let is_blocked = self.phase.get() == Phase::Blocked || self.is_postponed.get();
-        self.is_long_command.get() || self.routed.is_some() && !is_blocked
+        self.is_long_command.get() || self.routing().is_some() && !is_blocked
     }
 
     /// Sends what may leave.
@@ -456,7 +462,8 @@ impl<E: Env> Connection<E> {
 
     /// A router sends nothing behind a command that waits for keys, unless it wants the wait to end. True: that is claimed.
     fn is_called_off(&self) -> bool {
-        self.input_bytes() > 0 && self.session.borrow().marks_refusals && self.client.claim_wait()
+        let is_of_router = |session: &Session| session.marks_refusals && !session.is_from_region;
+        self.input_bytes() > 0 && is_of_router(&self.session.borrow()) && self.client.claim_wait()
     }
 
     fn is_time_up(&self, cx: &mut Context<'_>) -> bool {
@@ -532,10 +539,7 @@ impl<E: Env> Connection<E> {
 
     /// Reads into the connection's own buffer without looking at it, and adds the bytes to `copied`.
     fn read_aside(&self, cx: &mut Context<'_>, worker: &Rc<Worker<E>>, copied: &mut usize) -> Poll<bool> {
-        let max = match self.session.borrow().is_authenticated() {
-            true => worker.shared.settings().query_bytes_max,
-            false => limits::QUERY_BYTES_MAX_UNAUTHENTICATED,
-        };
+        let max = self.session.borrow().query_bytes_max(worker.shared.settings().query_bytes_max);
         // Clients write on while they wait, and some read nothing before they have written all.
         // A long command ends without them, and what follows it is copied less often if it is read afterwards.
         if self.input_bytes() > max || self.is_long_command.get() && self.input_bytes() >= OWN_READ_BYTES {
@@ -700,11 +704,15 @@ impl<E: Env> Connection<E> {
     /// Its commands may belong to other nodes. Those of other nodes, which come to the same port, do not.
     #[inline]
     pub fn is_routed(&self) -> bool {
-        self.routed.is_some() && self.session.borrow().face == Face::OneServer
+        self.routing().is_some() && self.session.borrow().face == Face::OneServer
+    }
+    #[inline]
+    pub(crate) fn routing(&self) -> Option<&Routed<E>> {
+        self.routed.as_ref().or(self.routed_as_home.get()).map(|routed| &**routed)
     }
     /// What a client of the router has under way.
     pub fn routed(&self) -> &Routed<E> {
-        self.routed.as_ref().expect("only clients of the router have commands at other nodes")
+        self.routing().expect("only clients of the router have commands at other nodes")
     }
     /// Keeps the place of an answer that another node gives. What is sent after it waits.
     pub fn await_answer(&self, number: u64, released: Released) {

@@ -219,9 +219,9 @@ impl<E: Env> Host for NodeHost<'_, E> {
         }
         self.part = None;
     }
-    fn send_home(&mut self, errand: engine::regions::Errand, session: &Session) -> Result<(), Error> {
+    fn send_home(&mut self, errand: engine::regions::Errand, _session: &Session) -> Result<(), Error> {
         match self.connection {
-            Some(_) => self.shared.regions.send_home(errand, session, self.pending_reply(session)),
+            Some(connection) => connection.errand.set(Some(Box::new(errand))),
             None => self.errand = Some(errand),
         }
         Ok(())

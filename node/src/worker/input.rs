@@ -104,10 +104,7 @@ impl<E: Env> Worker<E> {
         if len >= LONG_QUERY_BYTES {
             self.count_buffers(connection);
         }
-        let max = match connection.session.borrow().is_authenticated() {
-            true => self.shared.settings().query_bytes_max,
-            false => proto::limits::QUERY_BYTES_MAX_UNAUTHENTICATED,
-        };
+        let max = connection.session.borrow().query_bytes_max(self.shared.settings().query_bytes_max);
         if len > max {
             self.shared.counters.tallies.add(Tally::QueryLimitClosed, 1);
         }

@@ -18,6 +18,7 @@ use crate::shared::batch_state::BatchState;
 use engine::execute::away::{Join, Plan, is_for_all_nodes};
 use engine::execute::session::Multi;
 use engine::execute::transaction;
+use engine::regions::home::is_for_home;
 use engine::spec::{FlowCommand, Handler, flag};
 use engine::{Args, Error, Session, Spec};
 use proto::{ClusterView, Slot};
@@ -31,6 +32,8 @@ enum Way {
     Alone,
     /// As `Alone`; what it watched at another node is forgotten.
     Unwatch,
+    /// Here, from where it goes to its home region.
+    Home,
     Away(&'static Spec, Plan),
     /// A transaction that another node carries out; `None`: several do.
     Transaction(&'static Spec, Option<To>),
@@ -42,7 +45,7 @@ impl Way {
     fn is_alone(&self, session: &Session) -> bool {
         match self {
             Way::Here | Way::Refused(_) => false,
-            Way::Alone | Way::Unwatch | Way::Transaction(..) => true,
+            Way::Alone | Way::Unwatch | Way::Home | Way::Transaction(..) => true,
             Way::Away(spec, plan) => must_run_alone(session, spec, plan),
         }
     }
@@ -105,12 +108,15 @@ impl<E: Env> Worker<E> {
             routed.is_publishing.set(way.is_publish());
             routed.has_used_keys.update(|has| has || !matches!(way, Way::Alone));
             // Where the next command belongs may depend on what runs before it: a transaction grows.
+            let way_at = |place: usize| self.way(batch, &batch.items[place], connection, batch_state, view);
             let count = match way {
                 Way::Here => {
-                    let way =
-                        |place: usize| self.way(batch, &batch.items[place], connection, batch_state, view);
-                    1 + (at + 1..end).take_while(|place| matches!(way(*place), Way::Here)).count()
+                    1 + (at + 1..end).take_while(|place| matches!(way_at(*place), Way::Here)).count()
                 }
+                Way::Home if !connection.session.borrow().in_multi() => {
+                    1 + (at + 1..end).take_while(|place| matches!(way_at(*place), Way::Home)).count()
+                }
+                Way::Home => 1,
                 Way::Alone | Way::Unwatch => 1,
                 _ => 0,
             };
@@ -212,7 +218,7 @@ impl<E: Env> Worker<E> {
         way: Way,
     ) {
         match way {
-            Way::Here => {}
+            Way::Here | Way::Home => {}
             // Links are for its user and its protocol, which may change.
             Way::Alone => connection.routed().links.borrow_mut().clear(),
             Way::Unwatch => end_remote_watch(connection),
@@ -249,6 +255,21 @@ impl<E: Env> Worker<E> {
                 && spec.has(flag::READONLY)
                 && owner(slot) == Some(view.my_primary())
         };
+        let (engine, settings) = (&self.shared.engine, &batch_state.settings.engine);
+        if !settings.region_homes.is_empty()
+            && !item.is_error
+            && item.spec.is_none_or(|spec| !spec.has(flag::READONLY))
+            && let args = batch.args(item)
+            && let Ok(spec) = engine.table.resolve(&args)
+            && is_for_home(engine, settings, &session, spec, &args)
+        {
+            return match session.in_multi() && !connection.routed().watching.borrow().is_empty() {
+                true => Way::Refused(Error::text(
+                    "CROSSHOME A transaction for another region can only watch keys that have their home there",
+                )),
+                false => Way::Home,
+            };
+        }
         // Nearly all commands.
         if let (Some(spec), [key, ..]) = (item.spec, batch.keys(item))
             && spec.is_single_key

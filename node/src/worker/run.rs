@@ -8,6 +8,7 @@ use super::sampler::Sampler;
 use super::staging::runs_beside_stage;
 use super::{Core, Worker, lua_debugger};
 use crate::acl::state::Renewed;
+use crate::client::inbox::PendingReply;
 use crate::client::inbox::{ClientMessage, WorkerMessage};
 use crate::client::registry::Door;
 use crate::env::Env;
@@ -15,6 +16,7 @@ use crate::observe;
 use crate::persist::state::{Emptied, PersistRequest};
 use crate::shared::batch_state::BatchState;
 use engine::execute::session::Face;
+use engine::regions::{Errand, home};
 use engine::spec::flag;
 use engine::{Args, ExecContext, FastPath, Outcome, Session, Spec, execute};
 use proto::Mono;
@@ -362,6 +364,18 @@ impl<E: Env> Worker<E> {
                     outcome = self.run_reading(&mut context, session, inside, batch, &rest, batch_state, out);
                 }
             }
+            if let Some(errand) = connection.errand.take() {
+                close(&mut fast_path, &mut context);
+                let added = self.send_home(
+                    &mut context,
+                    session,
+                    connection,
+                    *errand,
+                    batch,
+                    place + 1..group.items.end,
+                );
+                (result.ran, result.later) = (result.ran + added, result.later + added);
+            }
             self.keep(connection, item, outcome, batch_state, &mut result);
             is_ready = connection.is_ready();
         }
@@ -370,6 +384,34 @@ impl<E: Env> Worker<E> {
             connection.client.command.store(spec.id + 1, Ordering::Relaxed);
         }
         result
+    }
+
+    /// Sends a command to its home region, with those of the `next` that can go along. Returns how many do.
+    #[cold]
+    fn send_home(
+        &self,
+        context: &mut ExecContext,
+        session: &Session,
+        connection: &Connection<E>,
+        mut errand: Errand,
+        batch: &Batch<E>,
+        next: Range<usize>,
+    ) -> usize {
+        let goes_along = |item: &&Item| {
+            let args = &*batch.args(item);
+            !item.is_error
+                && self
+                    .shared
+                    .engine
+                    .table
+                    .resolve(args)
+                    .is_ok_and(|spec| errand.add(context, session, spec, args))
+        };
+        let added = batch.items[next].iter().take_while(goes_along).count();
+        let reply =
+            PendingReply::new(self.shared.inbox_of(&connection.client).clone(), session.id, session.is_resp3);
+        self.shared.regions.send_home(errand, session, reply);
+        added
     }
 
     /// Does what is due before the command at `place`, and says whether it is one to look at for HOTKEYS.
@@ -535,9 +577,13 @@ impl<E: Env> Worker<E> {
             )
         };
         let mut timed = None;
+        let settings = &batch_state.settings.engine;
+        let is_for_home =
+            resolved.as_ref().is_ok_and(|spec| home::is_for_home(engine, settings, session, spec, args));
         // While a slow script runs, it would stand behind that, of which it is to be told.
         let may_leave = resolved.as_ref().is_ok_and(|spec| {
             !batch_state.status.is_busy
+                && !is_for_home
                 && LongCommands::may_leave(&self.shared, spec, session)
                 && !self.long_commands.borrow().is_refused(batch_state.now.mono)
         });
@@ -550,6 +596,7 @@ impl<E: Env> Worker<E> {
         }
         if let Ok(spec) = &resolved
             && spec.has(flag::LONG)
+            && !is_for_home
             && !spec.has(flag::DETACHES)
             && !batch_state.status.is_busy
         {

@@ -2,6 +2,7 @@
 
 use node::Env;
 use node::env::ThreadMain;
+use node::env::anchor::Anchor;
 use proto::{Mono, Now, WallMs};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -26,7 +27,8 @@ struct Inner {
     /// How much faster the monotonic clock runs than the simulation's, in millionths.
     drift_ppm: i64,
     /// What the wall clock shows besides, in ms.
-    skew_ms: i64,
+    skew_ms: AtomicI64,
+    anchor: Anchor,
     /// Code of [`Env::exit`] plus one; 0: it was not called.
     exited: AtomicI64,
     lives: AtomicU64,
@@ -47,6 +49,10 @@ impl SimEnv {
         rule.into_iter().for_each(|rule| self.inner.mutation.set(rule).expect("once"));
         self
     }
+    /// Sets the system's clock forward, or back.
+    pub(crate) fn shift_clock(&self, ms: i64) {
+        self.inner.skew_ms.fetch_add(ms, Ordering::Relaxed);
+    }
     /// Shrinks the node's thresholds, and lets its long commands leave their workers.
     pub fn at_scale(self, scale: Option<Scale>) -> SimEnv {
         scale.into_iter().for_each(|scale| self.inner.scale.set(scale).expect("once"));
@@ -63,7 +69,8 @@ impl SimEnv {
             flash_ms_max: AtomicU64::new(1),
             entropy: Mutex::new(seed | 1),
             drift_ppm,
-            skew_ms,
+            skew_ms: AtomicI64::new(skew_ms),
+            anchor: Anchor::default(),
             exited: AtomicI64::new(0),
             lives: AtomicU64::new(0),
             moves: AtomicU64::new(0),
@@ -143,7 +150,15 @@ impl Env for SimEnv {
         let drifted = elapsed + elapsed / 1000 * self.inner.drift_ppm / 1000;
         let since_epoch = turmoil::since_epoch().unwrap_or_default().as_millis() as i64;
         // An origin of an hour, so that subtracting intervals never meets zero.
-        Now { mono: Mono(3_600_000_000 + drifted as u64), wall: WallMs(since_epoch + self.inner.skew_ms) }
+        let mono_us = 3_600_000_000 + drifted;
+        let system = since_epoch + self.inner.skew_ms.load(Ordering::Relaxed);
+        Now {
+            mono: Mono(mono_us as u64),
+            wall: WallMs(system + self.inner.anchor.correction_ms(system - mono_us / 1000)),
+        }
+    }
+    fn anchor(&self) -> Option<&Anchor> {
+        Some(&self.inner.anchor)
     }
     fn rand(&self) -> u64 {
         let mut state = self.inner.entropy.lock().expect("no panic while it is held");

@@ -77,7 +77,11 @@ pub fn admit_as(
         return Ok(());
     }
     if is_queued || (flags | queued_flags(session, spec)) & flag::DENYOOM != 0 {
-        evict::make_room(context)?;
+        let room = evict::make_room(context);
+        // Another region has accepted these changes, and they may be deletions.
+        if !(session.is_region_link && spec.has(flag::ADMIN)) || context.status.is_room_coming {
+            room?;
+        }
     } else if flags & flag::DETACHES != 0 && flags & flag::WRITE != 0 {
         // Only its end shows whether it needs memory.
         let room = evict::make_room(context);

@@ -52,6 +52,9 @@ pub struct Session {
     pub is_no_evict: bool,
     /// REGION HOME: it brings the commands of another region's clients.
     pub is_from_region: bool,
+    /// REGION HELLO: it is a node of another region.
+    #[doc(hidden)]
+    pub is_region_link: bool,
     /// Applies the stream of a primary: neither refused as a write on a replica nor expired lazily.
     pub is_primary_link: bool,
     pub is_replica: bool,
@@ -140,6 +143,7 @@ impl Session {
             is_import_source: false,
             is_no_evict: false,
             is_from_region: false,
+            is_region_link: false,
             is_primary_link: false,
             is_replica: false,
             is_monitor: false,
@@ -249,8 +253,18 @@ impl Session {
     #[inline]
     pub fn limits(&self, bulk_bytes_max: usize) -> Limits {
         match self.is_authenticated() {
+            true if self.is_region_link => Limits::authenticated(bulk_bytes_max.max(REGION_BYTES_MIN)),
             true => Limits::authenticated(bulk_bytes_max),
             false => Limits::unauthenticated(),
+        }
+    }
+    /// What may wait in its input, if `client-query-buffer-limit` is `for_clients`.
+    #[doc(hidden)]
+    pub fn query_bytes_max(&self, for_clients: usize) -> usize {
+        match self.is_authenticated() {
+            true if self.is_region_link => for_clients.max(2 * REGION_BYTES_MIN),
+            true => for_clients,
+            false => proto::limits::QUERY_BYTES_MAX_UNAUTHENTICATED,
         }
     }
     /// Whether the command may read keys that its arguments do not name.
@@ -302,6 +316,7 @@ impl Session {
             is_import_source: self.is_import_source,
             is_no_evict: self.is_no_evict,
             is_from_region: self.is_from_region,
+            is_region_link: self.is_region_link,
             is_primary_link: self.is_primary_link,
             is_replica: self.is_replica,
             is_monitor: self.is_monitor,
@@ -379,7 +394,11 @@ impl Session {
     /// It sends commands over a plain connection and gets their replies, nothing more.
     pub fn may_move(&self) -> bool {
         let is_told = self.is_subscribed() || self.tracking.is_some() || self.is_monitor;
-        let is_link = self.is_tls || self.is_replica || self.is_primary_link || self.importing.is_some();
+        let is_link = self.is_tls
+            || self.is_replica
+            || self.is_primary_link
+            || self.is_from_region
+            || self.importing.is_some();
         !is_told && !is_link && !self.in_multi() && self.watches.is_none()
     }
 }
@@ -501,8 +520,13 @@ impl Multi {
     }
 }
 
+/// A batch of another region may be so long, whatever the limit for clients is: a value of the usual limit, and what stands beside it.
+const REGION_BYTES_MIN: usize = 640 << 20;
+
 /// Keys that a connection watches.
 pub struct Watches {
+    /// The region in which further keys are watched for it.
+    pub(crate) home: Option<String>,
     /// Bytes that the keys take, about.
     pub bytes: usize,
     pub keys: BTreeMap<(u16, Vec<u8>), Arc<Watched>>,

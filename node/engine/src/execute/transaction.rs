@@ -20,11 +20,13 @@ use std::collections::btree_map::Entry;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, PoisonError};
 
+pub(crate) fn no_watches() -> Box<Watches> {
+    Box::new(Watches { home: None, bytes: 0, keys: BTreeMap::new(), flag: Arc::new(AtomicBool::new(false)) })
+}
+
 /// Watches the keys, whose slots are locked.
 pub fn watch(session: &mut Session, keys: &mut Keys<'_>, args: Args) {
-    let watches = session.watches.get_or_insert_with(|| {
-        Box::new(Watches { bytes: 0, keys: BTreeMap::new(), flag: Arc::new(AtomicBool::new(false)) })
-    });
+    let watches = session.watches.get_or_insert_with(no_watches);
     let mut marks = SmallVec::<[_; 4]>::with_capacity(args.len() - 1);
     for key in &args[1..] {
         let Entry::Vacant(place) = watches.keys.entry((session.db, key.to_vec())) else { continue };

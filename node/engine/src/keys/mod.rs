@@ -983,6 +983,20 @@ impl<'g> Keys<'g> {
         self.effects.events.push(Event { name, db: self.db, key: key.to_vec(), fields: Vec::new() });
     }
 
+    pub(crate) fn event_count(&self) -> usize {
+        self.effects.events.len()
+    }
+    /// Gives the events from the one with this number on other names. `None` drops one.
+    pub(crate) fn rename_events(
+        &mut self,
+        first: usize,
+        rename: impl Fn(&'static str) -> Option<&'static str>,
+    ) {
+        let last = self.effects.events.split_off(first);
+        let renamed = last.into_iter().filter_map(|event| Some(Event { name: rename(event.name)?, ..event }));
+        self.effects.events.extend(renamed);
+    }
+
     /// What lives beside the slot of `key`: watchers and waiters; made on demand.
     pub fn side(&mut self, slot: Slot) -> &mut SlotWaiters {
         let state = self.locks.guard(slot).state_mut();

@@ -45,6 +45,8 @@ pub(crate) enum Note {
     List(ListEdit),
     /// The document was this one. What differs from it has changed.
     Document(Json),
+    /// The value at these bytes of that document was written, be it with the same.
+    Set(Range<usize>),
 }
 
 /// Why a key is opened.

@@ -1,5 +1,6 @@
 //! What a node of a region refuses.
 
+use super::Regions;
 use crate::execute::admission::route;
 use crate::spec::{FlowCommand, Handler, flag};
 use crate::{Args, Error, ExecContext, Session, Settings, Spec};
@@ -14,7 +15,8 @@ pub const NO_KEY_BY_KEY: Error =
 /// Refuses a command that may use a slot which is not filled yet.
 #[cold]
 pub(crate) fn admit(context: &ExecContext, session: &Session, spec: &Spec, args: Args) -> Result<(), Error> {
-    let Some(regions) = context.engine.feed.regions().filter(|regions| regions.is_filling()) else {
+    let has_unfilled = |regions: &&Regions| regions.is_filling() || regions.losses.has_closed();
+    let Some(regions) = context.engine.feed.regions().filter(has_unfilled) else {
         return Ok(());
     };
     if spec.has(flag::ADMIN) || session.importing.is_some() {
@@ -26,14 +28,20 @@ pub(crate) fn admit(context: &ExecContext, session: &Session, spec: &Spec, args:
         }
         _ => (spec.command.flags, spec.slots(args).unwrap_or_default().to_vec()),
     };
-    let uses_any = flags & (flag::WHOLE_DB | flag::SCRIPT | flag::ANY_KEY) != 0;
+    // While lost slots are filled again the others serve. The commands of a script come here one by one.
+    let of_any = if regions.is_filling() { flag::SCRIPT | flag::ANY_KEY } else { 0 };
+    let uses_any = flags & (flag::WHOLE_DB | of_any) != 0;
     let is_unfilled = uses_any || slots.iter().any(|slot| regions.is_unfilled(*slot));
     // A client that is at the wrong node is told so.
     if !is_unfilled || route(context, session, &slots, flags).is_err() {
         return Ok(());
     }
     let registry = regions.registry().ok_or(NO_REGION)?;
-    let source = registry.source().map_or("?", |source| registry.name(source));
+    let Some(source) = registry.source().map(|source| registry.name(source)) else {
+        return Err(Error::text(
+            "TRYAGAIN A slot has lost data, and is being filled again from another region",
+        ));
+    };
     Err(Error::Text(format!("TRYAGAIN This slot is still being filled from region {source}").into()))
 }
 
@@ -47,6 +55,7 @@ pub(crate) fn admit_write(context: &ExecContext, spec: &Spec) -> Result<(), Erro
     };
     let name = &registry.own().name;
     Err(Error::Text(match registry.phase {
+        _ if registry.is_copy() => format!("ERR This is a copy of region {name}, and takes no writes. REGION DETACH makes it a plain server with its data"),
         Phase::Behind => format!("ERR Region {name} lacks changes that the other regions count on, and takes no writes. See REGION STATUS"),
         phase => format!("TRYAGAIN Region {name} is {}", phase.name()),
     }.into()))

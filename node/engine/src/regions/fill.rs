@@ -1,18 +1,20 @@
-//! REGION LOAD: the keys of a slot and its ledger, for a region that has joined.
+//! REGION LOAD: the keys of a slot and its ledger, for a region that has joined or has lost that slot.
 //!
 //! Invariant: a slot is filled by one connection, from BEGIN on. It serves once the last piece of its ledger has come.
 
-use super::receive::{BASE, addressed, as_replayed};
-use super::{DB, piece};
+use super::losses::Stage;
+use super::receive::{BASE, Way, addressed, as_replayed, take_batch};
+use super::record::conclude;
+use super::{DB, Regions, piece};
 use crate::Error;
 use crate::execute::command_context::{Cx, Replay, Waiting};
 use crate::keys::Keys;
 use crate::spec::{Arg, Command, Handler, flag};
-use proto::Slot;
+use proto::{Slot, WallMs};
 
 pub const LOAD: Command = Command {
     name: "load",
-    summary: "An internal command: what a slot holds in another region, for a region that has joined.",
+    summary: "An internal command: what a slot holds in another region, for a region that lacks it.",
     arity: -6,
     args: &[
         Arg::key("slot-tag", 0),
@@ -24,41 +26,89 @@ pub const LOAD: Command = Command {
     ..BASE
 };
 
-/// The step is BEGIN, a PING with a piece, or a command that makes a key.
+/// The step is BEGIN, a PING with a piece, or a command that makes a key. ADOPT goes the other way: see [`adopt`].
 fn load(cx: &mut Cx) -> Result<(), Error> {
     let (regions, slot) = addressed(cx)?;
     let (connection, step) = (cx.int(4)? as u64, &cx.args[5..]);
+    if let [b"ADOPT", batch @ ..] = step {
+        return adopt(cx, regions, slot, batch.first().copied());
+    }
     let is_begin = matches!(step, [word] if word.eq_ignore_ascii_case(b"BEGIN"));
-    if !regions.is_unfilled(slot) || !is_begin && regions.cell(slot).filler != connection {
+    let is_wanted =
+        regions.is_unfilled(slot) && regions.losses.stage(slot).is_none_or(|stage| stage == Stage::HandedIn);
+    if !is_wanted || !is_begin && regions.cell(slot).filler != connection {
         return Err(Error::text("TRYAGAIN Another connection fills this slot, or has filled it"));
     }
+    let events = cx.keys.event_count();
+    let piece = piece::of_command(step).filter(|piece| piece::slot_of(piece) == Some(slot));
     if is_begin {
         as_replayed(cx.keys, |keys| delete_all(keys, slot));
         let mut cell = regions.cell(slot);
+        cell.tenure.iter().for_each(|tenure| regions.losses.keep_tenure(slot, tenure));
         piece::reset(&mut cell, slot, &mut cx.keys.unit);
         cell.filler = connection;
-    } else if let Some(piece) = piece::of_command(step).filter(|piece| piece::slot_of(piece) == Some(slot)) {
-        regions.cell_to_use(slot).take_piece(piece)?;
-        regions.mark_received(slot, regions.members().others);
-        piece::push(&mut cx.keys.unit, piece);
+    } else if let Some(piece) = piece {
+        take_piece(cx.keys, regions, slot, piece)?;
     } else {
-        return make_key(cx, slot);
+        make_key(cx, slot)?;
     }
-    cx.replay_nothing();
-    cx.out.ok();
+    // Nothing has happened to these keys, and clients that wait for one are served when the slot is whole.
+    cx.keys.rename_events(events, |_| None);
+    if piece.is_none() {
+        cx.keys.effects.ready.clear();
+    }
+    if is_begin || piece.is_some() {
+        cx.replay_nothing();
+        cx.out.ok();
+    }
     Ok(())
 }
 
-/// What an earlier connection has brought.
-fn delete_all(keys: &mut Keys<'_>, slot: Slot) {
+/// Takes changes of a slot that has lost data in the sender's region, which this one is then to fill. Without a batch it is only asked whether
+/// it can. The reply is 0 if it cannot.
+fn adopt(cx: &mut Cx, regions: &Regions, slot: Slot, batch: Option<&[u8]>) -> Result<(), Error> {
+    let is_whole = regions.losses.stage(slot).is_none() && !regions.is_unfilled(slot);
+    match batch {
+        _ if !is_whole => cx.out.int(0),
+        Some(batch) => return take_batch(cx, (regions, slot), batch, Way::HandedIn),
+        None => cx.out.ok(),
+    }
+    cx.replay_nothing();
+    Ok(())
+}
+
+fn take_piece(keys: &mut Keys<'_>, regions: &Regions, slot: Slot, piece: &[u8]) -> Result<(), Error> {
+    let (members, mut cell) = (regions.members(), regions.cell_to_use(slot));
+    cell.take_piece(piece)?;
+    piece::push(&mut keys.unit, piece);
+    if !cell.is_filled() {
+        return Ok(());
+    }
+    let before = regions.losses.end(slot).and_then(|loss| loss.tenure);
+    let (own, tenure) = cell.open();
+    *tenure = own.ledger.take_over(members.me, WallMs(keys.now_ms), before.as_ref());
+    conclude(regions, &members, slot, own, &mut keys.unit, Some(&mut Vec::new()));
+    regions.mark_written(slot, members.others);
+    drop(cell);
+    if keys.locks.guard(slot).state().side.is_some() {
+        all_keys(keys, slot).iter().for_each(|key| keys.serve_waiters(key));
+    }
+    Ok(())
+}
+
+fn all_keys(keys: &mut Keys<'_>, slot: Slot) -> Vec<Vec<u8>> {
     let (mut all, mut cursor) = (Vec::new(), 0);
     loop {
         cursor = keys.locks.guard(slot).db(DB).scan(cursor, &mut |entry| all.push(entry.key().to_vec()));
         if cursor == 0 {
-            break;
+            return all;
         }
     }
-    for key in all {
+}
+
+/// What the slot had, or an earlier connection has brought.
+fn delete_all(keys: &mut Keys<'_>, slot: Slot) {
+    for key in all_keys(keys, slot) {
         keys.delete(&key);
         keys.unit.push(DB, &[b"DEL", &key[..]]);
     }

@@ -4,8 +4,10 @@
 //! Invariant: outside of its home no command of a client changes such a key, and it does not expire.
 
 use super::abroad::{home_of, is_abroad, is_other};
-use crate::execute::admission::route;
+use crate::acl::DEFAULT;
+use crate::execute::admission::{admit, route};
 use crate::execute::outcome::Outcome;
+use crate::execute::session::{Face, ReplyMode};
 use crate::execute::transaction;
 use crate::script::cache::parse_sha;
 use crate::spec::{FlowCommand, Handler, ScriptCommand, flag};
@@ -18,10 +20,30 @@ pub struct Errand {
     pub home: String,
     /// Of one of their keys.
     pub slot: Slot,
-    /// The reply to the last one is the client's.
+    /// The client gets the reply to each, or of a transaction that to the last.
     pub commands: Vec<Vec<Vec<u8>>>,
     /// It may wait for keys there, or run for long.
     pub may_block: bool,
+    #[doc(hidden)]
+    pub purpose: Purpose,
+    #[doc(hidden)]
+    pub user: Vec<u8>,
+    /// The rights of a user with limits, if the commands may use more than they name.
+    #[doc(hidden)]
+    pub rules: Vec<Vec<u8>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    /// One command, or several of a pipeline.
+    Commands,
+    /// WATCH. The connection that takes it is kept for the transaction.
+    Watch {
+        is_first: bool,
+    },
+    Transaction {
+        is_watched: bool,
+    },
 }
 
 const TWO_HOMES: Error = Error::text("CROSSHOME The keys have their homes in different regions");
@@ -50,7 +72,10 @@ fn is_exempt(session: &Session, spec: &Spec) -> bool {
     session.is_primary_link || session.importing.is_some() || spec.has(flag::ADMIN)
 }
 
-/// Hands a command, or the transaction of an EXEC, to the host if it writes and a key has its home elsewhere. `None`: it runs here.
+/// Commands with their arguments.
+type Commands<'a> = Vec<(&'a Spec, Vec<&'a [u8]>)>;
+
+/// Hands a command, or the transaction of an EXEC, to the host if it is for another region. `None`: it runs here.
 #[cold]
 pub(crate) fn send_home(
     context: &mut ExecContext,
@@ -58,37 +83,136 @@ pub(crate) fn send_home(
     spec: &'static Spec,
     args: Args,
 ) -> Result<Option<Outcome>, Error> {
-    let is_exec = matches!(spec.command.run, Handler::Flow(FlowCommand::Exec));
-    let queued = session.multi.as_ref().filter(|multi| is_exec && !multi.is_aborted && multi.hold.is_none());
-    let commands: Vec<(&Spec, Vec<&[u8]>)> = match queued {
-        Some(multi) => {
-            multi.queue.iter().map(|(spec, args)| (*spec, args.iter().map(Vec::as_slice).collect())).collect()
-        }
-        None => vec![(spec, args.to_vec())],
-    };
-    if is_exempt(session, spec) || !commands.iter().any(|(spec, args)| may_write(context.engine, spec, args))
-    {
-        return Ok(None);
-    }
-    let found = common_home(context.settings, &commands).and_then(|found| {
-        let Some((home, slot)) = found.filter(|(home, _)| is_other(context.engine, home)) else {
-            return Ok(None);
-        };
-        route(context, session, &[slot], flag::WRITE)?;
-        errand(context.engine, session, &commands, is_exec, home, slot).map(Some)
+    let commands = commands_of(session, spec, args);
+    let found = destination(context.engine, context.settings, session, spec, &commands).and_then(|found| {
+        let Some((home, slot)) = found else { return Ok(None) };
+        route_here(context, session, slot)?;
+        errand(context.engine, session, spec, &commands, home, slot.unwrap_or_default()).map(Some)
     });
     // A redirect leaves a transaction to the usual way.
     let errand = match found {
         Err(error) if error.code() == "MOVED" => None,
         Ok(None) => None,
         found => {
-            if is_exec {
+            if is_flow(spec, FlowCommand::Exec) {
                 transaction::discard(session, context.engine);
             }
             found?
         }
     };
-    errand.map(|errand| context.host.send_home(errand, session).map(|()| Outcome::Later)).transpose()
+    let Some(errand) = errand else { return Ok(None) };
+    if matches!(errand.purpose, Purpose::Watch { .. }) {
+        session.watches.get_or_insert_with(transaction::no_watches).home = Some(errand.home.clone());
+    }
+    context.host.send_home(errand, session).map(|()| Some(Outcome::Later))
+}
+
+/// Whether a command goes to another region, or is refused on its way there.
+#[inline]
+pub fn is_for_home(engine: &Engine, settings: &Settings, session: &Session, spec: &Spec, args: Args) -> bool {
+    let is_queued = session.in_multi() && !spec.has(flag::NOT_QUEUED);
+    !settings.region_homes.is_empty()
+        && !spec.has(flag::READONLY)
+        && !is_queued
+        && destination(engine, settings, session, spec, &commands_of(session, spec, args)) != Ok(None)
+}
+
+impl Errand {
+    /// Adds the next command of a pipeline, if its keys have the same home. That may be a read too. False: nothing has changed.
+    #[doc(hidden)]
+    pub fn add(&mut self, context: &mut ExecContext, session: &Session, spec: &Spec, args: Args) -> bool {
+        let is_plain = matches!(spec.command.run, Handler::Keys(_) | Handler::Script(_))
+            && !spec.has(flag::BLOCKING | flag::DETACHES | flag::ADMIN | flag::SCATTERED)
+            && (spec.has(flag::WRITE) || session.tracking().is_none());
+        if self.purpose != Purpose::Commands
+            || self.may_block
+            || !is_plain
+            || session.reply_mode != ReplyMode::On
+        {
+            return false;
+        }
+        let commands = [(spec, args.to_vec())];
+        let Ok(Some((home, slot))) = common_home(context.settings, &commands) else { return false };
+        // A read of another key may need a write that the home has not got yet.
+        let has_home = |at: &usize| home_of(context.settings, args[*at]).is_some();
+        if !spec.has(flag::WRITE | flag::SCRIPT)
+            && !spec.key_positions(args).unwrap_or_default().iter().all(has_home)
+        {
+            return false;
+        }
+        // What is refused runs by itself later, and gets its error then.
+        let is_admitted = home == self.home
+            && session.check(spec, args).is_ok()
+            && admit(context, session, spec, args).is_ok()
+            && route_here(context, session, Some(slot)).is_ok();
+        let Some(Ok(next)) =
+            is_admitted.then(|| errand(context.engine, session, spec, &commands, home, slot))
+        else {
+            return false;
+        };
+        self.commands.extend(next.commands);
+        if !next.rules.is_empty() {
+            self.rules = next.rules;
+        }
+        true
+    }
+}
+
+fn is_flow(spec: &Spec, command: FlowCommand) -> bool {
+    matches!(spec.command.run, Handler::Flow(own) if own == command)
+}
+
+/// The command, or for EXEC those of its transaction.
+fn commands_of<'a>(session: &'a Session, spec: &'a Spec, args: Args<'a>) -> Commands<'a> {
+    match session.multi.as_ref().filter(|_| is_flow(spec, FlowCommand::Exec)) {
+        Some(multi) => {
+            multi.queue.iter().map(|(spec, args)| (*spec, args.iter().map(Vec::as_slice).collect())).collect()
+        }
+        None => vec![(spec, args.to_vec())],
+    }
+}
+
+/// The other region that has to run the commands, and the slot of a key that has its home there.
+fn destination<'a>(
+    engine: &Engine,
+    settings: &'a Settings,
+    session: &'a Session,
+    spec: &Spec,
+    commands: &[(&Spec, Vec<&[u8]>)],
+) -> Result<Option<(&'a str, Option<Slot>)>, Error> {
+    let (is_exec, is_watch) = (is_flow(spec, FlowCommand::Exec), is_flow(spec, FlowCommand::Watch));
+    let ends_here = match &session.multi {
+        Some(multi) => {
+            !is_exec
+                || multi.is_aborted
+                || multi.hold.is_some()
+                || session.watches.as_ref().is_some_and(|watches| watches.is_dirty())
+        }
+        None => is_exec,
+    };
+    let watched = watched_home(session).filter(|_| is_exec || is_watch);
+    let is_own_watch = is_watch && session.face != Face::Hop;
+    let may_leave = is_own_watch
+        || watched.is_some()
+        || commands.iter().any(|(spec, args)| may_write(engine, spec, args));
+    if ends_here || !may_leave || is_exempt(session, spec) {
+        return Ok(None);
+    }
+    match (common_home(settings, commands)?, watched) {
+        (Some((home, _)), Some(watched)) if home != watched => Err(TWO_HOMES),
+        (Some((home, slot)), _) => Ok(is_other(engine, home).then_some((home, Some(slot)))),
+        (None, watched) => Ok(watched.map(|home| (home, None))),
+    }
+}
+
+fn watched_home(session: &Session) -> Option<&str> {
+    session.watches.as_ref()?.home.as_deref()
+}
+
+/// A cluster's client is told which node has the slot. One of the router may be at any node.
+fn route_here(context: &ExecContext, session: &Session, slot: Option<Slot>) -> Result<(), Error> {
+    slot.filter(|_| !session.is_routed())
+        .map_or(Ok(()), |slot| route(context, session, &[slot], flag::WRITE).map(drop))
 }
 
 fn may_write(engine: &Engine, spec: &Spec, args: Args) -> bool {
@@ -118,8 +242,8 @@ fn common_home<'a>(
 fn errand(
     engine: &Engine,
     session: &Session,
+    spec: &Spec,
     commands: &[(&Spec, Vec<&[u8]>)],
-    is_transaction: bool,
     home: &str,
     slot: Slot,
 ) -> Result<Errand, Error> {
@@ -128,34 +252,33 @@ fn errand(
             "The regions differ in region-home: here the home of this key is {home}"
         )));
     }
-    if is_transaction && session.watches.is_some() {
-        return Err(Error::err(&format!(
-            "WATCH of a key works only in its home, region {home}. Use a script"
-        )));
-    }
-    let mut all = commands
-        .iter()
-        .map(|(spec, args)| for_home(engine, session, spec, args))
-        .collect::<Result<Vec<_>, _>>()?;
-    if is_transaction {
+    let is_watched = watched_home(session).is_some();
+    let purpose = match spec.command.run {
+        Handler::Flow(FlowCommand::Exec) => Purpose::Transaction { is_watched },
+        Handler::Flow(FlowCommand::Watch) => Purpose::Watch { is_first: !is_watched },
+        _ => Purpose::Commands,
+    };
+    let mut all =
+        commands.iter().map(|(spec, args)| for_home(engine, spec, args)).collect::<Result<Vec<_>, _>>()?;
+    if matches!(purpose, Purpose::Transaction { .. }) {
+        // Its rights may have changed since the commands were queued.
+        session.check_queue()?;
         all.insert(0, vec![b"MULTI".into()]);
         all.push(vec![b"EXEC".into()]);
     }
-    let may_block = !is_transaction && commands[0].0.has(flag::BLOCKING | flag::DETACHES);
-    Ok(Errand { home: home.into(), slot, commands: all, may_block })
+    let may_block = purpose == Purpose::Commands && spec.has(flag::BLOCKING | flag::DETACHES);
+    let needs_rules = matches!(purpose, Purpose::Watch { .. })
+        || commands.iter().any(|(spec, _)| spec.has(flag::SCRIPT | flag::ANY_KEY));
+    let limited = session.user().filter(|_| needs_rules && !session.is_free());
+    let rules = limited.map(|user| user.rights(&engine.table)).unwrap_or_default();
+    let user = session.user().map_or(DEFAULT, |user| &user.name).to_vec();
+    Ok(Errand { home: home.into(), slot, commands: all, may_block, purpose, user, rules })
 }
 
-/// A command as the home is sent it. There it has the rights of the link, and the scripts are not those of this region.
-fn for_home(engine: &Engine, session: &Session, spec: &Spec, args: Args) -> Result<Vec<Vec<u8>>, Error> {
+/// A command as the home is sent it. The scripts there are not those of this region.
+fn for_home(engine: &Engine, spec: &Spec, args: Args) -> Result<Vec<Vec<u8>>, Error> {
     let mut words: Vec<Vec<u8>> = args.iter().map(|arg| arg.to_vec()).collect();
     match spec.command.run {
-        Handler::Script(_) | Handler::Keys(_)
-            if spec.has(flag::SCRIPT | flag::ANY_KEY) && !session.is_free() =>
-        {
-            return Err(Error::text(
-                "NOPERM In another region only a user without limits may run scripts or SORT",
-            ));
-        }
         Handler::Script(ScriptCommand::Eval { is_sha: true, is_ro }) => {
             let script = parse_sha(args[1])
                 .and_then(|sha| engine.scripts.cache.get(&sha))
@@ -164,7 +287,8 @@ fn for_home(engine: &Engine, session: &Session, spec: &Spec, args: Args) -> Resu
         }
         // A client may go on with EVALSHA.
         Handler::Script(ScriptCommand::Eval { .. }) => script::run::keep(engine, args[1]),
-        Handler::Script(_) => {}
+        Handler::Script(_) | Handler::Flow(FlowCommand::Watch | FlowCommand::Unwatch) => {}
+        Handler::Host if ["ping", "echo", "time", "publish"].contains(&&*spec.full_name) => {}
         Handler::Keys(_) if !spec.has(flag::WHOLE_DB | flag::EXCLUSIVE) => {}
         _ => {
             return Err(Error::err(&format!(

@@ -11,7 +11,10 @@ pub(crate) mod abroad;
 mod admit;
 pub mod definitions;
 mod fill;
-pub(crate) mod home;
+#[doc(hidden)]
+pub mod home;
+#[doc(hidden)]
+pub mod losses;
 mod notes;
 pub mod piece;
 mod prefetch;

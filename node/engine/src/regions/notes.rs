@@ -202,6 +202,13 @@ impl Keys<'_> {
         }
     }
 
+    /// These values of a document are about to be written, be it with what they are.
+    pub(crate) fn note_set(&mut self, key: &[u8], values: &[storage::value::json::Item<'_>]) {
+        for value in values {
+            self.effects.notes.add(key, Note::Set(value.at()..value.at() + value.as_bytes().len()));
+        }
+    }
+
     /// A list has changed, or is about to. Its edits are noted in their order.
     #[inline]
     pub(crate) fn note_list(&mut self, key: &[u8], edit: ListEdit) {

@@ -11,7 +11,7 @@ use crate::keys::Keys;
 use crate::keys::size_limit::SizeLimit;
 use crate::spec::{Arg, Command, Group, Handler, KeySpec, flag, key};
 use proto::{Slot, WallMs};
-use regions::{Batch, Refusal, SlotLedger};
+use regions::{Batch, Refusal, SlotLedger, Stamp};
 use std::cell::RefCell;
 use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
@@ -20,6 +20,8 @@ use std::sync::atomic::Ordering::Relaxed;
 pub const CLOCK_ERROR: &str = "TRYAGAIN The clock";
 
 pub(super) const DAMAGED: Error = Error::text("ERR The batch is damaged, or is of a later release");
+/// The default of `proto-max-bulk-len`. A lower one is for this region's clients alone.
+const USUAL_BULK_BYTES: usize = 512 << 20;
 /// Of a batch: a choice, for small records, which take longest.
 const BYTES_PER_ELEMENT: usize = 32;
 
@@ -94,13 +96,30 @@ pub(super) fn as_replayed<'g, T>(keys: &mut Keys<'g>, change: impl FnOnce(&mut K
 
 fn apply(cx: &mut Cx) -> Result<(), Error> {
     let (regions, slot) = addressed(cx)?;
-    cx.keys.size_limit.check(cx.args[4].len() / BYTES_PER_ELEMENT)?;
-    let batch = Batch::decode(cx.args[4]).ok().filter(|batch| is_valid(batch, slot, cx));
-    let batch = batch.ok_or(DAMAGED)?;
     if regions.is_unfilled(slot) {
         return Err(Error::text("TRYAGAIN This slot is still being filled"));
     }
-    check_clock(regions, &batch, cx)?;
+    take_batch(cx, (regions, slot), cx.args[4], Way::Received)
+}
+
+/// How a batch has come.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Way {
+    Received,
+    /// From a slot that has lost data (R28).
+    HandedIn,
+}
+
+/// Merges a batch, and answers OK.
+pub(super) fn take_batch(
+    cx: &mut Cx,
+    (regions, slot): (&Regions, Slot),
+    bytes: &[u8],
+    way: Way,
+) -> Result<(), Error> {
+    cx.keys.size_limit.check(bytes.len() / BYTES_PER_ELEMENT)?;
+    let batch = Batch::decode(bytes).ok().filter(|batch| is_valid(batch, slot, cx)).ok_or(DAMAGED)?;
+    check_clock(regions, slot, &batch, cx)?;
     if batch.items().any(|item| item.kind == kind_of(storage::Kind::Series)) {
         crate::commands::series::admit(cx.keys)?;
     }
@@ -111,13 +130,13 @@ fn apply(cx: &mut Cx) -> Result<(), Error> {
         let limit = std::mem::replace(&mut keys.size_limit, SizeLimit::NONE);
         let of_command = keys.lend_places();
         keys.take_places(Places::in_one_slot(&keys.engine.keyspace, slot, keys_of(&batch)));
-        let merged = merge(keys, regions, slot, &batch, graphs);
+        let merged = merge(keys, regions, slot, (&batch, way), graphs);
         // A place knows its key by its address, so none may outlive the batch.
         keys.set_places(of_command);
         keys.size_limit = limit;
         merged
     })?;
-    regions.received_bytes[usize::from(batch.sender().number())].fetch_add(cx.args[4].len() as u64, Relaxed);
+    regions.received_bytes[usize::from(batch.sender().number())].fetch_add(bytes.len() as u64, Relaxed);
     regions.received_records.fetch_add(batch.records() as u64, Relaxed);
     cx.replay_nothing();
     cx.out.ok();
@@ -133,19 +152,23 @@ fn keys_of(batch: &Batch) -> impl Iterator<Item = &[u8]> {
 fn is_valid(batch: &Batch, slot: Slot, cx: &Cx) -> bool {
     let is_string = |kind| kind == kind_of(storage::Kind::Str);
     keys_of(batch).all(|key| Slot::of_key(key) == slot)
-        && batch
-            .ranges()
-            .all(|(kind, bits)| is_string(kind) && bits.bytes().end <= cx.settings.proto_max_bulk_len)
+        && batch.ranges().all(|(kind, bits)| {
+            is_string(kind) && bits.bytes().end <= cx.settings.proto_max_bulk_len.max(USUAL_BULK_BYTES)
+        })
         && batch
             .items()
             .all(|item| rule_of_kind(item.kind).is_some_and(|rule| rule.is_valid(&item, cx.settings)))
 }
 
-/// Writes from the future would win against all that is written here until then, so they wait.
-fn check_clock(regions: &Regions, batch: &Batch, cx: &Cx) -> Result<(), Error> {
-    let ahead_ms = (batch.newest().time().0 - cx.keys.now_ms).max(0);
+/// Writes from the future would win against all that is written here until then, so they wait. A slot whose own stamps are there already
+/// takes them.
+fn check_clock(regions: &Regions, slot: Slot, batch: &Batch, cx: &Cx) -> Result<(), Error> {
+    let newest_ms = batch.newest().time().0;
+    let ahead_ms = (newest_ms - cx.keys.now_ms).max(0);
     regions.ahead_ms[usize::from(batch.sender().number())].store(ahead_ms, Relaxed);
-    match ahead_ms as u64 > cx.settings.region_clock_max_ms {
+    let is_far = |of_ms: i64| (newest_ms - of_ms).max(0) as u64 > cx.settings.region_clock_max_ms;
+    let slot_ms = || regions.cell(slot).ledger.as_ref().map_or(0, |own| own.ledger.clock_time().0);
+    match is_far(cx.keys.now_ms) && is_far(slot_ms()) {
         true => Err(Error::Text(
             format!("{CLOCK_ERROR} of the sender is {} s ahead, more than region-clock-max", ahead_ms / 1000)
                 .into(),
@@ -179,7 +202,7 @@ fn merge(
     keys: &mut Keys<'_>,
     regions: &Regions,
     slot: Slot,
-    batch: &Batch,
+    (batch, way): (&Batch, Way),
     graphs: graph::Arrivals,
 ) -> Result<(), Error> {
     let (members, now) = (regions.members(), WallMs(keys.now_ms));
@@ -187,20 +210,31 @@ fn merge(
     cell.has_streams |= batch.items().any(|item| item.kind == kind_of(storage::Kind::Stream));
     let has_streams = cell.has_streams;
     let (own, tenure) = cell.open();
-    let is_member = members.others.contains(batch.sender());
-    let admitted = if is_member { tenure.admit(&own.ledger, batch) } else { Err(Refusal::Unknown) };
+    let admitted = match way {
+        _ if !members.others.contains(batch.sender()) || !regions.takes_batches() => Err(Refusal::Unknown),
+        Way::Received => tenure.admit(&own.ledger, batch),
+        Way::HandedIn => Ok(()),
+    };
     let received = admitted.and_then(|()| {
         let SlotLedger { ledger, extras, .. } = own;
         let mut target = Target(RefCell::new(Change::new(keys, extras)));
         target.0.get_mut().graphs = graphs;
         keys_of(batch).for_each(|key| target.0.get_mut().open_list(key));
-        let received = ledger.receive(&mut target, &members, batch, now);
+        let received = match way {
+            Way::Received => ledger.receive(&mut target, &members, batch, now),
+            Way::HandedIn => Ok(ledger.adopt(&mut target, members.me, batch, tenure, now)),
+        };
         target.0.get_mut().end_run();
         received
     });
-    let received = received.map_err(|refusal| refused(regions, refusal))?;
-    tenure.follow(batch);
-    match received.has_written {
+    if received == Err(Refusal::Behind) {
+        regions.losses.notice(slot, batch.sender(), Stamp::default());
+    }
+    let received = received.map_err(refused)?;
+    if way == Way::Received {
+        tenure.follow(batch);
+    }
+    match received.has_written || way == Way::HandedIn {
         true => _ = regions.mark_written(slot, members.others),
         false if has_streams => regions.mark_received(slot, members.others),
         false => regions.mark_reportable(slot, members.others),
@@ -219,13 +253,12 @@ fn merge(
     Ok(())
 }
 
-fn refused(regions: &Regions, refusal: Refusal) -> Error {
+fn refused(refusal: Refusal) -> Error {
     Error::text(match refusal {
         Refusal::Unknown | Refusal::Lost => "ERR This region takes nothing from the sender",
         Refusal::Gap => "TRYAGAIN A batch before this one has not arrived",
         Refusal::Behind => {
-            regions.is_behind.store(true, Relaxed);
-            "ERR This region has lost changes that it had acknowledged"
+            "TRYAGAIN This slot has lost changes that it had acknowledged, and is filled again"
         }
     })
 }

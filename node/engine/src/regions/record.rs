@@ -271,12 +271,14 @@ impl<'a> Recorder<'a> {
             }
             Some(_) if has_changed && (opened(Opening::Value) || opened(Opening::Both)) => {
                 self.replace(after);
-                writes_expiry |= opened(Opening::Both) && before.kind == kind;
+                // A collection that is made by adding to it does not say that it has no expiry time.
+                writes_expiry |=
+                    opened(Opening::Both) && (before.kind.is_some() || matches!(kind, Some(Kind::Whole(_))));
             }
             Some(_) => {}
         }
         if let Some(at_ms) = after.map(|entry| entry.expire_ms())
-            && (at_ms != self.shadow.expiry_ms || writes_expiry && has_changed)
+            && (at_ms != self.shadow.expiry_ms || writes_expiry)
         {
             self.write().set_expiry(key, at_ms);
         }
@@ -384,7 +386,10 @@ impl<'a> Recorder<'a> {
         let Some(old) = old else { return };
         let (key, new) =
             (self.key, after.and_then(|entry| Json::of(entry.value())).expect("a part has changed"));
-        let difference = Difference::of(old, new, key, self.extras);
+        let set = notes
+            .iter()
+            .filter_map(|noted| if let Note::Set(bytes) = &noted.note { Some(bytes.clone()) } else { None });
+        let difference = Difference::of(old, new, set.collect(), key, self.extras);
         difference.removed.iter().for_each(|name| self.write().remove(key, kind, name));
         difference.written.iter().for_each(|name| self.write().put(key, kind, name, b""));
     }

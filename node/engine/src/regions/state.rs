@@ -1,5 +1,6 @@
 //! What all threads of a node know of regions: which there are, the ledgers of the slots, and which of these have news.
 
+use super::losses::{Losses, Stage};
 use super::prefetch::Hints;
 use super::slot_set::{Marks, SlotSet};
 use proto::lock;
@@ -25,8 +26,10 @@ pub struct Regions {
     slots: OnceLock<Box<Slots>>,
     /// Some slot has a ledger.
     has_ledgers: AtomicBool,
-    /// A slot has lost changes that another region counts on.
+    /// A slot has lost changes that another region counts on, and that region cannot fill it again.
     pub is_behind: AtomicBool,
+    #[doc(hidden)]
+    pub losses: Losses,
     pub conflicts: AtomicU64,
     pub type_conflicts: AtomicU64,
     pub revived: AtomicU64,
@@ -65,7 +68,7 @@ pub(super) struct Cell {
     /// Snapshots share it.
     pub ledger: Option<Arc<SlotLedger>>,
     /// `None`: it begins when the ledger is next used by a primary.
-    tenure: Option<Tenure>,
+    pub tenure: Option<Tenure>,
     /// Counts the pieces that it has taken. A cursor holds for as long as this stays.
     pub generation: u64,
     /// The connection that fills it.
@@ -120,6 +123,7 @@ pub struct NotedConflict {
 const ON: u64 = 1 << 40;
 const FILLING: u64 = 1 << 41;
 const TAKES_NO_WRITES: u64 = 1 << 42;
+const TAKES_NO_BATCHES: u64 = 1 << 43;
 
 /// Returns whether one of the marks is new.
 fn mark(by_region: &[Marks], slot: Slot, regions: RegionSet) -> bool {
@@ -135,13 +139,12 @@ impl Regions {
     pub fn set_registry(&self, registry: Option<Registry>) {
         let bits = registry.as_ref().map_or(0, |registry| {
             let Members { me, others, lost } = registry.members();
-            // Alone it keeps no records.
-            let [others, lost] =
-                [others, lost].map(|set| if registry.exchanges() { set.to_bits().into() } else { 0u64 });
+            let [others, lost] = [others, lost].map(|set| u64::from(set.to_bits()));
             let phase = match registry.phase {
                 Phase::Online => 0,
                 Phase::Filling(_) => FILLING,
-                Phase::Joining | Phase::Leaving | Phase::Behind => TAKES_NO_WRITES,
+                Phase::Leaving => TAKES_NO_WRITES,
+                Phase::Joining | Phase::Behind => TAKES_NO_WRITES | TAKES_NO_BATCHES,
             };
             ON | phase | u64::from(me.number()) << 32 | lost << 16 | others
         });
@@ -150,7 +153,10 @@ impl Regions {
         if self.members.swap(bits, Relaxed) != bits && bits != 0 {
             self.mark_all_untidy();
         }
-        self.is_behind.fetch_and(bits != 0, Relaxed);
+        if bits == 0 || bits & TAKES_NO_BATCHES != 0 {
+            self.is_behind.store(false, Relaxed);
+            self.losses.retain(|_, _| false);
+        }
         *current = registry.map(Arc::new);
     }
 
@@ -161,17 +167,20 @@ impl Regions {
     /// Whether some commands of clients are refused.
     #[inline]
     pub fn is_closed(&self) -> bool {
-        self.members.load(Relaxed) & (FILLING | TAKES_NO_WRITES) != 0
+        self.members.load(Relaxed) & (FILLING | TAKES_NO_WRITES) != 0 || self.losses.has_closed()
+    }
+    pub(super) fn takes_batches(&self) -> bool {
+        self.members.load(Relaxed) & TAKES_NO_BATCHES == 0
     }
     pub(super) fn takes_writes(&self) -> bool {
         self.members.load(Relaxed) & TAKES_NO_WRITES == 0
     }
-    pub(super) fn is_filling(&self) -> bool {
+    pub(crate) fn is_filling(&self) -> bool {
         self.members.load(Relaxed) & FILLING != 0
     }
     /// Whether the slot waits for the keys that other regions have.
     pub fn is_unfilled(&self, slot: Slot) -> bool {
-        self.is_filling() && !self.cell(slot).is_filled()
+        self.losses.stage(slot) >= Some(Stage::Closed) || self.is_filling() && !self.cell(slot).is_filled()
     }
     /// Of this region.
     pub(super) fn id(&self) -> u64 {
@@ -282,6 +291,16 @@ impl Regions {
     }
     pub(super) fn mark_untidy(&self, slot: Slot) {
         self.slots().untidy.mark(slot);
+    }
+    /// Marks the slots that have counters whose sums can be written, or stamps after `limit`.
+    #[doc(hidden)]
+    pub fn mark_untidy_by_time(&self, limit: WallMs) {
+        let is_due =
+            |own: &Arc<SlotLedger>| own.ledger.has_settled_counters() || own.ledger.needs_new_stamps(limit);
+        let slots = Slot::all().take_while(|_| self.has_ledgers());
+        slots
+            .filter(|slot| self.cell(*slot).ledger.as_ref().is_some_and(is_due))
+            .for_each(|slot| self.mark_untidy(slot));
     }
     pub fn mark_all_untidy(&self) {
         self.slots().untidy.mark_all();

@@ -6,7 +6,7 @@ use super::types::{Change, Item, kind_of, rule_of, rule_of_kind};
 use crate::execute::locks::Place;
 use crate::keys::guests::in_memory;
 use crate::settings::notify;
-use regions::{Amount, Bits, Extras, Kind, Rivals, Values};
+use regions::{Amount, Bits, Cause, Extras, Kind, Rivals, Values};
 use std::cell::{Cell, RefCell};
 use storage::{Entry, KeyAhead, Keyspace, SlotGuard, ValueRef};
 
@@ -33,7 +33,16 @@ pub(super) struct Source<'a> {
     pub reader: RefCell<Reader>,
 }
 
-impl Source<'_> {
+impl<'a> Source<'a> {
+    pub fn new(
+        keyspace: &'a Keyspace,
+        guard: &'a SlotGuard<'a>,
+        extras: &'a Extras,
+        link: u64,
+    ) -> Source<'a> {
+        let (unreadable, fetched, reader) = Default::default();
+        Source { keyspace, guard, extras, link, unreadable, fetched, reader }
+    }
     fn entry(&self, key: &[u8]) -> Option<Entry<'_>> {
         self.guard.db(DB).get(key, self.keyspace.hash(key))
     }
@@ -117,9 +126,36 @@ impl Values for Target<'_, '_> {
     }
 
     fn begin_merge(&mut self, key: &[u8]) {
-        let keys = &mut *self.0.get_mut().keys;
+        let Change { keys, before, .. } = self.0.get_mut();
         let at = keys.place(key);
         keys.set_only_place(Place::new(key, KeyAhead { slot: at.slot, hash: at.hash }));
+        let has_events = keys.settings.notify_keyspace_events != 0;
+        *before = has_events.then(|| (keys.event_count(), keys.stored(key).is_some()));
+    }
+    /// The events so far name the steps of the merge. Subscribers are to hear what has happened in the other region.
+    fn end_merge(&mut self, key: &[u8], cause: Cause) {
+        let Change { keys, before, .. } = self.0.get_mut();
+        let Some((first, was_there)) = before.take() else { return };
+        match (cause, was_there, keys.stored(key).is_some()) {
+            (_, false, false) => keys.rename_events(first, |_| None),
+            (Cause::Expired | Cause::Deleted, true, false) => {
+                keys.rename_events(first, |_| None);
+                match cause {
+                    Cause::Expired => keys.event(key, notify::EXPIRED, "expired"),
+                    _ => keys.event(key, notify::GENERIC, "del"),
+                }
+            }
+            (Cause::Replaced, ..) => keys.rename_events(first, |name| (name != "persist").then_some(name)),
+            (Cause::Added, ..) => keys.rename_events(first, |name| {
+                Some(match name {
+                    "set" => "incrby",
+                    "hset" => "hincrby",
+                    "zadd" => "zincr",
+                    other => other,
+                })
+            }),
+            _ => {}
+        }
     }
     fn set(&mut self, key: &[u8], kind: Kind, name: &[u8], value: &[u8]) {
         rule_of_kind(kind).expect("it was checked").set(self.0.get_mut(), key, name, value);

@@ -21,7 +21,7 @@ pub fn take_up<E: Env>(shared: &Shared<E>, topology: &Topology) {
 pub fn adopt<E: Env>(shared: &Shared<E>, next: Option<Registry>, _closed: &GateClosed<'_>) {
     let (regions, before) = (&shared.regions.data, shared.regions.data.registry());
     log_change(before.as_deref(), next.as_ref());
-    if before.is_none() {
+    if before.is_none() && next.is_some() {
         // With regions there is one database.
         for client in shared.clients.all().iter().filter(|client| client.db.load(Ordering::Relaxed) != 0) {
             shared.tell(client, ClientMessage::Kill { is_soft: false });
@@ -41,6 +41,9 @@ fn log_change(before: Option<&Registry>, after: Option<&Registry>) {
     let name = &after.own().name;
     match after.phase {
         phase if before.is_some_and(|before| before.phase == phase) => {}
+        _ if after.is_copy() => tracing::error!(
+            "This is a copy of region {name}, for which another process speaks. It takes no writes, and changes nothing in the regions. REGION DETACH makes it a plain server with its data. If the other process is gone for good, REGION RESUME {name} takes its place"
+        ),
         Phase::Behind => tracing::error!(
             "Region {name} has lost changes that the other regions count on, or they have forgotten it. It takes no writes. To go on alone, say REGION LEAVE. To be a region again, empty it after that and say REGION JOIN"
         ),

@@ -39,9 +39,11 @@ impl Admin<'_> {
             Order::Begin => self.begin().await?,
             Order::Fault(Fault::Join(source)) => self.join(2, source).await?,
             Order::Fault(Fault::Lose(told)) => self.insist(told, "REGION FORGET asia", "no region").await?,
-            Order::Fault(Fault::Crash { region, .. } | Fault::Isolate { region, .. }) => {
-                self.wait_until_whole(region).await
-            }
+            Order::Fault(
+                Fault::Crash { region, .. }
+                | Fault::Isolate { region, .. }
+                | Fault::WrongClock { region, .. },
+            ) => self.wait_until_whole(region).await,
             Order::Fault(Fault::Save(region)) => self.operators[region].save().await,
             Order::Fault(Fault::HandOver(region)) => {
                 self.operators[region].hand_over_all().await?;
@@ -52,7 +54,13 @@ impl Admin<'_> {
                 let has_moved = self.operators[region].end_move(&mv).await?;
                 self.world.stage.coverage.borrow_mut().slot_moves += u64::from(has_moved);
             }
-            Order::Fault(Fault::Cut { .. } | Fault::Repair) => {}
+            Order::Fault(Fault::Copy(region)) => {
+                let copy = (self.world.copy.get().expect("it runs"), PORT).into();
+                self.operators[region].insist_unless(copy, "FLUSHALL", "is a copy").await?;
+                tokio::time::sleep(Duration::from_secs(2)).await;
+                self.operators[region].insist_unless(copy, "REGION LEAVE", "is a copy").await?;
+            }
+            Order::Fault(Fault::Cut { .. } | Fault::Repair | Fault::Restore { .. }) => {}
             Order::Judge => self.judge().await?,
         }
         Ok(())
@@ -121,6 +129,10 @@ impl Admin<'_> {
             // Nothing is kept that all have, also at replicas.
             operator.wait_for_info("regions", "region_ledger_unsettled", "0").await?;
             operator.wait_for_info("regions", "region_state", "online").await?;
+            // No crash or failover makes a region lose what it has sent (R6).
+            if !self.plan.faults.iter().any(|(_, fault)| matches!(fault, Fault::Restore { .. })) {
+                operator.wait_for_info("regions", "region_slots_refilled", "0").await?;
+            }
             if self.plan.everything.is_some() {
                 operator.check(None).await;
                 world.workloads[region].pause();

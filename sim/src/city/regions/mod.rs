@@ -4,6 +4,7 @@
 //! At the end all regions must hold the same, sums must be exact, and what an in-sync class has acknowledged in one must be in all.
 
 mod admin;
+mod files;
 mod plan;
 mod run;
 mod tally;

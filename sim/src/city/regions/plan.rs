@@ -62,6 +62,22 @@ pub enum Fault {
     Join(usize),
     /// The third region is gone for good, and this one is told to forget it.
     Lose(usize),
+    /// A single server is started a second time, from a copy of its files, and is told FLUSHALL.
+    #[doc(hidden)]
+    Copy(usize),
+    /// A single server ends, and starts from the files that it had so long ago. `None`: it has lost its data.
+    #[doc(hidden)]
+    Restore {
+        region: usize,
+        age_ms: Option<u64>,
+    },
+    /// For a while the clocks of a region are so far ahead.
+    #[doc(hidden)]
+    WrongClock {
+        region: usize,
+        ahead_ms: i64,
+        restarts: bool,
+    },
 }
 
 impl Plan {
@@ -90,7 +106,11 @@ impl Plan {
                 save_delay_us: drawn.save_delay_us.min(1000),
                 ..drawn
             }),
-            faults: faults(&mut rng, &regions),
+            faults: [
+                faults(&mut rng, &regions),
+                if has_everything { Vec::new() } else { mishaps(&mut rng, &regions) },
+            ]
+            .concat(),
             regions,
             is_told: false,
             mutation: None,
@@ -126,5 +146,23 @@ fn faults(rng: &mut Rng, regions: &[Region]) -> Vec<(u64, Fault)> {
         all.push((gap_ms + rng.below(1000), fault));
     }
     all.push((1000, Fault::Repair));
+    all
+}
+
+/// What operators and machines do to a region as a whole. The workload of everything cannot follow these.
+fn mishaps(rng: &mut Rng, regions: &[Region]) -> Vec<(u64, Fault)> {
+    const YEAR_MS: i64 = 365 * 86_400_000;
+    let (region, mut all) = (rng.below(2) as usize, Vec::new());
+    let ahead_ms = [YEAR_MS, -YEAR_MS, 30_000][rng.below(3) as usize];
+    // The links are back by then, and the regions have compared their clocks.
+    all.push((15_000, Fault::WrongClock { region, ahead_ms, restarts: rng.chance(500) }));
+    if let Some(single) = [region, 1 - region].into_iter().find(|region| regions[*region].shards == 0) {
+        all.push((8000, Fault::Copy(single)));
+        if regions.len() == 2 && rng.chance(500) {
+            all.push((100, Fault::Cut { from: 0, to: 1, is_one_way: false }));
+        }
+        let age_ms = [None, Some(50), Some(4000)][rng.below(3) as usize];
+        all.extend([(rng.below(500), Fault::Restore { region: single, age_ms }), (1000, Fault::Repair)]);
+    }
     all
 }

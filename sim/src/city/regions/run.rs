@@ -1,12 +1,14 @@
 //! One run: the hosts, the clients, and the faults in their order.
 
 use super::admin::administer;
+use super::files::Files;
 use super::plan::{Fault, Plan, Region};
 use super::tally::Tally;
 use crate::city::env::SimEnv;
 use crate::city::run::{NODE_TIMEOUT_MS, ROUTER_PORT, Stage, host, name, single_server};
 use crate::city::{Durability, Everything};
 use gossip::rng::Rng;
+use node::Env;
 use std::cell::{Cell, RefCell};
 use std::net::IpAddr;
 use std::ops::Range;
@@ -49,6 +51,8 @@ pub(super) struct World {
     /// The regions in which clients write.
     pub members: RefCell<Vec<usize>>,
     pub order: Cell<Option<Order>>,
+    /// Where a copy of a region runs.
+    pub copy: Cell<Option<IpAddr>>,
 }
 
 impl World {
@@ -98,6 +102,7 @@ pub fn run(plan: &Plan) -> Report {
         tally: Tally::default(),
         members: Default::default(),
         order: Cell::new(None),
+        copy: Cell::new(None),
     });
     add_clients(&mut sim, plan, &world);
     Director { sim: &mut sim, plan, world: &world, envs, hosts }.direct();
@@ -191,6 +196,7 @@ impl Director<'_, '_> {
             self.pass(*gap_ms, || false);
             self.strike(*fault);
             self.order(Order::Fault(*fault));
+            self.world.copy.take().into_iter().for_each(|copy| self.sim.crash(copy));
         }
         self.order(Order::Judge);
     }
@@ -239,8 +245,44 @@ impl Director<'_, '_> {
                 self.pass(2000, || false);
                 self.world.tally.doubt(2);
             }
+            Fault::Copy(region) => {
+                let (number, files) = (self.envs.len(), self.files_of(region));
+                let env = SimEnv::new(self.plan.seed + 1, 0, 0);
+                files.restore(&*env.disk()).expect("the disk has no faults");
+                host(
+                    self.sim,
+                    number,
+                    env,
+                    directives(self.plan, &self.plan.regions[region]),
+                    self.world.stage.clone(),
+                );
+                self.world.copy.set(Some(self.sim.lookup(name(number))));
+            }
+            Fault::Restore { region, age_ms } => {
+                let (number, files) = (self.hosts[region].start, self.files_of(region));
+                self.pass(age_ms.unwrap_or(0), || false);
+                self.sim.crash(name(number));
+                let files = if age_ms.is_some() { files } else { files.without_data() };
+                files.restore(&*self.envs[number].disk()).expect("the disk has no faults");
+                // Its client has its last replies by then.
+                self.pass(100, || false);
+                self.world.tally.doubt(region);
+                self.sim.bounce(name(number));
+            }
+            Fault::WrongClock { region, ahead_ms, restarts } => {
+                self.hosts[region].clone().for_each(|i| self.envs[i].shift_clock(ahead_ms));
+                if restarts {
+                    self.strike(Fault::Crash { region, node: 0, down_ms: 10 });
+                }
+                self.pass(5000, || false);
+                self.hosts[region].clone().for_each(|i| self.envs[i].shift_clock(-ahead_ms));
+            }
             Fault::MoveSlots(_) | Fault::HandOver(_) | Fault::Save(_) | Fault::Join(_) => {}
         }
+    }
+
+    fn files_of(&self, region: usize) -> Files {
+        Files::of(&*self.envs[self.hosts[region].start].disk()).expect("the disk has no faults")
     }
 
     fn doubt_if_async(&self, region: usize) {

@@ -60,7 +60,17 @@ fn set(cx: &mut Cx) -> Result<(), Error> {
         false => {
             let budget = cx.keys.budget();
             budget.allow_for(old.as_ref().map_or(0, Json::bytes));
-            set_within(old.as_ref(), &path, Writer::parse(cx.args[3]).map_err(error)?.root(), only, &budget)?
+            let update = set_within(
+                old.as_ref(),
+                &path,
+                Writer::parse(cx.args[3]).map_err(error)?.root(),
+                only,
+                &budget,
+            )?;
+            if let Some(old) = old.as_ref().filter(|_| update.is_some() && cx.keys.regions.is_some()) {
+                cx.keys.note_set(cx.args[1], &find(&path, old, &budget)?);
+            }
+            update
         }
     };
     conclude(cx, old, update, "json.set")

@@ -234,6 +234,9 @@ fn persist(cx: &mut Cx) -> Result<(), Error> {
     if has_expiry {
         cx.keys.set_expire(key, None);
         cx.keys.changed(key, notify::GENERIC, "persist");
+    } else {
+        // It wins against an earlier EXPIRE in another region.
+        cx.keys.note_opening(key, crate::keys::notes::Opening::Expiry);
     }
     cx.out.int(has_expiry as i64);
     Ok(())

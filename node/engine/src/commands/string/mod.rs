@@ -478,7 +478,7 @@ fn append(cx: &mut Cx) -> Result<(), Error> {
     let len = old.unwrap_or(0) + tail.len();
     check_length(cx, len)?;
     match old {
-        None => cx.keys.store_str(key, tail, Expiry::None),
+        None => cx.keys.store_str(key, tail, Expiry::Keep),
         Some(_) => cx.keys.append_str(key, tail)?,
     }
     cx.keys.changed(key, notify::STRING, "append");

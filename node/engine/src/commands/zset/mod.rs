@@ -120,17 +120,24 @@ impl Add {
     /// Adds `pairs` to the set at argument 1.
     pub fn run(self, cx: &mut Cx, pairs: &[(f64, &[u8])]) -> Result<Added, Error> {
         let (key, thresholds) = (cx.args[1], &cx.settings.thresholds);
-        match pairs {
-            [(_, member)] if self.is_increment => cx.keys.will_add(key, member)?,
-            _ => cx.keys.will_change(key, pairs.iter().map(|(_, member)| member))?,
+        if let ([(_, member)], true) = (pairs, self.is_increment) {
+            cx.keys.will_add(key, member)?;
         }
+        // For other regions a score is written also if the member had it.
+        let (notes_members, mut written) = (cx.keys.regions.is_some() && !self.is_increment, Vec::new());
         let done = cx.keys.update_or_new(key, |set: &mut ZSet| {
             let mut done = Added::default();
             for (score, member) in pairs {
                 self.apply(set, member, *score, thresholds, &mut done)?;
+                if notes_members && done.score.is_some() {
+                    written.push(member);
+                }
             }
             Ok(done)
         })??;
+        if notes_members {
+            cx.keys.note_written(key, written);
+        }
         if done.new + done.changed > 0 {
             let event = if self.is_increment { "zincr" } else { "zadd" };
             changed(cx.keys, key, notify::ZSET, event, done.new + done.changed);

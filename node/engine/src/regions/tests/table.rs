@@ -38,6 +38,23 @@ fn writes_that_have_not_seen_each_other_are_merged() {
         ("RPUSH k a b c", "LPOP k", "LSET k 1 B; LINSERT k BEFORE c x", "LRANGE k 0 -1", "B x c"),
         ("SET k 1", "SET other 1", "FLUSHALL", "KEYS *", "other"),
         ("", "SADD k m", "SET k v", "TYPE k", "+string"),
+        ("ZADD k 1 m", "ZADD k 2 m", "ZADD k 1 m", "ZSCORE k m", "1"),
+        (
+            "ZADD k 1 m",
+            "ZADD k 2 m",
+            "ZADD k NX 1 m; ZADD k GT 1 m; ZADD k XX 1 other",
+            "ZRANGE k 0 -1 WITHSCORES",
+            "m 2",
+        ),
+        ("GEOADD k 1 1 m", "GEOADD k 2 2 m", "GEOADD k 1 1 m", "GEOHASH k m", "s00twy01mt0"),
+        (
+            r#"JSON.SET k $ '{"a":1,"b":{"c":[1]},"d":1}'"#,
+            "JSON.SET k $.a 2; JSON.SET k $.b.c 2; JSON.SET k $.d 2",
+            "JSON.SET k $.a 1; JSON.SET k $.b.c[0] 1",
+            "JSON.GET k",
+            r#"{"a":1,"b":{"c":[1]},"d":2}"#,
+        ),
+        ("SET k a", "EXPIRE k 900", "PERSIST k", "TTL k", ":-1"),
     ] {
         assert_eq!(outcome(before, here, there, question), expected, "{here} beside {there}");
     }
@@ -124,4 +141,26 @@ fn a_batch_that_does_not_belong_here_changes_nothing() {
     world.wait(0);
     world.runner(1).now_ms += 1000;
     world.settle("it is due");
+}
+
+#[test]
+fn who_adds_to_a_key_that_it_has_not_heard_of_leaves_its_expiry_time() {
+    let lines = [
+        "INCR k",
+        "APPEND k a",
+        "SETBIT k 1 1",
+        "PFADD k a",
+        "HSET k f 1",
+        "SADD k m",
+        "ZADD k 1 m",
+        "RPUSH k e",
+        "XADD k * f v",
+        "BF.ADD k e",
+        "TS.ADD k 1 1",
+        "ARSET k 0 v",
+        "VADD k VALUES 1 1 e",
+    ];
+    for line in lines {
+        assert_eq!(outcome("", &format!("{line}; EXPIRE k 900"), line, "TTL k"), ":900", "{line}");
+    }
 }

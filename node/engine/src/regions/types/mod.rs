@@ -152,6 +152,8 @@ pub(super) struct Change<'a, 'g> {
     /// The names of samples that a retention has passed.
     pub dropped: Vec<[u8; 8]>,
     pub graphs: graph::Arrivals,
+    /// Before the merge of a key: the number of events, and whether the key was there. `None`: no events are sent.
+    pub before: Option<(usize, bool)>,
 }
 
 impl<'a, 'g> Change<'a, 'g> {
@@ -165,6 +167,7 @@ impl<'a, 'g> Change<'a, 'g> {
             stale: None,
             dropped: Vec::new(),
             graphs: Default::default(),
+            before: None,
         }
     }
 

@@ -4,6 +4,7 @@ use super::child;
 use super::places::{self, Edit, Node, Place, Places, members_of};
 use regions::Extras;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use storage::value::json::{Item, Json, Members};
 
 /// Names of items.
@@ -12,12 +13,22 @@ pub(in crate::regions) struct Difference {
     pub written: Vec<Vec<u8>>,
     pub removed: Vec<Vec<u8>>,
     edits: Vec<Edit>,
+    /// The bytes of the old document's values that count as written in any case. They are in order, and none is within another.
+    set: Vec<Range<usize>>,
 }
 
 impl Difference {
     /// Also gives the members of `new` their places.
-    pub fn of(old: &Json, new: &Json, key: &[u8], extras: &mut Extras) -> Difference {
-        let (places, mut all) = (Places::of(extras, key), Difference::default());
+    pub fn of(
+        old: &Json,
+        new: &Json,
+        mut set: Vec<Range<usize>>,
+        key: &[u8],
+        extras: &mut Extras,
+    ) -> Difference {
+        set.sort_by_key(|bytes| bytes.start);
+        set.dedup_by(|later, earlier| later.end <= earlier.end);
+        let (places, mut all) = (Places::of(extras, key), Difference { set, ..Difference::default() });
         let place = all.node(places, b"", Some(places.root(old)), new.root(), 0);
         all.edits.push(places::root_edit(place.is_implied));
         places::carry_out(&all.edits, key, extras);
@@ -33,7 +44,7 @@ impl Difference {
         new: Item<'_>,
         rank: u64,
     ) -> Place {
-        if let Some(old) = old.filter(|old| is_untouched(old, new, rank)) {
+        if let Some(old) = old.filter(|old| self.is_untouched(old, new, rank)) {
             return old.place;
         }
         let (object, members) = (old.filter(|old| old.members().is_some()), members_of(new));
@@ -41,7 +52,7 @@ impl Difference {
             (None, None) => old.value.to_text() == new.to_text(),
             (object, members) => object.is_some() && members.is_some(),
         };
-        if !old.is_some_and(|old| old.place == Place::at(rank) && has_value(&old)) {
+        if !old.is_some_and(|old| old.place == Place::at(rank) && has_value(&old) && !self.is_set(&old)) {
             self.written.push(path.to_vec());
         }
         match (object, members) {
@@ -63,7 +74,7 @@ impl Difference {
             let last = row.last().map(|(name, place)| (place.rank, *name));
             let kept = old.map(|old| old.place.rank).filter(|rank| Some((*rank, name)) > last);
             let rank = kept.unwrap_or(last.map_or(1, |(rank, _)| rank + 1));
-            row.push(match old.filter(|old| is_untouched(old, value, rank)) {
+            row.push(match old.filter(|old| self.is_untouched(old, value, rank)) {
                 Some(old) => (name, old.place),
                 None => (name, self.node(places, &child(path, name), old, value, rank)),
             });
@@ -83,8 +94,17 @@ impl Difference {
         self.removed[first..].reverse();
         places.forget_within(path, &mut self.edits);
     }
-}
 
-fn is_untouched(old: &Node<'_>, new: Item<'_>, rank: u64) -> bool {
-    old.place.rank == rank && old.value.as_bytes() == new.as_bytes()
+    /// The first of `set` that has a part of a value.
+    fn set_at(&self, old: &Node<'_>) -> Option<&Range<usize>> {
+        let first = self.set.get(self.set.partition_point(|bytes| bytes.end <= old.value.at()));
+        first.filter(|bytes| bytes.start < old.value.at() + old.value.as_bytes().len())
+    }
+    /// An object is not written by a write of its member. An array is, by one of its element.
+    fn is_set(&self, old: &Node<'_>) -> bool {
+        self.set_at(old).is_some_and(|bytes| bytes.start <= old.value.at() || old.members().is_none())
+    }
+    fn is_untouched(&self, old: &Node<'_>, new: Item<'_>, rank: u64) -> bool {
+        old.place.rank == rank && old.value.as_bytes() == new.as_bytes() && self.set_at(old).is_none()
+    }
 }

@@ -1,0 +1,61 @@
+//! `region set`: CONFIG SET at all nodes of all regions.
+
+use super::others::Others;
+use super::primaries::Primaries;
+use super::status::Status;
+use crate::client::{Address, Client};
+use crate::cluster::nodes::{call, connect, describe, field, text};
+use crate::cluster::output::Output;
+use crate::cluster::{AdminError, Result};
+
+pub fn run(own: Primaries, others: &Others, directive: &str, value: &str, out: &Output) -> Result<()> {
+    let status = Status::of_all(&own)?;
+    if status.state == "copy" {
+        return Err(AdminError::Refused(format!(
+            "This is a copy of region {}. Nothing was set",
+            status.name
+        )));
+    }
+    let mut regions = others.load(&status, &own.login)?;
+    regions.insert(0, (status.name, Ok(own)));
+    let mut nodes = Vec::new();
+    for (name, primaries) in regions {
+        let clients = primaries.and_then(|primaries| connect_all(&name, &primaries));
+        let unasked = |error: AdminError| {
+            AdminError::Refused(format!(
+                "Nothing was set, since region {name} cannot be asked: {}",
+                error.reason()
+            ))
+        };
+        nodes.extend(clients.map_err(unasked)?);
+    }
+    let count = nodes.len();
+    for (done, client) in nodes.iter_mut().enumerate() {
+        call(client, &["CONFIG", "SET", directive, value]).map_err(|error| {
+            AdminError::Refused(format!("{done} of {count} nodes have the new value: {}", error.reason()))
+        })?;
+    }
+    out.set("nodes", count);
+    out.done(format!("{count} nodes have the new value. Put it into their configuration files too."));
+    Ok(())
+}
+
+/// To all nodes of a cluster, or to a single server and its replicas.
+fn connect_all(name: &str, primaries: &Primaries) -> Result<Vec<Client>> {
+    let (found, mut first) = (Status::of_all(primaries)?.name, primaries.any()?);
+    if found != name {
+        return Err(AdminError::Refused(format!("region {found} answers at its address")));
+    }
+    let addresses: Vec<Address> = match primaries.all[0].id.is_empty() {
+        true => replicas(&text(&mut first, &["INFO", "replication"])?).chain([first.address]).collect(),
+        false => describe(&mut first)?.into_iter().map(|node| node.address).collect(),
+    };
+    addresses.iter().map(|address| connect(address, &primaries.login)).collect()
+}
+
+fn replicas(info: &str) -> impl Iterator<Item = Address> {
+    (0..).map_while(|number| field(info, &format!("slave{number}"))).filter_map(|line| {
+        let part = |name: &str| line.split(',').find_map(|part| part.strip_prefix(name));
+        Some(Address { host: part("ip=")?.into(), port: part("port=")?.parse().ok()? })
+    })
+}

@@ -1,0 +1,100 @@
+//! The slots of this node that have lost data, on their way to being filled again (R28 of the crate `regions`).
+//!
+//! It is not stored. After a restart the positions of the other regions show the same losses again.
+
+use proto::{Slot, lock};
+use regions::{Region, Stamp, Tenure};
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+/// See the module's head.
+#[derive(Default)]
+pub struct Losses {
+    slots: Mutex<BTreeMap<Slot, Loss>>,
+    /// Of all of them, and of those that are closed.
+    count: AtomicUsize,
+    closed: AtomicUsize,
+    /// Since the node has started.
+    refilled: AtomicUsize,
+}
+
+#[derive(Clone)]
+pub struct Loss {
+    pub stage: Stage,
+    /// The region that is to fill the slot: of those that were asked, it has most of this region's changes.
+    pub source: Region,
+    /// How far it has them.
+    pub position: Stamp,
+    /// The slot's tenure before it was emptied.
+    pub(super) tenure: Option<Tenure>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Stage {
+    /// The slot sends nothing any more.
+    Noticed,
+    /// Commands on it are refused.
+    Closed,
+    /// The source has adopted its changes, and may fill it.
+    HandedIn,
+}
+
+impl Losses {
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.count.load(Relaxed) == 0
+    }
+    #[inline]
+    pub(super) fn has_closed(&self) -> bool {
+        self.closed.load(Relaxed) > 0
+    }
+    #[inline]
+    pub fn stage(&self, slot: Slot) -> Option<Stage> {
+        if self.is_empty() { None } else { lock(&self.slots).get(&slot).map(|loss| loss.stage) }
+    }
+    pub fn refilled(&self) -> usize {
+        self.refilled.load(Relaxed)
+    }
+    /// The slots at a stage, each with its source and that region's position.
+    pub fn at(&self, stage: Stage) -> Vec<(Slot, Region, Stamp)> {
+        let slots = lock(&self.slots);
+        let at_stage = slots.iter().filter(|(_, loss)| loss.stage == stage);
+        at_stage.map(|(slot, loss)| (*slot, loss.source, loss.position)).collect()
+    }
+
+    /// A region has what the slot has lost.
+    pub(super) fn notice(&self, slot: Slot, source: Region, position: Stamp) {
+        let mut slots = lock(&self.slots);
+        let loss =
+            slots.entry(slot).or_insert(Loss { stage: Stage::Noticed, source, position, tenure: None });
+        if loss.stage != Stage::HandedIn && position > loss.position {
+            (loss.source, loss.position) = (source, position);
+        }
+        self.count.store(slots.len(), Relaxed);
+    }
+
+    /// Changes all of them, and drops those for which `keep` is false. Slots are closed only under the exclusive global lock.
+    pub fn retain(&self, mut keep: impl FnMut(Slot, &mut Loss) -> bool) {
+        let mut slots = lock(&self.slots);
+        slots.retain(|slot, loss| keep(*slot, loss));
+        self.count.store(slots.len(), Relaxed);
+        self.closed.store(slots.values().filter(|loss| loss.stage >= Stage::Closed).count(), Relaxed);
+    }
+
+    /// The slot is about to be emptied, maybe not for the first time.
+    pub(super) fn keep_tenure(&self, slot: Slot, tenure: &Tenure) {
+        if let Some(loss) = lock(&self.slots).get_mut(&slot) {
+            loss.tenure.get_or_insert_with(|| tenure.clone());
+        }
+    }
+    /// The slot is filled.
+    pub(super) fn end(&self, slot: Slot) -> Option<Loss> {
+        let mut slots = lock(&self.slots);
+        let loss = slots.remove(&slot)?;
+        self.count.store(slots.len(), Relaxed);
+        self.refilled.fetch_add(1, Relaxed);
+        self.closed.fetch_sub(usize::from(loss.stage >= Stage::Closed), Relaxed);
+        Some(loss)
+    }
+}

@@ -1,0 +1,59 @@
+//! REGION HOME: what a node of another region says on a connection that brings its clients' commands. See `regions/home.rs`.
+
+use crate::env::Env;
+use crate::worker::host::HostCx;
+use engine::execute::session::Face;
+use engine::{Error, HostOutcome};
+use regions::Region;
+
+/// What the other region sends beside its client's commands. Scripts can call none of these.
+const OWN_RIGHTS: [&[u8]; 6] = [b"+region|home", b"+multi", b"+exec", b"+watch", b"+eval", b"+eval_ro"];
+
+/// `REGION HOME [MARK | ROUTE rule... | SYNC region]`
+pub(super) fn run<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
+    match cx.args.len() {
+        2 => {}
+        // Commands that did not run are then answered as for a router.
+        3 if cx.is_word(2, "MARK") => cx.session.marks_refusals = true,
+        4 if cx.is_word(2, "SYNC") => return sync(cx),
+        _ if cx.is_word(2, "ROUTE") => route(cx)?,
+        _ => return Err(Error::Syntax),
+    }
+    cx.session.is_from_region = true;
+    cx.ok()
+}
+
+/// From now on a cluster is one server to this connection, and its user has no more rights than the rules allow.
+fn route<E: Env>(cx: &mut HostCx<E>) -> Result<(), Error> {
+    if let Some(user) = cx.session.user().cloned().filter(|_| cx.args.len() > 3) {
+        if user.limits().is_some() {
+            return Err(Error::text("NOPERM This connection has its limits already"));
+        }
+        let rules = crate::acl::change::rules(cx.shared());
+        let mut limits = rules.new_user(&user.name);
+        rules
+            .apply_all(&mut limits, &[&cx.args[3..], &OWN_RIGHTS].concat())
+            .map_err(|text| Error::err(&text))?;
+        cx.session.set_user(Some(user.within(limits.into())), true);
+    }
+    if cx.host.batch_state.settings.is_cluster {
+        cx.connection().routed_as_home.get_or_init(Box::default);
+        (cx.session.face, cx.session.has_router, cx.session.is_readonly) = (Face::OneServer, true, false);
+    } else {
+        cx.session.marks_refusals = true;
+    }
+    Ok(())
+}
+
+/// Answers when that region has all that this one has written by now.
+fn sync<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
+    let region = u8::try_from(cx.int(3)?).ok().and_then(Region::new).ok_or(Error::NotInteger)?;
+    let user = cx.session.user().map_or(engine::acl::DEFAULT, |user| &user.name).to_vec();
+    let (user, reply, shared) =
+        (Some(user).filter(|_| cx.session.face != Face::Hop), cx.pending_reply(), cx.shared().clone());
+    cx.shared().regions.spawn(move || async move {
+        crate::regions::wait::sync(&shared, region, user).await;
+        reply.answer(|out| out.ok());
+    });
+    Ok(HostOutcome::Later)
+}

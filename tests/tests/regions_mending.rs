@@ -1,0 +1,150 @@
+//! A region that has lost data is filled again by the others, and no limit of memory stops a link.
+
+use tests::regions::{self, rest, settle, status, tool, tool_fails, wait_for_link};
+use tests::{Cluster, Server, eventually, eventually_or};
+
+fn write(server: &Server, lines: &[&str]) {
+    let mut client = server.client();
+    lines.iter().for_each(|line| _ = client.ok(line));
+}
+
+fn all_come_to(servers: &[&Server], question: &str, answer: &str) {
+    for server in servers {
+        let is_so = || server.run(question) == answer && status(server, "state") == "online";
+        eventually_or(question, is_so, || format!("{}\n{}", server.run(question), server.log()));
+    }
+}
+
+#[test]
+fn a_region_with_an_old_file_gets_what_it_has_lost_and_keeps_what_it_has_taken_since() {
+    let [eu, mut us] = regions::start(&[]);
+    write(
+        &us,
+        &[
+            "INCRBY count 3",
+            "MSET gone 1 stale old",
+            "RPUSH list a",
+            "SAVE",
+            "INCRBY count 4",
+            "SET stale new",
+            "RPUSH list b",
+        ],
+    );
+    write(&eu, &["SET theirs 1"]);
+    settle(&[&eu, &us], 1);
+    rest(&[&eu, &us]);
+    us.kill();
+    eu.freeze();
+    us.start_again();
+    write(&us, &["INCRBY count 10", "DEL gone", "RPUSH list c", "SET own 1"]);
+    eu.signal(libc::SIGCONT);
+    all_come_to(&[&us, &eu], "MGET count gone stale own theirs", "17 (nil) new 1 1");
+    all_come_to(&[&us, &eu], "LLEN list", "3");
+    write(&us, &["INCR count"]);
+    all_come_to(&[&eu], "GET count", "18");
+    assert_eq!(status(&us, "number"), "1");
+}
+
+#[test]
+fn a_server_that_comes_back_empty_gets_keys_that_are_older_than_the_regions_and_serves_who_waits() {
+    let [mut eu, us] = [(); 2].map(|()| Server::shoal(&["--save", ""]));
+    write(&eu, &["SET old 1", "RPUSH jobs first"]);
+    regions::unite(&[&eu, &us]);
+    settle(&[&eu, &us], 1);
+    eu.kill();
+    us.freeze();
+    eu.start_again();
+    let mut waiter = eu.client();
+    waiter.send(&["BLPOP", "jobs", "0"]).unwrap();
+    eventually("it waits", || eu.info("blocked_clients") == "1");
+    us.signal(libc::SIGCONT);
+    assert!(waiter.receive_text().contains("first"));
+    all_come_to(&[&eu, &us], "KEYS *", "old");
+}
+
+#[test]
+fn of_three_regions_that_lose_data_at_once_the_latest_fills_the_others() {
+    let mut all = regions::start::<3>(&[]);
+    for (at, server) in all.iter().enumerate() {
+        write(server, &[&format!("SADD {{k}}set {at}"), "INCR {k}count"]);
+        settle(&all.each_ref(), 2);
+        rest(&all.each_ref());
+        write(server, &["SAVE"]);
+    }
+    all.iter_mut().for_each(Server::kill);
+    all.iter_mut().for_each(Server::start_again);
+    all_come_to(&all.each_ref(), "SORT {k}set", "0 1 2");
+    all_come_to(&all.each_ref(), "GET {k}count", "3");
+}
+
+#[test]
+fn a_shard_that_has_lost_its_data_stops_no_other() {
+    let ([eu], mut us) =
+        (regions::start(&[]), Cluster::new().shards(2).args(&["--save", "", "--appendonly", "no"]).start());
+    regions::join(&us[0].server, "us", &eu);
+    write(&eu, &["MSET a 1 b 2"]);
+    settle(&[&eu, &us[0].server, &us[1].server], 1);
+    rest(&[&eu, &us[0].server, &us[1].server]);
+    us[1].server.kill();
+    us[1].start_again();
+    all_come_to(&[&us[1].server], "GET a", "1");
+    us[0].insist("INCR b");
+    all_come_to(&[&eu], "MGET a b", "1 3");
+    assert_eq!([&us[0], &us[1]].map(|node| status(&node.server, "slots_refilled")), ["0", "1"]);
+}
+
+#[test]
+fn a_new_server_takes_the_place_and_the_number_of_a_lost_region() {
+    let ([eu, mut us], next) = (regions::start(&[]), Server::shoal(&["--save", ""]));
+    write(&us, &["INCRBY count 3"]);
+    settle(&[&us, &eu], 1);
+    let join = ["join", "us", &format!("127.0.0.1:{}", eu.port), "--replace"];
+    assert!(tool_fails(&next, &join).contains("and it runs"));
+    us.kill();
+    assert!(tool_fails(&next, &join[..3]).contains("join with REPLACE"));
+    tool(&next, &join);
+    write(&next, &["INCR count"]);
+    all_come_to(&[&eu, &next], "GET count", "4");
+    assert_eq!(status(&next, "number"), "1");
+}
+
+#[test]
+fn a_region_without_room_cannot_join_and_a_full_one_takes_all_changes() {
+    let ([eu], us) = (
+        regions::start(&[]),
+        Server::shoal(&["--save", "", "--maxmemory", "5mb", "--proto-max-bulk-len", "1mb"]),
+    );
+    write(&eu, &["SETRANGE large 6000000 x"]);
+    let refusal = tool_fails(&us, &["join", "us", &format!("127.0.0.1:{}", eu.port)]);
+    assert!(refusal.contains("its maxmemory is 5.00M"), "{refusal}");
+    write(&eu, &["DEL large"]);
+    regions::join(&us, "us", &eu);
+    write(&eu, &[&format!("SET large {}", "x".repeat(6_000_000))]);
+    settle(&[&eu], 1);
+    assert!(us.run("SET k v").starts_with("OOM"));
+    write(&eu, &["DEL large"]);
+    settle(&[&eu], 1);
+    eventually("it has room", || us.run("SET k v") == "OK");
+}
+
+#[test]
+fn counters_give_their_records_back() {
+    let [eu, us] = regions::start(&[]);
+    (0..100).for_each(|player| {
+        [&eu, &us].into_iter().for_each(|server| write(server, &[&format!("ZINCRBY board 1.5 {player}")]))
+    });
+    settle(&[&eu, &us], 1);
+    eventually("no record is left", || [&eu, &us].iter().all(|server| status(server, "ledger_items") == "0"));
+    write(&us, &["ZINCRBY board 1 7"]);
+    all_come_to(&[&eu, &us], "ZSCORE board 7", "4");
+}
+
+#[test]
+fn the_receiving_region_tells_that_changes_are_missing() {
+    let [eu, us] = regions::start(&[]);
+    wait_for_link(&us, "eu", "online");
+    tool(&eu, &["pause", "us"]);
+    eventually("it says so", || regions::link(&us, "eu", "missing_ms") != "0");
+    tool(&eu, &["resume", "us"]);
+    eventually("they arrive", || regions::link(&us, "eu", "missing_ms") == "0");
+}
