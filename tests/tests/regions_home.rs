@@ -99,6 +99,8 @@ fn a_home_that_is_out_of_reach_is_an_error_for_its_keys_alone() {
     assert!(limited.run("DEL eu:lock").starts_with("NOPERM"));
     eu.kill();
     wait_for_link(&us, "eu", "unreachable");
+    us.client().ok("CONFIG SET router-hold 200");
+    assert_eq!(us.run("BLPOP eu:jobs 0.3"), "(nil)");
     let refusal = us.run("DEL eu:lock");
     assert!(refusal.starts_with("HOMEDOWN The home of this key, region eu, cannot be reached"), "{refusal}");
     assert_eq!(["GET eu:lock", "INCR us:n", "INCR n"].map(|line| us.run(line)), ["held", "1", "1"]);
@@ -223,4 +225,23 @@ fn messages_of_some_channels_reach_each_region_once_and_behind_the_changes_befor
             );
         }
     }
+}
+
+#[test]
+fn commands_wait_for_a_home_that_comes_back() {
+    let [eu, us] = pair();
+    let (mut waiter, mut writer) = (us.client(), us.client());
+    waiter.send(&["BLPOP", "eu:jobs", "0"]).unwrap();
+    eventually("it waits in the home", || eu.info("blocked_clients") == "1");
+    us.client().ok("REGION PAUSE eu");
+    assert!(waiter.receive().is_err(), "nobody knows whether an element was on its way");
+    eventually("nobody waits", || eu.info("blocked_clients") == "0");
+    let mut waiter = us.client();
+    waiter.send(&["BLPOP", "eu:jobs", "0"]).unwrap();
+    writer.send(&["RPUSH", "eu:jobs", "first"]).unwrap();
+    eventually("both are held", || {
+        us.run("CLIENT LIST").contains("cmd=rpush") && us.run("CLIENT LIST").contains("cmd=blpop")
+    });
+    us.client().ok("REGION RESUME eu");
+    assert_eq!([writer.receive_text(), waiter.receive_text()], ["1", "eu:jobs first"]);
 }

@@ -148,3 +148,33 @@ fn the_receiving_region_tells_that_changes_are_missing() {
     tool(&eu, &["resume", "us"]);
     eventually("they arrive", || regions::link(&us, "eu", "missing_ms") == "0");
 }
+
+#[test]
+fn what_has_expired_in_an_old_file_stays_where_it_was_prolonged() {
+    let [eu, mut us] = regions::start(&[]);
+    write(
+        &us,
+        &[
+            "HSET h f v g w",
+            "SET k v",
+            "MULTI",
+            "HPEXPIRE h 1500 FIELDS 1 f",
+            "PEXPIRE k 1500",
+            "SET clock 1 PX 1500",
+            "EXEC",
+            "SAVE",
+        ],
+    );
+    write(&us, &["HSET h f new", "SET k new"]);
+    settle(&[&us, &eu], 1);
+    rest(&[&eu, &us]);
+    eventually("the time has come", || eu.run("EXISTS clock") == "0");
+    us.kill();
+    eu.freeze();
+    us.start_again();
+    assert_eq!([us.run("HMGET h f g"), us.run("GET k")], ["(nil) w", "(nil)"]);
+    us.run("HDEL h other");
+    eu.signal(libc::SIGCONT);
+    all_come_to(&[&us, &eu], "HMGET h f g", "new w");
+    all_come_to(&[&us, &eu], "GET k", "new");
+}

@@ -278,8 +278,10 @@ fn publish<E: Env>(cx: &mut HostCx<E>, space: Space) -> Outcome {
         return Err(Error::text("ERR A message in a cluster must be shorter than 4 GiB"));
     }
     let receivers = shared.try_publish(space, channel, message)? as i64;
-    let is_passed_on = cx.session.is_primary_link || cx.session.is_region_link && !cx.session.is_from_region;
-    if space == Space::Channel && !is_passed_on {
+    // What is published at a single server's replica does not even reach its primary.
+    let stays_here = !is_cluster && cx.host.batch_state.status.is_replica
+        || cx.session.is_region_link && !cx.session.is_from_region;
+    if space == Space::Channel && !stays_here {
         crate::regions::messages::offer(
             shared,
             &cx.host.batch_state.settings.regions.channels,

@@ -45,6 +45,10 @@ pub(crate) async fn take_up<E: Env>(shared: &Shared<E>) {
         kept.phase = Phase::Behind;
     }
     if let Some(loaded) = loaded {
+        // It may have been behind for lack of these data.
+        if kept.phase == Phase::Behind && !kept.is_copy() {
+            kept.phase = loaded.phase;
+        }
         // A replica writes no file, so the data may know more.
         kept.regions.extend(
             loaded

@@ -8,10 +8,12 @@
 use super::directory::{self, own_slots};
 use super::state::{Errands, Sender};
 use super::{SILENCE, hello};
+use crate::client::inbox::ClientMessage;
 use crate::env::Env;
 use crate::peer::{Connection, LinkEnd};
 use crate::shared::Shared;
 use engine::Session;
+use engine::execute::away::wait_of;
 use engine::regions::home::Purpose;
 use engine::regions::{Errand, NO_REGION};
 use engine::spec::flag;
@@ -61,7 +63,11 @@ struct Lines<E: Env> {
 
 /// Why commands get no reply from their home.
 enum Failure {
-    /// What is to be said of the home.
+    /// Nothing was sent, and the line may come back. With the reason.
+    Unreachable(String),
+    /// They may have run.
+    Lost(String),
+    /// What else is to be said of the home.
     Down(String),
     /// The whole error.
     Refused(String),
@@ -97,11 +103,18 @@ pub async fn serve<E: Env>(shared: Arc<Shared<E>>, mut errands: Errands<E::Socke
                 sender: &sender,
                 replies: Vec::new(),
             };
-            let error = match trip.run().await {
+            let down = |why: String| format!("HOMEDOWN The home of this key, region {}, {why}", errand.home);
+            let error = match trip.run_with_patience().await {
                 Ok(()) => String::new(),
-                Err(Failure::Down(why)) => {
-                    format!("HOMEDOWN The home of this key, region {}, {why}", errand.home)
+                // An element may be lost. A client that is disconnected knows that, and waits again.
+                Err(Failure::Lost(_)) if trip.wait().is_some() => {
+                    return shared.tell_id(sender.client, ClientMessage::Kill { is_soft: false });
                 }
+                Err(Failure::Lost(why)) => {
+                    down(format!("has not answered, and may have run the command: {why}"))
+                }
+                Err(Failure::Unreachable(why)) => down(format!("cannot be reached: {why}")),
+                Err(Failure::Down(why)) => down(why),
                 Err(Failure::Refused(error)) => error,
             };
             reply.answer(|out| {
@@ -148,6 +161,41 @@ impl<E: Env> Trip<'_, E> {
         if self.is_transaction() { 1 } else { self.errand.commands.len() }
     }
 
+    /// If the command waits for keys: how long. Zero is for ever.
+    fn wait(&self) -> Option<Duration> {
+        let args = Vec::from_iter(self.errand.commands[0].iter().map(Vec::as_slice));
+        let spec = self.shared.engine.table.resolve(&args).ok().filter(|_| self.errand.may_block)?;
+        wait_of(spec, &args).map(|wait| Duration::from_millis(wait.ms))
+    }
+    fn nil(&self) -> &'static [u8] {
+        if self.sender.is_resp3 { b"_\r\n" } else { b"*-1\r\n" }
+    }
+
+    /// While the home is out of reach, commands wait as those of the router do for a primary. One that waits for keys does so for its own time.
+    async fn run_with_patience(&mut self) -> Result<(), Failure> {
+        let (began, wait) = (self.shared.env.now().mono, self.wait());
+        loop {
+            let result = self.run().await;
+            if !matches!(result, Err(Failure::Unreachable(_)))
+                || self.shared.clients.get(self.sender.client).is_none()
+            {
+                return result;
+            }
+            let passed = self.shared.env.now().mono.since(began);
+            match wait {
+                None if passed.as_millis() >= self.shared.settings().router_hold_ms.into() => return result,
+                Some(time) if !time.is_zero() && passed >= time => {
+                    self.replies.push(self.nil().to_vec());
+                    return Ok(());
+                }
+                _ => tokio::time::sleep(LOOK).await,
+            }
+            if wait.is_some() {
+                self.check_rights()?;
+            }
+        }
+    }
+
     async fn run(&mut self) -> Result<(), Failure> {
         let watching = || self.lines.watching.borrow_mut().remove(&self.sender.client);
         match self.errand.purpose {
@@ -161,7 +209,7 @@ impl<E: Env> Trip<'_, E> {
         }
         let (mut moved_to, mut refusals) = (None, 0);
         while self.replies.len() < self.replies_due() {
-            let (to, known) = locate(self.shared, self.errand).await.map_err(Failure::Down)?;
+            let (to, known) = locate(self.shared, self.errand).await?;
             if let Some(client) = self.shared.clients.get(self.sender.client) {
                 client.homes.fetch_or(RegionSet::default().with(to).to_bits(), Ordering::Relaxed);
             }
@@ -186,9 +234,8 @@ impl<E: Env> Trip<'_, E> {
             Some(line) => self.send_over(line).await?.is_none(),
             None => false,
         };
-        let nil: &[u8] = if self.sender.is_resp3 { b"_\r\n" } else { b"*-1\r\n" };
         if !has_run {
-            self.replies.push(if self.is_transaction() { nil } else { b"+OK\r\n" }.to_vec());
+            self.replies.push(if self.is_transaction() { self.nil() } else { b"+OK\r\n" }.to_vec());
         }
         Ok(())
     }
@@ -206,9 +253,12 @@ impl<E: Env> Trip<'_, E> {
         let exchanged = self.exchange(&mut line.connection, &bytes, count, &mut replies).await;
         let is_whole = exchanged.is_ok() && replies.last().is_some_and(|last| !last.starts_with(b"!"));
         replies.truncate(commands.len());
-        // The home closes the connection after a marked reply. The client must get an ordinary error: its router would take this one for a refusal.
+        // The home closes the connection after a marked reply. The client must get an ordinary error: its router would take this one
+        // for a refusal.
         let is_marked = replies.last().is_some_and(|last| last.starts_with(b"!"));
-        replies.iter_mut().rev().take(is_marked.into()).for_each(|last| *last = unmarked(last));
+        if let Some(last) = replies.last_mut().filter(|_| is_marked) {
+            *last = unmarked(last);
+        }
         let refusal = match is_marked {
             true => replies.last().and_then(|last| not_run(last)),
             false if line.is_routed || writes_own_errors(self.shared, commands) => None,
@@ -243,7 +293,7 @@ impl<E: Env> Trip<'_, E> {
                 // No link renews it.
                 self.shared.regions.with_peer(to, |peer| peer.directory.clear());
             }
-            Failure::Down(format!("cannot be reached: {why}"))
+            Failure::Unreachable(why)
         })?;
         match line.is_routed || line.home.rules.is_empty() {
             true => Ok(line),
@@ -259,10 +309,7 @@ impl<E: Env> Trip<'_, E> {
         count: usize,
         replies: &mut Vec<Vec<u8>>,
     ) -> Result<(), Failure> {
-        let (shared, lost) = (self.shared, |why: String| {
-            Failure::Down(format!("has not answered, and may have run the command: {why}"))
-        });
-        let ended = |end: LinkEnd| lost(end.to_string());
+        let (shared, ended) = (self.shared, |end: LinkEnd| Failure::Lost(end.to_string()));
         connection.send(bytes).await.map_err(ended)?;
         let mut heard_at = shared.env.now().mono;
         while replies.len() < count && !replies.last().is_some_and(|last| last.starts_with(b"!")) {
@@ -274,14 +321,16 @@ impl<E: Env> Trip<'_, E> {
                 Ok(read) => heard_at = read.map(|_| shared.env.now().mono).map_err(ended)?,
                 // The connection ends, so that the home gives the next element to another.
                 Err(_) if shared.clients.get(self.sender.client).is_none() => {
-                    return Err(lost("the client has gone".into()));
+                    return Err(Failure::Lost("the client has gone".into()));
                 }
                 Err(_) if shared.env.is_cut(connection.stream(), SILENCE) => {
                     return Err(ended(LinkEnd::TimedOut));
                 }
                 Err(_) if self.errand.may_block && replies.is_empty() => {
                     self.check_rights()?;
-                    locate(shared, self.errand).await.map_err(lost)?;
+                    locate(shared, self.errand)
+                        .await
+                        .map_err(|_| Failure::Lost("its link is down".into()))?;
                 }
                 Err(_) if shared.env.now().mono.since(heard_at) > SILENCE => {
                     return Err(ended(LinkEnd::TimedOut));
@@ -354,17 +403,21 @@ fn moved(error: &str) -> Option<String> {
 }
 
 /// The home, and the address of the slot's primary there. `Err`: this node's links to it are down.
-async fn locate<E: Env>(shared: &Arc<Shared<E>>, errand: &Errand) -> Result<(Region, String), String> {
-    let registry = shared.regions.data.registry().ok_or_else(|| NO_REGION.to_string())?;
-    let to = registry.find(&errand.home).ok_or("is not one of the regions: see region-home")?;
+async fn locate<E: Env>(shared: &Arc<Shared<E>>, errand: &Errand) -> Result<(Region, String), Failure> {
+    let registry = shared.regions.data.registry().ok_or_else(|| Failure::Refused(NO_REGION.to_string()))?;
+    let to = registry
+        .find(&errand.home)
+        .ok_or(Failure::Down("is not one of the regions: see region-home".into()))?;
+    if !registry.exchanges() {
+        return Err(Failure::Down("takes nothing from this server. See REGION STATUS".into()));
+    }
     if registry.paused.contains(to) {
-        return Err("cannot be reached: it is paused".into());
+        return Err(Failure::Unreachable("it is paused".into()));
     }
     let has_links = !own_slots(shared).is_empty();
     if shared.regions.with_peer(to, |peer| peer.directory.is_empty() && (!has_links || peer.error.is_empty()))
     {
-        let directory =
-            hello::discover(shared, to, &[]).await.map_err(|why| format!("cannot be reached: {why}"))?;
+        let directory = hello::discover(shared, to, &[]).await.map_err(Failure::Unreachable)?;
         shared.regions.with_peer(to, |peer| peer.directory = directory);
     }
     shared.regions.with_peer(to, |peer| {
@@ -376,8 +429,6 @@ async fn locate<E: Env>(shared: &Arc<Shared<E>>, errand: &Errand) -> Result<(Reg
             .filter(|address| !has_links || peer.error.is_empty() || is_up(address));
         // Any other node finds the slot's new primary.
         let address = owner.or(peer.links.keys().find(|address| is_up(address)));
-        address
-            .map(|address| (to, address.clone()))
-            .ok_or_else(|| format!("cannot be reached: {}", peer.error))
+        address.map(|address| (to, address.clone())).ok_or_else(|| Failure::Unreachable(peer.error.clone()))
     })
 }

@@ -135,11 +135,13 @@ pub(crate) fn more_numbers_of<E: Env>(shared: &Shared<E>, other: &Other) -> [(&'
 /// For how long changes of another region have not arrived here, or only late. 0: they arrive.
 pub(crate) fn missing_ms<E: Env>(shared: &Shared<E>, other: &Other) -> u64 {
     let region = shared.regions.data.registry().and_then(|registry| registry.find(&other.name));
-    let since = region.and_then(|region| shared.regions.with_peer(region, |peer| peer.heard_whole_at));
-    since
-        .map(|since| shared.env.now().mono.since(since))
-        .filter(|time| *time > DETOUR_AFTER)
-        .map_or(0, |time| time.as_millis() as u64)
+    region
+        .map_or(0, |region| shared.regions.with_peer(region, |peer| missing_of(peer, shared.env.now().mono)))
+}
+
+fn missing_of(peer: &Peer, now: Mono) -> u64 {
+    let time = peer.heard_whole_at.map(|at| now.since(at)).filter(|time| *time > DETOUR_AFTER);
+    time.map_or(0, |time| time.as_millis() as u64)
 }
 
 /// Notes the regions whose links bring all slots of this node, and do not lag.
@@ -165,14 +167,12 @@ pub(crate) fn feature_level<E: Env>(shared: &Shared<E>, other: &Other) -> u16 {
     FeatureLevel::number(region.and_then(|region| shared.regions.lowest_level(region)))
 }
 
-/// Of the region that is furthest behind this node.
+/// Of the region that is furthest behind this node, or whose changes have been missing here for longest.
 pub fn greatest_lag_ms<E: Env>(shared: &Shared<E>) -> u64 {
     let others = shared.regions.data.registry().map(|registry| registry.members().others).unwrap_or_default();
-    others
-        .iter()
-        .map(|region| shared.regions.with_peer(region, |peer| peer.lag_ms(shared.env.now().mono)))
-        .max()
-        .unwrap_or(0)
+    let now = shared.env.now().mono;
+    let greater = |peer: &mut Peer| peer.lag_ms(now).max(missing_of(peer, now));
+    others.iter().map(|region| shared.regions.with_peer(region, greater)).max().unwrap_or(0)
 }
 
 /// Notes that a link of a region has called. Returns the regions whose links have not for long.

@@ -36,7 +36,7 @@ struct Upkeep<E: Env> {
     /// The tasks that send published messages.
     messengers: BTreeMap<Region, Task<()>>,
     handing_in: Option<Task<()>>,
-    /// When this single server was last seen to be a replica.
+    /// When this single server was last seen to be a replica, unless a region has accepted it since.
     replica_at: Option<Mono>,
     was_replica: Option<bool>,
     /// A change of the region's phase that is under way.
@@ -85,6 +85,7 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
                 upkeep.tidy().await;
             }
             None if is_serving && shared.regions.data.has_ledgers() => drop_ledgers(&shared),
+            Some(_) if shared.state.is_replica.load(Ordering::Acquire) => upkeep.tidy_as_replica(),
             _ => {}
         }
         upkeep.was_serving = is_serving;
@@ -117,7 +118,13 @@ impl<E: Env> Upkeep<E> {
             return;
         }
         let is_replica = shared.state.is_replica.load(Ordering::Acquire);
-        self.replica_at = if is_replica { Some(shared.env.now().mono) } else { self.replica_at };
+        if is_replica {
+            self.replica_at = Some(shared.env.now().mono);
+        } else if self.was_replica == Some(false)
+            && shared.regions.peers().values().flat_map(|peer| peer.links.values()).any(|link| link.is_up)
+        {
+            self.replica_at = None;
+        }
         if self.was_replica.replace(is_replica) != Some(is_replica) {
             let _turn = shared.regions.turn.lock().await;
             shared.regions.peers().clear();
@@ -207,6 +214,13 @@ impl<E: Env> Upkeep<E> {
             drop(inside);
             tokio::task::yield_now().await;
         }
+    }
+
+    /// Forgets what this node had left to forget as a primary.
+    fn tidy_as_replica(&mut self) {
+        let regions = &self.shared.regions.data;
+        regions.take_untidy(&SlotSet::all(), &mut self.untidy);
+        self.untidy = self.untidy.iter().filter(|slot| !regions.forget_passed(*slot)).collect();
     }
 
     fn count_bytes(&mut self) {

@@ -32,7 +32,7 @@
 //! | R23 | A value may drop items because of others, as a time series does by its retention. The region that notices removes them. |
 //! | R24 | Where a lost region has sent only a part of a collection's removal, each region sends the items that it still has again. |
 //! | R25 | The sum of a counter that all regions have is written, right above its increments. A removal stands behind all that it has seen of them. |
-//! | R26 | A region refuses the expiry of a key that is far from due by its own clock, as with R14. |
+//! | R26 | A region refuses the expiry of a key or an item that is far from due by its own clock, as with R14. |
 //! | R27 | Stamps from the future that no other region has taken are replaced, in their order. |
 //! | R28 | A slot that has lost data hands in what only it has, and is filled again. The region that fills it adopts these changes as its own. |
 //! | R29 | One process at a time speaks for a region's slot. The caller sees to that. |

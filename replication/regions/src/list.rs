@@ -69,6 +69,11 @@ fn place(gap: Gap<'_>, stamp: Stamp, cut: Stamp) -> Vec<u8> {
     }
 }
 
+/// The place with other stamps in it.
+pub(crate) fn with_stamps(place: &[u8], renew: &mut dyn FnMut(Stamp) -> Stamp) -> Vec<u8> {
+    place.chunks_exact(NUMBER_BYTES).flat_map(|bytes| number(renew(stamp_of(bytes)), bytes[0] == 1)).collect()
+}
+
 /// Bytes that are in the order of the signed numbers.
 fn number(stamp: Stamp, is_positive: bool) -> [u8; NUMBER_BYTES] {
     let mut bytes = [u8::from(is_positive); NUMBER_BYTES];

@@ -104,7 +104,7 @@ impl RegionLedger {
 }
 
 /// Another region's clock is wrong if a key has expired there that has so long to live here (R26). Choice: far above what clocks in step differ by.
-const EARLY_MS: i64 = 5000;
+pub(crate) const EARLY_MS: i64 = 5000;
 
 pub(crate) struct Merge<'a> {
     pub write: Write<'a>,
@@ -165,6 +165,7 @@ impl Merge<'_> {
                     Cause::Deleted
                 }
             }
+            Part::Item(Kind::Collection(_)) if item.has_run_out() => Cause::ItemExpired,
             Part::Item(Kind::Collection(_)) if item.expired > Some(Stamp::default()) => Cause::Expired,
             Part::Item(_) if item.added().is_some() => {
                 let own = self.write.ledger.record(*address).unwrap_or_default();
@@ -224,7 +225,11 @@ impl Merge<'_> {
 
     /// Writes an item again that `removal` would remove by an expiry time which this region has replaced (R14).
     fn revive_if_prolonged(&mut self, key: &[u8], kind: Kind, own: &mut Item, removal: &Item) {
-        if own.is_live() && removal.version > own.version && self.has_prolonged(key, removal) {
+        let is_refused = |own: &Item| match removal.has_run_out() && removal.version.is_removed() {
+            true => self.is_early(kind, own, removal),
+            false => self.has_prolonged(key, removal),
+        };
+        if own.is_live() && removal.version > own.version && is_refused(own) {
             let (shown, stamp) = (self.write.shown(kind, own), self.write.stamp());
             // A string that is made of ranges alone has no write to go back to (R22).
             let is_patched = own.version.is_removed() && own.is_written;

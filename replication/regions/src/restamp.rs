@@ -2,10 +2,10 @@
 //!
 //! Other regions refuse stamps from the future, and a slot's stamps only grow. Without this the slot would send nothing until that time.
 
+use crate::address::Address;
 use crate::item::{Item, Total};
-use crate::records::Records;
 use crate::region::ByRegion;
-use crate::{Region, RegionLedger, Stamp};
+use crate::{Region, RegionLedger, SlotLedger, Stamp, list};
 use proto::WallMs;
 use std::collections::BTreeMap;
 
@@ -20,10 +20,15 @@ impl RegionLedger {
     pub fn needs_new_stamps(&self, limit: WallMs) -> bool {
         self.clock_time() > limit && self.progress.greatest_shared().time() <= limit
     }
+}
 
-    /// The same ledger with new stamps for those after `limit`. They keep their order, and stand above all others.
-    pub fn restamped(&self, me: Region, now: WallMs, limit: WallMs) -> RegionLedger {
-        let (mut late, mut last) = (BTreeMap::new(), self.progress.greatest_shared());
+#[doc(hidden)]
+impl SlotLedger {
+    /// Gives new stamps for those after `limit`, also in the places of lists. They keep their order, and stand above all others. The slot's other
+    /// copies need all its pieces afterwards.
+    pub fn restamp(&mut self, me: Region, now: WallMs, limit: WallMs) {
+        let (old, lists) = (std::mem::take(&mut self.ledger), std::mem::take(&mut self.extras.lists));
+        let (mut late, mut last) = (BTreeMap::new(), old.progress.greatest_shared());
         let mut look = |stamp: Stamp| {
             match stamp.time() > limit {
                 true => _ = late.insert(stamp.closed(), stamp),
@@ -31,7 +36,8 @@ impl RegionLedger {
             }
             stamp
         };
-        for entry in self.records.after(0) {
+        lists.all().for_each(|(_, place)| drop(list::with_stamps(place, &mut look)));
+        for entry in old.records.after(0) {
             look(entry.clock);
             entry.records().for_each(|(_, item)| drop(with_stamps(&item, &mut look)));
         }
@@ -40,19 +46,25 @@ impl RegionLedger {
             *new = last;
         }
         let mut renew = |stamp: Stamp| late.get(&stamp.closed()).map_or(stamp, |new| new.of(stamp.region()));
-        let mut ledger = RegionLedger {
-            records: Records::default(),
-            progress: self.progress.clone(),
-            ..Default::default()
-        };
+        let ledger = &mut self.ledger;
+        ledger.progress = old.progress.clone();
         ledger.progress.set_back(last.next(me, now));
-        self.records.settled().for_each(|(address, item)| ledger.restore(None, address, item.clone()));
-        for entry in self.records.after(0) {
+        old.records.settled().for_each(|(address, item)| ledger.restore(None, address, item.clone()));
+        for entry in old.records.after(0) {
             for (address, item) in entry.records() {
+                // The place of an entry that is gone again may stay: no other region has it.
+                let place = lists
+                    .index(address.key, address.name)
+                    .ok()
+                    .map(|_| list::with_stamps(address.name, &mut renew));
+                let address = Address { name: place.as_deref().unwrap_or(address.name), ..address };
                 ledger.restore(Some(renew(entry.clock)), address, with_stamps(&item, &mut renew));
             }
         }
-        ledger
+        lists.all().for_each(|(key, place)| {
+            _ = self.extras.lists.insert(key, &list::with_stamps(place, &mut renew))
+        });
+        self.take_changes(None);
     }
 }
 

@@ -5,7 +5,7 @@
 
 use crate::address::Address;
 use crate::item::{Item, Version};
-use crate::receive::Merge;
+use crate::receive::{EARLY_MS, Merge};
 use crate::{Kind, Stamp, Write};
 
 /// The turns of a new time for a value that all regions have. Removals and revivals never come near it.
@@ -33,7 +33,23 @@ fn value_ms(version: Version) -> Option<i64> {
     }
 }
 
+impl Item {
+    /// Whether its last change is its removal by its own time. That has its own stamp for [`Item::expired`].
+    pub(crate) fn has_run_out(&self) -> bool {
+        self.expired
+            .is_some_and(|stamp| stamp == self.changes.of(stamp.region()) && stamp != Stamp::default())
+    }
+}
+
 impl Write<'_> {
+    /// As [`Write::remove`], for an item whose own time has come.
+    #[doc(hidden)]
+    pub fn expire_item(&mut self, key: &[u8], kind: Kind, name: &[u8]) {
+        self.remove(key, kind, name);
+        let me = self.me;
+        self.ledger.change(Address::item(key, kind, name), |item| item.expired = item.changes.get(me));
+    }
+
     /// Gives an item that is there another time: HEXPIRE, HPERSIST. `value`: what it shows then. Increments stay on top of it.
     pub fn retime(&mut self, key: &[u8], kind: Kind, name: &[u8], value: &[u8]) {
         let (address, stamp) = (Address::item(key, kind, name), self.stamp());
@@ -81,6 +97,15 @@ impl Merge<'_> {
             let (shown, stamp) = (self.write.shown(kind, own), self.write.stamp());
             own.write(retimed(stamp, value_ms(own.version)), shown, stamp);
         }
+    }
+
+    /// Whether `removal` is by the time that an item has here too, and that time is far from due (R26).
+    pub(crate) fn is_early(&self, kind: Kind, own: &Item, removal: &Item) -> bool {
+        let removed = removal.version.stamp;
+        let is_same =
+            removed <= own.changes.of(removed.region()).max(self.senders_cut).max(self.write.ledger.cut());
+        let time = || self.write.values.time_of(kind, &self.write.shown(kind, own)?);
+        is_same && time().is_some_and(|at_ms| at_ms > self.write.now.0 + EARLY_MS)
     }
 
     /// Whether `other` has a change that `one` has not seen.

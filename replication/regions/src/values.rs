@@ -33,6 +33,8 @@ pub enum Cause {
     /// It has got a whole value together with its expiry time.
     Replaced,
     Added,
+    /// The time of an item has come, not that of the key.
+    ItemExpired,
     Deleted,
     Expired,
 }
@@ -85,6 +87,12 @@ pub trait Values {
     /// A value with the expiry time of another (R21). `None` counts as 0.
     fn with_time_of(&self, _kind: Kind, _value: Option<&[u8]>, timed: &[u8]) -> Vec<u8> {
         timed.to_vec()
+    }
+
+    /// The expiry time in the value of an item (R21).
+    #[doc(hidden)]
+    fn time_of(&self, _kind: Kind, _value: &[u8]) -> Option<i64> {
+        None
     }
 
     /// Whether [`Values::rivals`] is to be asked before an item of this kind is set.

@@ -524,7 +524,7 @@ impl<'g> Keys<'g> {
     pub fn fields_expired(&mut self, key: &[u8], fields: &[Vec<u8>]) {
         self.stats.expired_fields.add(fields.len() as u64);
         self.name_fields(fields);
-        self.note_written(key, fields);
+        self.note_run_out(key, fields);
         self.touched(key);
         if let Some(change) = self.effects.changed.last_mut() {
             change.is_own = false;

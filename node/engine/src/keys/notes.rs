@@ -30,7 +30,9 @@ pub(crate) enum Note {
     HasItems,
     /// The item was written or removed.
     Written(Range<usize>),
-    /// The same, unless it still has this value.
+    /// Follows its [`Note::Written`]: it was removed since its own time had come.
+    RunOut(Range<usize>),
+    /// The item was written or removed, unless it still has this value.
     Had(Range<usize>, Option<Vec<u8>>),
     /// The item has this value, and a number is about to be added.
     Adds(Range<usize>, Option<Vec<u8>>),

@@ -264,7 +264,9 @@ impl<'a> Recorder<'a> {
                 self.edit_document(own, notes, after);
                 self.items(
                     own,
-                    notes.iter().filter(|noted| has_changed || matches!(noted.note, Note::Written(_))),
+                    notes.iter().filter(|noted| {
+                        has_changed || matches!(noted.note, Note::Written(_) | Note::RunOut(_))
+                    }),
                     bytes,
                     after,
                 );
@@ -310,8 +312,11 @@ impl<'a> Recorder<'a> {
         bytes: &[u8],
         after: Option<Entry<'_>>,
     ) {
-        let (key, mut gone) = (self.key, BTreeSet::new());
+        let (key, mut gone, mut run_out) = (self.key, BTreeSet::new(), BTreeSet::new());
         for noted in notes {
+            if let Note::RunOut(name) = &noted.note {
+                run_out.insert(&bytes[name.clone()]);
+            }
             if let (Note::Bits(bits), Some(ValueRef::Str(string))) =
                 (&noted.note, after.map(|entry| entry.value()))
             {
@@ -362,7 +367,10 @@ impl<'a> Recorder<'a> {
         }
         for (number, name) in gone.iter().enumerate() {
             self.shadow.is_last = after.is_none() && number + 1 == gone.len();
-            self.write().remove(key, kind, name);
+            match run_out.contains(name) {
+                true => self.write().expire_item(key, kind, name),
+                false => self.write().remove(key, kind, name),
+            }
         }
         if after.is_none() {
             self.extras.delete(key);

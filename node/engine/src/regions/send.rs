@@ -180,8 +180,7 @@ pub fn tidy_with(engine: &Engine, regions: &Regions, guard: &SlotGuard<'_>, chor
         && own.ledger.needs_new_stamps(limit)
     {
         let mut new = SlotLedger::clone(own);
-        new.ledger = own.ledger.restamped(members.me, chores.now, limit);
-        new.take_changes(None);
+        new.restamp(members.me, chores.now, limit);
         new.pieces(&piece::head(slot.number())).iter().for_each(|piece| piece::push(&mut unit, piece));
         cell.replace(Some(Arc::new(new)));
         regions.mark_written(slot, members.others);

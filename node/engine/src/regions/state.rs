@@ -292,6 +292,15 @@ impl Regions {
     pub(super) fn mark_untidy(&self, slot: Slot) {
         self.slots().untidy.mark(slot);
     }
+    /// For a replica: forgets some of the records that a slot's cut has passed. False: there are more.
+    ///
+    /// A primary forgets a part at a time, and a replica all at once. So a former primary may hold records of which its successor says no more.
+    #[doc(hidden)]
+    pub fn forget_passed(&self, slot: Slot) -> bool {
+        let mut cell = self.cell(slot);
+        let own = cell.ledger.as_mut().filter(|own| own.ledger.unsettled() > 0);
+        !own.is_some_and(|own| Arc::make_mut(own).ledger.forget_passed(super::record::FORGOTTEN_MAX))
+    }
     /// Marks the slots that have counters whose sums can be written, or stamps after `limit`.
     #[doc(hidden)]
     pub fn mark_untidy_by_time(&self, limit: WallMs) {

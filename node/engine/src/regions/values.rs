@@ -145,6 +145,9 @@ impl Values for Target<'_, '_> {
                     _ => keys.event(key, notify::GENERIC, "del"),
                 }
             }
+            (Cause::ItemExpired, ..) => {
+                keys.rename_events(first, |name| Some(if name == "hdel" { "hexpired" } else { name }))
+            }
             (Cause::Replaced, ..) => keys.rename_events(first, |name| (name != "persist").then_some(name)),
             (Cause::Added, ..) => keys.rename_events(first, |name| {
                 Some(match name {
@@ -190,6 +193,9 @@ impl Values for Target<'_, '_> {
     }
     fn with_time_of(&self, kind: Kind, value: Option<&[u8]>, timed: &[u8]) -> Vec<u8> {
         with_time_of(kind, value, timed)
+    }
+    fn time_of(&self, kind: Kind, value: &[u8]) -> Option<i64> {
+        rule_of_kind(kind)?.time_of(value)
     }
     fn union(&self, kind: Kind, later: &[u8], earlier: &[u8]) -> Option<Vec<u8>> {
         rule_of_kind(kind)?.union(later, earlier, self.0.borrow().keys.settings)

@@ -195,7 +195,7 @@ impl World {
         let (limit, ledger) = (WallMs(now.0 + 60_000), &self.sites[&at].primary.slot.ledger);
         assert!(ledger.needs_new_stamps(limit));
         let mut copy = self.sites[&at].primary.clone();
-        copy.slot.ledger = ledger.restamped(region(at), now, limit);
+        copy.slot.restamp(region(at), now, limit);
         self.restore(at, &copy);
     }
 

@@ -1,5 +1,6 @@
 //! Regions of one engine each, with a replica, and links that the test works by hand.
 
+mod clocks;
 mod every_command;
 mod graphs;
 mod histories;

@@ -1,6 +1,6 @@
 //! What single cases come to.
 
-use super::World;
+use super::{Site, World};
 use crate::Session;
 use proto::Slot;
 
@@ -163,4 +163,16 @@ fn who_adds_to_a_key_that_it_has_not_heard_of_leaves_its_expiry_time() {
     for line in lines {
         assert_eq!(outcome("", &format!("{line}; EXPIRE k 900"), line, "TTL k"), ":900", "{line}");
     }
+}
+
+#[test]
+fn a_former_primary_forgets_what_it_had_left() {
+    let mut world = World::new(2);
+    (0..10_000).for_each(|member| _ = world.run(0, &format!("SADD s {member}")));
+    world.settle("");
+    let Site { primary, replica } = &world.sites[0];
+    let unsettled = || [primary, replica].map(|node| node.stream.regions.totals().unsettled > 0);
+    assert_eq!(unsettled(), [true, false]);
+    while !primary.stream.regions.forget_passed(Slot::of_key(b"s")) {}
+    assert_eq!(unsettled(), [false, false]);
 }

@@ -72,6 +72,9 @@ impl Rule for Hashes {
     fn difference(&self, old: Option<&[u8]>, new: &[u8]) -> Option<Amount> {
         decimal_difference(old.and_then(split).map(|(value, _)| value), split(new)?.0)
     }
+    fn time_of(&self, value: &[u8]) -> Option<i64> {
+        split(value)?.1
+    }
     fn with_time_of(&self, value: Option<&[u8]>, timed: &[u8]) -> Option<Vec<u8>> {
         Some(joined(value.and_then(split).map_or(b"0", |(value, _)| value), split(timed)?.1))
     }

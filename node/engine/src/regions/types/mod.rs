@@ -94,6 +94,10 @@ pub(super) trait Rule: Sync {
     fn with_time_of(&self, _value: Option<&[u8]>, _timed: &[u8]) -> Option<Vec<u8>> {
         None
     }
+    /// See [`regions::Values::time_of`].
+    fn time_of(&self, _value: &[u8]) -> Option<i64> {
+        None
+    }
     /// See [`regions::Values::union`].
     fn union(&self, _later: &[u8], _earlier: &[u8], _settings: &Settings) -> Option<Vec<u8>> {
         None
