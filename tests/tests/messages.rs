@@ -144,3 +144,33 @@ fn a_subscriber_to_events_is_told_when_an_owner_that_was_never_heard_is_replaced
     eventually("it is disconnected", || nodes[0].server.info("pubsub_loss_disconnections") == "1");
     assert!(listener.receive().is_err());
 }
+
+#[test]
+fn a_message_that_is_published_while_its_node_loads_arrives() {
+    let args = [PATIENT, &["--appendonly", "yes", "--key-load-delay", "5000"]].concat();
+    let mut nodes = Cluster::new().shards(2).args(&args).start();
+    all_read_pieces(&nodes);
+    let (mut listener, mut writer) = (subscriber(&nodes[0]), nodes[1].client());
+    (0..300).for_each(|i| _ = writer.ok(&format!("SET {{a}}{i} 1")));
+    nodes[1].server.shut_down("");
+    let port = nodes[1].server.port;
+    std::thread::scope(|scope| {
+        scope.spawn(|| nodes[1].start_again());
+        let mut publisher = tests::wait_for("it takes connections", || Client::connect(port).ok());
+        publisher.ok("PUBLISH news early");
+    });
+    nodes[1].client().ok("PUBLISH news late");
+    assert_eq!([next_text(&mut listener), next_text(&mut listener)], [&b"early"[..], b"late"]);
+}
+
+#[test]
+fn a_publisher_at_the_router_of_a_primary_that_shuts_down_gets_no_error() {
+    let nodes = Cluster::new().shards(2).replicas(1).args(PATIENT).start();
+    all_read_pieces(&nodes);
+    let mut publisher = Client::connect(nodes[0].open_router()).expect("the router listens");
+    publisher.ok("PUBLISH news first");
+    nodes[0].server.signal(libc::SIGTERM);
+    while let Ok(reply) = publisher.try_call(&[&b"PUBLISH"[..], b"news", b"next"]) {
+        assert_eq!(reply, Value::Int(0));
+    }
+}

@@ -579,3 +579,15 @@ fn the_file_of_a_full_sync_is_the_base_of_the_replicas_log() {
     replica.restart();
     assert_eq!(replica.client().ok("DBSIZE").as_int(), Some(1));
 }
+
+#[test]
+fn a_router_opens_a_link_to_an_owner_whose_clients_are_paused() {
+    let nodes = tests::Cluster::new()
+        .shards(2)
+        .args(&["--cluster-node-timeout", "15000", "--router-hold", "1000", "--cluster-databases", "2"])
+        .start();
+    let mut client = Client::connect(nodes[0].open_router()).expect("the router listens");
+    client.ok("SELECT 1");
+    nodes[1].client().ok("CLIENT PAUSE 3000 ALL");
+    assert_eq!(client.run("INCR a"), "1");
+}

@@ -156,10 +156,14 @@ impl<E: Env> Worker<E> {
                 return;
             }
             let target = target(view, to, &first.refusal);
+            // A node that has handed over ends the links of all routers, also of its own. It takes a new one until it ends.
+            let is_farewell = to == To::Node(view.myself) && first.refusal.starts_with(b"-TRYAGAIN ");
             let is_over = now.since(first.answer.since) > hold
                 || !view.can_fail_over && is_down(&first.refusal)
                 || matches!(to, To::Optional(_)) && tries >= OPTIONAL_TRIES
-                || first.answer.stand_in().is_some() && (target.is_none() || !first.refusal.is_empty());
+                || first.answer.stand_in().is_some()
+                    && !is_farewell
+                    && (target.is_none() || !first.refusal.is_empty());
             let is_unblocked = connection.routed().unblocked.get().is_some();
             let looks_between = 1u32 << tries.saturating_sub(1).min(LOOKS_MAX.ilog2());
             let target = target.filter(|_| looks.is_multiple_of(looks_between));

@@ -254,7 +254,8 @@ fn run_resolved(
     }
     // Scripts say themselves whether they write.
     let may_write = spec.has(flag::WRITE | flag::MAY_REPLICATE) && !spec.has(flag::SCRIPT);
-    let is_paused_for_all = context.status.is_paused_for_all && !spec.has(flag::FOR_ROUTER);
+    let is_paused_for_all =
+        context.status.is_paused_for_all && !spec.has(flag::FOR_ROUTER) && !opens_link(session, spec);
     if (context.status.is_paused && may_write || is_paused_for_all) && !session.is_primary_link {
         // What belongs to another node does not wait for this one.
         admission::route(context, session, &spec.slots(args).unwrap_or_default(), spec.command.flags)?;
@@ -289,6 +290,15 @@ fn run_resolved(
             Some(name) => crate::spec::table::unknown_subcommand(spec, name),
             None => Error::Arity(spec.full_name.clone()),
         }),
+    }
+}
+
+/// Whether a router may send the command to open a link. It takes a node that does not answer these for one that has failed.
+fn opens_link(session: &Session, spec: &Spec) -> bool {
+    match &*spec.full_name {
+        "auth" | "client|setname" | "cluster|route" => true,
+        "select" => session.face == Face::Hop && !session.marks_refusals,
+        _ => false,
     }
 }
 

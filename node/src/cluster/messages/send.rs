@@ -37,15 +37,20 @@ pub(in crate::cluster) struct Sender<E: Env> {
     pub(super) bus: Rc<Bus<E>>,
     identity: Cell<(ClusterId, NodeId)>,
     links: RefCell<BTreeMap<NodeId, (Rc<Link>, JoinHandle<()>)>>,
+    /// Messages are taken from the outbox. That begins when the members are known, since clients may publish while the node loads.
+    is_running: Cell<bool>,
 }
 
 impl<E: Env> Sender<E> {
     pub fn start(shared: &Arc<Shared<E>>, bus: &Rc<Bus<E>>, core: &Core) -> Rc<Sender<E>> {
         let identity = Cell::new((core.cluster(), core.id()));
-        let sender =
-            Rc::new(Sender { shared: shared.clone(), bus: bus.clone(), identity, links: RefCell::default() });
-        tokio::task::spawn_local(sender.clone().run());
-        sender
+        Rc::new(Sender {
+            shared: shared.clone(),
+            bus: bus.clone(),
+            identity,
+            links: RefCell::default(),
+            is_running: Cell::new(false),
+        })
     }
 
     /// Takes up who the members are, where they are and what they read.
@@ -82,6 +87,9 @@ impl<E: Env> Sender<E> {
         }
         drop(links);
         self.note_links(0);
+        if !self.is_running.replace(true) {
+            tokio::task::spawn_local(self.clone().run());
+        }
     }
 
     async fn run(self: Rc<Self>) {
