@@ -46,9 +46,18 @@ impl RegionLedger {
     }
 
     /// The changes of this region that one with this `position` lacks, in batches of about `bytes_max` bytes.
-    pub fn hand_in(&self, values: &dyn Values, me: Region, position: Stamp, bytes_max: usize) -> Vec<Batch> {
+    pub fn hand_in(
+        &self,
+        values: &dyn Values,
+        me: Region,
+        tenure: &Tenure,
+        position: Stamp,
+        bytes_max: usize,
+    ) -> Vec<Batch> {
         let inherited = self.progress.inherited();
-        let (known, mut batches, mut bytes) = (position.min(inherited), Vec::<Batch>::new(), bytes_max);
+        let is_of_lost_changes = position > inherited && !tenure.has_claimed(position);
+        let known = if is_of_lost_changes { inherited } else { position };
+        let (mut batches, mut bytes) = (Vec::<Batch>::new(), bytes_max);
         let records = self.records.after(0).flat_map(|entry| entry.records());
         for (address, record) in records.filter(|(_, record)| record.changes.of(me) > known) {
             let mut item = self.state_of(address, Some(record), values);
@@ -61,7 +70,7 @@ impl RegionLedger {
             if item.version.is_removed() {
                 (item.value, item.is_written) = (None, false);
             }
-            if position > inherited {
+            if is_of_lost_changes {
                 self.keep_only_new_increments(address, &mut item, me);
             }
             if bytes >= bytes_max {
@@ -85,15 +94,58 @@ impl RegionLedger {
         now: WallMs,
     ) -> Received {
         self.progress.observe(batch.newest());
-        let mut adopted = Vec::new();
+        let mut adopted = BTreeMap::new();
         for (address, item) in batch.records.iter().map(|(address, item)| (address.get(), item)) {
-            if tenure.adopts(address, item.changes.of(batch.from)) {
-                let stamp = self.progress.next_stamp(me, now);
-                adopted.push((address, self.adopted(address, item, batch, values, stamp)));
+            let changed = item.changes.of(batch.from);
+            if !tenure.adopts(address, changed) {
+                continue;
+            }
+            let stamp = self.progress.next_stamp(me, now);
+            if values.kind(address.key).is_none() {
+                self.send_kept_expiry(address.key, stamp);
+            }
+            for (address, removal) in self.cleared_items(address, changed, values, stamp) {
+                adopted.entry(address).or_insert(removal);
+            }
+            adopted.insert(OwnedAddress::new(address), self.adopted(address, item, batch, values, stamp));
+        }
+        let mut records = Vec::from_iter(adopted.iter().map(|(address, item)| (address.get(), item)));
+        self.merge(values, me, &mut records, self.cut(), now)
+    }
+
+    /// If `address` is a clear: removals of the items from before it that still have records here. A region that has forgotten
+    /// these records removes the items by the clear alone.
+    fn cleared_items(
+        &self,
+        address: Address<'_>,
+        cleared: Stamp,
+        values: &dyn Values,
+        stamp: Stamp,
+    ) -> Vec<(OwnedAddress, Item)> {
+        let Part::Clear(kind) = address.part else { return Vec::new() };
+        let mut removals = Vec::new();
+        for (address, record) in self.live_items(address.key, kind) {
+            if record.changes.greatest() < cleared {
+                let mut item = self.state(address, values);
+                item.remove(self.cut(), None, stamp);
+                removals.push((OwnedAddress::new(address), item));
             }
         }
-        let mut records = Vec::from_iter(adopted.iter().map(|(address, item)| (*address, item)));
-        self.merge(values, me, &mut records, self.cut(), now)
+        removals
+    }
+
+    /// A key that comes back gets the expiry time that is kept for it here, or none (R13). Other regions may have forgotten more or less.
+    fn send_kept_expiry(&mut self, key: &[u8], stamp: Stamp) {
+        let cut = self.cut();
+        self.change(Address::expiry(key), |expiry| {
+            if expiry.version == Version::default() {
+                match expiry.value {
+                    Some(_) => (expiry.version, expiry.is_written) = (Version::written(cut), true),
+                    None => expiry.remove(cut, None, stamp),
+                }
+            }
+            expiry.changes.set(stamp.region(), stamp);
+        });
     }
 
     /// This region's state of an item with the other's change in it. `stamp`: of this change.

@@ -53,7 +53,12 @@ impl Tenure {
     /// Whether a region with these positions has changes of this one, `me`, which the slot has lost.
     pub fn has_lost(&self, me: Region, theirs: &Positions) -> bool {
         let position = theirs.of.of(me);
-        position > self.inherited && self.first_claim.is_none_or(|claim| position < claim)
+        position > self.inherited && !self.has_claimed(position)
+    }
+
+    /// Whether another region has this position from the slot as it is now.
+    pub(crate) fn has_claimed(&self, position: Stamp) -> bool {
+        self.first_claim.is_some_and(|claim| position >= claim)
     }
 
     /// Checks a batch before it is received.

@@ -160,7 +160,7 @@ pub fn make_room_on_flash(context: &mut ExecContext, bytes: u64) -> bool {
 fn may_evict(context: &ExecContext) -> bool {
     let Status { is_replica, is_loading, is_paused, has_lease, .. } = context.status;
     let is_filling = || context.engine.feed.regions().is_some_and(|regions| regions.is_filling());
-    let is_whole = !is_loading && !(context.status.is_region_closed && is_filling());
+    let is_whole = !(is_loading || context.status.is_region_closed && is_filling());
     !is_replica && is_whole && !is_paused && (has_lease || context.cluster.is_none())
 }
 

@@ -142,10 +142,14 @@ pub fn hand_in(
     position: Stamp,
     link: u64,
 ) -> Result<Vec<Batch>, Hindrance> {
-    let Some(own) = regions.cell(guard.slot()).ledger.clone() else { return Ok(Vec::new()) };
+    let mut cell = regions.cell(guard.slot());
+    if cell.ledger.is_none() {
+        return Ok(Vec::new());
+    }
+    let (own, tenure) = cell.tenure();
     let source = Source::new(&engine.keyspace, guard, &own.extras, link);
-    let batches =
-        own.ledger.hand_in(&source, regions.members().me, position, engine.keyspace.scale().of(BATCH_BYTES));
+    let bytes_max = engine.keyspace.scale().of(BATCH_BYTES);
+    let batches = own.ledger.hand_in(&source, regions.members().me, tenure, position, bytes_max);
     source.unreadable.take().map_or(Ok(batches), |key| Err(Hindrance::Unreadable(key)))
 }
 

@@ -436,7 +436,7 @@ impl History {
 
 #[test]
 fn regions_agree_after_one_has_lost_data() {
-    for seed in seeds(3000) {
+    for seed in seeds(3000).chain([6910, 7420]) {
         let mut history = History::new(seed, None);
         history.lose_data();
         history.run();
@@ -446,7 +446,7 @@ fn regions_agree_after_one_has_lost_data() {
 
 #[test]
 fn a_region_that_has_lost_data_keeps_what_it_has_added_since() {
-    for seed in seeds(3000) {
+    for seed in seeds(3000).chain([4452]) {
         let commands = [&["INCRBY a U"], &["SADD a U"]][seed as usize % 2];
         let mut history = History::new(seed, Some(commands));
         history.lose_data();

@@ -223,7 +223,7 @@ impl World {
         if !site.tenure.has_lost(me, &positions) && !others.clone().any(lacks) {
             return false;
         }
-        let batches = ledger.hand_in(&site.primary.maps, me, positions.of_region(me), 100);
+        let batches = ledger.hand_in(&site.primary.maps, me, &site.tenure, positions.of_region(me), 100);
         let (before, lines) = (site.tenure.clone(), site.primary.lines.clone());
         let Site { primary, tenure, last_set, .. } = self.site(source);
         last_set.clear();
