@@ -5,35 +5,18 @@
 //!
 //! Times are given by how far they are ahead of this node's monotonic clock, in ms.
 
+use super::state::clocks::Reading;
 use crate::env::Env;
 use crate::env::anchor::TOLERANCE_MS;
 use crate::shared::Shared;
 use proto::resp::{Reply, Value};
-use proto::{Mono, Now, lock};
+use proto::{Now, lock};
 use regions::Region;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A measurement counts for so long. It is off by half of its round trip at most, which must be far below the tolerance.
 const FRESH: Duration = Duration::from_secs(5);
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(TOLERANCE_MS as u64);
-
-/// The clocks of one node.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Reading {
-    system: i64,
-    used: i64,
-    /// `used` has agreed with another region's time.
-    is_confirmed: bool,
-}
-
-/// See the module's head.
-#[derive(Default)]
-pub(crate) struct Clocks {
-    /// `None`: the node sends to no other region, and takes the system's time as it is.
-    own: Option<Reading>,
-    others: BTreeMap<Region, (Reading, Mono)>,
-}
 
 fn agree(a: i64, b: i64) -> bool {
     (a - b).abs() <= TOLERANCE_MS

@@ -3,8 +3,8 @@
 
 use super::directory::{self, call, completed, own_addresses, own_directory};
 use super::registry;
-use super::speakers::Process;
 use super::state::Directory;
+use super::state::speakers::Process;
 use crate::config::host::host_and_port;
 use crate::env::Env;
 use crate::peer::Connection;

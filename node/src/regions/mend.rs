@@ -12,7 +12,7 @@ use crate::shared::Shared;
 use engine::regions::losses::Stage;
 use engine::regions::{NO_REGION, SlotSet, send};
 use proto::resp::encode_command;
-use proto::{FeatureLevel, Mono, Slot, SlotRange, lock};
+use proto::{FeatureLevel, Slot, SlotRange, lock};
 use regions::{Region, Registry, Stamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,15 +25,6 @@ const SURVEY_MAX: Duration = Duration::from_secs(2);
 const CHUNK_BYTES: usize = 256 * 1024;
 /// After an attempt that has failed.
 const PAUSE: Duration = Duration::from_secs(1);
-
-/// See the module's head.
-#[derive(Default)]
-pub(crate) struct Survey {
-    /// Counts those that were begun for a loss. The links of an earlier one end.
-    number: u64,
-    /// What the last one was for: the term and the slots of this node, and its number. And when it has begun.
-    last: Option<((u64, Vec<SlotRange>, u64), Mono)>,
-}
 
 pub(super) fn survey_number<E: Env>(shared: &Shared<E>) -> u64 {
     lock(&shared.regions.survey).number

@@ -6,6 +6,7 @@
 //! Invariant: a message that has come from another region goes no further.
 
 use super::hello;
+use super::state::messages::Messages;
 use crate::env::Env;
 use crate::peer::Connection;
 use crate::shared::Shared;
@@ -13,11 +14,9 @@ use engine::text::glob;
 use proto::resp::encode_command;
 use proto::{Mono, lock};
 use regions::Region;
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use tokio::sync::Notify;
 
 /// Of the messages that wait for one region. Choice: the hard output limit of a subscriber.
 const BYTES_MAX: usize = 32 << 20;
@@ -26,22 +25,6 @@ const AGE_MAX: Duration = Duration::from_secs(10);
 /// And so long for the changes that were made before it.
 const CHANGES_WAIT: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(200);
-
-/// See the module's head.
-#[derive(Default)]
-pub(crate) struct Messages {
-    queues: Mutex<BTreeMap<Region, Queue>>,
-    added: Notify,
-    /// Each counts once for each region that may lack it.
-    pub dropped: AtomicU64,
-}
-
-#[derive(Default)]
-struct Queue {
-    /// Each with the time of its PUBLISH.
-    commands: VecDeque<(Mono, Arc<[u8]>)>,
-    bytes: usize,
-}
 
 /// For a message that a client of this region has published.
 pub(crate) fn offer<E: Env>(shared: &Shared<E>, patterns: &str, channel: &[u8], message: &[u8]) {

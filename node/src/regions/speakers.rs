@@ -8,6 +8,7 @@
 
 use super::directory::{self, address_of, is_serving, own_slots};
 use super::hello::{self, line_in};
+use super::state::speakers::{Beat, Caller, Process};
 use crate::client::inbox::ClientMessage;
 use crate::env::Env;
 use crate::shared::Shared;
@@ -15,9 +16,8 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use proto::resp::{Refusal, Value};
-use proto::{Mono, NodeId, lock};
+use proto::{NodeId, lock};
 use regions::{Region, Registry, WIRE_VERSION};
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The answer to a caller that is a copy.
@@ -36,15 +36,6 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// A link that works has called within this time.
 const BEATING: Duration = Duration::from_secs(2);
 
-/// One run of a node.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Process {
-    /// Drawn at its start. 0: its release names none.
-    run: u64,
-    /// `None`: it is a single server.
-    node: Option<NodeId>,
-}
-
 impl Process {
     pub(super) fn own<E: Env>(shared: &Shared<E>) -> Process {
         let run = *shared.regions.run.get_or_init(|| shared.env.rand() | 1);
@@ -61,31 +52,6 @@ impl Process {
         };
         read().unwrap_or_default()
     }
-}
-
-/// A connection from another region.
-pub(super) struct Caller {
-    pub region: Region,
-    process: Process,
-    /// `None`: it is no link, and has never asked for positions.
-    pub beat: Option<Beat>,
-}
-
-/// What a link has said last.
-#[derive(Clone, Copy)]
-pub(crate) struct Beat {
-    pub at: Mono,
-    pub slots: usize,
-    pub lag_ms: u64,
-}
-
-/// See the module's head.
-#[derive(Default)]
-pub(crate) struct Speakers {
-    /// Those that have passed the check, one for each node.
-    checked: BTreeMap<(Region, Option<NodeId>), u64>,
-    /// By the id of the client.
-    pub(super) callers: BTreeMap<u64, Caller>,
 }
 
 /// What the known addresses say of a caller. The greatest counts.

@@ -1,9 +1,12 @@
 //! What the threads of a node see of its links to other regions.
 
-use super::clock::Clocks;
-use super::mend::Survey;
-use super::messages::Messages;
-use super::speakers::Speakers;
+pub(crate) mod clocks;
+pub(crate) mod messages;
+pub(crate) mod speakers;
+
+use self::clocks::Clocks;
+use self::messages::Messages;
+use self::speakers::Speakers;
 use crate::client::inbox::PendingReply;
 use engine::Session;
 use engine::regions::{Errand, Regions};
@@ -43,7 +46,7 @@ pub struct RegionState<S> {
     pub ledger_bytes: AtomicU64,
     pub has_thread: AtomicBool,
     pub is_stopped: AtomicBool,
-    /// Drawn at its first use: see [`super::speakers::Process`].
+    /// Drawn at its first use: see [`speakers::Process`].
     pub(super) run: OnceLock<u64>,
     pub(super) speakers: Mutex<Speakers>,
     pub(super) clocks: Mutex<Clocks>,
@@ -63,6 +66,15 @@ pub struct RegionState<S> {
 pub(super) struct KnownSlots {
     pub slots: Vec<SlotRange>,
     pub departure_ms: i64,
+}
+
+/// The question to all regions for their positions, by which a primary notices lost data.
+#[derive(Default)]
+pub(crate) struct Survey {
+    /// Counts those that were begun for a loss. The links of an earlier one end.
+    pub number: u64,
+    /// What the last one was for: the term and the slots of this node, and its number. And when it has begun.
+    pub last: Option<((u64, Vec<SlotRange>, u64), Mono)>,
 }
 
 /// Another region, as this node's links see it.
