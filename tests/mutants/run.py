@@ -155,7 +155,7 @@ MUTANTS = {
         "replication/regions/src/receive.rs", "is_same_time &&", "!ON && OLD",
         "a_key_outlives_its_expiry_in_a_region_whose_clock_is_far_ahead"),
     "r28-inherited-total-added-again": (
-        "replication/regions/src/hand_in.rs", "if is_of_lost_changes {", "if !ON && position > inherited {",
+        "replication/regions/src/hand_in.rs", "self.keep_only_new_increments(address, &mut item, me);", "if !ON { OLD }",
         "a_region_that_has_lost_data_keeps_what_it_has_added_since"),
     "r15-place-given-again": (
         "replication/regions/src/list.rs", "Gap::Back(_) => [high, high].concat(),",
