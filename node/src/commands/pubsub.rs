@@ -284,7 +284,7 @@ fn publish<E: Env>(cx: &mut HostCx<E>, space: Space) -> Outcome {
     if space == Space::Channel && !stays_here {
         crate::regions::messages::offer(
             shared,
-            &cx.host.batch_state.settings.regions.channels,
+            &cx.host.batch_state.settings.region_channels,
             channel,
             message,
         );

@@ -30,9 +30,6 @@ pub struct RegionSettings {
     pub address_map: String,
     /// `region-home`, as it is written.
     pub homes: String,
-    /// `region-channels`, as it is written.
-    #[doc(hidden)]
-    pub channels: String,
     pub batch: std::time::Duration,
     pub window_bytes: usize,
     pub is_causal: bool,
@@ -133,6 +130,8 @@ pub struct NodeSettings {
     pub masteruser: String,
     pub mirror: MirrorSettings,
     pub regions: RegionSettings,
+    /// `region-channels`, as it is written.
+    pub(crate) region_channels: String,
     pub cold: ColdSettings,
     /// `router-upstream`.
     pub upstream: Option<(String, u16)>,
@@ -397,13 +396,13 @@ impl NodeSettings {
                 percent: num("mirror-percent") as u8,
                 queue_bytes: num("mirror-queue-bytes") as usize,
             },
+            region_channels: text("region-channels"),
             regions: RegionSettings {
                 user: text("region-user"),
                 password: text("region-password"),
                 is_tls: flag("tls-region"),
                 address_map: text("region-address-map"),
                 homes: text("region-home"),
-                channels: text("region-channels"),
                 batch: std::time::Duration::from_millis(num("region-batch-ms")),
                 window_bytes: num("region-window") as usize,
                 is_compressed: config.get("region-compression") == "zstd",

@@ -25,7 +25,11 @@ const LEVEL_LINE: &str = "feature-level ";
 pub struct Greeting {
     pub registry: Registry,
     pub directory: Directory,
-    #[doc(hidden)]
+}
+
+/// What a node of a region has said of its primaries and of itself.
+pub(super) struct Welcome {
+    pub directory: Directory,
     pub level: Option<FeatureLevel>,
 }
 
@@ -95,12 +99,7 @@ impl Greeting {
         let read = || {
             let (text, primaries) = reply.as_list()?.split_first()?;
             let registry = heard(text.as_bytes()?, &host_and_port(address)?.0)?;
-            let level = text.as_text().and_then(|told| FeatureLevel::parse(line_in(told, LEVEL_LINE)?));
-            Some(Greeting {
-                registry,
-                directory: primaries.iter().map(primary).collect::<Option<_>>()?,
-                level,
-            })
+            Some(Greeting { registry, directory: primaries.iter().map(primary).collect::<Option<_>>()? })
         };
         read().ok_or_else(|| format!("{address} does not answer as a node of a region"))
     }
@@ -135,6 +134,16 @@ pub async fn say<E: Env>(
     to: Region,
     address: &str,
 ) -> Result<(Connection<E::Stream>, Greeting), String> {
+    say_for_level(shared, own, to, address).await.map(|(connection, greeting, _)| (connection, greeting))
+}
+
+/// As [`say`], with the node's feature level.
+async fn say_for_level<E: Env>(
+    shared: &Arc<Shared<E>>,
+    own: &Registry,
+    to: Region,
+    address: &str,
+) -> Result<(Connection<E::Stream>, Greeting, Option<FeatureLevel>), String> {
     let mut connection = directory::open(shared, address).await?;
     let (version, text) = (WIRE_VERSION.to_string(), told(shared, own));
     let reply = call(&mut connection, &[b"REGION", b"HELLO", version.as_bytes(), text.as_bytes()]).await;
@@ -143,8 +152,10 @@ pub async fn say<E: Env>(
     if greeting.registry.me != to {
         return Err(format!("{address} belongs to region {}", greeting.registry.own().name));
     }
-    shared.regions.note_level(to, address, greeting.level);
-    Ok((connection, greeting))
+    let told = reply.as_list().and_then(|reply| reply.first()?.as_text());
+    let level = told.and_then(|told| FeatureLevel::parse(line_in(told, LEVEL_LINE)?));
+    shared.regions.note_level(to, address, level);
+    Ok((connection, greeting, level))
 }
 
 /// As [`say`] of the present registry, which learns from the answer. `Err`: also if that region takes no batches.
@@ -161,9 +172,10 @@ pub(super) async fn open_greeted<E: Env>(
     shared: &Arc<Shared<E>>,
     to: Region,
     address: &str,
-) -> Result<(Connection<E::Stream>, Greeting), String> {
+) -> Result<(Connection<E::Stream>, Welcome), String> {
     let own = shared.regions.data.registry().ok_or_else(|| NO_REGION.to_string())?;
-    let (connection, Greeting { mut registry, directory, level }) = say(shared, &own, to, address).await?;
+    let (connection, Greeting { mut registry, directory }, level) =
+        say_for_level(shared, &own, to, address).await?;
     // Its addresses are those that it names when it calls: only then is it seen where a single server is.
     registry.regions.entry(to).and_modify(|member| member.addresses.clear());
     // A node without links, such as a replica, may ask too. It cannot change the registry.
@@ -177,7 +189,7 @@ pub(super) async fn open_greeted<E: Env>(
             Err("it lacks changes that the other regions count on: REGION FORGET gives it up".into())
         }
         _ if registry.forgotten.contains(own.me) => Err("it has forgotten this region".into()),
-        _ => Ok((connection, Greeting { registry, directory, level })),
+        _ => Ok((connection, Welcome { directory, level })),
     }
 }
 

@@ -14,7 +14,7 @@ use crate::peer::{Connection, LinkEnd};
 use crate::shared::Shared;
 use engine::Session;
 use engine::execute::away::wait_of;
-use engine::regions::home::Purpose;
+use engine::regions::home::{Purpose, Terms};
 use engine::regions::{Errand, NO_REGION};
 use engine::spec::flag;
 use proto::resp::encode_command;
@@ -42,7 +42,7 @@ struct Home {
     to: Region,
     address: String,
     is_resp3: bool,
-    /// See [`Errand::rules`].
+    /// See [`Terms::rules`].
     rules: Vec<Vec<u8>>,
 }
 
@@ -78,6 +78,7 @@ struct Trip<'a, E: Env> {
     shared: &'a Arc<Shared<E>>,
     lines: &'a Lines<E>,
     errand: &'a Errand,
+    terms: Terms,
     sender: &'a Sender,
     /// For the client, so far.
     replies: Vec<Vec<u8>>,
@@ -94,12 +95,14 @@ pub async fn serve<E: Env>(shared: Arc<Shared<E>>, mut errands: Errands<E::Socke
             Ok(None) => return,
             Err(_) => continue,
         };
+        let terms = shared.regions.data.terms().remove(&sender.client).unwrap_or_default();
         let (shared, lines) = (shared.clone(), lines.clone());
         tokio::task::spawn_local(async move {
             let mut trip = Trip {
                 shared: &shared,
                 lines: &lines,
                 errand: &errand,
+                terms,
                 sender: &sender,
                 replies: Vec::new(),
             };
@@ -155,7 +158,7 @@ pub(super) fn if_open<S: AsyncRead + AsyncWrite + Unpin>(
 
 impl<E: Env> Trip<'_, E> {
     fn is_transaction(&self) -> bool {
-        matches!(self.errand.purpose, Purpose::Transaction { .. })
+        matches!(self.terms.purpose, Purpose::Transaction { .. })
     }
     fn replies_due(&self) -> usize {
         if self.is_transaction() { 1 } else { self.errand.commands.len() }
@@ -198,7 +201,7 @@ impl<E: Env> Trip<'_, E> {
 
     async fn run(&mut self) -> Result<(), Failure> {
         let watching = || self.lines.watching.borrow_mut().remove(&self.sender.client);
-        match self.errand.purpose {
+        match self.terms.purpose {
             Purpose::Watch { is_first: false } | Purpose::Transaction { is_watched: true } => {
                 let line =
                     watching().and_then(|line| Some(Line { connection: if_open(line.connection)?, ..line }));
@@ -213,7 +216,7 @@ impl<E: Env> Trip<'_, E> {
             if let Some(client) = self.shared.clients.get(self.sender.client) {
                 client.homes.fetch_or(RegionSet::default().with(to).to_bits(), Ordering::Relaxed);
             }
-            let (address, rules) = (moved_to.take().unwrap_or(known), self.errand.rules.clone());
+            let (address, rules) = (moved_to.take().unwrap_or(known), self.terms.rules.clone());
             let line = self.connect(Home { to, address, is_resp3: self.sender.is_resp3, rules }).await?;
             let Some(refusal) = self.send_over(line).await? else { continue };
             refusals += 1;
@@ -274,7 +277,7 @@ impl<E: Env> Trip<'_, E> {
                 self.replies.extend(replies.drain(..replies.len() - usize::from(refusal.is_some())))
             }
         }
-        if is_whole && matches!(self.errand.purpose, Purpose::Watch { .. }) && refusal.is_none() {
+        if is_whole && matches!(self.terms.purpose, Purpose::Watch { .. }) && refusal.is_none() {
             self.lines.watching.borrow_mut().insert(self.sender.client, line);
         } else if is_whole {
             self.lines.idle.borrow_mut().push_back((line, self.shared.env.now().mono));
@@ -344,7 +347,7 @@ impl<E: Env> Trip<'_, E> {
     /// For a command that waits in the home: whether its user may still run it.
     fn check_rights(&self) -> Result<(), Failure> {
         let args = Vec::from_iter(self.errand.commands[0].iter().map(Vec::as_slice));
-        let user = self.shared.users.get(&self.errand.user);
+        let user = self.shared.users.get(&self.terms.user);
         let Some((user, Ok(spec))) = user.map(|user| (user, self.shared.engine.table.resolve(&args))) else {
             return Err(Failure::Refused("NOPERM The user of this connection has been deleted".into()));
         };

@@ -459,9 +459,7 @@ impl<E: Env> Link<E> {
                 self.due.insert(slot);
             }
         }
-        self.shared.regions.with_peer(self.route.to, |peer| {
-            peer.links.get_mut(address).into_iter().for_each(|link| link.is_surveyed = true)
-        });
+        proto::lock(&self.shared.regions.survey).told.insert((self.route.to, address.to_string()));
         let wanted = positions::wanted(reply);
         let slots: SlotSet = self
             .waiting

@@ -102,6 +102,7 @@ impl<E: Env> Links<E> {
         let ended: Vec<_> = self.running.extract_if(.., |_, (_, task)| task.0.is_finished()).collect();
         let has_ended = !ended.is_empty();
         for (address, (_, mut task)) in ended {
+            proto::lock(&self.shared.regions.survey).told.remove(&(self.to, address.clone()));
             self.shared.regions.with_peer(self.to, |peer| peer.links.insert(address, LinkState::default()));
             self.note_failure((&mut task.0).await.unwrap_or_else(|error| error.to_string()));
         }

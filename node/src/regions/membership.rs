@@ -148,7 +148,7 @@ async fn ask_to_join<E: Env>(
     address: &str,
     replaces: bool,
 ) -> Result<Registry, String> {
-    let Greeting { registry: source, directory, .. } = admit_at(shared, address, &[]).await?;
+    let Greeting { registry: source, directory } = admit_at(shared, address, &[]).await?;
     room::check(shared, &directory).await?;
     let namesake = source.find(&own.name);
     match namesake {
@@ -271,7 +271,7 @@ pub(crate) async fn resume<E: Env>(shared: Arc<Shared<E>>, name: String) -> Resu
     if !shared.regions.data.registry().is_some_and(|own| own.is_copy() && own.own().name == name) {
         return with_other(shared, name, |own, other| own.paused = own.paused.without(other)).await;
     }
-    shared.regions.peers().clear();
+    shared.regions.forget_peers();
     registry::change(&shared, |own| {
         own.set_copy(false);
         Ok(())

@@ -38,18 +38,18 @@ pub(super) fn is_surveyed<E: Env>(shared: &Shared<E>) -> bool {
     survey.last.take_if(|(last, _)| *last != subject);
     let began = survey.last.get_or_insert((subject, now)).1;
     let has_told = |region| {
-        shared
-            .regions
-            .with_peer(region, |peer| peer.is_covered && peer.links.values().all(|link| link.is_surveyed))
+        shared.regions.with_peer(region, |peer| {
+            peer.is_covered && peer.links.keys().all(|link| survey.told.contains(&(region, link.clone())))
+        })
     };
     let mut asked = registry.members().others.iter().filter(|region| !registry.paused.contains(*region));
     now.since(began) > SURVEY_MAX || asked.all(has_told)
 }
 
 fn begin_survey<E: Env>(shared: &Shared<E>) {
-    lock(&shared.regions.survey).number += 1;
-    let mut peers = shared.regions.peers();
-    peers.values_mut().flat_map(|peer| peer.links.values_mut()).for_each(|link| link.is_surveyed = false);
+    let mut survey = lock(&shared.regions.survey);
+    survey.number += 1;
+    survey.told.clear();
 }
 
 /// Takes the lost slots a step further. `handing_in`: the task that does so for closed ones.

@@ -135,12 +135,12 @@ pub(crate) fn more_numbers_of<E: Env>(shared: &Shared<E>, other: &Other) -> [(&'
 /// For how long changes of another region have not arrived here, or only late. 0: they arrive.
 pub(crate) fn missing_ms<E: Env>(shared: &Shared<E>, other: &Other) -> u64 {
     let region = shared.regions.data.registry().and_then(|registry| registry.find(&other.name));
-    region
-        .map_or(0, |region| shared.regions.with_peer(region, |peer| missing_of(peer, shared.env.now().mono)))
+    region.map_or(0, |region| missing_of(shared, region))
 }
 
-fn missing_of(peer: &Peer, now: Mono) -> u64 {
-    let time = peer.heard_whole_at.map(|at| now.since(at)).filter(|time| *time > DETOUR_AFTER);
+fn missing_of<E: Env>(shared: &Shared<E>, region: Region) -> u64 {
+    let heard_at = lock(&shared.regions.speakers).heard_whole_at.get(&region).copied();
+    let time = heard_at.map(|at| shared.env.now().mono.since(at)).filter(|time| *time > DETOUR_AFTER);
     time.map_or(0, |time| time.as_millis() as u64)
 }
 
@@ -149,15 +149,16 @@ pub(super) fn note_whole_links<E: Env>(shared: &Shared<E>, registry: &Registry) 
     let (now, own) =
         (shared.env.now().mono, own_slots(shared).iter().map(|range| range.iter().count()).sum::<usize>());
     let mut slots = [0; Region::COUNT as usize];
-    for caller in lock(&shared.regions.speakers).callers.values() {
+    let mut speakers = lock(&shared.regions.speakers);
+    for caller in speakers.callers.values() {
         let beat = caller.beat.filter(|beat| now.since(beat.at) < BEAT_GAP_MAX && beat.lag_ms < LAG_MS_MAX);
         slots[usize::from(caller.region.number())] += beat.map_or(0, |beat| beat.slots);
     }
     for region in registry.members().others.iter() {
-        let is_whole = slots[usize::from(region.number())] >= own;
-        shared.regions.with_peer(region, |peer| {
-            peer.heard_whole_at = peer.heard_whole_at.filter(|_| !is_whole).or(Some(now))
-        });
+        let heard_at = speakers.heard_whole_at.entry(region).or_insert(now);
+        if slots[usize::from(region.number())] >= own {
+            *heard_at = now;
+        }
     }
 }
 
@@ -171,8 +172,8 @@ pub(crate) fn feature_level<E: Env>(shared: &Shared<E>, other: &Other) -> u16 {
 pub fn greatest_lag_ms<E: Env>(shared: &Shared<E>) -> u64 {
     let others = shared.regions.data.registry().map(|registry| registry.members().others).unwrap_or_default();
     let now = shared.env.now().mono;
-    let greater = |peer: &mut Peer| peer.lag_ms(now).max(missing_of(peer, now));
-    others.iter().map(|region| shared.regions.with_peer(region, greater)).max().unwrap_or(0)
+    let lag_ms = |region| shared.regions.with_peer(region, |peer| peer.lag_ms(now));
+    others.iter().map(|region| lag_ms(region).max(missing_of(shared, region))).max().unwrap_or(0)
 }
 
 /// Notes that a link of a region has called. Returns the regions whose links have not for long.

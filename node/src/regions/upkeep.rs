@@ -127,7 +127,7 @@ impl<E: Env> Upkeep<E> {
         }
         if self.was_replica.replace(is_replica) != Some(is_replica) {
             let _turn = shared.regions.turn.lock().await;
-            shared.regions.peers().clear();
+            shared.regions.forget_peers();
             file::keep(shared, shared.regions.data.registry().as_deref().filter(|_| !is_replica)).await;
         }
     }
@@ -149,7 +149,7 @@ impl<E: Env> Upkeep<E> {
         if std::mem::replace(&mut self.id, id) != id {
             self.links.clear();
             self.messengers.clear();
-            shared.regions.peers().clear();
+            shared.regions.forget_peers();
         }
         let Some(registry) = registry else { return };
         let (is_primary, now) = (!own_slots(shared).is_empty(), shared.env.now().mono);

@@ -24,18 +24,23 @@ pub struct Errand {
     pub commands: Vec<Vec<Vec<u8>>>,
     /// It may wait for keys there, or run for long.
     pub may_block: bool,
-    #[doc(hidden)]
+}
+
+/// What for and by whose rights an errand runs. They wait in [`super::Regions`] under the client's id: each client has one errand at most.
+#[doc(hidden)]
+#[derive(Default)]
+pub struct Terms {
     pub purpose: Purpose,
-    #[doc(hidden)]
     pub user: Vec<u8>,
     /// The rights of a user with limits, if the commands may use more than they name.
-    #[doc(hidden)]
     pub rules: Vec<Vec<u8>>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[doc(hidden)]
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub enum Purpose {
     /// One command, or several of a pipeline.
+    #[default]
     Commands,
     /// WATCH. The connection that takes it is kept for the transaction.
     Watch {
@@ -100,11 +105,13 @@ pub(crate) fn send_home(
             found?
         }
     };
-    let Some(errand) = errand else { return Ok(None) };
-    if matches!(errand.purpose, Purpose::Watch { .. }) {
+    let Some(((errand, terms), regions)) = errand.zip(context.engine.feed.regions()) else { return Ok(None) };
+    if matches!(terms.purpose, Purpose::Watch { .. }) {
         session.watches.get_or_insert_with(transaction::no_watches).home = Some(errand.home.clone());
     }
-    context.host.send_home(errand, session).map(|()| Some(Outcome::Later))
+    context.host.send_home(errand, session)?;
+    regions.terms().insert(session.id, terms);
+    Ok(Some(Outcome::Later))
 }
 
 /// Whether a command goes to another region, or is refused on its way there.
@@ -124,7 +131,8 @@ impl Errand {
         let is_plain = matches!(spec.command.run, Handler::Keys(_) | Handler::Script(_))
             && !spec.has(flag::BLOCKING | flag::DETACHES | flag::ADMIN | flag::SCATTERED)
             && (spec.has(flag::WRITE) || session.tracking().is_none());
-        if self.purpose != Purpose::Commands
+        let Some(regions) = context.engine.feed.regions() else { return false };
+        if regions.terms().get(&session.id).is_none_or(|terms| terms.purpose != Purpose::Commands)
             || self.may_block
             || !is_plain
             || session.reply_mode != ReplyMode::On
@@ -145,14 +153,14 @@ impl Errand {
             && session.check(spec, args).is_ok()
             && admit(context, session, spec, args).is_ok()
             && route_here(context, session, Some(slot)).is_ok();
-        let Some(Ok(next)) =
+        let Some(Ok((next, terms))) =
             is_admitted.then(|| errand(context.engine, session, spec, &commands, home, slot))
         else {
             return false;
         };
         self.commands.extend(next.commands);
-        if !next.rules.is_empty() {
-            self.rules = next.rules;
+        if !terms.rules.is_empty() {
+            regions.terms().insert(session.id, terms);
         }
         true
     }
@@ -246,7 +254,7 @@ fn errand(
     commands: &[(&Spec, Vec<&[u8]>)],
     home: &str,
     slot: Slot,
-) -> Result<Errand, Error> {
+) -> Result<(Errand, Terms), Error> {
     if session.is_from_region {
         return Err(Error::err(&format!(
             "The regions differ in region-home: here the home of this key is {home}"
@@ -272,7 +280,7 @@ fn errand(
     let limited = session.user().filter(|_| needs_rules && !session.is_free());
     let rules = limited.map(|user| user.rights(&engine.table)).unwrap_or_default();
     let user = session.user().map_or(DEFAULT, |user| &user.name).to_vec();
-    Ok(Errand { home: home.into(), slot, commands: all, may_block, purpose, user, rules })
+    Ok((Errand { home: home.into(), slot, commands: all, may_block }, Terms { purpose, user, rules }))
 }
 
 /// A command as the home is sent it. The scripts there are not those of this region.

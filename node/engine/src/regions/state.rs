@@ -1,5 +1,6 @@
 //! What all threads of a node know of regions: which there are, the ledgers of the slots, and which of these have news.
 
+use super::home::Terms;
 use super::losses::{Losses, Stage};
 use super::prefetch::Hints;
 use super::slot_set::{Marks, SlotSet};
@@ -8,6 +9,7 @@ use proto::{Slot, WallMs};
 use regions::{
     Conflict, LastSet, Members, Phase, Positions, Received, Region, RegionSet, Registry, SlotLedger, Tenure,
 };
+use std::collections::BTreeMap;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
@@ -19,6 +21,7 @@ const CONFLICT_NAME_BYTES_MAX: usize = 256;
 /// See the module's head. It takes memory only once the node has been in a region.
 #[derive(Default)]
 pub struct Regions {
+    terms: Mutex<BTreeMap<u64, Terms>>,
     registry: Mutex<Option<Arc<Registry>>>,
     /// What commands need of the registry: see [`Regions::set_registry`].
     members: AtomicU64,
@@ -310,6 +313,11 @@ impl Regions {
         slots
             .filter(|slot| self.cell(*slot).ledger.as_ref().is_some_and(is_due))
             .for_each(|slot| self.mark_untidy(slot));
+    }
+    /// Of the errands that the host has not begun yet, by the id of the client.
+    #[doc(hidden)]
+    pub fn terms(&self) -> MutexGuard<'_, BTreeMap<u64, Terms>> {
+        lock(&self.terms)
     }
     pub fn mark_all_untidy(&self) {
         self.slots().untidy.mark_all();

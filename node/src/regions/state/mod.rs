@@ -12,7 +12,7 @@ use engine::Session;
 use engine::regions::{Errand, Regions};
 use proto::{FeatureLevel, Mono, SlotRange};
 use regions::Region;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -73,6 +73,8 @@ pub(super) struct KnownSlots {
 pub(crate) struct Survey {
     /// Counts those that were begun for a loss. The links of an earlier one end.
     pub number: u64,
+    /// The links whose positions have been looked at, by region and address.
+    pub told: BTreeSet<(Region, String)>,
     /// What the last one was for: the term and the slots of this node, and its number. And when it has begun.
     pub last: Option<((u64, Vec<SlotRange>, u64), Mono)>,
 }
@@ -99,9 +101,6 @@ pub struct Peer {
     /// When one of its nodes last answered, and when one of its links last called.
     pub last_seen: Option<Mono>,
     pub last_heard: Option<Mono>,
-    /// When its links last brought all slots of this node without lag.
-    #[doc(hidden)]
-    pub heard_whole_at: Option<Mono>,
     /// Why the last link has ended.
     pub error: String,
 }
@@ -112,9 +111,6 @@ pub struct LinkState {
     /// Some of its slots are not filled yet over there.
     pub is_filling: bool,
     pub is_compressed: bool,
-    /// Its positions have been looked at for what this node has lost.
-    #[doc(hidden)]
-    pub is_surveyed: bool,
     pub acked_until: Mono,
 }
 
@@ -160,6 +156,10 @@ impl<S> RegionState<S> {
 
     pub fn peers(&self) -> MutexGuard<'_, BTreeMap<Region, Peer>> {
         self.peers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+    pub(super) fn forget_peers(&self) {
+        self.peers().clear();
+        proto::lock(&self.speakers).heard_whole_at.clear();
     }
     pub(super) fn known_slots(&self) -> MutexGuard<'_, KnownSlots> {
         self.known_slots.lock().unwrap_or_else(PoisonError::into_inner)

@@ -36,4 +36,6 @@ pub(crate) struct Speakers {
     pub checked: BTreeMap<(Region, Option<NodeId>), u64>,
     /// By the id of the client.
     pub callers: BTreeMap<u64, Caller>,
+    /// When a region's links last brought all slots of this node without lag.
+    pub heard_whole_at: BTreeMap<Region, Mono>,
 }
