@@ -282,12 +282,7 @@ fn publish<E: Env>(cx: &mut HostCx<E>, space: Space) -> Outcome {
     let stays_here = !is_cluster && cx.host.batch_state.status.is_replica
         || cx.session.is_region_link && !cx.session.is_from_region;
     if space == Space::Channel && !stays_here {
-        crate::regions::messages::offer(
-            shared,
-            &cx.host.batch_state.settings.region_channels,
-            channel,
-            message,
-        );
+        crate::regions::messages::offer(shared, channel, message);
     }
     if !is_cluster {
         cx.out.int(receivers);

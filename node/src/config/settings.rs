@@ -130,8 +130,6 @@ pub struct NodeSettings {
     pub masteruser: String,
     pub mirror: MirrorSettings,
     pub regions: RegionSettings,
-    /// `region-channels`, as it is written.
-    pub(crate) region_channels: String,
     pub cold: ColdSettings,
     /// `router-upstream`.
     pub upstream: Option<(String, u16)>,
@@ -396,7 +394,6 @@ impl NodeSettings {
                 percent: num("mirror-percent") as u8,
                 queue_bytes: num("mirror-queue-bytes") as usize,
             },
-            region_channels: text("region-channels"),
             regions: RegionSettings {
                 user: text("region-user"),
                 password: text("region-password"),

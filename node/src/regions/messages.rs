@@ -27,13 +27,14 @@ const CHANGES_WAIT: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// For a message that a client of this region has published.
-pub(crate) fn offer<E: Env>(shared: &Shared<E>, patterns: &str, channel: &[u8], message: &[u8]) {
-    if !patterns.split_whitespace().any(|pattern| glob::matches(pattern.as_bytes(), channel, false)) {
-        return;
-    }
+pub(crate) fn offer<E: Env>(shared: &Shared<E>, channel: &[u8], message: &[u8]) {
     let Some(registry) = shared.regions.data.registry().filter(|registry| registry.exchanges()) else {
         return;
     };
+    let patterns = shared.config().get("region-channels").to_string();
+    if !patterns.split_whitespace().any(|pattern| glob::matches(pattern.as_bytes(), channel, false)) {
+        return;
+    }
     let (messages, mut command) = (&shared.regions.messages, Vec::new());
     encode_command(&[b"PUBLISH", channel, message], &mut command);
     let (command, mut queues) = (Arc::<[u8]>::from(command), lock(&messages.queues));
