@@ -160,6 +160,7 @@ impl<S> RegionState<S> {
     pub(super) fn forget_peers(&self) {
         self.peers().clear();
         proto::lock(&self.speakers).heard_whole_at.clear();
+        proto::lock(&self.survey).told.clear();
     }
     pub(super) fn known_slots(&self) -> MutexGuard<'_, KnownSlots> {
         self.known_slots.lock().unwrap_or_else(PoisonError::into_inner)
