@@ -80,13 +80,13 @@ CHECKS = QUICK | {
 }
 
 
-def run(name: str) -> None:
+def run(name: str, scenario: Callable[[], None]) -> None:
     """Ends its process at once, because Celery's results look for their server when they are freed."""
     signal.signal(signal.SIGALRM, lambda *_: check(False, f"no end after {CHECK_S} s"))
     signal.alarm(CHECK_S)
     start = time.monotonic()
     try:
-        CHECKS[name]()
+        scenario()
     except (Exception, Failure) as error:
         traceback.print_exc(file=sys.stdout)
         print(f"{name}: FAILED: {error!r:.300}", flush=True)
@@ -95,9 +95,9 @@ def run(name: str) -> None:
     os._exit(0)
 
 
-def passes(name: str) -> bool:
+def passes(name: str, scenario: Callable[[], None]) -> bool:
     """A check has a process of its own, because Django and Celery keep global state."""
-    process = multiprocessing.Process(target=run, args=[name])
+    process = multiprocessing.Process(target=run, args=[name, scenario])
     process.start()
     process.join()
     return process.exitcode == 0
@@ -106,7 +106,7 @@ def passes(name: str) -> bool:
 def main() -> None:
     names = sys.argv[1:] or list(QUICK)
     check(set(names) <= set(CHECKS), f"the checks are {', '.join(CHECKS)}")
-    failed = [name for name in names if not passes(name)]
+    failed = [name for name in names if not passes(name, CHECKS[name])]
     check(not failed, ", ".join(failed))
 
 
