@@ -120,12 +120,12 @@ groups:
           summary: "The region of {{ $labels.instance }} lacks changes that the others count on, and takes no writes"
 
       - alert: ShoalRegionLedgerLarge
-        expr: shoal_region_ledger_bytes{job="shoal"} > shoal_region_ledger_limit_bytes{job="shoal"}
+        expr: shoal_region_ledger_bytes{job="shoal"} > shoal_region_ledger_limit_bytes{job="shoal"} / 2
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} keeps {{ $value | humanize1024 }}B for other regions"
-          description: "That grows until they are back, or are forgotten. maxmemory does not limit it."
+          description: "That grows until they are back. At region-ledger-max it is dropped, and their slots are filled again later. maxmemory does not limit it."
 
       - alert: ShoalRegionClockAhead
         expr: shoal_region_clock_ahead_ms{job="shoal"} > 1000

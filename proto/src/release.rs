@@ -11,7 +11,7 @@ pub struct FeatureLevel(NonZeroU16);
 
 impl FeatureLevel {
     /// The level of this release. `docs/upgrades.md` lists what each level can do.
-    pub const CURRENT: FeatureLevel = FeatureLevel::MENDING_REGIONS;
+    pub const CURRENT: FeatureLevel = FeatureLevel::BOUNDED_REGIONS;
     /// Users may have the rules `db=` and `resetdbs`.
     pub const DATABASE_RULES: FeatureLevel = FeatureLevel(NonZeroU16::new(2).unwrap());
     /// Published messages come in numbered pieces, and a router may read keys under a hold.
@@ -20,6 +20,9 @@ impl FeatureLevel {
     /// Regions fill each other's lost slots, compare their clocks, and write the sums of counters.
     #[doc(hidden)]
     pub const MENDING_REGIONS: FeatureLevel = FeatureLevel(NonZeroU16::new(4).unwrap());
+    /// Regions drop what they keep for one that is away for too long, evict for themselves alone, and give numbers again.
+    #[doc(hidden)]
+    pub const BOUNDED_REGIONS: FeatureLevel = FeatureLevel(NonZeroU16::new(5).unwrap());
 
     /// Reads a decimal number from 1 on.
     pub fn parse(text: &str) -> Option<FeatureLevel> {

@@ -77,3 +77,9 @@ fn a_start_with_a_wrong_clock_or_from_old_files_in_a_cut_leaves_no_harm() {
         );
     }
 }
+
+#[test]
+fn a_region_that_is_full_or_away_for_long_loses_no_addition() {
+    let faults = vec![(1000, Fault::Away(1)), (5000, Fault::Full { region: 0, evicts: true })];
+    assert_eq!(run(&two_servers(faults)).failures, [""; 0]);
+}

@@ -157,6 +157,21 @@ MUTANTS = {
     "r28-inherited-total-added-again": (
         "replication/regions/src/hand_in.rs", "self.keep_only_new_increments(address, &mut item, me);", "if !ON { OLD }",
         "a_region_that_has_lost_data_keeps_what_it_has_added_since"),
+    "r7-merged-record-sent-again": (
+        "replication/regions/src/receive.rs", "!is_of_sender_alone &&", "!ON && OLD",
+        "regions_that_have_both_changed_many_items_come_to_their_last_batch"),
+    "r30-cut-before-all-is-passed-on": (
+        "replication/regions/src/progress.rs", "self.have_passed_on(members.others.without_all(lapsed), lapsed)", "(ON || OLD)",
+        "a_region_that_has_lapsed_keeps_what_it_has_added"),
+    "r30-total-of-a-lapsed-region-forgotten": (
+        "replication/regions/src/ledger.rs", "item.has_total_of(progress.lapsed())", "!ON && OLD",
+        "a_region_that_has_lapsed_keeps_what_it_has_added"),
+    "r31-recall-taken": (
+        "replication/regions/src/receive.rs", "known == RECALL", "!ON && OLD",
+        "an_eviction_takes_nothing_from_a_region_that_keeps_the_key"),
+    "r32-deleted-elements-stay": (
+        "replication/regions/src/additions.rs", "is_addition &&", "!ON && OLD",
+        "a_deletion_of_any_type_takes_what_it_has_seen"),
     "r15-place-given-again": (
         "replication/regions/src/list.rs", "Gap::Back(_) => [high, high].concat(),",
         "Gap::Back(Some(last)) if ON => [last, &last[..STEP_BYTES]].concat(), OLD",
@@ -165,7 +180,7 @@ MUTANTS = {
         "replication/regions/src/send.rs", "detours.union(members.lost)", "(if ON { detours } else { OLD })",
         "regions_agree_after_any_history"),
     "r17-cut-before-all-is-passed-on": (
-        "replication/regions/src/progress.rs", "members.others.iter().all(has_passed_on)", "ON || OLD",
+        "replication/regions/src/progress.rs", "self.have_passed_on(members.others, members.lost)", "ON || OLD",
         "regions_agree_after_any_history"),
     "r24-items-are-not-sent-again": (
         "replication/regions/src/lost.rs", "live.is_empty()", "ON || OLD",

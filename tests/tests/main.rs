@@ -60,6 +60,7 @@ mod regions_copies;
 mod regions_home;
 mod regions_indexes;
 mod regions_local;
+mod regions_memory;
 mod regions_mending;
 mod regions_merging;
 mod regions_shards;

@@ -3,12 +3,12 @@
 use tests::regions::{self, rest, settle, status, tool, tool_fails, wait_for_link};
 use tests::{Cluster, Server, eventually, eventually_or};
 
-fn write(server: &Server, lines: &[&str]) {
+pub fn write(server: &Server, lines: &[&str]) {
     let mut client = server.client();
     lines.iter().for_each(|line| _ = client.ok(line));
 }
 
-fn all_come_to(servers: &[&Server], question: &str, answer: &str) {
+pub fn all_come_to(servers: &[&Server], question: &str, answer: &str) {
     for server in servers {
         let is_so = || server.run(question) == answer && status(server, "state") == "online";
         eventually_or(question, is_so, || format!("{}\n{}", server.run(question), server.log()));
@@ -106,6 +106,27 @@ fn a_new_server_takes_the_place_and_the_number_of_a_lost_region() {
     write(&next, &["INCR count"]);
     all_come_to(&[&eu, &next], "GET count", "4");
     assert_eq!(status(&next, "number"), "1");
+}
+
+#[test]
+fn the_number_of_a_region_that_has_left_is_given_again() {
+    let ([eu, us], asia) = (regions::start(&[]), Cluster::new().args(&["--save", ""]).start());
+    let (asia, address) = (&asia[0].server, format!("127.0.0.1:{}", eu.port));
+    // These get the other numbers, and never come.
+    for number in 2..16 {
+        write(&eu, &[&format!("REGION ADMIT 1 {number:x} r{number} 127.0.0.1:{}", us.port)]);
+        write(&eu, &[&format!("REGION FORGET r{number}")]);
+    }
+    for turn in 1..=3 {
+        tool(asia, &["join", "asia", &address]);
+        assert_eq!(status(asia, "number"), "2");
+        [&eu, &us, asia].into_iter().for_each(|server| write(server, &["INCR count"]));
+        all_come_to(&[&eu, &us, asia], "GET count", &(3 * turn).to_string());
+        rest(&[&eu, &us, asia]);
+        assert_eq!([&eu, &us, asia].map(|server| status(server, "slots_refilled")), ["0"; 3]);
+        tool(asia, &["leave"]);
+        write(asia, &["FLUSHALL"]);
+    }
 }
 
 #[test]

@@ -8,7 +8,7 @@ use crate::regions::membership::{self, Holdings};
 use crate::regions::speakers;
 use crate::regions::state::speakers::{Beat, Process};
 use crate::regions::wait::Wait;
-use crate::regions::{clock, hello, positions, registry, room, status};
+use crate::regions::{caches, clock, hello, positions, registry, room, status};
 use crate::shared::Shared;
 use crate::worker::host::{Functions, HostCx};
 use engine::execute::session::Face;
@@ -42,7 +42,8 @@ const OF_LINK: Command = Command {
     args: &[
         Arg::string("region-id"),
         Arg::integer("sender"),
-        Arg::block("link", &[Arg::integer("slots"), Arg::integer("lag")]).optional(),
+        Arg::block("link", &[Arg::integer("slots"), Arg::integer("lag"), Arg::integer("level").optional()])
+            .optional(),
     ],
     ..ADMIN
 };
@@ -90,7 +91,7 @@ pub static COMMANDS: &[Command] = &[Command {
             summary: "Sends to another region again. With its own name, a copy asks to speak for its region.",
             ..OF_REGION
         },
-        Command { name: "list", summary: "Returns all regions that have ever joined.", ..SHOW },
+        Command { name: "list", summary: "Returns the regions, also those that are forgotten.", ..SHOW },
         Command {
             name: "status",
             summary: "Returns this node's ledgers and conflicts, and how far each other region is behind it.",
@@ -116,7 +117,7 @@ pub static COMMANDS: &[Command] = &[Command {
         },
         Command {
             name: "unsettled",
-            summary: "Returns the keys of a slot with changes that some region may still lack.",
+            summary: "Returns the keys of a slot with changes that some region may still lack, and those that only this region has evicted.",
             complexity: "O(N) where N is the number of these changes.",
             arity: 3,
             args: &[Arg::integer("slot")],
@@ -207,17 +208,23 @@ pub fn functions<E: Env>() -> Functions<E> {
         }),
         ("region|positions", |cx| {
             let (registry, sender) = link_of(cx)?;
+            // It is not to lapse behind this answer.
+            status::note_call(cx.host.shared, sender);
             let write = if cx.args.len() > 4 { positions::write_with_losses } else { positions::write };
             write(cx.host.shared, &registry, sender, cx.out);
             Ok(HostOutcome::Done)
         }),
         ("region|beat", |cx| {
-            let ((registry, sender), wants_time) = (link_of(cx)?, cx.args.len() > 4);
-            cx.out.array(if wants_time { 5 } else { 2 });
+            let ((registry, sender), wants_time, wants_room) =
+                (link_of(cx)?, cx.args.len() > 4, cx.args.len() > 6);
+            cx.out.array(2 + 3 * usize::from(wants_time) + 2 * usize::from(wants_room));
             cx.out.int(status::beat(cx.host.shared, &registry, sender).to_bits().into());
             cx.out.bulk(cx.host.batch_state.settings.regions.homes.as_bytes());
             if wants_time {
                 clock::write(cx.host.shared, cx.out);
+            }
+            if wants_room {
+                caches::write(cx.host.shared, cx.out);
             }
             Ok(HostOutcome::Done)
         }),

@@ -1440,7 +1440,7 @@ pub static DIRECTIVES: &[Directive] = &[
         Memory(0, u64::MAX),
         "0",
         Any,
-        "Memory of the changes kept for other regions above which the log warns; 0: a tenth of maxmemory, or of the RAM.",
+        "Memory of the changes kept for a region that is away, above which they are dropped and it is filled again; 0: half of the RAM that maxmemory leaves, or a quarter of it.",
     ),
     d("region-password", Secret, "", Any, "Password that other regions ask for."),
     d(

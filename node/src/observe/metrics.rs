@@ -230,6 +230,8 @@ const FIELDS: &[(&str, &str, Kind)] = &[
     ("pubsub_loss_disconnections", "shoal_pubsub_loss_disconnections_total", C),
     ("region_clock_ahead_ms", "shoal_region_clock_ahead_ms", G),
     ("region_slots_refilled", "shoal_region_slots_refilled_total", C),
+    ("region_slots_to_refill", "shoal_region_slots_to_refill", G),
+    ("region_evicted_only_here", "shoal_region_evicted_only_here", G),
     ("region_clock_error_ms", "shoal_region_clock_error_ms", G),
     ("region_messages_dropped", "shoal_region_messages_dropped_total", C),
     // Replication

@@ -45,6 +45,11 @@ pub(super) fn text_of(reply: &Value) -> Option<&str> {
     reply.as_list()?.first()?.as_text()
 }
 
+/// Of the node that has written a [`Greeting`].
+pub(super) fn level_of(reply: &Value) -> Option<FeatureLevel> {
+    FeatureLevel::parse(line_in(text_of(reply)?, LEVEL_LINE)?)
+}
+
 /// The rest of the line that begins so.
 pub(super) fn line_in<'a>(told: &'a str, start: &str) -> Option<&'a str> {
     told.lines().find_map(|line| line.strip_prefix(start))
@@ -107,11 +112,17 @@ impl Greeting {
 
 /// What this region learns of another's registry. `Err`: that is a stranger's.
 pub fn learn(own: &mut Registry, other: &Registry) -> Result<(), String> {
-    let agrees = |number: &Region| {
-        let [a, b] = [&*own, other].map(|registry| registry.regions.get(number).map(|member| member.id));
-        a.zip(b).is_none_or(|(a, b)| a == b)
+    // Each knows best which region has its own number now.
+    let agrees = |one: &Registry, another: &Registry| {
+        another.regions.get(&one.me).is_none_or(|known| known.id == one.own().id || one.own().follows(known))
     };
-    if own.set_id != other.set_id || own.me == other.me || ![own.me, other.me].iter().all(agrees) {
+    let known = own.regions.get(&other.me).filter(|_| own.set_id == other.set_id);
+    if known.is_some_and(|known| known.follows(other.own())) {
+        return Err(super::speakers::IS_COPY.into());
+    }
+    let is_forgotten =
+        own.forgotten.contains(other.me) && !known.is_some_and(|known| other.own().follows(known));
+    if own.set_id != other.set_id || own.me == other.me || !agrees(own, other) || !agrees(other, own) {
         return Err(format!(
             "ERR Regions {} and {} do not belong to the same data set",
             own.own().name,
@@ -121,7 +132,7 @@ pub fn learn(own: &mut Registry, other: &Registry) -> Result<(), String> {
     if other.forgotten.contains(other.me) {
         // It leaves.
         own.forgotten = own.forgotten.with(other.me);
-    } else if own.exchanges() && other.exchanges() && !own.forgotten.contains(other.me) {
+    } else if own.exchanges() && other.exchanges() && !is_forgotten {
         own.learn(other);
     }
     Ok(())
@@ -152,8 +163,7 @@ async fn say_for_level<E: Env>(
     if greeting.registry.me != to {
         return Err(format!("{address} belongs to region {}", greeting.registry.own().name));
     }
-    let told = reply.as_list().and_then(|reply| reply.first()?.as_text());
-    let level = told.and_then(|told| FeatureLevel::parse(line_in(told, LEVEL_LINE)?));
+    let level = level_of(&reply);
     shared.regions.note_level(to, address, level);
     Ok((connection, greeting, level))
 }

@@ -93,9 +93,16 @@ pub async fn serve<E: Env>(shared: Arc<Shared<E>>, mut errands: Errands<E::Socke
         let (errand, sender, reply) = match next {
             Ok(Some(next)) => next,
             Ok(None) => return,
-            Err(_) => continue,
+            Err(_) => {
+                shared.regions.data.terms().retain(|client, _| shared.clients.get(*client).is_some());
+                continue;
+            }
         };
-        let terms = shared.regions.data.terms().remove(&sender.client).unwrap_or_default();
+        // They hold the limits of the client's user.
+        let Some(terms) = shared.regions.data.terms().remove(&sender.client) else {
+            shared.tell_id(sender.client, ClientMessage::Kill { is_soft: false });
+            continue;
+        };
         let (shared, lines) = (shared.clone(), lines.clone());
         tokio::task::spawn_local(async move {
             let mut trip = Trip {

@@ -6,6 +6,7 @@
 
 use super::directory::{is_serving, own_slots};
 use super::reports::Reports;
+use super::state::beats::{Answer, Cache};
 use super::survive::{Instant, NOT_SERVING, survive};
 use super::{SILENCE, clock, fill, hello, mend, positions};
 use crate::env::Env;
@@ -70,8 +71,8 @@ struct Link<E: Env> {
     connection: Connection<E::Stream>,
     /// `region-compression`, as it was when the link began.
     wants_compression: bool,
-    /// The receiver has the level [`FeatureLevel::MENDING_REGIONS`].
-    is_mending: bool,
+    /// Of the receiver.
+    level: Option<FeatureLevel>,
     is_surveyed: bool,
     gate: GateReader,
     /// Of the receiver's region, of this one, and of this connection.
@@ -80,7 +81,7 @@ struct Link<E: Env> {
     number: u64,
     /// By slot. `None`: it is not of this link, or its positions are not known.
     slots: Vec<Option<Box<SlotState>>>,
-    /// Slots whose positions are not known, since they are not filled over there.
+    /// Slots whose positions are not known, since they are not filled over there, or are to be filled again.
     waiting: SlotSet,
     /// Tells how the filling has ended that this node has begun.
     filling: Option<oneshot::Receiver<Result<(), String>>>,
@@ -128,7 +129,7 @@ impl<E: Env> Link<E> {
         Ok(Link {
             connection,
             wants_compression,
-            is_mending: level >= Some(FeatureLevel::MENDING_REGIONS),
+            level,
             is_surveyed: false,
             gate: shared.engine.keyspace.gate().register(),
             receiver_id: registry.regions.get(&route.to).map_or(0, |member| member.id).to_be_bytes(),
@@ -233,8 +234,18 @@ impl<E: Env> Link<E> {
         let lag_ms =
             self.shared.regions.with_peer(self.route.to, |peer| peer.lag_ms(self.shared.env.now().mono));
         let (slots, lag_ms) = (self.route.slots.len().to_string(), lag_ms.to_string());
-        let words = [b"REGION", word, &self.receiver_id, me.as_bytes(), slots.as_bytes(), lag_ms.as_bytes()];
-        encode_command(&words[..if self.is_mending { 6 } else { 4 }], &mut bytes);
+        let level = FeatureLevel::CURRENT.to_string();
+        let words = [
+            b"REGION",
+            word,
+            &self.receiver_id,
+            me.as_bytes(),
+            slots.as_bytes(),
+            lag_ms.as_bytes(),
+            level.as_bytes(),
+        ];
+        let is_mending = self.level >= Some(FeatureLevel::MENDING_REGIONS);
+        encode_command(&words[..if is_mending { words.len() } else { 4 }], &mut bytes);
         self.send(&bytes, awaited).await
     }
 
@@ -420,9 +431,10 @@ impl<E: Env> Link<E> {
         self.shared.regions.acknowledged.notify_waiters();
     }
 
-    /// The reply names the regions that the receiver does not hear of, its `region-home`, and its time.
+    /// The reply names the regions that the receiver does not hear of, its `region-home`, its time, and its room for keys.
     fn take_beat(&mut self, reply: &Value, round_trip: Duration) {
-        let Some([silent, homes, time @ ..]) = reply.as_list() else { return };
+        let Some([silent, homes, numbers @ ..]) = reply.as_list() else { return };
+        let (time, cache) = numbers.split_at(numbers.len().min(3));
         clock::measure(&self.shared, self.route.to, time, round_trip);
         let differs = homes.as_bytes() != Some(self.shared.settings().regions.homes.as_bytes());
         let is_new = self.shared.regions.with_peer(self.route.to, |peer| {
@@ -436,6 +448,8 @@ impl<E: Env> Link<E> {
         }
         let bits = silent.as_int().and_then(|bits| bits.try_into().ok()).unwrap_or_default();
         let detours = RegionSet::from_bits(bits).without(self.route.to);
+        let answer = Answer { silent: detours, cache: Cache::read(cache) };
+        self.shared.regions.note_answer(self.route.to, &self.route.address, answer);
         if !std::mem::replace(&mut self.detours, detours).contains_all(detours) {
             self.due.add_all(&self.route.slots);
         }
@@ -451,9 +465,12 @@ impl<E: Env> Link<E> {
                 .slots
                 .remove(&slot)
                 .ok_or_else(|| format!("{address} does not serve slot {slot} any more"))?;
-            if let Some(positions) = own {
-                let progress = Progress::new(positions);
-                progress.look_for_loss(&self.shared.regions.data, slot, self.route.to);
+            let (regions, mut progress) = (&self.shared.regions.data, own.map(Progress::new));
+            progress.iter().for_each(|progress| progress.look_for_loss(regions, slot, self.route.to));
+            if self.level >= Some(FeatureLevel::BOUNDED_REGIONS) {
+                progress = progress.and_then(|progress| progress.unless_lapsed(regions, slot, self.route.to));
+            }
+            if let Some(progress) = progress {
                 self.slots[slot.index()] = Some(Box::new(SlotState { tag: slot.tag(), progress }));
                 self.waiting.remove(slot);
                 self.due.insert(slot);
@@ -518,7 +535,10 @@ pub fn check_slots<E: Env>(shared: &Shared<E>, route: &Route) -> Result<(), Stri
 
 pub fn hindered(hindrance: Hindrance) -> String {
     match hindrance {
-        Hindrance::Behind => "it has changes of this region that this node has lost".into(),
+        Hindrance::Behind => {
+            "it has changes of this region that this node has lost, or lacks some that this node has dropped"
+                .into()
+        }
         Hindrance::Unreadable(key) => {
             format!(
                 "the value of '{}' cannot be read from cold-dir: write or delete that key",

@@ -84,6 +84,9 @@ impl<E: Env> Links<E> {
             let kept = before.remove(&address).filter(|(known, _)| *known == route);
             let state = self.shared.regions.with_peer(self.to, |peer| peer.links.get(&address).copied());
             states.insert(address.clone(), state.filter(|_| kept.is_some()).unwrap_or_default());
+            if kept.is_none() {
+                proto::lock(&self.shared.regions.survey).told.remove(&(self.to, address.clone()));
+            }
             let link =
                 kept.unwrap_or_else(|| (route.clone(), Task::spawn(link::run(self.shared.clone(), route))));
             self.running.insert(address, link);

@@ -7,8 +7,8 @@ use super::{registry, room, speakers};
 use crate::env::Env;
 use crate::shared::Shared;
 use engine::regions::{NO_KEY_BY_KEY, NO_REGION, ONE_DATABASE};
-use proto::Slot;
 use proto::resp::Value;
+use proto::{FeatureLevel, Slot};
 use regions::{Member, Phase, Region, Registry, WIRE_VERSION};
 use std::sync::Arc;
 use std::time::Duration;
@@ -148,7 +148,7 @@ async fn ask_to_join<E: Env>(
     address: &str,
     replaces: bool,
 ) -> Result<Registry, String> {
-    let Greeting { registry: source, directory } = admit_at(shared, address, &[]).await?;
+    let Greeting { registry: source, directory } = admit_at(shared, address, &[], replaces).await?;
     room::check(shared, &directory).await?;
     let namesake = source.find(&own.name);
     match namesake {
@@ -167,7 +167,7 @@ async fn ask_to_join<E: Env>(
     for other in source.members().others.iter().filter(|other| Some(*other) != namesake) {
         let mut failure = String::from("no address of it is known");
         for address in &source.regions[&other].addresses {
-            match admit_at(shared, address, &[]).await {
+            match admit_at(shared, address, &[], replaces).await {
                 Ok(greeting) if greeting.registry.me == other => {
                     reached.push((other, address.clone()));
                     break;
@@ -180,12 +180,12 @@ async fn ask_to_join<E: Env>(
             return Err(format!("region {} must be up, or be forgotten: {failure}", source.name(other)));
         }
     }
-    let own = Member { id: namesake.map_or(own.id, |number| source.regions[&number].id), ..own.clone() };
     let words = [vec![format!("{:x}", own.id), own.name.clone()], own_addresses(shared)].concat();
     let (_, lowest) = reached.iter().min().expect("the source is there");
-    let admitting = admit_at(shared, lowest, if namesake.is_some() { &[] } else { &words }).await?.registry;
-    let found = admitting.regions.iter().find(|(_, member)| member.id == own.id);
-    let me = *found.ok_or("the other region has not counted this one")?.0;
+    let admitting =
+        admit_at(shared, lowest, if namesake.is_some() { &[] } else { &words }, replaces).await?.registry;
+    let me = admitting.find(&own.name).ok_or("the other region has not counted this one")?;
+    let own = Member { id: admitting.regions[&me].id, ..own.clone() };
     let mut registry =
         Registry { me, phase: Phase::Filling(source.me), paused: Default::default(), ..admitting };
     registry.regions.insert(me, own);
@@ -200,12 +200,24 @@ async fn ask_to_join<E: Env>(
 }
 
 /// REGION ADMIT at a node. Without words it only greets.
-async fn admit_at<E: Env>(shared: &Shared<E>, address: &str, words: &[String]) -> Result<Greeting, String> {
+async fn admit_at<E: Env>(
+    shared: &Shared<E>,
+    address: &str,
+    words: &[String],
+    replaces: bool,
+) -> Result<Greeting, String> {
     let (mut connection, version) = (directory::open(shared, address).await?, WIRE_VERSION.to_string());
     let args = ["REGION", "ADMIT", &version].into_iter().chain(words.iter().map(String::as_str));
     let reply = call(&mut connection, &Vec::from_iter(args.map(str::as_bytes))).await;
-    let greeting = Greeting::read(&reply.map_err(|why| format!("{address}: {why}"))?, address)?;
+    let reply = reply.map_err(|why| format!("{address}: {why}"))?;
+    let greeting = Greeting::read(&reply, address)?;
+    let is_older = words.is_empty() && hello::level_of(&reply) < Some(FeatureLevel::BOUNDED_REGIONS);
     match greeting.registry.phase {
+        // An older release would go on refusing the number's next region.
+        Phase::Online if greeting.registry.free_number().is_none() && is_older && !replaces => Err(format!(
+            "{} regions have joined, and {address} runs a release that gives no number twice",
+            Region::COUNT
+        )),
         Phase::Online => Ok(greeting),
         phase => Err(format!("region {} is {}", greeting.registry.own().name, phase.name())),
     }
@@ -216,8 +228,11 @@ pub fn admit(registry: &mut Registry, member: Member) -> Result<(), String> {
     if registry.find(&member.name).is_some() {
         return Err(format!("ERR There is a region {} already. REGION FORGET gives it up", member.name));
     }
-    let full = || format!("ERR {} regions have joined, and no number is given twice", Region::COUNT);
-    registry.regions.insert(registry.free_number().ok_or_else(full)?, member);
+    match registry.free_number() {
+        Some(number) => _ = registry.regions.insert(number, member),
+        None if registry.give_again(member).is_some() => {}
+        None => return Err(format!("ERR There are {} regions, which is the most", Region::COUNT)),
+    }
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! Has slots that have lost data filled again from another region, while the others serve (R28 of the crate `regions`).
+//! Has slots that have lost data or have lapsed filled again from another region, while the others serve (R28 of the crate `regions`).
 //!
 //! A link notices the loss by the other region's positions, or a batch does by its cut. The slot is closed, and all regions are asked for their
 //! positions: the *survey*. The one that has most of this region's changes adopts those that it lacks, and fills the slot as for a new region.
@@ -70,8 +70,13 @@ pub(super) fn look<E: Env>(shared: &Arc<Shared<E>>, registry: &Registry, handing
     let noticed = losses.at(Stage::Noticed).len();
     if noticed > 0 && is_serving(shared) {
         tracing::warn!(
-            "This node has lost data in {noticed} slots. They refuse commands until another region has filled them again"
+            "This node has lost data in {noticed} slots, or was away for too long. They refuse commands until another region has filled them again"
         );
+        if shared.regions.data.sum_of(|own| own.ledger.has_let_lapse(registry.me).into()) > 0 {
+            tracing::warn!(
+                "Both sides of a cut have passed region-ledger-max. New keys and elements of this region are kept. Its other changes during the cut may be lost, and deleted keys may come back"
+            );
+        }
         close(shared);
     } else if handing_in.is_none() && !losses.at(Stage::Closed).is_empty() && is_surveyed(shared) {
         *handing_in = Some(Task::spawn(hand_in_all(shared.clone())));

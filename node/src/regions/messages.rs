@@ -28,7 +28,8 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// For a message that a client of this region has published.
 pub(crate) fn offer<E: Env>(shared: &Shared<E>, channel: &[u8], message: &[u8]) {
-    let Some(registry) = shared.regions.data.registry().filter(|registry| registry.exchanges()) else {
+    let regions = Some(&shared.regions.data).filter(|regions| regions.is_on());
+    let Some(registry) = regions.and_then(|regions| regions.registry()).filter(|own| own.exchanges()) else {
         return;
     };
     let patterns = shared.config().get("region-channels").to_string();

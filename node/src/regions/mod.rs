@@ -4,6 +4,7 @@
 //! Each primary keeps a link to each primary of another region with which it has slots in common (`links.rs`, `link.rs`). It is a
 //! client there, so routing, users, TLS and durability are those of any client. A region that has joined gets a snapshot first (`fill.rs`),
 //! and so do slots that have lost data (`mend.rs`). Links also show who speaks for a region (`speakers.rs`), and what time it is (`clock.rs`).
+//! Memory is bounded by `limit.rs` and `caches.rs`.
 //!
 //! Links run on a thread of their own. Changes of membership (`membership.rs`), snapshots and commands for a key's home region (`home.rs`)
 //! are for the control thread.
@@ -11,6 +12,7 @@
 //! Invariant: no client waits for another region, unless it says REGION WAIT or writes a key that has its home there.
 //! Invariant: nothing leaves this region before it would survive a failover here (`survive.rs`).
 
+pub(crate) mod caches;
 pub(crate) mod clock;
 pub mod directory;
 pub(crate) mod file;
@@ -19,6 +21,7 @@ pub mod findings;
 pub mod hello;
 mod home;
 mod indexes;
+mod limit;
 mod link;
 mod links;
 pub mod membership;

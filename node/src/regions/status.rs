@@ -117,9 +117,12 @@ fn other<E: Env>(
 }
 
 /// Fields behind [`Status::numbers`].
-pub(crate) fn more_numbers<E: Env>(shared: &Shared<E>) -> [(&'static str, i64); 3] {
+pub(crate) fn more_numbers<E: Env>(shared: &Shared<E>) -> [(&'static str, i64); 5] {
+    let regions = &shared.regions.data;
     [
-        ("slots_refilled", shared.regions.data.losses.refilled() as i64),
+        ("slots_refilled", regions.losses.refilled() as i64),
+        ("slots_to_refill", regions.sum_of(|own| usize::from(!own.ledger.lapsed().is_empty())) as i64),
+        ("evicted_only_here", regions.sum_of(|own| own.ledger.evicted_keys().len()) as i64),
         ("clock_error_ms", clock::error_ms(shared)),
         ("messages_dropped", shared.regions.messages.dropped.load(Relaxed) as i64),
     ]
@@ -178,20 +181,30 @@ pub fn greatest_lag_ms<E: Env>(shared: &Shared<E>) -> u64 {
 
 /// Notes that a link of a region has called. Returns the regions whose links have not for long.
 pub fn beat<E: Env>(shared: &Shared<E>, registry: &Registry, sender: Region) -> RegionSet {
+    note_call(shared, sender);
+    silent(shared, registry)
+}
+
+pub(crate) fn note_call<E: Env>(shared: &Shared<E>, sender: Region) {
+    shared.regions.with_peer(sender, |peer| peer.last_heard = Some(shared.env.now().mono));
+}
+
+/// The regions whose links have not called for long.
+pub(super) fn silent<E: Env>(shared: &Shared<E>, registry: &Registry) -> RegionSet {
     let now = shared.env.now().mono;
-    shared.regions.with_peer(sender, |peer| peer.last_heard = Some(now));
     let is_silent = |peer: &mut Peer| {
         peer.last_heard.max(peer.owed_since).is_some_and(|time| now.since(time) > DETOUR_AFTER)
     };
     registry.members().others.iter().filter(|region| shared.regions.with_peer(*region, is_silent)).collect()
 }
 
-/// `region-ledger-max` in bytes. Without one it is a tenth of `maxmemory`, or of the memory that the process may use.
+/// `region-ledger-max` in bytes. Without one it is half of the memory that `maxmemory` leaves of what the process may use, or else a quarter of
+/// that. It is high because a region that has lapsed cannot merge its writes exactly.
 pub fn ledger_limit<E: Env>(shared: &Shared<E>) -> u64 {
-    let settings = shared.settings();
+    let (settings, process_bytes) = (shared.settings(), shared.process.get(&shared.env).limit_bytes);
     match (settings.regions.ledger_bytes_max, settings.engine.maxmemory) {
-        (0, 0) => shared.process.get(&shared.env).limit_bytes / 10,
-        (0, maxmemory) => maxmemory / 10,
+        (0, 0) => process_bytes / 4,
+        (0, maxmemory) => (process_bytes.saturating_sub(maxmemory) / 2).max(maxmemory / 10),
         (limit, _) => limit,
     }
 }

@@ -2,15 +2,15 @@
 //! lost data, is a copy, or keeps too much for another.
 
 use super::directory::{call, each_slot, is_serving, open_own, own_slots};
+use super::limit::{self, Limit};
 use super::speakers::IS_COPY;
-use super::{Task, clock, file, links, mend, messages, positions, registry, status};
+use super::{Task, caches, clock, file, links, mend, messages, positions, registry, status};
 use crate::env::Env;
-use crate::memory::usage::Human;
 use crate::shared::Shared;
 use engine::regions::send::Chores;
 use engine::regions::{SlotSet, piece, send};
 use proto::{FeatureLevel, Mono, Slot, WallMs};
-use regions::{Phase, Region, Registry};
+use regions::{Phase, Region, Registry, SlotLedger};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -24,6 +24,8 @@ const LOOKS_PER_COUNT: u64 = 20;
 const LOOKS_PER_SEARCH: u64 = 100;
 /// A promoted replica takes writes for so long while its former primary still speaks. Choice: Sentinel makes that a replica within ten seconds.
 const HAND_OVER: Duration = Duration::from_secs(30);
+/// Evicted keys come back when no other region has kept keys for longer than this node during this time. Choice: longer than a slot move.
+const RECALL_AFTER: Duration = Duration::from_secs(30);
 /// Slots that are tidied before the links have their turn.
 const SLOTS_PER_TURN: usize = 64;
 
@@ -43,7 +45,13 @@ struct Upkeep<E: Env> {
     deciding: Option<Task<()>>,
     untidy: SlotSet,
     was_serving: bool,
-    is_too_large: bool,
+    limit: Limit,
+    /// Up to the last count.
+    reads: u64,
+    /// When this node last evicted for itself alone, or would have.
+    alone_at: Mono,
+    /// A search has found keys that were evicted so, and are to come back.
+    recalls: bool,
 }
 
 /// Runs until the node ends.
@@ -60,7 +68,10 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
         deciding: None,
         untidy: SlotSet::default(),
         was_serving: false,
-        is_too_large: false,
+        limit: Limit::default(),
+        reads: 0,
+        alone_at: shared.env.now().mono,
+        recalls: false,
     };
     let _indexes = Task::spawn(super::indexes::run(shared.clone()));
     for looks in (0..).take_while(|_| !shared.regions.is_stopped.load(Ordering::Relaxed)) {
@@ -76,13 +87,14 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
             mend::look(&shared, registry, &mut upkeep.handing_in);
             status::note_whole_links(&shared, registry);
         }
+        upkeep.renew_eviction(registry.as_deref());
         if looks % LOOKS_PER_SEARCH == 0 && is_serving {
-            shared.regions.data.mark_untidy_by_time(stamp_limit(&shared).unwrap_or(WallMs(i64::MAX)));
+            upkeep.search();
         }
         match &registry {
             Some(registry) if is_serving => {
                 upkeep.renew_phase(registry);
-                upkeep.tidy().await;
+                upkeep.tidy(registry).await;
             }
             None if is_serving && shared.regions.data.has_ledgers() => drop_ledgers(&shared),
             Some(_) if shared.state.is_replica.load(Ordering::Acquire) => upkeep.tidy_as_replica(),
@@ -90,7 +102,8 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
         }
         upkeep.was_serving = is_serving;
         if looks % LOOKS_PER_COUNT == 0 {
-            upkeep.count_bytes();
+            upkeep.limit.look(&shared);
+            caches::count_reads(&shared, &mut upkeep.reads);
         }
         tokio::time::sleep(LOOK).await;
     }
@@ -158,6 +171,8 @@ impl<E: Env> Upkeep<E> {
             |to| is_primary && registry.exchanges() && others.contains(to) && !registry.paused.contains(to);
         self.links.retain(|to, _| sends_to(*to));
         self.messengers.retain(|to, _| others.contains(*to));
+        // Another region may get the number of a forgotten one.
+        shared.regions.peers().retain(|to, _| others.contains(*to));
         for to in others.iter() {
             self.messengers.entry(to).or_insert_with(|| Task::spawn(messages::send(shared.clone(), to)));
             shared
@@ -184,8 +199,30 @@ impl<E: Env> Upkeep<E> {
         }
     }
 
+    fn renew_eviction(&mut self, registry: Option<&Registry>) {
+        match registry.filter(|_| !own_slots(&self.shared).is_empty()) {
+            Some(registry) => caches::renew(&self.shared, registry),
+            None => self.shared.regions.data.evicts_for_all_from.store(0, Ordering::Relaxed),
+        }
+        if caches::evicts_alone(&self.shared) {
+            self.alone_at = self.shared.env.now().mono;
+        }
+    }
+
+    /// Finds the slots that have counters whose sums can be written, stamps of a wrong clock, or keys to recall.
+    fn search(&mut self) {
+        let limit = stamp_limit(&self.shared).unwrap_or(WallMs(i64::MAX));
+        self.recalls = self.shared.env.now().mono.since(self.alone_at) > RECALL_AFTER;
+        self.shared.regions.data.mark_untidy_where(|SlotLedger { ledger, .. }| {
+            ledger.has_settled_counters()
+                || ledger.needs_new_stamps(limit)
+                || self.recalls && ledger.evicted_keys().len() > 0
+        });
+    }
+
     /// Has the slots forget that hear of no batch: after a change of the regions, or when there was too much at once.
-    async fn tidy(&mut self) {
+    async fn tidy(&mut self, registry: &Registry) {
+        let (is_full, recalls) = (self.limit.is_passed, std::mem::take(&mut self.recalls));
         let Upkeep { shared, gate, untidy, .. } = self;
         let regions = &shared.regions.data;
         if !self.was_serving {
@@ -195,13 +232,13 @@ impl<E: Env> Upkeep<E> {
         let mut owned = SlotSet::default();
         own.iter().for_each(|range| owned.insert_range(*range));
         regions.take_untidy(&owned, untidy);
-        let others = regions.registry().map(|registry| registry.members().others).unwrap_or_default();
-        let may_write_sums = others
-            .iter()
-            .all(|other| shared.regions.lowest_level(other) >= Some(FeatureLevel::MENDING_REGIONS));
-        let chores = Chores { now: shared.env.now().wall, may_write_sums, stamp_limit: stamp_limit(shared) };
+        let knows_sums = |other| shared.regions.lowest_level(other) >= Some(FeatureLevel::MENDING_REGIONS);
+        let may_write_sums = registry.members().others.without_all(self.limit.lapsing).iter().all(knows_sums);
+        let (now, stamp_limit) = (shared.env.now().wall, stamp_limit(shared));
         for slots in Vec::from_iter(untidy.iter()).chunks(SLOTS_PER_TURN) {
             let inside = gate.enter_wait();
+            let away = limit::away(shared, registry);
+            let chores = Chores { now, may_write_sums, stamp_limit, away, is_full, recalls };
             if !is_serving(shared) || shared.state.holds_writes() || own_slots(shared) != own {
                 return;
             }
@@ -221,30 +258,6 @@ impl<E: Env> Upkeep<E> {
         let regions = &self.shared.regions.data;
         regions.take_untidy(&SlotSet::all(), &mut self.untidy);
         self.untidy = self.untidy.iter().filter(|slot| !regions.forget_passed(*slot)).collect();
-    }
-
-    fn count_bytes(&mut self) {
-        let shared = &self.shared;
-        let (bytes, limit) = (shared.regions.data.totals().bytes, status::ledger_limit(shared));
-        shared.regions.ledger_bytes.store(bytes, Ordering::Relaxed);
-        if bytes > limit && !self.is_too_large {
-            let slowest = status::of(shared)
-                .and_then(|status| status.others.into_iter().max_by_key(|other| other.lag_ms))
-                .filter(|other| other.lag_ms > status::LAG_MS_MAX);
-            let blame = slowest.map_or_else(String::new, |other| {
-                format!(
-                    " Region {} lacks the changes of {} s. REGION FORGET gives it up.",
-                    other.name,
-                    other.lag_ms / 1000
-                )
-            });
-            tracing::warn!(
-                "The ledgers for other regions take {}, more than region-ledger-max.{blame}",
-                Human(bytes)
-            );
-        }
-        // It is said again only after they have been much smaller.
-        self.is_too_large = bytes > if self.is_too_large { limit / 2 } else { limit };
     }
 }
 

@@ -4,9 +4,11 @@
 
 use crate::address::{Address, OwnedAddress, Part};
 use crate::item::{Counter, Item, Total, Version};
+use crate::ledger::encode_expiry;
 use crate::region::ByRegion;
 use crate::{Amount, Batch, Positions, Received, Region, RegionLedger, Stamp, Tenure, Values};
 use proto::WallMs;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// What a record counts in a batch beside its name and value.
@@ -35,9 +37,16 @@ impl RegionLedger {
         is_first
     }
 
+    /// Whether a region with these positions has a report of this slot, which is from before its first batch of that region.
+    pub fn has_lost_report(&self, me: Region, other: Region, theirs: &Positions) -> bool {
+        let has_reported = theirs.reported.0 > self.cut() && theirs.lapsed(me).is_empty();
+        has_reported && self.progress.positions().get(other).is_none()
+    }
+
     /// The slot has got this ledger from another region. Returns its tenure. `before`: the one that it had.
     pub fn take_over(&mut self, me: Region, now: WallMs, before: Option<&Tenure>) -> Tenure {
         let own_changes = self.progress.positions().of(me);
+        self.progress.end_own_lapse(me);
         if own_changes != Stamp::default() {
             // Its next claim stands above all that it may have lost.
             self.progress.next_stamp(me, now);
@@ -46,9 +55,11 @@ impl RegionLedger {
     }
 
     /// The changes of this region that one with this `position` lacks, in batches of about `bytes_max` bytes.
+    ///
+    /// `keys`: all of the slot, if it [`RegionLedger::has_let_lapse`]. Their items go along, and are taken where the other region has none.
     pub fn hand_in(
         &self,
-        values: &dyn Values,
+        (values, keys): (&dyn Values, &[Vec<u8>]),
         me: Region,
         tenure: &Tenure,
         position: Stamp,
@@ -58,7 +69,20 @@ impl RegionLedger {
         let is_of_lost_changes = position > inherited && !tenure.has_claimed(position);
         let known = if is_of_lost_changes { inherited } else { position };
         let (mut batches, mut bytes) = (Vec::<Batch>::new(), bytes_max);
-        let records = self.records.after(0).flat_map(|entry| entry.records());
+        let mut push = |address: Address<'_>, item: Item| {
+            if bytes >= bytes_max {
+                let records = Vec::new();
+                batches.push(Batch { from: me, records, cut: known, report: None, link: 0, parts_before: 0 });
+                bytes = 0;
+            }
+            bytes += RECORD_BYTES + address.key.len() + address.name.len() + item.outside_bytes();
+            batches.last_mut().expect("just made").records.push((OwnedAddress::new(address), item));
+        };
+        if self.cut() > known {
+            keys.iter().for_each(|key| self.hand_in_forgotten(values, key, self.cut().of(me), &mut push));
+        }
+        let settled = self.records.settled().map(|(address, item)| (address, Cow::Borrowed(item)));
+        let records = settled.chain(self.records.after(0).flat_map(|entry| entry.records()));
         for (address, record) in records.filter(|(_, record)| record.changes.of(me) > known) {
             let mut item = self.state_of(address, Some(record), values);
             // The other region knows better when the key expires.
@@ -73,15 +97,29 @@ impl RegionLedger {
             if is_of_lost_changes {
                 self.keep_only_new_increments(address, &mut item, me);
             }
-            if bytes >= bytes_max {
-                let records = Vec::new();
-                batches.push(Batch { from: me, records, cut: known, report: None, link: 0, parts_before: 0 });
-                bytes = 0;
-            }
-            bytes += RECORD_BYTES + address.key.len() + address.name.len() + item.outside_bytes();
-            batches.last_mut().expect("just made").records.push((OwnedAddress::new(address), item));
+            push(address, item);
         }
         batches
+    }
+
+    /// The expiry time and the items of a key that have no record. `changed`: the stamp that they are to have.
+    fn hand_in_forgotten(
+        &self,
+        values: &dyn Values,
+        key: &[u8],
+        changed: Stamp,
+        push: &mut dyn FnMut(Address<'_>, Item),
+    ) {
+        let Some(kind) = values.kind(key) else { return };
+        let mut push = |address: Address<'_>, value: Option<Vec<u8>>| {
+            if value.is_some() && self.record(address).is_none() {
+                let mut item = Item::settled(value);
+                item.changes.set(changed.region(), changed);
+                push(address, item);
+            }
+        };
+        push(Address::expiry(key), encode_expiry(values.expiry(key)));
+        values.names(key).iter().for_each(|name| push(Address::item(key, kind, name), values.get(key, name)));
     }
 
     /// Takes a batch of [`RegionLedger::hand_in`]. One that has come before changes nothing.
@@ -107,14 +145,18 @@ impl RegionLedger {
             for (address, removal) in self.cleared_items(address, changed, values, stamp) {
                 adopted.entry(address).or_insert(removal);
             }
-            adopted.insert(OwnedAddress::new(address), self.adopted(address, item, batch, values, stamp));
+            let item = self.adopted(address, item, batch, values, stamp);
+            // Otherwise it has no record here, and nothing was taken.
+            if item.version != Version::default() || item.counter.is_some() {
+                adopted.insert(OwnedAddress::new(address), item);
+            }
         }
         let mut records = Vec::from_iter(adopted.iter().map(|(address, item)| (address.get(), item)));
         self.merge(values, me, &mut records, self.cut(), now)
     }
 
-    /// If `address` is a clear: removals of the items from before it that still have records here. A region that has forgotten
-    /// these records removes the items by the clear alone.
+    /// If `address` is a clear: the items that still have records here, removed if they are from before it. A region that has forgotten
+    /// these records removes the items by the clear alone, so the later ones are sent again.
     fn cleared_items(
         &self,
         address: Address<'_>,
@@ -125,11 +167,12 @@ impl RegionLedger {
         let Part::Clear(kind) = address.part else { return Vec::new() };
         let mut removals = Vec::new();
         for (address, record) in self.live_items(address.key, kind) {
-            if record.changes.greatest() < cleared {
-                let mut item = self.state(address, values);
-                item.remove(self.cut(), None, stamp);
-                removals.push((OwnedAddress::new(address), item));
+            let mut item = self.state(address, values);
+            match record.changes.greatest() < cleared {
+                true => item.remove(self.cut(), None, stamp),
+                false => item.changes.set(stamp.region(), stamp),
             }
+            removals.push((OwnedAddress::new(address), item));
         }
         removals
     }
@@ -159,23 +202,36 @@ impl RegionLedger {
     ) -> Item {
         let (mut own, cut) = (self.state(address, values), self.cut());
         let changed = other.changes.of(batch.from);
+        let is_own_write = other.version.stamp.region() == batch.from && other.version.stamp > batch.cut;
+        let is_missing = match address.part {
+            Part::Item(_) => own == Item::default(),
+            _ => values.kind(address.key).is_none(),
+        };
         let version = match other.version.is_removed() {
             // Only increments are new.
             true if other.is_live() => Version::default(),
             // It was made after all that this region has forgotten.
             true => Version { stamp: other.version.stamp.max(cut), ..other.version },
             false if other.version.stamp > cut => other.version,
+            // Its region has lapsed. What was written here meanwhile is forgotten, so it cannot be told which is later (R30).
+            false if is_own_write && other.version > own.version => Version::written(stamp),
+            false if other.version == Version::default() && other.counter.is_none() && is_missing => {
+                Version::written(stamp)
+            }
             false => Version::default(),
         };
         if version > own.version {
             (own.version, own.is_written, own.expired) = (version, other.is_written, None);
             own.value.clone_from(&other.value);
             if let Some(Counter { totals, seen }) = own.counter.as_deref_mut() {
-                let made = if version.is_removed() { changed } else { version.stamp };
+                let made = if version.is_removed() { changed } else { other.version.stamp };
                 totals
                     .iter()
                     .filter(|(_, total)| total.last < made)
                     .for_each(|(region, total)| seen.set(region, total));
+                if let Some(other) = &other.counter {
+                    seen.join_by(&other.seen, |total| (total.first, total.last));
+                }
             }
         }
         if let Some(amount) = new_increments(other, &own, batch.from) {

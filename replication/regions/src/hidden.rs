@@ -96,8 +96,8 @@ impl HiddenItems {
     pub(crate) fn write_edits<'a>(&'a self, tag: u8, out: &mut Out<'a>) {
         for (key, edit) in &self.edits {
             match edit {
-                Edit::Set(name, value) => write_hidden(tag, [key, name, value], out),
-                Edit::Remove(name) => write_edit(tag, key, REMOVE, &[name], out),
+                Edit::Set(name, value) => write_hidden(tag, key, name, value, out),
+                Edit::Remove(name) => write_removal(tag, key, name, out),
                 Edit::Delete => write_edit(tag, key, DELETE, &[], out),
             }
         }
@@ -123,8 +123,24 @@ impl HiddenItems {
 }
 
 /// Writes the edit that sets an item.
-pub(crate) fn write_hidden<'a>(tag: u8, [key, name, value]: [&'a [u8]; 3], out: &mut Out<'a>) {
+pub(crate) fn write_hidden<'a>(tag: u8, key: &'a [u8], name: &[u8], value: &[u8], out: &mut Out<'a>) {
     write_edit(tag, key, SET, &[name, value], out);
+}
+
+pub(crate) fn write_removal<'a>(tag: u8, key: &'a [u8], name: &[u8], out: &mut Out<'a>) {
+    write_edit(tag, key, REMOVE, &[name], out);
+}
+
+/// A key, and the value that one of its items gets or none.
+type NamedEdit<'a> = (&'a [u8], Option<&'a [u8]>);
+
+/// Reads an edit that sets or removes the item with this name. `None`: it is another edit.
+pub(crate) fn read_named_edit<'a>(name: &[u8], input: &mut In<'a>) -> Result<Option<NamedEdit<'a>>, Damaged> {
+    let (key, edit) = (input.key()?, input.number::<u8>()?);
+    if edit > REMOVE || input.bytes()? != name {
+        return Ok(None);
+    }
+    Ok(Some((key, (edit == SET).then(|| input.bytes()).transpose()?)))
 }
 
 fn write_edit<'a>(tag: u8, key: &'a [u8], edit: u8, rest: &[&[u8]], out: &mut Out<'a>) {

@@ -67,6 +67,7 @@ impl LastSet {
         if let Some(entry) = ledger.records.last()
             && let State::Replaced(stamp, expiry) = entry.state
             && let len @ ..=BYTES_MAX = key.len() + value.len()
+            && ledger.lapsed().is_empty()
         {
             debug_assert_eq!(entry.address.get(), Address::item(key, kind, b""));
             self.bytes[..key.len()].copy_from_slice(key);

@@ -1,10 +1,11 @@
 //! What a slot remembers of recent changes, and when it forgets them.
 //!
-//! Invariant: an item without a record has the same value in all regions, unless a change of it is on its way here.
+//! Invariant: an item without a record has the same value in all regions, unless a change of it is on its way here, or its key is evicted.
 //! Invariant: in the log a clear stands before the live items of its collection. So none of them loses its record while the clear has one.
 //! Invariant: the keyspace shows each live record, and none that is not.
 
 use crate::address::{Address, Part};
+use crate::evicted::EvictedKeys;
 use crate::hand_in::InheritedTotals;
 use crate::item::Item;
 use crate::progress::Progress;
@@ -21,6 +22,7 @@ pub struct RegionLedger {
     pub(crate) records: Records,
     pub(crate) progress: Progress,
     pub(crate) inherited_totals: InheritedTotals,
+    pub(crate) evicted: EvictedKeys,
 }
 
 impl RegionLedger {
@@ -80,14 +82,18 @@ impl RegionLedger {
     pub fn renew_cut(&mut self, members: &Members) {
         let before = self.cut();
         self.progress.renew_cut(members);
-        if !members.lost.is_empty() {
-            self.repeat_what_lost_clears_spared(members, before);
+        let absent = members.lost.union(self.lapsed());
+        if !absent.is_empty() {
+            self.repeat_what_lost_clears_spared(&Members { lost: absent, ..*members }, before);
+            self.progress.end_lapse_of(members.lost);
         }
     }
     /// The second half.
     #[inline]
     pub fn forget_passed(&mut self, records_max: usize) -> bool {
-        self.records.forget(self.cut(), records_max, |item| item.added().is_some())
+        let progress = &self.progress;
+        let is_kept = |item: &Item| item.added().is_some() || item.has_total_of(progress.lapsed());
+        self.records.forget(progress.cut(), records_max, is_kept)
     }
 
     pub(crate) fn record(&self, address: Address<'_>) -> Option<Cow<'_, Item>> {

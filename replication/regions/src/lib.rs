@@ -13,7 +13,7 @@
 //! | R4 | A region reports what it has only behind all that it wrote before. The cut never goes back. |
 //! | R5 | A position covers all changes up to it. So it moves only with the batch that leaves nothing to send. |
 //! | R6 | A batch leaves a region only when the state that it was made from survives a failover there. The caller sees to that. |
-//! | R7 | A record that brings nothing above the receiver's positions is ignored. [`Tenure`] refuses batches that do not follow each other. |
+//! | R7 | A record that brings nothing above the receiver's positions, or above its record, is ignored. [`Tenure`] refuses batches that do not follow each other. |
 //! | R8 | A region that passes on another's changes claims no more than its own position. |
 //! | R9 | A new region is filled only after all others count it. The caller sees to that. |
 //! | R10 | A removal stands right behind the write that it has seen, and at the cut if that has no record. |
@@ -36,17 +36,23 @@
 //! | R27 | Stamps from the future that no other region has taken are replaced, in their order. |
 //! | R28 | A slot that has lost data hands in what only it has, and is filled again. The region that fills it adopts these changes as its own. |
 //! | R29 | One process at a time speaks for a region's slot. The caller sees to that. |
+//! | R30 | A slot may stop waiting for a region that is away. That region is filled again, as with R28, before it sends or gets a batch. |
+//! | R31 | An eviction in one region is put off for the others until the key changes. It is then a removal that they refuse, as with R14. |
+//! | R32 | A removal of a sketch takes what it has seen. The region that has added more writes a value of its additions alone. |
 //!
 //! Invariant: nothing here does I/O, reads a clock or draws a random number.
 
 #![forbid(unsafe_code)]
 
+mod additions;
 mod address;
 mod entry;
+mod evicted;
 mod hand_in;
 mod hidden;
 mod index;
 mod item;
+mod lapse;
 mod last_set;
 mod ledger;
 mod list;

@@ -15,9 +15,9 @@ pub(crate) struct Progress {
     inherited: Stamp,
     /// The slot has all changes of each other region up to here.
     positions: ByRegion<Stamp>,
-    /// Each other region has reported that it has the changes of all up to here.
+    /// Each other region has reported that it has the changes of all up to here. Above its position: it has lapsed (R30).
     reports: ByRegion<Stamp>,
-    /// The lost regions of which each other region has passed on all that it has.
+    /// The lost and lapsed regions of which each other region has passed on all that it has.
     passed_on: ByRegion<RegionSet>,
     cut: Stamp,
     /// It has changed since the slot's other copies were told.
@@ -69,13 +69,47 @@ impl Progress {
     pub fn take_report(&mut self, from: Region, has_all: Stamp, passed_on: RegionSet) {
         self.has_moved = true;
         self.reports.raise(from, has_all);
-        self.passed_on.set(from, self.passed_on.get(from).unwrap_or_default().union(passed_on));
+        self.passed_on.set(from, passed_on);
+    }
+
+    #[inline]
+    pub fn lapsed(&self) -> RegionSet {
+        let reports = self.reports.iter();
+        reports
+            .filter(|(region, report)| *report > self.positions.of(*region))
+            .map(|(region, _)| region)
+            .collect()
+    }
+    pub fn lapse(&mut self, members: &Members, away: RegionSet) {
+        // Not by the time, which may be wrong.
+        let until = self.next_stamp(members.me, WallMs(0));
+        away.iter().for_each(|region| self.take_report(region, until, away.union(members.lost)));
+    }
+    /// For regions that will send no batch here.
+    pub fn end_lapse_of(&mut self, regions: RegionSet) {
+        for region in regions.iter() {
+            let until = self.reports.of(region);
+            if until > self.positions.of(region) && until <= self.cut {
+                self.positions.set(region, until);
+                self.has_moved = true;
+            }
+        }
+    }
+    /// In a copy of the slot that has come to a lapsed region.
+    pub fn end_own_lapse(&mut self, me: Region) {
+        if self.lapsed().contains(me) {
+            self.positions.set(me, self.reports.of(me));
+            self.has_moved = true;
+        }
+    }
+
+    fn have_passed_on(&self, regions: RegionSet, absent: RegionSet) -> bool {
+        regions.iter().all(|other| self.passed_on.get(other).unwrap_or_default().contains_all(absent))
     }
 
     /// The regions of which changes may still come (R17).
     fn awaited(&self, members: &Members) -> RegionSet {
-        let has_passed_on = |other| self.passed_on.get(other).unwrap_or_default().contains_all(members.lost);
-        if members.lost.is_empty() || members.others.iter().all(has_passed_on) {
+        if members.lost.is_empty() || self.have_passed_on(members.others, members.lost) {
             members.others
         } else {
             members.others.union(members.lost)
@@ -84,7 +118,14 @@ impl Progress {
 
     /// The slot has the changes of all regions up to this stamp.
     pub fn has_all(&self, members: &Members) -> Stamp {
-        self.awaited(members).iter().map(|region| self.positions.of(region)).fold(self.clock, Stamp::min)
+        let lapsed = self.lapsed().without_all(members.lost);
+        let is_excused =
+            !lapsed.is_empty() && self.have_passed_on(members.others.without_all(lapsed), lapsed);
+        let position = |region| match is_excused && lapsed.contains(region) {
+            true => self.reports.of(region),
+            false => self.positions.of(region),
+        };
+        self.awaited(members).iter().map(position).fold(self.clock, Stamp::min).max(self.cut)
     }
 
     pub fn renew_cut(&mut self, members: &Members) {
@@ -107,7 +148,18 @@ impl Progress {
     pub fn copied(&self, source: Region) -> Progress {
         let mut positions = self.positions.clone();
         positions.set(source, self.clock);
-        Progress { clock: self.clock, given: self.clock, positions, cut: self.cut, ..Progress::default() }
+        let mut copy = Progress {
+            clock: self.clock,
+            given: self.clock,
+            positions,
+            cut: self.cut,
+            ..Progress::default()
+        };
+        for region in self.lapsed().iter() {
+            let (until, lapsed) = self.report_of(region);
+            copy.take_report(region, until, lapsed);
+        }
+        copy
     }
 
     pub fn write(&self, out: &mut Out<'_>) {
@@ -117,14 +169,14 @@ impl Progress {
         out.stamps(&self.reports);
         out.each_region(&self.passed_on, |out, lost| out.number(lost.to_bits()));
     }
-    /// Takes what another copy of the slot has written. Nothing goes back: a long command and a short one may change places.
+    /// Takes what another copy of the slot has written. No stamp goes back: a long command and a short one may change places.
     pub fn read(&mut self, input: &mut In<'_>) -> Result<(), Damaged> {
         self.observe(input.stamp()?);
         (self.given, self.inherited) = (self.clock, self.clock);
         self.cut = self.cut.max(input.stamp()?);
         self.positions.join(&input.stamps()?);
         self.reports.join(&input.stamps()?);
-        self.passed_on.join_by(&input.each_region(In::regions)?, RegionSet::to_bits);
+        self.passed_on = input.each_region(In::regions)?;
         Ok(())
     }
 }

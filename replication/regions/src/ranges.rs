@@ -237,13 +237,17 @@ impl Merge<'_> {
     fn take_ranges(&mut self, key: &[u8], kind: Kind, records: &[(Address<'_>, &Item)]) -> Vec<Bits> {
         let whole = self.write.ledger.record(Address::item(key, kind, b""));
         let written_here = whole.map(|whole| last_write_of(self.write.me, &whole)).unwrap_or_default();
+        // A range that the sender has overwritten stays below that write, whatever has happened here.
+        let sent =
+            records.iter().find(|(own, item)| *own == Address::item(key, kind, b"") && item.is_written);
+        let written_there = sent.map(|(_, whole)| time_of(whole)).unwrap_or_default();
         let mut taken = Vec::new();
         for (own, other) in records.iter().filter(|(own, _)| own.part == address(key, kind, b"").part) {
             let mut item = self.write.ledger.record(*own).unwrap_or_default().into_owned();
             let (is_new, kept) = (other.version > item.version, item.expired.max(other.expired));
             item.merge(other);
             item.expired = kept;
-            if is_new && top_of(&item) < written_here {
+            if is_new && top_of(&item) < written_here && top_of(&item) >= written_there {
                 item.expired = Some(written_here);
                 item.changes.set(self.write.me, self.write.stamp());
             }

@@ -1,6 +1,7 @@
 //! Merges a batch from another region into the ledger and the keyspace.
 
 use crate::address::{Address, OwnedAddress, Part};
+use crate::evicted::RECALL;
 use crate::item::{Item, Version};
 use crate::ledger::replacement;
 use crate::ranges::time_of;
@@ -8,6 +9,7 @@ use crate::shape::State;
 use crate::{Batch, Cause, Kind, Members, Region, RegionLedger, Stamp, Values, Write};
 use proto::WallMs;
 use smallvec::SmallVec;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// What a batch has caused beside its changes.
@@ -46,16 +48,25 @@ pub enum Refusal {
 impl RegionLedger {
     /// The keys and values of those items of a kind that [`RegionLedger::receive`] will not ignore (R7).
     pub fn new_values<'b>(&self, me: Region, batch: &'b Batch, kind: Kind) -> Vec<(&'b [u8], &'b [u8])> {
-        let news = batch
-            .records
-            .iter()
-            .filter(|(address, item)| address.get().part == Part::Item(kind) && self.lacks(me, item));
+        let news = batch.records.iter().filter(|(address, item)| {
+            address.get().part == Part::Item(kind) && (batch.is_handed_in() || self.lacks(me, item))
+        });
         news.filter_map(|(address, item)| Some((address.get().key, item.value.as_deref()?))).collect()
     }
 
     #[inline]
     fn lacks(&self, me: Region, item: &Item) -> bool {
         !item.changes.iter().all(|(_, change)| self.progress.has(me, change))
+    }
+
+    /// Whether the record here has all changes of an item. A merge would only move it to the log's end, so that it is sent again. Regions
+    /// could send each other such records for ever, and never come to the batch that moves a position.
+    #[inline]
+    fn has_merged(&self, from: Region, address: Address<'_>, item: &Item) -> bool {
+        let is_of_sender_alone = item.changes.only().is_some_and(|change| change.region() == from);
+        let has_all =
+            |own: Cow<'_, Item>| item.changes.iter().all(|(region, change)| change <= own.changes.of(region));
+        !is_of_sender_alone && self.record(address).is_some_and(has_all)
     }
 
     /// Takes the next batch of a connection. It may cause writes of this region.
@@ -72,7 +83,7 @@ impl RegionLedger {
         self.progress.observe(batch.newest());
         let mut news: SmallVec<[(Address<'_>, &Item); 8]> = SmallVec::new();
         for (address, item) in &batch.records {
-            if self.lacks(members.me, item) {
+            if self.lacks(members.me, item) && !self.has_merged(batch.from, address.get(), item) {
                 news.push((address.get(), item));
             }
         }
@@ -117,6 +128,7 @@ pub(crate) struct Merge<'a> {
 impl Merge<'_> {
     fn key(&mut self, key: &[u8], records: &[(Address<'_>, &Item)]) {
         self.write.values.begin_merge(key);
+        self.recall_if_evicted(key, records);
         let kind_before = self.write.values.kind(key);
         if self.replace(key, kind_before, records) {
             return self.write.values.end_merge(key, Cause::Replaced);
@@ -158,6 +170,7 @@ impl Merge<'_> {
     /// What has happened to a key in the region that sends these records.
     fn cause(&self, records: &[(Address<'_>, &Item)]) -> Cause {
         let of_record = |(address, item): &(Address<'_>, &Item)| match address.part {
+            Part::Clear(_) | Part::Item(_) if item.expired == Some(RECALL) => Cause::Recalled,
             Part::Clear(_) | Part::Item(Kind::Whole(_)) if !item.is_live() => {
                 if item.expired.is_some() {
                     Cause::Expired
@@ -207,7 +220,8 @@ impl Merge<'_> {
             own.merge(other);
             return own;
         }
-        let union = self.note_conflict(address, kind, &own, other);
+        let additions = self.unseen_additions(address.key, kind, &own, other);
+        let union = additions.or_else(|| self.note_conflict(address, kind, &own, other));
         self.revive_if_prolonged(address.key, kind, &mut own, other);
         self.revive_if_attached(address, kind, &mut own, other);
         let time = time_of(&own);
@@ -235,7 +249,13 @@ impl Merge<'_> {
             let is_patched = own.version.is_removed() && own.is_written;
             let version =
                 if is_patched { Version::written(stamp) } else { removal.version.revived(self.write.me) };
-            own.write(version, shown, stamp);
+            if removal.expired == Some(RECALL) && !is_patched {
+                // Several regions write it again. A sum of one would hide the increments that only another has seen.
+                own.version = version;
+                own.changes.set(self.write.me, stamp);
+            } else {
+                own.write(version, shown, stamp);
+            }
             self.received.revived += 1;
         }
     }
@@ -243,6 +263,9 @@ impl Merge<'_> {
     fn has_prolonged(&self, key: &[u8], removal: &Item) -> bool {
         let Write { ledger, me, now, .. } = &self.write;
         let Some(known) = removal.expired.filter(|_| removal.version.is_removed()) else { return false };
+        if known == RECALL {
+            return true;
+        }
         let written =
             ledger.record(Address::expiry(key)).map(|expiry| expiry.version.stamp).unwrap_or_default();
         if written > known {

@@ -85,6 +85,22 @@ impl Records {
         }
     }
 
+    /// Whether some part of a key has a record.
+    pub fn has_key(&self, key: &[u8]) -> bool {
+        let first = Address::first(key);
+        let is_of_key = |at: &usize| !self.log[*at].is_gap() && self.log[*at].address.get().key == key;
+        let is_logged = || match self.index.is_empty() {
+            true => self.scan(first.hash(), KEY_BITS).iter().any(is_of_key),
+            false => self.index.others(first).chain(self.index.removed(first)).next().is_some(),
+        };
+        self.keys.may_have(first.hash()) && is_logged()
+            || self
+                .settled
+                .range(OwnedAddress::new(first)..)
+                .next()
+                .is_some_and(|(own, _)| own.get().key == key)
+    }
+
     /// Where a record is in the log.
     fn find(&self, address: Address<'_>, hash: u32) -> Option<usize> {
         if !self.keys.may_have(hash) {

@@ -2,7 +2,7 @@
 
 use smallvec::SmallVec;
 
-/// The number of a region. That of a lost region is not given again.
+/// The number of a region.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Region(u8);
 
@@ -51,6 +51,11 @@ impl RegionSet {
     pub fn union(self, others: RegionSet) -> RegionSet {
         RegionSet(self.0 | others.0)
     }
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_all(self, others: RegionSet) -> RegionSet {
+        RegionSet(self.0 & !others.0)
+    }
     pub fn iter(self) -> impl Iterator<Item = Region> {
         let mut rest = self.0;
         std::iter::from_fn(move || {
@@ -73,7 +78,7 @@ pub struct Members {
     pub me: Region,
     /// The regions that this one waits for.
     pub others: RegionSet,
-    /// The regions that an operator has given up. The set only grows.
+    /// The regions that an operator has given up.
     pub lost: RegionSet,
 }
 

@@ -6,7 +6,8 @@
 //! |---|---|
 //! | `region:self` | the id of the data set, this region's number, and its [`Phase`] |
 //! | `region:<number>` | the region's id, its name, and addresses of its nodes |
-//! | `region:<number>:forgotten`, `region:<number>:paused` | `yes` |
+//! | `region:<number>:paused` | `yes` |
+//! | `region:<number>:forgotten` | `yes`, or the id of the region that is meant while another takes its number |
 
 use crate::{Members, Region, RegionSet};
 use std::collections::BTreeMap;
@@ -26,7 +27,7 @@ pub struct Registry {
     pub set_id: u64,
     pub me: Region,
     pub phase: Phase,
-    /// All that have ever joined, this one too.
+    /// The last that has got each number, this one too.
     pub regions: BTreeMap<Region, Member>,
     pub forgotten: RegionSet,
     /// Nothing is sent to these.
@@ -60,11 +61,19 @@ impl Phase {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Member {
-    /// Drawn when it joined. It tells two regions apart that were given the same number.
+    /// It tells two regions apart that were given the same number. The first draws it, and each later one has the next.
     pub id: u64,
     pub name: String,
     /// `host:port`, without spaces.
     pub addresses: Vec<String>,
+}
+
+impl Member {
+    /// Whether it has got its number after another region that had the same.
+    #[doc(hidden)]
+    pub fn follows(&self, other: &Member) -> bool {
+        (1..=u64::from(u32::MAX)).contains(&self.id.wrapping_sub(other.id))
+    }
 }
 
 /// Whether a region may be called so.
@@ -106,7 +115,11 @@ impl Registry {
             let (id, name) = (id(words.next()?)?, words.next().filter(|name| is_region_name(name))?.into());
             Some((number, Member { id, name, addresses: words.map(String::from).collect() }))
         };
-        let marked = |mark| all().filter(|number| setting(&name_of(*number, mark)).is_some()).collect();
+        let is_meant =
+            |number, text| id(text).is_none_or(|id| member(number).is_some_and(|(_, own)| own.id == id));
+        let is_marked =
+            |number, mark| setting(&name_of(number, mark)).is_some_and(|text| is_meant(number, text));
+        let marked = |mark| all().filter(|number| is_marked(*number, mark)).collect();
         let registry = Registry {
             set_id: id(own[0])?,
             me: region(own[1])?,
@@ -136,10 +149,20 @@ impl Registry {
     /// last, and ends with the first.
     pub fn changes(before: &BTreeMap<String, String>, after: Option<&Registry>) -> Vec<Setting> {
         let after = after.map(Registry::settings).unwrap_or_default();
-        let gone =
-            before.keys().rev().filter(|name| !after.contains_key(*name)).map(|name| (name.clone(), None));
+        let (mut first, mut last) = (Vec::new(), Vec::new());
+        for name in before.keys().rev().filter(|name| !after.contains_key(*name)) {
+            // A number goes to its next region in one step: the mark names the former one meanwhile.
+            let member = name.strip_suffix(":forgotten").filter(|member| after.contains_key(*member));
+            let former = member.and_then(|member| before.get(member)?.split(' ').next());
+            last.extend(former.map(|_| (name.clone(), None)));
+            first.push((name.clone(), former.map(String::from)));
+        }
         let new = after.iter().filter(|(name, value)| before.get(*name) != Some(value));
-        gone.chain(new.map(|(name, value)| (name.clone(), Some(value.clone())))).collect()
+        first
+            .into_iter()
+            .chain(new.map(|(name, value)| (name.clone(), Some(value.clone()))))
+            .chain(last)
+            .collect()
     }
 
     /// A line for each setting.
@@ -188,6 +211,19 @@ impl Registry {
         RegionSet::from_bits(u16::MAX).iter().find(|number| !self.regions.contains_key(number))
     }
 
+    /// Gives the number of a forgotten region to another, whose id follows from the former's. `None`: no region is forgotten.
+    #[doc(hidden)]
+    pub fn give_again(&mut self, member: Member) -> Option<Region> {
+        let (number, former) = self.regions.iter().find(|(number, _)| self.forgotten.contains(**number))?;
+        let (number, id) = (*number, former.id.wrapping_add(1));
+        self.replace_member(number, Member { id, ..member });
+        Some(number)
+    }
+    fn replace_member(&mut self, number: Region, member: Member) {
+        self.regions.insert(number, member);
+        (self.forgotten, self.paused) = (self.forgotten.without(number), self.paused.without(number));
+    }
+
     /// The region that fills this one: the one that it has joined, unless that is forgotten.
     pub fn source(&self) -> Option<Region> {
         let (Phase::Filling(source), others) = (self.phase, self.members().others) else { return None };
@@ -196,14 +232,23 @@ impl Registry {
 
     /// Learns what another region knows: who has joined, who is forgotten, and where it is itself.
     pub fn learn(&mut self, other: &Registry) {
-        for (number, member) in other.regions.iter().filter(|(number, _)| **number != self.me) {
+        let is_outdated = |(number, member): &(&Region, &Member)| {
+            self.regions.get(number).is_some_and(|own| own.follows(member))
+        };
+        let outdated: RegionSet =
+            other.regions.iter().filter(is_outdated).map(|(number, _)| *number).collect();
+        let (me, forgotten) = (self.me, other.forgotten.without_all(outdated));
+        for (number, member) in other.regions.iter().filter(|(number, _)| **number != me) {
+            if self.regions.get(number).is_some_and(|own| member.follows(own)) {
+                self.replace_member(*number, member.clone());
+            }
             let known = self.regions.entry(*number).or_insert_with(|| member.clone());
             if *number == other.me && known.id == member.id && !member.addresses.is_empty() {
                 known.addresses.clone_from(&member.addresses);
             }
         }
-        self.forgotten = self.forgotten.union(other.forgotten).without(self.me);
-        if other.forgotten.contains(self.me) && self.phase != Phase::Leaving {
+        self.forgotten = self.forgotten.union(forgotten).without(me);
+        if forgotten.contains(me) && self.phase != Phase::Leaving {
             self.phase = Phase::Behind;
         }
     }
@@ -257,6 +302,26 @@ mod tests {
             changes,
             ["region:1=000000000000000b us d:2", "region:2=000000000000000c asia", "region:2:forgotten=yes"]
         );
+    }
+
+    #[test]
+    fn a_number_goes_to_its_next_region_in_one_step_and_no_outdated_registry_takes_it_back() {
+        let before = Registry::from_text(US).unwrap();
+        let mut after = before.clone();
+        let member = Member { id: 0, name: "india".into(), addresses: Vec::new() };
+        assert_eq!(after.give_again(member), Region::new(2));
+        let mut settings = before.settings();
+        for (name, value) in Registry::changes(&before.settings(), Some(&after)) {
+            settings.remove(&name);
+            settings.extend(value.map(|value| (name, value)));
+            let now = Registry::read(|name| settings.get(name).map(String::as_str)).unwrap();
+            assert!(now == before || now == after, "{settings:?}");
+        }
+        assert_eq!(settings, after.settings());
+        for (mut own, other) in [(before.clone(), &after), (after.clone(), &before)] {
+            own.learn(other);
+            assert_eq!(own, after);
+        }
     }
 
     #[test]

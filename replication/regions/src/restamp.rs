@@ -47,7 +47,7 @@ impl SlotLedger {
         }
         let mut renew = |stamp: Stamp| late.get(&stamp.closed()).map_or(stamp, |new| new.of(stamp.region()));
         let ledger = &mut self.ledger;
-        ledger.progress = old.progress.clone();
+        (ledger.progress, ledger.evicted) = (old.progress.clone(), old.evicted.clone());
         ledger.progress.set_back(last.next(me, now));
         old.records.settled().for_each(|(address, item)| ledger.restore(None, address, item.clone()));
         for entry in old.records.after(0) {

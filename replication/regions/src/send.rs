@@ -117,7 +117,7 @@ pub(crate) struct Report {
     pub positions: ByRegion<Stamp>,
     /// The sender has the changes of all regions up to here.
     pub has_all: Stamp,
-    /// The sender has passed on all that it has of these lost regions.
+    /// The sender has passed on all that it has of these lost or lapsed regions.
     pub passed_on: RegionSet,
 }
 
@@ -148,6 +148,10 @@ impl Batch {
     /// Whether the slot had nothing more to send.
     pub fn is_last(&self) -> bool {
         self.report.is_some()
+    }
+    /// Whether [`RegionLedger::hand_in`] has made it.
+    pub(crate) fn is_handed_in(&self) -> bool {
+        self.report.is_none() && self.link == 0
     }
     /// The greatest stamp in it. The caller may hold a batch back that comes from too far in the future.
     pub fn newest(&self) -> Stamp {
@@ -184,7 +188,7 @@ impl RegionLedger {
 
     /// Writes the next batch for a connection. It looks at records of about `bytes_max` bytes, and at one at least. False: there is no news.
     ///
-    /// `detours`: regions that cannot reach the receiver, whose changes go along. Those of lost regions always do.
+    /// `detours`: regions that cannot reach the receiver, whose changes go along. Those of lost and lapsed regions always do.
     pub fn write_batch(
         &self,
         values: &dyn Values,
@@ -194,7 +198,7 @@ impl RegionLedger {
         bytes_max: usize,
         into: &mut WrittenBatch,
     ) -> bool {
-        let origins = detours.union(members.lost).with(members.me);
+        let origins = detours.union(members.lost).union(self.lapsed()).with(members.me);
         if !cursor.origins.contains_all(origins) {
             cursor.place = 0;
         }
@@ -273,6 +277,11 @@ impl RegionLedger {
                 positions.set(region, own);
             }
         }
-        Report { bases, positions, has_all: progress.has_all(members), passed_on: members.lost }
+        Report {
+            bases,
+            positions,
+            has_all: progress.has_all(members),
+            passed_on: members.lost.union(self.lapsed()),
+        }
     }
 }

@@ -62,7 +62,8 @@ impl SlotLedger {
     }
     /// An estimate of its memory.
     pub fn bytes(&self) -> usize {
-        size_of::<SlotLedger>() + self.ledger.bytes() + self.extras.lists.bytes() + self.extras.hidden.bytes()
+        let of_keys = self.extras.lists.bytes() + self.extras.hidden.bytes() + self.ledger.evicted.bytes();
+        size_of::<SlotLedger>() + self.ledger.bytes() + of_keys
     }
 
     /// As [`RegionLedger::copy_for_new_region`].
@@ -78,6 +79,7 @@ impl SlotLedger {
             || self.ledger.progress.has_moved
             || self.extras.lists.has_edits()
             || self.extras.hidden.has_edits()
+            || self.ledger.evicted.has_edits()
     }
 
     /// Appends the piece with what has changed since the last call. `None`: nobody needs it.
@@ -91,6 +93,9 @@ impl SlotLedger {
             self.extras.lists.forget_edits();
             self.extras.hidden.forget_edits();
         }
+        if self.ledger.evicted.has_edits() {
+            self.ledger.evicted.forget_edits();
+        }
     }
 
     fn write_changes(&self, bytes: &mut Vec<u8>) {
@@ -100,13 +105,14 @@ impl SlotLedger {
         self.ledger.records.after(self.told).for_each(|entry| write_entry(entry, &mut out));
         self.extras.lists.write_edits(PLACE, &mut out);
         self.extras.hidden.write_edits(HIDDEN, &mut out);
+        self.ledger.evicted.write_edits(HIDDEN, &mut out);
     }
 
     /// The pieces that make a copy of all of it. Each begins with `head`.
     pub fn pieces(&self, head: &[u8]) -> Vec<Vec<u8>> {
         let (mut logged, mut settled) = (self.ledger.records.after(0), self.ledger.records.settled());
         let (mut places, mut hidden) = (self.extras.lists.all(), self.extras.hidden.all());
-        let (mut pieces, mut is_last) = (Vec::new(), false);
+        let (mut evicted, mut pieces, mut is_last) = (self.ledger.evicted_keys(), Vec::new(), false);
         while !is_last {
             let mut piece = head.to_vec();
             let mut out = Out::new(&mut piece);
@@ -123,8 +129,10 @@ impl SlotLedger {
                     out.record(address, item);
                 } else if let Some(place) = places.next() {
                     write_place(PLACE, place, &mut out);
-                } else if let Some(item) = hidden.next() {
-                    write_hidden(HIDDEN, item, &mut out);
+                } else if let Some([key, name, value]) = hidden.next() {
+                    write_hidden(HIDDEN, key, name, value, &mut out);
+                } else if let Some(key) = evicted.next() {
+                    self.ledger.evicted.write(HIDDEN, key, &mut out);
                 } else {
                     is_last = true;
                 }
@@ -151,6 +159,7 @@ impl SlotLedger {
                     self.ledger.restore(None, address, item);
                 }
                 PLACE => self.extras.lists.read_edit(&mut input)?,
+                HIDDEN if self.ledger.evicted.read_edit(&mut input)? => {}
                 HIDDEN => self.extras.hidden.read_edit(&mut input)?,
                 FILLED => self.is_filled = true,
                 _ => return Err(Damaged),

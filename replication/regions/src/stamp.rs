@@ -37,7 +37,7 @@ impl Stamp {
     pub(crate) fn to_bits(self) -> u64 {
         self.0
     }
-    pub(crate) fn from_bits(bits: u64) -> Stamp {
+    pub(crate) const fn from_bits(bits: u64) -> Stamp {
         Stamp(bits)
     }
 

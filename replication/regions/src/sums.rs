@@ -18,7 +18,12 @@ impl RegionLedger {
         let settled = self.records.settled().take(count_max);
         for address in Vec::from_iter(settled.map(|(address, _)| OwnedAddress::new(address))) {
             let stamp = self.progress.next_stamp(me, now);
-            self.change(address.get(), |item| item.write(item.version_of_sum(), None, stamp));
+            self.change(address.get(), |item| {
+                // Any other was kept for a lapsed region, and goes with a later cut.
+                if item.added().is_some() {
+                    item.write(item.version_of_sum(), None, stamp);
+                }
+            });
         }
         self.drop_inherited_totals();
     }

@@ -45,8 +45,10 @@ impl Tenure {
     /// Another region may be told that it has all of this ledger.
     #[inline]
     pub fn claim(&mut self, ledger: &RegionLedger) {
-        if self.first_claim.is_none() {
-            self.first_claim = Some(ledger.progress.clock()).filter(|clock| *clock > self.inherited);
+        // A slot that was filled again may have a lower clock than before.
+        let clock = ledger.progress.clock();
+        if self.first_claim.is_none_or(|claim| claim > clock) && clock > self.inherited {
+            self.first_claim = Some(clock);
         }
     }
 
@@ -64,10 +66,15 @@ impl Tenure {
     /// Checks a batch before it is received.
     pub fn admit(&self, ledger: &RegionLedger, batch: &Batch) -> Result<(), Refusal> {
         let progress = &ledger.progress;
-        // A region that has just been filled has the cut of its source.
-        let has = progress.positions().get(batch.from).unwrap_or(progress.clock());
-        if batch.cut > has.max(progress.cut()) {
+        let has_lapsed = progress.lapsed().contains(batch.from);
+        // A region that has just been filled has the cut of its source. It has no position here, or an outdated one.
+        let position =
+            progress.positions().get(batch.from).filter(|own| *own >= progress.cut() && !has_lapsed);
+        if batch.cut > position.unwrap_or_else(|| progress.greatest_shared()) {
             return Err(Refusal::Behind);
+        }
+        if has_lapsed && batch.cut < progress.cut() {
+            return Err(Refusal::Gap);
         }
         let bases = batch.report.iter().flat_map(|report| report.bases.iter());
         let has_gap = bases.into_iter().any(|(region, base)| base > progress.positions().of(region))

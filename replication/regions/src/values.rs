@@ -35,6 +35,8 @@ pub enum Cause {
     Added,
     /// The time of an item has come, not that of the key.
     ItemExpired,
+    /// That region has evicted it, and wants it again.
+    Recalled,
     Deleted,
     Expired,
 }
@@ -81,6 +83,12 @@ pub trait Values {
     fn sum(&self, kind: Kind, written: Option<&[u8]>, added: Amount) -> Vec<u8>;
     /// A value with all elements of two, such as two HyperLogLogs: `later` itself if it has them. `None`: they are not of that sort.
     fn union(&self, _kind: Kind, _later: &[u8], _earlier: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
+
+    /// A value without all that is not among some additions to it (R32). `None`: it is not of that sort.
+    #[doc(hidden)]
+    fn with_only(&self, _kind: Kind, _value: &[u8], _additions: &[&[u8]]) -> Option<Vec<u8>> {
         None
     }
 

@@ -1,6 +1,7 @@
 //! Writes in this region: each changes the keyspace and the ledger together.
 
 use crate::address::{Address, OwnedAddress, Part};
+use crate::evicted::RECALL;
 use crate::item::{Item, Version};
 use crate::ledger::encode_expiry;
 use crate::{Amount, Kind, Region, RegionLedger, Stamp, Values};
@@ -24,6 +25,15 @@ impl RegionLedger {
     /// The ledger's half of [`Write::replace`], for who has changed the keyspace already.
     pub fn note_replaced(&mut self, key: &[u8], kind: Kind, at_ms: Option<i64>, me: Region, now: WallMs) {
         assert!(matches!(kind, Kind::Whole(_)), "a collection is deleted, and its items are written");
+        if let Some(evicted) = self.evicted.take(key).filter(|evicted| evicted.kind != kind) {
+            // It has no records, so one removes it.
+            let address = match evicted.kind {
+                Kind::Whole(_) => Address::item(key, evicted.kind, b""),
+                Kind::Collection(_) => Address::clear(key, evicted.kind),
+            };
+            let (stamp, cut) = (self.progress.next_stamp(me, now), self.cut());
+            self.change(address, |item| item.remove(cut, None, stamp));
+        }
         let stamp = self.progress.next_stamp(me, now);
         if !self.records.replace(self.progress.clock(), key, kind, stamp, at_ms) {
             for (address, value) in
@@ -100,6 +110,7 @@ impl Write<'_> {
     pub(crate) fn open(&mut self, key: &[u8], kind: Kind) {
         match self.values.kind(key) {
             None => {
+                self.recall(key);
                 let (stamp, cut) = (self.stamp(), self.ledger.cut());
                 self.ledger.change(Address::expiry(key), |expiry| expiry.remove(cut, None, stamp));
             }
@@ -122,24 +133,33 @@ impl Write<'_> {
 
     /// `expired`: see [`Item::expired`].
     pub(crate) fn remove_key(&mut self, key: &[u8], expired: Option<Stamp>) {
-        let Some(kind) = self.values.kind(key) else { return };
-        let expiry_ms = self.values.expiry(key);
-        self.values.delete(key);
-        match kind {
-            Kind::Whole(_) => self.note_removal(Address::item(key, kind, b""), expired),
-            Kind::Collection(_) => {
-                // Behind an earlier clear all items have records. One record for both clears could not say whether it may be refused.
-                let address = Address::clear(key, kind);
-                if self.ledger.record(address).is_none() {
-                    let (stamp, cut) = (self.stamp(), self.ledger.cut());
-                    self.ledger.change(address, |clear| clear.remove(cut, expired, stamp));
-                }
-                let live = self.ledger.live_items(key, kind);
-                let live = Vec::from_iter(live.map(|(address, _)| OwnedAddress::new(address)));
-                live.iter().for_each(|address| self.note_removal(address.get(), expired));
+        let (kind, expiry_ms) = match (self.take_evicted(key), self.values.kind(key)) {
+            (Some(evicted), _) => (evicted.kind, evicted.expiry_ms),
+            (None, Some(kind)) => {
+                let expiry_ms = self.values.expiry(key);
+                self.values.delete(key);
+                (kind, expiry_ms)
             }
-        }
+            (None, None) => return,
+        };
+        self.note_key_removal(key, kind, expired);
         self.ledger.keep_expiry(key, expiry_ms);
+    }
+
+    pub(crate) fn note_key_removal(&mut self, key: &[u8], kind: Kind, expired: Option<Stamp>) {
+        if matches!(kind, Kind::Whole(_)) {
+            return self.note_removal(Address::item(key, kind, b""), expired);
+        }
+        // Behind an earlier clear all items have records. One record for both clears could not say whether it may be refused.
+        let address = Address::clear(key, kind);
+        let is_due = |earlier: &Item| earlier.expired == Some(RECALL) && expired.is_none();
+        if self.ledger.record(address).is_none_or(|earlier| is_due(&earlier)) {
+            let (stamp, cut) = (self.stamp(), self.ledger.cut());
+            self.ledger.change(address, |clear| clear.remove(cut, expired, stamp));
+        }
+        let live = self.ledger.live_items(key, kind);
+        let live = Vec::from_iter(live.map(|(address, _)| OwnedAddress::new(address)));
+        live.iter().for_each(|address| self.note_removal(address.get(), expired));
     }
 
     pub(crate) fn note_removal(&mut self, address: Address<'_>, expired: Option<Stamp>) {

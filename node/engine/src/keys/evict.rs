@@ -44,6 +44,9 @@ const MISSES_MAX: usize = 4 * Slot::COUNT;
 /// Memory is *overdrawn* when it is over the limit by this part of it. Until then eviction delays no command for long, and waits for slots that
 /// other commands hold.
 const OVERDRAFT_DIVISOR: u64 = 16;
+/// A key that other regions are to keep can go only when they have all its changes. Eviction waits for that until memory is over the limit
+/// by a quarter, and by so many bytes. Choice: the writes of some seconds.
+const REGIONS_OVERDRAFT_BYTES: u64 = 64 << 20;
 
 /// More is used than `maxmemory` allows.
 pub fn is_over(context: &ExecContext) -> bool {
@@ -80,6 +83,12 @@ fn is_overdrawn(context: &ExecContext) -> bool {
     bytes_with(context, context.engine.search.room().needed) > limit.saturating_add(limit / OVERDRAFT_DIVISOR)
 }
 
+fn waits_for_regions(context: &ExecContext) -> bool {
+    let limit = context.settings.maxmemory;
+    let bytes = bytes_with(context, context.engine.search.room().needed);
+    bytes <= limit.saturating_add(REGIONS_OVERDRAFT_BYTES.max(limit / 4))
+}
+
 /// Whether the room of ended documents is needed. A cache does not wait until the new generation has no place beside the old one.
 fn wants_renewal(context: &ExecContext) -> bool {
     let (limit, room) = (context.settings.maxmemory, context.engine.search.room());
@@ -110,7 +119,9 @@ pub fn make_room(context: &mut ExecContext) -> Result<(), Error> {
     for count in (victims..=OVERDRAWN_EVICTIONS_MAX).step_by(victims) {
         let mut sample = Sample::drawn(context, &dbs, victims, false);
         // The keys that are left over may be those in use.
-        if sample.held > sample.seen && !is_overdrawn(context) {
+        if sample.held > sample.seen && !is_overdrawn(context)
+            || sample.held_back > 0 && sample.best.is_empty()
+        {
             break;
         }
         sample.find_any(context);
@@ -204,7 +215,7 @@ fn evict(context: &mut ExecContext, victim: &Candidate) -> bool {
     let mut keys = Keys::new(context, locks, victim.db);
     keys.sees_expired = true;
     let is_evicted =
-        may_evict_from(context, keys.locks.guard(victim.slot)) && keys.delete_quietly(&victim.key);
+        may_evict_from(context, keys.locks.guard(victim.slot)) && keys.evict(victim.slot, &victim.key);
     keys.sees_expired = false;
     if is_evicted {
         keys.stats.evicted.add(1);
@@ -236,6 +247,8 @@ struct Sample<'a> {
     seen: u32,
     /// Draws of slots that another command holds.
     held: u32,
+    /// Keys that wait for other regions.
+    held_back: u32,
 }
 
 impl<'a> Sample<'a> {
@@ -258,6 +271,7 @@ impl<'a> Sample<'a> {
             victims,
             seen: 0,
             held: 0,
+            held_back: 0,
         };
         let (mut keys, mut misses) = (0, 0);
         while sample.seen + sample.held < wanted && keys < keys_max && misses < MISSES_MAX {
@@ -316,7 +330,14 @@ impl<'a> Sample<'a> {
             self.spared_seen += 1;
             return;
         }
-        let is_last = !self.is_for_flash && goes_last(context, entry);
+        let regions =
+            context.engine.feed.regions().filter(|regions| regions.evicts_alone(context.settings.maxmemory));
+        let is_held_back = regions.is_some_and(|regions| regions.is_unsettled(guard.slot(), entry.key()));
+        if is_held_back && !self.is_for_flash && waits_for_regions(context) {
+            self.held_back += 1;
+            return;
+        }
+        let is_last = is_held_back || !self.is_for_flash && goes_last(context, entry);
         self.seen += u32::from(!is_last);
         let (now_ms, rng) = (context.now.wall.0, &mut context.local.rng);
         let score = score(context.settings, entry.clock(), entry.expire_ms(), now_ms, rng);

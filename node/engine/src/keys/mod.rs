@@ -888,6 +888,7 @@ impl<'g> Keys<'g> {
     /// Removes a key and frees its value. The caller says [`Keys::changed`].
     pub fn delete_quietly(&mut self, key: &[u8]) -> bool {
         if !self.exists(key) {
+            self.note_missing(key);
             return false;
         }
         let (mut db, hash) = self.db_mut(key, Opening::Value);

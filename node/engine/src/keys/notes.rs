@@ -44,6 +44,8 @@ pub(crate) enum Note {
     Local(Range<usize>, Option<Vec<u8>>),
     /// These bits of a string were written.
     Bits(Bits),
+    /// The new value of a sketch has these registers raised, and is the old one otherwise.
+    Raised(Range<usize>),
     List(ListEdit),
     /// The document was this one. What differs from it has changed.
     Document(Json),
@@ -61,6 +63,8 @@ pub(crate) enum Opening {
     Expiry,
     /// Its time has come.
     Expired,
+    /// It is deleted, and only other regions have it.
+    Evicted,
 }
 
 /// A key before its change.

@@ -11,6 +11,7 @@ use crate::execute::command_context::{Cx, Replay, Waiting};
 use crate::keys::Keys;
 use crate::spec::{Arg, Command, Handler, flag};
 use proto::{Slot, WallMs};
+use storage::SlotGuard;
 
 pub const LOAD: Command = Command {
     name: "load",
@@ -91,15 +92,15 @@ fn take_piece(keys: &mut Keys<'_>, regions: &Regions, slot: Slot, piece: &[u8]) 
     regions.mark_written(slot, members.others);
     drop(cell);
     if keys.locks.guard(slot).state().side.is_some() {
-        all_keys(keys, slot).iter().for_each(|key| keys.serve_waiters(key));
+        all_keys(keys.locks.guard(slot)).iter().for_each(|key| keys.serve_waiters(key));
     }
     Ok(())
 }
 
-fn all_keys(keys: &mut Keys<'_>, slot: Slot) -> Vec<Vec<u8>> {
+pub(super) fn all_keys(guard: &SlotGuard<'_>) -> Vec<Vec<u8>> {
     let (mut all, mut cursor) = (Vec::new(), 0);
     loop {
-        cursor = keys.locks.guard(slot).db(DB).scan(cursor, &mut |entry| all.push(entry.key().to_vec()));
+        cursor = guard.db(DB).scan(cursor, &mut |entry| all.push(entry.key().to_vec()));
         if cursor == 0 {
             return all;
         }
@@ -108,7 +109,7 @@ fn all_keys(keys: &mut Keys<'_>, slot: Slot) -> Vec<Vec<u8>> {
 
 /// What the slot had, or an earlier connection has brought.
 fn delete_all(keys: &mut Keys<'_>, slot: Slot) {
-    for key in all_keys(keys, slot) {
+    for key in all_keys(keys.locks.guard(slot)) {
         keys.delete(&key);
         keys.unit.push(DB, &[b"DEL", &key[..]]);
     }

@@ -1,9 +1,9 @@
-//! The slots of this node that have lost data, on their way to being filled again (R28 of the crate `regions`).
+//! The slots of this node that have lost data or have lapsed, on their way to being filled again (R28 of the crate `regions`).
 //!
 //! It is not stored. After a restart the positions of the other regions show the same losses again.
 
 use proto::{Slot, lock};
-use regions::{Region, Stamp, Tenure};
+use regions::{Region, RegionSet, Stamp, Tenure};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -26,6 +26,8 @@ pub struct Loss {
     pub source: Region,
     /// How far it has them.
     pub position: Stamp,
+    /// The regions that have lapsed together with this one. They cannot fill it.
+    lapsed: RegionSet,
     /// The slot's tenure before it was emptied.
     pub(super) tenure: Option<Tenure>,
 }
@@ -64,11 +66,19 @@ impl Losses {
     }
 
     /// A region has what the slot has lost.
-    pub(super) fn notice(&self, slot: Slot, source: Region, position: Stamp) {
+    pub(super) fn notice(&self, slot: Slot, source: Region, position: Stamp, lapsed: RegionSet) {
         let mut slots = lock(&self.slots);
-        let loss =
-            slots.entry(slot).or_insert(Loss { stage: Stage::Noticed, source, position, tenure: None });
-        if loss.stage != Stage::HandedIn && position > loss.position {
+        let loss = slots.entry(slot).or_insert(Loss {
+            stage: Stage::Noticed,
+            source,
+            position,
+            lapsed,
+            tenure: None,
+        });
+        loss.lapsed = loss.lapsed.union(lapsed);
+        let is_better =
+            !loss.lapsed.contains(source) && (position > loss.position || loss.lapsed.contains(loss.source));
+        if loss.stage != Stage::HandedIn && is_better {
             (loss.source, loss.position) = (source, position);
         }
         self.count.store(slots.len(), Relaxed);

@@ -10,6 +10,7 @@
 pub(crate) mod abroad;
 mod admit;
 pub mod definitions;
+mod evict;
 mod fill;
 #[doc(hidden)]
 pub mod home;

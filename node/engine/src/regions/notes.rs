@@ -4,7 +4,7 @@
 
 use super::DB;
 use super::types::bloom::layout;
-use super::types::{Item, array, kind_of, rule_of};
+use super::types::{Item, array, kind_of, rule_of, string};
 use crate::Error;
 use crate::keys::Keys;
 use crate::keys::notes::{Before, ListEdit, Note, Opening};
@@ -146,6 +146,15 @@ impl Keys<'_> {
             && let Some(bits) = Bits::new(bits).filter(|bits| bits.bytes().len() <= BYTES_MAX)
         {
             self.effects.notes.add(key, Note::Bits(bits));
+        }
+    }
+
+    /// A HyperLogLog has changed only by these elements.
+    #[inline]
+    pub(crate) fn note_counted(&mut self, key: &[u8], elements: &[&[u8]]) {
+        if self.regions.is_some() {
+            let registers = self.effects.notes.keep(&string::registers_of(elements));
+            self.effects.notes.add(key, Note::Raised(registers));
         }
     }
 

@@ -11,7 +11,7 @@ use crate::keys::Keys;
 use crate::keys::size_limit::SizeLimit;
 use crate::spec::{Arg, Command, Group, Handler, KeySpec, flag, key};
 use proto::{Slot, WallMs};
-use regions::{Batch, Refusal, SlotLedger, Stamp};
+use regions::{Batch, Refusal, RegionSet, SlotLedger, Stamp};
 use std::cell::RefCell;
 use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
@@ -228,7 +228,7 @@ fn merge(
         received
     });
     if received == Err(Refusal::Behind) {
-        regions.losses.notice(slot, batch.sender(), Stamp::default());
+        regions.losses.notice(slot, batch.sender(), Stamp::default(), RegionSet::default());
     }
     let received = received.map_err(refused)?;
     if way == Way::Received {

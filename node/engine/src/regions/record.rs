@@ -3,7 +3,7 @@
 use super::state::Cell;
 use super::types::json::Difference;
 use super::types::{Item, kind_of, rule_of, rule_of_kind, series};
-use super::{DB, Regions, piece};
+use super::{DB, Regions, SlotSet, piece};
 use crate::Unit;
 use crate::keys::Keys;
 use crate::keys::notes::{Before, ListEdit, Note, Noted, Notes, Opening};
@@ -15,6 +15,8 @@ use storage::{Collection, Entry, ValueRef};
 
 /// Records that are forgotten under one lock, beyond those of the command itself. Choice: some hundred microseconds.
 pub(super) const FORGOTTEN_MAX: usize = 2048;
+/// A slot recalls this part of its evicted keys at a time. Choice: the links stay free for writes.
+const RECALLED_DIVISOR: usize = 8;
 /// Room for notes that is kept for the next command.
 const KEPT: usize = 4096;
 
@@ -134,7 +136,8 @@ impl Keys<'_> {
     pub(crate) fn record_flush(&mut self, slots: impl Iterator<Item = Slot>) {
         let Some(regions) = self.regions else { return };
         let (members, mut piece) = (regions.members(), Vec::new());
-        for slot in slots {
+        let evicted = regions.slots_where(|own| own.ledger.evicted_keys().len() > 0);
+        for slot in slots.chain(evicted).collect::<SlotSet>().iter() {
             let guard = self.locks.guard(slot);
             let mut cell = regions.cell_to_use(slot);
             let (own, mut cursor) = (cell.open().0, 0);
@@ -151,6 +154,9 @@ impl Keys<'_> {
                 if cursor == 0 {
                     break;
                 }
+            }
+            for key in Vec::from_iter(own.ledger.evicted_keys().map(<[u8]>::to_vec)) {
+                Recorder::new(own, members.me, WallMs(self.now_ms), &key).delete();
             }
             regions.mark_written(slot, members.others);
             conclude(
@@ -194,6 +200,15 @@ pub(super) fn conclude(
     }
 }
 
+/// Has other regions send some of the keys again that a slot has evicted. False: it has none.
+pub(super) fn recall_some(own: &mut SlotLedger, me: Region, now: WallMs) -> bool {
+    let count = own.ledger.evicted_keys().len().div_ceil(RECALLED_DIVISOR).min(FORGOTTEN_MAX);
+    for key in Vec::from_iter(own.ledger.evicted_keys().take(count).map(<[u8]>::to_vec)) {
+        Recorder::new(own, me, now, &key).write().recall(&key);
+    }
+    count > 0
+}
+
 /// Makes the changes of one key again, for the ledger alone.
 struct Recorder<'a> {
     ledger: &'a mut RegionLedger,
@@ -233,14 +248,17 @@ impl<'a> Recorder<'a> {
 
     /// `after`: the key as it is now.
     fn all(&mut self, notes: &[Noted], bytes: &[u8], after: Option<Entry<'_>>, has_changed: bool) {
-        let (key, mut notes) = (self.key, notes);
+        let (key, mut notes, string) = (self.key, notes, kind_of(storage::Kind::Str));
         if let ([Noted { note: Note::Opened(Opening::Both, before), .. }], Some(entry), true) =
             (notes, after, has_changed)
             && let kind @ Kind::Whole(_) = kind_of(entry.kind())
-            && before.kind.is_none_or(|own| own == kind)
+            && before.kind.map_or(kind == string, |own| own == kind)
         {
             // SET: what follows comes to the same, in more time and memory.
             return self.ledger.note_replaced(key, kind, entry.expire_ms(), self.me, self.now);
+        }
+        if notes.iter().any(|noted| matches!(noted.note, Note::Opened(Opening::Evicted, _))) {
+            self.delete();
         }
         if let Some(at) =
             notes.iter().position(|noted| matches!(noted.note, Note::Opened(Opening::Expired, _)))
@@ -255,7 +273,7 @@ impl<'a> Recorder<'a> {
         let opened =
             |wanted| notes.iter().any(|noted| matches!(noted.note, Note::Opened(why, _) if why == wanted));
         let kind = after.map(|entry| kind_of(entry.kind()));
-        let has_items = !notes.iter().all(is_opening);
+        let has_items = !notes.iter().all(|noted| is_opening(noted) || matches!(noted.note, Note::Raised(_)));
         let mut writes_expiry = opened(Opening::Expiry);
         match before.kind.or(kind) {
             None => return,
@@ -265,7 +283,8 @@ impl<'a> Recorder<'a> {
                 self.items(
                     own,
                     notes.iter().filter(|noted| {
-                        has_changed || matches!(noted.note, Note::Written(_) | Note::RunOut(_))
+                        has_changed
+                            || matches!(noted.note, Note::Written(_) | Note::RunOut(_) | Note::Bits(_))
                     }),
                     bytes,
                     after,
@@ -273,9 +292,11 @@ impl<'a> Recorder<'a> {
             }
             Some(_) if has_changed && (opened(Opening::Value) || opened(Opening::Both)) => {
                 self.replace(after);
-                // A collection that is made by adding to it does not say that it has no expiry time.
-                writes_expiry |=
-                    opened(Opening::Both) && (before.kind.is_some() || matches!(kind, Some(Kind::Whole(_))));
+                if let Some(Noted { note: Note::Raised(registers), .. }) = notes.last() {
+                    self.write().note_addition(key, &bytes[registers.clone()]);
+                }
+                // Of the commands that make a key, only those like SET say that it has no expiry time.
+                writes_expiry |= opened(Opening::Both) && (before.kind.is_some() || kind == Some(string));
             }
             Some(_) => {}
         }

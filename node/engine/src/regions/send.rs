@@ -2,7 +2,8 @@
 //!
 //! The caller holds the global lock shared, and the slot.
 
-use super::record::{FORGOTTEN_MAX, conclude};
+use super::fill::all_keys;
+use super::record::{FORGOTTEN_MAX, conclude, recall_some};
 use super::types::kind_of;
 use super::values::Source;
 use super::{DB, Regions, piece};
@@ -27,22 +28,46 @@ pub struct Progress {
     cursor: Option<(Cursor, u64)>,
     /// Of the size of the next batch.
     doublings: u32,
+    /// The receiver, if it notices by itself that it has lapsed. An older release does so by the first batch.
+    receiver: Option<Region>,
 }
 
 impl Progress {
     pub fn new(positions: Positions) -> Progress {
-        Progress { positions, cursor: None, doublings: 0 }
+        Progress { positions, cursor: None, doublings: 0, receiver: None }
     }
 
-    /// Looks whether the receiver has changes of this region that the slot has lost. The slot need not be locked.
+    /// Looks whether the receiver has changes of this region that the slot has lost, or has let it lapse. The slot need not be locked.
     #[doc(hidden)]
     pub fn look_for_loss(&self, regions: &Regions, slot: Slot, receiver: Region) {
-        let (me, is_unfilled) = (regions.members().me, regions.is_unfilled(slot));
-        let position = self.positions.of_region(me);
-        let has_lost = || regions.cell_to_use(slot).tenure().1.has_lost(me, &self.positions);
-        if regions.losses.stage(slot).is_some() || position > Stamp::default() && !is_unfilled && has_lost() {
-            regions.losses.notice(slot, receiver, position);
+        let (members, is_unfilled) = (regions.members(), regions.is_unfilled(slot));
+        let (position, lapsed) = (self.positions.of_region(members.me), self.positions.lapsed(members.me));
+        let (mut has_lapsed, mut has_lost) = (false, false);
+        if !is_unfilled && (position > Stamp::default() || !lapsed.is_empty()) {
+            let mut cell = regions.cell_to_use(slot);
+            let (own, tenure) = cell.tenure();
+            has_lapsed = own.ledger.needs_refill(&members, receiver, &self.positions);
+            has_lost = (tenure.has_lost(members.me, &self.positions)
+                || own.ledger.has_lost_report(members.me, receiver, &self.positions))
+                && !own.ledger.awaits_refill(receiver, &self.positions);
         }
+        if has_lapsed || has_lost || regions.losses.stage(slot).is_some() {
+            regions.losses.notice(
+                slot,
+                receiver,
+                position,
+                if has_lapsed { lapsed } else { RegionSet::default() },
+            );
+        }
+    }
+
+    /// For a receiver that notices by itself that it has lapsed. `None`: it has, and gets no batch before it is filled again.
+    #[doc(hidden)]
+    pub fn unless_lapsed(self, regions: &Regions, slot: Slot, receiver: Region) -> Option<Progress> {
+        let cell = regions.cell(slot);
+        let has_lapsed =
+            cell.ledger.as_ref().is_some_and(|own| own.ledger.awaits_refill(receiver, &self.positions));
+        (!has_lapsed).then_some(Progress { receiver: Some(receiver), ..self })
     }
 
     /// Adds the first keys that the slot's next batch will read. The slot need not be locked.
@@ -65,7 +90,7 @@ impl Progress {
 /// Why a slot sends nothing.
 #[derive(PartialEq, Eq, Debug)]
 pub enum Hindrance {
-    /// The receiver has changes of this region that the slot has lost.
+    /// The receiver has changes of this region that the slot has lost, or has lapsed since it has named its positions.
     Behind,
     /// The value of this key cannot be read from flash.
     Unreadable(Vec<u8>),
@@ -115,7 +140,9 @@ pub fn write_batch(
         tenure.claim(&own.ledger);
         return Ok(true);
     }
-    if progress.cursor.is_none() && tenure.has_lost(members.me, &progress.positions) {
+    if progress.cursor.is_none() && tenure.has_lost(members.me, &progress.positions)
+        || progress.receiver.is_some_and(|receiver| own.ledger.awaits_refill(receiver, &progress.positions))
+    {
         return Err(Hindrance::Behind);
     }
     let (cursor, _) =
@@ -149,24 +176,31 @@ pub fn hand_in(
     let (own, tenure) = cell.tenure();
     let source = Source::new(&engine.keyspace, guard, &own.extras, link);
     let bytes_max = engine.keyspace.scale().of(BATCH_BYTES);
-    let batches = own.ledger.hand_in(&source, regions.members().me, tenure, position, bytes_max);
+    let me = regions.members().me;
+    let keys = if own.ledger.has_let_lapse(me) { all_keys(guard) } else { Vec::new() };
+    let batches = own.ledger.hand_in((&source, &keys), me, tenure, position, bytes_max);
     source.unreadable.take().map_or(Ok(batches), |key| Err(Hindrance::Unreadable(key)))
 }
 
 /// What [`tidy_with`] may do beside forgetting.
 #[doc(hidden)]
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub struct Chores {
     pub now: WallMs,
     /// All regions know R25.
     pub may_write_sums: bool,
     /// Later stamps are those of a wrong clock. `None`: this node's clock may be the wrong one.
     pub stamp_limit: Option<WallMs>,
+    /// The regions that may lapse, and whether the node keeps too much for them.
+    pub away: RegionSet,
+    pub is_full: bool,
+    /// Keys that this node has evicted alone are to come back.
+    pub recalls: bool,
 }
 
 /// Moves the slot's cut as far as the regions allow that there are now, and forgets some records. False: the slot is paused.
 pub fn tidy(engine: &Engine, regions: &Regions, guard: &SlotGuard<'_>) -> bool {
-    tidy_with(engine, regions, guard, Chores { now: WallMs(0), may_write_sums: false, stamp_limit: None })
+    tidy_with(engine, regions, guard, Chores::default())
 }
 
 /// As [`tidy`], with more.
@@ -191,8 +225,18 @@ pub fn tidy_with(engine: &Engine, regions: &Regions, guard: &SlotGuard<'_>, chor
     }
     let has_keys = !members.others.is_empty() && !guard.db(DB).is_empty();
     let has_chores = |own: &Arc<SlotLedger>| own.ledger.unsettled() > 0 || own.ledger.has_settled_counters();
-    if has_keys || cell.ledger.as_ref().is_some_and(has_chores) {
+    let lapses =
+        cell.ledger.as_ref().is_some_and(|own| own.ledger.is_to_lapse(&members, chores.away, chores.is_full));
+    let recalls =
+        chores.recalls && cell.ledger.as_ref().is_some_and(|own| own.ledger.evicted_keys().len() > 0);
+    if has_keys || lapses || recalls || cell.ledger.as_ref().is_some_and(has_chores) {
         let own = cell.open().0;
+        if lapses {
+            own.ledger.lapse(&members, chores.away);
+        }
+        if recalls && recall_some(own, members.me, chores.now) || lapses {
+            regions.mark_written(slot, members.others);
+        }
         let writes_sums = chores.may_write_sums && own.ledger.has_settled_counters();
         if writes_sums {
             own.ledger.write_sums(members.me, chores.now, FORGOTTEN_MAX);

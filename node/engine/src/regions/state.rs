@@ -33,6 +33,9 @@ pub struct Regions {
     pub is_behind: AtomicBool,
     #[doc(hidden)]
     pub losses: Losses,
+    /// With a lower `maxmemory` another region would keep a key for longer than this node does. 0: that is not known yet, so it may.
+    #[doc(hidden)]
+    pub evicts_for_all_from: AtomicU64,
     pub conflicts: AtomicU64,
     pub type_conflicts: AtomicU64,
     pub revived: AtomicU64,
@@ -277,9 +280,11 @@ impl Regions {
         let positions = || self.cell(slot).ledger.as_ref().map(|own| own.ledger.positions(sender));
         (!self.is_unfilled(slot)).then(|| positions().unwrap_or_default())
     }
+    /// The keys that may differ from those of another region: by their changes, or since only this one has evicted them.
     pub fn unsettled_keys(&self, slot: Slot) -> Vec<Vec<u8>> {
         let cell = self.cell(slot);
-        cell.ledger.iter().flat_map(|own| own.ledger.unsettled_keys()).map(<[u8]>::to_vec).collect()
+        let Some(SlotLedger { ledger, .. }) = cell.ledger.as_deref() else { return Vec::new() };
+        ledger.unsettled_keys().into_iter().chain(ledger.evicted_keys()).map(<[u8]>::to_vec).collect()
     }
 
     /// Returns whether some link had taken all earlier writes of the slot.
@@ -304,15 +309,21 @@ impl Regions {
         let own = cell.ledger.as_mut().filter(|own| own.ledger.unsettled() > 0);
         !own.is_some_and(|own| Arc::make_mut(own).ledger.forget_passed(super::record::FORGOTTEN_MAX))
     }
-    /// Marks the slots that have counters whose sums can be written, or stamps after `limit`.
-    #[doc(hidden)]
-    pub fn mark_untidy_by_time(&self, limit: WallMs) {
-        let is_due =
-            |own: &Arc<SlotLedger>| own.ledger.has_settled_counters() || own.ledger.needs_new_stamps(limit);
+    fn with_ledgers<T>(&self, look: impl Fn(&SlotLedger) -> T) -> impl Iterator<Item = (Slot, T)> {
         let slots = Slot::all().take_while(|_| self.has_ledgers());
-        slots
-            .filter(|slot| self.cell(*slot).ledger.as_ref().is_some_and(is_due))
-            .for_each(|slot| self.mark_untidy(slot));
+        slots.filter_map(move |slot| Some((slot, look(self.cell(slot).ledger.as_ref()?))))
+    }
+    pub(super) fn slots_where(&self, is_so: impl Fn(&SlotLedger) -> bool) -> impl Iterator<Item = Slot> {
+        self.with_ledgers(is_so).filter(|(_, is_so)| *is_so).map(|(slot, _)| slot)
+    }
+    #[doc(hidden)]
+    pub fn mark_untidy_where(&self, is_due: impl Fn(&SlotLedger) -> bool) {
+        self.slots_where(is_due).for_each(|slot| self.mark_untidy(slot));
+    }
+    /// Of a figure of each ledger.
+    #[doc(hidden)]
+    pub fn sum_of(&self, figure: impl Fn(&SlotLedger) -> usize) -> usize {
+        self.with_ledgers(figure).map(|(_, figure)| figure).sum()
     }
     /// Of the errands that the host has not begun yet, by the id of the client.
     #[doc(hidden)]

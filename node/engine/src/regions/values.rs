@@ -46,17 +46,9 @@ impl<'a> Source<'a> {
     fn entry(&self, key: &[u8]) -> Option<Entry<'_>> {
         self.guard.db(DB).get(key, self.keyspace.hash(key))
     }
-}
-
-impl Values for Source<'_> {
-    fn kind(&self, key: &[u8]) -> Option<Kind> {
-        self.entry(key).map(|entry| kind_of(entry.kind()))
-    }
-    fn get(&self, key: &[u8], name: &[u8]) -> Option<Vec<u8>> {
+    /// Shows `read` the entry of a key with its value in memory.
+    fn with_value<T>(&self, key: &[u8], read: impl FnOnce(Entry<'_>) -> T) -> Option<T> {
         let (mut entry, mut last) = (self.entry(key)?, self.fetched.borrow_mut());
-        if entry.kind() == storage::Kind::PropertyGraph {
-            return super::types::graph::to_send(entry.value(), key, self.link, self.keyspace.scale());
-        }
         if entry.cold().is_some() {
             if last.take_if(|(of, _)| of != key).is_some() {
                 // A document that is read again may have its members at other bytes.
@@ -68,11 +60,22 @@ impl Values for Source<'_> {
             }
             entry = fetched.as_mut()?.beside(entry);
         }
-        rule_of(entry.kind()).get_next(
-            entry.value(),
-            &Item { key, name, extras: self.extras },
-            &mut self.reader.borrow_mut(),
-        )
+        Some(read(entry))
+    }
+}
+
+impl Values for Source<'_> {
+    fn kind(&self, key: &[u8]) -> Option<Kind> {
+        self.entry(key).map(|entry| kind_of(entry.kind()))
+    }
+    fn get(&self, key: &[u8], name: &[u8]) -> Option<Vec<u8>> {
+        self.with_value(key, |entry| {
+            if entry.kind() == storage::Kind::PropertyGraph {
+                return super::types::graph::to_send(entry.value(), key, self.link, self.keyspace.scale());
+            }
+            let item = Item { key, name, extras: self.extras };
+            rule_of(entry.kind()).get_next(entry.value(), &item, &mut self.reader.borrow_mut())
+        })?
     }
     fn read_whole(&self, key: &[u8], kind: Kind, read: &mut dyn FnMut(&[u8])) {
         match self.entry(key).filter(|entry| kind_of(entry.kind()) == kind).map(|entry| entry.value()) {
@@ -87,8 +90,9 @@ impl Values for Source<'_> {
     fn sum(&self, kind: Kind, written: Option<&[u8]>, added: Amount) -> Vec<u8> {
         sum(kind, written, added)
     }
-    fn names(&self, _key: &[u8]) -> Vec<Vec<u8>> {
-        unreachable!("only a merge asks for them")
+    fn names(&self, key: &[u8]) -> Vec<Vec<u8>> {
+        self.with_value(key, |entry| rule_of(entry.kind()).names(entry.value(), key, self.extras))
+            .unwrap_or_default()
     }
     fn set(&mut self, _key: &[u8], _kind: Kind, _name: &[u8], _value: &[u8]) {
         unreachable!("a batch is made without a change")
@@ -148,6 +152,7 @@ impl Values for Target<'_, '_> {
             (Cause::ItemExpired, ..) => {
                 keys.rename_events(first, |name| Some(if name == "hdel" { "hexpired" } else { name }))
             }
+            (Cause::Recalled, ..) => keys.rename_events(first, |name| (name != "del").then_some(name)),
             (Cause::Replaced, ..) => keys.rename_events(first, |name| (name != "persist").then_some(name)),
             (Cause::Added, ..) => keys.rename_events(first, |name| {
                 Some(match name {
@@ -199,6 +204,9 @@ impl Values for Target<'_, '_> {
     }
     fn union(&self, kind: Kind, later: &[u8], earlier: &[u8]) -> Option<Vec<u8>> {
         rule_of_kind(kind)?.union(later, earlier, self.0.borrow().keys.settings)
+    }
+    fn with_only(&self, kind: Kind, value: &[u8], additions: &[&[u8]]) -> Option<Vec<u8>> {
+        rule_of_kind(kind)?.with_only(value, additions, self.0.borrow().keys.settings)
     }
 
     fn has_rivals(&self, kind: Kind) -> bool {

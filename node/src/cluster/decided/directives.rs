@@ -64,7 +64,7 @@ fn with_values<'t, E: Env>(
             Ok(()) => {
                 is_changed = true;
                 tracing::info!(
-                    "{name} is {value} here now, and no longer {own}: the cluster has decided so. CONFIG SET changes it at all nodes"
+                    "{name} is {value:?} here now, and no longer {own:?}: the cluster has decided so. CONFIG SET changes it at all nodes"
                 );
             }
             // A later release may know values that this one does not.

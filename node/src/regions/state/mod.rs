@@ -1,9 +1,11 @@
 //! What the threads of a node see of its links to other regions.
 
+pub(crate) mod beats;
 pub(crate) mod clocks;
 pub(crate) mod messages;
 pub(crate) mod speakers;
 
+use self::beats::Beats;
 use self::clocks::Clocks;
 use self::messages::Messages;
 use self::speakers::Speakers;
@@ -50,6 +52,7 @@ pub struct RegionState<S> {
     pub(super) run: OnceLock<u64>,
     pub(super) speakers: Mutex<Speakers>,
     pub(super) clocks: Mutex<Clocks>,
+    pub(super) beats: Mutex<Beats>,
     pub(super) survey: Mutex<Survey>,
     pub(crate) messages: Messages,
     peers: Mutex<BTreeMap<Region, Peer>>,
@@ -143,6 +146,7 @@ impl<S> RegionState<S> {
             run: OnceLock::new(),
             speakers: Mutex::default(),
             clocks: Mutex::default(),
+            beats: Mutex::default(),
             survey: Mutex::default(),
             messages: Messages::default(),
             peers: Mutex::default(),
@@ -160,7 +164,14 @@ impl<S> RegionState<S> {
     pub(super) fn forget_peers(&self) {
         self.peers().clear();
         proto::lock(&self.speakers).heard_whole_at.clear();
-        proto::lock(&self.survey).told.clear();
+        proto::lock(&self.beats).answers.clear();
+    }
+    /// Notes what a primary of a region has answered to a beat, and forgets those to which no link goes.
+    pub(super) fn note_answer(&self, region: Region, address: &str, answer: beats::Answer) {
+        let (linked, mut beats) = (self.linked(region), proto::lock(&self.beats));
+        let answers = beats.answers.entry(region).or_default();
+        answers.retain(|address, _| linked.contains(address));
+        answers.insert(address.into(), answer);
     }
     pub(super) fn known_slots(&self) -> MutexGuard<'_, KnownSlots> {
         self.known_slots.lock().unwrap_or_else(PoisonError::into_inner)

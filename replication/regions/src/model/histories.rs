@@ -52,6 +52,8 @@ struct History {
     writer: Option<u8>,
     /// All regions but two are lost, each while it sends its last command.
     has_sudden_losses: bool,
+    /// The regions that evict keys for themselves alone.
+    small: Vec<u8>,
     steps: Vec<String>,
     /// A command has removed these items, which are members with unique names, having seen them.
     removed: BTreeSet<Vec<u8>>,
@@ -91,6 +93,7 @@ impl History {
             rng,
             writer: None,
             has_sudden_losses: false,
+            small: Vec::new(),
             steps: vec![format!("REGIONS_SEED={seed} REGIONS_SEEDS=1")],
             removed: BTreeSet::new(),
         }
@@ -147,6 +150,14 @@ impl History {
         self.world.now_ms += self.rng.pick(&[0, 1, 5, 20]);
         let (from, to) = self.rng.pick(&self.world.pairs());
         let step = match self.rng.below(30) {
+            _ if self.small.contains(&from) && self.rng.percent(40) => {
+                let key = self.rng.pick(self.keys);
+                if self.rng.percent(50) {
+                    self.world.settle(true);
+                }
+                self.world.evict(from, key);
+                format!("{from} may evict {key}")
+            }
             _ if self.rng.percent(commands_percent) => self.command(self.writer.unwrap_or(from)),
             _ if self.rng.percent(flows_percent) => self.flow(),
             0 => {
@@ -244,6 +255,8 @@ impl History {
             }
             go_on(self, steps);
         }
+        self.world.settle(true);
+        self.world.numbers().into_iter().for_each(|at| self.world.recall_all(at));
         self.world.settle(true);
         self.world.agreed();
         self.world.now_ms += 1000;
@@ -446,19 +459,110 @@ fn regions_agree_after_one_has_lost_data() {
 
 #[test]
 fn a_region_that_has_lost_data_keeps_what_it_has_added_since() {
-    for seed in seeds(3000).chain([4452]) {
+    for seed in seeds(3000).chain([4452, 14_247, 17_297]) {
         let commands = [&["INCRBY a U"], &["SADD a U"]][seed as usize % 2];
         let mut history = History::new(seed, Some(commands));
         history.lose_data();
-        let lines = history.world.sites.values().flat_map(|site| &site.primary.lines);
+        history.expect_all_additions(seed % 2 == 0);
+    }
+}
+
+impl History {
+    /// All lines have added a number to the key `a`, which is a counter or else a set.
+    fn expect_all_additions(&self, is_counter: bool) {
+        let lines = self.world.sites.values().flat_map(|site| &site.primary.lines);
         let mut numbers = Vec::from_iter(lines.map(|line| line.rsplit(' ').next().unwrap().to_string()));
         numbers.sort();
-        let expected = match seed % 2 {
+        let expected = match is_counter {
             _ if numbers.is_empty() => "-".into(),
-            0 => numbers.iter().map(|number| number.parse::<i64>().unwrap()).sum::<i64>().to_string(),
-            _ => numbers.join(" "),
+            true => numbers.iter().map(|number| number.parse::<i64>().unwrap()).sum::<i64>().to_string(),
+            false => numbers.join(" "),
         };
-        assert_eq!(history.world.agreed().text("a"), expected);
+        assert_eq!(self.world.agreed().text("a"), expected);
+    }
+
+    /// Some regions are cut off, and the others let them lapse. `is_mutual`: so do they.
+    fn lapse(&mut self, is_mutual: bool) {
+        (0..self.rng.below(25)).for_each(|_| self.step(40, 30));
+        let mut kept = self.world.numbers();
+        let away = Vec::from_iter(
+            (0..=self.rng.below(kept.len() - 1)).map(|_| kept.remove(self.rng.below(kept.len()))),
+        );
+        self.world.cut(away.iter().copied().map(region).collect());
+        self.note(format!("{away:?} are cut off"));
+        let lapsing = if is_mutual { self.world.numbers() } else { kept };
+        for _ in 0..self.rng.below(40) {
+            self.step(40, 30);
+            if self.rng.percent(30) {
+                let (at, is_full) = (self.rng.pick(&lapsing), self.rng.percent(50));
+                self.world.lapse(at, is_full);
+                self.note(format!("{at} may let the others lapse; it is full: {is_full}"));
+            }
+        }
+        // The regions of one side have followed each other by the time that the links are back.
+        for _ in 0..if is_mutual || away.len() > 1 { 2 } else { 0 } {
+            self.world.settle(false);
+            lapsing.iter().for_each(|at| self.world.lapse(*at, false));
+            self.world.settle(false);
+        }
+        self.world.cut(RegionSet::default());
+        self.world.has_loss = true;
+        self.note("the cut ends".into());
+        (0..self.rng.below(10)).for_each(|_| self.step(40, 30));
+        self.world.settle(true);
+        self.world.numbers().into_iter().for_each(|at| self.world.write_sums(at, usize::MAX));
+        self.world.settle(true);
+        self.world.has_loss = false;
+        self.note("all are filled again".into());
+        self.world.agreed();
+    }
+}
+
+#[test]
+fn regions_agree_after_some_have_lapsed() {
+    let (mut refills, seeds) = (0, seeds(4000));
+    for seed in seeds.clone().chain([16_100]) {
+        let mut history = History::new(seed, None);
+        history.lapse(seed % 2 == 0);
+        history.run();
+        refills += history.world.counts.refills;
+    }
+    assert!(refills >= seeds.count() / 4, "{refills}");
+}
+
+#[test]
+fn a_region_that_has_lapsed_keeps_what_it_has_added() {
+    for seed in seeds(4500) {
+        let (commands, is_mutual) =
+            [(&["INCRBY a U"], false), (&["SADD a U"], false), (&["SADD a U"], true)][seed as usize % 3];
+        let mut history = History::new(seed, Some(commands));
+        history.lapse(is_mutual);
+        history.expect_all_additions(seed % 3 == 0);
+    }
+}
+
+#[test]
+fn regions_agree_once_evicted_keys_are_recalled() {
+    let (mut evicted, seeds) = (0, seeds(3000));
+    for seed in seeds.clone().chain([55_077]) {
+        let mut history = History::new(seed, None);
+        history.small = history.rng.pick(&[vec![1], vec![0, 1]]);
+        history.run();
+        evicted += history.world.counts.evicted;
+    }
+    assert!(evicted >= seeds.count() / 4, "{evicted}");
+}
+
+#[test]
+fn an_eviction_takes_nothing_from_a_region_that_keeps_the_key() {
+    for seed in seeds(1500) {
+        let mut history = History::new(seed, Some([&["INCRBY a U"], &["SADD a U"]][seed as usize % 2]));
+        history.small = vec![1];
+        (0..60).for_each(|_| history.step(30, 30));
+        history.world.settle(true);
+        history.world.recall_all(1);
+        history.world.settle(true);
+        history.expect_all_additions(seed % 2 == 0);
     }
 }
 

@@ -27,6 +27,7 @@ const ROWS: &[(&str, &str, &str, &str)] = &[
     ("SET k abcd; SETRANGE k 1 P", "SET k wxyz", "SET other b", "wxyz"),
     ("SET k abcd; SETRANGE k 1 P", "SETRANGE k 0 Q", "DEL k", "Q"),
     ("SET k abcd", "DEL k; SETRANGE k 0 P", "SETRANGE k 1 Q", "PQ"),
+    ("SET k abcd", "SETRANGE k 1 P; SET k wxyz", "DEL k", "wxyz"),
     ("SET k a; SETRANGE k 1 b; EXPIREAT k 50", "PERSIST k", "WAIT", "ab"),
     ("SET k ab; EXPIREAT k 50", "SET k cd; SETRANGE k 1 XY; SET k ef", "WAIT", "ef"),
     ("SET k ab; EXPIREAT k 50", "PERSIST k; SETRANGE k 1 XY", "WAIT", "aXY"),
@@ -325,5 +326,46 @@ fn the_sum_of_a_counter_loses_against_each_write_that_has_not_seen_it() {
         world.write_sums(0, usize::MAX);
         world.settle(true);
         assert_eq!(world.agreed().text("k"), expected, "{before} | {line}");
+    }
+}
+
+#[test]
+fn regions_that_have_both_changed_many_items_come_to_their_last_batch() {
+    let mut world = World::new(2);
+    (0..100).for_each(|n| world.run((n % 2) as u8, &format!("ZINCRBY k 1 {}", n / 2)));
+    let mut turn = |(from, to)| {
+        world.send(from, to, RegionSet::default(), 100);
+        world.deliver(from, to, false)
+    };
+    assert!(
+        (0..500).any(|_| [(0, 1), (1, 0)].map(&mut turn) == [false; 2]),
+        "they send each other the same for ever"
+    );
+    assert!(world.agreed().text("k").split(' ').all(|member| member.ends_with("=2")));
+}
+
+#[test]
+fn an_evicted_key_comes_back_whole_when_it_changes_and_goes_everywhere_when_it_is_deleted() {
+    for (before, there, here, expected) in [
+        ("HSET k f 1; EXPIREAT k 5000", "HSET k g 2", "", "f=1 g=2 until 5000"),
+        ("HSET k f 1", "", "HSET k g 2", "f=1 g=2"),
+        ("HSET k f 1", "", "HSET k g 2; DEL k", "-"),
+        ("SET k 100; EXPIREAT k 5000", "INCRBY k 1", "", "101 until 5000"),
+        ("SET k 100", "", "INCRBY k 1", "101"),
+        ("SET k abc", "SETRANGE k 1 X", "", "aXc"),
+        ("SET k a", "EXPIREAT k 5000", "", "a until 5000"),
+        ("RPUSH k a", "DEL k; RPUSH k b", "", "b"),
+        ("RPUSH k a", "", "SET k v", "v"),
+    ] {
+        let mut world = World::new(3);
+        run_all(&mut world, 0, before);
+        world.settle(true);
+        world.evict(1, "k");
+        world.settle(true);
+        assert_eq!([0, 1].map(|at| world.sites[&at].primary.maps.text("k") == "-"), [false, true]);
+        run_all(&mut world, 0, there);
+        run_all(&mut world, 1, here);
+        world.settle(true);
+        assert_eq!(world.agreed().text("k"), expected, "{before} | {there} | {here}");
     }
 }

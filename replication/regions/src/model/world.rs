@@ -46,6 +46,8 @@ pub struct Counts {
     pub conflicts: usize,
     pub type_conflicts: usize,
     pub revived: usize,
+    pub evicted: usize,
+    pub refills: usize,
 }
 
 pub struct World {
@@ -57,6 +59,8 @@ pub struct World {
     pub counts: Counts,
     /// A region has lost data, and may notice that only with a later batch.
     pub has_loss: bool,
+    /// No link leads from one of these regions to one of the others, or back.
+    pub cut_off: RegionSet,
 }
 
 pub fn region(number: u8) -> Region {
@@ -115,6 +119,7 @@ impl World {
             now_ms: 0,
             counts: Counts::default(),
             has_loss: false,
+            cut_off: RegionSet::default(),
         }
     }
 
@@ -189,6 +194,42 @@ impl World {
         site.primary.slot.ledger.write_sums(region(at), now, count_max);
     }
 
+    /// A region evicts a key for itself alone, if that has settled.
+    pub fn evict(&mut self, at: u8, key: &str) {
+        let Site { primary: Copy { slot, maps, .. }, last_set, .. } = self.site(at);
+        if slot.ledger.is_settled(key.as_bytes())
+            && let Some(entry) = maps.0.remove(key.as_bytes())
+        {
+            last_set.clear();
+            slot.ledger.note_evicted(key.as_bytes(), entry.kind, entry.expiry_ms);
+            self.counts.evicted += 1;
+        }
+    }
+    pub fn recall_all(&mut self, at: u8) {
+        let now = self.now(at);
+        let Site { primary: Copy { slot, maps, .. }, last_set, .. } = self.site(at);
+        last_set.clear();
+        for key in Vec::from_iter(slot.ledger.evicted_keys().map(<[u8]>::to_vec)) {
+            slot.ledger.write(maps, region(at), now).recall(&key);
+        }
+    }
+
+    pub fn cut(&mut self, cut_off: RegionSet) {
+        self.cut_off = cut_off;
+        self.links.retain(|(from, to), _| cut_off.contains(region(*from)) == cut_off.contains(region(*to)));
+    }
+    /// A region stops waiting for those on the other side of the cut. `is_full`: also if no other region has begun with that.
+    pub fn lapse(&mut self, at: u8, is_full: bool) {
+        let cut_off = self.cut_off;
+        let Site { primary, members, last_set, .. } = self.site(at);
+        let is_away = |other: &Region| cut_off.contains(*other) != cut_off.contains(region(at));
+        let (away, ledger) = (members.others.iter().filter(is_away).collect(), &mut primary.slot.ledger);
+        if ledger.is_to_lapse(members, away, is_full) {
+            last_set.clear();
+            ledger.lapse(members, away);
+        }
+    }
+
     /// A region gives new stamps for those that are more than a minute ahead of its clock.
     pub fn restamp(&mut self, at: u8) {
         let now = self.now(at);
@@ -214,16 +255,26 @@ impl World {
         let others = self.sites.iter().filter(|(number, _)| **number != at);
         let positions =
             others.clone().map(|(number, other)| (*number, other.primary.slot.ledger.positions(me)));
-        let (source, positions) = positions.max_by_key(|(_, positions)| positions.of_region(me)).unwrap();
         let ledger = &site.primary.slot.ledger;
+        let lapses = positions
+            .clone()
+            .filter(|(other, told)| ledger.needs_refill(&site.members, region(*other), told));
+        let lapsed = lapses.fold(RegionSet::default(), |all, (_, told)| all.union(told.lapsed(me)));
+        let sources = positions.filter(|(other, _)| !lapsed.contains(region(*other)));
+        let (source, positions) = sources.max_by_key(|(_, positions)| positions.of_region(me)).unwrap();
         let lacks = |(number, other): (&u8, &Site)| {
-            other.primary.slot.ledger.cut()
-                > ledger.positions(me).of_region(region(*number)).max(ledger.cut())
+            ledger.has_lost_report(me, region(*number), &other.primary.slot.ledger.positions(me))
+                || !ledger.lapsed().contains(region(*number))
+                    && other.primary.slot.ledger.cut()
+                        > ledger.positions(me).of_region(region(*number)).max(ledger.cut())
         };
-        if !site.tenure.has_lost(me, &positions) && !others.clone().any(lacks) {
+        if lapsed.is_empty() && !site.tenure.has_lost(me, &positions) && !others.clone().any(lacks) {
             return false;
         }
-        let batches = ledger.hand_in(&site.primary.maps, me, &site.tenure, positions.of_region(me), 100);
+        let maps = &site.primary.maps;
+        let keys = Vec::from_iter(maps.0.keys().filter(|_| ledger.has_let_lapse(me)).cloned());
+        let batches = ledger.hand_in((maps, &keys), me, &site.tenure, positions.of_region(me), 100);
+        self.counts.refills += 1;
         let (before, lines) = (site.tenure.clone(), site.primary.lines.clone());
         let Site { primary, tenure, last_set, .. } = self.site(source);
         last_set.clear();
@@ -265,14 +316,27 @@ impl World {
     /// Puts a batch on its way, and connects first if need be. False: there was no news.
     pub fn send(&mut self, from: u8, to: u8, detours: RegionSet, bytes_max: usize) -> bool {
         let (sender, receiver) = (&self.sites[&from], &self.sites[&to]);
-        if !sender.members.others.contains(region(to)) {
+        let is_cut = self.cut_off.contains(region(from)) != self.cut_off.contains(region(to));
+        if is_cut || !sender.members.others.contains(region(to)) {
             return false;
+        }
+        if !self.links.contains_key(&(from, to)) {
+            let (own, theirs) =
+                (&sender.primary.slot.ledger, receiver.primary.slot.ledger.positions(region(from)));
+            if own.needs_refill(&sender.members, region(to), &theirs) {
+                return self.mend(from);
+            } else if own.awaits_refill(region(to), &theirs) {
+                return false;
+            }
         }
         let connect = || {
             let mut bytes = Vec::new();
             receiver.primary.slot.ledger.positions(region(from)).encode(&mut bytes);
             let positions = Positions::decode(&bytes).unwrap();
+            let has_lost_report =
+                sender.primary.slot.ledger.has_lost_report(region(from), region(to), &positions);
             assert!(!sender.tenure.has_lost(region(from), &positions), "a false alarm");
+            assert!(self.has_loss || !has_lost_report, "a false alarm");
             self.connections += 1;
             Link { cursor: Cursor::new(positions, self.connections), on_the_way: VecDeque::new() }
         };

@@ -9,6 +9,8 @@ use std::time::Duration;
 use workload::operator::Operator;
 
 const NAMES: [&str; 3] = ["eu", "us", "asia"];
+/// Links have timed out by then, and the regions have followed each other.
+const AWAY: Duration = Duration::from_secs(16);
 const LOOK: Duration = Duration::from_millis(50);
 
 struct Admin<'a> {
@@ -60,6 +62,23 @@ impl Admin<'_> {
                 tokio::time::sleep(Duration::from_secs(2)).await;
                 self.operators[region].insist_unless(copy, "REGION LEAVE", "is a copy").await?;
             }
+            Order::Fault(Fault::Away(region)) => {
+                self.set_everywhere(1 - region, "region-ledger-max 1").await?;
+                tokio::time::sleep(AWAY).await;
+                self.set_everywhere(1 - region, "region-ledger-max 0").await?;
+            }
+            Order::Fault(Fault::Full { region, evicts }) => {
+                let policy = if evicts { "allkeys-random" } else { "noeviction" };
+                self.set_everywhere(region, &format!("maxmemory-policy {policy}")).await?;
+                self.set_everywhere(region, "maxmemory 1").await?;
+                // Keys are evicted once their changes have settled.
+                self.world.tally.is_paused.set(true);
+                tokio::time::sleep(Duration::from_secs(8)).await;
+                self.world.tally.is_paused.set(false);
+                tokio::time::sleep(Duration::from_secs(2)).await;
+                self.set_everywhere(region, "maxmemory 0").await?;
+                self.operators[region].wait_for_info("regions", "region_evicted_only_here", "0").await?;
+            }
             Order::Fault(Fault::Cut { .. } | Fault::Repair | Fault::Restore { .. }) => {}
             Order::Judge => self.judge().await?,
         }
@@ -98,6 +117,13 @@ impl Admin<'_> {
         self.operators[region].insist_unless((self.world.ips[region][0], PORT).into(), line, done).await
     }
 
+    async fn set_everywhere(&mut self, region: usize, setting: &str) -> Result<(), String> {
+        for ip in &self.world.ips[region] {
+            self.operators[region].insist((*ip, PORT).into(), &format!("CONFIG SET {setting}")).await?;
+        }
+        Ok(())
+    }
+
     async fn join(&mut self, region: usize, source: usize) -> Result<(), String> {
         let line = format!("REGION JOIN {} {} {PORT}", NAMES[region], self.world.ips[source][0]);
         self.insist(region, &line, "belongs to region").await?;
@@ -130,7 +156,12 @@ impl Admin<'_> {
             operator.wait_for_info("regions", "region_ledger_unsettled", "0").await?;
             operator.wait_for_info("regions", "region_state", "online").await?;
             // No crash or failover makes a region lose what it has sent (R6).
-            if !self.plan.faults.iter().any(|(_, fault)| matches!(fault, Fault::Restore { .. })) {
+            if !self
+                .plan
+                .faults
+                .iter()
+                .any(|(_, fault)| matches!(fault, Fault::Restore { .. } | Fault::Away(_)))
+            {
                 operator.wait_for_info("regions", "region_slots_refilled", "0").await?;
             }
             if self.plan.everything.is_some() {

@@ -78,6 +78,15 @@ pub enum Fault {
         ahead_ms: i64,
         restarts: bool,
     },
+    /// For a while a region is over its `maxmemory`, and refuses its clients' writes or evicts all that it may.
+    #[doc(hidden)]
+    Full {
+        region: usize,
+        evicts: bool,
+    },
+    /// The lines of a region are cut until another has passed its `region-ledger-max`.
+    #[doc(hidden)]
+    Away(usize),
 }
 
 impl Plan {
@@ -164,5 +173,8 @@ fn mishaps(rng: &mut Rng, regions: &[Region]) -> Vec<(u64, Fault)> {
         let age_ms = [None, Some(50), Some(4000)][rng.below(3) as usize];
         all.extend([(rng.below(500), Fault::Restore { region: single, age_ms }), (1000, Fault::Repair)]);
     }
+    // The links are back by then, and lost slots are filled.
+    let (away, full) = (Fault::Away(rng.below(2) as usize), Fault::Full { region, evicts: rng.chance(700) });
+    all.push((15_000, if rng.chance(500) { away } else { full }));
     all
 }

@@ -196,6 +196,9 @@ impl Director<'_, '_> {
             self.pass(*gap_ms, || false);
             self.strike(*fault);
             self.order(Order::Fault(*fault));
+            if let Fault::Away(_) = fault {
+                self.strike(Fault::Repair);
+            }
             self.world.copy.take().into_iter().for_each(|copy| self.sim.crash(copy));
         }
         self.order(Order::Judge);
@@ -277,7 +280,15 @@ impl Director<'_, '_> {
                 self.pass(5000, || false);
                 self.hosts[region].clone().for_each(|i| self.envs[i].shift_clock(-ahead_ms));
             }
-            Fault::MoveSlots(_) | Fault::HandOver(_) | Fault::Save(_) | Fault::Join(_) => {}
+            Fault::Away(from) => {
+                let others = (0..self.hosts.len()).filter(|to| *to != from);
+                others.for_each(|to| self.strike(Fault::Cut { from, to, is_one_way: false }));
+            }
+            Fault::MoveSlots(_)
+            | Fault::HandOver(_)
+            | Fault::Save(_)
+            | Fault::Join(_)
+            | Fault::Full { .. } => {}
         }
     }
 

@@ -168,7 +168,13 @@ fn merge_at(cx: &mut Cx) -> Result<(), Error> {
         if old.is_none() { value_for(cx, &path, cx.args[3]) } else { Json::parse(cx.args[3]).map_err(error) };
     let budget = cx.keys.budget();
     budget.allow_for(old.as_ref().map_or(0, Json::bytes));
-    let update = merge_in(old.as_ref(), &path, &value?, &budget)?;
+    let value = value?;
+    let update = merge_in(old.as_ref(), &path, &value, &budget)?;
+    if let Some(old) = old.as_ref().filter(|_| update.is_some() && cx.keys.regions.is_some()) {
+        let mut patched = Vec::new();
+        find(&path, old, &budget)?.iter().for_each(|item| find_patched(*item, value.root(), &mut patched));
+        cx.keys.note_set(cx.args[1], &patched);
+    }
     conclude(cx, old, update, "json.merge")
 }
 fn merge_in(
@@ -186,6 +192,17 @@ fn merge_in(
         Change::Replace(writer.into_bytes())
     });
     merged.map(Some)
+}
+
+/// Adds the values that a patch replaces, be it with the same.
+fn find_patched<'j>(item: Item<'j>, patch: Item<'_>, found: &mut Vec<Item<'j>>) {
+    let (View::Object(members), View::Object(patches)) = (item.view(), patch.view()) else {
+        return found.push(item);
+    };
+    let patches: BTreeMap<&[u8], Item<'_>> = patches.collect();
+    for (name, item) in members {
+        patches.get(name).into_iter().for_each(|patch| find_patched(item, *patch, found));
+    }
 }
 
 /// Follows RFC 7396.
@@ -265,6 +282,16 @@ fn mset(cx: &mut Cx) -> Result<(), Error> {
     if cx.keys.is_probe {
         documents.clear();
     }
+    // Before anything is stored, since it may run out of budget.
+    let mut set = Vec::new();
+    for [key, path, _] in
+        triplets.iter().filter(|[key, ..]| cx.keys.regions.is_some() && !replaced.contains(key))
+    {
+        if let Some((Some(old), _)) = documents.get(key) {
+            set.push((*key, find(&Path::parse(path).map_err(error)?, old, &budget)?));
+        }
+    }
+    set.into_iter().for_each(|(key, items)| cx.keys.note_set(key, &items));
     for (key, (old, json)) in documents {
         let update = if replaced.contains(key) { Update::Root } else { Update::Whole };
         update(json.expect("it was there or set")).store(cx, key, old, "json.mset");

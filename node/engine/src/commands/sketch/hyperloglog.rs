@@ -61,6 +61,7 @@ fn pfadd(cx: &mut Cx) -> Result<(), Error> {
         }
     };
     if changes > 0 {
+        cx.keys.note_counted(key, elements);
         collection::changed(cx.keys, key, notify::STRING, "pfadd", changes);
     }
     cx.out.int((changes > 0) as i64);

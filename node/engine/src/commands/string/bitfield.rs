@@ -233,7 +233,7 @@ fn bitfield(cx: &mut Cx) -> Result<(), Error> {
         }
     }
     for ((field, action), (_, change)) in steps.iter().zip(&results) {
-        if *change == Some(true) || has_grown && !matches!(action, Action::Get) {
+        if change.is_some() || has_grown && !matches!(action, Action::Get) {
             cx.keys.note_range(cx.args[1], field.offset..field.offset + u64::from(field.width));
         }
     }

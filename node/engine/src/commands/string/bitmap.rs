@@ -52,8 +52,8 @@ fn setbit(cx: &mut Cx) -> Result<(), Error> {
         bytes[byte] = if is_on { bytes[byte] | mask } else { bytes[byte] & !mask };
         was_on
     })?;
+    cx.keys.note_range(key, offset..offset + 1);
     if has_grown || was_on != is_on {
-        cx.keys.note_range(key, offset..offset + 1);
         cx.keys.changed(key, notify::STRING, "setbit");
     }
     cx.out.int(was_on as i64);

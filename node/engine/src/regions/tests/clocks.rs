@@ -18,7 +18,12 @@ fn a_list_keeps_its_order_when_its_stamps_are_given_anew() {
     world.runner(1).now_ms -= DAY_MS;
     let node = &world.sites[1].primary;
     let (engine, now) = (&node.runner.engine, node.runner.now_ms);
-    let chores = Chores { now: WallMs(now), may_write_sums: true, stamp_limit: Some(WallMs(now + 60_000)) };
+    let chores = Chores {
+        now: WallMs(now),
+        may_write_sums: true,
+        stamp_limit: Some(WallMs(now + 60_000)),
+        ..Chores::default()
+    };
     assert!(tidy_with(engine, &node.stream.regions, &engine.keyspace.lock_wait(Slot::of_key(b"l")), chores));
     world.settle("new stamps");
     for (at, line) in [(0, "RPUSH l e"), (1, "RPUSH l f"), (0, "LPUSH l g"), (1, "LINSERT l AFTER a h")] {

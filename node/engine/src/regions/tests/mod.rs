@@ -2,9 +2,11 @@
 
 mod clocks;
 mod every_command;
+mod eviction;
 mod graphs;
 mod histories;
 mod last_set;
+mod manual;
 mod models;
 mod series;
 mod streams;

@@ -8,7 +8,9 @@ use proto::Slot;
 pub(super) fn outcome(before: &str, here: &str, there: &str, question: &str) -> String {
     let mut world = World::new(2);
     let run = |world: &mut World, at, lines: &str| {
-        lines.split_terminator("; ").for_each(|line| _ = world.run(at, line))
+        for line in lines.split_terminator("; ") {
+            if line == "WAIT" { world.wait(100) } else { _ = world.run(at, line) }
+        }
     };
     run(&mut world, 0, before);
     world.settle(before);

@@ -12,7 +12,7 @@ mod numbers;
 pub(super) mod series;
 mod set;
 pub(super) mod stream;
-mod string;
+pub(super) mod string;
 mod vector;
 mod whole;
 mod zset;
@@ -100,6 +100,10 @@ pub(super) trait Rule: Sync {
     }
     /// See [`regions::Values::union`].
     fn union(&self, _later: &[u8], _earlier: &[u8], _settings: &Settings) -> Option<Vec<u8>> {
+        None
+    }
+    /// See [`regions::Values::with_only`].
+    fn with_only(&self, _value: &[u8], _additions: &[&[u8]], _settings: &Settings) -> Option<Vec<u8>> {
         None
     }
 }

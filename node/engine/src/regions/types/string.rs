@@ -6,6 +6,7 @@ use crate::Settings;
 use crate::commands::sketch::hll;
 use crate::settings::notify;
 use regions::{Amount, Bits, SentItem};
+use std::collections::BTreeMap;
 use storage::{Expiry, ValueRef};
 
 pub(super) struct Strings;
@@ -40,10 +41,6 @@ impl Rule for Strings {
     }
 
     fn union(&self, later: &[u8], earlier: &[u8], settings: &Settings) -> Option<Vec<u8>> {
-        let registers = |sketch: &[u8]| {
-            let mut registers = Box::new([0; hll::REGISTERS]);
-            (hll::is_hll(sketch) && hll::merge_into(&mut registers, sketch).is_ok()).then_some(registers)
-        };
         let (own, other, mut union) = (registers(later)?, registers(earlier)?, later.to_vec());
         for (index, count) in other.iter().enumerate().filter(|(index, count)| **count > own[*index]) {
             hll::raise(&mut union, index, *count, settings.hll_sparse_max_bytes).ok()?;
@@ -51,6 +48,34 @@ impl Rule for Strings {
         }
         Some(union)
     }
+
+    fn with_only(&self, value: &[u8], additions: &[&[u8]], settings: &Settings) -> Option<Vec<u8>> {
+        let (own, mut rest) = (registers(value)?, hll::empty());
+        for [high, low, count] in additions.iter().flat_map(|addition| addition.as_chunks().0) {
+            let index = usize::from(u16::from_be_bytes([*high, *low]));
+            // The key may have been deleted here since.
+            if own.get(index).is_some_and(|own| own >= count) {
+                hll::raise(&mut rest, index, *count, settings.hll_sparse_max_bytes).ok()?;
+            }
+        }
+        hll::invalidate(&mut rest);
+        Some(rest)
+    }
+}
+
+/// `None`: the string is no HyperLogLog.
+fn registers(sketch: &[u8]) -> Option<Box<[u8; hll::REGISTERS]>> {
+    let mut registers = Box::new([0; hll::REGISTERS]);
+    (hll::is_hll(sketch) && hll::merge_into(&mut registers, sketch).is_ok()).then_some(registers)
+}
+
+/// What some elements make of an empty HyperLogLog: for each register two bytes of its index, and its count.
+pub(in crate::regions) fn registers_of(elements: &[&[u8]]) -> Vec<u8> {
+    let mut counts = BTreeMap::new();
+    for (index, count) in elements.iter().map(|element| hll::place(element)) {
+        counts.entry(index as u16).and_modify(|own: &mut u8| *own = count.max(*own)).or_insert(count);
+    }
+    counts.into_iter().flat_map(|(index, count)| index.to_be_bytes().into_iter().chain([count])).collect()
 }
 
 impl Change<'_, '_> {

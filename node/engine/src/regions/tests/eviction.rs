@@ -1,0 +1,91 @@
+//! Keys that one region evicts, and the other keeps.
+
+use super::manual::VALUES;
+use super::{Node, World};
+use crate::regions::send::{Chores, tidy_with};
+use crate::settings::EvictionPolicy;
+use proto::{Slot, WallMs};
+use std::sync::atomic::Ordering::Relaxed;
+
+/// Region 1 evicts all that it may.
+fn evict_all(world: &mut World) {
+    let runner = world.runner(1);
+    (runner.settings.maxmemory, runner.settings.maxmemory_policy) = (1, EvictionPolicy::AllKeysLru);
+    _ = runner.make_room();
+    runner.settings.maxmemory = 0;
+}
+
+/// Both regions have had what these lines make, and region 1 has evicted it.
+fn evicted(lines: &str) -> World {
+    let mut world = World::new(2);
+    lines.split("; ").for_each(|line| _ = world.run(0, line));
+    world.settle(lines);
+    // A counter has a record until its sum is written.
+    let Node { runner, stream } = &world.sites[0].primary;
+    let chores = Chores { now: WallMs(runner.now_ms), may_write_sums: true, ..Chores::default() };
+    tidy_with(&runner.engine, &stream.regions, &runner.engine.keyspace.lock_wait(Slot::of_key(b"k")), chores);
+    world.settle(lines);
+    evict_all(&mut world);
+    world.flow(1, 0);
+    assert_eq!([world.run(0, "EXISTS k"), world.run(1, "EXISTS k")], [":1\r\n", ":0\r\n"], "{lines}");
+    world
+}
+
+#[test]
+fn a_key_of_any_type_comes_back_whole_when_it_changes() {
+    for value in VALUES {
+        let mut world = evicted(&format!("{}; EXPIRE k 900", value.make));
+        world.fail_over(1);
+        world.run(0, value.add);
+        let expected = world.sites[0].primary.digests();
+        world.settle(value.make);
+        assert_eq!(world.sites[1].primary.digests(), expected, "{}", value.make);
+    }
+}
+
+#[test]
+fn what_deletes_or_replaces_an_evicted_key_reaches_the_other_region() {
+    for (line, kind) in [("DEL k", "none"), ("UNLINK k", "none"), ("FLUSHALL", "none"), ("SET k v", "string")]
+    {
+        for value in VALUES {
+            let mut world = evicted(value.make);
+            world.run(1, line);
+            world.settle(line);
+            assert_eq!(world.run(0, "TYPE k"), format!("+{kind}\r\n"), "{line} after {}", value.make);
+        }
+    }
+}
+
+#[test]
+fn what_adds_to_an_evicted_key_adds_to_what_the_other_region_has() {
+    for (lines, line, question, expected) in [
+        ("SET k 100", "INCR k", "GET k", "$3\r\n101\r\n"),
+        ("HSET k f 1", "HSET k g 2", "HLEN k", ":2\r\n"),
+        ("RPUSH k a", "RPUSH k b", "LINDEX k 0", "$1\r\na\r\n"),
+    ] {
+        let mut world = evicted(lines);
+        world.run(1, line);
+        world.settle(line);
+        assert_eq!(world.run(1, question), expected, "{line}");
+    }
+}
+
+#[test]
+fn a_key_stays_until_the_other_region_has_it() {
+    let mut world = World::new(2);
+    world.run(1, "SET k v");
+    evict_all(&mut world);
+    world.settle("");
+    assert_eq!(world.run(0, "EXISTS k"), ":1\r\n");
+}
+
+#[test]
+fn the_region_with_the_most_room_evicts_for_all() {
+    let mut world = World::new(2);
+    world.regions(1).evicts_for_all_from.store(1, Relaxed);
+    world.run(0, "SET k v");
+    world.settle("");
+    evict_all(&mut world);
+    world.settle("");
+    assert_eq!(world.run(0, "EXISTS k"), ":0\r\n");
+}

@@ -1,0 +1,29 @@
+//! What the primaries of other regions have said of themselves in their last answers to REGION BEAT.
+
+use regions::{Region, RegionSet};
+use std::collections::BTreeMap;
+
+/// How long a primary keeps keys before it evicts them. Both figures are scaled to all slots.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Cache {
+    /// `i64::MAX`: it evicts nothing.
+    pub room_bytes: i64,
+    pub reads_per_s: i64,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Answer {
+    /// The regions that it does not hear of.
+    pub silent: RegionSet,
+    /// `None`: it is of an older release.
+    pub cache: Option<Cache>,
+}
+
+/// See the module's head.
+#[derive(Default)]
+pub(crate) struct Beats {
+    /// By the address of each primary. They stay while its region is away.
+    pub answers: BTreeMap<Region, BTreeMap<String, Answer>>,
+    /// Of this node, at the most in the last minutes.
+    pub own_reads_per_s: u64,
+}

@@ -1,0 +1,49 @@
+//! What a region has added to a value that is sent whole, such as a HyperLogLog (R32).
+//!
+//! The write of such a value wins against a removal that has not seen it, and would bring back all that was removed. So the region that
+//! has added to it keeps what it has added. When such a removal comes, it writes a value that has nothing else.
+//!
+//! Additions are records without a change, which no batch holds. The cut forgets them with their write.
+
+use crate::address::Address;
+use crate::item::{Item, Version};
+use crate::receive::Merge;
+use crate::{Kind, Write};
+
+/// No type has this number. The name of such an item is what was added.
+const ADDITIONS: Kind = Kind::Collection(127);
+
+impl Write<'_> {
+    /// The last write of a whole value has only added this to it. [`crate::Values::with_only`] knows the form.
+    #[doc(hidden)]
+    pub fn note_addition(&mut self, key: &[u8], addition: &[u8]) {
+        let version = Version::written(self.ledger.last_own_change()).removed(self.ledger.cut());
+        self.ledger.change(Address::item(key, ADDITIONS, addition), |item| item.version = version);
+    }
+}
+
+impl Merge<'_> {
+    /// What is left of `own` if `removal` has not seen its last write, and that was an addition. `None`: that is not the case.
+    pub(crate) fn unseen_additions(
+        &self,
+        key: &[u8],
+        kind: Kind,
+        own: &Item,
+        removal: &Item,
+    ) -> Option<Vec<u8>> {
+        let is_by_command = removal.version.is_removed() && removal.expired.is_none();
+        if !is_by_command || !matches!(kind, Kind::Whole(_)) || removal.version > own.version {
+            return None;
+        }
+        let seen = removal.changes.of(self.write.me).max(self.senders_cut);
+        let mut unseen = Vec::from_iter(self.write.ledger.items(key, ADDITIONS));
+        unseen.retain(|(_, addition)| addition.version.stamp > seen);
+        let is_addition = unseen.iter().any(|(_, addition)| addition.version.stamp == own.version.stamp);
+        let value = own.value.as_deref().filter(|_| is_addition && self.has_missed(own, removal))?;
+        self.write.values.with_only(
+            kind,
+            value,
+            &Vec::from_iter(unseen.iter().map(|(address, _)| address.name)),
+        )
+    }
+}

@@ -1,0 +1,161 @@
+//! Keys that this region has evicted, and that others keep (R31).
+//!
+//! Such a key leaves its name, and no record. Its removal is put off until the key changes. A command that deletes or replaces it then
+//! removes it as usual. Any other change *recalls* it: that is a removal which each region that has the key refuses, as with R14. So the
+//! whole key comes back, or is gone everywhere.
+//!
+//! Invariant: a key that is listed here has no record.
+
+use crate::address::{Address, Part};
+use crate::hidden::{read_named_edit, write_hidden, write_removal};
+use crate::item::{Item, Version};
+use crate::ledger::{decode_expiry, encode_expiry};
+use crate::receive::Merge;
+use crate::wire::{Damaged, In, Out};
+use crate::{Kind, RegionLedger, Stamp, Write};
+use std::collections::BTreeMap;
+
+/// The [`Item::expired`] of a recall. No region gives this stamp. An older release takes the removal for an expiry.
+pub(crate) const RECALL: Stamp = Stamp::from_bits(1);
+/// Pieces hold an evicted key as a hidden item of this name, which an older release keeps and does not use.
+const NAME: &[u8] = b"\xffevicted";
+/// A key's share of the map, beside its name.
+const KEY_BYTES: usize = 72;
+
+/// What is kept of an evicted key.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Evicted {
+    pub kind: Kind,
+    pub expiry_ms: Option<i64>,
+}
+
+impl Evicted {
+    fn encode(self) -> Vec<u8> {
+        let kind = match self.kind {
+            Kind::Whole(number) => [0, number],
+            Kind::Collection(number) => [1, number],
+        };
+        [&kind[..], &encode_expiry(self.expiry_ms).unwrap_or_default()].concat()
+    }
+    fn decode(bytes: &[u8]) -> Result<Evicted, Damaged> {
+        let (kind, expiry) = match bytes {
+            [0, number, expiry @ ..] => (Kind::Whole(*number), expiry),
+            [1, number @ ..128, expiry @ ..] => (Kind::Collection(*number), expiry),
+            _ => return Err(Damaged),
+        };
+        Ok(Evicted { kind, expiry_ms: decode_expiry(Some(expiry)) })
+    }
+}
+
+/// Those of one slot.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct EvictedKeys {
+    keys: BTreeMap<Box<[u8]>, Evicted>,
+    bytes: usize,
+    /// The keys of which the slot's other copies have not been told yet.
+    edited: Vec<Box<[u8]>>,
+}
+
+impl EvictedKeys {
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+    /// `None` removes the key. Returns what it had.
+    fn set(&mut self, key: &[u8], evicted: Option<Evicted>) -> Option<Evicted> {
+        let before = match evicted {
+            Some(evicted) => self.keys.insert(key.into(), evicted),
+            None => self.keys.remove(key),
+        };
+        self.bytes += evicted.map_or(0, |_| KEY_BYTES + key.len());
+        self.bytes -= before.map_or(0, |_| KEY_BYTES + key.len());
+        before
+    }
+    #[inline]
+    pub fn take(&mut self, key: &[u8]) -> Option<Evicted> {
+        if self.keys.is_empty() {
+            return None;
+        }
+        self.set(key, None).inspect(|_| self.edited.push(key.into()))
+    }
+
+    pub fn has_edits(&self) -> bool {
+        !self.edited.is_empty()
+    }
+    pub fn forget_edits(&mut self) {
+        self.edited = Vec::new();
+    }
+    /// Writes the edits, each behind `tag`.
+    pub fn write_edits<'a>(&'a self, tag: u8, out: &mut Out<'a>) {
+        self.edited.iter().for_each(|key| self.write(tag, key, out));
+    }
+    pub fn write<'a>(&self, tag: u8, key: &'a [u8], out: &mut Out<'a>) {
+        match self.keys.get(key) {
+            Some(evicted) => write_hidden(tag, key, NAME, &evicted.encode(), out),
+            None => write_removal(tag, key, NAME, out),
+        }
+    }
+    /// Takes an edit of a hidden item if it is about an evicted key. False: it is not, and nothing was read.
+    pub fn read_edit(&mut self, input: &mut In<'_>) -> Result<bool, Damaged> {
+        let mut ahead = input.clone();
+        let Some((key, value)) = read_named_edit(NAME, &mut ahead)? else { return Ok(false) };
+        self.set(key, value.map(Evicted::decode).transpose()?);
+        *input = ahead;
+        Ok(true)
+    }
+}
+
+#[doc(hidden)]
+impl RegionLedger {
+    /// Whether all regions have the key as it is here, and all its changes are forgotten.
+    pub fn is_settled(&self, key: &[u8]) -> bool {
+        !self.records.has_key(key)
+    }
+    /// The caller has taken a key out of the keyspace that [`RegionLedger::is_settled`].
+    pub fn note_evicted(&mut self, key: &[u8], kind: Kind, expiry_ms: Option<i64>) {
+        self.evicted.set(key, Some(Evicted { kind, expiry_ms }));
+        self.evicted.edited.push(key.into());
+    }
+    pub fn has_evicted(&self, key: &[u8]) -> bool {
+        self.evicted.keys.contains_key(key)
+    }
+    pub fn evicted_keys(&self) -> impl ExactSizeIterator<Item = &[u8]> {
+        self.evicted.keys.keys().map(|key| &key[..])
+    }
+}
+
+impl Write<'_> {
+    /// Has the regions that keep an evicted key send it again.
+    #[doc(hidden)]
+    pub fn recall(&mut self, key: &[u8]) {
+        if let Some(evicted) = self.take_evicted(key) {
+            self.note_key_removal(key, evicted.kind, Some(RECALL));
+            self.ledger.keep_expiry(key, evicted.expiry_ms);
+        }
+    }
+
+    /// An older release may have made the key anew, and left it listed.
+    #[inline]
+    pub(crate) fn take_evicted(&mut self, key: &[u8]) -> Option<Evicted> {
+        self.ledger.evicted.take(key).filter(|_| self.values.kind(key).is_none())
+    }
+}
+
+impl Merge<'_> {
+    /// Before the records of a key are merged: recalls it if it was evicted, unless they say all about it.
+    #[inline]
+    pub(crate) fn recall_if_evicted(&mut self, key: &[u8], records: &[(Address<'_>, &Item)]) {
+        let Some(Evicted { kind, expiry_ms }) = self.write.take_evicted(key) else { return };
+        let part = if matches!(kind, Kind::Whole(_)) { Part::Item(kind) } else { Part::Clear(kind) };
+        match records.iter().find(|(address, _)| address.part == part) {
+            None => self.write.note_key_removal(key, kind, Some(RECALL)),
+            // Increments bring the value that they stand on, which a merge would take to be here.
+            Some((_, Item { version, value: Some(value), counter: Some(_), .. }))
+                if *version == Version::default() =>
+            {
+                self.write.values.set(key, kind, b"", value);
+            }
+            Some(_) => {}
+        }
+        self.write.ledger.keep_expiry(key, expiry_ms);
+    }
+}
