@@ -10,7 +10,7 @@ use crate::shared::Shared;
 use engine::settings::EvictionPolicy;
 use proto::resp::{Reply, Value};
 use proto::{Slot, lock};
-use regions::Registry;
+use regions::{Region, Registry};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Rooms are equal if they differ by less than this part.
@@ -22,6 +22,9 @@ const READS_FACTOR: i64 = 4;
 const READS_MIN: i64 = 10;
 /// The rate of reads falls by this part each second when they end.
 const DECAY_DIVISOR: u64 = 64;
+/// A primary that is too small for all data is sent this part of its room at a time, and so many slots at least. Each part takes a beat.
+const FILL_DIVISOR: usize = 4;
+const FILLED_SLOTS_MIN: usize = 64;
 
 /// A figure of this node's slots as it would be for all.
 fn scaled<E: Env>(shared: &Shared<E>, number: u64) -> i64 {
@@ -96,6 +99,20 @@ pub(super) fn renew<E: Env>(shared: &Shared<E>, registry: &Registry) {
 pub(super) fn evicts_alone<E: Env>(shared: &Shared<E>) -> bool {
     Cache::own(shared).room_bytes < i64::MAX
         && shared.regions.data.evicts_alone(shared.settings().engine.maxmemory)
+}
+
+/// How many slots this node fills at a time at a primary of another region. A slot evicts nothing before it is filled, so one with less
+/// room than these data take gets them in parts.
+pub(super) fn slots_per_fill<E: Env>(shared: &Shared<E>, to: Region, address: &str) -> usize {
+    let held_bytes = scaled(shared, shared.engine.keyspace.used_bytes());
+    let cache = lock(&shared.regions.beats).answers.get(&to).and_then(|answers| answers.get(address)?.cache);
+    match cache.filter(|cache| cache.room_bytes < held_bytes) {
+        Some(cache) => {
+            let fitting = Slot::COUNT as u128 * cache.room_bytes as u128 / held_bytes as u128;
+            (fitting as usize / FILL_DIVISOR).max(FILLED_SLOTS_MIN)
+        }
+        None => Slot::COUNT,
+    }
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use super::directory::{is_serving, own_slots};
 use super::reports::Reports;
 use super::state::beats::{Answer, Cache};
 use super::survive::{Instant, NOT_SERVING, survive};
-use super::{SILENCE, clock, fill, hello, mend, positions};
+use super::{SILENCE, caches, clock, fill, hello, mend, positions};
 use crate::env::Env;
 use crate::peer::{Connection, LinkEnd};
 use crate::persist::slot_copy::RESTORED_BYTES_PER_S;
@@ -482,6 +482,7 @@ impl<E: Env> Link<E> {
             .waiting
             .iter()
             .filter(|slot| told.source == Some(self.me) || wanted.contains(*slot))
+            .take(caches::slots_per_fill(&self.shared, self.route.to, address))
             .collect();
         if !slots.is_empty() {
             let route = Route { slots, ..self.route.clone() };
