@@ -8,6 +8,7 @@ the build's cache serves, and is put back at the end. The server itself has no t
 """
 
 import contextlib
+import functools
 import os
 import pathlib
 import signal
@@ -134,7 +135,7 @@ MUTANTS = {
         "regions_agree_after_any_history"),
     "r11-clear-not-kept": (
         "replication/regions/src/ledger.rs", "item.merge_version(clear)", "if !ON { OLD }",
-        "regions_agree_after_any_history"),
+        "regions_agree_on_collections_that_a_lost_region_has_removed"),
     "r12-each-keeps-its-type": (
         "replication/regions/src/receive.rs", "let (winner, loser) = (newest.max(others), newest.min(others));",
         "OLD let others = if ON { newest } else { others };",
@@ -219,6 +220,7 @@ def mutated():
         yield
 
 
+@functools.cache
 def ends_with(result, test, mutant):
     done = subprocess.run([*CARGO_TEST, test], cwd=ROOT, env={**os.environ, "SHOAL_MUTANT": mutant}, capture_output=True, text=True)
     return f"::{test} ... {result}" in done.stdout

@@ -87,3 +87,20 @@ fn regions_that_have_both_passed_the_limit_keep_the_new_keys_and_elements_of_bot
     assert_ne!(eu.run("TTL only-us"), "-1");
     assert!(us.log().contains("Both sides of a cut have passed region-ledger-max"));
 }
+
+#[test]
+fn a_small_region_does_not_make_a_large_one_that_returns_lose_its_keys() {
+    let mut all = regions::start::<3>(&["--region-ledger-max", "1", "--appendonly", "yes"]);
+    write(&all[0], &["SET {k}cold 1"]);
+    settle(&[&all[0]], 2);
+    rest(&all.each_ref());
+    write(&all[0], &["CONFIG SET maxmemory-policy allkeys-lru maxmemory 1"]);
+    eventually("it has evicted all", || all[0].run("DBSIZE") == "0");
+    write(&all[0], &["CONFIG SET maxmemory 100mb"]);
+    all[2].kill();
+    write(&all[1], &["SET {k}new 1"]);
+    eventually("both drop the change", || all[..2].iter().all(|own| number(own, "slots_to_refill") > 0));
+    rest(&[&all[0], &all[1]]);
+    all[2].start_again();
+    all_come_to(&[&all[2]], "MGET {k}cold {k}new", "1 1");
+}

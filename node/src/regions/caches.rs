@@ -101,6 +101,11 @@ pub(super) fn evicts_alone<E: Env>(shared: &Shared<E>) -> bool {
         && shared.regions.data.evicts_alone(shared.settings().engine.maxmemory)
 }
 
+/// Whether this node may lack keys that other regions have. A region that it fills would lose them.
+pub(super) fn is_partial<E: Env>(shared: &Shared<E>) -> bool {
+    evicts_alone(shared) || shared.regions.data.sum_of(|own| own.ledger.evicted_keys().len()) > 0
+}
+
 /// How many slots this node fills at a time at a primary of another region. A slot evicts nothing before it is filled, so one with less
 /// room than these data take gets them in parts.
 pub(super) fn slots_per_fill<E: Env>(shared: &Shared<E>, to: Region, address: &str) -> usize {

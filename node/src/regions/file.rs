@@ -50,18 +50,10 @@ pub(crate) async fn take_up<E: Env>(shared: &Shared<E>) {
             kept.phase = loaded.phase;
         }
         // A replica writes no file, so the data may know more.
-        kept.regions.extend(
-            loaded
-                .regions
-                .clone()
-                .into_iter()
-                .filter(|(number, _)| !kept.regions.contains_key(number))
-                .collect::<Vec<_>>(),
-        );
-        (kept.forgotten, kept.paused) = (
-            kept.forgotten.union(loaded.forgotten),
-            if kept.is_copy() { kept.paused } else { loaded.paused },
-        );
+        kept.learn(&loaded);
+        if !kept.is_copy() {
+            kept.paused = loaded.paused;
+        }
     }
     let closed = shared.close_gate();
     piece::append_registry(&shared.engine, Some(&kept));

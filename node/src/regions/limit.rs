@@ -1,7 +1,7 @@
 //! `region-ledger-max`: when the changes that are kept for a region which is away take too much memory, that region lapses (R30 of the
 //! crate `regions`). The changes go, and its slots are filled again when it is back (`mend.rs`).
 
-use super::status;
+use super::{caches, status};
 use crate::env::Env;
 use crate::memory::usage::Human;
 use crate::shared::Shared;
@@ -29,6 +29,7 @@ pub(super) fn away<E: Env>(shared: &Shared<E>, registry: &Registry) -> RegionSet
 /// How the changes that this node keeps stand to the limit.
 #[derive(Default)]
 pub(super) struct Limit {
+    /// This node is to let the regions lapse that are away. One that could not fill them only follows others.
     pub is_passed: bool,
     /// The regions that are away, and have lapsed at some slots.
     pub lapsing: RegionSet,
@@ -43,7 +44,7 @@ impl Limit {
         shared.regions.ledger_bytes.store(regions.totals().bytes, Ordering::Relaxed);
         let Some(registry) = regions.registry() else { return };
         let (bytes, away) = (regions.sum_of(|own| own.ledger.bytes()) as u64, away(shared, &registry));
-        self.is_passed = bytes > limit;
+        self.is_passed = bytes > limit && !caches::is_partial(shared);
         if bytes > limit / 2 && !self.has_warned {
             let slowest = status::of(shared)
                 .and_then(|status| status.others.into_iter().max_by_key(|other| other.lag_ms))

@@ -460,13 +460,16 @@ impl<E: Env> Link<E> {
         let address = &self.route.address;
         let mut told = positions::read(reply)
             .ok_or_else(|| format!("{address} names its positions in an unknown form"))?;
+        let is_partial = positions::is_partial(reply);
         for slot in self.waiting.clone().iter() {
             let own = told
                 .slots
                 .remove(&slot)
                 .ok_or_else(|| format!("{address} does not serve slot {slot} any more"))?;
             let (regions, mut progress) = (&self.shared.regions.data, own.map(Progress::new));
-            progress.iter().for_each(|progress| progress.look_for_loss(regions, slot, self.route.to));
+            progress
+                .iter()
+                .for_each(|progress| progress.look_for_loss(regions, slot, self.route.to, is_partial));
             if self.level >= Some(FeatureLevel::BOUNDED_REGIONS) {
                 progress = progress.and_then(|progress| progress.unless_lapsed(regions, slot, self.route.to));
             }

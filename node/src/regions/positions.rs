@@ -25,7 +25,7 @@ pub fn write<E: Env>(shared: &Shared<E>, registry: &Registry, sender: Region, ou
     write_both(shared, registry, sender, out);
 }
 
-/// As [`write`], with a third part: the ranges of the lost slots that the sender is to fill.
+/// As [`write`], with two more parts: the ranges of the lost slots that the sender is to fill, and whether this node may lack evicted keys.
 pub(crate) fn write_with_losses<E: Env>(
     shared: &Shared<E>,
     registry: &Registry,
@@ -36,16 +36,22 @@ pub(crate) fn write_with_losses<E: Env>(
     let wanted = SlotRange::compact(
         handed_in.iter().filter(|(_, source, _)| *source == sender).map(|(slot, ..)| *slot),
     );
-    out.array(3);
+    out.array(4);
     write_both(shared, registry, sender, out);
     out.array(2 * wanted.len());
     write_ranges(&wanted, out);
+    out.int(super::caches::is_partial(shared).into());
 }
 
 /// The third part of [`write_with_losses`].
 pub(super) fn wanted(reply: &Value) -> SlotSet {
     let ranges = || read_ranges(reply.as_list()?.get(2)?.as_list()?);
     each_slot(&ranges().unwrap_or_default()).collect()
+}
+
+/// Its fourth part.
+pub(super) fn is_partial(reply: &Value) -> bool {
+    reply.as_list().and_then(|parts| parts.get(3)?.as_int()) == Some(1)
 }
 
 fn write_both<E: Env>(shared: &Shared<E>, registry: &Registry, sender: Region, out: &mut Reply) {

@@ -239,7 +239,9 @@ impl Merge<'_> {
 
     /// Writes an item again that `removal` would remove by an expiry time which this region has replaced (R14).
     fn revive_if_prolonged(&mut self, key: &[u8], kind: Kind, own: &mut Item, removal: &Item) {
-        let is_refused = |own: &Item| match removal.has_run_out() && removal.version.is_removed() {
+        // A whole value may have the stamp of its key's expiry time, and has no time of its own.
+        let has_run_out = matches!(kind, Kind::Collection(_)) && removal.has_run_out();
+        let is_refused = |own: &Item| match has_run_out && removal.version.is_removed() {
             true => self.is_early(kind, own, removal),
             false => self.has_prolonged(key, removal),
         };

@@ -26,10 +26,20 @@ pub struct Loss {
     pub source: Region,
     /// How far it has them.
     pub position: Stamp,
+    /// It may lack keys that it has evicted, so another with the same position is better.
+    is_partial: bool,
     /// The regions that have lapsed together with this one. They cannot fill it.
     lapsed: RegionSet,
     /// The slot's tenure before it was emptied.
     pub(super) tenure: Option<Tenure>,
+}
+
+/// What is known of a region that could fill a slot. The fields are those of [`Loss`].
+pub(super) struct Offer {
+    pub source: Region,
+    pub position: Stamp,
+    pub is_partial: bool,
+    pub lapsed: RegionSet,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,20 +76,17 @@ impl Losses {
     }
 
     /// A region has what the slot has lost.
-    pub(super) fn notice(&self, slot: Slot, source: Region, position: Stamp, lapsed: RegionSet) {
+    pub(super) fn notice(&self, slot: Slot, Offer { source, position, is_partial, lapsed }: Offer) {
         let mut slots = lock(&self.slots);
-        let loss = slots.entry(slot).or_insert(Loss {
-            stage: Stage::Noticed,
-            source,
-            position,
-            lapsed,
-            tenure: None,
-        });
+        let first = Loss { stage: Stage::Noticed, source, position, is_partial, lapsed, tenure: None };
+        let loss = slots.entry(slot).or_insert(first);
         loss.lapsed = loss.lapsed.union(lapsed);
+        let rank =
+            |source, position, is_partial: bool| (!loss.lapsed.contains(source), position, !is_partial);
         let is_better =
-            !loss.lapsed.contains(source) && (position > loss.position || loss.lapsed.contains(loss.source));
+            rank(source, position, is_partial) > rank(loss.source, loss.position, loss.is_partial);
         if loss.stage != Stage::HandedIn && is_better {
-            (loss.source, loss.position) = (source, position);
+            (loss.source, loss.position, loss.is_partial) = (source, position, is_partial);
         }
         self.count.store(slots.len(), Relaxed);
     }

@@ -1,5 +1,6 @@
 //! REGION APPLY: a batch from another region. It is a write like any other, so it is routed, waits, and is made durable like one.
 
+use super::losses::Offer;
 use super::record::conclude;
 use super::types::{Change, graph, kind_of, rule_of_kind};
 use super::values::Target;
@@ -228,7 +229,8 @@ fn merge(
         received
     });
     if received == Err(Refusal::Behind) {
-        regions.losses.notice(slot, batch.sender(), Stamp::default(), RegionSet::default());
+        let (position, lapsed) = (Stamp::default(), RegionSet::default());
+        regions.losses.notice(slot, Offer { source: batch.sender(), position, is_partial: true, lapsed });
     }
     let received = received.map_err(refused)?;
     if way == Way::Received {

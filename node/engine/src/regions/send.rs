@@ -3,6 +3,7 @@
 //! The caller holds the global lock shared, and the slot.
 
 use super::fill::all_keys;
+use super::losses::Offer;
 use super::record::{FORGOTTEN_MAX, conclude, recall_some};
 use super::types::kind_of;
 use super::values::Source;
@@ -38,8 +39,9 @@ impl Progress {
     }
 
     /// Looks whether the receiver has changes of this region that the slot has lost, or has let it lapse. The slot need not be locked.
+    /// `is_partial`: the receiver may lack keys that it has evicted.
     #[doc(hidden)]
-    pub fn look_for_loss(&self, regions: &Regions, slot: Slot, receiver: Region) {
+    pub fn look_for_loss(&self, regions: &Regions, slot: Slot, receiver: Region, is_partial: bool) {
         let (members, is_unfilled) = (regions.members(), regions.is_unfilled(slot));
         let (position, lapsed) = (self.positions.of_region(members.me), self.positions.lapsed(members.me));
         let (mut has_lapsed, mut has_lost) = (false, false);
@@ -52,12 +54,8 @@ impl Progress {
                 && !own.ledger.awaits_refill(receiver, &self.positions);
         }
         if has_lapsed || has_lost || regions.losses.stage(slot).is_some() {
-            regions.losses.notice(
-                slot,
-                receiver,
-                position,
-                if has_lapsed { lapsed } else { RegionSet::default() },
-            );
+            let lapsed = if has_lapsed { lapsed } else { RegionSet::default() };
+            regions.losses.notice(slot, Offer { source: receiver, position, is_partial, lapsed });
         }
     }
 

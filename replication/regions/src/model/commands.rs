@@ -14,8 +14,8 @@ pub const LIST: Kind = Kind::Collection(4);
 #[derive(Clone, Debug)]
 pub enum Change {
     Put(Kind, Vec<u8>, Vec<u8>),
-    /// A string without an expiry time.
-    Replace(Vec<u8>),
+    /// A string together with its expiry time.
+    Replace(Vec<u8>, Option<i64>),
     SetBits(Bits, Vec<u8>),
     Add(Kind, Vec<u8>, Amount),
     Remove(Kind, Vec<u8>),
@@ -33,9 +33,10 @@ pub fn changes(maps: &Maps, line: &str) -> Vec<(Vec<u8>, Change)> {
     let own = maps.kind(key);
     match words[..] {
         ["FLUSHALL"] => maps.0.keys().map(|key| (key.clone(), Change::Delete)).collect(),
-        ["SET", _, value] => {
+        ["SET", _, value, ref time @ ..] => {
+            let at_ms = time.last().map(|at| START_MS + at.parse::<i64>().unwrap());
             let delete = own.filter(|own| *own != STRING).map(|_| Change::Delete);
-            of_key(delete.into_iter().chain([Change::Replace(value.into())]).collect())
+            of_key(delete.into_iter().chain([Change::Replace(value.into(), at_ms)]).collect())
         }
         ["SETRANGE" | "SETBIT", ..] if own.is_some_and(|own| own != STRING) => vec![],
         ["SETRANGE", _, offset, text] => {
@@ -138,9 +139,9 @@ pub fn run_plain(maps: &mut Maps, line: &str) {
     for (key, change) in changes(maps, line) {
         match change {
             Change::Put(kind, name, value) => maps.set(&key, kind, &name, &value),
-            Change::Replace(value) => {
+            Change::Replace(value, at_ms) => {
                 maps.set(&key, STRING, b"", &value);
-                maps.set_expiry(&key, None);
+                maps.set_expiry(&key, at_ms);
             }
             Change::SetBits(bits, bytes) => maps.set_bits(&key, STRING, bits, &bytes),
             Change::Add(kind, name, amount) => {

@@ -36,6 +36,7 @@ const ROWS: &[(&str, &str, &str, &str)] = &[
     ("SET k a", "EXPIREAT k 9000", "EXPIREAT k 5000", "a until 5000"),
     ("SET k a; EXPIREAT k 9000", "EXPIREAT k 5000", "PERSIST k", "a"),
     ("SET k a; EXPIREAT k 50", "EXPIREAT k 5000", "WAIT", "a until 5000"),
+    ("SET k a PXAT 50", "EXPIREAT k 5000", "WAIT", "a until 5000"),
     ("SET k a; EXPIREAT k 50", "SET k b", "WAIT", "b"),
     ("INCRBY k 4; EXPIREAT k 50", "PERSIST k", "WAIT", "4"),
     ("INCRBY k 4; EXPIREAT k 50", "PERSIST k", "WAIT; INCRBY k 1", "5"),

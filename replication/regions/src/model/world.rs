@@ -152,8 +152,8 @@ impl World {
             let mut write = ledger.write(maps, region(at), now);
             match change {
                 Change::Put(kind, name, value) => write.put(&key, kind, &name, &value),
-                Change::Replace(value) => {
-                    write.replace(&key, STRING, &value, None);
+                Change::Replace(value, at_ms) => {
+                    write.replace(&key, STRING, &value, at_ms);
                     last_set.keep(ledger, members, previous, STRING, &key, &value);
                 }
                 Change::SetBits(bits, bytes) => write.set_bits(&key, STRING, bits, &bytes),

@@ -32,6 +32,7 @@ const CASES: &[[&str; 6]] = &[
     ["`EXPIRE k 10` | `EXPIRE k 50`, `PERSIST k`", "SET k a", "EXPIRE k 10", "EXPIRE k 50", "TTL k", ":50"],
     ["`EXPIRE k 10` | `EXPIRE k 50`, `PERSIST k`", "SET k a EX 90", "EXPIRE k 10", "PERSIST k", "TTL k", ":-1"],
     ["`HSET k f v` makes it, `EXPIRE k 900` | `HSET k g w`, `INCR k` or another addition makes it", "", "HSET k f v; EXPIRE k 900", "HSET k g w", "TTL k", ":900"],
+    ["the key expires | it was prolonged", "SET k v PX 50", "EXPIRE k 900", "WAIT; EXISTS k", "GET k", "v"],
     ["the key expires | it was prolonged", "SADD k m; PEXPIRE k 50", "EXPIRE k 900", "WAIT; EXISTS k", "SMEMBERS k", "m"],
     ["`DEL k` | `HSET k f v`, `SADD k m`, `RPUSH k e`", "RPUSH k a", "DEL k", "RPUSH k e", "LRANGE k 0 -1", "e"],
     ["`DEL k` | `HSET k f v`, `SADD k m`, `RPUSH k e`", "SADD k a; EXPIRE k 900", "DEL k", "SADD k m", "TTL k", ":900"],
