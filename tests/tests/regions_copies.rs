@@ -96,3 +96,18 @@ fn a_former_primary_is_a_copy_until_it_follows_its_successor() {
     eventually("it follows", || eu.run("GET k") == "new" && status(&eu, "state") == "online");
     wait_for_link(&us, "eu", "online");
 }
+
+#[test]
+fn a_detached_copy_stays_plain_when_it_starts_from_its_old_snapshot() {
+    let [_eu, mut us] = regions::start(&[]);
+    us.client().ok("SAVE");
+    let mut copy = copy_of(&us, &[]);
+    wait_for_state(&copy, "copy");
+    assert_eq!(copy.run("REGION DETACH"), "OK");
+    us.kill();
+    for _ in 0..2 {
+        copy.kill();
+        copy.start_again();
+        assert_eq!([copy.run("SET k v"), status(&copy, "name")], ["OK", ""]);
+    }
+}

@@ -104,3 +104,22 @@ fn a_small_region_does_not_make_a_large_one_that_returns_lose_its_keys() {
     all[2].start_again();
     all_come_to(&[&all[2]], "MGET {k}cold {k}new", "1 1");
 }
+
+#[test]
+fn a_large_region_with_an_old_file_keeps_the_keys_that_the_small_one_has_evicted() {
+    let [mut eu, us] = regions::start(&[]);
+    write(&eu, &["RPUSH {k}cold a b", "SAVE"]);
+    settle(&[&eu], 1);
+    rest(&[&eu, &us]);
+    write(&us, &["CONFIG SET maxmemory-policy allkeys-lru maxmemory 1"]);
+    eventually("it has evicted all", || us.run("DBSIZE") == "0");
+    write(&us, &["CONFIG SET maxmemory 100mb"]);
+    write(&eu, &["SET {k}new 1"]);
+    settle(&[&eu], 1);
+    eu.kill();
+    eu.start_again();
+    all_come_to(&[&eu], "GET {k}new", "1");
+    assert_eq!(number(&eu, "evicted_only_here"), 0);
+    write(&eu, &["RPUSH {k}cold c"]);
+    all_come_to(&[&eu, &us], "LRANGE {k}cold 0 -1", "a b c");
+}

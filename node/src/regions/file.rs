@@ -1,6 +1,7 @@
 //! `region-PORT.conf`: the registry of a single server, beside its data. A cluster's is in `nodes.conf`.
 //!
 //! Snapshots and the log have the registry too. This file is for a server that starts without them, or with an old one.
+//! A server that was detached notes that there, since its last snapshot may still say that it is the region.
 
 use crate::cluster::decided::regions::adopt;
 use crate::env::Env;
@@ -8,7 +9,14 @@ use crate::shared::Shared;
 use engine::regions::piece;
 use regions::{Phase, Registry};
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
+
+const DETACHED: &str = "detached from ";
+
+fn detached_text(registry: &Registry) -> String {
+    format!("{DETACHED}{:016x} {:016x}\n", registry.set_id, registry.own().id)
+}
 
 /// With the port, since servers without snapshots may share a folder.
 fn name<E: Env>(shared: &Shared<E>) -> String {
@@ -24,6 +32,21 @@ pub(crate) async fn take_up<E: Env>(shared: &Shared<E>) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return,
         Err(error) => return tracing::warn!("{} cannot be read: {error}", name(shared)),
     };
+    if text.starts_with(DETACHED) {
+        let is_meant = |loaded: &Arc<Registry>| detached_text(loaded).trim_end() == text.trim_end();
+        if let Some(loaded) = shared.regions.data.registry().filter(is_meant)
+            && !shared.state.is_replica.load(Ordering::Acquire)
+        {
+            let (region, file) = (&loaded.own().name, name(shared));
+            tracing::warn!(
+                "The data are those of region {region}. By {file} this server was detached, so it stays a plain one"
+            );
+            let closed = shared.close_gate();
+            piece::append_registry(&shared.engine, None);
+            adopt(shared, None, &closed);
+        }
+        return;
+    }
     let Some(mut kept) = Registry::from_text(&text) else {
         return tracing::warn!("{} is damaged, and is ignored", name(shared));
     };
@@ -60,12 +83,22 @@ pub(crate) async fn take_up<E: Env>(shared: &Shared<E>) {
     adopt(shared, Some(kept), &closed);
 }
 
-/// Writes the file. `None` removes it.
+/// Writes the file. `None` removes it, unless it says that the server was detached.
 pub(super) async fn keep<E: Env>(shared: &Shared<E>, registry: Option<&Registry>) {
-    let (disk, path, text) = (shared.env.disk(), name(shared), registry.map(Registry::to_text));
+    write(shared, registry.map(Registry::to_text)).await;
+}
+
+pub(super) async fn note_detached<E: Env>(shared: &Shared<E>, former: &Registry) {
+    write(shared, Some(detached_text(former))).await;
+}
+
+async fn write<E: Env>(shared: &Shared<E>, text: Option<String>) {
+    let (disk, path) = (shared.env.disk(), name(shared));
     let write = move || match text {
         Some(text) => storage::disk::write_atomic(&*disk, &path, text.as_bytes()),
-        None if disk.exists(&path)? => disk.remove(&path).and_then(|()| disk.sync_dir("")),
+        None if disk.exists(&path)? && !disk.read(&path)?.starts_with(DETACHED.as_bytes()) => {
+            disk.remove(&path).and_then(|()| disk.sync_dir(""))
+        }
         None => Ok(()),
     };
     if let Err(error) = shared.env.blocking(write).await {

@@ -12,7 +12,7 @@ use crate::persist::snapshot::{SnapshotRequest, SnapshotStart, snapshot};
 use crate::shared::Shared;
 use engine::regions::{Ledgers, NO_REGION, piece};
 use proto::resp::encode_command;
-use proto::{Slot, SlotRange};
+use proto::{FeatureLevel, Slot, SlotRange};
 use std::io;
 use std::sync::Arc;
 use storage::rdb::Format;
@@ -58,14 +58,21 @@ async fn fill<E: Env>(
         }
     }
     let wants_compression = shared.settings().regions.is_compressed;
-    let (connection, _) = hello::open_for_data(shared, route.to, &route.address, wants_compression).await?;
+    let (connection, level) =
+        hello::open_for_data(shared, route.to, &route.address, wants_compression).await?;
     let number = (shared.env.rand() >> 1).to_string();
-    let mut out =
-        Out { shared, route, connection, receiver_id, number, bytes: Vec::new(), unanswered: 0, taken: None };
-    for slot in route.slots.iter() {
-        out.step(slot, &[b"BEGIN"]);
-        out.flush(CHUNK_BYTES, UNANSWERED_MAX).await?;
-    }
+    let mut out = Out {
+        shared,
+        route,
+        connection,
+        receiver_id,
+        number,
+        bytes: Vec::new(),
+        unanswered: 0,
+        taken: None,
+        names_evicted: level >= Some(FeatureLevel::BOUNDED_REGIONS),
+        unopened: Ledgers::new(),
+    };
     let slots = Some(SlotRange::compact(route.slots.iter()));
     let request = SnapshotRequest { slots, version: Some(VERSION), ..SnapshotRequest::default() };
     let format = Format { version: VERSION, ..Format::default() };
@@ -73,6 +80,7 @@ async fn fill<E: Env>(
     let keys = snapshot(shared, &request, &mut copy).await.map_err(|error| error.to_string())?.keys;
     let (instant, ledgers) = out.taken.take().expect("the snapshot has begun")?;
     survive(shared, instant).await?;
+    out.open_slots();
     for piece in piece::of_ledgers(ledgers, Some(registry.me)) {
         out.step(piece::slot_of(&piece).expect("it is of a slot"), &[b"PING", &piece]);
         out.flush(CHUNK_BYTES, UNANSWERED_MAX).await?;
@@ -93,9 +101,19 @@ struct Out<'a, E: Env> {
     unanswered: usize,
     /// What there was at the snapshot's instant.
     taken: Option<Result<(Instant, Ledgers), String>>,
+    /// The receiver keeps the keys that this node has evicted, if it is told them.
+    names_evicted: bool,
+    /// The same ledgers, until their slots have got their first step.
+    unopened: Ledgers,
 }
 
 impl<E: Env> Out<'_, E> {
+    fn open_slots(&mut self) {
+        for (slot, own) in std::mem::take(&mut self.unopened) {
+            let evicted = own.ledger.evicted_keys().filter(|_| self.names_evicted);
+            self.step(slot, &Vec::from_iter([&b"BEGIN"[..]].into_iter().chain(evicted)));
+        }
+    }
     fn step(&mut self, slot: Slot, step: &[&[u8]]) {
         self.step_at(&slot.tag(), step);
     }
@@ -132,9 +150,13 @@ impl<E: Env> Restorer for Out<'_, E> {
                 false => Ok((instant, regions.ledgers_for_new_region(slots.iter()))),
             }
         }));
+        if let Some(Ok((_, ledgers))) = &self.taken {
+            self.unopened.clone_from(ledgers);
+        }
     }
 
     fn restore(&mut self, db: u16, args: &[&[u8]]) {
+        self.open_slots();
         if db == 0 {
             self.step_at(args[1], args);
         }

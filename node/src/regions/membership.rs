@@ -3,7 +3,7 @@
 use super::directory::{self, call, is_serving, open_own, own_addresses, own_slots};
 use super::hello::{self, Greeting};
 pub use super::wait::wait;
-use super::{registry, room, speakers};
+use super::{file, registry, room, speakers};
 use crate::env::Env;
 use crate::shared::Shared;
 use engine::regions::{NO_KEY_BY_KEY, NO_REGION, ONE_DATABASE};
@@ -273,12 +273,21 @@ pub async fn leave<E: Env>(shared: Arc<Shared<E>>) -> Result<(), String> {
         }
         _ => {}
     }
-    detach(shared).await
+    end_membership(&shared).await
+}
+
+async fn end_membership<E: Env>(shared: &Arc<Shared<E>>) -> Result<(), String> {
+    registry::replace(shared, |before| before.map(|_| None).ok_or_else(|| NO_REGION.to_string())).await
 }
 
 /// REGION DETACH: no other region is told.
 pub(crate) async fn detach<E: Env>(shared: Arc<Shared<E>>) -> Result<(), String> {
-    registry::replace(&shared, |before| before.map(|_| None).ok_or_else(|| NO_REGION.to_string())).await
+    let former = shared.regions.data.registry().ok_or_else(|| NO_REGION.to_string())?;
+    end_membership(&shared).await?;
+    if !shared.settings().is_cluster {
+        file::note_detached(&shared, &former).await;
+    }
+    Ok(())
 }
 
 /// REGION RESUME. With its own name a copy asks again to speak for its region.

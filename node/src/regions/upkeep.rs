@@ -48,7 +48,7 @@ struct Upkeep<E: Env> {
     limit: Limit,
     /// Up to the last count.
     reads: u64,
-    /// When this node last evicted for itself alone, or would have.
+    /// When evicted keys were last to stay away.
     alone_at: Mono,
     /// A search has found keys that were evicted so, and are to come back.
     recalls: bool,
@@ -204,7 +204,12 @@ impl<E: Env> Upkeep<E> {
             Some(registry) => caches::renew(&self.shared, registry),
             None => self.shared.regions.data.evicts_for_all_from.store(0, Ordering::Relaxed),
         }
-        if caches::evicts_alone(&self.shared) {
+        let is_cut_off = registry.is_some_and(|registry| !status::silent(&self.shared, registry).is_empty());
+        self.shared.regions.data.is_cut_off.store(is_cut_off, Ordering::Relaxed);
+        // An older release would delete a key that is recalled.
+        let is_older = |other| self.shared.regions.lowest_level(other) < Some(FeatureLevel::BOUNDED_REGIONS);
+        let has_older = registry.is_some_and(|registry| registry.members().others.iter().any(is_older));
+        if has_older || caches::evicts_alone(&self.shared) {
             self.alone_at = self.shared.env.now().mono;
         }
     }

@@ -12,7 +12,7 @@ use crate::item::{Item, Version};
 use crate::ledger::{decode_expiry, encode_expiry};
 use crate::receive::Merge;
 use crate::wire::{Damaged, In, Out};
-use crate::{Kind, RegionLedger, Stamp, Write};
+use crate::{Kind, Region, RegionLedger, Stamp, Write};
 use std::collections::BTreeMap;
 
 /// The [`Item::expired`] of a recall. No region gives this stamp. An older release takes the removal for an expiry.
@@ -108,7 +108,16 @@ impl EvictedKeys {
 impl RegionLedger {
     /// Whether all regions have the key as it is here, and all its changes are forgotten.
     pub fn is_settled(&self, key: &[u8]) -> bool {
-        !self.records.has_key(key)
+        self.records.some_of(key).is_empty()
+    }
+    /// Whether a key has records, and by a look at some of them no other region has changed it lately.
+    pub fn is_changed_only_by(&self, key: &[u8], me: Region) -> bool {
+        let records = self.records.some_of(key);
+        !records.is_empty() && records.iter().all(|item| item.changes.iter().all(|(region, _)| region == me))
+    }
+    /// The slot has a key that its source has evicted.
+    pub fn note_kept(&mut self, key: &[u8]) {
+        self.evicted.take(key);
     }
     /// The caller has taken a key out of the keyspace that [`RegionLedger::is_settled`].
     pub fn note_evicted(&mut self, key: &[u8], kind: Kind, expiry_ms: Option<i64>) {

@@ -9,7 +9,7 @@ use crate::region::ByRegion;
 use crate::{Amount, Batch, Positions, Received, Region, RegionLedger, Stamp, Tenure, Values};
 use proto::WallMs;
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What a record counts in a batch beside its name and value.
 const RECORD_BYTES: usize = 32;
@@ -78,16 +78,28 @@ impl RegionLedger {
             bytes += RECORD_BYTES + address.key.len() + address.name.len() + item.outside_bytes();
             batches.last_mut().expect("just made").records.push((OwnedAddress::new(address), item));
         };
-        if self.cut() > known {
-            keys.iter().for_each(|key| self.hand_in_forgotten(values, key, self.cut().of(me), &mut push));
-        }
         let settled = self.records.settled().map(|(address, item)| (address, Cow::Borrowed(item)));
         let records = settled.chain(self.records.after(0).flat_map(|entry| entry.records()));
-        for (address, record) in records.filter(|(_, record)| record.changes.of(me) > known) {
+        let records = Vec::from_iter(records.filter(|(_, record)| record.changes.of(me) > known));
+        let mut deleted = BTreeSet::new();
+        for (address, record) in &records {
+            if address.part == Part::Expiry && record.is_written {
+                // The key may have expired in the other region. Its expiry time comes first, so that this shows there.
+                push(*address, Item::clone(record));
+                self.hand_in_unchanged(values, address.key, known, record.changes.of(me), &mut push);
+            } else if address.part != Part::Expiry && record.version.is_removed() && record.expired.is_none()
+            {
+                deleted.insert(address.key);
+            }
+        }
+        if self.cut() > known {
+            keys.iter().for_each(|key| self.hand_in_unchanged(values, key, known, known.of(me), &mut push));
+        }
+        for (address, record) in records {
             let mut item = self.state_of(address, Some(record), values);
             // The other region knows better when the key expires.
-            let is_by_time =
-                item.version.is_removed() && (item.expired.is_some() || address.part == Part::Expiry);
+            let is_new_key = address.part == Part::Expiry && !deleted.contains(address.key);
+            let is_by_time = item.version.is_removed() && (item.expired.is_some() || is_new_key);
             if is_by_time && item.added().is_none() {
                 continue;
             }
@@ -102,24 +114,32 @@ impl RegionLedger {
         batches
     }
 
-    /// The expiry time and the items of a key that have no record. `changed`: the stamp that they are to have.
-    fn hand_in_forgotten(
+    /// The expiry time and the items of a key for which no change of this region after `known` is recorded.
+    ///
+    /// `changed`: the stamp that they are to have. If it is after `known`, they count only where the key is gone.
+    fn hand_in_unchanged(
         &self,
         values: &dyn Values,
         key: &[u8],
+        known: Stamp,
         changed: Stamp,
         push: &mut dyn FnMut(Address<'_>, Item),
     ) {
-        let Some(kind) = values.kind(key) else { return };
-        let mut push = |address: Address<'_>, value: Option<Vec<u8>>| {
-            if value.is_some() && self.record(address).is_none() {
-                let mut item = Item::settled(value);
-                item.changes.set(changed.region(), changed);
+        let (Some(kind), me) = (values.kind(key), changed.region()) else { return };
+        let mut push = |address: Address<'_>, value: &dyn Fn() -> Option<Vec<u8>>| {
+            if self.record(address).is_none_or(|record| record.changes.of(me) <= known)
+                && let Some(value) = value()
+            {
+                let mut item = Item::settled(Some(value));
+                item.changes.set(me, changed);
                 push(address, item);
             }
         };
-        push(Address::expiry(key), encode_expiry(values.expiry(key)));
-        values.names(key).iter().for_each(|name| push(Address::item(key, kind, name), values.get(key, name)));
+        push(Address::expiry(key), &|| encode_expiry(values.expiry(key)));
+        values
+            .names(key)
+            .iter()
+            .for_each(|name| push(Address::item(key, kind, name), &|| values.get(key, name)));
     }
 
     /// Takes a batch of [`RegionLedger::hand_in`]. One that has come before changes nothing.
@@ -138,14 +158,27 @@ impl RegionLedger {
             if !tenure.adopts(address, changed) {
                 continue;
             }
+            let is_gone = values.kind(address.key).is_none();
+            if is_gone
+                && address.part == Part::Expiry
+                && item.is_written
+                && self.lapsed().contains(batch.from)
+            {
+                tenure.revive(batch.from, address.key);
+            }
+            let is_wanted =
+                changed.closed() <= batch.cut.closed() || tenure.has_revived(batch.from, address.key);
+            if !is_wanted && item.version == Version::default() && item.counter.is_none() {
+                continue;
+            }
             let stamp = self.progress.next_stamp(me, now);
-            if values.kind(address.key).is_none() {
+            if is_gone {
                 self.send_kept_expiry(address.key, stamp);
             }
             for (address, removal) in self.cleared_items(address, changed, values, stamp) {
                 adopted.entry(address).or_insert(removal);
             }
-            let item = self.adopted(address, item, batch, values, stamp);
+            let item = self.adopted((address, item), batch, values, stamp, is_wanted);
             // Otherwise it has no record here, and nothing was taken.
             if item.version != Version::default() || item.counter.is_some() {
                 adopted.insert(OwnedAddress::new(address), item);
@@ -192,32 +225,37 @@ impl RegionLedger {
     }
 
     /// This region's state of an item with the other's change in it. `stamp`: of this change.
+    ///
+    /// `is_wanted`: its written value is taken if the item is missing here, also if the other region has not written it.
     fn adopted(
         &self,
-        address: Address<'_>,
-        other: &Item,
+        (address, other): (Address<'_>, &Item),
         batch: &Batch,
         values: &dyn Values,
         stamp: Stamp,
+        is_wanted: bool,
     ) -> Item {
         let (mut own, cut) = (self.state(address, values), self.cut());
         let changed = other.changes.of(batch.from);
         let is_own_write = other.version.stamp.region() == batch.from && other.version.stamp > batch.cut;
+        let has_lapsed = self.lapsed().contains(batch.from);
         let is_missing = match address.part {
             Part::Item(_) => own == Item::default(),
             _ => values.kind(address.key).is_none(),
         };
         let version = match other.version.is_removed() {
-            // Only increments are new.
-            true if other.is_live() => Version::default(),
+            // Only increments are new. A region that has lapsed has had the time to remove it too.
+            true if other.is_live()
+                && !(has_lapsed && other.expired.is_none() && other.version > own.version) =>
+            {
+                Version::default()
+            }
             // It was made after all that this region has forgotten.
             true => Version { stamp: other.version.stamp.max(cut), ..other.version },
             false if other.version.stamp > cut => other.version,
             // Its region has lapsed. What was written here meanwhile is forgotten, so it cannot be told which is later (R30).
             false if is_own_write && other.version > own.version => Version::written(stamp),
-            false if other.version == Version::default() && other.counter.is_none() && is_missing => {
-                Version::written(stamp)
-            }
+            false if is_wanted && is_missing && other.is_written => Version::written(stamp),
             false => Version::default(),
         };
         if version > own.version {

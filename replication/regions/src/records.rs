@@ -85,20 +85,22 @@ impl Records {
         }
     }
 
-    /// Whether some part of a key has a record.
-    pub fn has_key(&self, key: &[u8]) -> bool {
+    /// Some records of a key, if it has any: the first few in the log, and a settled one.
+    pub fn some_of(&self, key: &[u8]) -> SmallVec<[Cow<'_, Item>; 2]> {
+        const COUNT_MAX: usize = 8;
         let first = Address::first(key);
-        let is_of_key = |at: &usize| !self.log[*at].is_gap() && self.log[*at].address.get().key == key;
-        let is_logged = || match self.index.is_empty() {
-            true => self.scan(first.hash(), KEY_BITS).iter().any(is_of_key),
-            false => self.index.others(first).chain(self.index.removed(first)).next().is_some(),
-        };
-        self.keys.may_have(first.hash()) && is_logged()
-            || self
-                .settled
-                .range(OwnedAddress::new(first)..)
-                .next()
-                .is_some_and(|(own, _)| own.get().key == key)
+        let mut logged = SmallVec::new();
+        if self.keys.may_have(first.hash()) && self.index.is_empty() {
+            logged = self.scan(first.hash(), KEY_BITS);
+            logged.retain(|at| !self.log[*at].is_gap() && self.log[*at].address.get().key == key);
+        } else if !self.index.is_empty() {
+            let places = self.index.others(first).chain(self.index.removed(first));
+            logged.extend(places.take(COUNT_MAX).map(|(_, place)| self.count_before(place)));
+        }
+        let settled =
+            self.settled.range(OwnedAddress::new(first)..).next().filter(|(own, _)| own.get().key == key);
+        let logged = logged.iter().take(COUNT_MAX).map(|at| self.log[*at].state.item());
+        logged.chain(settled.map(|(_, item)| Cow::Borrowed(item))).collect()
     }
 
     /// Where a record is in the log.

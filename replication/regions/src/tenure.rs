@@ -3,7 +3,7 @@
 //! With that it notices batches that do not follow each other (R7), and that its region has lost what it had sent or reported (R6). That
 //! happens when a node starts from an old file, or when a replica that was far behind is promoted.
 
-use crate::address::Address;
+use crate::address::{Address, Part};
 use crate::region::ByRegion;
 use crate::{Batch, Positions, Refusal, Region, RegionLedger, Stamp};
 use std::collections::BTreeSet;
@@ -23,7 +23,9 @@ struct More {
     /// For each region whose last batch was not complete: its link, and how many batches it has brought.
     parts: ByRegion<(u64, u32)>,
     /// Hashes of the addresses of the changes that other regions have handed in, each with its stamp.
-    adopted: BTreeSet<(Stamp, u32)>,
+    adopted: BTreeSet<(Stamp, Part, u32)>,
+    /// Keys that were gone here, and that a region which has lapsed hands in whole.
+    revived: BTreeSet<(Region, Vec<u8>)>,
 }
 
 impl Tenure {
@@ -39,7 +41,13 @@ impl Tenure {
 
     /// Whether a change that another region hands in is new (R28).
     pub(crate) fn adopts(&mut self, address: Address<'_>, change: Stamp) -> bool {
-        self.more.get_or_insert_default().adopted.insert((change, address.hash()))
+        self.more.get_or_insert_default().adopted.insert((change, address.part, address.hash()))
+    }
+    pub(crate) fn revive(&mut self, from: Region, key: &[u8]) {
+        self.more.get_or_insert_default().revived.insert((from, key.into()));
+    }
+    pub(crate) fn has_revived(&self, from: Region, key: &[u8]) -> bool {
+        self.more.as_ref().is_some_and(|more| more.revived.contains(&(from, key.into())))
     }
 
     /// Another region may be told that it has all of this ledger.
@@ -88,7 +96,8 @@ impl Tenure {
     pub fn follow(&mut self, batch: &Batch) {
         if let Some(more) = &mut self.more {
             // A region that sends batches hands nothing in any more.
-            more.adopted.retain(|(change, _)| change.region() != batch.from);
+            more.adopted.retain(|(change, ..)| change.region() != batch.from);
+            more.revived.retain(|(from, _)| *from != batch.from);
         }
         if !batch.is_last() {
             let parts = &mut self.more.get_or_insert_default().parts;

@@ -18,6 +18,7 @@ use super::{Keys, may_remove_from};
 use crate::execute::conclude::conclude_removal;
 use crate::execute::locks::Locks;
 use crate::execute::propagate::Cause;
+use crate::regions::Obstacle;
 use crate::settings::{EvictionPolicy, notify};
 use crate::text::glob;
 use crate::{Error, ExecContext, Settings, Status};
@@ -44,7 +45,7 @@ const MISSES_MAX: usize = 4 * Slot::COUNT;
 /// Memory is *overdrawn* when it is over the limit by this part of it. Until then eviction delays no command for long, and waits for slots that
 /// other commands hold.
 const OVERDRAFT_DIVISOR: u64 = 16;
-/// A key that other regions are to keep can go only when they have all its changes. Eviction waits for that until memory is over the limit
+/// A key that other regions are to keep can go only when they have all its changes. Clients may write meanwhile, until memory is over the limit
 /// by a quarter, and by so many bytes. Choice: the writes of some seconds.
 const REGIONS_OVERDRAFT_BYTES: u64 = 64 << 20;
 
@@ -119,9 +120,8 @@ pub fn make_room(context: &mut ExecContext) -> Result<(), Error> {
     for count in (victims..=OVERDRAWN_EVICTIONS_MAX).step_by(victims) {
         let mut sample = Sample::drawn(context, &dbs, victims, false);
         // The keys that are left over may be those in use.
-        if sample.held > sample.seen && !is_overdrawn(context)
-            || sample.held_back > 0 && sample.best.is_empty()
-        {
+        let is_waiting = sample.unsettled > 0 && sample.best.is_empty() && waits_for_regions(context);
+        if sample.held > sample.seen && !is_overdrawn(context) || is_waiting {
             break;
         }
         sample.find_any(context);
@@ -247,8 +247,9 @@ struct Sample<'a> {
     seen: u32,
     /// Draws of slots that another command holds.
     held: u32,
-    /// Keys that wait for other regions.
+    /// Keys that stay because of other regions, and those of them that only wait until these have them.
     held_back: u32,
+    unsettled: u32,
 }
 
 impl<'a> Sample<'a> {
@@ -272,6 +273,7 @@ impl<'a> Sample<'a> {
             seen: 0,
             held: 0,
             held_back: 0,
+            unsettled: 0,
         };
         let (mut keys, mut misses) = (0, 0);
         while sample.seen + sample.held < wanted && keys < keys_max && misses < MISSES_MAX {
@@ -299,8 +301,9 @@ impl<'a> Sample<'a> {
 
     /// If no drawn key may go: takes one from the next slot that has some. Most keys may be held, or be in slots that arrive.
     fn find_any(&mut self, context: &mut ExecContext) {
-        // Where all are spared, each refused write would visit all slots.
-        if !self.best.is_empty() || self.spared_seen >= EXTRA_KEYS_AMONG_FEW_MAX {
+        // Where all are spared, or stay because of regions, each write would visit all slots.
+        let is_for_regions = self.held_back >= EXTRA_KEYS_MAX || context.status.is_region_closed;
+        if !self.best.is_empty() || self.spared_seen >= EXTRA_KEYS_AMONG_FEW_MAX || is_for_regions {
             return;
         }
         let keyspace = &*context.engine.keyspace;
@@ -332,12 +335,15 @@ impl<'a> Sample<'a> {
         }
         let regions =
             context.engine.feed.regions().filter(|regions| regions.evicts_alone(context.settings.maxmemory));
-        let is_held_back = regions.is_some_and(|regions| regions.is_unsettled(guard.slot(), entry.key()));
-        if is_held_back && !self.is_for_flash && waits_for_regions(context) {
+        let obstacle = regions.and_then(|regions| regions.obstacle(guard.slot(), entry));
+        let is_last_resort =
+            obstacle == Some(Obstacle::Unsent) && (self.is_for_flash || !waits_for_regions(context));
+        if obstacle.is_some() && !is_last_resort {
             self.held_back += 1;
+            self.unsettled += u32::from(obstacle != Some(Obstacle::Type));
             return;
         }
-        let is_last = is_held_back || !self.is_for_flash && goes_last(context, entry);
+        let is_last = is_last_resort || !self.is_for_flash && goes_last(context, entry);
         self.seen += u32::from(!is_last);
         let (now_ms, rng) = (context.now.wall.0, &mut context.local.rng);
         let score = score(context.settings, entry.clock(), entry.expire_ms(), now_ms, rng);

@@ -3,10 +3,30 @@
 use super::record::conclude;
 use super::types::kind_of;
 use super::{DB, Regions};
+use crate::commands::sketch::hll;
 use crate::keys::Keys;
 use crate::keys::notes::Opening;
 use proto::Slot;
 use std::sync::atomic::Ordering::Relaxed;
+use storage::{Entry, Kind, ValueRef};
+
+/// What keeps a node that evicts for itself alone from evicting a key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Obstacle {
+    /// An addition would make it anew, and replace the value that other regions have.
+    Type,
+    /// Some region may lack a change of it.
+    Unsettled,
+    /// The same for as long as a cut lasts, and its changes are this region's own. As a last resort it is deleted in all regions.
+    Unsent,
+}
+
+fn is_replaced_by_additions(entry: Entry<'_>) -> bool {
+    match entry.kind() {
+        Kind::Str => matches!(entry.value(), ValueRef::Str(string) if hll::is_hll(string)),
+        kind => kind == Kind::Bloom || matches!(kind_of(kind), regions::Kind::Whole(_)),
+    }
+}
 
 impl Regions {
     /// Whether the keys that a node with this limit evicts are to stay in other regions.
@@ -16,26 +36,35 @@ impl Regions {
         self.is_on() && maxmemory > 0 && (least == 0 || maxmemory < least)
     }
 
-    /// Whether some region may lack a change of a key. Its slot is locked.
-    pub(crate) fn is_unsettled(&self, slot: Slot, key: &[u8]) -> bool {
-        self.cell(slot).ledger.as_ref().is_some_and(|own| !own.ledger.is_settled(key))
+    /// For a node that evicts for itself alone. The slot is locked.
+    pub(crate) fn obstacle(&self, slot: Slot, entry: Entry<'_>) -> Option<Obstacle> {
+        if is_replaced_by_additions(entry) {
+            return Some(Obstacle::Type);
+        }
+        let cell = self.cell(slot);
+        let own = cell.ledger.as_ref().filter(|own| !own.ledger.is_settled(entry.key()))?;
+        match self.is_cut_off.load(Relaxed) && own.ledger.is_changed_only_by(entry.key(), self.members().me) {
+            true => Some(Obstacle::Unsent),
+            false => Some(Obstacle::Unsettled),
+        }
     }
 }
 
 impl Keys<'_> {
-    /// As [`Keys::delete_quietly`]. If possible, the key stays in regions that have more room for it.
+    /// As [`Keys::delete_quietly`]. The key stays in regions that would keep it for longer. False: it is gone, or may not go.
     pub(crate) fn evict(&mut self, slot: Slot, key: &[u8]) -> bool {
-        let stays = |regions: &&Regions| {
-            regions.evicts_alone(self.settings.maxmemory) && !regions.is_unsettled(slot, key)
-        };
-        let Some(regions) = self.regions.filter(|regions| self.db == DB && stays(regions)) else {
+        let maxmemory = self.settings.maxmemory;
+        let Some(regions) = self.regions.filter(|regions| self.db == DB && regions.evicts_alone(maxmemory))
+        else {
             return self.delete_quietly(key);
         };
-        let Some((kind, expiry_ms)) =
-            self.stored(key).map(|entry| (kind_of(entry.kind()), entry.expire_ms()))
-        else {
-            return false;
-        };
+        let Some(entry) = self.stored(key) else { return false };
+        let (kind, expiry_ms) = (kind_of(entry.kind()), entry.expire_ms());
+        match regions.obstacle(slot, entry) {
+            None => {}
+            Some(Obstacle::Unsent) => return self.delete_quietly(key),
+            Some(Obstacle::Type | Obstacle::Unsettled) => return false,
+        }
         self.regions = None;
         self.delete_quietly(key);
         self.regions = Some(regions);

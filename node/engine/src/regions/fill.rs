@@ -11,6 +11,7 @@ use crate::execute::command_context::{Cx, Replay, Waiting};
 use crate::keys::Keys;
 use crate::spec::{Arg, Command, Handler, flag};
 use proto::{Slot, WallMs};
+use std::collections::BTreeSet;
 use storage::SlotGuard;
 
 pub const LOAD: Command = Command {
@@ -27,14 +28,14 @@ pub const LOAD: Command = Command {
     ..BASE
 };
 
-/// The step is BEGIN, a PING with a piece, or a command that makes a key. ADOPT goes the other way: see [`adopt`].
+/// The step is BEGIN with the keys that the sender has evicted, a PING with a piece, or a command that makes a key. ADOPT goes the other way: see [`adopt`].
 fn load(cx: &mut Cx) -> Result<(), Error> {
     let (regions, slot) = addressed(cx)?;
     let (connection, step) = (cx.int(4)? as u64, &cx.args[5..]);
     if let [b"ADOPT", batch @ ..] = step {
         return adopt(cx, regions, slot, batch.first().copied());
     }
-    let is_begin = matches!(step, [word] if word.eq_ignore_ascii_case(b"BEGIN"));
+    let is_begin = step[0].eq_ignore_ascii_case(b"BEGIN");
     let is_wanted =
         regions.is_unfilled(slot) && regions.losses.stage(slot).is_none_or(|stage| stage == Stage::HandedIn);
     if !is_wanted || !is_begin && regions.cell(slot).filler != connection {
@@ -43,7 +44,7 @@ fn load(cx: &mut Cx) -> Result<(), Error> {
     let events = cx.keys.event_count();
     let piece = piece::of_command(step).filter(|piece| piece::slot_of(piece) == Some(slot));
     if is_begin {
-        as_replayed(cx.keys, |keys| delete_all(keys, slot));
+        as_replayed(cx.keys, |keys| delete_all(keys, slot, &step[1..]));
         let mut cell = regions.cell(slot);
         cell.tenure.iter().for_each(|tenure| regions.losses.keep_tenure(slot, tenure));
         piece::reset(&mut cell, slot, &mut cx.keys.unit);
@@ -85,8 +86,13 @@ fn take_piece(keys: &mut Keys<'_>, regions: &Regions, slot: Slot, piece: &[u8]) 
     if !cell.is_filled() {
         return Ok(());
     }
-    let before = regions.losses.end(slot).and_then(|loss| loss.tenure);
+    let mut kept = Vec::from_iter(cell.open().0.ledger.evicted_keys().map(<[u8]>::to_vec));
+    // Who holds a ledger never waits for a slot.
+    drop(cell);
+    kept.retain(|key| keys.stored(key).is_some());
+    let (mut cell, before) = (regions.cell(slot), regions.losses.end(slot).and_then(|loss| loss.tenure));
     let (own, tenure) = cell.open();
+    kept.iter().for_each(|key| own.ledger.note_kept(key));
     *tenure = own.ledger.take_over(members.me, WallMs(keys.now_ms), before.as_ref());
     conclude(regions, &members, slot, own, &mut keys.unit, Some(&mut Vec::new()));
     regions.mark_written(slot, members.others);
@@ -107,9 +113,10 @@ pub(super) fn all_keys(guard: &SlotGuard<'_>) -> Vec<Vec<u8>> {
     }
 }
 
-/// What the slot had, or an earlier connection has brought.
-fn delete_all(keys: &mut Keys<'_>, slot: Slot) {
-    for key in all_keys(keys.locks.guard(slot)) {
+/// What the slot had, or an earlier connection has brought. `kept`: keys that the sender cannot bring.
+fn delete_all(keys: &mut Keys<'_>, slot: Slot, kept: &[&[u8]]) {
+    let kept = BTreeSet::from_iter(kept.iter().copied());
+    for key in all_keys(keys.locks.guard(slot)).into_iter().filter(|key| !kept.contains(&key[..])) {
         keys.delete(&key);
         keys.unit.push(DB, &[b"DEL", &key[..]]);
     }

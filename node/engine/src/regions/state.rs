@@ -36,6 +36,9 @@ pub struct Regions {
     /// With a lower `maxmemory` another region would keep a key for longer than this node does. 0: that is not known yet, so it may.
     #[doc(hidden)]
     pub evicts_for_all_from: AtomicU64,
+    /// Some region has not been heard of for long.
+    #[doc(hidden)]
+    pub is_cut_off: AtomicBool,
     pub conflicts: AtomicU64,
     pub type_conflicts: AtomicU64,
     pub revived: AtomicU64,

@@ -370,3 +370,31 @@ fn an_evicted_key_comes_back_whole_when_it_changes_and_goes_everywhere_when_it_i
         assert_eq!(world.agreed().text("k"), expected, "{before} | {there} | {here}");
     }
 }
+
+#[test]
+fn what_a_region_that_has_lapsed_has_done_alone_is_kept() {
+    for (before, there, expected) in [
+        ("SET k a PXAT 9000", "SET k b PXAT 5000", "b until 5000"),
+        ("SET k a PXAT 9000", "SET k b", "b"),
+        ("HSET k f 1; EXPIREAT k 9000", "DEL k; HSET k g 2", "g=2"),
+        ("SET k 100", "DEL k; INCRBY k 1", "1"),
+        ("HSET k f 100; HSET k g 1", "HDEL k f; HINCRBY k f 1", "f=1 g=1"),
+        // It expires in the other region meanwhile.
+        ("SET k a PXAT 50", "PERSIST k", "a"),
+        ("HSET k f 1; EXPIREAT k 50", "HSET k g 2; EXPIREAT k 5000", "f=1 g=2 until 5000"),
+        ("SET k 10 PXAT 50", "INCRBY k 4; EXPIREAT k 5000", "14 until 5000"),
+        ("RPUSH k a; EXPIREAT k 50", "RPUSH k b; EXPIREAT k 5000", "a b until 5000"),
+    ] {
+        let mut world = World::new(2);
+        run_all(&mut world, 0, before);
+        world.settle(true);
+        world.cut(RegionSet::default().with(region(1)));
+        run_all(&mut world, 1, there);
+        run_all(&mut world, 0, "WAIT; SET other 1");
+        world.lapse(0, true);
+        world.settle(true);
+        world.cut(RegionSet::default());
+        world.settle(true);
+        assert_eq!((&*world.agreed().text("k"), world.counts.refills), (expected, 1), "{before} | {there}");
+    }
+}

@@ -1,10 +1,8 @@
 //! Keys that one region evicts, and the other keeps.
 
-use super::manual::VALUES;
-use super::{Node, World};
-use crate::regions::send::{Chores, tidy_with};
+use super::World;
+use super::manual::{Lines, VALUES};
 use crate::settings::EvictionPolicy;
-use proto::{Slot, WallMs};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Region 1 evicts all that it may.
@@ -15,15 +13,14 @@ fn evict_all(world: &mut World) {
     runner.settings.maxmemory = 0;
 }
 
+fn is_sketch(value: &Lines) -> bool {
+    ["PF", "BF", "CF", "CMS", "TOPK", "TDIGEST", "FT"].iter().any(|prefix| value.make.starts_with(prefix))
+}
+
 /// Both regions have had what these lines make, and region 1 has evicted it.
 fn evicted(lines: &str) -> World {
     let mut world = World::new(2);
     lines.split("; ").for_each(|line| _ = world.run(0, line));
-    world.settle(lines);
-    // A counter has a record until its sum is written.
-    let Node { runner, stream } = &world.sites[0].primary;
-    let chores = Chores { now: WallMs(runner.now_ms), may_write_sums: true, ..Chores::default() };
-    tidy_with(&runner.engine, &stream.regions, &runner.engine.keyspace.lock_wait(Slot::of_key(b"k")), chores);
     world.settle(lines);
     evict_all(&mut world);
     world.flow(1, 0);
@@ -33,7 +30,7 @@ fn evicted(lines: &str) -> World {
 
 #[test]
 fn a_key_of_any_type_comes_back_whole_when_it_changes() {
-    for value in VALUES {
+    for value in VALUES.iter().filter(|value| !is_sketch(value)) {
         let mut world = evicted(&format!("{}; EXPIRE k 900", value.make));
         world.fail_over(1);
         world.run(0, value.add);
@@ -47,7 +44,7 @@ fn a_key_of_any_type_comes_back_whole_when_it_changes() {
 fn what_deletes_or_replaces_an_evicted_key_reaches_the_other_region() {
     for (line, kind) in [("DEL k", "none"), ("UNLINK k", "none"), ("FLUSHALL", "none"), ("SET k v", "string")]
     {
-        for value in VALUES {
+        for value in VALUES.iter().filter(|value| !is_sketch(value)) {
             let mut world = evicted(value.make);
             world.run(1, line);
             world.settle(line);
@@ -88,4 +85,31 @@ fn the_region_with_the_most_room_evicts_for_all() {
     evict_all(&mut world);
     world.settle("");
     assert_eq!(world.run(0, "EXISTS k"), ":0\r\n");
+}
+
+#[test]
+fn a_sketch_stays_since_an_addition_would_replace_it_everywhere() {
+    for value in VALUES.iter().filter(|value| is_sketch(value)) {
+        let mut world = World::new(2);
+        world.run(0, value.make);
+        world.settle("");
+        evict_all(&mut world);
+        assert_eq!(world.run(1, "EXISTS k"), ":1\r\n", "{}", value.make);
+    }
+}
+
+#[test]
+fn far_over_the_limit_writes_are_refused_and_only_a_cut_deletes_this_regions_own_keys() {
+    let mut world = World::new(2);
+    world.run(0, "SET theirs v");
+    world.flow(0, 1);
+    world.run(1, "SET own v");
+    let runner = world.runner(1);
+    (runner.settings.maxmemory, runner.settings.maxmemory_policy) = (1, EvictionPolicy::AllKeysLru);
+    runner.beside_bytes = 100 << 20;
+    for (is_cut_off, own) in [(false, ":1\r\n"), (true, ":0\r\n")] {
+        world.regions(1).is_cut_off.store(is_cut_off, Relaxed);
+        assert!(world.run(1, "SET more v").starts_with("-OOM"));
+        assert_eq!([world.run(1, "EXISTS theirs"), world.run(1, "EXISTS own")], [":1\r\n", own]);
+    }
 }
