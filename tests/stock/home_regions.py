@@ -83,7 +83,8 @@ def rq(eu: Region, us: Region) -> None:
         expect_each_job_once(eu, us, processes, [result(number) for number in range(JOBS)])
         # A command to a worker is a message, so it needs `region-channels`.
         send_shutdown_command(clients["us"], "eu")
-        wait("the worker in eu to obey a command from us", lambda: processes[0].poll() == 0)
+        # Its process may end a minute later: rq waits for its subscriber's timeout if UNSUBSCRIBE is answered at once.
+        wait("the worker in eu to obey a command from us", lambda: clients["us"].smembers("rq:workers") == {b"rq:worker:us"})
 
 
 def celery(eu: Region, us: Region) -> None:
