@@ -3,12 +3,15 @@
 //! The write of such a value wins against a removal that has not seen it, and would bring back all that was removed. So the region that
 //! has added to it keeps what it has added. When such a removal comes, it writes a value that has nothing else.
 //!
+//! The write may reach the removing region first, and take the removal's place in its record. [`Item::expired`] of that record then tells of
+//! the removal: it is the stamp up to which that has seen the writer's changes.
+//!
 //! Additions are records without a change, which no batch holds. The cut forgets them with their write.
 
 use crate::address::Address;
 use crate::item::{Item, Version};
 use crate::receive::Merge;
-use crate::{Kind, Write};
+use crate::{Kind, Region, Stamp, Write};
 
 /// No type has this number. The name of such an item is what was added.
 const ADDITIONS: Kind = Kind::Collection(127);
@@ -22,7 +25,26 @@ impl Write<'_> {
     }
 }
 
+impl Item {
+    /// How far a removal by a command has seen the changes of a region. `None`: it tells of no such removal.
+    fn seen_by_removal(&self, of: Region, cut: Stamp) -> Option<Stamp> {
+        match self.version.is_removed() {
+            true => self.expired.is_none().then(|| self.changes.of(of).max(cut)),
+            false => self.expired,
+        }
+    }
+}
+
 impl Merge<'_> {
+    /// If `other` is a write of a sketch that wins against this region's removal without having seen it: what that removal has seen.
+    pub(crate) fn overtaken_removal(&self, kind: Kind, own: &Item, other: &Item) -> Option<Stamp> {
+        let Write { ledger, values, me, .. } = &self.write;
+        let seen = own.seen_by_removal(other.version.stamp.region(), ledger.cut())?;
+        let is_unseen = own.changes.of(*me) > other.changes.of(*me).max(self.senders_cut);
+        let value = other.value.as_deref().filter(|_| is_unseen && other.version > own.version)?;
+        values.with_only(kind, value, &[]).map(|_| seen)
+    }
+
     /// What is left of `own` if `removal` has not seen its last write, and that was an addition. `None`: that is not the case.
     pub(crate) fn unseen_additions(
         &self,
@@ -31,11 +53,10 @@ impl Merge<'_> {
         own: &Item,
         removal: &Item,
     ) -> Option<Vec<u8>> {
-        let is_by_command = removal.version.is_removed() && removal.expired.is_none();
-        if !is_by_command || !matches!(kind, Kind::Whole(_)) || removal.version > own.version {
+        if !matches!(kind, Kind::Whole(_)) || removal.version > own.version {
             return None;
         }
-        let seen = removal.changes.of(self.write.me).max(self.senders_cut);
+        let seen = removal.seen_by_removal(self.write.me, self.senders_cut)?;
         let mut unseen = Vec::from_iter(self.write.ledger.items(key, ADDITIONS));
         unseen.retain(|(_, addition)| addition.version.stamp > seen);
         let is_addition = unseen.iter().any(|(_, addition)| addition.version.stamp == own.version.stamp);

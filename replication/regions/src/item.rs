@@ -86,7 +86,7 @@ pub(crate) struct Item {
     pub value: Option<Vec<u8>>,
     /// Whether there is a written value.
     pub is_written: bool,
-    /// For a removal by expiry: the stamp of the key's expiry time that its region knew. See also [`Item::has_run_out`].
+    /// For a removal by expiry: the stamp of the key's expiry time that its region knew. See also [`Item::has_run_out`], and R32.
     pub expired: Option<Stamp>,
     /// The last change in each region.
     pub changes: ByRegion<Stamp>,

@@ -224,8 +224,9 @@ impl Merge<'_> {
         let union = additions.or_else(|| self.note_conflict(address, kind, &own, other));
         self.revive_if_prolonged(address.key, kind, &mut own, other);
         self.revive_if_attached(address, kind, &mut own, other);
-        let time = time_of(&own);
+        let (time, overtaken) = (time_of(&own), self.overtaken_removal(kind, &own, other));
         own.merge(other);
+        own.expired = overtaken.or(own.expired);
         if own.version.is_removed() && time_of(&own) > time && other.version != Version::default() {
             // Ranges may have made it anew since an earlier removal (R22).
             (own.value, own.is_written) = (None, false);

@@ -178,3 +178,19 @@ fn a_former_primary_forgets_what_it_had_left() {
     while !primary.stream.regions.forget_passed(Slot::of_key(b"s")) {}
     assert_eq!(unsettled(), [false, false]);
 }
+
+#[test]
+fn a_deleted_hyperloglog_keeps_only_unseen_elements_whichever_change_arrives_first() {
+    for (from, to) in [(0, 1), (1, 0)] {
+        let mut world = World::new(2);
+        world.run(0, "PFADD k 1 2 3 4");
+        world.settle("");
+        world.run(0, "DEL k");
+        for element in ["a", "b"] {
+            world.run(1, &format!("PFADD k {element}"));
+            world.flow(from, to);
+        }
+        world.settle("");
+        assert_eq!(world.run(0, "PFCOUNT k"), ":2\r\n", "from {from}");
+    }
+}
