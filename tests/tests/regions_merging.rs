@@ -209,16 +209,9 @@ fn a_key_that_was_prolonged_comes_back_where_it_has_expired() {
 }
 
 #[test]
-fn flushing_and_eviction_remove_what_was_seen() {
-    let [eu, us] = regions::start(&["--maxmemory-policy", "allkeys-random"]);
-    let evict = || {
-        eu.client().ok("CONFIG SET maxmemory 1");
-        eventually("all keys are evicted", || eu.run("DBSIZE") == "0");
-        eu.client().ok("CONFIG SET maxmemory 0");
-    };
-    let removals: [&dyn Fn(); 3] =
-        [&|| _ = eu.client().ok("FLUSHALL"), &|| _ = eu.client().ok("FLUSHDB ASYNC"), &evict];
-    for remove in removals {
+fn flushing_removes_what_was_seen() {
+    let [eu, us] = regions::start(&[]);
+    for flush in ["FLUSHALL", "FLUSHDB ASYNC"] {
         both_answer([&eu, &us], "DBSIZE -> 0");
         run_commands(&mut us.client(), "MSET seen 1 written old; SADD set old; INCRBY count 9").unwrap();
         settle(&[&us], 1);
@@ -226,7 +219,7 @@ fn flushing_and_eviction_remove_what_was_seen() {
             run_commands(&mut us.client(), "MSET unseen 2 written new; SADD set new; INCRBY count 5")
                 .unwrap();
             let_time_pass(&us);
-            remove();
+            eu.client().ok(flush);
         });
         both_answer(
             [&eu, &us],

@@ -60,7 +60,8 @@ mod tests {
         [&sending.1, &waiting.1].iter().for_each(|far| SockRef::from(far).attach_filter(&drop_all).unwrap());
         sending.0.write_all(b"PING").unwrap();
         while unread.0.write(&[0; 1 << 16]).is_ok() {}
-        let is_cut = |near: &TcpStream| is_cut(&SockRef::from(near), Duration::from_millis(500));
+        // Linux answers at most one probe in 500 ms, so a peer that does not read is silent for up to 1.2 s at first.
+        let is_cut = |near: &TcpStream| is_cut(&SockRef::from(near), Duration::from_secs(2));
         while !(is_cut(&sending.0) && is_cut(&waiting.0)) {
             assert!(!is_cut(&unread.0) && waiting.0.take_error().unwrap().is_none());
             std::thread::yield_now();

@@ -18,7 +18,6 @@ use super::{Keys, may_remove_from};
 use crate::execute::conclude::conclude_removal;
 use crate::execute::locks::Locks;
 use crate::execute::propagate::Cause;
-use crate::regions::Obstacle;
 use crate::settings::{EvictionPolicy, notify};
 use crate::text::glob;
 use crate::{Error, ExecContext, Settings, Status};
@@ -173,6 +172,17 @@ fn may_evict(context: &ExecContext) -> bool {
     let is_filling = || context.engine.feed.regions().is_some_and(|regions| regions.is_filling());
     let is_whole = !(is_loading || context.status.is_region_closed && is_filling());
     !is_replica && is_whole && !is_paused && (has_lease || context.cluster.is_none())
+}
+
+/// What keeps a node of a region that evicts for itself alone from evicting a key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Obstacle {
+    /// An addition would make it anew, and replace the value that other regions have.
+    Type,
+    /// Some region may lack a change of it.
+    Unsettled,
+    /// The same for as long as a cut lasts, and its changes are this region's own. As a last resort it is deleted in all regions.
+    Unsent,
 }
 
 struct Candidate {

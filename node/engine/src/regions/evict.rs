@@ -2,28 +2,18 @@
 
 use super::record::conclude;
 use super::types::kind_of;
+use super::types::string::is_hyperloglog;
 use super::{DB, Regions};
-use crate::commands::sketch::hll;
 use crate::keys::Keys;
+use crate::keys::evict::Obstacle;
 use crate::keys::notes::Opening;
 use proto::Slot;
 use std::sync::atomic::Ordering::Relaxed;
 use storage::{Entry, Kind, ValueRef};
 
-/// What keeps a node that evicts for itself alone from evicting a key.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Obstacle {
-    /// An addition would make it anew, and replace the value that other regions have.
-    Type,
-    /// Some region may lack a change of it.
-    Unsettled,
-    /// The same for as long as a cut lasts, and its changes are this region's own. As a last resort it is deleted in all regions.
-    Unsent,
-}
-
 fn is_replaced_by_additions(entry: Entry<'_>) -> bool {
     match entry.kind() {
-        Kind::Str => matches!(entry.value(), ValueRef::Str(string) if hll::is_hll(string)),
+        Kind::Str => matches!(entry.value(), ValueRef::Str(string) if is_hyperloglog(string)),
         kind => kind == Kind::Bloom || matches!(kind_of(kind), regions::Kind::Whole(_)),
     }
 }

@@ -32,7 +32,6 @@ mod values;
 
 pub use admit::{NO_KEY_BY_KEY, NO_REGION, ONE_DATABASE};
 pub(crate) use admit::{admit, admit_graph, admit_write};
-pub(crate) use evict::Obstacle;
 pub use fill::LOAD;
 pub use home::Errand;
 pub use receive::{APPLY, ApplyEncoder, CLOCK_ERROR, apply_ahead};

@@ -63,6 +63,10 @@ impl Rule for Strings {
     }
 }
 
+pub(in crate::regions) fn is_hyperloglog(string: &[u8]) -> bool {
+    hll::is_hll(string)
+}
+
 /// `None`: the string is no HyperLogLog.
 fn registers(sketch: &[u8]) -> Option<Box<[u8; hll::REGISTERS]>> {
     let mut registers = Box::new([0; hll::REGISTERS]);
