@@ -111,3 +111,17 @@ fn a_detached_copy_stays_plain_when_it_starts_from_its_old_snapshot() {
         assert_eq!([copy.run("SET k v"), status(&copy, "name")], ["OK", ""]);
     }
 }
+
+#[test]
+fn a_detach_that_cannot_be_noted_says_so() {
+    let [_eu, us] = regions::start(&[]);
+    let file = format!("region-{}.conf", us.port);
+    std::fs::remove_file(us.dir.join(&file)).unwrap();
+    std::fs::create_dir(us.dir.join(&file)).unwrap();
+    let reply = us.run("REGION DETACH");
+    assert!(
+        reply.contains(&format!("only until it starts again, since {file} cannot be written")),
+        "{reply}"
+    );
+    assert_eq!(status(&us, "name"), "");
+}

@@ -15,8 +15,7 @@ from large import until
 from table import Table, medians
 from throughput import KEYS, RANDOM, X64, run_benchmark
 
-# Pipeline, and the least throughput in regions as a part of that without.
-LOADS = [(1, 0.95), (16, 0.75)]
+PIPELINES = [1, 16]
 ALONE, REPLICATED, COMPRESSED = "alone", "replica", "zstd"
 REGIONS = (s.OURS, COMPRESSED)
 # The servers take short turns, since the machine's speed changes within seconds. The first round is not counted.
@@ -120,14 +119,14 @@ def costs_of(found: dict[str, str], rounds: int) -> list[Table]:
         memory = filled([servers[0] for servers in groups])
         table = Table("Cost", [ALONE, *paths], "CPU-seconds of the first server per million operations")
         seeds = itertools.count(1, 2)
-        for pipeline, at_least in LOADS:
+        for pipeline in PIPELINES:
             results = [one_round(groups, pipeline, seeds) for _ in range(1 + rounds)][1:]
             for label in results[0][ALONE]:
                 values = {name: [result[name][label] for result in results] for name in results[0]}
-                at_most = round(1 / at_least, 2) if label == "SET and GET" else None
-                ratio = statistics.median(result[s.OURS][label] / result[ALONE]["SET and GET"] for result in results)
+                at_most = 1.0 if label == "SET and GET" else None
+                ratio = statistics.median(result[s.OURS][label] / result["valkey"]["SET and GET"] for result in results)
                 table.ratio(f"{label} P{pipeline}", medians(values), at_most, ratio)
-        table.note("the ratio is that of a region to the same server alone; the peers and `replica` (Shoal) have a replica")
+        table.note("the ratio is that of a region to Valkey; Valkey and `replica` (Shoal) have a replica")
         return [table, memory]
 
 

@@ -85,14 +85,16 @@ pub(crate) async fn take_up<E: Env>(shared: &Shared<E>) {
 
 /// Writes the file. `None` removes it, unless it says that the server was detached.
 pub(super) async fn keep<E: Env>(shared: &Shared<E>, registry: Option<&Registry>) {
-    write(shared, registry.map(Registry::to_text)).await;
+    if let Err(why) = write(shared, registry.map(Registry::to_text)).await {
+        tracing::warn!("A start without data would not know of the regions, since {why}");
+    }
 }
 
-pub(super) async fn note_detached<E: Env>(shared: &Shared<E>, former: &Registry) {
-    write(shared, Some(detached_text(former))).await;
+pub(super) async fn note_detached<E: Env>(shared: &Shared<E>, former: &Registry) -> Result<(), String> {
+    write(shared, Some(detached_text(former))).await
 }
 
-async fn write<E: Env>(shared: &Shared<E>, text: Option<String>) {
+async fn write<E: Env>(shared: &Shared<E>, text: Option<String>) -> Result<(), String> {
     let (disk, path) = (shared.env.disk(), name(shared));
     let write = move || match text {
         Some(text) => storage::disk::write_atomic(&*disk, &path, text.as_bytes()),
@@ -101,10 +103,5 @@ async fn write<E: Env>(shared: &Shared<E>, text: Option<String>) {
         }
         None => Ok(()),
     };
-    if let Err(error) = shared.env.blocking(write).await {
-        tracing::warn!(
-            "{} cannot be written, so a start without data would not know of the regions: {error}",
-            name(shared)
-        );
-    }
+    shared.env.blocking(write).await.map_err(|error| format!("{} cannot be written: {error}", name(shared)))
 }

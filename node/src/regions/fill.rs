@@ -13,6 +13,8 @@ use crate::shared::Shared;
 use engine::regions::{Ledgers, NO_REGION, piece};
 use proto::resp::encode_command;
 use proto::{FeatureLevel, Slot, SlotRange};
+use regions::SlotLedger;
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use storage::rdb::Format;
@@ -71,7 +73,7 @@ async fn fill<E: Env>(
         unanswered: 0,
         taken: None,
         names_evicted: level >= Some(FeatureLevel::BOUNDED_REGIONS),
-        unopened: Ledgers::new(),
+        unopened: BTreeMap::new(),
     };
     let slots = Some(SlotRange::compact(route.slots.iter()));
     let request = SnapshotRequest { slots, version: Some(VERSION), ..SnapshotRequest::default() };
@@ -80,9 +82,8 @@ async fn fill<E: Env>(
     let keys = snapshot(shared, &request, &mut copy).await.map_err(|error| error.to_string())?.keys;
     let (instant, ledgers) = out.taken.take().expect("the snapshot has begun")?;
     survive(shared, instant).await?;
-    out.open_slots();
     for piece in piece::of_ledgers(ledgers, Some(registry.me)) {
-        out.step(piece::slot_of(&piece).expect("it is of a slot"), &[b"PING", &piece]);
+        out.step(&piece::slot_of(&piece).expect("it is of a slot").tag(), &[b"PING", &piece]);
         out.flush(CHUNK_BYTES, UNANSWERED_MAX).await?;
     }
     out.flush(0, 0).await?;
@@ -104,20 +105,16 @@ struct Out<'a, E: Env> {
     /// The receiver keeps the keys that this node has evicted, if it is told them.
     names_evicted: bool,
     /// The same ledgers, until their slots have got their first step.
-    unopened: Ledgers,
+    unopened: BTreeMap<Slot, Arc<SlotLedger>>,
 }
 
 impl<E: Env> Out<'_, E> {
-    fn open_slots(&mut self) {
-        for (slot, own) in std::mem::take(&mut self.unopened) {
+    /// `key`: any of the slot. The slot's first step follows a BEGIN.
+    fn step(&mut self, key: &[u8], step: &[&[u8]]) {
+        if let Some(own) = self.unopened.remove(&Slot::of_key(key)) {
             let evicted = own.ledger.evicted_keys().filter(|_| self.names_evicted);
-            self.step(slot, &Vec::from_iter([&b"BEGIN"[..]].into_iter().chain(evicted)));
+            self.step(key, &Vec::from_iter([&b"BEGIN"[..]].into_iter().chain(evicted)));
         }
-    }
-    fn step(&mut self, slot: Slot, step: &[&[u8]]) {
-        self.step_at(&slot.tag(), step);
-    }
-    fn step_at(&mut self, key: &[u8], step: &[&[u8]]) {
         let head = [b"REGION", &b"LOAD"[..], key, &self.receiver_id, self.number.as_bytes()];
         encode_command(&[&head, step].concat(), &mut self.bytes);
         self.unanswered += 1;
@@ -151,14 +148,13 @@ impl<E: Env> Restorer for Out<'_, E> {
             }
         }));
         if let Some(Ok((_, ledgers))) = &self.taken {
-            self.unopened.clone_from(ledgers);
+            self.unopened = ledgers.iter().cloned().collect();
         }
     }
 
     fn restore(&mut self, db: u16, args: &[&[u8]]) {
-        self.open_slots();
         if db == 0 {
-            self.step_at(args[1], args);
+            self.step(args[1], args);
         }
     }
 

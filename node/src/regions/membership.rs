@@ -3,7 +3,7 @@
 use super::directory::{self, call, is_serving, open_own, own_addresses, own_slots};
 use super::hello::{self, Greeting};
 pub use super::wait::wait;
-use super::{file, registry, room, speakers};
+use super::{registry, room, speakers};
 use crate::env::Env;
 use crate::shared::Shared;
 use engine::regions::{NO_KEY_BY_KEY, NO_REGION, ONE_DATABASE};
@@ -282,12 +282,10 @@ async fn end_membership<E: Env>(shared: &Arc<Shared<E>>) -> Result<(), String> {
 
 /// REGION DETACH: no other region is told.
 pub(crate) async fn detach<E: Env>(shared: Arc<Shared<E>>) -> Result<(), String> {
-    let former = shared.regions.data.registry().ok_or_else(|| NO_REGION.to_string())?;
-    end_membership(&shared).await?;
-    if !shared.settings().is_cluster {
-        file::note_detached(&shared, &former).await;
+    match shared.settings().is_cluster {
+        true => end_membership(&shared).await,
+        false => registry::detach_alone(&shared).await,
     }
-    Ok(())
 }
 
 /// REGION RESUME. With its own name a copy asks again to speak for its region.

@@ -72,7 +72,9 @@ pub(super) fn look<E: Env>(shared: &Arc<Shared<E>>, registry: &Registry, handing
         tracing::warn!(
             "This node has lost data in {noticed} slots, or was away for too long. They refuse commands until another region has filled them again"
         );
-        if shared.regions.data.sum_of(|own| own.ledger.has_let_lapse(registry.me).into()) > 0 {
+        if losses.has_lapsed()
+            && shared.regions.data.sum_of(|own| own.ledger.has_let_lapse(registry.me).into()) > 0
+        {
             tracing::warn!(
                 "Both sides of a cut have passed region-ledger-max. New keys and elements of this region are kept. Its other changes during the cut may be lost, and deleted keys may come back"
             );

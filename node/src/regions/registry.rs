@@ -1,5 +1,6 @@
 //! Changes the list of regions. In a cluster the voters decide it. A single server puts it into its replication stream.
 
+use super::file;
 use super::survive::{Instant, survive};
 use crate::cluster::decided::{ask_voters, regions::adopt};
 use crate::env::Env;
@@ -44,6 +45,21 @@ pub async fn replace<E: Env>(
     Ok(())
 }
 
+/// Takes the registry from a single server. Its file says so first, since its last snapshot still has the registry.
+pub(super) async fn detach_alone<E: Env>(shared: &Arc<Shared<E>>) -> Result<(), String> {
+    let _turn = shared.regions.turn.lock().await;
+    let former = shared.regions.data.registry().ok_or_else(|| NO_REGION.to_string())?;
+    if shared.state.is_replica.load(Ordering::Acquire) {
+        return Err(engine::Error::ReadOnlyReplica.to_string());
+    }
+    let noted = file::note_detached(shared, &former).await;
+    if let Err(why) = replace_alone(shared, None).await {
+        file::keep(shared, shared.regions.data.registry().as_deref()).await;
+        return Err(why);
+    }
+    noted.map_err(|why| format!("ERR This server is detached only until it starts again, since {why}"))
+}
+
 async fn replace_alone<E: Env>(shared: &Arc<Shared<E>>, next: Option<Registry>) -> Result<(), String> {
     let instant = {
         let closed = shared.close_gate();
@@ -57,6 +73,6 @@ async fn replace_alone<E: Env>(shared: &Arc<Shared<E>>, next: Option<Registry>) 
         adopt(shared, next, &closed);
         Instant::now(shared)
     };
-    super::file::keep(shared, shared.regions.data.registry().as_deref()).await;
+    file::keep(shared, shared.regions.data.registry().as_deref()).await;
     survive(shared, instant).await.map_err(|why| format!("ERR {why}"))
 }

@@ -48,9 +48,9 @@ struct Upkeep<E: Env> {
     limit: Limit,
     /// Up to the last count.
     reads: u64,
-    /// When evicted keys were last to stay away.
+    /// The last time at which this node evicted for itself alone, or a region ran an older release. See [`RECALL_AFTER`].
     alone_at: Mono,
-    /// A search has found keys that were evicted so, and are to come back.
+    /// The next tidying asks other regions for keys that only this node has evicted.
     recalls: bool,
 }
 

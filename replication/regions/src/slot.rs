@@ -40,6 +40,17 @@ impl Extras {
         self.lists.delete(key);
         self.hidden.delete(key);
     }
+
+    /// Gives a key that has nothing here what it has in `other`.
+    #[doc(hidden)]
+    pub fn copy_key(&mut self, key: &[u8], other: &Extras) {
+        for place in (0..).map_while(|index| other.lists.at(key, index)) {
+            self.lists.insert(key, place);
+        }
+        for (name, value) in other.hidden.with_prefix(key, b"") {
+            self.hidden.set(key, name, Some(value));
+        }
+    }
 }
 
 /// See the module's head.

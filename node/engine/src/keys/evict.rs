@@ -177,11 +177,11 @@ fn may_evict(context: &ExecContext) -> bool {
 /// What keeps a node of a region that evicts for itself alone from evicting a key.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Obstacle {
-    /// An addition would make it anew, and replace the value that other regions have.
+    /// It is a sketch or another value that is sent whole. The next write would start from nothing, and replace it in all regions.
     Type,
     /// Some region may lack a change of it.
     Unsettled,
-    /// The same for as long as a cut lasts, and its changes are this region's own. As a last resort it is deleted in all regions.
+    /// Only this region has changed it, and a cut keeps these changes here. If nothing else can go, it is deleted in all regions.
     Unsent,
 }
 
@@ -219,7 +219,7 @@ fn samples_for_a_victim(settings: &Settings) -> u32 {
     }
 }
 
-/// False: the key is in use, or has gone meanwhile.
+/// False: the key is in use, has gone meanwhile, or has to stay for other regions.
 fn evict(context: &mut ExecContext, victim: &Candidate) -> bool {
     let Ok(locks) = Locks::take_for(context, &[victim.slot]) else { return false };
     let mut keys = Keys::new(context, locks, victim.db);

@@ -6,16 +6,28 @@ use super::types::string::is_hyperloglog;
 use super::{DB, Regions};
 use crate::keys::Keys;
 use crate::keys::evict::Obstacle;
+use crate::keys::guests::in_memory;
 use crate::keys::notes::Opening;
 use proto::Slot;
 use std::sync::atomic::Ordering::Relaxed;
-use storage::{Entry, Kind, ValueRef};
+use storage::{ColdValue, Entry, Keyspace, Kind, ValueRef};
+
+/// The sparse form, with a header and one byte for each register. The dense form is shorter.
+const HYPERLOGLOG_BYTES_MAX: usize = 16 + 16384;
 
 fn is_replaced_by_additions(entry: Entry<'_>) -> bool {
     match entry.kind() {
         Kind::Str => matches!(entry.value(), ValueRef::Str(string) if is_hyperloglog(string)),
         kind => kind == Kind::Bloom || matches!(kind_of(kind), regions::Kind::Whole(_)),
     }
+}
+
+/// Reads a string on flash that is short enough to be one. A value that cannot be read is of no use here, so it may go.
+fn is_cold_hyperloglog(keyspace: &Keyspace, entry: Entry<'_>) -> bool {
+    let is_short = |cold: ColdValue| cold.elements as usize <= HYPERLOGLOG_BYTES_MAX;
+    entry.kind() == Kind::Str
+        && entry.cold().is_some_and(is_short)
+        && in_memory(keyspace, entry, &mut None).is_ok_and(is_replaced_by_additions)
 }
 
 impl Regions {
@@ -48,7 +60,11 @@ impl Keys<'_> {
         else {
             return self.delete_quietly(key);
         };
+        let keyspace = &*self.engine.keyspace;
         let Some(entry) = self.stored(key) else { return false };
+        if is_cold_hyperloglog(keyspace, entry) {
+            return false;
+        }
         let (kind, expiry_ms) = (kind_of(entry.kind()), entry.expire_ms());
         match regions.obstacle(slot, entry) {
             None => {}

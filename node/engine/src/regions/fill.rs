@@ -2,7 +2,7 @@
 //!
 //! Invariant: a slot is filled by one connection, from BEGIN on. It serves once the last piece of its ledger has come.
 
-use super::losses::Stage;
+use super::losses::{Before, Stage};
 use super::receive::{BASE, Way, addressed, as_replayed, take_batch};
 use super::record::conclude;
 use super::{DB, Regions, piece};
@@ -11,6 +11,7 @@ use crate::execute::command_context::{Cx, Replay, Waiting};
 use crate::keys::Keys;
 use crate::spec::{Arg, Command, Handler, flag};
 use proto::{Slot, WallMs};
+use regions::Extras;
 use std::collections::BTreeSet;
 use storage::SlotGuard;
 
@@ -46,7 +47,11 @@ fn load(cx: &mut Cx) -> Result<(), Error> {
     if is_begin {
         as_replayed(cx.keys, |keys| delete_all(keys, slot, &step[1..]));
         let mut cell = regions.cell(slot);
-        cell.tenure.iter().for_each(|tenure| regions.losses.keep_tenure(slot, tenure));
+        let mut extras = Extras::default();
+        if let Some(own) = &cell.ledger {
+            step[1..].iter().for_each(|key| extras.copy_key(key, &own.extras));
+        }
+        regions.losses.keep(slot, Before { tenure: cell.tenure.clone(), extras });
         piece::reset(&mut cell, slot, &mut cx.keys.unit);
         cell.filler = connection;
     } else if let Some(piece) = piece {
@@ -90,10 +95,13 @@ fn take_piece(keys: &mut Keys<'_>, regions: &Regions, slot: Slot, piece: &[u8]) 
     // Who holds a ledger never waits for a slot.
     drop(cell);
     kept.retain(|key| keys.stored(key).is_some());
-    let (mut cell, before) = (regions.cell(slot), regions.losses.end(slot).and_then(|loss| loss.tenure));
-    let (own, tenure) = cell.open();
-    kept.iter().for_each(|key| own.ledger.note_kept(key));
-    *tenure = own.ledger.take_over(members.me, WallMs(keys.now_ms), before.as_ref());
+    let (mut cell, before) = (regions.cell(slot), regions.losses.end(slot).and_then(|loss| loss.before));
+    let (before, (own, tenure)) = (before.unwrap_or_default(), cell.open());
+    for key in &kept {
+        own.ledger.note_kept(key);
+        own.extras.copy_key(key, &before.extras);
+    }
+    *tenure = own.ledger.take_over(members.me, WallMs(keys.now_ms), before.tenure.as_ref());
     conclude(regions, &members, slot, own, &mut keys.unit, Some(&mut Vec::new()));
     regions.mark_written(slot, members.others);
     drop(cell);

@@ -3,7 +3,7 @@
 //! It is not stored. After a restart the positions of the other regions show the same losses again.
 
 use proto::{Slot, lock};
-use regions::{Region, RegionSet, Stamp, Tenure};
+use regions::{Extras, Region, RegionSet, Stamp, Tenure};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -30,8 +30,15 @@ pub struct Loss {
     is_partial: bool,
     /// The regions that have lapsed together with this one. They cannot fill it.
     lapsed: RegionSet,
-    /// The slot's tenure before it was emptied.
-    pub(super) tenure: Option<Tenure>,
+    pub(super) before: Option<Before>,
+}
+
+/// What is left of a slot's ledger when the slot is emptied.
+#[derive(Clone, Default)]
+pub(super) struct Before {
+    pub tenure: Option<Tenure>,
+    /// Of the keys that the slot keeps, since its source has evicted them.
+    pub extras: Extras,
 }
 
 /// What is known of a region that could fill a slot. The fields are those of [`Loss`].
@@ -68,6 +75,10 @@ impl Losses {
     pub fn refilled(&self) -> usize {
         self.refilled.load(Relaxed)
     }
+    /// Whether some of them have lapsed in another region.
+    pub fn has_lapsed(&self) -> bool {
+        lock(&self.slots).values().any(|loss| !loss.lapsed.is_empty())
+    }
     /// The slots at a stage, each with its source and that region's position.
     pub fn at(&self, stage: Stage) -> Vec<(Slot, Region, Stamp)> {
         let slots = lock(&self.slots);
@@ -78,7 +89,7 @@ impl Losses {
     /// A region has what the slot has lost.
     pub(super) fn notice(&self, slot: Slot, Offer { source, position, is_partial, lapsed }: Offer) {
         let mut slots = lock(&self.slots);
-        let first = Loss { stage: Stage::Noticed, source, position, is_partial, lapsed, tenure: None };
+        let first = Loss { stage: Stage::Noticed, source, position, is_partial, lapsed, before: None };
         let loss = slots.entry(slot).or_insert(first);
         loss.lapsed = loss.lapsed.union(lapsed);
         let rank =
@@ -100,9 +111,9 @@ impl Losses {
     }
 
     /// The slot is about to be emptied, maybe not for the first time.
-    pub(super) fn keep_tenure(&self, slot: Slot, tenure: &Tenure) {
+    pub(super) fn keep(&self, slot: Slot, before: Before) {
         if let Some(loss) = lock(&self.slots).get_mut(&slot) {
-            loss.tenure.get_or_insert_with(|| tenure.clone());
+            loss.before.get_or_insert(before);
         }
     }
     /// The slot is filled.

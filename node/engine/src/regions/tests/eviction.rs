@@ -1,8 +1,12 @@
 //! Keys that one region evicts, and the other keeps.
 
-use super::World;
 use super::manual::{Lines, VALUES};
+use super::{World, region};
+use crate::regions::losses::{Offer, Stage};
+use crate::regions::piece;
 use crate::settings::EvictionPolicy;
+use proto::Slot;
+use regions::{RegionSet, Stamp};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Region 1 evicts all that it may.
@@ -85,6 +89,59 @@ fn the_region_with_the_most_room_evicts_for_all() {
     evict_all(&mut world);
     world.settle("");
     assert_eq!(world.run(0, "EXISTS k"), ":0\r\n");
+}
+
+#[test]
+fn an_eviction_for_all_spares_what_its_region_has_not_seen() {
+    let mut world = World::new(2);
+    world.regions(1).evicts_for_all_from.store(1, Relaxed);
+    world.run(0, "SADD k seen");
+    world.settle("");
+    world.run(0, "SADD k unseen");
+    evict_all(&mut world);
+    world.settle("");
+    assert_eq!(world.run(1, "SMEMBERS k"), "*1\r\n$6\r\nunseen\r\n");
+}
+
+#[test]
+fn a_hyperloglog_on_flash_stays_and_other_strings_go() {
+    let mut world = World::new(2);
+    world.run(0, &format!("PFADD sketch {}", Vec::from_iter((0..200).map(|n| n.to_string())).join(" ")));
+    world.run(0, &format!("SET text {}", "v".repeat(400)));
+    world.settle("");
+    let keyspace = world.runner(1).engine.keyspace.clone();
+    keyspace.chill_all().unwrap();
+    assert_eq!(keyspace.tier().unwrap().keys(), 2);
+    (0..20).for_each(|_| evict_all(&mut world));
+    assert_eq!([world.run(1, "EXISTS sketch"), world.run(1, "EXISTS text")], [":1\r\n", ":0\r\n"]);
+}
+
+#[test]
+fn a_list_that_a_refilled_slot_keeps_has_the_same_entries_as_in_a_third_region() {
+    let (mut world, slot) = (World::new(3), Slot::of_key(b"k"));
+    world.run(0, "RPUSH k c d");
+    world.run(0, "LPUSH k b a");
+    world.settle("");
+    evict_all(&mut world);
+    assert_eq!(world.run(1, "EXISTS k"), ":0\r\n");
+
+    let (position, lapsed) = (Stamp::default(), RegionSet::default());
+    let losses = &world.regions(0).losses;
+    losses.notice(slot, Offer { source: region(1), position, is_partial: true, lapsed });
+    losses.retain(|_, loss| {
+        loss.stage = Stage::HandedIn;
+        true
+    });
+    let ledgers = world.regions(1).ledgers_for_new_region([slot].into_iter());
+    let pieces = piece::of_ledgers(ledgers, Some(region(1))).map(|piece| ("PING", piece));
+    for (step, argument) in [("BEGIN", b"k".to_vec())].into_iter().chain(pieces) {
+        let args: [&[u8]; 7] = [b"REGION", b"LOAD", b"k", &[0; 8], b"1", step.as_bytes(), &argument];
+        assert_eq!(world.runner(0).run_args(&args), "+OK\r\n");
+    }
+
+    world.run(2, "LPOP k");
+    world.flow(2, 0);
+    assert_eq!(world.run(0, "LRANGE k 0 -1"), world.run(2, "LRANGE k 0 -1"));
 }
 
 #[test]
