@@ -116,8 +116,12 @@ fn what_is_no_request_is_answered_in_a_sentence() {
     for request in ["GET /live HTTP/1.0\r\n\r\n", "GET /live HTTP/1.1\r\nHost: [::1]:80\r\n\r\n"] {
         assert_eq!(status(&site.exchange(request.as_bytes())), 200, "{request}");
     }
+    for path in ["/live", "/ready"] {
+        let request = format!("GET {path} HTTP/1.1\r\nHost: name-of-a-balancer\r\n\r\n");
+        assert_eq!(status(&site.exchange(request.as_bytes())), 200, "{path}");
+    }
     site.server.client().ok("CONFIG SET cluster-announce-hostname shop.example");
-    assert_eq!(status(&site.exchange(b"GET /live HTTP/1.1\r\nHost: Shop.Example:80\r\n\r\n")), 200);
+    assert_eq!(status(&site.exchange(b"GET /metrics HTTP/1.1\r\nHost: Shop.Example:80\r\n\r\n")), 200);
 }
 
 #[test]
@@ -268,15 +272,18 @@ fn slow_header_is_cut_off() {
 }
 
 #[test]
-fn too_many_connections_are_refused_and_others_served_again() {
+fn silent_connections_make_room_for_probes_and_pages() {
     let site = Site::start(&[]);
-    let open = || TcpStream::connect(("127.0.0.1", site.port)).expect("it listens");
-    let silent: Vec<TcpStream> = (0..64).map(|_| open()).collect();
-    let answer = site.get("/live", "");
-    assert_eq!(status(&answer), 503, "{answer}");
-    sentence(&answer);
-    drop(silent);
-    wait_for("a free place", || (status(&site.get("/live", "")) == 200).then_some(()));
+    let mut silent = Vec::new();
+    for _ in 0..10 {
+        silent.extend((0..30).map(|_| TcpStream::connect(("127.0.0.1", site.port)).expect("it listens")));
+        for path in ["/live", "/ready", "/metrics"] {
+            assert_eq!(status(&site.get(path, "")), 200, "{path} beside {} connections", silent.len());
+        }
+    }
+    // Without the answer that a connection gets whose time is over.
+    silent[0].set_read_timeout(Some(DEADLINE)).expect("a time");
+    assert_eq!(silent[0].read(&mut [0]).expect("it was closed"), 0);
 }
 
 #[test]

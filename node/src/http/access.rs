@@ -20,8 +20,13 @@ pub struct Origin {
     pub is_certified: bool,
 }
 
-/// What holds for all pages. `Err`: the answer.
-pub fn admit<E: Env, B>(shared: &Shared<E>, origin: Origin, request: &Request<B>) -> Result<(), Page> {
+/// What holds for all pages. `Err`: the answer. Probes may have any name: balancers send their own, and learn no secret.
+pub fn admit<E: Env, B>(
+    shared: &Shared<E>,
+    origin: Origin,
+    request: &Request<B>,
+    is_probe: bool,
+) -> Result<(), Page> {
     if shared.is_protected_from(origin.peer) {
         return Err(Page::sentence(
             StatusCode::FORBIDDEN,
@@ -38,7 +43,7 @@ pub fn admit<E: Env, B>(shared: &Shared<E>, origin: Origin, request: &Request<B>
         return Err(Page::sentence(StatusCode::BAD_REQUEST, "The request needs one Host header."));
     }
     // Over TLS the browser has compared the name with the certificate.
-    match origin.is_tls || host.is_none_or(|host| is_own_name(shared, host)) {
+    match is_probe || origin.is_tls || host.is_none_or(|host| is_own_name(shared, host)) {
         true => Ok(()),
         false => Err(Page::sentence(
             StatusCode::MISDIRECTED_REQUEST,

@@ -8,6 +8,7 @@
 
 mod access;
 mod api;
+mod connections;
 mod io;
 mod json;
 mod metrics;
@@ -21,6 +22,7 @@ pub mod state;
 use crate::env::Env;
 use crate::observe::history::StreamEnds;
 use crate::shared::Shared;
+use connections::Connections;
 use hyper::StatusCode;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -38,7 +40,6 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 /// Bytes of a request's first line and headers.
@@ -59,7 +60,7 @@ pub fn start<E: Env>(shared: &Arc<Shared<E>>) {
 
 async fn run<E: Env>(shared: Arc<Shared<E>>, mut inbox: HttpInbox<E::Socket>) {
     shared.env.step_back();
-    let peers = Rc::new(Peers::default());
+    let (peers, mut connections) = (Rc::new(Peers::default()), Connections::default());
     let (mut ends, mut next_sample) = (StreamEnds::default(), Instant::now());
     // The connections end with the thread.
     loop {
@@ -70,7 +71,14 @@ async fn run<E: Env>(shared: Arc<Shared<E>>, mut inbox: HttpInbox<E::Socket>) {
                 next_sample = Instant::now() + sample::pause(shared.env.now());
             }
             message = inbox.recv() => match message {
-                Some(Message::Visit(visit)) => drop(spawn_local(serve(shared.clone(), peers.clone(), visit))),
+                Some(Message::Visit(visit)) => {
+                    if visit.is_over_limit {
+                        connections.close_one();
+                    }
+                    connections.spawn(|is_asked| serve(shared.clone(), peers.clone(), visit, is_asked));
+                    // It may have its request already, and then the next one does not close it.
+                    tokio::task::yield_now().await;
+                }
                 Some(Message::Work(work)) => work(),
                 Some(Message::Stop) | None => return,
             }
@@ -78,23 +86,24 @@ async fn run<E: Env>(shared: Arc<Shared<E>>, mut inbox: HttpInbox<E::Socket>) {
     }
 }
 
-/// Answers one request.
-async fn serve<E: Env>(shared: Arc<Shared<E>>, peers: Rc<Peers>, visit: Visit<E::Socket>) {
-    let Visit { socket, peer, is_over_limit, place: _place } = visit;
+/// Answers one request. `is_asked` is set when it has come.
+async fn serve<E: Env>(
+    shared: Arc<Shared<E>>,
+    peers: Rc<Peers>,
+    visit: Visit<E::Socket>,
+    is_asked: Rc<Cell<bool>>,
+) {
+    let Visit { socket, peer, place: _place, .. } = visit;
     let Ok(mut stream) = shared.env.adopt(socket) else { return };
     let Ok(Ok(is_certified)) = timeout(HEADERS_TIME, shared.env.is_peer_certified(&mut stream)).await else {
         return;
     };
     let origin = access::Origin { peer, is_tls: shared.env.is_secure(&stream), is_certified };
-    let is_asked = Cell::new(false);
     let (shared, peers) = (&shared, &peers);
     let service = service_fn(|request: hyper::Request<Incoming>| {
         is_asked.set(true);
         Box::pin(async move {
-            let page = match is_over_limit {
-                true => Page::sentence(StatusCode::SERVICE_UNAVAILABLE, "All connections are in use."),
-                false => pages::answer(shared, peers, origin, &request).await,
-            };
+            let page = pages::answer(shared, peers, origin, &request).await;
             Ok::<_, Infallible>(page.into_response())
         })
     });

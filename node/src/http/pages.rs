@@ -123,10 +123,12 @@ pub async fn answer<E: Env, B: Body>(
     origin: access::Origin,
     request: &Request<B>,
 ) -> Page {
-    if let Err(refusal) = access::admit(shared, origin, request) {
+    let route = Route::of(shared, request.uri());
+    let is_probe = matches!(route, Some(Route::Live | Route::Ready));
+    if let Err(refusal) = access::admit(shared, origin, request, is_probe) {
         return refusal;
     }
-    let Some(route) = Route::of(shared, request.uri()) else {
+    let Some(route) = route else {
         let text = "There are /, /metrics, /live and /ready.";
         return Page::sentence(StatusCode::NOT_FOUND, text);
     };

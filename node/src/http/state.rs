@@ -13,7 +13,7 @@ pub const CONNECTIONS_MAX: usize = 64;
 pub struct Visit<S> {
     pub socket: S,
     pub peer: SocketAddr,
-    /// It is one too many, and is told so.
+    /// It is one too many, so an older one is closed.
     pub is_over_limit: bool,
     pub(super) place: Place,
 }
@@ -61,8 +61,8 @@ impl<S> Default for HttpHandle<S> {
 }
 
 impl<S> HttpHandle<S> {
-    /// Hands over a connection. Above [`CONNECTIONS_MAX`] as many again are told that there are too many; what comes beyond
-    /// is closed.
+    /// Hands over a connection. Above [`CONNECTIONS_MAX`] it takes the place of another. It is closed if as many again wait
+    /// for the thread.
     pub fn take(&self, socket: S, peer: SocketAddr) {
         let place = Place(self.open.clone());
         let others = self.open.fetch_add(1, Ordering::Relaxed);
@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn too_many_are_told_so_and_far_too_many_closed() {
+    fn too_many_are_marked_and_far_too_many_closed() {
         let handle = HttpHandle::default();
         let mut inbox = handle.inbox().expect("nobody has it yet");
         let peer = SocketAddr::from(([127, 0, 0, 1], 1));
