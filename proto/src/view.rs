@@ -237,7 +237,7 @@ impl ClusterView {
     /// Whether the loss of any one zone leaves a majority of the voters, and a copy of each slot's data that is not known to
     /// have failed. False where no zones are known.
     pub fn can_lose_a_zone(&self) -> bool {
-        let zones: BTreeSet<&str> = self.nodes.iter().map(|n| &*n.zone).filter(|z| !z.is_empty()).collect();
+        let zones = self.zones();
         let can_lose = |zone: &&str| {
             let is_left = |node: &NodeView| node.zone != **zone && node.health != Health::Failed;
             let voters = self.voters.iter().filter_map(|id| self.node(id)).filter(|n| is_left(n)).count();
@@ -246,6 +246,11 @@ impl ClusterView {
                 && owners.all(|owner| is_left(owner) || self.replicas_of(owner.id).any(is_left))
         };
         !zones.is_empty() && zones.iter().all(can_lose)
+    }
+    /// Those of failed nodes too.
+    #[doc(hidden)]
+    pub fn zones(&self) -> BTreeSet<&str> {
+        self.nodes.iter().map(|n| &*n.zone).filter(|z| !z.is_empty()).collect()
     }
     pub fn slots_assigned(&self) -> usize {
         self.nodes.iter().map(NodeView::slot_count).sum()

@@ -8,6 +8,9 @@ use Kind::{Counter as C, Gauge as G};
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 
+/// Those of LATENCY HISTOGRAM, from a microsecond to 8 s.
+const LATENCY_BUCKETS: u32 = 24;
+
 /// What Prometheus takes a metric for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
@@ -451,12 +454,14 @@ impl Metrics {
         }
     }
 
-    /// Adds how often a command took at most so many microseconds: ascending, each count with those before it.
+    /// Adds how often a command took at most so many microseconds: ascending, each count with those before it. Prometheus sums
+    /// histograms bucket by bucket, so all have the same buckets.
     pub fn add_latencies(&mut self, command: &str, steps: &[(u64, u64)], sum_us: u64) {
         let (name, from) = ("commands_latencies_usec", "LATENCY HISTOGRAM");
-        let count = steps.last().map_or(0, |(_, count)| *count);
-        let steps = steps.iter().map(|(us, count)| (us.to_string(), *count));
-        for (limit, count) in steps.chain([("+Inf".to_string(), count)]) {
+        let up_to = |limit: u64| steps.iter().rfind(|(us, _)| *us <= limit).map_or(0, |(_, count)| *count);
+        let limits = (0..LATENCY_BUCKETS).map(|doublings| (1024 << doublings) / 1000);
+        let (buckets, count) = (limits.map(|us: u64| (us.to_string(), up_to(us))), up_to(u64::MAX));
+        for (limit, count) in buckets.chain([("+Inf".to_string(), count)]) {
             let labels = [("cmd", command), ("le", limit.as_str())];
             self.add_part(name, "_bucket", Kind::Histogram, from, &labels, count);
         }
@@ -573,7 +578,9 @@ mod tests {
             r#"redis_latency_percentiles_usec{cmd="get",quantile="99.9"} 7.5"#,
             r#"redis_latency_percentiles_usec_sum{cmd="get"} 2000000"#,
             r#"redis_latency_percentiles_usec_count{cmd="get"} 4"#,
+            r#"redis_commands_latencies_usec_bucket{cmd="get",le="2"} 2"#,
             r#"redis_commands_latencies_usec_bucket{cmd="get",le="4"} 3"#,
+            r#"redis_commands_latencies_usec_bucket{cmd="get",le="8589934"} 3"#,
             r#"redis_commands_latencies_usec_bucket{cmd="get",le="+Inf"} 3"#,
             r#"redis_db_keys{db="db0"} 0"#,
             r#"redis_db_keys{db="db1"} 9"#,

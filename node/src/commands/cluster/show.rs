@@ -21,10 +21,12 @@ pub fn info<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 
 /// What CLUSTER INFO answers.
 pub fn info_text<E: Env>(shared: &Shared<E>, view: &ClusterView) -> String {
-    const USUAL_BYTES: usize = 672;
+    const USUAL_BYTES: usize = 768;
     let status = shared.control.status().clone();
     let yes_or_no = |is| if is { &"yes" } else { &"no" };
     let level = view.lowest_level_of_all();
+    let settings = shared.settings();
+    let replicas = if settings.cluster_seeds.is_empty() { 0 } else { settings.cluster_replicas };
     let lines: [(&str, &dyn Display); _] = [
         ("cluster_state", if view.is_ok { &"ok" } else { &"fail" }),
         ("cluster_slots_assigned", &view.slots_assigned()),
@@ -47,6 +49,9 @@ pub fn info_text<E: Env>(shared: &Shared<E>, view: &ClusterView) -> String {
         ("cluster_feature_level", &FeatureLevel::number(level)),
         ("cluster_guests", &view.guests.len()),
         ("cluster_unserved_shards", &status.unserved.len()),
+        ("cluster_replicas_missing", &replicas_missing(view, replicas)),
+        ("cluster_zones", &view.zones().len()),
+        ("cluster_shards_in_one_zone", &shards_in_one_zone(view)),
     ];
     let mut text = String::with_capacity(USUAL_BYTES);
     for (name, value) in lines {
@@ -63,6 +68,28 @@ pub fn info_text<E: Env>(shared: &Shared<E>, view: &ClusterView) -> String {
         let _ = write!(text, "cluster_guest_{i}:{}\r\n", refused::guest(view, guest));
     }
     text
+}
+
+/// Those that do not answer, and those that a shard with slots lacks to have as many as are `wanted`.
+fn replicas_missing(view: &ClusterView, wanted: usize) -> usize {
+    let missing = |primary: &NodeView| {
+        let online = view.replicas_of(primary.id).filter(|replica| replica.health == Health::Online).count();
+        view.replicas_of(primary.id).count().max(wanted) - online
+    };
+    view.nodes.iter().filter(|node| node.serves_slots()).map(missing).sum()
+}
+
+/// Shards with slots and replicas, all of whose copies are in the same zone.
+fn shards_in_one_zone(view: &ClusterView) -> usize {
+    let is_in_one_zone = |primary: &&NodeView| {
+        let mut replicas = view.replicas_of(primary.id).peekable();
+        replicas.peek().is_some() && replicas.all(|replica| replica.zone == primary.zone)
+    };
+    view.nodes
+        .iter()
+        .filter(|node| node.serves_slots() && !node.zone.is_empty())
+        .filter(is_in_one_zone)
+        .count()
 }
 
 /// The line of a node, as CLUSTER NODES shows it and tools parse it.
