@@ -9,6 +9,7 @@ x-node: &node
   command: >-
     --cluster-enabled yes --cluster-seeds shoal --cluster-shards 3 --cluster-replicas 1 --cluster-node-timeout 5000
     --cluster-share-users-and-functions yes --appendonly yes --maxmemory 75% --router-port 6380 --http-port 9121
+    --http-bind "*" "-::*"
   environment:
     SHOAL_PASSWORD: ${SHOAL_PASSWORD:?the password for clients}
     SHOAL_CLUSTER_SECRET: ${SHOAL_CLUSTER_SECRET:?the secret that nodes share}
@@ -30,8 +31,8 @@ services:
   node-1:
     <<: *node
     volumes: ["node-1:/var/lib/shoal"]
-    # The router: clients on the host need not reach the other containers.
-    ports: ["127.0.0.1:6379:6380"]
+    # The router, so that clients on the host need not reach the other containers, and the page with charts.
+    ports: ["127.0.0.1:6379:6380", "127.0.0.1:9121:9121"]
   node-2:
     <<: *node
     volumes: ["node-2:/var/lib/shoal"]
