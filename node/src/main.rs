@@ -44,7 +44,7 @@ fn main() -> ExitCode {
             return ExitCode::SUCCESS;
         }
         Some("-h" | "--help") => {
-            println!("{}", manual::USAGE);
+            println!("{}", manual::help());
             return ExitCode::SUCCESS;
         }
         Some("--print") => return print(args.get(1).map_or("", String::as_str)),
@@ -55,13 +55,22 @@ fn main() -> ExitCode {
         let mut text = Vec::new();
         std::io::stdin().read_to_end(&mut text).map(|_| from_bytes(&plain(&text)))
     };
-    let config = match load_args(&args, &read_files, &mut stdin) {
+    let is_check = args.first().is_some_and(|first| first == "--check-config");
+    let config = match load_args(&args[usize::from(is_check)..], &read_files, &mut stdin) {
         Ok(config) => config.with_release(release),
         Err(error) => {
             eprintln!("{error}");
             return ExitCode::FAILURE;
         }
     };
+    let dir = config.get("dir");
+    if let Err(error) = std::env::set_current_dir(dir) {
+        eprintln!("Can't chdir to '{dir}': {error}");
+        return ExitCode::FAILURE;
+    }
+    if is_check {
+        return check(config);
+    }
     let is_titled = config.get("set-proc-title") == "yes";
     // SAFETY: there is no other thread yet, and the arguments have been read.
     let title = if is_titled { unsafe { Place::claim() } } else { None };
@@ -79,6 +88,20 @@ fn print(what: &str) -> ExitCode {
     ExitCode::SUCCESS
 }
 
+fn check(config: node::Config) -> ExitCode {
+    match node::node::check(Real::new(Arc::new(RealDisk::new("."))), config) {
+        Ok(warnings) => {
+            warnings.iter().for_each(|text| eprintln!("{text}"));
+            println!("The configuration is valid.");
+            ExitCode::SUCCESS
+        }
+        Err(error) => {
+            eprintln!("{error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
 fn local_cluster(args: &[String]) -> ExitCode {
     match node::local_cluster::run_with(args) {
         Ok(()) => ExitCode::SUCCESS,
@@ -90,11 +113,6 @@ fn local_cluster(args: &[String]) -> ExitCode {
 }
 
 fn serve(mut config: node::Config, program: String, title: Option<Place>) -> ExitCode {
-    let dir = config.get("dir").to_string();
-    if let Err(error) = std::env::set_current_dir(&dir) {
-        eprintln!("Can't chdir to '{dir}': {error}");
-        return ExitCode::FAILURE;
-    }
     let is_supervised = ["systemd", "auto"].contains(&config.get("supervised"));
     let supervisor = std::env::var_os("NOTIFY_SOCKET").filter(|_| is_supervised);
     if config.get("daemonize") == "yes"

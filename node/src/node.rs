@@ -15,6 +15,7 @@ use crate::replica::state::ReplicationState;
 use crate::sentinel::state::SentinelState;
 use crate::shared::tallies::Tally;
 use crate::shared::{Counters, Shared, State};
+use crate::tls::TlsSettings;
 use crate::worker::Worker;
 use crate::worker::host::HostFns;
 use crate::writes::{WithRegions, Writes};
@@ -44,6 +45,20 @@ pub fn run_real(
     signals: tokio::sync::mpsc::UnboundedReceiver<EndSignal>,
 ) -> std::pin::Pin<Box<dyn Future<Output = Result<(), String>>>> {
     Box::pin(run_until(env, config, signals))
+}
+
+/// Does what a start does with the configuration, and neither listens nor touches data. Returns the warnings of a start.
+#[doc(hidden)]
+pub fn check(env: crate::Real, mut config: Config) -> Result<Vec<String>, String> {
+    config.set_memory_limit(crate::memory::process::limit_bytes(&env));
+    if TlsSettings::is_wanted(&config) {
+        env.load_tls(&TlsSettings::from(&config)).map_err(|why| format!("Failed to configure TLS: {why}"))?;
+    }
+    let settings = NodeSettings::from(&config);
+    let shared = build(env, config, settings, 1).0;
+    crate::acl::change::load_at_start(&shared)?;
+    let warnings = crate::config::traps::warnings(&shared.config(), &shared.users.default_user());
+    Ok(warnings.iter().map(ToString::to_string).collect())
 }
 
 /// A request from outside to end.

@@ -25,7 +25,12 @@ fn it_tells_its_version_and_how_it_is_called() {
     assert!(version.starts_with("Redis server v=8.8.0 sha="), "{version}");
     assert!(version.contains(&format!("(Shoal {})", env!("CARGO_PKG_VERSION"))), "{version}");
     assert!(version.contains(" commit=") && version.ends_with(" feature-level=5\n"), "{version}");
-    assert!(run(&["--help"]).stdout.starts_with(b"Usage: shoal-server"));
+    let help = String::from_utf8(run(&["--help"]).stdout).unwrap();
+    let (usage, options) = help.split_once("\nOptions:").unwrap();
+    assert!(usage.starts_with("Usage: shoal-server"));
+    for option in usage.split([' ', '[', '\n']).filter(|word| word.starts_with("--")) {
+        assert!(["--directive", "--port"].contains(&option) || options.contains(option), "{option}");
+    }
 }
 
 #[test]
@@ -41,6 +46,32 @@ fn a_wrong_directive_ends_the_start() {
     let output = run(&["--no-such-directive", "1"]);
     assert!(!output.status.success());
     assert!(String::from_utf8_lossy(&output.stderr).contains("no-such-directive"));
+}
+
+#[test]
+fn a_configuration_is_checked_without_a_start() {
+    let folder = std::env::temp_dir().join(format!("shoal-check-{}", std::process::id()));
+    std::fs::create_dir(&folder).unwrap();
+    let (file, taken) = (folder.join("shoal.conf"), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let check = |lines: &str| {
+        let port = taken.local_addr().unwrap().port();
+        std::fs::write(&file, format!("dir {}\nport {port}\n{lines}", folder.display())).unwrap();
+        run(&["--check-config", file.to_str().unwrap(), "--appendonly", "yes"])
+    };
+    let valid = check("cluster-enabled yes\nlogfile log\nuser reader on >secret +@read");
+    assert_eq!((valid.status.code(), &valid.stdout[..]), (Some(0), &b"The configuration is valid.\n"[..]));
+    assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 1, "it has written a file");
+    for (lines, cause) in [
+        ("maxmemroy 1gb", "maxmemroy"),
+        ("user reader on +@nonsense", "nonsense"),
+        ("aclfile missing.acl", "missing.acl"),
+        ("tls-port 1\ntls-cert-file missing.crt\ntls-key-file missing.key\ntls-auth-clients no", "missing."),
+    ] {
+        let wrong = check(lines);
+        let said = String::from_utf8_lossy(&wrong.stderr);
+        assert!(wrong.status.code() == Some(1) && said.contains(cause), "{lines}: {said}");
+    }
+    std::fs::remove_dir_all(&folder).unwrap();
 }
 
 #[test]

@@ -6,6 +6,7 @@ use super::{Change, DIRECTIVES, Directive, Kind};
 /// How `shoal-server` may be called.
 pub const USAGE: &str = "\
 Usage: shoal-server [/path/to/shoal.conf] [--directive value ...] [-]
+       shoal-server --check-config [/path/to/shoal.conf] [--directive value ...] [-]
        shoal-server --local-cluster NODES [--directive value ...]
        shoal-server --local-cluster NODES+NODES [--local-region-lag MS] [--directive value ...]
        shoal-server --print config|manual|commands|directives|bash|zsh|fish
@@ -124,16 +125,16 @@ fn page() -> String {
         ".TH SHOAL\\-SERVER 1 \"\" \"Shoal {}\"\n\
          .SH NAME\nshoal\\-server \\- in\\-memory database that speaks the Redis protocol\n\
          .SH SYNOPSIS\n.nf\n{}\n.fi\n\
-         .SH DESCRIPTION\n\
-         Reads a configuration file, then directives as options, and more lines from the standard input if the last argument is \\-.\n\
-         .SH OPTIONS\n\
-         .TP\n\\fB\\-\\-local\\-cluster\\fR \\fINODES\\fR\nStarts a cluster on this machine, for a trial. Ctrl\\-C ends it. 3+3 starts two clusters as regions.\n\
-         .TP\n\\fB\\-\\-local\\-region\\-lag\\fR \\fIMS\\fR\nDelays what such regions send each other.\n\
-         .TP\n\\fB\\-\\-print\\fR \\fIWHAT\\fR\nPrints a sample configuration, this page (as roff), all commands or directives (as Markdown), or completions for a shell.\n\
-         .SH DIRECTIVES\n",
+         .SH DESCRIPTION\n{}\n\
+         .SH OPTIONS\n",
         env!("CARGO_PKG_VERSION"),
         escaped(USAGE),
+        escaped(DESCRIPTION),
     );
+    for (name, value, doc) in OPTIONS {
+        text.push_str(&format!(".TP\n\\fB\\-\\-{}\\fR \\fI{value}\\fR\n{}\n", escaped(name), escaped(doc)));
+    }
+    text.push_str(".SH DIRECTIVES\n");
     for d in directives(true) {
         let (doc, values) = (escaped(d.doc), escaped(&values(&d.kind)));
         let hint = if values.is_empty() { values } else { format!(" Values: {values}.") };
@@ -144,17 +145,48 @@ fn page() -> String {
     text
 }
 
-const OPTIONS: [(&str, &str); 5] = [
-    ("local-cluster", "Start a cluster on this machine."),
-    ("local-region-lag", "Delay what the regions on this machine send each other."),
-    ("print", "Print a sample configuration, the manual page, a reference or completions."),
-    ("version", "Print the version."),
-    ("help", "Print how to call the server."),
+/// The name of each option, what follows it, and its text.
+const OPTIONS: [(&str, &str, &str); 6] = [
+    (
+        "check-config",
+        "",
+        "Check the configuration, its users and its certificates, and exit without starting.",
+    ),
+    (
+        "local-cluster",
+        "NODES",
+        "Start a cluster on this machine, for a trial. 3+3 starts two regions. Ctrl-C ends it.",
+    ),
+    ("local-region-lag", "MS", "Delay what the regions on this machine send each other."),
+    (
+        "print",
+        "WHAT",
+        "Print a sample configuration, the manual page, a reference, or completions for a shell.",
+    ),
+    ("version", "", "Print the version."),
+    ("help", "", "Print how to call the server."),
 ];
+
+const DESCRIPTION: &str = "\
+The server reads a configuration file, as redis-server does. Each directive is also an option, such as --port 6380, and
+counts after the file. With - as the last argument it reads more lines from the standard input.";
+
+/// What `--help` prints.
+#[doc(hidden)]
+pub fn help() -> String {
+    let mut text = format!("{USAGE}\n\n{DESCRIPTION}\n\nOptions:\n");
+    for (name, value, doc) in OPTIONS {
+        text.push_str(&format!("  --{:22}{doc}\n", format!("{name} {value}")));
+    }
+    text + "\nshoal-server --print directives explains all directives."
+}
 
 /// Names and texts of all options.
 fn options() -> impl Iterator<Item = (&'static str, &'static str)> {
-    OPTIONS.into_iter().chain(directives(true).into_iter().map(|d| (d.name, d.doc)))
+    OPTIONS
+        .into_iter()
+        .map(|(name, _, doc)| (name, doc))
+        .chain(directives(true).into_iter().map(|d| (d.name, d.doc)))
 }
 
 fn bash() -> String {
