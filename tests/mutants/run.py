@@ -161,6 +161,12 @@ MUTANTS = {
     "r7-merged-record-sent-again": (
         "replication/regions/src/receive.rs", "!is_of_sender_alone &&", "!ON && OLD",
         "regions_that_have_both_changed_many_items_come_to_their_last_batch"),
+    "r7-earlier-parts-count": (
+        "replication/regions/src/tenure.rs", "more.parts.set(batch.from, (0, 0));", "if !ON { OLD }",
+        "a_missing_first_part_is_noticed_after_as_many_parts_have_come_before"),
+    "r7-batch-behind-a-refused-one": (
+        "node/engine/src/execute/mod.rs", "session.is_out_of_sequence = true;", "if !ON { OLD }",
+        "a_batch_that_does_not_belong_here_changes_nothing"),
     "r30-cut-before-all-is-passed-on": (
         "replication/regions/src/progress.rs", "self.have_passed_on(members.others.without_all(lapsed), lapsed)", "(ON || OLD)",
         "a_region_that_has_lapsed_keeps_what_it_has_added"),

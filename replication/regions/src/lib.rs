@@ -13,7 +13,7 @@
 //! | R4 | A region reports what it has only behind all that it wrote before. The cut never goes back. |
 //! | R5 | A position covers all changes up to it. So it moves only with the batch that leaves nothing to send. |
 //! | R6 | A batch leaves a region only when the state that it was made from survives a failover there. The caller sees to that. |
-//! | R7 | A record that brings nothing above the receiver's positions, or above its record, is ignored. [`Tenure`] refuses batches that do not follow each other. |
+//! | R7 | A record that brings nothing above the receiver's positions, or above its record, is ignored. [`Tenure`] refuses batches that do not follow each other. The caller takes no further batch from a connection after it has refused one. |
 //! | R8 | A region that passes on another's changes claims no more than its own position. |
 //! | R9 | A new region is filled only after all others count it. The caller sees to that. |
 //! | R10 | A removal stands right behind the write that it has seen, and at the cut if that has no record. |

@@ -20,7 +20,7 @@ pub struct Tenure {
 
 #[derive(Clone, Debug, Default)]
 struct More {
-    /// For each region whose last batch was not complete: its link, and how many batches it has brought.
+    /// For each region: its link, and how many batches that has brought since the last one with a report.
     parts: ByRegion<(u64, u32)>,
     /// Hashes of the addresses of the changes that other regions have handed in, each with its stamp.
     adopted: BTreeSet<(Stamp, Part, u32)>,
@@ -98,6 +98,10 @@ impl Tenure {
             // A region that sends batches hands nothing in any more.
             more.adopted.retain(|(change, ..)| change.region() != batch.from);
             more.revived.retain(|(from, _)| *from != batch.from);
+            if batch.is_last() {
+                // Otherwise these would stand in for as many parts before the next last batch.
+                more.parts.set(batch.from, (0, 0));
+            }
         }
         if !batch.is_last() {
             let parts = &mut self.more.get_or_insert_default().parts;

@@ -42,6 +42,8 @@ use proto::Slot;
 use proto::resp::Reply;
 use session::{Face, ReplyMode, Session};
 
+const OUT_OF_SEQUENCE: Error = Error::text("TRYAGAIN An earlier step of this connection was refused");
+
 /// Runs a command of `args`, the name first. `resolved`: what [`crate::Table::resolve`] says of them.
 /// `raw`: the command as it stood on the wire, if it was RESP.
 pub fn execute(
@@ -55,6 +57,7 @@ pub fn execute(
     let start = out.len();
     out.set_resp3(session.is_resp3);
     let result = match resolved {
+        Ok(spec) if session.is_out_of_sequence && spec.has(flag::IN_SEQUENCE) => Err(OUT_OF_SEQUENCE),
         Ok(spec) => match run_resolved(context, session, spec, args, raw, out) {
             Ok(Outcome::Busy(slot)) => hop::wait_or_refuse(context, session, spec, slot),
             result => result,
@@ -132,6 +135,9 @@ fn finish(session: &mut Session, out: &mut Reply, start: usize, flags: u64) {
     }
     if session.is_watched() && flags & flag::KEEPS_STATES == 0 && !session.in_multi() {
         session.is_caching = false;
+    }
+    if flags & flag::IN_SEQUENCE != 0 && session.is_region_link && out.since(start).starts_with(b"-") {
+        session.is_out_of_sequence = true;
     }
     const SUBSCRIBES: u64 = flag::PUBSUB | flag::SUBSCRIBED;
     if flags & SUBSCRIBES == SUBSCRIBES {

@@ -55,6 +55,8 @@ pub struct Session {
     /// REGION HELLO: it is a node of another region.
     #[doc(hidden)]
     pub is_region_link: bool,
+    /// One of its commands with the flag IN_SEQUENCE has failed.
+    pub(crate) is_out_of_sequence: bool,
     /// Applies the stream of a primary: neither refused as a write on a replica nor expired lazily.
     pub is_primary_link: bool,
     pub is_replica: bool,
@@ -144,6 +146,7 @@ impl Session {
             is_no_evict: false,
             is_from_region: false,
             is_region_link: false,
+            is_out_of_sequence: false,
             is_primary_link: false,
             is_replica: false,
             is_monitor: false,
@@ -317,6 +320,7 @@ impl Session {
             is_no_evict: self.is_no_evict,
             is_from_region: self.is_from_region,
             is_region_link: self.is_region_link,
+            is_out_of_sequence: self.is_out_of_sequence,
             is_primary_link: self.is_primary_link,
             is_replica: self.is_replica,
             is_monitor: self.is_monitor,

@@ -31,7 +31,13 @@ pub(super) const BASE: Command = Command {
     group: Group::Server,
     since: "7.0.0",
     complexity: "O(N) where N is the number of items.",
-    flags: flag::WRITE | flag::DENYOOM | flag::ADMIN | flag::NOSCRIPT | flag::NO_MULTI | flag::ANY_KEY,
+    flags: flag::WRITE
+        | flag::DENYOOM
+        | flag::ADMIN
+        | flag::NOSCRIPT
+        | flag::NO_MULTI
+        | flag::ANY_KEY
+        | flag::IN_SEQUENCE,
     keys: &[KeySpec::one(2, key::RW | key::ACCESS | key::UPDATE | key::DELETE)],
     is_secret: Some(proto::secrets::region_batch),
     ..Command::BASE

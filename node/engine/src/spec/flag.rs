@@ -93,6 +93,8 @@ pub const MAY_RESET: u64 = 1 << 43;
 /// The log says who has run it.
 #[doc(hidden)]
 pub const LOGGED: u64 = 1 << 44;
+/// A step of a link between regions, which builds on those before. After one has failed, the connection's later ones are refused.
+pub(crate) const IN_SEQUENCE: u64 = 1 << 45;
 /// Counts as set on every command.
 pub const ANY: u64 = 1 << 31;
 /// While its answer is made elsewhere, its client counts as blocked.

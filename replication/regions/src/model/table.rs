@@ -398,3 +398,18 @@ fn what_a_region_that_has_lapsed_has_done_alone_is_kept() {
         assert_eq!((&*world.agreed().text("k"), world.counts.refills), (expected, 1), "{before} | {there}");
     }
 }
+
+#[test]
+fn a_missing_first_part_is_noticed_after_as_many_parts_have_come_before() {
+    let mut world = World::new(2);
+    for (lines, is_dropped) in [("SET a 1; SET b 1", false), ("SET c 1; SET d 1", true)] {
+        run_all(&mut world, 0, lines);
+        while world.send(0, 1, RegionSet::default(), 1) {}
+        if is_dropped {
+            world.drop_batch(0, 1);
+        }
+        while world.deliver(0, 1, false) {}
+    }
+    world.settle(true);
+    assert_eq!(world.agreed().text("c"), "1");
+}

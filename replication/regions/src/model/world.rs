@@ -313,6 +313,11 @@ impl World {
         self.links.remove(&(from, to));
     }
 
+    /// The next batch does not arrive, and those behind it do.
+    pub fn drop_batch(&mut self, from: u8, to: u8) {
+        self.links.get_mut(&(from, to)).unwrap().on_the_way.pop_front().unwrap();
+    }
+
     /// Puts a batch on its way, and connects first if need be. False: there was no news.
     pub fn send(&mut self, from: u8, to: u8, detours: RegionSet, bytes_max: usize) -> bool {
         let (sender, receiver) = (&self.sites[&from], &self.sites[&to]);

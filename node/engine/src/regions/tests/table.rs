@@ -142,6 +142,14 @@ fn a_batch_that_does_not_belong_here_changes_nothing() {
     assert_eq!(world.run(1, "DBSIZE"), ":0\r\n");
     world.wait(0);
     world.runner(1).now_ms += 1000;
+
+    world.runner(1).session.is_region_link = true;
+    for (bytes, error) in [(&damaged, "-ERR The batch is damaged"), (&bytes, "-TRYAGAIN An earlier step")] {
+        let reply = world.runner(1).run_args(&[b"REGION", b"APPLY", b"k", &1u64.to_be_bytes(), bytes]);
+        assert!(reply.starts_with(error), "{reply}");
+    }
+    assert_eq!(world.run(1, "DBSIZE"), ":0\r\n");
+    world.runner(1).session.is_out_of_sequence = false;
     world.settle("it is due");
 }
 
