@@ -14,6 +14,8 @@ pub mod interactive;
 pub mod manual;
 pub mod options;
 pub mod password;
+#[doc(hidden)]
+pub mod program;
 pub mod region;
 pub mod script;
 pub mod tls;

@@ -1,0 +1,168 @@
+//! The program: reads the command line, and runs what it asks for.
+
+use crate::cluster;
+use crate::format::{Style, format};
+use crate::graph;
+use crate::interactive::{self, Session};
+use crate::manual;
+use crate::options::Options;
+use crate::region;
+use crate::script::{self, End};
+use clap::{CommandFactory, FromArgMatches};
+use std::io::{IsTerminal, Read, Write};
+use std::path::Path;
+use std::process::ExitCode;
+use std::time::Duration;
+
+const ERROR_REPLY: u8 = 1;
+const BAD_USAGE: u8 = 2;
+const NO_CONNECTION: u8 = 3;
+
+/// Runs `shoal-cli`. `commit` is that of the build, or empty.
+pub fn run(commit: &'static str) -> ExitCode {
+    let options = parse_options(commit);
+    if let Some(what) = options.print {
+        // A reader that closes the pipe early has what it wanted.
+        let _ = std::io::stdout().write_all(&manual::text(what));
+        return ExitCode::SUCCESS;
+    }
+    if options.administration().is_none()
+        && let Some(word) = options.unknown()
+    {
+        eprintln!("Unrecognized option or bad number of args for: '{word}'");
+        return ExitCode::from(BAD_USAGE);
+    }
+    let login = match options.login() {
+        Ok(login) => login,
+        Err(error) => {
+            eprintln!("{error}");
+            return ExitCode::from(BAD_USAGE);
+        }
+    };
+    let mode = cluster::Mode { is_json: options.json, is_dry_run: false };
+    let of_cluster = options.administration().map(|words| cluster::run(words, mode, &login));
+    let of_region =
+        || options.region_tool().map(|words| region::run(words, mode, &options.address(), &login));
+    let of_graph = || options.graph_tool().map(|words| graph::run(words, mode, &options.address(), &login));
+    if let Some(result) = of_cluster.or_else(of_region).or_else(of_graph) {
+        return match result {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(error) => {
+                eprintln!("{error}");
+                ExitCode::from(error.code())
+            }
+        };
+    }
+    let style = options.style(std::io::stdout().is_terminal());
+    let mut session = Session::new(options.address(), login, options.is_cluster);
+    let mut command: Vec<Vec<u8>> = options.command.iter().map(|w| w.clone().into_bytes()).collect();
+    if let Some(path) = &options.eval {
+        if options.ldb || options.ldb_sync {
+            return debug(path, &options, style);
+        }
+        command = match script::command(path, &options.command) {
+            Ok(command) => command,
+            Err(error) => {
+                eprintln!("{error}");
+                return ExitCode::from(BAD_USAGE);
+            }
+        };
+    }
+    if options.is_last_from_stdin {
+        let mut last = Vec::new();
+        if let Err(error) = std::io::stdin().read_to_end(&mut last) {
+            eprintln!("The standard input cannot be read: {error}");
+            return ExitCode::from(BAD_USAGE);
+        }
+        command.push(last);
+    }
+    if !command.is_empty() {
+        return one_shot(&mut session, &command, &options, style);
+    }
+    if std::io::stdin().is_terminal() {
+        return ExitCode::from(interactive::run(session, style) as u8);
+    }
+    from_stdin(&mut session, style)
+}
+
+/// Debugs a script; when it has ended, commands are read as without one.
+fn debug(path: &Path, options: &Options, style: Style) -> ExitCode {
+    let login = match options.login() {
+        Ok(login) => login,
+        Err(error) => {
+            eprintln!("{error}");
+            return ExitCode::from(BAD_USAGE);
+        }
+    };
+    let target = (&options.address(), &login);
+    match script::debug(target, (path, &options.command), options.ldb_sync, style) {
+        Ok(End::Quit) | Ok(End::Restart) => ExitCode::SUCCESS,
+        Ok(End::Refused) => ExitCode::from(ERROR_REPLY),
+        Ok(End::Answered { is_error }) => {
+            let mut session = Session::new(options.address(), login, options.is_cluster);
+            if std::io::stdin().is_terminal() {
+                return ExitCode::from(interactive::run(session, style) as u8);
+            }
+            match from_stdin(&mut session, style) {
+                ExitCode::SUCCESS if is_error => ExitCode::from(ERROR_REPLY),
+                code => code,
+            }
+        }
+        Err(error) => {
+            eprintln!("{error}");
+            ExitCode::from(NO_CONNECTION)
+        }
+    }
+}
+
+fn one_shot(session: &mut Session, command: &[Vec<u8>], options: &Options, style: Style) -> ExitCode {
+    let mut code = 0;
+    for round in 0..options.repeat {
+        if round > 0 && options.interval_s > 0.0 {
+            std::thread::sleep(Duration::from_secs_f64(options.interval_s));
+        }
+        code = print_reply(session, command, style);
+        if code == NO_CONNECTION {
+            break;
+        }
+    }
+    ExitCode::from(code)
+}
+
+/// A command per line; the exit code is that of the last one that failed.
+fn from_stdin(session: &mut Session, style: Style) -> ExitCode {
+    let mut code = 0;
+    for line in std::io::stdin().lines() {
+        let Ok(line) = line else { return ExitCode::from(BAD_USAGE) };
+        let Some(words) = proto::resp::split_inline(line.as_bytes()) else {
+            eprintln!("Invalid argument(s): a quote is not closed: {line}");
+            code = BAD_USAGE;
+            continue;
+        };
+        if !words.is_empty() {
+            code = code.max(print_reply(session, &words, style));
+        }
+    }
+    ExitCode::from(code)
+}
+
+fn print_reply(session: &mut Session, command: &[Vec<u8>], style: Style) -> u8 {
+    match session.call(command, &mut |text| eprintln!("{text}")) {
+        Ok(value) => {
+            let written = std::io::stdout().write_all(&format(&value, style));
+            if written.is_err() || value.is_error() { ERROR_REPLY } else { 0 }
+        }
+        Err(error) => {
+            eprintln!("{error}");
+            NO_CONNECTION
+        }
+    }
+}
+
+/// Reads the command line. Its `--version` names the commit too.
+fn parse_options(commit: &'static str) -> Options {
+    let release = proto::Release::of_commit(commit);
+    let version: &str = format!("{} (commit {})", release.version(), release.commit()).leak();
+    let matches = Options::command().version(version).get_matches();
+    Options::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
+}
