@@ -60,6 +60,23 @@ fn add_section(name: &str, command: &clap::Command, page: &mut Vec<u8>) {
 mod tests {
     use super::*;
 
+    /// The commands, options and arguments at and below `command` that have no text.
+    fn without_text(command: &clap::Command) -> Vec<String> {
+        let is_blank =
+            |text: Option<&clap::builder::StyledStr>| text.is_none_or(|t| t.to_string().is_empty());
+        let name = command.get_name();
+        let own = is_blank(command.get_about()).then(|| name.to_string());
+        let arguments = command.get_arguments().filter(|argument| is_blank(argument.get_help()));
+        let arguments = arguments.map(|argument| format!("{name}: {}", argument.get_id()));
+        own.into_iter().chain(arguments).chain(command.get_subcommands().flat_map(without_text)).collect()
+    }
+
+    #[test]
+    fn each_command_option_and_argument_has_its_text() {
+        let all = [Options::command(), cluster::declaration(), region::declaration(), graph::declaration()];
+        assert_eq!(all.iter().flat_map(without_text).collect::<Vec<_>>(), [""; 0]);
+    }
+
     #[test]
     fn each_option_is_on_the_page_and_in_completions() {
         let command = Options::command();

@@ -91,6 +91,7 @@ impl From<ClientError> for AdminError {
 
 pub(crate) type Result<T> = std::result::Result<T, AdminError>;
 
+/// Forms, inspects and changes a cluster.
 #[derive(Parser)]
 #[command(name = "shoal-cli cluster")]
 struct Args {
@@ -108,6 +109,7 @@ struct Args {
 enum Sub {
     /// Forms a cluster of empty nodes.
     Create {
+        /// The empty nodes, primaries and replicas alike.
         #[arg(required = true, value_parser = address, value_name = "HOST:PORT")]
         nodes: Vec<Address>,
         /// Replicas per primary.
@@ -195,6 +197,7 @@ enum Sub {
         /// Number of slots.
         #[arg(long)]
         slots: usize,
+        /// Do not ask.
         #[arg(long)]
         yes: bool,
     },
@@ -294,6 +297,7 @@ enum Sub {
         /// Any node of the cluster.
         #[arg(value_parser = address, value_name = "HOST:PORT")]
         node: Address,
+        /// Add it as a replica.
         #[arg(long)]
         replica: bool,
         /// Id of the primary to follow; else the one with the fewest replicas.
@@ -305,6 +309,7 @@ enum Sub {
         /// Any node of the cluster.
         #[arg(value_parser = address, value_name = "HOST:PORT")]
         node: Address,
+        /// Id of the node to remove, or the beginning of it.
         id: String,
     },
     /// Lets the cluster move all roles away from a node or a zone, and waits until it holds nothing any more.

@@ -15,6 +15,7 @@ use std::time::Duration;
 /// What is made even.
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum By {
+    /// Number of slots.
     Slots,
     /// Bytes of the keys.
     Memory,

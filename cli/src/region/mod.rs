@@ -32,6 +32,7 @@ struct Args {
 enum Sub {
     /// Makes this cluster or server the first region. Its data stay.
     Create {
+        /// The name of the region.
         name: String,
         #[command(flatten)]
         at: At,
@@ -82,7 +83,9 @@ enum Sub {
     ///
     /// Nothing is set unless all regions answer.
     Set {
+        /// The name of the directive.
         directive: String,
+        /// Its new value.
         value: String,
         #[command(flatten)]
         at: At,
@@ -91,18 +94,21 @@ enum Sub {
     },
     /// Gives up a region that is lost for good.
     Forget {
+        /// The name of the lost region.
         name: String,
         #[command(flatten)]
         at: At,
     },
     /// Stops sending to another region. That region goes on sending.
     Pause {
+        /// The name of the other region.
         name: String,
         #[command(flatten)]
         at: At,
     },
     /// Sends to a paused region again. With its own name, a copy asks to speak for its region.
     Resume {
+        /// The name of the paused region, or that of this one.
         name: String,
         #[command(flatten)]
         at: At,
