@@ -1,13 +1,16 @@
 //! A connection to a node, and one to a cluster that follows redirects.
 
+use crate::link::Link;
 use crate::tls::{Stream, Tls};
 use proto::resp::{Refusal, Value, decode, encode_command};
 use std::fmt;
 use std::io::{Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
+use std::os::unix::net::UnixStream;
+use std::sync::OnceLock;
 use std::time::Duration;
 
-/// Where a node is reached.
+/// Where a node is reached. A Unix socket has its path as the host, with a slash in it, and port 0.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Address {
     pub host: String,
@@ -22,11 +25,27 @@ impl Address {
         (!host.is_empty()).then_some(())?;
         Some(Address { host: host.to_string(), port: port.parse().ok()? })
     }
+
+    pub(crate) fn of_socket(path: &str) -> Address {
+        Address { host: if path.contains('/') { path.into() } else { format!("./{path}") }, port: 0 }
+    }
+
+    /// The path, if this is a Unix socket.
+    pub(crate) fn socket(&self) -> Option<&str> {
+        (self.port == 0 && self.host.contains('/')).then_some(&self.host)
+    }
+
+    /// Where this node has its TCP ports.
+    pub(crate) fn tcp_host(&self) -> &str {
+        if self.socket().is_some() { "127.0.0.1" } else { &self.host }
+    }
 }
 
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.host.contains(':') {
+        if let Some(path) = self.socket() {
+            f.write_str(path)
+        } else if self.host.contains(':') {
             write!(f, "[{}]:{}", self.host, self.port)
         } else {
             write!(f, "{}:{}", self.host, self.port)
@@ -90,10 +109,23 @@ struct Patience {
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// What `-t` says. It is global because every connection is made from an `Address` and a `Login`, which are public and get no
+/// new field. Only the program sets it, so users of the library keep [`CONNECT_TIMEOUT`].
+static CHOSEN_CONNECT_TIMEOUT: OnceLock<Duration> = OnceLock::new();
+
+/// Sets the limit for all connections of this process. The first call counts.
+pub(crate) fn choose_connect_timeout(time: Duration) {
+    CHOSEN_CONNECT_TIMEOUT.get_or_init(|| time);
+}
+
+fn connect_timeout() -> Duration {
+    CHOSEN_CONNECT_TIMEOUT.get().copied().unwrap_or(CONNECT_TIMEOUT)
+}
+
 /// One connection.
 pub struct Client {
     pub address: Address,
-    stream: Stream,
+    stream: Link,
     input: Vec<u8>,
     /// Bytes of `input` that were handed out already.
     taken: usize,
@@ -101,34 +133,25 @@ pub struct Client {
 
 impl Client {
     pub fn connect(address: &Address, login: &Login) -> Result<Client, ClientError> {
-        Client::begin(address, login, Patience { connect: CONNECT_TIMEOUT, reply: None })
+        Client::begin(address, login, Patience { connect: connect_timeout(), reply: None })
     }
 
     /// With a limit on the wait for each reply, those to the login among them.
     pub fn connect_within(address: &Address, login: &Login, time: Duration) -> Result<Client, ClientError> {
-        Client::begin(address, login, Patience { connect: time.min(CONNECT_TIMEOUT), reply: Some(time) })
+        Client::begin(address, login, Patience { connect: time.min(connect_timeout()), reply: Some(time) })
     }
 
     fn begin(address: &Address, login: &Login, patience: Patience) -> Result<Client, ClientError> {
         let fail = |e| ClientError::Connect(address.clone(), e);
-        let mut targets = (address.host.as_str(), address.port).to_socket_addrs().map_err(fail)?;
-        let mut last = std::io::Error::from(std::io::ErrorKind::NotFound);
-        let stream = targets.find_map(|to| match TcpStream::connect_timeout(&to, patience.connect) {
-            Ok(stream) => Some(stream),
-            Err(error) => {
-                last = error;
-                None
-            }
-        });
-        let Some(stream) = stream else { return Err(fail(last)) };
-        let _ = stream.set_nodelay(true);
+        let stream = match address.socket() {
+            // Servers speak no TLS on a Unix socket.
+            Some(path) => UnixStream::connect(path).map(Link::Unix),
+            None => open_tcp(address, login.tls.as_ref(), patience.connect).map(Link::Tcp),
+        };
+        let stream = stream.map_err(fail)?;
         let _ = stream.set_read_timeout(patience.reply);
         // A node that hangs reads nothing either.
         let _ = stream.set_write_timeout(patience.reply);
-        let stream = match &login.tls {
-            Some(tls) => tls.begin(stream, &address.host).map_err(fail)?,
-            None => Stream::Plain(stream),
-        };
         let mut client = Client { address: address.clone(), stream, input: Vec::new(), taken: 0 };
         client.log_in(login)?;
         Ok(client)
@@ -156,7 +179,7 @@ impl Client {
 
     /// Limits the wait for each reply; `None`: as long as it takes.
     pub fn set_timeout(&mut self, timeout: Option<Duration>) {
-        let _ = self.stream.tcp().set_read_timeout(timeout);
+        let _ = self.stream.set_read_timeout(timeout);
     }
 
     /// Sends a command and waits for its reply. Out-of-band messages that come before it are passed over.
@@ -172,7 +195,7 @@ impl Client {
 
     /// As [`Client::call`], with another limit on the wait for this one reply.
     pub(crate) fn call_within(&mut self, args: &[&[u8]], time: Duration) -> Result<Value, ClientError> {
-        let usual = self.stream.tcp().read_timeout().unwrap_or(None);
+        let usual = self.stream.read_timeout().unwrap_or(None);
         self.set_timeout(Some(time));
         let reply = self.call(args);
         self.set_timeout(usual);
@@ -234,6 +257,20 @@ impl Client {
     }
 }
 
+/// Tries each address of the host for so long.
+fn open_tcp(address: &Address, tls: Option<&Tls>, time: Duration) -> std::io::Result<Stream> {
+    let mut targets = (address.host.as_str(), address.port).to_socket_addrs()?;
+    let mut last = std::io::Error::from(std::io::ErrorKind::NotFound);
+    let stream =
+        targets.find_map(|to| TcpStream::connect_timeout(&to, time).map_err(|error| last = error).ok());
+    let stream = stream.ok_or(last)?;
+    let _ = stream.set_nodelay(true);
+    match tls {
+        Some(tls) => tls.begin(stream, &address.host),
+        None => Ok(Stream::Plain(stream)),
+    }
+}
+
 /// Where an error sends the client: the slot, the node, and whether ASKING comes first.
 pub fn redirect(value: &Value, from: &Address) -> Option<(u16, Address, bool)> {
     let Value::Error(text) = value else { return None };
@@ -246,7 +283,7 @@ pub fn redirect(value: &Value, from: &Address) -> Option<(u16, Address, bool)> {
     let slot = words.next()?.parse().ok()?;
     let (host, port) = words.next()?.rsplit_once(':')?;
     // An empty host means the node that was asked.
-    let host = if host.is_empty() { &from.host } else { host };
+    let host = if host.is_empty() { from.tcp_host() } else { host };
     Some((slot, Address { host: host.to_string(), port: port.parse().ok()? }, is_ask))
 }
 

@@ -7,10 +7,13 @@
 
 pub mod client;
 pub mod cluster;
+mod command_line;
+mod connection;
 pub mod docs;
 pub mod format;
 pub mod graph;
 pub mod interactive;
+mod link;
 pub mod manual;
 pub mod options;
 pub mod password;

@@ -1,10 +1,10 @@
 //! The manual page and completions for shells, made from the declaration of the options.
 
 use crate::cluster;
+use crate::command_line::CommandLine;
 use crate::graph;
-use crate::options::Options;
 use crate::region;
-use clap::{CommandFactory, ValueEnum};
+use clap::ValueEnum;
 use clap_complete::Shell;
 use clap_mangen::Man;
 
@@ -22,7 +22,7 @@ pub fn text(what: Printed) -> Vec<u8> {
     let mut text = Vec::new();
     let shell = match what {
         Printed::Manual => {
-            let page = Man::new(Options::command());
+            let page = Man::new(CommandLine::declaration());
             page.render(&mut text).expect("memory takes what is written");
             for tool in [cluster::declaration(), region::declaration(), graph::declaration()] {
                 add_section(tool.get_name(), &tool, &mut text);
@@ -36,7 +36,7 @@ pub fn text(what: Printed) -> Vec<u8> {
         Printed::Zsh => Shell::Zsh,
         Printed::Fish => Shell::Fish,
     };
-    let mut command = Options::command()
+    let mut command = CommandLine::declaration()
         .subcommand(cluster::declaration().name("cluster"))
         .subcommand(region::declaration().name("region"))
         .subcommand(graph::declaration().name("graph"));
@@ -73,13 +73,14 @@ mod tests {
 
     #[test]
     fn each_command_option_and_argument_has_its_text() {
-        let all = [Options::command(), cluster::declaration(), region::declaration(), graph::declaration()];
+        let all =
+            [CommandLine::declaration(), cluster::declaration(), region::declaration(), graph::declaration()];
         assert_eq!(all.iter().flat_map(without_text).collect::<Vec<_>>(), [""; 0]);
     }
 
     #[test]
     fn each_option_is_on_the_page_and_in_completions() {
-        let command = Options::command();
+        let command = CommandLine::declaration();
         let names: Vec<&str> = command.get_arguments().filter_map(|a| a.get_long()).collect();
         assert!(names.contains(&"cacert"));
         for what in Printed::value_variants() {

@@ -2,11 +2,11 @@
 
 use crate::client::{Address, Login};
 use crate::cluster;
+use crate::connection::{ConnectionOptions, HOST_DEFAULT, PORT_DEFAULT, Transport};
 use crate::format::Style;
 use crate::graph;
 use crate::manual::Printed;
 use crate::region;
-use crate::tls::{Tls, TlsOptions};
 use crate::uri::Uri;
 use clap::Parser;
 use std::path::PathBuf;
@@ -17,10 +17,10 @@ use std::path::PathBuf;
 #[command(after_help = after_help())]
 pub struct Options {
     /// Server's host.
-    #[arg(short = 'h', default_value = "127.0.0.1")]
+    #[arg(short = 'h', default_value = HOST_DEFAULT)]
     pub host: String,
     /// Server's port.
-    #[arg(short = 'p', default_value_t = 6379)]
+    #[arg(short = 'p', default_value_t = PORT_DEFAULT)]
     pub port: u16,
     /// Password. Better: the environment variable REDISCLI_AUTH.
     #[arg(short = 'a', long = "pass")]
@@ -128,27 +128,32 @@ fn after_help() -> String {
 
 impl Options {
     pub fn address(&self) -> Address {
-        let own = || Address { host: self.host.clone(), port: self.port };
-        self.uri.as_ref().and_then(|uri| uri.address.clone()).unwrap_or_else(own)
+        self.connection(Transport::default()).address()
     }
     /// `Err`: files of TLS that cannot be used.
     pub fn login(&self) -> Result<Login, String> {
-        let uri = self.uri.clone().unwrap_or_default();
-        let asked = self.askpass.then(|| rpassword::prompt_password("Please input password: "));
-        let asked = asked.transpose().map_err(|e| format!("The password cannot be read: {e}"))?;
-        let given = asked.or(uri.password).or_else(|| self.password.clone());
-        let password = given.or_else(|| std::env::var("REDISCLI_AUTH").ok());
-        let options = || TlsOptions {
-            ca_file: self.cacert.clone(),
-            ca_dir: self.cacertdir.clone(),
-            certificate: self.cert.clone(),
+        self.connection(Transport::default()).login()
+    }
+    pub(crate) fn connection(&self, transport: Transport) -> ConnectionOptions {
+        ConnectionOptions {
+            host: Some(self.host.clone()),
+            port: Some(self.port),
+            transport,
+            uri: self.uri.clone(),
+            password: self.password.clone(),
+            user: self.user.clone(),
+            askpass: self.askpass,
+            no_auth_warning: self.no_auth_warning,
+            db: Some(self.db),
+            is_resp3: self.is_resp3,
+            tls: self.tls,
+            sni: self.sni.clone(),
+            cacert: self.cacert.clone(),
+            cacertdir: self.cacertdir.clone(),
+            insecure: self.insecure,
+            cert: self.cert.clone(),
             key: self.key.clone(),
-            name: self.sni.clone(),
-            is_insecure: self.insecure,
-        };
-        let tls = (self.tls || uri.is_tls).then(|| Tls::new(&options())).transpose()?;
-        let user = uri.user.or_else(|| self.user.clone());
-        Ok(Login { user, password, db: uri.db.unwrap_or(self.db), is_resp3: self.is_resp3, tls })
+        }
     }
     /// How to print, given whether the output is a terminal.
     pub fn style(&self, is_terminal: bool) -> Style {
@@ -167,8 +172,8 @@ impl Options {
         // Of a script it is the first key or argument.
         self.command.first().map(String::as_str).filter(|word| self.eval.is_none() && word.starts_with('-'))
     }
-    /// The administration of a cluster, if the command is one: it names an address, which no CLUSTER subcommand does
-    /// as its first argument.
+    /// The administration of a cluster, if the command is one: it names an address or an option, which no CLUSTER
+    /// subcommand does as its first argument.
     pub fn administration(&self) -> Option<&[String]> {
         // CLUSTER has subcommands with these names, too.
         const SERVERS_OWN: [&str; 5] = ["info", "failover", "history", "explain", "drain"];
@@ -179,19 +184,21 @@ impl Options {
         }
         let is_word = first == "cluster" && cluster::names().contains(word);
         let has_address = rest.first().is_some_and(|a| Address::parse(a).is_some());
-        if first == "cluster" && word.starts_with("--") {
+        if first == "cluster" && is_option(word) {
             return Some(&self.command[1..]);
         }
         let wants_help = rest.iter().any(|a| a == "--help");
+        let has_option = rest.first().is_some_and(|a| is_option(a));
         let needs_one = !SERVERS_OWN.contains(&word.as_str());
         let is_misspelt = first == "cluster" && !is_word && has_address;
-        (is_misspelt || is_word && (has_address || wants_help || needs_one)).then(|| &self.command[1..])
+        (is_misspelt || is_word && (has_address || has_option || wants_help || needs_one))
+            .then(|| &self.command[1..])
     }
     /// The administration of regions, if the command is one: `region` and a command of the tool, both in lower case. All else goes to
     /// the server.
     pub fn region_tool(&self) -> Option<&[String]> {
         let [first, word, ..] = self.command.as_slice() else { return None };
-        let is_ours = || word.starts_with("--") || region::declaration().find_subcommand(word).is_some();
+        let is_ours = || is_option(word) || region::declaration().find_subcommand(word).is_some();
         (self.eval.is_none() && first == "region" && is_ours()).then(|| &self.command[1..])
     }
     /// The tool for graphs, if the command is `graph`. The server's commands are `GRAPH.QUERY` and so on.
@@ -199,6 +206,11 @@ impl Options {
         let (first, words) = self.command.split_first()?;
         (self.eval.is_none() && first == "graph").then_some(words)
     }
+}
+
+/// A negative number is none.
+fn is_option(word: &str) -> bool {
+    word.strip_prefix('-').is_some_and(|rest| rest.starts_with(|c: char| c == '-' || c.is_ascii_alphabetic()))
 }
 
 #[cfg(test)]
@@ -231,6 +243,15 @@ mod tests {
         assert!(parse(&["cluster", "failover"]).administration().is_none());
         assert!(parse(&["--cluster", "check", "127.0.0.1:7000"]).administration().is_some());
         assert!(parse(&["cluster", "chekc", "127.0.0.1:7000"]).administration().is_some());
+    }
+
+    #[test]
+    fn an_option_behind_the_name_means_the_tool() {
+        assert!(parse(&["cluster", "info", "-p", "7000"]).administration().is_some());
+        assert!(parse(&["cluster", "-p", "7000", "info"]).administration().is_some());
+        assert!(parse(&["-p", "7000", "cluster", "info"]).administration().is_none());
+        assert!(parse(&["cluster", "history", "-1"]).administration().is_none());
+        assert!(parse(&["region", "-p", "7000", "status"]).region_tool().is_some());
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! The program: reads the command line, and runs what it asks for.
 
 use crate::cluster;
+use crate::command_line::CommandLine;
+use crate::connection::{Before, ConnectionOptions, Target};
 use crate::format::{Style, format};
 use crate::graph;
 use crate::interactive::{self, Session};
@@ -8,7 +10,6 @@ use crate::manual;
 use crate::options::Options;
 use crate::region;
 use crate::script::{self, End};
-use clap::{CommandFactory, FromArgMatches};
 use std::io::{IsTerminal, Read, Write};
 use std::path::Path;
 use std::process::ExitCode;
@@ -20,7 +21,7 @@ const NO_CONNECTION: u8 = 3;
 
 /// Runs `shoal-cli`. `commit` is that of the build, or empty.
 pub fn run(commit: &'static str) -> ExitCode {
-    let options = parse_options(commit);
+    let CommandLine { options, transport } = CommandLine::read(commit);
     if let Some(what) = options.print {
         // A reader that closes the pipe early has what it wanted.
         let _ = std::io::stdout().write_all(&manual::text(what));
@@ -32,19 +33,8 @@ pub fn run(commit: &'static str) -> ExitCode {
         eprintln!("Unrecognized option or bad number of args for: '{word}'");
         return ExitCode::from(BAD_USAGE);
     }
-    let login = match options.login() {
-        Ok(login) => login,
-        Err(error) => {
-            eprintln!("{error}");
-            return ExitCode::from(BAD_USAGE);
-        }
-    };
-    let mode = cluster::Mode { is_json: options.json, is_dry_run: false };
-    let of_cluster = options.administration().map(|words| cluster::run(words, mode, &login));
-    let of_region =
-        || options.region_tool().map(|words| region::run(words, mode, &options.address(), &login));
-    let of_graph = || options.graph_tool().map(|words| graph::run(words, mode, &options.address(), &login));
-    if let Some(result) = of_cluster.or_else(of_region).or_else(of_graph) {
+    let connection = options.connection(transport);
+    if let Some(result) = run_tool(&options, &connection) {
         return match result {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => {
@@ -53,12 +43,33 @@ pub fn run(commit: &'static str) -> ExitCode {
             }
         };
     }
+    let target = match connection.target() {
+        Ok(target) => target,
+        Err(error) => {
+            eprintln!("{error}");
+            return ExitCode::from(BAD_USAGE);
+        }
+    };
     let style = options.style(std::io::stdout().is_terminal());
-    let mut session = Session::new(options.address(), login, options.is_cluster);
+    run_commands(&options, target, style)
+}
+
+/// `None`: the command line names no tool.
+fn run_tool(options: &Options, connection: &ConnectionOptions) -> Option<cluster::Result<()>> {
+    let mode = cluster::Mode { is_json: options.json, is_dry_run: false };
+    let before = || Before::Options(Box::new(connection.clone()));
+    let of_cluster = options.administration().map(|words| cluster::run_after(words, mode, before()));
+    let of_region = || options.region_tool().map(|words| region::run_after(words, mode, before()));
+    let of_graph = || options.graph_tool().map(|words| graph::run_after(words, mode, before()));
+    of_cluster.or_else(of_region).or_else(of_graph)
+}
+
+/// Runs the script or the command of the command line, or else those of the standard input.
+fn run_commands(options: &Options, target: Target, style: Style) -> ExitCode {
     let mut command: Vec<Vec<u8>> = options.command.iter().map(|w| w.clone().into_bytes()).collect();
     if let Some(path) = &options.eval {
         if options.ldb || options.ldb_sync {
-            return debug(path, &options, style);
+            return debug(path, options, target, style);
         }
         command = match script::command(path, &options.command) {
             Ok(command) => command,
@@ -76,8 +87,9 @@ pub fn run(commit: &'static str) -> ExitCode {
         }
         command.push(last);
     }
+    let mut session = Session::new(target.server, target.login, options.is_cluster);
     if !command.is_empty() {
-        return one_shot(&mut session, &command, &options, style);
+        return one_shot(&mut session, &command, options, style);
     }
     if std::io::stdin().is_terminal() {
         return ExitCode::from(interactive::run(session, style) as u8);
@@ -86,20 +98,12 @@ pub fn run(commit: &'static str) -> ExitCode {
 }
 
 /// Debugs a script; when it has ended, commands are read as without one.
-fn debug(path: &Path, options: &Options, style: Style) -> ExitCode {
-    let login = match options.login() {
-        Ok(login) => login,
-        Err(error) => {
-            eprintln!("{error}");
-            return ExitCode::from(BAD_USAGE);
-        }
-    };
-    let target = (&options.address(), &login);
-    match script::debug(target, (path, &options.command), options.ldb_sync, style) {
+fn debug(path: &Path, options: &Options, Target { server, login }: Target, style: Style) -> ExitCode {
+    match script::debug((&server, &login), (path, &options.command), options.ldb_sync, style) {
         Ok(End::Quit) | Ok(End::Restart) => ExitCode::SUCCESS,
         Ok(End::Refused) => ExitCode::from(ERROR_REPLY),
         Ok(End::Answered { is_error }) => {
-            let mut session = Session::new(options.address(), login, options.is_cluster);
+            let mut session = Session::new(server, login, options.is_cluster);
             if std::io::stdin().is_terminal() {
                 return ExitCode::from(interactive::run(session, style) as u8);
             }
@@ -157,12 +161,4 @@ fn print_reply(session: &mut Session, command: &[Vec<u8>], style: Style) -> u8 {
             NO_CONNECTION
         }
     }
-}
-
-/// Reads the command line. Its `--version` names the commit too.
-fn parse_options(commit: &'static str) -> Options {
-    let release = proto::Release::of_commit(commit);
-    let version: &str = format!("{} (commit {})", release.version(), release.commit()).leak();
-    let matches = Options::command().version(version).get_matches();
-    Options::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
 }

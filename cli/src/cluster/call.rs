@@ -18,6 +18,16 @@ pub enum Only {
     Replicas,
 }
 
+/// The first word is the node if it is an address, and otherwise the command's name.
+pub fn node_and_command(first: Option<String>, rest: Vec<String>) -> Result<(Option<Address>, Vec<String>)> {
+    let node = first.as_deref().and_then(Address::parse);
+    let command: Vec<String> = first.filter(|_| node.is_none()).into_iter().chain(rest).collect();
+    if command.is_empty() {
+        return Err(AdminError::Usage("The command for the nodes is missing".into()));
+    }
+    Ok((node, command))
+}
+
 pub fn run(
     address: &Address,
     only: Option<Only>,

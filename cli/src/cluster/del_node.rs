@@ -4,6 +4,15 @@ use super::nodes::{Nodes, call, check_id};
 use super::{AdminError, Output, Result};
 use crate::client::{Address, Login};
 
+/// A single word is the id. It must be no address: who forgets the id would remove the node that was only to be asked.
+pub fn node_and_id(first: Option<String>, id: Option<String>) -> Result<(Option<Address>, String)> {
+    match (first, id) {
+        (Some(node), Some(id)) => Ok((Some(super::address(&node).map_err(AdminError::Usage)?), id)),
+        (Some(id), None) if Address::parse(&id).is_none() => Ok((None, id)),
+        _ => Err(AdminError::Usage("The id of the node to remove is missing".into())),
+    }
+}
+
 pub fn run(address: &Address, id: &str, login: &Login, out: &Output) -> Result<()> {
     let nodes = Nodes::load(address, login)?;
     let gone = nodes.named(id)?.clone();
@@ -43,4 +52,15 @@ pub fn run(address: &Address, id: &str, login: &Login, out: &Output) -> Result<(
         Err(error) => out.done(format!("{} has left; it could not be reset: {error}", gone.address)),
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_alone_removes_nobody() {
+        assert!(node_and_id(Some("h:1".into()), None).is_err());
+        assert_eq!(node_and_id(Some("ab".into()), None).unwrap(), (None, "ab".into()));
+    }
 }

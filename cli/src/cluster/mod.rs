@@ -33,6 +33,7 @@ mod versions;
 mod watch;
 
 use crate::client::{Address, ClientError, Login};
+use crate::connection::{Before, ConnectionOptions, Help, Target};
 use crate::format::harmless;
 use clap::{CommandFactory, Parser, Subcommand};
 pub use output::Mode;
@@ -93,7 +94,7 @@ pub(crate) type Result<T> = std::result::Result<T, AdminError>;
 
 /// Forms, inspects and changes a cluster.
 #[derive(Parser)]
-#[command(name = "shoal-cli cluster")]
+#[command(name = "shoal-cli cluster", disable_help_flag = true)]
 struct Args {
     /// Print one JSON document.
     #[arg(long, global = true)]
@@ -101,6 +102,10 @@ struct Args {
     /// Show what would be done, and change nothing.
     #[arg(long, global = true)]
     dry_run: bool,
+    #[command(flatten)]
+    help: Help,
+    #[command(flatten)]
+    connection: ConnectionOptions,
     #[command(subcommand)]
     command: Sub,
 }
@@ -121,25 +126,22 @@ enum Sub {
     },
     /// Looks whether all nodes agree, all slots are covered, and a failover would succeed.
     Check {
-        /// Any node of the cluster.
-        #[arg(value_parser = address, value_name = "HOST:PORT")]
-        node: Address,
+        #[command(flatten)]
+        at: At,
     },
     /// Compares each replica with its primary, and each index with its keys. Names the keys that differ.
     ///
     /// Clients may go on writing. The exit code is 0 only if everything was compared and is equal.
     Verify {
-        /// Any node of the cluster.
-        #[arg(value_parser = address, value_name = "HOST:PORT")]
-        node: Address,
+        #[command(flatten)]
+        at: At,
         #[command(flatten)]
         options: verify::Options,
     },
     /// Says in sentences what is wrong, and what helps; or what the loss of a node or a zone would do.
     Explain {
-        /// Any node of the cluster.
-        #[arg(value_parser = address, value_name = "HOST:PORT")]
-        node: Address,
+        #[command(flatten)]
+        at: At,
         /// Only the shard of this slot or node. A node goes by its address or the beginning of its id.
         #[arg(long, value_name = "SLOT_OR_ID", conflicts_with_all = ["loss", "loss_zone"])]
         shard: Option<String>,
@@ -152,42 +154,37 @@ enum Sub {
     },
     /// Shows the nodes and the slots on their way, drawn again each second. Ctrl-C ends it.
     Watch {
-        /// Any node of the cluster.
-        #[arg(value_parser = address, value_name = "HOST:PORT")]
-        node: Address,
+        #[command(flatten)]
+        at: At,
         /// Print one picture.
         #[arg(long)]
         once: bool,
     },
     /// Shows what happened to the cluster lately.
     History {
-        /// Any node of the cluster.
-        #[arg(value_parser = address, value_name = "HOST:PORT")]
-        node: Address,
+        #[command(flatten)]
+        at: At,
         /// Lines to show, the latest.
         #[arg(long, default_value_t = 1000)]
         count: usize,
     },
     /// Shows primaries with their keys, slots and replicas.
     Info {
-        /// Any node of the cluster.
-        #[arg(value_parser = address, value_name = "HOST:PORT")]
-        node: Address,
+        #[command(flatten)]
+        at: At,
     },
     /// Gives the slots of shards that are lost for good to living primaries, and ends broken-off moves.
     Fix {
-        /// Any node of the cluster.
-        #[arg(value_parser = address, value_name = "HOST:PORT")]
-        node: Address,
+        #[command(flatten)]
+        at: At,
         /// Do not ask.
         #[arg(long)]
         yes: bool,
     },
     /// Moves slots between primaries, atomically and while they are written to.
     Reshard {
-        /// Any node of the cluster.
-        #[arg(value_parser = address, value_name = "HOST:PORT")]
-        node: Address,
+        #[command(flatten)]
+        at: At,
         /// Ids of the primaries that give, with commas between; `all`: every other one.
         #[arg(long, default_value = "all")]
         from: String,
@@ -203,9 +200,8 @@ enum Sub {
     },
     /// Moves slots until each primary has its share of the slots, the memory or the load.
     Rebalance {
-        /// Any node of the cluster.
-        #[arg(value_parser = address, value_name = "HOST:PORT")]
-        node: Address,
+        #[command(flatten)]
+        at: At,
         /// What is made even: the number of slots, the memory of their keys, or the processor time of their commands.
         #[arg(long, value_enum, default_value = "slots")]
         by: rebalance::By,
@@ -228,9 +224,9 @@ enum Sub {
     },
     /// Makes a replica the primary of its shard.
     Failover {
-        /// The replica.
+        /// The replica; otherwise the node of -h and -p, -u or -s.
         #[arg(value_parser = address, value_name = "HOST:PORT")]
-        node: Address,
+        node: Option<Address>,
         /// The primary is dead or out of reach.
         #[arg(long)]
         force: bool,
@@ -240,9 +236,8 @@ enum Sub {
     },
     /// Restarts all nodes, one after the other. Primaries hand their role over first, so clients can go on.
     Restart {
-        /// Any node of the cluster.
-        #[arg(value_parser = address, value_name = "HOST:PORT")]
-        node: Address,
+        #[command(flatten)]
+        at: At,
         /// Seconds that each node has to end, to come back, and to catch up.
         #[arg(long, default_value_t = 600)]
         timeout: u64,
@@ -261,17 +256,15 @@ enum Sub {
     Backup {
         /// An empty folder, or a new one.
         folder: PathBuf,
-        /// Any node of the cluster.
-        #[arg(value_parser = address, value_name = "HOST:PORT")]
-        node: Address,
+        #[command(flatten)]
+        at: At,
     },
     /// Puts the keys, functions and indexes of snapshots into a cluster, which may have other shards than the one that they come from.
     Restore {
         /// Folder with RDB files of Shoal, Redis or Valkey, or one such file.
         folder: PathBuf,
-        /// Any node of the cluster.
-        #[arg(value_parser = address, value_name = "HOST:PORT")]
-        node: Address,
+        #[command(flatten)]
+        at: At,
         /// Also into a cluster that is not empty. The backup's keys and indexes replace those of the same name, and the others stay.
         #[arg(long)]
         replace: bool,
@@ -283,9 +276,8 @@ enum Sub {
     ///
     /// It can be interrupted. Run it again with --replace then.
     Import {
-        /// Any node of the cluster.
-        #[arg(value_parser = address, value_name = "HOST:PORT")]
-        node: Address,
+        #[command(flatten)]
+        at: At,
         #[command(flatten)]
         import: Box<import::Options>,
     },
@@ -294,9 +286,8 @@ enum Sub {
         /// The empty node.
         #[arg(value_parser = address, value_name = "NEW")]
         new: Address,
-        /// Any node of the cluster.
-        #[arg(value_parser = address, value_name = "HOST:PORT")]
-        node: Address,
+        #[command(flatten)]
+        at: At,
         /// Add it as a replica.
         #[arg(long)]
         replica: bool,
@@ -305,19 +296,19 @@ enum Sub {
         primary: Option<String>,
     },
     /// Removes a node that owns no slots.
+    #[command(override_usage = "shoal-cli cluster del-node [OPTIONS] [HOST:PORT] <ID>")]
     DelNode {
-        /// Any node of the cluster.
-        #[arg(value_parser = address, value_name = "HOST:PORT")]
-        node: Address,
-        /// Id of the node to remove, or the beginning of it.
-        id: String,
+        /// Any node of the cluster; otherwise that of -h and -p, -u or -s.
+        #[arg(value_name = "HOST:PORT")]
+        first: Option<String>,
+        /// The node to remove: the beginning of its id, or behind HOST:PORT also its address.
+        id: Option<String>,
     },
     /// Lets the cluster move all roles away from a node or a zone, and waits until it holds nothing any more.
     #[command(group(clap::ArgGroup::new("subject").required(true)))]
     Drain {
-        /// Any node of the cluster.
-        #[arg(value_parser = address, value_name = "HOST:PORT")]
-        node: Address,
+        #[command(flatten)]
+        at: At,
         /// The zone to empty.
         #[arg(long, group = "subject")]
         zone: Option<String>,
@@ -330,14 +321,14 @@ enum Sub {
     },
     /// Runs a command at every node, and shows the reply of each.
     Call {
-        /// Any node of the cluster.
-        #[arg(value_parser = address, value_name = "HOST:PORT")]
-        node: Address,
+        /// Any node of the cluster; otherwise that of -h and -p, -u or -s.
+        #[arg(value_name = "HOST:PORT")]
+        first: Option<String>,
         /// Leave out the others.
         #[arg(long, value_enum)]
         only: Option<call::Only>,
         /// The command with its arguments. Options stand before it.
-        #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         command: Vec<String>,
     },
     /// Shows what a command would do, and changes nothing. The same as the command with --dry-run.
@@ -346,6 +337,13 @@ enum Sub {
         #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true, value_name = "COMMAND")]
         command: Vec<String>,
     },
+}
+
+#[derive(clap::Args)]
+struct At {
+    /// Any node of the cluster; otherwise that of -h and -p, -u or -s.
+    #[arg(value_parser = address, value_name = "HOST:PORT")]
+    node: Option<Address>,
 }
 
 pub(crate) fn address(text: &str) -> std::result::Result<Address, String> {
@@ -373,20 +371,27 @@ pub fn summary(tool: &clap::Command) -> String {
 
 /// Runs `create ...`, `check ...` and so on. `mode` holds what was asked for before the command.
 pub fn run(words: &[String], mode: Mode, login: &Login) -> Result<()> {
+    run_after(words, mode, Before::Chosen { server: None, login })
+}
+
+pub(crate) fn run_after(words: &[String], mode: Mode, before: Before) -> Result<()> {
     let Some(args) = parse::<Args>(words, mode)? else { return Ok(()) };
     let mode = Mode { is_json: mode.is_json || args.json, is_dry_run: mode.is_dry_run || args.dry_run };
-    if let Sub::Plan { command } = &args.command {
-        return run(command, Mode { is_dry_run: true, ..mode }, login);
-    }
     let out = Output::new(mode);
-    let result = args.command.run(login, &out);
+    let result = match (before.and(args.connection), args.command) {
+        (Ok(before), Sub::Plan { command }) => {
+            return run_after(&command, Mode { is_dry_run: true, ..mode }, before);
+        }
+        (before, command) => before.and_then(Before::target).and_then(|target| command.run(&target, &out)),
+    };
     out.end(name(words), result)
 }
 
 /// The arguments of a tool. `None`: they ask for help, which was printed.
 pub(crate) fn parse<A: Parser>(words: &[String], mode: Mode) -> Result<Option<A>> {
     let tool = A::command().get_name().to_string();
-    match A::try_parse_from(std::iter::once(&tool).chain(words)) {
+    let read = |words: &[String]| A::try_parse_from(std::iter::once(&tool).chain(words));
+    match read(words).or_else(|error| with_help_for_bare_h(words).map_or(Err(error), |words| read(&words))) {
         Ok(args) => Ok(Some(args)),
         Err(error) if !error.use_stderr() => {
             let _ = error.print();
@@ -400,52 +405,76 @@ pub(crate) fn parse<A: Parser>(words: &[String], mode: Mode) -> Result<Option<A>
     }
 }
 
-/// The command among its options.
+/// `-h` without a host asks for help. `None`: there is no such word.
+fn with_help_for_bare_h(words: &[String]) -> Option<Vec<String>> {
+    let is_bare =
+        |at: &usize| words[*at] == "-h" && words.get(at + 1).is_none_or(|next| next.starts_with('-'));
+    let at = (0..words.len()).find(is_bare)?;
+    Some([&words[..at], &["--help".into()]].concat())
+}
+
+/// The command among its options. Their values are passed over, since one may be a password.
 pub(crate) fn name(words: &[String]) -> &str {
-    words.iter().find(|word| !word.starts_with('-')).map(String::as_str).unwrap_or_default()
+    match words {
+        [] => "",
+        [option, _value, rest @ ..] if ConnectionOptions::takes_next(option) => name(rest),
+        [option, rest @ ..] if option.starts_with('-') => name(rest),
+        [command, ..] => command,
+    }
 }
 
 impl Sub {
-    fn run(self, login: &Login, out: &Output) -> Result<()> {
+    fn run(self, Target { server, login }: &Target, out: &Output) -> Result<()> {
+        let entry = |node: Option<Address>| node.map_or_else(|| nodes::tcp_address(server, login), Ok);
         match self {
             Sub::Create { nodes, replicas, yes } => create::run(&nodes, replicas, yes, login, out),
-            Sub::Check { node } => check::check(&node, login, out),
-            Sub::Verify { node, options } => verify::run(&node, &options, login, out),
-            Sub::Explain { node, shard, loss, loss_zone } => {
+            Sub::Check { at } => check::check(&entry(at.node)?, login, out),
+            Sub::Verify { at, options } => verify::run(&entry(at.node)?, &options, login, out),
+            Sub::Explain { at, shard, loss, loss_zone } => {
                 let zone = loss_zone.map(explain::About::LossOfZone);
                 let about = shard.map(explain::About::Shard).or(loss.map(explain::About::Loss)).or(zone);
-                explain::run(&node, &about.unwrap_or(explain::About::Everything), login, out)
+                explain::run(&entry(at.node)?, &about.unwrap_or(explain::About::Everything), login, out)
             }
-            Sub::Watch { node, once } => watch::run(&node, once, login, out),
-            Sub::Fix { node, yes } => fix::run(&node, yes, login, out),
-            Sub::History { node, count } => history::run(&node, count, login, out),
-            Sub::Info { node } => check::info(&node, login, out),
-            Sub::Reshard { node, from, to, slots, yes } => {
-                reshard::run(&node, &reshard::Plan { from, to, slots, yes }, login, out)
+            Sub::Watch { at, once } => watch::run(&entry(at.node)?, once, login, out),
+            Sub::Fix { at, yes } => fix::run(&entry(at.node)?, yes, login, out),
+            Sub::History { at, count } => history::run(&entry(at.node)?, count, login, out),
+            Sub::Info { at } => check::info(&entry(at.node)?, login, out),
+            Sub::Reshard { at, from, to, slots, yes } => {
+                reshard::run(&entry(at.node)?, &reshard::Plan { from, to, slots, yes }, login, out)
             }
-            Sub::Rebalance { node, by, weight, use_empty_primaries, threshold, seconds, yes } => {
+            Sub::Rebalance { at, by, weight, use_empty_primaries, threshold, seconds, yes } => {
                 let measured = Duration::from_secs(seconds.max(1));
                 let (weights, uses_empty) = (weight, use_empty_primaries);
                 let plan = rebalance::Plan { by, weights, uses_empty, threshold, measured, yes };
-                rebalance::run(&node, &plan, login, out)
+                rebalance::run(&entry(at.node)?, &plan, login, out)
             }
-            Sub::Failover { node, force, takeover } => failover::run(&node, force, takeover, login, out),
-            Sub::Restart { node, timeout, start, since, yes } => {
+            Sub::Failover { node, force, takeover } => {
+                failover::run(&entry(node)?, force, takeover, login, out)
+            }
+            Sub::Restart { at, timeout, start, since, yes } => {
                 let timeout = Duration::from_secs(timeout);
-                restart::run(&node, &restart::Plan { yes, timeout, start, since }, login, out)
+                restart::run(&entry(at.node)?, &restart::Plan { yes, timeout, start, since }, login, out)
             }
-            Sub::Backup { folder, node } => backup::run(&folder, &node, login, out),
-            Sub::Restore { folder, node, replace } => restore::run(&folder, &node, replace, login, out),
-            Sub::Import { node, import } => import::run(&node, &import, login, out),
-            Sub::AddNode { new, node, replica, primary } => {
-                add_node::run(&new, &node, replica, primary.as_deref(), login, out)
+            Sub::Backup { folder, at } => backup::run(&folder, &entry(at.node)?, login, out),
+            Sub::Restore { folder, at, replace } => {
+                restore::run(&folder, &entry(at.node)?, replace, login, out)
             }
-            Sub::DelNode { node, id } => del_node::run(&node, &id, login, out),
-            Sub::Drain { node, zone, id, stop } => {
+            Sub::Import { at, import } => import::run(&entry(at.node)?, &import, login, out),
+            Sub::AddNode { new, at, replica, primary } => {
+                add_node::run(&new, &entry(at.node)?, replica, primary.as_deref(), login, out)
+            }
+            Sub::DelNode { first, id } => {
+                let (node, id) = del_node::node_and_id(first, id)?;
+                del_node::run(&entry(node)?, &id, login, out)
+            }
+            Sub::Drain { at, zone, id, stop } => {
                 let subject = zone.map(drain::Subject::Zone).or(id.map(drain::Subject::Node));
-                drain::run(&node, &subject.expect("clap wants one of them"), stop, login, out)
+                drain::run(&entry(at.node)?, &subject.expect("clap wants one of them"), stop, login, out)
             }
-            Sub::Call { node, only, command } => call::run(&node, only, &command, login, out),
+            Sub::Call { first, only, command } => {
+                let (node, command) = call::node_and_command(first, command)?;
+                call::run(&entry(node)?, only, &command, login, out)
+            }
             Sub::Plan { .. } => unreachable!("it stands before another command"),
         }
     }
@@ -470,5 +499,39 @@ mod tests {
     #[test]
     fn the_commands_are_declared_soundly() {
         Args::command().debug_assert();
+    }
+
+    fn words(line: &str) -> Vec<String> {
+        line.split(' ').map(String::from).collect()
+    }
+    fn args(line: &str) -> Args {
+        parse(&words(line), Mode::default()).expect(line).expect("it asks for no help")
+    }
+
+    #[test]
+    fn options_for_the_connection_stand_anywhere() {
+        for line in ["-p 7 check", "check -p 7", "check h:1 -p 7", "del-node -p 7 ab", "call h:1 -p 7 PING"] {
+            assert_eq!(args(line).connection.port, Some(7), "{line}");
+        }
+    }
+
+    #[test]
+    fn a_command_for_all_nodes_keeps_its_dashes() {
+        let Args { connection, command: Sub::Call { command, .. }, .. } = args("call h:1 ECHO -a x -h")
+        else {
+            panic!("it is a call")
+        };
+        assert_eq!((connection.password, command), (None, words("ECHO -a x -h")));
+    }
+
+    #[test]
+    fn h_without_a_host_asks_for_help() {
+        assert_eq!(with_help_for_bare_h(&words("create -h --yes")), Some(words("create --help")));
+        assert_eq!(with_help_for_bare_h(&words("check -h db")), None);
+    }
+
+    #[test]
+    fn a_password_is_not_the_name_of_the_command() {
+        assert_eq!(name(&words("--json -a secret --tls check")), "check");
     }
 }

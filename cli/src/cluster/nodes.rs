@@ -68,7 +68,7 @@ pub fn parse_line(line: &str, asked: &Address) -> Option<Node> {
     let bus_port = bus.split(',').next()?.parse().ok()?;
     let (host, port) = address.rsplit_once(':')?;
     // A node that knows no address of its own is where it was asked.
-    let host = if host.is_empty() { &asked.host } else { host };
+    let host = if host.is_empty() { asked.tcp_host() } else { host };
     let mut node = Node {
         id: id.to_string(),
         address: Address { host: host.to_string(), port: port.parse().ok()? },
@@ -187,6 +187,16 @@ pub fn describe(client: &mut Client) -> Result<Vec<Node>> {
             parse_line(line, &asked).ok_or_else(unreadable)
         })
         .collect()
+}
+
+/// The address by which the cluster knows the node at a Unix socket. Any other address stays as it is.
+pub(crate) fn tcp_address(address: &Address, login: &Login) -> Result<Address> {
+    if address.socket().is_none() {
+        return Ok(address.clone());
+    }
+    let own = describe(&mut connect(address, login)?)?.into_iter().find(|node| node.is("myself"));
+    own.map(|node| node.address)
+        .ok_or_else(|| AdminError::Refused(format!("{address} does not describe itself")))
 }
 
 impl Nodes {

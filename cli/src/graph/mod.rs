@@ -9,11 +9,12 @@ mod side;
 use crate::client::{Address, Login};
 use crate::cluster::output::Output;
 use crate::cluster::{Mode, Result, name, parse};
+use crate::connection::{Before, ConnectionOptions, Help, Target};
 use clap::{CommandFactory, Parser, Subcommand};
 
-/// Property graphs. The options before `graph` name a Shoal server, or any node of a cluster.
+/// Property graphs. The options for the connection name a Shoal server, or any node of a cluster.
 #[derive(Parser)]
-#[command(name = "shoal-cli graph")]
+#[command(name = "shoal-cli graph", disable_help_flag = true)]
 struct Args {
     /// Print one JSON document.
     #[arg(long, global = true)]
@@ -21,6 +22,10 @@ struct Args {
     /// Show what would be done, and change nothing.
     #[arg(long, global = true)]
     dry_run: bool,
+    #[command(flatten)]
+    help: Help,
+    #[command(flatten)]
+    connection: ConnectionOptions,
     #[command(subcommand)]
     command: Sub,
 }
@@ -40,9 +45,16 @@ pub fn declaration() -> clap::Command {
 
 /// Runs `import ...`. `mode` and `server` hold what was asked for before the command.
 pub fn run(words: &[String], mode: Mode, server: &Address, login: &Login) -> Result<()> {
-    let Some(Args { json, dry_run, command: Sub::Import(options) }) = parse(words, mode)? else {
-        return Ok(());
-    };
-    let out = Output::new(Mode { is_json: mode.is_json || json, is_dry_run: dry_run });
-    out.end(name(words), import::run(server, &options, login, &out))
+    run_after(words, mode, Before::Chosen { server: Some(server), login })
+}
+
+pub(crate) fn run_after(words: &[String], mode: Mode, before: Before) -> Result<()> {
+    let Some(args) = parse::<Args>(words, mode)? else { return Ok(()) };
+    let out = Output::new(Mode { is_json: mode.is_json || args.json, is_dry_run: args.dry_run });
+    let Sub::Import(options) = args.command;
+    let target = before.and(args.connection).and_then(Before::target);
+    out.end(
+        name(words),
+        target.and_then(|Target { server, login }| import::run(&server, &options, &login, &out)),
+    )
 }

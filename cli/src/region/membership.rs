@@ -23,7 +23,9 @@ pub fn create(mut primaries: Primaries, name: &str, out: &Output) -> Result<()> 
     wait("all primaries to belong to the region", SPREAD, || {
         Ok(primaries.reload().and_then(|()| Status::of_all(&primaries)).is_ok())
     })?;
-    done(name, format!("Region {name} exists. Others can join it at {}.", primaries.all[0].address), out)
+    let address = &primaries.all[0].address;
+    let place = if address.socket().is_some() { "its TCP port".into() } else { address.to_string() };
+    done(name, format!("Region {name} exists. Others can join it at {place}."), out)
 }
 
 /// `patience`: how long it waits while no further slot is filled.

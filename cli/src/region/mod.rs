@@ -12,18 +12,23 @@ mod status;
 use crate::client::{Address, Login};
 use crate::cluster::output::Output;
 use crate::cluster::{Mode, Result, address, name, parse};
+use crate::connection::{Before, ConnectionOptions, Help, Target};
 use clap::{CommandFactory, Parser, Subcommand};
 use others::Others;
 use primaries::Primaries;
 use std::time::Duration;
 
-/// Clusters or single servers that take writes to the same data. The options before `region` name any node of one of them.
+/// Clusters or single servers that take writes to the same data. The options for the connection name any node of one of them.
 #[derive(Parser)]
-#[command(name = "shoal-cli region")]
+#[command(name = "shoal-cli region", disable_help_flag = true)]
 struct Args {
     /// Print one JSON document.
     #[arg(long, global = true)]
     json: bool,
+    #[command(flatten)]
+    help: Help,
+    #[command(flatten)]
+    connection: ConnectionOptions,
     #[command(subcommand)]
     command: Sub,
 }
@@ -117,7 +122,7 @@ enum Sub {
 
 #[derive(clap::Args)]
 struct At {
-    /// Any node of this region; otherwise that of -h and -p, or -u.
+    /// Any node of this region; otherwise that of -h and -p, -u or -s.
     #[arg(value_parser = address, value_name = "HOST:PORT")]
     node: Option<Address>,
 }
@@ -129,9 +134,14 @@ pub fn declaration() -> clap::Command {
 
 /// Runs `create ...`, `status` and so on. `mode` and `server` hold what was asked for before the command.
 pub fn run(words: &[String], mode: Mode, server: &Address, login: &Login) -> Result<()> {
+    run_after(words, mode, Before::Chosen { server: Some(server), login })
+}
+
+pub(crate) fn run_after(words: &[String], mode: Mode, before: Before) -> Result<()> {
     let Some(args) = parse::<Args>(words, mode)? else { return Ok(()) };
     let out = Output::new(Mode { is_json: mode.is_json || args.json, ..mode });
-    let result = args.command.run(server, login, &out);
+    let target = before.and(args.connection).and_then(Before::target);
+    let result = target.and_then(|Target { server, login }| args.command.run(&server, &login, &out));
     out.end(name(words), result)
 }
 
