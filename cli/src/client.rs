@@ -185,6 +185,11 @@ impl Client {
     /// Sends a command and waits for its reply. Out-of-band messages that come before it are passed over.
     pub fn call<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Value, ClientError> {
         self.send(args)?;
+        self.next_reply()
+    }
+
+    /// As [`Client::receive`], but out-of-band messages are passed over.
+    pub(crate) fn next_reply(&mut self) -> Result<Value, ClientError> {
         loop {
             match self.receive()? {
                 Value::Push(_) => {}
@@ -236,6 +241,11 @@ impl Client {
         self.input.clear();
         self.taken = 0;
         Ok(bytes)
+    }
+
+    /// The bare connection. No reply may be on its way.
+    pub(crate) fn into_link(self) -> Link {
+        self.stream
     }
 
     fn read_more(&mut self) -> Result<(), ClientError> {

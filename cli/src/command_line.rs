@@ -1,12 +1,14 @@
 //! The whole command line. [`Options`] is public and gets no new field, so newer options stand beside it.
 
 use crate::connection::Transport;
+use crate::modes::{Mode, ModeOptions};
 use crate::options::Options;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches};
 
 pub(crate) struct CommandLine {
     pub options: Options,
     pub transport: Transport,
+    pub mode: Option<Mode>,
 }
 
 impl CommandLine {
@@ -19,13 +21,43 @@ impl CommandLine {
     }
 
     pub fn declaration() -> clap::Command {
-        Transport::augment_args(Options::command())
+        ModeOptions::augment_args(Transport::augment_args(Options::command()))
     }
 
     fn of(matches: &ArgMatches) -> Result<CommandLine, clap::Error> {
         Ok(CommandLine {
             options: Options::from_arg_matches(matches)?,
             transport: Transport::from_arg_matches(matches)?,
+            mode: ModeOptions::from_arg_matches(matches)?.mode(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(line: &str) -> Result<CommandLine, clap::Error> {
+        CommandLine::of(
+            &CommandLine::declaration().no_binary_name(true).try_get_matches_from(line.split(' '))?,
+        )
+    }
+
+    #[test]
+    fn a_mode_goes_with_no_other_mode_and_no_command() {
+        for line in
+            ["--scan --pipe", "--bigkeys --memkeys", "--memkeys --latency", "--stat PING", "--latency -x"]
+        {
+            assert!(read(line).is_err(), "{line}");
+        }
+        for line in ["--memkeys --memkeys-samples 0", "--latency --latency-history", "--rdb -"] {
+            assert!(read(line).is_ok_and(|read| read.mode.is_some()), "{line}");
+        }
+    }
+
+    #[test]
+    fn the_arguments_of_a_command_choose_no_mode() {
+        let CommandLine { options, mode, .. } = read("ECHO --scan -s").expect("it is a command");
+        assert!(mode.is_none() && options.command == ["ECHO", "--scan", "-s"]);
     }
 }

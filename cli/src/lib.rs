@@ -15,6 +15,7 @@ pub mod graph;
 pub mod interactive;
 mod link;
 pub mod manual;
+mod modes;
 pub mod options;
 pub mod password;
 #[doc(hidden)]

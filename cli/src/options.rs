@@ -67,7 +67,7 @@ pub struct Options {
     /// Repeat the command so many times.
     #[arg(short = 'r', default_value_t = 1)]
     pub repeat: u64,
-    /// Wait so many seconds between repetitions.
+    /// Wait so many seconds between repetitions. Some modes use it too.
     #[arg(short = 'i', default_value_t = 0.0)]
     pub interval_s: f64,
     /// Run the script in this file; keys and arguments follow, with a lone comma between them.
@@ -119,7 +119,8 @@ fn after_help() -> String {
         "Administration of clusters: shoal-cli cluster COMMAND. With --help behind it a command says more.\n{}\n\
          Administration of regions: shoal-cli region COMMAND.\n{}\n\
          Graphs: shoal-cli graph COMMAND.\n{}\n\
-         Without a command: interactive mode. Exit codes: 0 done, 1 an error reply, 2 bad usage, 3 no connection.",
+         Without a command: interactive mode. Exit codes: 0 done, 1 an error reply, 2 bad usage, 3 no connection.\n\
+         A mode ends with 1 after any failure.",
         cluster::summary(&cluster::declaration()),
         cluster::summary(&region::declaration()),
         cluster::summary(&graph::declaration())

@@ -7,6 +7,7 @@ use crate::format::{Style, format};
 use crate::graph;
 use crate::interactive::{self, Session};
 use crate::manual;
+use crate::modes;
 use crate::options::Options;
 use crate::region;
 use crate::script::{self, End};
@@ -21,7 +22,7 @@ const NO_CONNECTION: u8 = 3;
 
 /// Runs `shoal-cli`. `commit` is that of the build, or empty.
 pub fn run(commit: &'static str) -> ExitCode {
-    let CommandLine { options, transport } = CommandLine::read(commit);
+    let CommandLine { options, transport, mode } = CommandLine::read(commit);
     if let Some(what) = options.print {
         // A reader that closes the pipe early has what it wanted.
         let _ = std::io::stdout().write_all(&manual::text(what));
@@ -51,7 +52,10 @@ pub fn run(commit: &'static str) -> ExitCode {
         }
     };
     let style = options.style(std::io::stdout().is_terminal());
-    run_commands(&options, target, style)
+    match mode {
+        Some(mode) => modes::run(&mode, &target, style, options.interval_s),
+        None => run_commands(&options, target, style),
+    }
 }
 
 /// `None`: the command line names no tool.

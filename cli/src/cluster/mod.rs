@@ -1,7 +1,7 @@
 //! Administration of clusters. Each command of the tool is a file; all look at the cluster through [`nodes::Nodes`].
 
 mod add_node;
-mod backup;
+pub(crate) mod backup;
 mod call;
 mod changes;
 mod check;

@@ -16,7 +16,7 @@ const AUX: u8 = 250;
 /// Three bytes of LZF stand for 264 at most.
 const LZF_RATIO_MAX: usize = 88;
 
-/// The answer to PSYNC while it comes.
+/// The answer to SYNC or PSYNC while it comes.
 pub struct Snapshot {
     client: Client,
     /// Bytes that have come and are not used yet.
@@ -30,11 +30,23 @@ impl Snapshot {
     /// Returns when the node has begun the snapshot.
     pub fn ask(address: &Address, login: &Login) -> Result<Snapshot> {
         let mut client = connect(address, login)?;
+        Snapshot::prepare(&mut client)?;
+        client.send(&["PSYNC", "?", "-1"])?;
+        Snapshot::receive(client)
+    }
+
+    /// Tells the node that only a snapshot is wanted.
+    pub fn prepare(client: &mut Client) -> Result<()> {
         client.set_timeout(Some(SILENCE_MAX));
         // Old nodes refuse what they do not know; then the length comes first, and the stream of writes at the end.
         client.call(&["REPLCONF", "capa", "eof"])?;
         client.call(&["REPLCONF", "rdb-only", "1"])?;
-        client.send(&["PSYNC", "?", "-1"])?;
+        Ok(())
+    }
+
+    /// Returns when the node has begun the snapshot that was asked for on this connection.
+    pub fn receive(client: Client) -> Result<Snapshot> {
+        let address = client.address.clone();
         let mut snapshot = Snapshot { client, rest: Vec::new(), mark: None, len: u64::MAX };
         loop {
             let line = snapshot.line()?;
@@ -48,6 +60,11 @@ impl Snapshot {
                 return Err(AdminError::Refused(format!("{address} sends no snapshot: {line}")));
             }
         }
+    }
+
+    /// `None`: a mark ends it.
+    pub fn announced_len(&self) -> Option<u64> {
+        self.mark.is_none().then_some(self.len)
     }
 
     fn line(&mut self) -> Result<String> {
