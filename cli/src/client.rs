@@ -243,6 +243,10 @@ impl Client {
         Ok(bytes)
     }
 
+    pub(crate) fn link(&self) -> &Link {
+        &self.stream
+    }
+
     /// The bare connection. No reply may be on its way.
     pub(crate) fn into_link(self) -> Link {
         self.stream

@@ -1,6 +1,7 @@
 //! The interactive mode: history, completion, hints from COMMAND DOCS, redirects of a cluster.
 
 use crate::client::{Address, Client, ClientError, Login, redirect};
+use crate::ctrl_c::CtrlC;
 use crate::docs::Docs;
 use crate::format::{Style, format};
 use crate::password;
@@ -11,13 +12,19 @@ use rustyline::highlight::Highlighter;
 use rustyline::hint::Hinter;
 use rustyline::history::DefaultHistory;
 use rustyline::validate::Validator;
-use rustyline::{Config, Context, Editor, Helper};
+use rustyline::{
+    Cmd, ConditionalEventHandler, Config, Context, Editor, Event, EventContext, EventHandler, Helper,
+    KeyEvent, RepeatCount,
+};
 use std::borrow::Cow;
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::time::{Duration, Instant};
 
 const HISTORY_MAX: usize = 10_000;
+/// A command that takes longer has its time printed. As in redis-cli.
+const SLOW: Duration = Duration::from_millis(500);
 
 /// A session: a connection, or several to a cluster of which one is current.
 pub struct Session {
@@ -27,20 +34,57 @@ pub struct Session {
     address: Address,
     db: u32,
     in_multi: bool,
+    /// Only at the prompt.
+    ctrl_c: Option<CtrlC>,
 }
 
 impl Session {
     pub fn new(address: Address, login: Login, follows_redirects: bool) -> Session {
-        Session { db: login.db, login, follows_redirects, client: None, address, in_multi: false }
+        Session {
+            db: login.db,
+            login,
+            follows_redirects,
+            client: None,
+            address,
+            in_multi: false,
+            ctrl_c: None,
+        }
     }
 
     pub fn connect(&mut self) -> Result<&mut Client, ClientError> {
         if self.client.is_none() {
             let login = Login { db: self.db, ..self.login.clone() };
-            self.client = Some(Client::connect(&self.address, &login)?);
+            let client = Client::connect(&self.address, &login)?;
+            self.aim_ctrl_c(&client)?;
+            self.client = Some(client);
             self.in_multi = false;
         }
         Ok(self.client.as_mut().expect("just connected"))
+    }
+
+    fn aim_ctrl_c(&self, client: &Client) -> Result<(), ClientError> {
+        if let Some(ctrl_c) = &self.ctrl_c {
+            let handle = client.link().handle().map_err(|e| ClientError::Connect(self.address.clone(), e))?;
+            ctrl_c.aim_at(Some(handle));
+        }
+        Ok(())
+    }
+
+    fn disconnect(&mut self) {
+        self.client = None;
+        self.ctrl_c.iter().for_each(|ctrl_c| ctrl_c.aim_at(None));
+    }
+
+    /// Says why a connection has ended. After Ctrl-C there is a new one.
+    fn recover(&mut self, error: &ClientError) {
+        self.disconnect();
+        if !self.ctrl_c.as_ref().is_some_and(CtrlC::take_press) {
+            return eprintln!("{error}");
+        }
+        println!();
+        if let Err(error) = self.connect() {
+            eprintln!("{error}");
+        }
     }
 
     /// Runs a command; follows redirects where that was asked for. `say` hears about them.
@@ -59,7 +103,7 @@ impl Session {
             let value = match client.call(args) {
                 Ok(value) => value,
                 Err(error) => {
-                    self.client = None;
+                    self.disconnect();
                     return Err(error);
                 }
             };
@@ -67,7 +111,7 @@ impl Session {
                 Some((slot, to, ask)) => {
                     say(format!("-> Redirected to slot [{slot}] located at {to}"));
                     self.address = to;
-                    self.client = None;
+                    self.disconnect();
                     is_ask = ask;
                 }
                 None => {
@@ -131,15 +175,26 @@ impl Completer for Hints {
     }
 }
 
-/// Reads lines until the user leaves. Returns the exit code.
+/// Ctrl-C on an empty line leaves. On any other it drops the line.
+struct LeaveIfEmpty;
+
+impl ConditionalEventHandler for LeaveIfEmpty {
+    fn handle(&self, _: &Event, _: RepeatCount, _: bool, context: &EventContext) -> Option<Cmd> {
+        context.line().is_empty().then_some(Cmd::EndOfFile)
+    }
+}
+
+/// Reads lines until the user leaves. Returns the exit code. From now on the process takes SIGINT.
 pub fn run(mut session: Session, style: Style) -> i32 {
-    let docs = match session.connect().and_then(|c| c.call(&["COMMAND", "DOCS"])) {
-        Ok(reply) => Docs::parse(&reply),
-        Err(error) => {
-            eprintln!("{error}");
-            Docs::default()
-        }
-    };
+    match CtrlC::watch() {
+        Ok(ctrl_c) => session.ctrl_c = Some(ctrl_c),
+        Err(error) => eprintln!("Ctrl-C will end the program, since signals cannot be taken: {error}"),
+    }
+    let aimed = session.client.as_ref().map_or(Ok(()), |client| session.aim_ctrl_c(client));
+    let docs = aimed.and_then(|()| load_docs(&mut session)).unwrap_or_else(|error| {
+        session.recover(&error);
+        Docs::default()
+    });
     let config = Config::builder().max_history_size(HISTORY_MAX).map(|b| b.auto_add_history(false).build());
     let editor = config.and_then(Editor::<Hints, DefaultHistory>::with_config);
     let mut editor = match editor {
@@ -150,24 +205,43 @@ pub fn run(mut session: Session, style: Style) -> i32 {
         }
     };
     editor.set_helper(Some(Hints { docs: Rc::new(docs) }));
+    editor.bind_sequence(KeyEvent::ctrl('C'), EventHandler::Conditional(Box::new(LeaveIfEmpty)));
     let history = history_path();
     if let Some(path) = &history {
         let _ = editor.load_history(path);
     }
-    let code = read_lines(&mut editor, &mut session, style);
-    if let Some(path) = &history {
-        let _ = editor.save_history(path);
+    read_lines(&mut editor, &mut session, style, history.as_deref())
+}
+
+fn load_docs(session: &mut Session) -> Result<Docs, ClientError> {
+    Ok(Docs::parse(&session.connect()?.call(&["COMMAND", "DOCS"])?))
+}
+
+/// Another server, or another user, may have other commands.
+fn reload_docs(editor: &mut Editor<Hints, DefaultHistory>, session: &mut Session) {
+    match load_docs(session) {
+        Ok(docs) => editor.set_helper(Some(Hints { docs: Rc::new(docs) })),
+        Err(error) => session.recover(&error),
     }
-    code
 }
 
+/// `None`: no history is kept. Who has turned off that of redis-cli wants none here either.
 fn history_path() -> Option<PathBuf> {
-    std::env::var_os("SHOALCLI_HISTFILE")
-        .map(PathBuf::from)
-        .or_else(|| std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".shoalcli_history")))
+    let is_off = |path: &std::ffi::OsString| path == "/dev/null";
+    let chosen = std::env::var_os("SHOALCLI_HISTFILE")
+        .or_else(|| std::env::var_os("REDISCLI_HISTFILE").filter(is_off));
+    match chosen {
+        Some(path) => (!is_off(&path)).then(|| path.into()),
+        None => std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".shoalcli_history")),
+    }
 }
 
-fn read_lines(editor: &mut Editor<Hints, DefaultHistory>, session: &mut Session, style: Style) -> i32 {
+fn read_lines(
+    editor: &mut Editor<Hints, DefaultHistory>,
+    session: &mut Session,
+    style: Style,
+    history: Option<&Path>,
+) -> i32 {
     loop {
         let line = match editor.readline(&session.prompt()) {
             Ok(line) => line,
@@ -185,6 +259,8 @@ fn read_lines(editor: &mut Editor<Hints, DefaultHistory>, session: &mut Session,
         let Some(first) = words.first().map(|w| String::from_utf8_lossy(w).to_lowercase()) else { continue };
         if !password::is_in(&words) {
             let _ = editor.add_history_entry(line.trim());
+            // At once, since the command may never end. A home that cannot be written, as in a container, stops nothing.
+            let _ = history.map(|path| editor.append_history(path));
         }
         match first.as_str() {
             "quit" | "exit" => return 0,
@@ -193,15 +269,22 @@ fn read_lines(editor: &mut Editor<Hints, DefaultHistory>, session: &mut Session,
             }
             "connect" if words.len() == 3 => {
                 let text = |i: usize| String::from_utf8_lossy(&words[i]).into_owned();
-                if let Some(address) = Address::parse(&format!("{}:{}", text(1), text(2))) {
-                    session.address = address;
-                    session.client = None;
-                    if let Err(error) = session.connect() {
-                        eprintln!("{error}");
+                match Address::parse(&format!("{}:{}", text(1), text(2))) {
+                    Some(address) => {
+                        session.address = address;
+                        session.disconnect();
+                        reload_docs(editor, session);
                     }
+                    None => eprintln!("connect takes a host and a port"),
                 }
             }
-            "help" => help(editor, &words),
+            "help" | "?" => help(editor, &words),
+            "auth" => {
+                run_line(session, &words, style);
+                if session.client.is_some() && !session.in_multi {
+                    reload_docs(editor, session);
+                }
+            }
             _ => run_line(session, &words, style),
         }
     }
@@ -225,27 +308,32 @@ fn help(editor: &Editor<Hints, DefaultHistory>, words: &[Vec<u8>]) {
     }
 }
 
-fn run_line(session: &mut Session, words: &[Vec<u8>], style: Style) {
-    // `5 PING` runs PING five times, as in redis-cli.
-    let count = words.first().and_then(|w| std::str::from_utf8(w).ok()).and_then(|t| t.parse::<u32>().ok());
-    let (repeat, words) = match count {
-        Some(n) if words.len() > 1 => (n.min(100_000), &words[1..]),
+/// How often to run which command: `5 PING` runs PING five times, as in redis-cli.
+pub(crate) fn repeated(words: &[Vec<u8>]) -> (u64, &[Vec<u8>]) {
+    let count = words.first().and_then(|word| std::str::from_utf8(word).ok()?.parse().ok());
+    match count {
+        Some(count @ 1..) if words.len() > 1 => (count, &words[1..]),
         _ => (1, words),
-    };
-    let stays = words[0].to_ascii_lowercase();
+    }
+}
+
+fn run_line(session: &mut Session, words: &[Vec<u8>], style: Style) {
+    let (repeat, words) = repeated(words);
+    let name = words[0].to_ascii_lowercase();
+    let stays = matches!(name.as_slice(), b"subscribe" | b"psubscribe" | b"ssubscribe" | b"monitor");
+    let start = Instant::now();
     for _ in 0..repeat {
-        match session.call(words, &mut |text| println!("{text}")) {
-            Ok(value) => {
-                let _ = std::io::stdout().write_all(&format(&value, style));
-            }
-            Err(error) => {
-                eprintln!("{error}");
-                return;
-            }
-        }
-        if matches!(stays.as_slice(), b"subscribe" | b"psubscribe" | b"ssubscribe" | b"monitor") {
+        let value = match session.call(words, &mut |text| println!("{text}")) {
+            Ok(value) => value,
+            Err(error) => return session.recover(&error),
+        };
+        let _ = std::io::stdout().write_all(&format(&value, style));
+        if stays && !value.is_error() && !session.in_multi {
             return listen(session, style);
         }
+    }
+    if style == Style::Typed && start.elapsed() >= SLOW {
+        println!("({:.2}s)", start.elapsed().as_secs_f64());
     }
 }
 
@@ -257,10 +345,7 @@ fn listen(session: &mut Session, style: Style) {
             Ok(value) => {
                 let _ = std::io::stdout().write_all(&format(&value, style));
             }
-            Err(error) => {
-                eprintln!("{error}");
-                session.client = None;
-            }
+            Err(error) => return session.recover(&error),
         }
     }
 }

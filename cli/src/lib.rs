@@ -9,6 +9,7 @@ pub mod client;
 pub mod cluster;
 mod command_line;
 mod connection;
+mod ctrl_c;
 pub mod docs;
 pub mod format;
 pub mod graph;

@@ -2,6 +2,7 @@
 
 use crate::tls::Stream;
 use std::io::{self, Read, Write};
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
@@ -11,6 +12,14 @@ pub(crate) enum Link {
 }
 
 impl Link {
+    /// A second handle of the socket.
+    pub fn handle(&self) -> io::Result<OwnedFd> {
+        match self {
+            Link::Tcp(stream) => stream.tcp().as_fd().try_clone_to_owned(),
+            Link::Unix(socket) => socket.as_fd().try_clone_to_owned(),
+        }
+    }
+
     pub fn read_timeout(&self) -> io::Result<Option<Duration>> {
         match self {
             Link::Tcp(stream) => stream.tcp().read_timeout(),

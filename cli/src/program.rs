@@ -147,8 +147,16 @@ fn from_stdin(session: &mut Session, style: Style) -> ExitCode {
             code = BAD_USAGE;
             continue;
         };
-        if !words.is_empty() {
-            code = code.max(print_reply(session, &words, style));
+        if words.is_empty() {
+            continue;
+        }
+        let (repeat, command) = interactive::repeated(&words);
+        for _ in 0..repeat {
+            let latest = print_reply(session, command, style);
+            code = code.max(latest);
+            if latest == NO_CONNECTION {
+                break;
+            }
         }
     }
     ExitCode::from(code)
