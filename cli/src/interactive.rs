@@ -100,7 +100,12 @@ impl Session {
             if is_ask {
                 client.call(&["ASKING"])?;
             }
-            let value = match client.call(args) {
+            // In RESP3 a subscription is confirmed by a pushed message.
+            let reply = match begins_stream(args) {
+                true => client.send(args).and_then(|()| client.receive()),
+                false => client.call(args),
+            };
+            let value = match reply {
                 Ok(value) => value,
                 Err(error) => {
                     self.disconnect();
@@ -121,6 +126,18 @@ impl Session {
             }
         }
         Ok(Value::Error("ERR too many redirects".into()))
+    }
+
+    /// Whether messages follow this reply to this command.
+    pub(crate) fn is_streaming(&self, args: &[Vec<u8>], reply: &Value) -> bool {
+        begins_stream(args) && !reply.is_error() && !self.in_multi
+    }
+
+    /// Prints the messages of a subscription or of MONITOR. `Ok`: nobody reads the output any more.
+    pub(crate) fn print_stream(&mut self, style: Style) -> Result<(), ClientError> {
+        let (client, mut output) = (self.connect()?, std::io::stdout());
+        while output.write_all(&format(&client.receive()?, style)).and_then(|()| output.flush()).is_ok() {}
+        Ok(())
     }
 
     /// What the prompt shows changes with some commands.
@@ -319,8 +336,6 @@ pub(crate) fn repeated(words: &[Vec<u8>]) -> (u64, &[Vec<u8>]) {
 
 fn run_line(session: &mut Session, words: &[Vec<u8>], style: Style) {
     let (repeat, words) = repeated(words);
-    let name = words[0].to_ascii_lowercase();
-    let stays = matches!(name.as_slice(), b"subscribe" | b"psubscribe" | b"ssubscribe" | b"monitor");
     let start = Instant::now();
     for _ in 0..repeat {
         let value = match session.call(words, &mut |text| println!("{text}")) {
@@ -328,8 +343,9 @@ fn run_line(session: &mut Session, words: &[Vec<u8>], style: Style) {
             Err(error) => return session.recover(&error),
         };
         let _ = std::io::stdout().write_all(&format(&value, style));
-        if stays && !value.is_error() && !session.in_multi {
-            return listen(session, style);
+        if session.is_streaming(words, &value) {
+            println!("Reading messages... (press Ctrl-C to quit)");
+            return session.print_stream(style).unwrap_or_else(|error| session.recover(&error));
         }
     }
     if style == Style::Typed && start.elapsed() >= SLOW {
@@ -337,15 +353,8 @@ fn run_line(session: &mut Session, words: &[Vec<u8>], style: Style) {
     }
 }
 
-/// Prints what comes in until the connection ends.
-fn listen(session: &mut Session, style: Style) {
-    println!("Reading messages... (press Ctrl-C to quit)");
-    while let Some(client) = session.client.as_mut() {
-        match client.receive() {
-            Ok(value) => {
-                let _ = std::io::stdout().write_all(&format(&value, style));
-            }
-            Err(error) => return session.recover(&error),
-        }
-    }
+fn begins_stream<A: AsRef<[u8]>>(args: &[A]) -> bool {
+    let is_named =
+        |name: &&str| args.first().is_some_and(|first| first.as_ref().eq_ignore_ascii_case(name.as_bytes()));
+    ["subscribe", "psubscribe", "ssubscribe", "monitor"].iter().any(is_named)
 }

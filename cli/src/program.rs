@@ -163,14 +163,15 @@ fn from_stdin(session: &mut Session, style: Style) -> ExitCode {
 }
 
 fn print_reply(session: &mut Session, command: &[Vec<u8>], style: Style) -> u8 {
-    match session.call(command, &mut |text| eprintln!("{text}")) {
-        Ok(value) => {
-            let written = std::io::stdout().write_all(&format(&value, style));
-            if written.is_err() || value.is_error() { ERROR_REPLY } else { 0 }
+    let printed = session.call(command, &mut |text| eprintln!("{text}")).and_then(|value| {
+        let written = std::io::stdout().write_all(&format(&value, style));
+        if written.is_ok() && session.is_streaming(command, &value) {
+            return session.print_stream(style).map(|()| ERROR_REPLY);
         }
-        Err(error) => {
-            eprintln!("{error}");
-            NO_CONNECTION
-        }
-    }
+        Ok(if written.is_err() || value.is_error() { ERROR_REPLY } else { 0 })
+    });
+    printed.unwrap_or_else(|error| {
+        eprintln!("{error}");
+        NO_CONNECTION
+    })
 }

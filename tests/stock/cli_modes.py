@@ -130,6 +130,7 @@ def check_server(theirs: str, folder: Path) -> None:
         check_rdb(pair, server, folder)
         check_pipe(pair)
         check_watching(pair)
+        check_streams(pair, server)
         check_socket(Pair(theirs, ["-s", path]))
         check_prompt(server, folder)
         check_logins(pair, server, folder)
@@ -284,6 +285,19 @@ def check_watching(pair: Pair) -> None:
         slow.process.send_signal(signal.SIGINT)
         slow.expect(rb"summary.*%\] Sampled")
         check(slow.process.wait(PATIENCE_S) == 130, "an interrupted walk ends with 0")
+
+
+def check_streams(pair: Pair, server: Server) -> None:
+    """A subscription and MONITOR on the command line go on printing."""
+    for number, options in enumerate((["--raw"], ["--raw", "-3"])):
+        with Terminal(OURS, *pair.options, *options, "SUBSCRIBE", number) as tool:
+            tool.expect(rb"subscribe\r\n\d\r\n1")
+            check(server.call("PUBLISH", number, "hello") == 1, "the subscription has ended")
+            tool.expect(rb"message\r\n\d\r\nhello")
+    with Terminal(OURS, *pair.options, "MONITOR") as tool:
+        tool.expect(rb"OK")
+        server.call("GET", "watched")
+        tool.expect(rb"GET.*watched")
 
 
 def check_socket(pair: Pair) -> None:
