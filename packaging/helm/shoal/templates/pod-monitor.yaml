@@ -29,6 +29,8 @@ spec:
       interval: {{ .Values.podMonitor.interval }}
       relabelings:
         - {action: replace, sourceLabels: [__meta_kubernetes_pod_name], targetLabel: instance}
+        # The alerts and the dashboard tell clusters apart by this label. Pods of two namespaces may have the same name.
+        - {action: replace, replacement: "{{ .Release.Namespace }}/{{ .Release.Name }}", targetLabel: shoal_cluster}
       basicAuth:
         username: {name: {{ include "shoal.name" . }}-metrics, key: username}
         password: {name: {{ include "shoal.secret" . }}, key: metrics-password}
