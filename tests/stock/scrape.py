@@ -37,15 +37,11 @@ def ask(port, expression):
         return json.load(answer)["data"]["result"]
 
 
-def own_expressions():
-    """Those of the board, and the metrics that the alert rules name."""
-    with open(os.path.join(MONITORING, "grafana.json")) as file:
-        panels = json.load(file)["panels"]
-    for panel in panels:
-        for target in panel.get("targets", []):
-            yield target["expr"].replace("$instance", ".*").replace("$__rate_interval", "1m")
+def own_metrics():
+    """Those that the alert rules ask for. dashboard.py has a node with TLS and flash, and runs the queries of our board."""
     with open(os.path.join(MONITORING, "alerts.yml")) as file:
-        yield from sorted(set(re.findall(r"\b(?:redis|shoal)_\w+", file.read())))
+        names = set(re.findall(r"\b((?:redis|shoal)_\w+)\{", file.read()))
+    return sorted(name for name in names if not name.startswith(("shoal_tls_", "shoal_cold_")))
 
 
 def start(command, log, **options):
@@ -98,7 +94,7 @@ def run(folder, processes):
 
     wanted = [f"redis_{name}" for name in GAUGES]
     wanted += [f"rate(redis_{name}[1m])" for name in COUNTERS]
-    wanted += own_expressions()
+    wanted += own_metrics()
     empty = []
 
     def all_have_data():
