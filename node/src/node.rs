@@ -352,9 +352,10 @@ fn measure_ticks<E: Env>(shared: &Shared<E>) {
 async fn sample<E: Env>(shared: Arc<Shared<E>>) {
     const PERIOD: std::time::Duration = std::time::Duration::from_millis(1000);
     let (mut before, mut ticks_before, mut at) = ([0u64; 7], (shared.env.ticks())(), shared.env.now().mono);
+    let mut is_measured = false;
     loop {
         tokio::time::sleep(shared.env.until_next(PERIOD)).await;
-        let now = shared.env.now().mono;
+        let (now, ticks) = (shared.env.now().mono, (shared.env.ticks())());
         let micros = (now.since(at).as_micros() as u64).max(1);
         let counters = &shared.counters;
         let total = shared.total_counts();
@@ -380,11 +381,16 @@ async fn sample<E: Env>(shared: Arc<Shared<E>>) {
             // After CONFIG RESETSTAT it is less than it was.
             rate.store(count.saturating_sub(before) * 1_000_000 / micros, Ordering::Relaxed);
         }
-        let ticks = (shared.env.ticks())();
-        shared
-            .counters
-            .ticks_per_us
-            .store((ticks.wrapping_sub(ticks_before) / micros).max(1), Ordering::Relaxed);
+        // Times in INFO are all ticks so far, divided by this. Prometheus takes one that falls for a restart. So after the first
+        // measurement it changes only with the processor, as when a virtual machine moves.
+        let (known, found) = (
+            counters.ticks_per_us.load(Ordering::Relaxed),
+            (ticks.wrapping_sub(ticks_before) / micros).max(1),
+        );
+        if now.since(at) >= PERIOD / 2 && (!is_measured || found.abs_diff(known) > known / 10) {
+            counters.ticks_per_us.store(found, Ordering::Relaxed);
+            is_measured = true;
+        }
         shared.renew_observe();
         shared.follow_memory_limit();
         crate::memory::usage::renew_peak(

@@ -44,6 +44,8 @@ fn shards_whose_copies_share_a_zone_are_counted() {
     let output = create.output().expect("it runs");
     assert!(output.status.success(), "{output:?}");
     nodes[0].waits_for("cluster_shards_in_one_zone", "0");
+    nodes[0].waits_for("cluster_my_slots", "5461");
+    nodes[5].waits_for("cluster_my_slots", "0");
     nodes.iter().for_each(|node| _ = node.client().ok("CONFIG SET availability-zone region/a"));
     nodes[0].waits_for("cluster_shards_in_one_zone", "3");
     nodes[5].client().ok("CONFIG SET availability-zone region/b");

@@ -50,6 +50,7 @@ pub fn info_text<E: Env>(shared: &Shared<E>, view: &ClusterView) -> String {
         ("cluster_guests", &view.guests.len()),
         ("cluster_unserved_shards", &status.unserved.len()),
         ("cluster_replicas_missing", &replicas_missing(view, replicas)),
+        ("cluster_my_slots", &view.node(&view.myself).map_or(0, NodeView::slot_count)),
         ("cluster_zones", &view.zones().len()),
         ("cluster_shards_in_one_zone", &shards_in_one_zone(view)),
     ];
