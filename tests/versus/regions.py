@@ -233,5 +233,7 @@ def sent_bytes(server: s.Server) -> int:
 
 
 def run(found: dict[str, str], rounds: int, _only: str) -> list[Table]:
+    if "valkey" not in found:
+        raise SystemExit("regions are judged by Valkey: name valkey-server in VALKEY")
     chosen = {name: path for name, path in found.items() if name in (s.OURS, "valkey")}
     return [*costs_of(chosen, rounds), traffic_of(found[s.OURS]), *times_of(found[s.OURS], rounds)]
