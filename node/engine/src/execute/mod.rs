@@ -466,7 +466,11 @@ pub(crate) fn run_engine(
 
 /// A slot that another holds: the client waits, or is told that a script is in the way.
 pub(crate) fn held(context: &ExecContext, slot: Slot) -> Result<Outcome, Error> {
-    match context.busy_script() {
+    match context.engine.scripts.control.busy_with(
+        slot,
+        context.now.mono,
+        context.settings.busy_reply_threshold_ms,
+    ) {
         Some(error) => Err(error),
         None => Ok(Outcome::Busy(slot)),
     }

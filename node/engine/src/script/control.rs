@@ -7,7 +7,8 @@ use super::debug::Debugger;
 use super::json_settings::OwnSettings;
 use super::memory::Memory;
 use crate::{Args, Error};
-use proto::Mono;
+use proto::{Mono, Slot};
+use smallvec::SmallVec;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
@@ -30,6 +31,9 @@ pub struct Running {
     pub command: Vec<Vec<u8>>,
     phase: AtomicU8,
     is_stopped: AtomicBool,
+    /// Those that it held at its start, and whether it may hold others.
+    slots: SmallVec<[Slot; 4]>,
+    may_hold_more: AtomicBool,
 }
 
 impl Running {
@@ -47,6 +51,19 @@ impl Running {
             command,
             phase: AtomicU8::new(READING),
             is_stopped: AtomicBool::new(false),
+            slots: SmallVec::new(),
+            may_hold_more: AtomicBool::new(true),
+        }
+    }
+    /// For a script that holds these slots, and neither the token nor the exclusive global lock.
+    pub(super) fn holding_only(self, slots: SmallVec<[Slot; 4]>) -> Running {
+        Running { slots, may_hold_more: AtomicBool::new(false), ..self }
+    }
+    /// It holds so many slots now.
+    #[inline]
+    pub(super) fn note_slots(&self, count: usize) {
+        if count > self.slots.len() {
+            self.may_hold_more.store(true, Ordering::Relaxed);
         }
     }
     /// It is about to write. False: it has been killed.
@@ -213,6 +230,15 @@ impl Control {
         (slow_ms > 0 && oldest.ms(now) >= slow_ms).then(|| busy_error(&oldest))
     }
 
+    /// As [`Control::busy`], for who waits for a slot. Any other holder lets go of it soon.
+    pub(crate) fn busy_with(&self, slot: Slot, now: Mono, slow_ms: u64) -> Option<Error> {
+        let is_in_the_way = |running: &&Arc<Running>| {
+            let may_hold = running.may_hold_more.load(Ordering::Relaxed) || running.slots.contains(&slot);
+            may_hold && slow_ms > 0 && running.ms(now) >= slow_ms
+        };
+        self.list().iter().find(is_in_the_way).map(|running| busy_error(running))
+    }
+
     /// Time that a script has been running, in ms.
     pub fn ms(running: &Running, now: Mono) -> u64 {
         running.ms(now)
@@ -327,6 +353,19 @@ mod tests {
 
     fn running(is_eval: bool, started: u64) -> Arc<Running> {
         Arc::new(Running::new("x".into(), is_eval, false, Mono(started), &[]))
+    }
+
+    #[test]
+    fn a_slow_script_is_blamed_only_for_slots_that_it_may_hold() {
+        let (control, [own, other]) = (Control::default(), [b"a", b"b"].map(|key| Slot::of_key(key)));
+        let script = Running::new("x".into(), true, false, Mono(0), &[]);
+        let script = Arc::new(script.holding_only([own].into_iter().collect()));
+        control.begin(&script);
+        let is_busy = |slot| control.busy_with(slot, Mono(u64::MAX), 1).is_some();
+        script.note_slots(1);
+        assert_eq!([own, other].map(is_busy), [true, false]);
+        script.note_slots(2);
+        assert_eq!([own, other].map(is_busy), [true, true]);
     }
 
     #[test]

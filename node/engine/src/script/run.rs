@@ -404,7 +404,9 @@ fn invoke<'g>(
     context.is_script = true;
     let is_eval = prepared.kind == Kind::Eval;
     let name = prepared.known.name.clone();
-    let running = Arc::new(Running::new(name, is_eval, session.is_primary_link, context.now.mono, args));
+    let running = Running::new(name, is_eval, session.is_primary_link, context.now.mono, args);
+    let may_hold_any = terms.token.is_some() || context.exclusive.is_some();
+    let running = Arc::new(if may_hold_any { running } else { running.holding_only(keys.locks.slots()) });
     let lane = *context.local.scripts.lane.get_or_insert_with(|| engine.scripts.control.new_lane());
     engine.scripts.control.begin_in(lane, &running);
     let debugger = context.local.scripts.debugger.clone();
@@ -449,7 +451,15 @@ fn invoke<'g>(
         running: &running,
         may_move: run.context.may_move && terms.may_begin_again,
     };
-    let finish = vm.run(&invocation, &mut |what, args, out| run.serve(what, args, out), out);
+    let finish = vm.run(
+        &invocation,
+        &mut |what, args, out| {
+            let served = run.serve(what, args, out);
+            running.note_slots(run.keys.locks.len());
+            served
+        },
+        out,
+    );
     engine.scripts.control.end_in(lane, &running);
     vm.watch().json.end(json, flushes);
     run.context.is_script = false;
