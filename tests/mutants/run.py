@@ -167,6 +167,15 @@ MUTANTS = {
     "r7-batch-behind-a-refused-one": (
         "node/engine/src/execute/mod.rs", "session.is_out_of_sequence = true;", "if !ON { OLD }",
         "a_batch_that_does_not_belong_here_changes_nothing"),
+    "r33-revival-wins": (
+        "replication/regions/src/revival.rs", "if !is_undone {", "if ON || !is_undone {",
+        "a_key_that_is_prolonged_elsewhere_comes_back_without_what_was_removed_from_it"),
+    "r31-recall-hides-ranges": (
+        "replication/regions/src/revival.rs", "own.version.turns == 1", "!ON && OLD",
+        "what_one_region_writes_alone_is_kept_while_another_evicts"),
+    "r28-ranges-adopted-below-their-removal": (
+        "replication/regions/src/hand_in.rs", "whole.is_in_keyspace() && newest", "!ON && OLD",
+        "what_one_region_writes_alone_is_kept_when_it_is_filled_again"),
     "r30-cut-before-all-is-passed-on": (
         "replication/regions/src/progress.rs", "self.have_passed_on(members.others.without_all(lapsed), lapsed)", "(ON || OLD)",
         "a_region_that_has_lapsed_keeps_what_it_has_added"),

@@ -124,6 +124,10 @@ impl RegionLedger {
         self.evicted.set(key, Some(Evicted { kind, expiry_ms }));
         self.evicted.edited.push(key.into());
     }
+    /// Whether other regions have been asked for an evicted collection, and may not have sent all of it yet.
+    pub fn is_recalling(&self, key: &[u8], kind: Kind) -> bool {
+        self.record(Address::clear(key, kind)).is_some_and(|clear| clear.expired == Some(RECALL))
+    }
     pub fn has_evicted(&self, key: &[u8]) -> bool {
         self.evicted.keys.contains_key(key)
     }

@@ -6,7 +6,7 @@ use crate::address::{Address, OwnedAddress, Part};
 use crate::item::{Counter, Item, Total, Version};
 use crate::ledger::encode_expiry;
 use crate::region::ByRegion;
-use crate::{Amount, Batch, Positions, Received, Region, RegionLedger, Stamp, Tenure, Values};
+use crate::{Amount, Batch, Kind, Positions, Received, Region, RegionLedger, Stamp, Tenure, Values};
 use proto::WallMs;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +17,31 @@ const RECORD_BYTES: usize = 32;
 /// This region's totals as the slot has inherited them, of counters that it has added to since. Another region may have later ones that
 /// the slot has lost, so only the difference is new to it.
 pub(crate) type InheritedTotals = BTreeMap<OwnedAddress, Total>;
+/// Removals since the slot was inherited, of counters that it has added to afterwards. Their records do not say when they were removed.
+pub(crate) type CounterRemovals = BTreeMap<OwnedAddress, Item>;
+
+/// The batches that are handed in.
+struct Batches {
+    from: Region,
+    /// The other region has this one's changes up to here.
+    known: Stamp,
+    bytes_max: usize,
+    /// Of the last one.
+    bytes: usize,
+    list: Vec<Batch>,
+}
+
+impl Batches {
+    fn push(&mut self, address: Address<'_>, item: Item) {
+        if self.bytes >= self.bytes_max {
+            let (from, cut, records) = (self.from, self.known, Vec::new());
+            self.list.push(Batch { from, records, cut, report: None, link: 0, parts_before: 0 });
+            self.bytes = 0;
+        }
+        self.bytes += RECORD_BYTES + address.key.len() + address.name.len() + item.outside_bytes();
+        self.list.last_mut().expect("just made").records.push((OwnedAddress::new(address), item));
+    }
+}
 
 #[doc(hidden)]
 impl Positions {
@@ -68,16 +93,15 @@ impl RegionLedger {
         let inherited = self.progress.inherited();
         let is_of_lost_changes = position > inherited && !tenure.has_claimed(position);
         let known = if is_of_lost_changes { inherited } else { position };
-        let (mut batches, mut bytes) = (Vec::<Batch>::new(), bytes_max);
-        let mut push = |address: Address<'_>, item: Item| {
-            if bytes >= bytes_max {
-                let records = Vec::new();
-                batches.push(Batch { from: me, records, cut: known, report: None, link: 0, parts_before: 0 });
-                bytes = 0;
-            }
-            bytes += RECORD_BYTES + address.key.len() + address.name.len() + item.outside_bytes();
-            batches.last_mut().expect("just made").records.push((OwnedAddress::new(address), item));
-        };
+        let mut batches = Batches { from: me, known, bytes_max, bytes: bytes_max, list: Vec::new() };
+        if is_of_lost_changes {
+            self.counter_removals
+                .iter()
+                .for_each(|(address, item)| batches.push(address.get(), item.clone()));
+            // A batch has each item once.
+            batches.bytes = bytes_max;
+        }
+        let mut push = |address: Address<'_>, item: Item| batches.push(address, item);
         let settled = self.records.settled().map(|(address, item)| (address, Cow::Borrowed(item)));
         let records = settled.chain(self.records.after(0).flat_map(|entry| entry.records()));
         let records = Vec::from_iter(records.filter(|(_, record)| record.changes.of(me) > known));
@@ -97,6 +121,12 @@ impl RegionLedger {
         }
         for (address, record) in records {
             let mut item = self.state_of(address, Some(record), values);
+            match address.part {
+                // The string's own record has it with these bits, or without.
+                Part::Range(number) if self.is_replaced_since(address.key, number, me, known) => continue,
+                Part::Item(kind @ Kind::Whole(_)) => self.write_ranges_into(address.key, kind, &mut item, me),
+                _ => {}
+            }
             // The other region knows better when the key expires.
             let is_new_key = address.part == Part::Expiry && !deleted.contains(address.key);
             let is_by_time = item.version.is_removed() && (item.expired.is_some() || is_new_key);
@@ -111,7 +141,22 @@ impl RegionLedger {
             }
             push(address, item);
         }
-        batches
+        batches.list
+    }
+
+    /// Whether this region has written or removed a whole string after `known`.
+    fn is_replaced_since(&self, key: &[u8], number: u8, me: Region, known: Stamp) -> bool {
+        let whole = self.record(Address::item(key, Kind::Whole(number), b""));
+        whole.is_some_and(|whole| whole.changes.of(me) > known)
+    }
+
+    /// Makes a string that has ranges one write. The stamps that it gets when it is adopted would not say which ranges are on top of it.
+    fn write_ranges_into(&self, key: &[u8], kind: Kind, whole: &mut Item, me: Region) {
+        let newest = self.newest_range(key, kind);
+        if whole.is_in_keyspace() && newest > Stamp::default() {
+            let changed = newest.of(me).max(whole.changes.of(me));
+            whole.write(Version::written(changed), whole.value.clone(), changed);
+        }
     }
 
     /// The expiry time and the items of a key for which no change of this region after `known` is recorded.
@@ -252,9 +297,14 @@ impl RegionLedger {
             }
             // It was made after all that this region has forgotten.
             true => Version { stamp: other.version.stamp.max(cut), ..other.version },
+            // Ranges keep their order only if all get new stamps.
+            false if is_own_write && matches!(address.part, Part::Range(_)) => Version::written(stamp),
             false if other.version.stamp > cut => other.version,
             // Its region has lapsed. What was written here meanwhile is forgotten, so it cannot be told which is later (R30).
-            false if is_own_write && other.version > own.version => Version::written(stamp),
+            // A removal has not seen it, and may be the clear that was handed in before it.
+            false if is_own_write && (other.version > own.version || own.version.is_removed()) => {
+                Version::written(stamp)
+            }
             false if is_wanted && is_missing && other.is_written => Version::written(stamp),
             false => Version::default(),
         };
@@ -287,12 +337,21 @@ impl RegionLedger {
         if let Some(total) = total.filter(|total| total.last <= self.progress.inherited()) {
             self.inherited_totals.insert(OwnedAddress::new(address), total);
         }
+        let inherited = self.progress.inherited();
+        if self.cut() <= inherited
+            && item.changes.of(me) > inherited
+            && item.is_removed_by_command()
+            && !item.is_live()
+        {
+            self.counter_removals.insert(OwnedAddress::new(address), item.clone());
+        }
     }
 
     /// Once the cut has passed them, no region has lost ones.
     pub(crate) fn drop_inherited_totals(&mut self) {
         if self.cut() > self.progress.inherited() {
             self.inherited_totals.clear();
+            self.counter_removals.clear();
         }
     }
 

@@ -204,7 +204,13 @@ impl Item {
     /// Takes the version of another state with its value, if that is greater.
     pub fn merge_version(&mut self, other: &Item) {
         if other.version > self.version {
-            (self.version, self.is_written, self.expired) = (other.version, other.is_written, other.expired);
+            // R33
+            let is_final = self.is_removed_by_command()
+                && !self.is_written
+                && other.version.is_removed()
+                && other.version.is_of_same_write(self.version);
+            let expired = other.expired.filter(|_| !is_final);
+            (self.version, self.is_written, self.expired) = (other.version, other.is_written, expired);
             self.value.clone_from(&other.value);
         } else if other.version == self.version {
             // A removal by a command cannot be refused.

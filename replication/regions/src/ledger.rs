@@ -6,7 +6,7 @@
 
 use crate::address::{Address, Part};
 use crate::evicted::EvictedKeys;
-use crate::hand_in::InheritedTotals;
+use crate::hand_in::{CounterRemovals, InheritedTotals};
 use crate::item::Item;
 use crate::progress::Progress;
 use crate::records::Records;
@@ -22,6 +22,7 @@ pub struct RegionLedger {
     pub(crate) records: Records,
     pub(crate) progress: Progress,
     pub(crate) inherited_totals: InheritedTotals,
+    pub(crate) counter_removals: CounterRemovals,
     pub(crate) evicted: EvictedKeys,
 }
 

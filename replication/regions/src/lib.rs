@@ -39,6 +39,7 @@
 //! | R30 | A slot may stop waiting for a region that is away. That region is filled again, as with R28, before it sends or gets a batch. |
 //! | R31 | An eviction in one region is put off for the others until the key changes. It is then a removal that they refuse, as with R14. |
 //! | R32 | A removal of a sketch takes what it has seen. The region that has added more writes a value of its additions alone. |
+//! | R33 | A removal by a command holds against a revival that has not seen it. The region that notices removes the item again. |
 //!
 //! Invariant: nothing here does I/O, reads a clock or draws a random number.
 
@@ -67,6 +68,7 @@ mod records;
 mod region;
 mod registry;
 mod restamp;
+mod revival;
 mod send;
 mod shape;
 mod slot;

@@ -83,10 +83,10 @@ pub(crate) fn time_of(whole: &Item) -> Stamp {
 }
 
 /// When a region has last written or removed a whole value. Its expiry does not count: a range from before expires with the value, or the
-/// expiry is refused. A range on top of it would stand on top of later values of its own region too.
+/// expiry is refused. Nor does that refusal count. A range on top of it would stand on top of later values of its own region too.
 fn last_write_of(region: Region, whole: &Item) -> Stamp {
     let has_expired = whole.version.is_removed() && whole.expired.is_some() && !whole.is_written;
-    if !has_expired {
+    if !has_expired && !whole.version.is_revived() {
         whole.changes.of(region)
     } else if whole.version.stamp.region() == region {
         whole.version.stamp
@@ -126,6 +126,11 @@ impl RegionLedger {
     }
     pub(crate) fn newest_range(&self, key: &[u8], kind: Kind) -> Stamp {
         self.ranges(key, kind, b"").map(|patch| patch.item.version.stamp).max().unwrap_or_default()
+    }
+
+    /// Whether a string has ranges that are not visible on top of this state of its whole value.
+    pub(crate) fn hides_ranges(&self, key: &[u8], kind: Kind, whole: &Item) -> bool {
+        self.ranges(key, kind, b"").any(|patch| top_of(&patch.item) < time_of(whole))
     }
 
     /// The ranges that have some of these bits, in the order of their stamps.

@@ -215,6 +215,9 @@ impl Merge<'_> {
             own.remove(self.write.ledger.cut(), None, self.write.stamp());
             return own;
         }
+        if self.undo_revival(&mut own, other) || self.renew_recall(address.key, kind, &mut own, other) {
+            return own;
+        }
         self.keep_sum_if_retimed(kind, &mut own, other);
         if self.join_in_time(kind, &mut own, other) {
             own.merge(other);
@@ -246,10 +249,14 @@ impl Merge<'_> {
             true => self.is_early(kind, own, removal),
             false => self.has_prolonged(key, removal),
         };
-        if own.is_live() && removal.version > own.version && is_refused(own) {
+        // Increments on top of a removal are on their way to the region that recalls the key.
+        let is_sent = removal.expired == Some(RECALL) && own.is_removed_by_command() && !own.is_written;
+        // A string that is made of ranges alone has no write to go back to (R22).
+        let is_patched = own.version.is_removed() && own.is_written;
+        let hides_ranges =
+            is_patched && removal.expired == Some(RECALL) && removal.changes.greatest() > time_of(own);
+        if own.is_live() && (removal.version > own.version || hides_ranges) && !is_sent && is_refused(own) {
             let (shown, stamp) = (self.write.shown(kind, own), self.write.stamp());
-            // A string that is made of ranges alone has no write to go back to (R22).
-            let is_patched = own.version.is_removed() && own.is_written;
             let version =
                 if is_patched { Version::written(stamp) } else { removal.version.revived(self.write.me) };
             if removal.expired == Some(RECALL) && !is_patched {
@@ -323,7 +330,14 @@ impl Merge<'_> {
         if is_here {
             self.write.values.delete(key);
         }
-        self.write.ledger.change(Address::clear(key, kind), |own| own.merge(clear));
+        let cut = self.senders_cut.max(self.write.ledger.cut());
+        self.write.ledger.change(Address::clear(key, kind), |own| {
+            // A clear that the sender has forgotten says nothing of the items that it means now (R33).
+            if own.changes.greatest() <= cut && clear.version > own.version {
+                own.expired = clear.expired;
+            }
+            own.merge(clear);
+        });
         self.show(key, kind, items);
     }
 

@@ -401,17 +401,84 @@ fn regions_that_see_everything_are_one_plain_server() {
     }
 }
 
-#[test]
-fn what_one_region_writes_alone_is_what_a_plain_server_has() {
-    for seed in seeds(5000).chain([23_130]) {
+impl History {
+    /// Only region 0 gets commands.
+    fn with_one_writer(seed: u64) -> History {
         let strings = ["SET a U", "SETRANGE a 5 U", "SETRANGE a 0 U", "INCRBY a N", "DEL a"];
-        let mut history = History::new(seed, (seed % 2 == 0).then_some(&strings));
+        let mut history = History::new(seed, seed.is_multiple_of(2).then_some(&strings));
         // Floating-point sums depend on their order, and each region lets keys expire by its own clock.
         history.commands.retain(|command| !command.contains('.') && !EXPIRIES.contains(command));
         history.writer = Some(0);
+        history
+    }
+
+    fn expect_plain(&self, lines: &[String]) {
         let mut plain = Maps::default();
-        history.run().0.iter().for_each(|line| run_plain(&mut plain, line));
-        assert_eq!(history.world.agreed().without_places(), plain.without_places());
+        lines.iter().for_each(|line| run_plain(&mut plain, line));
+        assert_eq!(self.world.agreed().without_places(), plain.without_places());
+    }
+}
+
+#[test]
+fn what_one_region_writes_alone_is_what_a_plain_server_has() {
+    for seed in seeds(5000).chain([23_130]) {
+        let mut history = History::with_one_writer(seed);
+        let lines = history.run().0;
+        history.expect_plain(&lines);
+    }
+}
+
+#[test]
+fn what_one_region_writes_alone_is_kept_while_another_evicts() {
+    for seed in seeds(3000).chain([4951, 6042]) {
+        let mut history = History::with_one_writer(seed);
+        history.small = vec![1];
+        (0..60).for_each(|_| history.step(30, 15));
+        history.world.settle(true);
+        history.world.recall_all(1);
+        history.world.settle(true);
+        history.expect_plain(&history.world.sites[&0].primary.lines);
+    }
+}
+
+/// The others write other keys, so that it lapses, or so that it loses something when it starts from its file.
+#[test]
+fn what_one_region_writes_alone_is_kept_when_it_is_filled_again() {
+    for seed in seeds(4000) {
+        let (mut history, has_lapsed) = (History::with_one_writer(seed), seed % 4 < 2);
+        history.commands.retain(|command| *command != "FLUSHALL");
+        (0..history.rng.below(25)).for_each(|_| history.step(40, 30));
+        history.world.settle(true);
+        history.world.write_sums(0, usize::MAX);
+        history.world.settle(true);
+        if has_lapsed {
+            history.world.cut(RegionSet::default().with(region(0)));
+        } else {
+            let file = history.world.site(0).primary.clone();
+            history.world.run(0, "SET other 0");
+            history.world.settle(true);
+            history.world.now_ms += 1000;
+            history.world.restore(0, &file);
+        }
+        for _ in 0..history.rng.below(8) {
+            history.world.now_ms += 1;
+            let step = history.command(0);
+            history.note(step);
+        }
+        if has_lapsed {
+            history.world.now_ms += history.rng.pick(&[0, 1000]);
+            history.world.run(1, "SET other 1");
+            history.world.settle(false);
+            (1..history.world.sites.len() as u8).for_each(|at| history.world.lapse(at, true));
+            history.world.settle(true);
+            history.world.cut(RegionSet::default());
+        }
+        assert!(history.world.mend(0));
+        history.world.has_loss = true;
+        history.world.settle(true);
+        history.world.run(0, "DEL other");
+        history.world.settle(true);
+        history.expect_plain(&history.world.sites[&0].primary.lines);
     }
 }
 
@@ -544,7 +611,7 @@ fn a_region_that_has_lapsed_keeps_what_it_has_added() {
 #[test]
 fn regions_agree_once_evicted_keys_are_recalled() {
     let (mut evicted, seeds) = (0, seeds(3000));
-    for seed in seeds.clone().chain([55_077]) {
+    for seed in seeds.clone().chain([9586, 55_077]) {
         let mut history = History::new(seed, None);
         history.small = history.rng.pick(&[vec![1], vec![0, 1]]);
         history.run();

@@ -413,3 +413,20 @@ fn a_missing_first_part_is_noticed_after_as_many_parts_have_come_before() {
     world.settle(true);
     assert_eq!(world.agreed().text("c"), "1");
 }
+
+#[test]
+fn a_key_that_is_prolonged_elsewhere_comes_back_without_what_was_removed_from_it() {
+    for (before, removal, expected) in [
+        ("HSET k f 1; HSET k g 2", "HDEL k f", "g=2"),
+        ("SADD k a; SADD k b", "SREM k a", "b"),
+        ("RPUSH k a; RPUSH k b", "LPOP k", "b"),
+    ] {
+        let mut world = World::new(2);
+        run_all(&mut world, 0, &format!("{before}; EXPIREAT k 50"));
+        world.settle(true);
+        run_all(&mut world, 0, "PERSIST k");
+        run_all(&mut world, 1, &format!("{removal}; WAIT; SET other 1"));
+        world.settle(true);
+        assert_eq!(world.agreed().text("k"), expected, "{removal}");
+    }
+}

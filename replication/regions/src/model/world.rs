@@ -273,7 +273,13 @@ impl World {
         }
         let maps = &site.primary.maps;
         let keys = Vec::from_iter(maps.0.keys().filter(|_| ledger.has_let_lapse(me)).cloned());
-        let batches = ledger.hand_in((maps, &keys), me, &site.tenure, positions.of_region(me), 100);
+        let batches = ledger.hand_in(
+            (maps, &keys),
+            me,
+            &site.tenure,
+            positions.of_region(me),
+            [1, 100, 10_000][self.now_ms as usize % 3],
+        );
         self.counts.refills += 1;
         let (before, lines) = (site.tenure.clone(), site.primary.lines.clone());
         let Site { primary, tenure, last_set, .. } = self.site(source);

@@ -1,0 +1,67 @@
+//! A removal by a command holds against the revival of what it has removed (R33).
+//!
+//! A region that refuses an expiry or a recall writes all items of the key again, right above that removal (R14, R31). Among them may be
+//! items that a command has removed elsewhere, unseen. The region that has this removal notices, and removes them again.
+
+use crate::evicted::RECALL;
+use crate::item::{Item, Version};
+use crate::receive::Merge;
+use crate::{Kind, Stamp};
+
+impl Version {
+    pub(crate) fn is_revived(self) -> bool {
+        self.reviver.is_some() && self.turns > 0
+    }
+    /// Whether both are about one write of their item, if this is the greater. A removal of an item without a record has the stamp of a
+    /// cut, and no region has a later write of that item then.
+    pub(crate) fn is_of_same_write(self, lower: Version) -> bool {
+        self.stamp == lower.stamp || self.stamp == self.stamp.closed()
+    }
+}
+
+impl Item {
+    pub(crate) fn is_removed_by_command(&self) -> bool {
+        self.version.is_removed() && self.expired.is_none()
+    }
+}
+
+impl Merge<'_> {
+    /// Merges `other` if it revives what a command has removed in `own`. False: it does not, and nothing has changed.
+    pub(crate) fn undo_revival(&mut self, own: &mut Item, other: &Item) -> bool {
+        let is_undone = other.version.is_revived()
+            && own.is_removed_by_command()
+            && other.version > own.version
+            && other.version.is_of_same_write(own.version);
+        if !is_undone {
+            return false;
+        }
+        // Ranges may have made the string anew (R22).
+        let (patched, stamp) = (own.value.take(), self.write.stamp());
+        own.merge(other);
+        if patched.is_some() {
+            own.write(Version::written(stamp), patched, stamp);
+        } else {
+            // Not `Item::remove`, which would take the increments that the command has not seen.
+            (own.version, own.value, own.is_written) = (own.version.removed(Stamp::default()), None, false);
+            own.changes.set(self.write.me, stamp);
+        }
+        true
+    }
+
+    /// Merges the removal of a string that its ranges have had this region recall. The recall stays on top, once: the stamp that it has left
+    /// would hide ranges that have made the string anew. False: that is not the case, and nothing has changed.
+    pub(crate) fn renew_recall(&mut self, key: &[u8], kind: Kind, own: &mut Item, other: &Item) -> bool {
+        let is_due = own.expired == Some(RECALL)
+            && own.version.turns == 1
+            && other.is_removed_by_command()
+            && self.has_missed(own, other)
+            && self.write.ledger.hides_ranges(key, kind, own);
+        if is_due {
+            own.merge(other);
+            (own.version.turns, own.expired) = (own.version.turns.saturating_add(2), Some(RECALL));
+            (own.value, own.is_written) = (None, false);
+            own.changes.set(self.write.me, self.write.stamp());
+        }
+        is_due
+    }
+}
