@@ -217,7 +217,7 @@ pub fn functions<E: Env>() -> Functions<E> {
         ("region|beat", |cx| {
             let ((registry, sender), wants_time, wants_room) =
                 (link_of(cx)?, cx.args.len() > 4, cx.args.len() > 6);
-            cx.out.array(2 + 3 * usize::from(wants_time) + 2 * usize::from(wants_room));
+            cx.out.array(2 + 3 * usize::from(wants_time) + 3 * usize::from(wants_room));
             cx.out.int(status::beat(cx.host.shared, &registry, sender).to_bits().into());
             cx.out.bulk(cx.host.batch_state.settings.regions.homes.as_bytes());
             if wants_time {

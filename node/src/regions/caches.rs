@@ -64,18 +64,22 @@ impl Cache {
     }
 }
 
-/// Two numbers for the answer to REGION BEAT.
+/// Three numbers for the answer to REGION BEAT.
 pub(crate) fn write<E: Env>(shared: &Shared<E>, out: &mut Reply) {
     let own = Cache::own(shared);
     out.int(own.room_bytes);
     out.int(own.reads_per_s);
+    out.int(lock(&shared.regions.beats).own_evicted_keys as i64);
 }
 
 /// Once a second. `counted`: the reads up to the last call.
 pub(super) fn count_reads<E: Env>(shared: &Shared<E>, counted: &mut u64) {
     let total = shared.total_counts();
     let reads = total.hits.get() + total.misses.get();
-    let rate = &mut lock(&shared.regions.beats).own_reads_per_s;
+    let evicted = shared.regions.data.sum_of(|own| own.ledger.evicted_keys().len());
+    let mut beats = lock(&shared.regions.beats);
+    beats.own_evicted_keys = evicted;
+    let rate = &mut beats.own_reads_per_s;
     *rate =
         (*rate - rate.div_ceil(DECAY_DIVISOR)).max(reads.saturating_sub(std::mem::replace(counted, reads)));
 }
@@ -104,6 +108,14 @@ pub(super) fn evicts_alone<E: Env>(shared: &Shared<E>) -> bool {
 /// Whether this node may lack keys that other regions have. A region that it fills would lose them.
 pub(super) fn is_partial<E: Env>(shared: &Shared<E>) -> bool {
     evicts_alone(shared) || shared.regions.data.sum_of(|own| own.ledger.evicted_keys().len()) > 0
+}
+
+/// Whether each other region has evicted keys for itself alone. Only this one may have them.
+pub(super) fn do_others_lack_keys<E: Env>(shared: &Shared<E>, registry: &Registry) -> bool {
+    let beats = lock(&shared.regions.beats);
+    let lacks_keys =
+        |region| beats.answers.get(&region).is_some_and(|all| all.values().any(|answer| answer.lacks_keys));
+    registry.members().others.iter().all(lacks_keys)
 }
 
 /// How many slots this node fills at a time at a primary of another region. A slot evicts nothing before it is filled, so one with less

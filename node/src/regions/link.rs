@@ -448,7 +448,11 @@ impl<E: Env> Link<E> {
         }
         let bits = silent.as_int().and_then(|bits| bits.try_into().ok()).unwrap_or_default();
         let detours = RegionSet::from_bits(bits).without(self.route.to);
-        let answer = Answer { silent: detours, cache: Cache::read(cache) };
+        let answer = Answer {
+            silent: detours,
+            cache: Cache::read(cache),
+            lacks_keys: cache.get(2).and_then(Value::as_int) > Some(0),
+        };
         self.shared.regions.note_answer(self.route.to, &self.route.address, answer);
         if !std::mem::replace(&mut self.detours, detours).contains_all(detours) {
             self.due.add_all(&self.route.slots);

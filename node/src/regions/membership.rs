@@ -3,7 +3,7 @@
 use super::directory::{self, call, is_serving, open_own, own_addresses, own_slots};
 use super::hello::{self, Greeting};
 pub use super::wait::wait;
-use super::{registry, room, speakers};
+use super::{caches, registry, room, speakers};
 use crate::env::Env;
 use crate::shared::Shared;
 use engine::regions::{NO_KEY_BY_KEY, NO_REGION, ONE_DATABASE};
@@ -254,6 +254,9 @@ pub async fn leave<E: Env>(shared: Arc<Shared<E>>) -> Result<(), String> {
                 "ERR This region is still being filled. To give that up, say REGION FORGET in another region"
                     .into(),
             );
+        }
+        Phase::Online if has_others && caches::do_others_lack_keys(&shared, &registry) => {
+            return Err("ERR The other regions have evicted keys that only this one has. Give one of them as much room as this one, and wait until its evicted_only_here is 0. Or give these keys up with REGION FORGET there".into());
         }
         Phase::Online | Phase::Leaving if has_others => {
             set_phase(&shared, Phase::Online, Phase::Leaving).await?;

@@ -26,6 +26,8 @@ const LOOKS_PER_SEARCH: u64 = 100;
 const HAND_OVER: Duration = Duration::from_secs(30);
 /// Evicted keys come back when no other region has kept keys for longer than this node during this time. Choice: longer than a slot move.
 const RECALL_AFTER: Duration = Duration::from_secs(30);
+/// They come in so many parts, one with each search. Choice: the links stay free for writes.
+const RECALL_PARTS: usize = 8;
 /// Slots that are tidied before the links have their turn.
 const SLOTS_PER_TURN: usize = 64;
 
@@ -52,6 +54,8 @@ struct Upkeep<E: Env> {
     alone_at: Mono,
     /// The next tidying asks other regions for keys that only this node has evicted.
     recalls: bool,
+    /// The searches that have done so since `alone_at`.
+    recalled_parts: usize,
 }
 
 /// Runs until the node ends.
@@ -72,6 +76,7 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
         reads: 0,
         alone_at: shared.env.now().mono,
         recalls: false,
+        recalled_parts: 0,
     };
     let _indexes = Task::spawn(super::indexes::run(shared.clone()));
     for looks in (0..).take_while(|_| !shared.regions.is_stopped.load(Ordering::Relaxed)) {
@@ -218,6 +223,7 @@ impl<E: Env> Upkeep<E> {
     fn search(&mut self) {
         let limit = stamp_limit(&self.shared).unwrap_or(WallMs(i64::MAX));
         self.recalls = self.shared.env.now().mono.since(self.alone_at) > RECALL_AFTER;
+        self.recalled_parts = if self.recalls { RECALL_PARTS.min(self.recalled_parts + 1) } else { 0 };
         self.shared.regions.data.mark_untidy_where(|SlotLedger { ledger, .. }| {
             ledger.has_settled_counters()
                 || ledger.needs_new_stamps(limit)
@@ -228,6 +234,7 @@ impl<E: Env> Upkeep<E> {
     /// Has the slots forget that hear of no batch: after a change of the regions, or when there was too much at once.
     async fn tidy(&mut self, registry: &Registry) {
         let (is_full, recalls) = (self.limit.is_passed, std::mem::take(&mut self.recalls));
+        let recall_parts = if recalls { RECALL_PARTS + 1 - self.recalled_parts } else { 0 };
         let Upkeep { shared, gate, untidy, .. } = self;
         let regions = &shared.regions.data;
         if !self.was_serving {
@@ -243,7 +250,7 @@ impl<E: Env> Upkeep<E> {
         for slots in Vec::from_iter(untidy.iter()).chunks(SLOTS_PER_TURN) {
             let inside = gate.enter_wait();
             let away = limit::away(shared, registry);
-            let chores = Chores { now, may_write_sums, stamp_limit, away, is_full, recalls };
+            let chores = Chores { now, may_write_sums, stamp_limit, away, is_full, recall_parts };
             if !is_serving(shared) || shared.state.holds_writes() || own_slots(shared) != own {
                 return;
             }

@@ -177,7 +177,7 @@ fn may_evict(context: &ExecContext) -> bool {
 /// What keeps a node of a region that evicts for itself alone from evicting a key.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Obstacle {
-    /// It is a sketch or another value that is sent whole. The next write would start from nothing, and replace it in all regions.
+    /// It is a sketch, a stream, or a value that is sent whole. The next write would start from nothing, and replace it in all regions.
     Type,
     /// Some region may lack a change of it.
     Unsettled,

@@ -18,7 +18,9 @@ const HYPERLOGLOG_BYTES_MAX: usize = 16 + 16384;
 fn is_replaced_by_additions(entry: Entry<'_>) -> bool {
     match entry.kind() {
         Kind::Str => matches!(entry.value(), ValueRef::Str(string) if is_hyperloglog(string)),
-        kind => kind == Kind::Bloom || matches!(kind_of(kind), regions::Kind::Whole(_)),
+        // Consumers make their group at each start, which would set it back.
+        Kind::Stream | Kind::Bloom => true,
+        kind => matches!(kind_of(kind), regions::Kind::Whole(_)),
     }
 }
 
@@ -81,6 +83,11 @@ impl Keys<'_> {
         let piece = self.engine.feed.is_attached().then_some(&mut piece);
         conclude(regions, &regions.members(), slot, own, &mut self.unit, piece);
         true
+    }
+
+    /// Whether a collection may have elements that only other regions have. The removal of all that it has here is then not that of its key.
+    pub(crate) fn may_be_partial(&self, key: &[u8], kind: Kind) -> bool {
+        self.with_ledger(key, |own, _| own.ledger.is_recalling(key, kind_of(kind))) == Some(true)
     }
 
     /// A key that is not here was to be deleted. Other regions may have it.

@@ -187,9 +187,12 @@ impl Keys<'_> {
             let low = indexes.last().map_or(low, |last: &u64| low.max(last + 1));
             indexes.extend(own.range(low, high).map(|(index, _)| index));
         }
-        // The removal of all is that of the key.
+        // The removal of all is that of the key, unless other regions may have more.
         if (indexes.len() as u64) < own.count() {
             self.note_indexes(key, indexes);
+        } else if self.may_be_partial(key, storage::Kind::Array) {
+            self.note_indexes(key, indexes);
+            self.note_inserted(key);
         }
         Ok(())
     }

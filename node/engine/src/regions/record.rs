@@ -15,8 +15,6 @@ use storage::{Collection, Entry, ValueRef};
 
 /// Records that are forgotten under one lock, beyond those of the command itself. Choice: some hundred microseconds.
 pub(super) const FORGOTTEN_MAX: usize = 2048;
-/// A slot recalls this part of its evicted keys at a time. Choice: the links stay free for writes.
-const RECALLED_DIVISOR: usize = 8;
 /// Room for notes that is kept for the next command.
 const KEPT: usize = 4096;
 
@@ -200,9 +198,9 @@ pub(super) fn conclude(
     }
 }
 
-/// Has other regions send some of the keys again that a slot has evicted. False: it has none.
-pub(super) fn recall_some(own: &mut SlotLedger, me: Region, now: WallMs) -> bool {
-    let count = own.ledger.evicted_keys().len().div_ceil(RECALLED_DIVISOR).min(FORGOTTEN_MAX);
+/// Has other regions send one of so many `parts` of the keys again that a slot has evicted. False: it has none.
+pub(super) fn recall_some(own: &mut SlotLedger, parts: usize, me: Region, now: WallMs) -> bool {
+    let count = own.ledger.evicted_keys().len().div_ceil(parts).min(FORGOTTEN_MAX);
     for key in Vec::from_iter(own.ledger.evicted_keys().take(count).map(<[u8]>::to_vec)) {
         Recorder::new(own, me, now, &key).write().recall(&key);
     }

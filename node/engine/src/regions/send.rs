@@ -192,8 +192,8 @@ pub struct Chores {
     /// The regions that may lapse, and whether the node keeps too much for them.
     pub away: RegionSet,
     pub is_full: bool,
-    /// Keys that this node has evicted alone are to come back.
-    pub recalls: bool,
+    /// Keys that this node has evicted alone are to come back, in so many parts. 0: they are not.
+    pub recall_parts: usize,
 }
 
 /// Moves the slot's cut as far as the regions allow that there are now, and forgets some records. False: the slot is paused.
@@ -225,14 +225,14 @@ pub fn tidy_with(engine: &Engine, regions: &Regions, guard: &SlotGuard<'_>, chor
     let has_chores = |own: &Arc<SlotLedger>| own.ledger.unsettled() > 0 || own.ledger.has_settled_counters();
     let lapses =
         cell.ledger.as_ref().is_some_and(|own| own.ledger.is_to_lapse(&members, chores.away, chores.is_full));
-    let recalls =
-        chores.recalls && cell.ledger.as_ref().is_some_and(|own| own.ledger.evicted_keys().len() > 0);
+    let recalls = chores.recall_parts > 0
+        && cell.ledger.as_ref().is_some_and(|own| own.ledger.evicted_keys().len() > 0);
     if has_keys || lapses || recalls || cell.ledger.as_ref().is_some_and(has_chores) {
         let own = cell.open().0;
         if lapses {
             own.ledger.lapse(&members, chores.away);
         }
-        if recalls && recall_some(own, members.me, chores.now) || lapses {
+        if recalls && recall_some(own, chores.recall_parts, members.me, chores.now) || lapses {
             regions.mark_written(slot, members.others);
         }
         let writes_sums = chores.may_write_sums && own.ledger.has_settled_counters();

@@ -17,6 +17,8 @@ pub(crate) struct Answer {
     pub silent: RegionSet,
     /// `None`: it is of an older release.
     pub cache: Option<Cache>,
+    /// It has evicted keys for itself alone.
+    pub lacks_keys: bool,
 }
 
 /// See the module's head.
@@ -26,4 +28,6 @@ pub(crate) struct Beats {
     pub answers: BTreeMap<Region, BTreeMap<String, Answer>>,
     /// Of this node, at the most in the last minutes.
     pub own_reads_per_s: u64,
+    /// The keys that this node has evicted for itself alone, at the last count.
+    pub own_evicted_keys: usize,
 }

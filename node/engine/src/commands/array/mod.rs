@@ -308,7 +308,8 @@ fn ardelrange(cx: &mut Cx) -> Result<(), Error> {
         return Ok(());
     };
     let (count, first) = (array.count(), array.iter().next().map_or(0, |(index, _)| index));
-    let is_whole = ranges.iter().any(|(low, high)| *low <= first && *high >= array.end() - 1);
+    let is_whole = ranges.iter().any(|(low, high)| *low <= first && *high >= array.end() - 1)
+        && !cx.keys.may_be_partial(key, storage::Kind::Array);
     if !is_whole {
         cx.keys.will_remove_indexes(key, ranges.iter().copied())?;
     }

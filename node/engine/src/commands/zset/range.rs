@@ -492,7 +492,7 @@ fn remove(cx: &mut Cx, by: By, event: &'static str) -> Result<(), Error> {
     let kept = len - (end - start);
     cx.keys.size_limit.check((end - start).min(kept * BUILT))?;
     if start < end {
-        if cx.keys.regions.is_some() && kept > 0 {
+        if cx.keys.regions.is_some() && (kept > 0 || cx.keys.may_be_partial(key, storage::Kind::ZSet)) {
             let members = held::<ZSet>(cx.keys, key)?.into_iter().flat_map(|set| set.range(start, end));
             let members: Vec<Vec<u8>> = members.map(|(member, _)| member.to_vec()).collect();
             cx.keys.note_written(key, members);

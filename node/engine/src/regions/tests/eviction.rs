@@ -17,8 +17,10 @@ fn evict_all(world: &mut World) {
     runner.settings.maxmemory = 0;
 }
 
-fn is_sketch(value: &Lines) -> bool {
-    ["PF", "BF", "CF", "CMS", "TOPK", "TDIGEST", "FT"].iter().any(|prefix| value.make.starts_with(prefix))
+fn is_never_evicted(value: &Lines) -> bool {
+    ["XADD", "PF", "BF", "CF", "CMS", "TOPK", "TDIGEST", "FT"]
+        .iter()
+        .any(|prefix| value.make.starts_with(prefix))
 }
 
 /// Both regions have had what these lines make, and region 1 has evicted it.
@@ -34,7 +36,7 @@ fn evicted(lines: &str) -> World {
 
 #[test]
 fn a_key_of_any_type_comes_back_whole_when_it_changes() {
-    for value in VALUES.iter().filter(|value| !is_sketch(value)) {
+    for value in VALUES.iter().filter(|value| !is_never_evicted(value)) {
         let mut world = evicted(&format!("{}; EXPIRE k 900", value.make));
         world.fail_over(1);
         world.run(0, value.add);
@@ -48,7 +50,7 @@ fn a_key_of_any_type_comes_back_whole_when_it_changes() {
 fn what_deletes_or_replaces_an_evicted_key_reaches_the_other_region() {
     for (line, kind) in [("DEL k", "none"), ("UNLINK k", "none"), ("FLUSHALL", "none"), ("SET k v", "string")]
     {
-        for value in VALUES.iter().filter(|value| !is_sketch(value)) {
+        for value in VALUES.iter().filter(|value| !is_never_evicted(value)) {
             let mut world = evicted(value.make);
             world.run(1, line);
             world.settle(line);
@@ -68,6 +70,27 @@ fn what_adds_to_an_evicted_key_adds_to_what_the_other_region_has() {
         world.run(1, line);
         world.settle(line);
         assert_eq!(world.run(1, question), expected, "{line}");
+    }
+}
+
+#[test]
+fn the_removal_of_all_that_an_evicted_key_has_got_since_leaves_the_rest() {
+    for (lines, addition, removal) in [
+        ("ZADD k 100 a", "ZADD k 5 n", "ZREMRANGEBYSCORE k 0 10"),
+        ("ZADD k 100 a", "ZADD k 5 n", "ZREMRANGEBYRANK k 0 0"),
+        ("ZADD k 100 a", "ZADD k 5 n", "ZPOPMIN k"),
+        ("ARSET k 0 a", "ARSET k 9 n", "ARDEL k 9"),
+        ("ARSET k 0 a", "ARSET k 9 n", "ARDELRANGE k 5 10"),
+        ("SADD k a", "SADD k n", "SPOP k 5"),
+        ("HSET k a 1", "HSET k n 1", "HGETDEL k FIELDS 1 n"),
+        ("RPUSH k a", "RPUSH k n", "LTRIM k 1 0"),
+        ("VADD k VALUES 1 1 a", "VADD k VALUES 1 2 n", "VREM k n"),
+    ] {
+        let mut world = evicted(lines);
+        let expected = world.sites[0].primary.digests();
+        [addition, removal].iter().for_each(|line| _ = world.run(1, line));
+        world.settle(removal);
+        assert_eq!(world.sites[1].primary.digests(), expected, "{removal}");
     }
 }
 
@@ -145,8 +168,8 @@ fn a_list_that_a_refilled_slot_keeps_has_the_same_entries_as_in_a_third_region()
 }
 
 #[test]
-fn a_sketch_stays_since_an_addition_would_replace_it_everywhere() {
-    for value in VALUES.iter().filter(|value| is_sketch(value)) {
+fn a_sketch_or_a_stream_stays_since_a_write_would_replace_it_everywhere() {
+    for value in VALUES.iter().filter(|value| is_never_evicted(value)) {
         let mut world = World::new(2);
         world.run(0, value.make);
         world.settle("");
