@@ -55,6 +55,11 @@ pub fn check(env: crate::Real, mut config: Config) -> Result<Vec<String>, String
         env.load_tls(&TlsSettings::from(&config)).map_err(|why| format!("Failed to configure TLS: {why}"))?;
     }
     let settings = NodeSettings::from(&config);
+    crate::cold::check(&config, &settings)?;
+    crate::listen::check_ports(&config, if settings.is_cluster { settings.cluster_port } else { 0 })?;
+    if settings.is_cluster {
+        settings.check_durability()?;
+    }
     let shared = build(env, config, settings, 1).0;
     crate::acl::change::load_at_start(&shared)?;
     let warnings = crate::config::traps::warnings(&shared.config(), &shared.users.default_user());

@@ -56,14 +56,17 @@ fn a_configuration_is_checked_without_a_start() {
     let check = |lines: &str| {
         let port = taken.local_addr().unwrap().port();
         std::fs::write(&file, format!("dir {}\nport {port}\n{lines}", folder.display())).unwrap();
-        run(&["--check-config", file.to_str().unwrap(), "--appendonly", "yes"])
+        run(&["--check-config", file.to_str().unwrap(), "--pidfile", "pid"])
     };
-    let valid = check("cluster-enabled yes\nlogfile log\nuser reader on >secret +@read");
+    let valid = check("cluster-enabled yes\nappendonly yes\nlogfile log\nuser reader on >secret +@read");
     assert_eq!((valid.status.code(), &valid.stdout[..]), (Some(0), &b"The configuration is valid.\n"[..]));
     assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 1, "it has written a file");
     for (lines, cause) in [
         ("maxmemroy 1gb", "maxmemroy"),
         ("user reader on +@nonsense", "nonsense"),
+        ("cold-dir .", "needs maxmemory"),
+        ("http-port 1\nrouter-port 1", "where http-port does"),
+        ("cluster-enabled yes\ndurability in-sync-fsync", "needs appendonly"),
         ("aclfile missing.acl", "missing.acl"),
         ("tls-port 1\ntls-cert-file missing.crt\ntls-key-file missing.key\ntls-auth-clients no", "missing."),
     ] {

@@ -100,9 +100,7 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>, inbox: ControlInbox) -> Result<
     })?;
     let files = Arc::new(Mutex::new(RecordFiles::new(&file)));
     let record = read_record(&shared, &disk, &file, &files).await?;
-    if settings.durability == Durability::InSyncFsync && !settings.appendonly {
-        return Err("durability in-sync-fsync needs appendonly yes: there is nothing to sync without".into());
-    }
+    settings.check_durability()?;
     if settings.cluster_secret.is_empty() {
         tracing::debug!("cluster-secret is empty: packets of the bus are not authenticated");
     }

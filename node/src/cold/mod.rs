@@ -38,9 +38,7 @@ pub fn open<E: Env>(shared: &Arc<Shared<E>>) -> Result<(), String> {
         return Ok(());
     }
     let settings = shared.settings();
-    if settings.engine.maxmemory == 0 {
-        return Err("cold-dir needs maxmemory: it says when values leave memory".into());
-    }
+    check(&shared.config(), &settings)?;
     let disk = shared.env.disk_of(&folder);
     let is_sled = shared.config().get("cold-store") == "sled";
     // In simulation the disk is none that sled knows.
@@ -57,6 +55,17 @@ pub fn open<E: Env>(shared: &Arc<Shared<E>>) -> Result<(), String> {
     let watched = shared.clone();
     shared.env.spawn_thread("cold-watch", Box::new(move || Box::pin(watch::run(watched))));
     start_readers(shared);
+    Ok(())
+}
+
+/// What `cold-dir` asks of other directives.
+pub(crate) fn check(
+    config: &crate::config::Config,
+    settings: &crate::config::NodeSettings,
+) -> Result<(), String> {
+    if !config.get("cold-dir").is_empty() && settings.engine.maxmemory == 0 {
+        return Err("cold-dir needs maxmemory: it says when values leave memory".into());
+    }
     Ok(())
 }
 

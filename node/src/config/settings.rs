@@ -253,6 +253,15 @@ impl NodeSettings {
     pub fn in_sync_lag(&self) -> std::time::Duration {
         std::time::Duration::from_millis((self.node_timeout_ms / 4).clamp(250, 1000))
     }
+    /// For a node of a cluster.
+    pub(crate) fn check_durability(&self) -> Result<(), String> {
+        if self.durability == Durability::InSyncFsync && !self.appendonly {
+            return Err(
+                "durability in-sync-fsync needs appendonly yes: there is nothing to sync without".into()
+            );
+        }
+        Ok(())
+    }
 }
 
 impl NodeSettings {

@@ -76,6 +76,24 @@ impl Kind {
     }
 }
 
+/// `Err`: two listeners have the same address and port, so one could not be opened. `bus_port`: 0 for none.
+pub(crate) fn check_ports(config: &Config, bus_port: u16) -> Result<(), String> {
+    let ports = Kind::ALL.map(|kind| (kind.directive(), kind.port(config), kind.bind(config)));
+    let bus = ("cluster-port", bus_port, Kind::Plain.bind(config));
+    let mut taken: Vec<(&str, u16, String)> = Vec::new();
+    for (directive, port, bind) in ports.into_iter().chain([bus]).filter(|(_, port, _)| *port != 0) {
+        for address in bind.iter().map(|address| address.trim_start_matches('-')) {
+            let covers = |wide: &str, other: &str| wide == other || wide == "*" && !other.contains(':');
+            let overlaps = |other: &str| covers(other, address) || covers(address, other);
+            if let Some((other, ..)) = taken.iter().find(|(_, own, at)| *own == port && overlaps(at)) {
+                return Err(format!("{directive} cannot listen at {address}:{port}, where {other} does"));
+            }
+            taken.push((directive, port, address.into()));
+        }
+    }
+    Ok(())
+}
+
 /// Whether a change says where to listen, or what to speak there: it is carried out by who listens.
 pub fn is_concerned(pairs: &[(&'static str, Vec<String>)], old: &Config, next: &Config) -> bool {
     let is_moved = |k: Kind| k.port(old) != k.port(next) || k.bind(old) != k.bind(next);
