@@ -210,13 +210,14 @@ fn nothing_acknowledged_is_lost_with_the_primary_in_the_fsync_class() {
 fn clients_that_wait_for_each_other_get_no_busy_beside_a_slow_script() {
     let server = tests::Server::start(&["--busy-reply-threshold", "50", "--workers", "2"]);
     let (mut stuck, mut other) = (server.client(), server.client());
-    other.ok(&format!("RPUSH list {}", ["element"; 30_000].join(" ").replacen("element", "first", 1)));
+    // Short enough for a worker, since the script has a side thread.
+    other.ok(&format!("RPUSH list {}", ["element"; 500].join(" ")));
     stuck.send(&["EVAL", "while true do end", "1", "held"]).unwrap();
     wait_for("a slow script", || format!("{:?}", other.call("GET held")).contains("BUSY").then_some(()));
     std::thread::scope(|threads| {
         for line in ["LPOS list missing", "LLEN list", "LPOS list missing", "LLEN list"] {
             let mut client = server.client();
-            threads.spawn(move || (0..200).for_each(|_| _ = client.ok(line)));
+            threads.spawn(move || (0..2000).for_each(|_| _ = client.ok(line)));
         }
     });
 }
