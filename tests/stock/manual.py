@@ -29,7 +29,10 @@ serve() {
 }
 shoal-server() {
     # It waits until they are ready, so they stay in the foreground.
-    case $1 in --print | --version | --help) command shoal-server "$@" ;; *) serve shoal-server "$@" --daemonize no ;; esac
+    case $1 in
+        --print | --version | --help | --check-config) command shoal-server "$@" ;;
+        *) serve shoal-server "$@" --daemonize no ;;
+    esac
 }
 redis-server() { serve redis-server "$@"; }
 cargo() {
