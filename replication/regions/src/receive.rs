@@ -41,7 +41,7 @@ pub enum Refusal {
     Lost,
     /// A batch before it has not arrived. The sender is to connect again.
     Gap,
-    /// This region has lost changes that it had reported, and the sender has forgotten them.
+    /// This region has lost changes that it had reported or sent, and the sender counts on them.
     Behind,
 }
 

@@ -71,6 +71,13 @@ impl Tenure {
         self.first_claim.is_some_and(|claim| position >= claim)
     }
 
+    /// Whether a report that another region has all up to `has_all` can only be about lost changes, and would settle new ones in their
+    /// place. Those stand below the lost ones if the clock has gone back.
+    fn passes_unsent_changes(&self, ledger: &RegionLedger, has_all: Stamp) -> bool {
+        let inherited = self.inherited.max(ledger.progress.inherited());
+        self.first_claim.is_none() && ledger.progress.given() > inherited && has_all > inherited
+    }
+
     /// Checks a batch before it is received.
     pub fn admit(&self, ledger: &RegionLedger, batch: &Batch) -> Result<(), Refusal> {
         let progress = &ledger.progress;
@@ -79,6 +86,9 @@ impl Tenure {
         let position =
             progress.positions().get(batch.from).filter(|own| *own >= progress.cut() && !has_lapsed);
         if batch.cut > position.unwrap_or_else(|| progress.greatest_shared()) {
+            return Err(Refusal::Behind);
+        }
+        if batch.report.as_ref().is_some_and(|report| self.passes_unsent_changes(ledger, report.has_all)) {
             return Err(Refusal::Behind);
         }
         if has_lapsed && batch.cut < progress.cut() {

@@ -485,6 +485,12 @@ fn what_one_region_writes_alone_is_kept_when_it_is_filled_again() {
 impl History {
     /// One region goes back to an earlier state and takes writes before it notices.
     fn lose_data(&mut self) {
+        self.start_from_old_file(0);
+        self.mend_loss();
+    }
+
+    /// Region 0 starts from an old file or none, and takes writes. `skew_ms`: how far its clock is ahead then.
+    fn start_from_old_file(&mut self, skew_ms: i64) {
         let go_on = |history: &mut History| (0..history.rng.below(25)).for_each(|_| history.step(40, 30));
         go_on(self);
         self.world.replicate(0);
@@ -498,6 +504,7 @@ impl History {
         let lines = self.world.site(0).primary.lines.clone();
         self.world.now_ms += 1000;
         self.world.restore(0, &file);
+        self.world.site(0).skew_ms = skew_ms;
         self.world.site(0).primary.lines = lines;
         self.note("0 starts from its file".into());
         for _ in 0..self.rng.below(6) {
@@ -505,6 +512,9 @@ impl History {
             let step = self.command(at);
             self.note(step);
         }
+    }
+
+    fn mend_loss(&mut self) {
         let is_mended = self.world.mend(0);
         self.note(format!("0 is filled again: {is_mended}"));
         self.world.has_loss = true;
@@ -531,6 +541,27 @@ fn a_region_that_has_lost_data_keeps_what_it_has_added_since() {
         let mut history = History::new(seed, Some(commands));
         history.lose_data();
         history.expect_all_additions(seed % 2 == 0);
+    }
+}
+
+#[test]
+fn a_region_that_has_lost_data_keeps_its_new_writes_if_its_clock_has_gone_back() {
+    for seed in seeds(3000) {
+        let mut history = History::new(seed, Some(&["SADD a U"]));
+        for at in history.world.numbers() {
+            let step = history.command(at);
+            history.note(step);
+        }
+        history.world.settle(true);
+        history.start_from_old_file(-3000);
+        // The batches of the others come before it has asked for their positions.
+        history.world.has_loss = true;
+        for from in history.world.numbers().into_iter().filter(|from| *from != 0) {
+            history.world.flow(from, 0, RegionSet::default());
+        }
+        history.world.forget(0, usize::MAX);
+        history.mend_loss();
+        history.expect_all_additions(false);
     }
 }
 
