@@ -219,7 +219,13 @@ impl Merge<'_> {
         // Increments and ranges are not merged with each other. Those that a write has replaced do not count: the write below
         // would win against what the sender has done since.
         let sum = ledger.record(whole).filter(|item| item.added().is_some());
-        let has_visible = |time| ledger.ranges(key, kind, b"").any(|patch| top_of(&patch.item) >= time);
+        // The value that the sender has added to has the ranges that its cut has passed.
+        let is_unsettled = |range: &Item| range.changes.greatest() > self.senders_cut || !taken.is_empty();
+        let has_visible = |time| {
+            ledger
+                .ranges(key, kind, b"")
+                .any(|patch| top_of(&patch.item) >= time && is_unsettled(&patch.item))
+        };
         let is_mixed =
             (is_added_to || !taken.is_empty()) && sum.as_deref().map(time_of).is_some_and(has_visible);
         // A lost region has made a range visible that the cut has passed here. Later ones on top of it may be forgotten.

@@ -48,11 +48,13 @@ impl Merge<'_> {
         true
     }
 
-    /// Merges the removal of a string that its ranges have had this region recall. The recall stays on top, once: the stamp that it has left
+    /// Merges the removal of a string that its ranges have had this region recall. The recall stays on top: the stamp that it has left
     /// would hide ranges that have made the string anew. False: that is not the case, and nothing has changed.
     pub(crate) fn renew_recall(&mut self, key: &[u8], kind: Kind, own: &mut Item, other: &Item) -> bool {
+        // Two regions that recall the key could renew each other's recalls for ever.
+        let is_first = own.version.turns == 1 || other.changes.of(self.write.me) <= self.write.ledger.cut();
         let is_due = own.expired == Some(RECALL)
-            && own.version.turns == 1
+            && is_first
             && other.is_removed_by_command()
             && self.has_missed(own, other)
             && self.write.ledger.hides_ranges(key, kind, own);

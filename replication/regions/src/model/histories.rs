@@ -430,7 +430,7 @@ fn what_one_region_writes_alone_is_what_a_plain_server_has() {
 
 #[test]
 fn what_one_region_writes_alone_is_kept_while_another_evicts() {
-    for seed in seeds(3000).chain([4951, 6042]) {
+    for seed in seeds(3000).chain([4951, 6042, 7846, 17_088]) {
         let mut history = History::with_one_writer(seed);
         history.small = vec![1];
         (0..60).for_each(|_| history.step(30, 15));
