@@ -33,6 +33,11 @@ pub fn warnings(config: &Config, default_user: &User) -> Vec<&'static str> {
             "The cluster bus takes connections from all machines, also where protected-mode keeps clients out: whoever reaches its port can join the cluster. Set cluster-secret, tls-cluster or bind",
         );
     }
+    if !is("durability", "async") && !is("cluster-enabled", "yes") {
+        found.push(
+            "durability needs cluster-enabled yes: this server acknowledges writes before a replica has them. Use WAIT, or a cluster of one shard",
+        );
+    }
     found.extend(plain_beside_tls(config));
     found
 }
@@ -116,6 +121,8 @@ mod tests {
         assert_eq!(count(&[], &[]), 0);
         assert_eq!(count(&[("cluster-enabled", "yes")], &[]), 1);
         assert_eq!(count(&[("cluster-enabled", "yes"), ("bind", "127.0.0.1 -::1")], &[]), 0);
+        let in_sync = [("durability", "in-sync"), ("cluster-enabled", "yes"), ("bind", "::1")];
+        assert_eq!([count(&in_sync[..1], &[]), count(&in_sync, &[])], [1, 0]);
         assert_eq!(count(&[("requirepass", "x")], &[b"resetpass", b">x"]), 0);
         assert_eq!(count(&[("aclfile", "f")], &[b"off"]), 0);
         assert_eq!(count(&[("aclfile", "f")], &[]), 1);
