@@ -37,7 +37,7 @@ pub(crate) struct ConnectionOptions {
     /// Ask for the password on the terminal.
     #[arg(long, global = true, conflicts_with = "password")]
     pub askpass: bool,
-    /// Nothing warns of a password on the command line; kept for redis-cli's users.
+    /// Has no effect, since shoal-cli does not warn of a password on the command line.
     #[arg(long, global = true)]
     pub no_auth_warning: bool,
     /// Database number [default: 0].

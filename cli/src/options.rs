@@ -34,7 +34,7 @@ pub struct Options {
     /// Server, login and database in one: redis://user:password@host:port/db, or rediss:// for TLS.
     #[arg(short = 'u', value_parser = Uri::parse, value_name = "URI")]
     pub uri: Option<Uri>,
-    /// Nothing warns of a password on the command line; kept for redis-cli's users.
+    /// Has no effect, since shoal-cli does not warn of a password on the command line.
     #[arg(long = "no-auth-warning")]
     pub no_auth_warning: bool,
     /// Database number.
