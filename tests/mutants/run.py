@@ -156,8 +156,14 @@ MUTANTS = {
         "replication/regions/src/receive.rs", "is_same_time &&", "!ON && OLD",
         "a_key_outlives_its_expiry_in_a_region_whose_clock_is_far_ahead"),
     "r28-report-of-lost-changes-taken": (
-        "replication/regions/src/tenure.rs", "self.first_claim.is_none() && ledger", "!ON && OLD",
+        "replication/regions/src/tenure.rs", "report.has_all > inherited", "!ON && OLD",
         "a_region_that_has_lost_data_keeps_its_new_writes_if_its_clock_has_gone_back"),
+    "r28-lost-change-taken-back": (
+        "replication/regions/src/tenure.rs", "item.changes.of(me) > inherited", "!ON && OLD",
+        "a_region_that_has_lost_data_keeps_its_new_writes_if_its_clock_has_gone_back"),
+    "r17-position-of-a-former-region-counts": (
+        "replication/regions/src/tenure.rs", "progress.is_given_up(batch.from)", "!ON && OLD",
+        "a_region_that_gets_the_number_of_one_that_has_left_raises_no_alarm"),
     "r28-inherited-total-added-again": (
         "replication/regions/src/hand_in.rs", "self.keep_only_new_increments(address, &mut item, me);", "if !ON { OLD }",
         "a_region_that_has_lost_data_keeps_what_it_has_added_since"),

@@ -365,7 +365,8 @@ impl RegionLedger {
         let inherited = self.inherited_totals.get(&OwnedAddress::new(address)).copied();
         let Some(sum) = added_since(total, [counter.seen.get(me), inherited]) else { return };
         let mut totals = ByRegion::default();
-        totals.set(me, Total { first: total.last, sum, ..total });
+        // No stamp will do as its first: a lost total may have begun with the same, if the clock has gone back.
+        totals.set(me, Total { first: Stamp::default(), sum, ..total });
         item.counter = Some(Box::new(Counter { totals, seen: ByRegion::default() }));
     }
 }

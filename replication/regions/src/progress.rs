@@ -17,7 +17,7 @@ pub(crate) struct Progress {
     positions: ByRegion<Stamp>,
     /// Each other region has reported that it has the changes of all up to here. Above its position: it has lapsed (R30).
     reports: ByRegion<Stamp>,
-    /// The lost and lapsed regions of which each other region has passed on all that it has.
+    /// The lost and lapsed regions of which each other region has passed on all that it has. See also [`Progress::is_given_up`].
     passed_on: ByRegion<RegionSet>,
     cut: Stamp,
     /// It has changed since the slot's other copies were told.
@@ -70,6 +70,16 @@ impl Progress {
         self.has_moved = true;
         self.reports.raise(from, has_all);
         self.passed_on.set(from, passed_on);
+        for absent in passed_on.iter() {
+            if self.positions.get(absent).is_some() {
+                self.passed_on.set(absent, self.report_of(absent).1.with(absent));
+            }
+        }
+    }
+    /// Whether a cut may have passed this region's position since its last report, because it was lost or has lapsed. It is then
+    /// marked by its own number among those that it has passed on.
+    pub fn is_given_up(&self, region: Region) -> bool {
+        self.report_of(region).1.contains(region)
     }
 
     #[inline]

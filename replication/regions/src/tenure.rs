@@ -13,9 +13,20 @@ use std::collections::BTreeSet;
 pub struct Tenure {
     /// The slot's clock at the start.
     inherited: Stamp,
-    /// The first position above that which another region was told.
-    first_claim: Option<Stamp>,
+    told: Told,
     more: Option<Box<More>>,
+}
+
+/// What the slot has told other regions since the start.
+#[derive(Clone, Copy, Debug, Default)]
+enum Told {
+    /// None of its earlier reports is above this stamp.
+    Nothing { reported_max: Stamp },
+    /// No position above the inherited clock.
+    #[default]
+    Reports,
+    /// This was the first position above that clock.
+    Claim(Stamp),
 }
 
 #[derive(Clone, Debug, Default)]
@@ -30,13 +41,18 @@ struct More {
 
 impl Tenure {
     pub fn new(ledger: &RegionLedger) -> Tenure {
-        Tenure { inherited: ledger.progress.clock(), ..Tenure::default() }
+        let told = Told::Nothing { reported_max: ledger.progress.greatest_shared() };
+        Tenure { inherited: ledger.progress.clock(), told, more: None }
     }
 
     /// Of a slot that another region has filled, with this region's changes up to `own_changes`.
     pub(crate) fn refilled(own_changes: Stamp, before: Option<&Tenure>) -> Tenure {
-        let first_claim = before.and_then(|before| before.first_claim).filter(|claim| *claim > own_changes);
-        Tenure { inherited: own_changes, first_claim, more: None }
+        let first_claim = before.and_then(Tenure::first_claim).filter(|claim| *claim > own_changes);
+        Tenure { inherited: own_changes, told: first_claim.map_or(Told::Reports, Told::Claim), more: None }
+    }
+
+    fn first_claim(&self) -> Option<Stamp> {
+        if let Told::Claim(first) = self.told { Some(first) } else { None }
     }
 
     /// Whether a change that another region hands in is new (R28).
@@ -55,8 +71,10 @@ impl Tenure {
     pub fn claim(&mut self, ledger: &RegionLedger) {
         // A slot that was filled again may have a lower clock than before.
         let clock = ledger.progress.clock();
-        if self.first_claim.is_none_or(|claim| claim > clock) && clock > self.inherited {
-            self.first_claim = Some(clock);
+        if self.first_claim().is_none_or(|claim| claim > clock) && clock > self.inherited {
+            self.told = Told::Claim(clock);
+        } else if let Told::Nothing { .. } = self.told {
+            self.told = Told::Reports;
         }
     }
 
@@ -68,14 +86,25 @@ impl Tenure {
 
     /// Whether another region has this position from the slot as it is now.
     pub(crate) fn has_claimed(&self, position: Stamp) -> bool {
-        self.first_claim.is_some_and(|claim| position >= claim)
+        self.first_claim().is_some_and(|claim| position >= claim)
     }
 
-    /// Whether a report that another region has all up to `has_all` can only be about lost changes, and would settle new ones in their
-    /// place. Those stand below the lost ones if the clock has gone back.
-    fn passes_unsent_changes(&self, ledger: &RegionLedger, has_all: Stamp) -> bool {
+    /// Whether a batch tells of changes of this region, `me`, which the slot has lost. If it were taken, they would count as new ones, or
+    /// settle new ones in their place: those stand below the lost ones if the clock has gone back.
+    fn hears_of_lost_changes(&self, me: Region, ledger: &RegionLedger, batch: &Batch) -> bool {
         let inherited = self.inherited.max(ledger.progress.inherited());
-        self.first_claim.is_none() && ledger.progress.given() > inherited && has_all > inherited
+        self.first_claim().is_none()
+            && (batch.report.as_ref().is_some_and(|report| report.has_all > inherited)
+                || batch.records.iter().any(|(_, item)| item.changes.of(me) > inherited))
+    }
+
+    /// As [`Tenure::admit`], in the region `me`. That notices more losses.
+    #[doc(hidden)]
+    pub fn admit_in(&self, me: Region, ledger: &RegionLedger, batch: &Batch) -> Result<(), Refusal> {
+        if self.hears_of_lost_changes(me, ledger, batch) {
+            return Err(Refusal::Behind);
+        }
+        self.admit(ledger, batch)
     }
 
     /// Checks a batch before it is received.
@@ -83,12 +112,14 @@ impl Tenure {
         let progress = &ledger.progress;
         let has_lapsed = progress.lapsed().contains(batch.from);
         // A region that has just been filled has the cut of its source. It has no position here, or an outdated one.
+        let is_outdated = has_lapsed || progress.is_given_up(batch.from);
         let position =
-            progress.positions().get(batch.from).filter(|own| *own >= progress.cut() && !has_lapsed);
-        if batch.cut > position.unwrap_or_else(|| progress.greatest_shared()) {
-            return Err(Refusal::Behind);
-        }
-        if batch.report.as_ref().is_some_and(|report| self.passes_unsent_changes(ledger, report.has_all)) {
+            progress.positions().get(batch.from).filter(|own| *own >= progress.cut() && !is_outdated);
+        let reported_max = || match self.told {
+            Told::Nothing { reported_max } => reported_max,
+            _ => progress.greatest_shared(),
+        };
+        if batch.cut > position.unwrap_or_else(reported_max) {
             return Err(Refusal::Behind);
         }
         if has_lapsed && batch.cut < progress.cut() {

@@ -219,7 +219,7 @@ fn merge(
     let (own, tenure) = cell.open();
     let admitted = match way {
         _ if !members.others.contains(batch.sender()) || !regions.takes_batches() => Err(Refusal::Unknown),
-        Way::Received => tenure.admit(&own.ledger, batch),
+        Way::Received => tenure.admit_in(members.me, &own.ledger, batch),
         Way::HandedIn => Ok(()),
     };
     let received = admitted.and_then(|()| {

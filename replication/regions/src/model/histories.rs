@@ -482,6 +482,38 @@ fn what_one_region_writes_alone_is_kept_when_it_is_filled_again() {
     }
 }
 
+#[test]
+fn a_region_that_gets_the_number_of_one_that_has_left_raises_no_alarm() {
+    for seed in seeds(3000) {
+        let mut history = History::new(seed, Some([&["INCRBY a U"], &["SADD a U"]][seed as usize % 2]));
+        let go_on = |history: &mut History| (0..history.rng.below(8)).for_each(|_| history.step(40, 30));
+        let mut others = history.world.numbers();
+        let Some(leaving) = others.pop().filter(|_| others.len() > 1) else { continue };
+        go_on(&mut history);
+        for at in &others {
+            history.world.flow(leaving, *at, RegionSet::default());
+            history.world.replicate(*at);
+        }
+        let lines = history.world.lose(leaving).primary.lines;
+        for at in &others {
+            history.world.give_up(*at, leaving);
+            history.note(format!("{at} gives {leaving} up"));
+            go_on(&mut history);
+        }
+        for at in &others {
+            history.world.count_again(*at, leaving);
+            history.note(format!("{at} counts {leaving} again"));
+            go_on(&mut history);
+        }
+        let source = history.rng.pick(&others);
+        history.world.fill_again(leaving, source, lines, None);
+        history.note(format!("{leaving} is filled from {source}"));
+        go_on(&mut history);
+        history.world.settle(true);
+        history.expect_all_additions(seed % 2 == 0);
+    }
+}
+
 impl History {
     /// One region goes back to an earlier state and takes writes before it notices.
     fn lose_data(&mut self) {
@@ -546,13 +578,15 @@ fn a_region_that_has_lost_data_keeps_what_it_has_added_since() {
 
 #[test]
 fn a_region_that_has_lost_data_keeps_its_new_writes_if_its_clock_has_gone_back() {
-    for seed in seeds(3000) {
-        let mut history = History::new(seed, Some(&["SADD a U"]));
-        for at in history.world.numbers() {
-            let step = history.command(at);
-            history.note(step);
+    for seed in seeds(3000).chain([4131]) {
+        let mut history = History::new(seed, Some([&["INCRBY a U"], &["SADD a U"]][seed as usize % 2]));
+        if seed % 4 < 2 {
+            for at in history.world.numbers() {
+                let step = history.command(at);
+                history.note(step);
+            }
+            history.world.settle(true);
         }
-        history.world.settle(true);
         history.start_from_old_file(-3000);
         // The batches of the others come before it has asked for their positions.
         history.world.has_loss = true;
@@ -561,7 +595,7 @@ fn a_region_that_has_lost_data_keeps_its_new_writes_if_its_clock_has_gone_back()
         }
         history.world.forget(0, usize::MAX);
         history.mend_loss();
-        history.expect_all_additions(false);
+        history.expect_all_additions(seed % 2 == 0);
     }
 }
 

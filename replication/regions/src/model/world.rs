@@ -292,11 +292,7 @@ impl World {
             primary.slot.ledger.adopt(&mut primary.maps, region(source), &batch, tenure, now);
         }
         self.links.retain(|(from, to), _| *from != at && *to != at);
-        self.fill(at, source);
-        let site = self.site(at);
-        site.primary.lines = lines;
-        site.tenure = site.primary.slot.ledger.take_over(me, now, Some(&before));
-        self.replicate(at);
+        self.fill_again(at, source, lines, Some(&before));
         true
     }
 
@@ -375,12 +371,13 @@ impl World {
         let batch = if is_repeated { link.on_the_way.front().cloned() } else { link.on_the_way.pop_front() };
         let (Some(batch), now) = (batch, self.now(to)) else { return false };
         let Site { primary, tenure, .. } = &self.sites[&to];
-        if self.has_loss && tenure.admit(&primary.slot.ledger, &batch) == Err(Refusal::Behind) {
+        if self.has_loss && tenure.admit_in(region(to), &primary.slot.ledger, &batch) == Err(Refusal::Behind)
+        {
             return self.mend(to);
         }
         let Site { primary, members, tenure, last_set, .. } = self.site(to);
         last_set.clear();
-        let admitted = tenure.admit(&primary.slot.ledger, &batch);
+        let admitted = tenure.admit_in(region(to), &primary.slot.ledger, &batch);
         assert!(admitted != Err(Refusal::Behind) || !members.others.contains(region(from)), "a false alarm");
         match admitted.and_then(|()| primary.slot.ledger.receive(&mut primary.maps, members, &batch, now)) {
             Ok(received) => {
@@ -447,6 +444,22 @@ impl World {
         let members = &mut self.site(at).members;
         (members.others, members.lost) =
             (members.others.without(region(lost)), members.lost.with(region(lost)));
+    }
+
+    /// A region learns that a number is given again.
+    pub fn count_again(&mut self, at: u8, number: u8) {
+        let members = &mut self.site(at).members;
+        (members.others, members.lost) =
+            (members.others.with(region(number)), members.lost.without(region(number)));
+    }
+    /// A region whose number or slot was used before gets the slot from `source`. `lines`, `before`: its own up to now.
+    pub fn fill_again(&mut self, at: u8, source: u8, lines: Vec<String>, before: Option<&Tenure>) {
+        let now = self.now(if self.sites.contains_key(&at) { at } else { source });
+        self.fill(at, source);
+        let site = self.site(at);
+        site.primary.lines = lines;
+        site.tenure = site.primary.slot.ledger.take_over(region(at), now, before);
+        self.replicate(at);
     }
 
     /// What all regions hold. Panics if they differ.
