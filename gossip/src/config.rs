@@ -82,6 +82,16 @@ impl Default for Config {
     }
 }
 
+/// How this node keeps its data. A leader takes it to hold for all.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DataPolicy {
+    /// It writes neither snapshots nor an append-only file (G8).
+    pub is_cache: bool,
+    /// `min-in-sync`
+    pub min_in_sync: usize,
+}
+
 /// A rule taken out, named by its number. Test only: the simulator asserts that it notices each.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Mutation {

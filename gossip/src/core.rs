@@ -4,7 +4,7 @@
 
 use crate::admin::{Command, Meets, Submissions};
 use crate::care::Vitals;
-use crate::config::{Config, DataClass, Mutation, Times};
+use crate::config::{Config, DataClass, DataPolicy, Mutation, Times};
 use crate::effect::{Effect, Event, Peer};
 use crate::hosts::Hosts;
 use crate::marks::{Mark, Marks};
@@ -26,6 +26,7 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub struct Core {
     pub(crate) config: Config,
+    pub(crate) data_policy: DataPolicy,
     pub(crate) times: Times,
     pub(crate) rng: Rng,
     pub(crate) marks: Marks,
@@ -114,6 +115,7 @@ impl Core {
             next_vitals: Mono(0),
             vitals_until: Mono(0),
             marks: Marks::default(),
+            data_policy: DataPolicy::default(),
             record,
             config,
             times,
@@ -121,6 +123,11 @@ impl Core {
         };
         core.begin(is_restart, now, out);
         core
+    }
+
+    #[doc(hidden)]
+    pub fn set_data_policy(&mut self, policy: DataPolicy) {
+        self.data_policy = policy;
     }
 
     fn begin(&mut self, is_restart: bool, now: Now, out: &mut Vec<Effect>) {

@@ -1,7 +1,7 @@
 //! Who is in the cluster, who is alive, and what a majority has decided: pure state machines.
 //!
 //! Failure detection follows SWIM; agreement, leases and failover follow the numbered rules (A1..A17, W1..W16,
-//! D6..D22, V1..V11, P1..P5, H1..H8, G1..G7) that stand in comments where they are obeyed and in the names of tests.
+//! D6..D22, V1..V11, P1..P7, H1..H8, G1..G8) that stand in comments where they are obeyed and in the names of tests.
 //! Invariant: no I/O, no clock, no thread, no unseeded randomness.
 //! Invariant: in a list of effects, what must be durable stands before what rests on it.
 
@@ -29,6 +29,8 @@ pub mod wire;
 
 pub use crate::core::{Core, Start, first_generation};
 pub use admin::{Command, FailoverMode, Outcome, Refusal, Request};
+#[doc(hidden)]
+pub use config::DataPolicy;
 pub use config::{Config, DataClass, Mutation, Times};
 pub use effect::{Effect, Event, Peer};
 pub use record::Record;

@@ -82,3 +82,58 @@ fn a_cluster_forms_with_passwords_and_with_a_secret_over_tls() {
     });
     eventually("one follows", || pods.iter().any(|pod| pod.server.info("master_link_status") == "up"));
 }
+
+fn address(pod: &Pod) -> String {
+    format!("127.0.0.1:{}", pod.server.port)
+}
+
+/// Ends both nodes of a shard that has at most two of the five voters, and returns them.
+fn lose_a_shard(pods: &mut Vec<Pod>) -> Vec<Pod> {
+    eventually("there are five voters", || pods[0].server.run("CLUSTER INFO").contains("cluster_voters:5"));
+    let shard = pods[5].server.run("CLUSTER MYSHARDID");
+    let mut lost = Vec::from_iter(pods.extract_if(.., |pod| pod.server.run("CLUSTER MYSHARDID") == shard));
+    lost.iter_mut().for_each(|pod| pod.server.kill());
+    lost
+}
+
+fn has_three_shards_of_two(pods: &[Pod]) {
+    let nodes = || pods[0].server.run("CLUSTER NODES");
+    eventually("the lost nodes are forgotten", || nodes().lines().count() == 6 && !nodes().contains("fail"));
+    pods.iter().for_each(Pod::waits_until_ready);
+    assert_eq!(pods.iter().filter(|pod| pod.is_primary()).count(), 3, "{}", nodes());
+    fill(&pods[0]);
+}
+
+#[test]
+fn fix_gives_a_lost_shard_to_the_nodes_that_wait() {
+    let mut pods = install(3, 1, "--appendonly yes");
+    for lost in lose_a_shard(&mut pods) {
+        pods.push(Pod::start_at(lost.bus_port, &lost.config));
+    }
+    eventually("both wait", || pods[0].server.run("CLUSTER EXPLAIN").matches("has no role").count() == 2);
+    cli::succeeds(cli::cluster(&[], &["fix", &address(&pods[0]), "--yes"]));
+    has_three_shards_of_two(&pods);
+    assert!(!pods[0].server.log().contains("(G8)"), "nodes with files give nothing up by themselves");
+}
+
+#[test]
+fn a_cache_replaces_a_lost_shard_by_itself() {
+    let mut pods = install(3, 1, "");
+    for lost in lose_a_shard(&mut pods) {
+        pods.push(Pod::start_at(lost.bus_port, &lost.config));
+    }
+    has_three_shards_of_two(&pods);
+}
+
+#[test]
+fn a_node_that_was_removed_stays_out_until_it_is_restarted() {
+    let mut pods = install(1, 2, "");
+    pods.sort_by_key(Pod::is_primary);
+    let id = pods[0].server.run("CLUSTER MYID");
+    let said = cli::succeeds(cli::cluster(&[], &["del-node", &address(&pods[2]), &id]));
+    assert!(said.contains("It stays out"), "{said}");
+    // Without seeds it greets nobody, and follows no greeting.
+    assert_eq!(pods[0].server.run("CONFIG GET cluster-seeds").trim_end(), "cluster-seeds");
+    pods[0].start_again();
+    eventually("it is a replica again", || pods[0].server.info("master_link_status") == "up");
+}

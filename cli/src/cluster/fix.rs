@@ -1,7 +1,7 @@
 //! `cluster fix`: ends what a broken-off reshard left, and gives the slots of dead shards, and those without an owner, to
 //! primaries that live.
 
-use super::nodes::{Node, Nodes, call, describe, ranges_text as text};
+use super::nodes::{Node, Nodes, call, describe, ranges_text as text, shards_by_seeds};
 use super::{AdminError, Output, Result, wait};
 use crate::client::{Address, Login};
 use proto::resp::Value;
@@ -11,6 +11,8 @@ use std::time::Duration;
 
 /// The voters wait until the lease of a dead primary is over.
 const PATIENCE: Duration = Duration::from_secs(90);
+/// All nodes know a decision by then.
+const SPREAD: Duration = Duration::from_secs(5);
 /// Keys of one MIGRATE.
 const KEYS_MAX: &str = "100";
 
@@ -110,7 +112,7 @@ fn plan<'n>(
     all: &[SlotRange],
     out: &Output,
 ) -> Result<Vec<(&'n Node, Vec<SlotRange>)>> {
-    let mut living = nodes.primaries_for_slots(out)?;
+    let mut living = takers(nodes, out)?;
     if living.is_empty() {
         // Spares are all that is left.
         living.extend(nodes.primaries().filter(|n| !n.is_failed()));
@@ -132,6 +134,19 @@ fn plan<'n>(
         out.step(&fields, format!("{} gets slots {}", node.address, text(part)));
     }
     Ok(living.into_iter().zip(parts).collect())
+}
+
+/// Nodes that wait for a role become the shards that their `cluster-shards` lacks, and no further ones. The seeds add the replicas.
+fn takers<'n>(nodes: &'n Nodes, out: &Output) -> Result<Vec<&'n Node>> {
+    let (mut waiting, mut others, mut shards) = (Vec::new(), Vec::new(), 0);
+    for node in nodes.primaries_for_slots(out)? {
+        let wanted =
+            if node.slots.is_empty() { shards_by_seeds(&mut nodes.connect(node)?, out)? } else { None };
+        shards = shards.max(wanted.unwrap_or(0));
+        (if wanted.is_some() { &mut waiting } else { &mut others }).push(node);
+    }
+    waiting.truncate(shards.saturating_sub(others.iter().filter(|node| !node.slots.is_empty()).count()));
+    Ok(if waiting.is_empty() { others } else { waiting })
 }
 
 fn give(
@@ -157,23 +172,29 @@ fn give(
                     first.address
                 )));
             }
-            Ok(!reply.is_error())
+            Ok(!reply.is_error() || !has_dead_owner(&describe(&mut client)?, lost))
         });
         given_up.map_err(|error| match error {
             AdminError::Timeout(_) => AdminError::Refused(format!("{}: {refusal}", first.address)),
             error => error,
         })?;
     }
+    let wait_for_owners = |node: &Node, patience| {
+        let mut client = nodes.connect(node)?;
+        wait(&format!("{} to know the new owners", node.address), patience, || {
+            let shown = describe(&mut client)?;
+            Ok(!has_dead_owner(&shown, lost)
+                && shown.iter().map(Node::slot_count).sum::<usize>() == Slot::COUNT)
+        })
+    };
     for (node, part) in parts.iter().filter(|(_, part)| !part.is_empty()) {
-        call(&mut nodes.connect(node)?, &words("ADDSLOTSRANGE", part))?;
+        if let Err(refusal) = call(&mut nodes.connect(node)?, &words("ADDSLOTSRANGE", part)) {
+            // The seeds may have made a new shard for them first.
+            wait_for_owners(node, SPREAD).map_err(|_| refusal)?;
+        }
     }
     for (node, _) in parts {
-        let mut client = nodes.connect(node)?;
-        wait(&format!("{} to know the new owners", node.address), PATIENCE, || {
-            let shown = describe(&mut client)?;
-            Ok(!shown.iter().any(|n| n.is_failed() && n.slots.iter().any(|r| lost.contains(r)))
-                && shown.iter().map(Node::slot_count).sum::<usize>() == Slot::COUNT)
-        })?;
+        wait_for_owners(node, PATIENCE)?;
     }
     out.done(format!("Slots {} have a primary that lives.", text(all)));
     // A primary goes after its replicas.
@@ -185,6 +206,10 @@ fn give(
         out.item("lost_nodes", &fields, format!("To remove {}: {command}", dead.address));
     }
     Ok(())
+}
+
+fn has_dead_owner(shown: &[Node], slots: &[SlotRange]) -> bool {
+    shown.iter().any(|node| node.is_failed() && node.slots.iter().any(|range| slots.contains(range)))
 }
 
 fn words(command: &str, ranges: &[SlotRange]) -> Vec<String> {

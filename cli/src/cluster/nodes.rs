@@ -161,6 +161,19 @@ pub fn is_spare(client: &mut Client, out: &Output) -> Result<bool> {
     }
 }
 
+/// The `cluster-shards` of a node that takes roles by its `cluster-seeds`. `None`: it has no seeds, or the user may not ask.
+pub(super) fn shards_by_seeds(client: &mut Client, out: &Output) -> Result<Option<usize>> {
+    match setting(client, "cluster-seeds") {
+        Err(AdminError::Refused(reason)) => {
+            out.warn(format!("{} is taken to have no cluster-seeds. {reason}", client.address));
+            Ok(None)
+        }
+        Err(error) => Err(error),
+        Ok(seeds) if seeds.trim().is_empty() => Ok(None),
+        Ok(_) => Ok(setting(client, "cluster-shards")?.parse().ok()),
+    }
+}
+
 /// CLUSTER MEET at a member: it agrees to a node that has joined by itself.
 pub fn agree(member: &mut Client, node: &Node) -> Result<()> {
     let (port, bus_port) = (node.address.port.to_string(), node.bus_port.to_string());

@@ -33,6 +33,8 @@ pub(crate) struct Care {
     told: BTreeMap<NodeId, String>,
     /// Since when the zones' shares of primaries have been uneven (P4).
     pub uneven_since: Option<Mono>,
+    /// Since when all members have been well, and no search for an exchange of replicas has failed (P7).
+    pub well_since: Option<Mono>,
 }
 
 impl Care {
@@ -46,6 +48,7 @@ impl Care {
             replacing: None,
             told: BTreeMap::new(),
             uneven_since: None,
+            well_since: None,
         }
     }
 }

@@ -8,6 +8,7 @@
 
 mod heir;
 mod judge;
+mod placement;
 mod replace;
 mod rest;
 mod roles;

@@ -22,6 +22,7 @@ impl Core {
             || self.relieve(now, topo, out)
             || self.judge_ills(now, topo, out)
             || self.send_spare(now, topo, out)
+            || self.part_copies(now, topo, out)
             || self.balance_zones(now, topo, out)
             || self.leave_lead(now, topo);
     }
@@ -75,11 +76,7 @@ impl Core {
     /// well for long.
     fn balance_zones(&mut self, now: Now, topo: &Topology, out: &mut Vec<Effect>) -> bool {
         let move_ = self.uneven(topo).filter(|_| self.config.has_role_balance);
-        let is_well = topo.members.iter().all(|m| {
-            self.membership.health(m.id) == Health::Online
-                && self.vitals_of(m.id).is_well()
-                && !topo.rests(m.id)
-        });
+        let is_well = self.are_all_well(topo);
         let Role::Leader(leader) = &mut self.role else { return false };
         let Some((shard, heir)) = move_.filter(|_| is_well) else {
             leader.care.uneven_since = None;
@@ -102,6 +99,14 @@ impl Core {
             leader.care.uneven_since = None;
         }
         true
+    }
+
+    pub(super) fn are_all_well(&self, topo: &Topology) -> bool {
+        topo.members.iter().all(|m| {
+            self.membership.health(m.id) == Health::Online
+                && self.vitals_of(m.id).is_well()
+                && !topo.rests(m.id)
+        })
     }
 
     /// A shard whose role would even out the zones, and who takes it: only where the difference is two or more.

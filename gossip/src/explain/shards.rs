@@ -1,6 +1,7 @@
 //! Whether shards are served, why not, and what would follow if a primary failed.
 
 use super::{Report, Severity};
+use crate::care::Heal;
 use crate::topology::Shard;
 use proto::view::Health;
 use proto::{NodeId, Slot};
@@ -142,7 +143,9 @@ impl Report<'_> {
         let is_together = !own.is_empty() && shard.members.iter().all(|m| zone(*m) == own);
         if is_together && self.topo.has_other_zone(own) && shard.members.len() > 1 {
             let text = format!("All copies of {subject} are in zone {own}: its loss takes them all (P3)");
-            self.add(Severity::Warning, "one-zone-copies", subject, text);
+            // P7
+            let remedy = if self.core.config.heal == Heal::Yes { "" } else { "CLUSTER CONFIG SET heal yes" };
+            self.add(Severity::Warning, "one-zone-copies", subject, text).remedy = remedy.into();
         }
     }
 

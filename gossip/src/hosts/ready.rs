@@ -5,7 +5,7 @@
 use crate::config::Mutation;
 use crate::core::Core;
 use crate::effect::Effect;
-use crate::topology::Shard;
+use crate::topology::{Shard, Voter};
 use proto::view::Health;
 use proto::{Epoch, Mono, NodeId, Now, ShardId};
 
@@ -94,6 +94,14 @@ impl Core {
         let is_behind = self.others().any(|node| self.spread.shown_by(node) > Some(topo.order()));
         if is_behind || self.is_voter() && self.vote.following.is_none() {
             return Some("This node has yet to catch up with the voters".into());
+        }
+        let votes = |voter: &&Voter| {
+            self.membership.is_online(voter.node)
+                && topo.member(voter.node).is_some_and(|member| member.store == voter.store)
+        };
+        let (living, all) = (topo.voters.iter().filter(votes).count(), topo.voters.len());
+        if all >= 3 && living <= topo.majority() {
+            return Some(format!("Only {living} of {all} voters answer, so no other may stop"));
         }
         // The rest takes seconds unless something else is wrong, which must not hold up a rollout for ever.
         if now >= since + self.times.request_deadline * 4 {

@@ -108,13 +108,18 @@ impl Core {
         self.migrate_replica(now, &topo, out);
         let Role::Leader(leader) = &mut self.role else { return };
         let is_settled = now.mono >= leader.members_changed + period;
-        let primaries_answer = topo.shards.iter().all(|s| self.membership.is_online(s.primary.node));
-        let is_calm = self.vote.mask.iter().all(|w| *w == 0) && primaries_answer;
+        // No failover is to come in a shard of which no member is left.
+        let lost = self.lost_shards(now);
+        let is_leased = |at: usize| self.vote.mask.get(at / 64).is_none_or(|word| word >> (at % 64) & 1 == 0);
+        let is_calm = topo.shards.iter().enumerate().all(|(at, shard)| {
+            is_leased(at) && self.membership.is_online(shard.primary.node) || lost.contains(&shard.id)
+        });
         let is_fixed = topo.setting("cluster-voters-fixed") == Some("yes");
         if !is_settled || !is_calm || topo.seal.is_some() {
             return;
         }
-        if is_fixed || !self.keep_voters(now, &topo, ballot, out) {
+        let has_proposed = !is_fixed && self.keep_voters(now, &topo, ballot, out);
+        if !has_proposed && !lost.iter().any(|shard| topo.has_slots(*shard)) {
             self.take_care(now, &topo, out);
         }
     }

@@ -4,7 +4,7 @@ use crate::topology::{Member, Topology};
 use proto::NodeId;
 
 /// How many of `others` stand in the zone of a member, and how many on its host.
-pub(super) fn beside<'a>(member: &Member, others: impl IntoIterator<Item = &'a Member>) -> (usize, usize) {
+pub(crate) fn beside<'a>(member: &Member, others: impl IntoIterator<Item = &'a Member>) -> (usize, usize) {
     let in_zone = others.into_iter().filter(|other| other.address.zone == member.address.zone);
     in_zone.fold((0, 0), |(zone, host), other| {
         (zone + 1, host + usize::from(other.address.ip == member.address.ip))

@@ -1,4 +1,4 @@
-//! A cluster that forms, mends and grows from `cluster-seeds`, `cluster-shards` and `cluster-replicas`. Rules G1 to G7.
+//! A cluster that forms, mends and grows from `cluster-seeds`, `cluster-shards` and `cluster-replicas`. Rules G1 to G8.
 //!
 //! Empty nodes gather in one cluster without slots, by the steps of CLUSTER MEET (`gather.rs`). The leader gives roles to members
 //! that have none (`roles.rs`), by zones (`layout.rs`), and slots to new shards (`fill.rs`).
@@ -10,6 +10,8 @@ mod fill;
 mod gather;
 mod layout;
 mod roles;
+
+pub(crate) use layout::beside;
 
 use crate::core::Core;
 use crate::effect::{Effect, Peer};

@@ -1,4 +1,4 @@
-//! The leader gives roles to members that have seeds and no role (G3 to G6), one version at a time.
+//! The leader gives roles to members that have seeds and no role (G3 to G6, G8), one version at a time.
 
 use super::{REPLACED_SETTING, fill, layout};
 use crate::admin::{Request, successor};
@@ -17,11 +17,16 @@ const REPLACED_MAX: usize = 96;
 impl Topology {
     /// Whether a member holds nothing, and nothing is on its way to it.
     fn is_idle(&self, node: NodeId) -> bool {
-        self.shard_of(node).is_none_or(|shard| {
-            let is_target =
-                self.moves.iter().any(|m| m.to == shard.id) || self.hints.iter().any(|h| h.to == shard.id);
-            shard.members.len() == 1 && !self.is_in_use(shard.id) && !is_target
-        })
+        self.shard_of(node).is_none_or(|shard| shard.members.len() == 1 && self.is_unused(shard.id))
+    }
+    /// Whether a member is idle, or a replica of a shard that holds nothing.
+    fn is_dispensable(&self, node: NodeId) -> bool {
+        let is_replica_of_unused = |shard: &Shard| shard.primary.node != node && self.is_unused(shard.id);
+        self.is_idle(node) || self.shard_of(node).is_some_and(is_replica_of_unused)
+    }
+    fn is_unused(&self, shard: ShardId) -> bool {
+        let is_target = self.moves.iter().any(|m| m.to == shard) || self.hints.iter().any(|h| h.to == shard);
+        !self.is_in_use(shard) && !is_target
     }
 
     fn set_replaced(&mut self, nodes: impl Iterator<Item = NodeId>) {
@@ -54,6 +59,7 @@ impl Core {
             .or_else(|| self.review_replaced(now.mono, &mut next))
             .or_else(|| self.fill(now.mono, &mut next));
         self.remove_replaced(now, topo, out);
+        self.give_up_lost_cache(now, topo, out);
         let Some((mark, line)) = change else { return false };
         if let Err(rule) = next.check() {
             out.push(Effect::Log(format!("Not done, because of {rule}: {line}")));
@@ -85,7 +91,7 @@ impl Core {
     }
 
     /// P3
-    fn may_follow(&self, node: NodeId, primary: NodeId) -> bool {
+    pub(crate) fn may_follow(&self, node: NodeId, primary: NodeId) -> bool {
         !self.config.is_placement_strict || !self.record.topology.is_needlessly_beside(node, primary)
     }
 
@@ -107,10 +113,7 @@ impl Core {
         let shape = self.offered_shape().filter(|_| self.is_gathering() && self.doubt().is_none())?;
         let count = usize::from(shape.shards);
         let shards = make_shards(next, &self.groups(free, count, shape.copies())?);
-        let first = |shard: usize| (shard * Slot::COUNT + count / 2) / count;
-        for (i, shard) in shards.into_iter().enumerate() {
-            next.assign(&SlotRange::compact(Slot::all().take(first(i + 1)).skip(first(i))), Some(shard));
-        }
+        share_unowned_slots(next, &shards);
         let line = format!(
             "The cluster forms, with cluster-shards {count} and cluster-replicas {} (G3)",
             shape.replicas
@@ -125,7 +128,9 @@ impl Core {
             free.iter().copied().filter(|m| self.shape_of(m.id) == Some(shape)).collect();
         let lacking = usize::from(shape.shards).saturating_sub(next.shards_in_use().count());
         let groups = self.groups(&willing, lacking.min(willing.len() / shape.copies()), shape.copies())?;
-        for shard in make_shards(next, &groups) {
+        let shards = make_shards(next, &groups);
+        share_unowned_slots(next, &shards);
+        for shard in shards {
             next.set(&fill::setting(shard), Some("yes".into()));
         }
         let primaries: Vec<String> = groups.iter().map(|group| next.place_of(group[0])).collect();
@@ -139,13 +144,27 @@ impl Core {
 
     /// Whether a member has failed for a node timeout, or has failed and a new node has its name or address.
     fn is_lost(&self, now: Mono, member: &Member, free: &[&Member]) -> bool {
-        let is_heir = |new: &&Member| {
-            let (old, new) = (&member.address, &new.address);
-            old.bus_port == new.bus_port
-                && (old.ip == new.ip || !old.hostname.is_empty() && old.hostname == new.hostname)
-        };
         let failed = self.membership.failed_since(member.id);
-        failed.is_some_and(|at| now >= at + self.times.wait || free.iter().any(is_heir))
+        failed.is_some_and(|at| now >= at + self.times.wait || free.iter().any(|new| is_heir(new, member)))
+    }
+
+    /// G8: without files nothing is left of a shard whose nodes have all come back as new ones. Its slots are given up, and G6 goes on.
+    fn give_up_lost_cache(&mut self, now: Now, topo: &Topology, out: &mut Vec<Effect>) {
+        if !self.data_policy.is_cache || self.submissions.has_own() {
+            return;
+        }
+        let has_heir = |old: &NodeId| {
+            let mut living = topo.members.iter().filter(|new| self.membership.is_online(new.id));
+            topo.member(*old).is_some_and(|old| living.any(|new| is_heir(new, old)))
+        };
+        let mut lost = self.lost_shards(now).into_iter().filter_map(|id| topo.shard(id));
+        let lost = lost.find(|shard| topo.has_slots(shard.id) && shard.members.iter().all(has_heir));
+        let Some((shard, node)) = lost.zip(self.free(topo).first().map(|free| free.id)) else { return };
+        out.push(Effect::Tell(format!(
+            "All copies of slots {} have come back empty, and the nodes keep no files. Their keys are lost, and a new shard takes these slots (G8)",
+            topo.slots_text(shard.id)
+        )));
+        self.submit_own(now, Request::DelSlots { node, slots: topo.slots_of(shard.id) }, out);
     }
 
     /// G5: the shard with the fewest copies gets one.
@@ -204,7 +223,7 @@ impl Core {
             let is_ours = self.shape_of(member.id).is_some() || self.promises.seen(member.id).is_none();
             // Two nodes would be left with one voter.
             let can_go = !topo.has_voter_node(member.id) || topo.members.len() > 3;
-            self.is_lost(now, member, &[]) && topo.is_idle(member.id) && is_ours && can_go
+            self.is_lost(now, member, &[]) && topo.is_dispensable(member.id) && is_ours && can_go
         };
         let gone = topo.members.iter().filter(is_gone).find(|m| topo.replaced().all(|node| node != m.id))?.id;
         next.set_replaced(topo.replaced().chain([gone]));
@@ -219,7 +238,7 @@ impl Core {
         for node in topo.replaced().filter(|node| topo.member(*node).is_some()) {
             let is_spared = |shard: &Shard| shard.primary.node != node && self.is_whole(shard);
             let is_spared = topo.shard_of(node).is_some_and(is_spared);
-            if self.membership.failed_since(node).is_some() && (is_spared || topo.is_idle(node)) {
+            if self.membership.failed_since(node).is_some() && (is_spared || topo.is_dispensable(node)) {
                 self.submit_own(now, Request::Forget { node }, out);
             } else if is_spared && self.membership.is_online(node) && self.shape_of(node).is_some() {
                 self.submit_own(now, Request::Replicate { node, target: node }, out);
@@ -228,7 +247,7 @@ impl Core {
     }
 
     /// Whether all members of a shard that were not replaced answer and have their copies.
-    pub(super) fn is_whole(&self, shard: &Shard) -> bool {
+    pub(crate) fn is_whole(&self, shard: &Shard) -> bool {
         let is_replaced = |node: NodeId| self.record.topology.replaced().any(|replaced| replaced == node);
         shard
             .members
@@ -276,6 +295,21 @@ impl Core {
         };
         free.iter().filter(|_| topo.is_formed()).filter_map(text).collect()
     }
+}
+
+fn share_unowned_slots(next: &mut Topology, shards: &[ShardId]) {
+    let unowned: Vec<Slot> = Slot::all().filter(|slot| next.owner(*slot).is_none()).collect();
+    let first = |shard: usize| (shard * unowned.len() + shards.len() / 2) / shards.len();
+    for (i, shard) in shards.iter().enumerate() {
+        next.assign(&SlotRange::compact(unowned[first(i)..first(i + 1)].iter().copied()), Some(*shard));
+    }
+}
+
+/// Whether a new node has the host name or the address of an old one.
+fn is_heir(new: &Member, old: &Member) -> bool {
+    let (old, new) = (&old.address, &new.address);
+    old.bus_port == new.bus_port
+        && (old.ip == new.ip || !old.hostname.is_empty() && old.hostname == new.hostname)
 }
 
 /// The first node of each group keeps its shard and its term, and the others follow it.

@@ -281,3 +281,55 @@ fn p6_voters_stay_in_one_region_while_it_has_three_nodes() {
     let voters = regions(&world);
     assert!(voters.contains(&"us".into()) && voters.contains(&"eu".into()), "two are not enough: {voters:?}");
 }
+
+#[test]
+fn voters_of_a_lost_shard_are_replaced_and_no_node_is_ready_before() {
+    let mut world = cared_for(Heal::No);
+    let ids = Vec::from_iter((0..6).map(|i| world.id(i)));
+    let votes = |world: &World, i: usize| world.topo(0).has_voter_node(ids[i]);
+    let lost = (1..3).find(|i| votes(&world, *i) && votes(&world, i + 3)).unwrap();
+    let restarted = (1..6).find(|i| i % 3 != lost).unwrap();
+    [lost, lost + 3, restarted].into_iter().for_each(|i| world.kill(i));
+    world.start(restarted);
+    world.run(40_000);
+    let unready = |world: &World| world.core(restarted).unready(world.now().mono).unwrap_or_default();
+    assert_eq!(unready(&world), "Only 3 of 5 voters answer, so no other may stop");
+    world.run(40_000);
+    assert!(!votes(&world, lost) && !votes(&world, lost + 3));
+    assert!(!unready(&world).contains("voters"), "{}", unready(&world));
+}
+
+impl World {
+    /// Each replica has its copy within a second.
+    fn run_with_copies(&mut self, seconds: u64) {
+        for _ in 0..seconds {
+            for i in 0..self.nodes.len() {
+                let epoch = self.topo(i).shard_of(self.id(i)).unwrap().epoch;
+                self.step(i, Event::Position(Position { epoch, ..self.nodes[i].position }));
+            }
+            self.run(1000);
+            let topo = self.topo(0);
+            assert!(topo.shards.iter().filter(|shard| shard.members.len() < 2).count() <= 1, "one at a time");
+        }
+    }
+}
+
+#[test]
+fn copies_in_one_zone_are_parted_with_heal() {
+    for (heal, together) in [(Heal::Advise, 3), (Heal::Yes, 0)] {
+        let mut world = cared_for(heal);
+        for i in 3..6 {
+            world.nodes[i].config.address.zone = ["a", "b", "c"][i - 3].into();
+            world.step(i, Event::Configured(Box::new(world.nodes[i].config.clone())));
+        }
+        let count = |world: &mut World| {
+            world.codes(0, Question::All).iter().filter(|code| *code == "one-zone-copies").count()
+        };
+        world.run_with_copies(20);
+        assert_eq!(count(&mut world), 3, "P7: not at once");
+        world.run_with_copies(100);
+        assert_eq!(count(&mut world), together, "{:?}", world.tells);
+        assert!(world.topo(0).shards.iter().all(|shard| shard.members.len() == 2));
+        assert!(world.tells.iter().filter(|line| line.contains("(P7)")).count() <= 4 * 6, "they end");
+    }
+}
