@@ -1,6 +1,6 @@
 //! `cluster del-node`: a node without slots leaves.
 
-use super::nodes::{Nodes, call, check_id};
+use super::nodes::{Nodes, call, check_id, shards_by_seeds};
 use super::{AdminError, Output, Result};
 use crate::client::{Address, Login};
 
@@ -45,10 +45,19 @@ pub fn run(address: &Address, id: &str, login: &Login, out: &Output) -> Result<(
     // The node itself starts over, if it is there to be told.
     let reset = nodes.connect(&gone).and_then(|mut client| {
         check_id(&mut client, &gone.id)?;
-        call(&mut client, &["CLUSTER", "RESET", "SOFT"])
+        let has_seeds = shards_by_seeds(&mut client, out)?.is_some();
+        if has_seeds {
+            // It would join again at once, and take slots back.
+            call(&mut client, &["CONFIG", "SET", "cluster-seeds", ""])?;
+        }
+        call(&mut client, &["CLUSTER", "RESET", "SOFT"]).map(|_| has_seeds)
     });
     match reset {
-        Ok(_) => out.done(format!("{} has left and was reset.", gone.address)),
+        Ok(true) => out.done(format!(
+            "{} has left and was reset. It stays out until it is started again with cluster-seeds.",
+            gone.address
+        )),
+        Ok(false) => out.done(format!("{} has left and was reset.", gone.address)),
         Err(error) => out.done(format!("{} has left; it could not be reset: {error}", gone.address)),
     }
     Ok(())
