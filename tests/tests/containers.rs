@@ -52,6 +52,25 @@ fn memory_and_workers_follow_the_limits_of_the_container() {
 }
 
 #[test]
+fn a_replica_that_hangs_is_dropped_before_the_container_is_full() {
+    let args = ["--maxmemory", "25%", "--client-output-buffer-limit", "replica 0 0 0", "--save", ""];
+    let Some((primary, _folder)) = &start_limited(&args) else { return };
+    fs::write(primary.dir.join("group/memory.max"), "60000000\n").unwrap();
+    eventually("maxmemory follows the new limit", || primary.info("maxmemory") == "15000000");
+    let replica = Server::start(&["--save", ""]);
+    replica.replicate(primary);
+    replica.catch_up(primary);
+    replica.freeze();
+    let write = format!("SET large {}", "x".repeat(1 << 20));
+    eventually("the primary drops it", || {
+        primary.client().ok(&write);
+        primary.log().contains("has no memory for more")
+    });
+    replica.signal(libc::SIGCONT);
+    replica.catch_up(primary);
+}
+
+#[test]
 fn maxmemory_above_the_limit_gets_a_warning() {
     let Some((server, _folder)) = &start_limited(&["--maxmemory", "1gb"]) else { return };
     assert!(server.log().contains("may use only 400000000"));

@@ -5,6 +5,7 @@ pub mod huge_pages;
 pub mod lazy_free;
 pub(crate) mod process;
 pub(crate) mod queries;
+pub(crate) mod room;
 pub mod usage;
 
 // Old paths, for programs that use this crate as a library. Nothing in the workspace uses them.

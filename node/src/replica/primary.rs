@@ -35,6 +35,7 @@ enum End {
     Closed,
     TimedOut,
     OverLimit(u64),
+    NoRoom(u64),
     HistoryChanged,
     BytesGone,
     RdbSent,
@@ -56,6 +57,9 @@ impl fmt::Display for End {
             End::Closed => f.write_str("closed by the replica"),
             End::TimedOut => f.write_str("silent for too long"),
             End::OverLimit(bytes) => write!(f, "{bytes} bytes behind, above the limit"),
+            End::NoRoom(bytes) => {
+                write!(f, "{bytes} bytes behind, and this process has no memory for more. Lower maxmemory")
+            }
             End::HistoryChanged => f.write_str("the replication history changed"),
             End::BytesGone => f.write_str("what it needs is not held any more"),
             End::OtherTenure => f.write_str("it follows another tenure"),
@@ -187,8 +191,9 @@ impl<E: Env> Link<'_, E> {
 
     /// Reads acknowledgements until the link has to end.
     async fn listen(&self) -> End {
+        // It runs on through acknowledgements: a replica that sends many may fall behind all the same.
+        let mut look = std::pin::pin!(tokio::time::sleep(LOOK));
         loop {
-            let look = tokio::time::sleep(LOOK);
             let read = poll_fn(|cx| match self.connection.is_closed() {
                 true => Poll::Ready(Err(End::Killed)),
                 false => self.connection.poll_input(cx).map_err(End::Io),
@@ -203,7 +208,10 @@ impl<E: Env> Link<'_, E> {
                     }
                     Err(end) => Some(end),
                 },
-                () = look => self.check().err(),
+                () = &mut look => {
+                    look.set(tokio::time::sleep(LOOK));
+                    self.check().err()
+                }
             };
             if let Some(end) = end {
                 return end;
@@ -279,15 +287,18 @@ impl<E: Env> Link<'_, E> {
         let lag = lent.or(self.position.get()).map_or(0, |p| self.shared.feed.end().0.saturating_sub(p));
         let bytes = lag + self.unsent.load(Ordering::Relaxed);
         self.connection.client.output_bytes.store(bytes as usize, Ordering::Relaxed);
-        let over_limit = || {
+        let over_limit = |end| {
             self.shared.counters.tallies.add(crate::shared::tallies::Tally::OutputLimitClosed, 1);
-            Err(End::OverLimit(bytes))
+            Err(end)
         };
         let limit = settings.output_limits[1];
         // Redis: a limit below the backlog's size would close links that cost nothing.
         let backlog = settings.backlog_bytes as u64;
         if limit.hard_bytes > 0 && bytes > limit.hard_bytes.max(backlog) {
-            return over_limit();
+            return over_limit(End::OverLimit(bytes));
+        }
+        if bytes > backlog && crate::memory::room::is_exceeded_by_replica(&self.shared, bytes) {
+            return over_limit(End::NoRoom(bytes));
         }
         if limit.soft_bytes == 0 || bytes <= limit.soft_bytes.max(backlog) {
             self.soft_since.set(None);
@@ -296,7 +307,7 @@ impl<E: Env> Link<'_, E> {
         let since = self.soft_since.get().unwrap_or(now);
         self.soft_since.set(Some(since));
         match now.since(since) > Duration::from_secs(limit.soft_s) {
-            true => over_limit(),
+            true => over_limit(End::OverLimit(bytes)),
             false => Ok(()),
         }
     }
