@@ -87,7 +87,7 @@ fn address(pod: &Pod) -> String {
     format!("127.0.0.1:{}", pod.server.port)
 }
 
-/// Ends both nodes of a shard that has at most two of the five voters, and returns them.
+/// Kills both nodes of a shard once the others have most of the voters, and returns them.
 fn lose_a_shard(pods: &mut Vec<Pod>) -> Vec<Pod> {
     eventually("there are five voters", || pods[0].server.run("CLUSTER INFO").contains("cluster_voters:5"));
     let shard = pods[5].server.run("CLUSTER MYSHARDID");
@@ -134,6 +134,7 @@ fn a_node_that_was_removed_stays_out_until_it_is_restarted() {
     assert!(said.contains("It stays out"), "{said}");
     // Without seeds it greets nobody, and follows no greeting.
     assert_eq!(pods[0].server.run("CONFIG GET cluster-seeds").trim_end(), "cluster-seeds");
+    pods[0].server.shut_down("");
     pods[0].start_again();
     eventually("it is a replica again", || pods[0].server.info("master_link_status") == "up");
 }
