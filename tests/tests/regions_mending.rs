@@ -122,7 +122,10 @@ fn the_number_of_a_region_that_has_left_is_given_again() {
         assert_eq!(status(asia, "number"), "2");
         [&eu, &us, asia].into_iter().for_each(|server| write(server, &["INCR count"]));
         all_come_to(&[&eu, &us, asia], "GET count", &(3 * turn).to_string());
-        rest(&[&eu, &us, asia]);
+        // Otherwise `us` may have heard more of this region than `eu`, and would fill that slot of the next one again.
+        eventually("no record is left", || {
+            [&eu, &us, asia].iter().all(|server| status(server, "ledger_items") == "0")
+        });
         assert_eq!([&eu, &us, asia].map(|server| status(server, "slots_refilled")), ["0"; 3]);
         tool(asia, &["leave"]);
         write(asia, &["FLUSHALL"]);
