@@ -1,18 +1,15 @@
 """Renders the chart, and checks what needs no running pod."""
 
 import json
-from typing import Any, TypeAlias
+from functools import partial
 
 import yaml
-from network import run
+from commands import Object, refused, run
 
-from harness import ROOT, Failure, check
-
-Object: TypeAlias = dict[str, Any]
+from harness import ROOT, check
 
 CHART = f"{ROOT}/packaging/helm/shoal"
-NAMESPACE = "shop"
-PASSWORD = "a \"pass\" $(word) \\ #'"
+PASSWORD = 'a "pass" $(word) \\ #\''
 REQUIRED: Object = {"image": {"repository": "shoal"}, "auth": {"password": PASSWORD, "clusterSecret": "of nodes"}}
 REFUSED: list[tuple[Object, str]] = [
     ({"auth": {}}, "auth.password"),
@@ -26,24 +23,19 @@ REFUSED: list[tuple[Object, str]] = [
 ]
 
 
-def render(helm: str, release: str, values: Object) -> list[Object]:
+def render(values: Object, *options: str) -> list[Object]:
     given = json.dumps(REQUIRED | values)
-    text = run(helm, "template", release, CHART, "--namespace", NAMESPACE, "--values", "-", stdin=given)
-    run(helm, "lint", "--strict", CHART, "--values", "-", stdin=given)
+    text = run("helm", "template", "a", CHART, "--values", "-", *options, stdin=given)
+    run("helm", "lint", "--strict", CHART, "--values", "-", stdin=given)
     return [each for each in yaml.safe_load_all(text) if each]
 
 
-def check_values(helm: str) -> None:
+def check_values() -> None:
     for values, reason in REFUSED:
-        try:
-            render(helm, "a", values)
-        except Failure as refusal:
-            check(reason in str(refusal), f"{values} is refused for another reason: {refusal}")
-        else:
-            raise Failure(f"{values} is accepted")
+        refused(reason, partial(render, values))
     config = {"maxmemory": 4000000000, "heal": False, "save": ["1 2", "3 4"], "logfile": "", "timeout": 0, "durability": None}
     values = {"config": config, "auth": {"existingSecret": "mine"}}
-    kinds = {each["kind"]: each for each in render(helm, "a", values)}
+    kinds = {each["kind"]: each for each in render(values)}
     text = kinds["ConfigMap"]["data"]["shoal.conf"]
     lines = {"maxmemory 4000000000", "heal no", "save 1 2", "save 3 4", 'logfile ""', "timeout 0"}
     check(lines <= set(text.splitlines()) and "durability" not in text, f"directives are rendered wrongly:\n{text}")

@@ -1,139 +1,163 @@
-"""The part of Kubernetes' controllers: a StatefulSet with its volumes, the names of Services, and a certificate's issuer."""
+"""A release of the chart, in a namespace of its own that enforces the Pod Security Standard "restricted"."""
 
-import base64
-import ssl
-from concurrent.futures import ThreadPoolExecutor, as_completed
-from pathlib import Path
+import json
+from dataclasses import dataclass
+from typing import Any
 
-from chart import NAMESPACE, Object, render
-from container import Engine
-from network import run
-from pod import Pod
+from chart import CHART, PASSWORD
+from commands import Object, Refusal, run, until
+from writer import Clients, Login
 
-from harness import Failure, check, wait
+PORT, ROUTER_PORT, SLOTS = 6379, 6380, 16384
+# A pod with a tiny request starves on a busy machine, and each machine has the cores of this one to give.
+VALUES: Object = {
+    "image": {"repository": "localhost/shoal", "tag": "test"},
+    "auth": {"password": PASSWORD, "clusterSecret": "of nodes"},
+    "resources": {"requests": {"cpu": "150m", "memory": "256Mi"}},
+    "config": {"workers": 1},
+}
+WAIT = ("--wait", "--timeout", "600s")
 
-DOMAIN = f"{NAMESPACE}.svc.cluster.local"
-ZONES = 3
+
+def merged(values: Object, changes: Object) -> Object:
+    both = {name for name in values.keys() & changes.keys() if isinstance(changes[name], dict)}
+    return values | changes | {name: merged(values[name], changes[name]) for name in both}
+
+
+@dataclass(frozen=True)
+class Pod:
+    name: str
+    uid: str
+    machine: str
+    address: str
+    is_ready: bool
+    is_ending: bool
+
+
+@dataclass(frozen=True)
+class Shard:
+    slots: int
+    # The primary comes first.
+    pods: list[str]
 
 
 class Release:
-    def __init__(self, engine: Engine, helm: str, name: str, has_zones: bool) -> None:
-        self.engine, self.helm, self.name, self.has_zones = engine, helm, name, has_zones
-        self.host = f"{name}-shoal.{DOMAIN}"
-        self.values: Object = {}
-        self.objects: list[Object] = []
-        self.pods: dict[int, Pod] = {}
-        self.claims: dict[int, Path] = {}
-        self.tls: ssl.SSLContext | None = None
-        engine.network.resolve = self._resolve
+    def __init__(self, namespace: str) -> None:
+        self.namespace, self.values, self.login = namespace, VALUES, Login(PASSWORD)
+        self.host = f"shoal.{namespace}.svc.cluster.local"
+        self.clients = Clients(namespace, self.host, [PORT, ROUTER_PORT], self.login)
+        run("kubectl", "create", "namespace", namespace)
+        run("kubectl", "label", "namespace", namespace, "pod-security.kubernetes.io/enforce=restricted")
 
-    def all(self, kind: str) -> list[Object]:
-        return [each for each in self.objects if each["kind"] == kind]
+    def install(self, changes: Object, chart: str = CHART) -> None:
+        self._deploy("install", changes, chart, *WAIT)
+        self.wait_for_shape()
 
-    def spec(self, kind: str) -> Object:
-        [found] = self.all(kind)
-        return dict(found["spec"])
+    def upgrade(self, changes: Object) -> None:
+        """Returns when Helm calls the release deployed."""
+        self._deploy("upgrade", changes, CHART, *WAIT)
 
-    def secret(self, reference: Object) -> str:
-        [data] = [each["data"] for each in self.all("Secret") if each["metadata"]["name"] == reference["name"]]
-        check(reference["key"] in data or reference.get("optional"), f"there is no {reference}")
-        return base64.b64decode(data.get(reference["key"], "")).decode()
-
-    def upgrade(self, values: Object) -> None:
-        """As `helm upgrade --install --reuse-values --wait`."""
-        self.values |= values
-        self.objects = render(self.helm, self.name, self.values)
-        for each in self.all("ConfigMap"):
-            for name, text in each["data"].items():
-                (self._folder(each["metadata"]["name"]) / name).write_text(text)
-        if self.all("Certificate") and not self.tls:
-            self._issue(self.spec("Certificate"))
-        self.reconcile()
-        for ordinal in sorted(self.pods, reverse=True):
-            if self.pods[ordinal].template != self.spec("StatefulSet")["template"]:
-                self.delete([ordinal])
-
-    def reconcile(self) -> None:
-        """Starts the pods that are missing, and waits until all are ready."""
-        spec = self.spec("StatefulSet")
-        for ordinal in sorted(set(range(spec["replicas"])) - set(self.pods)):
-            self.pods[ordinal] = self._start(ordinal)
-            if spec.get("podManagementPolicy") != "Parallel":
-                self._wait_until_ready()
-        self._wait_until_ready()
-
-    def delete(self, ordinals: list[int]) -> None:
-        """Ends pods together. Each is replaced as soon as it has ended."""
-        with ThreadPoolExecutor(len(ordinals)) as threads:
-            ending = {threads.submit(self.pods[ordinal].terminate): ordinal for ordinal in ordinals}
-            for ended in as_completed(ending):
-                ended.result()
-                self.pods[ending[ended]] = self._start(ending[ended])
-        self._wait_until_ready()
+    def roll_back(self, revision: int) -> None:
+        self.helm("rollback", "shoal", revision, *WAIT)
+        self.values = json.loads(self.helm("get", "values", "shoal", "--output", "json"))
 
     def uninstall(self) -> None:
-        while self.pods:
-            self.pods.popitem()[1].vanish()
+        self.helm("uninstall", "shoal")
+        until("all pods to end", lambda: not self.pods(), 90)
 
-    def _wait_until_ready(self) -> None:
-        def are_ready() -> bool:
-            for pod in self.pods.values():
-                pod.container.check_alive()
-                check(pod.is_live, f"{pod.name} fails its liveness probe")
-            return all(pod.is_ready for pod in self.pods.values())
+    def remove(self) -> None:
+        run("kubectl", "delete", "namespace", self.namespace, "--wait=false")
 
-        try:
-            wait("all pods to be ready", are_ready)
-        except Failure as failure:
-            raise Failure("\n".join([str(failure), *(f"{pod.name}: {pod.said}" for pod in self.pods.values())])) from None
+    def helm(self, *words: object, stdin: str = "") -> str:
+        return run("helm", "--namespace", self.namespace, *words, stdin=stdin)
 
-    def _start(self, ordinal: int) -> Pod:
-        [stateful_set] = self.all("StatefulSet")
-        template = stateful_set["spec"]["template"]
-        group = template["spec"]["securityContext"]["fsGroup"]
-        volumes = {}
-        for volume in template["spec"]["volumes"]:
-            match volume:
-                case {"configMap": {"name": name}} | {"secret": {"secretName": name}}:
-                    volumes[volume["name"]] = self._folder(name)
-                case {"emptyDir": _}:
-                    volumes[volume["name"]] = self.engine.new_volume(group)
-        for claim in stateful_set["spec"].get("volumeClaimTemplates", []):
-            volumes[claim["metadata"]["name"]] = self.claims[ordinal] = self.claims.get(ordinal) or self.engine.new_volume(group)
-        fields = {
-            "metadata.name": f"{stateful_set['metadata']['name']}-{ordinal}",
-            "metadata.labels['topology.kubernetes.io/zone']": f"zone-{ordinal % ZONES}" if self.has_zones else "",
-            "spec.nodeName": f"machine-{ordinal % ZONES}",
-        }
-        return Pod(self.engine, template, fields, volumes, self.secret)
+    def kubectl(self, *words: object, stdin: str = "") -> str:
+        return run("kubectl", "--namespace", self.namespace, *words, stdin=stdin)
 
-    def _folder(self, name: str) -> Path:
-        (self.engine.folder / name).mkdir(exist_ok=True)
-        return self.engine.folder / name
+    def create(self, kind: str, name: str, data: dict[str, str]) -> None:
+        """A Secret or a ConfigMap."""
+        field = "stringData" if kind == "Secret" else "data"
+        self.kubectl(
+            "apply", "-f", "-", stdin=json.dumps({"apiVersion": "v1", "kind": kind, "metadata": {"name": name}, field: data})
+        )
 
-    def _resolve(self, name: str) -> list[str]:
-        """There is no proxy, so the name of each Service leads straight to its pods."""
-        found = []
-        for service in self.all("Service"):
-            spec, own = service["spec"], service["metadata"]["name"]
-            names_pods = spec.get("clusterIP") == "None" and own == self.spec("StatefulSet")["serviceName"]
-            for pod in list(self.pods.values()):
-                is_listed = spec.get("publishNotReadyAddresses") or (pod.is_ready and not pod.is_ending)
-                is_meant = name == f"{own}.{DOMAIN}" or (names_pods and name == f"{pod.name}.{own}.{DOMAIN}")
-                if is_meant and is_listed and pod.matches(spec["selector"]):
-                    found.append(pod.ip)
-        return found
+    def pods(self) -> dict[str, Pod]:
+        found = json.loads(self.kubectl("get", "pods", "--selector", "app.kubernetes.io/name=shoal", "--output", "json"))
+        return {pod.name: pod for pod in map(_pod, found["items"])}
 
-    def _issue(self, certificate: Object) -> None:
-        folder = self._folder(certificate["secretName"])
-        ca, ca_key, own, key = (folder / name for name in ("ca.crt", "ca.key", "tls.crt", "tls.key"))
-        new = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
-        run(*new, "-subj", "/CN=issuer", "-addext", "keyUsage=keyCertSign", "-out", ca, "-keyout", ca_key)
-        names = ",".join(f"DNS:{name}" for name in certificate["dnsNames"])
-        usages = ",".join(usage.replace(" auth", "Auth") for usage in certificate["usages"] if usage.endswith(" auth"))
-        for extension in (f"subjectAltName=critical,{names}", f"extendedKeyUsage={usages}", "basicConstraints=CA:FALSE"):
-            new += ["-addext", extension]
-        run(*new, "-subj", "/", "-CA", ca, "-CAkey", ca_key, "-out", own, "-keyout", key)
-        key.chmod(0o644)
-        self.tls = ssl.create_default_context(cafile=ca)
-        self.tls.load_cert_chain(own, key)
+    def uids(self) -> set[str]:
+        return {pod.uid for pod in self.pods().values() if not pod.is_ending}
+
+    def ask(self, pod: Pod, *words: str) -> Any:
+        with self.login.at(self._name_of(pod), PORT, 10) as client:
+            return client.call(*words)
+
+    def settings(self, directive: str) -> set[str]:
+        """The values that the running nodes have."""
+
+        def ask_all() -> set[str]:
+            return {self.ask(pod, "CONFIG", "GET", directive)[1].decode() for pod in self.pods().values()}
+
+        return until(f"all pods to tell {directive}", ask_all, 60)
+
+    def shards(self) -> list[Shard]:
+        """As shoal-0 sees them, also those without slots. A member that has failed goes by the name "failed"."""
+        return [_shard(_fields(shard)) for shard in self.ask(self.pods()["shoal-0"], "CLUSTER", "SHARDS")]
+
+    def wait_for_shape(self) -> None:
+        """All pods are ready, and they alone make up even shards as the values say."""
+        count, copies = self.values.get("shards", 3), self.values.get("replicas", 1) + 1
+        names = sorted(f"shoal-{number}" for number in range(count * copies))
+
+        def holds() -> bool:
+            pods = self.pods()
+            if sorted(pods) != names or not all(pod.is_ready for pod in pods.values()):
+                raise RuntimeError(f"ready: {[pod.name for pod in pods.values() if pod.is_ready]} of {list(pods)}")
+            shards = self.shards()
+            is_even = all(abs(shard.slots * count / SLOTS - 1) < 0.03 and len(shard.pods) == copies for shard in shards)
+            if not is_even or sorted(pod for shard in shards for pod in shard.pods) != names:
+                raise RuntimeError(str(shards))
+            return True
+
+        until(f"{count} shards of {copies} pods", holds)
+
+    def describe(self) -> str:
+        """For the report of a failure."""
+        parts = [self.kubectl("get", "pods", "--output", "wide")]
+        for name in self.kubectl("get", "pods", "--output", "name").split():
+            try:
+                parts.append(f"--- {name}\n{self.kubectl('logs', name, '--tail', 15)}")
+            except Refusal as refusal:
+                parts.append(str(refusal))
+        return "\n".join(parts)
+
+    def _deploy(self, verb: str, changes: Object, chart: str, *options: str) -> None:
+        values = merged(self.values, changes)
+        self.helm(verb, "shoal", chart, "--values", "-", *options, stdin=json.dumps(values))
+        self.values = values
+
+    def _name_of(self, pod: Pod) -> str:
+        """An address needs no name service, but a certificate does not have it."""
+        if not pod.address:
+            raise RuntimeError(f"{pod.name} has no address")
+        return f"{pod.name}.shoal-nodes.{self.namespace}.svc.cluster.local" if self.login.tls else pod.address
+
+
+def _pod(pod: Object) -> Pod:
+    metadata, status = pod["metadata"], pod["status"]
+    is_ending = "deletionTimestamp" in metadata
+    is_ready = any(each["type"] == "Ready" and each["status"] == "True" for each in status.get("conditions", []))
+    machine, address = pod["spec"].get("nodeName", ""), status.get("podIP", "")
+    return Pod(metadata["name"], metadata["uid"], machine, address, is_ready and not is_ending, is_ending)
+
+
+def _fields(words: list[Any]) -> dict[bytes, Any]:
+    return dict(zip(words[::2], words[1::2], strict=True))
+
+
+def _shard(shard: dict[bytes, Any]) -> Shard:
+    slots = sum(end + 1 for end in shard[b"slots"][1::2]) - sum(shard[b"slots"][::2])
+    nodes = sorted(map(_fields, shard[b"nodes"]), key=lambda node: node[b"role"] != b"master")
+    return Shard(
+        slots, [node[b"hostname"].decode().split(".")[0] if node[b"health"] == b"online" else "failed" for node in nodes]
+    )

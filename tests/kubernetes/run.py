@@ -1,59 +1,110 @@
-"""Runs the Helm chart and the Compose file without Kubernetes or Docker: their containers are processes in network namespaces.
+"""Runs the image and the Helm chart on a real Kubernetes of three machines, which it starts in a network namespace.
 
-Needs root, iproute2, openssl and PyYAML. helm and docker-compose come from conda-forge. docs/kubernetes.md says what this shows.
+Needs root, control groups of version 1, and the packages of `.ci/setup --long`. Kubernetes and Helm come from conda-forge.
+Each line tells the longest time without an acknowledged write, for a cluster client / a client of the router.
 """
 
 import argparse
 import os
 import shutil
+import signal
+import subprocess
 import sys
 import tempfile
+import time
+import traceback
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
+import control_plane
+import operations
 from chart import check_values
-from container import Engine
-from scenarios import with_compose, with_volumes, without_volumes
+from commands import run
+from machines import has_control_groups, removing_control_groups
+from release import Release
 
-from harness import BINARIES, SERVER
+from harness import BINARIES, TARGET, Failure, check, skip
 from harness.peers import conda_server, installed
 
-HELM, COMPOSE = ("kubernetes-helm=4.2", "helm"), ("docker-compose=5.5", "docker-compose")
-PARTS = {"volumes": (with_volumes, HELM), "no-volumes": (without_volumes, HELM), "compose": (with_compose, COMPOSE)}
+SCENARIOS: list[Callable[[Release], None]] = [
+    operations.update,
+    operations.tls_without_volumes,
+    operations.pods_fail,
+]
+# It disturbs all pods, so it runs last and alone.
+ALONE = operations.machine_dies
+TOOLS = {
+    "kubernetes-server=1.34.3": "kube-apiserver",
+    "kubernetes-client=1.34.3": "kubectl",
+    "kubernetes-helm=4.2": "helm",
+    "etcd=3.4.16": "etcd",
+    "coredns=1.8.4": "coredns",
+}
+PROGRAMS = ("buildah", "containerd", "debootstrap", "gcc", "ip", "iptables", "openssl", "runc")
+IMAGES = Path(TARGET, "images")
 # All processes, mounts and addresses end with the script.
 UNSHARE = ["unshare", "--net", "--mount", "--pid", "--mount-proc", "--fork", "--kill-child"]
 
 
 def main() -> None:
+    names = [scenario.__name__ for scenario in (*SCENARIOS, ALONE)]
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--server", default=SERVER)
-    parser.add_argument("--cli", default=f"{BINARIES}/shoal-cli")
-    parser.add_argument("--only", choices=PARTS, action="append")
-    parser.add_argument("--keep", action="store_true", help="keep logs and volumes, as after a failure")
-    parser.add_argument("--inside", action="store_true", help=argparse.SUPPRESS)
+    parser.add_argument("--only", choices=names, action="append")
+    parser.add_argument("--jobs", type=int, default=3, help="scenarios at a time")
+    parser.add_argument("--shell", action="store_true", help="start a shell with kubectl and helm in place of the scenarios")
+    parser.add_argument("--inside", type=Path, help=argparse.SUPPRESS)
     args = parser.parse_args()
-    tools = {part: tool for part in args.only or PARTS if (tool := conda_server(*PARTS[part][1]))}
-    if not tools or not installed("ip"):
-        return
-    if not args.inside:
-        os.execvp("unshare", [*UNSHARE, sys.executable, "-u", *sys.argv, "--inside"])
-    os.umask(0o022)
-    if "volumes" in tools:
-        check_values(tools["volumes"])
-    folder = Path(tempfile.mkdtemp(prefix="shoal-kubernetes-"))
-    print(f"logs: {folder}")
-    engine = Engine(folder, args.server, args.cli)
+    if args.inside:
+        run_inside(args.inside, args.only or names, args.jobs, args.shell)
+    elif has_tools():
+        check_values()
+        run(Path(__file__).with_name("image"), BINARIES, IMAGES)
+        run_in_namespaces()
+
+
+def has_tools() -> bool:
+    if not has_control_groups():
+        skip("Kubernetes", "it needs control groups of version 1")
+        return False
+    paths = [conda_server(package, program) for package, program in TOOLS.items()]
+    os.environ["PATH"] = os.pathsep.join([*(os.path.dirname(path) for path in paths if path), os.environ["PATH"]])
+    return all(paths) and all(map(installed, PROGRAMS))
+
+
+def run_in_namespaces() -> None:
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    work = Path(tempfile.mkdtemp(prefix="shoal-kubernetes-"))
+    with removing_control_groups(work.name):
+        code = subprocess.run([*UNSHARE, sys.executable, "-u", *sys.argv, "--inside", str(work)], check=False).returncode
+    check(code == 0, f"see above. The logs of Kubernetes are in {work}")
+    shutil.rmtree(work)
+
+
+def run_inside(work: Path, names: list[str], jobs: int, wants_shell: bool) -> None:
+    machines = control_plane.start(work, IMAGES)
+    if wants_shell:
+        os.execvp("bash", ["bash"])
+    chosen = {scenario.__name__: scenario for scenario in SCENARIOS if scenario.__name__ in names}
+    with ThreadPoolExecutor(jobs) as pool:
+        results = list(pool.map(passes, chosen, chosen.values()))
+    if ALONE.__name__ in names:
+        results.append(passes(ALONE.__name__, partial(ALONE, machines=machines)))
+    check(all(results), f"{results.count(False)} of {len(results)} scenarios")
+
+
+def passes(name: str, scenario: Callable[[Release], None]) -> bool:
+    began, release = time.monotonic(), Release(name.replace("_", "-"))
     try:
-        for part, tool in tools.items():
-            print(part)
-            PARTS[part][0](engine, tool)
-            for log in folder.glob("*.log"):
-                log.rename(log.with_suffix(".passed"))
+        scenario(release)
+    except (Exception, Failure):
+        print(f"FAILED: {name}\n{traceback.format_exc()}{release.describe()}")
+        return False
     finally:
-        shutil.rmtree(engine.image / "opt")
-        for log in sorted(folder.glob("*.log")):
-            print(f"--- the end of {log}", *log.read_text().splitlines()[-15:], sep="\n")
-    if not args.keep:
-        shutil.rmtree(folder)
+        release.remove()
+    print(f"passed: {name}, in {time.monotonic() - began:.0f} s")
+    return True
 
 
 if __name__ == "__main__":
