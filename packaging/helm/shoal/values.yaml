@@ -8,21 +8,22 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# There are shards * (1 + replicas) pods, and at least three.
+# There are shards * (1 + replicas) pods, and at least three. Pods are emptied before they go.
 shards: 3
 replicas: 1
-# An upgrade to fewer pods is refused without this, because it could remove all copies of a shard. Follow "Remove pods" in
-# docs/kubernetes.md first. Nothing refuses a helm rollback to fewer pods, and it loses data.
-allowFewerPods: false
 
 auth:
-  # A Secret with the keys password and cluster-secret, and perhaps cluster-secret-also and metrics-password.
+  # A Secret with the keys password and cluster-secret, and perhaps cluster-secret-also, metrics-password, region-password
+  # and mirror-password.
   existingSecret: ""
   # Without one, the chart makes it from these. The first two are required then.
   password: ""
   clusterSecret: ""
   clusterSecretAlso: ""
   metricsPassword: ""
+  # For the login at other regions, and at the mirror's target.
+  regionPassword: ""
+  mirrorPassword: ""
 
 # ACL SETUSER and FUNCTION LOAD at one pod hold at all pods.
 shareUsersAndFunctions: true
@@ -95,4 +96,15 @@ podSecurityContext:
 
 # A pod that is to end serves this much longer, until the Service sends it no new clients.
 preStopSeconds: 5
+# A pod with the last copy of a shard, or with a vote that the majority needs, serves up to this much longer.
+lastCopyWaitSeconds: 3600
+# After that the server has this time to end.
 terminationGracePeriodSeconds: 120
+
+# The Jobs that run before and after a change.
+hooks:
+  # Replace pods although some are missing: for a change that mends them.
+  allowMissingPods: false
+  timeoutSeconds: 3600
+  podAnnotations: {}
+  podLabels: {}

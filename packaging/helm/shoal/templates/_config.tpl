@@ -4,7 +4,7 @@ dir /var/lib/shoal
 appendonly {{ ternary "yes" "no" .Values.persistence.enabled }}
 save ""
 cluster-enabled yes
-cluster-seeds {{ include "shoal.nodes" . }}:6379
+cluster-seeds {{ include "shoal.nodes" . }}.:6379
 cluster-share-users-and-functions {{ ternary "yes" "no" .Values.shareUsersAndFunctions }}
 http-port 9121
 http-bind * -::*
@@ -24,7 +24,21 @@ tls-{{ . }} yes
 # A certificate cannot name the addresses of pods.
 cluster-preferred-endpoint-type hostname
 {{- end }}
-{{- range $name, $value := .Values.config }}
+{{- include "shoal.directives" (omit .Values.config "region-password" "mirror-auth" "tls-key-file-pass" "tls-client-key-file-pass") }}
+{{- end }}
+
+{{/* Passwords among the directives go into a Secret. */}}
+{{- define "shoal.secretConfig" -}}
+{{ include "shoal.directives" (pick .Values.config "region-password" "mirror-auth" "tls-key-file-pass" "tls-client-key-file-pass") }}
+{{- end }}
+
+{{- define "shoal.shape" -}}
+cluster-shards {{ .Values.shards }}
+cluster-replicas {{ .Values.replicas }}
+{{- end }}
+
+{{- define "shoal.directives" -}}
+{{- range $name, $value := . }}
 {{- range ternary $value (list $value) (kindIs "slice" $value) }}
 {{- if not (kindIs "invalid" .) }}
 {{ $name }} {{ include "shoal.value" . }}

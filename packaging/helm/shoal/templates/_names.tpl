@@ -29,6 +29,12 @@ app.kubernetes.io/name: shoal
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
+{{/* The Services and the disruption budget must not select the pods of the hooks. */}}
+{{- define "shoal.hookSelector" -}}
+app.kubernetes.io/name: shoal-hook
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
 {{/* It ends with the labels, so that more may follow. */}}
 {{- define "shoal.metadata" -}}
 namespace: {{ .Release.Namespace | quote }}
@@ -41,4 +47,13 @@ labels:
 redis: 6379
 {{ if .Values.router.enabled }}router: 6380{{ end }}
 {{ if .Values.sentinel.enabled }}sentinel: 26379{{ end }}
+{{- end }}
+
+{{- define "shoal.image" -}}
+{{ required "Set image.repository to where you have pushed the image." .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{- end }}
+
+{{/* What Kubernetes does not change in a StatefulSet. Empty without volumes. */}}
+{{- define "shoal.claim" -}}
+{{ if .Values.persistence.enabled }}{{ .Values.persistence.size }} of class "{{ .Values.persistence.storageClass }}"{{ end }}
 {{- end }}

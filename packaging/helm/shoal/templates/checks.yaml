@@ -16,7 +16,3 @@
 {{- fail (printf "The chart sets %s itself. Remove it from config." .) }}
 {{- end }}
 {{- end }}
-{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "shoal.name" .) | dig "spec" "replicas" 0 | int }}
-{{- if and (lt $pods $running) (not .Values.allowFewerPods) }}
-{{- fail (printf "Going from %d to %d pods may remove all copies of a shard. Follow the steps under Remove pods in docs/kubernetes.md before you set allowFewerPods: del-node alone does not keep a pod empty." $running $pods) }}
-{{- end }}

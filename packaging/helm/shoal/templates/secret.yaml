@@ -1,16 +1,23 @@
-{{- if not .Values.auth.existingSecret }}
+{{- with include "shoal.passwords" . }}
 apiVersion: v1
 kind: Secret
 metadata:
-  name: {{ include "shoal.name" . }}
-  {{- include "shoal.metadata" . | nindent 2 }}
+  name: {{ include "shoal.name" $ }}
+  {{- include "shoal.metadata" $ | nindent 2 }}
+  {{- if $.Values.persistence.enabled }}
+  # The volumes outlive the release, and hold the password.
+  annotations: {helm.sh/resource-policy: keep}
+  {{- end }}
 data:
-  password: {{ required "Set auth.existingSecret, or auth.password." .Values.auth.password | b64enc | quote }}
-  cluster-secret: {{ required "Set auth.existingSecret, or auth.clusterSecret." .Values.auth.clusterSecret | b64enc | quote }}
-  {{- with .Values.auth.clusterSecretAlso }}
-  cluster-secret-also: {{ b64enc . | quote }}
-  {{- end }}
-  {{- with .Values.auth.metricsPassword }}
-  metrics-password: {{ b64enc . | quote }}
-  {{- end }}
+  {{- . | nindent 2 }}
+{{- end }}
+{{- with include "shoal.secretConfig" . }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ include "shoal.name" $ }}-config
+  {{- include "shoal.metadata" $ | nindent 2 }}
+data:
+  directives: {{ b64enc . | quote }}
 {{- end }}
