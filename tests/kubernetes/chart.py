@@ -35,8 +35,11 @@ def check_values() -> None:
         refused(reason, partial(render, values))
     config = {"maxmemory": 4000000000, "heal": False, "save": ["1 2", "3 4"], "logfile": "", "timeout": 0, "durability": None}
     values = {"config": config, "auth": {"existingSecret": "mine"}}
-    kinds = {each["kind"]: each for each in render(values)}
-    text = kinds["ConfigMap"]["data"]["shoal.conf"]
+    named = {(each["kind"], each["metadata"]["name"]): each for each in render(values)}
+    text = named["StatefulSet", "a-shoal"]["spec"]["template"]["metadata"]["annotations"]["shoal/shoal.conf"]
     lines = {"maxmemory 4000000000", "heal no", "save 1 2", "save 3 4", 'logfile ""', "timeout 0"}
     check(lines <= set(text.splitlines()) and "durability" not in text, f"directives are rendered wrongly:\n{text}")
-    check("Secret" not in kinds, "there is a Secret beside the existing one")
+    check(("Secret", "a-shoal") not in named, "there is a Secret beside the existing one")
+    for version, strategy in (("1.34.0", None), ("1.35.0", {"maxUnavailable": 1})):
+        [spec] = [each["spec"] for each in render({}, "--kube-version", version) if each["kind"] == "StatefulSet"]
+        check(spec["updateStrategy"].get("rollingUpdate") == strategy, f"on {version}: {spec['updateStrategy']}")

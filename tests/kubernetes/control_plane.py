@@ -14,7 +14,7 @@ from machines import DNS, NUMBERS, Machine
 
 SERVICES, PODS = "10.96.0.0/16", "10.244.0.0/16"
 # A claim that was deleted does not give its volume back.
-VOLUMES = 120
+VOLUMES = 100
 # As kubeadm's, with its cache of 30 s, but it forwards nothing.
 COREFILE = """.:53 {{
     bind {dns}

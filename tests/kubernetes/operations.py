@@ -21,10 +21,7 @@ def update(release: Release) -> None:
         release.upgrade({"config": {"maxclients": 777}})
     check(release.settings("maxclients") == {"777"}, "the update has not reached all pods")
     release.wait_for_shape()
-    pods = release.pods()
-    for shard in release.shards():
-        print(f"{release.namespace}: a shard is on {[pods[name].machine for name in shard.pods]}")
-    for pod in pods.values():
+    for pod in release.pods().values():
         check("shoal_memory_limit_bytes 1073741824" in scrape(pod.address, "of Prometheus"), f"{pod.name} misses its limit")
 
 
@@ -35,6 +32,9 @@ def tls_without_volumes(release: Release) -> None:
     with release.clients.during("rolling update"):
         release.upgrade({"config": {"maxclients": 777}})
     check(release.settings("maxclients") == {"777"}, "the update has not reached all pods")
+    with release.clients.during("to one shard"):
+        release.upgrade({"shards": 1, "replicas": 2})
+        release.wait_for_shape()
     with release.login.at(release.host, 26379) as sentinel:
         named = sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")
     check(b".shoal-nodes." in repr(named).encode(), f"Sentinel names no pod: {named!r}")

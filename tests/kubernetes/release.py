@@ -63,7 +63,7 @@ class Release:
 
     def uninstall(self) -> None:
         self.helm("uninstall", "shoal")
-        until("all pods to end", lambda: not self.pods(), 90)
+        until("all pods to end", lambda: not self.pods(), 150)
 
     def remove(self) -> None:
         run("kubectl", "delete", "namespace", self.namespace, "--wait=false")
@@ -121,14 +121,18 @@ class Release:
 
         until(f"{count} shards of {copies} pods", holds)
 
+    def log(self, pod: str) -> str:
+        """Or why there is none."""
+        try:
+            return self.kubectl("logs", pod)
+        except Refusal as refusal:
+            return str(refusal)
+
     def describe(self) -> str:
         """For the report of a failure."""
         parts = [self.kubectl("get", "pods", "--output", "wide")]
         for name in self.kubectl("get", "pods", "--output", "name").split():
-            try:
-                parts.append(f"--- {name}\n{self.kubectl('logs', name, '--tail', 15)}")
-            except Refusal as refusal:
-                parts.append(str(refusal))
+            parts += [f"--- {name}", *self.log(name).splitlines()[-15:]]
         return "\n".join(parts)
 
     def _deploy(self, verb: str, changes: Object, chart: str, *options: str) -> None:

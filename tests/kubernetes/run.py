@@ -18,8 +18,10 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
+import changes
 import control_plane
 import operations
+import shapes
 from chart import check_values
 from commands import run
 from machines import has_control_groups, removing_control_groups
@@ -29,6 +31,18 @@ from harness import BINARIES, TARGET, Failure, check, skip
 from harness.peers import conda_server, installed
 
 SCENARIOS: list[Callable[[Release], None]] = [
+    shapes.shards_with_volumes,
+    shapes.shards_without_volumes,
+    shapes.scaled_by_kubectl,
+    shapes.without_helm,
+    shapes.too_much_for_fewer_shards,
+    changes.passwords,
+    changes.rollout_beside_missing_pod,
+    changes.shared_settings,
+    changes.refusals,
+    changes.bad_revision,
+    changes.reinstall,
+    changes.from_earlier_chart,
     operations.update,
     operations.tls_without_volumes,
     operations.pods_fail,
