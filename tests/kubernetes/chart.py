@@ -20,6 +20,7 @@ REFUSED: list[tuple[Object, str]] = [
     ({"tls": {"enabled": True}}, "tls.existingSecret"),
     ({"podMonitor": {"enabled": True}}, "auth.metricsPassword"),
     ({"config": {"port": 1}}, "sets port itself"),
+    ({"extraVolumes": [{"name": "data"}]}, "another name"),
 ]
 
 

@@ -20,6 +20,7 @@ from pathlib import Path
 
 import changes
 import control_plane
+import extras
 import operations
 import shapes
 from chart import check_values
@@ -43,6 +44,9 @@ SCENARIOS: list[Callable[[Release], None]] = [
     changes.bad_revision,
     changes.reinstall,
     changes.from_earlier_chart,
+    extras.additions,
+    extras.larger_volume,
+    extras.backup,
     operations.update,
     operations.tls_without_volumes,
     operations.pods_fail,

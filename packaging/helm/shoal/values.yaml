@@ -85,6 +85,31 @@ priorityClassName: ""
 podAnnotations: {}
 podLabels: {}
 
+# Lists as in a pod's manifest. Variables and mounts are those of the server's container.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+extraContainers: []
+extraInitContainers: []
+
+serviceAccount:
+  create: false
+  # Empty: the name of the release with create, otherwise the namespace's default.
+  name: ""
+  annotations: {}
+  # Shoal needs no token. An extra container may.
+  mountToken: false
+
+networkPolicy:
+  # Only pods of this release reach the bus.
+  enabled: false
+  # Who reaches the ports for clients, as peers of a NetworkPolicy. Empty: nobody.
+  clients: [{podSelector: {}}]
+  # Who reaches metrics and the page.
+  monitoring: [{podSelector: {}}]
+  # Further rules, such as for the port of an extra container.
+  extraIngress: []
+
 # Any ids will do. Set the three to null where the platform assigns them.
 podSecurityContext:
   runAsUser: 100

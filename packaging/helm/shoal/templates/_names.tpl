@@ -57,3 +57,8 @@ redis: 6379
 {{- define "shoal.claim" -}}
 {{ if .Values.persistence.enabled }}{{ .Values.persistence.size }} of class "{{ .Values.persistence.storageClass }}"{{ end }}
 {{- end }}
+
+{{/* Empty: the namespace's default. */}}
+{{- define "shoal.serviceAccount" -}}
+{{- with .Values.serviceAccount }}{{ .name | default (ternary (include "shoal.name" $) "" (not (not .create))) }}{{ end }}
+{{- end }}

@@ -9,7 +9,10 @@ metadata:
     {{- $secrets := dict "checksum/secrets" (print (include "shoal.passwords" .) (include "shoal.secretConfig" .) | sha256sum) }}
     {{- merge (include "shoal.files" (list . $files) | fromYaml) $secrets .Values.podAnnotations | toYaml | nindent 4 }}
 spec:
-  automountServiceAccountToken: false
+  {{- with include "shoal.serviceAccount" . }}
+  serviceAccountName: {{ . }}
+  {{- end }}
+  automountServiceAccountToken: {{ dig "serviceAccount" "mountToken" false .Values.AsMap }}
   enableServiceLinks: false
   terminationGracePeriodSeconds: {{ add .Values.terminationGracePeriodSeconds $lastCopyWaitSeconds }}
   securityContext: {{ toJson .Values.podSecurityContext }}
@@ -29,6 +32,9 @@ spec:
           {{- include "shoal.selector" $ | nindent 10 }}
     {{- end }}
     {{- end }}
+  {{- with .Values.extraInitContainers }}
+  initContainers: {{ toJson . }}
+  {{- end }}
   containers:
     - name: shoal
       image: {{ include "shoal.image" . | quote }}
@@ -42,6 +48,7 @@ spec:
         - name: REDISCLI_AUTH
           valueFrom:
             secretKeyRef: {name: {{ include "shoal.secret" . }}, key: password}
+        {{- include "shoal.items" .Values.extraEnv | nindent 8 }}
       ports:
         {{- range $name, $port := include "shoal.clientPorts" . | fromYaml }}
         - {name: {{ $name }}, containerPort: {{ $port }}}
@@ -76,7 +83,10 @@ spec:
         {{- if .Values.tls.enabled }}
         - {name: tls, mountPath: /etc/shoal-tls, readOnly: true}
         {{- end }}
+        {{- include "shoal.items" .Values.extraVolumeMounts | nindent 8 }}
+    {{- include "shoal.items" .Values.extraContainers | nindent 4 }}
   volumes:
+    {{- include "shoal.items" .Values.extraVolumes | nindent 4 }}
     {{- include "shoal.filesVolume" $files | nindent 4 }}
     - name: release
       configMap: {name: {{ include "shoal.name" . }}}
@@ -98,6 +108,13 @@ belongs to one revision, so a pod that restarts gets what it had before.
 shoal/shoal.conf: {{ printf "%s\n" (include "shoal.config" $root) | toJson }}
 {{- range last . }}
 shoal/{{ . }}: {{ $root.Files.Get (print "files/" .) | toJson }}
+{{- end }}
+{{- end }}
+
+{{/* A list that may be empty or missing, as further items of another. */}}
+{{- define "shoal.items" -}}
+{{- range . }}
+- {{ toJson . }}
 {{- end }}
 {{- end }}
 

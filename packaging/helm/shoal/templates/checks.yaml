@@ -16,3 +16,8 @@
 {{- fail (printf "The chart sets %s itself. Remove it from config." .) }}
 {{- end }}
 {{- end }}
+{{- range .Values.extraVolumes }}
+{{- if has .name (list "data" "config" "release" "volumes" "tls") }}
+{{- fail (printf "The chart has a volume %s itself. Give that of extraVolumes another name." .name) }}
+{{- end }}
+{{- end }}

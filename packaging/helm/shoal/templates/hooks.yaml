@@ -39,6 +39,10 @@ spec:
         {{- merge (include "shoal.files" (list . (get $files $job)) | fromYaml) ($hooks.podAnnotations | default dict) | toYaml | nindent 8 }}
     spec:
       restartPolicy: Never
+      {{- /* An account that the chart creates is not there before the installation. */}}
+      {{- if and (include "shoal.serviceAccount" .) (not .Values.serviceAccount.create) }}
+      serviceAccountName: {{ include "shoal.serviceAccount" . }}
+      {{- end }}
       automountServiceAccountToken: false
       enableServiceLinks: false
       # The next Job must not work beside this one, and either may be broken off at any point.
@@ -70,6 +74,15 @@ spec:
             - {name: MEMORY_LIMIT, value: {{ dig "resources" "limits" "memory" "" .Values.AsMap | toJson | trimAll "\"" | quote }}}
             - {name: POD_CHECKSUM, value: {{ include "shoal.pod" . | sha256sum | quote }}}
             - {name: ALLOW_MISSING_PODS, value: {{ $hooks.allowMissingPods | default false | quote }}}
+            {{- range .Values.extraEnv }}
+            {{- $variable := deepCopy . }}
+            {{- range pick ($variable.valueFrom | default dict) "secretKeyRef" "configMapKeyRef" }}
+            {{- $_ := set . "optional" true }}
+            {{- end }}
+            {{- if not (dig "valueFrom" "resourceFieldRef" "" $variable) }}
+            - {{ toJson $variable }}
+            {{- end }}
+            {{- end }}
           resources:
             requests: {cpu: 100m, memory: 64Mi}
             limits: {cpu: 1, memory: 256Mi}
@@ -85,7 +98,15 @@ spec:
             {{- if .Values.tls.enabled }}
             - {name: tls, mountPath: /etc/shoal-tls, readOnly: true}
             {{- end }}
+            {{- include "shoal.items" .Values.extraVolumeMounts | nindent 12 }}
       volumes:
+        {{- /* The check of the configuration reads files such as aclfile. A disk may belong to a running pod. */}}
+        {{- range deepCopy (.Values.extraVolumes | default list) }}
+        {{- range pick . "secret" "configMap" }}
+        {{- $_ := set . "optional" true }}
+        {{- end }}
+        - {{ ternary . (dict "name" .name "emptyDir" dict) (not (empty (pick . "secret" "configMap" "projected" "csi"))) | toJson }}
+        {{- end }}
         {{- include "shoal.filesVolume" (get $files $job) | nindent 8 }}
         - {name: data, emptyDir: {}}
         - {name: release, configMap: {name: {{ $name }}, optional: true}}
