@@ -10,7 +10,7 @@ import subprocess
 from pathlib import Path
 
 from commands import Object, run, until
-from machines import DNS, NUMBERS, Machine
+from machines import DNS, NUMBERS, Machine, node
 
 SERVICES, PODS = "10.96.0.0/16", "10.244.0.0/16"
 # A claim that was deleted does not give its volume back.
@@ -49,7 +49,7 @@ def start(work: Path, images: Path) -> list[Machine]:
     _spawn(work, API_SERVER)
     until("the API server", lambda: run("kubectl", "get", "--raw", "/readyz"))
     (work / "Corefile").write_text(COREFILE.format(dns=DNS, config=work / "config"))
-    machines = [Machine(work, images, number) for number in NUMBERS]
+    machines = [node(work, images, number) for number in NUMBERS]
     for machine in machines:
         machine.start()
     for command in (CONTROLLERS, SCHEDULER, "coredns -conf Corefile", PROXY):
@@ -60,7 +60,6 @@ def start(work: Path, images: Path) -> list[Machine]:
 
 
 def _make_network(work: Path) -> None:
-    run("ip", "link", "set", "lo", "up")
     for address in (DNS, *(f"10.240.0.{number}" for number in NUMBERS)):
         run("ip", "address", "add", f"{address}/32", "dev", "lo")
     run("ip", "route", "add", "blackhole", PODS)

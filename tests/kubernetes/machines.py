@@ -1,4 +1,4 @@
-"""The machines that run pods. Each is the script `machine`, in control groups below the caller's, so its limits still hold."""
+"""Machines for containers. Each is the script `machine`, in control groups below the caller's, so its limits still hold."""
 
 import json
 import os
@@ -71,29 +71,18 @@ def removing_control_groups(name: str) -> Iterator[None]:
 
 
 class Machine:
-    """Stands in a zone of its own."""
-
-    def __init__(self, work: Path, images: Path, number: int) -> None:
-        self.name, self.address = f"m{number}", f"10.240.0.{number}"
-        self.folder = work / self.name
-        self._write_files(number)
-        groups = [group / self.name for group in control_groups(work.name)]
+    def __init__(self, work: Path, name: str, command: list[object]) -> None:
+        self.name, self._folder = name, work / name
+        for folder in ("lib", "log"):
+            (self._folder / folder).mkdir(parents=True)
+        groups = [group / name for group in control_groups(work.name)]
         for group in groups:
             _make_group(group.parent)
             _make_group(group)
-        options = ["--config", f"{self.folder}/kubelet.json", "--kubeconfig", f"{work}/config", "--node-ip", self.address]
-        options += ["--node-labels", f"topology.kubernetes.io/zone=z{number}", "--housekeeping-interval", "60s"]
-        self._command = [
-            str(Path(__file__).with_name("machine")),
-            str(self.folder),
-            str(images),
-            *map(str, groups),
-            "--",
-            *options,
-        ]
+        self._command = [str(word) for word in (Path(__file__).with_name("machine"), self._folder, *groups, "--", *command)]
 
     def start(self) -> None:
-        with (self.folder / "kubelet.log").open("a") as log:
+        with (self._folder / "machine.log").open("a") as log:
             self._process = subprocess.Popen(self._command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
     def crash(self) -> None:
@@ -101,14 +90,19 @@ class Machine:
         self._process.kill()
         self._process.wait()
 
-    def _write_files(self, number: int) -> None:
-        for name in ("cni", "lib", "log"):
-            (self.folder / name).mkdir(parents=True)
-        addresses = {"ranges": [[{"subnet": f"10.244.{number}.0/24"}]], "routes": [{"dst": "0.0.0.0/0"}]}
-        plugin = {"type": "ptp", "ipam": {"type": "host-local", "dataDir": f"{self.folder}/addresses", **addresses}}
-        (self.folder / "cni/10.conflist").write_text(json.dumps({"cniVersion": "1.0.0", "name": self.name, "plugins": [plugin]}))
-        (self.folder / "containerd.toml").write_text(CONTAINERD.format(folder=self.folder))
-        (self.folder / "kubelet.json").write_text(json.dumps(KUBELET | {"address": self.address}))
+
+def node(work: Path, images: Path, number: int) -> Machine:
+    """A machine of Kubernetes, in a zone of its own."""
+    folder, address = work / f"m{number}", f"10.240.0.{number}"
+    (folder / "cni").mkdir(parents=True)
+    addresses = {"ranges": [[{"subnet": f"10.244.{number}.0/24"}]], "routes": [{"dst": "0.0.0.0/0"}]}
+    plugin = {"type": "ptp", "ipam": {"type": "host-local", "dataDir": f"{folder}/addresses", **addresses}}
+    (folder / "cni/10.conflist").write_text(json.dumps({"cniVersion": "1.0.0", "name": folder.name, "plugins": [plugin]}))
+    (folder / "containerd.toml").write_text(CONTAINERD.format(folder=folder))
+    (folder / "kubelet.json").write_text(json.dumps(KUBELET | {"address": address}))
+    options = ["--config", f"{folder}/kubelet.json", "--kubeconfig", f"{work}/config", "--node-ip", address]
+    options += ["--node-labels", f"topology.kubernetes.io/zone=z{number}", "--housekeeping-interval", "60s"]
+    return Machine(work, folder.name, [Path(__file__).with_name("node"), folder, images, *options])
 
 
 def _make_group(group: Path) -> None:

@@ -1,4 +1,4 @@
-"""Runs the image and the Helm chart on a real Kubernetes of three machines, which it starts in a network namespace.
+"""Runs the image in a network namespace: the Helm chart on a real Kubernetes of three machines, and Compose on podman.
 
 Needs root, control groups of version 1, and the packages of `.ci/setup --long`. Kubernetes and Helm come from conda-forge.
 Each line tells the longest time without an acknowledged write, for a cluster client / a client of the router.
@@ -19,6 +19,7 @@ from functools import partial
 from pathlib import Path
 
 import changes
+import compose
 import control_plane
 import extras
 import operations
@@ -28,7 +29,7 @@ from commands import run
 from machines import has_control_groups, removing_control_groups
 from release import Release
 
-from harness import BINARIES, TARGET, Failure, check, skip
+from harness import BINARIES, TARGET, Failure, check, raise_loopback, skip
 from harness.peers import conda_server, installed
 
 SCENARIOS: list[Callable[[Release], None]] = [
@@ -57,17 +58,18 @@ TOOLS = {
     "kubernetes-server=1.34.3": "kube-apiserver",
     "kubernetes-client=1.34.3": "kubectl",
     "kubernetes-helm=4.2": "helm",
+    "docker-compose=5.5": "docker-compose",
     "etcd=3.4.16": "etcd",
     "coredns=1.8.4": "coredns",
 }
-PROGRAMS = ("buildah", "containerd", "debootstrap", "gcc", "ip", "iptables", "openssl", "runc")
+PROGRAMS = ("buildah", "containerd", "debootstrap", "gcc", "ip", "iptables", "openssl", "podman", "runc")
 IMAGES = Path(TARGET, "images")
 # All processes, mounts and addresses end with the script.
 UNSHARE = ["unshare", "--net", "--mount", "--pid", "--mount-proc", "--fork", "--kill-child"]
 
 
 def main() -> None:
-    names = [scenario.__name__ for scenario in (*SCENARIOS, ALONE)]
+    names = [scenario.__name__ for scenario in (*SCENARIOS, ALONE)] + ["compose"]
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--only", choices=names, action="append")
     parser.add_argument("--jobs", type=int, default=3, help="scenarios at a time")
@@ -101,26 +103,43 @@ def run_in_namespaces() -> None:
 
 
 def run_inside(work: Path, names: list[str], jobs: int, wants_shell: bool) -> None:
-    machines = control_plane.start(work, IMAGES)
-    if wants_shell:
-        os.execvp("bash", ["bash"])
-    chosen = {scenario.__name__: scenario for scenario in SCENARIOS if scenario.__name__ in names}
-    with ThreadPoolExecutor(jobs) as pool:
-        results = list(pool.map(passes, chosen, chosen.values()))
-    if ALONE.__name__ in names:
-        results.append(passes(ALONE.__name__, partial(ALONE, machines=machines)))
+    raise_loopback()
+    results = [passes("compose", partial(compose.down_and_up, work, IMAGES))] if "compose" in names and not wants_shell else []
+    if names != ["compose"]:
+        results += run_on_kubernetes(work, names, jobs, wants_shell)
     check(all(results), f"{results.count(False)} of {len(results)} scenarios")
 
 
-def passes(name: str, scenario: Callable[[Release], None]) -> bool:
-    began, release = time.monotonic(), Release(name.replace("_", "-"))
+def run_on_kubernetes(work: Path, names: list[str], jobs: int, wants_shell: bool) -> list[bool]:
+    machines = control_plane.start(work, IMAGES)
+    if wants_shell:
+        os.execvp("bash", ["bash"])
+    chosen = {each.__name__: partial(with_release, each.__name__, each) for each in SCENARIOS if each.__name__ in names}
+    with ThreadPoolExecutor(jobs) as pool:
+        results = list(pool.map(passes, chosen, chosen.values()))
+    if ALONE.__name__ in names:
+        results.append(passes(ALONE.__name__, partial(with_release, ALONE.__name__, partial(ALONE, machines=machines))))
+    return results
+
+
+def with_release(name: str, scenario: Callable[[Release], None]) -> None:
+    release = Release(name.replace("_", "-"))
     try:
         scenario(release)
-    except (Exception, Failure):
-        print(f"FAILED: {name}\n{traceback.format_exc()}{release.describe()}")
-        return False
+    except (Exception, Failure) as failure:
+        failure.add_note(release.describe())
+        raise
     finally:
         release.remove()
+
+
+def passes(name: str, scenario: Callable[[], None]) -> bool:
+    began = time.monotonic()
+    try:
+        scenario()
+    except (Exception, Failure):
+        print(f"FAILED: {name}\n{traceback.format_exc()}")
+        return False
     print(f"passed: {name}, in {time.monotonic() - began:.0f} s")
     return True
 
