@@ -84,7 +84,7 @@ spec:
             {{- end }}
             {{- end }}
           resources:
-            requests: {cpu: 100m, memory: 64Mi}
+            requests: {cpu: 250m, memory: 64Mi}
             limits: {cpu: 1, memory: 256Mi}
           securityContext:
             allowPrivilegeEscalation: false
