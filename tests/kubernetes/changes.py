@@ -35,6 +35,14 @@ def refusals(release: Release) -> None:
     release.kubectl("delete", "secret", "shoal")
     release.create("Secret", "mine", {"password": "unknown", "cluster-secret": "of nodes"})
     refused("ACL SETUSER default", lambda: release.upgrade({}))
+    release.login.next_password = "unknown"
+    with release.clients.during("a new password in a Secret of one's own, by the manual"):
+        set_user = partial(release.kubectl, "exec", "shoal-0", "--", "shoal-cli", "ACL", "SETUSER", "default")
+        set_user(">unknown")
+        release.kubectl("rollout", "restart", "statefulset/shoal")
+        release.kubectl("rollout", "status", "statefulset/shoal", "--timeout", "400s")
+        set_user(f"<{PASSWORD}")
+        release.wait_for_shape()
 
 
 def bad_revision(release: Release) -> None:
@@ -116,13 +124,13 @@ def from_earlier_chart(release: Release) -> None:
     with tempfile.TemporaryDirectory() as folder:
         run("git", "-C", ROOT, "archive", "--output", f"{folder}/chart.tar", EARLIER_COMMIT, "packaging/helm")
         run("tar", "--extract", "--file", f"{folder}/chart.tar", "--directory", folder)
-        release.install({"allowFewerPods": False, "config": {"mirror-auth": "of the mirror"}}, f"{folder}/packaging/helm/shoal")
+        release.install({"allowFewerPods": False, "config": {"mirror-auth": "of-the-mirror"}}, f"{folder}/packaging/helm/shoal")
     with release.clients.during("an upgrade of chart 0.1.0, to 2 shards"):
         release.helm("upgrade", "shoal", CHART, "--reuse-values", "--set", "shards=2", *WAIT)
         release.values = release.values | {"shards": 2}
         release.wait_for_shape()
-    check(release.settings("mirror-auth") == {"of the mirror"}, "a password in config has no effect")
-    check("of the mirror" not in release.kubectl("get", "configmaps,pods", "--output", "json"), "a password is in no Secret")
+    check(release.settings("mirror-auth") == {"of-the-mirror"}, "a password in config has no effect")
+    check("of-the-mirror" not in release.kubectl("get", "configmaps,pods", "--output", "json"), "a password is in no Secret")
 
 
 def accepts(release: Release, password: str) -> bool:

@@ -14,7 +14,7 @@ from machines import DNS, NUMBERS, Machine, node
 
 SERVICES, PODS = "10.96.0.0/16", "10.244.0.0/16"
 # A claim that was deleted does not give its volume back.
-VOLUMES = 100
+VOLUMES = 120
 # As kubeadm's, with its cache of 30 s, but it forwards nothing.
 COREFILE = """.:53 {{
     bind {dns}

@@ -11,11 +11,15 @@ from harness import check
 
 RESTRICTED: Object = {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}
 IMAGE = "localhost/shoal:test"
+DISK: Object = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
 ADDITIONS: Object = {
     "auth": {"regionPassword": PASSWORD, "mirrorPassword": "of the mirror"},
     "config": {"cold-dir": "/cold", "include": "/etc/more/more.conf"},
     "extraEnv": [{"name": "GREETING", "valueFrom": {"configMapKeyRef": {"name": "more", "key": "greeting"}}}],
-    "extraVolumes": [{"name": "cold", "emptyDir": {}}, {"name": "more", "configMap": {"name": "more"}}],
+    "extraVolumes": [
+        {"name": "cold", "ephemeral": {"volumeClaimTemplate": {"spec": DISK}}},
+        {"name": "more", "configMap": {"name": "more"}},
+    ],
     "extraVolumeMounts": [{"name": "cold", "mountPath": "/cold"}, {"name": "more", "mountPath": "/etc/more"}],
     "extraContainers": [
         {

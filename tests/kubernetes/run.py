@@ -33,6 +33,11 @@ from harness import BINARIES, TARGET, Failure, check, raise_loopback, skip
 from harness.peers import conda_server, installed
 
 SCENARIOS: list[Callable[[Release], None]] = [
+    extras.additions,
+    extras.larger_volume,
+    extras.backup,
+    changes.from_earlier_chart,
+    shapes.broken_off,
     shapes.shards_with_volumes,
     shapes.shards_without_volumes,
     shapes.scaled_by_kubectl,
@@ -44,10 +49,6 @@ SCENARIOS: list[Callable[[Release], None]] = [
     changes.refusals,
     changes.bad_revision,
     changes.reinstall,
-    changes.from_earlier_chart,
-    extras.additions,
-    extras.larger_volume,
-    extras.backup,
     operations.update,
     operations.tls_without_volumes,
     operations.pods_fail,
@@ -72,7 +73,7 @@ def main() -> None:
     names = [scenario.__name__ for scenario in (*SCENARIOS, ALONE)] + ["compose"]
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--only", choices=names, action="append")
-    parser.add_argument("--jobs", type=int, default=3, help="scenarios at a time")
+    parser.add_argument("--jobs", type=int, default=4, help="scenarios at a time")
     parser.add_argument("--shell", action="store_true", help="start a shell with kubectl and helm in place of the scenarios")
     parser.add_argument("--inside", type=Path, help=argparse.SUPPRESS)
     args = parser.parse_args()

@@ -1,6 +1,7 @@
 """Scenarios in which the numbers of shards and replicas change."""
 
 import json
+from functools import partial
 
 import yaml
 from chart import CHART
@@ -15,7 +16,7 @@ CACHE: Object = {"persistence": {"enabled": False}}
 def reshape(release: Release, shards: int, replicas: int) -> None:
     """The pods that stay are not restarted."""
     before = release.pods()
-    with release.clients.during(f"to {shards} shards of {replicas + 1} pods"):
+    with release.clients.during(f"to shards={shards} replicas={replicas}"):
         release.upgrade({"shards": shards, "replicas": replicas})
         check(sum(shard.slots > 0 for shard in release.shards()) == shards, f"deployed, but with {release.shards()}")
         release.wait_for_shape()
@@ -40,6 +41,23 @@ def shards_without_volumes(release: Release) -> None:
     reshape(release, 2, 2)
     reshape(release, 3, 1)
     reshape(release, 1, 2)
+
+
+def broken_off(release: Release) -> None:
+    release.install({})
+    upgrade = partial(release.helm, "upgrade", "shoal", CHART, "--reuse-values")
+    with release.clients.during("a shrink is broken off, and rolled back"):
+        # Helm gives up, and the Job goes on.
+        refused("pre-upgrade hooks failed", lambda: upgrade("--set", "shards=2", "--timeout", "2s"))
+        until("a pod to leave", lambda: "has left" in release.log("job/shoal-before"))
+        release.kubectl("delete", "job", "shoal-before")
+        release.roll_back(1)
+        release.wait_for_shape()
+    with release.clients.during("a growth gets one pod of two, and is rolled back"):
+        release.kubectl("create", "quota", "claims", "--hard", "persistentvolumeclaims=7")
+        refused("UPGRADE FAILED", lambda: upgrade("--set", "shards=4", "--timeout", "45s"))
+        release.roll_back(1)
+        release.wait_for_shape()
 
 
 def too_much_for_fewer_shards(release: Release) -> None:
