@@ -1,6 +1,6 @@
 """Runs the image in a network namespace: the Helm chart on a real Kubernetes of three machines, and Compose on podman.
 
-Needs root, control groups of version 1, and the packages of `.ci/setup --long`. Kubernetes and Helm come from conda-forge.
+Needs root, control groups of version 1, and the packages of the script `install`. Kubernetes and Helm come from conda-forge.
 Each line tells the longest time without an acknowledged write, for a cluster client / a client of the router.
 """
 
