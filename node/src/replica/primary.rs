@@ -297,7 +297,7 @@ impl<E: Env> Link<'_, E> {
         if limit.hard_bytes > 0 && bytes > limit.hard_bytes.max(backlog) {
             return over_limit(End::OverLimit(bytes));
         }
-        if bytes > backlog && crate::memory::room::is_exceeded_by_replica(&self.shared, bytes) {
+        if bytes > backlog && crate::memory::room::is_exceeded_by_replica(self.shared, bytes) {
             return over_limit(End::NoRoom(bytes));
         }
         if limit.soft_bytes == 0 || bytes <= limit.soft_bytes.max(backlog) {
