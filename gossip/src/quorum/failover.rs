@@ -33,6 +33,11 @@ struct Report {
     position: Position,
 }
 
+/// Whether a voter's mask says that it has no promise to the primary of the shard at this index (W8).
+pub(super) fn is_freed(mask: &[u64], index: usize) -> bool {
+    mask.get(index / 64).is_some_and(|word| word >> (index % 64) & 1 == 1)
+}
+
 impl Core {
     pub(crate) fn on_position_ask(&mut self, now: Mono, from: NodeId, id: ShardId, out: &mut Vec<Effect>) {
         let me = self.record.node;
@@ -119,19 +124,17 @@ impl Core {
     }
 
     fn is_freed_by_majority(&self, now: Now, index: usize) -> bool {
-        let bit = |mask: &Vec<u64>| mask.get(index / 64).is_some_and(|w| w >> (index % 64) & 1 == 1);
-        bit(&self.vote.mask) && self.voters_for(now, index, true) >= self.votes_needed()
+        is_freed(&self.vote.mask, index) && self.voters_for(now, index, true) >= self.votes_needed()
     }
 
     /// Voters whose promise to the shard's primary has run out, or else those that are known to keep one.
     fn voters_for(&self, now: Now, index: usize, is_free: bool) -> usize {
         let Role::Leader(leader) = &self.role else { return 0 };
-        let bit = |mask: &Vec<u64>| mask.get(index / 64).is_some_and(|w| w >> (index % 64) & 1 == 1);
         let is_fresh = |at: Mono| now.mono < at + self.times.election;
         let others = self.record.topology.voters.iter().filter(|v| v.node != self.record.node);
         let fresh = others.filter_map(|v| leader.acks.get(&v.node)).filter(|a| is_fresh(a.at));
         let masks = fresh.filter_map(|a| a.free.as_ref()).chain([&self.vote.mask]);
-        masks.filter(|mask| bit(mask) == is_free).count()
+        masks.filter(|mask| is_freed(mask, index) == is_free).count()
     }
 
     /// How far the failover of a shard has come, as its leader sees it; `None`: there is none, or another node leads.

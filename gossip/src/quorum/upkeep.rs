@@ -3,6 +3,7 @@
 //! Invariant: never in the version before a failover: a change of voters costs E without one (W3).
 
 use super::Role;
+use super::failover::is_freed;
 use crate::admin::{successor, with_voters};
 use crate::core::Core;
 use crate::effect::Effect;
@@ -110,9 +111,9 @@ impl Core {
         let is_settled = now.mono >= leader.members_changed + period;
         // No failover is to come in a shard of which no member is left.
         let lost = self.lost_shards(now);
-        let is_leased = |at: usize| self.vote.mask.get(at / 64).is_none_or(|word| word >> (at % 64) & 1 == 0);
         let is_calm = topo.shards.iter().enumerate().all(|(at, shard)| {
-            is_leased(at) && self.membership.is_online(shard.primary.node) || lost.contains(&shard.id)
+            !is_freed(&self.vote.mask, at) && self.membership.is_online(shard.primary.node)
+                || lost.contains(&shard.id)
         });
         let is_fixed = topo.setting("cluster-voters-fixed") == Some("yes");
         if !is_settled || !is_calm || topo.seal.is_some() {
