@@ -1,4 +1,4 @@
-//! P7: copies of a shard that share a zone or a host are parted by an exchange of replicas with another shard.
+//! P7: copies of a shard that share a zone or a host are separated by an exchange of replicas with another shard.
 //!
 //! The first replica moves, and the second goes the other way when the first has its copy. A setting names both shards meanwhile, so
 //! that another leader goes on.
@@ -18,7 +18,7 @@ use std::sync::Arc;
 /// The shard that has given a replica, and the one that has got it.
 const SETTING: &str = "cluster-exchanging";
 
-/// Pairs of copies in one zone, and on one host. It is negative for a move that parts some.
+/// Pairs of copies in one zone, and on one host. It is negative for a move that separates some.
 type Crowding = (isize, isize);
 
 fn replicas(shard: &Shard) -> impl Iterator<Item = NodeId> {
@@ -77,9 +77,8 @@ impl Core {
             return false;
         };
         out.push(Effect::Tell(format!(
-            "{} shares a zone or a host with another copy of slots {}. It becomes a replica of {}, which gives one in return (P7)",
+            "Two shards exchange a replica, so that fewer copies share a zone or a host. First {} becomes a replica of {} (P7)",
             topo.place_of(node),
-            topo.slots_text(from.id),
             topo.place_of(to.primary.node)
         )));
         self.propose_exchange(now, Some((node, to.id)), Some(format!("{} {}", from.id, to.id)), out);
@@ -122,10 +121,10 @@ impl Core {
         if !self.is_whole(rich) {
             return false;
         }
-        let movable = replicas(rich).filter(|node| self.may_move(*node, rich, poor));
-        let Some(node) = movable.min_by_key(|node| crowding_of_move(topo, *node, (rich, poor), None)) else {
-            return false;
-        };
+        // The best one waits until it may move. Otherwise the replica that has just come could go back before it is in sync.
+        let placeable = replicas(rich).filter(|node| self.may_follow(*node, poor.primary.node));
+        let best = placeable.min_by_key(|node| crowding_of_move(topo, *node, (rich, poor), None));
+        let Some(node) = best.filter(|node| self.may_move(*node, rich, poor)) else { return false };
         let (name, primary) = (topo.place_of(node), topo.place_of(poor.primary.node));
         out.push(Effect::Tell(format!("{name} becomes a replica of {primary} in return (P7)")));
         self.propose_exchange(now, Some((node, poor.id)), None, out);
