@@ -1262,7 +1262,7 @@ pub static DIRECTIVES: &[Directive] = &[
         Enum(&["no", "advise", "yes"]),
         "advise",
         Any,
-        "Take roles from nodes that are ill: no, yes, or only say what would be done. With yes, copies that share a zone or a host are parted too.",
+        "Take roles from nodes that are ill: no, yes, or only say what would be done. With yes, replicas also move away from the zone or host of another copy.",
     )),
     d(
         "http-bind",
