@@ -157,6 +157,11 @@ fn give(
     out: &Output,
 ) -> Result<()> {
     let first = parts[0].0;
+    // By id, since a node that has just joined does not know yet who is dead.
+    let has_dead_owner = |shown: &[Node]| {
+        let owners = shown.iter().filter(|node| node.slots.iter().any(|range| lost.contains(range)));
+        owners.filter_map(|owner| nodes.find(&owner.id).ok()).any(Node::is_failed)
+    };
     if !lost.is_empty() {
         let mut client = nodes.connect(first)?;
         let mut refusal = String::new();
@@ -172,7 +177,7 @@ fn give(
                     first.address
                 )));
             }
-            Ok(!reply.is_error() || !has_dead_owner(&describe(&mut client)?, lost))
+            Ok(!reply.is_error() || !has_dead_owner(&describe(&mut client)?))
         });
         given_up.map_err(|error| match error {
             AdminError::Timeout(_) => AdminError::Refused(format!("{}: {refusal}", first.address)),
@@ -183,8 +188,7 @@ fn give(
         let mut client = nodes.connect(node)?;
         wait(&format!("{} to know the new owners", node.address), patience, || {
             let shown = describe(&mut client)?;
-            Ok(!has_dead_owner(&shown, lost)
-                && shown.iter().map(Node::slot_count).sum::<usize>() == Slot::COUNT)
+            Ok(!has_dead_owner(&shown) && shown.iter().map(Node::slot_count).sum::<usize>() == Slot::COUNT)
         })
     };
     for (node, part) in parts.iter().filter(|(_, part)| !part.is_empty()) {
@@ -206,10 +210,6 @@ fn give(
         out.item("lost_nodes", &fields, format!("To remove {}: {command}", dead.address));
     }
     Ok(())
-}
-
-fn has_dead_owner(shown: &[Node], slots: &[SlotRange]) -> bool {
-    shown.iter().any(|node| node.is_failed() && node.slots.iter().any(|range| slots.contains(range)))
 }
 
 fn words(command: &str, ranges: &[SlotRange]) -> Vec<String> {
