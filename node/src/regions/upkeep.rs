@@ -40,7 +40,7 @@ struct Upkeep<E: Env> {
     /// The tasks that send published messages.
     messengers: BTreeMap<Region, Task<()>>,
     handing_in: Option<Task<()>>,
-    /// When this single server was last seen to be a replica, unless a region has accepted it since.
+    /// When this single server stopped being a replica, unless a region has accepted it since.
     replica_at: Option<Mono>,
     was_replica: Option<bool>,
     /// A change of the region's phase that is under way.
@@ -135,9 +135,11 @@ impl<E: Env> Upkeep<E> {
         if shared.settings().is_cluster || shared.state.is_loading.load(Ordering::Acquire) {
             return;
         }
+        // A server may be a replica for less than the time between two looks.
+        let promoted_at = proto::lock(&shared.regions.promoted_at).take();
         let is_replica = shared.state.is_replica.load(Ordering::Acquire);
-        if is_replica {
-            self.replica_at = Some(shared.env.now().mono);
+        if promoted_at.is_some() {
+            (self.replica_at, self.was_replica) = (promoted_at, Some(true));
         } else if self.was_replica == Some(false)
             && shared.regions.peers().values().flat_map(|peer| peer.links.values()).any(|link| link.is_up)
         {

@@ -85,6 +85,9 @@ pub fn lead_closed<E: Env>(shared: &Shared<E>) {
     if state.is_following && shared.settings().mirror.target.is_some() {
         shared.mirror.take_over();
     }
+    if state.is_following {
+        *proto::lock(&shared.regions.promoted_at) = Some(shared.env.now().mono);
+    }
     let replid = new_replid(&shared.env);
     let end = shared.feed.end();
     match state.has_history {

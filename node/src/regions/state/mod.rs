@@ -50,6 +50,8 @@ pub struct RegionState<S> {
     pub is_stopped: AtomicBool,
     /// Drawn at its first use: see [`speakers::Process`].
     pub(super) run: OnceLock<u64>,
+    /// When this node stopped being a replica, until the upkeep has seen that.
+    pub(crate) promoted_at: Mutex<Option<Mono>>,
     pub(super) speakers: Mutex<Speakers>,
     pub(super) clocks: Mutex<Clocks>,
     pub(super) beats: Mutex<Beats>,
@@ -144,6 +146,7 @@ impl<S> RegionState<S> {
             has_thread: Default::default(),
             is_stopped: Default::default(),
             run: OnceLock::new(),
+            promoted_at: Mutex::default(),
             speakers: Mutex::default(),
             clocks: Mutex::default(),
             beats: Mutex::default(),
