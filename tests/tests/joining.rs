@@ -73,3 +73,18 @@ fn a_replica_of_no_one_is_an_empty_primary() {
     nodes[1].client().ok(&format!("CLUSTER REPLICATE {}", nodes[0].id));
     wait_for("the data again", || (nodes[1].client().call("DBSIZE") == Value::Int(1)).then_some(()));
 }
+
+#[test]
+fn a_replica_that_leaves_its_shard_drops_its_copy_from_the_append_only_file() {
+    for command in ["CLUSTER REPLICATE NO ONE", "CLUSTER RESET"] {
+        let mut nodes = tests::Cluster::new().replicas(1).args(&["--appendonly", "yes"]).start();
+        wait_for("the first write", || (!nodes[0].client().call("SET b 1").is_error()).then_some(()));
+        nodes[1].server.catch_up(&nodes[0].server);
+        nodes[1].client().ok(command);
+        // Without the other node it gets no lease, and so deletes no keys of foreign slots.
+        nodes[0].server.kill();
+        nodes[1].server.shut_down("");
+        nodes[1].server.start_again();
+        assert_eq!(nodes[1].server.run("DBSIZE"), "0", "{command}");
+    }
+}

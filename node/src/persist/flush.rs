@@ -99,6 +99,22 @@ impl<E: Env> Shared<E> {
         drop(closed);
         self.dispose(before);
     }
+    /// As [`Self::flush_all`], for a node that has left its shard and goes on as a primary. Its files lose the data too.
+    pub fn drop_copy(&self) {
+        let closed = self.close_gate();
+        crate::replica::lead_closed(self);
+        if self.regions.data.has_ledgers() {
+            self.dispose(vec![Box::new(engine::regions::piece::drop_ledgers(
+                &self.engine,
+                &self.regions.data,
+            ))]);
+        }
+        engine::keys::slot_delete::append_flush(&self.engine);
+        let before = self.replace_all(None, &closed);
+        self.persist.request(PersistRequest::EmptiedUnsaved(self.env.now().mono));
+        drop(closed);
+        self.dispose(before);
+    }
     /// Puts other data in the place of all, or nothing. What was there before is the caller's to dispose of.
     pub fn replace_all(
         &self,

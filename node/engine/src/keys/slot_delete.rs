@@ -84,6 +84,13 @@ pub fn take(engine: &Engine, guard: &mut SlotGuard<'_>, db: u16, keys: &[&[u8]])
     taken
 }
 
+/// Tells the log and the replicas that all slots are empty. Called under the exclusive global lock, by who empties them.
+pub fn append_flush(engine: &Engine) {
+    let mut unit = Unit::default();
+    unit.push(0, &[b"FLUSHALL"]);
+    propagate(engine, None, &unit, Cause::Departure);
+}
+
 /// Tells the clients that wait for keys of a slot to ask again: the slot is another's now.
 pub fn wake_waiters(engine: &Engine, slot: Slot) {
     let guard = engine.keyspace.lock_wait(slot);

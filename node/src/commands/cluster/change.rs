@@ -168,7 +168,7 @@ pub fn replicate<E: Env>(cx: &mut HostCx<E>) -> Outcome {
             let request = Request::Replicate { node: view.myself, target: view.myself };
             let shared = cx.shared().clone();
             // Valkey 9: what it had of its shard goes.
-            return ask_then(cx, Command::Decide(request), move |_| shared.flush_all());
+            return ask_then(cx, Command::Decide(request), move |_| shared.drop_copy());
         }
         _ => return Err(cx.unknown_form()),
     }
@@ -209,7 +209,7 @@ pub fn reset<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     };
     let has_keys = !cx.shared().engine.keyspace.is_empty();
     let shared = cx.shared().clone();
-    ask_then(cx, Command::Reset { is_hard, has_keys }, move |_| shared.flush_all())
+    ask_then(cx, Command::Reset { is_hard, has_keys }, move |_| shared.drop_copy())
 }
 
 pub fn failover<E: Env>(cx: &mut HostCx<E>) -> Outcome {
