@@ -283,6 +283,16 @@ impl RegionLedger {
         let (mut own, cut) = (self.state(address, values), self.cut());
         let changed = other.changes.of(batch.from);
         let is_own_write = other.version.stamp.region() == batch.from && other.version.stamp > batch.cut;
+        // The records that would tell whether the other has seen this sketch may be forgotten (R18).
+        if let (Part::Item(kind), Some(theirs), Some(ours)) = (address.part, &other.value, &own.value)
+            && is_own_write
+            && !other.version.is_removed()
+            && own.is_live()
+            && let Some(union) = values.union(kind, theirs, ours)
+        {
+            own.write(Version::written(stamp), Some(union), stamp);
+            return own;
+        }
         let has_lapsed = self.lapsed().contains(batch.from);
         let is_missing = match address.part {
             Part::Item(_) => own == Item::default(),
