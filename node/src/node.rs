@@ -183,15 +183,18 @@ async fn serve<E: Env>(
     crate::replica::start(shared);
     tokio::task::spawn_local(crate::replica::run(shared.clone()));
     tokio::task::spawn_local(crate::sentinel::follow::run(shared.clone()));
+    shared.regions.is_starting.store(true, Ordering::Release);
     if shared.settings().is_cluster {
         tokio::task::spawn_local(control(shared.clone(), control_inbox));
         while shared.view.load().is_none() {
             shared.adopted.notified().await;
         }
+        crate::regions::start(shared);
         tokio::task::spawn_local(crate::cluster::migration::run(shared.clone()));
         tokio::task::spawn_local(crate::cluster::transactions::run(shared.clone()));
     } else {
         crate::regions::file::take_up(shared).await;
+        crate::regions::start(shared);
         shared.state.is_loading.store(false, Ordering::Release);
     }
     tokio::task::spawn_local(crate::mirror::run(shared.clone()));

@@ -115,6 +115,9 @@ fn a_detached_copy_stays_plain_when_it_starts_from_its_old_snapshot() {
 #[test]
 fn a_detach_that_cannot_be_noted_says_so() {
     let [_eu, us] = regions::start(&[]);
+    wait_for_link(&us, "eu", "online");
+    assert!(us.run("REGION DETACH").starts_with("ERR This is no copy"));
+    us.client().ok("REGION PAUSE eu");
     let file = format!("region-{}.conf", us.port);
     std::fs::remove_file(us.dir.join(&file)).unwrap();
     std::fs::create_dir(us.dir.join(&file)).unwrap();

@@ -46,6 +46,46 @@ fn a_region_with_an_old_file_gets_what_it_has_lost_and_keeps_what_it_has_taken_s
 }
 
 #[test]
+fn sketches_keep_what_both_have_added_while_a_restored_region_was_cut_off() {
+    let [eu, mut us] = regions::start(&[]);
+    write(&us, &["PFADD visitors a", "BF.ADD seen a", "SAVE"]);
+    settle(&[&us], 1);
+    write(&eu, &["PFADD visitors b", "BF.ADD seen b"]);
+    settle(&[&eu, &us], 1);
+    rest(&[&eu, &us]);
+    us.kill();
+    eu.freeze();
+    us.start_again();
+    write(&us, &["PFADD visitors c", "BF.ADD seen c"]);
+    eu.signal(libc::SIGCONT);
+    all_come_to(&[&us, &eu], "PFCOUNT visitors", "3");
+    all_come_to(&[&us, &eu], "BF.MEXISTS seen a b c d", "1 1 1 0");
+}
+
+#[test]
+fn the_first_write_after_a_restart_waits_until_lost_slots_are_known() {
+    let [eu, mut us] = regions::start(&[]);
+    write(&us, &["SET text a", "SAVE", "APPEND text b"]);
+    settle(&[&us, &eu], 1);
+    rest(&[&eu, &us]);
+    us.kill();
+    us.start_again();
+    let length = tests::wait_for("it is taken", || us.client().call("APPEND text c").as_int());
+    // A region that has not answered within two seconds is not waited for, and then the write stands on the old value.
+    assert!(length == 3 || us.log().contains("has not answered since the start"), "{length}");
+    all_come_to(&[&us, &eu], "STRLEN text", &length.to_string());
+}
+
+#[test]
+fn the_name_of_a_forgotten_region_is_free_at_once_in_all_regions() {
+    let [eu, us, mut third] = regions::start(&[]);
+    settle(&[&eu, &us, &third], 2);
+    third.kill();
+    tool(&us, &["forget", "asia"]);
+    regions::join(&Server::shoal(&["--save", ""]), "asia", &eu);
+}
+
+#[test]
 fn a_server_that_comes_back_empty_gets_keys_that_are_older_than_the_regions_and_serves_who_waits() {
     let [mut eu, us] = [(); 2].map(|()| Server::shoal(&["--save", ""]));
     write(&eu, &["SET old 1", "RPUSH jobs first"]);
@@ -54,6 +94,8 @@ fn a_server_that_comes_back_empty_gets_keys_that_are_older_than_the_regions_and_
     eu.kill();
     us.freeze();
     eu.start_again();
+    write(&eu, &["DEL nothing"]);
+    assert!(eu.log().contains("Region us has not answered since the start"));
     let mut waiter = eu.client();
     waiter.send(&["BLPOP", "jobs", "0"]).unwrap();
     eventually("it waits", || eu.info("blocked_clients") == "1");

@@ -185,8 +185,16 @@ pub fn functions<E: Env>() -> Functions<E> {
         }),
         ("region|join", join::<E>),
         ("region|leave", |cx| later(cx, membership::leave)),
-        ("region|forget", |cx| with_other(cx, |own, other| own.forgotten = own.forgotten.with(other))),
-        ("region|pause", |cx| with_other(cx, |own, other| own.paused = own.paused.with(other))),
+        ("region|forget", |cx| {
+            let name = name(cx)?;
+            later(cx, |shared| membership::forget(shared, name))
+        }),
+        ("region|pause", |cx| {
+            let name = name(cx)?;
+            later(cx, |shared| {
+                membership::with_other(shared, name, |own, other| own.paused = own.paused.with(other))
+            })
+        }),
         ("region|detach", |cx| later(cx, membership::detach)),
         ("region|resume", |cx| {
             let name = name(cx)?;
@@ -300,11 +308,6 @@ fn join<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         return Err(Error::Syntax);
     }
     later(cx, move |shared| membership::join_as(shared, name, directory::address(&host, port), replaces))
-}
-
-fn with_other<E: Env>(cx: &mut HostCx<E>, change: fn(&mut Registry, Region)) -> Outcome {
-    let name = name(cx)?;
-    later(cx, move |shared| membership::with_other(shared, name, change))
 }
 
 fn list<E: Env>(cx: &mut HostCx<E>) -> Outcome {

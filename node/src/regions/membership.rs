@@ -7,6 +7,7 @@ use super::{caches, registry, room, speakers};
 use crate::env::Env;
 use crate::shared::Shared;
 use engine::regions::{NO_KEY_BY_KEY, NO_REGION, ONE_DATABASE};
+use futures_util::future::join_all;
 use proto::resp::Value;
 use proto::{FeatureLevel, Slot};
 use regions::{Member, Phase, Region, Registry, WIRE_VERSION};
@@ -19,6 +20,8 @@ const DRAIN_STEPS: usize = 12;
 /// The nodes of a cluster have taken up a decision after so many looks.
 const LOOK: Duration = Duration::from_millis(20);
 const LOOKS_MAX: usize = 250;
+/// REGION FORGET waits so long for other regions. Choice: some round trips.
+const TELLING_MAX: Duration = Duration::from_secs(2);
 
 /// What a node tells the one that changes its region: REGION PREPARE.
 pub struct Holdings {
@@ -285,10 +288,27 @@ async fn end_membership<E: Env>(shared: &Arc<Shared<E>>) -> Result<(), String> {
 
 /// REGION DETACH: no other region is told.
 pub(crate) async fn detach<E: Env>(shared: Arc<Shared<E>>) -> Result<(), String> {
+    let own = shared.regions.data.registry().ok_or_else(|| NO_REGION.to_string())?;
+    let is_linked =
+        |other| shared.regions.with_peer(other, |peer| peer.links.values().any(|link| link.is_up));
+    if own.exchanges() && own.members().others.without_all(own.paused).iter().any(is_linked) {
+        return Err("ERR This is no copy: it is linked to other regions. Use REGION LEAVE. To detach it all the same, first REGION PAUSE each of them".into());
+    }
     match shared.settings().is_cluster {
         true => end_membership(&shared).await,
         false => registry::detach_alone(&shared).await,
     }
+}
+
+/// REGION FORGET. The regions that answer know of it before the reply, so that a new region can have that name at once.
+pub(crate) async fn forget<E: Env>(shared: Arc<Shared<E>>, name: String) -> Result<(), String> {
+    with_other(shared.clone(), name, |own, other| own.forgotten = own.forgotten.with(other)).await?;
+    let Some(own) = shared.regions.data.registry().filter(|own| own.exchanges()) else { return Ok(()) };
+    let others = own.members().others.without_all(own.paused);
+    let told = join_all(others.iter().map(|other| hello::discover(&shared, other, &[])));
+    // The links tell the rest when they can.
+    let _ = tokio::time::timeout(TELLING_MAX, told).await;
+    Ok(())
 }
 
 /// REGION RESUME. With its own name a copy asks again to speak for its region.

@@ -13,7 +13,7 @@ use engine::regions::losses::Stage;
 use engine::regions::{NO_REGION, SlotSet, send};
 use proto::resp::encode_command;
 use proto::{FeatureLevel, Slot, SlotRange, lock};
-use regions::{Region, Registry, Stamp};
+use regions::{Region, RegionSet, Registry, Stamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -33,17 +33,63 @@ pub(super) fn survey_number<E: Env>(shared: &Shared<E>) -> u64 {
 /// Whether all other regions have told their positions, or have had their time.
 pub(super) fn is_surveyed<E: Env>(shared: &Shared<E>) -> bool {
     let Some(registry) = shared.regions.data.registry() else { return false };
+    has_survey_timed_out(shared) || untold(shared, &registry).is_empty()
+}
+
+/// The survey's time begins with the first call.
+fn has_survey_timed_out<E: Env>(shared: &Shared<E>) -> bool {
     let (now, mut survey) = (shared.env.now().mono, lock(&shared.regions.survey));
     let subject = (shared.released().term, own_slots(shared), survey.number);
     survey.last.take_if(|(last, _)| *last != subject);
-    let began = survey.last.get_or_insert((subject, now)).1;
+    now.since(survey.last.get_or_insert((subject, now)).1) > SURVEY_MAX
+}
+
+/// The regions that are asked for their positions, and have not told them.
+fn untold<E: Env>(shared: &Shared<E>, registry: &Registry) -> RegionSet {
+    let survey = lock(&shared.regions.survey);
     let has_told = |region| {
         shared.regions.with_peer(region, |peer| {
             peer.is_covered && peer.links.keys().all(|link| survey.told.contains(&(region, link.clone())))
         })
     };
-    let mut asked = registry.members().others.iter().filter(|region| !registry.paused.contains(*region));
-    now.since(began) > SURVEY_MAX || asked.all(has_told)
+    registry
+        .members()
+        .others
+        .without_all(registry.paused)
+        .iter()
+        .filter(|region| !has_told(*region))
+        .collect()
+}
+
+/// Lets clients write once the slots that the node has lost by its restart are closed, or the other regions do not answer.
+/// A write to such a slot would stand on an old value.
+pub(super) fn end_start<E: Env>(shared: &Shared<E>) {
+    if !shared.regions.is_starting.load(Ordering::Acquire) {
+        return;
+    }
+    let has_links = |own: &Arc<Registry>| {
+        own.exchanges() && !own.members().others.is_empty() && !own_slots(shared).is_empty()
+    };
+    if let Some(registry) = shared.regions.data.registry().filter(has_links) {
+        if !is_serving(shared) {
+            return;
+        }
+        // Before the losses: a link notices them before it counts as told.
+        let silent = untold(shared, &registry);
+        let has_failed = |region| shared.regions.with_peer(region, |peer| !peer.error.is_empty());
+        let is_over = has_survey_timed_out(shared) || silent.iter().all(has_failed);
+        if !is_over || !shared.regions.data.losses.at(Stage::Noticed).is_empty() {
+            return;
+        }
+        if survey_number(shared) == 0 {
+            for name in silent.iter().map(|region| registry.name(region)) {
+                tracing::warn!(
+                    "Region {name} has not answered since the start. This node takes writes without knowing whether it has lost data"
+                );
+            }
+        }
+    }
+    shared.regions.is_starting.store(false, Ordering::Release);
 }
 
 fn begin_survey<E: Env>(shared: &Shared<E>) {

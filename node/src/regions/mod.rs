@@ -56,6 +56,12 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
     }
 }
 
+/// When the node has started, and knows whether it belongs to a region.
+pub(crate) fn start<E: Env>(shared: &Arc<Shared<E>>) {
+    mend::end_start(shared);
+    look(shared);
+}
+
 /// Starts the thread for links when the node first needs it.
 pub fn look<E: Env>(shared: &Arc<Shared<E>>) {
     let regions = &shared.regions;

@@ -92,6 +92,7 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
             mend::look(&shared, registry, &mut upkeep.handing_in);
             status::note_whole_links(&shared, registry);
         }
+        mend::end_start(&shared);
         upkeep.renew_eviction(registry.as_deref());
         if looks % LOOKS_PER_SEARCH == 0 && is_serving {
             upkeep.search();

@@ -229,18 +229,22 @@ impl<E: Env> Shared<E> {
     fn status_with(&self, settings: &NodeSettings, now: Mono) -> Status {
         let s = &self.state;
         let load = |b: &AtomicBool| b.load(Ordering::Relaxed);
+        let (is_replica, has_lease) = (load(&s.is_replica), s.has_lease(now));
+        let awaits_regions = self.regions.is_starting.load(Ordering::Acquire)
+            && !is_replica
+            && (has_lease || !settings.is_cluster);
         Status {
             is_loading: load(&s.is_loading),
             is_loading_new: false,
             is_async_loading: load(&s.is_async_loading),
-            is_replica: load(&s.is_replica),
+            is_replica,
             is_link_up: load(&s.is_link_up),
-            has_lease: s.has_lease(now),
+            has_lease,
             is_save_failing: load(&s.is_save_failing),
             is_log_failing: load(&s.is_log_failing),
             good_replicas: s.good_replicas.load(Ordering::Relaxed),
             is_room_coming: self.cold.makes_room(now),
-            is_paused: s.holds_writes() || self.pause.holds_writes(now),
+            is_paused: s.holds_writes() || self.pause.holds_writes(now) || awaits_regions,
             is_paused_for_all: self.pause.holds_all(now),
             is_changing_role: s.is_changing_role(now),
             is_short_of_copies: load(&s.is_short_of_copies),

@@ -48,6 +48,8 @@ pub struct RegionState<S> {
     pub ledger_bytes: AtomicU64,
     pub has_thread: AtomicBool,
     pub is_stopped: AtomicBool,
+    /// Writes wait, since the node has started and does not know yet whether it has lost data. See [`super::mend::end_start`].
+    pub(crate) is_starting: AtomicBool,
     /// Drawn at its first use: see [`speakers::Process`].
     pub(super) run: OnceLock<u64>,
     /// When this node stopped being a replica, until the upkeep has seen that.
@@ -146,6 +148,7 @@ impl<S> RegionState<S> {
             has_thread: Default::default(),
             is_stopped: Default::default(),
             run: OnceLock::new(),
+            is_starting: AtomicBool::default(),
             promoted_at: Mutex::default(),
             speakers: Mutex::default(),
             clocks: Mutex::default(),
