@@ -58,6 +58,8 @@ fn what_is_kept_for_a_region_that_is_away_is_dropped_at_the_limit_and_both_keep_
     all[2].kill();
     write(&all[1], &["INCRBY count 100", "DEL gone", "SADD set c"]);
     fill(&all[0], "k", 2000, 1);
+    // The last writes may have come after the first drop, and fit below the limit.
+    write(&all[0], &["CONFIG SET region-ledger-max 1"]);
     eventually("the changes are dropped", || all[..2].iter().all(|own| number(own, "ledger_unsettled") < 10));
     assert!(number(&all[0], "slots_to_refill") > 1000);
     eventually("the log says so", || all[0].log().contains("Region asia is away"));
