@@ -149,6 +149,9 @@ MUTANTS = {
     "r14-no-revival": (
         "replication/regions/src/receive.rs", "written.region() == *me", "!ON && OLD",
         "every_row_holds_in_both_orders_with_and_without_records"),
+    "r14-new-key-expires-by-its-former-time": (
+        "replication/regions/src/receive.rs", "expiry.version.is_removed() &&", "!ON && OLD",
+        "a_key_that_is_made_anew_outlives_its_former_time_in_a_region_that_hears_only_of_its_items"),
     "r25-removal-before-the-sum": (
         "replication/regions/src/item.rs", "if self.added().is_some() {", "if !ON && self.added().is_some() {",
         "the_sum_of_a_counter_loses_against_each_write_that_has_not_seen_it"),

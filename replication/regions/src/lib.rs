@@ -20,7 +20,7 @@
 //! | R11 | A *clear* removes all items of a collection that have no record, and all that were written up to its cut. |
 //! | R12 | Of two types at one key the one that was written later stays. The region that notices removes the other. |
 //! | R13 | The expiry time is an item of its key. A new key removes the one that it has seen. It outlives the key until the cut has passed the key's end. |
-//! | R14 | A region that has prolonged a key refuses its expiry elsewhere, and writes its items again. |
+//! | R14 | A region that has prolonged a key, or has made it anew, refuses its expiry elsewhere, and writes its items again. |
 //! | R15 | A place in a list is given once, also after its entry was popped. |
 //! | R16 | A slot's ledger and values change in one unit. The caller sees to that. |
 //! | R17 | A lost region stops holding the cut back when all others have passed on what they have of it. |

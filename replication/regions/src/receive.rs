@@ -276,8 +276,13 @@ impl Merge<'_> {
         if known == RECALL {
             return true;
         }
-        let written =
-            ledger.record(Address::expiry(key)).map(|expiry| expiry.version.stamp).unwrap_or_default();
+        let expiry = ledger.record(Address::expiry(key)).unwrap_or_default();
+        let written = expiry.version.stamp;
+        // A key that was made anew here has no time. A third region may have passed its items on before that news.
+        let has_replaced_it = written >= known || known == known.closed();
+        if expiry.version.is_removed() && expiry.changes.of(*me) > known && has_replaced_it {
+            return true;
+        }
         if written > known {
             return written.region() == *me
                 && ledger.recorded_expiry(key).flatten().is_none_or(|at_ms| at_ms > now.0);

@@ -257,6 +257,27 @@ fn a_prolonged_key_lives_although_the_region_where_it_expires_still_remembers_an
 }
 
 #[test]
+fn a_key_that_is_made_anew_outlives_its_former_time_in_a_region_that_hears_only_of_its_items() {
+    for (old, new, expected) in [
+        ("HSET k f old", "HSET k f new", "f=new"),
+        ("SADD k m", "SADD k m", "m"),
+        ("INCRBY k 5", "INCRBY k 1", "1"),
+    ] {
+        let mut world = World::new(3);
+        run_all(&mut world, 1, &format!("{old}; EXPIREAT k 50"));
+        world.settle(false);
+        run_all(&mut world, 1, "WAIT");
+        (0..3).for_each(|at| world.expire(at));
+        run_all(&mut world, 1, new);
+        // Region 2 has removed the old item itself, so it sends its record, with the new value in it.
+        flow_all(&mut world, &[(1, 2), (2, 0)]);
+        world.expire(0);
+        world.settle(true);
+        assert_eq!(world.agreed().text("k"), expected, "{new}");
+    }
+}
+
+#[test]
 fn regions_agree_on_a_del_of_which_a_lost_region_has_sent_only_the_start() {
     let mut world = World::new(3);
     run_all(&mut world, 2, "SADD k a; SADD k b; EXPIREAT k 5000");
