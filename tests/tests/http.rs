@@ -1,5 +1,6 @@
 //! The HTTP port: the page and what it asks for, metrics for Prometheus, and answers for balancers.
 
+use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
@@ -172,6 +173,108 @@ fn the_history_has_what_clients_did() {
     });
 }
 
+/// The answer of a node's HTTP port to GET.
+fn get(port: u16, path: &str) -> String {
+    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n");
+    exchange(port, request.as_bytes()).expect("it listens")
+}
+
+/// The first list with this name behind `part` in an answer of `/api/history`, by second. Gaps are left out.
+fn column(answer: &str, part: &str, name: &str) -> BTreeMap<i64, f64> {
+    let between = |text: &str, open: &str, close: char| {
+        let found = text.split_once(open).and_then(|(_, rest)| rest.split_once(close));
+        found.unwrap_or_else(|| panic!("no {open} in {answer}")).0.to_string()
+    };
+    let from: i64 = between(answer, "\"from\":", ',').parse().expect("a time");
+    let list = between(&between(answer, &format!("\"{part}\":{{"), '}'), &format!("\"{name}\":["), ']');
+    (from..).zip(list.split(',')).filter_map(|(second, n)| Some((second, n.parse().ok()?))).collect()
+}
+
+/// A primary of all slots and its replica, with 100 MiB each, and their HTTP ports.
+fn shard() -> ([ClusterNode; 2], [u16; 2]) {
+    let ports = [free_port(), free_port()];
+    let nodes = ports.map(|port| {
+        let name = format!("host-{port}");
+        let args =
+            ["--http-port", &port.to_string(), "--maxmemory", "100mb", "--cluster-announce-hostname", &name];
+        ClusterNode::start_with("", &args)
+    });
+    nodes[0].client().ok("CLUSTER ADDSLOTSRANGE 0 16383");
+    nodes[0].meet(&nodes[1]);
+    nodes[1].follow(&nodes[0]);
+    nodes[1].waits_for_its_primary();
+    (nodes, ports)
+}
+
+#[test]
+fn the_past_of_a_failed_node_stays_in_the_sums() {
+    let ([mut primary, _replica], [_, port]) = shard();
+    let reads = || column(&get(port, "/api/history"), "series", "reads");
+    let before = wait_for("reads in the history", || {
+        primary.client().call("GET key");
+        Some(reads()).filter(|all| all.values().any(|n| *n > 0.0))
+    });
+    primary.server.kill();
+    let after = reads();
+    assert!(before.iter().all(|(second, n)| after.get(second) == Some(n)), "{before:?} became {after:?}");
+}
+
+#[test]
+fn a_past_that_failed_with_its_node_is_a_gap() {
+    let ([mut primary, _replica], [own_port, port]) = shard();
+    let reads = |port: u16, path: &str| column(&get(port, path), "series", "reads");
+    // The replica notes who is online whenever it answers.
+    get(port, "/api/cluster");
+    let own = format!("/api/history?node={}", primary.id);
+    let known = wait_for("a point", || reads(own_port, &own).pop_last()).0;
+    let second =
+        wait_for("a later one", || reads(own_port, &own).pop_last().filter(|(at, _)| *at > known + 2)).0;
+    primary.server.kill();
+    let answer = wait_for("the replica's point", || {
+        let answer = get(port, "/api/history");
+        (answer.contains("incomplete") && column(&answer, "incomplete", "reads").contains_key(&second))
+            .then_some(answer)
+    });
+    assert_eq!(column(&answer, "series", "reads").get(&second), None, "{answer}");
+}
+
+#[test]
+fn replicas_add_no_keys_and_no_room() {
+    let ([primary, _replica], [port, _]) = shard();
+    primary.insist("SET key value");
+    wait_for("both sums", || {
+        let answer = get(port, "/api/history");
+        let last = |part, name| column(&answer, part, name).pop_last().map(|(_, n)| n as u64);
+        let sums = ["series", "primaries"].map(|part| [last(part, "keys"), last(part, "memory_max")]);
+        (sums == [[Some(2), Some(200 << 20)], [Some(1), Some(100 << 20)]]).then_some(())
+    });
+    let name =
+        format!(r#"{{"address":"{}","name":"host-{port}:{}","#, primary.address(), primary.server.port);
+    assert!(get(port, "/api/cluster").contains(&name), "no {name}");
+}
+
+#[test]
+fn a_replica_without_a_primary_is_behind() {
+    let primary = Server::stopped();
+    let site = Site::start(&["--replicaof", "127.0.0.1", &primary.port.to_string()]);
+    let lag_s = || column(&site.get("/api/history", ""), "series", "lag_s");
+    wait_for("a lag that grows", || lag_s().pop_last().filter(|(_, lag_s)| *lag_s > 1.0));
+}
+
+#[test]
+fn a_node_tells_its_files_and_what_it_refuses() {
+    let site = Site::start(&["--save", "", "--appendonly", "yes"]);
+    let has = |text: &str| wait_for(text, || site.get("/api/nodes", "").contains(text).then_some(()));
+    has(r#""refuses":null,"#);
+    has(r#""rdb":"off","rdb_age_s":null,"aof":"ok","#);
+    has(r#""region":null"#);
+    wait_for("the disk", || (!site.get("/api/nodes", "").contains(r#""disk_bytes":null"#)).then_some(()));
+    site.server.client().ok("CONFIG SET min-replicas-to-write 1");
+    has(r#""refuses":"writes","refuses_because":"too few replicas are in sync""#);
+    let alone = Site::start(&["--cluster-enabled", "yes"]);
+    wait_for("a refusal", || alone.get("/api/nodes", "").contains(r#""refuses":"all""#).then_some(()));
+}
+
 #[test]
 fn parts_of_the_page_need_the_right_of_their_command() {
     let site = Site::start(&[]);
@@ -180,7 +283,7 @@ fn parts_of_the_page_need_the_right_of_their_command() {
     client.ok("ACL SETUSER viewer on >pass +observe");
     client.ok("ACL SETUSER operator on >pass +observe +slowlog|get");
     client.ok("ACL SETUSER reader on >pass +@read");
-    for path in ["/", "/api/cluster", "/api/slow"] {
+    for path in ["/", "/api/cluster", "/api/nodes", "/api/slow"] {
         assert_eq!(status(&site.get(path, "")), 401);
         assert_eq!(status(&site.get(path, &basic("default:wrong"))), 401);
         assert_eq!(status(&site.get(path, &basic("reader:pass"))), 403);

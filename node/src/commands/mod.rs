@@ -20,6 +20,7 @@ pub mod migrate;
 pub mod mirror;
 pub mod module;
 pub mod observe;
+mod observe_state;
 pub mod pubsub;
 pub mod reference;
 mod region;

@@ -135,7 +135,11 @@ pub fn answer<E: Env>(
             let (step_s, since_s) = (number(2)?, number(3)?);
             let series = shared.http.history().series(step_s, since_s);
             let steps = Error::text("ERR the step must be 1, 10 or 60 seconds");
-            write_series(&series.ok_or(steps)?, out);
+            let series = series.ok_or(steps)?;
+            out.fields(|f| {
+                series_fields(&series, f);
+                super::observe_state::write(shared, f.field("state"));
+            });
         }
         "keys" => {
             needs(shared, user, b"hotkeys|get")?;
@@ -190,16 +194,18 @@ fn number(out: &mut Reply, value: f32) {
 }
 
 pub fn write_series(series: &Series, out: &mut Reply) {
-    out.fields(|f| {
-        f.int("step", series.step_s);
-        f.int("from", series.from_s);
-        let out = f.field("series");
-        out.map(METRICS.len());
-        for (i, (name, _)) in METRICS.iter().enumerate() {
-            out.bulk(name.as_bytes());
-            list(out, &series.points, |out, point| number(out, point[i]));
-        }
-    });
+    out.fields(|f| series_fields(series, f));
+}
+
+fn series_fields(series: &Series, f: &mut Fields) {
+    f.int("step", series.step_s);
+    f.int("from", series.from_s);
+    let out = f.field("series");
+    out.map(METRICS.len());
+    for (i, (name, _)) in METRICS.iter().enumerate() {
+        out.bulk(name.as_bytes());
+        list(out, &series.points, |out, point| number(out, point[i]));
+    }
 }
 
 /// The reply to HISTORY of another node, which may have other metrics. `None`: it is none.
@@ -223,7 +229,7 @@ pub fn read_series(reply: &Value) -> Option<Series> {
 }
 
 /// A value of a map.
-fn field<'a>(map: &'a Value, name: &str) -> Option<&'a Value> {
+pub(crate) fn field<'a>(map: &'a Value, name: &str) -> Option<&'a Value> {
     let Value::Map(pairs) = map else { return None };
     pairs.iter().find(|(key, _)| key.as_text() == Some(name)).map(|(_, value)| value)
 }

@@ -32,7 +32,7 @@ const REPLIES: [(&str, &str); 13] = [
     ),
     (
         "observe|history",
-        "A map of `step` and `from` (in seconds), and `series`: a list of numbers for each metric.",
+        "A map of `step` and `from` (in seconds), `series`: a list of numbers for each metric, and `state`: the node's files, disk and region, and what it refuses.",
     ),
     (
         "observe|keys",

@@ -1,19 +1,41 @@
 //! `/api/…`: replies of commands as JSON, for the page. The asked node answers for itself, and asks the others.
 
 use super::access::Visitor;
+use super::charts::{self, Context};
 use super::json;
 use super::peers::{Peers, target};
+use super::roster::Roster;
+use super::sums::Past;
 use crate::commands::observe;
 use crate::env::Env;
-use crate::observe::history::{METRICS, join};
 use crate::peer::target::{Target, own_host};
 use crate::shared::Shared;
 use engine::Spec;
 use proto::resp::{Reply, Value, decode};
 use proto::view::Health;
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 use tokio::task::JoinSet;
+
+/// What the HTTP thread keeps from one request to the next.
+#[derive(Default)]
+pub struct Kept {
+    peers: Peers,
+    roster: RefCell<Roster>,
+    past: RefCell<Past>,
+}
+
+impl Kept {
+    /// Notes the present members of the cluster. It is called once a second.
+    pub fn note<E: Env>(&self, shared: &Shared<E>) {
+        let now_s = shared.env.now().wall.0 / 1000;
+        self.past.borrow_mut().forget_after(now_s);
+        if let Some(view) = &*shared.view.load() {
+            self.roster.borrow_mut().note(view, now_s);
+        }
+    }
+}
 
 /// What a path asks for.
 pub struct Question {
@@ -32,10 +54,15 @@ enum Reach {
     Each,
     /// All, as one series.
     Joined,
+    /// All: each with its latest numbers and its state.
+    Latest,
 }
 
+/// How far back a node is asked for its latest numbers. Choice: enough for a busy node, and for clocks that differ a little.
+const LATEST_S: i64 = 10;
+
 /// What a node answered. `Err`: why it did not, for people.
-type Answer = (String, Result<Value, String>);
+pub type Answer = (String, Result<Value, String>);
 
 impl Question {
     /// `None`: there is no such page.
@@ -51,6 +78,7 @@ impl Question {
             "history" => ("observe history", Reach::Joined),
             "keys" => ("observe keys", Reach::Each),
             "moves" => ("observe moves", Reach::Each),
+            "nodes" => ("observe history 1", Reach::Latest),
             "slow" => ("observe slow", Reach::Each),
             "unused" => ("observe unused", Reach::Own),
             _ => return None,
@@ -73,12 +101,17 @@ impl Question {
 
     /// The JSON. `Err`: the text of an error reply of this node.
     pub async fn answer<E: Env>(
-        self,
+        mut self,
         shared: &Arc<Shared<E>>,
-        peers: &Rc<Peers>,
+        kept: &Rc<Kept>,
         visitor: &Visitor,
     ) -> Result<String, String> {
-        let mut answers = self.ask(shared, peers, visitor).await;
+        if self.reach == Reach::Latest {
+            self.words.push((shared.env.now().wall.0 / 1000 - LATEST_S).to_string());
+        }
+        let mut answers = self.ask(shared, kept, visitor).await;
+        // A node may have joined or got its name within this second.
+        kept.note(shared);
         answers.sort_by(|(a, _), (b, _)| a.cmp(b));
         let mut out = String::new();
         match self.reach {
@@ -91,17 +124,40 @@ impl Question {
                     Err(text) => failure(text, out),
                 }
             }),
-            Reach::Joined => joined(&answers, &mut out)?,
+            Reach::Joined => self.join(shared, kept, &answers, &mut out)?,
+            Reach::Latest => charts::nodes(&answers, &mut out),
+        }
+        if self.words == ["observe", "cluster"] {
+            assert_eq!(out.pop(), Some('}'), "the reply is a map");
+            out.push_str(",\"names\":");
+            kept.roster.borrow().write_names(&mut out);
+            out.push('}');
         }
         Ok(out)
     }
 
-    async fn ask<E: Env>(
+    fn join<E: Env>(
         &self,
-        shared: &Arc<Shared<E>>,
-        peers: &Rc<Peers>,
-        visitor: &Visitor,
-    ) -> Vec<Answer> {
+        shared: &Shared<E>,
+        kept: &Kept,
+        answers: &[Answer],
+        out: &mut String,
+    ) -> Result<(), String> {
+        let since_s = self.words[3].parse().unwrap_or(0);
+        if self.node.is_some() {
+            let (roster, past) = (&Roster::default(), &mut Past::default());
+            return charts::history(answers, Context { view: None, roster, past, since_s }, out);
+        }
+        let (view, roster, mut past) =
+            (shared.view.load_full(), kept.roster.borrow(), kept.past.borrow_mut());
+        charts::history(
+            answers,
+            Context { view: view.as_deref(), roster: &roster, past: &mut past, since_s },
+            out,
+        )
+    }
+
+    async fn ask<E: Env>(&self, shared: &Arc<Shared<E>>, kept: &Rc<Kept>, visitor: &Visitor) -> Vec<Answer> {
         let view = shared.view.load_full();
         let me = view.as_ref().map_or_else(|| shared.run_id.clone(), |view| view.myself.to_string());
         let is_asked = |id: &String| self.node.as_ref().is_none_or(|node| node == id);
@@ -117,12 +173,12 @@ impl Question {
                 continue;
             }
             let address = target(&settings, &node.ip, node.port, node.tls_port);
-            let (shared, peers, login) = (shared.clone(), peers.clone(), visitor.login.clone());
+            let (shared, kept, login) = (shared.clone(), kept.clone(), visitor.login.clone());
             let words = self.words.clone();
-            asked.spawn_local(async move { (id, peers.ask(&shared, address, login, &words).await) });
+            asked.spawn_local(async move { (id, kept.peers.ask(&shared, address, login, &words).await) });
         }
         if is_asked(&me) {
-            answers.push((me, self.own(shared, peers, visitor).await));
+            answers.push((me, self.own(shared, &kept.peers, visitor).await));
         }
         while let Some(answer) = asked.join_next().await {
             answers.extend(answer);
@@ -157,49 +213,11 @@ fn own_address<E: Env>(shared: &Shared<E>) -> Target {
     target(&settings, own_host(&settings), settings.port, settings.tls_port)
 }
 
-fn failure(text: &str, out: &mut String) {
+/// Appends why a node has not answered.
+pub fn failure(text: &str, out: &mut String) {
     out.push_str("{\"error\":");
     json::text(text, out);
     out.push('}');
-}
-
-/// One series for all, and the last point of each node in the same order.
-fn joined(answers: &[Answer], out: &mut String) -> Result<(), String> {
-    let all: Vec<_> = answers
-        .iter()
-        .map(|(node, answer)| {
-            let series = answer.as_ref().map_err(String::clone);
-            (node, series.and_then(|value| observe::read_series(value).ok_or("It has no history.".into())))
-        })
-        .collect();
-    let known: Vec<_> = all.iter().filter_map(|(_, series)| series.as_ref().ok().cloned()).collect();
-    let Some(series) = join(&known) else {
-        return Err(all
-            .into_iter()
-            .find_map(|(_, series)| series.err())
-            .unwrap_or("ERR no such node".into()));
-    };
-    let mut reply = Reply::new(true);
-    observe::write_series(&series, &mut reply);
-    let (value, _) = decode(reply.as_bytes()).ok().flatten().expect("a whole reply was written");
-    json::write(&value, out);
-    out.pop();
-    out.push_str(",\"nodes\":");
-    json::list(all.iter(), '{', '}', out, |(node, series), out| {
-        json::text(node, out);
-        out.push(':');
-        match series {
-            Ok(series) => {
-                let last = series.points.last().copied().unwrap_or([f32::NAN; METRICS.len()]);
-                json::list(last.iter(), '[', ']', out, |number, out| {
-                    json::write(&Value::Double((f64::from(*number) * 8.0).round() / 8.0), out);
-                });
-            }
-            Err(text) => failure(text, out),
-        }
-    });
-    out.push('}');
-    Ok(())
 }
 
 #[cfg(test)]
@@ -213,19 +231,5 @@ mod tests {
         assert_eq!(words("since=1%0d&step=-1&x"), "observe history 1 0");
         assert!(Question::of("nonsense", "").is_none());
         assert_eq!(Question::of("slow", "node=abc").expect("a page").node.as_deref(), Some("abc"));
-    }
-
-    #[test]
-    fn a_node_that_is_silent_is_named() {
-        let mut reply = Reply::new(true);
-        let points = vec![[2.0; METRICS.len()]];
-        observe::write_series(&crate::observe::history::Series { step_s: 1, from_s: 5, points }, &mut reply);
-        let value = decode(reply.as_bytes()).expect("a reply").expect("whole").0;
-        let answers = [("a".into(), Ok(value)), ("b".into(), Err("It is silent.".into()))];
-        let mut out = String::new();
-        joined(&answers, &mut out).expect("one answered");
-        assert!(out.starts_with("{\"step\":1,\"from\":5,\"series\":{\"reads\":[2],"), "{out}");
-        assert!(out.ends_with(",2,2],\"b\":{\"error\":\"It is silent.\"}}}"), "{out}");
-        assert_eq!(joined(&answers[1..], &mut out), Err("It is silent.".into()));
     }
 }

@@ -8,6 +8,7 @@
 
 mod access;
 mod api;
+mod charts;
 mod connections;
 mod io;
 mod json;
@@ -15,13 +16,15 @@ mod metrics;
 mod pages;
 mod peers;
 mod ready;
+mod roster;
 mod sample;
 mod site;
 pub mod state;
+mod sums;
 
 use crate::env::Env;
-use crate::observe::history::StreamEnds;
 use crate::shared::Shared;
+use api::Kept;
 use connections::Connections;
 use hyper::StatusCode;
 use hyper::body::Incoming;
@@ -29,7 +32,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use io::Io;
 use pages::Page;
-use peers::Peers;
+use sample::Sampler;
 use state::{HttpInbox, Message, Visit};
 use std::cell::Cell;
 use std::convert::Infallible;
@@ -60,14 +63,15 @@ pub fn start<E: Env>(shared: &Arc<Shared<E>>) {
 
 async fn run<E: Env>(shared: Arc<Shared<E>>, mut inbox: HttpInbox<E::Socket>) {
     shared.env.step_back();
-    let (peers, mut connections) = (Rc::new(Peers::default()), Connections::default());
-    let (mut ends, mut next_sample) = (StreamEnds::default(), Instant::now());
+    let (kept, mut connections) = (Rc::new(Kept::default()), Connections::default());
+    let (mut sampler, mut next_sample) = (Sampler::default(), Instant::now());
     // The connections end with the thread.
     loop {
         tokio::select! {
             biased;
             () = sleep_until(next_sample) => {
-                sample::take(&shared, &mut ends);
+                sampler.take(&shared);
+                kept.note(&shared);
                 next_sample = Instant::now() + sample::pause(shared.env.now());
             }
             message = inbox.recv() => match message {
@@ -75,7 +79,7 @@ async fn run<E: Env>(shared: Arc<Shared<E>>, mut inbox: HttpInbox<E::Socket>) {
                     if visit.is_over_limit {
                         connections.close_one();
                     }
-                    connections.spawn(|is_asked| serve(shared.clone(), peers.clone(), visit, is_asked));
+                    connections.spawn(|is_asked| serve(shared.clone(), kept.clone(), visit, is_asked));
                     // It may have its request already, and then the next one does not close it.
                     tokio::task::yield_now().await;
                 }
@@ -89,7 +93,7 @@ async fn run<E: Env>(shared: Arc<Shared<E>>, mut inbox: HttpInbox<E::Socket>) {
 /// Answers one request. `is_asked` is set when it has come.
 async fn serve<E: Env>(
     shared: Arc<Shared<E>>,
-    peers: Rc<Peers>,
+    kept: Rc<Kept>,
     visit: Visit<E::Socket>,
     is_asked: Rc<Cell<bool>>,
 ) {
@@ -99,11 +103,11 @@ async fn serve<E: Env>(
         return;
     };
     let origin = access::Origin { peer, is_tls: shared.env.is_secure(&stream), is_certified };
-    let (shared, peers) = (&shared, &peers);
+    let (shared, kept) = (&shared, &kept);
     let service = service_fn(|request: hyper::Request<Incoming>| {
         is_asked.set(true);
         Box::pin(async move {
-            let page = pages::answer(shared, peers, origin, &request).await;
+            let page = pages::answer(shared, kept, origin, &request).await;
             Ok::<_, Infallible>(page.into_response())
         })
     });

@@ -1,7 +1,6 @@
 //! What there is to ask for, and who gets it.
 
-use super::api::Question;
-use super::peers::Peers;
+use super::api::{Kept, Question};
 use super::{access, metrics, ready, site};
 use crate::env::Env;
 use crate::shared::Shared;
@@ -42,7 +41,7 @@ impl Page {
     fn site() -> Page {
         let policy = HeaderValue::from_str(&site::policy()).expect("words and hashes");
         let header = Some((CONTENT_SECURITY_POLICY, policy));
-        Page { header, ..Page::ok("text/html; charset=utf-8", site::HTML.into()) }
+        Page { header, ..Page::ok("text/html; charset=utf-8", site::HTML.clone()) }
     }
     /// A reply as JSON, or what an error reply says.
     fn reply(answer: Result<String, String>) -> Page {
@@ -119,7 +118,7 @@ impl Route {
 /// Answers a request: what bars it, or the page.
 pub async fn answer<E: Env, B: Body>(
     shared: &Arc<Shared<E>>,
-    peers: &Rc<Peers>,
+    kept: &Rc<Kept>,
     origin: access::Origin,
     request: &Request<B>,
 ) -> Page {
@@ -157,7 +156,7 @@ pub async fn answer<E: Env, B: Body>(
         Route::Site => Page::site(),
         Route::Reply(question, _) => {
             let visitor = visitor.expect("each command needs a user");
-            Page::reply(question.answer(shared, peers, &visitor).await)
+            Page::reply(question.answer(shared, kept, &visitor).await)
         }
     }
 }

@@ -2,17 +2,31 @@
 
 use base64ct::{Base64, Encoding};
 use sha2::{Digest, Sha256};
+use std::sync::LazyLock;
 
-pub const HTML: &str = include_str!("page.html");
+/// `page.html` with the style and the script in their elements.
+pub static HTML: LazyLock<String> = LazyLock::new(|| {
+    include_str!("page.html").replacen("<style>", &format!("<style>{STYLE}"), 1).replacen(
+        "<script>",
+        &format!("<script>{SCRIPT}"),
+        1,
+    )
+});
+
+const STYLE: &str = include_str!("page/style.css");
+/// The files share one scope. Only the last one asks the server.
+const SCRIPT: &str = concat!(
+    include_str!("page/text.js"),
+    include_str!("page/charts.js"),
+    include_str!("page/service.js"),
+    include_str!("page/cluster.js"),
+    include_str!("page/usage.js"),
+    include_str!("page/main.js"),
+);
 
 /// The page's `Content-Security-Policy`: its own script and style run, and no others. It talks to this server alone.
 pub fn policy() -> String {
-    let hash = |tag: &str| {
-        let (open, close) = (format!("<{tag}>"), format!("</{tag}>"));
-        let text = HTML.split_once(&open).and_then(|(_, rest)| rest.split_once(&close));
-        Base64::encode_string(&Sha256::digest(text.expect("the page has one of each").0))
-    };
-    let (script, style) = (hash("script"), hash("style"));
+    let [script, style] = [SCRIPT, STYLE].map(|text| Base64::encode_string(&Sha256::digest(text)));
     format!(
         "default-src 'none'; connect-src 'self'; script-src 'sha256-{script}'; style-src 'sha256-{style}'; \
          base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
@@ -25,7 +39,7 @@ mod tests {
 
     #[test]
     fn the_page_is_small_and_names_no_other_host() {
-        assert!(HTML.len() <= 40 * 1024, "{} bytes", HTML.len());
+        assert!(HTML.len() <= 64 * 1024, "{} bytes", HTML.len());
         for word in [
             "http:",
             "https:",
@@ -39,6 +53,9 @@ mod tests {
             assert!(!HTML.contains(word), "the page has {word}");
         }
         assert_eq!((HTML.matches("<script").count(), HTML.matches("<style").count()), (1, 1));
+        for element in [format!("<script>{SCRIPT}</script>"), format!("<style>{STYLE}</style>")] {
+            assert!(HTML.contains(&element), "an element has other text than the policy allows");
+        }
         assert!(policy().contains("script-src 'sha256-"));
     }
 }

@@ -46,6 +46,7 @@ pub struct HttpHandle<S> {
     inbox: Mutex<Option<HttpInbox<S>>>,
     open: Arc<AtomicUsize>,
     history: Mutex<History>,
+    disk_space: Mutex<Option<(u64, u64)>>,
 }
 
 impl<S> Default for HttpHandle<S> {
@@ -56,6 +57,7 @@ impl<S> Default for HttpHandle<S> {
             inbox: Mutex::new(Some(inbox)),
             open: Arc::default(),
             history: Mutex::default(),
+            disk_space: Mutex::default(),
         }
     }
 }
@@ -88,6 +90,13 @@ impl<S> HttpHandle<S> {
     /// `None`: the thread runs already.
     pub(super) fn inbox(&self) -> Option<HttpInbox<S>> {
         self.inbox.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+    /// Free bytes and size of the data folder's disk, as last asked for. `None` without `http-port`.
+    pub(crate) fn disk_space(&self) -> Option<(u64, u64)> {
+        *self.disk_space.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+    pub(super) fn set_disk_space(&self, space: Option<(u64, u64)>) {
+        *self.disk_space.lock().unwrap_or_else(PoisonError::into_inner) = space;
     }
     /// Empty without `http-port`.
     pub fn history(&self) -> MutexGuard<'_, History> {

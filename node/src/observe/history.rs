@@ -58,16 +58,16 @@ const GAUGES: usize = METRICS.len() - COUNTERS - 2;
 
 /// Values in the order of [`METRICS`]. NaN is a gap.
 pub type Point = [f32; METRICS.len()];
-const GAP: Point = [f32::NAN; METRICS.len()];
+pub(crate) const GAP: Point = [f32::NAN; METRICS.len()];
 
 /// Seconds of a point, and how many points are kept.
-const LEVELS: [(i64, usize); 3] = [(1, 600), (10, 2160), (60, 1440)];
+pub(crate) const LEVELS: [(i64, usize); 3] = [(1, 600), (10, 2160), (60, 1440)];
 const POINTS_MAX: usize = LEVELS[0].1 + LEVELS[1].1 + LEVELS[2].1;
 const _: () = assert!(POINTS_MAX * size_of::<Point>() < 1 << 20);
 /// Points for which room is made at a time.
 const ROOM: usize = 60;
 /// A busy machine may skip so many points: they get the mean. If more are missing, the process stood still.
-const SKIPPED_MAX: i64 = 5;
+pub(crate) const SKIPPED_MAX: i64 = 5;
 
 /// What a node has counted up to a moment.
 #[derive(Clone, Debug, Default)]

@@ -1,0 +1,89 @@
+//! The field `state` of OBSERVE HISTORY: what a node is like now, beside its numbers.
+
+use crate::env::Env;
+use crate::regions::status;
+use crate::shared::Shared;
+use proto::resp::{Fields, Reply};
+
+pub fn write<E: Env>(shared: &Shared<E>, out: &mut Reply) {
+    let status = shared.status(shared.env.now().mono);
+    let (space, refusal) = (shared.http.disk_space(), refusal(shared));
+    let has_history = shared.config().get("http-port") != "0";
+    out.fields(|f| {
+        f.field("has_history").bool(has_history);
+        f.text_or_null("refuses", refusal.map(|(what, _)| what));
+        f.text_or_null("refuses_because", refusal.map(|(_, why)| why));
+        f.field("is_link_up").bool(status.is_replica && status.is_link_up);
+        f.int_or_null("disk_free_bytes", space.map(|(free, _)| free as i64));
+        f.int_or_null("disk_bytes", space.map(|(_, size)| size as i64));
+        files(shared, f);
+        region(shared, f.field("region"));
+    });
+}
+
+/// Whether a primary refuses `all` commands on its keys or only `writes`, and why. Follows `engine::execute::admission`.
+fn refusal<E: Env>(shared: &Shared<E>) -> Option<(&'static str, &'static str)> {
+    let (status, settings) = (shared.status(shared.env.now().mono), shared.settings());
+    let is_down = settings.engine.cluster_require_full_coverage
+        && shared.view.load().as_ref().is_some_and(|view| !view.is_ok);
+    let lacks_lease = settings.is_cluster && !status.is_replica && !status.has_lease;
+    let is_behind = shared.regions.data.registry().is_some_and(|known| known.phase == regions::Phase::Behind);
+    Some(match () {
+        () if status.is_loading => ("all", "data are being loaded"),
+        () if status.is_busy => ("all", "a script runs for too long"),
+        () if is_down && !settings.engine.cluster_allow_reads_when_down => ("all", "the cluster is down"),
+        () if lacks_lease => ("all", "the primary has no lease from the voters"),
+        () if is_down => ("writes", "the cluster is down"),
+        () if status.is_replica => return None,
+        () if status.is_log_failing => ("writes", "the AOF cannot be written"),
+        () if status.is_save_failing => ("writes", "the RDB file cannot be saved"),
+        () if status.is_short_of_copies || settings.engine.min_replicas_to_write > status.good_replicas => {
+            ("writes", "too few replicas are in sync")
+        }
+        () if is_behind => ("writes", "the region is behind, or is a copy"),
+        () => return None,
+    })
+}
+
+/// `rdb` and `aof` are `off`, `ok`, `writing` or `failed`.
+fn files<E: Env>(shared: &Shared<E>, f: &mut Fields) {
+    let (status, settings) = (shared.persist.status().clone(), shared.settings());
+    let rdb = match () {
+        () if !status.is_last_save_ok => "failed",
+        () if status.is_saving => "writing",
+        () if settings.save.is_empty() => "off",
+        () => "ok",
+    };
+    let aof = match () {
+        () if !settings.appendonly => "off",
+        () if !status.is_log_ok || !status.is_last_rewrite_ok => "failed",
+        () if status.is_rewriting || !status.is_log_complete => "writing",
+        () => "ok",
+    };
+    f.text("rdb", rdb);
+    // Until the first save LASTSAVE is the time of the start.
+    let age_s = (shared.env.now().wall.0 / 1000 - status.last_save_s).max(0);
+    f.int_or_null("rdb_age_s", (status.saves > 0).then_some(age_s));
+    f.text("aof", aof);
+    f.int("aof_bytes", status.log_bytes as i64);
+}
+
+/// Null for a node that belongs to no region.
+fn region<E: Env>(shared: &Shared<E>, out: &mut Reply) {
+    let Some(own) = status::of(shared) else { return out.null() };
+    out.fields(|f| {
+        f.text("name", &own.name);
+        f.text("state", own.state);
+        f.list("others", &own.others, |out, other| {
+            out.fields(|f| {
+                f.text("name", &other.name);
+                f.text("address", &other.address);
+                f.text("state", other.state);
+                f.int("lag_ms", other.lag_ms as i64);
+                f.int("missing_ms", status::missing_ms(shared, other) as i64);
+                other.numbers.iter().for_each(|(name, number)| f.int(name, *number));
+                f.text("last_error", &other.last_error);
+            });
+        });
+    });
+}
