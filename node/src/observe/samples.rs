@@ -104,6 +104,10 @@ impl Sample {
             return;
         }
         self.sums.add(Sums { calls: 1, ticks: ran.ticks, bytes: 0 });
+        if ran.spec.full_name.starts_with("region|") {
+            // What stands in the place of its key only names a slot.
+            return;
+        }
         let places = ran.spec.key_positions(ran.args).unwrap_or_default();
         let ticks = ran.ticks / places.len().max(1) as u64;
         self.keys_len += places.len() as u64;
@@ -268,6 +272,13 @@ mod tests {
             .iter()
             .map(|e| (std::str::from_utf8(&e.key.name).unwrap(), e.key.kind, shown(e)))
             .collect()
+    }
+
+    #[test]
+    fn batches_of_other_regions_make_no_hot_key() {
+        let samples = Samples::default();
+        samples.add(&mut sample(10, &[("region apply tag id batch", 100)]), (60, 0), Mono(1));
+        assert_eq!(keys(&samples.lock()), []);
     }
 
     #[test]
