@@ -34,6 +34,8 @@ pub struct PeerHealth {
     pub reporters: BTreeSet<NodeId>,
     /// Until then others' doubts about it are older than its promotion.
     excused_until: Mono,
+    /// Probes in a row that it has answered only through a helper.
+    detours: u32,
 }
 
 #[derive(Debug)]
@@ -103,6 +105,7 @@ impl Membership {
                 offset: 0,
                 reporters: BTreeSet::new(),
                 excused_until: now,
+                detours: 0,
             });
         }
         self.order.retain(|id| topology.member(*id).is_some());
@@ -126,6 +129,11 @@ impl Membership {
     /// How long a node has been failed.
     pub fn failed_since(&self, node: NodeId) -> Option<Mono> {
         self.peers.get(&node).filter(|p| p.state == RumourState::Failed).map(|p| p.since)
+    }
+    /// The nodes that live, and have answered the last two probes only through helpers.
+    pub(crate) fn unlinked(&self) -> impl Iterator<Item = NodeId> {
+        let is_unlinked = |peer: &PeerHealth| peer.state == RumourState::Alive && peer.detours >= 2;
+        self.peers.iter().filter(move |(_, peer)| is_unlinked(peer)).map(|(id, _)| *id)
     }
     /// COUNT-FAILURE-REPORTS: members that suspect it. At most 16 are remembered.
     pub fn failure_reports(&self, node: NodeId) -> usize {
@@ -243,12 +251,15 @@ impl Membership {
             mail.push((relay.asker, Message::Pong { seq: relay.seq, news }));
         }
         if let Some(peer) = self.peers.get_mut(&from) {
-            (peer.ping_sent, peer.pong_received) = (WallMs(0), now.wall);
+            (peer.ping_sent, peer.pong_received, peer.detours) = (WallMs(0), now.wall, 0);
         }
         if self.probe.as_ref().is_some_and(|p| p.seq == seq) {
             let target = self.probe.take().expect("just seen").target;
             // Through a helper: another node has heard it, which is what was asked.
             self.on_heard(target, now.mono);
+            if let Some(peer) = self.peers.get_mut(&target).filter(|_| from != target) {
+                peer.detours = peer.detours.saturating_add(1);
+            }
         }
     }
 

@@ -93,6 +93,7 @@ impl Core {
         self.report(now, found, |report| {
             report.own_process();
             report.own_shard();
+            report.own_links();
         })
     }
 
@@ -101,7 +102,7 @@ impl Core {
         add(&mut report);
         let mut found = report.found;
         found.sort_by_key(|finding| finding.severity);
-        if found.first().is_some_and(|f| f.severity == Severity::Error) {
+        if found.first().is_some_and(|f| f.severity <= Severity::Warning) {
             found.retain(|f| f.code != WELL);
         }
         found.truncate(FINDINGS_MAX);
@@ -116,6 +117,7 @@ impl Report<'_> {
                 self.hosts();
                 self.voters();
                 self.members();
+                self.own_links();
                 self.shards();
                 self.drains();
                 if self.found.is_empty() {
@@ -199,6 +201,22 @@ impl Report<'_> {
             let text =
                 "More than a third of the nodes are ill or silent: the cluster heals nothing by itself (V7)";
             self.add(Severity::Warning, "brake", "cluster", text);
+        }
+    }
+
+    /// Only the two ends know that a link is cut while the rest of the network works.
+    fn own_links(&mut self) {
+        for peer in self.core.membership().unlinked() {
+            let mut ends = [self.here(), self.topo.place_of(peer)];
+            ends.sort();
+            let subject = ends.join(" and ");
+            if self.found.iter().all(|finding| finding.subject != subject) {
+                let text = format!(
+                    "{subject} do not reach each other on the cluster bus, although other nodes reach both. Check the network and the \
+                     firewall between them"
+                );
+                self.add(Severity::Warning, "link-down", &subject, text);
+            }
         }
     }
 

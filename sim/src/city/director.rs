@@ -42,7 +42,9 @@ impl Director<'_, '_> {
             self.stage.strikes.update(|count| count + u64::from(!is_planned));
             let trouble = self.workload.zip(fault.trouble());
             trouble.iter().for_each(|(workload, trouble)| workload.begin(*trouble));
+            self.stage.fault.set(Some((number, self.sim.elapsed())));
             self.strike(*fault);
+            self.stage.fault.set(None);
             if matches!(fault, Fault::CutPrimary { .. } | Fault::Firewall { .. } | Fault::Retime { .. }) {
                 self.workload.iter().for_each(|workload| workload.has_dead_links.set(true));
             }

@@ -12,6 +12,7 @@ mod director;
 pub(crate) mod env;
 pub(crate) mod everything;
 pub(crate) mod flash;
+mod inquiry;
 mod oracle;
 mod plan;
 pub mod regions;
@@ -23,6 +24,7 @@ mod workload;
 
 pub use everything::{Beside, Everything, Operation};
 pub use flash::{Flash, FlashFault};
+pub use inquiry::Explanation;
 pub use oracle::Oracle;
 pub use plan::{Durability, Fault, Plan};
-pub use run::{Coverage, Report, run};
+pub use run::{Coverage, Report, run, run_explained};

@@ -7,6 +7,7 @@ use super::director::Director;
 use super::env::SimEnv;
 use super::everything::{Everything, Staff};
 use super::flash::Flash;
+use super::inquiry::{self, Explanation};
 use super::oracle::Oracle;
 use super::plan::{Durability, Fault, Plan};
 use super::workload::write;
@@ -73,6 +74,9 @@ pub(super) struct Stage {
     pub is_formed: Cell<bool>,
     /// Odd while the cluster forms, and from a fault that nobody has planned until it has healed.
     pub strikes: Cell<u64>,
+    /// The number of the fault that lasts, and when it began.
+    pub fault: Cell<Option<(usize, Duration)>>,
+    pub explanations: RefCell<Vec<Explanation>>,
     pub is_over: Cell<bool>,
     pub is_judged: Cell<bool>,
     pub trace: Cell<u64>,
@@ -121,6 +125,15 @@ pub(super) const ROUTER_PORT: u16 = 7379;
 
 /// Runs a plan to its end.
 pub fn run(plan: &Plan) -> Report {
+    simulate(plan, false).0
+}
+
+/// As [`run`], with what the nodes have answered to CLUSTER EXPLAIN during the faults.
+pub fn run_explained(plan: &Plan) -> (Report, Vec<Explanation>) {
+    simulate(plan, true)
+}
+
+fn simulate(plan: &Plan, is_explained: bool) -> (Report, Vec<Explanation>) {
     let stage =
         Rc::new(Stage { has_flash: plan.flash.is_some(), has_series: plan.has_series, ..Stage::default() });
     stage.is_told.set(plan.is_told);
@@ -195,6 +208,13 @@ pub fn run(plan: &Plan) -> Report {
             Ok(())
         });
     }
+    for (node, ip) in ips.iter().copied().enumerate().filter(|_| is_explained) {
+        let stage = stage.clone();
+        sim.client(format!("inquirer-{node}"), async move {
+            inquiry::ask_while_faults_last(node, ip, &stage).await;
+            Ok(())
+        });
+    }
     Director {
         sim: &mut sim,
         plan,
@@ -208,7 +228,7 @@ pub fn run(plan: &Plan) -> Report {
         (stage.oracle.borrow(), workload.as_ref().map(|workload| workload.counts()).unwrap_or_default());
     let told = |story| workload.as_ref().map_or(0, |workload| workload.told(story));
     let found = workload.iter().flat_map(|workload| workload.failures());
-    Report {
+    let report = Report {
         seed: plan.seed,
         trace: stage.trace.get(),
         acknowledged: oracle.acknowledged + counts.acknowledged,
@@ -223,7 +243,8 @@ pub fn run(plan: &Plan) -> Report {
             ..*stage.coverage.borrow()
         },
         failures: found.chain(stage.failures.borrow().clone()).collect(),
-    }
+    };
+    (report, stage.explanations.take())
 }
 
 pub(super) fn name(i: usize) -> String {
