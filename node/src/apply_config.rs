@@ -62,12 +62,13 @@ impl<E: Env> Shared<E> {
 
     /// Keeps `maxmemory` at its share when the container is resized.
     pub(crate) fn follow_memory_limit(&self) {
-        if !self.config().has_memory_share() {
+        if self.settings().engine.maxmemory == 0 {
             return;
         }
         let limit = limit_bytes(&self.env);
+        self.room.limit.store(limit, Ordering::Relaxed);
         let mut config = self.config();
-        if config.set_memory_limit(limit) {
+        if config.has_memory_share() && config.set_memory_limit(limit) {
             tracing::info!(
                 "The memory limit is {limit} bytes now, so maxmemory is {}",
                 config.get("maxmemory")

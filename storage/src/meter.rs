@@ -28,6 +28,8 @@ const STEP_BYTES: usize = 1 << 20;
 #[derive(Debug)]
 pub struct Share {
     max: AtomicUsize,
+    /// A lower limit, for as long as the process is short of memory.
+    ceiling: AtomicUsize,
     /// By meters.
     claimed: AtomicUsize,
     /// What queries have left behind: replies, cursors, plans, old versions of graphs.
@@ -38,7 +40,13 @@ pub struct Share {
 
 impl Default for Share {
     fn default() -> Share {
-        Share { max: usize::MAX.into(), claimed: 0.into(), left_behind: 0.into(), refusals: 0.into() }
+        Share {
+            max: usize::MAX.into(),
+            ceiling: usize::MAX.into(),
+            claimed: 0.into(),
+            left_behind: 0.into(),
+            refusals: 0.into(),
+        }
     }
 }
 
@@ -53,6 +61,14 @@ impl Share {
     pub fn set_max(&self, bytes: usize) {
         self.max.store(bytes, Relaxed);
     }
+    #[doc(hidden)]
+    pub fn set_ceiling(&self, bytes: usize) {
+        self.ceiling.store(bytes, Relaxed);
+    }
+    #[inline]
+    fn present_max(&self) -> usize {
+        self.max().min(self.ceiling.load(Relaxed))
+    }
     pub fn set_left_behind(&self, bytes: usize) {
         self.left_behind.store(bytes, Relaxed);
     }
@@ -62,12 +78,12 @@ impl Share {
     }
     #[inline]
     pub fn room(&self) -> usize {
-        self.max.load(Relaxed).saturating_sub(self.used())
+        self.present_max().saturating_sub(self.used())
     }
 
     /// False: there is no room, and nothing was taken.
     fn claim(&self, bytes: usize) -> bool {
-        let max = self.max().saturating_sub(self.left_behind.load(Relaxed));
+        let max = self.present_max().saturating_sub(self.left_behind.load(Relaxed));
         let add = |claimed: usize| claimed.checked_add(bytes).filter(|sum| *sum <= max);
         let is_claimed = self.claimed.fetch_update(Relaxed, Relaxed, add).is_ok();
         if !is_claimed {

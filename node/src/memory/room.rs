@@ -1,20 +1,63 @@
-//! What `maxmemory` leaves of the memory that the process may use. A slow replica gives way before that is gone.
+//! What `maxmemory` leaves of the memory that the process may use. Queries, unread replies and slow replicas give way before that is gone.
+//!
+//! The free memory is measured at each cron run. Until the next, each of them may take only a part of it.
 
-use super::{Overhead, usage};
+use super::{Overhead, process, usage};
 use crate::env::Env;
 use crate::shared::Shared;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// A replica may always be so far behind. Choice: what a healthy one has on its way under full load.
 const BEHIND_BYTES_MIN: u64 = 8 << 20;
+/// Queries may always have so much, and so may replies.
+const PART_BYTES_MIN: u64 = 16 << 20;
+/// Neither gets the last memory, which is for a snapshot and for the writes until the next measurement.
+const RESERVE_BYTES: u64 = 32 << 20;
+
+/// See the module's head.
+pub(crate) struct Room {
+    /// What the process may use, as of the last second. 0: it is not known yet.
+    pub limit: AtomicU64,
+    free: AtomicU64,
+    /// Above this, the clients with the longest unread replies are disconnected.
+    pub replies_max: AtomicU64,
+}
+
+impl Default for Room {
+    fn default() -> Room {
+        Room { limit: 0.into(), free: u64::MAX.into(), replies_max: u64::MAX.into() }
+    }
+}
+
+pub(super) fn renew<E: Env>(shared: &Shared<E>) {
+    let (free, share) = (free_bytes(shared), shared.engine.keyspace.query_share());
+    let spare = free.saturating_sub(RESERVE_BYTES);
+    let replies = shared.clients.reply_bytes() as u64;
+    shared.room.free.store(free, Relaxed);
+    shared.room.replies_max.store((replies + spare / 2).max(PART_BYTES_MIN), Relaxed);
+    // The allocator keeps what one thread's query has freed while another's runs.
+    let queries_max = (share.used() as u64 + spare / 4).max(PART_BYTES_MIN);
+    share.set_ceiling(queries_max.try_into().unwrap_or(usize::MAX));
+}
+
+/// Without a `maxmemory` below the limit nothing is kept free.
+fn free_bytes<E: Env>(shared: &Shared<E>) -> u64 {
+    let (maxmemory, limit) = (shared.settings().engine.maxmemory, shared.room.limit.load(Relaxed));
+    if maxmemory == 0 || maxmemory >= limit {
+        return u64::MAX;
+    }
+    let used = usage::used_bytes(shared, &Overhead::of(shared));
+    if used < limit / 2 {
+        return limit - used;
+    }
+    let free = || limit.saturating_sub(process::resident_bytes().unwrap_or(used));
+    if free() < 2 * RESERVE_BYTES {
+        shared.env.purge_allocator();
+    }
+    free()
+}
 
 /// Whether the writes that a replica has not taken yet are more than the memory that is still free.
-///
-/// The free half is for what `used_memory` does not show, and for the writes until the next look.
 pub(crate) fn is_exceeded_by_replica<E: Env>(shared: &Shared<E>, behind_bytes: u64) -> bool {
-    let maxmemory = shared.settings().engine.maxmemory;
-    if behind_bytes <= BEHIND_BYTES_MIN || maxmemory == 0 {
-        return false;
-    }
-    let limit = shared.process.get(&shared.env).limit_bytes;
-    maxmemory < limit && usage::used_bytes(shared, &Overhead::of(shared)) + behind_bytes > limit
+    behind_bytes > shared.room.free.load(Relaxed).max(BEHIND_BYTES_MIN)
 }

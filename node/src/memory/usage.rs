@@ -108,6 +108,7 @@ pub(crate) fn counted_beside_documents<E: Env>(shared: &Shared<E>) -> u64 {
 pub fn renew<E: Env>(shared: &Shared<E>) {
     shared.engine.search.close_idle_cursors(shared.env.now().wall.0);
     super::queries::renew(shared);
+    super::room::renew(shared);
     if shared.settings().engine.maxmemory > 0 {
         let indexes = shared.engine.search.defined_bytes() as u64;
         shared

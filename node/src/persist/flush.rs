@@ -100,7 +100,7 @@ impl<E: Env> Shared<E> {
         self.dispose(before);
     }
     /// As [`Self::flush_all`], for a node that has left its shard and goes on as a primary. Its files lose the data too.
-    pub fn drop_copy(&self) {
+    pub(crate) fn drop_copy(&self) {
         let closed = self.close_gate();
         crate::replica::lead_closed(self);
         if self.regions.data.has_ledgers() {

@@ -69,6 +69,7 @@ pub struct Shared<E: Env> {
     pub persist: crate::persist::state::PersistHandle<E::Socket>,
     pub disposal: crate::memory::lazy_free::Disposal,
     pub(crate) process: crate::memory::process::Recent,
+    pub(crate) room: crate::memory::room::Room,
     pub listening: crate::listen::state::ListenHandle<E::Socket>,
     pub http: crate::http::state::HttpHandle<E::Socket>,
     pub upstream: crate::upstream::state::UpstreamHandle<E::Socket>,
@@ -335,11 +336,26 @@ impl<E: Env> Shared<E> {
     #[inline]
     pub fn evict_clients(&self) {
         let max = self.clients.bytes_max.load(Ordering::Relaxed);
-        if max > 0 && self.clients.bytes() > max {
-            for victim in self.clients.choose_victims(max) {
-                tracing::info!(client = victim.id, peer = %victim.peer, "Evicting client");
-                self.tell(&victim, ClientMessage::Kill { is_soft: false });
-            }
+        let bytes = self.clients.bytes();
+        if max > 0 && bytes > max {
+            self.evict_clients_above(max, "Evicting client");
+        }
+        let replies_max = self.room.replies_max.load(Ordering::Relaxed);
+        if bytes as u64 > replies_max
+            && let Some(surplus @ 1..) = self.clients.reply_bytes().checked_sub(replies_max as usize)
+        {
+            self.evict_clients_above(
+                bytes.saturating_sub(surplus),
+                "Evicting client: the process has no memory for its unread replies",
+            );
+        }
+    }
+
+    #[cold]
+    fn evict_clients_above(&self, bytes_max: usize, line: &str) {
+        for victim in self.clients.choose_victims(bytes_max) {
+            tracing::info!(client = victim.id, peer = %victim.peer, "{line}");
+            self.tell(&victim, ClientMessage::Kill { is_soft: false });
         }
     }
 

@@ -85,6 +85,7 @@ pub fn take(engine: &Engine, guard: &mut SlotGuard<'_>, db: u16, keys: &[&[u8]])
 }
 
 /// Tells the log and the replicas that all slots are empty. Called under the exclusive global lock, by who empties them.
+#[doc(hidden)]
 pub fn append_flush(engine: &Engine) {
     let mut unit = Unit::default();
     unit.push(0, &[b"FLUSHALL"]);

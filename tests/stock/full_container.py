@@ -1,0 +1,116 @@
+#!/usr/bin/env python3
+"""A full primary stays within a real memory limit while all that `maxmemory` does not count grows at once.
+
+That is a replica that hangs, snapshots, large queries, and clients and subscribers that do not read. It needs the right to make a
+control group.
+
+usage: full_container.py
+"""
+
+import os
+import signal
+import socket
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from threading import Event
+
+from harness import SERVER, Server, check, encode, wait
+from harness.ports import HOST
+from harness.resp import Word
+
+MIB = 1 << 20
+LIMIT = 512 * MIB
+VALUE = "x" * 10_000
+BATCH = 100
+SLOW_READERS = 40
+GROW = "local all = {} for i = 1, 200 do all[i] = string.rep('x', 1000000) .. i end return #all"
+
+
+@contextmanager
+def control_group() -> Iterator[Path]:
+    """A group with the limit and without swap, in either version of cgroups."""
+    root = Path("/sys/fs/cgroup")
+    is_v2 = (root / "cgroup.controllers").exists()
+    own = "" if is_v2 else next(line for line in Path("/proc/self/cgroup").read_text().split() if ":memory:" in line)
+    group = (root if is_v2 else root / "memory" / own.partition(":memory:/")[2]) / f"shoal-{os.getpid()}"
+    group.mkdir()
+    try:
+        (group / ("memory.max" if is_v2 else "memory.limit_in_bytes")).write_text(str(LIMIT))
+        with suppress(FileNotFoundError, PermissionError):
+            (group / ("memory.swap.max" if is_v2 else "memory.swappiness")).write_text("0")
+        yield group
+    finally:
+        group.rmdir()
+
+
+def write(primary: Server, total_bytes: int) -> None:
+    """Writes new keys and messages. A write may be refused, but each gets its reply."""
+    with socket.create_connection((HOST, primary.port)) as connection, connection.makefile("rb") as replies:
+        for batch in range(total_bytes // len(VALUE) // BATCH):
+            writes = [encode(["SET", f"key:{total_bytes}:{batch}:{at}", VALUE, "EX", 3600]) for at in range(BATCH)]
+            connection.sendall(b"".join(writes) + encode(["PUBLISH", "news", VALUE * 10]))
+            check(all(replies.readline() for _ in range(BATCH + 1)), "the primary has closed the writer's connection")
+
+
+def repeat(primary: Server, words: list[Word], is_over: Event) -> int:
+    """Returns how often the command was answered without an error."""
+    done = 0
+    while not is_over.wait(0.05):
+        with suppress(RuntimeError, OSError):
+            primary.call(*words)
+            done += 1
+    return done
+
+
+def never_read(primary: Server, words: list[Word], stack: ExitStack) -> None:
+    connection = stack.enter_context(socket.create_connection((HOST, primary.port)))
+    with suppress(OSError):
+        connection.sendall(encode(words) * 100)
+
+
+def peak_bytes(server: Server) -> int:
+    status = Path(f"/proc/{server.process.pid}/status").read_text()
+    return int(status.split("VmHWM:")[1].split()[0]) << 10
+
+
+def load(primary: Server, stack: ExitStack) -> None:
+    is_over = Event()
+    commands: list[list[Word]] = [["BGSAVE"], ["EVAL_RO", GROW, 0], ["SORT", "list", "ALPHA", "LIMIT", 0, 1], ["KEYS", "*"]]
+    with ThreadPoolExecutor(len(commands)) as pool:
+        counts = [pool.submit(repeat, primary, words, is_over) for words in commands]
+        try:
+            for turn in range(SLOW_READERS):
+                never_read(primary, ["LRANGE", "list", 0, -1], stack)
+                never_read(primary, ["SUBSCRIBE", "news"], stack)
+                write(primary, 15 * MIB + turn)
+        finally:
+            is_over.set()
+    check(counts[0].result() > 0, "no snapshot was begun")
+
+
+def main() -> None:
+    with control_group() as group, ExitStack() as stack:
+        enter = ["sh", "-c", f'echo $$ > {group}/cgroup.procs && exec "$@"', "sh"]
+        primary = stack.enter_context(Server(*enter, SERVER, "--maxmemory", "75%", "--maxmemory-policy", "volatile-lru"))
+        check(primary.info("memory_limit") == str(LIMIT), "the server does not see the limit")
+        for part in range(100):
+            primary.call("RPUSH", "list", *(f"{part}:{at}:{VALUE[:1000]}" for at in range(100)))
+        write(primary, LIMIT)
+        check(primary.info("evicted_keys") != "0", "the primary is not full")
+        replica = stack.enter_context(Server(SERVER, "--replicaof", HOST, primary.port))
+        wait("the replica", lambda: replica.info("master_link_status") == "up")
+        replica.process.send_signal(signal.SIGSTOP)
+        try:
+            load(primary, stack)
+        except OSError as error:
+            check(False, f"the primary has exited with {primary.process.wait()}: {error}")
+        replica.process.send_signal(signal.SIGCONT)
+        check("has no memory for more" in primary.log(), "the replica was not dropped")
+        primary.call("SET", "last", 1)
+        wait("the replica to catch up", lambda: replica.call("GET", "last") == "1")
+        print(f"ok: at most {peak_bytes(primary) // MIB} of {LIMIT // MIB} MiB were resident")
+
+
+main()
