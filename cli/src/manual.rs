@@ -1,4 +1,4 @@
-//! The manual page and completions for shells, made from the declaration of the options.
+//! The manual page, the reference and completions for shells, made from the declaration of the options.
 
 use crate::cluster;
 use crate::command_line::CommandLine;
@@ -12,6 +12,7 @@ use clap_mangen::Man;
 #[derive(ValueEnum, Clone, Copy, Debug)]
 pub enum Printed {
     Manual,
+    Reference,
     Bash,
     Zsh,
     Fish,
@@ -32,6 +33,7 @@ pub fn text(what: Printed) -> Vec<u8> {
             }
             return text;
         }
+        Printed::Reference => return reference().into_bytes(),
         Printed::Bash => Shell::Bash,
         Printed::Zsh => Shell::Zsh,
         Printed::Fish => Shell::Fish,
@@ -42,6 +44,74 @@ pub fn text(what: Printed) -> Vec<u8> {
         .subcommand(graph::declaration().name("graph"));
     clap_complete::generate(shell, &mut command, "shoal-cli", &mut text);
     text
+}
+
+/// docs/cli-reference.md.
+fn reference() -> String {
+    let mut page = String::from(
+        "# shoal-cli reference\n\n\
+         All commands and options. [shoal-cli](cli.md) explains the client, and other pages the tools for [clusters](cluster.md#the-tool),\n\
+         [regions](region-tool.md) and [graphs](graphs.md). `shoal-cli --print reference` prints this page.\n",
+    );
+    let client = CommandLine::declaration();
+    add_table("## shoal-cli", &client, &[], &mut page);
+    for tool in [cluster::declaration(), region::declaration(), graph::declaration()] {
+        add_table(&format!("## {}", tool.get_name()), &tool, &[&client], &mut page);
+        for command in tool.get_subcommands() {
+            add_table(
+                &format!("### {} {}", tool.get_name(), command.get_name()),
+                command,
+                &[&client],
+                &mut page,
+            );
+        }
+    }
+    page
+}
+
+/// A command with its arguments and options, except those that one of the commands `above` has with the same text.
+fn add_table(heading: &str, command: &clap::Command, above: &[&clap::Command], page: &mut String) {
+    let text = |text: Option<&clap::builder::StyledStr>| {
+        text.map(ToString::to_string)
+            .unwrap_or_default()
+            .replace('\n', " ")
+            .replace('|', "\\|")
+            .replace('<', "&lt;")
+    };
+    page.push_str(&format!("\n{heading}\n\n{}\n", text(command.get_about())));
+    let is_own = |own: &&clap::Arg| {
+        let mut others = above.iter().flat_map(|command| command.get_arguments());
+        !own.is_hide_set()
+            && !others.any(|other| (other.get_id(), other.get_help()) == (own.get_id(), own.get_help()))
+    };
+    for (at, argument) in command.get_arguments().filter(is_own).enumerate() {
+        if at == 0 {
+            page.push_str("\n| argument | meaning | default |\n|---|---|---|\n");
+        }
+        let default =
+            Vec::from_iter(argument.get_default_values().iter().map(|value| value.to_string_lossy()));
+        page.push_str(&format!(
+            "| `{}` | {} | {} |\n",
+            spelling(argument),
+            text(argument.get_help()),
+            default.join(" ")
+        ));
+    }
+}
+
+/// Such as `-p PORT` or `--by slots\|memory`.
+fn spelling(argument: &clap::Arg) -> String {
+    let names = argument.get_short().map(|short| format!("-{short}")).into_iter();
+    let names = Vec::from_iter(names.chain(argument.get_long().map(|long| format!("--{long}")))).join(", ");
+    let choices =
+        Vec::from_iter(argument.get_possible_values().iter().map(|value| value.get_name().to_string()));
+    let value = match argument.get_value_names() {
+        _ if !argument.get_action().takes_values() => String::new(),
+        _ if !choices.is_empty() => choices.join("\\|"),
+        Some(names) => names.join(" ").replace('|', "\\|"),
+        None => argument.get_id().as_str().to_uppercase(),
+    };
+    format!("{names} {value}").trim().to_string()
 }
 
 /// A command as a section of the same page.

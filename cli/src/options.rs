@@ -103,7 +103,7 @@ pub struct Options {
     /// Answer 1 to the exit code for an error reply; kept for redis-cli's users: it is always so here.
     #[arg(short = 'e')]
     pub is_exit_code: bool,
-    /// Print the manual page, or completions for a shell.
+    /// Print the manual page, the reference in Markdown, or completions for a shell.
     #[arg(long, value_enum)]
     pub print: Option<Printed>,
     /// List the options and commands.

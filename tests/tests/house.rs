@@ -280,3 +280,12 @@ fn the_references_are_what_the_server_prints() {
         assert!(is_same, "run: cargo run -p node -- --print {page} > docs/{page}.md");
     }
 }
+
+#[test]
+fn the_reference_of_the_client_is_what_it_prints() {
+    let printed =
+        std::process::Command::new(tests::server::shoal_cli_binary()).args(["--print", "reference"]).output();
+    let is_same =
+        std::fs::read(root().join("docs/cli-reference.md")).ok() == Some(printed.expect("it runs").stdout);
+    assert!(is_same, "run: cargo run -p cli -- --print reference > docs/cli-reference.md");
+}
