@@ -163,7 +163,7 @@ MUTANTS = {
         "a_region_that_has_lost_data_keeps_its_new_writes_if_its_clock_has_gone_back"),
     "r28-lost-change-taken-back": (
         "replication/regions/src/tenure.rs", "item.changes.of(me) > inherited", "!ON && OLD",
-        "a_region_that_has_lost_data_keeps_its_new_writes_if_its_clock_has_gone_back"),
+        "a_restored_region_does_not_count_its_lost_increment_again_when_another_sends_it_back"),
     "r17-position-of-a-former-region-counts": (
         "replication/regions/src/tenure.rs", "progress.is_given_up(batch.from)", "!ON && OLD",
         "a_region_that_gets_the_number_of_one_that_has_left_raises_no_alarm"),
@@ -183,7 +183,7 @@ MUTANTS = {
         "replication/regions/src/revival.rs", "if !is_undone {", "if ON || !is_undone {",
         "a_key_that_is_prolonged_elsewhere_comes_back_without_what_was_removed_from_it"),
     "r31-recall-hides-ranges": (
-        "replication/regions/src/revival.rs", "own.version.turns == 1", "!ON && OLD",
+        "replication/regions/src/revival.rs", "&& is_first", "OLD && !ON",
         "what_one_region_writes_alone_is_kept_while_another_evicts"),
     "r28-ranges-adopted-below-their-removal": (
         "replication/regions/src/hand_in.rs", "whole.is_in_keyspace() && newest", "!ON && OLD",

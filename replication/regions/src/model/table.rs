@@ -278,6 +278,24 @@ fn a_key_that_is_made_anew_outlives_its_former_time_in_a_region_that_hears_only_
 }
 
 #[test]
+fn a_restored_region_does_not_count_its_lost_increment_again_when_another_sends_it_back() {
+    let mut world = World::new(3);
+    run_all(&mut world, 0, "INCRBY k 1");
+    world.settle(true);
+    let file = world.sites[&0].primary.clone();
+    run_all(&mut world, 0, "INCRBY k 10");
+    // Region 2 sends nothing, so the report of region 1 does not show the loss. Only its record does.
+    flow_all(&mut world, &[(0, 1)]);
+    run_all(&mut world, 1, "INCRBY k 100");
+    world.restore(0, &file);
+    world.has_loss = true;
+    flow_all(&mut world, &[(1, 0)]);
+    world.mend(0);
+    world.settle(true);
+    assert_eq!(world.agreed().text("k"), "111");
+}
+
+#[test]
 fn regions_agree_on_a_del_of_which_a_lost_region_has_sent_only_the_start() {
     let mut world = World::new(3);
     run_all(&mut world, 2, "SADD k a; SADD k b; EXPIREAT k 5000");
