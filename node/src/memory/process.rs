@@ -4,6 +4,7 @@
 use crate::env::Env;
 use crate::env::allocator::Memory;
 use proto::Mono;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use storage::slab;
@@ -21,6 +22,21 @@ pub(crate) struct Process {
     /// See [`Env::allocator`].
     pub allocator: Option<(&'static str, Memory)>,
     pub slab: slab::Usage,
+}
+
+/// How much memory the process has left: see `room.rs`.
+pub(crate) struct Room {
+    /// What the process may use, as of the last second. 0: it is not known yet.
+    pub limit: AtomicU64,
+    pub free: AtomicU64,
+    /// Above this, the clients with the longest unread replies are disconnected.
+    pub replies_max: AtomicU64,
+}
+
+impl Default for Room {
+    fn default() -> Room {
+        Room { limit: 0.into(), free: u64::MAX.into(), replies_max: u64::MAX.into() }
+    }
 }
 
 /// The last figures, and when they were asked for.

@@ -5,7 +5,7 @@
 use super::{Overhead, process, usage};
 use crate::env::Env;
 use crate::shared::Shared;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 
 /// A replica may always be so far behind. Choice: what a healthy one has on its way under full load.
 const BEHIND_BYTES_MIN: u64 = 8 << 20;
@@ -13,21 +13,6 @@ const BEHIND_BYTES_MIN: u64 = 8 << 20;
 const PART_BYTES_MIN: u64 = 16 << 20;
 /// Neither gets the last memory, which is for a snapshot and for the writes until the next measurement.
 const RESERVE_BYTES: u64 = 32 << 20;
-
-/// See the module's head.
-pub(crate) struct Room {
-    /// What the process may use, as of the last second. 0: it is not known yet.
-    pub limit: AtomicU64,
-    free: AtomicU64,
-    /// Above this, the clients with the longest unread replies are disconnected.
-    pub replies_max: AtomicU64,
-}
-
-impl Default for Room {
-    fn default() -> Room {
-        Room { limit: 0.into(), free: u64::MAX.into(), replies_max: u64::MAX.into() }
-    }
-}
 
 pub(super) fn renew<E: Env>(shared: &Shared<E>) {
     let (free, share) = (free_bytes(shared), shared.engine.keyspace.query_share());

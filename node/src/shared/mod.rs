@@ -69,7 +69,7 @@ pub struct Shared<E: Env> {
     pub persist: crate::persist::state::PersistHandle<E::Socket>,
     pub disposal: crate::memory::lazy_free::Disposal,
     pub(crate) process: crate::memory::process::Recent,
-    pub(crate) room: crate::memory::room::Room,
+    pub(crate) room: crate::memory::process::Room,
     pub listening: crate::listen::state::ListenHandle<E::Socket>,
     pub http: crate::http::state::HttpHandle<E::Socket>,
     pub upstream: crate::upstream::state::UpstreamHandle<E::Socket>,
