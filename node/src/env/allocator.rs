@@ -7,6 +7,7 @@
 use std::alloc::{GlobalAlloc, Layout};
 use std::ffi::{c_char, c_int, c_void};
 use std::ptr;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tikv_jemalloc_sys as je;
 
 /// To be registered as the global allocator by a binary.
@@ -61,6 +62,9 @@ unsafe impl GlobalAlloc for Jemalloc {
         let (size, flags) = request(layout.size(), layout.align());
         // SAFETY: allocated here with this layout, hence with this size and these flags.
         unsafe { je::sdallocx(p.cast(), size, flags) }
+        if size >= LARGE_MIN {
+            count_freed(size);
+        }
     }
     #[inline]
     unsafe fn realloc(&self, p: *mut u8, layout: Layout, size: usize) -> *mut u8 {
@@ -80,11 +84,35 @@ unsafe impl GlobalAlloc for Jemalloc {
             if layout.size() >= HUGE_MIN && size > layout.size() {
                 return self.grow_huge(p, layout, size);
             }
-            match request(size, layout.align()) {
+            let new = match request(size, layout.align()) {
                 (size, 0) => je::realloc(p.cast(), size).cast(),
                 (size, flags) => je::rallocx(p.cast(), size, flags).cast(),
+            };
+            if layout.size() >= LARGE_MIN && new != p {
+                count_freed(layout.size());
             }
+            new
         }
+    }
+}
+
+/// From this size on an object has pages of its own. They stay resident for a second when it is freed, and objects of other sizes or other
+/// threads often cannot use them.
+const LARGE_MIN: usize = 16 << 10;
+/// Bytes of such objects that were freed since the last [`purge`], and how many they may become.
+static FREED: AtomicUsize = AtomicUsize::new(0);
+static FREED_MAX: AtomicUsize = AtomicUsize::new(usize::MAX);
+
+/// From now on freed pages go back to the kernel whenever so many bytes were freed. `usize::MAX`: after a second.
+pub(super) fn limit_freed(bytes: usize) {
+    FREED_MAX.store(bytes, Relaxed);
+}
+
+#[inline(never)]
+fn count_freed(bytes: usize) {
+    let max = FREED_MAX.load(Relaxed);
+    if max != usize::MAX && FREED.fetch_add(bytes, Relaxed) + bytes > max {
+        purge();
     }
 }
 
@@ -156,6 +184,7 @@ pub fn memory() -> Option<Memory> {
 
 /// Gives pages that hold nothing back to the kernel.
 pub fn purge() {
+    FREED.store(0, Relaxed);
     // SAFETY: the name ends with a zero, and is an action without values; 4096 stands for all arenas.
     unsafe {
         je::mallctl(c"arena.4096.purge".as_ptr(), ptr::null_mut(), ptr::null_mut(), ptr::null_mut(), 0);

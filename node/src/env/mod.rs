@@ -268,6 +268,9 @@ pub trait Env: Clone + Send + Sync + 'static {
     fn allocator(&self) -> Option<(&'static str, allocator::Memory)>;
     /// Makes the allocator give back what it keeps for later.
     fn purge_allocator(&self) {}
+    /// From now on the allocator does so by itself whenever so many bytes were freed. `usize::MAX`: it takes its time.
+    #[doc(hidden)]
+    fn limit_freed_memory(&self, _bytes: usize) {}
     /// The node has started: gives back the memory of what only its start needed.
     fn has_started(&self) {}
     /// Gives the process a title, which `make` makes of the name it was started by; `None`: none.
@@ -695,6 +698,10 @@ impl Env for Real {
         if self.allocator.is_some() {
             allocator::purge();
         }
+    }
+
+    fn limit_freed_memory(&self, bytes: usize) {
+        allocator::limit_freed(bytes);
     }
 
     fn has_started(&self) {

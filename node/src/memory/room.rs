@@ -1,6 +1,7 @@
 //! What `maxmemory` leaves of the memory that the process may use. Queries, unread replies and slow replicas give way before that is gone.
 //!
-//! The free memory is measured at each cron run. Until the next, each of them may take only a part of it.
+//! The free memory is measured at each cron run. Until the next, each of them may take only a part of it. So may the pages that they have
+//! freed, which the allocator would keep for a second.
 
 use super::{Overhead, process, usage};
 use crate::env::Env;
@@ -11,6 +12,8 @@ use std::sync::atomic::Ordering::Relaxed;
 const BEHIND_BYTES_MIN: u64 = 8 << 20;
 /// Queries may always have so much, and so may replies.
 const PART_BYTES_MIN: u64 = 16 << 20;
+/// So much may always be freed before the allocator gives it back.
+const FREED_BYTES_MIN: u64 = 4 << 20;
 /// Neither gets the last memory, which is for a snapshot and for the writes until the next measurement.
 const RESERVE_BYTES: u64 = 32 << 20;
 
@@ -20,9 +23,10 @@ pub(super) fn renew<E: Env>(shared: &Shared<E>) {
     let replies = shared.clients.reply_bytes() as u64;
     shared.room.free.store(free, Relaxed);
     shared.room.replies_max.store((replies + spare / 2).max(PART_BYTES_MIN), Relaxed);
-    // The allocator keeps what one thread's query has freed while another's runs.
     let queries_max = (share.used() as u64 + spare / 4).max(PART_BYTES_MIN);
     share.set_ceiling(queries_max.try_into().unwrap_or(usize::MAX));
+    let freed_max = if free == u64::MAX { free } else { (spare / 8).max(FREED_BYTES_MIN) };
+    shared.env.limit_freed_memory(freed_max.try_into().unwrap_or(usize::MAX));
 }
 
 /// Without a `maxmemory` below the limit nothing is kept free.
