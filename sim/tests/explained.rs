@@ -1,4 +1,4 @@
-//! CLUSTER EXPLAIN names each fault that the city can inject, and no node says meanwhile that nothing is wrong.
+//! CLUSTER EXPLAIN names the faults that the city can inject. [`codes_of`] says which are left out.
 
 use sim::city::{Durability, Fault, Flash, FlashFault, Plan, run_explained};
 

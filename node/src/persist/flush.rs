@@ -99,8 +99,8 @@ impl<E: Env> Shared<E> {
         drop(closed);
         self.dispose(before);
     }
-    /// As [`Self::flush_all`], for a node that has left its shard and goes on as a primary. Its files lose the data too.
-    pub(crate) fn drop_copy(&self) {
+    /// As [`Self::flush_all`], for a node that has left its shard and goes on as a primary. Its files lose the data too: see [`emptied`].
+    pub(crate) fn drop_copy(&self) -> Option<Emptied> {
         let closed = self.close_gate();
         crate::replica::lead_closed(self);
         if self.regions.data.has_ledgers() {
@@ -111,9 +111,10 @@ impl<E: Env> Shared<E> {
         }
         engine::keys::slot_delete::append_flush(&self.engine);
         let before = self.replace_all(None, &closed);
-        self.persist.request(PersistRequest::EmptiedUnsaved(self.env.now().mono));
+        let emptied = emptied(self, &closed);
         drop(closed);
         self.dispose(before);
+        emptied
     }
     /// Puts other data in the place of all, or nothing. What was there before is the caller's to dispose of.
     pub fn replace_all(
@@ -186,6 +187,13 @@ mod tests {
         empty(&shared);
         assert_eq!(&disk.read("dump.rdb").unwrap()[..5], b"REDIS");
         assert_eq!(unsaved(&shared), 0);
+    }
+
+    #[test]
+    fn a_replica_that_leaves_its_shard_has_an_empty_snapshot_written_before_its_reply() {
+        let (shared, _) = changed_node(&[("save", "3600 1")]);
+        shared.state.is_replica.store(true, Ordering::Relaxed);
+        assert!(shared.drop_copy().is_some_and(|emptied| emptied.bytes.starts_with(b"REDIS")));
     }
 
     #[test]

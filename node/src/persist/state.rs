@@ -185,6 +185,15 @@ impl<S> PersistHandle<S> {
     pub fn request(&self, request: PersistRequest<S>) {
         let _ = self.requests.send(request);
     }
+    /// Calls `answer` when the empty snapshot is written, or at once if there is none.
+    pub(crate) fn after_saving(&self, emptied: Option<Emptied>, answer: impl FnOnce() + Send + 'static) {
+        match emptied {
+            None => answer(),
+            Some(emptied) => {
+                self.request(PersistRequest::Emptied(Emptied { then: Some(Box::new(answer)), ..emptied }))
+            }
+        }
+    }
     /// Ends the append-only log, whatever the configuration says, before the data are replaced by a primary's. What it
     /// holds is durable then, and stands until the next log is complete.
     pub async fn stop_log(&self) {

@@ -27,7 +27,6 @@ use crate::client::registry::Client;
 use crate::cold::reads::HeldValues;
 use crate::env::Env;
 use crate::observe::samples::Sample;
-use crate::persist::state::PersistRequest;
 use crate::shared::Shared;
 use crate::shared::batch_state::BatchState;
 use crossbeam::queue::SegQueue;
@@ -391,14 +390,9 @@ impl<E: Env> Side<E> {
     /// Brings the worker what it needs to answer, as soon as the disk has what the reply says.
     fn post(&self, mut done: Done) {
         let (inbox, emptied) = (self.shared.inboxes[self.worker].clone(), done.emptied.take());
-        let post = move || inbox.post(WorkerMessage::LongCommand(Box::new(done)));
-        match emptied {
-            None => post(),
-            Some(mut emptied) => {
-                emptied.then = Some(Box::new(post));
-                self.shared.persist.request(PersistRequest::Emptied(emptied));
-            }
-        }
+        self.shared
+            .persist
+            .after_saving(emptied, move || inbox.post(WorkerMessage::LongCommand(Box::new(done))));
     }
 
     /// Counts a client among those that wait while its long command is paused.

@@ -13,7 +13,7 @@ use crate::client::inbox::{ClientMessage, WorkerMessage};
 use crate::client::registry::Door;
 use crate::env::Env;
 use crate::observe;
-use crate::persist::state::{Emptied, PersistRequest};
+use crate::persist::state::Emptied;
 use crate::shared::batch_state::BatchState;
 use engine::execute::session::Face;
 use engine::regions::{Errand, home};
@@ -701,18 +701,11 @@ impl<E: Env> Worker<E> {
 
     /// Holds a reply back until the disk has what it says.
     #[cold]
-    fn answer_when_saved(
-        &self,
-        connection: &Connection<E>,
-        mut emptied: Emptied,
-        reply: Vec<u8>,
-        written: u64,
-    ) {
+    fn answer_when_saved(&self, connection: &Connection<E>, emptied: Emptied, reply: Vec<u8>, written: u64) {
         let (inbox, client) = (self.inbox.clone(), connection.id);
-        emptied.then = Some(Box::new(move || {
+        self.shared.persist.after_saving(Some(emptied), move || {
             inbox.post(WorkerMessage::Client(client, ClientMessage::Reply { bytes: reply, written }))
-        }));
-        self.shared.persist.request(PersistRequest::Emptied(emptied));
+        });
     }
 
     /// Counts a connection among those that wait while it is paused.

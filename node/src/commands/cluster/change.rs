@@ -7,6 +7,7 @@ use crate::cluster::refused;
 use crate::env::Env;
 use crate::observe::one_line;
 use crate::observe::redact::redacted;
+use crate::persist::state::Emptied;
 use crate::shared::Shared;
 use crate::worker::host::HostCx;
 use engine::{Error, HostOutcome};
@@ -17,23 +18,22 @@ use std::collections::BTreeSet;
 
 /// Asks for a change; its answer is the client's reply.
 pub(super) fn ask<E: Env>(cx: &mut HostCx<E>, command: Command) -> Outcome {
-    ask_then(cx, command, |_| {})
+    ask_then(cx, command, || None)
 }
 
-/// As [`ask`]; `then` runs on the control thread after a success.
+/// As [`ask`]; `then` runs on the control thread after a success. The reply waits for the snapshot that it returns.
 fn ask_then<E: Env>(
     cx: &mut HostCx<E>,
     command: Command,
-    then: impl FnOnce(&Decided) + Send + 'static,
+    then: impl FnOnce() -> Option<Emptied> + Send + 'static,
 ) -> Outcome {
     note(cx);
     let pending_reply = cx.pending_reply();
     let shared = cx.shared().clone();
     let answer = Box::new(move |result: Result<Decided, Refusal>| {
-        if let Ok(outcome) = &result {
-            then(outcome);
-        }
-        pending_reply.answer(|out| write_result(&shared, &result, out));
+        let (emptied, node) = (if result.is_ok() { then() } else { None }, shared.clone());
+        let answer = move || pending_reply.answer(|out| write_result(&node, &result, out));
+        shared.persist.after_saving(emptied, answer);
     });
     cx.shared().control.ask(command, answer);
     Ok(HostOutcome::Later)
@@ -168,7 +168,7 @@ pub fn replicate<E: Env>(cx: &mut HostCx<E>) -> Outcome {
             let request = Request::Replicate { node: view.myself, target: view.myself };
             let shared = cx.shared().clone();
             // Valkey 9: what it had of its shard goes.
-            return ask_then(cx, Command::Decide(request), move |_| shared.drop_copy());
+            return ask_then(cx, Command::Decide(request), move || shared.drop_copy());
         }
         _ => return Err(cx.unknown_form()),
     }
@@ -209,7 +209,7 @@ pub fn reset<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     };
     let has_keys = !cx.shared().engine.keyspace.is_empty();
     let shared = cx.shared().clone();
-    ask_then(cx, Command::Reset { is_hard, has_keys }, move |_| shared.drop_copy())
+    ask_then(cx, Command::Reset { is_hard, has_keys }, move || shared.drop_copy())
 }
 
 pub fn failover<E: Env>(cx: &mut HostCx<E>) -> Outcome {
