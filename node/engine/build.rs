@@ -1,5 +1,5 @@
-//! Builds Lua 5.1.5 from the sources in the crate `lua-src`, with the corrections that Redis has made to its own copy, and a quicker
-//! way from integers to strings.
+//! Builds Lua 5.1.5 from the sources in the crate `lua-src`, with the corrections that Redis has made to its own copy, a quicker
+//! way from integers to strings, and a call before large allocations.
 
 use std::error::Error;
 use std::fs;
@@ -39,6 +39,14 @@ const CORRECTIONS: &[(&str, &str, &str)] = &[
       return 1;
     }
     lua_number2str(s, n);",
+    ),
+    // A few instructions can work on very long strings. `src/script/aside.rs` takes such a script off its worker.
+    (
+        "lmem.c",
+        "  block = (*g->frealloc)(g->ud, block, osize, nsize);",
+        "  extern void shoal_lua_will_allocate(size_t bytes);
+  if (nsize >= 16384 && nsize > osize) shoal_lua_will_allocate(nsize);
+  block = (*g->frealloc)(g->ud, block, osize, nsize);",
     ),
 ];
 

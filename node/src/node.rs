@@ -272,7 +272,7 @@ pub(crate) fn build<E: Env>(env: E, config: Config, mut settings: NodeSettings, 
     state.is_expiring.store(true, Ordering::Relaxed);
     // One for each worker, one for each one's side thread, one for the Lua debugger, and one for what is carried out again: a
     // primary's stream and the append-only file.
-    let stats = (0..3 * workers + 2).map(|_| Arc::new(Stats::new(table.len()).into())).collect();
+    let stats = (0..4 * workers + 2).map(|_| Arc::new(Stats::new(table.len()).into())).collect();
     let clock = env.clone();
     let graphs = Arc::new(Graphs::new(move || clock.now().mono, env.lacks_rule("Q2")));
     let graph_threads = JobThreads::new(crate::config::graph::threads(&config, workers));

@@ -160,6 +160,7 @@ fn without_a_free_descriptor_long_commands_run_on_their_worker() {
     client.ok("SET k v");
     assert_eq!(texts(&client.ok("KEYS *")), ["k"]);
     assert_eq!(client.ok("EVAL return(7) 0").as_int(), Some(7));
+    assert_eq!(texts(&client.ok("SORT nothing BY weight:*")), [""; 0]);
     assert!(client.call("SAVE").is_error());
     assert!(server.log().contains("Long commands run on their worker"));
 }

@@ -154,6 +154,64 @@ fn a_script_that_has_written_waits_for_a_slow_one_which_can_be_killed() {
     assert_eq!((client.text("GET own"), client.text("GET held")), ("1".into(), "1".into()));
 }
 
+/// The threads beside its workers that a server has started so far.
+fn other_threads(server: &Server) -> Vec<String> {
+    let tasks = std::fs::read_dir(format!("/proc/{}/task", server.info("process_id"))).unwrap();
+    let names = tasks.filter_map(|task| std::fs::read_to_string(task.unwrap().path().join("comm")).ok());
+    names.filter(|name| name.starts_with("side-") || name.starts_with("script-")).collect()
+}
+
+/// One worker, on which no script is moved for its time.
+fn start_patient(more: &[&str]) -> Server {
+    let server =
+        Server::start(&[&["--workers", "1", "--save", "", "--enable-debug-command", "yes"], more].concat());
+    server.client().ok("DEBUG SET-SCRIPTS-SHORT 1");
+    server
+}
+
+#[test]
+fn a_short_script_never_changes_threads() {
+    let server = start_patient(&[]);
+    let mut client = server.client();
+    let loops = "local n = redis.call('INCR', KEYS[1]) while n > 0 do n = n - 1 end";
+    for script in [BODY, loops, "return redis.call('GET', 'job:1')"] {
+        run(&mut client, &["EVAL", script, "1", "own", "0"]);
+    }
+    assert_eq!((client.text("GET own"), other_threads(&server)), ("2".into(), vec![]));
+}
+
+#[test]
+fn a_script_that_moves_keeps_its_place_in_the_pipeline_and_in_the_log() {
+    let mut server = start_patient(&["--appendonly", "yes"]);
+    let mut client = server.client();
+    let script = "redis.call('RPUSH', 'order', 2) local long = string.rep('x', 1e6) return redis.call('RPUSH', 'order', 3)";
+    client.ok("SELECT 3");
+    let commands: [&[&str]; 3] = [&["RPUSH", "order", "1"], &["EVAL", script, "0"], &["RPUSH", "order", "4"]];
+    commands.iter().for_each(|command| client.send(command).unwrap());
+    assert_eq!([(); 3].map(|()| client.receive().unwrap().as_int()), [1, 3, 4].map(Some));
+    assert_eq!(other_threads(&server), ["script-0\n"]);
+    assert!(server.info("cmdstat_rpush").starts_with("calls=4,"));
+    server.kill();
+    server.restart(&["--save", "", "--appendonly", "yes"]);
+    let mut client = server.client();
+    client.ok("SELECT 3");
+    assert_eq!(client.text("EVAL return(table.concat(redis.call('LRANGE','order',0,-1))) 0"), "1234");
+}
+
+#[test]
+fn a_script_waits_for_the_disk_before_it_begins_or_on_another_thread() {
+    let server = start_patient(&["--cold-dir", "cold", "--maxmemory", "100mb"]);
+    let mut client = server.client();
+    run(&mut client, &["SET", "cold", &"x".repeat(1000)]);
+    let read = "return #redis.call('GET', 'cold')";
+    for (script, threads) in [(read.to_string(), 0), (format!("redis.call('INCR', 'own') {read}"), 1)] {
+        client.ok("DEBUG COLD cold");
+        assert_eq!(run(&mut client, &["EVAL", &script, "0"]).as_int(), Some(1000));
+        assert_eq!(other_threads(&server).len(), threads);
+    }
+    assert_eq!(client.text("GET own"), "1");
+}
+
 #[test]
 fn a_script_waits_for_keys_that_migrate() {
     let server = Server::start(&["--workers", "1", "--save", ""]);

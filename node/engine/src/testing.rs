@@ -92,6 +92,7 @@ pub struct Runner {
     pub now_ms: i64,
     /// What takes long may run elsewhere.
     pub may_move: bool,
+    pub(crate) ticks: fn() -> u64,
     /// Before each command all values leave memory. Set by [`Runner::cold`].
     is_cold: bool,
     /// How often commands have given up to wait for values.
@@ -138,6 +139,7 @@ impl Runner {
             status: Status::default(),
             beside_bytes: 0,
             now_ms: 1_700_000_000_000,
+            ticks: || 0,
             may_move: false,
             is_cold: false,
             trips: 0,
@@ -425,7 +427,7 @@ impl Runner {
             status: self.status,
             beside_bytes: self.beside_bytes,
             now: Now { mono: Mono(0), wall: WallMs(self.now_ms) },
-            ticks: || 0,
+            ticks: self.ticks,
             report_ticks: u64::MAX,
             is_tracked: false,
             is_script: false,

@@ -4,9 +4,8 @@ use super::registry::{Client, Door};
 use crate::cold::reads::{Arrived, Taker};
 use crate::persist::state::Emptied;
 use crossbeam::queue::SegQueue;
+use engine::Session;
 use engine::keys::waiters::Mailbox;
-use engine::script::LastRun;
-use engine::{Session, Spec};
 use futures_util::task::AtomicWaker;
 use proto::resp::Reply;
 use std::net::SocketAddr;
@@ -238,11 +237,6 @@ impl<S> PendingReply<S> {
 /// What became of a long command.
 pub struct Done {
     pub(crate) client: u64,
-    pub(crate) spec: &'static Spec,
-    pub(crate) script: u64,
-    /// Time that it took of the processor.
-    pub(crate) us: u64,
-    pub(crate) last: LastRun,
     pub(crate) reply: Reply,
     pub(crate) session: Session,
     /// It looked at data.
@@ -261,6 +255,25 @@ pub struct Done {
     pub(crate) unrun: Option<proto::SharedBytes>,
     /// The command has not run, and is for its home region.
     pub(crate) errand: Option<engine::regions::Errand>,
+}
+
+impl Done {
+    /// Nothing was done yet.
+    pub(crate) fn new(client: u64, session: Session) -> Done {
+        Done {
+            client,
+            reply: Reply::default(),
+            session,
+            is_data: false,
+            term: 0,
+            is_void: false,
+            is_last: false,
+            has_ended: false,
+            emptied: None,
+            unrun: None,
+            errand: None,
+        }
+    }
 }
 
 #[cfg(test)]

@@ -9,8 +9,7 @@
 //!
 //! A long command reserves its keys ([`storage::Reservation`]), so clients that use other keys of its slots go on as well.
 //!
-//! A hop costs more than a short script. A script that took less than a millisecond each time of late therefore runs in
-//! line.
+//! Scripts begin on their worker ([`super::scripts`]). They come here when that cannot take them.
 //!
 //! Invariant: what holds for commands of a worker holds here: the role is looked at under the global lock, the lease after
 //! the command, and a reply waits for what its unit waits for.
@@ -48,15 +47,6 @@ use std::time::Duration;
 use storage::GateReader;
 use tokio::sync::Notify;
 
-/// A script that takes longer makes others wait.
-const SHORT_US: u64 = 1000;
-/// Scripts whose times are remembered, by worker. Two that fall together forget each other's.
-const SCRIPTS_MAX: usize = 256;
-/// Short runs after which an unknown script counts as short; twice as many after each time that this was wrong.
-const RUNS_NEEDED: u16 = 2;
-const RUNS_NEEDED_MAX: u16 = 4096;
-/// Short runs after which a script's first slow run is forgotten. That was timed by the wall clock, and may have been interrupted.
-const RUNS_FORGIVING: u16 = 512;
 /// Between two attempts when all long commands wait for slots or for the gate.
 const PAUSE: Duration = Duration::from_millis(1);
 /// Arguments of a command that runs in line: some hundred microseconds for those that cost most.
@@ -76,17 +66,6 @@ pub struct LongCommand {
     pub is_postponed: bool,
 }
 
-/// How long a script takes.
-#[derive(Clone, Copy, Default)]
-struct Known {
-    script: u64,
-    /// Short runs in a row, as far as they are counted.
-    short: u16,
-    needed: u16,
-    /// It changes things and has a loop: should that have no end, it could not be taken from its worker. Or it has waited for the disk.
-    stays_aside: bool,
-}
-
 /// Long commands that wait for the side thread. Its worker takes back those that would wait for a slow script.
 #[derive(Default)]
 struct Orders {
@@ -98,7 +77,7 @@ struct Orders {
 
 /// Where a long command runs.
 pub enum Choice {
-    /// On its worker; with what its time is judged by, if it is a script that is known.
+    /// On its worker. The number is never there.
     InLine(Option<u64>),
     /// On the side thread.
     Aside,
@@ -110,7 +89,6 @@ pub struct LongCommands {
     side: Option<Arc<Orders>>,
     /// Sent and not come back.
     underway: usize,
-    known: Vec<Known>,
     refused_at: Option<Mono>,
 }
 
@@ -121,14 +99,6 @@ impl Drop for LongCommands {
             side.bell.notify_one();
         }
     }
-}
-
-/// What a script is known by: its text, digest or name, under a seeded hash.
-fn script_of<E: Env>(shared: &Shared<E>, spec: &Spec, args: Args) -> u64 {
-    let name = args.get(1).copied().unwrap_or_default();
-    // A function of the same name may be another once libraries have changed.
-    let kind = (shared.engine.scripts.libraries.changes() << 16) + spec.id as u64 + 1;
-    shared.engine.keyspace.hash(name) ^ kind.wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
 impl LongCommands {
@@ -175,46 +145,14 @@ impl LongCommands {
         if spec.full_name == "acl|list" && shared.users.are_few() {
             return Choice::InLine(None);
         }
-        if !spec.has(flag::SCRIPT) || args.len() > ARGS_MAX {
-            return Choice::Aside;
-        }
-        let script = script_of(shared, spec, args);
-        let is_short = self.known.get(place(script)).is_some_and(|k| k.script == script && k.is_short());
-        if is_short { Choice::InLine(Some(script)) } else { Choice::Aside }
+        Choice::Aside
     }
 
-    /// The clock by which a script is timed on its worker. One that has seemed slow may only have been interrupted, so it gets the
-    /// thread's processor time, which costs a system call.
-    pub fn clock_us<E: Env>(&self, shared: &Shared<E>, script: u64) -> u64 {
-        match self.known.get(place(script)).is_some_and(|known| known.needed > RUNS_NEEDED) {
-            _ if shared.state.are_scripts_short.load(Ordering::Relaxed) => 0,
-            true => shared.env.busy_us(),
-            false => shared.env.now().mono.0,
-        }
+    // For programs that use this crate as a library. Where a script runs does not depend on its earlier runs.
+    pub fn clock_us<E: Env>(&self, shared: &Shared<E>, _script: u64) -> u64 {
+        shared.env.now().mono.0
     }
-
-    /// Learns from a run of a script.
-    pub fn judge(&mut self, script: u64, us: u64, last: LastRun) {
-        if self.known.is_empty() {
-            self.known.resize(SCRIPTS_MAX, Known::default());
-        }
-        let known = &mut self.known[place(script)];
-        if known.script != script || known.needed == 0 {
-            *known = Known { script, short: 0, needed: RUNS_NEEDED, stays_aside: false };
-        }
-        known.stays_aside |= last.has_acted && last.may_loop || last.has_waited;
-        if us < SHORT_US {
-            known.short = known.short.saturating_add(1);
-            if known.needed == 2 * RUNS_NEEDED && known.short >= RUNS_FORGIVING {
-                known.needed = RUNS_NEEDED;
-            }
-            return;
-        }
-        if known.short >= known.needed {
-            known.needed = (known.needed * 2).min(RUNS_NEEDED_MAX);
-        }
-        known.short = 0;
-    }
+    pub fn judge(&mut self, _script: u64, _us: u64, _last: LastRun) {}
 
     /// Starts the side thread unless it runs. False: the system refuses it.
     fn has_side<E: Env>(&mut self, worker: &Worker<E>) -> bool {
@@ -260,16 +198,6 @@ impl LongCommands {
         self.underway -= taken.len();
         taken
     }
-}
-
-impl Known {
-    fn is_short(&self) -> bool {
-        self.short >= self.needed && !self.stays_aside
-    }
-}
-
-fn place(script: u64) -> usize {
-    script as usize % SCRIPTS_MAX
 }
 
 /// What to do when a command holds the global lock for long: say so if it is a slow script, else come
@@ -436,23 +364,7 @@ impl<E: Env> Side<E> {
     fn attempt_as(&mut self, long_command: &LongCommand, session: Session) -> Done {
         let shared = self.shared.clone();
         let args: SmallVec<[&[u8]; 8]> = long_command.spans.iter().map(|s| s.of(&long_command.raw)).collect();
-        let mut done = Done {
-            client: long_command.client.id,
-            spec: long_command.spec,
-            script: script_of(&shared, long_command.spec, &args),
-            us: 0,
-            last: LastRun::default(),
-            reply: Reply::default(),
-            session,
-            is_data: false,
-            term: 0,
-            is_void: false,
-            is_last: false,
-            has_ended: false,
-            emptied: None,
-            unrun: None,
-            errand: None,
-        };
+        let mut done = Done::new(long_command.client.id, session);
         if long_command.client.is_gone.load(Ordering::Relaxed) {
             return Done { is_void: true, has_ended: true, ..done };
         }
@@ -461,14 +373,9 @@ impl<E: Env> Side<E> {
             crate::acl::change::renew_running(&shared, &mut done.session);
         }
         self.local.effects.is_abandoned = is_abandoned(&shared, long_command);
-        let begun_us = shared.env.busy_us();
         done.has_ended =
             BatchState::with(&shared, |batch_state| self.run_in(batch_state, long_command, &args, &mut done));
-        if !shared.state.are_scripts_short.load(Ordering::Relaxed) {
-            done.us = shared.env.busy_us().saturating_sub(begun_us);
-        }
         self.local.effects.is_abandoned = None;
-        done.last = self.local.scripts.last;
         done
     }
 
@@ -548,7 +455,7 @@ impl<E: Env> Side<E> {
             }
             Outcome::Busy(_) | Outcome::NeedsGate | Outcome::Elsewhere | Outcome::Cold => return false,
             Outcome::Later if host.errand.is_some() => {
-                (done.errand, done.script) = (host.errand.take(), 0);
+                done.errand = host.errand.take();
                 return true;
             }
             // No answer could reach the client from here, and the command may have had its effect.
@@ -638,33 +545,20 @@ impl<E: Env> Worker<E> {
                 continue;
             }
             self.long_commands.borrow_mut().underway += 1;
-            let done = Done {
-                client: long_command.client.id,
-                spec: long_command.spec,
-                script: 0,
-                us: 0,
-                last: LastRun::default(),
-                reply: out,
-                session: long_command.session,
-                is_data: false,
-                term: batch_state.term,
-                is_void: false,
-                is_last: false,
-                has_ended: true,
-                emptied: None,
-                unrun: None,
-                errand: None,
-            };
+            let done = Done::new(long_command.client.id, long_command.session);
+            let done = Done { reply: out, term: batch_state.term, has_ended: true, ..done };
             self.finish_long_command(done);
         }
     }
 
     /// A long command came back.
-    pub(crate) fn finish_long_command(&self, mut done: Done) {
+    pub(crate) fn finish_long_command(&self, done: Done) {
         self.long_commands.borrow_mut().underway -= 1;
-        if done.spec.has(flag::SCRIPT) && !done.is_void && done.unrun.is_none() && done.script != 0 {
-            self.long_commands.borrow_mut().judge(done.script, done.us, done.last);
-        }
+        self.answer_long_command(done);
+    }
+
+    /// For a command that has run on any other thread.
+    pub(super) fn answer_long_command(&self, mut done: Done) {
         let Some(connection) = self.connection(done.client) else {
             // It may have entered its client anywhere after that had left.
             engine::execute::transaction::unwatch(&mut done.session, &self.shared.engine);
@@ -725,73 +619,5 @@ impl<E: Env> Worker<E> {
         self.hold(connection, until, released, false);
         self.check_output(connection, &self.shared.settings(), now);
         self.go_on(connection);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn is_short(long_commands: &LongCommands, script: u64) -> bool {
-        let known = long_commands.known[place(script)];
-        known.script == script && known.is_short()
-    }
-
-    #[test]
-    fn a_script_is_short_after_some_short_runs() {
-        let mut long_commands = LongCommands::default();
-        long_commands.judge(7, 10, LastRun::default());
-        assert!(!is_short(&long_commands, 7));
-        long_commands.judge(7, 10, LastRun::default());
-        assert!(is_short(&long_commands, 7));
-    }
-
-    #[test]
-    fn a_script_that_was_wrongly_taken_for_short_has_to_prove_more() {
-        let mut long_commands = LongCommands::default();
-        (0..2).for_each(|_| long_commands.judge(7, 10, LastRun::default()));
-        long_commands.judge(7, SHORT_US, LastRun::default());
-        let runs = (1..).find(|_| {
-            long_commands.judge(7, 10, LastRun::default());
-            is_short(&long_commands, 7)
-        });
-        assert_eq!(runs, Some(4));
-        for _ in 0..20 {
-            (0..RUNS_NEEDED_MAX).for_each(|_| long_commands.judge(7, 10, LastRun::default()));
-            assert!(is_short(&long_commands, 7));
-            long_commands.judge(7, SHORT_US, LastRun::default());
-        }
-    }
-
-    #[test]
-    fn one_slow_run_is_forgotten_and_two_are_not() {
-        let needed_after = |slow_runs: usize| {
-            let mut long_commands = LongCommands::default();
-            for _ in 0..slow_runs {
-                (0..10).for_each(|_| long_commands.judge(7, 10, LastRun::default()));
-                long_commands.judge(7, SHORT_US, LastRun::default());
-            }
-            (0..RUNS_FORGIVING).for_each(|_| long_commands.judge(7, 10, LastRun::default()));
-            long_commands.known[place(7)].needed
-        };
-        assert_eq!([1, 2].map(needed_after), [RUNS_NEEDED, 4 * RUNS_NEEDED]);
-    }
-
-    #[test]
-    fn a_script_that_changes_things_in_a_loop_stays_aside() {
-        let mut long_commands = LongCommands::default();
-        (0..100).for_each(|_| {
-            long_commands.judge(7, 10, LastRun { has_acted: true, may_loop: true, has_waited: false })
-        });
-        assert!(!is_short(&long_commands, 7));
-    }
-
-    #[test]
-    fn scripts_that_share_a_place_do_not_share_what_is_known() {
-        let mut long_commands = LongCommands::default();
-        let other = 7 + SCRIPTS_MAX as u64;
-        (0..2).for_each(|_| long_commands.judge(7, 10, LastRun::default()));
-        long_commands.judge(other, 10, LastRun::default());
-        assert!(!is_short(&long_commands, 7) && !is_short(&long_commands, other));
     }
 }

@@ -26,6 +26,7 @@ mod reply;
 mod routed;
 mod run;
 mod sampler;
+mod scripts;
 pub mod shard_channels;
 mod staging;
 pub(crate) mod wait;
@@ -134,6 +135,7 @@ pub struct Worker<E: Env> {
     last_round: Cell<(proto::Mono, (u64, u64))>,
     stats: Arc<CachePadded<Stats>>,
     pub(crate) long_commands: RefCell<LongCommands>,
+    scripts: scripts::Scripts<E>,
     /// Jobs whose commands are about to run again, by client.
     jobs: RefCell<BTreeMap<u64, graph_jobs::Detached>>,
     pub(crate) router: Router<E>,
@@ -202,6 +204,7 @@ impl<E: Env> Worker<E> {
             last_round: Cell::new((shared.started.mono, (0, 0))),
             stats: shared.stats[index].clone(),
             long_commands: RefCell::default(),
+            scripts: scripts::Scripts::default(),
             jobs: RefCell::default(),
             router: Router::default(),
             inbox,

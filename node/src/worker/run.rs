@@ -239,7 +239,7 @@ impl<E: Env> Worker<E> {
         }
         let mut session = connection.session.borrow_mut();
         let (written, is_hop) = (session.written, session.face == Face::Hop);
-        let looked_up = || self.stats().hits.get() + self.stats().misses.get();
+        let looked_up = || self.stats().hits.get() + self.stats().misses.get() + self.scripts.with_keys.get();
         let looked_up_before = looked_up();
         let mut result = self.run_items(core, inside, batch, group, batch_state, &mut session, ahead);
         let is_touched = looked_up() != looked_up_before || session.written != written;
@@ -576,7 +576,7 @@ impl<E: Env> Worker<E> {
                 out,
             )
         };
-        let mut timed = None;
+        let mut of_script = None;
         let settings = &batch_state.settings.engine;
         let is_for_home =
             resolved.as_ref().is_ok_and(|spec| home::is_for_home(engine, settings, session, spec, args));
@@ -606,24 +606,24 @@ impl<E: Env> Worker<E> {
                 return outcome;
             }
             let choice = self.long_commands.borrow().choose(&self.shared, spec, args, session);
-            let Choice::InLine(script) = choice else { return send_on(*spec, session, out) };
-            timed = script.map(|script| (script, self.long_commands.borrow().clock_us(&self.shared, script)));
+            if let Choice::Aside = choice {
+                if !spec.has(flag::SCRIPT) || LongCommands::is_large(spec, args, item.raw.len, session) {
+                    return send_on(*spec, session, out);
+                }
+                of_script = Some(self.run_script(context, session, connection, spec, (batch, item), out));
+            }
         }
         let may_move = std::mem::replace(&mut context.may_move, may_leave);
         context.first_key = batch.keys(item).first().copied();
-        let outcome = match resolved {
-            Ok(spec) if spec.has(flag::DETACHES) => {
+        let outcome = match (of_script, &resolved) {
+            (Some(outcome), _) => outcome,
+            (None, Ok(spec)) if spec.has(flag::DETACHES) => {
                 self.run_detaching(context, session, connection, (spec, args), (batch, item), out)
             }
             _ => execute(context, session, &resolved, args, Some(batch.raw(item)), out),
         };
         context.may_move = may_move;
         context.first_key = None;
-        if let Some((script, begun)) = timed {
-            let us = self.long_commands.borrow().clock_us(&self.shared, script).saturating_sub(begun);
-            let last = context.local.scripts.last;
-            self.long_commands.borrow_mut().judge(script, us, last);
-        }
         match outcome {
             Outcome::Elsewhere => {
                 let spec = resolved.as_ref().expect("a script's command was found");

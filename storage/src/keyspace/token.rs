@@ -17,6 +17,8 @@ pub struct Token {
 #[derive(Default)]
 struct State {
     is_held: bool,
+    /// Somebody has waited in vain for this holder.
+    is_slow: bool,
     bars: usize,
     waiting: usize,
 }
@@ -27,13 +29,23 @@ pub struct TokenHeld<'a>(&'a Token);
 impl Token {
     /// Takes it. `None`: it is barred, or another holds it for longer than a millisecond.
     pub fn take_soon(&self) -> Option<TokenHeld<'_>> {
-        const PATIENCE: Duration = Duration::from_millis(1);
-        let mut state = self.state();
+        self.take_within(self.state(), Duration::from_millis(1))
+    }
+
+    /// As [`Token::take_soon`], for a worker. It waits as long as a short script may take, and only once for each holder.
+    #[doc(hidden)]
+    pub fn take_briefly(&self) -> Option<TokenHeld<'_>> {
+        let state = self.state();
+        if state.is_slow { None } else { self.take_within(state, Duration::from_micros(250)) }
+    }
+
+    fn take_within(&self, mut state: MutexGuard<'_, State>, patience: Duration) -> Option<TokenHeld<'_>> {
         if state.is_held {
             state.waiting += 1;
-            let waited = self.returned.wait_timeout_while(state, PATIENCE, |state| state.is_held);
+            let waited = self.returned.wait_timeout_while(state, patience, |state| state.is_held);
             state = waited.unwrap_or_else(PoisonError::into_inner).0;
             state.waiting -= 1;
+            state.is_slow = state.is_held;
         }
         if state.is_held || state.bars > 0 {
             return None;
@@ -64,7 +76,7 @@ impl Token {
 impl Drop for TokenHeld<'_> {
     fn drop(&mut self) {
         let mut state = self.0.state();
-        state.is_held = false;
+        (state.is_held, state.is_slow) = (false, false);
         let is_awaited = state.waiting > 0;
         drop(state);
         if is_awaited {
@@ -82,7 +94,9 @@ mod tests {
         let token = Token::default();
         let held = token.take_soon().unwrap();
         assert!(token.take_soon().is_none() && !token.bar() && !token.is_barred());
+        assert!(token.take_briefly().is_none());
         drop(held);
+        assert!(token.take_briefly().is_some());
         assert!(token.bar() && token.bar());
         token.unbar();
         assert!(token.is_barred() && token.take_soon().is_none());

@@ -131,6 +131,17 @@ impl Guests {
         self.wanted.len()
     }
 
+    /// Wants the values for which a command with `other` guests has given up. Those that are here go into memory, where that command finds
+    /// them. False: none is left to be read.
+    #[doc(hidden)]
+    pub fn want_for(&mut self, other: &mut Guests, keyspace: &Keyspace) -> bool {
+        let (here, lacking): (Vec<_>, _) =
+            other.take_wanted().into_iter().partition(|wanted| self.here.contains_key(&wanted.place()));
+        here.iter().for_each(|wanted| self.settle(keyspace, wanted.place()));
+        self.wanted = lacking;
+        self.lacks_any()
+    }
+
     /// Takes in a value that was read for so many `holders`. `None`: it cannot be read.
     pub fn arrive(&mut self, wanted: &Wanted, value: Option<Fetched>, holders: u32) {
         if holders > 0 {

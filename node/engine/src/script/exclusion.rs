@@ -46,6 +46,11 @@ pub(super) fn take<'g>(
         && !script.needs_gate
         && !context.status.is_replica
         && !session.is_primary_link;
+    let keyspace = &context.engine.keyspace;
+    if is_for_token && context.local.scripts.aside.is_some() {
+        let token = keyspace.token().take_briefly();
+        return Ok(token.map_or(Taken::Not(Outcome::Elsewhere), |token| Taken::Runs(Some(token))));
+    }
     // A worker neither waits for a slot, nor runs a loop that it could not give up.
     if context.may_move && (is_for_token || script.may_loop) {
         return Ok(Taken::Not(Outcome::Elsewhere));
@@ -54,7 +59,6 @@ pub(super) fn take<'g>(
     if !is_for_token || !context.local.reserves_keys {
         return Ok(Taken::Not(Outcome::NeedsGate));
     }
-    let keyspace = &context.engine.keyspace;
     // Who closes the gate waits for one such script, and not for all that stand in line.
     match keyspace.token().take_soon().filter(|_| !keyspace.gate().is_closed()) {
         Some(token) => Ok(Taken::Runs(Some(token))),

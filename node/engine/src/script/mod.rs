@@ -14,10 +14,10 @@
 //! |---|---|---|
 //! | uses declared keys only | beside all others | it has not begun |
 //! | writes nothing | beside all others | it begins again, from then on under the exclusive global lock |
-//! | may write, and use any key | with the token ([`storage::Token`]), on a side thread | it waits; before its first write it begins again |
+//! | may write, and use any key | with the token ([`storage::Token`]) | it waits; before its first write it begins again |
 //! | may write, and call any command | under the exclusive global lock | no other command runs |
 //!
-//! Where no thread can wait (on a replica, in a transaction, without side threads) the exclusive global lock stands in for the
+//! A worker never waits: its script goes on on another thread ([`aside`]). Where no thread can wait (on a replica, in a transaction, without side threads) the exclusive global lock stands in for the
 //! token. Commands for the whole database that stand in a script's text between quotes take that lock from the start.
 //!
 //! # Why there is no deadlock
@@ -36,8 +36,11 @@
 //! Invariant: a script that has written is refused no lock.
 
 mod api;
+#[doc(hidden)]
+pub mod aside;
 mod bit;
 pub mod cache;
+mod calls;
 mod cjson;
 mod cmsgpack;
 pub mod control;
@@ -120,6 +123,9 @@ pub struct LocalScripts {
     pub last: LastRun,
     /// Debugs the scripts of this thread, which runs no others.
     pub debugger: Option<Rc<debug::Debugger>>,
+    /// Takes the scripts off this thread that must wait, or have become long.
+    #[doc(hidden)]
+    pub aside: Option<Rc<aside::Aside>>,
 }
 
 /// What may be said of a run of a script.
@@ -154,6 +160,7 @@ impl LocalScripts {
             user: None,
             last: LastRun::default(),
             debugger: None,
+            aside: None,
         }
     }
 

@@ -1,45 +1,36 @@
-//! One run of a script or function: what it is, whether it may run, its commands, its end. The checks and their texts
+//! One run of a script or function: what it is, whether it may run, and its end. The checks and their texts
 //! follow Redis 7.0's `script.c`.
 
 pub(crate) use super::exclusion::may_meet_paused;
 pub use crate::spec::ScriptCommand;
 
+use super::LastRun;
+use super::aside::Commands;
 use super::cache::{Script, ScriptFlags, parse_sha, sha_of};
-use super::control::{End, Running};
+use super::calls::{Run, Slots, Terms};
+use super::control::Running;
 use super::convert::{self, ScriptError};
-use super::debug::Debugger;
 use super::exclusion::{self, Taken};
-use super::interpreter::{Compiled, Finish, Interpreter, Invocation, Kind};
+use super::interpreter::{Compiled, Finish, Invocation, Kind};
 use super::known::{Known, Source};
-use super::native::Served;
-use super::reach::{self, Bounds, Plan};
-use super::{LastRun, native};
-use crate::acl::Context;
-use crate::error::KEYS_IN_USE;
-use crate::execute::admission::{self, Route};
-use crate::execute::command_context::Waiting;
+use super::reach::{Bounds, Plan};
+use crate::execute::admission;
 use crate::execute::exec_context::Ran;
-use crate::execute::locks::{Locks, Places};
+use crate::execute::locks::Locks;
 use crate::execute::outcome::Again;
-use crate::execute::session::Face;
-use crate::execute::{self, Outcome, away};
+use crate::execute::{self, Outcome};
 use crate::keys::{Keys, SizeLimit, evict};
+use crate::spec::flag;
 use crate::spec::table::Spec;
-use crate::spec::{Handler, flag};
 use crate::{Args, Engine, Error, ExecContext, Session};
 use mlua::Value;
-use proto::Slot;
 use proto::resp::Reply;
-use smallvec::SmallVec;
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use storage::TokenHeld;
-
-/// Looks for the slot's holder to go, before the script is given up. A slot is held for microseconds.
-const LOCK_SPINS_MAX: usize = 2000;
 
 pub(crate) const NO_SCRIPT: Error = Error::text("NOSCRIPT No matching script. Please use EVAL.");
 
@@ -313,9 +304,8 @@ pub(crate) fn execute(
         return Ok(Outcome::Cold);
     }
     let start = out.len();
-    let terms = Terms { is_oom, token: token.as_ref(), may_begin_again: true };
-    let (slots, again) = invoke(context, session, spec, &mut keys, &prepared, args, terms, slots, out);
-    execute::conclude(context, session, &mut keys, &slots);
+    let terms = Terms { is_oom, token, is_queued: false };
+    let again = invoke(context, session, spec, &mut keys, &prepared, args, terms, slots, out);
     let Some(again) = again else { return Ok(Outcome::Done) };
     out.truncate(start);
     if let Again::Held(slot) = again { execute::held(context, slot) } else { Ok(again.into()) }
@@ -339,8 +329,8 @@ pub(crate) fn execute_queued<'g>(
     let prepared = prepared.map_err(|error| fail(context, spec, args, keys.db, &error, out));
     if let Ok((prepared, is_oom)) = prepared {
         let slots = spec.slots(args).unwrap_or_default();
-        let terms = Terms { is_oom, token: None, may_begin_again: false };
-        let (_, again) = invoke(context, session, spec, keys, &prepared, args, terms, slots, out);
+        let terms = Terms { is_oom, token: None, is_queued: true };
+        let again = invoke(context, session, spec, keys, &prepared, args, terms, slots, out);
         assert_eq!(again, None, "a script in a transaction runs once");
     }
 }
@@ -374,18 +364,7 @@ fn show_to_monitors(context: &mut ExecContext, spec: &'static Spec, args: Args, 
     }
 }
 
-type Slots = SmallVec<[Slot; 4]>;
-
-/// What a run may count on.
-#[derive(Clone, Copy)]
-struct Terms<'a> {
-    is_oom: bool,
-    token: Option<&'a TokenHeld<'a>>,
-    /// As long as it has not acted.
-    may_begin_again: bool,
-}
-
-/// Runs the function; gives the slots whose keys it used, and whether it has to run again.
+/// Runs the function, and concludes its writes unless it is part of a transaction. Says whether it has to run again.
 fn invoke<'g>(
     context: &mut ExecContext<'g>,
     session: &mut Session,
@@ -393,10 +372,10 @@ fn invoke<'g>(
     keys: &mut Keys<'g>,
     prepared: &Prepared,
     args: Args,
-    terms: Terms<'_>,
+    terms: Terms<'g>,
     slots: Slots,
     out: &mut Reply,
-) -> (Slots, Option<Again>) {
+) -> Option<Again> {
     let engine = context.engine;
     let started = context.local.ticked;
     context.first_key = None;
@@ -421,16 +400,26 @@ fn invoke<'g>(
     let flushes = || if is_eval { engine.scripts.cache.flushes() } else { 0 };
     vm.watch().json.begin(json, flushes);
     let db = keys.db;
-    keys.size_limit = SizeLimit::NONE;
+    let aside = context.local.scripts.aside.clone();
+    keys.size_limit = SizeLimit::at_scale(aside.is_some(), engine.keyspace.scale());
     // The script gets the replies, and no node that joins a search.
     keys.is_hop = false;
     // It looks ahead itself, command by command.
     let gives_up = keys.set_gives_up(false);
     keys.effects.guests.has_waited = false;
+    let invocation = Invocation {
+        function: prepared.function,
+        keys: &args[prepared.keys.clone()],
+        argv: &args[prepared.keys.end..],
+        running: &running,
+        may_move: context.may_move && !terms.is_queued && aside.is_none(),
+    };
+    let (start, ticks, out) = (out.len(), context.ticks, RefCell::new(out));
     let mut run = Run {
         session: session.for_script_with(context.local.scripts.user.take()),
         vm: &vm,
-        prepared,
+        known: &prepared.known,
+        is_ro: prepared.is_ro,
         running: &running,
         terms,
         slots,
@@ -439,73 +428,72 @@ fn invoke<'g>(
         has_acted: false,
         local_keys: BTreeSet::new(),
         gives_up,
+        is_on_worker: aside.is_some(),
         debugger,
         context,
         keys,
     };
-    let start = out.len();
-    let invocation = Invocation {
-        function: prepared.function,
-        keys: &args[prepared.keys.clone()],
-        argv: &args[prepared.keys.end..],
-        running: &running,
-        may_move: run.context.may_move && terms.may_begin_again,
-    };
-    let finish = vm.run(
-        &invocation,
-        &mut |what, args, out| {
-            let served = run.serve(what, args, out);
-            running.note_slots(run.keys.locks.len());
-            served
-        },
-        out,
-    );
-    engine.scripts.control.end_in(lane, &running);
-    vm.watch().json.end(json, flushes);
-    run.context.is_script = false;
-    let (mut again, slots) = (run.again, run.slots);
-    run.context.local.scripts.user = run.session.into_user();
-    run.keys.set_gives_up(gives_up);
-    let last = LastRun {
-        has_acted: run.has_acted,
-        may_loop: prepared.known.source.may_loop(),
-        has_waited: std::mem::take(&mut run.keys.effects.guests.has_waited),
-    };
-    if matches!(finish, Finish::Moved) {
-        again = Some(Again::Elsewhere);
-    }
-    keys.db = db;
-    context.local.scripts.last = last;
-    if again.is_none() {
-        context.local.lap(context.ticks);
-        let ticks = context.local.ticked.wrapping_sub(started);
-        let error = match finish {
-            finish if memory.is_lowered() && finish.is_out_of_memory() => {
-                memory.count_refusal();
-                out.truncate(start);
-                out.error(storage::meter::SHARE_IS_FULL);
-                Some("OOM".into())
-            }
-            finish => answer(finish, &prepared.known.name, running.is_stopped(), out, start),
+    // A script that has moved lets go of all that it holds without its worker, which may be waiting for that.
+    let mut end = |run: Run<'_, 'g>, finish: Finish| {
+        let Run { context, keys, terms, slots, .. } = run;
+        engine.scripts.control.end_in(lane, &running);
+        vm.watch().json.end(json, flushes);
+        context.is_script = false;
+        context.local.scripts.user = run.session.into_user();
+        context.local.scripts.last = LastRun {
+            has_acted: run.has_acted,
+            may_loop: prepared.known.source.may_loop(),
+            has_waited: std::mem::take(&mut keys.effects.guests.has_waited),
         };
-        if ticks >= context.report_ticks {
-            execute::tell(context, spec, args, ticks, db, false);
-        }
-        let stats = keys.stats.ran(spec.id, ticks);
-        if let Some(code) = error {
-            stats.failed.add(1);
-            if !code.is_empty() {
-                keys.stats.count_error(code);
+        keys.set_gives_up(gives_up);
+        keys.db = db;
+        let again = if matches!(finish, Finish::Moved) { Some(Again::Elsewhere) } else { run.again };
+        if again.is_none() {
+            context.local.lap(context.ticks);
+            let (ticks, out) = (context.local.ticked.wrapping_sub(started), &mut **out.borrow_mut());
+            let error = match finish {
+                finish if memory.is_lowered() && finish.is_out_of_memory() => {
+                    memory.count_refusal();
+                    out.truncate(start);
+                    out.error(storage::meter::SHARE_IS_FULL);
+                    Some("OOM".into())
+                }
+                finish => answer(finish, &prepared.known.name, running.is_stopped(), out, start),
+            };
+            if ticks >= context.report_ticks {
+                execute::tell(context, spec, args, ticks, db, false);
+            }
+            let stats = keys.stats.ran(spec.id, ticks);
+            if let Some(code) = error {
+                stats.failed.add(1);
+                if !code.is_empty() {
+                    keys.stats.count_error(code);
+                }
             }
         }
-    }
-    for (level, line) in vm.take_log() {
-        context.host.log(level, &line);
-    }
-    if memory.end(vm.lua()) {
+        for (level, line) in vm.take_log() {
+            context.host.log(level, &line);
+        }
+        if !terms.is_queued {
+            execute::conclude(context, session, keys, &slots);
+        }
+        drop(terms);
+        (again, memory.end(vm.lua()))
+    };
+    let (again, is_usable) = match aside {
+        Some(aside) => aside.run(ticks, |serve| vm.run(&invocation, serve, &mut out.borrow_mut()), run, end),
+        None => {
+            let mut serve = |what, args: Option<Args>, out: &mut Reply| {
+                run.serve(what, args, out).expect("it is not on a worker")
+            };
+            let finish = vm.run(&invocation, &mut serve, &mut out.borrow_mut());
+            end(run, finish)
+        }
+    };
+    if is_usable {
         context.local.scripts.put_back(prepared.kind, vm, &engine.scripts);
     }
-    (slots, again)
+    again
 }
 
 /// Writes what a script ended with, whose reply begins at `start`. Gives the code of an error; an empty one if it is counted already.
@@ -551,401 +539,3 @@ fn answer(finish: Finish, name: &str, is_stopped: bool, out: &mut Reply, start: 
         Finish::Broken(text) => plain(out, format!("ERR Error running script {name}, {text}")),
     }
 }
-
-/// Why a command of a script is not carried out.
-enum Refusal {
-    Error(Error),
-    /// The script ends here.
-    End(End),
-}
-
-impl From<Error> for Refusal {
-    fn from(error: Error) -> Refusal {
-        Refusal::Error(error)
-    }
-}
-
-fn refused<T>(text: &'static str) -> Result<T, Refusal> {
-    Err(Refusal::Error(Error::text(text)))
-}
-
-/// Tells what a command answered, an error twice as Redis does: as what a script gets, and as the reply.
-fn tell_reply(debugger: &Debugger, reply: &[u8]) {
-    if reply.first() == Some(&b'-') {
-        debugger.tell_error(reply.strip_suffix(b"\r\n").unwrap_or(reply));
-    }
-    debugger.tell_reply(reply);
-}
-
-/// A script as far as it has run.
-struct Run<'r, 'g> {
-    context: &'r mut ExecContext<'g>,
-    pub(crate) keys: &'r mut Keys<'g>,
-    pub(crate) session: Session,
-    vm: &'r Interpreter,
-    prepared: &'r Prepared,
-    running: &'r Arc<Running>,
-    terms: Terms<'r>,
-    /// The slots whose keys it declared or has used.
-    slots: Slots,
-    again: Option<Again>,
-    has_written: bool,
-    /// It has done what a second run would do again.
-    has_acted: bool,
-    /// Keys that it has used in a slot that moves key by key, with their databases. The other node cannot have them, even if the
-    /// script deletes them here.
-    local_keys: BTreeSet<(u16, Vec<u8>)>,
-    /// It runs again where it would have to wait for the disk, while it has not acted.
-    gives_up: bool,
-    debugger: Option<Rc<Debugger>>,
-}
-
-impl Run<'_, '_> {
-    /// Carries out what the script asks for: see [`native::Serve`].
-    fn serve(&mut self, what: i32, args: Option<Args>, out: &mut Reply) -> Served {
-        if what == native::CALL && self.vm.watch().has_ended() {
-            return Served::Ended;
-        }
-        let (text, served) = match args {
-            None => {
-                ("ERR Lua redis lib command arguments must be strings or integers".into(), Served::Uncounted)
-            }
-            Some([]) => {
-                ("ERR Please specify at least one argument for this redis lib call".into(), Served::Uncounted)
-            }
-            Some(args) if what == native::CHECK => match self.acl_check(args, out) {
-                Ok(()) => return Served::Uncounted,
-                Err(text) => (text.into(), Served::Uncounted),
-            },
-            Some(args) => match self.call_from_lua(args, out) {
-                Ok(()) => return Served::Counted,
-                Err(Refusal::Error(refusal)) => {
-                    self.keys.stats.count_error(refusal.code());
-                    (refusal.to_string(), Served::Counted)
-                }
-                Err(Refusal::End(end)) => {
-                    self.vm.watch().set_end(end);
-                    return Served::Ended;
-                }
-            },
-        };
-        self.debugger.iter().for_each(|debugger| debugger.tell_refusal(&text));
-        out.clear();
-        out.error(&text);
-        served
-    }
-
-    /// `redis.acl_check_cmd`: whether the script's user may run a command.
-    fn acl_check(&mut self, args: Args, out: &mut Reply) -> Result<(), &'static str> {
-        self.context.host.renew_user(&mut self.session);
-        let spec = self
-            .context
-            .engine
-            .table
-            .find(args)
-            .or(Err("ERR Invalid command passed to redis.acl_check_cmd()"))?;
-        out.set_resp3(true);
-        out.bool(self.session.check(spec, args).is_ok());
-        Ok(())
-    }
-
-    fn call_from_lua(&mut self, args: Args, out: &mut Reply) -> Result<(), Refusal> {
-        out.set_resp3(self.vm.state().is_resp3.get());
-        if let Some(debugger) = &self.debugger {
-            debugger.tell_command(args);
-            if let Some(now) = debugger.take_now() {
-                self.context.now = now;
-                self.keys.now_ms = now.wall.0;
-            }
-        }
-        self.call(args, out)?;
-        self.debugger.iter().for_each(|debugger| tell_reply(debugger, out.as_bytes()));
-        Ok(())
-    }
-
-    /// Carries out a command.
-    fn call(&mut self, args: Args, out: &mut Reply) -> Result<(), Refusal> {
-        let spec = match self.context.engine.table.resolve(args) {
-            Ok(spec) => spec,
-            Err(Error::Arity(_)) => {
-                return refused("ERR Wrong number of args calling Redis command from script");
-            }
-            Err(_) => return refused("ERR Unknown Redis command called from script"),
-        };
-        let result = self.admit(spec, args).and_then(|()| {
-            crate::regions::home::refuse_abroad(self.context, &self.session, spec, args)?;
-            let mut places = Places::of(&self.context.engine.keyspace, spec, args, &[]);
-            let slots = places.number();
-            let route = self.route(spec, &slots)?;
-            self.bring(spec, args)?;
-            self.lock(spec, args, &slots)?;
-            self.keys.db = self.session.db;
-            self.check_presence(spec, args, &slots, route)?;
-            self.look_for_values(spec, args)?;
-            self.begin_writing(spec)?;
-            self.keys.take_places(places);
-            Ok(())
-        });
-        if let Err(refusal) = result {
-            self.keys.stats.commands[spec.id].rejected.add(u64::from(matches!(refusal, Refusal::Error(_))));
-            return Err(refusal);
-        }
-        self.keys.note_rights(&self.session, spec, args);
-        match spec.command.run {
-            Handler::Keys(_) => {
-                if execute::run_one(self.context, spec, args, None, out, self.keys, Waiting::InScript)
-                    .is_some()
-                {
-                    // The node's first rule across slots is newer than this run, and another client holds its partner.
-                    out.error(KEYS_IN_USE);
-                }
-                if self.session.remembers_keys() && spec.has(flag::READONLY) {
-                    execute::remember_keys(self.context, self.keys, spec, args);
-                }
-                // They name the arguments by their addresses, which the next command's may have.
-                self.keys.set_places(Default::default());
-            }
-            Handler::Host | Handler::Engine(_) => {
-                let is_done = match spec.command.run {
-                    Handler::Host => {
-                        if self.context.exclusive.is_some() && reach::needs_gate(spec, || false) {
-                            // It may lock the slot that was used last.
-                            self.keys.locks.release();
-                        }
-                        let result = execute::run_host(self.context, &mut self.session, spec, args, out);
-                        if let (Outcome::Done, true) = result {
-                            self.keys.unit.push(self.keys.db, args);
-                        }
-                        matches!(result, (Outcome::Done, _))
-                    }
-                    _ => {
-                        execute::run_engine(self.context, spec, args, self.session.db, out);
-                        true
-                    }
-                };
-                if !is_done {
-                    return refused(NOT_ALLOWED);
-                }
-            }
-            Handler::Flow(_) | Handler::Script(_) | Handler::Container => return refused(NOT_ALLOWED),
-        }
-        Ok(())
-    }
-
-    /// DEBUG SET-DISABLE-DENY-SCRIPTS: what looks at the server or debugs it may run, and nothing that needs a connection
-    /// or answers later.
-    fn may_be_denied(&self, spec: &Spec) -> bool {
-        self.context.engine.scripts.denies_nothing.load(Ordering::Relaxed)
-            && spec.has(flag::ADMIN)
-            && !spec.has(flag::NO_MULTI | flag::PUBSUB | flag::BLOCKING | flag::WRITE)
-    }
-
-    fn admit(&mut self, spec: &Spec, args: Args) -> Result<(), Refusal> {
-        if spec.has(flag::NOSCRIPT) && !self.may_be_denied(spec) {
-            return refused(NOT_ALLOWED);
-        }
-        let (status, settings) = (&self.context.status, self.context.settings);
-        let is_stale = status.is_replica && !status.is_link_up && !settings.replica_serve_stale_data;
-        if is_stale && !spec.has(flag::STALE) {
-            return refused("ERR Can not execute the command on a stale replica");
-        }
-        if self.session.face != Face::Cluster
-            && away::is_of_all_keys(spec)
-            && !admission::is_one_server(self.context, &self.session)
-        {
-            let name = &spec.full_name;
-            let text = format!(
-                "ERR A script runs at one shard, so it cannot call '{name}', which is about all shards"
-            );
-            return Err(Error::Text(text.into()).into());
-        }
-        // Rights may have been taken since the script began.
-        self.context.host.renew_user(&mut self.session);
-        if let Err(denied) = self.session.check(spec, args) {
-            self.context.host.denied(&denied, Context::Script, spec, args, &self.session);
-            return Err(denied.error_in_script(self.session.denied_user(), spec).into());
-        }
-        let flags = self.prepared.known.flags;
-        let has = |set: u32| flags.has(set) && !flags.has(ScriptFlags::COMPAT);
-        if (self.prepared.is_ro || has(ScriptFlags::NO_WRITES)) && spec.has(flag::WRITE | flag::MAY_REPLICATE)
-        {
-            return refused("ERR Write commands are not allowed from read-only scripts.");
-        }
-        // Once it has written, a script is not stopped by what its surroundings have become.
-        if self.has_written || self.session.is_primary_link {
-            return Ok(());
-        }
-        if spec.has(flag::WRITE) {
-            if status.is_replica && settings.replica_read_only {
-                return Err(Error::ReadOnlyReplica.into());
-            }
-            admission::may_write(self.context, spec)?;
-        }
-        if self.terms.is_oom && spec.has(flag::DENYOOM) && !has(ScriptFlags::ALLOW_OOM) {
-            return Err(Error::Oom.into());
-        }
-        Ok(())
-    }
-
-    /// In a cluster: whether the keys are here, and in the slot of the script's other keys.
-    fn route(&self, spec: &Spec, slots: &[Slot]) -> Result<Route, Refusal> {
-        if self.context.cluster.is_none() || self.session.is_primary_link || slots.is_empty() {
-            return Ok(Route::Here);
-        }
-        let route = admission::route(self.context, &self.session, slots, spec.command.flags);
-        let route = match route {
-            Ok(route) => route,
-            Err(error) => {
-                let text = error.to_string();
-                return refused(if text.contains("only accepts read") {
-                    "ERR Script attempted to execute a write command while the cluster is down and readonly"
-                } else if error == Error::CLUSTER_DOWN {
-                    "ERR Script attempted to execute a command while the cluster is down"
-                } else {
-                    NOT_LOCAL
-                });
-            }
-        };
-        // Slots move one by one: what one script writes stays in those that it has declared, which is one for most clients.
-        if !self.slots.is_empty()
-            && !admission::is_one_server(self.context, &self.session)
-            && !slots.iter().all(|slot| self.slots.contains(slot))
-        {
-            let flags = self.prepared.known.flags;
-            return match flags.has(ScriptFlags::COMPAT | ScriptFlags::ALLOW_CROSS_SLOT) {
-                true => refused(NOT_LOCAL),
-                false => refused("ERR Script attempted to access keys that do not hash to the same slot"),
-            };
-        }
-        Ok(route)
-    }
-
-    fn check_presence(
-        &mut self,
-        spec: &Spec,
-        args: Args,
-        slots: &[Slot],
-        route: Route,
-    ) -> Result<(), Refusal> {
-        let slot = match *slots {
-            [slot] if route != Route::Here => slot,
-            _ => return Ok(()),
-        };
-        admission::check_database(self.context, spec.command.flags).or_else(|_| refused(NOT_LOCAL))?;
-        let places = spec.key_positions(args).unwrap_or_default();
-        let keys: Vec<_> = places.iter().map(|place| (self.session.db, args[*place].to_vec())).collect();
-        if !keys.iter().all(|key| self.local_keys.contains(key) || self.keys.peek(&key.1).is_some()) {
-            admission::check_presence(self.context, &self.session, route, self.keys, spec, args, slot)
-                .or_else(|_| refused(NOT_LOCAL))?;
-        }
-        let is_new = |key: &&_| !self.local_keys.contains(*key);
-        if keys.iter().filter(is_new).any(|key| self.keys.lacks_partner(&key.1, flag::SCRIPT)) {
-            return refused(NOT_LOCAL);
-        }
-        self.local_keys.extend(keys);
-        Ok(())
-    }
-
-    /// Copies the keys of a command, if the script is debugged on copies.
-    fn bring(&mut self, spec: &Spec, args: Args) -> Result<(), Refusal> {
-        let Some(debugger) = &self.debugger else { return Ok(()) };
-        self.keys.db = self.session.db;
-        match debugger.bring(self.keys, spec, args)? {
-            true => Ok(()),
-            false => Err(Refusal::End(End::Killed)),
-        }
-    }
-
-    /// Locks what the script has not declared.
-    fn lock(&mut self, spec: &Spec, args: Args, slots: &[Slot]) -> Result<(), Refusal> {
-        let is_exclusive = self.context.exclusive.is_some();
-        if !is_exclusive && reach::needs_gate(spec, || reach::has_pattern(args)) {
-            return self.give_up(Again::NeedsGate);
-        }
-        for slot in slots {
-            let Err(place) = self.slots.binary_search(slot) else { continue };
-            if !is_exclusive && !self.keys.locks.holds(*slot) {
-                self.lock_slot(*slot)?;
-            }
-            if execute::paused(self.keys, &self.session, &[*slot]).is_some() {
-                // For who cannot begin again it is the script's first slot, and about to be another node's.
-                return if self.may_begin_again() {
-                    self.give_up(Again::Paused(*slot))
-                } else {
-                    refused(NOT_LOCAL)
-                };
-            }
-            self.slots.insert(place, *slot);
-        }
-        Ok(())
-    }
-
-    fn lock_slot(&mut self, slot: Slot) -> Result<(), Refusal> {
-        let Some(token) = self.terms.token else {
-            for _ in 0..LOCK_SPINS_MAX {
-                if self.keys.locks.try_extend(&[slot]) {
-                    return Ok(());
-                }
-                std::hint::spin_loop();
-            }
-            return self.give_up(Again::NeedsGate);
-        };
-        while !self.keys.locks.extend_soon(slot, token) {
-            if self.running.is_killed() || self.running.is_stopped() {
-                return Err(Refusal::End(End::Killed));
-            }
-            if self.may_begin_again() {
-                return self.give_up(Again::Held(slot));
-            }
-        }
-        Ok(())
-    }
-
-    fn may_begin_again(&self) -> bool {
-        self.terms.may_begin_again && !self.has_acted
-    }
-
-    /// Gives up if values of this command's keys have to be read first. A script that has acted reads them under its locks.
-    fn look_for_values(&mut self, spec: &Spec, args: Args) -> Result<(), Refusal> {
-        if !self.gives_up || !self.may_begin_again() {
-            return Ok(());
-        }
-        self.keys.set_gives_up(true);
-        let is_lacking = self.keys.lacks_values(spec, args);
-        self.keys.set_gives_up(false);
-        if is_lacking { self.give_up(Again::Cold) } else { Ok(()) }
-    }
-
-    fn give_up<T>(&mut self, again: Again) -> Result<T, Refusal> {
-        if again == Again::NeedsGate {
-            self.prepared.known.source.needs_gate().store(true, Ordering::Relaxed);
-        }
-        if !self.may_begin_again() {
-            // A fault of `reach`. To end the node would lose more.
-            return refused(
-                "ERR Internal error: the script went beyond what was known of it. Please report this",
-            );
-        }
-        self.again = Some(again);
-        Err(Refusal::End(End::NeedsGate))
-    }
-
-    fn begin_writing(&mut self, spec: &Spec) -> Result<(), Refusal> {
-        if spec.has(flag::WRITE | flag::MAY_REPLICATE) && !self.has_acted {
-            self.has_acted = true;
-            self.vm.watch().set_may_move(false);
-        }
-        let is_on_copies = self.debugger.as_ref().is_some_and(|debugger| debugger.copies().is_some());
-        if spec.has(flag::WRITE) && !self.has_written && !is_on_copies {
-            if !self.running.begin_writing() {
-                return Err(Refusal::End(End::Killed));
-            }
-            self.has_written = true;
-            self.vm.watch().memory.stop_refusing();
-        }
-        Ok(())
-    }
-}
-
-const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
-const NOT_LOCAL: &str = "ERR Script attempted to access a non local key in a cluster node";

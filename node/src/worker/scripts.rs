@@ -1,0 +1,347 @@
+//! Scripts begin on their worker. One that must wait, or has become long, goes on on the worker's thread for scripts
+//! ([`engine::script::aside`]), and its client waits as for a long command.
+//!
+//! The worker has to go on meanwhile. So a script borrows nothing from it: it runs with a [`Runner`] on a stack of its own, which the
+//! worker leaves until the other thread is done. A worker has one runner. While that is away, scripts go to the side thread.
+//!
+//! Invariant: the other thread releases the script's slots and leaves the global lock. Nobody waits for the worker to take the runner back.
+
+use super::Worker;
+use super::batch::{Batch, Item};
+use super::connection::Connection;
+use super::host::{HostFns, NodeHost};
+use crate::client::inbox::Done;
+use crate::client::registry::Client;
+use crate::env::Env;
+use crate::observe::samples::Sample;
+use crate::shared::Shared;
+use crate::shared::batch_state::{BatchState, CachedState};
+use corosensei::stack::DefaultStack;
+use corosensei::{Coroutine, CoroutineResult, Yielder};
+use engine::script::aside::{Aside, OtherThread, STACK_BYTES};
+use engine::{ExecContext, Local, Outcome, Session, Spec, execute};
+use proto::Now;
+use proto::resp::{Reply, Span};
+use smallvec::SmallVec;
+use std::cell::{Cell, RefCell};
+use std::mem::ManuallyDrop;
+use std::pin::Pin;
+use std::ptr::NonNull;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use storage::GateReader;
+use tokio::sync::{mpsc, oneshot};
+
+/// How long a script holds up the other clients of its worker. Choice: as long as a command may ([`engine::keys::SizeLimit`]).
+const ON_WORKER_US: u64 = 250;
+/// Room for commands and for replies that is kept between scripts.
+const KEPT_BYTES: usize = 64 << 10;
+
+/// A worker's side of its scripts.
+pub(super) struct Scripts<E: Env> {
+    place: Cell<Place<E>>,
+    thread: RefCell<Option<mpsc::UnboundedSender<Order>>>,
+    /// How many have used keys on the worker. Its own statistics do not show that.
+    pub with_keys: Cell<u64>,
+}
+
+enum Place<E: Env> {
+    NotMade,
+    Here(Box<Runner<E>>, DefaultStack),
+    Away,
+}
+
+type Running<E> = Coroutine<(), Rest, Box<Runner<E>>>;
+
+/// All that a script runs with.
+struct Runner<E: Env> {
+    shared: Arc<Shared<E>>,
+    functions: HostFns<E>,
+    worker: usize,
+    local: Local,
+    cached: CachedState<E>,
+    exit: Rc<Exit>,
+    sample: RefCell<Sample>,
+    /// The command, and its arguments in it.
+    raw: Vec<u8>,
+    spans: Vec<Span>,
+    /// Its session is the client's while a script runs.
+    done: Done,
+    outcome: Outcome,
+}
+
+/// The way to the other thread.
+struct Exit {
+    gate: RefCell<GateReader>,
+    ticks_max: Cell<u64>,
+    /// Of the script that runs. `None`: there are no other threads, as in a simulation.
+    yielder: Cell<Option<NonNull<Yielder<(), Rest>>>>,
+}
+
+/// What is left of a script. It stands on the runner's stack.
+struct Rest(NonNull<dyn FnMut()>);
+// SAFETY: all that it reaches is either `Sync` or the runner's, and the worker does not touch the runner until it has run.
+unsafe impl Send for Rest {}
+
+type Order = (Rest, oneshot::Sender<()>);
+
+impl<E: Env> Default for Scripts<E> {
+    fn default() -> Self {
+        Scripts { place: Cell::new(Place::NotMade), thread: RefCell::default(), with_keys: Cell::new(0) }
+    }
+}
+
+impl Exit {
+    /// Goes under the global lock, until [`Exit::leave_gate`].
+    fn enter_gate(&self) -> bool {
+        self.gate.borrow_mut().enter().map(std::mem::forget).is_some()
+    }
+    fn leave_gate(&self) {
+        self.gate.borrow_mut().stand_before().leave();
+    }
+}
+
+impl OtherThread for Exit {
+    fn ticks_max(&self) -> u64 {
+        self.ticks_max.get()
+    }
+    fn run(&self, rest: &mut dyn FnMut()) {
+        let Some(yielder) = self.yielder.get() else { return rest() };
+        let rest: &mut dyn FnMut() = &mut || {
+            rest();
+            self.leave_gate();
+        };
+        // SAFETY: this is called on the yielder's stack, which stays as it is until `rest` has run. Only the lifetime changes.
+        unsafe {
+            yielder
+                .as_ref()
+                .suspend(Rest(std::mem::transmute::<NonNull<dyn FnMut() + '_>, NonNull<dyn FnMut()>>(
+                    rest.into(),
+                )));
+        }
+    }
+}
+
+impl Rest {
+    fn run(mut self) {
+        // SAFETY: the runner is neither resumed nor dropped before this has returned.
+        unsafe { self.0.as_mut()() }
+    }
+}
+
+impl<E: Env> Runner<E> {
+    fn new(worker: &Worker<E>) -> std::io::Result<(Box<Runner<E>>, DefaultStack)> {
+        let shared = &worker.shared;
+        let gate = RefCell::new(shared.engine.keyspace.gate().register_patient());
+        let exit = Rc::new(Exit { gate, ticks_max: Cell::new(0), yielder: Cell::new(None) });
+        let mut local = Local::new(shared.env.rand(), worker.inbox.clone());
+        local.effects.graphs.shared = Some(shared.graphs.clone());
+        local.scripts.aside = Some(Rc::new(Aside::new(exit.clone())?));
+        let runner = Runner {
+            shared: shared.clone(),
+            functions: worker.functions.clone(),
+            worker: worker.index,
+            local,
+            cached: CachedState::new(shared),
+            exit,
+            sample: RefCell::default(),
+            raw: Vec::new(),
+            spans: Vec::new(),
+            done: Done::new(0, Session::new(0)),
+            outcome: Outcome::Done,
+        };
+        Ok((Box::new(runner), DefaultStack::new(STACK_BYTES)?))
+    }
+
+    /// `now`: of the batch, so that time does not go back for the commands behind the script.
+    fn run(&mut self, client: &Arc<Client>, spec: &'static Spec, now: Now, report_ticks: u64) {
+        let Runner { shared, functions, local, exit, sample, raw, done, .. } = self;
+        let args: SmallVec<[&[u8]; 24]> = self.spans.iter().map(|span| span.of(raw)).collect();
+        let stats = &shared.stats[3 * shared.inboxes.len() + self.worker];
+        let looked_up = || stats.hits.get() + stats.misses.get();
+        let (looked_up_before, written_before) = (looked_up(), done.session.written);
+        self.outcome = BatchState::with_cached(shared, &mut self.cached, |batch_state| {
+            if !exit.enter_gate() {
+                return Outcome::again_later();
+            }
+            let batch_state = &BatchState { now, report_ticks, ..*batch_state };
+            let mut host =
+                NodeHost { sample: Some(&*sample), ..NodeHost::new(functions, shared, client, batch_state) };
+            let mut context = batch_state.exec_context(shared, stats, local, &mut host, None);
+            context.may_move = true;
+            let outcome =
+                execute(&mut context, &mut done.session, &Ok(spec), &args, Some(raw), &mut done.reply);
+            exit.leave_gate();
+            (done.errand, done.term) = (host.errand.take(), batch_state.term);
+            // W12: as for a worker's commands.
+            done.is_void = batch_state.has_lost_lease(shared);
+            outcome
+        });
+        done.is_data = looked_up() != looked_up_before || done.session.written != written_before;
+    }
+
+    /// Makes room for the next script.
+    fn clear(&mut self) {
+        if self.done.reply.len() > KEPT_BYTES {
+            self.done.reply = Reply::default();
+        }
+        self.done.reply.clear();
+        self.raw.clear();
+        self.raw.shrink_to(KEPT_BYTES);
+        self.spans.clear();
+    }
+}
+
+impl<E: Env> Worker<E> {
+    /// Runs EVAL or one of its relatives. `Later`: it has moved to the other thread. `Elsewhere`: it has not begun.
+    #[inline(never)]
+    pub(super) fn run_script(
+        self: &Rc<Self>,
+        context: &mut ExecContext,
+        session: &mut Session,
+        connection: &Connection<E>,
+        spec: &'static Spec,
+        (batch, item): (&Batch<E>, &Item),
+        out: &mut Reply,
+    ) -> Outcome {
+        let Some((mut runner, stack)) = self.take_runner() else { return Outcome::Elsewhere };
+        if context.local.staging.is_used() {
+            self.commit_staged(session);
+        }
+        runner.raw.extend_from_slice(batch.raw(item));
+        let spans = item.args(&batch.spans).iter();
+        runner.spans.extend(spans.map(|span| Span { start: span.start - item.raw.start, ..*span }));
+        let copy = session.lend();
+        (runner.done.client, runner.done.session) = (connection.id, std::mem::replace(session, copy));
+        runner.local.ticked = context.local.ticked;
+        runner.local.effects.guests.gives_up = context.local.effects.guests.gives_up;
+        runner.exit.ticks_max.set(self.ticks_on_worker());
+        self.sample.swap(&runner.sample);
+
+        let (client, now, report_ticks) = (connection.client.clone(), context.now, context.report_ticks);
+        let has_threads = self.shared.env.has_side_threads();
+        let mut running = Running::<E>::with_stack(stack, move |yielder, ()| {
+            runner.exit.yielder.set(has_threads.then(|| yielder.into()));
+            runner.run(&client, spec, now, report_ticks);
+            runner
+        });
+        let mut runner = loop {
+            match running.resume(()) {
+                CoroutineResult::Return(runner) => break runner,
+                CoroutineResult::Yield(rest) => {
+                    let Some(has_run) = self.send_rest(rest) else { continue };
+                    connection.is_long_command.set(true);
+                    context.local.ticked = (context.ticks)();
+                    tokio::task::spawn_local(
+                        self.clone().take_back_runner(ManuallyDrop::new(running), has_run),
+                    );
+                    return Outcome::Later;
+                }
+            }
+        };
+
+        std::mem::swap(session, &mut runner.done.session);
+        self.sample.swap(&runner.sample);
+        context.local.ticked = runner.local.ticked;
+        self.scripts.with_keys.update(|count| count + u64::from(runner.done.is_data));
+        out.raw(runner.done.reply.as_bytes());
+        if let Some(errand) = runner.done.errand.take() {
+            connection.errand.set(Some(Box::new(errand)));
+        }
+        let outcome = std::mem::replace(&mut runner.outcome, Outcome::Done);
+        let guests = &mut context.local.effects.guests;
+        let has_values = matches!(outcome, Outcome::Cold)
+            && !guests.want_for(&mut runner.local.effects.guests, &self.shared.engine.keyspace);
+        runner.clear();
+        self.scripts.place.set(Place::Here(runner, running.into_stack()));
+        if !has_values {
+            return outcome;
+        }
+        // The values that it has waited for are in memory now. Any others it reads on the other thread.
+        context.local.effects.guests.gives_up = false;
+        let outcome = self.run_script(context, session, connection, spec, (batch, item), out);
+        context.local.effects.guests.gives_up = true;
+        outcome
+    }
+
+    fn take_runner(&self) -> Option<(Box<Runner<E>>, DefaultStack)> {
+        match self.scripts.place.replace(Place::Away) {
+            Place::Here(runner, stack) => Some((runner, stack)),
+            Place::Away => None,
+            Place::NotMade => Runner::new(self)
+                .inspect_err(|error| {
+                    tracing::warn!(
+                        "The system refuses a stack for scripts: {error}. They run on the side thread"
+                    )
+                })
+                .ok(),
+        }
+    }
+
+    fn ticks_on_worker(&self) -> u64 {
+        if self.shared.state.are_scripts_short.load(Relaxed) {
+            return u64::MAX;
+        }
+        ON_WORKER_US * self.shared.counters.ticks_per_us.load(Relaxed).max(1)
+    }
+
+    /// `None`: the system refuses the thread, and the rest has run here.
+    #[cold]
+    fn send_rest(&self, rest: Rest) -> Option<oneshot::Receiver<()>> {
+        let thread = &mut *self.scripts.thread.borrow_mut();
+        if thread.is_none() {
+            *thread = self.start_script_thread();
+        }
+        let Some(thread) = thread else {
+            rest.run();
+            return None;
+        };
+        let (tell, has_run) = oneshot::channel();
+        assert!(thread.send((rest, tell)).is_ok(), "the thread ends with its worker");
+        Some(has_run)
+    }
+
+    fn start_script_thread(&self) -> Option<mpsc::UnboundedSender<Order>> {
+        let ((send, mut orders), shared) = (mpsc::unbounded_channel::<Order>(), self.shared.clone());
+        let main = move || -> Pin<Box<dyn Future<Output = ()>>> {
+            Box::pin(async move {
+                shared.env.step_back();
+                while let Some((rest, tell)) = orders.recv().await {
+                    rest.run();
+                    _ = tell.send(());
+                }
+            })
+        };
+        let started =
+            self.shared.env.try_spawn_plain_thread(&format!("script-{}", self.index), Box::new(main));
+        started.inspect_err(|refused| tracing::warn!("{refused}. A long script runs on its worker")).ok()?;
+        Some(send)
+    }
+
+    /// If the node ends first, the stack is not freed: the other thread may still use it.
+    async fn take_back_runner(
+        self: Rc<Self>,
+        running: ManuallyDrop<Running<E>>,
+        has_run: oneshot::Receiver<()>,
+    ) {
+        has_run.await.expect("the thread for scripts does not panic");
+        let mut running = ManuallyDrop::into_inner(running);
+        let mut runner = running.resume(()).as_return().expect("a script moves once");
+        let mut done = std::mem::replace(&mut runner.done, Done::new(0, Session::new(0)));
+        match std::mem::replace(&mut runner.outcome, Outcome::Done) {
+            Outcome::Close => done.is_last = true,
+            outcome if outcome.is_to_run_again() => done.unrun = Some(runner.raw.clone().into()),
+            _ => {}
+        }
+        let (bytes, mut sample) = ((runner.raw.len(), done.reply.total_len()), runner.sample.take());
+        if sample.is_on() {
+            self.shared.observe.samples.add(&mut sample, bytes, self.shared.env.now().mono);
+        }
+        self.stats().net_out.add(bytes.1 as u64);
+        self.stats().writes.add(u64::from(bytes.1 > 0));
+        runner.clear();
+        self.scripts.place.set(Place::Here(runner, running.into_stack()));
+        self.answer_long_command(done);
+    }
+}
