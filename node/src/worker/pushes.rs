@@ -8,8 +8,11 @@ use crate::client::message::Message;
 use crate::env::Env;
 use std::rc::Rc;
 
-/// Messages that are gathered before any is sent. Choice: less than a millisecond of work.
-const GATHERED_MAX: usize = 4096;
+/// Deliveries that are gathered before any is made. Choice: gathering them takes less than a millisecond, and each of 1,000 subscribers gets
+/// 64 messages with one system call.
+const GATHERED_MAX: usize = 1 << 16;
+/// Room for deliveries that is kept.
+const KEPT_MAX: usize = 8192;
 /// Bytes that are copied for one system call. A longer message is sent from where it is.
 const JOINED_BYTES_MAX: usize = 32 * 1024;
 
@@ -45,8 +48,9 @@ impl<E: Env> Worker<E> {
             }
         }
         messages.clear();
+        messages.shrink_to(KEPT_MAX);
         receivers.clear();
-        receivers.shrink_to(2 * GATHERED_MAX);
+        receivers.shrink_to(KEPT_MAX);
     }
 
     /// `joined`: an empty buffer.
