@@ -14,7 +14,6 @@ of its steps in a thread of its own until its input ends, and writes these lines
 """
 
 import os
-import shutil
 import subprocess
 import sys
 import threading
@@ -24,21 +23,18 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-from harness import PATIENCE_S, SERVER, TARGET, Cluster, Failure, Server, TextClient, check, free_ports, peers, wait
+from harness import PATIENCE_S, SERVER, Cluster, Failure, Server, TextClient, check, free_ports, wait
+from harness.builds import BUILT, go_program, java_program, run
 from harness.ports import HOST
 
 SOURCES = Path(__file__).resolve().with_suffix("")
-BUILT = Path(TARGET, "libraries")
 LOG = BUILT / "log"
 JAVA = {"jedis": "JedisApp", "lettuce": "LettuceApp", "redisson": "RedissonApp", "spring": "SpringApp"}
 GO = ["go-redis", "valkey-go"]
-# These runs are too short for the second compiler of the JVM to pay.
-JVM_OPTIONS = ["-XX:TieredStopAtLevel=1", "-Xshare:auto", "-XX:+UseSerialGC"]
 # All failovers here are planned. A busy machine must not cause another.
 NODE_TIMEOUT_MS = 5000
 # How redis-cli divides the slots among three shards.
 RANGES = [(0, 5460), (5461, 10922), (10923, 16383)]
-BUILD_S = 600
 
 
 class Program:
@@ -150,32 +146,11 @@ def knows_all(port: int) -> bool:
 
 def build_java(library: str) -> list[str] | None:
     """Returns the command that starts the program, or None if the check is skipped."""
-    if not all(peers.installed(tool) for tool in ("java", "javac", "mvn")):
-        return None
-    sources, folder = SOURCES / "java", BUILT / library
-    # Jars of an earlier version must not stay in the class path.
-    shutil.rmtree(folder, ignore_errors=True)
-    maven = ["mvn", "--batch-mode", "--quiet", "--file", str(sources), f"-Dmaven.repo.local={BUILT / 'maven'}", f"-P{library}"]
-    run([*maven, "dependency:copy-dependencies", f"-DoutputDirectory={folder}"], MAVEN_OPTS=" ".join(JVM_OPTIONS))
-    path = ["-cp", f"{folder}{os.pathsep}{folder / '*'}"]
-    javac = ["javac", *(f"-J{option}" for option in JVM_OPTIONS), "-Xlint:all", "-Werror", *path, "-d", str(folder)]
-    run([*javac, str(sources / "App.java"), str(sources / f"{JAVA[library]}.java")])
-    return ["java", *JVM_OPTIONS, *path, JAVA[library]]
+    return java_program(library, library, SOURCES / "java" / f"{JAVA[library]}.java", SOURCES / "java" / "App.java")
 
 
 def build_go(library: str) -> list[str] | None:
-    if not peers.installed("go"):
-        return None
-    go = ["go", "-C", str(SOURCES / "go")]
-    caches = {"GOMODCACHE": str(BUILT / "go-modules"), "GOCACHE": str(BUILT / "go-cache")}
-    for words in (["build", "-o", str(BUILT / library)], ["vet", "./app"]):
-        run([*go, *words, f"./{library}"], **caches, CGO_ENABLED="0", GOFLAGS="-modcacherw -buildvcs=false")
-    return [str(BUILT / library)]
-
-
-def run(command: list[str], **variables: str) -> None:
-    done = subprocess.run(command, env=os.environ | variables, capture_output=True, text=True, timeout=BUILD_S, check=False)
-    check(done.returncode == 0, f"{' '.join(command)}\n{done.stdout}{done.stderr}")
+    return go_program(library, SOURCES / "go", f"./{library}", "./app")
 
 
 def passes(library: str, command: list[str], setup: str) -> bool:
