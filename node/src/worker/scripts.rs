@@ -8,7 +8,7 @@
 
 use super::Worker;
 use super::batch::{Batch, Item};
-use super::connection::Connection;
+use super::connection::{Connection, Phase};
 use super::host::{HostFns, NodeHost};
 use crate::client::inbox::Done;
 use crate::client::registry::Client;
@@ -246,6 +246,10 @@ impl<E: Env> Worker<E> {
         context.local.ticked = runner.local.ticked;
         self.scripts.with_keys.update(|count| count + u64::from(runner.done.is_data));
         out.raw(runner.done.reply.as_bytes());
+        if runner.done.is_void && runner.done.is_data {
+            // The lease may have begun after the batch, whose own look at it then says nothing.
+            connection.set_phase(Phase::Closed);
+        }
         if let Some(errand) = runner.done.errand.take() {
             connection.errand.set(Some(Box::new(errand)));
         }
