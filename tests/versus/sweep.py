@@ -11,6 +11,7 @@ import contextlib
 import fnmatch
 import os
 import re
+import resource
 import statistics
 import sys
 import tempfile
@@ -107,7 +108,7 @@ def report(figures: dict[str, dict[str, float]]) -> None:
         cells = [*map(figures[label].get, (OURS, *PEERS)), ratios.get(label)]
         shown = "".join(f"{'-':>10}" if cell is None else f"{cell:10.2f}" for cell in cells)
         print(f"{shown}  {label}{'' if label in ratios else '  (without a peer)'}")
-    above = ", ".join(f"{sum(ratio > limit for ratio in ratios.values())} above {limit}" for limit in (1.0, 1.1, 2.0))
+    above = ", ".join(f"{sum(ratio > limit for ratio in ratios.values())} above {limit}" for limit in (1.0, 1.1, 1.5, 2.0))
     median = f"{statistics.median(ratios.values()):.2f}" if ratios else "-"
     print(f"{len(ours)} rows, {len(ours) - len(ratios)} without a peer, {above}; median ratio {median}")
 
@@ -120,6 +121,7 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, default=0.1, help="the time for one row on one server")
     arguments = parser.parse_args()
     check(arguments.rounds > 0 and arguments.seconds >= 0.01, "--rounds must be at least 1, and --seconds at least 0.01")
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     rows = all_rows()
     check_coverage(rows)
     if arguments.words:

@@ -18,22 +18,31 @@ CONNECTIONS = 12
 # `$i` begins again after this many. By then SPOP has taken nearly every old member from a set of 1,000, so it keeps its size.
 NUMBERS = 4800
 LOGGED = "--appendonly yes --repl-diskless-sync-delay 0"
+SYNCED = "--appendonly yes --appendfsync always"
+SUBSCRIBE = "SUBSCRIBE channel; PSUBSCRIBE pattern:*; SSUBSCRIBE shard"
 
 
 @dataclass(frozen=True)
 class Scene:
-    """What surrounds a row. Each of the `listeners` sends the commands `listen`, and then only receives."""
+    """What surrounds a row. Each of the `listeners` sends the commands `listen`, and then only receives. `idle` clients send nothing."""
 
     depth: int = 16
     options: str = ""
     listeners: int = 0
     listen: str = ""
+    connections: int = CONNECTIONS
+    idle: int = 0
 
 
 SCENES = {
     "plain": Scene(),
     "unpipelined": Scene(1),
-    "20 subscribers": Scene(listeners=20, listen="SUBSCRIBE channel; PSUBSCRIBE pattern:*; SSUBSCRIBE shard"),
+    "one client": Scene(1, connections=1),
+    "3,000 idle clients": Scene(1, idle=3000),
+    "1 subscriber": Scene(listeners=1, listen=SUBSCRIBE),
+    "20 subscribers": Scene(listeners=20, listen=SUBSCRIBE),
+    "1,000 subscribers": Scene(listeners=1000, listen=SUBSCRIBE),
+    "1,000 subscribers, unpipelined": Scene(1, listeners=1000, listen=SUBSCRIBE),
     "keyspace events": Scene(options="--notify-keyspace-events KEA", listeners=1, listen="PSUBSCRIBE __key*"),
     "10 BCAST trackers": Scene(listeners=10, listen="HELLO 3; CLIENT TRACKING ON BCAST"),
     "monitor": Scene(listeners=1, listen="MONITOR"),
@@ -42,8 +51,12 @@ SCENES = {
     "new connection": Scene(1),
     "log and replica": Scene(options=LOGGED),
     "log and replica, unpipelined": Scene(1, LOGGED),
+    "log and replica, one client": Scene(1, LOGGED, connections=1),
+    "appendfsync always": Scene(1, SYNCED),
+    "appendfsync always, 3,000 idle clients": Scene(1, SYNCED, idle=3000),
     "cluster": Scene(1, "--cluster-enabled yes"),
     "idle second": Scene(),
+    "idle second, 3,000 clients": Scene(idle=3000),
 }
 
 
@@ -63,8 +76,9 @@ class Line(TextClient):
 
     def drain(self, wait_s: float = 0) -> int:
         """Discards the pushed messages that have come, and returns their size in bytes."""
-        size = 0
-        while select.select([self._socket], [], [], 0 if size else wait_s)[0]:
+        size, poll = 0, select.poll()
+        poll.register(self._socket, select.POLLIN)
+        while poll.poll(0 if size else 1000 * wait_s):
             if not (data := self._socket.recv(1 << 18)):
                 raise RuntimeError("a listener was disconnected")
             size += len(data)
@@ -90,6 +104,8 @@ def running(name: str, path: str, scene: str, folder: str, is_pinned: bool) -> I
         if scene == "cluster":
             server.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
             wait("the cluster", lambda: "cluster_state:ok" in server.call("CLUSTER", "INFO"))
+        for _ in range(SCENES[scene].idle):
+            stack.enter_context(Line(server.port)).call("PING")
         server.call("FUNCTION", "LOAD", *WORDS["library"])
         for script in SCRIPTS.values():
             server.call("SCRIPT", "LOAD", script)
@@ -131,7 +147,8 @@ def measure(server: Server, port: int, scene_name: str, row: str, seconds: float
         def connect(count: int) -> list[Line]:
             return [stack.enter_context(Line(port, scene_name == "TLS")) for _ in range(count)]
 
-        lines, consumers, listeners = connect(CONNECTIONS), connect(CONNECTIONS if blocking else 0), connect(scene.listeners)
+        lines, listeners = connect(scene.connections), connect(scene.listeners)
+        consumers = connect(scene.connections if blocking else 0)
         for number, line in enumerate(lines):
             line.calls(commands(f"{fixtures_of(row)};{setup}", number))
         for listener in listeners:
@@ -140,7 +157,7 @@ def measure(server: Server, port: int, scene_name: str, row: str, seconds: float
         waits = [next(pipelines(blocking, number, 1)) for number in range(len(consumers))]
         for consumer, request in zip(consumers, waits, strict=True):
             consumer.send(request)
-        requests = [pipelines(load, number, scene.depth) for number in range(CONNECTIONS)]
+        requests = [pipelines(load, number, scene.depth) for number in range(scene.connections)]
         replies = len(commands(load)) * scene.depth
 
         def turn() -> None:
@@ -166,7 +183,7 @@ def measure(server: Server, port: int, scene_name: str, row: str, seconds: float
         while time.monotonic() - begun < seconds:
             turn()
             turns += 1
-        return (settled_cpu_ns(server) - before_ns) / 1000 / max(1, turns * CONNECTIONS * scene.depth)
+        return (settled_cpu_ns(server) - before_ns) / 1000 / max(1, turns * scene.connections * scene.depth)
 
 
 def settled_cpu_ns(server: Server) -> int:

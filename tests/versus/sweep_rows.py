@@ -20,6 +20,7 @@ SCRIPTS = {
     "limiter": LIMITER,
     "limiter_with_for": "-- One counter for each user.\n" + LIMITER,
     "three_hsets": "for i = 1, 3 do redis.call('HSET', KEYS[1], 'm' .. i, i) end",
+    "undeclared": "redis.call('HSET', KEYS[1] .. ':job', 'name', 'mail') return redis.call('INCR', KEYS[1] .. ':id')",
     "lrange100": "return redis.call('LRANGE', KEYS[1], 0, 99)",
     "job": "local job = cjson.decode(ARGV[1]) redis.call('HSET', KEYS[1], 'name', job.name, 'data', cjson.encode(job))",
     "packed": "return #cmsgpack.unpack(cmsgpack.pack({'mail', {tries = 3, delay = 1000}, KEYS[1], {1, 2, 3}}))",
@@ -148,6 +149,7 @@ GRAPH.CONSTRAINT CREATE @graph UNIQUE NODE P PROPERTIES 1 n; GRAPH.CONSTRAINT DR
 VSIM @vectors $vector | {VCARD,VDIM,VINFO,VRANDMEMBER} @vectors | {VEMB,VGETATTR,VISMEMBER,VLINKS} @vectors m5
 VSETATTR @vectors m5 $json | VRANGE @vectors - + 10
 {EVAL $limiter,EVALSHA $sha_limiter,EVALSHA $sha_limiter_with_for,EVALSHA $sha_three_hsets,FCALL limiter} 1 @a
+EVALSHA $sha_undeclared 1 @a
 EVALSHA {$sha_job,$sha_packed,$sha_bits,$sha_words} 1 @a $mail
 FCALL_RO get 1 @text | {EVALSHA $sha_lrange100,EVALSHA_RO $sha_lrange100,EVAL_RO $lrange100} 1 @list1000
 SCRIPT {LOAD $limiter,EXISTS $sha_limiter} | MULTI; INCR @a; INCR @b; GET @text; {EXEC,DISCARD}
@@ -164,8 +166,18 @@ GET {@text,@large} | SET @a {v,$bytes100000} | {INFO,INFO memory,INFO replicatio
 WAITAOF 0 0 0 | EVALSHA {$sha_limiter,$sha_limiter_with_for} 1 @a | MULTI; INCR @a; INCR @b; EXEC
 {SLOWLOG GET 1,COMMANDLOG GET 1 slow} | {BLPOP @a 0,BLMOVE @a @b LEFT RIGHT 0} <- RPUSH @a v | BZPOPMIN @a 0 <- ZADD @a 1 v
 XREADGROUP GROUP g c COUNT 1 BLOCK 0 NOACK STREAMS @queue > <- XADD @queue MAXLEN 100 * f v
+[one client]
+GET @text | SET @a v | EVALSHA {$sha_limiter,$sha_undeclared} 1 @a
+[3,000 idle clients]
+GET @text | SET @a v
+[1 subscriber]
+PUBLISH channel $bytes100
 [20 subscribers]
 PUBLISH {channel,pattern:1} $bytes100 | SPUBLISH shard $bytes100
+[1,000 subscribers]
+PUBLISH {channel,pattern:1} $bytes100 | SPUBLISH shard $bytes100
+[1,000 subscribers, unpipelined]
+PUBLISH channel $bytes100
 [keyspace events]
 SET key:$i v
 [10 BCAST trackers]
@@ -182,11 +194,19 @@ GET @text
 SET key:$i $bytes100
 [log and replica, unpipelined]
 SET key:$i $bytes100
+[log and replica, one client]
+SET key:$i $bytes100
+[appendfsync always]
+SET key:$i $bytes100
+[appendfsync always, 3,000 idle clients]
+SET key:$i $bytes100
 [cluster]
 GET @text | {ASKING,READONLY,READWRITE,CLUSTERSCAN 0} | CLUSTER {INFO,NODES,SLOTS,SHARDS,MYID,MYSHARDID,LINKS,KEYSLOT k}
 CLUSTER {COUNTKEYSINSLOT 5,GETKEYSINSLOT 5 10,SLOT-STATS SLOTSRANGE 0 99}
 [idle second]
 {PING,EXISTS @many_keys} =>
+[idle second, 3,000 clients]
+PING =>
 """
 
 # Patterns of command names, by the reason why they have no row. `a|b` is subcommand b of command a.
