@@ -40,7 +40,7 @@ const CORRECTIONS: &[(&str, &str, &str)] = &[
     }
     lua_number2str(s, n);",
     ),
-    // A few instructions can work on very long strings. `src/script/aside.rs` takes such a script off its worker.
+    // A few instructions can work on very long strings. `src/script/pause.rs` takes such a script off its worker.
     (
         "lmem.c",
         "  block = (*g->frealloc)(g->ud, block, osize, nsize);",
@@ -69,8 +69,13 @@ fn main() -> Result<()> {
         }
         fs::write(corrected.join(name), text.replace(old, new))?;
     }
+    // As one file, so that the compiler inlines the access to tables into the interpreter's loop.
+    let includes =
+        files(&corrected, "c")?.into_iter().map(|path| format!("#include \"{}\"\n", path.display()));
+    fs::write(out.join("all.c"), String::from_iter(includes))?;
     let mut build = cc::Build::new();
-    build.files(files(&corrected, "c")?).define("LUA_USE_LINUX", None).warnings(false);
+    build.file(out.join("all.c")).define("luaall_c", None).define("LUA_USE_LINUX", None).warnings(false);
+    build.flag_if_supported("-fno-semantic-interposition");
     if std::env::var_os("CARGO_CFG_DEBUG_ASSERTIONS").is_some() {
         build.define("LUA_USE_APICHECK", None);
     }

@@ -74,7 +74,7 @@ fn who_would_have_to_wait_for_a_slow_script_to_end_is_told_so() {
     let mut client = stuck(&server, FOREVER);
     let mut other = server.client();
     assert!(text(&other.call("EVAL return(1) 1 held")).contains("BUSY"));
-    assert_eq!(other.text("EVAL return(1) 0"), "1");
+    assert_eq!(other.ok("EVAL return(1) 0").as_int(), Some(1));
     assert!(text(&other.call("KEYS *")).contains("BUSY"));
     other.ok("SCRIPT KILL");
     assert!(text(&client.receive().unwrap()).contains("Script killed by user"));

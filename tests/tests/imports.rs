@@ -55,7 +55,7 @@ const ENGINE_UPWARDS: [(&str, &str); 14] = [
     ("execute::admission", "regions"),
     ("keys", "regions"),
     ("keys::slot_delete", "regions"),
-    ("script::run", "regions"),
+    ("script::calls", "regions"),
     // Public types name these.
     ("execute::exec_context", "regions"),
     ("execute::propagate", "regions"),

@@ -192,7 +192,8 @@ mod tests {
     #[test]
     fn a_replica_that_leaves_its_shard_has_an_empty_snapshot_written_before_its_reply() {
         let (shared, _) = changed_node(&[("save", "3600 1")]);
-        shared.state.is_replica.store(true, Ordering::Relaxed);
+        crate::replica::follow(&shared, None);
+        assert!(shared.state.is_replica.load(Ordering::Relaxed));
         assert!(shared.drop_copy().is_some_and(|emptied| emptied.bytes.starts_with(b"REDIS")));
     }
 

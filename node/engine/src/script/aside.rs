@@ -1,13 +1,12 @@
 //! Lets a script that has begun on a worker go on on another thread, when it must wait or has become long.
 //!
 //! Lua runs on a stack of its own, and leaves it for each command. So it can be resumed on any thread. Commands run on the stack of whichever
-//! thread resumes it.
-//!
-//! Invariant: only the interpreter and the functions of its sandbox stand on that stack. They keep no thread-local variable across a pause.
+//! thread resumes it. [`super::pause`] says where else it leaves that stack.
 #![allow(unsafe_code)]
 
 use super::interpreter::Finish;
 use super::native::{Serve, Served};
+use super::pause::{self, Pause};
 use crate::Args;
 use corosensei::stack::DefaultStack;
 use corosensei::{CoroutineResult, ScopedCoroutine, ScopedCoroutineRef, Yielder};
@@ -18,8 +17,6 @@ use std::ptr::NonNull;
 
 /// As much as a thread has. Only what is used takes memory.
 pub const STACK_BYTES: usize = 8 << 20;
-/// Lua's own functions cannot pause while they work on a string or a table. One of this size may take them milliseconds.
-const LARGE_BYTES: usize = 256 << 10;
 
 /// The other thread.
 pub trait OtherThread {
@@ -45,24 +42,7 @@ pub(super) trait Commands {
     fn ticked(&self) -> u64;
 }
 
-/// Why the interpreter has left its stack.
-#[derive(Clone, Copy)]
-enum Pause {
-    /// The pointers hold until it is resumed.
-    Command { what: i32, args: Option<NonNull<[&'static [u8]]>>, out: NonNull<Reply> },
-    /// It has done some work.
-    Look,
-    /// It is about to make a large string or table.
-    Large,
-}
-
-type Lua<'a, 's> = ScopedCoroutineRef<'a, Served, Pause, Finish, &'s mut DefaultStack>;
-type WayOut = NonNull<Yielder<Served, Pause>>;
-
-thread_local! {
-    /// Set while an interpreter runs that has not moved yet. Lua's allocator has no other way to find it.
-    static WAY_OUT: Cell<Option<WayOut>> = const { Cell::new(None) };
-}
+type Lua<'a, 's> = ScopedCoroutineRef<'a, (), Pause, Finish, &'s mut DefaultStack>;
 
 impl Aside {
     /// `Err`: the system refuses the stack.
@@ -78,25 +58,25 @@ impl Aside {
         mut commands: C,
         end: impl FnOnce(C, Finish) -> R,
     ) -> R {
-        let (stack, way_out) = (&mut *self.stack.borrow_mut(), Cell::new(None));
-        let coroutine = ScopedCoroutine::with_stack(stack, |yielder: &Yielder<Served, Pause>, _| {
+        let (way_out, served) = (Cell::new(None), Cell::new(Served::Counted));
+        let stack = &mut *self.stack.borrow_mut();
+        let coroutine = ScopedCoroutine::with_stack(stack, |yielder: &Yielder<(), Pause>, ()| {
             way_out.set(Some(NonNull::from(yielder)));
             yielder.suspend(Pause::Look);
             lua(&mut |what, args, out| {
                 let args =
                     args.map(|args| NonNull::slice_from_raw_parts(NonNull::from(args).cast(), args.len()));
-                yielder.suspend(Pause::Command { what, args, out: out.into() })
+                yielder.suspend(Pause::Command { what, args, out: out.into() });
+                served.get()
             })
         });
         coroutine.scope(|mut lua| {
             let (begun, ticks_max) = (ticks(), self.thread.ticks_max());
-            lua.resume(Served::Counted);
-            let mut served = Served::Counted;
+            // It tells its way out, before Lua begins.
+            lua.resume(());
             let pause = loop {
-                WAY_OUT.set(way_out.get());
-                let step = lua.resume(served);
-                WAY_OUT.set(None);
-                let pause = match step {
+                // SAFETY: the way out is this coroutine's.
+                let pause = match unsafe { pause::allowed(way_out.get(), || lua.resume(())) } {
                     CoroutineResult::Return(finish) => return end(commands, finish),
                     CoroutineResult::Yield(pause) => pause,
                 };
@@ -109,12 +89,12 @@ impl Aside {
                     break pause;
                 }
                 let Some(answer) = answer(pause, &mut commands) else { break pause };
-                served = answer;
+                served.set(answer);
             };
             let (mut rest, mut result) = (Some((lua, commands, end)), None);
             self.thread.run(&mut || {
                 let (lua, mut commands, end) = rest.take().expect("it is called once");
-                let finish = run_to_end(lua, pause, &mut commands);
+                let finish = run_to_end(lua, pause, &mut commands, &served);
                 result = Some(end(commands, finish));
             });
             result.expect("it was called")
@@ -122,44 +102,28 @@ impl Aside {
     }
 }
 
-fn run_to_end(mut lua: Lua<'_, '_>, mut pause: Pause, commands: &mut impl Commands) -> Finish {
+fn run_to_end(
+    mut lua: Lua<'_, '_>,
+    mut pause: Pause,
+    commands: &mut impl Commands,
+    served: &Cell<Served>,
+) -> Finish {
     commands.move_aside();
     loop {
-        match lua.resume(answer(pause, commands).expect("here each command runs")) {
+        served.set(answer(pause, commands).expect("here each command runs"));
+        match lua.resume(()) {
             CoroutineResult::Return(finish) => return finish,
             CoroutineResult::Yield(next) => pause = next,
         }
     }
 }
 
-/// What the interpreter is resumed with.
+/// Carries out the command for which the interpreter has paused, if any.
 #[inline]
 fn answer(pause: Pause, commands: &mut impl Commands) -> Option<Served> {
     let Pause::Command { what, args, mut out } = pause else { return Some(Served::Counted) };
     // SAFETY: the call that has made the pointers waits for this answer, and the references end before it.
     unsafe { commands.serve(what, args.map(|args| args.as_ref()), out.as_mut()) }
-}
-
-/// The interpreter has done some work. It may come back on another thread.
-#[inline]
-pub(super) fn look() {
-    pause(Pause::Look);
-}
-
-/// Lua calls this before it allocates 16 KiB or more: see `build.rs`.
-// SAFETY: nothing else has this name.
-#[unsafe(no_mangle)]
-extern "C" fn shoal_lua_will_allocate(bytes: usize) {
-    pause(if bytes < LARGE_BYTES { Pause::Look } else { Pause::Large });
-}
-
-/// Not inlined, so that no caller keeps the variable's address for use on the next thread.
-#[inline(never)]
-fn pause(why: Pause) {
-    if let Some(way_out) = WAY_OUT.get() {
-        // SAFETY: the variable is set only while that coroutine runs on this thread.
-        unsafe { way_out.as_ref() }.suspend(why);
-    }
 }
 
 #[cfg(test)]

@@ -326,7 +326,7 @@ impl Watch {
             self.end.set(Some(End::Killed));
             return true;
         }
-        super::aside::look();
+        super::pause::look();
         self.memory.follow_share();
         self.short_looks.set((self.short_looks.get() + 1) % LOOKS);
         match self.short_looks.get() {

@@ -85,8 +85,10 @@ impl Memory {
     }
 
     /// Whether there is room for a text that is being built beside the interpreter, and for its copy: in the interpreter, or in a reply.
+    /// A long text takes the script off its worker.
     #[inline]
     pub fn has_room_for_text(&self, bytes: usize) -> bool {
+        super::pause::before_building(bytes);
         bytes <= FREE_BYTES / 4 || bytes <= if self.is_lowered() { self.room() / 2 } else { BYTES_MAX }
     }
 

@@ -59,6 +59,7 @@ mod native;
 mod os;
 mod pack;
 mod pattern;
+mod pause;
 pub(crate) mod prepared;
 pub(crate) mod reach;
 pub mod run;

@@ -75,7 +75,7 @@ fn a_script_moves_before_it_works_on_something_large_and_runs_once() {
         ),
         (
             "return select(2, pcall(function() local s = string.rep('x', 1e6) error(#s, 0) end))",
-            "$7\r\n1000000\r\n",
+            ":1000000\r\n",
         ),
     ] {
         assert_eq!(run_between_writes(&mut runner, &threads, middle), (reply.into(), true), "{middle}");
