@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """A full primary stays within a real memory limit while all that `maxmemory` does not count grows at once.
 
-That is a replica that hangs, snapshots, large queries, and clients and subscribers that do not read. It needs the right to make a
-control group.
+That is a replica that hangs, snapshots, large queries, and clients and subscribers that do not read. A full cache also outlives
+values that become larger. It needs the right to make a control group.
 
 usage: full_container.py
 """
@@ -10,6 +10,7 @@ usage: full_container.py
 import os
 import signal
 import socket
+import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
@@ -90,11 +91,29 @@ def load(primary: Server, stack: ExitStack) -> None:
     check(counts[0].result() > 0, "no snapshot was begun")
 
 
-def main() -> None:
-    with control_group() as group, ExitStack() as stack:
+@contextmanager
+def limited(policy: str) -> Iterator[Server]:
+    with control_group() as group:
         enter = ["sh", "-c", f'echo $$ > {group}/cgroup.procs && exec "$@"', "sh"]
-        primary = stack.enter_context(Server(*enter, SERVER, "--maxmemory", "75%", "--maxmemory-policy", "volatile-lru"))
-        check(primary.info("memory_limit") == str(LIMIT), "the server does not see the limit")
+        with Server(*enter, SERVER, "--maxmemory", "75%", "--maxmemory-policy", policy) as server:
+            check(server.info("memory_limit") == str(LIMIT), "the server does not see the limit")
+            yield server
+
+
+def values_become_larger() -> None:
+    """The small values that are evicted leave holes, into which the larger ones do not fit."""
+    with limited("allkeys-lru") as cache:
+        for size, count in (100, 3_500_000), (1000, 400_000), (5000, 80_000), (300_000, 1500):
+            options = ["-h", HOST, "-p", cache.port, "-t", "set", "-r", 10**8, "-c", 4, "-d", size, "-n", count]
+            command = ["redis-benchmark", *map(str, options), "-P", str(max(1, 100_000 // size))]
+            is_done = subprocess.run(command, capture_output=True, timeout=300, check=False).returncode == 0
+            check(is_done, f"the cache has refused values of {size} bytes, or has exited: {cache.process.poll()}")
+            check(int(cache.info("used_memory_dataset") or 0) > LIMIT * 0.6, "the cache is not full")
+        print(f"ok: with larger values at most {peak_bytes(cache) // MIB} of {LIMIT // MIB} MiB were resident")
+
+
+def all_loads_at_once() -> None:
+    with limited("volatile-lru") as primary, ExitStack() as stack:
         for part in range(100):
             primary.call("RPUSH", "list", *(f"{part}:{at}:{VALUE[:1000]}" for at in range(100)))
         write(primary, LIMIT)
@@ -113,4 +132,5 @@ def main() -> None:
         print(f"ok: at most {peak_bytes(primary) // MIB} of {LIMIT // MIB} MiB were resident")
 
 
-main()
+all_loads_at_once()
+values_become_larger()

@@ -4,7 +4,7 @@
 //! Whole spans that are free and stay so go back as well, within half a second.
 //!
 //! Runs on the control thread in short slices, when more than an eighth of the spans' memory is free, and at most for
-//! about a fifth of the time. What stands inside big collections stays where it is.
+//! about a fifth of the time. When the process needs that memory (`room.rs`) it begins at once, and makes no pauses. What stands inside big collections stays where it is.
 
 use crate::env::Env;
 use crate::shared::Shared;
@@ -24,6 +24,8 @@ const SLICE_SEGMENTS: usize = 32;
 /// Spans given back before others have their turn: as long.
 const SLICE_SPANS: usize = 8;
 const PAUSE: Duration = Duration::from_millis(1);
+/// After a walk that has emptied few spans, nobody hurries or waits for the next one for so long.
+const FUTILE: Duration = Duration::from_secs(10);
 
 /// Gives back whatever pays, until the node stops.
 pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
@@ -42,14 +44,24 @@ async fn give_back_idle<E: Env>(env: &E) {
 
 async fn compact<E: Env>(shared: &Shared<E>) {
     loop {
-        tokio::time::sleep(shared.env.until_next(INTERVAL)).await;
-        if shared.env.is_memory_sparse() && slab::begin_compaction() > 0 {
+        _ = tokio::time::timeout(shared.env.until_next(INTERVAL), shared.room.hurry.notified()).await;
+        if !shared.env.is_memory_sparse() && !shared.room.needs_holes.load(Ordering::Relaxed) {
+            continue;
+        }
+        let marked = slab::begin_compaction();
+        if marked > 0 {
             let (counters, begun_ms) = (&shared.counters, shared.env.now().mono.as_ms());
             counters.defrag_since_ms.store(begun_ms, Ordering::Relaxed);
             walk(shared).await;
             counters.defrag_since_ms.store(0, Ordering::Relaxed);
             counters.tallies.add(Tally::DefragMs, shared.env.now().mono.as_ms().saturating_sub(begun_ms));
-            slab::end_compaction();
+        }
+        let (emptied, now) = (marked.saturating_sub(slab::take_back_leaving()), shared.env.now().mono);
+        if emptied <= marked / 4 {
+            shared.room.futile_until.store((now + FUTILE).0, Ordering::Relaxed);
+        }
+        if shared.room.needs_holes.load(Ordering::Relaxed) {
+            super::room::look(shared, now);
         }
     }
 }
@@ -69,7 +81,10 @@ async fn walk<E: Env>(shared: &Shared<E>) {
                 left -= 1;
                 if left == 0 {
                     left = SLICE_SEGMENTS;
-                    tokio::time::sleep(PAUSE).await;
+                    match shared.room.needs_holes.load(Ordering::Relaxed) {
+                        true => tokio::task::yield_now().await,
+                        false => tokio::time::sleep(PAUSE).await,
+                    }
                 }
                 if cursor == 0 {
                     break;

@@ -4,10 +4,11 @@
 use crate::env::Env;
 use crate::env::allocator::Memory;
 use proto::Mono;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use storage::slab;
+use tokio::sync::Notify;
 
 const VALID: Duration = Duration::from_millis(100);
 
@@ -31,11 +32,29 @@ pub(crate) struct Room {
     pub free: AtomicU64,
     /// Above this, the clients with the longest unread replies are disconnected.
     pub replies_max: AtomicU64,
+    /// From this [`Mono`] on, a worker measures `free` again.
+    pub next_look: AtomicU64,
+    /// The holes between small objects are needed: defragmentation works without pauses. `hurry` wakes it.
+    pub needs_holes: AtomicBool,
+    pub hurry: Notify,
+    /// Until this [`Mono`] it would not help.
+    pub futile_until: AtomicU64,
+    /// Writes wait for it.
+    pub holds_writes: AtomicBool,
 }
 
 impl Default for Room {
     fn default() -> Room {
-        Room { limit: 0.into(), free: u64::MAX.into(), replies_max: u64::MAX.into() }
+        Room {
+            limit: 0.into(),
+            free: u64::MAX.into(),
+            replies_max: u64::MAX.into(),
+            next_look: u64::MAX.into(),
+            needs_holes: false.into(),
+            hurry: Notify::new(),
+            futile_until: 0.into(),
+            holds_writes: false.into(),
+        }
     }
 }
 

@@ -2,11 +2,16 @@
 //!
 //! The free memory is measured at each cron run. Until the next, each of them may take only a part of it. So may the pages that they have
 //! freed, which the allocator would keep for a second.
+//!
+//! Small values that go leave holes which larger ones cannot use. When these are needed, defragmentation hurries, and at last writes wait for it.
 
 use super::{Overhead, process, usage};
 use crate::env::Env;
 use crate::shared::Shared;
+use proto::Mono;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+use storage::slab;
 
 /// A replica may always be so far behind. Choice: what a healthy one has on its way under full load.
 const BEHIND_BYTES_MIN: u64 = 8 << 20;
@@ -16,17 +21,58 @@ const PART_BYTES_MIN: u64 = 16 << 20;
 const FREED_BYTES_MIN: u64 = 4 << 20;
 /// Neither gets the last memory, which is for a snapshot and for the writes until the next measurement.
 const RESERVE_BYTES: u64 = 32 << 20;
+/// Clients may write so much between two cron runs. With less, busy workers measure too.
+const NEAR_BYTES: u64 = 256 << 20;
+const BETWEEN_LOOKS: Duration = Duration::from_millis(2);
 
 pub(super) fn renew<E: Env>(shared: &Shared<E>) {
     let (free, share) = (free_bytes(shared), shared.engine.keyspace.query_share());
     let spare = free.saturating_sub(RESERVE_BYTES);
     let replies = shared.clients.reply_bytes() as u64;
-    shared.room.free.store(free, Relaxed);
+    note_free(shared, free, shared.env.now().mono);
     shared.room.replies_max.store((replies + spare / 2).max(PART_BYTES_MIN), Relaxed);
     let queries_max = (share.used() as u64 + spare / 4).max(PART_BYTES_MIN);
     share.set_ceiling(queries_max.try_into().unwrap_or(usize::MAX));
     let freed_max = if free == u64::MAX { free } else { (spare / 8).max(FREED_BYTES_MIN) };
     shared.env.limit_freed_memory(freed_max.try_into().unwrap_or(usize::MAX));
+}
+
+/// Before a batch.
+#[inline]
+pub(crate) fn look_if_due<E: Env>(shared: &Shared<E>, now: Mono) {
+    if now.0 >= shared.room.next_look.load(Relaxed) {
+        look(shared, now);
+    }
+}
+
+#[cold]
+pub(super) fn look<E: Env>(shared: &Shared<E>, now: Mono) {
+    let room = &shared.room;
+    if room.free.load(Relaxed) != u64::MAX
+        && let Some(resident) = process::resident_bytes()
+    {
+        note_free(shared, room.limit.load(Relaxed).saturating_sub(resident), now);
+    }
+}
+
+fn note_free<E: Env>(shared: &Shared<E>, free: u64, now: Mono) {
+    let room = &shared.room;
+    room.free.store(free, Relaxed);
+    room.next_look.store(if free < NEAR_BYTES { (now + BETWEEN_LOOKS).0 } else { u64::MAX }, Relaxed);
+    let beside_keys = room.limit.load(Relaxed).saturating_sub(shared.settings().engine.maxmemory);
+    let needs_holes = free < (beside_keys / 2).max(2 * RESERVE_BYTES)
+        && now.0 >= room.futile_until.load(Relaxed)
+        && has_holes(slab::usage());
+    room.needs_holes.store(needs_holes, Relaxed);
+    room.holds_writes.store(needs_holes && free < RESERVE_BYTES, Relaxed);
+    if needs_holes {
+        room.hurry.notify_one();
+    }
+}
+
+/// Defragmentation leaves a sixteenth.
+fn has_holes(slab: slab::Usage) -> bool {
+    slab.span_bytes.saturating_sub(slab.object_bytes) > slab.span_bytes / 14 + (4 << 20)
 }
 
 /// Without a `maxmemory` below the limit nothing is kept free.
@@ -35,7 +81,9 @@ fn free_bytes<E: Env>(shared: &Shared<E>) -> u64 {
     if maxmemory == 0 || maxmemory >= limit {
         return u64::MAX;
     }
-    let used = usage::used_bytes(shared, &Overhead::of(shared));
+    let slab = slab::usage();
+    let used =
+        usage::used_bytes(shared, &Overhead::of(shared)) + slab.span_bytes.saturating_sub(slab.object_bytes);
     if used < limit / 2 {
         return limit - used;
     }

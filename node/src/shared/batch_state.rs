@@ -96,14 +96,23 @@ impl<'a> BatchState<'a> {
         status.is_paused |= is_starting && status.is_replica;
         status.is_loading_new = status.is_loading
             && shared.persist.progress.is_new(now.wall.0 / 1000, settings.load_events_bytes as u64);
+        let mut beside_bytes = 0;
+        if settings.engine.maxmemory > 0 {
+            beside_bytes = crate::memory::usage::counted_beside_documents(shared);
+            crate::memory::room::look_if_due(shared, now.mono);
+            if shared.room.holds_writes.load(Ordering::Relaxed) {
+                // The node counts as full, and evicts nothing for that.
+                beside_bytes += settings.engine.maxmemory;
+                status.is_room_coming = true;
+            }
+        }
         let watched = engine::execute::admission::watched(&status, &settings.engine);
-        let has_limit = settings.engine.maxmemory > 0;
         f(&BatchState {
             settings,
             view,
             now,
             status,
-            beside_bytes: if has_limit { crate::memory::usage::counted_beside_documents(shared) } else { 0 },
+            beside_bytes,
             watched,
             report_ticks: shared.observe.report_ticks(),
             large_bytes: shared.observe.large_bytes(),

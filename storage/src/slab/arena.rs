@@ -181,12 +181,10 @@ impl Arena {
         (0..CLASSES).map(|class| self.with(class, |c| unsafe { c.mark_leaving(class) })).sum()
     }
 
-    /// Lists the spans again that were to leave.
-    pub(super) fn take_back(&self) {
-        for class in 0..CLASSES {
-            // SAFETY: the lock is held inside.
-            self.with(class, |c| unsafe { c.take_back(class) });
-        }
+    /// Lists the spans again that were to leave; returns how many.
+    pub(super) fn take_back(&self) -> usize {
+        // SAFETY: the lock is held inside.
+        (0..CLASSES).map(|class| self.with(class, |c| unsafe { c.take_back(class) })).sum()
     }
 }
 
@@ -300,8 +298,10 @@ impl Class {
     }
 
     /// SAFETY: the arena's lock is held.
-    unsafe fn take_back(&mut self, class: usize) {
+    unsafe fn take_back(&mut self, class: usize) -> usize {
+        let mut count = 0;
         while let Some(span) = self.leaving {
+            count += 1;
             // SAFETY: by contract; spans that leave are in use and not empty.
             unsafe {
                 unlink(&mut self.leaving, span);
@@ -314,5 +314,6 @@ impl Class {
                 }
             }
         }
+        count
     }
 }

@@ -156,7 +156,13 @@ pub fn begin_compaction() -> usize {
 
 /// Takes spans that were to leave but still hold objects back into use.
 pub fn end_compaction() {
-    ARENAS.iter().for_each(Arena::take_back);
+    take_back_leaving();
+}
+
+/// As [`end_compaction`]. Returns how many spans were not emptied.
+#[doc(hidden)]
+pub fn take_back_leaving() -> usize {
+    ARENAS.iter().map(Arena::take_back).sum()
 }
 
 #[cfg(test)]
