@@ -17,6 +17,8 @@ REFUSED: list[tuple[Object, str]] = [
     ({"shards": 1}, "three pods"),
     ({"shard": 4}, "schema"),
     ({"replicas": 0, "persistence": {"enabled": False}}, "lose all data"),
+    ({"replicas": 0, "config": {"appendonly": False}}, "lose all data"),
+    ({"config": {"rename-command": 'CONFIG ""'}}, "Jobs need this command"),
     ({"tls": {"enabled": True}}, "tls.existingSecret"),
     ({"podMonitor": {"enabled": True}}, "auth.metricsPassword"),
     ({"config": {"port": 1}}, "sets port itself"),

@@ -29,6 +29,7 @@ def shards_with_volumes(release: Release) -> None:
     reshape(release, 2, 1)
     reshape(release, 3, 1)
     reshape(release, 3, 0)
+    refused("a change of appenddirname", lambda: release.upgrade({"config": {"appenddirname": "other"}}))
     reshape(release, 1, 2)
 
 
@@ -69,6 +70,8 @@ def too_much_for_fewer_shards(release: Release) -> None:
         refused("Give the pods more memory", lambda: release.upgrade({"shards": 1, "replicas": 2}))
         small = {"resources": {"requests": {"memory": "16Mi"}, "limits": {"memory": "16Mi"}}}
         refused("do not fit resources.limits.memory", lambda: release.upgrade(small))
+        refused("would refuse writes", lambda: release.upgrade({"config": {"maxmemory": "10mb"}}))
+        refused("in two upgrades", lambda: release.upgrade(small | {"shards": 1, "replicas": 2}))
     check(release.shards() == before, f"the cluster has changed from {before} to {release.shards()}")
 
 

@@ -5,6 +5,13 @@
 {{- if not (or .Values.persistence.enabled .Values.replicas) }}
 {{- fail "Without persistence and without replicas, each update would lose all data." }}
 {{- end }}
+{{- $lines := include "shoal.directives" .Values.config | lower }}
+{{- if and (not .Values.replicas) (regexMatch "(?m)^appendonly \"?no" $lines) (not (regexMatch "(?m)^save \"?[0-9]" $lines)) }}
+{{- fail "With appendonly no, and without save and replicas, each update would lose all data." }}
+{{- end }}
+{{- with regexFind "(?m)^rename-command \"?(acl|client|cluster|config|info)\\b" $lines }}
+{{- fail (printf "The chart's Jobs need this command. Remove '%s' from config, and restrict users by ACL instead." .) }}
+{{- end }}
 {{- if and .Values.tls.enabled (eq (empty .Values.tls.existingSecret) (empty .Values.tls.issuerRef)) }}
 {{- fail "tls.enabled needs either tls.existingSecret or tls.issuerRef." }}
 {{- end }}
