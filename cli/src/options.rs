@@ -64,8 +64,8 @@ pub struct Options {
     /// Read the last argument from the standard input.
     #[arg(short = 'x')]
     pub is_last_from_stdin: bool,
-    /// Repeat the command so many times.
-    #[arg(short = 'r', default_value_t = 1)]
+    /// Repeat the command so many times; -1 for ever.
+    #[arg(short = 'r', default_value_t = 1, allow_negative_numbers = true, value_parser = repetitions)]
     pub repeat: u64,
     /// Wait so many seconds between repetitions. Some modes use it too.
     #[arg(short = 'i', default_value_t = 0.0)]
@@ -112,6 +112,11 @@ pub struct Options {
     /// A command with its arguments.
     #[arg(allow_hyphen_values = true)]
     pub command: Vec<String>,
+}
+
+/// As in redis-cli, a negative number means for ever.
+fn repetitions(text: &str) -> Result<u64, std::num::ParseIntError> {
+    text.parse::<i128>().map(|count| u64::try_from(count).unwrap_or(u64::MAX))
 }
 
 fn after_help() -> String {
@@ -220,6 +225,11 @@ mod tests {
 
     fn parse(words: &[&str]) -> Options {
         Options::parse_from(std::iter::once("shoal-cli").chain(words.iter().copied()))
+    }
+
+    #[test]
+    fn a_negative_count_repeats_for_ever() {
+        assert_eq!(["-1", "0", "3"].map(|count| parse(&["-r", count, "PING"]).repeat), [u64::MAX, 0, 3]);
     }
 
     #[test]
