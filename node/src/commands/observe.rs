@@ -2,6 +2,8 @@
 //!
 //! The HTTP thread makes the replies, also for clients, so that a worker only passes the question on.
 
+pub(crate) use crate::peer::primaries::field;
+
 use crate::cluster::migration::Migration;
 use crate::env::Env;
 use crate::observe::census::{self, BigKey, Census, LastUse};
@@ -229,11 +231,6 @@ pub fn read_series(reply: &Value) -> Option<Series> {
 }
 
 /// A value of a map.
-pub(crate) fn field<'a>(map: &'a Value, name: &str) -> Option<&'a Value> {
-    let Value::Map(pairs) = map else { return None };
-    pairs.iter().find(|(key, _)| key.as_text() == Some(name)).map(|(_, value)| value)
-}
-
 fn cluster<E: Env>(shared: &Shared<E>, view: &ClusterView, out: &mut Reply) {
     let status = shared.control.status().clone();
     let topology = shared.topology.load_full();

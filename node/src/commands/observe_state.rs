@@ -1,9 +1,13 @@
 //! The field `state` of OBSERVE HISTORY: what a node is like now, beside its numbers.
 
 use crate::env::Env;
+use crate::memory::usage;
 use crate::regions::status;
 use crate::shared::Shared;
+use engine::settings::EvictionPolicy;
 use proto::resp::{Fields, Reply};
+
+pub(super) const IS_FULL: &str = "maxmemory is reached, and no key may be evicted";
 
 pub fn write<E: Env>(shared: &Shared<E>, out: &mut Reply) {
     let status = shared.status(shared.env.now().mono);
@@ -22,7 +26,7 @@ pub fn write<E: Env>(shared: &Shared<E>, out: &mut Reply) {
 }
 
 /// Whether a primary refuses `all` commands on its keys or only `writes`, and why. Follows `engine::execute::admission`.
-fn refusal<E: Env>(shared: &Shared<E>) -> Option<(&'static str, &'static str)> {
+pub(super) fn refusal<E: Env>(shared: &Shared<E>) -> Option<(&'static str, &'static str)> {
     let (status, settings) = (shared.status(shared.env.now().mono), shared.settings());
     let is_down = settings.engine.cluster_require_full_coverage
         && shared.view.load().as_ref().is_some_and(|view| !view.is_ok);
@@ -41,8 +45,18 @@ fn refusal<E: Env>(shared: &Shared<E>) -> Option<(&'static str, &'static str)> {
             ("writes", "too few replicas are in sync")
         }
         () if is_behind => ("writes", "the region is behind, or is a copy"),
+        () if is_full(shared) => ("writes", IS_FULL),
         () => return None,
     })
+}
+
+fn is_full<E: Env>(shared: &Shared<E>) -> bool {
+    let (settings, keyspace) = (shared.settings(), &shared.engine.keyspace);
+    let (limit, policy) = (settings.engine.maxmemory, settings.engine.maxmemory_policy);
+    let has_expiring = || (0..keyspace.databases()).any(|db| keyspace.expires_len(db) > 0);
+    let may_evict = policy != EvictionPolicy::NoEviction && (!policy.is_volatile() || has_expiring());
+    let may_make_room = may_evict || shared.cold.makes_room(shared.env.now().mono);
+    limit > 0 && !may_make_room && keyspace.used_bytes() + usage::counted(shared) > limit
 }
 
 /// `rdb` and `aof` are `off`, `ok`, `writing` or `failed`.

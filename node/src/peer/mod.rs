@@ -10,6 +10,7 @@ pub mod connection;
 pub(crate) mod older;
 mod open;
 pub mod pool;
+pub(crate) mod primaries;
 pub mod scatter;
 pub mod target;
 pub(crate) mod versions;

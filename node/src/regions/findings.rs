@@ -2,12 +2,10 @@
 
 use super::status::{self, LAG_MS_MAX};
 use crate::env::Env;
-use crate::peer::scatter::{Failure, ask_nodes, on_behalf_of};
+use crate::peer::primaries::{ask_other_primaries, field};
 use crate::shared::Shared;
 use gossip::explain::{Finding, Severity};
 use proto::resp::Value;
-use proto::view::{Health, NodeView};
-use proto::{ClusterView, NodeId};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -77,20 +75,10 @@ fn clock_finding(node: &str, region: &str, error_ms: i64) -> Option<Finding> {
 /// The same with the regions that lag behind other primaries, which are asked with the rights of `user`.
 pub async fn of_all_primaries<E: Env>(shared: &Arc<Shared<E>>, user: &[u8]) -> Vec<Finding> {
     let mut all = findings(shared);
-    let Some((registry, view)) = shared.regions.data.registry().zip(shared.view.load_full()) else {
-        return all;
-    };
-    let (commands, region) = (on_behalf_of(user, &[b"REGION", b"STATUS"]), &registry.own().name);
-    let is_asked =
-        |node: &&NodeView| node.id != view.myself && node.serves_slots() && node.health != Health::Failed;
-    let asked = view.nodes.iter().filter(is_asked).map(|node| {
-        (
-            node.client_address(),
-            tokio::task::spawn_local(ask(shared.clone(), view.clone(), node.id, commands.clone())),
-        )
-    });
-    for (address, answer) in Vec::from_iter(asked) {
-        match answer.await.unwrap_or_else(|error| Err(error.to_string())) {
+    let Some(registry) = shared.regions.data.registry() else { return all };
+    let region = &registry.own().name;
+    for (address, answer) in ask_other_primaries(shared, user, &[b"REGION", b"STATUS"], PATIENCE).await {
+        match answer {
             Ok(status) => {
                 let links = field(&status, "regions").and_then(Value::as_list).unwrap_or_default();
                 all.extend(
@@ -110,25 +98,6 @@ pub async fn of_all_primaries<E: Env>(shared: &Arc<Shared<E>>, user: &[u8]) -> V
         }
     }
     all
-}
-
-async fn ask<E: Env>(
-    shared: Arc<Shared<E>>,
-    view: Arc<ClusterView>,
-    id: NodeId,
-    commands: Arc<Vec<u8>>,
-) -> Result<Value, String> {
-    let asked = ask_nodes(&shared, &view, |node| node.id == id, &commands, |replies| replies);
-    match tokio::time::timeout(PATIENCE, asked).await.map(|asked| asked.map(|mut all| all.pop())) {
-        Ok(Ok(Some([_, Value::Error(why)])) | Err(Failure::ForNow(why) | Failure::Final(why))) => Err(why),
-        Ok(Ok(Some([_, status]))) => Ok(status),
-        Ok(Ok(None)) | Err(_) => Err("it does not answer".into()),
-    }
-}
-
-fn field<'v>(map: &'v Value, name: &str) -> Option<&'v Value> {
-    let Value::Map(pairs) = map else { return None };
-    pairs.iter().find(|(own, _)| own.as_text() == Some(name)).map(|(_, value)| value)
 }
 
 /// A primary's links to one region.

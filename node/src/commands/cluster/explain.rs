@@ -4,7 +4,9 @@ use super::change::note;
 use super::{Outcome, node_arg, slot_arg, view};
 use crate::client::inbox::PendingReply;
 use crate::cluster::refused;
+use crate::commands::observe_state::{IS_FULL, refusal};
 use crate::env::Env;
+use crate::peer::primaries::{ask_other_primaries, field};
 use crate::shared::Shared;
 use crate::worker::host::HostCx;
 use engine::{Error, HostOutcome};
@@ -14,6 +16,7 @@ use gossip::{Command, Outcome as Decided, Refusal, Request};
 use proto::resp::Reply;
 use proto::{ClusterView, ShardId, slot_groups};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// CLUSTER EXPLAIN [SHARD slot|shard-id|node-id | LOSS node-id | LOSS ZONE zone].
 pub fn explain<E: Env>(cx: &mut HostCx<E>) -> Outcome {
@@ -31,11 +34,42 @@ pub fn explain<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         let mut others = Vec::new();
         if question == Question::All {
             others = crate::regions::findings::of_all_primaries(&shared, &user).await;
+            others.extend(full_primaries(&shared, &user).await);
             others.extend(slots_together(&shared));
         }
         ask(&shared, question, others, pending_reply);
     });
     Ok(HostOutcome::Later)
+}
+
+/// Those that refuse writes for lack of memory. Other findings name a primary that does not answer.
+async fn full_primaries<E: Env>(shared: &Arc<Shared<E>>, user: &[u8]) -> Vec<Finding> {
+    const PATIENCE: Duration = Duration::from_millis(500);
+    /// The history from a moment in the far future on is empty. Its state is the present one.
+    const STATE: &[&[u8]] = &[b"OBSERVE", b"HISTORY", b"60", b"99999999999"];
+    let Some(view) = shared.view.load_full().filter(|_| shared.settings().engine.maxmemory > 0) else {
+        return Vec::new();
+    };
+    let mut full = Vec::new();
+    if refusal(shared).is_some_and(|(_, why)| why == IS_FULL) {
+        full.push(view.me().client_address());
+    }
+    for (address, answer) in ask_other_primaries(shared, user, STATE, PATIENCE).await {
+        let why =
+            answer.as_ref().ok().and_then(|all| field(field(all, "state")?, "refuses_because")?.as_text());
+        if why == Some(IS_FULL) {
+            full.push(address);
+        }
+    }
+    let finding = |address: String| Finding {
+        severity: Severity::Warning,
+        code: "full".into(),
+        text: format!("{address} refuses writes: {IS_FULL}. Raise maxmemory, add shards or delete keys."),
+        subject: address,
+        since_ms: 0,
+        remedy: String::new(),
+    };
+    full.into_iter().map(finding).collect()
 }
 
 /// The slots that routers have moved to one shard.

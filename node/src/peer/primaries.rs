@@ -1,0 +1,52 @@
+//! One question for the other primaries, each of which may fail by itself. CLUSTER EXPLAIN asks so for what the cluster bus does not carry.
+
+use super::scatter::{Failure, ask_nodes, on_behalf_of};
+use crate::env::Env;
+use crate::shared::Shared;
+use proto::resp::Value;
+use proto::view::{Health, NodeView};
+use proto::{ClusterView, NodeId};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The address and the reply of each that has not failed. They are asked with the rights of `user`.
+pub(crate) async fn ask_other_primaries<E: Env>(
+    shared: &Arc<Shared<E>>,
+    user: &[u8],
+    words: &[&[u8]],
+    patience: Duration,
+) -> Vec<(String, Result<Value, String>)> {
+    let Some(view) = shared.view.load_full() else { return Vec::new() };
+    let commands = on_behalf_of(user, words);
+    let is_asked =
+        |node: &&NodeView| node.id != view.myself && node.serves_slots() && node.health != Health::Failed;
+    let asked = view.nodes.iter().filter(is_asked).map(|node| {
+        let answer = ask(shared.clone(), view.clone(), node.id, commands.clone(), patience);
+        (node.client_address(), tokio::task::spawn_local(answer))
+    });
+    let mut answers = Vec::new();
+    for (address, answer) in Vec::from_iter(asked) {
+        answers.push((address, answer.await.unwrap_or_else(|error| Err(error.to_string()))));
+    }
+    answers
+}
+
+async fn ask<E: Env>(
+    shared: Arc<Shared<E>>,
+    view: Arc<ClusterView>,
+    id: NodeId,
+    commands: Arc<Vec<u8>>,
+    patience: Duration,
+) -> Result<Value, String> {
+    let asked = ask_nodes(&shared, &view, |node| node.id == id, &commands, |replies| replies);
+    match tokio::time::timeout(patience, asked).await.map(|asked| asked.map(|mut all| all.pop())) {
+        Ok(Ok(Some([_, Value::Error(why)])) | Err(Failure::ForNow(why) | Failure::Final(why))) => Err(why),
+        Ok(Ok(Some([_, status]))) => Ok(status),
+        Ok(Ok(None)) | Err(_) => Err("it does not answer".into()),
+    }
+}
+
+pub(crate) fn field<'v>(map: &'v Value, name: &str) -> Option<&'v Value> {
+    let Value::Map(pairs) = map else { return None };
+    pairs.iter().find(|(own, _)| own.as_text() == Some(name)).map(|(_, value)| value)
+}
