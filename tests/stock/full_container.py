@@ -108,7 +108,7 @@ def values_become_larger() -> None:
             command = ["redis-benchmark", *map(str, options), "-P", str(max(1, 100_000 // size))]
             is_done = subprocess.run(command, capture_output=True, timeout=300, check=False).returncode == 0
             check(is_done, f"the cache has refused values of {size} bytes, or has exited: {cache.process.poll()}")
-            check(int(cache.info("used_memory_dataset") or 0) > LIMIT * 0.6, "the cache is not full")
+            check(int(cache.info("used_memory_dataset") or 0) > LIMIT * 0.5, "the cache has evicted too much")
         print(f"ok: with larger values at most {peak_bytes(cache) // MIB} of {LIMIT // MIB} MiB were resident")
 
 

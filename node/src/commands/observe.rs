@@ -230,7 +230,6 @@ pub fn read_series(reply: &Value) -> Option<Series> {
     Some(Series { step_s, from_s, points })
 }
 
-/// A value of a map.
 fn cluster<E: Env>(shared: &Shared<E>, view: &ClusterView, out: &mut Reply) {
     let status = shared.control.status().clone();
     let topology = shared.topology.load_full();

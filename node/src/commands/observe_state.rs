@@ -56,7 +56,8 @@ fn is_full<E: Env>(shared: &Shared<E>) -> bool {
     let has_expiring = || (0..keyspace.databases()).any(|db| keyspace.expires_len(db) > 0);
     let may_evict = policy != EvictionPolicy::NoEviction && (!policy.is_volatile() || has_expiring());
     let may_make_room = may_evict || shared.cold.makes_room(shared.env.now().mono);
-    limit > 0 && !may_make_room && keyspace.used_bytes() + usage::counted(shared) > limit
+    let lost = shared.room.lost.load(std::sync::atomic::Ordering::Relaxed);
+    limit > 0 && !may_make_room && keyspace.used_bytes() + usage::counted(shared) + lost > limit
 }
 
 /// `rdb` and `aof` are `off`, `ok`, `writing` or `failed`.

@@ -41,6 +41,8 @@ pub(crate) struct Room {
     pub futile_until: AtomicU64,
     /// Writes wait for it.
     pub holds_writes: AtomicBool,
+    /// So much of `maxmemory` is lost to fragmentation, and counts as used.
+    pub lost: AtomicU64,
 }
 
 impl Default for Room {
@@ -54,6 +56,7 @@ impl Default for Room {
             hurry: Notify::new(),
             futile_until: 0.into(),
             holds_writes: false.into(),
+            lost: 0.into(),
         }
     }
 }

@@ -4,6 +4,7 @@
 //! freed, which the allocator would keep for a second.
 //!
 //! Small values that go leave holes which larger ones cannot use. When these are needed, defragmentation hurries, and at last writes wait for it.
+//! The holes that it cannot close count against `maxmemory`.
 
 use super::{Overhead, process, usage};
 use crate::env::Env;
@@ -21,6 +22,8 @@ const PART_BYTES_MIN: u64 = 16 << 20;
 const FREED_BYTES_MIN: u64 = 4 << 20;
 /// Neither gets the last memory, which is for a snapshot and for the writes until the next measurement.
 const RESERVE_BYTES: u64 = 32 << 20;
+/// Not even keys get this.
+const LAST_BYTES: u64 = 16 << 20;
 /// Clients may write so much between two cron runs. With less, busy workers measure too.
 const NEAR_BYTES: u64 = 256 << 20;
 const BETWEEN_LOOKS: Duration = Duration::from_millis(2);
@@ -47,12 +50,20 @@ pub(crate) fn look_if_due<E: Env>(shared: &Shared<E>, now: Mono) {
 
 #[cold]
 pub(super) fn look<E: Env>(shared: &Shared<E>, now: Mono) {
-    let room = &shared.room;
-    if room.free.load(Relaxed) != u64::MAX
-        && let Some(resident) = process::resident_bytes()
+    if shared.room.free.load(Relaxed) != u64::MAX
+        && let Some(free) = measure(shared, LAST_BYTES)
     {
-        note_free(shared, room.limit.load(Relaxed).saturating_sub(resident), now);
+        note_free(shared, free, now);
     }
+}
+
+/// With less than `low_bytes` free, the allocator first gives back what it can.
+fn measure<E: Env>(shared: &Shared<E>, low_bytes: u64) -> Option<u64> {
+    let free = || Some(shared.room.limit.load(Relaxed).saturating_sub(process::resident_bytes()?));
+    free().filter(|free| *free >= low_bytes).or_else(|| {
+        shared.env.purge_allocator();
+        free()
+    })
 }
 
 fn note_free<E: Env>(shared: &Shared<E>, free: u64, now: Mono) {
@@ -65,9 +76,18 @@ fn note_free<E: Env>(shared: &Shared<E>, free: u64, now: Mono) {
         && has_holes(slab::usage());
     room.needs_holes.store(needs_holes, Relaxed);
     room.holds_writes.store(needs_holes && free < RESERVE_BYTES, Relaxed);
+    room.lost.store(if free < 2 * RESERVE_BYTES { lost_bytes(shared, free) } else { 0 }, Relaxed);
     if needs_holes {
         room.hurry.notify_one();
     }
+}
+
+/// Keys may grow only by what is free. No key is evicted for queries, replies and slow replicas, which give way by themselves.
+fn lost_bytes<E: Env>(shared: &Shared<E>, free: u64) -> u64 {
+    let keyspace = &shared.engine.keyspace;
+    let passing = shared.feed.surplus_bytes() + keyspace.query_share().used() as u64;
+    let available = keyspace.used_bytes() + usage::counted(shared) + passing + free;
+    (shared.settings().engine.maxmemory + LAST_BYTES).saturating_sub(available)
 }
 
 /// Defragmentation leaves a sixteenth.
@@ -87,11 +107,7 @@ fn free_bytes<E: Env>(shared: &Shared<E>) -> u64 {
     if used < limit / 2 {
         return limit - used;
     }
-    let free = || limit.saturating_sub(process::resident_bytes().unwrap_or(used));
-    if free() < 2 * RESERVE_BYTES {
-        shared.env.purge_allocator();
-    }
-    free()
+    measure(shared, 2 * RESERVE_BYTES).unwrap_or(limit.saturating_sub(used))
 }
 
 /// Whether the writes that a replica has not taken yet are more than the memory that is still free.

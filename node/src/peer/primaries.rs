@@ -46,6 +46,7 @@ async fn ask<E: Env>(
     }
 }
 
+/// A value of a map.
 pub(crate) fn field<'v>(map: &'v Value, name: &str) -> Option<&'v Value> {
     let Value::Map(pairs) = map else { return None };
     pairs.iter().find(|(own, _)| own.as_text() == Some(name)).map(|(_, value)| value)

@@ -98,8 +98,9 @@ impl<'a> BatchState<'a> {
             && shared.persist.progress.is_new(now.wall.0 / 1000, settings.load_events_bytes as u64);
         let mut beside_bytes = 0;
         if settings.engine.maxmemory > 0 {
-            beside_bytes = crate::memory::usage::counted_beside_documents(shared);
             crate::memory::room::look_if_due(shared, now.mono);
+            beside_bytes = crate::memory::usage::counted_beside_documents(shared)
+                + shared.room.lost.load(Ordering::Relaxed);
             if shared.room.holds_writes.load(Ordering::Relaxed) {
                 // The node counts as full, and evicts nothing for that.
                 beside_bytes += settings.engine.maxmemory;
