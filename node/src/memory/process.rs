@@ -103,10 +103,21 @@ fn system_bytes() -> u64 {
 
 /// Bytes of the process that are in memory now.
 pub fn resident_bytes() -> Option<u64> {
+    resident_and_file_bytes().map(|(resident, _)| resident)
+}
+
+/// The same without the pages of the program's files, which the kernel can take back.
+pub(super) fn anonymous_bytes() -> Option<u64> {
+    resident_and_file_bytes().map(|(resident, of_files)| resident.saturating_sub(of_files))
+}
+
+fn resident_and_file_bytes() -> Option<(u64, u64)> {
     // The kernel writes this file in a fraction of the time that `status` takes.
-    let pages: u64 = std::fs::read_to_string("/proc/self/statm").ok()?.split(' ').nth(1)?.parse().ok()?;
+    let text = std::fs::read_to_string("/proc/self/statm").ok()?;
     // SAFETY: sysconf takes any number and touches no memory of ours.
-    Some(pages * u64::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).ok()?)
+    let page = u64::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).ok()?;
+    let bytes = |place| Some(text.split(' ').nth(place)?.parse::<u64>().ok()? * page);
+    bytes(1).zip(bytes(2))
 }
 
 #[cfg(test)]

@@ -20,10 +20,8 @@ const BEHIND_BYTES_MIN: u64 = 8 << 20;
 const PART_BYTES_MIN: u64 = 16 << 20;
 /// So much may always be freed before the allocator gives it back.
 const FREED_BYTES_MIN: u64 = 4 << 20;
-/// Neither gets the last memory, which is for a snapshot and for the writes until the next measurement.
+/// Queries and replies do not get the last memory, which is for a snapshot and for the writes until the next measurement.
 const RESERVE_BYTES: u64 = 32 << 20;
-/// Not even keys get this.
-const LAST_BYTES: u64 = 16 << 20;
 /// Clients may write so much between two cron runs. With less, busy workers measure too.
 const NEAR_BYTES: u64 = 256 << 20;
 const BETWEEN_LOOKS: Duration = Duration::from_millis(2);
@@ -51,7 +49,7 @@ pub(crate) fn look_if_due<E: Env>(shared: &Shared<E>, now: Mono) {
 #[cold]
 pub(super) fn look<E: Env>(shared: &Shared<E>, now: Mono) {
     if shared.room.free.load(Relaxed) != u64::MAX
-        && let Some(free) = measure(shared, LAST_BYTES)
+        && let Some(free) = measure(shared, RESERVE_BYTES / 2)
     {
         note_free(shared, free, now);
     }
@@ -76,18 +74,19 @@ fn note_free<E: Env>(shared: &Shared<E>, free: u64, now: Mono) {
         && has_holes(slab::usage());
     room.needs_holes.store(needs_holes, Relaxed);
     room.holds_writes.store(needs_holes && free < RESERVE_BYTES, Relaxed);
-    room.lost.store(if free < 2 * RESERVE_BYTES { lost_bytes(shared, free) } else { 0 }, Relaxed);
+    room.lost.store(if free < 2 * RESERVE_BYTES { lost_bytes(shared) } else { 0 }, Relaxed);
     if needs_holes {
         room.hurry.notify_one();
     }
 }
 
 /// Keys may grow only by what is free. No key is evicted for queries, replies and slow replicas, which give way by themselves.
-fn lost_bytes<E: Env>(shared: &Shared<E>, free: u64) -> u64 {
-    let keyspace = &shared.engine.keyspace;
+fn lost_bytes<E: Env>(shared: &Shared<E>) -> u64 {
+    let (keyspace, limit) = (&shared.engine.keyspace, shared.room.limit.load(Relaxed));
+    let free = limit.saturating_sub(process::anonymous_bytes().unwrap_or(0));
     let passing = shared.feed.surplus_bytes() + keyspace.query_share().used() as u64;
     let available = keyspace.used_bytes() + usage::counted(shared) + passing + free;
-    (shared.settings().engine.maxmemory + LAST_BYTES).saturating_sub(available)
+    (shared.settings().engine.maxmemory + RESERVE_BYTES.min(limit / 10)).saturating_sub(available)
 }
 
 /// Defragmentation leaves a sixteenth.

@@ -1,4 +1,4 @@
-//! Scripts begin on their worker. One that must wait, or has become long, goes on on the worker's thread for scripts
+//! Scripts begin on their worker. One that must wait, or has become long, continues on the worker's thread for scripts
 //! ([`engine::script::aside`]), and its client waits as for a long command.
 //!
 //! The worker has to go on meanwhile. So a script borrows nothing from it: it runs with a [`Runner`] on a stack of its own, which the
@@ -114,11 +114,8 @@ impl OtherThread for Exit {
         };
         // SAFETY: this is called on the yielder's stack, which stays as it is until `rest` has run. Only the lifetime changes.
         unsafe {
-            yielder
-                .as_ref()
-                .suspend(Rest(std::mem::transmute::<NonNull<dyn FnMut() + '_>, NonNull<dyn FnMut()>>(
-                    rest.into(),
-                )));
+            let rest = std::mem::transmute::<NonNull<dyn FnMut() + '_>, NonNull<dyn FnMut()>>(rest.into());
+            yielder.as_ref().suspend(Rest(rest));
         }
     }
 }
@@ -131,7 +128,7 @@ impl Rest {
 }
 
 impl<E: Env> Runner<E> {
-    fn new(worker: &Worker<E>) -> std::io::Result<(Box<Runner<E>>, DefaultStack)> {
+    fn with_stack(worker: &Worker<E>) -> std::io::Result<(Box<Runner<E>>, DefaultStack)> {
         let shared = &worker.shared;
         let gate = RefCell::new(shared.engine.keyspace.gate().register_patient());
         let exit = Rc::new(Exit { gate, ticks_max: Cell::new(0), yielder: Cell::new(None) });
@@ -273,7 +270,7 @@ impl<E: Env> Worker<E> {
         match self.scripts.place.replace(Place::Away) {
             Place::Here(runner, stack) => Some((runner, stack)),
             Place::Away => None,
-            Place::NotMade => Runner::new(self)
+            Place::NotMade => Runner::with_stack(self)
                 .inspect_err(|error| {
                     tracing::warn!(
                         "The system refuses a stack for scripts: {error}. They run on the side thread"

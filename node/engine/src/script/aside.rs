@@ -1,4 +1,4 @@
-//! Lets a script that has begun on a worker go on on another thread, when it must wait or has become long.
+//! Lets a script that has begun on a worker continue on another thread, when it must wait or has become long.
 //!
 //! Lua runs on a stack of its own, and leaves it for each command. So it can be resumed on any thread. Commands run on the stack of whichever
 //! thread resumes it. [`super::pause`] says where else it leaves that stack.

@@ -17,7 +17,8 @@
 //! | may write, and use any key | with the token ([`storage::Token`]) | it waits; before its first write it begins again |
 //! | may write, and call any command | under the exclusive global lock | no other command runs |
 //!
-//! A worker never waits: its script goes on on another thread ([`aside`]). Where no thread can wait (on a replica, in a transaction, without side threads) the exclusive global lock stands in for the
+//! A worker never waits: its script continues on another thread ([`aside`]).
+//! Where no thread can wait (on a replica, in a transaction, without side threads) the exclusive global lock stands in for the
 //! token. Commands for the whole database that stand in a script's text between quotes take that lock from the start.
 //!
 //! # Why there is no deadlock
