@@ -24,13 +24,14 @@ SUBSCRIBE = "SUBSCRIBE channel; PSUBSCRIBE pattern:*; SSUBSCRIBE shard"
 
 @dataclass(frozen=True)
 class Scene:
-    """What surrounds a row. Each of the `listeners` sends the commands `listen`, and then only receives. `idle` clients send nothing."""
+    """What surrounds a row. Each of the `listeners` sends the commands `listen`, and then only receives."""
 
     depth: int = 16
     options: str = ""
     listeners: int = 0
     listen: str = ""
     connections: int = CONNECTIONS
+    # Clients that stay connected, and send nothing.
     idle: int = 0
 
 
