@@ -53,6 +53,7 @@ impl<E: Env> Worker<E> {
         self.refuse_long_commands(batch_state);
         if self.index == 0 {
             crate::memory::usage::renew(&self.shared);
+            engine::execute::transaction::remove_left_marks(&self.shared.engine);
         }
         self.count_round(batch_state);
         self.rebalance(batch_state);
@@ -307,6 +308,27 @@ mod tests {
         let worker = Worker::new(shared.clone(), Arc::default(), 0);
         (0..rounds).for_each(|_| worker.cron());
         report(&shared, true)
+    }
+
+    #[test]
+    fn a_key_is_watched_no_more_although_its_slot_was_held_when_the_client_left() {
+        let config = Config::default();
+        let settings = NodeSettings::from(&config);
+        let shared = crate::node::build(Real::new(Arc::new(MemDisk::new())), config, settings, 1).0;
+        let (worker, mut session) = (Worker::new(shared.clone(), Arc::default(), 0), engine::Session::new(1));
+        let watch: &[&[u8]] = &[b"WATCH", b"key"];
+        BatchState::with(&shared, |batch_state| {
+            worker.with_exec_context(batch_state, |context| {
+                let (spec, out) = (shared.engine.table.resolve(watch), &mut proto::resp::Reply::new(false));
+                engine::execute(context, &mut session, &spec, watch, None, out)
+            })
+        });
+        let held = shared.engine.keyspace.lock_wait(Slot::of_key(b"key"));
+        engine::execute::transaction::discard(&mut session, &shared.engine);
+        drop(held);
+        assert_eq!(worker.stats().watched_keys(), 1);
+        worker.cron();
+        assert_eq!(worker.stats().watched_keys(), 0);
     }
 
     #[test]

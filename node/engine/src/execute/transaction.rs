@@ -45,12 +45,23 @@ pub fn watch(session: &mut Session, keys: &mut Keys<'_>, args: Args) {
 }
 
 /// Forgets all watched keys. Does not wait: marks in slots that are held, maybe by a script without end, go when keys
-/// are forgotten the next time. Called outside of any lock.
+/// are forgotten the next time, or by [`remove_left_marks`]. Called outside of any lock.
 pub fn unwatch(session: &mut Session, engine: &Engine) {
-    let Some(watches) = session.watches.take() else { return };
+    if let Some(watches) = session.watches.take() {
+        remove_with_left(engine, &watches.keys);
+    }
+}
+
+/// Removes the marks that [`unwatch`] had to leave, as far as their slots are free.
+#[doc(hidden)]
+pub fn remove_left_marks(engine: &Engine) {
+    remove_with_left(engine, &BTreeMap::new());
+}
+
+fn remove_with_left(engine: &Engine, keys: &BTreeMap<(u16, Vec<u8>), Arc<Watched>>) {
     let left = || engine.scripts.left.lock().unwrap_or_else(PoisonError::into_inner);
     let before = std::mem::take(&mut *left());
-    let all = before.iter().map(|(name, watched)| (name, watched)).chain(&watches.keys);
+    let all = before.iter().map(|(name, watched)| (name, watched)).chain(keys);
     let mut marks: SmallVec<[Mark<'_>; 4]> =
         all.map(|(name, watched)| (Slot::of_key(&name.1), name, watched)).collect();
     marks.sort_unstable_by_key(|(slot, ..)| *slot);

@@ -85,7 +85,7 @@ pub struct Scripts {
     pub control: Control,
     /// Scripts may call commands of administration that they are denied otherwise: for tests.
     pub denies_nothing: AtomicBool,
-    /// Watched keys that no client watches any more, in slots that scripts held when they were to be forgotten.
+    /// Watched keys that no client watches any more, in slots that were held when they were to be forgotten.
     pub(crate) left: std::sync::Mutex<Vec<crate::keys::watched::WatchedKey>>,
     /// Bytes in the interpreters of all threads, for scripts and for functions.
     vm_bytes: [AtomicI64; 2],
