@@ -29,6 +29,8 @@ class Row:
     # Enough for about a second with one client.
     units: int
     is_routed: bool = True
+    # Copies of a recording differ in their database, and channels belong to none.
+    is_replayed: bool = True
 
 
 @functools.cache
@@ -90,5 +92,5 @@ ROWS = [
     Row("sessions: connect-redis", node, "connect-redis", 4000),
     Row("cache: django-redis", python, "django-redis", 2000),
     Row("cache: Keyv", node, "keyv", 6000),
-    Row("fan-out: Socket.IO to 10 servers", node, "socket.io", 2000),
+    Row("fan-out: Socket.IO to 10 servers", node, "socket.io", 2000, is_replayed=False),
 ]

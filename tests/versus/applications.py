@@ -9,21 +9,26 @@ to TOTAL - 1. The clients take the numbers in turn, and each does one unit at a 
 3. waits for the end of its input, checks its result, and ends with status 0 if that is right.
 
 The processor time of the servers is taken around the second step.
+
+No library keeps a server busy on a small machine. So the traffic of one client is also recorded, and replayed 16 times at once.
 """
 
 import argparse
 import contextlib
+import json
 import os
 import signal
 import statistics
 import subprocess
 import sys
+import tempfile
 import threading
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from application_rows import ROWS, Row
-from servers import OURS
+from recording import Recording, recording
+from servers import LOAD, OURS
 from several_shards import System
 from sweep import PEERS
 from table import Table, medians, per_round_ratio
@@ -35,6 +40,10 @@ CLIENTS = (1, 16)
 BEFORE = "before"
 ROUTED = " routed"
 RUN_S = 3 * PATIENCE_S
+# One for each database of a server with default settings.
+COPIES = 16
+# Replays are short, and the machine's speed changes within seconds.
+REPLAYS_PER_ROUND = 5
 
 
 @dataclass
@@ -76,9 +85,12 @@ def running(command: list[str]) -> Iterator[subprocess.Popen[str]]:
             kill()
 
 
-def measure(system: System, command: list[str], row: Row, clients: int) -> Figures:
-    with TextClient(system.port) as client:
+def empty(port: int) -> None:
+    with TextClient(port) as client:
         client.call("FLUSHALL", "SYNC")
+
+
+def measure(system: System, command: list[str], row: Row, clients: int) -> Figures:
     warm = row.units // 4
     with running([*command, row.library, *map(str, (system.port, clients, warm, warm + row.units))]) as program:
         assert program.stdin and program.stdout
@@ -98,7 +110,34 @@ def in_rounds(systems: list[System], command: list[str], row: Row, clients: int,
     for number in range(rounds):
         for system in systems[:: -1 if number % 2 else 1]:
             if system.name in figures:
+                empty(system.port)
                 figures[system.name].append(measure(system, command, row, clients))
+    return figures
+
+
+def record(peer: System, command: list[str], row: Row) -> tuple[Recording, int]:
+    """The traffic of one client from its start, and how many units of work that has."""
+    short = replace(row, units=row.units // 4)
+    empty(peer.port)
+    with recording(peer.port) as recorded:
+        measure(System(peer.name, recorded.port, peer.servers), command, short, 1)
+    return recorded, short.units + short.units // 4
+
+
+def replays(systems: list[System], recorded: Recording, units: int, rounds: int) -> dict[str, list[Figures]]:
+    figures: dict[str, list[Figures]] = {each.name: [] for each in systems}
+    with tempfile.NamedTemporaryFile() as file:
+        file.write(b"".join(recorded.steps))
+        file.flush()
+        for number in range(rounds):
+            for system in systems[:: -1 if number % 2 else 1]:
+                empty(system.port)
+                before_ns = system.cpu_ns()
+                done = subprocess.run([LOAD, "replay", str(system.port), str(COPIES), file.name], capture_output=True, check=False)
+                spent_ns = system.cpu_ns() - before_ns
+                check(done.returncode == 0, f"{system.name}: {done.stderr.decode()}")
+                check(json.loads(done.stdout)["errors"] <= COPIES * recorded.errors, f"{system.name}: a replayed command has failed")
+                figures[system.name].append(Figures(spent_ns / 1000 / units / COPIES, 0))
     return figures
 
 
@@ -128,6 +167,7 @@ def main() -> None:
     arguments = parser.parse_args()
     check(arguments.rounds > 0, "--rounds must be at least 1")
     labelled = {f"{row.label}, {clients} at once": (row, clients) for row in ROWS for clients in CLIENTS}
+    labelled |= {f"{row.label}, replayed": (row, 0) for row in ROWS if row.is_replayed}
     chosen = {label: each for label, each in labelled.items() if arguments.only.lower() in label.lower()}
     check(chosen, "no label contains this text")
     commands = {row.program: row.program() for row, _ in chosen.values()}
@@ -135,17 +175,21 @@ def main() -> None:
     peers = {name: path for name, package in PEERS.items() if (path := conda_server(package))}
     check(len(peers) == len(PEERS), "a peer is missing")
 
-    results, failed = {}, []
+    results, replayed, failed = {}, {}, []
     with contextlib.ExitStack() as stack:
-        systems = [stack.enter_context(single(*each)) for each in (builds | peers).items()]
-        systems += [stack.enter_context(routed(*each)) for each in builds.items()]
+        singles = [stack.enter_context(single(*each)) for each in (builds | peers).items()]
+        systems = singles + [stack.enter_context(routed(*each)) for each in builds.items()]
         for label, (row, clients) in chosen.items():
             if command := commands[row.program]:
                 print(label, file=sys.stderr)
                 try:
-                    results[label] = in_rounds(systems, command, row, clients, arguments.rounds)
+                    if clients:
+                        results[label] = in_rounds(systems, command, row, clients, arguments.rounds)
+                    else:
+                        replayed[label] = replays(singles, *record(singles[-1], command, row), REPLAYS_PER_ROUND * arguments.rounds)
                 except Failure as failure:
                     failed.append(f"{label}: {failure}")
+    show(f"One server, {COPIES} replays at once: processor time of a unit", "cost_us", list(builds), "", replayed)
     for setup, suffix in ("One server", ""), ("The router of three shards, beside one server", ROUTED):
         show(f"{setup}: processor time of a unit", "cost_us", list(builds), suffix, results)
         show(f"{setup}: p99 latency of a unit", "p99_us", list(builds), suffix, results)

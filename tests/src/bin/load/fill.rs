@@ -117,8 +117,8 @@ pub fn reply_len(buf: &[u8]) -> Option<usize> {
     let count = || std::str::from_utf8(&buf[1..line]).ok()?.parse::<i64>().ok();
     match buf[0] {
         b'$' | b'=' => end += count().filter(|n| *n >= 0).map_or(0, |n| n as usize + 2),
-        b'*' | b'~' | b'>' => {
-            for _ in 0..count().unwrap_or(0).max(0) {
+        kind @ (b'*' | b'~' | b'>' | b'%') => {
+            for _ in 0..count().unwrap_or(0).max(0) * if kind == b'%' { 2 } else { 1 } {
                 end += reply_len(buf.get(end..)?)?;
             }
         }
@@ -133,7 +133,14 @@ mod tests {
 
     #[test]
     fn replies_are_measured_whole() {
-        for reply in ["+OK\r\n", "$-1\r\n", "$3\r\nabc\r\n", "*2\r\n$1\r\na\r\n*1\r\n:5\r\n", "*-1\r\n"] {
+        for reply in [
+            "+OK\r\n",
+            "$-1\r\n",
+            "$3\r\nabc\r\n",
+            "*2\r\n$1\r\na\r\n*1\r\n:5\r\n",
+            "*-1\r\n",
+            "%1\r\n+a\r\n:1\r\n",
+        ] {
             assert_eq!(reply_len(format!("{reply}+more\r\n").as_bytes()), Some(reply.len()));
             assert_eq!(reply_len(&reply.as_bytes()[..reply.len() - 1]), None);
         }

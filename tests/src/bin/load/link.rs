@@ -140,23 +140,31 @@ impl Poll {
         if poll.0 < 0 {
             return Err(io::Error::last_os_error());
         }
-        for (i, link) in links.enumerate() {
-            let mut event = libc::epoll_event { events: libc::EPOLLIN as u32, u64: i as u64 };
-            // SAFETY: both descriptors are open and the event lives through the call.
-            let result =
-                unsafe { libc::epoll_ctl(poll.0, libc::EPOLL_CTL_ADD, link.stream.as_raw_fd(), &mut event) };
-            if result != 0 {
-                return Err(io::Error::last_os_error());
-            }
-        }
+        links.enumerate().try_for_each(|(id, link)| poll.add(link, id))?;
         Ok(poll)
+    }
+
+    /// It is watched until it is dropped.
+    pub fn add(&self, link: &Link, id: usize) -> io::Result<()> {
+        let mut event = libc::epoll_event { events: libc::EPOLLIN as u32, u64: id as u64 };
+        // SAFETY: both descriptors are open and the event lives through the call.
+        let result =
+            unsafe { libc::epoll_ctl(self.0, libc::EPOLL_CTL_ADD, link.stream.as_raw_fd(), &mut event) };
+        if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
     }
 
     /// Connections with something to read; does not wait.
     pub fn ready(&self) -> io::Result<Vec<usize>> {
+        self.ready_within(Duration::ZERO)
+    }
+
+    /// As [`Poll::ready`], and waits so long for the first.
+    pub fn ready_within(&self, time: Duration) -> io::Result<Vec<usize>> {
         let mut events = [libc::epoll_event { events: 0, u64: 0 }; 64];
         // SAFETY: the array has as many places as the call is told.
-        let n = unsafe { libc::epoll_wait(self.0, events.as_mut_ptr(), events.len() as i32, 0) };
+        let n = unsafe {
+            libc::epoll_wait(self.0, events.as_mut_ptr(), events.len() as i32, time.as_millis() as i32)
+        };
         if n < 0 {
             let error = io::Error::last_os_error();
             return if error.kind() == ErrorKind::Interrupted { Ok(Vec::new()) } else { Err(error) };

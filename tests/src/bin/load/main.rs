@@ -1,4 +1,4 @@
-//! Load for the measure in `tests/versus`: fills servers, rewrites keys, and sends commands at a fixed rate or in a closed loop.
+//! Load for the measure in `tests/versus`: fills servers, rewrites keys, replays recordings, and sends commands at a fixed rate or in a closed loop.
 //!
 //! At a fixed rate the loop is open: each command has a time at which it is sent, whatever has been answered by then, so that
 //! a server that stalls is charged for everything that is sent meanwhile (no coordinated omission). Latency counts from the
@@ -16,6 +16,7 @@ mod disturber;
 mod fill;
 mod link;
 mod rate;
+mod replay;
 mod robbed;
 mod template;
 
@@ -28,6 +29,7 @@ const USAGE: &str = "usage:
   load fill PORT COUNT TEMPLATE [--seed S]
   load churn PORT KEYS ROUNDS MIN MAX [--seed S]
   load closed PORT MILLISECONDS CONNECTIONS PIPELINE TEMPLATE... [--seed S]
+  load replay PORT COPIES FILE
   load rate PORT PER_SECOND SECONDS CONNECTIONS TEMPLATE... [--seed S] [--watch CPU]
        [--disturb PAUSE_MS COMMAND [| COMMAND]...]";
 
@@ -86,6 +88,10 @@ fn run(args: &[String]) -> io::Result<()> {
                 pipeline: number(arg(4))? as usize,
             };
             closed::closed(&plan, &templates()?, rng)
+        }
+        Some("replay") => {
+            let recording = std::fs::read(arg(3).ok_or_else(usage)?)?;
+            replay::replay(number(arg(1))? as u16, number(arg(2))? as usize, &recording)
         }
         Some("rate") if plain.len() > 5 => {
             let plan = Plan {
