@@ -1,5 +1,5 @@
-//! Builds Lua 5.1.5 from the sources in the crate `lua-src`, with the corrections that Redis has made to its own copy, a quicker
-//! way from integers to strings, and a call before large allocations.
+//! Builds Lua 5.1.5 from the sources in the crate `lua-src`, with the corrections that Redis has made to its own copy, a call
+//! before large allocations, and some changes for speed.
 
 use std::error::Error;
 use std::fs;
@@ -27,33 +27,62 @@ const CORRECTIONS: &[(&str, &str, &str)] = &[
     ("ltable.c", "if (cast(unsigned int, key-1) <", "if (cast(unsigned int, key)-1 <"),
     // CVE-2025-46819: the count of `=` in the delimiter of a long string must not overflow.
     ("llex.c", "while (ls->current == '=') {", "while (ls->current == '=' && count < (1 << 24)) {"),
-    // Scripts join counters and times to names, and `sprintf` takes 1,800 instructions for each. It writes 14 digits without an exponent.
-    (
-        "lvm.c",
-        "    lua_number2str(s, n);",
-        "    if (n >= 1 && n < 1e14 && n == (long long)n) {
-      char *end = s + sizeof s, *first = end;
-      long long left;
-      for (left = (long long)n; left > 0; left /= 10) *--first = '0' + left % 10;
-      setsvalue2s(L, obj, luaS_newlstr(L, first, end - first));
-      return 1;
-    }
-    lua_number2str(s, n);",
-    ),
     // A few instructions can work on very long strings. `src/script/pause.rs` takes such a script off its worker.
     (
         "lmem.c",
         "  block = (*g->frealloc)(g->ud, block, osize, nsize);",
-        "  extern void shoal_lua_will_allocate(size_t bytes);
-  if (nsize >= 16384 && nsize > osize) shoal_lua_will_allocate(nsize);
+        "  if (nsize >= 16384 && nsize > osize) shoal_lua_will_allocate(nsize);
   block = (*g->frealloc)(g->ud, block, osize, nsize);",
     ),
 ];
+
+/// As [`CORRECTIONS`]. No script gets another result by these. They call the functions of [`ADDITIONS`].
+const SPEED_UPS: &[(&str, &str, &str)] = &[
+    ("lvm.c", "    lua_number2str(s, n);", "    s[shoal_lua_write_number(n, s)] = 0;"),
+    (
+        "lobject.c",
+        "  *result = lua_str2number(s, &endptr);",
+        "  if (shoal_lua_read_number(s, result)) return 1;\n  *result = lua_str2number(s, &endptr);",
+    ),
+    // Short strings keep Redis's hash, so that tables keep its order of names.
+    (
+        "lstring.c",
+        "  for (l1=l; l1>=step;",
+        "  if (l > 64) h = hash_long(str, l);\n  else for (l1=l; l1>=step;",
+    ),
+    (
+        "lvm.c",
+        "luaH_get(h, key); /* do",
+        "ttisstring(key) ? luaH_getstr(h, rawtsvalue(key)) : luaH_get(h, key); /* do",
+    ),
+    (
+        "lapi.c",
+        "static TValue *index2adr (",
+        "static inline __attribute__((always_inline)) TValue *index2adr (",
+    ),
+    ("lstate.h", "  struct Table *mt[NUM_TAGS];", "  FreeBlocks blocks;\n  struct Table *mt[NUM_TAGS];"),
+    ("lstate.c", "  g->frealloc = f;", "  g->frealloc = f;\n  memset(&g->blocks, 0, sizeof g->blocks);"),
+    (
+        "lmem.c",
+        "(*g->frealloc)(g->ud, block, osize, nsize);",
+        "resize_block(&g->blocks, g->frealloc, g->ud, block, osize, nsize);",
+    ),
+    ("lgc.c", "  /* flip current white */", "  release_blocks(&g->blocks, g->frealloc, g->ud);"),
+    (
+        "lstate.c",
+        "  (*g->frealloc)(g->ud, fromstate(L)",
+        "  release_blocks(&g->blocks, g->frealloc, g->ud);\n  (*g->frealloc)(g->ud, fromstate(L)",
+    ),
+];
+
+/// Stands before Lua's sources.
+const ADDITIONS: &str = include_str!("lua_additions.h");
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 fn main() -> Result<()> {
     println!("cargo:rerun-if-changed=build.rs");
+    println!("cargo:rerun-if-changed=lua_additions.h");
     let out = PathBuf::from(std::env::var_os("OUT_DIR").ok_or("OUT_DIR is not set")?);
     let corrected = out.join("lua");
     fs::create_dir_all(&corrected)?;
@@ -62,7 +91,7 @@ fn main() -> Result<()> {
     for path in sources {
         fs::write(corrected.join(path.file_name().ok_or("a file has a name")?), fs::read(&path)?)?;
     }
-    for (name, old, new) in CORRECTIONS {
+    for (name, old, new) in CORRECTIONS.iter().chain(SPEED_UPS) {
         let text = fs::read_to_string(corrected.join(name))?;
         if text.matches(old).count() != 1 {
             return Err(format!("{name} of lua-src has changed: `{old}` is not there exactly once").into());
@@ -72,7 +101,7 @@ fn main() -> Result<()> {
     // As one file, so that the compiler inlines the access to tables into the interpreter's loop.
     let includes =
         files(&corrected, "c")?.into_iter().map(|path| format!("#include \"{}\"\n", path.display()));
-    fs::write(out.join("all.c"), String::from_iter(includes))?;
+    fs::write(out.join("all.c"), ADDITIONS.to_string() + &String::from_iter(includes))?;
     let mut build = cc::Build::new();
     build.file(out.join("all.c")).define("luaall_c", None).define("LUA_USE_LINUX", None).warnings(false);
     build.flag_if_supported("-fno-semantic-interposition");

@@ -247,7 +247,16 @@ fn put_number(out: &mut Vec<u8>, number: f64, settings: &Settings) -> Result<(),
 fn put_string(out: &mut Vec<u8>, bytes: &[u8]) {
     out.reserve(bytes.len() + 2);
     out.push(b'"');
-    for &c in bytes {
+    let is_escaped = |c: &u8| (*c < 32) | (*c == b'"') | (*c == b'\\') | (*c == b'/') | (*c == 127);
+    let mut rest = bytes;
+    loop {
+        // Whole blocks first, which the compiler looks at with a few instructions.
+        let is_plain = |block: &&[u8; 16]| !block.iter().fold(false, |is_any, c| is_any | is_escaped(c));
+        let blocks = 16 * rest.as_chunks().0.iter().take_while(is_plain).count();
+        let plain = rest[blocks..].iter().position(is_escaped).map_or(rest.len(), |more| blocks + more);
+        out.extend_from_slice(&rest[..plain]);
+        let [c, others @ ..] = &rest[plain..] else { break };
+        rest = others;
         match c {
             b'"' => out.extend_from_slice(b"\\\""),
             b'\\' => out.extend_from_slice(b"\\\\"),
@@ -257,8 +266,7 @@ fn put_string(out: &mut Vec<u8>, bytes: &[u8]) {
             b'\n' => out.extend_from_slice(b"\\n"),
             12 => out.extend_from_slice(b"\\f"),
             b'\r' => out.extend_from_slice(b"\\r"),
-            0..=31 | 127 => out.extend_from_slice(format!("\\u{c:04x}").as_bytes()),
-            _ => out.push(c),
+            _ => out.extend_from_slice(format!("\\u{c:04x}").as_bytes()),
         }
     }
     out.push(b'"');
@@ -410,7 +418,7 @@ impl Reader<'_> {
         loop {
             // What needs no attention goes at once.
             let rest = &self.text[self.at..];
-            let plain = rest.iter().position(|c| matches!(c, b'"' | b'\\' | 0)).unwrap_or(rest.len());
+            let plain = memchr::memchr3(b'"', b'\\', 0, rest).unwrap_or(rest.len());
             self.results.bytes.extend_from_slice(&rest[..plain]);
             self.at += plain;
             match self.peek(0) {

@@ -4,7 +4,7 @@
 //! with a destructor is alive.
 #![allow(unsafe_code)]
 
-use super::format::format_g;
+use super::format::{NumberText, format_g};
 use super::limits::BYTES_MAX;
 use super::memory::Memory;
 use mlua::ffi::{self, lua_State};
@@ -48,8 +48,8 @@ pub unsafe fn push_reply(l: *mut lua_State, reply: &[u8], is_counted: bool) {
 pub unsafe fn with_arguments<R>(l: *mut lua_State, f: impl FnOnce(Option<&[&[u8]]>) -> R) -> R {
     // SAFETY: the places are on the stack, and their strings stay there.
     unsafe {
-        let mut numbers = SmallVec::<[(usize, String); 4]>::new();
-        let mut words = SmallVec::<[&[u8]; 8]>::new();
+        let mut numbers = SmallVec::<[(usize, NumberText); 4]>::new();
+        let mut words = SmallVec::<[&[u8]; 16]>::new();
         for at in 1..=ffi::lua_gettop(l) {
             let word = string_at(l, at);
             if word.is_none() {
@@ -220,8 +220,8 @@ impl<'a> Reader<'a> {
 pub fn to_bytes(value: &Value) -> Option<Vec<u8>> {
     match value {
         Value::String(s) => Some(s.as_bytes().to_vec()),
-        Value::Integer(n) => Some(format_g(*n as f64, 14).into_bytes()),
-        Value::Number(n) => Some(format_g(*n, 14).into_bytes()),
+        Value::Integer(n) => Some(format_g(*n as f64, 14).as_bytes().to_vec()),
+        Value::Number(n) => Some(format_g(*n, 14).as_bytes().to_vec()),
         _ => None,
     }
 }

@@ -86,7 +86,7 @@ impl<'l> Seen<'l> {
     pub fn bytes(self) -> Option<Cow<'l, [u8]>> {
         match self {
             Seen::String(bytes) => Some(bytes.into()),
-            Seen::Number(number) => Some(format_g(number, 14).into_bytes().into()),
+            Seen::Number(number) => Some(format_g(number, 14).as_bytes().to_vec().into()),
             _ => None,
         }
     }

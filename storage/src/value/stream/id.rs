@@ -79,14 +79,11 @@ impl IdText {
         self.from -= 1;
         self.bytes[self.from as usize] = byte;
     }
-    fn digits(&mut self, mut left: u64) {
-        loop {
-            self.put(b'0' + (left % 10) as u8);
-            left /= 10;
-            if left == 0 {
-                return;
-            }
-        }
+    fn digits(&mut self, number: u64) {
+        let mut buffer = itoa::Buffer::new();
+        let digits = buffer.format(number).as_bytes();
+        self.from -= digits.len() as u8;
+        self.bytes[self.from as usize..][..digits.len()].copy_from_slice(digits);
     }
 }
 
