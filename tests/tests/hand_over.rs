@@ -134,12 +134,13 @@ fn explained(node: &Node, question: &str) -> Vec<(String, String)> {
 fn a_primary_that_refuses_writes_for_its_memory_is_named() {
     let nodes = cluster();
     let is_named = |node: &Node| explained(node, "").iter().any(|(code, _)| code == "full");
-    nodes[2].client().ok("CONFIG SET maxmemory 1gb");
     nodes[0].client().ok("SET k v");
     assert!(!is_named(&nodes[2]));
     nodes[0].client().ok("CONFIG SET maxmemory 1");
     assert!(is_named(&nodes[0]));
     tests::eventually("another node names it", || is_named(&nodes[2]));
+    nodes[0].client().ok("ACL SETUSER default -observe");
+    assert!(explained(&nodes[2], "").iter().any(|(code, _)| code == "full-unknown"));
 }
 
 #[test]

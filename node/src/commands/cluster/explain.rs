@@ -47,29 +47,36 @@ async fn full_primaries<E: Env>(shared: &Arc<Shared<E>>, user: &[u8]) -> Vec<Fin
     const PATIENCE: Duration = Duration::from_millis(500);
     /// The history from a moment in the far future on is empty. Its state is the present one.
     const STATE: &[&[u8]] = &[b"OBSERVE", b"HISTORY", b"60", b"99999999999"];
-    let Some(view) = shared.view.load_full().filter(|_| shared.settings().engine.maxmemory > 0) else {
-        return Vec::new();
-    };
-    let mut full = Vec::new();
-    if refusal(shared).is_some_and(|(_, why)| why == IS_FULL) {
-        full.push(view.me().client_address());
-    }
-    for (address, answer) in ask_other_primaries(shared, user, STATE, PATIENCE).await {
-        let why =
-            answer.as_ref().ok().and_then(|all| field(field(all, "state")?, "refuses_because")?.as_text());
-        if why == Some(IS_FULL) {
-            full.push(address);
-        }
-    }
-    let finding = |address: String| Finding {
-        severity: Severity::Warning,
-        code: "full".into(),
-        text: format!("{address} refuses writes: {IS_FULL}. Raise maxmemory, add shards or delete keys."),
-        subject: address,
+    let Some(view) = shared.view.load_full() else { return Vec::new() };
+    let finding = |severity, code: &str, text, address: &str| Finding {
+        severity,
+        code: code.into(),
+        text,
+        subject: address.into(),
         since_ms: 0,
         remedy: String::new(),
     };
-    full.into_iter().map(finding).collect()
+    let full = |address: &str| {
+        let text =
+            format!("{address} refuses writes: {IS_FULL}. Raise maxmemory, add shards or delete keys.");
+        finding(Severity::Warning, "full", text, address)
+    };
+    let mut findings = Vec::new();
+    if refusal(shared).is_some_and(|(_, why)| why == IS_FULL) {
+        findings.push(full(&view.me().client_address()));
+    }
+    for (address, answer) in ask_other_primaries(shared, user, STATE, PATIENCE).await {
+        let why = |all| field(field(all, "state")?, "refuses_because")?.as_text();
+        match &answer {
+            Ok(all) if why(all) == Some(IS_FULL) => findings.push(full(&address)),
+            Err(error) if error.starts_with("NOPERM") || error.starts_with("ERR") => {
+                let text = format!("It is not known whether {address} is full: {error}.");
+                findings.push(finding(Severity::Notice, "full-unknown", text, &address));
+            }
+            _ => {}
+        }
+    }
+    findings
 }
 
 /// The slots that routers have moved to one shard.
