@@ -8,6 +8,7 @@ use crate::commands;
 use crate::config::{Config, NodeSettings};
 use crate::env::Env;
 use crate::env::job_threads::JobThreads;
+use crate::env::pool::Pool;
 use crate::mirror::state::MirrorState;
 use crate::persist::state::{HowToEnd, PersistHandle, PersistRequest};
 use crate::persist::{self, Persist};
@@ -143,9 +144,12 @@ pub async fn run_until<E: Env>(
 /// it: a thread that waits until some time costs the kernel more than one that waits for what comes.
 async fn cron<E: Env>(shared: Arc<Shared<E>>) {
     const ROUND: Duration = Duration::from_millis(100);
+    let mut pace = crate::worker::cron_pace::CronPace::default();
     loop {
         tokio::time::sleep(shared.env.until_next(ROUND)).await;
-        shared.inboxes.iter().for_each(|inbox| inbox.post_cron());
+        if pace.is_due(&shared) {
+            shared.inboxes.iter().for_each(|inbox| inbox.post_cron());
+        }
         if !shared.settings().is_cluster {
             // In a cluster the control loop knows sooner.
             crate::sentinel::tell(&shared, |_, _| true);
@@ -270,8 +274,8 @@ pub(crate) fn build<E: Env>(env: E, config: Config, mut settings: NodeSettings, 
     let (control, control_inbox) = ControlHandle::new(settings.is_cluster);
     let state = State::default();
     state.is_expiring.store(true, Ordering::Relaxed);
-    // One for each worker, one for each one's side thread, one for the Lua debugger, and one for what is carried out again: a
-    // primary's stream and the append-only file.
+    // For each worker: its own, its long commands', those of a primary's long commands, and its scripts'. Then the Lua debugger's,
+    // and those of what is carried out again: a primary's stream and the append-only file.
     let stats = (0..4 * workers + 2).map(|_| Arc::new(Stats::new(table.len()).into())).collect();
     let clock = env.clone();
     let graphs = Arc::new(Graphs::new(move || clock.now().mono, env.lacks_rule("Q2")));
@@ -333,6 +337,7 @@ pub(crate) fn build<E: Env>(env: E, config: Config, mut settings: NodeSettings, 
         search_links: Default::default(),
         graphs,
         graph_threads,
+        pool: Pool::new(2 * workers),
         messages: Default::default(),
         env,
     };

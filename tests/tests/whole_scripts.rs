@@ -158,7 +158,7 @@ fn a_script_that_has_written_waits_for_a_slow_one_which_can_be_killed() {
 fn other_threads(server: &Server) -> Vec<String> {
     let tasks = std::fs::read_dir(format!("/proc/{}/task", server.info("process_id"))).unwrap();
     let names = tasks.filter_map(|task| std::fs::read_to_string(task.unwrap().path().join("comm")).ok());
-    names.filter(|name| name.starts_with("side-") || name.starts_with("script-")).collect()
+    names.filter(|name| name == "pool\n").collect()
 }
 
 /// One worker, on which no script is moved for its time.
@@ -189,7 +189,7 @@ fn a_script_that_moves_keeps_its_place_in_the_pipeline_and_in_the_log() {
     let commands: [&[&str]; 3] = [&["RPUSH", "order", "1"], &["EVAL", script, "0"], &["RPUSH", "order", "4"]];
     commands.iter().for_each(|command| client.send(command).unwrap());
     assert_eq!([(); 3].map(|()| client.receive().unwrap().as_int()), [1, 3, 4].map(Some));
-    assert_eq!(other_threads(&server), ["script-0\n"]);
+    assert_eq!(other_threads(&server), ["pool\n"]);
     assert!(server.info("cmdstat_rpush").starts_with("calls=4,"));
     server.kill();
     server.restart(&["--save", "", "--appendonly", "yes"]);

@@ -36,14 +36,18 @@ const MEASURED: Duration = Duration::from_millis(700);
 
 const GET_SCRIPT: &str = "return redis.call('GET',KEYS[1])";
 const SET_SCRIPT: &str = "return redis.call('SET',KEYS[1],ARGV[1])";
+/// As a job queue, it writes keys that it has not declared.
+const QUEUE_SCRIPT: &str =
+    "redis.call('HSET',KEYS[1]..':job','data',ARGV[1]) redis.call('INCR',KEYS[1]..':id') return {ok='OK'}";
 
 /// What clients send to a node with an append-only file and a replica. `KEY` stands for any of the keys.
-const SERVED: [(&str, &[&str]); 6] = [
+const SERVED: [(&str, &[&str]); 7] = [
     ("get", &["GET", "KEY"]),
     ("get-one-key", &["GET", "key:0"]),
     ("set", &["SET", "KEY", VALUE]),
     ("script-get", &["EVAL", GET_SCRIPT, "1", "KEY"]),
     ("script-set", &["EVAL", SET_SCRIPT, "1", "KEY", VALUE]),
+    ("script-queue", &["EVAL", QUEUE_SCRIPT, "1", "KEY", VALUE]),
     ("publish", &["PUBLISH", "KEY", VALUE]),
 ];
 const OTHERS: [&str; 6] =

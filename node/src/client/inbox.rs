@@ -92,6 +92,8 @@ pub struct WorkerInbox<S> {
     pub waker: Arc<WorkerWaker>,
     /// A message for a cron run is on its way.
     is_cron_due: AtomicBool,
+    /// Its worker has done something since its last cron run, or has left something for the next.
+    wants_cron: AtomicBool,
     /// Some of its worker's clients wait for a slot.
     pub(crate) has_parked: AtomicBool,
 }
@@ -102,6 +104,7 @@ impl<S> Default for WorkerInbox<S> {
             messages: SegQueue::new(),
             waker: Arc::default(),
             is_cron_due: AtomicBool::new(false),
+            wants_cron: AtomicBool::new(true),
             has_parked: AtomicBool::new(false),
         }
     }
@@ -121,6 +124,16 @@ impl<S> WorkerInbox<S> {
     /// The cron run that was asked for begins.
     pub fn cron_begins(&self) {
         self.is_cron_due.store(false, Ordering::Relaxed);
+    }
+    pub(crate) fn wants_cron(&self) -> bool {
+        self.wants_cron.load(Ordering::Relaxed)
+    }
+    /// Only its worker calls this.
+    #[inline]
+    pub(crate) fn set_wants_cron(&self, wants: bool) {
+        if self.wants_cron() != wants {
+            self.wants_cron.store(wants, Ordering::Relaxed);
+        }
     }
     /// The worker is about to poll its connections. What has woken it so far needs no further pass, unless a message is left.
     pub(crate) fn pass_begins(&self) {

@@ -52,7 +52,9 @@ fn lost<E: Env>(cx: &mut HostCx<E>) {
     shared.cold.readers.copies.has_source.store(is_primary, Ordering::Relaxed);
     let losses = if is_primary { shared.engine.keyspace.losses() } else { Vec::new() };
     cx.out.array(2 + 4 * losses.len());
-    cx.out.bulk(shared.replication.replid().to_string().as_bytes());
+    // Empty: this server has no flash, so it loses nothing.
+    let replid = shared.engine.keyspace.tier().map(|_| shared.replication.replid().to_string());
+    cx.out.bulk(replid.unwrap_or_default().as_bytes());
     // After the look at the entries, so that the writes which made these values stand before it.
     cx.out.int(shared.feed.end().0 as i64);
     for Loss { db, key, place, swaps } in losses {

@@ -1,13 +1,13 @@
-//! The threads for long queries of graphs. They are made when they are first needed, and step back behind the workers.
+//! Long queries of graphs on threads of the pool. They take turns at a limited number of places.
 
 use super::Env;
 use super::job_places::{Place, Places};
+use super::pool::{Pool, Thread};
 use engine::Error;
 use proto::Mono;
+use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::sync::{mpsc, oneshot};
 
 /// A query that has run so long gives way to others. Choice: ordinary queries end sooner, and so run in the order of their arrival.
 const TURN: Duration = Duration::from_millis(100);
@@ -16,22 +16,17 @@ const LOOK: Duration = Duration::from_millis(1);
 /// Between two looks at whether a query that waits is still wanted.
 pub(crate) const WAITING_LOOK: Duration = Duration::from_millis(50);
 
-type Work = Box<dyn FnOnce() + Send>;
-/// It has one piece of work at a time.
-type Inbox = mpsc::UnboundedSender<Work>;
-
 pub(crate) struct JobThreads {
     pub max: usize,
     /// Jobs that wait for a place or for their graph.
     pub waiting: AtomicUsize,
     places: Arc<Places>,
-    idle: Mutex<Vec<Inbox>>,
 }
 
 /// A thread that has nothing else to do.
-pub(crate) struct JobThread<'a> {
-    all: &'a JobThreads,
-    inbox: Inbox,
+pub(crate) struct JobThread {
+    places: Arc<Places>,
+    thread: Thread,
     place: Place,
     user_id: u64,
 }
@@ -47,38 +42,28 @@ pub(crate) struct Running {
 
 impl JobThreads {
     pub fn new(max: usize) -> JobThreads {
-        JobThreads { max, waiting: AtomicUsize::new(0), places: Places::new(max), idle: Mutex::default() }
+        JobThreads { max, waiting: AtomicUsize::new(0), places: Places::new(max) }
     }
 
     /// `Err`: the system refuses a new one.
-    pub async fn take<E: Env>(&self, env: &E, user_id: u64) -> Result<JobThread<'_>, Error> {
+    pub async fn take<E: Env>(&self, env: &E, pool: &Pool, user_id: u64) -> Result<JobThread, Error> {
         let place = self.places.ask(user_id).await.expect("the queue forgets nobody");
-        let idle = self.idle().pop();
-        Ok(JobThread { all: self, inbox: idle.map_or_else(|| spawn(env), Ok)?, place, user_id })
-    }
-
-    fn idle(&self) -> MutexGuard<'_, Vec<Inbox>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+        let thread = pool.take(env).map_err(|refused| Error::err(&refused.to_string()))?;
+        Ok(JobThread { places: self.places.clone(), thread, place, user_id })
     }
 }
 
-impl JobThread<'_> {
+impl JobThread {
     /// `None`: the thread has ended.
     pub async fn run<T: Send + 'static>(
         self,
         now: Mono,
         work: impl FnOnce(&mut Running) -> T + Send + 'static,
     ) -> Option<T> {
-        let (tell, told) = oneshot::channel();
-        let (places, place) = (self.all.places.clone(), Some(self.place));
-        let mut running = Running { places, place, user_id: self.user_id, next_look: now + TURN };
-        self.inbox.send(Box::new(move || drop(tell.send((work(&mut running), running))))).ok()?;
-        // The next query gets the place when this thread is idle.
-        let (result, _running) = told.await.ok()?;
-        let mut idle = self.all.idle();
-        if idle.len() < self.all.max {
-            idle.push(self.inbox);
-        }
+        let JobThread { places, thread, place, user_id } = self;
+        let mut running = Running { places, place: Some(place), user_id, next_look: now + TURN };
+        // The next query gets the place when this one is back.
+        let (result, _running) = thread.call(move || (work(&mut running), running)).await.ok()?;
         Some(result)
     }
 }
@@ -101,16 +86,4 @@ impl Running {
         }
         self.next_look = env.now().mono + TURN;
     }
-}
-
-fn spawn<E: Env>(env: &E) -> Result<Inbox, Error> {
-    let ((inbox, mut orders), own) = (mpsc::unbounded_channel::<Work>(), env.clone());
-    let main = async move {
-        own.step_back();
-        while let Some(work) = orders.recv().await {
-            work();
-        }
-    };
-    let spawned = env.try_spawn_plain_thread("graph", Box::new(move || Box::pin(main)));
-    spawned.map(|()| inbox).map_err(|refused| Error::err(&refused.to_string()))
 }

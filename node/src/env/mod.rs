@@ -10,6 +10,7 @@ mod cgroup;
 mod job_places;
 pub(crate) mod job_threads;
 pub mod open_files;
+pub(crate) mod pool;
 pub mod process_title;
 pub mod rewritten;
 mod silence;
@@ -183,7 +184,7 @@ pub trait Env: Clone + Send + Sync + 'static {
         self.spawn_thread(name, main);
         Ok(())
     }
-    /// As [`Env::try_spawn_thread`], for a `main` that uses neither sockets nor timers.
+    /// As [`Env::try_spawn_thread`], for a `main` that uses no sockets.
     fn try_spawn_plain_thread(&self, name: &str, main: ThreadMain) -> Result<(), threads::Refused> {
         self.try_spawn_thread(name, main)
     }

@@ -10,6 +10,7 @@ use tokio::runtime::{Builder, LocalOptions};
 
 /// Between two requests for a thread that was refused.
 const AGAIN: Duration = Duration::from_secs(1);
+const FOREVER: Duration = Duration::from_secs(1 << 30);
 /// The deepest query of a graph takes 2 MiB, and more without optimisation. Only what is used takes memory.
 const STACK_BYTES: usize = 8 << 20;
 
@@ -31,9 +32,14 @@ pub(super) fn try_spawn(name: &str, main: ThreadMain) -> Result<(), Refused> {
     try_spawn_on(event_loop, name, main)
 }
 
-/// As [`try_spawn`], without sockets and timers, and so without descriptors.
+/// As [`try_spawn`], without sockets, and so without descriptors.
 pub(super) fn try_spawn_plain(name: &str, main: ThreadMain) -> Result<(), Refused> {
-    try_spawn_on(Builder::new_current_thread, name, main)
+    let timers_only = || {
+        let mut builder = Builder::new_current_thread();
+        builder.enable_time().thread_keep_alive(FOREVER);
+        builder
+    };
+    try_spawn_on(timers_only, name, main)
 }
 
 fn try_spawn_on(event_loop: fn() -> Builder, name: &str, main: ThreadMain) -> Result<(), Refused> {
@@ -72,7 +78,6 @@ pub(super) fn spawn(name: &str, main: ThreadMain) {
 
 /// An event loop for one thread. Its threads for calls that block stay: see [`has_blocking_thread`].
 pub fn event_loop() -> Builder {
-    const FOREVER: Duration = Duration::from_secs(1 << 30);
     let mut builder = Builder::new_current_thread();
     builder.enable_all().thread_keep_alive(FOREVER);
     builder

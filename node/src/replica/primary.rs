@@ -209,7 +209,7 @@ impl<E: Env> Link<'_, E> {
                     Err(end) => Some(end),
                 },
                 () = &mut look => {
-                    look.set(tokio::time::sleep(LOOK));
+                    look.set(tokio::time::sleep(self.shared.env.until_next(LOOK)));
                     self.check().err()
                 }
             };

@@ -26,6 +26,8 @@ use storage::Tier;
 
 /// Between questions for lost values, for which clients of the primary wait.
 const LOST_EVERY: Duration = Duration::from_millis(200);
+/// The same if the primary has no flash.
+const WITHOUT_FLASH_EVERY: Duration = Duration::from_secs(2);
 /// Between questions for keys in use. Choice: up to 100,000 keys a second, for about 1 % of one worker of the primary.
 const STEP: Duration = Duration::from_millis(10);
 /// Between two passes over all keys, and before a connection is tried again.
@@ -52,14 +54,14 @@ async fn talk<E: Env>(
 ) -> Result<Infallible, LinkEnd> {
     let mut wire = connect(shared, target).await?;
     log_in(shared, target, &mut wire).await?;
-    let mut link = SideLink { shared, wire, token: token.to_string() };
+    let mut link = SideLink { shared, wire, token: token.to_string(), lost_every: LOST_EVERY };
     let (mut lost_due, mut used_due) = (Mono(0), Mono(0));
     // When this pass over the keys began, and the one before.
     let (mut began, mut before) = (None::<Mono>, None::<Mono>);
     loop {
         let now = shared.env.now().mono;
         if now >= lost_due && !link.send_lost().await? {
-            lost_due = now + LOST_EVERY;
+            lost_due = now + link.lost_every;
         }
         let is_sampling =
             now >= used_due && shared.engine.keyspace.tier().is_some_and(|tier| tier.keys() > 0);
@@ -78,6 +80,7 @@ struct SideLink<'a, E: Env> {
     shared: &'a Arc<Shared<E>>,
     wire: Connection<E::Stream>,
     token: String,
+    lost_every: Duration,
 }
 
 impl<E: Env> SideLink<'_, E> {
@@ -112,6 +115,9 @@ impl<E: Env> SideLink<'_, E> {
         }
         let reply = self.ask(&[b"LOST"]).await?;
         let Some([replid, offset, losses @ ..]) = reply.as_list() else { return Err(nonsense()) };
+        if replid.as_bytes().is_some_and(<[u8]>::is_empty) {
+            self.lost_every = WITHOUT_FLASH_EVERY;
+        }
         let (replid, offset) =
             (replid.as_bytes().and_then(ReplId::from_hex), number(offset).ok_or_else(nonsense)?);
         if losses.is_empty() || replid != Some(self.shared.replication.replid()) {

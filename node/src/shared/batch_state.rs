@@ -64,6 +64,28 @@ impl<E: Env> CachedState<E> {
             view: Cache::new(ViewOf(shared.clone())),
         }
     }
+
+    /// A copy of a state that borrows from this cache. `None`: settings or view are others by now.
+    pub(crate) fn adopt(&mut self, state: &BatchState) -> Option<BatchState<'_>> {
+        let (settings, view) = (&**self.settings.load(), self.view.load().as_deref());
+        let is_same = std::ptr::eq(settings, state.settings)
+            && view.map(std::ptr::from_ref) == state.view.map(std::ptr::from_ref);
+        is_same.then_some(BatchState {
+            settings,
+            view,
+            now: state.now,
+            status: state.status,
+            beside_bytes: state.beside_bytes,
+            watched: state.watched,
+            report_ticks: state.report_ticks,
+            large_bytes: state.large_bytes,
+            is_tracked: state.is_tracked,
+            users_epoch: state.users_epoch,
+            term: state.term,
+            slots_left: state.slots_left,
+            hints_changed: state.hints_changed,
+        })
+    }
 }
 
 impl<'a> BatchState<'a> {

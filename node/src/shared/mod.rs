@@ -84,6 +84,7 @@ pub struct Shared<E: Env> {
     pub search_links: crate::peer::pool::Idle,
     pub(crate) graphs: Arc<engine::commands::graph::Graphs>,
     pub(crate) graph_threads: crate::env::job_threads::JobThreads,
+    pub(crate) pool: crate::env::pool::Pool,
 }
 
 /// What decides whether commands run; read once per batch.

@@ -172,7 +172,7 @@ impl<E: Env> Batch<E> {
 
     /// Asks for the memory that the next commands from `place` on will look at, stage by stage. Returns where those of them
     /// end.
-    pub fn prefetch(&self, keyspace: &Keyspace, place: usize) -> usize {
+    pub fn prefetch(&self, keyspace: &Keyspace, db: u16, place: usize) -> usize {
         let mut items = &self.items[place..(place + BATCH_MAX).min(self.items.len())];
         let first = items[0].keys.0;
         let is_within = |item: &Item| item.keys.1 - first <= BATCH_MAX as u32;
@@ -185,11 +185,11 @@ impl<E: Env> Batch<E> {
         let keys = &keys[..keys.len().min(KEYS_PREFETCHED)];
         // Alone, a command of one key waits for its memory one way or the other.
         if items.len() > 1 || keys.len() > 1 {
-            keyspace.prefetch(0, keys);
+            keyspace.prefetch(db, keys);
             let mut elements: ArrayVec<ElementAhead<'_>, BATCH_MAX> =
                 items.iter().filter_map(|item| self.element(item)).collect();
             if !elements.is_empty() {
-                keyspace.prefetch_elements(0, &mut elements);
+                keyspace.prefetch_elements(db, &mut elements);
             }
         }
         place + items.len()
@@ -197,7 +197,7 @@ impl<E: Env> Batch<E> {
 
     /// As [`Batch::prefetch`], and for the ledgers of the slots that clients or other regions are about to write.
     #[inline(never)]
-    pub fn prefetch_in_region(&self, keyspace: &Keyspace, regions: &Regions, place: usize) -> usize {
+    pub fn prefetch_in_region(&self, keyspace: &Keyspace, regions: &Regions, db: u16, place: usize) -> usize {
         let (mut slots, mut sent) =
             (ArrayVec::<Slot, BATCH_MAX>::new(), ArrayVec::<KeyAhead, BATCH_MAX>::new());
         for item in self.items[place..].iter().take(BATCH_MAX) {
@@ -213,8 +213,8 @@ impl<E: Env> Batch<E> {
             }
         }
         regions.prefetch_cells(&slots);
-        let end = self.prefetch(keyspace, place);
-        keyspace.prefetch(0, &sent);
+        let end = self.prefetch(keyspace, db, place);
+        keyspace.prefetch(db, &sent);
         regions.prefetch(&slots, true);
         end
     }

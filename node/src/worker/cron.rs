@@ -1,6 +1,6 @@
 //! Background work, ten times a second: what has expired, what is above its limits, who has been silent for long.
 //!
-//! The control thread says when this is due. A thread that waits with a timeout costs the kernel more than one that waits for an event.
+//! The control thread says when this is due ([`super::cron_pace`]). A thread that waits with a timeout costs the kernel more than one that waits for an event.
 
 use super::connection::{Connection, Phase};
 use super::{Core, Worker};
@@ -33,6 +33,18 @@ fn has_abandoned_hold<E: Env>(connection: &Connection<E>, now: Mono) -> bool {
         connection.hold_look.set((traffic, now));
     }
     traffic == seen && now.since(at) >= BETWEEN_LOOKS
+}
+
+/// Whether something may become due for a connection although nothing arrives. A `timeout` counts in seconds, so it does not matter here.
+fn needs_rounds<E: Env>(connection: &Connection<E>, is_cluster: bool) -> bool {
+    let session = connection.session.borrow();
+    let waits = match connection.phase() {
+        Phase::Ready => false,
+        // It is sent on when the node loses its lease.
+        Phase::Blocked => is_cluster,
+        _ => !session.is_replica,
+    };
+    waits || connection.has_output() || session.in_multi() || connection.is_routed()
 }
 
 impl<E: Env> Worker<E> {
@@ -70,10 +82,17 @@ impl<E: Env> Worker<E> {
         }
         // One worker is enough: a search that comes earlier does the rest itself.
         self.indexing.set(self.index == 0 && !status.is_loading && self.shared.engine.search.is_on());
-        if !status.is_loading && settings.has_census {
-            self.take_census(batch_state);
-        }
+        let is_counting = !status.is_loading && settings.has_census && self.take_census(batch_state);
         let connections: Vec<_> = self.connections.borrow().values().cloned().collect();
+        let has_work = self.long_commands.borrow_mut().count_round()
+            || is_counting
+            || status.is_loading
+            || batch_state.is_short_of_memory(&self.shared)
+            || self.shared.engine.keyspace.holds().is_any()
+            || settings.workers_active == 0
+                && self.shared.active_workers.active() < self.shared.inboxes.len()
+            || connections.iter().any(|connection| needs_rounds(connection, batch_state.view.is_some()));
+        self.inbox.set_wants_cron(has_work);
         if batch_state.view.is_some() {
             connections.iter().for_each(|c| self.redirect_waiter(c, batch_state));
         }
@@ -168,16 +187,20 @@ impl<E: Env> Worker<E> {
         f(&mut batch_state.exec_context(&self.shared, self.stats(), &mut core.local, &mut host, None))
     }
 
-    /// Looks at some keys for the list of big and cold ones.
-    fn take_census(&self, batch_state: &BatchState) {
+    /// Looks at some keys for the list of big and cold ones. False: there is nothing to look at for now.
+    fn take_census(&self, batch_state: &BatchState) -> bool {
         /// 10,000 keys a second, and 0.4 % of a core.
         const KEYS_MAX: usize = 1000;
         const US_MAX: u64 = 400;
         let (shared, workers) = (&self.shared, self.shared.inboxes.len());
         let mut gate = self.gate.borrow_mut();
-        let Some(_inside) = gate.enter_soon() else { return };
+        let Some(_inside) = gate.enter_soon() else { return true };
         // Who reads it keeps it for a moment: the next round is soon enough.
-        let Ok(mut share) = shared.observe.census.shares(workers)[self.index].try_lock() else { return };
+        let Ok(mut share) = shared.observe.census.shares(workers)[self.index].try_lock() else { return true };
+        let uses = shared.stats.iter().map(|stats| stats.hits.get() + stats.dirty.get()).sum();
+        if share.may_rest(batch_state.now.mono, (uses, shared.engine.keyspace.used_bytes())) {
+            return false;
+        }
         let (ticks, begun) = (shared.env.ticks(), (shared.env.ticks())());
         let ticks_max = US_MAX * shared.counters.ticks_per_us.load(Ordering::Relaxed).max(1);
         let engine_settings = &batch_state.settings.engine;
@@ -186,6 +209,7 @@ impl<E: Env> Worker<E> {
         share.go_on(&shared.engine.keyspace, (self.index, workers), look, &mut |seen| {
             seen >= KEYS_MAX || ticks().wrapping_sub(begun) >= ticks_max
         });
+        share.is_under_way()
     }
 
     fn may_expire(&self, batch_state: &BatchState) -> bool {
@@ -292,6 +316,14 @@ mod tests {
     use std::sync::Arc;
     use storage::{Expiry, MemDisk};
 
+    fn add_keys(shared: &crate::shared::Shared<Real>) {
+        for i in 0..3000 {
+            let (key, keyspace) = (format!("key:{i}").into_bytes(), &shared.engine.keyspace);
+            let mut guard = keyspace.lock_wait(Slot::of_key(&key));
+            guard.db_mut(0).set_str(&key, keyspace.hash(&key), &vec![b'x'; i], Expiry::None);
+        }
+    }
+
     /// What is known after some background work on a node with 3000 keys.
     fn census_after(rounds: usize, key_census: &str) -> Census {
         let mut config = Config::default();
@@ -300,11 +332,7 @@ mod tests {
         let shared = crate::node::build(Real::new(Arc::new(MemDisk::new())), config, settings, 1).0;
         // Time is no limit here.
         shared.counters.ticks_per_us.store(1 << 40, Ordering::Relaxed);
-        for i in 0..3000 {
-            let (key, keyspace) = (format!("key:{i}").into_bytes(), &shared.engine.keyspace);
-            let mut guard = keyspace.lock_wait(Slot::of_key(&key));
-            guard.db_mut(0).set_str(&key, keyspace.hash(&key), &vec![b'x'; i], Expiry::None);
-        }
+        add_keys(&shared);
         let worker = Worker::new(shared.clone(), Arc::default(), 0);
         (0..rounds).for_each(|_| worker.cron());
         report(&shared, true)
@@ -329,6 +357,19 @@ mod tests {
         assert_eq!(worker.stats().watched_keys(), 1);
         worker.cron();
         assert_eq!(worker.stats().watched_keys(), 0);
+    }
+
+    #[test]
+    fn a_worker_asks_for_rounds_until_its_census_is_complete() {
+        let config = Config::default();
+        let settings = NodeSettings::from(&config);
+        let shared = crate::node::build(Real::new(Arc::new(MemDisk::new())), config, settings, 1).0;
+        add_keys(&shared);
+        let worker = Worker::new(shared.clone(), Arc::default(), 0);
+        while worker.inbox.wants_cron() {
+            worker.cron();
+        }
+        assert_eq!(report(&shared, true).keys, 3000);
     }
 
     #[test]

@@ -120,7 +120,7 @@ impl<E: Env> Worker<E> {
         let ready = async {
             poll_fn(|cx| detached.job.poll_turn(cx.waker())).await;
             if detached.job.has_work() {
-                threads.take(&self.shared.env, detached.user_id).await.map(Some)
+                threads.take(&self.shared.env, &self.shared.pool, detached.user_id).await.map(Some)
             } else {
                 Ok(None)
             }

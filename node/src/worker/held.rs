@@ -1,5 +1,6 @@
 //! Replies that wait until their writes are kept: in the append-only file, or by the in-sync set. Where there are replicas,
-//! replies to writes wait until those have been sent the writes ([`crate::replica::outlets`]).
+//! replies to writes wait until those have been sent the writes ([`crate::replica::outlets`]). Short replies to scripts and other
+//! commands off the fast path wait for the end of a batch of several clients.
 //!
 //! What a batch has written goes to the append-only file once, behind the last of its connections; then their replies leave.
 //! Those that have to wait for longer are sent when the worker hears that they may.

@@ -2,7 +2,7 @@
 //! no client wait. Some always may (flag LONG); others find out how much they are about to look at ([`engine::keys::SizeLimit`]),
 //! or have very many arguments.
 //!
-//! Each worker has one side thread, made when it is first needed. It executes as the worker does, with an interpreter
+//! A worker takes one side thread from the pool, and returns it after some seconds without work. It executes as the worker does, with an interpreter
 //! and a way through the gate of its own, and sends back what the worker needs to answer. Meanwhile the connection waits
 //! as for any reply that another thread makes. The side thread steps back behind the worker where both share a core, but
 //! not so far that it starves: it may hold what the worker's clients wait for.
@@ -71,7 +71,7 @@ pub struct LongCommand {
 struct Orders {
     queue: SegQueue<Box<LongCommand>>,
     bell: Notify,
-    /// The worker has ended.
+    /// The worker needs the thread no more.
     is_closed: AtomicBool,
 }
 
@@ -90,14 +90,13 @@ pub struct LongCommands {
     /// Sent and not come back.
     underway: usize,
     refused_at: Option<Mono>,
+    /// Rounds of background work since the last one was sent.
+    idle_rounds: u32,
 }
 
 impl Drop for LongCommands {
     fn drop(&mut self) {
-        if let Some(side) = &self.side {
-            side.is_closed.store(true, Ordering::Release);
-            side.bell.notify_one();
-        }
+        self.return_side();
     }
 }
 
@@ -164,15 +163,33 @@ impl LongCommands {
             let main = move || -> Pin<Box<dyn Future<Output = ()>>> {
                 Box::pin(async move { Side::new(shared_, functions, index).run(orders_).await })
             };
-            match shared.env.try_spawn_thread(&format!("side-{index}"), Box::new(main)) {
-                Ok(()) => self.side = Some(orders),
-                Err(refused) => {
-                    tracing::warn!("{refused}. Long commands run on their worker for now");
-                    self.refused_at = Some(shared.env.now().mono);
+            match shared.pool.take(&shared.env) {
+                Ok(thread) => {
+                    thread.run(Box::new(main));
+                    self.side = Some(orders);
                 }
+                Err(_) => self.refused_at = Some(shared.env.now().mono),
             }
         }
         self.side.is_some()
+    }
+
+    fn return_side(&mut self) {
+        if let Some(side) = self.side.take() {
+            side.is_closed.store(true, Ordering::Release);
+            side.bell.notify_one();
+        }
+    }
+
+    /// A round of background work. Returns whether a command is under way.
+    pub(super) fn count_round(&mut self) -> bool {
+        /// Choice: seconds, so that the thread seldom has to make an interpreter and compile scripts again.
+        const IDLE_ROUNDS_MAX: u32 = 50;
+        self.idle_rounds = if self.underway > 0 { 0 } else { self.idle_rounds.saturating_add(1) };
+        if self.idle_rounds > IDLE_ROUNDS_MAX {
+            self.return_side();
+        }
+        self.underway > 0
     }
 
     /// The system has just refused the side thread.
@@ -187,7 +204,7 @@ impl LongCommands {
         let side = self.side.as_ref().expect("just seen");
         side.queue.push(Box::new(long_command));
         side.bell.notify_one();
-        self.underway += 1;
+        (self.underway, self.idle_rounds) = (self.underway + 1, 0);
     }
 
     /// Takes back what the side thread has not taken up.
@@ -263,9 +280,14 @@ struct Side<E: Env> {
     gate: GateReader,
 }
 
+impl<E: Env> Drop for Side<E> {
+    fn drop(&mut self) {
+        self.local.scripts.end(&self.shared.engine.scripts);
+    }
+}
+
 impl<E: Env> Side<E> {
     fn new(shared: Arc<Shared<E>>, functions: HostFns<E>, worker: usize) -> Side<E> {
-        shared.env.step_back();
         let mailbox = shared.inboxes[worker].clone();
         let mut local = Local::new(shared.env.rand(), mailbox);
         local.effects.guests.gives_up = shared.engine.keyspace.tier().is_some();
@@ -275,7 +297,7 @@ impl<E: Env> Side<E> {
         Side { shared, functions, worker, local, gate }
     }
 
-    /// Works until the worker ends.
+    /// Works until the worker needs it no more.
     async fn run(mut self, orders: Arc<Orders>) {
         // Those that have to wait for a slot or for the gate.
         let mut waiting: VecDeque<Box<LongCommand>> = VecDeque::new();

@@ -12,6 +12,7 @@ mod cold_ring;
 mod cold_values;
 pub mod connection;
 mod cron;
+pub(crate) mod cron_pace;
 mod graph_jobs;
 mod held;
 pub mod host;
@@ -83,6 +84,9 @@ const PAUSE_ROUND: Duration = Duration::from_millis(10);
 struct Core {
     local: Local,
     out: Reply,
+    /// The batch has several clients. Some replies then leave at its end: a system call between two scripts would empty the processor's
+    /// caches of the interpreter.
+    gathers_replies: bool,
     expire_cursor: engine::keys::expire::Cursor,
     sampler: Sampler,
 }
@@ -180,6 +184,7 @@ impl<E: Env> Worker<E> {
             core: RefCell::new(Core {
                 local,
                 out: Reply::with_references(false),
+                gathers_replies: false,
                 expire_cursor: Default::default(),
                 sampler,
             }),
@@ -302,6 +307,9 @@ impl<E: Env> Worker<E> {
     fn poll_called(self: &Rc<Self>) {
         let mut called = self.called.take();
         self.ready.take(&mut called);
+        if !called.is_empty() {
+            self.inbox.set_wants_cron(true);
+        }
         for &place in &called {
             let connection = self.places.borrow().all[place as usize].clone();
             if let Some(connection) = connection
@@ -377,6 +385,9 @@ impl<E: Env> Worker<E> {
         while !self.is_stopped.get()
             && let Some(message) = self.inbox.take()
         {
+            if !matches!(message, WorkerMessage::Cron) {
+                self.inbox.set_wants_cron(true);
+            }
             match message {
                 WorkerMessage::Client(client, ClientMessage::Push(message)) => pushes.add(message, &[client]),
                 WorkerMessage::Push(message, clients) => pushes.add(message, &clients),

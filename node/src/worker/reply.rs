@@ -15,6 +15,9 @@ use proto::resp::Reply;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
+/// Longer replies leave at once: copying them would cost more than gathering saves.
+const GATHERED_BYTES_MAX: usize = 4096;
+
 impl<E: Env> Worker<E> {
     /// Sends what the group's commands answered, or holds it until the feed is released.
     pub(super) fn reply(
@@ -59,6 +62,11 @@ impl<E: Env> Worker<E> {
         let bytes = core.out.total_len();
         self.stats().net_out.add(bytes as u64);
         self.stats().writes.add((bytes > 0) as u64);
+        let is_gathered = core.gathers_replies
+            && !result.is_plain
+            && (1..=GATHERED_BYTES_MAX).contains(&bytes)
+            && !connection.has_output();
+        let is_late = is_after_replicas || is_gathered;
         let released = self.released();
         let is_of_term = result.is_data || until > 0;
         let until = if is_staged { until | AFTER_BATCH } else { until };
@@ -69,17 +77,19 @@ impl<E: Env> Worker<E> {
             connection.close(false);
         } else if core.out.has_references() && !connection.is_closed() {
             connection.send_reply(&mut core.out, until, released);
-        } else if is_after_replicas && !connection.is_closed() {
+        } else if is_late && !connection.is_closed() {
             connection.send_later(core.out.as_bytes(), until, released);
         } else if !connection.is_closed() {
             connection.send(core.out.as_bytes(), until, released);
         }
-        let is_held = self.hold(connection, until, released, is_after_replicas);
+        let is_held = self.hold(connection, until, released, is_late);
         if core.out.len() > INPUT_BYTES_MAX {
             core.out = Reply::with_references(false);
         }
-        self.check_output(connection, batch_state.settings, batch_state.now);
-        self.count_buffers(connection);
+        if !is_gathered {
+            self.check_output(connection, batch_state.settings, batch_state.now);
+            self.count_buffers(connection);
+        }
         if connection.phase() == Phase::InBatch {
             connection.set_phase(Phase::Ready);
         }

@@ -195,6 +195,7 @@ impl<E: Env> Worker<E> {
             let mut core = self.core.borrow_mut();
             core.local.ticked = (self.shared.env.ticks())();
             self.begin_staging(&mut core);
+            core.gathers_replies = groups.len() > 1;
             core.sampler.begin(self.shared.observe.samples.interval_max());
             let mut gate = self.gate.borrow_mut();
             let mut inside = Inside { gate: gate.stand_before(), has_left: true, is_given_up: false };
@@ -313,7 +314,7 @@ impl<E: Env> Worker<E> {
                 break;
             }
             if place >= ahead.next {
-                let is_sampled = self.get_ready(batch, place, batch_state, sampler, ahead);
+                let is_sampled = self.get_ready(batch, (place, session.db), batch_state, sampler, ahead);
                 // The engine then tells of the command as of one that is slow, and it counts as one that is large.
                 context.report_ticks = if is_sampled { 0 } else { self.shared.observe.report_ticks() };
                 large_bytes = if is_sampled { 0 } else { batch_state.large_bytes };
@@ -414,12 +415,13 @@ impl<E: Env> Worker<E> {
         added
     }
 
-    /// Does what is due before the command at `place`, and says whether it is one to look at for HOTKEYS.
+    /// Does what is due before the command at `place`, and says whether it is one to look at for HOTKEYS. The commands behind it
+    /// most likely use the same database.
     #[inline]
     fn get_ready(
         &self,
         batch: &Batch<E>,
-        place: usize,
+        (place, db): (usize, u16),
         batch_state: &BatchState,
         sampler: &mut Sampler,
         ahead: &mut Ahead,
@@ -427,8 +429,8 @@ impl<E: Env> Worker<E> {
         if place >= ahead.prefetched {
             let (keyspace, regions) = (&self.shared.engine.keyspace, &self.shared.regions.data);
             ahead.prefetched = match regions.is_on() {
-                true => batch.prefetch_in_region(keyspace, regions, place),
-                false => batch.prefetch(keyspace, place),
+                true => batch.prefetch_in_region(keyspace, regions, db, place),
+                false => batch.prefetch(keyspace, db, place),
             };
         }
         if place < sampler.next() {
@@ -610,7 +612,14 @@ impl<E: Env> Worker<E> {
                 if !spec.has(flag::SCRIPT) || LongCommands::is_large(spec, args, item.raw.len, session) {
                     return send_on(*spec, session, out);
                 }
-                of_script = Some(self.run_script(context, session, connection, spec, (batch, item), out));
+                of_script = Some(self.run_script(
+                    context,
+                    session,
+                    connection,
+                    spec,
+                    (batch, item, batch_state),
+                    out,
+                ));
             }
         }
         let may_move = std::mem::replace(&mut context.may_move, may_leave);

@@ -1,4 +1,4 @@
-//! Scripts begin on their worker. One that must wait, or has become long, continues on the worker's thread for scripts
+//! Scripts begin on their worker. One that must wait, or has become long, continues on a thread of the pool
 //! ([`engine::script::aside`]), and its client waits as for a long command.
 //!
 //! The worker has to go on meanwhile. So a script borrows nothing from it: it runs with a [`Runner`] on a stack of its own, which the
@@ -8,7 +8,7 @@
 
 use super::Worker;
 use super::batch::{Batch, Item};
-use super::connection::{Connection, Phase};
+use super::connection::Connection;
 use super::host::{HostFns, NodeHost};
 use crate::client::inbox::Done;
 use crate::client::registry::Client;
@@ -19,19 +19,17 @@ use crate::shared::batch_state::{BatchState, CachedState};
 use corosensei::stack::DefaultStack;
 use corosensei::{Coroutine, CoroutineResult, Yielder};
 use engine::script::aside::{Aside, OtherThread, STACK_BYTES};
-use engine::{ExecContext, Local, Outcome, Session, Spec, execute};
-use proto::Now;
+use engine::{ExecContext, Local, Outcome, STAGED, Session, Spec, execute};
 use proto::resp::{Reply, Span};
 use smallvec::SmallVec;
 use std::cell::{Cell, RefCell};
 use std::mem::ManuallyDrop;
-use std::pin::Pin;
 use std::ptr::NonNull;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use storage::GateReader;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 
 /// How long a script holds up the other clients of its worker. Choice: as long as a command may ([`engine::keys::SizeLimit`]).
 const ON_WORKER_US: u64 = 250;
@@ -41,7 +39,6 @@ const KEPT_BYTES: usize = 64 << 10;
 /// A worker's side of its scripts.
 pub(super) struct Scripts<E: Env> {
     place: Cell<Place<E>>,
-    thread: RefCell<Option<mpsc::UnboundedSender<Order>>>,
     /// How many have used keys on the worker. Its own statistics do not show that.
     pub with_keys: Cell<u64>,
 }
@@ -52,7 +49,7 @@ enum Place<E: Env> {
     Away,
 }
 
-type Running<E> = Coroutine<(), Rest, Box<Runner<E>>>;
+type Running<E> = Coroutine<(), Leaving, Box<Runner<E>>>;
 
 /// All that a script runs with.
 struct Runner<E: Env> {
@@ -75,20 +72,22 @@ struct Runner<E: Env> {
 struct Exit {
     gate: RefCell<GateReader>,
     ticks_max: Cell<u64>,
+    has_moved: Cell<bool>,
     /// Of the script that runs. `None`: there are no other threads, as in a simulation.
-    yielder: Cell<Option<NonNull<Yielder<(), Rest>>>>,
+    yielder: Cell<Option<NonNull<Yielder<(), Leaving>>>>,
 }
+
+/// A script that leaves its worker, and the copy of its client's session that stays with the connection.
+type Leaving = (Rest, Box<Session>);
 
 /// What is left of a script. It stands on the runner's stack.
 struct Rest(NonNull<dyn FnMut()>);
 // SAFETY: all that it reaches is either `Sync` or the runner's, and the worker does not touch the runner until it has run.
 unsafe impl Send for Rest {}
 
-type Order = (Rest, oneshot::Sender<()>);
-
 impl<E: Env> Default for Scripts<E> {
     fn default() -> Self {
-        Scripts { place: Cell::new(Place::NotMade), thread: RefCell::default(), with_keys: Cell::new(0) }
+        Scripts { place: Cell::new(Place::NotMade), with_keys: Cell::new(0) }
     }
 }
 
@@ -106,8 +105,9 @@ impl OtherThread for Exit {
     fn ticks_max(&self) -> u64 {
         self.ticks_max.get()
     }
-    fn run(&self, rest: &mut dyn FnMut()) {
+    fn run(&self, copy: Session, rest: &mut dyn FnMut()) {
         let Some(yielder) = self.yielder.get() else { return rest() };
+        self.has_moved.set(true);
         let rest: &mut dyn FnMut() = &mut || {
             rest();
             self.leave_gate();
@@ -115,7 +115,7 @@ impl OtherThread for Exit {
         // SAFETY: this is called on the yielder's stack, which stays as it is until `rest` has run. Only the lifetime changes.
         unsafe {
             let rest = std::mem::transmute::<NonNull<dyn FnMut() + '_>, NonNull<dyn FnMut()>>(rest.into());
-            yielder.as_ref().suspend(Rest(rest));
+            yielder.as_ref().suspend((Rest(rest), Box::new(copy)));
         }
     }
 }
@@ -131,7 +131,12 @@ impl<E: Env> Runner<E> {
     fn with_stack(worker: &Worker<E>) -> std::io::Result<(Box<Runner<E>>, DefaultStack)> {
         let shared = &worker.shared;
         let gate = RefCell::new(shared.engine.keyspace.gate().register_patient());
-        let exit = Rc::new(Exit { gate, ticks_max: Cell::new(0), yielder: Cell::new(None) });
+        let exit = Rc::new(Exit {
+            gate,
+            ticks_max: Cell::new(0),
+            has_moved: Cell::new(false),
+            yielder: Cell::new(None),
+        });
         let mut local = Local::new(shared.env.rand(), worker.inbox.clone());
         local.effects.graphs.shared = Some(shared.graphs.clone());
         local.scripts.aside = Some(Rc::new(Aside::new(exit.clone())?));
@@ -151,31 +156,29 @@ impl<E: Env> Runner<E> {
         Ok((Box::new(runner), DefaultStack::new(STACK_BYTES)?))
     }
 
-    /// `now`: of the batch, so that time does not go back for the commands behind the script.
-    fn run(&mut self, client: &Arc<Client>, spec: &'static Spec, now: Now, report_ticks: u64) {
-        let Runner { shared, functions, local, exit, sample, raw, done, .. } = self;
+    /// `of_batch` is used only before the script begins.
+    fn run(&mut self, client: &Arc<Client>, spec: &'static Spec, of_batch: NonNull<BatchState>) {
+        let Runner { shared, functions, local, cached, exit, sample, raw, done, .. } = self;
+        // SAFETY: the worker waits for this coroutine, which has not been suspended yet.
+        let batch_state = cached.adopt(unsafe { of_batch.as_ref() });
+        let Some(batch_state) = &batch_state.filter(|_| exit.enter_gate()) else {
+            (self.outcome, done.is_data) = (Outcome::again_later(), false);
+            return;
+        };
         let args: SmallVec<[&[u8]; 24]> = self.spans.iter().map(|span| span.of(raw)).collect();
         let stats = &shared.stats[3 * shared.inboxes.len() + self.worker];
         let looked_up = || stats.hits.get() + stats.misses.get();
         let (looked_up_before, written_before) = (looked_up(), done.session.written);
-        self.outcome = BatchState::with_cached(shared, &mut self.cached, |batch_state| {
-            if !exit.enter_gate() {
-                return Outcome::again_later();
-            }
-            let batch_state = &BatchState { now, report_ticks, ..*batch_state };
-            let mut host =
-                NodeHost { sample: Some(&*sample), ..NodeHost::new(functions, shared, client, batch_state) };
-            let mut context = batch_state.exec_context(shared, stats, local, &mut host, None);
-            context.may_move = true;
-            let outcome =
-                execute(&mut context, &mut done.session, &Ok(spec), &args, Some(raw), &mut done.reply);
-            exit.leave_gate();
-            (done.errand, done.term) = (host.errand.take(), batch_state.term);
-            // W12: as for a worker's commands.
-            done.is_void = batch_state.has_lost_lease(shared);
-            outcome
-        });
+        let mut host =
+            NodeHost { sample: Some(&*sample), ..NodeHost::new(functions, shared, client, batch_state) };
+        let mut context = batch_state.exec_context(shared, stats, local, &mut host, None);
+        context.may_move = true;
+        self.outcome = execute(&mut context, &mut done.session, &Ok(spec), &args, Some(raw), &mut done.reply);
+        exit.leave_gate();
+        (done.errand, done.term) = (host.errand.take(), batch_state.term);
         done.is_data = looked_up() != looked_up_before || done.session.written != written_before;
+        // W12. The batch looks after a script that has stayed.
+        done.is_void = exit.has_moved.take() && batch_state.has_lost_lease(shared);
     }
 
     /// Makes room for the next script.
@@ -199,35 +202,35 @@ impl<E: Env> Worker<E> {
         session: &mut Session,
         connection: &Connection<E>,
         spec: &'static Spec,
-        (batch, item): (&Batch<E>, &Item),
+        (batch, item, batch_state): (&Batch<E>, &Item, &BatchState),
         out: &mut Reply,
     ) -> Outcome {
         let Some((mut runner, stack)) = self.take_runner() else { return Outcome::Elsewhere };
-        if context.local.staging.is_used() {
-            self.commit_staged(session);
-        }
         runner.raw.extend_from_slice(batch.raw(item));
         let spans = item.args(&batch.spans).iter();
         runner.spans.extend(spans.map(|span| Span { start: span.start - item.raw.start, ..*span }));
-        let copy = session.lend();
-        (runner.done.client, runner.done.session) = (connection.id, std::mem::replace(session, copy));
+        runner.done.client = connection.id;
+        std::mem::swap(session, &mut runner.done.session);
+        runner.local.staging = context.local.staging.clone();
         runner.local.ticked = context.local.ticked;
         runner.local.effects.guests.gives_up = context.local.effects.guests.gives_up;
         runner.exit.ticks_max.set(self.ticks_on_worker());
         self.sample.swap(&runner.sample);
 
-        let (client, now, report_ticks) = (connection.client.clone(), context.now, context.report_ticks);
+        let batch_state = &BatchState { report_ticks: context.report_ticks, ..*batch_state };
+        let (client, of_batch) = (connection.client.clone(), NonNull::from(batch_state).cast());
         let has_threads = self.shared.env.has_side_threads();
         let mut running = Running::<E>::with_stack(stack, move |yielder, ()| {
             runner.exit.yielder.set(has_threads.then(|| yielder.into()));
-            runner.run(&client, spec, now, report_ticks);
+            runner.run(&client, spec, of_batch);
             runner
         });
         let mut runner = loop {
             match running.resume(()) {
                 CoroutineResult::Return(runner) => break runner,
-                CoroutineResult::Yield(rest) => {
+                CoroutineResult::Yield((rest, copy)) => {
                     let Some(has_run) = self.send_rest(rest) else { continue };
+                    *session = *copy;
                     connection.is_long_command.set(true);
                     context.local.ticked = (context.ticks)();
                     tokio::task::spawn_local(
@@ -241,12 +244,11 @@ impl<E: Env> Worker<E> {
         std::mem::swap(session, &mut runner.done.session);
         self.sample.swap(&runner.sample);
         context.local.ticked = runner.local.ticked;
+        if runner.local.staging.is_used() {
+            context.local.staging = runner.local.staging.clone();
+        }
         self.scripts.with_keys.update(|count| count + u64::from(runner.done.is_data));
         out.raw(runner.done.reply.as_bytes());
-        if runner.done.is_void && runner.done.is_data {
-            // The lease may have begun after the batch, whose own look at it then says nothing.
-            connection.set_phase(Phase::Closed);
-        }
         if let Some(errand) = runner.done.errand.take() {
             connection.errand.set(Some(Box::new(errand)));
         }
@@ -261,7 +263,7 @@ impl<E: Env> Worker<E> {
         }
         // The values that it has waited for are in memory now. Any others it reads on the other thread.
         context.local.effects.guests.gives_up = false;
-        let outcome = self.run_script(context, session, connection, spec, (batch, item), out);
+        let outcome = self.run_script(context, session, connection, spec, (batch, item, batch_state), out);
         context.local.effects.guests.gives_up = true;
         outcome
     }
@@ -287,37 +289,16 @@ impl<E: Env> Worker<E> {
         ON_WORKER_US * self.shared.counters.ticks_per_us.load(Relaxed).max(1)
     }
 
-    /// `None`: the system refuses the thread, and the rest has run here.
+    /// `None`: the system refuses a thread, and the rest has run here.
     #[cold]
     fn send_rest(&self, rest: Rest) -> Option<oneshot::Receiver<()>> {
-        let thread = &mut *self.scripts.thread.borrow_mut();
-        if thread.is_none() {
-            *thread = self.start_script_thread();
+        match self.shared.pool.take(&self.shared.env) {
+            Ok(thread) => Some(thread.call(|| rest.run())),
+            Err(_) => {
+                rest.run();
+                None
+            }
         }
-        let Some(thread) = thread else {
-            rest.run();
-            return None;
-        };
-        let (tell, has_run) = oneshot::channel();
-        assert!(thread.send((rest, tell)).is_ok(), "the thread ends with its worker");
-        Some(has_run)
-    }
-
-    fn start_script_thread(&self) -> Option<mpsc::UnboundedSender<Order>> {
-        let ((send, mut orders), shared) = (mpsc::unbounded_channel::<Order>(), self.shared.clone());
-        let main = move || -> Pin<Box<dyn Future<Output = ()>>> {
-            Box::pin(async move {
-                shared.env.step_back();
-                while let Some((rest, tell)) = orders.recv().await {
-                    rest.run();
-                    _ = tell.send(());
-                }
-            })
-        };
-        let started =
-            self.shared.env.try_spawn_plain_thread(&format!("script-{}", self.index), Box::new(main));
-        started.inspect_err(|refused| tracing::warn!("{refused}. A long script runs on its worker")).ok()?;
-        Some(send)
     }
 
     /// If the node ends first, the stack is not freed: the other thread may still use it.
@@ -326,10 +307,15 @@ impl<E: Env> Worker<E> {
         running: ManuallyDrop<Running<E>>,
         has_run: oneshot::Receiver<()>,
     ) {
-        has_run.await.expect("the thread for scripts does not panic");
+        has_run.await.expect("a thread of the pool does not panic");
         let mut running = ManuallyDrop::into_inner(running);
         let mut runner = running.resume(()).as_return().expect("a script moves once");
         let mut done = std::mem::replace(&mut runner.done, Done::new(0, Session::new(0)));
+        if done.session.written >= STAGED {
+            // The script has written nothing. The end of its batch has given the copy the offset of the client's last write.
+            let connection = self.connection(done.client);
+            done.session.written = connection.map_or(0, |connection| connection.session.borrow().written);
+        }
         match std::mem::replace(&mut runner.outcome, Outcome::Done) {
             Outcome::Close => done.is_last = true,
             outcome if outcome.is_to_run_again() => done.unrun = Some(runner.raw.clone().into()),

@@ -355,9 +355,14 @@ impl Keyspace {
     }
     /// The first slot from `from` on whose next expiry in `db` may be at or before `now_ms`, without locks.
     pub fn next_due(&self, db: u16, from: Slot, now_ms: i64) -> Option<Slot> {
+        self.first_due(db, from.index()..Slot::COUNT, now_ms)
+    }
+    /// As [`Keyspace::next_due`], among the slots with these numbers.
+    #[doc(hidden)]
+    pub fn first_due(&self, db: u16, slots: std::ops::Range<usize>, now_ms: i64) -> Option<Slot> {
         let home = self.homes[self.place(db) as usize].get()?;
-        let i = home.next_expiry[from.index()..].iter().position(|at| at.get() <= now_ms)?;
-        Slot::new((from.index() + i) as u16)
+        let i = home.next_expiry[slots.clone()].iter().position(|at| at.get() <= now_ms)?;
+        Slot::new((slots.start + i) as u16)
     }
 
     /// Exchanges two databases. The closed gate proves that no command is in progress.

@@ -4,24 +4,31 @@
 //!
 //! Invariant: the token is never held and barred at once.
 
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::Duration;
+
+/// The state while it is held. Lower numbers count bars.
+const HELD: usize = usize::MAX;
+/// Looks before a thread sleeps. Choice: some tens of microseconds, which most scripts take less than, and which a sleep costs.
+const SPINS_MAX: usize = 1000;
 
 /// See the module's head.
 #[derive(Default)]
 pub struct Token {
-    state: Mutex<State>,
+    state: OwnLine,
+    /// Somebody has tried in vain, and since then no holder or bar has gone.
+    is_far_off: AtomicBool,
+    sleepers: AtomicUsize,
+    sleep: Mutex<()>,
     returned: Condvar,
 }
 
+/// Each holder writes this, while the rest is mostly read.
 #[derive(Default)]
-struct State {
-    is_held: bool,
-    /// Somebody has waited in vain for this holder.
-    is_slow: bool,
-    bars: usize,
-    waiting: usize,
-}
+#[repr(align(128))]
+struct OwnLine(AtomicUsize);
 
 /// Proof that the token is held; dropping it returns the token.
 pub struct TokenHeld<'a>(&'a Token);
@@ -29,58 +36,73 @@ pub struct TokenHeld<'a>(&'a Token);
 impl Token {
     /// Takes it. `None`: it is barred, or another holds it for longer than a millisecond.
     pub fn take_soon(&self) -> Option<TokenHeld<'_>> {
-        self.take_within(self.state(), Duration::from_millis(1))
+        self.take_within(Duration::from_millis(1))
     }
 
-    /// As [`Token::take_soon`], for a worker. It waits as long as a short script may take, and only once for each holder.
+    /// As [`Token::take_soon`], for a worker. It waits as long as a short script may take.
     #[doc(hidden)]
     pub fn take_briefly(&self) -> Option<TokenHeld<'_>> {
-        let state = self.state();
-        if state.is_slow { None } else { self.take_within(state, Duration::from_micros(250)) }
+        self.take_within(Duration::from_micros(250))
     }
 
-    fn take_within(&self, mut state: MutexGuard<'_, State>, patience: Duration) -> Option<TokenHeld<'_>> {
-        if state.is_held {
-            state.waiting += 1;
-            let waited = self.returned.wait_timeout_while(state, patience, |state| state.is_held);
-            state = waited.unwrap_or_else(PoisonError::into_inner).0;
-            state.waiting -= 1;
-            state.is_slow = state.is_held;
+    /// Whether [`Token::take_briefly`] would most likely fail.
+    #[doc(hidden)]
+    pub fn is_far_off(&self) -> bool {
+        self.is_far_off.load(Relaxed) && self.state.0.load(Relaxed) != 0
+    }
+
+    fn take_within(&self, patience: Duration) -> Option<TokenHeld<'_>> {
+        let state = &self.state.0;
+        let try_take = || state.compare_exchange(0, HELD, SeqCst, SeqCst);
+        let (mut found, mut spins) = (try_take(), 0);
+        while found == Err(HELD) && spins < SPINS_MAX {
+            spins += 1;
+            std::hint::spin_loop();
+            if state.load(Relaxed) != HELD {
+                found = try_take();
+            }
         }
-        if state.is_held || state.bars > 0 {
+        if found == Err(HELD) {
+            let asleep = self.sleep.lock().unwrap_or_else(PoisonError::into_inner);
+            self.sleepers.fetch_add(1, SeqCst);
+            drop(self.returned.wait_timeout_while(asleep, patience, |()| {
+                found = try_take();
+                found == Err(HELD)
+            }));
+            self.sleepers.fetch_sub(1, SeqCst);
+        }
+        if found.is_err() {
+            self.is_far_off.store(true, Relaxed);
             return None;
         }
-        state.is_held = true;
         Some(TokenHeld(self))
     }
 
     /// Keeps all from taking it, until [`Token::unbar`]. False: it is held, and nothing was changed.
     pub fn bar(&self) -> bool {
-        let mut state = self.state();
-        state.bars += usize::from(!state.is_held);
-        !state.is_held
+        self.state.0.fetch_update(SeqCst, SeqCst, |state| (state != HELD).then(|| state + 1)).is_ok()
     }
     /// Ends one [`Token::bar`].
     pub fn unbar(&self) {
-        self.state().bars -= 1;
+        self.state.0.fetch_sub(1, SeqCst);
+        self.is_far_off.store(false, Relaxed);
     }
     pub fn is_barred(&self) -> bool {
-        self.state().bars > 0
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        !matches!(self.state.0.load(SeqCst), 0 | HELD)
     }
 }
 
 impl Drop for TokenHeld<'_> {
     fn drop(&mut self) {
-        let mut state = self.0.state();
-        (state.is_held, state.is_slow) = (false, false);
-        let is_awaited = state.waiting > 0;
-        drop(state);
-        if is_awaited {
-            self.0.returned.notify_one();
+        let token = self.0;
+        token.state.0.store(0, SeqCst);
+        if token.is_far_off.load(Relaxed) {
+            token.is_far_off.store(false, Relaxed);
+        }
+        if token.sleepers.load(SeqCst) > 0 {
+            // A sleeper has this lock from before its last look until it sleeps.
+            drop(token.sleep.lock());
+            token.returned.notify_one();
         }
     }
 }
@@ -94,8 +116,9 @@ mod tests {
         let token = Token::default();
         let held = token.take_soon().unwrap();
         assert!(token.take_soon().is_none() && !token.bar() && !token.is_barred());
-        assert!(token.take_briefly().is_none());
+        assert!(token.take_briefly().is_none() && token.is_far_off());
         drop(held);
+        assert!(!token.is_far_off());
         assert!(token.take_briefly().is_some());
         assert!(token.bar() && token.bar());
         token.unbar();

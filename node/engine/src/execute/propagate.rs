@@ -177,7 +177,7 @@ pub trait Feed: Send + Sync {
 pub const STAGED: u64 = 1 << 63;
 
 /// A worker's stage, while it runs a batch: its writes wait there, and go into the feed together.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Staging {
     /// `None`: each write is appended at once.
     stage: Option<usize>,
@@ -215,8 +215,11 @@ impl Staging {
     }
     /// As [`propagate`] for a command, behind what waits in the stage.
     pub(crate) fn propagate_now(&self, engine: &Engine, slot: Option<Slot>, unit: &Unit) -> u64 {
-        self.stage.filter(|_| self.is_used()).into_iter().for_each(|stage| engine.feed.commit(stage));
+        self.commit(engine);
         propagate(engine, slot, unit, Cause::Command)
+    }
+    pub(crate) fn commit(&self, engine: &Engine) {
+        self.stage.filter(|_| self.is_used()).into_iter().for_each(|stage| engine.feed.commit(stage));
     }
 }
 

@@ -12,7 +12,9 @@ use crate::execute::locks::Locks;
 use crate::execute::propagate::Cause;
 use proto::Slot;
 use smallvec::SmallVec;
+use std::ops::Range;
 use storage::Due;
+use storage::Keyspace;
 
 /// Segments of one slot looked at under one lock: bounds the pause of a slot with very many keys.
 const SEGMENTS_MAX: usize = 16;
@@ -41,12 +43,11 @@ pub fn cycle(
     let end = (begin + share).min(Slot::COUNT);
     let middle = (begin + cursor.slot).min(end);
     let keyspace = &context.engine.keyspace;
-    let has_expiries = |db: &u16| keyspace.expires_len(*db) > 0 || keyspace.field_expires_len(*db) > 0;
-    let dbs: SmallVec<[u16; 16]> = (0..keyspace.databases()).filter(has_expiries).collect();
+    let (dbs, now_ms) = (with_expiries(keyspace), context.now.wall.0);
     let (mut removed, mut at) = (0, (cursor.db, cursor.segment));
     for part in [middle..end, begin..middle] {
         let mut from = part.start;
-        while let Some(slot) = next_due(context, &dbs, from).filter(|slot| slot.index() < part.end) {
+        while let Some(slot) = first_due(keyspace, &dbs, from..part.end, now_ms) {
             let is_resumed = slot.index() == middle;
             let (at_, left) = (if is_resumed { at } else { (0, 0) }, keys_max - removed);
             let (count, rest) = expire_slot(context, slot, &dbs, at_, left);
@@ -64,11 +65,25 @@ pub fn cycle(
     (Cursor::default(), removed)
 }
 
-/// The first slot from number `from` on in which some of these databases may have an expired key.
-fn next_due(context: &ExecContext, dbs: &[u16], from: usize) -> Option<Slot> {
-    let from = Slot::new(u16::try_from(from).ok()?)?;
-    let keyspace = &context.engine.keyspace;
-    dbs.iter().filter_map(|db| keyspace.next_due(*db, from, context.now.wall.0)).min()
+/// Whether [`cycle`] may find something.
+#[doc(hidden)]
+pub fn is_any_due(keyspace: &Keyspace, now_ms: i64) -> bool {
+    first_due(keyspace, &with_expiries(keyspace), 0..Slot::COUNT, now_ms).is_some()
+}
+
+fn with_expiries(keyspace: &Keyspace) -> SmallVec<[u16; 16]> {
+    let has_expiries = |db: &u16| keyspace.expires_len(*db) > 0 || keyspace.field_expires_len(*db) > 0;
+    (0..keyspace.databases()).filter(has_expiries).collect()
+}
+
+/// The first of these slots in which some of these databases may have an expired key.
+fn first_due(keyspace: &Keyspace, dbs: &[u16], slots: Range<usize>, now_ms: i64) -> Option<Slot> {
+    // Part by part, so that a database without any is not read to its end for each slot of another.
+    const PART: usize = 256;
+    slots.clone().step_by(PART).find_map(|from| {
+        let part = from..slots.end.min(from + PART);
+        dbs.iter().filter_map(|db| keyspace.first_due(*db, part.clone(), now_ms)).min()
+    })
 }
 
 /// Removes the expired keys of a slot in `dbs`, from a database and place in it on. Returns their number, and where to go on if

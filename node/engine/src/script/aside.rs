@@ -7,7 +7,7 @@
 use super::interpreter::Finish;
 use super::native::{Serve, Served};
 use super::pause::{self, Pause};
-use crate::Args;
+use crate::{Args, Session};
 use corosensei::stack::DefaultStack;
 use corosensei::{CoroutineResult, ScopedCoroutine, ScopedCoroutineRef, Yielder};
 use proto::resp::Reply;
@@ -22,8 +22,9 @@ pub const STACK_BYTES: usize = 8 << 20;
 pub trait OtherThread {
     /// How long a script may run before it goes there, in [`crate::ExecContext::ticks`].
     fn ticks_max(&self) -> u64;
-    /// Calls `rest` there, once, and returns afterwards. Nothing else may use the script's context meanwhile.
-    fn run(&self, rest: &mut dyn FnMut());
+    /// Calls `rest` there, once, and returns afterwards. Nothing else may use the script's context meanwhile. `copy`: of the client's
+    /// session, which goes along.
+    fn run(&self, copy: Session, rest: &mut dyn FnMut());
 }
 
 /// What a thread needs whose scripts can stand aside.
@@ -36,6 +37,8 @@ pub struct Aside {
 pub(super) trait Commands {
     /// See [`Serve`]. `None`: nothing was done, and the command is to run on the other thread.
     fn serve(&mut self, what: i32, args: Option<Args>, out: &mut Reply) -> Option<Served>;
+    /// The last that is done on the worker. Returns a copy of the client's session.
+    fn leave_worker(&mut self) -> Session;
     /// From now on they may wait, and take long.
     fn move_aside(&mut self);
     /// When the last one ended.
@@ -91,8 +94,9 @@ impl Aside {
                 let Some(answer) = answer(pause, &mut commands) else { break pause };
                 served.set(answer);
             };
+            let copy = commands.leave_worker();
             let (mut rest, mut result) = (Some((lua, commands, end)), None);
-            self.thread.run(&mut || {
+            self.thread.run(copy, &mut || {
                 let (lua, mut commands, end) = rest.take().expect("it is called once");
                 let finish = run_to_end(lua, pause, &mut commands, &served);
                 result = Some(end(commands, finish));

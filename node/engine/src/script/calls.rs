@@ -39,6 +39,8 @@ pub(super) type Slots = SmallVec<[Slot; 4]>;
 pub(super) struct Terms<'g> {
     pub is_oom: bool,
     pub token: Option<TokenHeld<'g>>,
+    /// It takes the token before it acts, or when it leaves its worker.
+    pub wants_token: bool,
     /// It is part of a transaction. Any other script may begin again, as long as it has not acted.
     pub is_queued: bool,
 }
@@ -74,6 +76,8 @@ fn tell_reply(debugger: &Debugger, reply: &[u8]) {
 pub(super) struct Run<'r, 'g> {
     pub context: &'r mut ExecContext<'g>,
     pub keys: &'r mut Keys<'g>,
+    pub client: &'r mut Session,
+    /// What its commands see of that.
     pub session: Session,
     pub vm: &'r Interpreter,
     pub known: &'r Known,
@@ -102,9 +106,18 @@ impl Commands for Run<'_, '_> {
         self.running.note_slots(self.keys.locks.len());
         served
     }
+    fn leave_worker(&mut self) -> Session {
+        // The stage is the worker's. What it has of this script's slots must stand before the script's writes.
+        std::mem::take(&mut self.context.local.staging).commit(self.context.engine);
+        self.client.lend()
+    }
     fn move_aside(&mut self) {
         (self.is_on_worker, self.gives_up) = (false, false);
         self.keys.size_limit = SizeLimit::NONE;
+        // Now, so that a long script does not begin again after all its work.
+        if let Err(Refusal::End(end)) = self.take_token() {
+            self.vm.watch().set_end(end);
+        }
     }
     fn ticked(&self) -> u64 {
         self.context.local.ticked
@@ -400,10 +413,12 @@ impl Run<'_, '_> {
                 }
                 std::hint::spin_loop();
             }
-            return match self.terms.token {
-                None => self.give_up(Again::NeedsGate),
-                Some(_) if self.may_begin_again() => self.give_up(Again::Held(slot)),
-                Some(_) => Err(Refusal::NotOnWorker),
+            return if self.terms.token.is_none() && !self.terms.wants_token {
+                self.give_up(Again::NeedsGate)
+            } else if self.may_begin_again() {
+                self.give_up(Again::Held(slot))
+            } else {
+                Err(Refusal::NotOnWorker)
             };
         };
         while !self.keys.locks.extend_soon(slot, token) {
@@ -415,6 +430,15 @@ impl Run<'_, '_> {
             }
         }
         Ok(())
+    }
+
+    /// It holds slots meanwhile, so it gives up soon.
+    fn take_token(&mut self) -> Result<(), Refusal> {
+        if !self.terms.wants_token || self.terms.token.is_some() {
+            return Ok(());
+        }
+        self.terms.token = self.context.engine.keyspace.token().take_briefly();
+        if self.terms.token.is_none() { self.give_up(Again::Elsewhere) } else { Ok(()) }
     }
 
     fn may_begin_again(&self) -> bool {
@@ -456,6 +480,7 @@ impl Run<'_, '_> {
 
     fn begin_writing(&mut self, spec: &Spec) -> Result<(), Refusal> {
         if spec.has(flag::WRITE | flag::MAY_REPLICATE) && !self.has_acted {
+            self.take_token()?;
             self.has_acted = true;
             self.vm.watch().set_may_move(false);
         }

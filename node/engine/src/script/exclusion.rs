@@ -18,6 +18,8 @@ pub(super) struct Script<'a> {
 
 pub(super) enum Taken<'g> {
     Runs(Option<TokenHeld<'g>>),
+    /// It runs, and takes the token when it needs it.
+    TakesTokenLater,
     /// It has to come again, in this way.
     Not(Outcome),
 }
@@ -48,8 +50,8 @@ pub(super) fn take<'g>(
         && !session.is_primary_link;
     let keyspace = &context.engine.keyspace;
     if is_for_token && context.local.scripts.aside.is_some() {
-        let token = keyspace.token().take_briefly();
-        return Ok(token.map_or(Taken::Not(Outcome::Elsewhere), |token| Taken::Runs(Some(token))));
+        let is_far_off = keyspace.token().is_far_off();
+        return Ok(if is_far_off { Taken::Not(Outcome::Elsewhere) } else { Taken::TakesTokenLater });
     }
     // A worker neither waits for a slot, nor runs a loop that it could not give up.
     if context.may_move && (is_for_token || script.may_loop) {

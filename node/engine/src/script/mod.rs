@@ -14,7 +14,7 @@
 //! |---|---|---|
 //! | uses declared keys only | beside all others | it has not begun |
 //! | writes nothing | beside all others | it begins again, from then on under the exclusive global lock |
-//! | may write, and use any key | with the token ([`storage::Token`]) | it waits; before its first write it begins again |
+//! | may write, and use any key | with the token ([`storage::Token`]), from its first write on | it waits; before its first write it begins again |
 //! | may write, and call any command | under the exclusive global lock | no other command runs |
 //!
 //! A worker never waits: its script continues on another thread ([`aside`]).
@@ -28,7 +28,7 @@
 //!
 //! - A command or another script that holds the slot gives up at a held slot or token, and unlocks all. A reservation waits only for
 //!   commands in its own slots, which no script can lock. Work in the background holds one slot at a time.
-//! - Who waits for the token holds no slot, and gives up after a millisecond. So does who waits for the exclusive global lock.
+//! - Who waits for the token has not written, and gives up within a millisecond. So does who waits for the exclusive global lock.
 //! - No worker waits here, so SCRIPT KILL is heard, and ends a script that holds the slot for ever.
 //! - MIGRATE keeps slots paused while it locks others. It does not run together with a script that may write and use any key.
 //! - A replica's stream holds slots until earlier commands have theirs. No script has the token on a replica.
@@ -163,6 +163,14 @@ impl LocalScripts {
             last: LastRun::default(),
             debugger: None,
             aside: None,
+        }
+    }
+
+    /// Drops the interpreters, so that they count no more.
+    #[doc(hidden)]
+    pub fn end(&mut self, shared: &Scripts) {
+        for (slot, total) in [&mut self.eval, &mut self.function].into_iter().zip(&shared.vm_bytes) {
+            total.fetch_sub(std::mem::take(slot).bytes, Ordering::Relaxed);
         }
     }
 

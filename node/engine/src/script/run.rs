@@ -276,8 +276,9 @@ pub(crate) fn execute(
         may_loop: prepared.known.source.may_loop(),
         slots: &slots,
     };
-    let token = match exclusion::take(context, session, &script)? {
-        Taken::Runs(token) => token,
+    let (token, wants_token) = match exclusion::take(context, session, &script)? {
+        Taken::Runs(token) => (token, false),
+        Taken::TakesTokenLater => (None, true),
         Taken::Not(outcome) => return Ok(outcome),
     };
     let locks = match Locks::take_for_client(context, &slots) {
@@ -304,7 +305,7 @@ pub(crate) fn execute(
         return Ok(Outcome::Cold);
     }
     let start = out.len();
-    let terms = Terms { is_oom, token, is_queued: false };
+    let terms = Terms { is_oom, token, wants_token, is_queued: false };
     let again = invoke(context, session, spec, &mut keys, &prepared, args, terms, slots, out);
     let Some(again) = again else { return Ok(Outcome::Done) };
     out.truncate(start);
@@ -329,7 +330,7 @@ pub(crate) fn execute_queued<'g>(
     let prepared = prepared.map_err(|error| fail(context, spec, args, keys.db, &error, out));
     if let Ok((prepared, is_oom)) = prepared {
         let slots = spec.slots(args).unwrap_or_default();
-        let terms = Terms { is_oom, token: None, is_queued: true };
+        let terms = Terms { is_oom, token: None, wants_token: false, is_queued: true };
         let again = invoke(context, session, spec, keys, &prepared, args, terms, slots, out);
         assert_eq!(again, None, "a script in a transaction runs once");
     }
@@ -384,7 +385,7 @@ fn invoke<'g>(
     let is_eval = prepared.kind == Kind::Eval;
     let name = prepared.known.name.clone();
     let running = Running::new(name, is_eval, session.is_primary_link, context.now.mono, args);
-    let may_hold_any = terms.token.is_some() || context.exclusive.is_some();
+    let may_hold_any = terms.token.is_some() || terms.wants_token || context.exclusive.is_some();
     let running = Arc::new(if may_hold_any { running } else { running.holding_only(keys.locks.slots()) });
     let lane = *context.local.scripts.lane.get_or_insert_with(|| engine.scripts.control.new_lane());
     engine.scripts.control.begin_in(lane, &running);
@@ -417,6 +418,7 @@ fn invoke<'g>(
     let (start, ticks, out) = (out.len(), context.ticks, RefCell::new(out));
     let mut run = Run {
         session: session.for_script_with(context.local.scripts.user.take()),
+        client: session,
         vm: &vm,
         known: &prepared.known,
         is_ro: prepared.is_ro,
@@ -434,8 +436,10 @@ fn invoke<'g>(
         keys,
     };
     // A script that has moved lets go of all that it holds without its worker, which may be waiting for that.
-    let mut end = |run: Run<'_, 'g>, finish: Finish| {
-        let Run { context, keys, terms, slots, .. } = run;
+    let end = |run: Run<'_, 'g>, finish: Finish| {
+        let Run { context, keys, client: session, terms: Terms { token, is_queued, .. }, slots, .. } = run;
+        // It locks no more slots.
+        drop(token);
         engine.scripts.control.end_in(lane, &running);
         vm.watch().json.end(json, flushes);
         context.is_script = false;
@@ -474,10 +478,9 @@ fn invoke<'g>(
         for (level, line) in vm.take_log() {
             context.host.log(level, &line);
         }
-        if !terms.is_queued {
+        if !is_queued {
             execute::conclude(context, session, keys, &slots);
         }
-        drop(terms);
         (again, memory.end(vm.lua()))
     };
     let (again, is_usable) = match aside {

@@ -164,6 +164,8 @@ pub struct Share {
     current: Findings,
     cursor: Cursor,
     begun: Mono,
+    /// See [`Share::may_rest`]: from before the last round.
+    activity: (u64, u64),
     last: Option<Round>,
 }
 
@@ -246,6 +248,27 @@ pub struct Look {
 }
 
 impl Share {
+    pub(crate) fn is_under_way(&self) -> bool {
+        self.cursor != Cursor::default()
+    }
+
+    /// Whether the next round can wait, since it would only find the keys older. `activity` changes when keys are used, come or go.
+    pub(crate) fn may_rest(&mut self, now: Mono, activity: (u64, u64)) -> bool {
+        /// Choice: the first range of idle time. After a long round the rest is ten times as long as that round.
+        const REST_MIN: Duration = Duration::from_secs(60);
+        if self.is_under_way() {
+            return false;
+        }
+        let may_rest = self.last.as_ref().is_some_and(|last| {
+            let rest = REST_MIN.max(last.ended.since(self.begun) * 10);
+            now.since(self.begun) < ROUND_MIN || activity == self.activity && now.since(last.ended) < rest
+        });
+        if !may_rest {
+            self.activity = activity;
+        }
+        may_rest
+    }
+
     /// Looks at some more keys of the share `worker` of `workers`: at least those of one lock, and no more after `is_enough`.
     /// Called under the global lock.
     pub fn go_on(

@@ -1,4 +1,4 @@
-//! Long commands of a primary's stream run on threads of their own, one for each worker, as they did at the primary.
+//! Long commands of a primary's stream run on threads of the pool, at most one for each worker, as they did at the primary.
 //!
 //! Invariant: a command has reserved its keys before the stream goes on. So a later command on one of them waits for it, and so does a
 //! client: the result, and all that clients can read meanwhile, is that of one command after the other.
@@ -34,26 +34,22 @@ enum Event {
     },
 }
 
-/// The threads are made when they are first needed, and end when this is dropped.
 pub(super) struct SideThreads {
-    jobs: (Sender<Job>, Receiver<Job>),
     events: (Sender<Event>, Receiver<Event>),
-    threads: usize,
-    /// The last thread that was asked for was refused, and the log has said so.
-    was_refused: bool,
-    /// Units that have not ended, in order.
-    running: Vec<usize>,
+    /// In order.
+    running: Vec<Running>,
+}
+
+/// A unit that has not ended.
+struct Running {
+    unit: usize,
+    /// See [`stats`].
+    counters: usize,
 }
 
 impl SideThreads {
     pub fn new() -> SideThreads {
-        SideThreads {
-            jobs: unbounded(),
-            events: unbounded(),
-            threads: 0,
-            was_refused: false,
-            running: Vec::new(),
-        }
+        SideThreads { events: unbounded(), running: Vec::new() }
     }
 
     /// Returns when the command has its keys. `errors` counts commands that fail, here and below.
@@ -61,17 +57,20 @@ impl SideThreads {
         while self.running.len() == shared.inboxes.len() {
             self.next_event(errors);
         }
-        if self.running.len() == self.threads && !self.spawn(shared) {
-            // It runs here, when the others have ended and their counters are free.
-            self.join(errors);
-            self.running.push(job.unit);
-            run(shared, 0, &mut local(shared), &job, &self.events.0);
+        let is_free = |counters: &usize| self.running.iter().all(|running| running.counters != *counters);
+        let (unit, counters) = (job.unit, (0..).find(is_free).expect("there are enough"));
+        self.running.push(Running { unit, counters });
+        let (own, events) = (shared.clone(), self.events.0.clone());
+        let Ok(thread) = shared.pool.take(&shared.env) else {
+            run(shared, counters, &mut local(shared), &job, &events);
             return self.join(errors);
-        }
-        let unit = job.unit;
-        self.running.push(unit);
-        self.jobs.0.send(job).expect("there is a receiver here");
-        while !self.next_event(errors) && self.running.contains(&unit) {}
+        };
+        drop(thread.call(move || {
+            let mut local = local(&own);
+            local.reserves_keys = true;
+            run(&own, counters, &mut local, &job, &events);
+        }));
+        while !self.next_event(errors) && self.running.iter().any(|running| running.unit == unit) {}
     }
 
     /// The first unit that has not ended.
@@ -80,7 +79,7 @@ impl SideThreads {
         while !self.running.is_empty() && !self.events.1.is_empty() {
             self.next_event(errors);
         }
-        self.running.first().copied()
+        self.running.first().map(|running| running.unit)
     }
 
     /// Waits until all commands have ended.
@@ -95,33 +94,13 @@ impl SideThreads {
         let Event::Done { unit, failure } = self.events.1.recv().expect("there is a sender here") else {
             return true;
         };
-        self.running.retain(|running| *running != unit);
+        self.running.retain(|running| running.unit != unit);
         failure.into_iter().for_each(|(spec, reply)| report(errors, spec, &reply));
         false
     }
-
-    /// False: the system refuses the thread.
-    fn spawn<E: Env>(&mut self, shared: &Arc<Shared<E>>) -> bool {
-        let (theirs, jobs, events, index) =
-            (shared.clone(), self.jobs.1.clone(), self.events.0.clone(), self.threads);
-        let main = async move {
-            theirs.env.step_back();
-            let mut local = local(&theirs);
-            local.reserves_keys = true;
-            jobs.iter().for_each(|job| run(&theirs, index, &mut local, &job, &events));
-        };
-        let spawned =
-            shared.env.try_spawn_thread(&format!("stream-{index}"), Box::new(move || Box::pin(main)));
-        if let (Err(refused), false) = (&spawned, self.was_refused) {
-            tracing::warn!("{refused}. Long commands of the primary run one after the other for now");
-        }
-        self.was_refused = spawned.is_err();
-        self.threads += usize::from(spawned.is_ok());
-        spawned.is_ok()
-    }
 }
 
-/// The counters of the thread with this number, which is below the number of workers.
+/// The counters with this number, which is below the number of workers.
 pub(super) fn stats<E: Env>(shared: &Shared<E>, index: usize) -> &Stats {
     &shared.stats[2 * shared.inboxes.len() + index]
 }

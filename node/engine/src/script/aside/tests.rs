@@ -21,7 +21,7 @@ impl OtherThread for Threads {
     fn ticks_max(&self) -> u64 {
         if self.is_impatient.get() { 20 } else { u64::MAX }
     }
-    fn run(&self, rest: &mut dyn FnMut()) {
+    fn run(&self, _: Session, rest: &mut dyn FnMut()) {
         self.moves.fetch_add(1, SeqCst);
         let (rest, run) = (Rest(rest), |rest: Rest| (rest.0)());
         std::thread::scope(|threads| _ = threads.spawn(move || run(rest)));
@@ -131,5 +131,19 @@ fn a_script_that_has_not_written_gives_way_without_moving() {
     drop(held);
     let _token = keyspace.token().take_soon().unwrap();
     assert!(matches!(runner.first_attempt(script), Outcome::Elsewhere));
-    assert_eq!(threads.moves.load(SeqCst), 0);
+    assert_eq!((threads.moves.load(SeqCst), runner.replayed()), (0, vec![]));
+}
+
+#[test]
+fn a_script_needs_the_token_only_from_its_first_write_or_its_move() {
+    let (mut runner, threads) = worker();
+    let keyspace = runner.engine.keyspace.clone();
+    let text = b"if ARGV[1] == 'long' then string.rep('x', 1e6) end if ARGV[1] ~= 'read' then redis.call('incr', 'other') end";
+    for (way, is_done, moves) in [("read", true, 0), ("write", false, 0), ("long", false, 1)] {
+        let _token = keyspace.token().take_soon().unwrap();
+        let outcome = runner.first_attempt(&[b"EVAL", text, b"0", way.as_bytes()]);
+        assert_eq!(matches!(outcome, Outcome::Done), is_done, "{way}");
+        assert_eq!((threads.moves.swap(0, SeqCst), runner.replayed()), (moves, vec![]), "{way}");
+        assert!(keyspace.try_lock(Slot::of_key(b"other")).is_some());
+    }
 }
