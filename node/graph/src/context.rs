@@ -1,10 +1,12 @@
 //! What expressions, functions and procedures may look at while a query runs.
 
+use crate::csv_file::Folder;
 use crate::draft::Deleted;
 use crate::functions::State;
 use crate::value::Value;
 use crate::work::Work;
 use crate::{Error, Result};
+use std::sync::Arc;
 use storage::value::property_graph::{Ends, Entity, Record, Version};
 
 /// What lasts for one run of a query.
@@ -12,6 +14,8 @@ pub(crate) struct Run {
     pub state: State,
     /// For hash tables.
     pub seed: u64,
+    /// For LOAD CSV. `None`: it is off.
+    pub folder: Option<Arc<dyn Folder>>,
 }
 
 /// The graph as it is between two writing clauses.

@@ -13,6 +13,7 @@ mod cache;
 pub mod case_folding;
 mod check;
 mod context;
+mod csv_file;
 pub mod draft;
 mod error;
 mod functions;
@@ -31,5 +32,7 @@ pub mod value;
 pub mod work;
 
 pub use cache::Cache;
+#[doc(hidden)]
+pub use csv_file::Folder;
 pub use error::{Error, Result};
 pub use query::{Mode, Options, Query};

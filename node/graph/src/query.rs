@@ -2,6 +2,7 @@
 
 use crate::cache::{Cache, Checked};
 use crate::context::Run;
+use crate::csv_file::Folder;
 use crate::draft::{Commit, Deleted, Draft, Statistics};
 use crate::error::refuse;
 use crate::functions::State;
@@ -79,6 +80,11 @@ impl Query {
     pub fn writes(&self) -> bool {
         self.checked.program.query.writes()
     }
+    /// Whether it has LOAD CSV, and so may wait for a disk.
+    #[doc(hidden)]
+    pub fn reads_files(&self) -> bool {
+        self.checked.program.reads_files
+    }
     /// What [`Query::set_long`] last said of this text.
     pub fn was_long(&self) -> bool {
         self.checked.was_long.load(Relaxed)
@@ -96,23 +102,38 @@ impl Query {
         &self,
         graph: &Version,
         options: &Options,
+        work: &Work,
+        out: &mut Reply,
+    ) -> Result<Option<Commit>> {
+        self.run_with_folder(graph, options, None, work, out)
+    }
+
+    /// As [`Query::run`]. LOAD CSV reads the files of `folder`.
+    #[doc(hidden)]
+    pub fn run_with_folder(
+        &self,
+        graph: &Version,
+        options: &Options,
+        folder: Option<Arc<dyn Folder>>,
         mut work: &Work,
         out: &mut Reply,
     ) -> Result<Option<Commit>> {
         let start = out.len();
-        self.answer(graph, options, &Work::part_of(&mut work), out).inspect_err(|_| out.truncate(start))
+        self.answer(graph, options, folder, &Work::part_of(&mut work), out)
+            .inspect_err(|_| out.truncate(start))
     }
 
     fn answer<'q>(
         &'q self,
         graph: &Version,
         options: &Options,
+        folder: Option<Arc<dyn Folder>>,
         work: &'q Work<'q>,
         out: &mut Reply,
     ) -> Result<Option<Commit>> {
         let program = &self.checked.program;
         let _held = work.hold(self.parameters.iter().map(Value::bytes).sum())?;
-        let run = Run { state: State::new(options.now_ms, options.seed), seed: options.seed };
+        let run = Run { state: State::new(options.now_ms, options.seed), seed: options.seed, folder };
         let execution = Execution::new(program, &self.parameters, work, run, options.mode == Mode::Profile);
         let row = &mut vec![Value::Null; program.variables.len()];
         let mut count = 0;

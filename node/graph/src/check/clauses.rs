@@ -1,6 +1,6 @@
 //! The clauses of one branch, in their order.
 
-use super::program::{Call, Place, Step, Write};
+use super::program::{Call, LoadCsv, Place, Step, Write};
 use super::{Checker, Ending, check_arity};
 use crate::Result;
 use crate::error::refuse;
@@ -28,6 +28,7 @@ impl<'t> Checker<'t, '_> {
             Some(Clause::Match { .. }) => "MATCH",
             Some(Clause::With(_)) => "WITH",
             Some(Clause::Unwind(..)) => "UNWIND",
+            Some(Clause::LoadCsv { .. }) => "LOAD CSV",
             Some(Clause::Subquery(..)) if !columns.is_empty() => "a returning subquery",
             _ => return Ok(Vec::new()),
         };
@@ -50,6 +51,14 @@ impl<'t> Checker<'t, '_> {
             Clause::Unwind(list, name) => {
                 let step = Step::Unwind(self.value(list)?, self.declare(Some(name), Types::ANY)?);
                 self.push(step)?;
+            }
+            Clause::LoadCsv { uri, dialect, row } => {
+                let uri = self.value(uri)?;
+                let place =
+                    self.declare(Some(row), if dialect.has_headers { Types::MAP } else { Types::LIST })?;
+                self.program.reads_files = true;
+                self.deepen(PROCEDURE_STEPS)?;
+                self.push(Step::LoadCsv(Box::new(LoadCsv { uri, dialect: *dialect, place })))?;
             }
             _ => self.write(clause)?,
         }
@@ -90,5 +99,5 @@ impl<'t> Checker<'t, '_> {
     }
 }
 
-/// A procedure takes as much stack as so many steps.
+/// A procedure or a file takes as much stack as so many steps.
 const PROCEDURE_STEPS: usize = 4;

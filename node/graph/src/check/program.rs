@@ -3,6 +3,7 @@
 //! Invariant: each variable of the query has a place of its own in the one row that all steps share. Only the step that binds it
 //! gives it a new value.
 
+use crate::csv_file::Dialect;
 use crate::draft::IndexStatement;
 use crate::functions::aggregate::Aggregate;
 use crate::functions::{Function, Types};
@@ -35,6 +36,7 @@ pub struct Program {
     pub reads: usize,
     pub has_rewrites: bool,
     pub calls_procedures: bool,
+    pub reads_files: bool,
 }
 
 impl Program {
@@ -73,6 +75,7 @@ pub enum Step {
     /// The places become null if the steps give no row.
     Optional(Vec<Step>, Range<Place>),
     Unwind(Expr, Place),
+    LoadCsv(Box<LoadCsv>),
     Project(Vec<(Place, Expr)>),
     Filter(Expr),
     Distinct(Vec<Place>),
@@ -97,6 +100,12 @@ pub enum Step {
         write: Box<Write>,
         after: Live,
     },
+}
+
+pub struct LoadCsv {
+    pub uri: Expr,
+    pub dialect: Dialect,
+    pub place: Place,
 }
 
 pub struct Total {

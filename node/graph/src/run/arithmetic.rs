@@ -92,11 +92,13 @@ fn others(sign: u8, left: &Value, right: &Value, work: &Work) -> Result<Value> {
         (b'+', Value::List(_), _) | (b'+', _, Value::List(_)) => {
             Value::list([items(left), items(right)].concat())
         }
-        (b'+', Value::Map(a), Value::Map(b)) => Value::map([&a[..], &b[..]].concat()),
+        (b'+', ..) if let Some((a, b)) = left.as_map().zip(right.as_map()) => {
+            Value::map([&a[..], &b[..]].concat())
+        }
         (b'+', Value::Text(_), _) | (b'+', _, Value::Text(_)) => {
             Ok(Value::text([text(left)?, text(right)?].concat()))
         }
-        _ => functions::time::arithmetic(sign, left, right).unwrap_or_else(|| {
+        _ => functions::time::arithmetic(sign, left, right, work).unwrap_or_else(|| {
             Err(Error::mismatch(
                 "Integer, Float, or Null",
                 if left.as_float().is_some() { right } else { left },

@@ -139,6 +139,7 @@ fn step_name(step: &Step) -> &'static str {
         Step::Match(_) => "Match",
         Step::Optional(..) => "Optional",
         Step::Unwind(..) => "Unwind",
+        Step::LoadCsv(_) => "Load CSV",
         Step::Project(_) => "Project",
         Step::Filter(_) => "Filter",
         Step::Distinct(_) => "Distinct",

@@ -186,8 +186,8 @@ impl<'q> Reader<'_, 'q> {
 
     /// Of a map, a node or an edge.
     pub(super) fn entries(&self, owner: &Value) -> Result<crate::value::Map> {
-        match (owner, owner.as_entity()) {
-            (Value::Map(map), _) => Ok(map.clone()),
+        match (owner.as_map(), owner.as_entity()) {
+            (Some(map), _) => Ok(map.clone()),
             (_, Some((entity, id))) => self.entries(&self.cx.properties(entity, id)?),
             _ => Err(Error::mismatch("Map, Node, or Edge", owner)),
         }

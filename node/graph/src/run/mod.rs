@@ -11,6 +11,7 @@ mod group;
 mod hops;
 mod levels;
 mod lists;
+mod load_csv;
 mod matching;
 mod node_set;
 mod paths;

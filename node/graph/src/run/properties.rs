@@ -33,7 +33,7 @@ impl<'g, 'q> Reader<'g, 'q> {
         match (owner, owner.as_entity()) {
             (_, Some((entity, id))) => self.stored(entity, id, self.cx.graph.keys().id(key)),
             (Value::Null, _) => Ok(Value::Null),
-            (Value::Map(map), _) => self
+            _ if let Some(map) = owner.as_map() => self
                 .spend(4 * map.len().min(64) + key.len())
                 .map(|()| map.value(key).cloned().unwrap_or_default()),
             _ => functions::component(owner, key),

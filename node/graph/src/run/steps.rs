@@ -68,6 +68,7 @@ impl<'q> Reader<'_, 'q> {
                 self.rows(input, row, &mut |row| self.optional(steps, places, row, sink))
             }
             Step::Unwind(list, item) => self.rows(input, row, &mut |row| self.unwind(list, *item, row, sink)),
+            Step::LoadCsv(load) => self.rows(input, row, &mut |row| self.load_csv(load, row, sink)),
             Step::Project(columns) => self.rows(input, row, &mut |row| self.project(columns, row, sink)),
             Step::Filter(condition) => self.rows(input, row, &mut |row| match self.test(condition, row)? {
                 Some(true) => sink(row),

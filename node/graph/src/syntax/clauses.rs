@@ -3,6 +3,7 @@
 use super::Parser;
 use super::tree::{Call, Change, Clause, Expr, Form, Imports, Projection, Union, Update};
 use crate::Result;
+use crate::csv_file::Dialect;
 use crate::error::refuse;
 use crate::value::{Text, Value};
 
@@ -32,7 +33,7 @@ impl Parser<'_> {
     }
 
     fn clause(&mut self) -> Result<Clause> {
-        let readers: [(&str, fn(&mut Self) -> Result<Clause>); 13] = [
+        let readers: [(&str, fn(&mut Self) -> Result<Clause>); 14] = [
             ("MATCH", |p| p.matching(false)),
             ("OPTIONAL", |p| p.expect("MATCH").and_then(|()| p.matching(true))),
             ("RETURN", |p| p.projection(false).map(Clause::Return)),
@@ -46,6 +47,7 @@ impl Parser<'_> {
             ("DELETE", Self::delete),
             ("DETACH", |p| p.expect("DELETE").and_then(|()| p.delete())),
             ("FOREACH", Self::foreach),
+            ("LOAD", Self::load_csv),
         ];
         let Some(read) = self.choice(&readers) else {
             return Err(self.expected(&format!("a clause ({})", readers.map(|(word, _)| word).join(", "))));
@@ -159,6 +161,20 @@ impl Parser<'_> {
         Ok(Update { target, change, value })
     }
 
+    fn load_csv(&mut self) -> Result<Clause> {
+        self.expect("CSV")?;
+        let has_headers = self.take("WITH");
+        if has_headers {
+            self.expect("HEADERS")?;
+        }
+        self.expect("FROM")?;
+        let uri = self.expression()?;
+        self.expect("AS")?;
+        let row = self.variable()?;
+        let separator = self.after("FIELDTERMINATOR")?.as_ref().map(separator).transpose()?;
+        Ok(Clause::LoadCsv { uri, dialect: Dialect { has_headers, separator }, row })
+    }
+
     fn delete(&mut self) -> Result<Clause> {
         self.several(Self::expression).map(Clause::Delete)
     }
@@ -170,6 +186,17 @@ impl Parser<'_> {
         let clauses = self.clauses()?;
         self.expect(")").map(|()| Clause::Foreach(item, list, clauses))
     }
+}
+
+fn separator(written: &Expr) -> Result<u8> {
+    if let Form::Literal(literal) = &written.form
+        && let Value::Text(text) = &literal.0
+        && let [byte] = *text.as_bytes()
+        && !b"\"\r\n\0".contains(&byte)
+    {
+        return Ok(byte);
+    }
+    refuse!("CSV field terminator can only be one character wide: of ASCII, and no quote or line break")
 }
 
 const ORDERS: [(&str, bool); 4] =

@@ -1,5 +1,6 @@
 //! A query as it was written.
 
+use crate::csv_file::Dialect;
 use crate::draft::IndexStatement;
 use crate::value::{Text, Value};
 use std::cmp::Ordering;
@@ -30,6 +31,11 @@ pub enum Clause {
         condition: Option<Expr>,
     },
     Unwind(Expr, Text),
+    LoadCsv {
+        uri: Expr,
+        dialect: Dialect,
+        row: Text,
+    },
     With(Box<Projection>),
     Return(Box<Projection>),
     Call(Box<Call>),

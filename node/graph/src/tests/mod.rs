@@ -2,10 +2,12 @@
 
 mod language;
 mod limits;
+mod load_csv;
 mod plans;
+mod times;
 
 use crate::work::{Host, Work};
-use crate::{Cache, Mode, Options, Query};
+use crate::{Cache, Folder, Mode, Options, Query};
 use proto::resp::{self, Reply};
 use std::sync::Arc;
 use storage::value::property_graph::Version;
@@ -14,6 +16,7 @@ use storage::value::property_graph::Version;
 pub struct Graph {
     pub version: Arc<Version>,
     cache: Cache,
+    folder: Option<Arc<dyn Folder>>,
     /// By the last query.
     pub spent_ns: usize,
 }
@@ -63,7 +66,8 @@ impl Graph {
         let (mut meter, mut reply) = (Meter(0), Reply::new(false));
         let work = Work::new(&mut meter, BYTES_MAX);
         let query = Query::parse(text.as_bytes(), &self.cache, &work)?;
-        let commit = query.run(&self.version, &Options { mode, ..Options::default() }, &work, &mut reply);
+        let options = Options { mode, ..Options::default() };
+        let commit = query.run_with_folder(&self.version, &options, self.folder.clone(), &work, &mut reply);
         assert_eq!(commit.is_err(), reply.is_empty());
         self.spent_ns = meter.0;
         if let Some(commit) = commit? {

@@ -6,6 +6,7 @@
 mod compare;
 mod sort;
 mod stored;
+pub(crate) mod time;
 
 use crate::error::refuse;
 use crate::{Result, work};
@@ -29,7 +30,7 @@ pub enum Value {
     Float(f64),
     Text(Text),
     List(List),
-    /// In the order in which it was written. No key is there twice.
+    /// In the order in which it was written. No key is there twice. It can also be a time with a fraction or a zone.
     Map(Map),
     Node(u32),
     Edge(u32),
@@ -62,6 +63,8 @@ pub struct Items<T> {
     depth: usize,
     /// Of a large map: the places of its entries, by their keys.
     by_key: Box<[usize]>,
+    /// With this it is no map, but a fine time.
+    time: Option<Box<time::Temporal>>,
 }
 
 impl<T> Deref for Items<T> {
@@ -87,7 +90,7 @@ impl<T> Items<T> {
         if bytes > BYTES_MAX {
             return Err(work::too_large());
         }
-        Ok(Arc::new(Items { items, bytes, depth: depth + 1, by_key }))
+        Ok(Arc::new(Items { items, bytes, depth: depth + 1, by_key, time: None }))
     }
 }
 
@@ -207,7 +210,7 @@ impl Value {
             Value::Float(_) => "Float",
             Value::Text(_) => "String",
             Value::List(_) => "List",
-            Value::Map(_) => "Map",
+            Value::Map(map) => map.time.as_ref().map_or("Map", |time| time.type_name()),
             Value::Node(_) => "Node",
             Value::Edge(_) => "Edge",
             Value::Path(_) => "Path",

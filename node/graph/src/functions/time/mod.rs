@@ -7,6 +7,7 @@ use super::{Function, MAP, TEXT, Types, function};
 use crate::context::Context;
 use crate::error::refuse;
 use crate::value::{Text, Value};
+use crate::work::Work;
 use crate::{Error, Result};
 use fields::Fields;
 use jiff::civil::{DateTime, datetime};
@@ -61,7 +62,10 @@ fn instant(cx: &Context, arguments: &[Value], wanted: Types) -> Result<Option<i6
 }
 
 /// `+`, `-`, `*` and `/`. `None`: the operator is not defined for these types.
-pub fn arithmetic(operator: u8, left: &Value, right: &Value) -> Option<Result<Value>> {
+pub fn arithmetic(operator: u8, left: &Value, right: &Value, work: &Work) -> Option<Result<Value>> {
+    if let Err(error) = work.spend(200) {
+        return Some(Err(error));
+    }
     let is_duration = |value| Types::of(value) == Types::DURATION;
     let is_swapped = matches!(operator, b'+' | b'*') && !is_duration(right) || operator == b'/';
     let (other, &Value::Duration { months, seconds }) =
