@@ -238,6 +238,18 @@ impl Iterator for Links<'_> {
         }
         self.near.split_off_first().map(Link::of)
     }
+    fn nth(&mut self, mut skipped: usize) -> Option<Link> {
+        if let Rest::Hub { next, end, .. } = &mut self.rest
+            && skipped >= self.near.len()
+        {
+            *next += (skipped - self.near.len()).min((*end - *next) as usize) as u32;
+            (self.near, skipped) = (&[], 0);
+        }
+        let near = skipped.min(self.near.len());
+        self.near = &self.near[near..];
+        (near..skipped).try_for_each(|_| self.next().map(drop))?;
+        self.next()
+    }
     #[inline]
     fn size_hint(&self) -> (usize, Option<usize>) {
         let len = match self.rest {

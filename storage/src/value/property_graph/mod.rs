@@ -23,6 +23,7 @@ mod ordered;
 mod range_index;
 mod records;
 mod runs;
+mod span;
 mod stored;
 #[cfg(test)]
 mod tests;
@@ -37,8 +38,12 @@ pub use editor::{Edited, Editor, Fault, Meter};
 pub use fields::GraphFields;
 pub use index::{Index, IndexKind, IndexOptions, Indexed};
 pub use names::Names;
+#[doc(hidden)]
+pub use range_index::InOrder;
 pub use range_index::{Lookup, Probe, RangeIndex};
 pub use records::{Ends, Entity, Record, Removed};
+#[doc(hidden)]
+pub use span::Span;
 pub use stored::{DEPTH_MAX, ListWriter, Stored, StoredList, unpack_vector};
 pub use text_index::{Posting, TERM_BYTES_MAX, TextIndex, TextOptions};
 pub use vector_index::{VectorIndex, VectorOptions};

@@ -242,7 +242,15 @@ impl Drop for Inner {
     }
 }
 
-impl Cursor<'_> {
+impl<'a> Cursor<'a> {
+    /// The key behind so many, which must be there. It is found at once in the leaf of the last one.
+    #[inline]
+    pub fn key_at(&mut self, rank: u64) -> Key<'a> {
+        if !(self.before..self.before + self.leaf.len() as u64).contains(&rank) {
+            *self = self.set.skip(rank);
+        }
+        self.leaf.key((rank - self.before) as usize)
+    }
     /// Keys before the next one.
     #[inline]
     pub fn rank(&self) -> u64 {

@@ -2,7 +2,7 @@
 
 use super::super::adjacency::{Direction, Link};
 use super::super::index::IndexKind;
-use super::super::range_index::{Entry, sortable, with_id};
+use super::super::range_index::{Entries, entries_of};
 use super::super::records::{Ends, Entity, Head};
 use super::super::stored::{Reader, Stored};
 use super::{Editor, Fault, Result, require};
@@ -202,22 +202,24 @@ impl Editor<'_> {
     }
 
     /// What an entity should have in a range index.
-    pub(super) fn entry(&mut self, place: usize, id: u32) -> Result<Option<Entry>> {
+    fn entries_in(&mut self, place: usize, id: u32) -> Result<Entries> {
         let on = self.graph.indexes()[place].on;
-        let Some(record) = self.graph.record(on.entity, id) else { return Ok(None) };
+        let Some(record) = self.graph.record(on.entity, id) else { return Ok(Entries::new()) };
         let value = record.get(on.key).filter(|_| record.labels().any(|label| label == on.label));
-        let entry = value.map(|value| with_id(sortable(value), id));
-        self.spend(record.bytes() + value.map_or(0, |value| ENTRY_NS + value.bytes() / 8), 0).map(|()| entry)
+        let entries = value.map_or_else(Entries::new, |value| entries_of(value, id));
+        let ns = record.bytes() + ENTRY_NS * entries.len() + value.map_or(0, |value| value.bytes() / 8);
+        self.spend(ns, 0).map(|()| entries)
     }
-    fn entries(&mut self, places: &[usize], id: u32) -> Result<Vec<Option<Entry>>> {
-        places.iter().map(|&place| self.entry(place, id)).collect()
+    fn entries(&mut self, places: &[usize], id: u32) -> Result<Vec<Entries>> {
+        places.iter().map(|&place| self.entries_in(place, id)).collect()
     }
-    fn replace_entries(&mut self, places: &[usize], id: u32, before: &[Option<Entry>]) -> Result<()> {
+    pub(super) fn replace_entries(&mut self, places: &[usize], id: u32, before: &[Entries]) -> Result<()> {
         for (&place, old) in places.iter().zip(before) {
-            let new = self.entry(place, id)?;
-            if new != *old {
-                old.iter().for_each(|old| self.graph.indexes.set_entry(place, old, false));
-                new.iter().for_each(|new| self.graph.indexes.set_entry(place, new, true));
+            let new = self.entries_in(place, id)?;
+            for (own, others, is_added) in [(old, &new, false), (&new, old, true)] {
+                for entry in own.iter().filter(|entry| others.binary_search(entry).is_err()) {
+                    self.graph.indexes.set_entry(place, entry, is_added);
+                }
             }
         }
         Ok(())

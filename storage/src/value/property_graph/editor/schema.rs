@@ -5,6 +5,7 @@ use super::super::change::{op, put_constraint, put_index, put_indexed, put_posti
 use super::super::constraint::Constraint;
 use super::super::ids::IdsFrom;
 use super::super::index::{IndexKind, IndexOptions, Indexed, places_of};
+use super::super::range_index::Entries;
 use super::super::records::Entity;
 use super::super::text_index::{self, Posting};
 use super::{Editor, Fault, Result, require};
@@ -61,8 +62,8 @@ impl Editor<'_> {
         for id in IdsFrom::new(members.as_ref(), 0) {
             if on.kind == IndexKind::Vector {
                 self.index_vector(place, id)?;
-            } else if let Some(entry) = self.entry(place, id)? {
-                self.graph.indexes.set_entry(place, &entry, true);
+            } else {
+                self.replace_entries(&[place], id, &[Entries::new()])?;
             }
         }
         Ok(())

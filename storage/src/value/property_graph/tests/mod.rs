@@ -6,7 +6,7 @@ mod files;
 
 use super::account::bytes_of;
 use super::ids::Ids;
-use super::range_index::bounds_of;
+use super::range_index::{bounds_of, entries_of};
 use super::*;
 use crate::digest::{Digest, NOTHING_EXPIRED};
 use crate::rdb::{Format, dump, restore};
@@ -88,7 +88,8 @@ fn check(graph: &Version) {
         if let Some(range) = index.range() {
             let found =
                 values.inspect(|&(id, value)| assert!(range.within(bounds_of(value)).any(|own| own == id)));
-            assert_eq!(found.count() as u64, range.len());
+            let entries = found.map(|(id, value)| entries_of(value, id).len() as u64).collect::<Vec<_>>();
+            assert_eq!((entries.len() as u64, entries.iter().sum()), (range.len(), range.0.len()));
         } else if let Some(vectors) = index.vector().filter(|own| !own.is_loading) {
             let codes =
                 values.filter_map(|(id, value)| Some((id, vectors.code(vectors.accepted(Some(value))?))));
