@@ -49,6 +49,9 @@ impl<'a> Work<'a> {
         let may_go_on = self.host.borrow_mut().go_on(self.meter.next_slice().len(), self.meter.held());
         if may_go_on { Ok(()) } else { Err(Error::Stopped) }
     }
+    pub(crate) fn spent_ns(&self) -> usize {
+        self.meter.spent_ns()
+    }
     pub fn elapsed_ns(&self) -> u64 {
         self.host.borrow_mut().elapsed_ns()
     }

@@ -45,6 +45,7 @@ impl<'t> Checker<'t, '_> {
             Clause::Subquery(imports, query) => return self.subquery(imports, query),
             Clause::Match { is_optional, patterns, condition } => {
                 let (matching, _) = self.matching(patterns, condition.as_ref(), false)?;
+                let Some(matching) = self.joined(matching, *is_optional) else { return Ok(Vec::new()) };
                 let (places, step) = (matching.places.clone(), Step::Match(matching));
                 self.push(if *is_optional { Step::Optional(vec![step], places) } else { step })?;
             }

@@ -94,6 +94,7 @@ impl<'t> Checker<'t, '_> {
         if let (Op::Property(_), Some(owner)) = (&op, args.first().and_then(Expr::variable)) {
             self.program.variables[owner].is_opened = true;
         }
+        super::rewrite::count_length_read(&op, &args, &mut self.program);
         let draws = matches!(op, Op::Function(function) if function.is_random);
         self.randoms += usize::from(draws);
         let is_constant = !draws && args.iter().all(|arg| arg.is_constant);

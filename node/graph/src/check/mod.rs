@@ -97,7 +97,8 @@ impl<'t> Checker<'t, '_> {
         self.program.variables.len()
     }
     fn place(&mut self, name: Text, types: Types) -> Place {
-        self.program.variables.push(Variable { name, types, last_read: 0, is_opened: false });
+        let variable = Variable { name, types, last_read: 0, is_opened: false, reads: 0, length_reads: 0 };
+        self.program.variables.push(variable);
         self.next_place() - 1
     }
     fn declare(&mut self, name: Option<&Text>, types: Types) -> Result<Place> {
@@ -134,6 +135,7 @@ impl<'t> Checker<'t, '_> {
     fn read(&mut self, place: Place) -> Expr {
         self.reads.push(place);
         self.program.variables[place].last_read = self.reads.len();
+        self.program.variables[place].reads += 1;
         Expr::leaf(Op::Variable(place), self.program.variables[place].types)
     }
     fn read_all(&mut self, places: &[Place]) -> Result<()> {

@@ -1,7 +1,7 @@
 //! Patterns to be found. Their properties become conditions.
 
 use super::program::{
-    Comparison, EdgePart, Expr, Length, Loop, Matching, NodePart, Op, Operator, Path, Place,
+    Comparison, EdgePart, Expr, Length, Loop, Matching, NodePart, Op, Operator, Path, Place, Step,
 };
 use super::{Checker, next};
 use crate::Result;
@@ -39,6 +39,33 @@ impl<'t> Checker<'t, '_> {
         Ok((matching, places))
     }
 
+    /// A MATCH that goes on from the nodes of the MATCH before it becomes a part of that. So it may be planned first. `None`: it has.
+    pub(super) fn joined(&mut self, next: Matching, is_optional: bool) -> Option<Matching> {
+        let Some(Step::Match(first)) = self.body.steps.last_mut() else { return Some(next) };
+        let is_plain = |matching: &Matching| {
+            matching.edges.iter().all(|edge| edge.shortest.is_none() && matching.places.contains(&edge.place))
+                && matching.conditions.iter().all(|condition| !condition.is_random)
+        };
+        let is_node = |place| first.nodes.iter().any(|node| node.place == place);
+        let shared = || next.nodes.iter().map(|node| node.place).filter(|place| first.places.contains(place));
+        let parts = first.nodes.len() + first.edges.len() + next.nodes.len() + next.edges.len();
+        let may_join = self.program.has_rewrites && !is_optional && parts <= JOINED_PARTS_MAX;
+        if !(may_join && is_plain(first) && is_plain(&next))
+            || shared().next().is_none()
+            || !shared().all(is_node)
+        {
+            return Some(next);
+        }
+        for node in next.nodes {
+            first.add_node(node);
+        }
+        first.places.end = next.places.end;
+        first.edges.extend(next.edges);
+        first.paths.extend(next.paths);
+        next.conditions.into_iter().for_each(|condition| first.require(condition));
+        None
+    }
+
     pub(super) fn path(&mut self, pattern: &Pattern, parts: Vec<Place>) -> Result<Path> {
         self.read_all(&parts)?;
         Ok(Path { place: self.declare(pattern.name.as_ref(), Types::PATH)?, parts })
@@ -73,6 +100,7 @@ impl<'t> Checker<'t, '_> {
                 direction: hop.direction,
                 length,
                 shortest,
+                clause: matching.number,
             });
             parts.extend([place, right]);
         }
@@ -82,10 +110,7 @@ impl<'t> Checker<'t, '_> {
     fn node_part(&mut self, element: &Element, matching: &mut Matching) -> Result<Place> {
         let (place, labels) =
             (self.element(element, Types::NODE)?, self.labels(Entity::Node, &element.labels));
-        match matching.nodes.iter_mut().find(|node| node.place == place) {
-            Some(node) => node.labels.extend(labels),
-            None => matching.nodes.push(NodePart { place, labels }),
-        }
+        matching.add_node(NodePart { place, labels });
         Ok(place)
     }
 
@@ -129,7 +154,17 @@ impl<'t> Checker<'t, '_> {
     }
 }
 
+/// Choice: the planner compares the orders of so many parts at little cost.
+const JOINED_PARTS_MAX: usize = 12;
+
 impl Matching {
+    fn add_node(&mut self, new: NodePart) {
+        match self.nodes.iter_mut().find(|node| node.place == new.place) {
+            Some(node) => node.labels.extend(new.labels),
+            None => self.nodes.push(new),
+        }
+    }
+
     /// Each side of an AND becomes a condition of its own, and `n:Label` a label of the pattern.
     pub(super) fn require(&mut self, condition: Expr) {
         let subject = condition.args.first().and_then(Expr::variable);

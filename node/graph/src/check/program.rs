@@ -54,6 +54,9 @@ pub struct Variable {
     pub last_read: usize,
     /// The query reads a property of it.
     pub is_opened: bool,
+    /// How often it is read, and how often only for the length of a path or a list.
+    pub reads: usize,
+    pub length_reads: usize,
 }
 
 /// The variables that a waiting row must keep: those of `places` that are read later.
@@ -156,11 +159,11 @@ pub struct Update {
     pub value: Expr,
 }
 
-/// The patterns of one MATCH. No edge is used twice in them.
+/// The patterns of one MATCH, or of several that follow each other.
 #[derive(Default)]
 pub struct Matching {
     pub number: usize,
-    /// What it binds. Places before these are bound already.
+    /// What it binds, among other places. Places before these are bound already.
     pub places: Range<Place>,
     pub nodes: Vec<NodePart>,
     pub edges: Vec<EdgePart>,
@@ -169,6 +172,27 @@ pub struct Matching {
     pub conditions: Vec<Expr>,
     /// The steps behind it make no use of a row that comes twice.
     pub may_skip_repeats: bool,
+    pub limit: Option<Limit>,
+}
+
+/// The steps behind a MATCH keep only some of its rows.
+pub struct Limit {
+    /// That step puts their number here.
+    pub count: Place,
+    /// `None`: they are the first that come.
+    pub order: Option<Order>,
+}
+
+/// The rows that are kept come first by a property of a node or an edge of the MATCH.
+pub struct Order {
+    pub place: Place,
+    pub key: Name,
+    /// `true`: descending. There are two for `min` beside `max`.
+    pub directions: Vec<bool>,
+    /// Further keys decide between rows with equal values.
+    pub has_more_keys: bool,
+    /// As `min` and `max` do.
+    pub skips_null: bool,
 }
 
 pub struct NodePart {
@@ -187,6 +211,8 @@ pub struct EdgePart {
     pub direction: Option<Direction>,
     pub length: Option<Length>,
     pub shortest: Option<Shortest>,
+    /// The number of its MATCH as it was written. Only within that no edge is used twice.
+    pub clause: usize,
 }
 
 #[derive(Clone)]
@@ -243,6 +269,16 @@ impl Program {
 impl Union {
     pub fn writes(&self) -> bool {
         self.branches.iter().flatten().any(Step::writes)
+    }
+}
+
+impl Matching {
+    /// That of the MATCH whose rows leave these steps, one for one.
+    pub fn limit_behind(steps: &[Step]) -> Option<&Limit> {
+        match steps.iter().rfind(|step| !matches!(step, Step::Project(_)))? {
+            Step::Match(matching) => matching.limit.as_ref(),
+            _ => None,
+        }
     }
 }
 

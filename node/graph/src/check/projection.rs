@@ -29,6 +29,12 @@ impl<'t> Checker<'t, '_> {
             false => self.items(written, false, &mut computed)?,
         };
         columns.extend(written.items.iter().map(|(name, _)| name.clone()).zip(places.iter().copied()));
+        // GRAPH.EXPLAIN shows the names of columns, if they take no memory.
+        for (name, place) in columns.iter().filter(|(name, _)| !name.is_heap_allocated()) {
+            if self.program.variables[*place].name.is_empty() {
+                self.program.variables[*place].name = name.clone();
+            }
+        }
         let scope: Scope = columns.iter().cloned().collect();
         if scope.len() < columns.len() {
             refuse!("Error: Multiple result columns with the same name are not supported.");
@@ -104,6 +110,9 @@ impl<'t> Checker<'t, '_> {
         let aggregated = self.items(written, true, computed)?;
         let totals = self.body.totals.take().unwrap_or_default();
         (self.body.scope, self.body.projected) = (take(&mut self.body.ungrouped), Vec::new());
+        if self.program.has_rewrites && keys.is_empty() {
+            self.rewrite_for_extremes(&totals);
+        }
         self.push(Step::Aggregate { keys, totals })?;
         if self.program.has_rewrites {
             rewrite::aggregate(&mut self.body.steps);
@@ -157,6 +166,7 @@ impl<'t> Checker<'t, '_> {
         self.project(early)?;
 
         let slice = Box::new(Slice { skip: self.bound(&written.skip)?, limit: self.bound(&written.limit)? });
+        self.rewrite_for_limit(&keys, &slice);
         if !keys.is_empty() {
             self.push(Step::Sort { keys, live: self.live(), slice })?;
         } else if slice.skip.is_some() || slice.limit.is_some() {

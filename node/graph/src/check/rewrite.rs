@@ -1,7 +1,81 @@
 //! Rewrites of steps. They change the time of a query and never its answer: the tests compare with `CYPHER shoal_rewrites=false`.
 
-use super::program::{Matching, Op, Step, Total};
+use super::Checker;
+use super::program::{Expr, Limit, Matching, Name, Op, Order, Place, Program, Slice, Step, Total};
+use crate::functions::Types;
+use crate::value::{Text, Value};
 use storage::value::property_graph::Entity;
+
+impl Checker<'_, '_> {
+    /// Before a step with these keys and this slice is added.
+    pub(super) fn rewrite_for_limit(&mut self, keys: &[(Place, bool)], slice: &Slice) {
+        let Some(limit) = slice.limit.as_ref().filter(|_| self.program.has_rewrites) else { return };
+        if slice.skip.is_none() && matches!(limit.op, Op::Literal(Value::Int(1))) {
+            skip_repeats(&mut self.body.steps);
+        }
+        let Some(&(column, is_descending)) = keys.first() else { return self.limit_matching(None) };
+        if let Some((place, key)) = property_in(&self.body.steps, column) {
+            let (directions, has_more_keys) = (vec![is_descending], keys.len() > 1);
+            self.limit_matching(Some(Order { place, key, directions, has_more_keys, skips_null: false }));
+        }
+    }
+
+    /// Before an aggregation without keys is added. `min` and `max` of one property need one row each.
+    pub(super) fn rewrite_for_extremes(&mut self, totals: &[Total]) {
+        let property = |total: &Total| match &total.args[0] {
+            _ if !matches!(total.aggregate.name, "min" | "max") => None,
+            arg => arg.property().or_else(|| property_in(&self.body.steps, arg.variable()?)),
+        };
+        if let Some((place, key)) = totals.first().and_then(property)
+            && totals.iter().all(|total| property(total) == Some((place, key)))
+        {
+            let mut directions: Vec<_> = totals.iter().map(|total| total.aggregate.name == "max").collect();
+            directions.sort_unstable();
+            directions.dedup();
+            self.limit_matching(Some(Order {
+                place,
+                key,
+                directions,
+                has_more_keys: false,
+                skips_null: true,
+            }));
+        }
+    }
+
+    fn limit_matching(&mut self, order: Option<Order>) {
+        let count = self.place(Text::default(), Types::INT);
+        let last = self.body.steps.iter_mut().rfind(|step| !matches!(step, Step::Project(_)));
+        let Some(Step::Match(matching)) = last else { return };
+        let is_entity = |place| {
+            let is_edge = matching.edges.iter().any(|edge| edge.place == place && edge.length.is_none());
+            matching.places.contains(&place)
+                && (is_edge || matching.nodes.iter().any(|node| node.place == place))
+        };
+        if order.as_ref().is_none_or(|order| is_entity(order.place)) {
+            matching.limit = Some(Limit { count, order });
+        }
+    }
+}
+
+/// The property that the last steps have projected to this column.
+fn property_in(steps: &[Step], column: Place) -> Option<(Place, Name)> {
+    let projections = steps.iter().rev().map_while(|step| match step {
+        Step::Project(columns) => Some(columns),
+        _ => None,
+    });
+    projections.flatten().find(|(place, _)| *place == column)?.1.property()
+}
+
+/// A path or a list of edges of which only the length is read need not be made.
+pub fn count_length_read(op: &Op, args: &[Expr], program: &mut Program) {
+    if let (Op::Function(function), [only]) = (op, args)
+        && let Some(place) = only.variable()
+        && [("length", Types::PATH), ("length", Types::LIST), ("size", Types::LIST)]
+            .contains(&(function.name, only.types))
+    {
+        program.variables[place].length_reads += 1;
+    }
+}
 
 /// The last step is an aggregation.
 pub fn aggregate(steps: &mut Vec<Step>) {
@@ -27,7 +101,7 @@ pub fn skip_repeats(steps: &mut [Step]) {
             }
             Step::Optional(steps, _) => return skip_repeats(steps),
             Step::Project(columns) if !columns.iter().any(|(_, expr)| expr.is_random) => {}
-            Step::Filter(condition) if !condition.is_random => {}
+            Step::Filter(expr) | Step::Unwind(expr, _) if !expr.is_random => {}
             _ => return,
         }
     }

@@ -3,11 +3,13 @@
 //!
 //! Invariant: a draft that is dropped leaves nothing. After an error it must be dropped.
 
+mod changes;
 mod schema;
 mod statistics;
 #[cfg(test)]
 pub(crate) mod tests;
 
+pub(crate) use changes::Changed;
 pub use schema::{ConstraintStatement, IndexStatement, constrain};
 pub use statistics::Statistics;
 pub use storage::value::property_graph::{Edited as Commit, IndexKind, Removed as Deleted};
@@ -23,6 +25,7 @@ pub struct Draft<'a> {
     editor: Editor<'a>,
     work: &'a Work<'a>,
     statistics: Statistics,
+    pub(crate) changed: Changed<'a>,
 }
 
 /// Properties by their keys. `None` removes one.
@@ -70,7 +73,12 @@ impl From<Fault> for Error {
 
 impl<'a> Draft<'a> {
     pub fn new(graph: &Version, work: &'a Work<'a>) -> Draft<'a> {
-        Draft { editor: editor(graph, work), work, statistics: Statistics::default() }
+        Draft {
+            editor: editor(graph, work),
+            work,
+            statistics: Statistics::default(),
+            changed: Changed::new(work),
+        }
     }
     /// With all changes so far. Text and vector indexes are those of the last [`Draft::flush`].
     #[inline]
@@ -99,7 +107,7 @@ impl<'a> Draft<'a> {
         self.statistics.nodes_created += 1;
         self.statistics.labels_added += labels.len() as u64;
         self.count_set(&changes);
-        Ok(self.editor.create_node(&labels, &changes)?)
+        self.changed.note(Entity::Node, self.editor.create_node(&labels, &changes)?)
     }
 
     pub fn create_edge(
@@ -116,7 +124,7 @@ impl<'a> Draft<'a> {
         let changes = self.changes(properties, &mut rooms)?;
         self.statistics.edges_created += 1;
         self.count_set(&changes);
-        Ok(self.editor.create_edge(Ends { from, to, label }, &changes)?)
+        self.changed.note(Entity::Edge, self.editor.create_edge(Ends { from, to, label }, &changes)?)
     }
 
     /// Null removes a property. Nothing happens to a deleted entity.
@@ -152,6 +160,7 @@ impl<'a> Draft<'a> {
             drop(old);
         }
         self.statistics.properties_removed += replaced as u64;
+        self.changed.note(entity, id)?;
         self.count_set(if drops_others { &wanted } else { &changes });
         if changes.is_empty() { Ok(()) } else { Ok(self.editor.set_properties(entity, id, &changes)?) }
     }
@@ -184,6 +193,7 @@ impl<'a> Draft<'a> {
             }
             _ => return self.work.spend(30 + labels.len()),
         }
+        self.changed.note(Entity::Node, node)?;
         Ok(self.editor.set_labels(node, &labels)?)
     }
 

@@ -18,6 +18,7 @@ pub mod types;
 
 pub use conversions::to_text;
 pub use regexes::matches_regex;
+pub use space::EARTH_RADIUS_M;
 pub use types::Types;
 
 use crate::Result;

@@ -58,10 +58,11 @@ fn point(_: &Context, arguments: &[Value]) -> Result<Value> {
     Ok(Value::Point { latitude: degrees("latitude", 90.0)?, longitude: degrees("longitude", 180.0)? })
 }
 
+/// It follows from FalkorDB's answer for two opposite points.
+pub const EARTH_RADIUS_M: f64 = 6_378_140.0;
+
 /// In metres.
 fn distance(_: &Context, arguments: &[Value]) -> Result<Value> {
-    /// It follows from FalkorDB's answer for two opposite points.
-    const EARTH_RADIUS_M: f64 = 6_378_140.0;
     let radians = |point: &Value| match *point {
         Value::Point { latitude, longitude } => {
             Some([latitude, longitude].map(|x| f64::from(x).to_radians()))

@@ -1,103 +1,163 @@
 //! How to cross one relationship of a pattern.
 
-use super::moves::{Ahead, Guard, Hop, Method, Move, reversed};
-use super::{Choice, MISS_NS, NEAR_NS, Planner};
-use crate::check::program::{EdgePart, Expr, Loop, Op, Place};
+use super::moves::{Ahead, Guard, Hop, Method, Move, Needs, reversed};
+use super::{Choice, MISS_NS, NEAR_NS, Planner, ROWS_MAX};
+use crate::Result;
+use crate::check::program::{EdgePart, Expr, Loop, Op, Path, Place};
 use storage::value::property_graph::Entity;
 
 impl<'q> Planner<'_, 'q> {
+    /// Between two bound nodes the one that was bound first, whose edges stay in the cache.
+    pub(super) fn near_end(&self, edge: &EdgePart) -> Place {
+        if self.bound_at(edge.left) <= self.bound_at(edge.right) { edge.left } else { edge.right }
+    }
+
     /// `None`: there is nothing yet to begin from.
-    pub(super) fn hop(&self, edge: &'q EdgePart) -> Option<Choice<'q>> {
-        // Between two bound nodes it begins at the one that was bound first, whose edges stay in the cache.
-        let (from, to, direction) = match self.bound_at(edge.left) <= self.bound_at(edge.right) {
-            true => (edge.left, edge.right, edge.direction),
-            false => (edge.right, edge.left, reversed(edge.direction)),
+    pub(super) fn hop(&self, edge: &'q EdgePart, from: Place) -> Result<Option<Choice<'q>>> {
+        if !self.is_bound(from) && (edge.length.is_some() || !self.is_bound(edge.place)) {
+            return Ok(None);
+        }
+        let (to, direction) = match from == edge.left {
+            true => (edge.right, edge.direction),
+            false => (edge.left, reversed(edge.direction)),
         };
-        let (method, is_into) = (self.method(edge, from)?, self.is_bound(to) || from == to);
+        let is_into = self.is_bound(to) || from == to;
         let crossed = self.matching.edges.iter().zip(&self.is_crossed).filter(|(_, is_crossed)| **is_crossed);
         let taken =
             crossed.filter(|(other, _)| may_share(edge, other)).map(|(other, _)| other.place).collect();
-        let guards = self.conditions.iter().filter_map(|condition| self.guard(edge, condition)).collect();
-
-        let ways = if direction.is_some() { 1.0 } else { 2.0 };
-        let degree = ways * self.members(Entity::Edge, &edge.labels) / self.nodes_like(from);
-        let paths = edge.length.map_or(degree, |length| (degree + 1.0).powi(length.max.min(6) as i32));
-        let (tried, cost_ns) = match method {
-            Method::Ends { .. } | Method::Follow => (1.0, NEAR_NS),
-            Method::Shortest => (1.0, MISS_NS),
-            Method::Expand if is_into => ((paths / self.nodes_like(to)).min(1.0), NEAR_NS),
-            _ if is_into => (paths / self.nodes_like(to), MISS_NS + paths * NEAR_NS),
-            _ => (paths, MISS_NS + paths * NEAR_NS),
-        };
-        let kept = tried * self.share(&[edge.place, from, to]);
+        let guards: Vec<_> =
+            self.conditions.iter().filter_map(|condition| self.guard(edge, condition)).collect();
+        let needs = if edge.length.is_some() { self.needs_of_edges(edge, &guards) } else { Needs::Whole };
+        let method = self.method(edge, from, needs);
         let is_opened = |place: Place| !is_into && self.program.variables[place].is_opened;
         let ahead = Ahead { edge: is_opened(edge.place), node: is_opened(to), links: &[] };
-        let next = Move::Hop(Hop { method, edge, from, to, direction, is_into, taken, guards, ahead });
-        Some(Choice { next, cost_ns, tried, kept })
+        let found_max = u64::MAX;
+        let hop = Hop { method, edge, from, to, direction, is_into, taken, guards, ahead, needs, found_max };
+
+        let mean = self.mean_degree(&hop);
+        let degree = match (hop.walks(), &self.sample) {
+            (false, _) => None,
+            (_, Some(sample)) => self.facts.degree(&hop, Some(sample))?.map(|own| sample.hedged(own, mean)),
+            (_, None) if self.is_given(from) => self.facts.degree(&hop, None)?,
+            _ => None,
+        };
+        // Where there are any edges there are mostly more than the mean. Far from the start the mean decides.
+        let depth = hop.length().max.clamp(1, 3 * NEAR_DEPTH);
+        let (near, far) = (depth.min(NEAR_DEPTH) as i32, depth.saturating_sub(NEAR_DEPTH) as i32);
+        let further = ((mean + 1.0).powi(near - 1) * mean.max(1.0).powi(far)).min(ROWS_MAX);
+        let (cost_ns, tried) = self.walk(&hop, degree.unwrap_or(mean) * further);
+        let kept = tried * self.share(&[edge.place, from, to]);
+        Ok(Some(Choice { next: Move::Hop(hop), cost_ns, tried, kept }))
+    }
+
+    pub(super) fn mean_degree(&self, hop: &Hop) -> f64 {
+        self.links(hop) / self.nodes_like(hop.from)
+    }
+    fn links(&self, hop: &Hop) -> f64 {
+        self.members(Entity::Edge, &hop.edge.labels) * if hop.direction.is_some() { 1.0 } else { 2.0 }
+    }
+
+    /// What a hop costs and how many rows it gives, if so many paths leave its node.
+    pub(super) fn walk(&self, hop: &Hop, paths: f64) -> (f64, f64) {
+        let (arrivals, links) = (paths / self.nodes_like(hop.to), self.links(hop));
+        let (steps, rows) = match (hop.method, hop.is_into) {
+            (Method::Ends { .. } | Method::Follow, _) => return (NEAR_NS, 1.0),
+            (Method::Shortest, _) => return (MISS_NS, 1.0),
+            (Method::Expand, true) => return (3.0 * NEAR_NS, arrivals.min(1.0)),
+            (Method::Expand, false) => (paths, paths),
+            // Two searches meet half way.
+            (Method::Reach, true) => (20.0 + 4.0 * paths.min(links).powf(0.75), arrivals.min(1.0)),
+            (Method::Reach, false) => (paths.min(links), paths.min(self.members(Entity::Node, &[]))),
+            // Paths that cannot arrive are left early.
+            (Method::Paths, true) => (2.0 * paths.min(2.0 * links + 10.0 * arrivals), arrivals),
+            (Method::Paths, false) => (2.0 * paths, paths),
+        };
+        (MISS_NS + steps * NEAR_NS, rows + f64::from(hop.length().min == 0 && !hop.is_into))
     }
 
     /// The number of the move that binds a node.
     pub(super) fn bound_at(&self, place: Place) -> usize {
-        let binds = |next: &Move| match next {
-            Move::Bound(_, bound) => *bound == place,
-            Move::Scan(scan) => scan.place == place,
-            Move::Hop(hop) => hop.from == place || hop.to == place,
-            _ => false,
-        };
-        self.moves.iter().position(binds).unwrap_or(usize::MAX)
+        self.moves.iter().position(|next| next.binds(place)).unwrap_or(usize::MAX)
     }
 
-    fn method(&self, edge: &EdgePart, from: Place) -> Option<Method> {
-        let is_from_bound = self.is_bound(from);
-        Some(match edge.length {
-            None if self.is_bound(edge.place) => Method::Ends { is_from_bound },
-            _ if !is_from_bound => return None,
+    fn method(&self, edge: &EdgePart, from: Place, needs: Needs) -> Method {
+        match edge.length {
+            None if self.is_bound(edge.place) => Method::Ends { is_from_bound: self.is_bound(from) },
             None => Method::Expand,
             _ if self.is_bound(edge.place) => Method::Follow,
             _ if edge.shortest.is_some() => Method::Shortest,
-            Some(length) => {
-                let needs_edges = self.program.variables[edge.place].last_read > 0
-                    || self.matching.edges.iter().filter(|other| may_share(edge, other)).count() > 1;
-                match self.matching.may_skip_repeats && !needs_edges && length.min <= 1 {
-                    true => Method::Reach,
-                    false => Method::Paths { needs_edges },
-                }
+            Some(length) if self.matching.may_skip_repeats && needs == Needs::Nothing && length.min <= 1 => {
+                Method::Reach
             }
-        })
+            Some(_) => Method::Paths,
+        }
+    }
+
+    fn needs_of_edges(&self, edge: &EdgePart, guards: &[Guard]) -> Needs {
+        if self.matching.edges.iter().filter(|other| may_share(edge, other)).count() > 1 {
+            return Needs::Whole;
+        }
+        let paths = self.matching.paths.iter().filter(|path| path.parts.contains(&edge.place));
+        let own = self.needs(edge.place, paths.clone().count(), guards);
+        paths.map(|path| self.needs(path.place, 0, guards)).fold(own, Needs::max)
+    }
+
+    pub(super) fn needs_of_path(&self, path: &Path) -> Needs {
+        let guards = self.moves.iter().find_map(|next| match next {
+            Move::Hop(hop) if path.parts.get(1) == Some(&hop.edge.place) => Some(&hop.guards[..]),
+            _ => None,
+        });
+        self.needs(path.place, 0, guards.unwrap_or_default())
+    }
+
+    /// Beside the reads of so many paths, and those of the conditions that the guards replace.
+    fn needs(&self, place: Place, paths: usize, guards: &[Guard]) -> Needs {
+        let replaced = guards.iter().filter_map(|guard| guard.replaces);
+        let spared = paths + replaced.filter(|whole| whole.args[0].reads(&mut |read| read == place)).count();
+        let variable = &self.program.variables[place];
+        match variable.reads - spared {
+            _ if !self.program.has_rewrites => Needs::Whole,
+            0 => Needs::Nothing,
+            reads if reads == variable.length_reads => Needs::Length,
+            _ => Needs::Whole,
+        }
     }
 
     /// `all` or `none` over the edges or the nodes of a path. A shortest path is the shortest of those that pass its guards.
-    fn guard(&self, edge: &EdgePart, condition: &'q Expr) -> Option<Guard<'q>> {
+    fn guard(&self, edge: &EdgePart, whole: &'q Expr) -> Option<Guard<'q>> {
         let (&Op::Loop(kind @ (Loop::All | Loop::None), item), [list, condition]) =
-            (&condition.op, &condition.args[..])
+            (&whole.op, &whole.args[..])
         else {
             return None;
         };
-        let is_its_path = |place| {
-            self.matching
-                .paths
-                .iter()
-                .any(|path| Some(path.place) == place && path.parts.contains(&edge.place))
+        let its_path = |place| {
+            let mut paths = self.matching.paths.iter();
+            paths.find(|path| Some(path.place) == place && path.parts.contains(&edge.place))
         };
         let edges = list.argument_of("relationships");
-        let entity = match () {
-            () if list.variable().or(edges) == Some(edge.place) || is_its_path(edges) => Entity::Edge,
-            () if is_its_path(list.argument_of("nodes")) => Entity::Node,
-            () => return None,
+        let (entity, path) = match its_path(edges) {
+            _ if list.variable().or(edges) == Some(edge.place) => (Entity::Edge, None),
+            Some(path) => (Entity::Edge, Some(path)),
+            None => (Entity::Node, Some(its_path(list.argument_of("nodes"))?)),
         };
-        let is_wanted = edge.shortest.is_some() || (edge.length.is_some() && self.program.has_rewrites);
-        (is_wanted && self.is_known(condition, &[])).then_some(Guard {
+        let is_walked = edge.length.is_some() && edge.shortest.is_none() && self.program.has_rewrites;
+        let covers_all =
+            is_walked && !self.is_bound(edge.place) && path.is_none_or(|path| path.parts.len() == 3);
+        ((is_walked || edge.shortest.is_some()) && self.is_known(condition, &[])).then_some(Guard {
             entity,
             item,
             condition,
             must_be: kind == Loop::All,
+            replaces: covers_all.then_some(whole),
         })
     }
 }
 
-/// Whether one edge could fit both.
+/// Edges of a path.
+const NEAR_DEPTH: usize = 8;
+
+/// Whether one edge could fit both, though it must not.
 fn may_share(a: &EdgePart, b: &EdgePart) -> bool {
-    a.labels.is_empty()
-        || b.labels.is_empty()
-        || a.labels.iter().any(|label| b.labels.binary_search(label).is_ok())
+    let has_common_type = || a.labels.iter().any(|label| b.labels.binary_search(label).is_ok());
+    a.clause == b.clause && (a.labels.is_empty() || b.labels.is_empty() || has_common_type())
 }

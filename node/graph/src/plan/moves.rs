@@ -4,6 +4,7 @@ use crate::check::program::{EdgePart, Expr, Length, Name, Path, Place};
 use smallvec::SmallVec;
 use storage::value::property_graph::{Direction, Entity};
 
+#[derive(Clone)]
 pub enum Move<'q> {
     /// A variable from before holds such an entity, and not null.
     Bound(Entity, Place),
@@ -11,10 +12,37 @@ pub enum Move<'q> {
     Labels(Place, &'q [Name]),
     Filter(&'q Expr),
     Hop(Hop<'q>),
-    Path(&'q Path),
+    Path(&'q Path, Needs),
+}
+
+impl Move<'_> {
+    /// It gives the row that it gets, or none.
+    #[inline]
+    pub fn is_check(&self) -> bool {
+        !matches!(self, Move::Scan(_) | Move::Hop(_))
+    }
+    /// Whether a node is known behind this move.
+    pub fn binds(&self, place: Place) -> bool {
+        match self {
+            Move::Bound(_, bound) => *bound == place,
+            Move::Scan(scan) => scan.place == place,
+            Move::Hop(hop) => hop.from == place || hop.to == place,
+            _ => false,
+        }
+    }
+}
+
+/// What the query reads of a path or a list of edges.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Needs {
+    Nothing,
+    /// Its place holds that integer.
+    Length,
+    Whole,
 }
 
 /// Binds a node or an edge that no hop leads to. Seeks and joins only save time: their conditions are checked again.
+#[derive(Clone)]
 pub struct Scan<'q> {
     pub entity: Entity,
     pub place: Place,
@@ -22,11 +50,18 @@ pub struct Scan<'q> {
     pub labels: &'q [Name],
     /// Each row takes the one that finds the fewest.
     pub seeks: Vec<Seek<'q>>,
-    pub join: Option<Join<'q>>,
+    /// Together they are the key of a table.
+    pub joins: Vec<Join<'q>>,
+    /// A row for which it finds more gets a plan of its own.
+    pub found_max: u64,
 }
 
 /// Finds what passes any of its tests.
 pub type Seek<'q> = SmallVec<[Test<'q>; 1]>;
+
+pub fn is_equality(seek: &Seek) -> bool {
+    matches!(seek[..], [Test { wanted: Wanted::Equal(_), .. }])
+}
 
 #[derive(Clone, Copy)]
 pub struct Test<'q> {
@@ -41,13 +76,24 @@ pub enum Wanted<'q> {
     In(&'q Expr),
     Between(Option<&'q Expr>, Option<&'q Expr>),
     Prefix(&'q Expr),
+    Present,
+    /// A list with this item, or with one of these.
+    Item(&'q Expr),
+    AnyItem(&'q Expr),
+    /// A point, and the greatest distance from it.
+    Near(&'q Expr, &'q Expr),
+    /// A side of OR that is the same for all entities. If it is true, the seek cannot serve.
+    Unless(&'q Expr),
 }
 
 impl<'q> Wanted<'q> {
     pub fn operands(self) -> [Option<&'q Expr>; 2] {
         match self {
             Wanted::Equal(value) | Wanted::In(value) | Wanted::Prefix(value) => [Some(value), None],
+            Wanted::Item(value) | Wanted::AnyItem(value) | Wanted::Unless(value) => [Some(value), None],
             Wanted::Between(low, high) => [low, high],
+            Wanted::Near(middle, distance) => [Some(middle), Some(distance)],
+            Wanted::Present => [None; 2],
         }
     }
 }
@@ -59,6 +105,7 @@ pub struct Join<'q> {
     pub value: &'q Expr,
 }
 
+#[derive(Clone)]
 pub struct Hop<'q> {
     pub method: Method,
     pub edge: &'q EdgePart,
@@ -72,6 +119,9 @@ pub struct Hop<'q> {
     pub taken: SmallVec<[Place; 4]>,
     pub guards: Vec<Guard<'q>>,
     pub ahead: Ahead,
+    pub needs: Needs,
+    /// A node with more edges gets a plan of its own.
+    pub found_max: u64,
 }
 
 /// What later moves and steps read of an edge and of its end. A hop asks the CPU for it early, for many edges at once.
@@ -83,6 +133,11 @@ pub struct Ahead {
 }
 
 impl Hop<'_> {
+    /// Its work grows with the edges of the node at which it begins.
+    pub fn walks(&self) -> bool {
+        matches!(self.method, Method::Paths | Method::Reach)
+            || (self.method == Method::Expand && !self.is_into)
+    }
     pub fn length(&self) -> Length {
         self.edge.length.unwrap_or(Length { min: 1, max: 1 })
     }
@@ -96,9 +151,7 @@ pub enum Method {
         is_from_bound: bool,
     },
     /// All paths, depth first.
-    Paths {
-        needs_edges: bool,
-    },
+    Paths,
     /// Each end of a path once, level by level.
     Reach,
     Shortest,
@@ -107,11 +160,14 @@ pub enum Method {
 }
 
 /// A condition on each node or edge of a path, which is checked on the way.
+#[derive(Clone)]
 pub struct Guard<'q> {
     pub entity: Entity,
     pub item: Place,
     pub condition: &'q Expr,
     pub must_be: bool,
+    /// The `all` or `none` that it comes from, if it covers all of that. Then no filter checks it again.
+    pub replaces: Option<&'q Expr>,
 }
 
 pub fn reversed(direction: Option<Direction>) -> Option<Direction> {

@@ -1,11 +1,15 @@
 //! The lines of GRAPH.EXPLAIN and GRAPH.PROFILE: a tree with the last step on top. Operators have FalkorDB's names where they fit.
 
+use super::plans::{Kind, Plan};
 use super::profile::Part;
-use super::{Reader, Row};
+use super::steps::tell_limit;
+use super::texts::text_of;
+use super::{Reader, Row, tried};
 use crate::Result;
-use crate::check::program::{Length, Matching, Name, Place, Step, Union, Write};
-use crate::plan::moves::{Hop, Method, Move, Scan};
+use crate::check::program::{Expr, Length, Matching, Name, Place, Step, Union, Write};
+use crate::plan::moves::{Hop, Method, Move, Scan, Test, Wanted};
 use crate::work::Held;
+use std::rc::Rc;
 use storage::value::property_graph::{Direction, Entity};
 
 struct Lines<'a, 'g, 'q> {
@@ -50,18 +54,27 @@ impl<'q> Lines<'_, '_, 'q> {
     /// Below a step stand the steps before it, and then those that it runs for each row.
     fn steps(&mut self, mut depth: usize, steps: &'q [Step]) -> Result<()> {
         let mut depths = Vec::new();
-        for step in steps.iter().rev() {
+        for (at, step) in steps.iter().enumerate().rev() {
+            if let Step::Sort { slice, .. } | Step::Slice(slice) = step
+                && let Some(wanted) = tried(self.reader.wanted(slice, self.row))?
+            {
+                tell_limit(&steps[..at], wanted.end, self.row);
+            }
             depth = match step {
-                Step::Match(matching) => self.moves(depth, matching)?,
+                Step::Match(matching) => self.first_plan(depth, matching)?,
+                Step::Filter(condition) => self.add(depth, &self.filter(condition), Part::step(step))?,
                 _ => self.add(depth, step_name(step), Part::step(step))?,
             };
             depths.push(depth);
         }
         steps.iter().zip(depths.into_iter().rev()).try_for_each(|(step, depth)| match step {
+            Step::Match(matching) => self.other_plans(depth, matching),
             Step::Optional(steps, _) => self.steps(depth, steps),
             Step::Subquery(union) => self.union(depth, union),
             Step::Write { write, .. } => match &**write {
-                Write::Merge { matching, .. } => self.moves(depth, matching).map(drop),
+                Write::Merge { matching, .. } => {
+                    self.first_plan(depth, matching).and_then(|_| self.other_plans(depth, matching))
+                }
                 Write::Foreach(steps) => self.steps(depth, steps),
                 Write::Subquery(union) => self.union(depth, union),
                 _ => Ok(()),
@@ -70,37 +83,114 @@ impl<'q> Lines<'_, '_, 'q> {
         })
     }
 
-    fn moves(&mut self, mut depth: usize, matching: &'q Matching) -> Result<usize> {
-        for (at, next) in self.reader.plan(matching, self.row, false)?.moves.iter().enumerate().rev() {
+    /// Those that a profile has seen, but first the one that a row tries first.
+    fn plans(&self, matching: &Matching) -> Result<Vec<Rc<Plan<'q>>>> {
+        let all = self.reader.execution.profiled_plans.borrow();
+        self.reader.spend(2 * all.len())?;
+        let mut plans: Vec<_> =
+            all.iter().filter(|plan| plan.matching.number == matching.number).cloned().collect();
+        if plans.get(1).is_some_and(|plan| plan.kind == Kind::InOrder) {
+            plans.swap(0, 1);
+        }
+        Ok(plans)
+    }
+
+    fn first_plan(&mut self, depth: usize, matching: &'q Matching) -> Result<usize> {
+        let plan = match self.plans(matching)?.first() {
+            Some(plan) => plan.clone(),
+            None => {
+                let plan = self.reader.plan(matching, self.row)?;
+                self.reader.plan_in_order(&plan, 0, self.row)?.unwrap_or(plan)
+            }
+        };
+        self.moves(depth, &plan, 0)
+    }
+
+    /// Those that have done some of the work.
+    fn other_plans(&mut self, depth: usize, matching: &'q Matching) -> Result<()> {
+        let Some(profile) = &self.reader.execution.profile else { return Ok(()) };
+        for plan in self.plans(matching)?.iter().skip(1) {
+            let (first, last) = (Part::Move(plan.number, 0), Part::Move(plan.number, plan.moves.len() - 1));
+            if profile.borrow().figures.range(first..=last).next().is_some() {
+                let depth = self.add(depth, "Other Plan", last)?;
+                self.moves(depth, plan, if plan.kind == Kind::Detour { plan.first } else { 0 })?;
+            }
+        }
+        Ok(())
+    }
+
+    fn moves(&mut self, mut depth: usize, plan: &Plan<'q>, first: usize) -> Result<usize> {
+        for (at, next) in plan.moves.iter().enumerate().skip(first).rev() {
             let text = match next {
+                Move::Scan(scan) if plan.kind == Kind::InOrder && at == plan.first => {
+                    self.in_order(plan, scan)
+                }
                 Move::Scan(scan) => self.scan(scan),
                 Move::Hop(hop) => self.hop(hop),
-                Move::Filter(_) => "Filter".into(),
+                Move::Filter(condition) => self.filter(condition),
                 Move::Labels(place, labels) => format!("Filter | ({})", self.element(*place, labels, ":")),
-                Move::Bound(..) | Move::Path(_) => continue,
+                Move::Bound(..) | Move::Path(..) => continue,
             };
-            depth = self.add(depth, &text, Part::Move(matching.number, at))?;
+            depth = self.add(depth, &text, Part::Move(plan.number, at))?;
         }
         Ok(depth)
     }
 
+    fn filter(&self, condition: &Expr) -> String {
+        format!("Filter | {}", text_of(condition, self.reader.execution.program))
+    }
+
+    fn in_order(&self, plan: &Plan, scan: &Scan) -> String {
+        let order =
+            plan.matching.limit.as_ref().and_then(|limit| limit.order.as_ref()).expect("it is its reason");
+        let (label, _) =
+            self.reader.ordering_index(plan.matching, order).expect("no query drops a range index");
+        let (noun, element) = self.scanned(scan, &[label]);
+        let directions: Vec<_> = order.directions.iter().map(|&is| if is { "DESC" } else { "ASC" }).collect();
+        format!(
+            "{noun} By Index Scan | {element} | {} {}",
+            self.reader.text(order.key),
+            directions.join(", ")
+        )
+    }
+
+    /// Clients take the second field for the element, so the properties of indexes stand in a third.
     fn scan(&self, scan: &Scan) -> String {
         let index = scan.seeks.first().map(|seek| seek[0].index.map(|(label, _)| [label]));
         let labels = index.as_ref().and_then(Option::as_ref).map_or(scan.labels, |label| label);
-        let element = self.element(scan.place, labels, "|");
-        let (noun, label, element) = match scan.entity {
-            Entity::Node => ("Node", "Label", format!("({element})")),
-            Entity::Edge => ("Edge", "Type", format!("[{element}]")),
-        };
+        let (noun, element) = self.scanned(scan, labels);
         match index {
-            Some(Some(_)) => format!("{noun} By Index Scan | {element}"),
+            Some(Some(_)) => format!("{noun} By Index Scan | {element} | {}", self.indexed_keys(scan)),
             Some(None) => format!("{noun}ByIdSeek | {element}"),
-            None if scan.join.is_some_and(|join| !join.value.is_constant) => {
+            None if scan.joins.iter().any(|join| !join.value.is_constant) => {
                 format!("Value Hash Join | {element}")
             }
             None if labels.is_empty() => format!("All {noun} Scan | {element}"),
-            None => format!("{noun} By {label} Scan | {element}"),
+            None if scan.entity == Entity::Node => format!("Node By Label Scan | {element}"),
+            None => format!("Edge By Type Scan | {element}"),
         }
+    }
+
+    fn scanned(&self, scan: &Scan, labels: &[Name]) -> (&'static str, String) {
+        let element = self.element(scan.place, labels, "|");
+        match scan.entity {
+            Entity::Node => ("Node", format!("({element})")),
+            Entity::Edge => ("Edge", format!("[{element}]")),
+        }
+    }
+
+    /// Each row takes one of those between commas.
+    fn indexed_keys(&self, scan: &Scan) -> String {
+        let key = |test: &Test| match (test.wanted, test.index) {
+            (Wanted::Unless(_), _) => None,
+            (_, index) => Some(index.map_or("id()", |(_, key)| self.reader.text(key))),
+        };
+        let keys = scan.seeks.iter().map(|seek| {
+            let mut keys: Vec<_> = seek.iter().filter_map(key).collect();
+            keys.dedup();
+            keys.join(" OR ")
+        });
+        keys.collect::<Vec<_>>().join(", ")
     }
 
     fn hop(&self, hop: &Hop) -> String {
@@ -108,7 +198,7 @@ impl<'q> Lines<'_, '_, 'q> {
             Method::Expand if hop.is_into => "Expand Into",
             Method::Expand => "Conditional Traverse",
             Method::Ends { .. } | Method::Follow => "Project Endpoints",
-            Method::Paths { .. } => "Conditional Variable Length Traverse",
+            Method::Paths => "Conditional Variable Length Traverse",
             Method::Reach => "Breadth First Traverse",
             Method::Shortest => "Shortest Path",
         };
@@ -120,8 +210,11 @@ impl<'q> Lines<'_, '_, 'q> {
         let [from, to] = [hop.from, hop.to].map(|place| self.element(place, &[], ""));
         let edge = self.element(hop.edge.place, &hop.edge.labels, "|");
         let head = |direction, head| if hop.direction == Some(direction) { head } else { "" };
+        let replaced = hop.guards.iter().filter_map(|guard| guard.replaces);
+        let guards: Vec<_> = replaced.map(|whole| text_of(whole, self.reader.execution.program)).collect();
+        let guards = if guards.is_empty() { String::new() } else { format!(" | {}", guards.join(" AND ")) };
         format!(
-            "{name} | ({from}){}-[{edge}{length}]-{}({to})",
+            "{name} | ({from}){}-[{edge}{length}]-{}({to}){guards}",
             head(Direction::In, "<"),
             head(Direction::Out, ">")
         )

@@ -84,6 +84,13 @@ impl<'q> Reader<'_, 'q> {
         }
         match args {
             [only] => match only.variable() {
+                // The pattern has put its length in the place of a path.
+                Some(place)
+                    if matches!(row[place], Value::Int(_))
+                        && self.execution.program.variables[place].length_reads > 0 =>
+                {
+                    Ok(row[place].clone())
+                }
                 Some(place) => function.call(&self.cx, &row[place..=place]),
                 None => function.call(&self.cx, &[self.value(only, row)?]),
             },
@@ -128,7 +135,7 @@ impl<'q> Reader<'_, 'q> {
                 let next = |all: Option<bool>, arg| Ok(all.zip(self.test(arg, row)?).map(|(a, b)| a != b));
                 args.iter().try_fold(Some(false), next).map(fact)
             }
-            Operator::Case { has_subject } => self.case(*has_subject, args, row),
+            Operator::Case { has_subject } => self.value(self.case(*has_subject, args, row)?, row),
             Operator::Coalesce => {
                 self.spend(args.len())?;
                 let mut values = args.iter().map(|arg| self.value(arg, row));
@@ -242,7 +249,8 @@ impl<'q> Reader<'_, 'q> {
         })
     }
 
-    fn case(&self, has_subject: bool, args: &'q [Expr], row: &mut Row) -> Result<Value> {
+    /// The result that CASE chooses.
+    pub(super) fn case(&self, has_subject: bool, args: &'q [Expr], row: &mut Row) -> Result<&'q Expr> {
         let subject = has_subject.then(|| self.held_value(&args[0], row)).transpose()?;
         for pair in args[usize::from(has_subject)..].chunks_exact(2) {
             let is_chosen = match &subject {
@@ -252,10 +260,10 @@ impl<'q> Reader<'_, 'q> {
                 None => self.test(&pair[0], row)?,
             };
             if is_chosen == Some(true) {
-                return self.value(&pair[1], row);
+                return Ok(&pair[1]);
             }
         }
-        self.value(&args[args.len() - 1], row)
+        Ok(&args[args.len() - 1])
     }
 
     #[inline(never)]

@@ -1,10 +1,10 @@
 //! Crosses one edge. In a pattern without direction a loop is one match.
 
 use super::matching::bound_id;
-use super::{Flow, Reader, Row, Sink, tried};
-use crate::Result;
-use crate::plan::moves::{Ahead, Hop, sides};
+use super::{Flow, Halt, Reader, Row, Sink, ended};
+use crate::plan::moves::{Ahead, Guard, Hop, Method, sides};
 use crate::value::Value;
+use crate::{Error, Result};
 use storage::value::property_graph::{Direction, Ends, Entity, Link};
 
 impl<'q> Reader<'_, 'q> {
@@ -19,6 +19,42 @@ impl<'q> Reader<'_, 'q> {
             row[hop.to].set_entity(Entity::Node, link.other);
             sink(row)
         })
+    }
+
+    /// Whether the node at which the hop begins has more edges, of any type, than its plan expects.
+    #[inline]
+    pub(super) fn may_be_hub(&self, hop: &Hop, row: &Row) -> bool {
+        let degree = |&side| self.cx.graph.degree(bound_id(&row[hop.from]), side, None) as u64;
+        hop.found_max < u64::MAX && sides(hop.direction).iter().map(degree).sum::<u64>() > hop.found_max
+    }
+
+    /// Counts the edges that have one of the hop's types.
+    pub(super) fn degree(&self, hop: &Hop, node: u32, direction: Option<Direction>) -> Result<u64> {
+        let mut degree = 0;
+        ended(self.each_label(&hop.edge.labels, |label| {
+            degree += sides(direction)
+                .iter()
+                .map(|&side| self.cx.graph.degree(node, side, label) as u64)
+                .sum::<u64>();
+            Ok(())
+        }))?;
+        Ok(degree)
+    }
+
+    pub(super) fn nth_link(&self, hop: &Hop, node: u32, mut nth: u64) -> Result<Option<Link>> {
+        let mut found = None;
+        ended(self.each_label(&hop.edge.labels, |label| {
+            for &side in sides(hop.direction) {
+                let mut links = self.cx.graph.links(node, side, label);
+                let Some(rest) = nth.checked_sub(links.size_hint().0 as u64) else {
+                    found = links.nth(nth as usize);
+                    return Err(Halt::Enough);
+                };
+                nth = rest;
+            }
+            Ok(())
+        }))?;
+        Ok(found)
     }
 
     /// The edges of a node that have one of the hop's types.
@@ -70,7 +106,21 @@ impl<'q> Reader<'_, 'q> {
         row: &mut Row,
         ways: &mut Vec<Link>,
     ) -> Flow {
-        self.links(hop, node, direction, None, |link| {
+        self.ways_to(hop, node, direction, None, row, ways)
+    }
+
+    /// With `to`, only those that lead there.
+    #[inline]
+    pub(super) fn ways_to(
+        &self,
+        hop: &Hop<'q>,
+        node: u32,
+        direction: Option<Direction>,
+        to: Option<u32>,
+        row: &mut Row,
+        ways: &mut Vec<Link>,
+    ) -> Flow {
+        self.links(hop, node, direction, to, |link| {
             if !self.is_taken(hop, link.edge, row)? && self.passes_guards(hop, link, row)? {
                 ways.push(link);
             }
@@ -78,17 +128,45 @@ impl<'q> Reader<'_, 'q> {
         })
     }
 
-    /// An error is left to the condition itself, which is checked on each whole path.
     #[inline]
     fn passes_guards(&self, hop: &Hop<'q>, link: Link, row: &mut Row) -> Result<bool> {
         for guard in &hop.guards {
-            row[guard.item] =
-                if guard.entity == Entity::Node { Value::Node(link.other) } else { Value::Edge(link.edge) };
-            if tried(self.test(guard.condition, row))?.is_some_and(|fact| fact != Some(guard.must_be)) {
+            if !self.passes(
+                hop,
+                guard,
+                if guard.entity == Entity::Node { link.other } else { link.edge },
+                row,
+            )? {
                 return Ok(false);
             }
         }
         Ok(true)
+    }
+
+    /// For a node to which no edge of the path leads.
+    pub(super) fn may_begin_at(&self, hop: &Hop<'q>, node: u32, row: &mut Row) -> Result<bool> {
+        for guard in hop.guards.iter().filter(|guard| guard.entity == Entity::Node) {
+            if !self.passes(hop, guard, node, row)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// An error counts only on a whole path that matches. So a search for paths goes on, and one for their ends does not.
+    fn passes(&self, hop: &Hop, guard: &Guard<'q>, id: u32, row: &mut Row) -> Result<bool> {
+        match self.guarded(guard, id, row) {
+            Err(Error::Refused(_)) => {
+                self.execution.guard_errors.update(|count| count + u64::from(guard.replaces.is_some()));
+                Ok(hop.method != Method::Reach)
+            }
+            other => other,
+        }
+    }
+
+    pub(super) fn guarded(&self, guard: &Guard<'q>, id: u32, row: &mut Row) -> Result<bool> {
+        row[guard.item] = Value::entity(guard.entity, id);
+        Ok(self.test(guard.condition, row)? == Some(guard.must_be))
     }
 
     #[inline]

@@ -3,10 +3,11 @@
 use super::hops::arrives;
 use super::matching::bound_id;
 use super::node_set::NodeSet;
+use super::plans::Plan;
 use super::{Flow, Halt, Reader, Row, Sink, ended};
 use crate::Result;
 use crate::check::program::Shortest;
-use crate::plan::moves::{Hop, reversed, sides};
+use crate::plan::moves::{Hop, Method, reversed, sides};
 use crate::value::Value;
 use crate::work::Held;
 use hashbrown::HashTable;
@@ -51,8 +52,23 @@ struct Meeting<'q> {
 
 impl<'q> Reader<'_, 'q> {
     #[inline(never)]
-    pub(super) fn reach(&self, hop: &Hop<'q>, row: &mut Row, sink: Sink) -> Flow {
+    pub(super) fn reach(&self, plan: &Plan<'q>, at: usize, hop: &Hop<'q>, row: &mut Row, sink: Sink) -> Flow {
+        let errors = self.execution.guard_errors.get();
+        self.ends_within_reach(hop, row, sink)?;
+        if errors == self.execution.guard_errors.get() {
+            return Ok(());
+        }
+        // Only the paths show whether an error of a guard counts. Rows that come twice do no harm.
+        self.paths(plan, at, &Hop { method: Method::Paths, ..hop.clone() }, row, sink)
+    }
+
+    fn ends_within_reach(&self, hop: &Hop<'q>, row: &mut Row, sink: Sink) -> Flow {
         let (start, length) = (bound_id(&row[hop.from]), hop.length());
+        if !self.may_begin_at(hop, start, row)?
+            || (hop.is_into && !self.may_begin_at(hop, bound_id(&row[hop.to]), row)?)
+        {
+            return Ok(());
+        }
         if hop.is_into && bound_id(&row[hop.to]) != start {
             let meeting = self.meet(hop, [start, bound_id(&row[hop.to])], None, length.max, row)?;
             return if meeting.is_some() { sink(row) } else { Ok(()) };
@@ -159,6 +175,7 @@ impl<'q> Reader<'_, 'q> {
         max: usize,
         row: &mut Row,
     ) -> Result<Option<Meeting<'q>>> {
+        self.spend(LEVELS_NS)?;
         let sides = [
             self.levels(ends[0], hop.direction, barred),
             self.levels(ends[1], reversed(hop.direction), barred),
@@ -284,5 +301,7 @@ impl Levels<'_> {
     }
 }
 
+/// To set up two searches.
+const LEVELS_NS: usize = 300;
 /// The edges of a node are asked for so many nodes before they are read.
 const AHEAD: usize = 6;

@@ -1,4 +1,4 @@
-//! Expressions over lists: subscripts, IN, comprehensions, quantifiers and `reduce`.
+//! Expressions over lists: subscripts, IN, comprehensions and quantifiers.
 
 use super::expression::{decide, fact};
 use super::rows::RowSet;
@@ -110,27 +110,6 @@ impl<'q> Reader<'_, 'q> {
             Loop::Comprehension => Value::list(results),
             _ => Ok(fact((!has_null).then_some(hits == 1 || matches!(kind, Loop::All | Loop::None)))),
         }
-    }
-
-    #[inline(never)]
-    pub(super) fn reduce(
-        &self,
-        total: Place,
-        place: Place,
-        args: &'q [Expr],
-        row: &mut Row,
-    ) -> Result<Value> {
-        let (list, _held) = self.held_value(&args[0], row)?;
-        let Some(items) = items(&list)? else { return Ok(Value::Null) };
-        row[total] = self.value(&args[1], row)?;
-        for item in items {
-            self.spend(10)?;
-            let _held = self.cx.work.hold(row[total].bytes())?;
-            row[place] = item.clone();
-            row[total] = self.value(&args[2], row)?;
-        }
-        row[place] = Value::Null;
-        Ok(std::mem::take(&mut row[total]))
     }
 }
 

@@ -5,32 +5,41 @@
 
 mod arithmetic;
 mod create;
+mod distances;
 mod explain;
 mod expression;
 mod group;
 mod hops;
+mod in_order;
+mod joins;
 mod levels;
 mod lists;
 mod load_csv;
 mod matching;
 mod node_set;
 mod paths;
+mod plans;
 mod profile;
 mod properties;
+mod reduce;
 mod rows;
+mod samples;
 mod scans;
+mod seeks;
 mod sort;
 mod steps;
+mod texts;
 mod update;
 mod writer;
 
 use crate::check::program::{Name, Program};
 use crate::context::{Context, Run};
-use crate::draft::Deleted;
+use crate::draft::{Changed, Deleted};
 use crate::value::Value;
 use crate::work::{Held, Work};
 use crate::{Error, Result};
 use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use storage::value::property_graph::Version;
 pub use writer::Writer;
@@ -73,7 +82,15 @@ pub struct Execution<'q> {
     names: Vec<Cell<std::result::Result<u16, usize>>>,
     constants: Vec<OnceCell<(Value, Held<'q>)>>,
     memberships: Vec<RefCell<lists::Members<'q>>>,
-    plans: Vec<RefCell<Option<Rc<matching::Plan<'q>>>>>,
+    plans: Vec<RefCell<Option<Rc<plans::Plan<'q>>>>>,
+    /// By the number of their matching.
+    join_tables: RefCell<BTreeMap<usize, Vec<(joins::Identity, joins::SharedTable<'q>)>>>,
+    plan_count: Cell<usize>,
+    detour_count: Cell<usize>,
+    /// A profile shows all plans that were made.
+    profiled_plans: RefCell<Vec<Rc<plans::Plan<'q>>>>,
+    /// Errors so far in guards that replace their conditions.
+    guard_errors: Cell<u64>,
     last_lists: RefCell<Vec<properties::LastList<'q>>>,
     /// Readers so far. The graph may change between two of them.
     readers: Cell<u64>,
@@ -100,6 +117,11 @@ impl<'q> Execution<'q> {
             constants: empty(program.constants),
             memberships: empty(program.memberships),
             plans: empty(program.matchings),
+            join_tables: RefCell::default(),
+            plan_count: Cell::new(0),
+            detour_count: Cell::new(0),
+            profiled_plans: RefCell::default(),
+            guard_errors: Cell::new(0),
             last_lists: RefCell::default(),
             readers: Cell::new(0),
             profile: is_profiled.then(RefCell::default),
@@ -108,13 +130,19 @@ impl<'q> Execution<'q> {
 
     pub fn reader<'g>(&'g self, graph: &'g Version, deleted: &'g Deleted) -> Reader<'g, 'q> {
         self.readers.set(self.readers.get() + 1);
-        Reader { cx: Context { graph, deleted, work: self.work, run: &self.run }, execution: self }
+        Reader {
+            cx: Context { graph, deleted, work: self.work, run: &self.run },
+            execution: self,
+            changes: None,
+        }
     }
 }
 
 pub struct Reader<'g, 'q> {
     pub cx: Context<'g, 'q>,
     execution: &'g Execution<'q>,
+    /// Of a query that writes.
+    changes: Option<&'g Changed<'q>>,
 }
 
 impl<'q> Reader<'_, 'q> {

@@ -1,4 +1,4 @@
-//! A set of nodes: a hash table while they are few, and then a bit for each id of the graph.
+//! A set of nodes, or of edges: a hash table while they are few, and then a bit for each id of the graph.
 
 use crate::Result;
 use crate::context::Context;
@@ -17,8 +17,18 @@ pub struct NodeSet<'q> {
 
 impl<'q> NodeSet<'q> {
     pub fn new(cx: &Context<'_, 'q>) -> NodeSet<'q> {
-        let words = cx.graph.id_end(Entity::Node).div_ceil(64) as usize;
+        NodeSet::of(Entity::Node, cx)
+    }
+    pub fn of(entity: Entity, cx: &Context<'_, 'q>) -> NodeSet<'q> {
+        let words = cx.graph.id_end(entity).div_ceil(64) as usize;
         NodeSet { few: HashTable::new(), bits: Vec::new(), words, seed: cx.run.seed, held: cx.work.held() }
+    }
+
+    pub fn has(&self, id: u32) -> bool {
+        match self.bits.get(id as usize / 64) {
+            Some(word) => word >> (id % 64) & 1 != 0,
+            None => self.few.find(Value::Node(id).hash(self.seed), |other| *other == id).is_some(),
+        }
     }
 
     /// Whether it is new.

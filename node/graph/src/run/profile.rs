@@ -10,7 +10,7 @@ pub enum Part {
     Results,
     /// By its address.
     Step(usize),
-    /// By the numbers of its matching and of itself.
+    /// By the numbers of its plan and of itself.
     Move(usize, usize),
 }
 

@@ -1,7 +1,7 @@
 //! ORDER BY. Equal rows keep their order. Under LIMIT only about twice as many rows as are wanted wait at a time.
 
 use super::rows::Rows;
-use super::steps::Input;
+use super::steps::{Input, tell_limit};
 use super::{Flow, Reader, Row, Sink};
 use crate::Result;
 use crate::check::program::{Live, Place, Slice};
@@ -22,6 +22,7 @@ impl<'q> Reader<'_, 'q> {
         if wanted.is_empty() {
             return Ok(());
         }
+        tell_limit(input.steps, wanted.end, row);
         let mut places: Vec<Place> = keys.iter().map(|&(place, _)| place).collect();
         self.spend(live.places.len() * keys.len())?;
         let others = self.execution.program.live(live).into_iter();

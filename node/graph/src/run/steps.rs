@@ -4,7 +4,7 @@ use super::profile::Part;
 use super::rows::{RowSet, Rows};
 use super::{Flow, Halt, Reader, Row, Sink, ended};
 use crate::Result;
-use crate::check::program::{Call, Expr, Place, Slice, Step, Union};
+use crate::check::program::{Call, Expr, Matching, Place, Slice, Step, Union};
 use crate::error::refuse;
 use crate::procedures::Body;
 use crate::value::Value;
@@ -138,6 +138,7 @@ impl<'q> Reader<'_, 'q> {
     #[inline(never)]
     fn slice(&self, slice: &'q Slice, input: Input<'_, 'q>, row: &mut Row, sink: Sink) -> Flow {
         let (wanted, mut count, mut later) = (self.wanted(slice, row)?, 0, Ok(()));
+        tell_limit(input.steps, wanted.end, row);
         if !wanted.is_empty() {
             ended(self.rows(input, row, &mut |row| {
                 count += 1;
@@ -178,6 +179,13 @@ impl<'q> Reader<'_, 'q> {
             Ok(later.is_ok())
         })?;
         later
+    }
+}
+
+/// Tells the MATCH among these steps how many of its rows are kept.
+pub(super) fn tell_limit(steps: &[Step], count: usize, row: &mut Row) {
+    if let Some(limit) = Matching::limit_behind(steps) {
+        row[limit.count] = i64::try_from(count).map_or(Value::Null, Value::Int);
     }
 }
 

@@ -17,7 +17,10 @@ pub struct Writer<'e, 'q> {
 
 impl<'q> Writer<'_, 'q> {
     pub fn reader(&self) -> Reader<'_, 'q> {
-        self.execution.reader(self.draft.graph(), self.draft.deleted())
+        Reader {
+            changes: Some(&self.draft.changed),
+            ..self.execution.reader(self.draft.graph(), self.draft.deleted())
+        }
     }
 
     /// Each branch writes, even if the sink has enough.

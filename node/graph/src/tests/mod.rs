@@ -1,9 +1,12 @@
 //! Queries on a graph without a server. The TCK and drawn queries are in `tests/cypher/`.
 
+mod drawn_plans;
+mod growth;
 mod language;
 mod limits;
 mod load_csv;
 mod plans;
+mod shortcuts;
 mod times;
 
 use crate::work::{Host, Work};
@@ -19,17 +22,19 @@ pub struct Graph {
     folder: Option<Arc<dyn Folder>>,
     /// By the last query.
     pub spent_ns: usize,
+    /// In the place of [`NS_MAX`].
+    ns_max: Option<usize>,
 }
 
 /// Ends a query after so much work.
-struct Meter(usize);
+struct Meter(usize, usize);
 const NS_MAX: usize = 100_000_000;
 const BYTES_MAX: usize = 64 << 20;
 
 impl Host for Meter {
     fn go_on(&mut self, ns: usize, _: usize) -> bool {
         self.0 += ns;
-        self.0 < NS_MAX
+        self.0 < self.1
     }
     fn elapsed_ns(&mut self) -> u64 {
         0
@@ -56,6 +61,11 @@ impl Graph {
         }
     }
 
+    pub fn ask_within(&mut self, text: &str, ns_max: usize) -> String {
+        self.ns_max = Some(ns_max);
+        self.ask(text)
+    }
+
     /// The operators of a plan, the first one first.
     pub fn plan(&mut self, text: &str, mode: Mode) -> Vec<String> {
         let reply = self.reply(text, mode).unwrap();
@@ -63,7 +73,7 @@ impl Graph {
     }
 
     fn reply(&mut self, text: &str, mode: Mode) -> crate::Result<resp::Value> {
-        let (mut meter, mut reply) = (Meter(0), Reply::new(false));
+        let (mut meter, mut reply) = (Meter(0, self.ns_max.take().unwrap_or(NS_MAX)), Reply::new(false));
         let work = Work::new(&mut meter, BYTES_MAX);
         let query = Query::parse(text.as_bytes(), &self.cache, &work)?;
         let options = Options { mode, ..Options::default() };

@@ -16,10 +16,10 @@ fn people() -> Graph {
 fn a_pattern_begins_at_its_cheapest_part() {
     let mut graph = people();
     for (pattern, first, count) in [
-        ("(a:P)-->(b:P {group: 1, id: 5.0})", "Node By Index Scan | (b:P)", "2"),
-        ("(a:P)-[k:K {id: 17}]-(b:P)", "Edge By Index Scan | [k:K]", "2"),
-        ("(a:P) WHERE a.id IN [1, 1, null] OR 1 <= a.id < 4", "Node By Index Scan | (a:P)", "3"),
-        ("(a:P) WHERE a.id > 1000 AND a.id <= 1002", "Node By Index Scan | (a:P)", "2"),
+        ("(a:P)-->(b:P {group: 1, id: 5.0})", "Node By Index Scan | (b:P) | group, id", "2"),
+        ("(a:P)-[k:K {id: 17}]-(b:P)", "Edge By Index Scan | [k:K] | id", "2"),
+        ("(a:P) WHERE a.id IN [1, 1, null] OR 1 <= a.id < 4", "Node By Index Scan | (a:P) | id", "3"),
+        ("(a:P) WHERE a.id > 1000 AND a.id <= 1002", "Node By Index Scan | (a:P) | id", "2"),
         ("(a)-->(b) WHERE id(b) >= 10 AND id(b) < 12", "NodeByIdSeek | (b)", "4"),
         ("()-[:K]->()", "Count", "4000"),
     ] {
@@ -48,6 +48,40 @@ fn what_could_be_quadratic_or_worse_is_not() {
         assert_eq!(graph.ask(text), "2000", "{text}");
         assert!(graph.spent_ns < 20_000_000, "{text}: {}", graph.spent_ns);
     }
+}
+
+#[test]
+fn a_plan_shows_conditions_and_the_properties_of_indexes() {
+    let mut graph = people();
+    let text = "MATCH p = (a:P)-[:K*]->(b) WHERE ($id IS NULL OR a.id = $id) AND all(k IN relationships(p) WHERE k.id % 2 = 1) \
+                AND NOT b.name STARTS WITH 'a|    b' RETURN DISTINCT b";
+    let wanted = [
+        "Node By Index Scan | (a:P) | id",
+        "Filter | (a:P)",
+        "Filter | ($id IS NULL) OR (a.id = $id)",
+        "Breadth First Traverse | (a)-[:K*1..INF]->(b) | all(k IN relationships(p) WHERE (k.id % 2) = 1)",
+        "Filter | NOT (b.name STARTS WITH 'a b')",
+        "Distinct",
+        "Results",
+    ];
+    assert_eq!(graph.plan(&format!("CYPHER id=1 {text}"), Mode::Explain), wanted);
+    let newest = graph.plan("MATCH (a:P) RETURN a ORDER BY a.id DESC LIMIT 3", Mode::Explain);
+    assert_eq!(newest[0], "Node By Index Scan | (a:P) | id DESC");
+}
+
+#[test]
+fn a_profile_shows_the_plan_that_a_hub_gets() {
+    let mut graph = people();
+    graph.ask("MATCH (hub:P {id: 0}), (a:P) CREATE (a)-[:F]->(hub)");
+    let lines = graph.plan("MATCH (hub:P {id: 0})<-[:F]-(a:P {id: 5}) RETURN a", Mode::Profile);
+    let rows_of = |start: &str| {
+        Some(lines.iter().find(|line| line.starts_with(start))?.split([':', ',']).nth_back(2)?.trim())
+    };
+    assert_eq!(
+        ["Conditional Traverse", "Other Plan", "Expand Into"].map(rows_of),
+        ["0", "1", "1"].map(Some),
+        "{lines:?}"
+    );
 }
 
 #[test]

@@ -84,14 +84,16 @@ impl<T> Items<T> {
         for (item_bytes, item_depth) in items.iter().map(measure) {
             (bytes, depth) = (bytes.saturating_add(item_bytes), depth.max(item_depth));
         }
-        if depth >= DEPTH_MAX {
-            refuse!("Lists and maps can be nested {DEPTH_MAX} levels deep at most");
-        }
-        if bytes > BYTES_MAX {
-            return Err(work::too_large());
-        }
+        check_size(bytes, depth + 1)?;
         Ok(Arc::new(Items { items, bytes, depth: depth + 1, by_key, time: None }))
     }
+}
+
+fn check_size(bytes: usize, depth: usize) -> Result<()> {
+    if depth > DEPTH_MAX {
+        refuse!("Lists and maps can be nested {DEPTH_MAX} levels deep at most");
+    }
+    if bytes > BYTES_MAX { Err(work::too_large()) } else { Ok(()) }
 }
 
 impl Items<(Text, Value)> {
@@ -128,6 +130,25 @@ impl Value {
     }
     pub fn list(items: Vec<Value>) -> Result<Value> {
         Items::new(items, Box::default(), |item| (item.bytes(), item.depth())).map(Value::List)
+    }
+    /// The list is copied only if another value shares it.
+    pub(crate) fn appended(mut list: List, more: &[Value], work: &work::Work) -> Result<List> {
+        let Some(own) = Arc::get_mut(&mut list) else {
+            work.prepare(
+                list.bytes + more.iter().map(|item| size_of::<Value>() + item.bytes()).sum::<usize>(),
+            )?;
+            return Items::new([&list[..], more].concat(), Box::default(), |item| {
+                (item.bytes(), item.depth())
+            });
+        };
+        for item in more {
+            work.prepare(size_of::<Value>() + item.bytes())?;
+            own.bytes += size_of::<Value>() + item.bytes();
+            own.depth = own.depth.max(item.depth() + 1);
+            check_size(own.bytes, own.depth)?;
+            own.items.push(item.clone());
+        }
+        work.check_room(own.bytes).map(|()| list)
     }
     /// A key that is there twice keeps its first place and its last value.
     pub fn map(mut entries: Vec<(Text, Value)>) -> Result<Value> {
