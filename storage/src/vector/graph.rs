@@ -23,6 +23,8 @@ pub struct Graph {
     /// What links are chosen by, and what searches rank by.
     pub(super) distance: Distance,
     pub(super) query_distance: Distance,
+    /// The lengths of the vectors do not count.
+    pub(super) is_by_angle: bool,
     codes: Rows<u8>,
     /// Of each vector: its row in `upper`, then the links of the lowest level. All places are one higher, and 0 is none.
     base: Places,
@@ -62,6 +64,7 @@ impl Graph {
                 if metric == Metric::Product { Metric::Inverted } else { metric },
             ),
             query_distance: Distance::of(quant, dim, metric),
+            is_by_angle: metric == Metric::Angle,
             codes: Rows::new(HEAD + quant.bytes(dim)),
             base: Places::new(BASE_HEAD + 2 * m as usize),
             upper: Places::new(UPPER_HEAD + m as usize),
@@ -240,8 +243,18 @@ impl Graph {
         self.codes.push();
         self.codes.row_mut(node).copy_from_slice(code);
         self.added += 1;
-        let mut below = None;
-        for _ in 0..level {
+        if node == 0 {
+            (self.entry, self.top) = (0, 0);
+        }
+        self.raise(node, level);
+        node
+    }
+
+    /// Gives a vector the levels up to this one that it lacks, without links.
+    pub(super) fn raise(&mut self, node: u32, level: u8) {
+        let had = self.level(node);
+        let mut below = (had > 0).then(|| self.upper_row(node, had));
+        for _ in had..level {
             let row = self.upper.push();
             self.upper.set(row, 0, node + 1);
             match below {
@@ -250,10 +263,17 @@ impl Graph {
             }
             below = Some(row);
         }
-        if node == 0 || level > self.top {
+        if level > self.top || level == self.top && node < self.entry {
             (self.entry, self.top) = (node, level);
         }
-        node
+    }
+    /// Takes a vector off the higher levels, where it has no links.
+    pub(super) fn lower(&mut self, node: u32) {
+        let mut rows: Vec<u32> = (1..=self.level(node)).map(|level| self.upper_row(node, level)).collect();
+        // From the last on, so that none of them takes the place of another.
+        rows.sort_unstable_by_key(|row| std::cmp::Reverse(*row));
+        rows.into_iter().for_each(|row| self.take_upper_row(row));
+        self.base.set(node, 0, 0);
     }
 
     /// Puts a vector of a file behind the others. Its links, each with its level, may lead to vectors that come later.
@@ -310,10 +330,7 @@ impl Graph {
                 }
             }
         }
-        let mut rows: Vec<u32> = (1..=self.level(node)).map(|level| self.upper_row(node, level)).collect();
-        // From the last on, so that none of them takes the place of another.
-        rows.sort_unstable_by_key(|row| std::cmp::Reverse(*row));
-        rows.into_iter().for_each(|row| self.take_upper_row(row));
+        self.lower(node);
         if node != last {
             for level in 1..=moved {
                 let row = self.upper_row(last, level);

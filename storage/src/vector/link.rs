@@ -39,6 +39,11 @@ impl Graph {
     /// The second half. The graph has not changed since the first.
     pub fn add_beside(&mut self, code: &[u8], neighbours: Neighbours) -> u32 {
         assert_eq!(neighbours.state, (self.added(), self.len()));
+        if let Some(original) = neighbours.levels.last().and_then(|near| self.original_among(code, near)) {
+            let node = self.push(code, 0);
+            self.hang(node, original);
+            return node;
+        }
         let node = self.push(code, self.next_level());
         for (level, near) in neighbours.levels.iter().rev().enumerate() {
             self.connect(node, near, level as u8);
@@ -73,13 +78,18 @@ impl Graph {
 
     /// Links two vectors if they have room, or can do without another link.
     pub(super) fn try_link(&mut self, a: u32, b: u32, level: u8) -> bool {
-        for end in [a, b] {
-            if !self.has_room(end, level) {
-                let Some(spare) = self.spare_link(end, level) else { return false };
-                self.unlink(end, spare, level);
-            }
+        let has_room = self.make_room(a, level) && self.make_room(b, level);
+        if has_room {
+            self.link(a, b, level);
         }
-        self.link(a, b, level);
+        has_room
+    }
+    /// False: the vector has no room for a link, and needs all that it has.
+    pub(super) fn make_room(&mut self, node: u32, level: u8) -> bool {
+        if !self.has_room(node, level) {
+            let Some(spare) = self.spare_link(node, level) else { return false };
+            self.unlink(node, spare, level);
+        }
         true
     }
 

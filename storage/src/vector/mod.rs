@@ -9,6 +9,7 @@
 //!
 //! The graph knows vectors by their places, from 0 on without gaps. Names and attributes are its owner's.
 
+mod copies;
 pub mod distance;
 pub mod graph;
 mod link;

@@ -12,6 +12,15 @@ const PARTNERS: usize = 64;
 impl Graph {
     /// Removes a vector. The last one gets its place.
     pub fn remove(&mut self, node: u32) {
+        if self.leave_chain(node) {
+            self.take_away(node);
+        } else {
+            self.remove_and_link(node);
+        }
+        self.keep_entry_at_an_original();
+    }
+
+    fn remove_and_link(&mut self, node: u32) {
         let last = self.len() - 1;
         let levels = 0..=self.level(node);
         let mut orphans: Vec<Vec<u32>> =
@@ -93,13 +102,15 @@ impl Graph {
         self.find_links_with(node, level, EFFORT);
     }
     pub(super) fn find_links_with(&mut self, node: u32, level: u8, effort: usize) {
-        let code = self.code(node).as_bytes().to_vec();
-        let query = Query(Code::of(&code), self.distance);
-        let from = self.descend(query, level);
-        let mut near = self.search_level(query, &[from], effort, level);
+        let mut near = self.nearest_on(self.code(node).as_bytes(), level, effort);
         near.retain(|near| near.node() != node && !self.is_linked(node, near.node(), level));
         if !near.is_empty() {
             self.connect(node, &near, level);
         }
+    }
+    /// By the distance that links are chosen by, and without copies.
+    pub(super) fn nearest_on(&self, code: &[u8], level: u8, effort: usize) -> Vec<Near> {
+        let query = Query(Code::of(code), self.distance);
+        self.search_level(query, &[self.descend(query, level)], effort, level)
     }
 }

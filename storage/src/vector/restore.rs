@@ -21,7 +21,7 @@ impl Graph {
     /// Finds links for a vector that has lost a quarter of those that it `had` on the lowest level. False: it needs none.
     pub fn mend(&mut self, node: u32, had: usize, effort: usize) -> bool {
         let needs_links = 4 * self.degree(node, 0) <= 3 * had;
-        if needs_links {
+        if needs_links && !self.hang_again(node, effort.min(EFFORT_MAX)) {
             // From below: the way down must not end at this vector while it has no links there.
             (0..=self.level(node))
                 .for_each(|level| self.find_links_with(node, level, effort.min(EFFORT_MAX)));

@@ -1,5 +1,6 @@
 //! Searching: from the entry down to the lowest level, there from the nearest known on, until nothing nearer shows.
 
+use super::copies::Chain;
 use super::distance::{Code, Distance};
 use super::graph::{Graph, M_DEFAULT};
 use super::seen::Seen;
@@ -53,6 +54,9 @@ impl Near {
         let ordered = (self.0 >> 32) as u32;
         f32::from_bits(ordered ^ ((!ordered as i32 >> 31) as u32 | 1 << 31))
     }
+    fn is_tied(self, other: Near) -> bool {
+        self.0 >> 32 == other.0 >> 32
+    }
     fn is_followed(self) -> bool {
         self.0 & 1 != 0
     }
@@ -79,6 +83,8 @@ struct Walk<'a> {
     codes: Vec<Code<'a>>,
     distances: Vec<f32>,
     near: Vec<Near>,
+    /// The copies that were passed over.
+    chains: Vec<Chain>,
 }
 
 impl<'a> Walk<'a> {
@@ -88,25 +94,45 @@ impl<'a> Walk<'a> {
         let measured = seen.news(from.iter().map(|near| near.node()), &mut nodes).len();
         let (links, near, padded) = (vec![0; most], vec![Near::FARTHEST; most], most.next_multiple_of(4));
         let (codes, distances) = (vec![query.0; padded], vec![0.0; padded]);
-        Walk { graph, query, level, seen, measured, links, nodes, codes, distances, near }
+        Walk { graph, query, level, seen, measured, links, nodes, codes, distances, near, chains: Vec::new() }
     }
 
-    /// The new vectors that one is linked with and that are nearer than `bound`.
+    /// The new vectors that one is linked with and that are nearer than `bound`, but for its copies.
     #[inline]
-    fn follow(&mut self, node: u32, bound: Near) -> &[Near] {
-        let graph = self.graph;
+    fn follow(&mut self, from: Near, bound: Near) -> &[Near] {
+        let (graph, node) = (self.graph, from.node());
         let nodes = self.seen.news(graph.links_in(node, self.level, &mut self.links), &mut self.nodes);
         self.measured += nodes.len();
         graph.codes_ahead(nodes, &mut self.codes);
         self.query.1.to_each(self.query.0, &self.codes, nodes.len(), &mut self.distances);
         // No branch depends on a distance: the CPU could not predict it.
-        let (mut count, nearer) = (0, &mut self.near[..]);
+        let (mut count, mut has_tie, nearer) = (0, false, &mut self.near[..]);
         for (node, distance) in nodes.iter().zip(&self.distances) {
             let near = Near::new(*distance, *node);
             nearer[count] = near;
             count += usize::from(near < bound);
+            has_tie |= near.is_tied(from);
         }
-        &nearer[..count]
+        if has_tie && self.level == 0 {
+            count = self.set_copies_aside(from, count);
+        }
+        &self.near[..count]
+    }
+
+    /// Returns how many of the first `count` in `near` are left.
+    #[cold]
+    fn set_copies_aside(&mut self, from: Near, count: usize) -> usize {
+        let mut kept = 0;
+        for at in 0..count {
+            let near = self.near[at];
+            if near.is_tied(from) && self.graph.is_copy(near.node()) {
+                self.chains.push(Chain { original: from.node(), first: near });
+            } else {
+                self.near[kept] = near;
+                kept += 1;
+            }
+        }
+        kept
     }
 }
 
@@ -190,7 +216,11 @@ impl Graph {
         } else {
             let from = self.descend(query, 0);
             match accept {
-                None => self.search_level(query, &[from], search.effort, 0),
+                None => {
+                    let (mut near, chains) = self.walk_level(query, &[from], search.effort, 0);
+                    self.add_copies(&mut near, chains, search.effort, search.effort, &mut |_| true);
+                    near
+                }
                 Some(accept) => self.search_some(query, from, search, accept),
             }
         };
@@ -269,7 +299,7 @@ impl Graph {
         Some(nearest).filter(|near| *near != Near::FARTHEST)
     }
 
-    /// The nearest on a level, at most `effort` of them, found by links from those that are known.
+    /// The nearest on a level, at most `effort` of them, found by links from those that are known. Copies are left out.
     pub(super) fn search_level(
         &self,
         query: Query<'_>,
@@ -277,6 +307,15 @@ impl Graph {
         effort: usize,
         level: u8,
     ) -> Vec<Near> {
+        self.walk_level(query, from, effort, level).0
+    }
+    fn walk_level(
+        &self,
+        query: Query<'_>,
+        from: &[Near],
+        effort: usize,
+        level: u8,
+    ) -> (Vec<Near>, Vec<Chain>) {
         let mut nearest = Nearest::new(effort.max(from.len()));
         from.iter().for_each(|near| _ = nearest.insert(Near(near.0 & !1)));
         let (mut walk, mut next) = (Walk::new(self, query, level, from), 0);
@@ -286,12 +325,12 @@ impl Graph {
             if next < nearest.len {
                 self.prefetch_links(nearest.all[next].node());
             }
-            for &near in walk.follow(nearest.all[at].node(), nearest.bound()) {
+            for &near in walk.follow(nearest.all[at], nearest.bound()) {
                 next = next.min(nearest.insert(near));
             }
         }
         nearest.all.truncate(nearest.len);
-        nearest.all
+        (nearest.all, walk.chains)
     }
 
     /// As [`Graph::search_level`] on the lowest level, of those that `accept` wants. The others show the way as well.
@@ -317,10 +356,13 @@ impl Graph {
             }
             match ways.pop() {
                 Some(Reverse(way)) if way <= bound && walk.measured < search.judged_max => {
-                    found = walk.follow(way.node(), bound);
+                    found = walk.follow(way, bound);
                 }
-                _ => return nearest.into_sorted_vec(),
+                _ => break,
             }
         }
+        let mut nearest = nearest.into_sorted_vec();
+        self.add_copies(&mut nearest, walk.chains, search.effort, search.judged_max, accept);
+        nearest
     }
 }

@@ -148,6 +148,113 @@ fn a_cluster_of_equal_vectors_is_not_cut_off() {
     check(&graph);
 }
 
+/// 600 different vectors, and 200 times each of `repeated`, in a drawn order.
+fn with_copies(draws: &mut Draws, repeated: &[Vec<f32>]) -> Vec<Vec<f32>> {
+    let mut vectors: Vec<Vec<f32>> = (0..600).map(|_| draws.vector(DIM)).collect();
+    (0..200).for_each(|_| vectors.extend_from_slice(repeated));
+    (1..vectors.len()).for_each(|at| vectors.swap(at, draws.below(at as u32 + 1) as usize));
+    vectors
+}
+
+/// Of every third vector, a search finds ten that are as near as those of an exact one, or nearly always the nearest.
+fn check_none_is_hidden(graph: &Graph) {
+    check(graph);
+    let (search, mut hidden) = (Search { effort: 20, is_exact: false, judged_max: 0 }, 0);
+    for node in (0..graph.len()).step_by(3) {
+        let code = graph.code(node).as_bytes();
+        let exact = graph.nearest(code, &Search { is_exact: true, ..search }, None);
+        let found = graph.nearest(code, &search, None);
+        let ties = exact.iter().take_while(|other| other.distance == exact[0].distance).count();
+        hidden += usize::from(found.len() < 20 || found[ties - 1].distance != exact[0].distance);
+    }
+    assert!(hidden <= 2, "{hidden} of {} are hidden", graph.len() / 3);
+}
+
+fn loaded(graph: &Graph) -> Graph {
+    let mut loaded = Graph::new(graph.quant(), graph.dim(), graph.m());
+    for node in 0..graph.len() {
+        let on = |level| graph.links(node, level).map(move |link| (level, link));
+        let links: Vec<_> = (0..=graph.level(node)).flat_map(on).collect();
+        loaded.load(graph.code(node).as_bytes(), graph.level(node), &links);
+    }
+    assert!(loaded.end_loading(graph.added()));
+    loaded
+}
+
+#[test]
+fn equal_vectors_hide_nothing_also_after_a_load_and_after_removals() {
+    for quant in [Quant::F32, Quant::Q8] {
+        let mut draws = Draws(21);
+        let mut repeated: Vec<_> = (0..8).map(|_| draws.vector(DIM)).collect();
+        repeated.extend([repeated[0].iter().map(|a| 2.0 * a).collect(), vec![0.0; DIM]]);
+        let graph = graph_of(&with_copies(&mut draws, &repeated), quant, 16);
+        check_none_is_hidden(&graph);
+        assert!((0..graph.len()).filter(|node| graph.is_copy(*node)).count() > 1950);
+        let mut graph = loaded(&graph);
+        (0..1500).for_each(|_| graph.remove(draws.below(graph.len())));
+        check_none_is_hidden(&graph);
+        with_copies(&mut draws, &repeated)
+            .iter()
+            .for_each(|vector| _ = graph.add(&encode(vector, quant), 100));
+        check_none_is_hidden(&graph);
+    }
+}
+
+#[test]
+fn equal_vectors_hide_nothing_in_a_graph_that_is_mended() {
+    let mut draws = Draws(22);
+    let repeated: Vec<_> = (0..10).map(|_| draws.vector(DIM)).collect();
+    let saved = graph_of(&with_copies(&mut draws, &repeated), Quant::Q8, 16);
+    let (mut graph, mut places, mut had) = (Graph::new(Quant::Q8, DIM as u32, 16), Vec::new(), Vec::new());
+    for old in 0..saved.len() {
+        let is_kept = draws.below(5) > 0;
+        places.push(is_kept.then(|| graph.add_unlinked(saved.code(old).as_bytes(), Some(saved.level(old)))));
+        let Some(node) = places[old as usize] else { continue };
+        had.push(saved.degree(old, 0));
+        for level in 0..=saved.level(old) {
+            let placed = saved.links(old, level).filter_map(|link| *places.get(link as usize)?);
+            placed.for_each(|link| graph.restore_link(node, link, level));
+        }
+    }
+    for vector in with_copies(&mut draws, &repeated) {
+        graph.add_unlinked(&encode(&vector, Quant::Q8), None);
+        had.push(u16::MAX.into());
+    }
+    (0..).zip(had).for_each(|(node, had)| _ = graph.mend(node, had, 100));
+    check_none_is_hidden(&graph);
+}
+
+#[test]
+fn a_few_vectors_with_many_copies_are_all_found_while_they_change() {
+    let mut draws = Draws(23);
+    let codes: Vec<_> = (0..4).map(|_| encode(&draws.vector(DIM), Quant::Q8)).collect();
+    let (mut graph, search) =
+        (Graph::new(Quant::Q8, DIM as u32, 4), Search { effort: 5, is_exact: false, judged_max: 0 });
+    (0..400).for_each(|at| _ = graph.add(&codes[at / 100], 20));
+    while graph.len() > 100 {
+        graph.remove(if graph.len() % 2 == 0 { graph.entry() } else { draws.below(graph.len()) });
+        check(&graph);
+        for code in &codes {
+            let [found, exact] =
+                [false, true].map(|is_exact| graph.nearest(code, &Search { is_exact, ..search }, None));
+            assert!(found.iter().map(|found| found.distance).eq(exact.iter().map(|found| found.distance)));
+        }
+    }
+}
+
+#[test]
+fn a_filter_finds_the_copy_that_it_wants() {
+    let mut draws = Draws(24);
+    let repeated = [draws.vector(DIM)];
+    let vectors = with_copies(&mut draws, &repeated);
+    let (graph, code) = (graph_of(&vectors, Quant::Q8, 16), encode(&repeated[0], Quant::Q8));
+    for wanted in (0..graph.len()).filter(|node| vectors[*node as usize] == repeated[0]) {
+        let search = Search { effort: 5, is_exact: false, judged_max: 500 };
+        let mut accept = |node: u32| node == wanted || vectors[node as usize] != repeated[0];
+        assert_eq!(graph.nearest(&code, &search, Some(&mut accept))[0].node, wanted);
+    }
+}
+
 #[test]
 fn a_filter_leaves_the_nearest_that_it_wants() {
     let mut draws = Draws(13);
