@@ -274,7 +274,9 @@ pub(crate) fn build<E: Env>(env: E, config: Config, mut settings: NodeSettings, 
     // primary's stream and the append-only file.
     let stats = (0..4 * workers + 2).map(|_| Arc::new(Stats::new(table.len()).into())).collect();
     let clock = env.clone();
-    let graphs = Arc::new(Graphs::new(move || clock.now().mono, env.lacks_rule("Q2")));
+    let import_folder = crate::config::graph::import_folder(&config).map(|folder| env.disk_of(folder));
+    let graphs = Graphs::new(move || clock.now().mono, env.lacks_rule("Q2"));
+    let graphs = Arc::new(graphs.with_import_folder(import_folder));
     let graph_threads = JobThreads::new(crate::config::graph::threads(&config, workers));
     let clock = env.clone();
     let (script_clock, started) = (env.clone(), env.now());

@@ -364,6 +364,13 @@ pub static DIRECTIVES: &[Directive] = &[
         AtStart,
         "Who may change dir and dbfilename.",
     ),
+    d(
+        "graph-import-folder",
+        Text,
+        "",
+        Repeatable,
+        "Folder whose files LOAD CSV may read, for all users of graphs; empty: LOAD CSV is off.",
+    ),
     cluster_wide(d(
         "graph-query-memory",
         Memory(0, i64::MAX as u64),

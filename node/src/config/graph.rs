@@ -30,7 +30,7 @@ pub const FIELDS: &[(&str, Field)] = &[
     ("MAX_INFO_QUERIES", Field::Idle("1000")),
     ("EFFECTS_THRESHOLD", Field::Idle("0")),
     ("DELAY_INDEXING", Field::Idle("0")),
-    ("IMPORT_FOLDER", Field::Idle("")),
+    ("IMPORT_FOLDER", Field::Directive("graph-import-folder")),
     ("TEMP_FOLDER", Field::Idle("")),
     ("JS_HEAP_SIZE", Field::Idle("0")),
     ("JS_STACK_SIZE", Field::Idle("0")),
@@ -52,6 +52,11 @@ fn number(config: &Config, name: &str) -> u64 {
 /// By default more than there are cores, so that long queries do not hold up a middling one.
 pub fn threads(config: &Config, workers: usize) -> usize {
     Some(number(config, "graph-threads") as usize).filter(|count| *count > 0).unwrap_or(4 * workers)
+}
+
+/// `None`: LOAD CSV is off.
+pub(crate) fn import_folder(config: &Config) -> Option<&str> {
+    Some(config.get("graph-import-folder")).filter(|folder| !folder.is_empty())
 }
 
 pub fn settings(config: &Config) -> GraphSettings {

@@ -292,6 +292,9 @@ impl Disk for MemDisk {
     fn open_read(&self, path: &str) -> io::Result<Box<dyn Read + Send>> {
         Ok(Box::new(Cursor::new(self.read(path)?)))
     }
+    fn open_within(&self, path: &str) -> io::Result<Box<dyn Read + Send>> {
+        self.open_read(path)
+    }
     fn read(&self, path: &str) -> io::Result<Vec<u8>> {
         let mut state = self.state();
         let inode = state.find(path)?;

@@ -30,6 +30,11 @@ pub trait Disk: Send + Sync + 'static {
     }
     /// Opens a file for reading from its begin to its end; stays readable when the file is renamed or removed.
     fn open_read(&self, path: &str) -> io::Result<Box<dyn Read + Send>>;
+    /// As [`Disk::open_read`], for a name that a client gives: only a plain file, and by no link that leads out of the root.
+    #[doc(hidden)]
+    fn open_within(&self, _path: &str) -> io::Result<Box<dyn Read + Send>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
     /// Reads a file whole; for small ones (manifests, state).
     fn read(&self, path: &str) -> io::Result<Vec<u8>>;
     /// Reads at an offset; returns how many bytes there were, less than asked for at the end.

@@ -1,7 +1,7 @@
 //! The file system.
 
 use super::{Disk, DiskFile, ReadAt, check_path, poisoned};
-use rustix::fs::Advice;
+use rustix::fs::{Advice, Mode, OFlags};
 use rustix::io::{ReadWriteFlags, preadv2};
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSliceMut, Read, Write};
@@ -50,6 +50,23 @@ impl Disk for RealDisk {
     }
     fn open_read(&self, path: &str) -> io::Result<Box<dyn Read + Send>> {
         Ok(Box::new(File::open(self.path(path)?)?))
+    }
+    fn open_within(&self, path: &str) -> io::Result<Box<dyn Read + Send>> {
+        let root = self.root.canonicalize()?;
+        let whole = self.path(path)?.canonicalize()?;
+        let Ok(within) = whole.strip_prefix(&root) else {
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, "a link leads out of the folder"));
+        };
+        // Part by part, so that a link which is made meanwhile is not followed. To open a pipe would wait for a writer.
+        let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY;
+        let mut file = File::open(&root)?;
+        for part in within {
+            file = rustix::fs::openat(&file, part, flags, Mode::empty())?.into();
+        }
+        if !file.metadata()?.is_file() {
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, "it is not a plain file"));
+        }
+        Ok(Box::new(file))
     }
     fn read(&self, path: &str) -> io::Result<Vec<u8>> {
         std::fs::read(self.path(path)?)
@@ -216,6 +233,27 @@ impl DiskFile for RealFile {
 mod tests {
     use super::*;
     use crate::disk::write_atomic;
+
+    #[test]
+    fn a_name_of_a_client_opens_only_plain_files_below_the_root() {
+        let outer = std::env::temp_dir().join(format!("shoal-within-{}", std::process::id()));
+        let root = outer.join("root");
+        std::fs::create_dir_all(root.join("part")).unwrap();
+        std::fs::write(root.join("part/own"), "own").unwrap();
+        std::fs::write(outer.join("other"), "other").unwrap();
+        for (name, target) in [("in", "part/own"), ("out", "../other"), ("up", "..")] {
+            std::os::unix::fs::symlink(target, root.join(name)).unwrap();
+        }
+        let (pipe, mode) = (rustix::fs::FileType::Fifo, Mode::RUSR | Mode::WUSR);
+        rustix::fs::mknodat(rustix::fs::CWD, root.join("pipe"), pipe, mode, 0).unwrap();
+        let read = |path: &str| RealDisk::new(&root).open_within(path).and_then(io::read_to_string).ok();
+        assert_eq!([read("part/own"), read("in")], [Some("own".into()), Some("own".into())]);
+        for path in ["out", "up/other", "../other", outer.join("other").to_str().unwrap(), "pipe", "part", ""]
+        {
+            assert_eq!(read(path), None, "{path}");
+        }
+        std::fs::remove_dir_all(&outer).unwrap();
+    }
 
     #[test]
     fn files_on_the_real_disk() {

@@ -80,7 +80,7 @@ impl Attempt {
         let (budget, local, task) = (cx.keys.budget(), &cx.keys.effects.graphs, &mut self.task);
         let memory = Memory { bytes_max: task.bytes_max, share: cx.keys.query_share() };
         self.timer.meter(local.shared.as_deref(), memory, &mut |ns, _| budget.spend(ns), |work| {
-            task.prepare(cx.args, local.cache(), work)?;
+            task.prepare(cx.args, local.shared.as_deref(), local.cache(), work)?;
             task.run(cx.args, self.base.as_deref(), work, cx.out)
         })
     }
@@ -99,12 +99,12 @@ impl Attempt {
         let local = &cx.keys.effects.graphs;
         let (graphs, cache) = (local.shared.as_deref(), local.cache());
         timer.meter(graphs, Memory::alone(task.bytes_max), &mut check, |work| {
-            task.prepare(cx.args, cache, work)
+            task.prepare(cx.args, graphs, cache, work)
         })?;
         let must_queue = task.writes
             && self.job.is_none()
             && graphs.is_some_and(|graphs| graphs.turns.is_in_use(cx.keys.db, task.key(cx.args)));
-        if must_queue || task.query.as_ref().is_some_and(Query::was_long) {
+        if must_queue || task.folder.is_some() || task.query.as_ref().is_some_and(Query::was_long) {
             return Err(Error::Elsewhere);
         }
         // So all workers read one graph at the same time.

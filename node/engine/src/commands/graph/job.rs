@@ -183,7 +183,7 @@ impl Job {
             if is_abandoned() { Err(ABANDONED) } else { Ok(()) }
         };
         let ran = self.timer.meter(Some(&self.graphs), self.memory.clone(), &mut check, |work| {
-            task.prepare(args, self.graphs.cache(), work)?;
+            task.prepare(args, Some(&self.graphs), self.graphs.cache(), work)?;
             *lock(&self.status.text) = shown(task.text(args).1);
             (!self.lacks_turn(task)).then(|| task.run(args, base.as_deref(), work, &mut out)).transpose()
         });

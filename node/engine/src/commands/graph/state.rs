@@ -3,13 +3,15 @@
 use super::Job;
 use super::attached::Pin;
 use super::turn::Turns;
-use graph::Cache;
+use graph::{Cache, Folder};
 use proto::Mono;
 use proto::lock;
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
+use std::io::{self, Read};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};
+use storage::Disk;
 
 /// Of one thread.
 #[derive(Default)]
@@ -41,6 +43,8 @@ pub struct Graphs {
     /// Of the caches of all threads.
     plan_bytes: Arc<AtomicUsize>,
     pub(super) turns: Arc<Turns>,
+    /// For LOAD CSV. `None`: it is off.
+    pub(super) folder: Option<Arc<dyn Folder>>,
     jobs: Mutex<BTreeMap<u64, Arc<JobStatus>>>,
     bytes: AtomicU64,
     /// Since statistics were reset: jobs, writes that had to begin again, and queries whose time was up.
@@ -49,6 +53,14 @@ pub struct Graphs {
     pub timed_out: AtomicU64,
     /// A simulation takes out the check of the version before a swap, to see that this is noticed.
     pub(super) swaps_blindly: bool,
+}
+
+struct ImportFolder(Arc<dyn Disk>);
+
+impl Folder for ImportFolder {
+    fn open(&self, name: &str) -> io::Result<Box<dyn Read + Send>> {
+        self.0.open_within(name)
+    }
 }
 
 /// What others see of a job.
@@ -79,6 +91,7 @@ impl Graphs {
             cache: OnceLock::new(),
             plan_bytes: Arc::default(),
             turns: Arc::default(),
+            folder: None,
             jobs: Mutex::default(),
             bytes: AtomicU64::new(0),
             detached: AtomicU64::new(0),
@@ -86,6 +99,12 @@ impl Graphs {
             timed_out: AtomicU64::new(0),
             swaps_blindly,
         }
+    }
+
+    /// Lets LOAD CSV read the files of this disk.
+    #[doc(hidden)]
+    pub fn with_import_folder(self, disk: Option<Arc<dyn Disk>>) -> Graphs {
+        Graphs { folder: disk.map(|disk| Arc::new(ImportFolder(disk)) as _), ..self }
     }
 
     pub(super) fn now(&self) -> Mono {

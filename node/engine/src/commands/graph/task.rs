@@ -1,12 +1,13 @@
 //! What a command does with a version of a graph. It is the same on a worker and in a job, and uses no key.
 
-use super::NO_KEY;
+use super::{Graphs, NO_KEY};
 use crate::execute::command_context::Cx;
 use crate::{Args, Error};
 use graph::draft::{self, Commit, ConstraintStatement};
 use graph::work::Work;
-use graph::{Cache, Mode, Options, Query};
+use graph::{Cache, Folder, Mode, Options, Query};
 use proto::resp::Reply;
+use std::sync::Arc;
 use storage::value::property_graph::Version;
 
 pub(super) enum Action {
@@ -26,6 +27,8 @@ pub(super) struct Task {
     /// 0: none.
     pub timeout_ms: u64,
     pub bytes_max: usize,
+    /// For a query with LOAD CSV.
+    pub folder: Option<Arc<dyn Folder>>,
 }
 
 impl Task {
@@ -39,7 +42,7 @@ impl Task {
             false => (timeout_ms.unwrap_or(0), settings.query_bytes_max),
         };
         let writes = !matches!(action, Action::Query { .. });
-        Task { action, query: None, writes, text_start: 0, timeout_ms, bytes_max }
+        Task { action, query: None, writes, text_start: 0, timeout_ms, bytes_max, folder: None }
     }
 
     pub fn key<'a>(&self, args: Args<'a>) -> &'a [u8] {
@@ -85,13 +88,20 @@ impl Task {
     }
 
     /// Parses a query, unless that is done.
-    pub fn prepare(&mut self, args: Args, cache: &Cache, work: &Work) -> graph::Result<()> {
+    pub fn prepare(
+        &mut self,
+        args: Args,
+        graphs: Option<&Graphs>,
+        cache: &Cache,
+        work: &Work,
+    ) -> graph::Result<()> {
         let (Action::Query { options, may_write }, None) = (&self.action, &self.query) else { return Ok(()) };
         let query = Query::parse(args[2], cache, work)?;
         self.writes = query.writes() && !matches!(options.mode, Mode::Explain);
         if self.writes && !may_write {
             return Err(graph::Error::new("graph.RO_QUERY is to be executed only on read-only queries"));
         }
+        self.folder = graphs.filter(|_| query.reads_files()).and_then(|graphs| graphs.folder.clone());
         (self.text_start, self.query) = (query.text_start(), Some(query));
         Ok(())
     }
@@ -107,7 +117,8 @@ impl Task {
         let Some(version) = version else { return self.run(args, Some(&Version::default()), work, out) };
         match &self.action {
             Action::Query { options, .. } => {
-                self.query.as_ref().expect("it is prepared").run(version, options, work, out)
+                let query = self.query.as_ref().expect("it is prepared");
+                query.run_with_folder(version, options, self.folder.clone(), work, out)
             }
             Action::Constrain { is_create, statement } => {
                 out.simple(if *is_create { "PENDING" } else { "OK" });

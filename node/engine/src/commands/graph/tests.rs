@@ -6,6 +6,7 @@ use crate::{Outcome, Session};
 use proto::Mono;
 use std::sync::Arc;
 use std::task::Waker;
+use storage::{Disk, MemDisk};
 
 const LONG_WRITE: &str = "UNWIND range(1, 5000) AS i CREATE ({i: i})";
 const LONG_READ: &str = "MATCH (n) UNWIND range(1, 100000) AS i RETURN count(i + id(n))";
@@ -46,6 +47,20 @@ fn go_on(runner: &mut Runner, text: &str, mut job: Box<Job>) -> Result<String, B
 fn nodes(runner: &mut Runner) -> String {
     let reply = runner.run("GRAPH.RO_QUERY g 'MATCH (n) RETURN count(n)'");
     reply.lines().find_map(|line| line.strip_prefix(':')).unwrap_or(&reply).into()
+}
+
+#[test]
+fn a_file_is_read_by_a_job_and_replicas_get_its_changes() {
+    let (mut runner, disk) = (node(), Arc::new(MemDisk::default()));
+    let load = "LOAD CSV FROM 'file://a.csv' AS row CREATE ({name: row[0]})";
+    disk.create("a.csv").unwrap().write(b"Ann\nBea\n").unwrap();
+    assert!(step(&mut runner, load, None).ok().unwrap().starts_with("-LOAD CSV is off"));
+    let graphs = Graphs::new(Mono::default, false).with_import_folder(Some(disk));
+    runner.local.effects.graphs.shared = Some(Arc::new(graphs));
+    let job = step(&mut runner, load, None).unwrap_err();
+    assert!(go_on(&mut runner, load, job).ok().unwrap().contains("Nodes created: 2"));
+    let replayed = format!("{:?}", runner.replayed());
+    assert!(replayed.contains("Bea") && !replayed.contains("a.csv"), "{replayed}");
 }
 
 #[test]
