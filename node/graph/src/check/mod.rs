@@ -16,7 +16,7 @@ use crate::syntax::tree::{self, Imports, Statement};
 use crate::value::{Text, Value};
 use crate::work::Work;
 use program::{Expr, Live, Name, Op, Place, Program, Step, Total, Variable, Write};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use storage::value::property_graph::Entity;
 
@@ -31,6 +31,7 @@ pub fn check(statement: &Statement, has_rewrites: bool, work: &Work) -> Result<P
         names: BTreeMap::new(),
         reads: Vec::new(),
         randoms: 0,
+        created: BTreeSet::new(),
     };
     let before = checker.live();
     let write = match statement {
@@ -62,6 +63,8 @@ struct Checker<'t, 'w> {
     reads: Vec<Place>,
     /// Calls of functions like `rand` so far.
     randoms: usize,
+    /// The nodes that CREATE has declared.
+    created: BTreeSet<Place>,
 }
 
 /// The branch of a query or subquery that is being checked.

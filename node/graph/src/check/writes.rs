@@ -80,7 +80,12 @@ impl<'t> Checker<'t, '_> {
             let (element, place, is_node) = (elements[at], parts[at], at.is_multiple_of(2));
             let is_new = |place: Place| is_missing.get(place.wrapping_sub(first_new)) == Some(&true);
             if !is_new(place) {
-                if is_node && parts.len() > 1 && element.labels.is_empty() && element.properties.is_none() {
+                // FalkorDB's CREATE passes over the labels and properties of a bound node. The TCK refuses that for one of CREATE.
+                let is_bare = element.labels.is_empty() && element.properties.is_none();
+                if is_node
+                    && parts.len() > 1
+                    && (is_bare || clause == "CREATE" && !self.created.contains(&place))
+                {
                     continue;
                 }
                 let name = element.name.as_deref().unwrap_or_default();
@@ -93,6 +98,7 @@ impl<'t> Checker<'t, '_> {
             }
             is_missing[place - first_new] = false;
             if is_node {
+                self.created.extend((clause == "CREATE").then_some(place));
                 creations.push(Creation::Node {
                     place,
                     labels: self.labels(Entity::Node, &element.labels),

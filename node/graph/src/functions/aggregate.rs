@@ -59,6 +59,11 @@ pub enum Accumulator {
         count: f64,
         sum: f64,
     },
+    /// Once the sum is more than a float holds. It is then divided by [`LARGE`].
+    LargeMean {
+        count: f64,
+        sum: f64,
+    },
     Extreme {
         wanted: Ordering,
         best: Value,
@@ -105,7 +110,15 @@ impl Accumulator {
                 _ => *self = Accumulator::FloatSum(*sum as f64 + number(value)?),
             },
             Accumulator::FloatSum(sum) => *sum += number(value)?,
-            Accumulator::Mean { count, sum } => (*count, *sum) = (*count + 1.0, *sum + number(value)?),
+            Accumulator::Mean { count, sum } => match number(value)? {
+                more if (*sum + more).is_finite() => (*count, *sum) = (*count + 1.0, *sum + more),
+                more => {
+                    *self = Accumulator::LargeMean { count: *count + 1.0, sum: *sum / LARGE + more / LARGE }
+                }
+            },
+            Accumulator::LargeMean { count, sum } => {
+                (*count, *sum) = (*count + 1.0, *sum + number(value)? / LARGE)
+            }
             Accumulator::Extreme { wanted, best, held_bytes } => {
                 if best.is_null() || value.order(best) == *wanted {
                     held.add(value.bytes().saturating_sub(*held_bytes))?;
@@ -136,6 +149,7 @@ impl Accumulator {
             Accumulator::FloatSum(sum) => Value::Float(sum),
             Accumulator::Mean { count: 0.0, .. } => Value::Null,
             Accumulator::Mean { count, sum } => Value::Float(sum / count),
+            Accumulator::LargeMean { count, sum } => Value::Float(sum / count * LARGE),
             Accumulator::Extreme { best, .. } => best,
             Accumulator::Deviation { is_sample, count, squares, .. } => {
                 Value::Float((squares / (count - f64::from(is_sample)).max(1.0)).sqrt())
@@ -169,3 +183,6 @@ fn share_of(value: &Value) -> Result<f64> {
     }
     Ok(share)
 }
+
+/// More than a group has rows. To divide by a power of two loses no digit.
+const LARGE: f64 = (1u128 << 64) as f64;

@@ -126,3 +126,42 @@ fn the_distance_of_a_property_is_null_without_it_and_an_error_for_another_length
     graph.ask("CREATE ({v: vecf32([1])})");
     assert_eq!(graph.ask(text), "Vector dimension mismatch, expected 1 but got 2");
 }
+
+#[test]
+fn set_sees_a_map_before_it_on_the_same_entity() {
+    let mut graph = Graph::default();
+    for name in ["Ann", "Bea"] {
+        let upsert = "MERGE (u:User {id: 1}) SET u += $row, u.lower = toLower(u.name) RETURN u.lower";
+        assert_eq!(graph.ask(&format!("CYPHER row={{name: '{name}'}} {upsert}")), name.to_lowercase());
+    }
+    for (items, both) in [
+        ("n.a = 5, n += {c: n.a}, n.d = n.a, n.e = n.c", "{a: 5, c: 1, d: 5, e: 1}, {a: 2}"),
+        ("n = {c: 7}, n.d = n.a, n.c = 8, n.e = n.c", "{c: 8, e: 7}, {a: 2}"),
+        ("n += {a: 9}, n.c = n.a, m.c = n.a", "{a: 9, c: 9}, {a: 2, c: 1}"),
+        ("m.a = 7, n += {a: 9}, n.c = m.a", "{a: 9, c: 2}, {a: 7}"),
+        ("n = m, m = n", "{a: 2}, {a: 1}"),
+    ] {
+        let text =
+            format!("CREATE (n {{a: 1}}), (m {{a: 2}}) SET {items} RETURN properties(n), properties(m)");
+        assert_eq!(Graph::default().ask(&text), both, "{items}");
+    }
+}
+
+#[test]
+fn create_passes_over_the_labels_of_a_matched_node() {
+    let mut graph = Graph::of(&["CREATE (:X {n: 1}), (:Y)"]);
+    assert_eq!(graph.ask("MATCH (a:X), (b:Y) CREATE (a:X {n: 1})-[:R]->(b:Y)"), "Relationships created: 1");
+    for text in
+        ["MATCH (a:X) CREATE (a:X)", "CREATE (a:X) CREATE (a:Y)-[:R]->()", "MATCH (a:X) MERGE (a:X)-[:R]->()"]
+    {
+        assert!(graph.ask(text).starts_with("The bound variable 'a' can't be redeclared"), "{text}");
+    }
+}
+
+#[test]
+fn the_mean_of_huge_floats_is_finite() {
+    let mean = |numbers: &str| Graph::default().ask(&format!("UNWIND [{numbers}] AS x RETURN avg(x)"));
+    assert_eq!(mean("1.7e308, 1.7e308"), "1.7e+308");
+    assert_eq!(mean("1.5e308, 1.5e308, -1.5e308, 0.5e308"), "5e+307");
+    assert_eq!(mean("1.7e308, 1.7e308, 1.0 / 0"), "inf");
+}
