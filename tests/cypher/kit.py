@@ -76,8 +76,10 @@ def _scenarios(path: pathlib.Path) -> list[tuple[str, list[Step]]]:
 
 
 def form(value: object) -> Form:
-    """Entities lose their ids, floats keep 15 digits, and times become their text."""
+    """Entities lose their ids, floats keep 15 digits, and times become their text, without seconds that are zero."""
     match value:
+        case str():
+            return "str", re.sub(r"^((?:[-\d]+T)?\d\d:\d\d):00(?=$|[-+Z])", r"\1", value)
         case float():
             return "float", f"{value + 0.0:.14e}"
         case list():
@@ -92,7 +94,7 @@ def form(value: object) -> Form:
             steps = zip(nodes, edges, nodes[1:], strict=False)
             return "path", form(nodes[0]), *((edge.source == a.id, form(edge), form(b)) for a, edge, b in steps)
         case Other(13 | 14 | 15 as code, seconds):
-            text = (datetime.datetime(1970, 1, 1) + datetime.timedelta(seconds=seconds)).isoformat().removesuffix(":00")
+            text = (datetime.datetime(1970, 1, 1) + datetime.timedelta(seconds=seconds)).isoformat()
             return form(text if code == 13 else text.split("T")[code - 14])
         case Other(16, seconds):
             size, sign = abs(seconds), "-" * (seconds < 0)

@@ -18,7 +18,8 @@ from harness import SERVER, Server, check
 from harness.graph import Graph, Refused
 
 FAILING = pathlib.Path(__file__).with_name("tck-failing.txt")
-ON_TIME = "expressions/temporal"
+# The codes of a compact reply have no room for fractions of a second.
+HEAD = "CYPHER shoal_times_as_text=true "
 
 
 class Wrong(Exception):
@@ -39,16 +40,16 @@ def state(graph: Graph) -> dict[str, set[object]]:
 class Case:
     def __init__(self, graph: Graph, folder: pathlib.Path) -> None:
         graph.delete()
-        self.graph, self.folder, self.head, self.text = graph, folder, "", ""
+        self.graph, self.folder, self.head, self.text = graph, folder, HEAD, ""
         self.error: Refused | None = None
 
     def take(self, step: Step) -> None:
         if named := re.match(r"the (\S+) graph", step.text):
             self.graph.rows((self.folder / "graphs" / named[1] / f"{named[1]}.cypher").read_text())
         elif step.text.startswith(("having executed", "executing control")):
-            self.ask(step.block)
+            self.ask(HEAD + step.block)
         elif step.text.startswith("parameters are"):
-            self.head = "CYPHER " + "".join(f"`{name}`={value} " for name, value in step.table)
+            self.head = HEAD + "".join(f"`{name}`={value} " for name, value in step.table)
         elif step.text.startswith("executing query"):
             self.execute(self.head + (step.block or step.text.split(":", 1)[1]))
         elif "should be raised" in step.text:
@@ -114,7 +115,7 @@ def report(results: dict[str, str]) -> None:
     passed = collections.Counter(name.rpartition("/")[0] for name, why in results.items() if not why)
     for folder, count in counts.items():
         print(f"{folder:40}{passed[folder]:5} of {count}")
-    print(f"{'all but ' + ON_TIME:40}{passed.total() - passed[ON_TIME]:5} of {counts.total() - counts[ON_TIME]}")
+    print(f"{'all':40}{passed.total():5} of {counts.total()}")
 
 
 def main() -> None:

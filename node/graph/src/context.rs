@@ -14,6 +14,8 @@ pub(crate) struct Run {
     pub state: State,
     /// For hash tables.
     pub seed: u64,
+    /// In compact replies.
+    pub has_times_as_text: bool,
     /// For LOAD CSV. `None`: it is off.
     pub folder: Option<Arc<dyn Folder>>,
 }

@@ -20,6 +20,7 @@ pub struct Query {
     checked: Arc<Checked>,
     parameters: Vec<Value>,
     lacks_parameter: bool,
+    has_times_as_text: bool,
     is_cached: bool,
     text_start: usize,
 }
@@ -54,6 +55,8 @@ impl Query {
         let text = &text[text_start..];
         let has_rewrites =
             !given.iter().any(|(name, value)| name == REWRITES && matches!(value, Value::Bool(false)));
+        let has_times_as_text =
+            given.iter().any(|(name, value)| name == TIMES_AS_TEXT && matches!(value, Value::Bool(true)));
         let cached = cache.get(text).filter(|checked| checked.program.has_rewrites == has_rewrites);
         let is_cached = cached.is_some();
         let checked = match cached {
@@ -73,7 +76,7 @@ impl Query {
         }
         let lacks_parameter = parameters.iter().any(Option::is_none);
         let parameters = parameters.into_iter().map(Option::unwrap_or_default).collect();
-        Ok(Query { checked, parameters, lacks_parameter, is_cached, text_start })
+        Ok(Query { checked, parameters, lacks_parameter, has_times_as_text, is_cached, text_start })
     }
 
     /// Whether it has a clause that can change a graph.
@@ -133,7 +136,12 @@ impl Query {
     ) -> Result<Option<Commit>> {
         let program = &self.checked.program;
         let _held = work.hold(self.parameters.iter().map(Value::bytes).sum())?;
-        let run = Run { state: State::new(options.now_ms, options.seed), seed: options.seed, folder };
+        let run = Run {
+            state: State::new(options.now_ms, options.seed),
+            seed: options.seed,
+            has_times_as_text: self.has_times_as_text,
+            folder,
+        };
         let execution = Execution::new(program, &self.parameters, work, run, options.mode == Mode::Profile);
         let row = &mut vec![Value::Null; program.variables.len()];
         let mut count = 0;
@@ -209,3 +217,5 @@ impl Query {
 
 /// With this parameter false a query runs as it is written. The answer must be the same.
 const REWRITES: &str = "shoal_rewrites";
+/// With this parameter true a compact reply has dates, times and durations as strings, which keep their fractions.
+const TIMES_AS_TEXT: &str = "shoal_times_as_text";

@@ -71,7 +71,7 @@ impl Draft<'_> {
                 None => {}
             }
             let map = match options {
-                Value::Map(map) => Some(map),
+                _ if let Some(map) = options.as_map() => Some(map),
                 Value::Null => None,
                 other => return Err(Error::mismatch("Map", other)),
             };

@@ -27,7 +27,7 @@ fn write(out: &mut Writer, cx: &Context, value: &Value) -> Result<()> {
         Value::Vector(vector) => {
             out.items("[]", vector.len(), &|out, at| write(out, cx, &Value::Float(vector[at].into())))
         }
-        Value::Map(map) => out.items("{}", map.len(), &|out, at| {
+        _ if let Some(map) = value.as_map() => out.items("{}", map.len(), &|out, at| {
             string(out, cx, &map[at].0)?;
             out.push(": ")?;
             write(out, cx, &map[at].1)

@@ -1,6 +1,7 @@
 //! Sets of types: what a function takes and gives.
 
 use crate::value::Value;
+use crate::value::time::{Temporal, TimeKind};
 use crate::{Error, Result};
 use std::fmt;
 
@@ -48,7 +49,7 @@ impl Types {
             Value::Float(_) => Types::FLOAT,
             Value::Text(_) => Types::TEXT,
             Value::List(_) => Types::LIST,
-            Value::Map(_) => Types::MAP,
+            Value::Map(_) => value.as_fine_time().map_or(Types::MAP, Types::of_time),
             Value::Node(_) => Types::NODE,
             Value::Edge(_) => Types::EDGE,
             Value::Path(_) => Types::PATH,
@@ -58,6 +59,16 @@ impl Types {
             Value::Date(_) => Types::DATE,
             Value::Time(_) => Types::TIME,
             Value::Duration { .. } => Types::DURATION,
+        }
+    }
+
+    /// A time with a zone has the type of one without.
+    fn of_time(time: &Temporal) -> Types {
+        match time.kind() {
+            TimeKind::ZonedDateTime | TimeKind::DateTime => Types::DATE_TIME,
+            TimeKind::Date => Types::DATE,
+            TimeKind::ZonedTime | TimeKind::Time => Types::TIME,
+            TimeKind::Duration => Types::DURATION,
         }
     }
 

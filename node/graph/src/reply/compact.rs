@@ -2,7 +2,7 @@
 
 use super::{Cell, float_text, path_item};
 use crate::Result;
-use crate::functions::time;
+use crate::functions::{Types, time, to_text};
 use crate::value::Value;
 use proto::resp::percent_g;
 use storage::value::property_graph::{Entity, Record, Stored};
@@ -14,6 +14,11 @@ impl Cell<'_, '_, '_> {
     }
 
     fn code_and_content(&mut self, value: &Value) -> Result<()> {
+        if Types::TEMPORAL.meets(Types::of(value))
+            && let Some(other) = self.time_as_sent(value)
+        {
+            return self.code_and_content(&other);
+        }
         self.prepare(0)?;
         self.reply.int(code(value));
         match *value {
@@ -53,11 +58,19 @@ impl Cell<'_, '_, '_> {
                 }
             }
             Value::Time(seconds) => self.reply.int(YEAR_1900_S.saturating_add(seconds)),
-            Value::Duration { months, seconds } => {
-                self.reply.int(time::later(0, months, seconds).ok_or_else(time::out_of_range)?)
-            }
+            Value::Duration { months, seconds } => self.reply.int(time::later(months, seconds)?),
         }
         Ok(())
+    }
+
+    /// The codes for times have whole seconds and no zone. `None`: it is sent as it is.
+    fn time_as_sent(&self, value: &Value) -> Option<Value> {
+        let text = || to_text(value).map(Value::Text);
+        if self.cx.run.has_times_as_text {
+            text()
+        } else {
+            value.as_fine_time()?.in_whole_seconds().or_else(text)
+        }
     }
 
     fn compact_node(&mut self, id: u32) -> Result<()> {

@@ -72,7 +72,7 @@ fn describe(out: &mut Writer, value: &Value) -> Result<()> {
         Value::Vector(vector) => {
             out.items("<>", vector.len(), &|out, at| describe(out, &Value::Float(vector[at].into())))
         }
-        Value::Map(map) => out.items("{}", map.len(), &|out, at| {
+        _ if let Some(map) = value.as_map() => out.items("{}", map.len(), &|out, at| {
             out.push(&map[at].0)?;
             out.push(": ")?;
             describe(out, &map[at].1)

@@ -2,6 +2,7 @@
 //! the caller spends work for their [`Value::bytes`].
 
 use super::Value;
+use super::time::TimeKind;
 use std::cmp::Ordering;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -22,7 +23,7 @@ impl Value {
             (Value::List(a), Value::List(b)) if a.len() == b.len() => {
                 all(a.iter().zip(b.iter()).map(|(a, b)| a.equals(b)))
             }
-            (Value::Map(a), Value::Map(b)) if a.len() == b.len() => {
+            _ if let Some((a, b)) = self.as_map().zip(other.as_map()).filter(|(a, b)| a.len() == b.len()) => {
                 let pairs = a.sorted().into_iter().zip(b.sorted());
                 all(pairs.map(|(a, b)| if a.0 == b.0 { a.1.equals(&b.1) } else { Some(false) }))
             }
@@ -48,9 +49,8 @@ impl Value {
                 let first = items.find(|found| *found != Some(Some(Ordering::Equal)));
                 first.unwrap_or(Some(Some(a.len().cmp(&b.len()))))
             }
-            (Value::Null | Value::Map(_) | Value::Path(_) | Value::Vector(_) | Value::Point { .. }, _) => {
-                None
-            }
+            _ if self.as_map().is_some() => None,
+            (Value::Null | Value::Path(_) | Value::Vector(_) | Value::Point { .. }, _) => None,
             _ => Some(Some(self.order(other))),
         }
     }
@@ -72,9 +72,11 @@ impl Value {
             (Value::Int(a), Value::Float(b)) => order_mixed(*a, *b),
             (Value::Float(a), Value::Int(b)) => order_mixed(*b, *a).reverse(),
             (Value::List(a), Value::List(b)) => order_items(a, b, Value::order),
-            (Value::Map(a), Value::Map(b)) => a.len().cmp(&b.len()).then_with(|| {
-                order_items(&a.sorted(), &b.sorted(), |a, b| a.0.cmp(&b.0).then_with(|| a.1.order(&b.1)))
-            }),
+            _ if let Some((a, b)) = self.as_map().zip(other.as_map()) => {
+                a.len().cmp(&b.len()).then_with(|| {
+                    order_items(&a.sorted(), &b.sorted(), |a, b| a.0.cmp(&b.0).then_with(|| a.1.order(&b.1)))
+                })
+            }
             (Value::Path(a), Value::Path(b)) => a.cmp(b),
             (Value::Vector(a), Value::Vector(b)) => order_vectors(a, b),
             (&Value::Point { latitude: a, longitude: b }, &Value::Point { latitude, longitude }) => {
@@ -83,30 +85,29 @@ impl Value {
             (Value::DateTime(a), Value::DateTime(b))
             | (Value::Date(a), Value::Date(b))
             | (Value::Time(a), Value::Time(b)) => a.cmp(b),
-            (&Value::Duration { months: a, seconds: b }, &Value::Duration { months, seconds }) => {
-                let length = |months: i32, seconds: i64| i128::from(months) * MONTH_S + i128::from(seconds);
-                (length(a, b), a).cmp(&(length(months, seconds), months))
-            }
-            _ => self.rank().cmp(&other.rank()),
+            _ => self.rank().cmp(&other.rank()).then_with(|| {
+                self.to_temporal().zip(other.to_temporal()).map_or(Ordering::Equal, |(a, b)| a.order(&b))
+            }),
         }
     }
     fn rank(&self) -> u8 {
+        let of_time = |kind: TimeKind| 7 + kind as u8;
         match self {
-            Value::Map(_) => 0,
+            Value::Map(_) => self.as_fine_time().map_or(0, |time| of_time(time.kind())),
             Value::Node(_) => 1,
             Value::Edge(_) => 2,
             Value::List(_) => 3,
             Value::Path(_) => 4,
             Value::Vector(_) => 5,
             Value::Point { .. } => 6,
-            Value::DateTime(_) => 7,
-            Value::Date(_) => 8,
-            Value::Time(_) => 9,
-            Value::Duration { .. } => 10,
-            Value::Text(_) => 11,
-            Value::Bool(_) => 12,
-            Value::Int(_) | Value::Float(_) => 13,
-            Value::Null => 14,
+            Value::DateTime(_) => of_time(TimeKind::DateTime),
+            Value::Date(_) => of_time(TimeKind::Date),
+            Value::Time(_) => of_time(TimeKind::Time),
+            Value::Duration { .. } => of_time(TimeKind::Duration),
+            Value::Text(_) => 13,
+            Value::Bool(_) => 14,
+            Value::Int(_) | Value::Float(_) => 15,
+            Value::Null => 16,
         }
     }
 
@@ -126,6 +127,7 @@ impl Value {
             Value::Float(number) => hash_float(seed, number),
             Value::Bool(fact) => mix(inner, fact.into()),
             Value::List(ref list) => mix(list.iter().fold(inner, |all, item| item.hash(all)), 0),
+            _ if let Some(time) = self.as_fine_time() => mix(inner, time.key().0 as u64),
             Value::Map(ref map) => map.iter().fold(inner, |all, (key, value)| {
                 all.wrapping_add(value.hash(xxh3_64_with_seed(key.as_bytes(), seed)))
             }),
@@ -184,6 +186,3 @@ fn mix(seed: u64, word: u64) -> u64 {
     let product = u128::from(seed ^ word ^ 0x243f_6a88_85a3_08d3) * 0x9e37_79b9_7f4a_7c15;
     (product >> 64) as u64 ^ product as u64
 }
-
-/// The mean month of the Gregorian calendar.
-const MONTH_S: i128 = 2_629_746;

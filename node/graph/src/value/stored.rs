@@ -1,10 +1,13 @@
 //! Between the values of a query and those of properties.
 
 use super::Value;
+use super::time::{Duration, EPOCH, Moment, SECOND_NS, Temporal, TimeKind, Zone};
 use crate::context::Context;
 use crate::error::refuse;
 use crate::{Error, Result};
-use storage::value::property_graph::{self, ListWriter, Stored, unpack_vector};
+use jiff::SignedDuration;
+use jiff::tz::Offset;
+use storage::value::property_graph::{self, FineTime, ListWriter, Stored, unpack_vector};
 
 const _: () = assert!(super::DEPTH_MAX == property_graph::DEPTH_MAX);
 
@@ -45,6 +48,9 @@ impl Value {
             Stored::Text(text) => {
                 Value::text(str::from_utf8(text).map_err(|_| Error::new("Invalid UTF8 string"))?)
             }
+            _ if let Some(time) = FineTime::of(stored) => {
+                read_time(time).ok_or_else(|| Error::new("A stored time is invalid"))?.into()
+            }
             Stored::List(list) => Value::list(list.iter().map(Value::from_stored).collect::<Result<_>>()?)?,
             Stored::Vector(vector) => Value::Vector(vector.clone()),
             Stored::PackedVector(packed) => Value::Vector(unpack_vector(packed)),
@@ -75,9 +81,60 @@ impl Value {
             Value::Date(seconds) => Stored::Date(seconds),
             Value::Time(seconds) => Stored::Time(seconds),
             Value::Duration { months, seconds } => Stored::Duration { months, seconds },
+            _ if let Some(time) = self.as_fine_time() => write_time(time, room),
             Value::Null | Value::Map(_) | Value::Node(_) | Value::Edge(_) | Value::Path(_) => {
                 refuse!("Property values can only be of primitive types or arrays of primitive types")
             }
         })
     }
+}
+
+/// The rest of a duration is its months and days. That of a moment with a zone is its offset in seconds, and the name.
+fn write_time<'a>(time: &Temporal, room: &'a mut ListWriter) -> Stored<'a> {
+    let (ns, rest) = match time {
+        Temporal::Duration(own) => {
+            (own.ns, [&own.months.to_le_bytes()[..], &own.days.to_le_bytes()].concat())
+        }
+        Temporal::Moment(moment) => {
+            let bytes = |zone: &Zone| {
+                [&zone.offset.seconds().to_le_bytes()[..], zone.name.as_deref().unwrap_or("").as_bytes()]
+                    .concat()
+            };
+            (moment.utc_ns(), moment.zone.as_ref().map(bytes).unwrap_or_default())
+        }
+    };
+    let kind = match time.kind() {
+        TimeKind::ZonedDateTime => FineTime::ZONED_DATE_TIME,
+        TimeKind::DateTime => FineTime::DATE_TIME,
+        TimeKind::ZonedTime => FineTime::ZONED_TIME,
+        TimeKind::Time => FineTime::TIME,
+        TimeKind::Duration => FineTime::DURATION,
+        TimeKind::Date => unreachable!("a date is never a fine time"),
+    };
+    FineTime::new(kind, ns.div_euclid(SECOND_NS) as i64, ns.rem_euclid(SECOND_NS) as u32, &rest)
+        .to_stored(room)
+}
+
+fn read_time(time: FineTime<'_>) -> Option<Temporal> {
+    let ns = i128::from(time.seconds) * SECOND_NS + i128::from(time.ns);
+    let first = time.rest.split_first_chunk().map(|(first, rest)| (i32::from_le_bytes(*first), rest));
+    let zone = match (time.kind, first) {
+        (FineTime::DURATION, Some((months, days))) => {
+            return Some(Temporal::Duration(Duration {
+                months,
+                days: i64::from_le_bytes(days.try_into().ok()?),
+                ns,
+            }));
+        }
+        (FineTime::DATE_TIME | FineTime::TIME, None) => None,
+        (FineTime::ZONED_DATE_TIME | FineTime::ZONED_TIME, Some((offset_s, name))) => {
+            let name = Some(str::from_utf8(name).ok()?).filter(|name| !name.is_empty());
+            Some(Zone { offset: Offset::from_seconds(offset_s).ok()?, name: name.map(Into::into) })
+        }
+        _ => return None,
+    };
+    let offset_ns = zone.as_ref().map_or(0, |zone| i128::from(zone.offset.seconds()) * SECOND_NS);
+    let local = EPOCH.checked_add(SignedDuration::try_from_nanos_i128(ns + offset_ns)?).ok()?;
+    let has_date = matches!(time.kind, FineTime::DATE_TIME | FineTime::ZONED_DATE_TIME);
+    Some(Temporal::Moment(Moment { date: has_date.then(|| local.date()), time: Some(local.time()), zone }))
 }

@@ -9,12 +9,24 @@ use super::{Items, Map, Text, Value};
 use jiff::SignedDuration;
 use jiff::civil::{Date, DateTime, Time, datetime};
 use jiff::tz::Offset;
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Temporal {
     Moment(Moment),
     Duration(Duration),
+}
+
+/// In the order of ORDER BY.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum TimeKind {
+    ZonedDateTime,
+    DateTime,
+    Date,
+    ZonedTime,
+    Time,
+    Duration,
 }
 
 /// It has a date or a time or both, and a zone only with a time.
@@ -82,14 +94,46 @@ impl From<Temporal> for Value {
 }
 
 impl Temporal {
-    pub fn type_name(&self) -> &'static str {
-        let Temporal::Moment(Moment { date, time, zone }) = self else { return "Duration" };
+    pub fn kind(&self) -> TimeKind {
+        let Temporal::Moment(Moment { date, time, zone }) = self else { return TimeKind::Duration };
         match (date, time, zone) {
-            (Some(_), Some(_), Some(_)) => "ZonedDatetime",
-            (Some(_), Some(_), None) => "Datetime",
-            (Some(_), None, _) => "Date",
-            (None, _, Some(_)) => "ZonedTime",
-            (None, _, None) => "Time",
+            (Some(_), Some(_), Some(_)) => TimeKind::ZonedDateTime,
+            (Some(_), Some(_), None) => TimeKind::DateTime,
+            (Some(_), None, _) => TimeKind::Date,
+            (None, _, Some(_)) => TimeKind::ZonedTime,
+            (None, _, None) => TimeKind::Time,
+        }
+    }
+    pub fn type_name(&self) -> &'static str {
+        match self.kind() {
+            TimeKind::ZonedDateTime => "ZonedDatetime",
+            TimeKind::DateTime => "Datetime",
+            TimeKind::Date => "Date",
+            TimeKind::ZonedTime => "ZonedTime",
+            TimeKind::Time => "Time",
+            TimeKind::Duration => "Duration",
+        }
+    }
+
+    /// For two of the same kind. Moments go by their instants, and durations by their mean lengths. Only equal ones are equal.
+    pub fn order(&self, other: &Temporal) -> Ordering {
+        self.key().cmp(&other.key())
+    }
+    pub fn key(&self) -> (i128, i64, i64, Option<&str>) {
+        match self {
+            Temporal::Moment(moment) => {
+                let offset_s = moment.zone.as_ref().map_or(0, |zone| zone.offset.seconds());
+                (
+                    moment.utc_ns(),
+                    offset_s.into(),
+                    0,
+                    moment.zone.as_ref().and_then(|zone| zone.name.as_deref()),
+                )
+            }
+            Temporal::Duration(duration) => {
+                let length_ns = i128::from(duration.months) * MONTH_NS + duration.days_and_time_ns();
+                (length_ns, duration.months.into(), duration.days, None)
+            }
         }
     }
 
@@ -131,7 +175,8 @@ impl Moment {
 impl Duration {
     /// Each 24 hours become a day.
     pub fn with_days(months: i32, ns: i128) -> Duration {
-        Duration { months, days: (ns / DAY_NS) as i64, ns: ns % DAY_NS }
+        let days = (ns / DAY_NS).clamp(i64::MIN.into(), i64::MAX.into()) as i64;
+        Duration { months, days, ns: ns % DAY_NS }
     }
     pub fn days_and_time_ns(&self) -> i128 {
         i128::from(self.days) * DAY_NS + self.ns
@@ -144,4 +189,6 @@ fn civil(seconds: i64) -> DateTime {
 
 pub(crate) const EPOCH: DateTime = datetime(1970, 1, 1, 0, 0, 0, 0);
 pub(crate) const SECOND_NS: i128 = 1_000_000_000;
+/// The mean month of the Gregorian calendar.
+pub(crate) const MONTH_NS: i128 = 2_629_746 * SECOND_NS;
 pub(crate) const DAY_NS: i128 = 86_400 * SECOND_NS;

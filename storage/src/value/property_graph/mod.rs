@@ -39,6 +39,8 @@ pub use index::{Index, IndexKind, IndexOptions, Indexed};
 pub use names::Names;
 pub use range_index::{Lookup, Probe, RangeIndex};
 pub use records::{Ends, Entity, Record, Removed};
+#[doc(hidden)]
+pub use stored::FineTime;
 pub use stored::{DEPTH_MAX, ListWriter, Stored, StoredList, unpack_vector};
 pub use text_index::{Posting, TERM_BYTES_MAX, TextIndex, TextOptions};
 pub use vector_index::{VectorIndex, VectorOptions};

@@ -40,6 +40,50 @@ pub struct StoredList<'a>(pub(super) &'a [u8]);
 #[derive(Default)]
 pub struct ListWriter(Vec<u8>);
 
+/// A time with a fraction or a zone. [`Stored`] is promised to programs and can get no variant. So this is a [`Stored::List`] that
+/// begins with a tag of its own, and has no items.
+#[doc(hidden)]
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct FineTime<'a> {
+    /// One of the constants of this type.
+    pub kind: u8,
+    /// As those of the plain kinds. With a zone they are in UTC.
+    pub seconds: i64,
+    /// Below a second, and added to them.
+    pub ns: u32,
+    /// What else the kind has. It is not read here.
+    pub rest: &'a [u8],
+}
+
+impl<'a> FineTime<'a> {
+    pub const DATE_TIME: u8 = 0;
+    pub const TIME: u8 = 1;
+    pub const DURATION: u8 = 2;
+    pub const ZONED_DATE_TIME: u8 = 3;
+    pub const ZONED_TIME: u8 = 4;
+
+    pub fn new(kind: u8, seconds: i64, ns: u32, rest: &'a [u8]) -> FineTime<'a> {
+        FineTime { kind, seconds, ns, rest }
+    }
+    /// `None` for any other value.
+    #[inline]
+    pub fn of(stored: Stored<'a>) -> Option<FineTime<'a>> {
+        let Stored::List(StoredList([tag::FINE_TIME, content @ ..])) = stored else { return None };
+        let mut content = Reader(content);
+        let kind = content.byte().filter(|kind| *kind <= FineTime::ZONED_TIME)?;
+        let seconds = i64::from_le_bytes(content.array()?);
+        let ns = Some(u32::from_le_bytes(content.array()?)).filter(|ns| *ns < 1_000_000_000)?;
+        Some(FineTime { kind, seconds, ns, rest: content.0 })
+    }
+    /// Its bytes replace those of `room`.
+    pub fn to_stored<'r>(self, room: &'r mut ListWriter) -> Stored<'r> {
+        let head = [tag::FINE_TIME, self.kind];
+        room.0 = [&head[..], &self.seconds.to_le_bytes(), &self.ns.to_le_bytes(), self.rest].concat();
+        room.list()
+    }
+}
+
 pub(super) mod tag {
     /// In a change: the property is removed. In a page: its value is beside the page.
     pub const NONE: u8 = 0;
@@ -59,6 +103,8 @@ pub(super) mod tag {
     pub const LONG_TEXT: u8 = 13;
     pub const LONG_LIST: u8 = 14;
     pub const VECTOR: u8 = 15;
+    /// Only as the first byte in a list: see [`super::FineTime`].
+    pub const FINE_TIME: u8 = 16;
     /// The length in bytes is added to these two.
     pub const LIST: u8 = 32;
     pub const TEXT: u8 = 96;
@@ -142,6 +188,7 @@ impl Stored<'_> {
     pub(super) fn is_valid(self, levels: usize) -> bool {
         match self {
             Stored::Text(text) => str::from_utf8(text).is_ok(),
+            Stored::List(_) if FineTime::of(self).is_some() => true,
             Stored::List(list) => {
                 let mut items = Reader(list.0);
                 while levels > 0 && !items.0.is_empty() {

@@ -1,10 +1,13 @@
 //! The fields of a date and time, from a map or from ISO 8601. The parsers of `jiff` lack its short forms, such as `2015-W30`.
 
-use super::{DAY_S, Types, out_of_range, seconds_of, unknown_key};
+use super::components::{of_date, of_time};
+use super::zone::shifted;
+use super::{Kind, out_of_range, unknown_key};
 use crate::Result;
 use crate::error::refuse;
-use crate::value::{Map, Value};
-use jiff::civil::{Date, ISOWeekDate, Weekday};
+use crate::value::Value;
+use crate::value::time::{DAY_NS, Moment};
+use jiff::civil::{Date, ISOWeekDate, Time, Weekday};
 
 /// Each field with its least and greatest value, and the field that it needs. Those of a date come first.
 const FIELDS: [(&str, i64, i64, Option<&str>); 14] = [
@@ -26,36 +29,47 @@ const FIELDS: [(&str, i64, i64, Option<&str>); 14] = [
 const DATE_FIELDS: usize = 8;
 
 #[derive(Default)]
-pub struct Fields(Vec<(&'static str, i64)>);
+pub(super) struct Fields {
+    given: Vec<(&'static str, i64)>,
+    kept_ns: i64,
+}
 
 impl Fields {
-    pub fn of_map(map: &Map, wanted: Types) -> Result<Fields> {
-        let known = match wanted {
-            Types::DATE => &FIELDS[..DATE_FIELDS],
-            Types::TIME => &FIELDS[DATE_FIELDS..],
-            _ => &FIELDS,
-        };
-        let mut fields = Fields::default();
-        for (key, value) in map.iter() {
-            let name =
-                known.iter().find(|field| field.0.eq_ignore_ascii_case(key)).ok_or_else(unknown_key)?.0;
-            let Value::Int(number) = *value else { refuse!("{name} must be an integer value") };
-            fields.0.push((name, number));
-        }
-        Ok(fields)
+    /// An entry of a map.
+    pub fn add(&mut self, key: &str, value: &Value, kind: Kind) -> Result<()> {
+        let (of_date, of_time) = FIELDS.split_at(DATE_FIELDS);
+        let mut known =
+            of_date.iter().filter(|_| kind.has_date).chain(of_time.iter().filter(|_| kind.has_time));
+        let name = known.find(|field| field.0.eq_ignore_ascii_case(key)).ok_or_else(unknown_key)?.0;
+        let Value::Int(number) = *value else { refuse!("{name} must be an integer value") };
+        self.given.push((name, number));
+        Ok(())
+    }
+    /// A fraction that the fields name is added to this one.
+    pub fn add_to_fraction(&mut self, ns: i32) {
+        self.kept_ns = ns.into();
     }
 
-    pub fn of_text(text: &str, has_date: bool) -> Option<Fields> {
+    /// Also gives what follows the seconds: their fraction and the zone.
+    pub fn of_text(text: &str, has_date: bool) -> Option<(Fields, &str)> {
         let mut fields = Fields::default();
         let (date, time) =
             if has_date { text.split_once(['T', ' ']).unwrap_or((text, "00")) } else { ("", text) };
         if has_date {
             fields.read_date(date)?;
         }
-        // Fractions of a second and the offset of a zone are passed over.
-        let (time, rest) = time.split_at(time.find(['.', ',', 'Z', '+', '-']).unwrap_or(time.len()));
+        let (time, rest) = time.split_at(time.find(['.', ',', 'Z', '+', '-', '[']).unwrap_or(time.len()));
         fields.read(time, ':', &[("hour", 2), ("minute", 2), ("second", 2)])?;
-        rest.chars().all(|c| c.is_ascii_digit() || ".,Z+-:".contains(c)).then_some(fields)
+        Some((fields, rest))
+    }
+
+    /// Gives what follows it. Digits behind the ninth are dropped.
+    pub fn read_fraction<'t>(&mut self, text: &'t str) -> &'t str {
+        let Some(text) = text.strip_prefix(['.', ',']) else { return text };
+        let (digits, rest) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
+        let nine = digits.bytes().chain(std::iter::repeat(b'0')).take(9);
+        self.given.push(("nanosecond", nine.fold(0, |all, digit| 10 * all + i64::from(digit - b'0'))));
+        rest
     }
 
     fn read_date(&mut self, text: &str) -> Option<()> {
@@ -64,7 +78,7 @@ impl Fields {
             None => 4,
         };
         let (year, rest) = text.split_at_checked(year_end)?;
-        self.0.push(("year", year.parse().ok()?));
+        self.given.push(("year", year.parse().ok()?));
         if rest.is_empty() {
             return Some(());
         }
@@ -81,7 +95,7 @@ impl Fields {
         for &(name, width) in widths {
             let (digits, rest) =
                 text.split_at(text.bytes().take(width).take_while(u8::is_ascii_digit).count());
-            self.0.push((name, digits.parse().ok()?));
+            self.given.push((name, digits.parse().ok()?));
             if rest.is_empty() {
                 return Some(());
             }
@@ -91,51 +105,70 @@ impl Fields {
     }
 
     pub fn get(&self, name: &str) -> Option<i64> {
-        self.0.iter().find(|field| field.0 == name).map(|field| field.1)
+        self.given.iter().find(|field| field.0 == name).map(|field| field.1)
     }
 
-    /// Since 1970, or without a date since midnight.
-    pub fn seconds(&self, has_date: bool) -> Result<i64> {
-        let first = if has_date { "year" } else { "hour" };
-        let Some(first) = self.get(first) else { refuse!("{first} must be specified") };
-        for (name, min, max, needed) in FIELDS {
+    /// The local moment that has these fields, and the others of `base`.
+    pub fn on(&self, base: &Moment, kind: Kind) -> Result<Moment> {
+        let (first, has_base) =
+            if kind.has_date { ("year", base.date.is_some()) } else { ("hour", base.time.is_some()) };
+        if !has_base && self.get(first).is_none() {
+            refuse!("{first} must be specified");
+        }
+        for (at, (name, min, max, needed)) in FIELDS.into_iter().enumerate() {
             let Some(number) = self.get(name) else { continue };
             check_range(name, number, min, max)?;
-            if let Some(needed) = needed.filter(|needed| self.get(needed).is_none()) {
+            let has_base = if at < DATE_FIELDS { base.date.is_some() } else { base.time.is_some() };
+            if let Some(needed) = needed.filter(|needed| !has_base && self.get(needed).is_none()) {
                 refuse!("{name} cannot be specified without {needed}");
             }
         }
-        Ok(self.time_s() + if has_date { self.date_s(first as i16)? } else { 0 })
+        let date = kind.has_date.then(|| self.date(base.date)).transpose()?;
+        Ok(Moment { date, time: Some(self.time(base.time.unwrap_or(Time::midnight()))?), zone: None })
     }
 
-    pub fn time_s(&self) -> i64 {
-        ["hour", "minute", "second"].iter().fold(0, |all, name| 60 * all + self.get(name).unwrap_or(0))
+    fn time(&self, base: Time) -> Result<Time> {
+        let [hour, minute, second] = ["hour", "minute", "second"]
+            .map(|name| self.get(name).or(of_time(base, name)).unwrap_or(0) as i8);
+        let parts = [("millisecond", 1_000_000), ("microsecond", 1000), ("nanosecond", 1)];
+        let given =
+            parts.iter().filter_map(|(name, unit_ns)| Some(self.get(name)? * unit_ns)).reduce(|a, b| a + b);
+        let ns = given.map_or(base.subsec_nanosecond().into(), |ns| ns + self.kept_ns);
+        check_range("nanosecond", ns, 0, 999_999_999)?;
+        Ok(jiff::civil::time(hour, minute, second, ns as i32))
     }
 
-    fn date_s(&self, year: i16) -> Result<i64> {
-        let first_of = |month: i64| jiff::civil::date(year, month as i8, 1);
+    /// A day of `base` that the month or the quarter does not have becomes its last day.
+    fn date(&self, base: Option<Date>) -> Result<Date> {
+        let of_base = |name: &str| of_date(base?, &name.to_ascii_lowercase());
+        let get = |name: &str| self.get(name).or_else(|| of_base(name)).unwrap_or(1);
         let months = |first: i64, count: i64| -> (Date, i64) {
+            let first_of = |month: i64| jiff::civil::date(get("year") as i16, month as i8, 1);
             (
                 first_of(first),
                 (first..first + count).map(|month| i64::from(first_of(month).days_in_month())).sum(),
             )
         };
-        let (name, (start, days)) = match ["month", "quarter", "week", "ordinalDay"]
-            .map(|name| self.get(name))
+        let forms = [["month", "day"], ["quarter", "dayOfQuarter"], ["week", "dayOfWeek"], ["ordinalDay"; 2]];
+        let (name, (start, days)) = match forms.map(|names| names.iter().any(|name| self.get(name).is_some()))
         {
-            [Some(month), None, None, None] => ("day", months(month, 1)),
-            [None, Some(quarter), None, None] => ("dayOfQuarter", months(3 * quarter - 2, 3)),
-            [None, None, Some(week), None] => {
+            [_, false, false, false] => ("day", months(get("month"), 1)),
+            [false, true, false, false] => ("dayOfQuarter", months(3 * get("quarter") - 2, 3)),
+            [false, false, true, false] => {
+                let year = self.get("year").unwrap_or_else(|| get("weekYear")) as i16;
                 let monday =
-                    ISOWeekDate::new(year, week as i8, Weekday::Monday).map_err(|_| out_of_range())?.date();
-                ("dayOfWeek", (monday, 7.min(Date::MAX.duration_since(monday).as_secs() / DAY_S + 1)))
+                    ISOWeekDate::new(year, get("week") as i8, Weekday::Monday).map_err(|_| out_of_range())?;
+                (
+                    "dayOfWeek",
+                    (monday.date(), 7.min(Date::MAX.duration_since(monday.date()).as_hours() / 24 + 1)),
+                )
             }
-            [None, None, None, _] => ("ordinalDay", months(1, 12)),
+            [false, false, false, true] => ("ordinalDay", months(1, 12)),
             _ => refuse!("Only one of month, quarter, week and ordinalDay can be specified"),
         };
-        let day = self.get(name).unwrap_or(1);
+        let day = self.get(name).unwrap_or_else(|| get(name).min(days));
         check_range(name, day, 1, days)?;
-        Ok(seconds_of(start.into()) + (day - 1) * DAY_S)
+        Ok(shifted(start.into(), i128::from(day - 1) * DAY_NS)?.date())
     }
 }
 

@@ -76,7 +76,7 @@ pub fn to_anywhere(cx: &Context, arguments: &[Value], rows: Rows) -> Result<()> 
 }
 
 fn option<'a>(options: &'a Value, name: &str) -> Result<Option<&'a Value>> {
-    let Value::Map(map) = options else { return Err(Types::MAP.mismatch(options)) };
+    let Some(map) = options.as_map() else { return Err(Types::MAP.mismatch(options)) };
     Ok(map.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value))
 }
 
