@@ -1,17 +1,17 @@
 //! Groups of nodes, whichever way their edges point. A group is named by the id of a node.
 
 use super::subgraph::Subgraph;
-use super::{Labels, Rows, STEP_NS};
+use super::{Rows, STEP_NS, options};
 use crate::Result;
 use crate::context::Context;
 use crate::error::refuse;
 use crate::value::Value;
 use std::cmp::Reverse;
-use storage::value::property_graph::{Direction, Entity};
+use storage::value::property_graph::Direction;
 
 /// By union and find. A node's parent is never behind it, so a component gets its lowest id.
 pub fn weakly_connected(cx: &Context, arguments: &[Value], rows: Rows) -> Result<()> {
-    let (labels, types) = options(cx, "wcc", arguments, None)?;
+    let (labels, types) = options(cx, "wcc", arguments, &mut |_, _| Ok(false))?;
     let graph = Subgraph::new(cx, &labels, &types, &[Direction::Out])?;
     let mut parents: Vec<usize> = (0..graph.ids.len()).collect();
     for node in 0..parents.len() {
@@ -23,10 +23,10 @@ pub fn weakly_connected(cx: &Context, arguments: &[Value], rows: Rows) -> Result
     for node in 0..parents.len() {
         parents[node] = parents[parents[node]];
     }
-    graph.report(rows, &|node| Value::Int(graph.ids[parents[node]].into()))
+    graph.report(rows, &|node| [Value::Int(graph.ids[parents[node]].into())])
 }
 
-fn root(parents: &mut [usize], mut node: usize) -> usize {
+pub fn root(parents: &mut [usize], mut node: usize) -> usize {
     while parents[node] != node {
         parents[node] = parents[parents[node]];
         node = parents[node];
@@ -37,7 +37,14 @@ fn root(parents: &mut [usize], mut node: usize) -> usize {
 /// In each round all nodes at once join the community that most of their neighbours are in. Of several, the lowest wins.
 pub fn communities(cx: &Context, arguments: &[Value], rows: Rows) -> Result<()> {
     let mut rounds = 10;
-    let (labels, types) = options(cx, "labelPropagation", arguments, Some(&mut rounds))?;
+    let (labels, types) = options(cx, "labelPropagation", arguments, &mut |key, value| {
+        match *value {
+            _ if !key.eq_ignore_ascii_case("maxIterations") => return Ok(false),
+            Value::Int(count @ 1..) => rounds = count,
+            _ => refuse!("labelPropagation configuration, '{key}' should be a positive integer"),
+        }
+        Ok(true)
+    })?;
     let graph = Subgraph::new(cx, &labels, &types, &[Direction::Out, Direction::In])?;
     let (mut communities, mut votes) = (graph.ids.clone(), Vec::new());
     for _ in 0..rounds {
@@ -54,41 +61,5 @@ pub fn communities(cx: &Context, arguments: &[Value], rows: Rows) -> Result<()> 
             break;
         }
     }
-    graph.report(rows, &|node| Value::Int(communities[node].into()))
-}
-
-/// The labels and the types to look at. `rounds` takes `maxIterations`, if the procedure has that option.
-fn options(
-    cx: &Context,
-    name: &str,
-    arguments: &[Value],
-    mut rounds: Option<&mut i64>,
-) -> Result<(Labels, Labels)> {
-    let entries = match arguments {
-        [] | [Value::Null] => &[],
-        [Value::Map(map)] => &map[..],
-        _ => refuse!("invalid argument to algo.{name}"),
-    };
-    let (mut labels, mut types) = (Labels::all(), Labels::all());
-    for (key, value) in entries {
-        let listed = |entity| match value {
-            Value::List(names) if names.is_empty() => Ok(Labels::all()),
-            _ => Labels::listed(
-                cx,
-                entity,
-                value,
-                &format!("{name} configuration, '{key}' should be an array of strings"),
-            ),
-        };
-        match (key.to_ascii_lowercase().as_str(), &mut rounds, value) {
-            ("nodelabels", ..) => labels = listed(Entity::Node)?,
-            ("relationshiptypes", ..) => types = listed(Entity::Edge)?,
-            ("maxiterations", Some(rounds), &Value::Int(count @ 1..)) => **rounds = count,
-            ("maxiterations", Some(_), _) => {
-                refuse!("{name} configuration, '{key}' should be a positive integer")
-            }
-            _ => refuse!("{name} configuration contains unknown key"),
-        }
-    }
-    Ok((labels, types))
+    graph.report(rows, &|node| [Value::Int(communities[node].into())])
 }

@@ -1,7 +1,9 @@
 //! The procedures `algo.*`, with FalkorDB's arguments and columns.
 
 mod breadth_first;
+mod centrality;
 mod components;
+mod forest;
 mod page_rank;
 mod paths;
 mod subgraph;
@@ -23,16 +25,34 @@ const PATH: &[(&str, Types)] =
 
 pub const ALL: &[Procedure] = &[
     Procedure {
+        name: "algo.betweenness",
+        arguments: 0..=1,
+        columns: &[NODE, ("score", Types::FLOAT)],
+        body: Body::Read(centrality::betweenness),
+    },
+    Procedure {
         name: "algo.BFS",
         arguments: 3..=3,
         columns: &[("nodes", Types::LIST), ("edges", Types::LIST)],
         body: Body::Read(breadth_first::search),
     },
     Procedure {
+        name: "algo.HarmonicCentrality",
+        arguments: 0..=1,
+        columns: &[NODE, ("score", Types::FLOAT), ("reachable", Types::INT)],
+        body: Body::Read(centrality::harmonic),
+    },
+    Procedure {
         name: "algo.labelPropagation",
         arguments: 0..=1,
         columns: &[NODE, ("communityId", Types::INT)],
         body: Body::Read(components::communities),
+    },
+    Procedure {
+        name: "algo.MSF",
+        arguments: 0..=1,
+        columns: &[("edges", Types::LIST), ("nodes", Types::LIST)],
+        body: Body::Read(forest::spanning),
     },
     Procedure {
         name: "algo.pageRank",
@@ -100,6 +120,39 @@ impl Labels {
         }
         Ok(())
     }
+}
+
+/// The labels and the types to look at. `own` takes each other option, and says whether it knows that.
+fn options(
+    cx: &Context,
+    name: &str,
+    arguments: &[Value],
+    own: &mut dyn FnMut(&str, &Value) -> Result<bool>,
+) -> Result<(Labels, Labels)> {
+    let entries = match arguments {
+        [] | [Value::Null] => &[],
+        [options] if let Some(map) = options.as_map() => &map[..],
+        _ => refuse!("invalid argument to algo.{name}"),
+    };
+    let (mut labels, mut types) = (Labels::all(), Labels::all());
+    for (key, value) in entries {
+        let listed = |entity| match value {
+            Value::List(names) if names.is_empty() => Ok(Labels::all()),
+            _ => Labels::listed(
+                cx,
+                entity,
+                value,
+                &format!("{name} configuration, '{key}' should be an array of strings"),
+            ),
+        };
+        match key.to_ascii_lowercase().as_str() {
+            "nodelabels" => labels = listed(Entity::Node)?,
+            "relationshiptypes" => types = listed(Entity::Edge)?,
+            _ if own(key, value)? => {}
+            _ => refuse!("{name} configuration contains unknown key"),
+        }
+    }
+    Ok((labels, types))
 }
 
 /// To look at one node or edge.

@@ -32,7 +32,7 @@ pub fn rank(cx: &Context, arguments: &[Value], rows: Rows) -> Result<()> {
             break;
         }
     }
-    graph.report(rows, &|node| Value::Float(scores[node]))
+    graph.report(rows, &|node| [Value::Float(scores[node])])
 }
 
 /// As in the paper of Brin and Page.

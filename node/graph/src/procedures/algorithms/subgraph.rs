@@ -56,17 +56,25 @@ impl<'w> Subgraph<'w> {
         Ok(Subgraph { ids, starts, neighbours, work: cx.work, _held: held })
     }
 
+    pub fn edges(&self) -> usize {
+        self.neighbours.len()
+    }
+
     /// Spends the work of looking at each.
     pub fn neighbours(&self, node: usize) -> Result<&[u32]> {
         let neighbours = &self.neighbours[self.starts[node]..self.starts[node + 1]];
         self.work.spend(5 * (1 + neighbours.len())).map(|()| neighbours)
     }
 
-    /// A row for each node, with its result.
-    pub fn report(&self, rows: Rows, result: &dyn Fn(usize) -> Value) -> Result<()> {
+    /// A row for each node, with its results.
+    pub fn report<const N: usize>(&self, rows: Rows, results: &dyn Fn(usize) -> [Value; N]) -> Result<()> {
+        let mut row = Vec::new();
         for (node, &id) in self.ids.iter().enumerate() {
             self.work.spend(STEP_NS)?;
-            if !rows(&[Value::Node(id), result(node)])? {
+            row.clear();
+            row.push(Value::Node(id));
+            row.extend(results(node));
+            if !rows(&row)? {
                 break;
             }
         }

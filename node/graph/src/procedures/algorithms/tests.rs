@@ -48,3 +48,71 @@ fn communities_that_never_settle_end_at_the_timeout() {
     let text = "CALL algo.labelPropagation({maxIterations: 9000000000000})";
     assert_eq!(Graph::of(&["CREATE ()-[:R]->()"]).ask(text), "Query timed out");
 }
+
+fn drawn_graph() -> Graph {
+    Graph::of(&[
+        "UNWIND range(0, 8) AS n CREATE (:N {n: n})",
+        "UNWIND range(0, 12) AS i MATCH (a {n: i % 8}), (b {n: (i + i / 8 * 2 + 1) % 8}) CREATE (a)-[:R]->(b)",
+    ])
+}
+
+#[test]
+fn centralities_are_those_of_all_shortest_paths() {
+    let mut graph = drawn_graph();
+    let pairs =
+        "MATCH (a), (b) WHERE a <> b MATCH p = allShortestPaths((a)-[*]->(b)) WITH a, b, collect(p) AS all";
+    let counted = graph.ask(&format!(
+        "{pairs} MATCH (n) WITH n, sum(1.0 * size([p IN all WHERE n IN nodes(p)[1..-1]]) / size(all)) AS score \
+         RETURN n.n, round(score * 1e6) ORDER BY n.n"
+    ));
+    assert_eq!(
+        graph.ask("CALL algo.betweenness() YIELD node, score RETURN node.n, round(score * 1e6)"),
+        counted
+    );
+    let counted = graph
+        .ask(&format!("{pairs} RETURN a.n, round(sum(1e6 / length(all[0]))), count(b) + 1 ORDER BY a.n"));
+    let found = graph.ask("CALL algo.HarmonicCentrality() YIELD node, score, reachable RETURN node.n, round(score * 1e6), reachable");
+    assert_eq!(found, counted + "; 8, 0, 1");
+}
+
+#[test]
+fn a_sample_is_scaled_and_follows_from_its_seed() {
+    let mut ring = Graph::of(&[
+        "UNWIND range(0, 39) AS n CREATE ({n: n})",
+        "MATCH (a), (b) WHERE b.n = (a.n + 1) % 40 CREATE (a)-[:R]->(b)",
+    ]);
+    let mut scores = |options: &str| {
+        ring.ask(&format!("CALL algo.betweenness({options}) YIELD score RETURN sum(score), collect(score)"))
+    };
+    let [exact, one, again, other] =
+        ["null", "{samplingSize: 5}", "{samplingSize: 5}", "{samplingSize: 5, samplingSeed: 7}"]
+            .map(&mut scores);
+    assert!(one == again && one != other && one != exact);
+    assert!([exact, one, other].iter().all(|scores| scores.starts_with("29640, ")));
+}
+
+#[test]
+fn a_spanning_forest_has_the_lightest_or_the_heaviest_edges() {
+    let mut graph = Graph::of(&[
+        "CREATE (a:P)-[:R {w: 1}]->(b:P)-[:R {w: 2}]->(c:P)<-[:S {w: -3}]-(a), (a)<-[:R {w: 0.5}]-(b), (a)-[:R {w: -9}]->(a), \
+         (b)-[:R]->(c)-[:R]->(:Q), (:Q)",
+    ]);
+    let mut trees = |options: &str| {
+        graph.ask(&format!(
+            "CALL algo.MSF({{{options}}}) YIELD edges, nodes RETURN [e IN edges | toString(e.w)], size(nodes)"
+        ))
+    };
+    assert_eq!(trees("weightAttribute: 'w'"), "[-3, 0.5, NULL], 4; [], 1");
+    assert_eq!(trees("weightAttribute: 'w', objective: 'maximize', nodeLabels: ['P']"), "[2, 1], 3");
+    assert_eq!(trees("relationshipTypes: ['S'], nodeLabels: ['P']"), "[-3], 2; [], 1");
+    assert_eq!(trees("weightAttribute: 'x'"), "msf configuration, unknown attribute: x");
+}
+
+#[test]
+fn centralities_end_at_the_timeout() {
+    let mut graph =
+        Graph::of(&["CREATE (hub) WITH hub UNWIND range(1, 4000) AS i CREATE (hub)-[:R]->()-[:R]->(hub)"]);
+    for name in ["betweenness", "HarmonicCentrality"] {
+        assert_eq!(graph.ask(&format!("CALL algo.{name}()")), "Query timed out");
+    }
+}
