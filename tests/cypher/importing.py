@@ -4,12 +4,15 @@ and what a failure leaves. Needs redis-cli and openssl.
 """
 
 import json
+import math
 import os
+import random
+import struct
 import subprocess
 
 import kit
 
-from harness import PATIENCE_S, SERVER, Client, Cluster, Server, check, free_port, peers
+from harness import PATIENCE_S, SERVER, Client, Cluster, Server, check, free_port, peers, wait
 from harness.graph import Graph, wait_for_indexes
 
 TOOL = os.environ.get("SHOAL_CLI", os.path.join(os.path.dirname(SERVER), "shoal-cli"))
@@ -43,8 +46,8 @@ CONSTRAINTS = [
     "MANDATORY RELATIONSHIP K PROPERTIES 1 absent",
 ]
 CONTENT = [
-    "MATCH (n) RETURN n, date('2021-02-01') + n.du",
-    "MATCH (a)-[e]->(b) RETURN a, e, b",
+    "MATCH (n) RETURN id(n), n, date('2021-02-01') + n.du",
+    "MATCH (a)-[e]->(b) RETURN id(a), id(e), id(b), e",
     "CALL db.indexes() YIELD label, types, options, language, stopwords, entitytype",
     "CALL db.constraints() YIELD type, label, properties, entitytype, status WHERE status <> 'FAILED' RETURN *",
 ]
@@ -100,6 +103,39 @@ def into_a_server(source: str, target: Server, wanted: set[str]) -> None:
     check_copy(target.port, wanted)
 
 
+def floats(source: Server, target: Server, address: str) -> None:
+    """Each arrives with all its bits, also within lists."""
+    draws = random.Random(1)
+    drawn = (struct.unpack("d", draws.randbytes(8))[0] for _ in range(500))
+    numbers = [1700000000.123456, 0.1 + 0.2, -0.0, 5e-324, 2.2250738585072014e-308, 1.7976931348623157e308, 1.0, -4.0]
+    numbers += filter(math.isfinite, drawn)
+    with source.client() as theirs, target.client() as ours:
+        theirs.call("AUTH", "secret")
+        create = "UNWIND $all AS x CREATE (n {x: x, deep: [[[x, 1]]]})-[:R {x: [x]}]->(n)"
+        Graph(theirs, "floats").rows(create, all=numbers)
+        tool(f"-p {target.port} graph import {address} floats", 0, f"{len(numbers)} nodes")
+        rows = Graph(ours, "floats").rows("MATCH (n)-[r]->() RETURN n.x, n.deep[0][0][0], r.x[0] ORDER BY id(n)")
+        check(repr(rows) == repr([[x, x, x] for x in numbers]), "a float has changed")
+        theirs.call("DEL", "floats")
+
+
+def past_a_failure(source: Server, target: Server, address: str) -> None:
+    """FalkorDB does not enforce UNIQUE on lists, and Shoal does."""
+    with source.client() as theirs:
+        theirs.call("AUTH", "secret")
+        for text in ("CREATE (:R {stops: [1]}), (:R {stops: [1]})", "CREATE INDEX FOR (r:R) ON (r.stops)"):
+            Graph(theirs, "first").rows(text)
+        Graph(theirs, "second").rows("CREATE ()")
+        theirs.call("GRAPH.CONSTRAINT", "CREATE", "first", "UNIQUE", "NODE", "R", "PROPERTIES", 1, "stops")
+        wait("the constraint", lambda: Graph(theirs, "first").column("CALL db.constraints() YIELD status") == ["OPERATIONAL"])
+        command = f"-p {target.port} graph import {address} first second --replace"
+        tool(command, 1, "1 of 2 graphs were copied")
+        check(target.call("KEYS", "first*") == [] and target.call("EXISTS", "second") == 1, "what a failure leaves")
+        tool(f"{command} --constraints valid", 0, "which is left out")
+        tool(f"{command} --constraints none", 0, "2 nodes, 0 relationships, 1 indexes, 0 constraints")
+        theirs.call("DEL", "first", "second")
+
+
 def into_a_cluster(source: str, wanted: set[str]) -> None:
     with Cluster(3) as cluster, Server(SERVER) as single:
         cluster.create(0)
@@ -117,12 +153,14 @@ def with_tls(folder: str) -> None:
     subprocess.run(f"{request} {extensions}".split(), check=True, capture_output=True)
     options = f"--tls-port {port} --tls-cert-file {certificate} --tls-key-file {key} --tls-auth-clients no"
     with Server(SERVER, *options.split()) as server, server.client() as client:
-        Graph(client, "g").rows("CREATE (:`a``b`)")
+        times = "[datetime('2020-01-02T03:04:05.6[Asia/Tokyo]'), localtime(time('10:00:00.5')), duration('PT0.5S')]"
+        Graph(client, "g").rows(f"CREATE (:`a``b` {{times: {times}}})")
         command = f"-p {port} --tls --cacert {certificate} -n 1 graph import rediss://127.0.0.1:{port}"
         tool(command, 3, "certificate")
         tool(f"{command} --from-cacert {certificate}", 0, "1 nodes")
         client.call("SELECT", 1)
-        check(Graph(client, "g").column("MATCH (n) RETURN labels(n)") == [["a`b"]], "the copy in database 1")
+        copy = Graph(client, "g").rows(f"MATCH (n) RETURN labels(n), n.times = {times}")
+        check(copy == [[["a`b"], True]], "the copy in database 1")
 
 
 def main() -> None:
@@ -136,6 +174,8 @@ def main() -> None:
         source.call("CONFIG", "SET", "requirepass", "secret")
         tool(f"-p {target.port} graph import {address} --from-pass wrong", 3, "WRONGPASS")
         into_a_server(f"{address} --from-pass secret", target, wanted)
+        floats(source, target, f"{address} --from-pass secret")
+        past_a_failure(source, target, f"{address} --from-pass secret")
         into_a_cluster(f"redis://default:secret@{address}", wanted)
         with_tls(target.home)
     print("graphs arrive whole, and a failed import leaves nothing")

@@ -5,8 +5,11 @@ use jiff::SignedDuration;
 use jiff::civil::date;
 use proto::resp::Value;
 
+#[derive(Clone)]
 pub enum Cell {
     Int(i64),
+    /// With the digits that the server sends.
+    Float(f64),
     Text(String),
     List(Vec<Cell>),
     Map(Vec<(String, Cell)>),
@@ -18,7 +21,8 @@ impl Cell {
     /// `None`: it is no value that a property can have, nor a map of such.
     pub fn read(cell: &Value) -> Option<Cell> {
         let [Value::Int(code), value] = cell.as_list()? else { return None };
-        let floats = || value.as_list()?.iter().map(float).collect::<Option<Vec<_>>>();
+        let floats =
+            || value.as_list()?.iter().map(|x| float(x).map(float_cypher)).collect::<Option<Vec<_>>>();
         let instant = || Some(format!("localdatetime('1970') + duration({{seconds: {}}})", value.as_int()?));
         let entry = |pair: &[Value]| Some((pair[0].as_text()?.into(), Cell::read(pair.get(1)?)?));
         Some(match code {
@@ -26,7 +30,7 @@ impl Cell {
             2 => Cell::Text(value.as_text()?.into()),
             3 => Cell::Int(value.as_int()?),
             4 => Cell::Other(value.as_text()?.parse::<bool>().ok()?.to_string()),
-            5 => Cell::Other(float(value)?),
+            5 => Cell::Float(float(value)?),
             6 => Cell::List(value.as_list()?.iter().map(Cell::read).collect::<Option<_>>()?),
             10 => Cell::Map(value.as_list()?.chunks(2).map(entry).collect::<Option<_>>()?),
             11 => Cell::Other(format!("point({{latitude: {}}})", floats()?.join(", longitude: "))),
@@ -42,6 +46,7 @@ impl Cell {
     pub fn cypher(&self) -> String {
         match self {
             Cell::Int(number) => number.to_string(),
+            Cell::Float(number) => float_cypher(*number),
             Cell::Text(text) => format!("'{}'", text.replace('\\', r"\\").replace('\'', r"\'")),
             Cell::List(items) => {
                 format!("[{}]", items.iter().map(Cell::cypher).collect::<Vec<_>>().join(","))
@@ -51,6 +56,39 @@ impl Cell {
                 format!("{{{}}}", entries.collect::<Vec<_>>().join(","))
             }
             Cell::Other(expression) => expression.clone(),
+        }
+    }
+
+    /// The value that [`exact`] was applied to.
+    pub fn of_exact(&self) -> Result<Cell> {
+        Ok(match self {
+            Cell::List(items) => Cell::List(items.iter().map(Cell::of_exact).collect::<Result<_>>()?),
+            Cell::Map(_) if let Ok(whole) = self.field("whole") => {
+                let half = i32::try_from(self.field("half")?.int()?).map_err(|_| unexpected())?;
+                let scale = 2f64.powi(half.saturating_sub(28));
+                Cell::Other(float_cypher(whole.int()? as f64 * scale * scale))
+            }
+            Cell::Map(_) => {
+                let text = self.field("text")?;
+                let expression = match (self.field("type")?.text()?, text.text()?.contains('.')) {
+                    ("ZonedDatetime", _) => "datetime(?)",
+                    ("ZonedTime", _) => "time(?)",
+                    ("Datetime", true) => "localdatetime(datetime(?))",
+                    ("Time", true) => "localtime(time(?))",
+                    ("Duration", true) => "duration(?)",
+                    _ => return Ok(self.field("value")?.clone()),
+                };
+                Cell::Other(expression.replace('?', &text.cypher()))
+            }
+            other => other.clone(),
+        })
+    }
+
+    pub fn has_rounded_float(&self) -> bool {
+        match self {
+            Cell::Float(number) => number.is_finite() && *number != 0.0,
+            Cell::List(items) => items.iter().any(Cell::has_rounded_float),
+            _ => false,
         }
     }
 
@@ -83,14 +121,39 @@ pub fn unexpected() -> AdminError {
     AdminError::Refused("A query has an answer of an unexpected form".into())
 }
 
-fn float(value: &Value) -> Option<String> {
+/// An expression for `value` in which nothing is lost on the wire, down to `depth` levels of lists. Maps stand for what would be:
+/// no property holds one.
+///
+/// FalkorDB sends 15 digits of a float, but computes with all. So it is asked for the float times a power of two that makes it a whole
+/// number of about 56 bits. That power comes in two halves, because it may be more than a float holds.
+/// Times have whole seconds and no zone on the wire, so they come with their text.
+pub fn exact(value: &str, depth: usize) -> String {
+    // FalkorDB computes all branches of a CASE, so each branch is a list with a condition.
+    let of_type = |types: &str| format!("t IN [{value}] WHERE typeOf(t) IN [{types}]");
+    let half = "toInteger(log(abs(f)) / log(4.0))";
+    let float = format!(
+        "[f IN [{}] WHERE f <> 0.0 AND f - f = 0.0 \
+         | {{half: {half}, whole: toInteger(f * 2.0 ^ (28 - {half}) * 2.0 ^ (28 - {half}))}}][0]",
+        of_type("'Float'")
+    );
+    let times = of_type("'Datetime', 'Time', 'Duration', 'ZonedDatetime', 'ZonedTime'");
+    let time = format!("[{times} | {{type: typeOf(t), text: toString(t), value: t}}][0]");
+    let list = match depth {
+        0 => "null".into(),
+        _ => format!("[{} | [x IN t | {}]][0]", of_type("'List'"), exact("x", depth - 1)),
+    };
+    format!("coalesce({float}, {time}, {list}, {value})")
+}
+
+fn float(value: &Value) -> Option<f64> {
     let text = value.as_text()?;
     let number: f64 = text.parse().ok()?;
-    Some(match text.contains(char::is_numeric) {
-        // With its 15 digits the greatest float reads as infinite.
-        true => format!("{:?}", number.clamp(f64::MIN, f64::MAX)),
-        false => format!("toFloat('{number}')"),
-    })
+    // With its 15 digits the greatest float reads as infinite.
+    Some(if text.contains(char::is_numeric) { number.clamp(f64::MIN, f64::MAX) } else { number })
+}
+
+fn float_cypher(number: f64) -> String {
+    if number.is_finite() { format!("{number:?}") } else { format!("toFloat('{number}')") }
 }
 
 /// A duration comes as the instant so long after 1970. FalkorDB takes its whole months since then for months.

@@ -1,8 +1,9 @@
 //! `graph import`: copies graphs by queries. FalkorDB's files hold the memory of its matrices, which Shoal cannot read.
 //!
-//! Invariant: a graph is built under another name of the same slot, and renamed when its counts are those of the source. What a killed
+//! Invariant: a graph is built under another name of the same slot, and renamed when it is equal to the source. What a killed
 //! import leaves there expires.
 
+use super::schema::Constraints;
 use super::side::{Graph, Side};
 use super::{entities, schema};
 use crate::client::{Address, Login};
@@ -16,6 +17,7 @@ use crate::format::quoted;
 use jiff::Timestamp;
 use proto::Slot;
 use proto::resp::Value;
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -29,6 +31,9 @@ pub struct Options {
     /// Replace keys of the same name.
     #[arg(long)]
     replace: bool,
+    /// The constraints to copy.
+    #[arg(long, value_name = "WHICH", default_value = "all")]
+    constraints: Constraints,
     /// Database of the source.
     #[arg(long, value_name = "N")]
     from_db: Option<u32>,
@@ -52,19 +57,36 @@ pub fn run(address: &Address, options: &Options, login: &Login, out: &Output) ->
     }
     let keys = plan(&mut source, &mut target, options, out)?;
     out.begin()?;
-    let import = Import { options, out, interrupt: Interrupt::watch()? };
-    for (done, key) in keys.iter().enumerate() {
+    let import = Import { options, out, interrupt: Interrupt::watch()?, was_interrupted: Cell::new(false) };
+    let (mut done, mut faults) = (0, Vec::new());
+    for key in &keys {
         let unfinished = unfinished_name(key);
         let mut copy = target.graph(&unfinished);
-        if let Err(error) = import.copy(&mut source.graph(key), &mut copy) {
-            if let Err(error) = copy.call("UNLINK", &[]) {
-                out.warn(format!("{} may be left over: {}", quoted(&unfinished), error.reason()));
+        let error = match import.copy(&mut source.graph(key), &mut copy) {
+            Ok(missing) => {
+                done += 1;
+                faults.extend(
+                    (missing > 0)
+                        .then(|| format!("{}: it is copied, but lacks {missing} indexes", quoted(key))),
+                );
+                continue;
             }
-            let (name, why, all) = (quoted(key), error.reason(), keys.len());
-            return Err(AdminError::Refused(format!(
-                "{name}: {why}\n{done} of {all} graphs were copied. The source is unchanged."
-            )));
+            Err(error) => error,
+        };
+        if let Err(error) = copy.call("UNLINK", &[]) {
+            out.warn(format!("{} may be left over: {}", quoted(&unfinished), error.reason()));
         }
+        faults.push(format!("{}: {}", quoted(key), error.reason()));
+        // Without a server, each later graph would fail too.
+        if !matches!(error, AdminError::Refused(_)) || import.is_interrupted() {
+            break;
+        }
+    }
+    if !faults.is_empty() {
+        let (faults, all) = (faults.join("\n"), keys.len());
+        return Err(AdminError::Refused(format!(
+            "{faults}\n{done} of {all} graphs were copied. The source is unchanged."
+        )));
     }
     out.done(format!("{} graphs copied. The source keeps its graphs.", keys.len()));
     Ok(())
@@ -104,10 +126,12 @@ struct Import<'a> {
     options: &'a Options,
     out: &'a Output,
     interrupt: Interrupt,
+    was_interrupted: Cell<bool>,
 }
 
 impl Import<'_> {
-    fn copy(&self, source: &mut Graph, copy: &mut Graph) -> Result<()> {
+    /// Returns the number of indexes that the copy lacks.
+    fn copy(&self, source: &mut Graph, copy: &mut Graph) -> Result<usize> {
         let (name, before) = (quoted(source.key), Counts::of(source)?);
         let Counts { nodes, edges, .. } = before;
         copy.side.servers.shaken = Slots::NONE;
@@ -115,23 +139,30 @@ impl Import<'_> {
         copy.write("RETURN 1")?;
         self.go_on(copy)?;
         let bar = self.out.progress(nodes + edges, "copying");
-        entities::copy(source, copy, &mut |copy, count| self.go_on(copy).map(|()| bar.inc(count as u64)))?;
+        let copied = entities::copy(source, copy, &mut |copy, count| {
+            self.go_on(copy).map(|()| bar.inc(count as u64))
+        })?;
         bar.finish_and_clear();
         let warn = |text| self.out.warn(format!("{name}: {text}"));
-        let indexes = schema::copy_indexes(source, copy, &warn)?;
-        let constraints = schema::copy_constraints(source, copy, &warn)?;
+        let (indexes, missing) = schema::copy_indexes(source, copy, &warn)?;
+        let constraints = schema::copy_constraints(source, copy, self.options.constraints, &warn)?;
         if Counts::of(source)? != before {
             return Err(AdminError::Refused(
                 "The source has changed meanwhile. Stop the writes to it".into(),
             ));
         }
-        let copied = Counts::of(copy)?;
-        if copied != before {
+        let counts = Counts::of(copy)?;
+        if counts != before {
             return Err(AdminError::Refused(format!(
                 "The counts differ for some label or type. The copy has {} of {nodes} nodes and {} of {edges} relationships",
-                copied.nodes, copied.edges
+                counts.nodes, counts.edges
             )));
         }
+        let bar = self.out.progress(nodes + edges, "comparing");
+        entities::compare(copy, &copied, &mut |copy, count| {
+            self.go_on(copy).map(|()| bar.inc(count as u64))
+        })?;
+        bar.finish_and_clear();
         self.go_on(copy)?;
         self.rename(source, copy)?;
         let counts = [
@@ -144,12 +175,17 @@ impl Import<'_> {
             [&key_fields(source.key)[..], &counts.map(|(what, count)| (what, count.into()))].concat();
         let text = counts.map(|(what, count)| format!("{count} {what}")).join(", ");
         self.out.item("graphs", &fields, format!("{name}: {text}"));
-        Ok(())
+        Ok(missing)
+    }
+
+    fn is_interrupted(&self) -> bool {
+        self.was_interrupted.update(|was| was || self.interrupt.wait(Duration::ZERO));
+        self.was_interrupted.get()
     }
 
     /// Puts off the copy's expiry. Fails if the user wants an end, or if the target may have lost a part of the copy.
     fn go_on(&self, copy: &mut Graph) -> Result<()> {
-        if self.interrupt.wait(Duration::ZERO) {
+        if self.is_interrupted() {
             return Err(AdminError::Refused("Interrupted".into()));
         }
         let is_gone = copy.call("EXPIRE", &[UNFINISHED_S])? != Value::Int(1);

@@ -34,7 +34,8 @@ struct Args {
 enum Sub {
     /// Copies graphs out of a running FalkorDB, with their indexes and constraints.
     ///
-    /// Stop the writes to the source first. Nodes and relationships get new ids. A graph gets its name only when it is complete.
+    /// Stop the writes to the source first. Nodes and relationships keep their ids. A graph gets its name only when it is complete and
+    /// equal to the source. One that fails does not stop the others.
     Import(import::Options),
 }
 

@@ -10,9 +10,20 @@ const INDEXES: &str = "CALL db.indexes() YIELD entitytype, label, types, options
 const CONSTRAINTS: &str = "CALL db.constraints() YIELD type, entitytype, label, properties, status \
                            RETURN collect([type, entitytype, label, properties, status])";
 
-/// Returns their number: one for each property and kind.
-pub fn copy_indexes(source: &mut Graph, target: &mut Graph, warn: &dyn Fn(String)) -> Result<usize> {
-    let mut count = 0;
+/// The constraints to copy.
+#[derive(Clone, Copy, PartialEq, clap::ValueEnum)]
+pub enum Constraints {
+    /// A graph whose data violate one is not copied.
+    All,
+    /// Those that the data violate are left out, with a warning.
+    Valid,
+    /// All are left out.
+    None,
+}
+
+/// Returns their number, one for each property and kind, and the number of those that Shoal cannot make.
+pub fn copy_indexes(source: &mut Graph, target: &mut Graph, warn: &dyn Fn(String)) -> Result<(usize, usize)> {
+    let (mut count, mut missing) = (0, 0);
     for row in source.read(INDEXES)?.list()? {
         let [entity, label, kinds, options, language, stop_words, fields] = row.tuple()?;
         let label = name(label.text()?);
@@ -41,6 +52,7 @@ pub fn copy_indexes(source: &mut Graph, target: &mut Graph, warn: &dyn Fn(String
                             "{} is left out: Shoal has no such index",
                             quoted(format!("{other} {index}").as_bytes())
                         ));
+                        missing += 1;
                         continue;
                     }
                 };
@@ -49,7 +61,7 @@ pub fn copy_indexes(source: &mut Graph, target: &mut Graph, warn: &dyn Fn(String
             }
         }
     }
-    Ok(count)
+    Ok((count, missing))
 }
 
 /// The options of one property in a full-text index. FalkorDB shows them only among its statistics.
@@ -63,22 +75,38 @@ fn field_options(fields: &Cell, key: &str) -> Result<Vec<String>> {
 }
 
 /// Returns their number.
-pub fn copy_constraints(source: &mut Graph, target: &mut Graph, warn: &dyn Fn(String)) -> Result<usize> {
+pub fn copy_constraints(
+    source: &mut Graph,
+    target: &mut Graph,
+    wanted: Constraints,
+    warn: &dyn Fn(String),
+) -> Result<usize> {
+    if wanted == Constraints::None {
+        return Ok(0);
+    }
+    let mut count = 0;
     for (words, has_failed) in constraints(source)? {
         if has_failed {
             warn(format!("The constraint {} has failed at the source, and is left out", shown(&words)));
         } else {
-            target
-                .call("GRAPH.CONSTRAINT CREATE", &words.iter().map(String::as_bytes).collect::<Vec<_>>())?;
+            change(target, "GRAPH.CONSTRAINT CREATE", &words)?;
+            count += 1;
         }
     }
-    let made = constraints(target)?;
-    match made.iter().find(|(_, has_failed)| *has_failed) {
-        Some((words, _)) => {
-            Err(AdminError::Refused(format!("The copy violates the constraint {}", shown(words))))
+    for (words, _) in constraints(target)?.iter().filter(|(_, has_failed)| *has_failed) {
+        let violated = format!("The copy violates the constraint {}", shown(words));
+        if wanted == Constraints::All {
+            return Err(AdminError::Refused(format!("{violated}. To leave it out: --constraints valid")));
         }
-        None => Ok(made.len()),
+        change(target, "GRAPH.CONSTRAINT DROP", words)?;
+        warn(format!("{violated}, which is left out"));
+        count -= 1;
     }
+    Ok(count)
+}
+
+fn change(graph: &mut Graph, command: &str, words: &[String]) -> Result<()> {
+    graph.call(command, &words.iter().map(String::as_bytes).collect::<Vec<_>>()).map(drop)
 }
 
 /// Each with its arguments for GRAPH.CONSTRAINT, and whether it has failed.

@@ -92,6 +92,15 @@ impl<'a> Draft<'a> {
 
     /// Labels may repeat, and keys do not. Nulls are left out.
     pub fn create_node(&mut self, labels: &[u16], properties: &[(u16, Value)]) -> Result<u32> {
+        self.create_node_with_id(None, labels, properties)
+    }
+    /// `None`: the lowest free id.
+    pub(crate) fn create_node_with_id(
+        &mut self,
+        id: Option<u32>,
+        labels: &[u16],
+        properties: &[(u16, Value)],
+    ) -> Result<u32> {
         let (mut labels, mut rooms) = (Labels::from_slice(labels), Rooms::new());
         labels.sort_unstable();
         labels.dedup();
@@ -99,7 +108,10 @@ impl<'a> Draft<'a> {
         self.statistics.nodes_created += 1;
         self.statistics.labels_added += labels.len() as u64;
         self.count_set(&changes);
-        Ok(self.editor.create_node(&labels, &changes)?)
+        Ok(match id {
+            Some(id) => self.editor.create_node_at(id, &labels, &changes).map(|()| id),
+            None => self.editor.create_node(&labels, &changes),
+        }?)
     }
 
     pub fn create_edge(
@@ -109,14 +121,25 @@ impl<'a> Draft<'a> {
         label: u16,
         properties: &[(u16, Value)],
     ) -> Result<u32> {
-        if [from, to].iter().any(|end| !self.graph().has(Entity::Node, None, *end)) {
+        self.create_edge_with_id(None, Ends { from, to, label }, properties)
+    }
+    pub(crate) fn create_edge_with_id(
+        &mut self,
+        id: Option<u32>,
+        ends: Ends,
+        properties: &[(u16, Value)],
+    ) -> Result<u32> {
+        if [ends.from, ends.to].iter().any(|end| !self.graph().has(Entity::Node, None, *end)) {
             refuse!("Failed to create relationship; endpoint was not found.");
         }
         let mut rooms = Rooms::new();
         let changes = self.changes(properties, &mut rooms)?;
         self.statistics.edges_created += 1;
         self.count_set(&changes);
-        Ok(self.editor.create_edge(Ends { from, to, label }, &changes)?)
+        Ok(match id {
+            Some(id) => self.editor.create_edge_at(id, ends, &changes).map(|()| id),
+            None => self.editor.create_edge(ends, &changes),
+        }?)
     }
 
     /// Null removes a property. Nothing happens to a deleted entity.

@@ -3,6 +3,7 @@
 mod algorithms;
 mod catalogue;
 mod full_text;
+mod import;
 mod nearest;
 #[cfg(test)]
 mod tests;
@@ -39,7 +40,7 @@ pub fn find(name: &str) -> Option<&'static Procedure> {
 }
 
 fn all() -> impl Iterator<Item = &'static Procedure> {
-    [catalogue::ALL, full_text::ALL, nearest::ALL, algorithms::ALL].into_iter().flatten()
+    [catalogue::ALL, full_text::ALL, nearest::ALL, algorithms::ALL, import::ALL].into_iter().flatten()
 }
 
 const fn reading(

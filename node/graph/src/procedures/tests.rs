@@ -170,7 +170,7 @@ fn the_catalogue_describes_a_graph() {
         ("db.labels()", "T; U"),
         ("db.meta.stats()", "{T: 4, U: 1}, {}, 0, 5, 2, 0, 2"),
         ("db.indexes() YIELD label, properties, types", "T, [a, b], {a: [RANGE, FULLTEXT], b: [FULLTEXT]}"),
-        ("dbms.procedures() YIELD mode WHERE mode = 'WRITE' RETURN count(*)", "2"),
+        ("dbms.procedures() YIELD mode WHERE mode = 'WRITE' RETURN count(*)", "4"),
         (
             "dbms.functions() YIELD name, aggregation WHERE name IN ['abs', 'sum'] RETURN aggregation",
             "false; true",

@@ -21,6 +21,10 @@ const RECORD_NS: usize = 250;
 const LINKS_NS: usize = 600;
 pub(super) const ENTRY_NS: usize = 500;
 
+fn edge_head(ends: Ends) -> [u8; 16] {
+    (u128::from(ends.label) << 64 | u128::from(ends.to) << 32 | u128::from(ends.from)).to_le_bytes()
+}
+
 impl Editor<'_> {
     /// `labels` are ascending. It gets the lowest id that was free when the editor began, and that it has not given out.
     pub fn create_node(&mut self, labels: &[u16], properties: &Changes<'_>) -> Result<u32> {
@@ -29,8 +33,19 @@ impl Editor<'_> {
     }
     pub fn create_edge(&mut self, ends: Ends, properties: &Changes<'_>) -> Result<u32> {
         let id = self.free_id(Entity::Edge)?;
-        let head = u128::from(ends.label) << 64 | u128::from(ends.to) << 32 | u128::from(ends.from);
-        self.put(Entity::Edge, id, &head.to_le_bytes(), properties).map(|()| id)
+        self.put(Entity::Edge, id, &edge_head(ends), properties).map(|()| id)
+    }
+    /// As [`Editor::create_node`], with an id that is free and was so when the editor began.
+    #[doc(hidden)]
+    pub fn create_node_at(&mut self, id: u32, labels: &[u16], properties: &Changes<'_>) -> Result<()> {
+        self.check_free(Entity::Node, id)?;
+        let head = self.node_head(labels);
+        self.put(Entity::Node, id, &head, properties)
+    }
+    #[doc(hidden)]
+    pub fn create_edge_at(&mut self, id: u32, ends: Ends, properties: &Changes<'_>) -> Result<()> {
+        self.check_free(Entity::Edge, id)?;
+        self.put(Entity::Edge, id, &edge_head(ends), properties)
     }
     pub fn set_properties(&mut self, entity: Entity, id: u32, changes: &Changes<'_>) -> Result<()> {
         self.put(entity, id, &self.head(entity, id)?, changes)
@@ -59,10 +74,21 @@ impl Editor<'_> {
         self.scratch.extend(labels.iter().flat_map(|label| label.to_le_bytes()));
         HeadBytes::from_slice(&self.scratch)
     }
+    fn is_taken(&self, entity: Entity, id: u32) -> bool {
+        self.graph.table(entity).ids.has(id) || self.removed.record(entity, id).is_some()
+    }
+    fn check_free(&mut self, entity: Entity, id: u32) -> Result<()> {
+        self.has_chosen_ids = true;
+        if self.is_taken(entity, id) { Err(Fault::refused(format!("The id {id} is in use"))) } else { Ok(()) }
+    }
     fn free_id(&mut self, entity: Entity) -> Result<u32> {
-        let (first, from) = (self.first.table(entity), self.next_id[entity as usize]);
+        let first = self.first.table(entity);
         let has_gaps = first.ids.len() < first.id_end;
-        let id = if has_gaps { first.ids.first_missing(from) } else { from.max(first.id_end) };
+        let next = |from: u32| if has_gaps { first.ids.first_missing(from) } else { from.max(first.id_end) };
+        let mut id = next(self.next_id[entity as usize]);
+        while self.has_chosen_ids && self.is_taken(entity, id) {
+            id = next(id + 1);
+        }
         if id == u32::MAX {
             return Err(Fault::refused(format!(
                 "A graph can have {id} nodes and as many relationships at most"

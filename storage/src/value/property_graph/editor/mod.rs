@@ -53,6 +53,8 @@ pub struct Editor<'a> {
     touched: [Vec<u32>; 2],
     flushed_len: [usize; 2],
     next_id: [u32; 2],
+    /// The caller has named the id of a new entity.
+    has_chosen_ids: bool,
     removed: Removed,
     /// Whole pieces of effects, and what follows them.
     pieces: Vec<Vec<u8>>,
@@ -88,6 +90,7 @@ impl<'a> Editor<'a> {
             touched: Default::default(),
             flushed_len: [0; 2],
             next_id: first.tables.each_ref().map(|table| table.free_from),
+            has_chosen_ids: false,
             removed: Removed::default(),
             pieces: Vec::new(),
             effects: Vec::with_capacity(64),
