@@ -7,6 +7,7 @@ use crate::check::program::Name;
 use crate::functions::EARTH_RADIUS_M;
 use crate::plan::moves::{Scan, Seek, Test, Wanted};
 use crate::value::Value;
+use crate::value::time::TimeKind;
 use smallvec::SmallVec;
 use std::ops::Range;
 use storage::value::property_graph::{Entity, ListWriter, RangeIndex, Span, Stored};
@@ -224,7 +225,7 @@ fn is_plain(value: &Value) -> bool {
         Value::Float(number) => !number.is_nan(),
         Value::Null | Value::Bool(_) | Value::Int(_) | Value::Text(_) => true,
         Value::DateTime(_) | Value::Date(_) | Value::Time(_) => true,
-        _ => false,
+        _ => value.as_fine_time().is_some_and(|time| time.kind() != TimeKind::Duration),
     }
 }
 

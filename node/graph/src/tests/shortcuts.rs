@@ -50,6 +50,27 @@ fn an_index_gives_the_order_of_values_of_any_type() {
 }
 
 #[test]
+fn an_index_has_times_with_fractions_and_zones_among_the_others() {
+    let times = "[localdatetime('1969-12-31T23:59:50'), datetime('2020-01-01T01:00:00+01:00'), datetime('2020-01-01T00:00:00Z'), \
+                 localtime('10:00:00'), time('00:30:00+01:00'), time('00:00:00Z')]";
+    let time =
+        |number: &str| format!("({times}[{number} % 6] + duration({{milliseconds: {number} / 6 * 250}}))");
+    let setup = format!("UNWIND range(0, 599) AS i CREATE (:A {{i: i, t: {0}, l: [{0}]}})", time("i"));
+    let texts = (22..32).flat_map(|number| {
+        let endings = [
+            "a.t = @ RETURN count(*), sum(a.i)",
+            "a.t < @ RETURN count(*), sum(a.i)",
+            "@ IN a.l RETURN count(*), sum(a.i)",
+            "a.t >= @ RETURN a.i ORDER BY a.t LIMIT 3",
+            "a.t <= @ RETURN a.i ORDER BY a.t DESC LIMIT 3",
+        ];
+        endings.map(|ending| format!("MATCH (a:A) WHERE {}", ending.replace('@', &time(&number.to_string()))))
+    });
+    let others = ["MATCH (a:A) RETURN a.i ORDER BY a.t LIMIT 1", "MATCH (a:A) WHERE 1 IN a.t RETURN a"];
+    compare(&[&setup], &["CREATE INDEX FOR (a:A) ON (a.t, a.l)"], texts.chain(others.map(String::from)));
+}
+
+#[test]
 fn an_index_finds_all_points_within_a_distance() {
     let setup = "UNWIND [-90, -89.99, -45, -0.001, 0, 0.001, 60, 89.5, 90] AS latitude \
                  UNWIND [-180, -179.999, -179, -90, -0.001, 0, 0.002, 1, 90, 178, 179.999, 180] AS longitude \

@@ -6,7 +6,7 @@
 use super::leaf::Key;
 use super::ordered::{Cursor, Ordered};
 use super::span::Span;
-use super::stored::Stored;
+use super::stored::{FineTime, Stored};
 use arrayvec::ArrayVec;
 use smallvec::SmallVec;
 use std::ops::Range;
@@ -40,21 +40,24 @@ pub(super) type Entries = SmallVec<[Entry; 1]>;
 const ITEMS_MAX: usize = 256;
 const ID_BYTES: usize = size_of::<u32>();
 
-/// The first byte of an entry. From `DATE_TIME` to `NUMBER` the entries have the order of ORDER BY.
+/// The first byte of an entry. From `ZONED_DATE_TIME` to `NUMBER` the entries have the order of ORDER BY.
 pub(super) mod class {
     /// These three by a hash, for unique constraints.
     pub const LIST: u8 = 0;
     pub const LONG_LIST: u8 = 1;
     pub const OTHER: u8 = 2;
     pub const POINT: u8 = 3;
-    pub const DATE_TIME: u8 = 4;
-    pub const DATE: u8 = 5;
-    pub const TIME: u8 = 6;
-    pub const TEXT: u8 = 7;
-    pub const BOOL: u8 = 8;
-    pub const NUMBER: u8 = 9;
+    /// Times with a zone that are the same instant have one form, and an order that is not known here.
+    pub const ZONED_DATE_TIME: u8 = 4;
+    pub const DATE_TIME: u8 = 5;
+    pub const DATE: u8 = 6;
+    pub const ZONED_TIME: u8 = 7;
+    pub const TIME: u8 = 8;
+    pub const TEXT: u8 = 9;
+    pub const BOOL: u8 = 10;
+    pub const NUMBER: u8 = 11;
     /// The form of an item of a list follows.
-    pub const ITEM: u8 = 10;
+    pub const ITEM: u8 = 12;
 }
 
 impl RangeIndex {
@@ -108,7 +111,7 @@ impl RangeIndex {
     /// These entries of [`Span::all`] as ORDER BY has their values. `None`: the index does not know that order.
     #[doc(hidden)]
     pub fn in_order(&self, ranks: Range<u64>, is_descending: bool) -> Option<InOrder<'_>> {
-        let cursor = self.0.seek(&[class::DATE_TIME]);
+        let cursor = self.0.seek(&[class::ZONED_DATE_TIME]);
         (ranks.is_empty() || cursor.rank() <= ranks.start).then_some(InOrder {
             set: &self.0,
             cursor,
@@ -149,7 +152,8 @@ pub struct InOrder<'a> {
 }
 
 impl InOrder<'_> {
-    /// Begins the next group. `true`: its values are equal. Else they are long strings with the same start, in no order.
+    /// Begins the next group. `true`: its values are equal. Else they are in no order: long strings with the same start, or one
+    /// instant in several zones.
     pub fn next_group(&mut self) -> Option<bool> {
         let mut ranks = self.rest.clone();
         let mut next = || if self.is_descending { ranks.next_back() } else { ranks.next() };
@@ -171,7 +175,10 @@ impl InOrder<'_> {
         } else {
             self.rest.start = self.group.end
         }
-        Some(start.len() + ID_BYTES == key.len())
+        Some(
+            start.len() + ID_BYTES == key.len()
+                && !matches!(start[0], class::ZONED_DATE_TIME | class::ZONED_TIME),
+        )
     }
     pub fn next_id(&mut self) -> Option<u32> {
         self.group.next().map(|rank| u32::from_be_bytes(self.cursor.key_at(rank).tail()))
@@ -219,14 +226,24 @@ pub(super) fn sortable(value: Stored<'_>) -> Entry {
                 append(&mut entry, &xxh3_64(text).to_be_bytes()[..6]);
             }
         }
-        Stored::DateTime(seconds) => put_time(&mut entry, class::DATE_TIME, seconds),
-        Stored::Date(seconds) => put_time(&mut entry, class::DATE, seconds),
-        Stored::Time(seconds) => put_time(&mut entry, class::TIME, seconds),
+        Stored::DateTime(seconds) => put_time(&mut entry, class::DATE_TIME, seconds, 0),
+        Stored::Date(seconds) => put_time(&mut entry, class::DATE, seconds, 0),
+        Stored::Time(seconds) => put_time(&mut entry, class::TIME, seconds, 0),
+        _ if let Some(time) = FineTime::of(value).filter(|time| time.kind != FineTime::DURATION) => {
+            let class = match time.kind {
+                FineTime::ZONED_DATE_TIME => class::ZONED_DATE_TIME,
+                FineTime::DATE_TIME => class::DATE_TIME,
+                FineTime::ZONED_TIME => class::ZONED_TIME,
+                _ => class::TIME,
+            };
+            put_time(&mut entry, class, time.seconds, time.ns);
+        }
         Stored::Point { latitude, longitude } => {
             entry = interleaved(grid_place(latitude.into(), longitude.into()))
         }
         _ => {
             entry.push(match value {
+                _ if FineTime::of(value).is_some() => class::OTHER,
                 Stored::List(list) if list.iter().nth(ITEMS_MAX).is_none() => class::LIST,
                 Stored::List(_) => class::LONG_LIST,
                 _ => class::OTHER,
@@ -265,9 +282,10 @@ pub(super) fn interleaved(place: [u32; 2]) -> Entry {
     [class::POINT].into_iter().chain(u64::to_be_bytes(bits)).collect()
 }
 
-fn put_time(entry: &mut Entry, class: u8, seconds: i64) {
+fn put_time(entry: &mut Entry, class: u8, seconds: i64, ns: u32) {
     entry.push(class);
     append(entry, &(seconds ^ i64::MIN).to_be_bytes());
+    append(entry, &ns.to_be_bytes());
 }
 
 fn put_number(entry: &mut Entry, number: f64, exact: Option<i64>) {
