@@ -2,6 +2,7 @@
 
 use crate::cache::{Cache, Checked};
 use crate::context::Run;
+use crate::csv_file::Folder;
 use crate::draft::{Commit, Deleted, Draft, Statistics};
 use crate::error::refuse;
 use crate::functions::State;
@@ -19,6 +20,7 @@ pub struct Query {
     checked: Arc<Checked>,
     parameters: Vec<Value>,
     lacks_parameter: bool,
+    has_times_as_text: bool,
     is_cached: bool,
     text_start: usize,
 }
@@ -53,6 +55,8 @@ impl Query {
         let text = &text[text_start..];
         let has_rewrites =
             !given.iter().any(|(name, value)| name == REWRITES && matches!(value, Value::Bool(false)));
+        let has_times_as_text =
+            given.iter().any(|(name, value)| name == TIMES_AS_TEXT && matches!(value, Value::Bool(true)));
         let cached = cache.get(text).filter(|checked| checked.program.has_rewrites == has_rewrites);
         let is_cached = cached.is_some();
         let checked = match cached {
@@ -72,12 +76,17 @@ impl Query {
         }
         let lacks_parameter = parameters.iter().any(Option::is_none);
         let parameters = parameters.into_iter().map(Option::unwrap_or_default).collect();
-        Ok(Query { checked, parameters, lacks_parameter, is_cached, text_start })
+        Ok(Query { checked, parameters, lacks_parameter, has_times_as_text, is_cached, text_start })
     }
 
     /// Whether it has a clause that can change a graph.
     pub fn writes(&self) -> bool {
         self.checked.program.query.writes()
+    }
+    /// Whether it has LOAD CSV, and so may wait for a disk.
+    #[doc(hidden)]
+    pub fn reads_files(&self) -> bool {
+        self.checked.program.reads_files
     }
     /// What [`Query::set_long`] last said of this text.
     pub fn was_long(&self) -> bool {
@@ -96,23 +105,43 @@ impl Query {
         &self,
         graph: &Version,
         options: &Options,
+        work: &Work,
+        out: &mut Reply,
+    ) -> Result<Option<Commit>> {
+        self.run_with_folder(graph, options, None, work, out)
+    }
+
+    /// As [`Query::run`]. LOAD CSV reads the files of `folder`.
+    #[doc(hidden)]
+    pub fn run_with_folder(
+        &self,
+        graph: &Version,
+        options: &Options,
+        folder: Option<Arc<dyn Folder>>,
         mut work: &Work,
         out: &mut Reply,
     ) -> Result<Option<Commit>> {
         let start = out.len();
-        self.answer(graph, options, &Work::part_of(&mut work), out).inspect_err(|_| out.truncate(start))
+        self.answer(graph, options, folder, &Work::part_of(&mut work), out)
+            .inspect_err(|_| out.truncate(start))
     }
 
     fn answer<'q>(
         &'q self,
         graph: &Version,
         options: &Options,
+        folder: Option<Arc<dyn Folder>>,
         work: &'q Work<'q>,
         out: &mut Reply,
     ) -> Result<Option<Commit>> {
         let program = &self.checked.program;
         let _held = work.hold(self.parameters.iter().map(Value::bytes).sum())?;
-        let run = Run { state: State::new(options.now_ms, options.seed), seed: options.seed };
+        let run = Run {
+            state: State::new(options.now_ms, options.seed),
+            seed: options.seed,
+            has_times_as_text: self.has_times_as_text,
+            folder,
+        };
         let execution = Execution::new(program, &self.parameters, work, run, options.mode == Mode::Profile);
         let row = &mut vec![Value::Null; program.variables.len()];
         let mut count = 0;
@@ -188,3 +217,5 @@ impl Query {
 
 /// With this parameter false a query runs as it is written. The answer must be the same.
 const REWRITES: &str = "shoal_rewrites";
+/// With this parameter true a compact reply has dates, times and durations as strings, which keep their fractions.
+const TIMES_AS_TEXT: &str = "shoal_times_as_text";

@@ -16,7 +16,7 @@ use crate::syntax::tree::{self, Imports, Statement};
 use crate::value::{Text, Value};
 use crate::work::Work;
 use program::{Expr, Live, Name, Op, Place, Program, Step, Total, Variable, Write};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use storage::value::property_graph::Entity;
 
@@ -31,6 +31,7 @@ pub fn check(statement: &Statement, has_rewrites: bool, work: &Work) -> Result<P
         names: BTreeMap::new(),
         reads: Vec::new(),
         randoms: 0,
+        created: BTreeSet::new(),
     };
     let before = checker.live();
     let write = match statement {
@@ -62,6 +63,8 @@ struct Checker<'t, 'w> {
     reads: Vec<Place>,
     /// Calls of functions like `rand` so far.
     randoms: usize,
+    /// The nodes that CREATE has declared.
+    created: BTreeSet<Place>,
 }
 
 /// The branch of a query or subquery that is being checked.
@@ -97,7 +100,8 @@ impl<'t> Checker<'t, '_> {
         self.program.variables.len()
     }
     fn place(&mut self, name: Text, types: Types) -> Place {
-        self.program.variables.push(Variable { name, types, last_read: 0, is_opened: false });
+        let variable = Variable { name, types, last_read: 0, is_opened: false, reads: 0, length_reads: 0 };
+        self.program.variables.push(variable);
         self.next_place() - 1
     }
     fn declare(&mut self, name: Option<&Text>, types: Types) -> Result<Place> {
@@ -134,6 +138,7 @@ impl<'t> Checker<'t, '_> {
     fn read(&mut self, place: Place) -> Expr {
         self.reads.push(place);
         self.program.variables[place].last_read = self.reads.len();
+        self.program.variables[place].reads += 1;
         Expr::leaf(Op::Variable(place), self.program.variables[place].types)
     }
     fn read_all(&mut self, places: &[Place]) -> Result<()> {

@@ -1,11 +1,16 @@
 //! Queries on a graph without a server. The TCK and drawn queries are in `tests/cypher/`.
 
+mod drawn_plans;
+mod growth;
 mod language;
 mod limits;
+mod load_csv;
 mod plans;
+mod shortcuts;
+mod times;
 
 use crate::work::{Host, Work};
-use crate::{Cache, Mode, Options, Query};
+use crate::{Cache, Folder, Mode, Options, Query};
 use proto::resp::{self, Reply};
 use std::sync::Arc;
 use storage::value::property_graph::Version;
@@ -14,19 +19,22 @@ use storage::value::property_graph::Version;
 pub struct Graph {
     pub version: Arc<Version>,
     cache: Cache,
+    folder: Option<Arc<dyn Folder>>,
     /// By the last query.
     pub spent_ns: usize,
+    /// In the place of [`NS_MAX`].
+    ns_max: Option<usize>,
 }
 
 /// Ends a query after so much work.
-struct Meter(usize);
+struct Meter(usize, usize);
 const NS_MAX: usize = 100_000_000;
 const BYTES_MAX: usize = 64 << 20;
 
 impl Host for Meter {
     fn go_on(&mut self, ns: usize, _: usize) -> bool {
         self.0 += ns;
-        self.0 < NS_MAX
+        self.0 < self.1
     }
     fn elapsed_ns(&mut self) -> u64 {
         0
@@ -53,6 +61,11 @@ impl Graph {
         }
     }
 
+    pub fn ask_within(&mut self, text: &str, ns_max: usize) -> String {
+        self.ns_max = Some(ns_max);
+        self.ask(text)
+    }
+
     /// The operators of a plan, the first one first.
     pub fn plan(&mut self, text: &str, mode: Mode) -> Vec<String> {
         let reply = self.reply(text, mode).unwrap();
@@ -60,10 +73,11 @@ impl Graph {
     }
 
     fn reply(&mut self, text: &str, mode: Mode) -> crate::Result<resp::Value> {
-        let (mut meter, mut reply) = (Meter(0), Reply::new(false));
+        let (mut meter, mut reply) = (Meter(0, self.ns_max.take().unwrap_or(NS_MAX)), Reply::new(false));
         let work = Work::new(&mut meter, BYTES_MAX);
         let query = Query::parse(text.as_bytes(), &self.cache, &work)?;
-        let commit = query.run(&self.version, &Options { mode, ..Options::default() }, &work, &mut reply);
+        let options = Options { mode, ..Options::default() };
+        let commit = query.run_with_folder(&self.version, &options, self.folder.clone(), &work, &mut reply);
         assert_eq!(commit.is_err(), reply.is_empty());
         self.spent_ns = meter.0;
         if let Some(commit) = commit? {

@@ -6,6 +6,7 @@
 mod compare;
 mod sort;
 mod stored;
+pub(crate) mod time;
 
 use crate::error::refuse;
 use crate::{Result, work};
@@ -29,7 +30,7 @@ pub enum Value {
     Float(f64),
     Text(Text),
     List(List),
-    /// In the order in which it was written. No key is there twice.
+    /// In the order in which it was written. No key is there twice. It can also be a time with a fraction or a zone.
     Map(Map),
     Node(u32),
     Edge(u32),
@@ -62,6 +63,8 @@ pub struct Items<T> {
     depth: usize,
     /// Of a large map: the places of its entries, by their keys.
     by_key: Box<[usize]>,
+    /// With this it is no map, but a fine time.
+    time: Option<Box<time::Temporal>>,
 }
 
 impl<T> Deref for Items<T> {
@@ -81,14 +84,16 @@ impl<T> Items<T> {
         for (item_bytes, item_depth) in items.iter().map(measure) {
             (bytes, depth) = (bytes.saturating_add(item_bytes), depth.max(item_depth));
         }
-        if depth >= DEPTH_MAX {
-            refuse!("Lists and maps can be nested {DEPTH_MAX} levels deep at most");
-        }
-        if bytes > BYTES_MAX {
-            return Err(work::too_large());
-        }
-        Ok(Arc::new(Items { items, bytes, depth: depth + 1, by_key }))
+        check_size(bytes, depth + 1)?;
+        Ok(Arc::new(Items { items, bytes, depth: depth + 1, by_key, time: None }))
     }
+}
+
+fn check_size(bytes: usize, depth: usize) -> Result<()> {
+    if depth > DEPTH_MAX {
+        refuse!("Lists and maps can be nested {DEPTH_MAX} levels deep at most");
+    }
+    if bytes > BYTES_MAX { Err(work::too_large()) } else { Ok(()) }
 }
 
 impl Items<(Text, Value)> {
@@ -125,6 +130,25 @@ impl Value {
     }
     pub fn list(items: Vec<Value>) -> Result<Value> {
         Items::new(items, Box::default(), |item| (item.bytes(), item.depth())).map(Value::List)
+    }
+    /// The list is copied only if another value shares it.
+    pub(crate) fn appended(mut list: List, more: &[Value], work: &work::Work) -> Result<List> {
+        let Some(own) = Arc::get_mut(&mut list) else {
+            work.prepare(
+                list.bytes + more.iter().map(|item| size_of::<Value>() + item.bytes()).sum::<usize>(),
+            )?;
+            return Items::new([&list[..], more].concat(), Box::default(), |item| {
+                (item.bytes(), item.depth())
+            });
+        };
+        for item in more {
+            work.prepare(size_of::<Value>() + item.bytes())?;
+            own.bytes += size_of::<Value>() + item.bytes();
+            own.depth = own.depth.max(item.depth() + 1);
+            check_size(own.bytes, own.depth)?;
+            own.items.push(item.clone());
+        }
+        work.check_room(own.bytes).map(|()| list)
     }
     /// A key that is there twice keeps its first place and its last value.
     pub fn map(mut entries: Vec<(Text, Value)>) -> Result<Value> {
@@ -207,7 +231,7 @@ impl Value {
             Value::Float(_) => "Float",
             Value::Text(_) => "String",
             Value::List(_) => "List",
-            Value::Map(_) => "Map",
+            Value::Map(map) => map.time.as_ref().map_or("Map", |time| time.type_name()),
             Value::Node(_) => "Node",
             Value::Edge(_) => "Edge",
             Value::Path(_) => "Path",
