@@ -133,6 +133,9 @@ def past_a_failure(source: Server, target: Server, address: str) -> None:
         check(target.call("KEYS", "first*") == [] and target.call("EXISTS", "second") == 1, "what a failure leaves")
         tool(f"{command} --constraints valid", 0, "which is left out")
         tool(f"{command} --constraints none", 0, "2 nodes, 0 relationships, 1 indexes, 0 constraints")
+        # This reply is too deep to be read, which closes the connection.
+        Graph(theirs, "first").rows("CREATE ({deep: reduce(inner = [], i IN range(1, 40) | [inner])})")
+        tool(command, 1, "1 of 2 graphs were copied")
         theirs.call("DEL", "first", "second")
 
 

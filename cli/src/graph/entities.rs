@@ -153,7 +153,7 @@ impl Row {
 const RANGE_IDS: i64 = 1000;
 /// Choice: the round trips no longer count, and a reply is still read in a few pieces.
 const BATCH_BYTES: usize = 256 << 10;
-/// Choice: both parsers take the query for so many levels of lists.
+/// Choice: more levels of lists than a reply may have.
 const DEPTH_MAX: usize = 16;
 
 #[cfg(test)]

@@ -73,12 +73,15 @@ pub fn run(address: &Address, options: &Options, login: &Login, out: &Output) ->
             }
             Err(error) => error,
         };
-        if let Err(error) = copy.call("UNLINK", &[]) {
+        let removed = copy.call("UNLINK", &[]);
+        if let Err(error) = &removed {
             out.warn(format!("{} may be left over: {}", quoted(&unfinished), error.reason()));
         }
         faults.push(format!("{}: {}", quoted(key), error.reason()));
         // Without a server, each later graph would fail too.
-        if !matches!(error, AdminError::Refused(_)) || import.is_interrupted() {
+        let is_away =
+            |reply: Result<Value>| reply.is_err_and(|error| !matches!(error, AdminError::Refused(_)));
+        if import.is_interrupted() || is_away(removed) || is_away(source.graph(key).call("EXISTS", &[])) {
             break;
         }
     }
