@@ -98,7 +98,8 @@ impl Graph {
     /// For a vector that lacks saved links: hangs it on an equal one, with the rest of its chain. False: it needs links of its own.
     pub(super) fn hang_again(&mut self, node: u32, effort: usize) -> bool {
         let is_unlinked = (0..=self.level(node)).all(|level| self.degree(node, level) == 0);
-        if node == self.entry || !is_unlinked && !(self.is_copy(node) && self.degree(node, 0) == 1) {
+        let ends_a_chain = self.is_copy(node) && self.degree(node, 0) == 1;
+        if node == self.entry || !(is_unlinked || ends_a_chain) {
             return false;
         }
         let mut piece = vec![node];

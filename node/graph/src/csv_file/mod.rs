@@ -89,7 +89,7 @@ impl<'w> CsvFile<'w> {
 
     /// Where the last row begins, from 1.
     fn line(&self) -> u64 {
-        self.reader.get_ref().line()
+        self.reader.get_ref().first_line()
     }
 
     fn read_headers(&mut self) -> Result<()> {

@@ -63,7 +63,7 @@ impl<'w> Records<'w> {
     pub fn separator(&self) -> u8 {
         self.separator
     }
-    pub fn line(&self) -> u64 {
+    pub fn first_line(&self) -> u64 {
         self.first_line
     }
     /// Why a read has failed.

@@ -45,7 +45,7 @@ pub(super) fn from_epoch(cx: &Context, arguments: &[Value], units_ns: &[i128]) -
 
 /// Drops the parts that the kind lacks. A missing time is midnight, and a missing zone is UTC.
 pub(super) fn as_kind(moment: Moment, kind: Kind) -> Value {
-    let zone = kind.has_zone.then(|| match moment.zone {
+    let zone = kind.has_zone.then_some(match moment.zone {
         Some(zone) if kind.has_date => zone,
         Some(zone) => Zone { name: None, ..zone },
         None => Zone { offset: jiff::tz::Offset::UTC, name: None },
