@@ -19,6 +19,7 @@ CONNECTIONS = 12
 NUMBERS = 4800
 LOGGED = "--appendonly yes --repl-diskless-sync-delay 0"
 SYNCED = "--appendonly yes --appendfsync always"
+CLUSTERED = "--cluster-enabled yes"
 SUBSCRIBE = "SUBSCRIBE channel; PSUBSCRIBE pattern:*; SSUBSCRIBE shard"
 
 
@@ -33,6 +34,7 @@ class Scene:
     connections: int = CONNECTIONS
     # Clients that stay connected, and send nothing.
     idle: int = 0
+    primaries: int = 0
 
 
 SCENES = {
@@ -55,9 +57,10 @@ SCENES = {
     "log and replica, one client": Scene(1, LOGGED, connections=1),
     "appendfsync always": Scene(1, SYNCED),
     "appendfsync always, 3,000 idle clients": Scene(1, SYNCED, idle=3000),
-    "cluster": Scene(1, "--cluster-enabled yes"),
+    "cluster": Scene(1, CLUSTERED, primaries=1),
     "idle second": Scene(),
     "idle second, 3,000 clients": Scene(idle=3000),
+    "idle second, one of three primaries": Scene(options=CLUSTERED, primaries=3),
 }
 
 
@@ -102,8 +105,13 @@ def running(name: str, path: str, scene: str, folder: str, is_pinned: bool) -> I
             replica = Server(name, path, [*workers, "--replicaof", "127.0.0.1", server.port], LOAD_CPU if is_pinned else "")
             stack.callback(replica.stop)
             wait("the replica", lambda: replica.info("master_link_status") == "up")
-        if scene == "cluster":
-            server.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+        if primaries := SCENES[scene].primaries:
+            for number in range(1, primaries):
+                other = Server(name, path, workers + options, LOAD_CPU if is_pinned else "")
+                stack.callback(other.stop)
+                other.call("CLUSTER", "ADDSLOTS", number - 1)
+                server.call("CLUSTER", "MEET", "127.0.0.1", other.port)
+            server.call("CLUSTER", "ADDSLOTSRANGE", primaries - 1, 16383)
             wait("the cluster", lambda: "cluster_state:ok" in server.call("CLUSTER", "INFO"))
         for _ in range(SCENES[scene].idle):
             stack.enter_context(Line(server.port)).call("PING")

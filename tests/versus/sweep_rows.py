@@ -207,6 +207,8 @@ CLUSTER {COUNTKEYSINSLOT 5,GETKEYSINSLOT 5 10,SLOT-STATS SLOTSRANGE 0 99}
 {PING,EXISTS @many_keys} =>
 [idle second, 3,000 clients]
 PING =>
+[idle second, one of three primaries]
+PING =>
 """
 
 # Patterns of command names, by the reason why they have no row. `a|b` is subcommand b of command a.
