@@ -160,6 +160,7 @@ const JOINED_PARTS_MAX: usize = 12;
 impl Matching {
     fn add_node(&mut self, new: NodePart) {
         match self.nodes.iter_mut().find(|node| node.place == new.place) {
+            Some(node) if node.labels == new.labels => {}
             Some(node) => node.labels.extend(new.labels),
             None => self.nodes.push(new),
         }

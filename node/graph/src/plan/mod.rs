@@ -58,8 +58,8 @@ pub struct Planned<'q> {
     /// For one row that comes in.
     pub cost_ns: f64,
     pub rows: f64,
-    /// With so many uses it pays to plan again.
-    pub uses_max: u64,
+    /// Its moves could have another order.
+    pub has_rival: bool,
 }
 
 pub fn plan<'q>(
@@ -79,8 +79,7 @@ pub fn plan<'q>(
         best = search::cheapest(start, &best.moves[first..])?;
     }
     best.moves.extend(best.conditions.into_iter().map(Move::Filter));
-    let uses_max = if has_rival { (uses * (DEAR_NS / worst_ns).max(4.0)) as u64 } else { u64::MAX };
-    Ok(Planned { moves: best.moves, cost_ns: best.cost_ns / uses, rows: best.rows / uses, uses_max })
+    Ok(Planned { moves: best.moves, cost_ns: best.cost_ns / uses, rows: best.rows / uses, has_rival })
 }
 
 /// A plan that is under way.
@@ -118,12 +117,13 @@ struct Choice<'q> {
     kept: f64,
 }
 
-/// Those of a [`Choice`].
+/// Those of a [`Choice`], and what the checks cost for a row that is tried.
 #[derive(Clone, Copy)]
 struct Figures {
     cost_ns: f64,
     tried: f64,
     kept: f64,
+    check_ns: f64,
 }
 
 impl Choice<'_> {
@@ -252,7 +252,9 @@ impl<'a, 'q> Planner<'a, 'q> {
             match &mut choice.next {
                 Move::Scan(scan) if has_hop => scan.found_max = found_max,
                 Move::Scan(scan) => scan.found_max = found_max.max((4.0 * choice.tried) as u64),
-                Move::Hop(hop) if hop.walks() => hop.found_max = found_max,
+                Move::Hop(hop) if hop.walks() => {
+                    hop.found_max = found_max.max(3 * self.mean_degree(hop) as u64)
+                }
                 _ => {}
             }
         }
@@ -283,10 +285,11 @@ impl<'a, 'q> Planner<'a, 'q> {
         if is_new[1] && places[0] != places[1] {
             self.check_labels(places[1]);
         }
-        let filters = self.settle().min(FILTERS_RECKONED) as f64;
-        let Figures { cost_ns, tried, kept } = self.measured(at, Figures { cost_ns, tried, kept })?;
-        self.cost_ns += self.rows * (cost_ns + tried * read_ns * filters);
-        self.worst_ns += self.worst_rows * (cost_ns + tried * read_ns * filters);
+        let check_ns = read_ns * self.settle().min(FILTERS_RECKONED) as f64;
+        let Figures { cost_ns, tried, kept, check_ns } =
+            self.measured(at, Figures { cost_ns, tried, kept, check_ns })?;
+        self.cost_ns += self.rows * (cost_ns + tried * check_ns);
+        self.worst_ns += self.worst_rows * (cost_ns + tried * check_ns);
         self.rows = (self.rows * kept).min(ROWS_MAX);
         self.worst_rows = (self.worst_rows * tried).min(ROWS_MAX);
         Ok(())
@@ -391,7 +394,7 @@ impl<'a, 'q> Planner<'a, 'q> {
 const NEAR_NS: f64 = 20.0;
 const MISS_NS: f64 = 150.0;
 /// Choice: about what the smallest search costs.
-const DEAR_NS: f64 = 30_000.0;
+pub const DEAR_NS: f64 = 30_000.0;
 /// Choice: to follow so many edges costs about as much as a plan.
 const FOUND_MIN: u64 = 32;
 /// Few rows get as far as a later filter.

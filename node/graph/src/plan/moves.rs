@@ -60,7 +60,7 @@ pub struct Scan<'q> {
 pub type Seek<'q> = SmallVec<[Test<'q>; 1]>;
 
 pub fn is_equality(seek: &Seek) -> bool {
-    matches!(seek[..], [Test { wanted: Wanted::Equal(_), .. }])
+    matches!(seek[..], [Test { wanted: Wanted::Equal(_) | Wanted::In(_), .. }])
 }
 
 #[derive(Clone, Copy)]
@@ -103,6 +103,24 @@ impl<'q> Wanted<'q> {
 pub struct Join<'q> {
     pub key: &'q Expr,
     pub value: &'q Expr,
+    /// It is `key IN value`. Then it is the only one of its scan.
+    pub is_list: bool,
+}
+
+impl Join<'_> {
+    /// A scan can compare it without making a row.
+    pub fn is_plain(&self) -> bool {
+        let is_at_hand =
+            self.value.is_constant || self.value.variable().is_some() || self.value.property().is_some();
+        !self.is_list && self.key.property().is_some() && is_at_hand
+    }
+}
+
+impl Scan<'_> {
+    /// To make the table of its joins costs as much as so many plain scans. A constant keeps most members out of it.
+    pub fn table_cost(&self) -> u64 {
+        if self.joins.iter().any(|join| join.is_plain() && join.value.is_constant) { 1 } else { 7 }
+    }
 }
 
 #[derive(Clone)]

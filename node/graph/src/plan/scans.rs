@@ -42,12 +42,10 @@ impl<'q> Planner<'_, 'q> {
                 (tried, kept, cost_ns) = (found, found, MISS_NS * (1.0 + found.min(members / 4.0)));
             }
         }
-        // The table is made once, after two scans.
         if !scan.joins.is_empty() {
-            let entry_ns =
-                if scan.joins.iter().any(|join| join.value.is_constant) { NEAR_NS } else { MISS_NS };
-            let made_ns =
-                if self.facts.has_table(&scan) { 0.0 } else { members * (2.0 * NEAR_NS + entry_ns) };
+            // Scans come first, until they have cost as much as the table.
+            let scans = if self.facts.has_table(&scan) { 0 } else { 2 * scan.table_cost() };
+            let made_ns = members * NEAR_NS * scans as f64;
             let joined_ns = 2.0 * MISS_NS + made_ns / self.rows.max(1.0);
             if joined_ns < cost_ns {
                 (tried, cost_ns) = (kept, joined_ns);
@@ -78,17 +76,25 @@ impl<'q> Planner<'_, 'q> {
 
     /// None if the only one has a constant value, and a seek.
     fn joins(&self, scan: &Scan) -> Vec<Join<'q>> {
+        let can_join = |Join { key, value, .. }: &Join| {
+            self.program.has_rewrites
+                && !key.is_random
+                && !key.reads(&mut |other| other != scan.place)
+                && self.is_known(value, &[])
+        };
+        let join = |expr: &'q Expr, at: usize, is_list| Join {
+            key: &expr.args[at],
+            value: &expr.args[1 - at],
+            is_list,
+        };
         let is_equality =
             |expr: &&&Expr| matches!(expr.op, Op::Operator(Operator::Compare(Comparison::Equal)));
-        let both_ways =
-            |expr: &&'q Expr| [0, 1].map(|at| Join { key: &expr.args[at], value: &expr.args[1 - at] });
-        let joins =
-            self.conditions.iter().filter(is_equality).flat_map(both_ways).filter(|Join { key, value }| {
-                self.program.has_rewrites
-                    && !key.is_random
-                    && !key.reads(&mut |other| other != scan.place)
-                    && self.is_known(value, &[])
-            });
+        let equalities = self.conditions.iter().filter(is_equality);
+        let joins = equalities.flat_map(|expr| [0, 1].map(|at| join(expr, at, false))).filter(can_join);
+        if joins.clone().next().is_none() {
+            let lists = self.conditions.iter().filter(|expr| matches!(expr.op, Op::Membership(_)));
+            return lists.map(|expr| join(expr, 0, true)).find(can_join).into_iter().collect();
+        }
         let is_served = scan.seeks.iter().any(moves::is_equality)
             && joins.clone().map(|join| join.value.is_constant).eq([true]);
         if is_served { Vec::new() } else { joins.take(JOINS_MAX).collect() }

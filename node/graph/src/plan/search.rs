@@ -22,6 +22,8 @@ pub struct Trial {
     pub found: f64,
     /// Of those, that pass the checks.
     pub share: f64,
+    /// What the checks cost for one of them.
+    pub check_ns: f64,
     /// `None`: it has not seen a row that passes.
     pub sample: Option<Sample>,
 }
@@ -146,6 +148,9 @@ impl<'q> Planner<'_, 'q> {
         let trial = self.facts.trial(&self.moves[at..], &sample, draws)?;
         let found = trial.as_ref().map_or(0.2 / sample.rows.len() as f64, |trial| trial.found);
         let share = trial.as_ref().map_or(guess.kept / guess.tried.max(1e-9), |trial| trial.share);
+        // The meter does not see that a hop reads records which lie anywhere.
+        let least_ns = if matches!(self.moves[at], Move::Scan(_)) { 0.0 } else { guess.check_ns };
+        let check_ns = trial.as_ref().map_or(guess.check_ns, |trial| trial.check_ns.max(least_ns));
         self.sample = trial.and_then(|trial| trial.sample).map(Rc::new);
         let (cost_ns, tried) = match &self.moves[at] {
             Move::Hop(hop) if hop.walks() => self.walk(hop, sample.hedged(found, self.mean_degree(hop))),
@@ -157,11 +162,11 @@ impl<'q> Planner<'_, 'q> {
             Move::Scan(scan)
                 if !scan.joins.is_empty() && guess.tried == guess.kept && guess.cost_ns < found * NEAR_NS =>
             {
-                return Ok(Figures { tried: found * share, kept: found * share, ..guess });
+                return Ok(Figures { tried: found * share, kept: found * share, check_ns: MISS_NS, ..guess });
             }
             _ => (guess.cost_ns, found),
         };
-        Ok(Figures { cost_ns, tried, kept: tried * share })
+        Ok(Figures { cost_ns, tried, kept: tried * share, check_ns })
     }
 }
 

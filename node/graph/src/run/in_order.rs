@@ -49,7 +49,9 @@ impl<'g, 'q> Reader<'g, 'q> {
             {
                 let (done, first) = (&other.moves[..at], Some(order.place));
                 let task = Task { done, first, uses: count as u64, ..Task::default() };
+                // The work is only looked at between two entities.
                 Some(self.new_plan(other.matching, task, row)?)
+                    .filter(|plan| plan.entity_ns < allowance_ns(other))
             }
             _ => None,
         };
@@ -85,7 +87,7 @@ impl<'g, 'q> Reader<'g, 'q> {
         let (order, count) = wanted(plan.matching, row).expect("the plan was made for it");
         let (label, index) = self.ordering_index(plan.matching, order).expect("no query drops a range index");
         let Move::Scan(scan) = &plan.moves[plan.first] else { unreachable!("the plan begins with it") };
-        if allowance_ns(other) < least_ns(count) {
+        if allowance_ns(other) < least_ns(count).max(plan.entity_ns) {
             return self.in_any_order(other, at, row, sink);
         }
         for check in &plan.moves[at..plan.first] {
@@ -112,6 +114,7 @@ impl<'g, 'q> Reader<'g, 'q> {
                 None => pass.has_given_up = true,
             }
         }
+        other.misses.set(if pass.has_given_up { other.misses.get() + 1 } else { 0 });
         if !pass.has_given_up {
             return Ok(());
         }
@@ -221,12 +224,14 @@ fn wanted<'q>(matching: &'q Matching, row: &Row) -> Option<(&'q Order, usize)> {
     Some((order, if order.skips_null { 1 } else { count_in(&row[*count])? }))
 }
 
-/// A plan with a join becomes cheap once it has run a few times, so it gets its turn earlier and earlier.
+/// The other plan gets its turn earlier and earlier if it was needed for the last rows, or if it has a join: that becomes cheap once
+/// it has run a few times.
 fn allowance_ns(other: &Plan) -> f64 {
     let has_join =
         |next: &Move| matches!(next, Move::Scan(scan) if !scan.joins.is_empty() && scan.seeks.is_empty());
     let may_get_cheap = other.moves[other.first..].iter().any(has_join);
-    other.cost_ns.get() / 2.0 / if may_get_cheap { (other.uses.get() as f64).powi(2) } else { 1.0 }
+    let turns = if may_get_cheap { other.uses.get() } else { other.misses.get() + 1 };
+    other.cost_ns.get() / 2.0 / (turns as f64).powi(2)
 }
 
 /// To find so many rows in order.

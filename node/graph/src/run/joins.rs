@@ -1,12 +1,13 @@
-//! The table of a join: the entities of a scan by the hash of their keys. It is made once the scan has read them all twice.
+//! The table of a join: the entities of a scan by the hash of their keys. It is made once scans have cost as much.
 //!
 //! Invariant: a table has an entry for the present keys of each member that can match. It may have old entries too.
 
+use super::lists::items;
 use super::matching::bound_id;
 use super::{Reader, Row, ended, tried};
 use crate::Result;
 use crate::check::program::{Expr, Matching, Name};
-use crate::plan::moves::{Move, Scan};
+use crate::plan::moves::{Join, Move, Scan};
 use crate::work::Held;
 use smallvec::SmallVec;
 use std::cell::RefCell;
@@ -22,7 +23,7 @@ pub type Identity = (SmallVec<[usize; 2]>, SmallVec<[Name; 2]>);
 pub struct JoinTable<'q> {
     /// The last reader for which it was right.
     reader: u64,
-    /// Entities that the scan has read without it, and how often it ran.
+    /// What the scan has cost without it, in entities that it rejects, and how often it ran.
     read: u64,
     uses: usize,
     /// A key is an error for some entity.
@@ -86,34 +87,55 @@ impl<'q> Reader<'_, 'q> {
         {
             *table = JoinTable { reader, ..JoinTable::default() };
         }
-        let is_due = !table.has_failed && table.uses >= 2 && table.read >= 2 * self.count_members(scan);
+        let is_due = !table.has_failed
+            && table.uses >= 2
+            && table.read >= scan.table_cost() * self.count_members(scan);
         if table.entries.is_none() && is_due {
             table.entries = tried(self.join_entries(scan, later, row))?;
             table.has_failed = table.entries.is_none();
         }
         let Some(entries) = &mut table.entries else { return Ok(None) };
         self.catch_up(scan, entries, row)?;
-        let Some(hash) = tried(self.join_hash(scan.joins.iter().map(|join| join.value), row))? else {
-            return Ok(None);
-        };
-        let Some(hash) = hash else { return Ok(Some(SmallVec::new())) };
-        let first = &entries.first[entries.first.partition_point(|entry| entry.0 < hash)..];
-        let later = entries.later.range((hash, 0)..=(hash, u32::MAX));
-        let equal = first.iter().take_while(|entry| entry.0 == hash).chain(later);
-        let mut ids: SmallVec<[u32; 8]> = equal.map(|entry| entry.1).collect();
+        let Some(hashes) = tried(self.wanted_hashes(scan, row))?.flatten() else { return Ok(None) };
+        let mut ids = SmallVec::<[u32; 8]>::new();
+        for &hash in &hashes {
+            let first = &entries.first[entries.first.partition_point(|entry| entry.0 < hash)..];
+            let later = entries.later.range((hash, 0)..=(hash, u32::MAX));
+            ids.extend(first.iter().take_while(|entry| entry.0 == hash).chain(later).map(|entry| entry.1));
+        }
         self.cx.work.prepare(size_of_val(&ids[..]))?;
-        if self.changes.is_some() {
+        if self.changes.is_some() || hashes.len() > 1 {
             self.spend(10 * ids.len())?;
             ids.retain(|id| self.is_scanned(scan, *id));
             ids.sort_unstable();
+            ids.dedup();
         }
         Ok(Some(ids))
+    }
+
+    /// Each once. `None`: the table cannot serve this row.
+    fn wanted_hashes(&self, scan: &Scan<'q>, row: &mut Row) -> Result<Option<SmallVec<[u32; 4]>>> {
+        let [Join { value, is_list: true, .. }] = scan.joins[..] else {
+            return Ok(Some(
+                self.join_hash(scan.joins.iter().map(|join| join.value), row)?.into_iter().collect(),
+            ));
+        };
+        let list = self.value(value, row)?;
+        // A scan has a set of a long list.
+        let Some(items) = items(&list)?.filter(|items| items.len() as u64 <= self.count_members(scan)) else {
+            return Ok(None);
+        };
+        self.spend(100 * items.len() + list.bytes() / 4)?;
+        let mut hashes: SmallVec<_> = items.iter().map(|item| item.hash(self.cx.run.seed) as u32).collect();
+        hashes.sort_unstable();
+        hashes.dedup();
+        Ok(Some(hashes))
     }
 
     /// It leaves out members that a comparison with a constant drops in every row.
     fn join_entries(&self, scan: &Scan<'q>, later: &[Move<'q>], row: &mut Row) -> Result<Entries<'q>> {
         let (mut first, mut held) = (Vec::new(), self.cx.work.held());
-        ended(self.filtered_members(scan, later, row, &mut |row| {
+        ended(self.filtered_members(scan, later, false, row, &mut |row| {
             let hash = self.join_hash(scan.joins.iter().map(|join| join.key), row)?;
             first.extend(hash.map(|hash| (hash, bound_id(&row[scan.place]))));
             Ok(held.add(size_of::<(u32, u32)>())?)

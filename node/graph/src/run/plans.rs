@@ -25,13 +25,19 @@ pub struct Plan<'q> {
     pub first: usize,
     /// What one row costs, with the sort behind it. It is an estimate until the plan has run in the place of `in_order`.
     pub cost_ns: Cell<f64>,
+    /// The same up to its first result. For a plan in order that is for one entity.
+    pub entity_ns: f64,
     /// The plan that reads an index in the order of the result, if that may pay.
     pub in_order: OnceCell<Option<Rc<Plan<'q>>>>,
+    /// Rows in succession for which that has not found enough.
+    pub misses: Cell<u64>,
     /// Rows that have come, with those of the plans that it has replaced. It was made for the row `first_use`.
     pub uses: Cell<u64>,
     first_use: u64,
-    /// Beyond these it is replaced.
+    /// Beyond both it is replaced, so plans are a small part of the work.
     uses_max: u64,
+    spent_ns_max: usize,
+    /// So it is in a graph that has grown beyond this.
     entities_max: u64,
     /// The first move of a detour may find so much.
     expected: Cell<u64>,
@@ -67,7 +73,8 @@ impl<'q> Reader<'_, 'q> {
 
     fn serves_again(&self, plan: &Plan) -> bool {
         plan.uses.set(plan.uses.get() + 1);
-        plan.uses.get() <= plan.uses_max && self.entities() <= plan.entities_max
+        (plan.uses.get() <= plan.uses_max || self.cx.work.spent_ns() <= plan.spent_ns_max)
+            && self.entities() <= plan.entities_max
     }
     fn entities(&self) -> u64 {
         self.count(Entity::Node, None) + self.count(Entity::Edge, None)
@@ -79,10 +86,12 @@ impl<'q> Reader<'_, 'q> {
         task: Task<'_, 'q>,
         row: &mut Row,
     ) -> Result<Rc<Plan<'q>>> {
+        let before_ns = self.cx.work.spent_ns();
         let limit = matching.limit.as_ref().filter(|limit| limit.order.is_none());
         let task = Task { limit: limit.and_then(|limit| count_in(&row[limit.count])), ..task };
-        let Planned { moves, cost_ns, rows, uses_max } =
+        let Planned { moves, cost_ns, rows, has_rival } =
             plan::plan(matching, self.execution.program, &Facts::new(self, matching, row), task)?;
+        let spent_ns = self.cx.work.spent_ns();
         let has_join = moves.iter().any(|next| matches!(next, Move::Scan(scan) if !scan.joins.is_empty()));
         let checks = moves[task.done.len()..].iter().take_while(|next| next.is_check()).count();
         let plan = Rc::new(Plan {
@@ -97,10 +106,13 @@ impl<'q> Reader<'_, 'q> {
             },
             first: task.done.len() + checks,
             cost_ns: Cell::new(cost_ns + rows * SORTED_ROW_NS),
+            entity_ns: cost_ns / rows.max(1.0),
             in_order: OnceCell::new(),
+            misses: 0.into(),
             uses: task.uses.into(),
             first_use: task.uses,
-            uses_max,
+            uses_max: if has_rival { 4 * task.uses } else { u64::MAX },
+            spent_ns_max: spent_ns + 4 * (spent_ns - before_ns + plan::DEAR_NS as usize),
             entities_max: 2 * self.entities() + 100,
             expected: 0.into(),
             detours: RefCell::default(),

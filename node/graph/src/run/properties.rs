@@ -1,8 +1,8 @@
 //! Reads properties. Scans spend most of their time here, so plain numbers and strings have short ways on which no value is moved.
 
-use super::{Reader, Row};
+use super::{Reader, Row, tried};
 use crate::Result;
-use crate::check::program::{Expr, Name, Op, Operator};
+use crate::check::program::{Expr, Name, Op, Operator, Place};
 use crate::functions::{self, Function};
 use crate::value::Value;
 use crate::work::Held;
@@ -126,24 +126,58 @@ impl<'g, 'q> Reader<'g, 'q> {
         Some((distance(own, given).into(), ns + own.len() / 2))
     }
 
-    /// For a condition that compares a property of the variable at `place` with a given value: whether a record is sure to fail it.
-    #[inline]
-    pub(super) fn rejection(&self, condition: &'q Expr, place: usize) -> Option<impl Fn(Record) -> bool> {
-        let (Op::Operator(Operator::Compare(comparison)), [left, right]) =
+    /// For a condition that compares a property of the variable at `place` with a constant. With `takes_row` also with another
+    /// variable or its property.
+    pub(super) fn rejection(
+        &self,
+        condition: &'q Expr,
+        place: Place,
+        takes_row: bool,
+        row: &mut Row,
+    ) -> Result<Option<Rejection>> {
+        let (&Op::Operator(Operator::Compare(comparison)), [left, right]) =
             (&condition.op, &condition.args[..])
         else {
-            return None;
+            return Ok(None);
         };
-        let key = self.id(left.property().filter(|(owner, _)| *owner == place)?.1)?;
+        let own = |side: &Expr| {
+            side.property().filter(|(owner, _)| *owner == place).and_then(|(_, key)| self.id(key))
+        };
+        let (key, other, holds) = match (own(left), own(right)) {
+            (Some(key), None) => (key, right, ORDERS.map(|order| comparison.holds_for(order))),
+            (None, Some(key)) => (key, left, ORDERS.map(|order| comparison.holds_for(order.reverse()))),
+            _ => return Ok(None),
+        };
+        let variable = other.variable().or(other.property().map(|(owner, _)| owner));
+        if !other.is_constant && !(takes_row && variable.is_some_and(|variable| variable != place)) {
+            return Ok(None);
+        }
         // The caller does not count the work of comparing.
-        let given = self.given(right).filter(|given| given.bytes() <= SHORT_BYTES)?;
-        Some(
-            #[inline(always)]
-            move |record: Record| match record.get(key) {
-                Some(own) => plain_order(own, given).is_some_and(|order| !comparison.holds_for(order)),
-                None => true,
-            },
-        )
+        let value = tried(self.value(other, row))?.filter(|value| value.bytes() <= SHORT_BYTES);
+        Ok(value.map(|value| Rejection { key, value, holds }))
+    }
+}
+
+/// A comparison of a property with a value.
+pub struct Rejection {
+    key: u16,
+    value: Value,
+    /// For each of [`ORDERS`].
+    holds: [bool; 3],
+}
+
+const ORDERS: [Ordering; 3] = [Ordering::Less, Ordering::Equal, Ordering::Greater];
+
+impl Rejection {
+    /// Whether the record is sure to fail it.
+    #[inline(always)]
+    pub fn rejects(&self, record: Record) -> bool {
+        match record.get(self.key) {
+            Some(own) => {
+                plain_order(own, &self.value).is_some_and(|order| !self.holds[(order as i8 + 1) as usize])
+            }
+            None => true,
+        }
     }
 }
 

@@ -36,6 +36,15 @@ struct Draw {
     weight: f64,
 }
 
+/// What the checks behind a move make of its draws.
+struct Checked {
+    passing: Vec<Draw>,
+    /// A guess at the share that passes the conditions which are not tried.
+    untried_share: f64,
+    /// For one draw.
+    check_ns: f64,
+}
+
 /// What a scan finds for a row.
 enum Pool<'g> {
     /// Some of so many.
@@ -88,7 +97,9 @@ impl<'q> plan::Facts<'q> for Facts<'_, '_, 'q> {
 
     /// If few results pass the checks, it draws more.
     fn trial(&self, moves: &[Move<'q>], sample: &Sample, draws_max: usize) -> Result<Option<Trial>> {
-        let (mut count, draws_max) = (DRAWS, draws_max.min(DRAWS_MAX));
+        // A draw of a scan costs little, and all later figures depend on it.
+        let draws_min = if matches!(moves[0], Move::Scan(_)) { 4 * DRAWS } else { 0 };
+        let (mut count, draws_max) = (DRAWS, draws_max.clamp(draws_min, DRAWS_MAX));
         loop {
             let (draws, found, is_whole) = match &moves[0] {
                 Move::Scan(scan) => self.scanned(scan, sample, count)?,
@@ -97,12 +108,12 @@ impl<'q> plan::Facts<'q> for Facts<'_, '_, 'q> {
                 _ => return Ok(None),
             };
             if matches!(&moves[0], Move::Hop(hop) if hop.walks() && hop.is_into) {
-                return Ok(Some(Trial { found, share: 1.0, sample: Some(sample.clone()) }));
+                return Ok(Some(Trial { found, share: 1.0, check_ns: 0.0, sample: Some(sample.clone()) }));
             }
             if draws.is_empty() {
                 return Ok(None);
             }
-            let (passing, untried_share) = self.passing(moves, sample, &draws)?;
+            let Checked { passing, untried_share, check_ns } = self.passing(moves, sample, &draws)?;
             if passing.len() < PASSING_MIN && !is_whole && draws_max >= 2 * count {
                 count = draws_max;
                 continue;
@@ -111,18 +122,23 @@ impl<'q> plan::Facts<'q> for Facts<'_, '_, 'q> {
             if passing.is_empty() && matches!(moves[0], Move::Scan(_)) && !is_whole {
                 // The scan looks for something: between one entity and those that a draw stands for. They may be any.
                 let share = (unseen / found.max(1.0)).sqrt().min(unseen) * untried_share;
-                return Ok(Some(Trial { found, share, sample: None }));
+                return Ok(Some(Trial { found, share, check_ns, sample: None }));
             }
             // Where none passes, the others stand in for the few that may.
             let (share, kept) = match passing.is_empty() {
                 true => (unseen, &draws),
-                false => (weight_of(&passing) / weight_of(&draws), &passing),
+                false if is_whole => (weight_of(&passing) / weight_of(&draws), &passing),
+                // One that passes is most often luck.
+                false => {
+                    (weight_of(&passing) / weight_of(&draws) * (1.0 - 0.6 / passing.len() as f64), &passing)
+                }
             };
             let is_whole = is_whole && sample.is_whole && kept.len() <= DRAWS;
             let rows = self.rows_of(&moves[0], sample, kept)?;
             return Ok(Some(Trial {
                 found,
                 share: share * untried_share,
+                check_ns,
                 sample: Some(Sample { rows, is_whole }),
             }));
         }
@@ -324,22 +340,35 @@ impl<'a, 'g, 'q> Facts<'a, 'g, 'q> {
         Ok(())
     }
 
-    /// The draws that pass the checks, and a guess at the share that passes the conditions which are not tried.
-    fn passing(&self, moves: &[Move<'q>], sample: &Sample, draws: &[Draw]) -> Result<(Vec<Draw>, f64)> {
+    fn passing(&self, moves: &[Move<'q>], sample: &Sample, draws: &[Draw]) -> Result<Checked> {
         let checks = moves[1..].iter().filter(|next| !matches!(next, Move::Path(..)));
         let (checks, untried): (Vec<_>, Vec<_>) =
             checks.partition(|next| !matches!(next, Move::Filter(condition) if !self.can_try(condition)));
-        let (row, mut passing) = (&mut **self.row.borrow_mut(), Vec::new());
-        'draws: for draw in draws {
+        let (row, mut passing, mut spent_ns) = (&mut **self.row.borrow_mut(), Vec::new(), 0);
+        for draw in draws {
             self.bind(&moves[0], sample, draw, row)?;
-            for check in &checks {
-                if tried(self.reader.check(check, row))? == Some(false) {
-                    continue 'draws;
-                }
+            if let Move::Scan(scan) = &moves[0]
+                && let Some(record) =
+                    self.reader.cx.graph.record(scan.entity, draw.id).filter(|_| scan.seeks.is_empty())
+                && self
+                    .reader
+                    .spend(30)
+                    .and_then(|()| self.reader.rejections(scan, &moves[1..], true, row))?
+                    .iter()
+                    .any(|own| own.rejects(record))
+            {
+                continue;
             }
-            passing.push(*draw);
+            let before_ns = self.reader.cx.work.spent_ns();
+            let mut results = checks.iter().map(|check| tried(self.reader.check(check, row)));
+            if results.find(|result| !matches!(result, Ok(None | Some(true)))).transpose()?.is_none() {
+                passing.push(*draw);
+            }
+            spent_ns += self.reader.cx.work.spent_ns() - before_ns;
         }
-        Ok((passing, 0.5f64.powi(untried.len().min(8) as i32)))
+        let (untried_share, check_ns) =
+            (0.5f64.powi(untried.len().min(8) as i32), spent_ns as f64 / draws.len() as f64);
+        Ok(Checked { passing, untried_share, check_ns })
     }
 
     /// A sample has no paths, and a subquery may cost anything.

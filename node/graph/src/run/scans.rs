@@ -1,14 +1,18 @@
 //! Finds the nodes or edges at which a pattern begins. A seek or a join that cannot serve a row's value leaves it to the full scan.
 
 use super::joins::JoinTable;
+use super::properties::Rejection;
 use super::seeks::Sought;
 use super::{Flow, Reader, Row, Sink};
 use crate::Result;
 use crate::check::program::Name;
-use crate::plan::moves::{Move, Scan, is_equality};
+use crate::plan::moves::{Join, Move, Scan, is_equality};
 use smallvec::SmallVec;
 use std::cell::RefCell;
 use storage::value::property_graph::Record;
+
+/// Their work counts as that of one, so they are few.
+pub type Rejections = SmallVec<[Rejection; 4]>;
 
 /// What a scan has to read for one row.
 pub enum Found<'s, 'q> {
@@ -50,7 +54,10 @@ impl<'q> Reader<'_, 'q> {
                 // A table would save nothing beside a seek for its only key, or one that finds a single entity.
                 let is_served = scan.joins.len() == 1 && scan.seeks.iter().any(is_equality);
                 match found {
-                    Found::Members(count) => table.borrow_mut().note_scan(count),
+                    Found::Members(count) if scan.joins.iter().any(Join::is_plain) => {
+                        table.borrow_mut().note_scan(count)
+                    }
+                    Found::Members(count) => table.borrow_mut().note_scan(SOUGHT_COST * count),
                     _ if found.count() <= 1 || is_served => {}
                     _ => table.borrow_mut().note_scan(SOUGHT_COST * found.count()),
                 }
@@ -96,8 +103,29 @@ impl<'q> Reader<'_, 'q> {
             Found::Sought(sought, _) => {
                 self.each_found(sought, |id| self.each(scan, [id].into_iter(), row, sink))
             }
-            Found::Members(_) => self.filtered_members(scan, later, row, sink),
+            // A profile shows the rows before and behind each filter.
+            Found::Members(_) if self.execution.profile.is_some() => self.members(scan, row, sink),
+            Found::Members(_) => self.filtered_members(scan, later, true, row, sink),
         }
+    }
+
+    /// Of the filters that follow a scan. `takes_row`: they need to hold for this row only.
+    pub(super) fn rejections(
+        &self,
+        scan: &Scan,
+        later: &[Move<'q>],
+        takes_row: bool,
+        row: &mut Row,
+    ) -> Result<Rejections> {
+        let mut rejections = Rejections::new();
+        for next in later.iter().take_while(|next| matches!(next, Move::Filter(_) | Move::Labels(..))) {
+            if let Move::Filter(condition) = next
+                && rejections.len() < rejections.inline_size()
+            {
+                rejections.extend(self.rejection(condition, scan.place, takes_row, row)?);
+            }
+        }
+        Ok(rejections)
     }
 
     #[inline(never)]
@@ -105,19 +133,14 @@ impl<'q> Reader<'_, 'q> {
         &self,
         scan: &Scan<'q>,
         later: &[Move<'q>],
+        takes_row: bool,
         row: &mut Row,
         sink: Sink,
     ) -> Flow {
-        let checks = later.iter().take_while(|next| matches!(next, Move::Filter(_) | Move::Labels(..)));
-        // A profile shows the rows before and behind each filter.
-        let rejections = checks.filter(|_| self.execution.profile.is_none()).filter_map(|next| match next {
-            Move::Filter(condition) => self.rejection(condition, scan.place),
-            _ => None,
-        });
-        match &rejections.take(REJECTIONS_MAX).collect::<SmallVec<[_; REJECTIONS_MAX]>>()[..] {
+        match &self.rejections(scan, later, takes_row, row)?[..] {
             [] => self.members(scan, row, sink),
-            [rejects] => self.members_unless(scan, rejects, row, sink),
-            all => self.members_unless(scan, |record| all.iter().any(|rejects| rejects(record)), row, sink),
+            [only] => self.members_unless(scan, |record| only.rejects(record), row, sink),
+            all => self.members_unless(scan, |record| all.iter().any(|own| own.rejects(record)), row, sink),
         }
     }
 
@@ -185,7 +208,5 @@ impl<'q> Reader<'_, 'q> {
 const LABEL_NS: usize = 60;
 /// Choice: to read so many entries of an index costs about as much as to count all.
 const FEW: usize = 64;
-/// To read an entity from an index costs as much as so many of a scan.
+/// To make a row of an entity and check it costs as much as to reject so many in a scan.
 const SOUGHT_COST: u64 = 4;
-/// Their work counts as that of one.
-const REJECTIONS_MAX: usize = 4;

@@ -107,6 +107,7 @@ fn the_table_of_a_join_follows_the_writes() {
         "MERGE (x:B {k: i % 7, c: 1}) ON MATCH SET x.c = i % 3",
         "CALL (i) { MERGE (x:C {k: i % 7}) FOREACH (j IN range(1, i % 2) | REMOVE x:C) }",
         "CALL (i) { MERGE (y:D {k: i % 5}) REMOVE y:D WITH y MATCH (z {k: i % 3}) WITH z ORDER BY id(z) LIMIT 1 SET z:D }",
+        "CALL (i) { MATCH (y) WHERE y.k IN [i % 9, 2.0, 2, null] WITH count(y) AS c CREATE (:F {k: c % 11}) }",
         "CALL (i) { MERGE (y:E {k: i % 7}) WITH y WHERE i % 3 = 0 DELETE y }",
         "CALL (i) { MATCH ()-[r:R {k: i % 4}]->() SET r.k = i % 5 WITH count(*) AS c CREATE ()-[:R {k: c % 4}]->() }",
     ];

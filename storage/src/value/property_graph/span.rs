@@ -27,16 +27,21 @@ impl Span {
         Span { low, high }
     }
     /// Inclusive, and within the class of types of its bounds. These are numbers, strings, booleans or times.
+    /// No value lies between two of different classes.
     pub fn between(low: Option<Stored<'_>>, high: Option<Stored<'_>>) -> Span {
         let bound = |value: Stored<'_>| match value {
             Stored::Text(text) if text.len() > TEXT_BYTES_MAX => text_start(text),
             _ => sortable(value),
         };
-        let Some(class) = low.or(high).map(|value| bound(value)[0]) else { return Span::all() };
+        let (low, high) = (low.map(bound), high.map(bound));
+        let Some(class) = low.as_ref().or(high.as_ref()).map(|bound| bound[0]) else { return Span::all() };
         let whole = Span::classes(class, class + 1);
-        Span {
-            low: low.map_or(whole.low, bound),
-            high: high.map_or(whole.high, |high| with_id(bound(high), u32::MAX)),
+        match high {
+            Some(high) if high[0] != class => Span::classes(class, class),
+            _ => Span {
+                low: low.unwrap_or(whole.low),
+                high: high.map_or(whole.high, |high| with_id(high, u32::MAX)),
+            },
         }
     }
     pub fn prefix(text: &str) -> Span {

@@ -81,6 +81,14 @@ fn check(graph: &Version) {
             .ids(Node, None)
             .flat_map(|node| graph.links(node, direction, None).map(move |link| (node, link)));
         assert!(listed.eq(std::collections::BTreeSet::from_iter(links)));
+        for node in graph.ids(Node, None) {
+            let (all, mut links) =
+                (Vec::from_iter(graph.links(node, direction, None)), graph.links(node, direction, None));
+            let mut plain = all.into_iter();
+            assert!(
+                [0, 1, 3, 110, 0, 300].into_iter().all(|skipped| links.nth(skipped) == plain.nth(skipped))
+            );
+        }
     }
     for index in graph.indexes() {
         let values =
