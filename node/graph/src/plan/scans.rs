@@ -39,7 +39,9 @@ impl<'q> Planner<'_, 'q> {
         for seek in scan.seeks.iter().filter(|_| self.parts() > 1 || has_order) {
             let found = self.found(entity, seek, members)?;
             if found < tried || members <= 1.0 {
-                (tried, kept, cost_ns) = (found, found, MISS_NS * (1.0 + found.min(members / 4.0)));
+                // Other conditions drop some of them. Where it finds most, all members are read.
+                (tried, kept) = (found, kept.min(found));
+                cost_ns = MISS_NS + if found > members / 4.0 { members * NEAR_NS } else { found * MISS_NS };
             }
         }
         if !scan.joins.is_empty() {

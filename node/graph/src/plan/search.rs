@@ -48,10 +48,10 @@ struct Candidate<'a, 'q> {
 
 /// `guessed`: the moves of the plan that was made without samples. It stays unless another is clearly cheaper.
 pub(super) fn cheapest<'a, 'q>(start: Planner<'a, 'q>, guessed: &[Move<'q>]) -> Result<Planner<'a, 'q>> {
-    let start_ns = start.facts.spent_ns();
     let guessed = start.clone().following(guessed)?;
-    let (bound_ns, mut deepest) = (CLEARLY * guessed.cost_ns, Rc::new(start));
-    let mut open = vec![Candidate { least_ns: 0.0, state: 0, planner: deepest.clone(), next: None }];
+    let (start_ns, mut promise_ns) = (start.facts.spent_ns(), f64::INFINITY);
+    let (bound_ns, mut promising) = (CLEARLY * guessed.cost_ns, Rc::new(start));
+    let mut open = vec![Candidate { least_ns: 0.0, state: 0, planner: promising.clone(), next: None }];
     let (mut settled, allowed_ns) = (Vec::<u64>::new(), (DEAR_NS + bound_ns / 4.0).min(SEARCH_NS_MAX));
     while guessed.facts.spent_ns() - start_ns < allowed_ns as usize {
         guessed.facts.spend(2 * open.len() + settled.len())?;
@@ -65,18 +65,16 @@ pub(super) fn cheapest<'a, 'q>(start: Planner<'a, 'q>, guessed: &[Move<'q>]) -> 
             let mut planner = Rc::unwrap_or_clone(planner);
             planner.make_beside(choice, rival_ns)?;
             let rest_ns = if planner.is_complete() { 0.0 } else { planner.rows * 3.0 * NEAR_NS };
-            open.push(Candidate {
-                least_ns: planner.cost_ns + rest_ns,
-                state,
-                planner: planner.into(),
-                next: None,
-            });
+            let planner = Rc::new(planner);
+            let likely_ns =
+                planner.cost_ns + planner.rows * 4.0 * MISS_NS * planner.open_edges().count() as f64;
+            if likely_ns < promise_ns {
+                (promising, promise_ns) = (planner.clone(), likely_ns);
+            }
+            open.push(Candidate { least_ns: planner.cost_ns + rest_ns, state, planner, next: None });
         } else if planner.is_complete() {
             return Ok(Rc::unwrap_or_clone(planner));
         } else {
-            if settled.iter().all(|other| other.count_ones() < state.count_ones()) {
-                deepest = planner.clone();
-            }
             settled.push(state);
             open.extend(planner.choices()?.into_iter().map(|(choice, rival_ns)| Candidate {
                 least_ns: planner.cost_ns + planner.rows * planner.least_ns(&choice),
@@ -86,9 +84,9 @@ pub(super) fn cheapest<'a, 'q>(start: Planner<'a, 'q>, guessed: &[Move<'q>]) -> 
             }));
         }
     }
-    let mut deepest = Rc::unwrap_or_clone(deepest);
-    deepest.finish()?;
-    Ok(if deepest.cost_ns < bound_ns { deepest } else { guessed })
+    let mut promising = Rc::unwrap_or_clone(promising);
+    promising.finish()?;
+    Ok(if promising.cost_ns < bound_ns { promising } else { guessed })
 }
 
 impl<'q> Planner<'_, 'q> {
@@ -175,5 +173,6 @@ pub(super) const PARTS_MAX: usize = 24;
 const _: () = assert!(2 * PARTS_MAX <= u64::BITS as usize);
 /// Choice: samples err by about so much.
 const CLEARLY: f64 = 0.7;
-/// The search has a quarter of the work that it could save, and at most this. Then it goes on by the cheapest next moves.
+/// The search has a quarter of the work that it could save, and at most this. Then it completes its most promising plan
+/// by the cheapest next moves.
 const SEARCH_NS_MAX: f64 = 3_000_000.0;
