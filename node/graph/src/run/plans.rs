@@ -111,7 +111,7 @@ impl<'q> Reader<'_, 'q> {
             misses: 0.into(),
             uses: task.uses.into(),
             first_use: task.uses,
-            uses_max: if has_rival { 4 * task.uses } else { u64::MAX },
+            uses_max: if has_rival { task.uses.saturating_mul(4) } else { u64::MAX },
             spent_ns_max: spent_ns + 4 * (spent_ns - before_ns + plan::DEAR_NS as usize),
             entities_max: 2 * self.entities() + 100,
             expected: 0.into(),

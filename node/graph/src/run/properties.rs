@@ -149,7 +149,8 @@ impl<'g, 'q> Reader<'g, 'q> {
             _ => return Ok(None),
         };
         let variable = other.variable().or(other.property().map(|(owner, _)| owner));
-        if !other.is_constant && !(takes_row && variable.is_some_and(|variable| variable != place)) {
+        let is_of_row = takes_row && variable.is_some_and(|variable| variable != place);
+        if !other.is_constant && !is_of_row {
             return Ok(None);
         }
         // The caller does not count the work of comparing.

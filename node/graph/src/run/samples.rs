@@ -262,15 +262,14 @@ impl<'a, 'g, 'q> Facts<'a, 'g, 'q> {
             };
             let is = |place: Place, entity| row[place].as_entity().is_some_and(|(found, _)| found == entity);
             let has_end = !hop.is_into || hop.from == hop.to || is(hop.to, Entity::Node);
+            let has_start = is(hop.from, Entity::Node);
             match hop.method {
-                Method::Ends { is_from_bound } if is(hop.edge.place, Entity::Edge) && has_end => {
-                    if !is_from_bound || is(hop.from, Entity::Node) {
-                        ended(self.reader.ends(hop, is_from_bound, row, &mut add))?
-                    }
+                Method::Ends { is_from_bound }
+                    if is(hop.edge.place, Entity::Edge) && has_end && (has_start || !is_from_bound) =>
+                {
+                    ended(self.reader.ends(hop, is_from_bound, row, &mut add))?
                 }
-                Method::Expand if is(hop.from, Entity::Node) && has_end => {
-                    ended(self.reader.expand(hop, row, &mut add))?
-                }
+                Method::Expand if has_start && has_end => ended(self.reader.expand(hop, row, &mut add))?,
                 _ => {}
             }
         }

@@ -22,6 +22,7 @@ pub struct Graph {
     folder: Option<Arc<dyn Folder>>,
     /// By the last query.
     pub spent_ns: usize,
+    has_answered: bool,
     /// In the place of [`NS_MAX`].
     ns_max: Option<usize>,
 }
@@ -74,12 +75,13 @@ impl Graph {
 
     fn reply(&mut self, text: &str, mode: Mode) -> crate::Result<resp::Value> {
         let (mut meter, mut reply) = (Meter(0, self.ns_max.take().unwrap_or(NS_MAX)), Reply::new(false));
+        self.has_answered = false;
         let work = Work::new(&mut meter, BYTES_MAX);
         let query = Query::parse(text.as_bytes(), &self.cache, &work)?;
         let options = Options { mode, ..Options::default() };
         let commit = query.run_with_folder(&self.version, &options, self.folder.clone(), &work, &mut reply);
         assert_eq!(commit.is_err(), reply.is_empty());
-        self.spent_ns = meter.0;
+        (self.spent_ns, self.has_answered) = (meter.0, commit.is_ok());
         if let Some(commit) = commit? {
             self.version = commit.version;
         }

@@ -7,7 +7,10 @@ fn compare(setup: &[&str], indexes: &[&str], texts: impl IntoIterator<Item = Str
     let mut plain = Graph::of(setup);
     let mut indexed = Graph::of(&[indexes, setup].concat());
     for text in texts {
-        assert_eq!(indexed.ask(&text), plain.ask(&format!("CYPHER shoal_rewrites=false {text}")), "{text}");
+        let wanted = plain.ask(&format!("CYPHER shoal_rewrites=false {text}"));
+        let is_meant = ["Division by zero", "Type mismatch"].iter().any(|error| wanted.starts_with(error));
+        assert!(is_meant || plain.has_answered, "{text}: {wanted}");
+        assert_eq!(indexed.ask(&text), wanted, "{text}");
     }
 }
 
@@ -159,6 +162,25 @@ fn guards_and_distances_leave_out_no_path() {
             graph.ask(&format!("MATCH (a), (b) WITH a, b SKIP 0 MATCH (a)-[{length}]->(b) RETURN count(*)"));
         assert_eq!(bound, graph.ask(&format!("MATCH (a)-[{length}]->(b) RETURN count(*)")));
     }
+}
+
+#[test]
+fn a_match_that_continues_another_may_use_its_edges_again() {
+    let setup = [
+        "UNWIND range(0, 199) AS i CREATE (:A {i: i})",
+        "MATCH (a:A), (b:A) WHERE b.i IN [0, (a.i + 1) % 200] CREATE (a)-[:R {i: a.i % 9}]->(b)",
+    ];
+    let texts = [
+        "MATCH (a)-[r]->(b) MATCH (b)<-[s]-(c {i: 5}) RETURN count(*), sum(a.i)",
+        "MATCH (a)-[r]->(b) MATCH (a)-[r]->(c) RETURN count(*)",
+        "MATCH (a:A) WHERE any(x IN [1, 2] WHERE x = a.i) MATCH p = (a)-[*1..3]-(b) RETURN count(*), sum(length(p))",
+        "MATCH (a) WHERE EXISTS { (a)-[{i: 3}]->() } WITH a MATCH (a)<-[r]-(b) MATCH (b)-->(:A {i: 0}) RETURN count(r)",
+        "UNWIND [0, null, 7, 0] AS i OPTIONAL MATCH (h:A {i: i}) MATCH (h)<-[r:R]-(a:A) RETURN a.i ORDER BY a.i DESC LIMIT 3",
+        "UNWIND [7, 0, 1] AS i MATCH (h:A {i: i})<-[r:R]-(a) RETURN r.i, a.i ORDER BY r.i DESC, a.i LIMIT 3",
+        "UNWIND [7, 0] AS i CALL (i) { MATCH (:A {i: i})<--(a:A) RETURN a ORDER BY a.i SKIP 1 LIMIT 2 } RETURN i, a.i",
+    ];
+    let indexes = ["CREATE INDEX FOR (a:A) ON (a.i)", "CREATE INDEX FOR ()-[r:R]-() ON (r.i)"];
+    compare(&setup, &indexes, texts.map(String::from));
 }
 
 #[test]
