@@ -338,8 +338,8 @@ mod tests {
         report(&shared, true)
     }
 
-    #[test]
-    fn a_key_is_watched_no_more_although_its_slot_was_held_when_the_client_left() {
+    #[tokio::test]
+    async fn a_key_is_watched_no_more_although_its_slot_was_held_when_the_client_left() {
         let config = Config::default();
         let settings = NodeSettings::from(&config);
         let shared = crate::node::build(Real::new(Arc::new(MemDisk::new())), config, settings, 1).0;
@@ -359,8 +359,8 @@ mod tests {
         assert_eq!(worker.stats().watched_keys(), 0);
     }
 
-    #[test]
-    fn a_worker_asks_for_rounds_until_its_census_is_complete() {
+    #[tokio::test]
+    async fn a_worker_asks_for_rounds_until_its_census_is_complete() {
         let config = Config::default();
         let settings = NodeSettings::from(&config);
         let shared = crate::node::build(Real::new(Arc::new(MemDisk::new())), config, settings, 1).0;
