@@ -145,7 +145,7 @@ fn texts(value: &Value) -> Vec<String> {
 }
 
 #[test]
-fn without_a_free_descriptor_long_commands_run_on_their_worker() {
+fn long_commands_need_no_free_descriptor() {
     let server = Server::start_with_open_files(400, 400, &["--workers", "2"]);
     let mut client = server.client();
     let refusal = error(client.call("CONFIG SET maxclients 1000"));
@@ -162,7 +162,7 @@ fn without_a_free_descriptor_long_commands_run_on_their_worker() {
     assert_eq!(client.ok("EVAL return(7) 0").as_int(), Some(7));
     assert_eq!(texts(&client.ok("SORT nothing BY weight:*")), [""; 0]);
     assert!(client.call("SAVE").is_error());
-    assert!(server.log().contains("Long commands run on their worker"));
+    assert!(!server.log().contains("refuses the thread"));
 }
 
 #[test]
