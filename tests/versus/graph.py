@@ -220,6 +220,35 @@ def agent(bench: Bench, count: int) -> None:
     bench.time("full text, then MATCH", lambda draw, _: ask(again, q=f"w{draw.randrange(2000, 3000)}x"), 1, 0.001)
 
 
+def shops(bench: Bench, count: int) -> None:
+    """The everyday forms that a range index serves."""
+
+    def ask(text: str, draw: random.Random, _: int) -> Command:
+        number = draw.randrange(count)
+        return query("shops", text, n=number, tag=f"tag{number}", none=None)
+
+    place = "point({latitude: toFloat(X % 200) / 10, longitude: toFloat(X - X % 200) / 2000})"
+    day = "date('2000-01-01') + duration({days: X})"
+    fields = f"i: X, name: 's' + toString(X), tags: ['tag' + toString(X), 'shop'], day: {day}, place: {place}"
+    bench.prepare(
+        "shops",
+        "CREATE INDEX FOR (s:Shop) ON (s.i, s.name, s.tags, s.day, s.place)",
+        f"UNWIND range(0, {count - 1}) AS X CREATE (:Shop {{{fields}}})",
+    )
+    forms = {
+        "the newest ten": "RETURN s.i ORDER BY s.i DESC LIMIT 10",
+        "the next page": "WHERE s.i < $n RETURN s.i ORDER BY s.i DESC LIMIT 10",
+        "min and max": "RETURN min(s.i), max(s.i)",
+        "a date": f"WHERE s.day = {day} RETURN s.i",
+        "distance": f"WHERE distance(s.place, {place}) < 1000 RETURN s.i",
+        "an item of a list": "WHERE $tag IN s.tags RETURN s.i",
+        "OR": "WHERE s.i = $n OR s.name = 's7' RETURN s.i ORDER BY s.i",
+        "an optional parameter": "WHERE ($none IS NULL OR s.name = $none) AND ($n IS NULL OR s.i = $n) RETURN s.i",
+    }
+    for label, rest in forms.items():
+        bench.time(f"by index: {label}", partial(ask, "MATCH (s:Shop) " + rest.replace("X", "$n")), 4, 1)
+
+
 def tenants(bench: Bench, count: int) -> None:
     texts = (
         "CREATE INDEX FOR (n:Entity) ON (n.id)",
@@ -246,6 +275,7 @@ def main() -> None:
         stack.callback(bench.table.show)
         tenants(bench, 500)
         agent(bench, options.nodes // 20)
+        shops(bench, options.nodes * 2 // 5)
         social(bench, options.nodes)
     check(not bench.wrong, f"the answers differ: {bench.wrong}")
 
