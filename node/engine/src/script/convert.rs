@@ -4,7 +4,7 @@
 //! with a destructor is alive.
 #![allow(unsafe_code)]
 
-use super::format::{NumberText, format_g};
+use super::format::{NumberText, format_argument, format_g};
 use super::limits::BYTES_MAX;
 use super::memory::Memory;
 use mlua::ffi::{self, lua_State};
@@ -56,7 +56,7 @@ pub unsafe fn with_arguments<R>(l: *mut lua_State, f: impl FnOnce(Option<&[&[u8]
                 if ffi::lua_type(l, at) != ffi::LUA_TNUMBER {
                     return f(None);
                 }
-                numbers.push((words.len(), format_g(ffi::lua_tonumber(l, at), 17)));
+                numbers.push((words.len(), format_argument(ffi::lua_tonumber(l, at))));
             }
             words.push(word.unwrap_or_default());
         }

@@ -2,11 +2,23 @@
 #![allow(unsafe_code)]
 
 use arrayvec::ArrayString;
+use proto::resp::Shortest;
 use std::ffi::{CStr, c_char, c_int};
 use std::fmt::Write;
 
-/// A sign, 17 digits, a point and an exponent take 24 bytes.
-pub type NumberText = ArrayString<24>;
+/// A sign, 17 digits, and zeros or an exponent.
+pub type NumberText = ArrayString<32>;
+
+/// An argument of `redis.call`, as Redis 8 writes it: a whole number without an exponent, any other with the fewest digits.
+pub fn format_argument(value: f64) -> NumberText {
+    let mut text = NumberText::new();
+    if value as i64 as f64 == value && value.abs() <= (i64::MAX / 2) as f64 {
+        text.push_str(itoa::Buffer::new().format(value as i64));
+    } else {
+        text.push_str(Shortest::of(value).as_str());
+    }
+    text
+}
 
 /// `%.<precision>g`.
 pub fn format_g(value: f64, precision: usize) -> NumberText {
@@ -115,6 +127,21 @@ mod tests {
             };
             assert_eq!(format_g(value, precision).as_bytes(), &of_c[..len], "{value:e} {precision}");
             assert_eq!(decimal(&of_c[..len]), value.is_finite().then_some(read));
+        }
+    }
+
+    #[test]
+    fn arguments_are_written_as_by_redis() {
+        for (value, text) in [
+            (0.1, "0.1"),
+            (1e-7, "1e-7"),
+            (-0.0, "0"),
+            (1e17, "100000000000000000"),
+            (2f64.powi(62), "4611686018427387904"),
+            (1e19, "1e+19"),
+            (f64::NEG_INFINITY, "-inf"),
+        ] {
+            assert_eq!(&*format_argument(value), text);
         }
     }
 

@@ -71,7 +71,7 @@ fn keys_and_arguments_are_binary() {
     r.run_args(&[b"EVAL", b"redis.call('set',KEYS[1],ARGV[1])", b"1", key, b"v\0"]);
     assert_eq!(r.run_args(&[b"GET", key]), "$2\r\nv\0\r\n");
     r.eval("redis.call('set','n',0.1) redis.call('append','n',2^53)");
-    assert_eq!(r.run("GET n"), "$35\r\n0.100000000000000019007199254740992\r\n");
+    assert_eq!(r.run("GET n"), "$19\r\n0.19007199254740992\r\n");
 }
 
 #[test]
