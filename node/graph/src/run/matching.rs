@@ -36,6 +36,9 @@ impl<'q> Reader<'_, 'q> {
                     && self.execution.profile.is_none()
                     && !self.may_be_hub(hop, row) =>
             {
+                if at + 1 == plan.moves.len() {
+                    return self.expand(hop, row, sink);
+                }
                 self.expand(hop, row, &mut |row| self.advance(plan, at + 1, row, sink))
             }
             Some(_) => self.checks_and_move(plan, at, row, sink),
@@ -109,6 +112,9 @@ impl<'q> Reader<'_, 'q> {
     /// `make` gives its rows to the moves behind `at`.
     #[inline]
     fn watched(&self, plan: &Plan<'q>, at: usize, sink: Sink, mut make: impl FnMut(Sink) -> Flow) -> Flow {
+        if at + 1 == plan.moves.len() && self.execution.profile.is_none() {
+            return make(sink);
+        }
         let rest = &mut |row: &mut Row| self.advance(plan, at + 1, row, sink);
         match self.execution.profile {
             None => make(rest),
@@ -116,7 +122,7 @@ impl<'q> Reader<'_, 'q> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn check(&self, next: &Move<'q>, row: &mut Row) -> Result<bool> {
         match *next {
             Move::Filter(condition) => Ok(self.test(condition, row)? == Some(true)),
