@@ -38,13 +38,15 @@ enum Within {
 impl<'w> Records<'w> {
     pub fn new(mut text: Box<dyn Read>, named: Option<u8>, work: &'w Work<'w>) -> Result<Records<'w>> {
         let mut head = Vec::new();
-        text.by_ref().take(6).read_to_end(&mut head).map_err(|error| bad_line(1, &error.to_string()))?;
+        text.by_ref().take(8).read_to_end(&mut head).map_err(|error| bad_line(1, &error.to_string()))?;
         // Excel's way to name the separator.
-        let own = match head[..] {
-            [b's', b'e', b'p', b'=', own, b'\r' | b'\n'] if own.is_ascii() && own != b'"' => Some(own),
-            _ => None,
+        let (own, hint_bytes) = match head[..] {
+            [b's', b'e', b'p', b'=', own, b'\r' | b'\n', ..] => (Some(own), 5),
+            [b'"', b's', b'e', b'p', b'=', own, b'"', b'\r' | b'\n'] => (Some(own), 7),
+            _ => (None, 0),
         };
-        head.drain(..if own.is_some() { 5 } else { 0 });
+        let own = own.filter(|&own| own.is_ascii() && own != b'"');
+        head.drain(..if own.is_some() { hint_bytes } else { 0 });
         Ok(Records {
             text: BufReader::with_capacity(BUFFER_BYTES, Box::new(Cursor::new(head).chain(text))),
             separator: named.or(own).unwrap_or(b','),

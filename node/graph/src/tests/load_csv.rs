@@ -50,6 +50,7 @@ fn a_file_is_read_however_it_was_saved() {
         plain.replace('\n', ",,\n").into(),
         format!("\n{}", plain.replace('\n', "\n,\n \n")).into(),
         format!("sep=;\r\n{}", plain.replace(',', ";")).into(),
+        format!("\u{feff}\"sep=;\"\r\n{}", plain.replace(',', ";")).into(),
         "\"id\" , \"name\"\n 1,\t\"Zoë 🙂\" \n2 ,Bo ".into(),
         utf16(&format!("\u{feff}{plain}"), u16::to_le_bytes),
         utf16(&format!("\u{feff}{plain}"), u16::to_be_bytes),
