@@ -156,7 +156,10 @@ def with_tls(folder: str) -> None:
     subprocess.run(f"{request} {extensions}".split(), check=True, capture_output=True)
     options = f"--tls-port {port} --tls-cert-file {certificate} --tls-key-file {key} --tls-auth-clients no"
     with Server(SERVER, *options.split()) as server, server.client() as client:
-        times = "[datetime('2020-01-02T03:04:05.6[Asia/Tokyo]'), localtime(time('10:00:00.5')), duration('PT0.5S')]"
+        times = (
+            "[datetime('2020-01-02T03:04:05.6[Asia/Tokyo]'), localtime(time('10:00:00.5')), duration('PT-0.5S'), "
+            "duration('P-1M45D'), duration.inSeconds(date('2024-01-01'), date('2024-01-03'))]"
+        )
         Graph(client, "g").rows(f"CREATE (:`a``b` {{times: {times}}})")
         command = f"-p {port} --tls --cacert {certificate} -n 1 graph import rediss://127.0.0.1:{port}"
         tool(command, 3, "certificate")
@@ -166,11 +169,23 @@ def with_tls(folder: str) -> None:
         check(copy == [[["a`b"], True]], "the copy in database 1")
 
 
+def times_of_other_days(source: Server, target: Server) -> None:
+    """FalkorDB keeps a date with a time of day."""
+    with source.client() as client:
+        Graph(client, "late").rows("CREATE ({now: localtime(), t: localtime('23:00') + duration({hours: 3})})")
+        tool(f"-p {target.port} graph import 127.0.0.1:{source.port} late", 0, "1 nodes")
+        client.call("DEL", "late")
+    with target.client() as client:
+        check(Graph(client, "late").rows("MATCH (n) RETURN toString(n.t)") == [["02:00:00"]], "the time of day")
+        client.call("DEL", "late")
+
+
 def main() -> None:
     falkor = peers.falkor_command()
     if not falkor:
         return
     with Server(*falkor) as source, Server(SERVER) as target:
+        times_of_other_days(source, target)
         fill(source)
         wanted, address = content(source.port), f"127.0.0.1:{source.port}"
         source.call("GRAPH.CONFIG", "SET", "RESULTSET_SIZE", 1, "TIMEOUT_MAX", 60_000)

@@ -23,7 +23,7 @@ impl Cell {
         let [Value::Int(code), value] = cell.as_list()? else { return None };
         let floats =
             || value.as_list()?.iter().map(|x| float(x).map(float_cypher)).collect::<Option<Vec<_>>>();
-        let instant = || Some(format!("localdatetime('1970') + duration({{seconds: {}}})", value.as_int()?));
+        let instant = |seconds: i64| format!("{EPOCH} + duration({{seconds: {seconds}}})");
         let entry = |pair: &[Value]| Some((pair[0].as_text()?.into(), Cell::read(pair.get(1)?)?));
         Some(match code {
             1 => Cell::Other("null".into()),
@@ -35,10 +35,11 @@ impl Cell {
             10 => Cell::Map(value.as_list()?.chunks(2).map(entry).collect::<Option<_>>()?),
             11 => Cell::Other(format!("point({{latitude: {}}})", floats()?.join(", longitude: "))),
             12 => Cell::Other(format!("vecf32([{}])", floats()?.join(","))),
-            13 => Cell::Other(instant()?),
-            14 => Cell::Other(format!("date({})", instant()?)),
-            15 => Cell::Other(format!("localtime({})", instant()?)),
-            16 => Cell::Other(duration(value.as_int()?)?),
+            13 => Cell::Other(instant(value.as_int()?)),
+            14 => Cell::Other(format!("date({})", instant(value.as_int()?))),
+            // FalkorDB sends a time of day on any date.
+            15 => Cell::Other(format!("localtime({})", instant(value.as_int()?.rem_euclid(DAY_S)))),
+            16 => Cell::Other(duration(parts_of_duration(value.as_int()?)?)),
             _ => return None,
         })
     }
@@ -68,6 +69,10 @@ impl Cell {
                 let scale = 2f64.powi(half.saturating_sub(28));
                 Cell::Other(float_cypher(whole.int()? as f64 * scale * scale))
             }
+            Cell::Map(_) if let Ok(parts) = self.field("parts")?.tuple() => {
+                let [months, days, seconds, nanoseconds] = parts.each_ref().map(Cell::int);
+                Cell::Other(duration([months?, days?, seconds?, nanoseconds?]))
+            }
             Cell::Map(_) => {
                 let text = self.field("text")?;
                 let expression = match (self.field("type")?.text()?, text.text()?.contains('.')) {
@@ -75,7 +80,6 @@ impl Cell {
                     ("ZonedTime", _) => "time(?)",
                     ("Datetime", true) => "localdatetime(datetime(?))",
                     ("Time", true) => "localtime(time(?))",
-                    ("Duration", true) => "duration(?)",
                     _ => return Ok(self.field("value")?.clone()),
                 };
                 Cell::Other(expression.replace('?', &text.cypher()))
@@ -126,7 +130,8 @@ pub fn unexpected() -> AdminError {
 ///
 /// FalkorDB sends 15 digits of a float, but computes with all. So it is asked for the float times a power of two that makes it a whole
 /// number of about 56 bits. That power comes in two halves, because it may be more than a float holds.
-/// Times have whole seconds and no zone on the wire, so they come with their text.
+/// Times have whole seconds and no zone on the wire, so they come with their text. A duration is only a number of seconds there,
+/// so it comes with its parts from a server that keeps days and months apart.
 pub fn exact(value: &str, depth: usize) -> String {
     // FalkorDB computes all branches of a CASE, so each branch is a list with a condition.
     let of_type = |types: &str| format!("t IN [{value}] WHERE typeOf(t) IN [{types}]");
@@ -137,7 +142,9 @@ pub fn exact(value: &str, depth: usize) -> String {
         of_type("'Float'")
     );
     let times = of_type("'Datetime', 'Time', 'Duration', 'ZonedDatetime', 'ZonedTime'");
-    let time = format!("[{times} | {{type: typeOf(t), text: toString(t), value: t}}][0]");
+    let parts = "[d IN [t] WHERE typeOf(d) = 'Duration' AND toString(duration({days: 45})) = 'P45D' \
+                 | [d.months, d.days, d.seconds, d.nanosecondsOfSecond]][0]";
+    let time = format!("[{times} | {{type: typeOf(t), text: toString(t), parts: {parts}, value: t}}][0]");
     let list = match depth {
         0 => "null".into(),
         _ => format!("[{} | [x IN t | {}]][0]", of_type("'List'"), exact("x", depth - 1)),
@@ -157,12 +164,19 @@ fn float_cypher(number: f64) -> String {
 }
 
 /// A duration comes as the instant so long after 1970. FalkorDB takes its whole months since then for months.
-fn duration(seconds: i64) -> Option<String> {
+fn parts_of_duration(seconds: i64) -> Option<[i64; 4]> {
     let start = date(1970, 1, 1);
     let month = start.checked_add(SignedDuration::from_secs(seconds.max(0))).ok()?.first_of_month();
     let months = 12 * i64::from(month.year() - 1970) + i64::from(month.month() - 1);
-    Some(format!(
-        "duration({{months: {months}, seconds: {}}})",
-        seconds - month.duration_since(start).as_secs()
-    ))
+    let rest = seconds - month.duration_since(start).as_secs();
+    Some([months, rest / DAY_S, rest % DAY_S, 0])
 }
+
+/// `duration` alone would turn 24 hours into a day.
+fn duration([months, days, seconds, nanoseconds]: [i64; 4]) -> String {
+    let time = format!("duration({{seconds: {seconds}, nanoseconds: {nanoseconds}}})");
+    format!("duration({{months: {months}, days: {days}}}) + duration.inSeconds({EPOCH}, {EPOCH} + {time})")
+}
+
+const EPOCH: &str = "localdatetime('1970')";
+const DAY_S: i64 = 86_400;
