@@ -13,12 +13,12 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// For each node: on how many shortest paths between two others it lies. Several paths between two nodes share one count.
 pub fn betweenness(cx: &Context, arguments: &[Value], rows: Rows) -> Result<()> {
-    let (graph, sample) = prepare(cx, "betweenness", arguments, Direction::Out)?;
+    let (graph, mut sample) = prepare(cx, "betweenness", arguments, Direction::Out)?;
     let len = graph.ids.len();
     let _held = cx.work.hold(NODE_BYTES * len)?;
     let (mut search, mut scores) = (Search::new(len), vec![0.0; len]);
     let (mut paths, mut shares) = (vec![0.0f64; len], vec![0.0; len]);
-    for &source in &sample {
+    while let Some(source) = sample.next(search.visits) {
         search.run(&graph, source)?;
         search.order.iter().for_each(|&node| (paths[node], shares[node]) = (f64::from(node == source), 0.0));
         for &node in &search.order {
@@ -36,25 +36,25 @@ pub fn betweenness(cx: &Context, arguments: &[Value], rows: Rows) -> Result<()> 
             scores[node] += shares[node];
         }
     }
-    let scale = len as f64 / sample.len() as f64;
+    let scale = len as f64 / sample.taken as f64;
     graph.report(rows, &|node| [Value::Float(scale * scores[node])])
 }
 
 /// For each node: the sum of 1 / distance to all others that it reaches, and how many it reaches, itself included.
 pub fn harmonic(cx: &Context, arguments: &[Value], rows: Rows) -> Result<()> {
     // Backwards, so that each node gets its distances to all of the sample.
-    let (graph, sample) = prepare(cx, "harmonic centrality", arguments, Direction::In)?;
+    let (graph, mut sample) = prepare(cx, "harmonic centrality", arguments, Direction::In)?;
     let len = graph.ids.len();
     let _held = cx.work.hold(NODE_BYTES * len)?;
     let (mut search, mut scores, mut reached) = (Search::new(len), vec![0.0; len], vec![0.0; len]);
-    for &target in &sample {
+    while let Some(target) = sample.next(search.visits) {
         search.run(&graph, target)?;
         for &node in &search.order[1..] {
             scores[node] += 1.0 / f64::from(search.distances[node]);
             reached[node] += 1.0;
         }
     }
-    let scale = len as f64 / sample.len() as f64;
+    let scale = len as f64 / sample.taken as f64;
     graph.report(rows, &|node| {
         let others = (scale * reached[node]).round().min(len as f64 - 1.0);
         [Value::Float(scale * scores[node]), Value::Int(1 + others as i64)]
@@ -67,7 +67,7 @@ fn prepare<'w>(
     name: &str,
     arguments: &[Value],
     direction: Direction,
-) -> Result<(Subgraph<'w>, Vec<usize>)> {
+) -> Result<(Subgraph<'w>, Sample)> {
     let (mut size, mut seed) = (None, 0);
     let (labels, types) = options(cx, name, arguments, &mut |key, value| {
         match (key.to_ascii_lowercase().as_str(), value) {
@@ -81,15 +81,34 @@ fn prepare<'w>(
     })?;
     let graph = Subgraph::new(cx, &labels, &types, &[direction])?;
     let len = graph.ids.len();
-    let size = size.unwrap_or((VISITS / (1 + len + graph.edges())).max(SAMPLE_MIN)).min(len);
-    cx.work.spend(STEP_NS * size)?;
-    let mut sample: Vec<usize> = (0..len).collect();
-    for at in (0..size).filter(|_| size < len) {
-        let drawn = xxh3_64_with_seed(&(at as u64).to_le_bytes(), seed) % (len - at) as u64;
-        sample.swap(at, at + drawn as usize);
+    cx.work.spend(STEP_NS * len)?;
+    let is_whole = size.map_or(len <= VISITS / (1 + len + graph.edges()), |size| size >= len);
+    Ok((graph, Sample { nodes: (0..len).collect(), taken: 0, size, seed: (!is_whole).then_some(seed) }))
+}
+
+struct Sample {
+    nodes: Vec<usize>,
+    taken: usize,
+    /// `None`: as many as [`VISITS`] allows.
+    size: Option<usize>,
+    /// `None`: all will be taken, in their order.
+    seed: Option<u64>,
+}
+
+impl Sample {
+    /// `visits`: those of the searches so far.
+    fn next(&mut self, visits: usize) -> Option<usize> {
+        let (at, left) = (self.taken, self.nodes.len() - self.taken);
+        if left == 0 || self.size.map_or(at >= SAMPLE_MIN && visits > VISITS, |size| at == size) {
+            return None;
+        }
+        if let Some(seed) = self.seed {
+            let drawn = xxh3_64_with_seed(&(at as u64).to_le_bytes(), seed) % left as u64;
+            self.nodes.swap(at, at + drawn as usize);
+        }
+        self.taken += 1;
+        Some(self.nodes[at])
     }
-    sample.truncate(size);
-    Ok((graph, sample))
 }
 
 /// A search by breadth. It takes the time of what it reaches.
@@ -97,11 +116,13 @@ struct Search {
     /// The nodes that were reached, the nearest first.
     order: Vec<usize>,
     distances: Vec<u32>,
+    /// Nodes and edges, of all runs.
+    visits: usize,
 }
 
 impl Search {
     fn new(len: usize) -> Search {
-        Search { order: Vec::new(), distances: vec![UNREACHED; len] }
+        Search { order: Vec::new(), distances: vec![UNREACHED; len], visits: 0 }
     }
 
     fn run(&mut self, graph: &Subgraph, source: usize) -> Result<()> {
@@ -110,7 +131,9 @@ impl Search {
         self.distances[source] = 0;
         let mut next = 0;
         while let Some(&node) = self.order.get(next) {
-            for &other in graph.neighbours(node)? {
+            let neighbours = graph.neighbours(node)?;
+            self.visits += 1 + neighbours.len();
+            for &other in neighbours {
                 if self.distances[other as usize] == UNREACHED {
                     self.distances[other as usize] = self.distances[node] + 1;
                     self.order.push(other as usize);

@@ -29,24 +29,25 @@ impl<'w> Subgraph<'w> {
         types: &Labels,
         directions: &[Direction],
     ) -> Result<Subgraph<'w>> {
-        let id_end = cx.graph.id_end(Entity::Node) as usize;
-        let mut held = cx.work.hold(size_of::<u32>() * id_end)?;
-        cx.work.spend(2 * id_end)?;
-        let (mut places, mut ids) = (vec![LEFT_OUT; id_end], Vec::new());
+        let (mut held, mut ids) = (cx.work.held(), Vec::new());
         for id in labels.0.iter().flat_map(|&label| cx.graph.ids(Entity::Node, label)) {
             cx.work.spend(STEP_NS)?;
-            places[id as usize] = 0;
-        }
-        for (id, place) in places.iter_mut().enumerate().filter(|(_, place)| **place != LEFT_OUT) {
             held.add(NODE_BYTES)?;
-            *place = ids.len() as u32;
-            ids.push(id as u32);
+            ids.push(id);
         }
+        // The ids of each label ascend, so this only merges them.
+        ids.sort();
+        ids.dedup();
+        let places = places_by_id(&ids, &mut held)?;
+        let place_of = |id: u32| match places.get(id as usize) {
+            Some(&place) => (place != LEFT_OUT).then_some(place),
+            None => ids.binary_search(&id).ok().map(|place| place as u32),
+        };
         let (mut starts, mut neighbours, mut own) = (vec![0], Vec::new(), Vec::new());
         for &id in &ids {
-            types.follow(cx, id, directions, &mut |link| match places[link.other as usize] {
-                LEFT_OUT => Ok(()),
-                place => held.add(size_of::<u32>()).map(|()| own.push(place)),
+            types.follow(cx, id, directions, &mut |link| match place_of(link.other) {
+                None => Ok(()),
+                Some(place) => held.add(size_of::<u32>()).map(|()| own.push(place)),
             })?;
             own.sort_unstable();
             own.dedup();
@@ -80,4 +81,15 @@ impl<'w> Subgraph<'w> {
         }
         Ok(())
     }
+}
+
+/// For the low ids. The table is at most as large as the rest of the subgraph, however high the ids are.
+fn places_by_id(ids: &[u32], held: &mut Held) -> Result<Vec<u32>> {
+    let len = ids.last().map_or(0, |&id| id as usize + 1).min(ids.len() * NODE_BYTES / size_of::<u32>());
+    held.add(size_of::<u32>() * len)?;
+    let mut places = vec![LEFT_OUT; len];
+    for (place, &id) in ids.iter().enumerate().take_while(|(_, id)| (**id as usize) < len) {
+        places[id as usize] = place as u32;
+    }
+    Ok(places)
 }

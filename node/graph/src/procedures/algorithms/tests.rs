@@ -92,6 +92,25 @@ fn a_sample_is_scaled_and_follows_from_its_seed() {
 }
 
 #[test]
+fn centralities_of_many_small_components_are_exact() {
+    let mut graph =
+        Graph::of(&["UNWIND range(1, 2000) AS i CREATE ()-[:R]->()-[:R]->(), (), (), (), (), ()"]);
+    let query =
+        "CALL algo.HarmonicCentrality() YIELD score, reachable RETURN sum(score), max(score), max(reachable)";
+    assert_eq!(graph.ask(query), "5000, 1.5, 3");
+}
+
+#[test]
+fn high_ids_cost_no_more_than_low_ones() {
+    let mut graph = Graph::of(&[
+        "CALL db.import.nodes([[3, ['A'], {}], [7, ['A', 'B'], {}], [4000000000, ['B'], {}]])",
+        "CALL db.import.relationships([[0, 3, 4000000000, 'R', {}]])",
+    ]);
+    let query = "CALL algo.WCC({nodeLabels: ['A', 'B']}) YIELD componentId RETURN count(*), count(DISTINCT componentId)";
+    assert_eq!(graph.ask(query), "3, 2");
+}
+
+#[test]
 fn a_spanning_forest_has_the_lightest_or_the_heaviest_edges() {
     let mut graph = Graph::of(&[
         "CREATE (a:P)-[:R {w: 1}]->(b:P)-[:R {w: 2}]->(c:P)<-[:S {w: -3}]-(a), (a)<-[:R {w: 0.5}]-(b), (a)-[:R {w: -9}]->(a), \
