@@ -132,11 +132,13 @@ def replays(systems: list[System], recorded: Recording, units: int, rounds: int)
         for number in range(rounds):
             for system in systems[:: -1 if number % 2 else 1]:
                 empty(system.port)
+                command = [LOAD, "replay", str(system.port), str(COPIES), file.name]
                 before_ns = system.cpu_ns()
-                done = subprocess.run([LOAD, "replay", str(system.port), str(COPIES), file.name], capture_output=True, check=False)
+                done = subprocess.run(command, capture_output=True, check=False)
                 spent_ns = system.cpu_ns() - before_ns
                 check(done.returncode == 0, f"{system.name}: {done.stderr.decode()}")
-                check(json.loads(done.stdout)["errors"] <= COPIES * recorded.errors, f"{system.name}: a replayed command has failed")
+                errors = json.loads(done.stdout)["errors"]
+                check(errors <= COPIES * recorded.errors, f"{system.name}: a replayed command has failed")
                 figures[system.name].append(Figures(spent_ns / 1000 / units / COPIES, 0))
     return figures
 
@@ -186,7 +188,8 @@ def main() -> None:
                     if clients:
                         results[label] = in_rounds(systems, command, row, clients, arguments.rounds)
                     else:
-                        replayed[label] = replays(singles, *record(singles[-1], command, row), REPLAYS_PER_ROUND * arguments.rounds)
+                        recorded, units = record(singles[-1], command, row)
+                        replayed[label] = replays(singles, recorded, units, REPLAYS_PER_ROUND * arguments.rounds)
                 except Failure as failure:
                     failed.append(f"{label}: {failure}")
     show(f"One server, {COPIES} replays at once: processor time of a unit", "cost_us", list(builds), "", replayed)

@@ -1,6 +1,7 @@
 """Records the traffic between a program and a server, for `load replay`, whose source has the format.
 
-The relay passes on one request at a time, and waits for its replies unless it may block. So a replay in the same order finds the same data.
+The relay passes on one request at a time, and waits for its replies unless it may block.
+So a replay in the same order finds the same data.
 """
 
 import contextlib
@@ -87,7 +88,7 @@ class Relay:
 
     def open(self) -> None:
         sockets = self.listener.accept()[0], socket.create_connection((HOST, self.server_port))
-        connection = Connection(self.opened, *map(Side, sockets))
+        connection = Connection(self.opened, Side(sockets[0]), Side(sockets[1]))
         self.opened += 1
         for each in sockets:
             each.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
