@@ -1,14 +1,17 @@
 //! The whole command line. [`Options`] is public and gets no new field, so newer options stand beside it.
 
 use crate::connection::Transport;
+use crate::manual::PAGES;
 use crate::modes::{Mode, ModeOptions};
 use crate::options::Options;
-use clap::{ArgMatches, Args, CommandFactory, FromArgMatches};
+use clap::{Arg, ArgMatches, Args, CommandFactory, FromArgMatches};
 
 pub(crate) struct CommandLine {
     pub options: Options,
     pub transport: Transport,
     pub mode: Option<Mode>,
+    /// One of [`PAGES`]. It is not in `options`.
+    pub page: Option<String>,
 }
 
 impl CommandLine {
@@ -21,11 +24,14 @@ impl CommandLine {
     }
 
     pub fn declaration() -> clap::Command {
-        ModeOptions::augment_args(Transport::augment_args(Options::command()))
+        let with_pages = |arg: Arg| if arg.get_id() == "print" { arg.value_parser(PAGES) } else { arg };
+        ModeOptions::augment_args(Transport::augment_args(Options::command().mut_args(with_pages)))
     }
 
     fn of(matches: &ArgMatches) -> Result<CommandLine, clap::Error> {
+        let matches = &mut matches.clone();
         Ok(CommandLine {
+            page: matches.remove_one("print"),
             options: Options::from_arg_matches(matches)?,
             transport: Transport::from_arg_matches(matches)?,
             mode: ModeOptions::from_arg_matches(matches)?.mode(),

@@ -8,11 +8,21 @@ use clap::ValueEnum;
 use clap_complete::Shell;
 use clap_mangen::Man;
 
-/// What `--print` takes.
+/// What `--print` takes. [`Printed`] is public, so it gets no new variant.
+pub(crate) const PAGES: [&str; 5] = ["manual", "reference", "bash", "zsh", "fish"];
+
+/// The text of one of [`PAGES`].
+pub(crate) fn page(name: &str) -> Vec<u8> {
+    match name {
+        "reference" => reference().into_bytes(),
+        _ => text(Printed::from_str(name, false).expect("it is the name of a page")),
+    }
+}
+
+/// The manual page, or a shell to complete for.
 #[derive(ValueEnum, Clone, Copy, Debug)]
 pub enum Printed {
     Manual,
-    Reference,
     Bash,
     Zsh,
     Fish,
@@ -33,7 +43,6 @@ pub fn text(what: Printed) -> Vec<u8> {
             }
             return text;
         }
-        Printed::Reference => return reference().into_bytes(),
         Printed::Bash => Shell::Bash,
         Printed::Zsh => Shell::Zsh,
         Printed::Fish => Shell::Fish,
@@ -153,8 +162,8 @@ mod tests {
         let command = CommandLine::declaration();
         let names: Vec<&str> = command.get_arguments().filter_map(|a| a.get_long()).collect();
         assert!(names.contains(&"cacert"));
-        for what in Printed::value_variants() {
-            let text = String::from_utf8(text(*what)).expect("text").replace("\\-", "-");
+        for what in PAGES {
+            let text = String::from_utf8(page(what)).expect("text").replace("\\-", "-");
             assert!(names.iter().all(|name| text.contains(name)), "{what:?}: {text}");
             for name in cluster::names() {
                 assert!(text.contains(&name), "{what:?} lacks cluster {name}");

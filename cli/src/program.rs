@@ -22,10 +22,10 @@ const NO_CONNECTION: u8 = 3;
 
 /// Runs `shoal-cli`. `commit` is that of the build, or empty.
 pub fn run(commit: &'static str) -> ExitCode {
-    let CommandLine { options, transport, mode } = CommandLine::read(commit);
-    if let Some(what) = options.print {
+    let CommandLine { options, transport, mode, page } = CommandLine::read(commit);
+    if let Some(name) = page {
         // A reader that closes the pipe early has what it wanted.
-        let _ = std::io::stdout().write_all(&manual::text(what));
+        let _ = std::io::stdout().write_all(&manual::page(&name));
         return ExitCode::SUCCESS;
     }
     if options.administration().is_none()
