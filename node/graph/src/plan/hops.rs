@@ -59,7 +59,13 @@ impl<'q> Planner<'_, 'q> {
 
     /// What a hop costs and how many rows it gives, if so many paths leave its node.
     pub(super) fn walk(&self, hop: &Hop, paths: f64) -> (f64, f64) {
-        let (arrivals, links) = (paths / self.nodes_like(hop.to), self.links(hop));
+        // Estimates of long paths around cycles differ by many powers of ten, by chance. If all count as equally dear, the plan
+        // wins that brings the fewest rows to them.
+        let links = self.links(hop);
+        let endless = PATHS_FOR_AN_EDGE_MAX * (links + 100.0);
+        let is_endless = hop.length().max > NEAR_DEPTH && paths >= endless;
+        let paths = if is_endless { endless } else { paths };
+        let arrivals = paths / self.nodes_like(hop.to);
         let (steps, rows) = match (hop.method, hop.is_into) {
             (Method::Ends { .. } | Method::Follow, _) => return (NEAR_NS, 1.0),
             (Method::Shortest, _) => return (MISS_NS, 1.0),
@@ -68,6 +74,7 @@ impl<'q> Planner<'_, 'q> {
             // Two searches meet half way.
             (Method::Reach, true) => (20.0 + 4.0 * paths.min(links).powf(0.75), arrivals.min(1.0)),
             (Method::Reach, false) => (paths.min(links), paths.min(self.members(Entity::Node, &[]))),
+            (Method::Paths, true) if is_endless => (2.0 * paths, arrivals),
             // Paths that cannot arrive are left early.
             (Method::Paths, true) => (2.0 * paths.min(2.0 * links + 10.0 * arrivals), arrivals),
             (Method::Paths, false) => (2.0 * paths, paths),
@@ -155,6 +162,8 @@ impl<'q> Planner<'_, 'q> {
 
 /// Edges of a path.
 const NEAR_DEPTH: usize = 8;
+/// Choice: without cycles a node seldom has more paths than the graph has edges.
+const PATHS_FOR_AN_EDGE_MAX: f64 = 1000.0;
 
 /// Whether one edge could fit both, though it must not.
 fn may_share(a: &EdgePart, b: &EdgePart) -> bool {

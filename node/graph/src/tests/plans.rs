@@ -50,6 +50,44 @@ fn what_could_be_quadratic_or_worse_is_not() {
     }
 }
 
+/// Seven nodes, and edges around which there are millions of paths.
+fn knot(edges: &str) -> Graph {
+    let edge = |word: &str| {
+        let [from, kind, to, n] =
+            word.as_bytes().try_into().map(|word: [u8; 4]| word.map(char::from)).unwrap();
+        format!("(n{from})-[:{kind} {{n: {n}}}]->(n{to})")
+    };
+    let (nodes, edges) = edges.split_once(" | ").unwrap();
+    let edges: Vec<_> = edges.split(' ').map(edge).collect();
+    Graph::of(&[&format!("CREATE {nodes}, {}", edges.join(", "))])
+}
+
+#[test]
+fn paths_without_a_limit_wait_for_what_drops_rows() {
+    let mut graph = knot(
+        "(n0:B {n: 3}), (n1:A:B), (n2:A {n: 1}), (n3:A {n: 0}), (n4 {n: 2}), (n5 {n: 3}), (n6:B {n: 3}) | \
+         0S20 3R22 6R23 4R41 3R00 5R22 2R51 6R63 0S22 5S53 6S03 2R62 2R53 2S20",
+    );
+    let text = "WITH 0 AS none MATCH (:B)<--(:B)-[s:S]->(:A {n: 3}), (:B {n: none})-[*0..]-(:B) \
+                WHERE NOT type(s) = 'R' RETURN count(*)";
+    for index in ["(i:A)", "(i:B)", "()-[i:R]-()", "()-[i:S]-()"] {
+        graph.ask(&format!("CREATE INDEX FOR {index} ON (i.n)"));
+        assert_eq!(graph.ask_within(text, 5_000_000), "0", "{index}");
+    }
+}
+
+#[test]
+fn paths_without_a_limit_are_not_walked_once_for_each_end() {
+    let mut graph = knot(
+        "(n0:A:B {n: 3}), (n1:A:B {n: 0}), (n2:A:B {n: 2}), (n3:A:B {n: 3}), (n4:A:B {n: 3}), (n5:A:B {n: 2}), (n6:A) | \
+         4S03 1S30 2R02 3S02 2S51 3R42 3R01 1R09 1S20 1R12 5R03 4S50 0S29",
+    );
+    let text = "CYPHER shoal_rewrites=false MATCH (a)-[:S|R]-(b:A) \
+                RETURN sum(size([(b)-->()-[:S|R*0.. {n: a.n}]-(:B)-[{n: a.n}]-(:A) | 1]))";
+    let wanted = graph.ask(text.trim_start_matches("CYPHER shoal_rewrites=false "));
+    assert_eq!(graph.ask_within(text, 400_000_000), wanted);
+}
+
 #[test]
 fn a_plan_shows_conditions_and_the_properties_of_indexes() {
     let mut graph = people();
