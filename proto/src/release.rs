@@ -11,7 +11,7 @@ pub struct FeatureLevel(NonZeroU16);
 
 impl FeatureLevel {
     /// The level of this release. `docs/upgrades.md` lists what each level can do.
-    pub const CURRENT: FeatureLevel = FeatureLevel::BOUNDED_REGIONS;
+    pub const CURRENT: FeatureLevel = FeatureLevel::FINE_TIMES;
     /// Users may have the rules `db=` and `resetdbs`.
     pub const DATABASE_RULES: FeatureLevel = FeatureLevel(NonZeroU16::new(2).unwrap());
     /// Published messages come in numbered pieces, and a router may read keys under a hold.
@@ -23,6 +23,9 @@ impl FeatureLevel {
     /// Regions drop what they keep for one that is away for too long, evict for themselves alone, and give numbers again.
     #[doc(hidden)]
     pub const BOUNDED_REGIONS: FeatureLevel = FeatureLevel(NonZeroU16::new(5).unwrap());
+    /// Properties of graphs may be times with a zone or a fraction of a second.
+    #[doc(hidden)]
+    pub const FINE_TIMES: FeatureLevel = FeatureLevel(NonZeroU16::new(6).unwrap());
 
     /// Reads a decimal number from 1 on.
     pub fn parse(text: &str) -> Option<FeatureLevel> {

@@ -13,6 +13,11 @@ pub trait Host {
     fn go_on(&mut self, ns: usize, held_bytes: usize) -> bool;
     /// Since the query began. Only for its statistics and its profile.
     fn elapsed_ns(&mut self) -> u64;
+    /// Whether a property may be a time with a zone or a fraction, which earlier releases cannot read.
+    #[doc(hidden)]
+    fn takes_fine_times(&self) -> bool {
+        true
+    }
 }
 
 pub struct Work<'a> {
@@ -56,6 +61,10 @@ impl<'a> Work<'a> {
         self.host.borrow_mut().elapsed_ns()
     }
 
+    pub(crate) fn takes_fine_times(&self) -> bool {
+        self.host.borrow().takes_fine_times()
+    }
+
     /// Bytes that the query may still take.
     #[inline]
     pub fn room(&self) -> usize {
@@ -92,6 +101,9 @@ impl Host for &Work<'_> {
     }
     fn elapsed_ns(&mut self) -> u64 {
         Work::elapsed_ns(self)
+    }
+    fn takes_fine_times(&self) -> bool {
+        Work::takes_fine_times(self)
     }
 }
 

@@ -333,6 +333,8 @@ impl<E: Env> Link<'_, E> {
             self.write(b"-NOMASTERLINK This server has had graphs: upgrade the replica\r\n").await?;
             return Err(End::LacksGraphs);
         }
+        let lacks_fine_times = is_shoal && level < Some(proto::FeatureLevel::FINE_TIMES);
+        let _time_bar = lacks_fine_times.then(|| self.shared.graphs.bar_fine_times());
         let reader = match self.try_continue() {
             Some((reader, replid)) => {
                 let text = match self.greeting.can_psync2 {

@@ -192,6 +192,11 @@ impl<'a> Draft<'a> {
 
     fn changes<'v>(&self, properties: &'v [(u16, Value)], rooms: &'v mut Rooms) -> Result<Changes<'v>> {
         self.work.prepare(properties.iter().map(|(_, value)| 64 + value.bytes()).sum())?;
+        if properties.iter().any(|(_, value)| value.has_fine_time()) && !self.work.takes_fine_times() {
+            return Err(Error::new(
+                "A replica cannot store times with zones or fractions yet: upgrade all nodes",
+            ));
+        }
         rooms.resize_with(properties.len(), ListWriter::default);
         let mut changes = Changes::with_capacity(properties.len());
         for ((key, value), room) in properties.iter().zip(rooms) {

@@ -66,6 +66,13 @@ impl Value {
         if let Value::Map(map) = self { map.time.as_deref() } else { None }
     }
 
+    pub(crate) fn has_fine_time(&self) -> bool {
+        match self {
+            Value::List(list) => list.iter().any(Value::has_fine_time),
+            _ => self.as_fine_time().is_some(),
+        }
+    }
+
     /// Of a plain time or a fine one.
     pub(crate) fn to_temporal(&self) -> Option<Temporal> {
         let local = |date, time| Temporal::Moment(Moment { date, time, zone: None });

@@ -79,4 +79,8 @@ impl Host for Meter<'_> {
     fn elapsed_ns(&mut self) -> u64 {
         self.timer.elapsed_us(self.graphs) * 1000
     }
+
+    fn takes_fine_times(&self) -> bool {
+        self.graphs.is_none_or(Graphs::takes_fine_times)
+    }
 }

@@ -53,6 +53,8 @@ pub struct Graphs {
     pub timed_out: AtomicU64,
     /// A simulation takes out the check of the version before a swap, to see that this is noticed.
     pub(super) swaps_blindly: bool,
+    /// Each replica that cannot read times with zones or fractions has a clone.
+    fine_time_bar: Arc<()>,
 }
 
 struct ImportFolder(Arc<dyn Disk>);
@@ -98,7 +100,17 @@ impl Graphs {
             restarted: AtomicU64::new(0),
             timed_out: AtomicU64::new(0),
             swaps_blindly,
+            fine_time_bar: Arc::default(),
         }
+    }
+
+    /// While the result lives, queries store no time with a zone or a fraction.
+    #[doc(hidden)]
+    pub fn bar_fine_times(&self) -> Arc<()> {
+        self.fine_time_bar.clone()
+    }
+    pub(super) fn takes_fine_times(&self) -> bool {
+        Arc::strong_count(&self.fine_time_bar) == 1
     }
 
     /// Lets LOAD CSV read the files of this disk.
