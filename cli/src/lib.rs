@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+mod backup;
 pub mod client;
 pub mod cluster;
 mod command_line;

@@ -1,5 +1,6 @@
 //! The manual page, the reference and completions for shells, made from the declaration of the options.
 
+use crate::backup;
 use crate::cluster;
 use crate::command_line::CommandLine;
 use crate::graph;
@@ -35,7 +36,9 @@ pub fn text(what: Printed) -> Vec<u8> {
         Printed::Manual => {
             let page = Man::new(CommandLine::declaration());
             page.render(&mut text).expect("memory takes what is written");
-            for tool in [cluster::declaration(), region::declaration(), graph::declaration()] {
+            for tool in
+                [cluster::declaration(), region::declaration(), graph::declaration(), backup::declaration()]
+            {
                 add_section(tool.get_name(), &tool, &mut text);
                 for command in tool.get_subcommands() {
                     add_section(&format!("{} {}", tool.get_name(), command.get_name()), command, &mut text);
@@ -50,7 +53,8 @@ pub fn text(what: Printed) -> Vec<u8> {
     let mut command = CommandLine::declaration()
         .subcommand(cluster::declaration().name("cluster"))
         .subcommand(region::declaration().name("region"))
-        .subcommand(graph::declaration().name("graph"));
+        .subcommand(graph::declaration().name("graph"))
+        .subcommand(backup::declaration().name("backup"));
     clap_complete::generate(shell, &mut command, "shoal-cli", &mut text);
     text
 }
@@ -60,11 +64,11 @@ fn reference() -> String {
     let mut page = String::from(
         "# shoal-cli reference\n\n\
          All commands and options. [shoal-cli](cli.md) explains the client, and other pages the tools for [clusters](cluster.md#the-tool),\n\
-         [regions](region-tool.md) and [graphs](graphs.md). `shoal-cli --print reference` prints this page.\n",
+         [regions](region-tool.md), [graphs](graphs.md) and [backups](continuous-backup.md). `shoal-cli --print reference` prints this page.\n",
     );
     let client = CommandLine::declaration();
     add_table("## shoal-cli", &client, &[], &mut page);
-    for tool in [cluster::declaration(), region::declaration(), graph::declaration()] {
+    for tool in [cluster::declaration(), region::declaration(), graph::declaration(), backup::declaration()] {
         add_table(&format!("## {}", tool.get_name()), &tool, &[&client], &mut page);
         for command in tool.get_subcommands() {
             add_table(
@@ -152,8 +156,13 @@ mod tests {
 
     #[test]
     fn each_command_option_and_argument_has_its_text() {
-        let all =
-            [CommandLine::declaration(), cluster::declaration(), region::declaration(), graph::declaration()];
+        let all = [
+            CommandLine::declaration(),
+            cluster::declaration(),
+            region::declaration(),
+            graph::declaration(),
+            backup::declaration(),
+        ];
         assert_eq!(all.iter().flat_map(without_text).collect::<Vec<_>>(), [""; 0]);
     }
 

@@ -124,11 +124,13 @@ fn after_help() -> String {
         "Administration of clusters: shoal-cli cluster COMMAND. With --help behind it a command says more.\n{}\n\
          Administration of regions: shoal-cli region COMMAND.\n{}\n\
          Graphs: shoal-cli graph COMMAND.\n{}\n\
+         Continuous backups: shoal-cli backup COMMAND.\n{}\n\
          Without a command: interactive mode. Exit codes: 0 done, 1 an error reply, 2 bad usage, 3 no connection.\n\
          A mode ends with 1 after any failure.",
         cluster::summary(&cluster::declaration()),
         cluster::summary(&region::declaration()),
-        cluster::summary(&graph::declaration())
+        cluster::summary(&graph::declaration()),
+        cluster::summary(&crate::backup::declaration())
     )
 }
 
@@ -211,6 +213,13 @@ impl Options {
     pub fn graph_tool(&self) -> Option<&[String]> {
         let (first, words) = self.command.split_first()?;
         (self.eval.is_none() && first == "graph").then_some(words)
+    }
+    /// The tool for continuous backups. `BACKUP` in capitals, and its subcommands in Redis, go to the server.
+    pub(crate) fn backup_tool(&self) -> Option<&[String]> {
+        let (first, words) = self.command.split_first()?;
+        let is_own =
+            |word: &String| is_option(word) || crate::backup::declaration().find_subcommand(word).is_some();
+        (self.eval.is_none() && first == "backup" && words.first().is_none_or(is_own)).then_some(words)
     }
 }
 

@@ -65,7 +65,8 @@ fn run_tool(options: &Options, connection: &ConnectionOptions) -> Option<cluster
     let of_cluster = options.administration().map(|words| cluster::run_after(words, mode, before()));
     let of_region = || options.region_tool().map(|words| region::run_after(words, mode, before()));
     let of_graph = || options.graph_tool().map(|words| graph::run_after(words, mode, before()));
-    of_cluster.or_else(of_region).or_else(of_graph)
+    let of_backup = || options.backup_tool().map(|words| crate::backup::run(words, mode));
+    of_cluster.or_else(of_region).or_else(of_graph).or_else(of_backup)
 }
 
 /// Runs the script or the command of the command line, or else those of the standard input.

@@ -98,6 +98,8 @@ impl<E: Env> Shared<E> {
         self.persist.tail.has_times.store(settings.has_aof_times, Ordering::Relaxed);
         self.mirror.queue.set_bytes_max(settings.mirror.queue_bytes);
         self.mirror.changed.send_modify(|_| {});
+        let has_backup = !self.config().get("backup-to").is_empty();
+        crate::backup::switch(self, has_backup);
         if !settings.appendonly {
             self.persist.status().is_log_complete = false;
         }

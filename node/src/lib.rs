@@ -5,6 +5,7 @@
 
 pub mod acl;
 pub mod apply_config;
+mod backup;
 pub mod client;
 pub mod cluster;
 pub mod cold;
@@ -25,6 +26,8 @@ pub mod peer;
 pub mod persist;
 pub mod regions;
 pub mod replica;
+#[doc(hidden)]
+pub mod restore;
 pub mod route;
 pub mod search;
 pub mod sentinel;

@@ -48,6 +48,10 @@ fn main() -> ExitCode {
             return ExitCode::SUCCESS;
         }
         Some("--print") => return print(args.get(1).map_or("", String::as_str)),
+        Some("--backup-tool") => {
+            let has_succeeded = node::restore::tool::run(args.get(1).map_or("", String::as_str));
+            return if has_succeeded { ExitCode::SUCCESS } else { ExitCode::FAILURE };
+        }
         Some("--local-cluster") => return local_cluster(&args[1..]),
         _ => {}
     }

@@ -13,12 +13,14 @@ use crate::mirror::state::MirrorState;
 use crate::persist::state::{HowToEnd, PersistHandle, PersistRequest};
 use crate::persist::{self, Persist};
 use crate::replica::state::ReplicationState;
+use crate::restore::at_start::Start;
 use crate::sentinel::state::SentinelState;
 use crate::shared::tallies::Tally;
 use crate::shared::{Counters, Shared, State};
 use crate::tls::TlsSettings;
 use crate::worker::Worker;
 use crate::worker::host::HostFns;
+use crate::writes::stamps::Stamped;
 use crate::writes::{WithRegions, Writes};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use engine::Engine;
@@ -61,10 +63,16 @@ pub fn check(env: crate::Real, mut config: Config) -> Result<Vec<String>, String
     if settings.is_cluster {
         settings.check_durability()?;
     }
+    // Credentials may be there only where the server runs.
+    let places = ["backup-to", "restore-from"].into_iter().filter(|name| !config.get(name).is_empty());
+    let unusable = |name| {
+        Some(format!("{name}: {}", env.open_store(&crate::config::backup::access(&config, name)).err()?))
+    };
+    let of_places = Vec::from_iter(places.filter_map(unusable));
     let shared = build(env, config, settings, 1).0;
     crate::acl::change::load_at_start(&shared)?;
     let warnings = crate::config::traps::warnings(&shared.config(), &shared.users.default_user());
-    Ok(warnings.iter().map(ToString::to_string).collect())
+    Ok(warnings.iter().map(ToString::to_string).chain(of_places).collect())
 }
 
 /// A request from outside to end.
@@ -164,17 +172,26 @@ async fn cron<E: Env>(shared: Arc<Shared<E>>) {
 /// Loads, and serves until the node ends. Clients may connect already, and are told that data are loaded.
 async fn serve<E: Env>(
     shared: &Arc<Shared<E>>,
-    persist_inbox: persist::state::PersistInbox<E::Socket>,
+    mut persist_inbox: persist::state::PersistInbox<E::Socket>,
     control_inbox: crate::cluster::state::ControlInbox,
 ) -> Result<(), String> {
-    if shared.settings().is_cluster {
+    let start = if shared.settings().is_cluster {
+        crate::restore::cluster::prepare(shared).await?;
         crate::cluster::take_up_directives(shared).await;
-    }
-    let Some(persist) = Persist::start(shared.clone(), persist_inbox).await? else {
+        Start::Ordinary
+    } else {
+        crate::restore::at_start::run(shared, &mut persist_inbox).await?
+    };
+    let persist =
+        if start == Start::Ended { None } else { Persist::start(shared.clone(), persist_inbox).await? };
+    let Some(persist) = persist else {
         // It was told to end while it loaded.
         shared.env.exit(0);
         return Ok(());
     };
+    if start == Start::Restored {
+        crate::restore::at_start::finish(shared).await?;
+    }
     if let Some(error) = shared.persist.lacking.get() {
         if !starts_as_replica(shared).await? {
             return Err(error.clone());
@@ -196,11 +213,13 @@ async fn serve<E: Env>(
         crate::regions::start(shared);
         tokio::task::spawn_local(crate::cluster::migration::run(shared.clone()));
         tokio::task::spawn_local(crate::cluster::transactions::run(shared.clone()));
+        tokio::task::spawn_local(crate::restore::cluster::run(shared.clone()));
     } else {
         crate::regions::file::take_up(shared).await;
         crate::regions::start(shared);
         shared.state.is_loading.store(false, Ordering::Release);
     }
+    tokio::task::spawn_local(crate::backup::run(shared.clone()));
     tokio::task::spawn_local(crate::mirror::run(shared.clone()));
     tokio::task::spawn_local(crate::regions::run(shared.clone()));
     shared.env.has_started();
@@ -284,14 +303,16 @@ pub(crate) fn build<E: Env>(env: E, config: Config, mut settings: NodeSettings, 
     let graph_threads = JobThreads::new(crate::config::graph::threads(&config, workers));
     let clock = env.clone();
     let (script_clock, started) = (env.clone(), env.now());
+    let backup = Arc::new(crate::backup::state::BackupState::new(feed.clone()));
     let shared = Shared {
         engine: Engine {
             keyspace,
             table,
-            feed: Arc::new(WithRegions(
-                Writes { stream: feed.clone(), listener: mirror.clone() },
-                regions.clone(),
-            )),
+            feed: Arc::new(Stamped {
+                feed: WithRegions(Writes { stream: feed.clone(), listener: mirror.clone() }, regions.clone()),
+                stream: feed.clone(),
+                backup: backup.clone(),
+            }),
             mirror: mirror.clone(),
             scripts: engine::script::Scripts::with_clock(move || script_clock.now().mono.since(started.mono))
                 .into(),
@@ -337,6 +358,7 @@ pub(crate) fn build<E: Env>(env: E, config: Config, mut settings: NodeSettings, 
         migrations: crate::cluster::migration::state::Migrations::default(),
         migrate_links: Default::default(),
         search_links: Default::default(),
+        backup,
         graphs,
         graph_threads,
         pool: Pool::new(2 * workers),

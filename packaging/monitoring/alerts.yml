@@ -270,6 +270,21 @@ groups:
           summary: "The flash of {{ $labels.instance }} of {{ $labels.shoal_cluster }} gives errors, or does not answer"
           description: "Reads of values there may fail with IOERR. Let a replica take over, and check the disk of cold-dir."
 
+      - alert: ShoalBackupBehind
+        expr: shoal_backup_lag_milliseconds{job="shoal"} / 1000 > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The newest moment in the backup of {{ $labels.instance }} of {{ $labels.shoal_cluster }} is {{ $value | humanizeDuration }} old"
+          description: "backup_state and backup_last_error in INFO backup say why, at the shard's primary."
+
+      - alert: ShoalBackupGap
+        expr: increase(shoal_backup_gaps_total{job="shoal"}[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The backup of {{ $labels.instance }} of {{ $labels.shoal_cluster }} has a new gap"
+          description: "shoal-cli backup list shows which moments can be restored. If the store was away, a larger backup-buffer bridges more."
+
       # ------------------------------------------------------------ Certificates
       # cert-manager and certbot renew a certificate of 90 days when 30 are left. Lower the times for one that is short-lived.
       - alert: ShoalCertificateExpiresSoon

@@ -26,6 +26,9 @@ impl FeatureLevel {
     /// Properties of graphs may be times with a zone or a fraction of a second.
     #[doc(hidden)]
     pub const FINE_TIMES: FeatureLevel = FeatureLevel(NonZeroU16::new(6).unwrap());
+    /// Shards agree on the stamps of a continuous backup.
+    #[doc(hidden)]
+    pub const BACKUP: FeatureLevel = FeatureLevel::FINE_TIMES;
 
     /// Reads a decimal number from 1 on.
     pub fn parse(text: &str) -> Option<FeatureLevel> {

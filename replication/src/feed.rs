@@ -11,6 +11,7 @@
 pub use crate::stage::STAGES_MAX;
 
 use crate::stage::{Stage, Staged, Units, encode_select};
+use crate::stamps::{Clock, Stamps};
 use crate::sync::{AtomicBool, AtomicU64, AtomicUsize, Mutex, MutexGuard};
 use bytes::Bytes;
 use proto::{Offset, Slot};
@@ -34,6 +35,7 @@ pub struct Feed {
     held: std::sync::atomic::AtomicU64,
     surplus: std::sync::atomic::AtomicU64,
     is_backlog_on: std::sync::atomic::AtomicBool,
+    has_clock: std::sync::atomic::AtomicBool,
     /// Readers, and 1 while the backlog is on.
     attached: AtomicUsize,
     /// The bytes are another's: only [`Feed::append_stream`] adds to them.
@@ -56,6 +58,7 @@ struct Inner {
     /// Units with their slots, kept while a reader wants them by slot.
     marks: VecDeque<Mark>,
     scratch: Units,
+    stamps: Stamps,
 }
 
 struct ReaderState {
@@ -113,11 +116,13 @@ impl Feed {
             next_reader: 0,
             marks: VecDeque::new(),
             scratch: Units::default(),
+            stamps: Stamps::default(),
         };
         Feed {
             inner: Mutex::new(inner),
             stages: Box::default(),
             is_backlog_on: Default::default(),
+            has_clock: Default::default(),
             end: AtomicU64::new(start.0),
             kept: AtomicU64::new(0),
             held: Default::default(),
@@ -297,6 +302,7 @@ impl Feed {
         if self.is_following.load(Ordering::Acquire) {
             return Offset(inner.end);
         }
+        inner.mark_time();
         let start = inner.end;
         inner.select(db);
         inner.push_block(command);
@@ -449,6 +455,52 @@ impl Feed {
     }
 }
 
+/// The time in the stream: see `stamps.rs`.
+#[doc(hidden)]
+impl Feed {
+    pub fn set_clock(&self, clock: Option<Clock>) {
+        let mut inner = self.lock_committed();
+        self.has_clock.store(clock.is_some(), Ordering::Relaxed);
+        (inner.stamps.clock, inner.stamps.marked) = (clock, 0);
+    }
+    #[inline]
+    pub fn has_clock(&self) -> bool {
+        self.has_clock.load(Ordering::Relaxed)
+    }
+    /// No write so far has a higher stamp, and no later one a lower.
+    pub fn stamp(&self) -> u64 {
+        self.lock_committed().stamps.current()
+    }
+    pub fn raise_stamp(&self, stamp: u64) {
+        self.lock().stamps.raise(stamp);
+    }
+    /// As [`Feed::raise_stamp`], to that of another shard. One whose clock is far off must not take the others along.
+    pub fn raise_stamp_to_peer(&self, stamp: u64) {
+        self.lock().stamps.raise_to_peer(stamp);
+    }
+    /// The end, and a stamp at or below which no later write counts.
+    pub fn cut(&self) -> (Offset, u64) {
+        let mut inner = self.lock_committed();
+        (Offset(inner.end), inner.stamps.close())
+    }
+    /// Cuts stay below the present stamp until the result is dropped.
+    pub fn pin_stamp(self: &Arc<Self>) -> StampPin {
+        StampPin { feed: self.clone(), stamp: self.lock_committed().stamps.pin() }
+    }
+}
+
+#[doc(hidden)]
+pub struct StampPin {
+    feed: Arc<Feed>,
+    pub stamp: u64,
+}
+
+impl Drop for StampPin {
+    fn drop(&mut self) {
+        self.feed.lock().stamps.unpin(self.stamp);
+    }
+}
+
 /// The commands of a unit; both methods agree.
 pub trait ExactSizeOps<'a> {
     fn count(&self) -> usize;
@@ -474,6 +526,15 @@ impl Inner {
         self.end += bytes.len() as u64;
     }
 
+    #[inline]
+    fn mark_time(&mut self) {
+        if let Some(mark) = self.stamps.due_mark() {
+            let start = self.end;
+            self.push(&mark);
+            self.mark(start, None, self.db.unwrap_or(0));
+        }
+    }
+
     /// Writes SELECT if the stream is at another database.
     fn select(&mut self, db: u16) {
         if self.db.replace(db) != Some(db) {
@@ -485,6 +546,7 @@ impl Inner {
 
     fn push_units(&mut self, units: &Units) {
         let Some(first) = units.ends.first() else { return };
+        self.mark_time();
         let mut start = self.end;
         self.select(first.db);
         let (base, room) = (self.end, BLOCK_BYTES.saturating_sub(self.tail.len()));

@@ -9,4 +9,6 @@ pub mod feed;
 pub mod history;
 pub mod insync;
 mod stage;
+#[doc(hidden)]
+pub mod stamps;
 mod sync;

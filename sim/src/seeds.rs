@@ -19,7 +19,8 @@ pub struct Seeds {
 }
 
 /// Rules that can be taken out of whole nodes.
-const MUTATIONS: [&str; 9] = ["F2", "F3", "F4", "F10", "F12", "M3", "Q1", "Q2", "R6"];
+const MUTATIONS: [&str; 17] =
+    ["B1", "B2", "B3", "B4", "B5", "B6", "B7", "B8", "F2", "F3", "F4", "F10", "F12", "M3", "Q1", "Q2", "R6"];
 
 impl Seeds {
     /// Reads the command line of `binary`, and begins to log if that is asked for. Ends the process if the line is wrong.

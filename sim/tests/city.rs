@@ -1,6 +1,6 @@
 //! The city's own checks: a seed decides a run, and runs of some seeds keep every promise.
 
-use sim::city::{Coverage, Durability, Fault, Operation, Plan, run};
+use sim::city::{Coverage, Durability, Fault, Operation, Plan, run, run_with_backup};
 use std::process::Command;
 use workload::rounds::Story;
 
@@ -174,7 +174,6 @@ fn crash(turn: usize, shards: usize) -> Fault {
 #[test]
 #[ignore = "a step of .ci/long"]
 fn a_listener_that_is_not_told_of_a_gap_is_noticed() {
-    let cut = |turn, shards| Fault::CutPrimary { shard: turn % shards, for_ms: 3000 };
     assert_story_notices("M3", Story::News, Durability::Async, cut);
 }
 
@@ -201,4 +200,69 @@ fn a_second_wait_that_forgets_the_writes_is_noticed() {
     let cut =
         |turn, shards| Fault::Firewall { from: turn % shards, to: shards + turn % shards, for_ms: 3000 };
     assert_story_notices("F15", Story::Copies, Durability::Async, cut);
+}
+
+/// These faults one after the other, each with its number and the count of shards. Only the backup's own clients write.
+fn backup_plan(seed: u64, durability: Durability, fault: impl Fn(usize, usize) -> Fault) -> Plan {
+    let plan = Plan { durability, flash: None, clients: 0, routed: 0, ..Plan::plain(seed) };
+    let faults = (0..4).map(|turn| (2500, fault(turn, plan.shards))).collect();
+    Plan {
+        faults,
+        drift_ppm: plan.drift_ppm[..2 * plan.shards].to_vec(),
+        latency_ms_max: plan.latency_ms_max.min(5),
+        ..plan
+    }
+}
+
+fn move_slots(turn: usize, shards: usize) -> Fault {
+    Fault::MoveSlots { from: turn % shards }
+}
+
+fn cut(turn: usize, shards: usize) -> Fault {
+    Fault::CutPrimary { shard: turn % shards, for_ms: 3000 }
+}
+
+#[test]
+fn failovers_and_slot_moves_do_not_break_the_window_of_a_backup() {
+    let fault = |turn, shards| match turn {
+        0 => Fault::HandOver { shard: 0 },
+        1 => move_slots(turn, shards),
+        2 => Fault::CrashPrimary { shard: 1, down_ms: 4000 },
+        _ => cut(0, shards),
+    };
+    let (report, coverage) = run_with_backup(&backup_plan(1, Durability::Async, fault), false);
+    assert_eq!((report.failures, coverage.windows), (vec![], 1));
+    assert!(
+        coverage.moments > 8
+            && coverage.transfer_rounds > 0
+            && coverage.deleted > 0
+            && coverage.compared_bases > 0,
+        "{coverage:?}"
+    );
+}
+
+#[test]
+#[ignore = "a step of .ci/long"]
+fn each_rule_of_the_backup_is_missed() {
+    type Rule = (&'static str, &'static str, Durability, fn(usize, usize) -> Fault);
+    let rules: [Rule; 8] = [
+        ("B1", "which was sent at", Durability::Async, move_slots),
+        ("B2", "which was promised at", Durability::Async, move_slots),
+        ("B3", "the accounts of round", Durability::Async, move_slots),
+        ("B4", "the accounts of round", Durability::Async, move_slots),
+        ("B5", "behind an object with the stamp", Durability::Async, move_slots),
+        ("B6", "is restored at an earlier moment", Durability::InSync, cut),
+        ("B7", "", Durability::Async, cut),
+        ("B8", "has deleted what", Durability::Async, move_slots),
+    ];
+    let is_unnoticed = |(rule, finding, durability, fault): &Rule| {
+        let finds = |plan: &Plan| {
+            let failures = run_with_backup(&Plan { mutation: Some(rule), ..plan.clone() }, false).0.failures;
+            println!("{rule}, seed {}: {failures:?}", plan.seed);
+            failures.iter().any(|text| text.starts_with("backup:") && text.contains(finding))
+        };
+        let plan = (1..=12).map(|seed| backup_plan(seed, *durability, fault)).find(finds);
+        plan.inspect(|plan| assert_eq!(run_with_backup(plan, false).0.failures, [""; 0], "{rule}")).is_none()
+    };
+    assert_eq!(Vec::from_iter(rules.into_iter().filter(is_unnoticed).map(|(rule, ..)| rule)), [""; 0]);
 }

@@ -7,6 +7,7 @@ usage: python3 -m harness skip THING WHY     reports a skipped check, and fails 
 
 import sys
 
+from .minio import minio_program
 from .peers import conda_server, falkor_command, stack_command
 from .skips import skip
 
@@ -18,6 +19,7 @@ match sys.argv[1:]:
     case ["peers"]:
         for package in ("redis-server=7.4", "redis-server=8.8", "valkey-server=9.1"):
             conda_server(package)
+        minio_program()
         stack_command()
         falkor_command()
     case _:

@@ -22,6 +22,7 @@ CONDA_VERSIONS = {
     "valkey-server=9.1": "9.1.0",
     "kubernetes-helm=4.2": "4.2.0",
     "docker-compose=5.5": "5.5.1",
+    "minio-server": "2025.01.20.14.49.07",
     "cargo-deny": "0.19.0",
     "actionlint": "1.7.12",
 }

@@ -1,13 +1,14 @@
 """Scenarios for what an operator adds to a release, and for the steps of docs/kubernetes.md."""
 
 import json
+import os
 import tempfile
 
 from chart import PASSWORD
-from commands import Object, refused
+from commands import Object, refused, until
 from release import ROUTER_PORT, Release
 
-from harness import check
+from harness import check, minio
 
 RESTRICTED: Object = {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}
 IMAGE = "localhost/shoal:test"
@@ -82,3 +83,29 @@ def backup(release: Release) -> None:
         release.kubectl("cp", f"{here}/backup", f"shoal-0:{folder}")
     release.kubectl(*in_pod, "env", "TMPDIR=/var/lib/shoal", "shoal-cli", "cluster", "restore", folder, "127.0.0.1:6379")
     release.clients.verify()
+
+
+def all_volumes_lost(release: Release) -> None:
+    """The continuous backup fills a cluster of another size. Its store is at an address of the control plane."""
+    program = minio.minio_program()
+    check(program, "MinIO is missing")
+    with minio.Minio(str(program), host="10.240.0.1") as store:
+        release.create("Secret", "store", {"AWS_ACCESS_KEY_ID": minio.USER, "AWS_SECRET_ACCESS_KEY": minio.PASSWORD})
+        release.create("Secret", "key", {"backup.key": os.urandom(32).hex()})
+        values = {"to": store.place("shoal") + "&region=us-east-1", "credentialsSecret": "store", "keySecret": "key"}
+        release.install({"shards": 2, "backup": values, "config": {"backup-interval-ms": 500}})
+        wait_for_backup(release)
+        with release.clients.during("the writes before the loss"):
+            pass
+        release.uninstall()
+        release.kubectl("delete", "pvc", "--all")
+        release.install({"shards": 1, "replicas": 2})
+        wait_for_backup(release)
+        release.clients.verify()
+
+
+def wait_for_backup(release: Release) -> None:
+    def is_ok() -> bool:
+        return all(b"backup_state:ok" in release.ask(pod, "INFO", "backup") for pod in release.pods().values())
+
+    until("the backup of all pods to be ok", is_ok)

@@ -36,6 +36,7 @@ SCENARIOS: list[Callable[[Release], None]] = [
     extras.additions,
     extras.larger_volume,
     extras.backup,
+    extras.all_volumes_lost,
     changes.from_earlier_chart,
     shapes.broken_off,
     shapes.shards_with_volumes,
@@ -60,6 +61,7 @@ TOOLS = {
     "kubernetes-client=1.34.3": "kubectl",
     "kubernetes-helm=4.2": "helm",
     "docker-compose=5.5": "docker-compose",
+    "minio-server": "minio",
     "etcd=3.4.16": "etcd",
     "coredns=1.8.4": "coredns",
 }

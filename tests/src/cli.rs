@@ -1,4 +1,4 @@
-//! `shoal-cli cluster`, `region` and `graph`, run to their end.
+//! `shoal-cli cluster`, `region`, `graph` and `backup`, run to their end.
 
 use crate::server::shoal_cli_binary;
 use std::process::{Command, Output};
@@ -16,6 +16,11 @@ pub fn region(options: &[&str], words: &[&str]) -> Command {
 /// As [`cluster`], for `graph`.
 pub fn graph(options: &[&str], words: &[&str]) -> Command {
     tool("graph", options, words)
+}
+
+/// `shoal-cli backup`, which asks no server.
+pub fn backup(words: &[&str]) -> Command {
+    tool("backup", &[], words)
 }
 
 fn tool(name: &str, options: &[&str], words: &[&str]) -> Command {

@@ -76,6 +76,12 @@ REPLICA_OFFSET = 'redis_connected_slave_offset_bytes{slave_ip="10.0.0.2",slave_p
 
 NODE_CASES = [
     Case("ShoalDown", [Series("up", 1, 0)], "NODE of NAME does not answer"),
+    Case(
+        "ShoalBackupBehind",
+        [Series("shoal_backup_lag_milliseconds", 5000, 600_000)],
+        "The newest moment in the backup of NODE of NAME is 10m 0s old",
+    ),
+    Case("ShoalBackupGap", [Series("shoal_backup_gaps_total", 1, lambda minute: minute)], "The backup of NODE of NAME has a new gap"),
     of_cluster("ShoalAllNodesDown", [Series("up", 1, None, NODES)], "No node of NAME answers"),
     of_cluster("ShoalAllNodesDown", [Series("up", 1, 0, NODES)], "No node of NAME answers"),
     of_cluster("ShoalAllNodesDown", [ONE_POD_IS_GONE], None),

@@ -9,15 +9,15 @@ use tests::server::free_port;
 use tests::{Server, Value, wait_for};
 
 /// A folder for the files of a test.
-struct Folder(PathBuf);
+pub struct Folder(PathBuf);
 
 impl Folder {
-    fn new() -> Folder {
+    pub fn new() -> Folder {
         let path = std::env::temp_dir().join(format!("shoal-backup-{}-{}", std::process::id(), free_port()));
         std::fs::create_dir(&path).expect("the folder for temporary files is ours");
         Folder(path)
     }
-    fn text(&self) -> &str {
+    pub fn text(&self) -> &str {
         self.0.to_str().expect("a path of ASCII")
     }
 }

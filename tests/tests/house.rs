@@ -7,7 +7,7 @@ pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tests is in the workspace").to_path_buf()
 }
 
-const CRATES: [(&str, &str); 17] = [
+const CRATES: [(&str, &str); 18] = [
     ("proto", "proto"),
     ("storage", "storage"),
     ("engine", "node/engine"),
@@ -16,6 +16,7 @@ const CRATES: [(&str, &str); 17] = [
     ("trust", "node/trust"),
     ("gossip", "gossip"),
     ("replication", "replication"),
+    ("backup", "replication/backup"),
     ("migration", "replication/migration"),
     ("regions", "replication/regions"),
     ("node", "node"),
@@ -55,6 +56,7 @@ fn crates_import_only_what_they_may() {
         ("replication", &["proto"]),
         ("migration", &["proto", "replication"]),
         ("regions", &["proto"]),
+        ("backup", &["proto"]),
         (
             "node",
             &[
@@ -66,18 +68,30 @@ fn crates_import_only_what_they_may() {
                 "replication",
                 "migration",
                 "regions",
+                "backup",
                 "trust",
             ],
         ),
         ("cli", &["proto", "trust"]),
         (
             "sim",
-            &["proto", "storage", "engine", "gossip", "replication", "migration", "mesh", "node", "workload"],
+            &[
+                "proto",
+                "storage",
+                "engine",
+                "gossip",
+                "replication",
+                "migration",
+                "backup",
+                "mesh",
+                "node",
+                "workload",
+            ],
         ),
         ("mesh", &["proto", "gossip", "replication", "migration"]),
         ("workload", &["proto", "storage", "engine", "gossip"]),
         ("tests", &["proto"]),
-        ("fuzz", &["proto", "storage", "engine", "graph", "gossip", "regions", "workload"]),
+        ("fuzz", &["proto", "storage", "engine", "graph", "gossip", "regions", "backup", "workload"]),
     ]);
     let own: BTreeSet<&str> = CRATES.iter().map(|(name, _)| *name).collect();
     for (name, folder) in CRATES {
@@ -154,6 +168,7 @@ fn the_cores_read_no_clock_and_start_no_thread() {
         "replication/src",
         "replication/migration/src",
         "replication/regions/src",
+        "replication/backup/src",
     ] {
         sources(&root().join(folder), &mut |path, text| {
             for word in banned {
@@ -169,7 +184,7 @@ fn every_cited_rule_is_in_the_manual() {
     let manual = std::fs::read_to_string(root().join("docs/protocol.md")).expect("the protocol");
     let is_rule = |word: &&str| {
         word.len() <= 3
-            && word.starts_with(['A', 'W', 'D', 'S', 'T'])
+            && word.starts_with(['A', 'B', 'W', 'D', 'S', 'T'])
             && word[1..].parse::<u8>().is_ok_and(|number| number > 0)
     };
     let mut cited = BTreeSet::new();

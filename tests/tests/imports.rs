@@ -4,13 +4,14 @@ use crate::house::{root, shipped, sources};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// From top to bottom, as in ARCHITECTURE.md. Folders of one row may use each other.
-const FOLDERS: [&str; 20] = [
-    "node apply_config load_config local_cluster old_names",
+const FOLDERS: [&str; 21] = [
+    "node restore apply_config load_config local_cluster old_names",
     "listen",
     "http",
     "commands",
     "regions",
     "cluster",
+    "backup",
     "sentinel",
     "upstream",
     "mirror",

@@ -16,6 +16,7 @@ mod cluster_commands;
 mod cluster_secret;
 mod cluster_tool;
 mod containers;
+mod continuous_backup;
 mod debugger;
 mod decisions;
 mod durability;

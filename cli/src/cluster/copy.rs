@@ -165,6 +165,11 @@ impl Cluster {
     pub fn connect(address: &Address, login: &Login, replaces: bool) -> Result<Cluster> {
         // Refuses a single server.
         Nodes::load(address, login)?;
+        Cluster::connect_any(address, login, replaces)
+    }
+
+    /// As [`Cluster::connect`], also to a single server.
+    pub fn connect_any(address: &Address, login: &Login, replaces: bool) -> Result<Cluster> {
         let servers = Servers::connect("the cluster", address, login)?;
         let was_empty = servers.primaries.iter().all(|primary| primary.databases.is_empty());
         let (ledgers, unconfirmed) = Default::default();

@@ -96,7 +96,13 @@ pub fn run(address: &Address, import: &Options, login: &Login, out: &Output) -> 
                 import.from
             )));
         }
-        return restore::run(path, address, import.replace, login, out);
+        return restore::run(
+            path,
+            address,
+            &restore::Choice { replace: import.replace, keep: false, pattern: None },
+            login,
+            out,
+        );
     }
     let Some((from, from_login)) = import.access.source(&import.from, import.from_db)? else {
         let from = &import.from;

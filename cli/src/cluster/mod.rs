@@ -22,7 +22,7 @@ mod moves;
 pub mod nodes;
 pub(crate) mod output;
 mod placement;
-mod rdb_server;
+pub(crate) mod rdb_server;
 mod rebalance;
 mod reshard;
 mod restart;
@@ -259,7 +259,7 @@ enum Sub {
         #[command(flatten)]
         at: At,
     },
-    /// Puts the keys, functions and indexes of snapshots into a cluster, which may have other shards than the one that they come from.
+    /// Puts the keys, functions and indexes of snapshots into a single server or a cluster, which may have other shards than the one that they come from.
     Restore {
         /// Folder with RDB files of Shoal, Redis or Valkey, or one such file.
         folder: PathBuf,
@@ -268,6 +268,12 @@ enum Sub {
         /// Also into a cluster that is not empty. The backup's keys and indexes replace those of the same name, and the others stay.
         #[arg(long)]
         replace: bool,
+        /// Also into a cluster that is not empty. Its keys stay as they are, and only missing ones are restored.
+        #[arg(long, conflicts_with = "replace")]
+        keep: bool,
+        /// Only the keys that match, as in SCAN. Functions and indexes are left alone.
+        #[arg(long = "match", value_name = "PATTERN")]
+        pattern: Option<String>,
     },
     /// Copies the keys, functions and indexes of a running Redis, Valkey or Shoal into a cluster.
     ///
@@ -456,9 +462,13 @@ impl Sub {
                 restart::run(&entry(at.node)?, &restart::Plan { yes, timeout, start, since }, login, out)
             }
             Sub::Backup { folder, at } => backup::run(&folder, &entry(at.node)?, login, out),
-            Sub::Restore { folder, at, replace } => {
-                restore::run(&folder, &entry(at.node)?, replace, login, out)
-            }
+            Sub::Restore { folder, at, replace, keep, pattern } => restore::run(
+                &folder,
+                &entry(at.node)?,
+                &restore::Choice { replace, keep, pattern },
+                login,
+                out,
+            ),
             Sub::Import { at, import } => import::run(&entry(at.node)?, &import, login, out),
             Sub::AddNode { new, at, replica, primary } => {
                 add_node::run(&new, &entry(at.node)?, replica, primary.as_deref(), login, out)

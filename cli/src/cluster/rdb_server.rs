@@ -71,11 +71,9 @@ impl Process {
         );
         fs::write(folder.join("shoal.conf"), settings).map_err(fail)?;
         std::os::unix::fs::symlink(file, folder.join("dump.rdb")).map_err(fail)?;
-        let own = std::env::current_exe().ok().map(|own| own.with_file_name("shoal-server"));
-        let program = own.filter(|path| path.exists()).unwrap_or_else(|| "shoal-server".into());
         let child = Command::new("sh")
             .args(["-c", SCRIPT, "sh"])
-            .args([&program, &folder])
+            .args([&server_program(), &folder])
             .current_dir(&folder)
             .stdin(Stdio::piped())
             // Ctrl-C is for this process alone.
@@ -109,6 +107,12 @@ impl Drop for Process {
         // Closes the standard input first.
         let _ = self.child.wait();
     }
+}
+
+/// The one beside this program, or else that of the PATH.
+pub fn server_program() -> PathBuf {
+    let own = std::env::current_exe().ok().map(|own| own.with_file_name("shoal-server"));
+    own.filter(|path| path.exists()).unwrap_or_else(|| "shoal-server".into())
 }
 
 fn free_port() -> std::io::Result<u16> {

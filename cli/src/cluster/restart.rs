@@ -207,12 +207,23 @@ impl Restart<'_> {
             if text(&mut client, &["INFO", "replication"])?.contains("role:master") {
                 return Ok(true);
             }
-            if let Value::Error(text) = client.call(&["CLUSTER", "FAILOVER"])? {
+            if backup_state(&mut client)? == "starting" && self.backup_state_of_primary(replica)? == "ok" {
+                *refusal = format!("{} cannot go on with the backup yet", replica.address);
+            } else if let Value::Error(text) = client.call(&["CLUSTER", "FAILOVER"])? {
                 *refusal = format!("{} does not take over: {text}", replica.address);
             }
             Ok(false)
         })?;
         self.wait_until_whole()
+    }
+
+    fn backup_state_of_primary(&self, replica: &Node) -> Result<String> {
+        let nodes = self.nodes()?;
+        let is_primary = |node: &&Node| nodes.replicas_of(&node.id).any(|own| own.id == replica.id);
+        match nodes.all.iter().find(is_primary) {
+            Some(primary) => backup_state(&mut self.connect(&primary.id)?),
+            None => Ok(String::new()),
+        }
     }
 
     /// Ends a node, to the last of its process. Returns the run id that it had.
@@ -326,6 +337,11 @@ impl Restart<'_> {
             self.since
         ))
     }
+}
+
+/// Empty for a release that has no continuous backup.
+fn backup_state(client: &mut Client) -> Result<String> {
+    Ok(field(&text(client, &["INFO", "backup"])?, "backup_state").unwrap_or_default().to_string())
 }
 
 fn run_id(info: &str) -> String {

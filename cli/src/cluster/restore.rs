@@ -22,21 +22,33 @@ use std::time::Instant;
 /// How often slots are restored again because the cluster has changed a primary.
 const REPEATS_MAX: usize = 10;
 
-pub fn run(folder: &Path, address: &Address, replace: bool, login: &Login, out: &Output) -> Result<()> {
+/// Which keys are restored.
+pub struct Choice {
+    pub replace: bool,
+    pub keep: bool,
+    pub pattern: Option<String>,
+}
+
+pub fn run(folder: &Path, address: &Address, choice: &Choice, login: &Login, out: &Output) -> Result<()> {
     let files = files(folder, out)?;
-    let mut cluster = Cluster::connect(address, login, replace)?;
-    if !replace {
-        cluster.check_empty()?;
+    let mut cluster = Cluster::connect_any(address, login, choice.replace)?;
+    if !choice.replace && !choice.keep {
+        let advice = |error: AdminError| {
+            AdminError::Refused(format!("{}. With --keep only missing keys are restored", error.reason()))
+        };
+        cluster.check_empty().map_err(|error| if error.code() == 1 { advice(error) } else { error })?;
     }
     let (mut total, mut rest) = (0, Rest::default());
     // The last one is read already when its turn comes.
     let mut ready = None;
     for file in &files {
         drop(ready.take());
-        let mut loaded = Loaded::open(&file.path)?;
+        let mut loaded = Loaded::open(&file.path, choice)?;
         let name = file.name();
         check_database(address, login, &name, loaded.databases.last().copied().unwrap_or(0))?;
-        rest.read(&mut loaded, &name)?;
+        if choice.pattern.is_none() {
+            rest.read(&mut loaded, &name)?;
+        }
         let fields = [
             ("action", "restore".into()),
             ("file", name.as_str().into()),
@@ -50,11 +62,12 @@ pub fn run(folder: &Path, address: &Address, replace: bool, login: &Login, out: 
     out.begin()?;
     let begun = Instant::now();
     let bar = out.progress(total, "restoring keys");
-    restore(&files, ready, &mut rest, &mut cluster, &bar, out).map_err(|error| {
+    restore(&files, ready, &mut rest, &mut cluster, choice, &bar, out).map_err(|error| {
         AdminError::Refused(format!(
-            "{}\n{} keys were written to the cluster. To begin again: --replace",
+            "{}\n{} keys were written to the cluster. To begin again: {}",
             error.reason(),
-            cluster.restored
+            cluster.restored,
+            if choice.keep { "the same command" } else { "--replace" }
         ))
     })?;
     bar.finish_and_clear();
@@ -162,14 +175,18 @@ fn restore(
     mut ready: Option<Loaded>,
     rest: &mut Rest,
     cluster: &mut Cluster,
+    choice: &Choice,
     bar: &ProgressBar,
     out: &Output,
 ) -> Result<()> {
+    if choice.keep {
+        std::mem::take(&mut rest.functions).add(&mut cluster.servers, &mut rest.left_out)?;
+    }
     rest.functions.write(&mut cluster.servers)?;
     Maker::new(cluster.replaces).make(&rest.definitions, &mut cluster.servers, &mut rest.left_out)?;
     for file in files.iter().rev() {
         let (name, before) = (file.name(), (cluster.restored, cluster.kept));
-        let mut loaded = ready.take().map_or_else(|| Loaded::open(&file.path), Ok)?;
+        let mut loaded = ready.take().map_or_else(|| Loaded::open(&file.path, choice), Ok)?;
         let copied = loaded.copy(&file.slots, cluster, bar, &mut rest.left_out);
         copied.map_err(|error| AdminError::Refused(format!("{name}: {}", error.reason())))?;
         let (restored, kept) = (cluster.restored - before.0, cluster.kept - before.1);
@@ -194,7 +211,7 @@ fn restore(
         for file in files.iter().rev() {
             let slots = &file.slots & &shaken;
             if !slots.is_empty() {
-                Loaded::open(&file.path)?.copy(
+                Loaded::open(&file.path, choice)?.copy(
                     &slots,
                     cluster,
                     &ProgressBar::hidden(),
@@ -217,10 +234,11 @@ struct Loaded {
 }
 
 impl Loaded {
-    fn open(file: &Path) -> Result<Loaded> {
+    fn open(file: &Path, choice: &Choice) -> Result<Loaded> {
         let refuse = |why: String| AdminError::Refused(format!("{} cannot be read: {why}", file.display()));
         let RdbServer { address, login, process } = RdbServer::start(file).map_err(refuse)?;
-        let servers = Servers::connect("the server that reads the file", &address, &login)?;
+        let mut servers = Servers::connect("the server that reads the file", &address, &login)?;
+        servers.pattern.clone_from(&choice.pattern);
         let all = servers.primaries[0].databases.clone();
         let expiry = if all.values().any(|db| db.expiring > 0) { Expiry::Time } else { Expiry::None };
         Ok(Loaded {
@@ -257,7 +275,7 @@ impl Loaded {
             self.source.series.clear();
             self.source.servers.survey()?;
             let counts = self.source.servers.primaries[0].database(db);
-            if scanned + counts.expiring < counts.keys {
+            if scanned + counts.expiring < counts.keys && self.source.servers.pattern.is_none() {
                 return Err(AdminError::Refused(format!("{scanned} of {} keys were read", counts.keys)));
             }
         }

@@ -418,6 +418,11 @@ impl<E: Env> Driver<E> {
                     // Nothing is served any more by a term that has ended, before its replies are given up.
                     self.publish_lease();
                     self.roles.adopt(&self.core, &topology);
+                    if let Some(shard) =
+                        topology.shard_of(self.core.id()).filter(|_| self.core.tenure().is_some())
+                    {
+                        crate::backup::marks::mark_slots(&self.shared, &topology, shard);
+                    }
                     let shard = topology.shard_of(self.core.id()).map(|s| s.id);
                     shard_channels::leave(&self.shared, |slot| {
                         shard.is_some() && topology.owner(slot) == shard

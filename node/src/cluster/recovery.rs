@@ -52,6 +52,12 @@ pub async fn was_replica<E: Env>(shared: &Shared<E>) -> Result<bool, String> {
     Ok(record.is_some_and(|r| r.topology.shard_of(r.node).is_some_and(|shard| shard.primary.node != r.node)))
 }
 
+/// Whether this node has run before.
+pub(crate) async fn has_cluster_file<E: Env>(shared: &Shared<E>) -> Result<bool, String> {
+    let (disk, file) = cluster_file(&shared.env, &shared.settings().cluster_config_file);
+    Ok(read_record(shared, &disk, &file, &Arc::new(Mutex::new(RecordFiles::new(&file)))).await?.is_some())
+}
+
 /// Puts the directives about data in force that the cluster had decided when this node ended. A file that cannot be read is told of later.
 pub(crate) async fn take_up_directives<E: Env>(shared: &Shared<E>) {
     let (disk, file) = cluster_file(&shared.env, &shared.settings().cluster_config_file);

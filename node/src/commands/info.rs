@@ -33,7 +33,7 @@ struct Info<'a, E: Env> {
 
 type Section<E> = fn(&mut Info<'_, E>);
 
-fn sections<E: Env>() -> [(&'static str, bool, Section<E>); 20] {
+fn sections<E: Env>() -> [(&'static str, bool, Section<E>); 21] {
     // Name, shown by default, function.
     [
         ("server", true, server),
@@ -44,6 +44,7 @@ fn sections<E: Env>() -> [(&'static str, bool, Section<E>); 20] {
         ("threads", false, threads),
         ("stats", true, stats),
         ("replication", true, replication),
+        ("backup", true, backup),
         ("mirror", true, mirror),
         ("regions", true, regions),
         ("graph", true, graph),
@@ -646,6 +647,22 @@ pub(super) fn resource_usage(who: libc::c_int) -> libc::rusage {
         libc::getrusage(who, usage.as_mut_ptr());
         usage.assume_init()
     }
+}
+
+fn backup<E: Env>(i: &mut Info<'_, E>) {
+    let report = i.shared.backup.report().clone();
+    i.line("backup_state", report.state());
+    if report.phase == crate::backup::state::Phase::Off && report.last_error.is_empty() {
+        return;
+    }
+    i.line("backup_ok", u8::from(report.state() == "ok"));
+    i.line("backup_lag_ms", report.lag_ms(i.now.wall));
+    i.line("backup_gaps", report.gaps);
+    i.line("backup_bases", report.bases);
+    i.line("backup_sent_bytes", report.sent_bytes);
+    i.line("backup_buffer_bytes", i.shared.backup.kept_bytes());
+    i.line("backup_clock_skew_ms", -report.clock_ahead_ms);
+    i.line("backup_last_error", report.last_error.as_str());
 }
 
 fn mirror<E: Env>(i: &mut Info<'_, E>) {

@@ -2,6 +2,7 @@
 //!
 //! Invariant: while a key is on its way no command uses its slot here, so that it is at one place at any time.
 
+use crate::backup::marks;
 use crate::client::pubsub::Space;
 use crate::cluster::slot_delete::forget;
 use crate::env::Env;
@@ -224,15 +225,28 @@ impl<E: Env> Drop for Pause<E> {
 async fn send<E: Env>(shared: &Arc<Shared<E>>, request: &Arc<Request>) -> Result<usize, String> {
     // Values may be large, or on flash: the worker serves its other clients meanwhile.
     let (theirs, wanted) = (shared.clone(), request.clone());
-    let (commands, sent) = shared.env.blocking(move || restore_commands(&theirs, &wanted)).await?;
+    let (mut commands, sent) = shared.env.blocking(move || restore_commands(&theirs, &wanted)).await?;
     if sent.is_empty() {
         return Ok(0);
     }
-    let (commands, count) = (Arc::new(commands), sent.len());
+    // B3: the keys must not leave this shard's backup before they are in the target's.
+    let hint = shared
+        .topology
+        .load()
+        .as_ref()
+        .and_then(|topology| topology.hint(Slot::of_key(&sent[0])).map(|hint| hint.to));
+    let stamp = hint.and_then(|target| marks::stamp_command(shared, target));
+    stamp.iter().for_each(|words| encode_command(words, &mut commands));
+    let (commands, count) = (Arc::new(commands), sent.len() + usize::from(stamp.is_some()));
     let ask = links::Request { db: request.target_db, commands, count, timeout: request.timeout };
     let (target, is_tls) = (&request.target, shared.settings().is_cluster_tls);
     let connect = connect(shared, "", &target.host, target.port, is_tls);
-    let answer = links::ask(&shared.migrate_links, target, ask, connect).await;
+    let mut answer = links::ask(&shared.migrate_links, target, ask, connect).await;
+    // A user who may not ask for it still moves the keys.
+    let stamps = answer.replies.drain(sent.len().min(answer.replies.len())..);
+    stamps
+        .filter_map(|reply| marks::stamp_in(&reply))
+        .for_each(|stamp| shared.feed.raise_stamp_to_peer(stamp));
     if !request.is_copy {
         let has_arrived = |(_, reply): &(&Vec<u8>, &Value)| !reply.is_error();
         let arrived: Vec<Vec<u8>> =

@@ -21,6 +21,7 @@ pub fn write<E: Env>(shared: &Shared<E>, out: &mut Reply) {
         f.int_or_null("disk_free_bytes", space.map(|(free, _)| free as i64));
         f.int_or_null("disk_bytes", space.map(|(_, size)| size as i64));
         files(shared, f);
+        backup(shared, f);
         region(shared, f.field("region"));
     });
 }
@@ -34,6 +35,9 @@ pub(super) fn refusal<E: Env>(shared: &Shared<E>) -> Option<(&'static str, &'sta
     let is_behind = shared.regions.data.registry().is_some_and(|known| known.phase == regions::Phase::Behind);
     Some(match () {
         () if status.is_loading => ("all", "data are being loaded"),
+        () if shared.backup.is_restoring.load(std::sync::atomic::Ordering::Relaxed) => {
+            ("all", "restore-from has not filled them yet")
+        }
         () if status.is_busy => ("all", "a script runs for too long"),
         () if is_down && !settings.engine.cluster_allow_reads_when_down => ("all", "the cluster is down"),
         () if lacks_lease => ("all", "the primary has no lease from the voters"),
@@ -81,6 +85,14 @@ fn files<E: Env>(shared: &Shared<E>, f: &mut Fields) {
     f.int_or_null("rdb_age_s", (status.saves > 0).then_some(age_s));
     f.text("aof", aof);
     f.int("aof_bytes", status.log_bytes as i64);
+}
+
+/// `backup` is `backup_state` of INFO.
+fn backup<E: Env>(shared: &Shared<E>, f: &mut Fields) {
+    let report = shared.backup.report().clone();
+    f.text("backup", report.state());
+    f.int_or_null("backup_age_ms", report.restorable.map(|_| report.lag_ms(shared.env.now().wall) as i64));
+    f.text("backup_error", &report.last_error);
 }
 
 /// Null for a node that belongs to no region.

@@ -2,6 +2,7 @@
 //!
 //! CONFIG GET, SET and REWRITE, the command line, configuration files and their errors derive from the table.
 
+pub(crate) mod backup;
 pub mod bytes;
 mod directives;
 mod file;
@@ -244,6 +245,7 @@ impl Config {
         if directive.name == "priority-subnets" {
             crate::client::reserve::Reserve::new(&text, 0).map_err(|why| SetError::Invalid(why.into()))?;
         }
+        backup::check(directive.name, &text).map_err(SetError::Invalid)?;
         if directive.change == Change::Repeatable && !at_start && text != old {
             return Err(SetError::Immutable);
         }

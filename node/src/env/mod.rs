@@ -15,6 +15,8 @@ pub mod process_title;
 pub mod rewritten;
 mod silence;
 pub mod socket;
+#[doc(hidden)]
+pub mod store;
 mod supervisor;
 pub mod threads;
 
@@ -241,6 +243,16 @@ pub trait Env: Clone + Send + Sync + 'static {
     /// The disk of a folder that does not belong to the data folder.
     fn disk_of(&self, _folder: &str) -> Arc<dyn Disk> {
         self.disk()
+    }
+    /// The place of a backup. It may block, and asks no other machine.
+    #[doc(hidden)]
+    fn open_store(&self, _access: &store::Access) -> Result<store::Opened, String> {
+        Err("Backups are not supported here".into())
+    }
+    /// Comes before each call of such a store. In simulation this is the time that it takes.
+    #[doc(hidden)]
+    fn store_delay(&self) -> impl Future<Output = ()> {
+        std::future::ready(())
     }
     /// Comes before a read or a write of `cold-dir`. In simulation this is the time that the disk takes.
     fn flash_delay(&self) -> impl Future<Output = ()> {
@@ -668,6 +680,10 @@ impl Env for Real {
         let probe = || _ = unsafe { libc::syscall(libc::SYS_io_uring_setup, 0, 0usize) };
         *IS_THERE
             .get_or_init(|| (!is_filtered() || outlives(probe)) && storage::disk::Ring::<()>::new().is_ok())
+    }
+
+    fn open_store(&self, access: &store::Access) -> Result<store::Opened, String> {
+        store::open(access)
     }
 
     async fn blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {

@@ -198,6 +198,14 @@ const FIELDS: &[(&str, &str, Kind)] = &[
     ("io_threaded_writes_processed", "io_threaded_writes_processed", C),
     ("reply_buffer_shrinks", "reply_buffer_shrinks_total", C),
     ("reply_buffer_expands", "reply_buffer_expands_total", C),
+    // Backup
+    ("backup_ok", "shoal_backup_ok", G),
+    ("backup_lag_ms", "shoal_backup_lag_milliseconds", G),
+    ("backup_gaps", "shoal_backup_gaps_total", C),
+    ("backup_bases", "shoal_backup_bases_total", C),
+    ("backup_sent_bytes", "shoal_backup_sent_bytes_total", C),
+    ("backup_buffer_bytes", "shoal_backup_buffer_bytes", G),
+    ("backup_clock_skew_ms", "shoal_backup_clock_skew_milliseconds", G),
     // Mirror
     ("mirror_percent", "shoal_mirror_percent", G),
     ("mirror_slots", "shoal_mirror_slots", G),

@@ -123,6 +123,7 @@ impl<E: Env> Shared<E> {
         closed: &storage::GateClosed<'_>,
     ) -> crate::memory::lazy_free::Garbage {
         let now_ms = self.env.now().wall.0;
+        self.backup.forget_stream();
         let records = next.as_ref().map(|next| next.holds().records()).unwrap_or_default();
         let before = engine::keys::replace::replace(&self.engine.keyspace, next, now_ms, closed);
         self.engine.keyspace.holds().forget_all();

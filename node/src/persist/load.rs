@@ -518,6 +518,14 @@ pub fn load<E: Env>(shared: &Arc<Shared<E>>) -> Result<Option<Found>, String> {
     Ok(found)
 }
 
+/// Whether [`load`] would find anything.
+pub(crate) fn has_data_files<E: Env>(shared: &Shared<E>) -> Result<bool, String> {
+    let (disk, settings) = (shared.env.disk(), shared.settings());
+    let has_log = settings.appendonly
+        && matches!(LogFiles::find(&*disk, &settings).map_err(|e| e.to_string())?, Found::Set(_));
+    Ok(has_log || disk.exists(&settings.dbfilename).map_err(|e| e.to_string())?)
+}
+
 /// Drops what was loaded of a log for which `cold-dir` lacks values. The node is then as after a full sync that was cut off.
 fn do_without_log<E: Env>(shared: &Shared<E>, error: &LoadError) {
     let text = format!("The append only file cannot be loaded: {error}");
@@ -638,6 +646,7 @@ fn recover_offset<E: Env>(shared: &Arc<Shared<E>>, files: &LogFiles, base: Optio
 
 /// Empties all databases, and forgets all function libraries and indexes. The global lock is held exclusively.
 pub(super) fn clear<E: Env>(shared: &Shared<E>) {
+    shared.backup.forget_stream();
     shared.engine.scripts.libraries.flush();
     shared.engine.search.on_emptied(shared.settings().is_cluster);
     drop(shared.replace_regions(None));

@@ -23,6 +23,8 @@ use storage::GateClosed;
 const ROUNDS_MAX: usize = 100;
 /// How often a snapshot in progress is asked to end.
 const LOOK: Duration = Duration::from_millis(2);
+/// A slow store must not hold up a planned failover for longer.
+const BACKUP_BEFORE_HAND_OVER: Duration = Duration::from_secs(1);
 
 /// What scripts mean for the end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -85,6 +87,7 @@ impl<E: Env> Persist<E> {
             }
             shared.state.is_shutting_down.store(false, Ordering::Relaxed);
             shared.state.commits.set_closed(false);
+            shared.backup.last_stamp.store(0, Ordering::Relaxed);
             shared.state.set_throttle(throttle::SHUTDOWN | throttle::LAST_FILES, false);
             if end == End::Later {
                 state.begin();
@@ -139,11 +142,22 @@ impl<E: Env> Persist<E> {
         if asked.how.is_safe && !is_replaced && self.is_needed(asked.how.is_forced) {
             return End::Failed;
         }
+        // Its successor would send them, but may be ending too.
+        if is_replaced && self.shared.backup.report().state() == "ok" {
+            self.has_backup_all(asked, BACKUP_BEFORE_HAND_OVER).await;
+            self.shared.backup.last_stamp.store(0, Ordering::Relaxed);
+        }
         if may_hand_over && !self.hand_over(asked).await {
             return End::Failed;
         }
         self.wait_for_commits(asked).await;
         self.wait_for_messages(asked).await;
+        let timeout = Duration::from_secs(self.shared.settings().shutdown_timeout_s);
+        if !asked.how.is_now && !self.has_backup_all(asked, timeout).await {
+            tracing::warn!(
+                "The backup lacks the last writes: its store has not taken them within shutdown-timeout."
+            );
+        }
         self.resign(asked).await;
         self.wait_for_cluster_file(asked).await;
         if self.saving.is_some() {
@@ -361,6 +375,28 @@ impl<E: Env> Persist<E> {
             }
             self.hear(asked, LOOK).await;
         }
+    }
+
+    /// A primary has its backup send the last writes, and waits for that.
+    async fn has_backup_all(&mut self, asked: &mut Asked<E::Socket>, patience: Duration) -> bool {
+        let shared = self.shared.clone();
+        let is_sending =
+            || !shared.state.is_replica.load(Ordering::Relaxed) && shared.backup.report().may_send();
+        if !is_sending() {
+            return true;
+        }
+        let deadline = shared.env.now().mono + patience;
+        let stamp = shared.feed.stamp();
+        shared.feed.raise_stamp(stamp + 1);
+        shared.backup.last_stamp.store(stamp, Ordering::Relaxed);
+        shared.backup.changed.notify_one();
+        while is_sending() && shared.backup.report().restorable < Some(stamp) {
+            if shared.env.now().mono >= deadline {
+                return false;
+            }
+            self.hear(asked, LOOK).await;
+        }
+        true
     }
 
     /// Tells the others that this process ends. The leader of the voters names its successor, so that the next hand-over need not wait

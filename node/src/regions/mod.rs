@@ -34,7 +34,7 @@ pub(crate) mod room;
 pub(crate) mod speakers;
 pub mod state;
 pub mod status;
-mod survive;
+pub(crate) mod survive;
 mod upkeep;
 pub mod wait;
 

@@ -272,7 +272,7 @@ impl ReplicationState {
     pub fn set_tenure(&self, epoch: Epoch) {
         self.tenure.store(epoch.0, Ordering::Release);
     }
-    pub(super) fn tenure(&self) -> Epoch {
+    pub(crate) fn tenure(&self) -> Epoch {
         Epoch(self.tenure.load(Ordering::Acquire))
     }
     /// Members whose copies were found not to be ours since the last look: who, term and generation.

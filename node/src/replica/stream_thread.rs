@@ -141,6 +141,10 @@ fn relay<E: Env>(shared: &Shared<E>, unit: &Applied<'_>) -> bool {
     shared.feed.append_stream(unit.raw, unit.slot, unit.db);
     shared.state.stream_db.store(unit.db_after.into(), Ordering::Relaxed);
     match unit.link_command {
+        Some(args @ [b"PING", _]) => {
+            shared.backup.hear(args);
+            false
+        }
         Some([name, what, ..]) => {
             name.eq_ignore_ascii_case(b"replconf") && what.eq_ignore_ascii_case(b"getack")
         }

@@ -14,8 +14,10 @@ use crate::env::Env;
 use crate::peer::older;
 use crate::worker::Worker;
 use engine::execute::hop::HOLD_MAX;
+use engine::text::number::parse_u64;
 use futures_util::future::join_all;
 use proto::{ClusterView, FeatureLevel, Mono};
+use replication::stamps::between_ticks;
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -48,6 +50,8 @@ pub(super) struct Holding<'a, E: Env> {
     can_renew: bool,
     /// Of the transaction, if its decision is to outlive a node.
     id: Option<Vec<u8>>,
+    /// B4: the highest stamp of the shards, if a backup needs one for all parts.
+    stamp: Option<Cell<u64>>,
     /// No hold is older than this.
     confirmed: Cell<Mono>,
     renewed: Cell<Mono>,
@@ -66,7 +70,13 @@ impl<'a, E: Env> Holding<'a, E> {
             && links.len() > 1
             && !shared.env.lacks_rule("F12")
             && view.as_deref().is_some_and(keeps_records);
+        let is_stamped = shared.feed.has_clock()
+            && !across.answer.is_read
+            && links.len() > 1
+            && level >= Some(FeatureLevel::BACKUP)
+            && !shared.env.lacks_rule("B4");
         Holding {
+            stamp: is_stamped.then(Cell::default),
             id: is_decided
                 .then(|| format!("{:016x}{:016x}", shared.env.rand(), shared.env.rand()).into_bytes()),
             worker,
@@ -84,7 +94,11 @@ impl<'a, E: Env> Holding<'a, E> {
             let verdict = self.ask(at, bytes, replies);
             // If this fails, so do PREPARE and DECIDE.
             self.id.iter().for_each(|id| drop(self.ask(at, &hop(&[b"OPEN", id]), 1)));
-            (verdict, Vec::from_iter(offers[at].then.iter().map(|command| self.ask(at, command, 1))))
+            let stamp = self.stamp.as_ref().map(|_| hop(&[b"STAMP"]));
+            (
+                verdict,
+                Vec::from_iter(stamp.iter().chain(&offers[at].then).map(|command| self.ask(at, command, 1))),
+            )
         };
         let try_hold = self.across.hold_command(b"TRY");
         let try_at = |(at, Offer { queue: (bytes, replies), .. }): (usize, &Offer)| {
@@ -110,7 +124,13 @@ impl<'a, E: Env> Holding<'a, E> {
             self.verdict(at, heard)?;
         }
         let heard = self.during(join_all(following.into_iter().map(join_all))).await;
-        heard.into_iter().map(|heard| heard.into_iter().map(reply_of).collect()).collect()
+        let replies = heard.into_iter().map(|heard| heard.into_iter().map(reply_of).collect());
+        let mut replies: Vec<Vec<Vec<u8>>> = replies.collect::<Result<_, _>>()?;
+        if let Some(highest) = &self.stamp {
+            let stamp = |reply: Vec<u8>| parse_u64(reply.strip_prefix(b":")?.trim_ascii_end());
+            highest.set(replies.iter_mut().filter_map(|own| stamp(own.remove(0))).max().unwrap_or(0));
+        }
+        Ok(replies)
     }
 
     /// Sends each shard one command, or none, and returns the replies.
@@ -181,6 +201,11 @@ impl<'a, E: Env> Holding<'a, E> {
     ) -> Result<Vec<Vec<u8>>, Stop> {
         let mut commands: Vec<Vec<Vec<u8>>> =
             (0..self.links.len()).map(|at| Vec::from_iter(before.get(at).cloned())).collect();
+        if let Some(stamp @ 1..) = self.stamp.as_ref().map(Cell::get) {
+            // If it is a flush, the writes before it have lower stamps.
+            let label = hop(&[b"LABEL", between_ticks(stamp).to_string().as_bytes()]);
+            commands.iter_mut().for_each(|own| own.push(label.clone()));
+        }
         let writers = Vec::from_iter((0..self.links.len()).filter(|at| writes[*at]));
         let shard = |at: &usize| {
             view.node(&self.links[*at].key.node).map(|node| node.shard.to_string()).unwrap_or_default()

@@ -82,6 +82,7 @@ pub struct Shared<E: Env> {
     pub migrate_links: Arc<crate::peer::pool::Links>,
     /// To all primaries, for searches.
     pub search_links: crate::peer::pool::Idle,
+    pub(crate) backup: Arc<crate::backup::state::BackupState>,
     pub(crate) graphs: Arc<engine::commands::graph::Graphs>,
     pub(crate) graph_threads: crate::env::job_threads::JobThreads,
     pub(crate) pool: crate::env::pool::Pool,
@@ -251,7 +252,7 @@ impl<E: Env> Shared<E> {
             is_changing_role: s.is_changing_role(now),
             is_short_of_copies: load(&s.is_short_of_copies),
             is_busy: self.is_busy(&settings.engine, now),
-            is_region_closed: self.regions.data.is_closed(),
+            is_region_closed: self.regions.data.is_closed() || load(&self.backup.is_restoring),
             sharing: match settings.are_users_and_functions_shared && settings.is_cluster {
                 true => s.sharing.at(now),
                 false => engine::execute::sharing::Sharing::Off,

@@ -2,6 +2,8 @@
 //!
 //! Invariant: a listener is called while the slots of the write are locked, so it hears the writes of one key in their order.
 
+pub(crate) mod stamps;
+
 use bytes::Bytes;
 use engine::regions::Regions;
 use engine::{Cause, Unit};

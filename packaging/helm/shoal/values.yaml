@@ -41,6 +41,16 @@ persistence:
   # Empty: the default class.
   storageClass: ""
 
+backup:
+  # The place of a continuous backup: s3://BUCKET/PREFIX?region=NAME, perhaps with &endpoint=URL. Empty: none.
+  to: ""
+  # A cluster that forms without data fills itself from this place, or else from `to`. With "none" it starts empty.
+  restoreFrom: ""
+  # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Without one they come from the environment, as with a service account's role.
+  credentialsSecret: ""
+  # A Secret whose entry backup.key has 64 hex digits. Without one the backup is not encrypted.
+  keySecret: ""
+
 router:
   # Port 6380 shows the cluster as one server.
   enabled: true

@@ -166,7 +166,7 @@ fn numbers(reply: &Value) -> Vec<i64> {
     reply.as_list().unwrap_or_default().iter().map(|value| value.as_int().unwrap_or(0)).collect()
 }
 
-async fn transaction(stream: &mut TcpStream, lines: Vec<String>) -> Option<Value> {
+pub(super) async fn transaction(stream: &mut TcpStream, lines: Vec<String>) -> Option<Value> {
     let reply = call(stream, &[vec!["MULTI".into()], lines, vec!["EXEC".into()]].concat()).await?;
     (!reply.as_list().unwrap_or_default().iter().any(Value::is_error)).then_some(reply)
 }

@@ -1,8 +1,10 @@
 //! A node's world inside turmoil.
 
+use backup::store::Store;
 use node::Env;
 use node::env::ThreadMain;
 use node::env::anchor::Anchor;
+use node::env::store::{Access, Opened};
 use proto::{Mono, Now, WallMs};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -41,6 +43,8 @@ struct Inner {
     mutation: OnceLock<&'static str>,
     /// Set for the workload of everything, which also meets the side threads of workers.
     scale: OnceLock<Scale>,
+    /// Of a backup.
+    store: OnceLock<Arc<dyn Store>>,
 }
 
 impl SimEnv {
@@ -52,6 +56,9 @@ impl SimEnv {
     /// Sets the system's clock forward, or back.
     pub(crate) fn shift_clock(&self, ms: i64) {
         self.inner.skew_ms.fetch_add(ms, Ordering::Relaxed);
+    }
+    pub(crate) fn set_store(&self, store: Arc<dyn Store>) {
+        self.inner.store.get_or_init(|| store);
     }
     /// Shrinks the node's thresholds, and lets its long commands leave their workers.
     pub fn at_scale(self, scale: Option<Scale>) -> SimEnv {
@@ -78,6 +85,7 @@ impl SimEnv {
             busy_ms_max: AtomicU64::new(0),
             mutation: OnceLock::new(),
             scale: OnceLock::new(),
+            store: OnceLock::new(),
         };
         SimEnv { inner: Arc::new(inner) }
     }
@@ -203,6 +211,13 @@ impl Env for SimEnv {
     }
     fn disk_of(&self, folder: &str) -> Arc<dyn Disk> {
         if folder == super::flash::FOLDER { Arc::new(self.inner.flash.clone()) } else { self.disk() }
+    }
+    fn open_store(&self, _access: &Access) -> Result<Opened, String> {
+        Ok((self.inner.store.get().ok_or("this run has no store")?.clone(), Default::default()))
+    }
+    async fn store_delay(&self) {
+        let ms_max = if self.rand().is_multiple_of(50) { 600 } else { 20 };
+        tokio::time::sleep(Duration::from_millis(self.rand() % ms_max)).await;
     }
     async fn flash_delay(&self) {
         let ms = 1 + self.rand() % self.inner.flash_ms_max.load(Ordering::Relaxed);

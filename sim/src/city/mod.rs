@@ -5,6 +5,7 @@
 
 mod admin;
 mod archive;
+mod backup;
 mod bank;
 mod chains;
 pub(crate) mod client;
@@ -22,6 +23,8 @@ mod searches;
 mod stranger;
 mod workload;
 
+#[doc(hidden)]
+pub use backup::{BackupCoverage, run_with_backup};
 pub use everything::{Beside, Everything, Operation};
 pub use flash::{Flash, FlashFault};
 pub use inquiry::Explanation;

@@ -2,6 +2,7 @@
 //! that was promised must be there.
 
 use super::admin::administer;
+use super::backup::Archive;
 use super::client::PORT;
 use super::director::Director;
 use super::env::SimEnv;
@@ -125,15 +126,19 @@ pub(super) const ROUTER_PORT: u16 = 7379;
 
 /// Runs a plan to its end.
 pub fn run(plan: &Plan) -> Report {
-    simulate(plan, false).0
+    simulate(plan, false, None).0
 }
 
 /// As [`run`], with what the nodes have answered to CLUSTER EXPLAIN during the faults.
 pub fn run_explained(plan: &Plan) -> (Report, Vec<Explanation>) {
-    simulate(plan, true)
+    simulate(plan, true, None)
 }
 
-fn simulate(plan: &Plan, is_explained: bool) -> (Report, Vec<Explanation>) {
+pub(super) fn simulate(
+    plan: &Plan,
+    is_explained: bool,
+    backup: Option<&Rc<Archive>>,
+) -> (Report, Vec<Explanation>) {
     let stage =
         Rc::new(Stage { has_flash: plan.flash.is_some(), has_series: plan.has_series, ..Stage::default() });
     stage.is_told.set(plan.is_told);
@@ -157,9 +162,11 @@ fn simulate(plan: &Plan, is_explained: bool) -> (Report, Vec<Explanation>) {
     };
     let mut envs: Vec<SimEnv> = (0..plan.nodes()).map(|i| env_of(i, plan.drift_ppm[i])).collect();
     envs.iter().for_each(|env| env.set_busy_ms_max(plan.busy_ms_max));
+    backup.iter().for_each(|backup| backup.equip(&envs, plan.seed));
+    let directives = [directives(plan), backup.map(|_| Archive::directives()).unwrap_or_default()].concat();
     for (i, env) in envs.iter().enumerate() {
         env.flash_disk().set_cached_bytes(plan.flash.as_ref().map_or(0, |flash| flash.cached_bytes));
-        host(&mut sim, i, env.clone(), directives(plan), stage.clone());
+        host(&mut sim, i, env.clone(), directives.clone(), stage.clone());
     }
     let ips: Vec<IpAddr> = (0..plan.nodes()).map(|i| sim.lookup(name(i))).collect();
     let mirror = plan.everything.as_ref().is_some_and(|everything| everything.has_mirror).then(|| {
@@ -172,6 +179,7 @@ fn simulate(plan: &Plan, is_explained: bool) -> (Report, Vec<Explanation>) {
     if let Some((everything, workload)) = plan.everything.as_ref().zip(workload.as_ref()) {
         everything.start_clients(&mut sim, workload);
     }
+    backup.iter().for_each(|backup| backup.start_clients(&mut sim, plan, &ips, &stage));
     for c in 0..plan.clients {
         let (stage, ips, seed, durability) = (stage.clone(), ips.clone(), plan.seed, plan.durability);
         let (has_searches, has_graphs) = (plan.has_searches, plan.has_graphs);
@@ -224,6 +232,9 @@ fn simulate(plan: &Plan, is_explained: bool) -> (Report, Vec<Explanation>) {
         may_exit: None,
     }
     .direct();
+    if let Some(Err(failure)) = backup.map(|backup| backup.judge(&mut sim, plan, workload.as_deref())) {
+        stage.failures.borrow_mut().push(failure);
+    }
     let (oracle, counts) =
         (stage.oracle.borrow(), workload.as_ref().map(|workload| workload.counts()).unwrap_or_default());
     let told = |story| workload.as_ref().map_or(0, |workload| workload.told(story));

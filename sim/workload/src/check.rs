@@ -16,6 +16,13 @@ use std::time::Duration;
 /// All keys of a node, or of all primaries.
 type Contents = BTreeMap<Vec<u8>, (State, Dumped)>;
 
+/// The keys at a moment without writes, which were those of the model: each with its digest and the time at which it expires.
+#[doc(hidden)]
+pub struct Quiet {
+    pub at_ms: i64,
+    pub keys: BTreeMap<Vec<u8>, (storage::digest::Digest, Option<i64>)>,
+}
+
 /// Questions whose answers do not depend on the order in which documents came.
 const QUESTIONS: [&str; 5] = [
     "FT.SEARCH hashes * NOCONTENT LIMIT 0 10000",
@@ -37,6 +44,9 @@ impl Operator<'_> {
         tokio::time::sleep(Duration::from_millis(SOON_MS + 200 + workload.drift_ms.get() as u64)).await;
         let checked = async {
             let all = eventually(async || self.compare_all().await).await?;
+            let keys =
+                all.iter().map(|(key, (state, _))| (key.clone(), (state.digest, state.expire_ms))).collect();
+            workload.quiet.borrow_mut().push(Quiet { at_ms: workload.now_ms() - 1, keys });
             match mirror {
                 Some(address) => self.compare_mirror(address, all).await,
                 None => Ok(()),

@@ -92,6 +92,7 @@ pub struct Workload {
     pub has_dead_links: Cell<bool>,
     /// Rounds that have come to a good end.
     pub(crate) told: RefCell<BTreeMap<Story, u64>>,
+    pub(crate) quiet: RefCell<Vec<crate::check::Quiet>>,
 }
 
 /// Two tags of one shard, of which one is about to leave it.
@@ -118,7 +119,14 @@ impl Workload {
             troubles: Default::default(),
             has_dead_links: Cell::new(false),
             told: RefCell::default(),
+            quiet: RefCell::default(),
         }
+    }
+
+    /// What the checks have found so far.
+    #[doc(hidden)]
+    pub fn quiet_moments(&self) -> Vec<crate::check::Quiet> {
+        self.quiet.take()
     }
     /// The same in a region, beside workloads with these seeds in the others.
     pub fn beside(self, others: Vec<u64>) -> Workload {

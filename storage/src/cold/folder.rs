@@ -4,14 +4,19 @@ use super::log::{LIST, List, number_in_name};
 use crate::disk::Disk;
 use std::io;
 
-const LOCK: &str = "lock";
+pub const LOCK: &str = "lock";
+/// The folder of a second store, in which a backup is replayed.
+pub const RESTORE_FOLDER: &str = "restore";
 
 /// Takes a folder for a store and removes what one left there earlier, but for the files in the list that is returned. The lock keeps
 /// other processes out. `WouldBlock`: another process has it. `AlreadyExists`: there are other files.
 pub fn claim(disk: &dyn Disk) -> io::Result<(Box<dyn Send + Sync>, Option<List>)> {
     let lock = disk.lock(LOCK)?;
-    let mut names: Vec<String> =
-        disk.list("")?.into_iter().filter(|name| name != LOCK && name != LIST).collect();
+    let mut names: Vec<String> = disk
+        .list("")?
+        .into_iter()
+        .filter(|name| ![LOCK, LIST, RESTORE_FOLDER].contains(&name.as_str()))
+        .collect();
     let is_ours = |name: &str| number_in_name(name).is_some() || name.strip_suffix(".tmp") == Some(LIST);
     if let Some(name) = names.iter().find(|name| !is_ours(name)) {
         let text = format!("{name} is not a file of the cold tier, which needs a folder of its own");

@@ -17,6 +17,7 @@ mod read_ahead;
 mod record;
 mod sled;
 
+pub use folder::{LOCK, RESTORE_FOLDER};
 pub use hold::Hold;
 pub use keeper::{Keeper, Kept, Named};
 pub use log::Log;

@@ -23,6 +23,7 @@ macro_rules! targets {
 }
 targets!(
     acl,
+    backup,
     bus,
     commands,
     cypher,

@@ -45,4 +45,20 @@ impl Functions {
             Ok(())
         })
     }
+
+    /// As [`Functions::write`], where libraries that are there stay as they are.
+    pub fn add(&self, to: &mut Servers, left_out: &mut LeftOut) -> Result<()> {
+        to.insist(|to| {
+            for (address, dump) in
+                to.addresses().iter().flat_map(|address| self.0.iter().map(move |dump| (address, dump)))
+            {
+                if let Value::Error(text) =
+                    to.with(address, |client| ask(client, &[&b"FUNCTION"[..], b"RESTORE", dump, b"APPEND"]))?
+                {
+                    left_out.add("functions", format!("Those that are there stay: {text}"));
+                }
+            }
+            Ok(())
+        })
+    }
 }

@@ -29,7 +29,9 @@ pub fn copy(from: &mut Source, to: &mut Servers, left_out: &mut LeftOut) -> Resu
                 let name = |destination: &[u8]| format!("from {} to {}", shown(&key), shown(destination));
                 let words: Vec<Vec<u8>> = rule.as_list().unwrap_or_default().iter().map(word_of).collect();
                 match &words[..] {
-                    [destination, _, _, ..] if Slot::of_key(destination) == Slot::of_key(&key) => {
+                    [destination, _, _, ..]
+                        if !to.is_cluster || Slot::of_key(destination) == Slot::of_key(&key) =>
+                    {
                         let make = |to: &mut Servers| {
                             to.with(&to.owner(&key).clone(), |client| make(client, &key, &words))
                         };

@@ -142,7 +142,9 @@ pub struct Servers {
     /// "the source" or "the cluster".
     pub name: &'static str,
     pub login: Login,
-    is_cluster: bool,
+    /// Scans give only the keys that match.
+    pub pattern: Option<String>,
+    pub is_cluster: bool,
     /// The nodes that are known. Surveys ask the first.
     known: Vec<Address>,
     clients: BTreeMap<Address, Client>,
@@ -178,6 +180,7 @@ impl Servers {
         let mut servers = Servers {
             name,
             login: login.clone(),
+            pattern: None,
             is_cluster,
             known: vec![address.clone()],
             clients: BTreeMap::new(),
@@ -408,7 +411,9 @@ impl Servers {
     /// The next keys of a walk, which may be none. After a survey that found slots moved, the walk must leave these out.
     pub fn scan(&mut self, walk: &mut Walk) -> Attempt<Vec<Key>> {
         let Some((address, slots, cursor)) = walk.0.last_mut() else { return Ok(Vec::new()) };
-        let words = [&b"SCAN"[..], cursor, b"COUNT", SCAN_COUNT.as_bytes()];
+        let (pattern, mut words) =
+            (self.pattern.clone(), vec![&b"SCAN"[..], cursor, b"COUNT", SCAN_COUNT.as_bytes()]);
+        words.extend(pattern.iter().flat_map(|pattern| [b"MATCH", pattern.as_bytes()]));
         let reply = self.with(address, |client| demand(client, &words))?;
         let Value::Array(mut parts) = reply else { return Err(unexpected(address).into()) };
         let (Some(Value::Array(keys)), Some(Value::Bulk(next))) = (parts.pop(), parts.pop()) else {

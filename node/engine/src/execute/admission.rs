@@ -118,7 +118,38 @@ pub fn admit_as(
         // It may have ended meanwhile.
         context.busy_script().map_or(Ok(()), Err)?;
     }
-    if status.is_region_closed { regions::admit(context, session, spec, args) } else { Ok(()) }
+    if !status.is_region_closed {
+        return Ok(());
+    }
+    admit_while_restoring(context, session, spec, args)?;
+    regions::admit(context, session, spec, args)
+}
+
+/// Refuses what uses keys while `restore-from` fills the shard. A primary without slots has nothing to wait for.
+#[cold]
+fn admit_while_restoring(
+    context: &ExecContext,
+    session: &Session,
+    spec: &Spec,
+    args: Args,
+) -> Result<(), Error> {
+    let has_slots = context.status.is_replica || context.cluster.is_some_and(|view| view.me().serves_slots());
+    if !context.engine.feed.is_restoring()
+        || !has_slots
+        || spec.has(flag::ADMIN)
+        || session.importing.is_some()
+    {
+        return Ok(());
+    }
+    let slots = spec.slots(args).unwrap_or_default();
+    let defines_index = spec.has(flag::SCATTERED) && !spec.has(flag::READONLY);
+    let uses_any =
+        spec.command.flags & (flag::WHOLE_DB | flag::SCRIPT | flag::ANY_KEY) != 0 && !defines_index;
+    // A client that is at the wrong node is told so.
+    if (uses_any || !slots.is_empty()) && route(context, session, &slots, spec.command.flags).is_ok() {
+        return Err(Error::text("LOADING Redis is loading the dataset in memory"));
+    }
+    Ok(())
 }
 
 /// Whether a client that takes redirects has to ask the primary: for writes, and for reads unless it said READONLY.

@@ -142,6 +142,9 @@ pub(super) fn exec(
         }
     }
     decision::conclude(&transaction, &mut keys);
+    if let Some(label) = transaction.label.as_ref().filter(|_| !keys.unit.is_empty()) {
+        keys.unit.push(keys.db, &[b"PING", &label[..]]);
+    }
     // The slots are still locked, and those who wait for their keys are served next.
     transaction.hold = None;
     conclude(context, session, &mut keys, &slots);

@@ -12,6 +12,7 @@ use super::{Outcome, conclude, decision, exec, keys, lend, paused, run_one, run_
 use crate::keys::waiters::Nothing;
 use crate::keys::{Keys, SLOT_AWAITS_HOLD, SLOT_HELD};
 use crate::spec::{FlowCommand, Handler, flag};
+use crate::text::number::parse_u64;
 use crate::{Args, Error, ExecContext, Session, Spec, script};
 use proto::resp::{Reply, encode_command};
 use proto::{ClusterView, Slot};
@@ -138,6 +139,17 @@ pub(super) fn run(
             } else {
                 Outcome::again_later()
             });
+        }
+        (b"STAMP", []) => {
+            let held = session.multi.as_mut().filter(|multi| multi.hold.is_some());
+            let pinned = held.and_then(|multi| Some((multi, context.engine.feed.pin_stamp()?)));
+            out.int(pinned.as_ref().map_or(0, |(_, (stamp, _))| *stamp as i64));
+            pinned.into_iter().for_each(|(multi, (_, pin))| multi.pin = Some(pin));
+            return Ok(Outcome::Done);
+        }
+        (b"LABEL", [stamp]) => {
+            let label = context.engine.feed.label(parse_u64(stamp).ok_or(Error::NotInteger)?);
+            session.multi.iter_mut().for_each(|multi| multi.label.clone_from(&label));
         }
         (b"KEEP", []) => {
             let hold = session.multi.as_mut().and_then(|multi| multi.hold.as_mut());

@@ -52,6 +52,7 @@ pub(super) fn queue(context: &ExecContext, session: &mut Session, args: Args) ->
     }
     if let Some(before) = before {
         (multi.hold, multi.held_at_ms, multi.open) = (before.hold, before.held_at_ms, before.open);
+        multi.pin = before.pin;
     }
     lending.events = Some(events);
     multi.lending = Some(Box::new(lending));

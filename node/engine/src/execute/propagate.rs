@@ -171,6 +171,21 @@ pub trait Feed: Send + Sync {
     fn regions(&self) -> Option<&Regions> {
         None
     }
+    /// B4, B5: the stamp of a continuous backup, at which a write may still come while the second value lives. `None`: there is no backup.
+    #[doc(hidden)]
+    fn pin_stamp(&self) -> Option<(u64, Box<dyn Send + Sync>)> {
+        None
+    }
+    /// B4: raises the stamp. Returns the argument of a PING by which a unit counts at that stamp.
+    #[doc(hidden)]
+    fn label(&self, _stamp: u64) -> Option<Vec<u8>> {
+        None
+    }
+    /// Whether the slots of this node wait for `restore-from`.
+    #[doc(hidden)]
+    fn is_restoring(&self) -> bool {
+        false
+    }
 }
 
 /// From here on [`crate::Session::written`] is no offset: the unit waits in a stage, and the worker puts the offset in when it commits that.

@@ -429,6 +429,10 @@ pub struct Multi {
     pub hold: Option<(storage::Hold, Mono)>,
     /// The wall clock when the hold was taken.
     pub(super) held_at_ms: i64,
+    /// Keeps the backup from closing the stamp at which the hold was taken (B5).
+    pub(super) pin: Option<Box<dyn Send + Sync>>,
+    /// Says at which stamp all parts of the transaction count (B4).
+    pub(super) label: Option<Vec<u8>>,
     /// The commands are a router's own.
     pub(super) lending: Option<Box<Lending>>,
     /// It is a part of a transaction whose decision outlives a node: see [`super::decision`].

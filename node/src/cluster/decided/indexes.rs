@@ -212,6 +212,7 @@ pub fn take_up<E: Env>(shared: &Shared<E>, topology: &Topology) {
         let closed = shared.close_gate();
         let (gone, errors) =
             catalogue.redefine(&before, &wanted, seed, now_ms, last.is_none() || catalogue.is_behind());
+        crate::backup::marks::mark_indexes(shared, Some(&before), &wanted);
         drop(closed);
         errors.iter().for_each(|error| tracing::error!("An index of the cluster is missing here: {error}"));
         for index in gone.iter().filter(|_| has_joined) {

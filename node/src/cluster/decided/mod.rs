@@ -11,6 +11,7 @@ pub(crate) mod sharing;
 mod voters;
 
 pub use voters::ask_voters;
+pub(crate) use voters::decide;
 
 use crate::env::Env;
 use crate::shared::Shared;

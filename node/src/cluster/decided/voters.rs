@@ -48,7 +48,7 @@ pub fn ask_voters<E: Env>(
 pub(super) const SHUTTING_DOWN: &str = "ERR The server is shutting down";
 
 /// [`ask_voters`] for one setting.
-pub(super) async fn decide<E: Env>(
+pub(crate) async fn decide<E: Env>(
     shared: &Arc<Shared<E>>,
     setting: (String, Option<String>),
 ) -> Result<(), String> {

@@ -139,6 +139,10 @@ impl<E: Env> Export<E> {
         if let Some(reason) = failure {
             return self.on_failure(reason);
         }
+        // B3: before the owner changes.
+        if let stamp @ 1.. = progress.stamp.take() {
+            self.shared.feed.raise_stamp_to_peer(stamp);
+        }
         let (items, safe, is_copied) = (progress.items(), progress.safe(), progress.is_copied.get());
         let is_news = is_copied && !std::mem::replace(&mut link.is_copied_told, is_copied);
         let unsent_bytes =

@@ -14,14 +14,29 @@ const DECISION: Duration = Duration::from_secs(2);
 /// The reply to BEGIN of a target that knows CHECK and BEHIND. Older ones answer OK.
 pub(super) const BEGUN: &str = "OK CHECK";
 
-/// CLUSTER SYNCSLOTS BEGIN, BEHIND or CHECK.
+/// CLUSTER SYNCSLOTS BEGIN, BEHIND, CHECK, STAMP or RESTORE.
 pub fn sync_slots<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
     match cx.args.len() {
         7 if cx.is_word(2, "BEGIN") => begin(cx),
         6 if cx.is_word(2, "CHECK") && cx.session.importing.is_some() => check(cx),
         3 if cx.is_word(2, "BEHIND") && cx.session.importing.is_some() => behind(cx),
+        4 if cx.is_word(2, "STAMP") => {
+            let answer = crate::backup::marks::answer_stamp(cx.shared(), number(cx, 3)?);
+            cx.out.simple(&answer);
+            Ok(HostOutcome::Done)
+        }
+        3 if cx.is_word(2, "RESTORE") => restore(cx),
         _ => Err(Error::Syntax),
     }
+}
+
+/// CLUSTER SYNCSLOTS RESTORE: what follows on this connection are the keys of `restore-from`.
+fn restore<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
+    if !cx.shared().backup.is_restoring.load(std::sync::atomic::Ordering::SeqCst) {
+        return Err(Error::text("ERR This node does not wait for restore-from"));
+    }
+    (cx.session.importing, cx.session.face) = (Some(std::sync::Arc::new(true.into())), Face::Cluster);
+    cx.ok()
 }
 
 /// CLUSTER SYNCSLOTS BEHIND: by how many bytes the last of the online replicas is behind what this connection has brought. With

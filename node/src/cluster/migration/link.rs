@@ -2,6 +2,7 @@
 
 use super::import::BEGUN;
 use super::writes::{each_command, moving_part, selected};
+use crate::backup::marks;
 use crate::cluster::decided::sharing;
 use crate::env::Env;
 use crate::peer::{self, Connection, LinkEnd, Target, older};
@@ -40,6 +41,8 @@ pub(super) struct Progress {
     restore_bytes_max: Cell<usize>,
     /// The last reply that was a number.
     last_number: Cell<i64>,
+    /// What the target has answered to STAMP.
+    pub(super) stamp: Cell<u64>,
     /// The feed is sent up to here.
     pub(super) position: Cell<u64>,
     pub(super) keys: Cell<u64>,
@@ -273,6 +276,9 @@ impl<E: Env> Sender<E> {
         let Some(paused) = self.progress.pause.get().filter(|paused| position >= paused.feed_end) else {
             return;
         };
+        if let Some(words) = marks::stamp_command(&self.shared, self.mv.to) {
+            out.command(&words.each_ref().map(Vec::as_slice));
+        }
         if self.progress.can_check.get() {
             let [id, keys, checksum] =
                 [self.mv.id, paused.keys, out.checksum.0].map(|number| number.to_string());
@@ -444,6 +450,7 @@ async fn read_replies<S: tokio::io::AsyncRead>(
         if progress.acked.get() == 0 {
             progress.can_check.set(value.as_text() == Some(BEGUN));
         }
+        progress.stamp.update(|stamp| marks::stamp_in(&value).unwrap_or(stamp));
         if let Value::Int(number) = value {
             progress.last_number.set(number);
         }

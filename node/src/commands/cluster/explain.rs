@@ -4,9 +4,7 @@ use super::change::note;
 use super::{Outcome, node_arg, slot_arg, view};
 use crate::client::inbox::PendingReply;
 use crate::cluster::refused;
-use crate::commands::observe_state::{IS_FULL, refusal};
 use crate::env::Env;
-use crate::peer::primaries::{ask_other_primaries, field};
 use crate::shared::Shared;
 use crate::worker::host::HostCx;
 use engine::{Error, HostOutcome};
@@ -16,7 +14,6 @@ use gossip::{Command, Outcome as Decided, Refusal, Request};
 use proto::resp::Reply;
 use proto::{ClusterView, ShardId, slot_groups};
 use std::sync::Arc;
-use std::time::Duration;
 
 /// CLUSTER EXPLAIN [SHARD slot|shard-id|node-id | LOSS node-id | LOSS ZONE zone].
 pub fn explain<E: Env>(cx: &mut HostCx<E>) -> Outcome {
@@ -34,49 +31,12 @@ pub fn explain<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         let mut others = Vec::new();
         if question == Question::All {
             others = crate::regions::findings::of_all_primaries(&shared, &user).await;
-            others.extend(full_primaries(&shared, &user).await);
+            others.extend(super::findings::of_primaries(&shared, &user).await);
             others.extend(slots_together(&shared));
         }
         ask(&shared, question, others, pending_reply);
     });
     Ok(HostOutcome::Later)
-}
-
-/// Those that refuse writes for lack of memory. Other findings name a primary that does not answer.
-async fn full_primaries<E: Env>(shared: &Arc<Shared<E>>, user: &[u8]) -> Vec<Finding> {
-    const PATIENCE: Duration = Duration::from_millis(500);
-    /// The history from a moment in the far future on is empty. Its state is the present one.
-    const STATE: &[&[u8]] = &[b"OBSERVE", b"HISTORY", b"60", b"99999999999"];
-    let Some(view) = shared.view.load_full() else { return Vec::new() };
-    let finding = |severity, code: &str, text, address: &str| Finding {
-        severity,
-        code: code.into(),
-        text,
-        subject: address.into(),
-        since_ms: 0,
-        remedy: String::new(),
-    };
-    let full = |address: &str| {
-        let text =
-            format!("{address} refuses writes: {IS_FULL}. Raise maxmemory, add shards or delete keys.");
-        finding(Severity::Warning, "full", text, address)
-    };
-    let mut findings = Vec::new();
-    if refusal(shared).is_some_and(|(_, why)| why == IS_FULL) {
-        findings.push(full(&view.me().client_address()));
-    }
-    for (address, answer) in ask_other_primaries(shared, user, STATE, PATIENCE).await {
-        let why = |all| field(field(all, "state")?, "refuses_because")?.as_text();
-        match &answer {
-            Ok(all) if why(all) == Some(IS_FULL) => findings.push(full(&address)),
-            Err(error) if error.starts_with("NOPERM") || error.starts_with("ERR") => {
-                let text = format!("It is not known whether {address} is full: {error}.");
-                findings.push(finding(Severity::Notice, "full-unknown", text, &address));
-            }
-            _ => {}
-        }
-    }
-    findings
 }
 
 /// The slots that routers have moved to one shard.
@@ -110,8 +70,12 @@ fn ask<E: Env>(
     let answer = Box::new(move |result: Result<Decided, Refusal>| {
         pending_reply.answer(|out| match result {
             Ok(Decided::Explained(mut findings)) => {
-                findings.retain(|finding| others.is_empty() || finding.severity != Severity::Ok);
                 findings.extend(others);
+                // The core says that all is well by what it knows itself.
+                let is_well = findings.iter().all(|finding| finding.severity == Severity::Ok);
+                findings.retain(|finding| {
+                    is_well || finding.severity != Severity::Ok || finding.code == super::findings::BACKUP
+                });
                 findings.sort_by_key(|finding| finding.severity);
                 out.array(findings.len());
                 findings.iter().for_each(|finding| write(out, finding));

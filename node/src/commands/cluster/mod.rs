@@ -4,6 +4,7 @@
 mod change;
 mod digest;
 mod explain;
+mod findings;
 mod flush_slot;
 mod migration;
 mod route;

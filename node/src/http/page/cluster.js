@@ -33,7 +33,9 @@ function nodes() {
   const owners = slotOwners(), shardOf = one => owners.findIndex(owner => owner.id === (one.primary || one.id));
   const place = one => 2 * (shardOf(one) < 0 ? owners.length : shardOf(one)) + !!one.primary;
   const all = [...cluster.nodes].sort((a, b) => place(a) - place(b)), focused = document.activeElement?.dataset.id;
-  const made = table(['Node', 'Role', '#Commands/s', '#Keys', '#Memory', '#CPU', '#Disk free', 'RDB', 'AOF', 'Version'], all.map(nodeCells));
+  const hasBackup = all.some(one => (stateOf(one.id)?.backup ?? 'off') !== 'off');
+  const heads = ['Node', 'Role', '#Commands/s', '#Keys', '#Memory', '#CPU', '#Disk free', 'RDB', 'AOF', 'Version', ...hasBackup ? ['Backup'] : []];
+  const made = table(heads, all.map(one => nodeCells(one).slice(0, heads.length)));
   all.forEach((one, i) => {
     const owner = owners[shardOf(one)];
     if (owner) made.tBodies[0].rows[i].style.setProperty('--shard', trouble(owner)?.kind === 'lost' ? 'var(--bad)' : shardColor(shardOf(one)));
@@ -63,6 +65,8 @@ function nodeCells(one) {
     cell(state?.rdb, word => file(word, isKnown(state.rdb_age_s) ? `saved ${seconds(state.rdb_age_s)} ago` : 'not saved since the start')),
     cell(state?.aof, word => file(word, bytes(state.aof_bytes))),
     one.version ? two(one.version, one.commit) : 'unknown',
+    cell(state?.backup, word => two(marked(['failing', 'foreign'].includes(word) && 'bad', word),
+      isKnown(state.backup_age_ms) && `newest moment ${seconds(state.backup_age_ms / 1000)} ago`)),
   ];
 }
 

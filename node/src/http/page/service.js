@@ -124,6 +124,7 @@ function warnings(one) {
       && `${name} uses ${percent(100 * numbers.memory / numbers.memory_max)} of its memory limit.`,
     state?.rdb === 'failed' && `${name} could not save its RDB file.`,
     state?.aof === 'failed' && `${name} could not write its AOF.`,
+    cluster.mode !== 'cluster' && ['failing', 'foreign'].includes(state?.backup) && `${name} writes no backup. ${state.backup_error}.`,
     state?.has_history === false && `${name} has no http-port, so the charts lack it.`,
   ].filter(Boolean);
 }

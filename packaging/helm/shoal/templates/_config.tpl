@@ -24,6 +24,21 @@ tls-{{ . }} yes
 # A certificate cannot name the addresses of pods.
 cluster-preferred-endpoint-type hostname
 {{- end }}
+{{- with .Values.backup }}
+{{- with .to }}
+backup-to {{ quote . }}
+{{- end }}
+{{- $from := .restoreFrom | default .to }}
+{{- if and $from (ne $from "none") }}
+restore-from {{ quote $from }}
+{{- end }}
+{{- if .credentialsSecret }}
+backup-credentials file:/etc/shoal-backup-credentials
+{{- end }}
+{{- if .keySecret }}
+backup-key-file /etc/shoal-backup-key/backup.key
+{{- end }}
+{{- end }}
 {{- include "shoal.directives" (omit .Values.config "region-password" "mirror-auth" "tls-key-file-pass" "tls-client-key-file-pass") }}
 {{- end }}
 

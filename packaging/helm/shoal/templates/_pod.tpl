@@ -1,6 +1,10 @@
 {{/* The template of the StatefulSet's pods. `helm upgrade --reuse-values` knows no defaults that are newer than the release. */}}
 {{- define "shoal.pod" -}}
 {{- $files := list "start" "stop" "ask" }}
+{{- $backupSecrets := dict }}
+{{- range $name := list "credentials" "key" }}
+{{- with dig "backup" (print $name "Secret") "" $.Values.AsMap }}{{ $_ := set $backupSecrets $name . }}{{ end }}
+{{- end }}
 {{- $lastCopyWaitSeconds := dig "lastCopyWaitSeconds" 3600 .Values.AsMap | int -}}
 metadata:
   labels:
@@ -83,6 +87,9 @@ spec:
         {{- if .Values.tls.enabled }}
         - {name: tls, mountPath: /etc/shoal-tls, readOnly: true}
         {{- end }}
+        {{- range $name, $_ := $backupSecrets }}
+        - {name: backup-{{ $name }}, mountPath: /etc/shoal-backup-{{ $name }}, readOnly: true}
+        {{- end }}
         {{- include "shoal.items" .Values.extraVolumeMounts | nindent 8 }}
     {{- include "shoal.items" .Values.extraContainers | nindent 4 }}
   volumes:
@@ -93,6 +100,10 @@ spec:
     {{- if .Values.tls.enabled }}
     - name: tls
       secret: {secretName: {{ include "shoal.tlsSecret" . }}}
+    {{- end }}
+    {{- range $name, $secret := $backupSecrets }}
+    - name: backup-{{ $name }}
+      secret: {secretName: {{ $secret }}}
     {{- end }}
     {{- if not .Values.persistence.enabled }}
     - {name: data, emptyDir: {}}

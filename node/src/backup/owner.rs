@@ -1,0 +1,157 @@
+//! Who may write to a place. It has one owner: a cluster, or a single server with its replicas. Stores differ in their conditional
+//! writes, so a claimant writes its object, lists, and withdraws if it sees a rival.
+//!
+//! A copy of the owner's directory has the owner's id. So a process watches the log before it writes, and is *foreign* if that grows.
+
+use super::place::Place;
+use crate::env::Env;
+use crate::shared::Shared;
+use backup::name::{Kind, Name, Owner, OwnerId};
+use backup::{Error, Result};
+use std::collections::BTreeSet;
+use std::io::{self, ErrorKind};
+use std::time::Duration;
+use storage::disk::write_atomic;
+
+/// The id of a single server.
+const ID_FILE: &str = "backup-id";
+/// Names the place to which another process with this node's id writes. This node never does then, also while that one is down.
+pub const COPY_FILE: &str = "backup-copy";
+/// A log whose newest stamp is older than this, and three intervals, has no writer. Choice: far above the skew of clocks.
+const STILL: Duration = Duration::from_secs(60);
+
+/// What this process knows of itself.
+#[derive(Default)]
+pub struct Identity {
+    /// That of the file.
+    id: Option<OwnerId>,
+    /// It has written there, so it is no copy.
+    pub proven: Option<(String, Owner)>,
+    /// [`COPY_FILE`] has been removed.
+    pub is_no_copy: bool,
+}
+
+impl Identity {
+    /// Of a single server. It gets one if it has none.
+    pub async fn id<E: Env>(&mut self, shared: &Shared<E>) -> Result<OwnerId> {
+        self.learn(shared).await;
+        if let Some(id) = self.id {
+            return Ok(id);
+        }
+        let id = match read(&shared.env, ID_FILE).await? {
+            Some(text) => OwnerId::from_hex(text.as_bytes())
+                .ok_or_else(|| Error::Local(format!("The file {ID_FILE} has no id of 40 hex digits")))?,
+            None => {
+                let id = proto::NodeId(std::array::from_fn(|_| shared.env.rand() as u8));
+                write(&shared.env, ID_FILE, id.to_string()).await.map(|()| id)?
+            }
+        };
+        Ok(*self.id.insert(id))
+    }
+
+    /// At a replica. One that follows the place's writer is no copy, though it was taken for one as a former primary that came back.
+    pub async fn follow<E: Env>(&mut self, shared: &Shared<E>) {
+        self.learn(shared).await;
+        let follows_writer = shared.backup.kept().as_ref().is_some_and(|kept| kept.saved.is_some());
+        if follows_writer && !self.is_no_copy {
+            self.is_no_copy = true;
+            if let Err(error) = remove(&shared.env, COPY_FILE).await {
+                tracing::warn!("{error}. This replica cannot go on with its primary's backup");
+            }
+        }
+    }
+
+    /// A replica of a single server takes its primary's id.
+    async fn learn<E: Env>(&mut self, shared: &Shared<E>) {
+        let heard = shared.backup.kept().as_ref().and_then(|kept| kept.saved).map(|saved| saved.owner.id);
+        let Some(id) = heard.filter(|id| self.id != Some(*id) && !shared.settings().is_cluster) else {
+            return;
+        };
+        self.id = Some(id);
+        if let Err(error) = write(&shared.env, ID_FILE, id.to_string()).await {
+            tracing::warn!("{error}. After a restart this server cannot go on with its primary's backup");
+        }
+    }
+}
+
+/// A small file of the node, without the spaces around its text.
+pub async fn read<E: Env>(env: &E, path: &'static str) -> Result<Option<String>> {
+    let disk = env.disk();
+    match env.blocking(move || disk.read(path)).await {
+        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&proto::file_text::plain(&bytes)).trim().into())),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(unusable(path, &error)),
+    }
+}
+
+pub async fn write<E: Env>(env: &E, path: &'static str, text: String) -> Result<()> {
+    let disk = env.disk();
+    env.blocking(move || write_atomic(&*disk, path, (text + "\n").as_bytes()))
+        .await
+        .map_err(|error| unusable(path, &error))
+}
+
+pub async fn remove<E: Env>(env: &E, path: &str) -> Result<()> {
+    let (disk, own) = (env.disk(), path.to_string());
+    match env.blocking(move || disk.remove(&own).and_then(|()| disk.sync_dir(""))).await {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(unusable(path, &error)),
+        _ => Ok(()),
+    }
+}
+
+pub fn unusable(path: &str, error: &io::Error) -> Error {
+    Error::Local(format!("The file {path} cannot be used: {error}"))
+}
+
+/// The owner of a place, which is `id` if it had none. With `inherits` it is `id` in any case, unless a rival is quicker.
+pub async fn claim<E: Env>(place: &Place<E>, id: OwnerId, mut inherits: bool) -> Result<Owner> {
+    loop {
+        let owners = place.owners().await?;
+        let number = owners.last().map_or(0, |owner| owner.number);
+        let highest = Vec::from_iter(owners.into_iter().filter(|owner| owner.number == number));
+        let own = Owner { number, id };
+        match highest[..] {
+            [only] if only == own => return Ok(own),
+            _ if highest.contains(&own) => {
+                place.delete(own.to_string()).await?;
+                tokio::time::sleep(Duration::from_millis(place.env.rand() % 1000)).await;
+            }
+            [other, ..] if !inherits => return Ok(other),
+            _ => {
+                let own = Owner { number: number.saturating_add(1), id };
+                place.put(&place.seal(own.to_string(), Vec::new()).await).await?;
+                inherits = false;
+            }
+        }
+    }
+}
+
+/// Whether another process writes logs below `prefix`, which had these objects a moment ago. It takes three intervals to know.
+pub async fn is_written<E: Env>(
+    place: &Place<E>,
+    prefix: &str,
+    known: &[Name],
+    interval: Duration,
+) -> Result<bool> {
+    let is_log = |name: &&Name| matches!(name.kind, Kind::Log { .. });
+    let logs = BTreeSet::from_iter(known.iter().filter(is_log));
+    let Some(newest) = logs.iter().max_by_key(|log| log.stamp) else { return Ok(false) };
+    // The other's interval may be longer than ours.
+    let before = logs
+        .iter()
+        .filter(|log| log.term == newest.term && log.stamp < newest.stamp)
+        .map(|log| log.stamp)
+        .max();
+    let seen = Duration::from_millis(before.map_or(0, |before| newest.stamp - before)).min(STILL / 3);
+    let time = (3 * interval.max(seen)).max(Duration::from_secs(1));
+    if (place.env.now().wall.0 as u64).saturating_sub(newest.stamp) > (time + STILL).as_millis() as u64 {
+        return Ok(false);
+    }
+    tokio::time::sleep(time).await;
+    let now = place.names(prefix).await?;
+    let mut new =
+        Vec::from_iter(now.iter().filter(is_log).filter(|log| !logs.contains(log)).map(|log| log.term));
+    new.sort_unstable();
+    // One may have been on its way when its process ended.
+    Ok(new.windows(2).any(|pair| pair[0] == pair[1]))
+}

@@ -1,0 +1,141 @@
+//! The objects of a place, for tasks. Calls of the store, compression and encryption run on threads that may block.
+
+use crate::env::Env;
+use crate::env::store::Access;
+use backup::catalogue::Catalogue;
+use backup::name::{self, Name, Owner};
+use backup::object::Keys;
+use backup::plan::Backup;
+use backup::slots::SlotTable;
+use backup::store::Store;
+use backup::{Error, Result};
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use std::io;
+use std::sync::Arc;
+
+/// Small objects that are read at a time. Choice: a day of a quiet shard's log takes a minute at 30 ms for each.
+pub const READS_MAX: usize = 8;
+/// Of what a store has answered.
+const ERROR_CHARS_MAX: usize = 500;
+
+#[derive(Clone)]
+pub struct Place<E> {
+    pub env: E,
+    store: Arc<dyn Store>,
+    keys: Arc<Keys>,
+    /// A directory that is not there counts as empty, since the node will make it.
+    may_be_missing: bool,
+}
+
+impl<E: Env> Place<E> {
+    pub async fn open(env: &E, access: &Access, may_be_missing: bool) -> Result<Place<E>> {
+        let (own, access) = (env.clone(), access.clone());
+        let (store, keys) = env.blocking(move || own.open_store(&access)).await.map_err(Error::Local)?;
+        Ok(Place { env: env.clone(), store, keys: Arc::new(keys), may_be_missing })
+    }
+
+    pub fn clock_ahead_ms(&self) -> Option<i64> {
+        self.store.clock_ahead_ms()
+    }
+
+    async fn call<T: Send + 'static>(&self, call: impl FnOnce(&dyn Store) -> T + Send + 'static) -> T {
+        let store = self.store.clone();
+        self.env.store_delay().await;
+        self.env.blocking(move || call(&*store)).await
+    }
+
+    async fn list<T: Send + 'static>(&self, prefix: &str, parse: fn(&str) -> Option<T>) -> Result<Vec<T>> {
+        let own = prefix.to_string();
+        match self
+            .call(move |store| Ok(store.list(&own)?.iter().filter_map(|name| parse(name)).collect()))
+            .await
+        {
+            Err::<_, io::Error>(error) if error.kind() == io::ErrorKind::NotFound && self.may_be_missing => {
+                Ok(Vec::new())
+            }
+            names => names.map_err(|error| failed("The objects cannot be listed", &error)),
+        }
+    }
+    pub async fn names(&self, prefix: &str) -> Result<Vec<Name>> {
+        self.list(prefix, Name::parse).await
+    }
+    /// In ascending order.
+    pub async fn owners(&self) -> Result<Vec<Owner>> {
+        let mut owners = self.list(name::OWNERS, Owner::parse).await?;
+        owners.sort_unstable();
+        Ok(owners)
+    }
+
+    /// Lists everything, and reads who has had which slots.
+    pub async fn survey(&self) -> Result<Backup> {
+        let shards = Catalogue::of_all(self.names(name::ROOT).await?);
+        let table = |(name, content): (Name, Vec<u8>)| {
+            let table = SlotTable::parse(&content)
+                .ok_or_else(|| Error::Damaged(format!("{name} is no table of slots")));
+            std::future::ready(table.map(|table| (name, table)))
+        };
+        let tables =
+            self.read_all(Backup::slot_objects(&shards), READS_MAX).and_then(table).try_collect().await?;
+        Ok(Backup { shards, tables })
+    }
+
+    /// The content of an object, checked.
+    pub async fn read(&self, name: Name) -> Result<Vec<u8>> {
+        let (keys, name) = (self.keys.clone(), name.to_string());
+        let read = move |store: &dyn Store| match store.get(&name) {
+            Ok(bytes) => keys.open(&name, bytes),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                Err(Error::Damaged(format!("{name} is missing")))
+            }
+            Err(error) => Err(failed(&format!("{name} cannot be read"), &error)),
+        };
+        self.call(read).await
+    }
+    /// In their order, so many at a time.
+    pub fn read_all<I: IntoIterator<Item = Name>>(
+        &self,
+        names: I,
+        count: usize,
+    ) -> impl Stream<Item = Result<(Name, Vec<u8>)>> + Unpin {
+        Box::pin(
+            stream::iter(names)
+                .map(move |name| async move { Ok((name, self.read(name).await?)) })
+                .buffered(count),
+        )
+    }
+
+    /// The bytes that every attempt to write this object sends (B7).
+    pub async fn seal(&self, name: String, content: Vec<u8>) -> Sealed {
+        let (keys, salt) =
+            (self.keys.clone(), u128::from(self.env.rand()) << 64 | u128::from(self.env.rand()));
+        Sealed(
+            self.env.blocking(move || Arc::new((keys.seal(&name, &content, salt.to_le_bytes()), name))).await,
+        )
+    }
+    pub async fn put(&self, object: &Sealed) -> Result<()> {
+        let own = object.0.clone();
+        self.call(move |store| store.put(&own.1, &own.0))
+            .await
+            .map_err(|error| failed("An object cannot be written", &error))
+    }
+    pub async fn delete(&self, name: String) -> Result<()> {
+        self.call(move |store| store.delete(&name))
+            .await
+            .map_err(|error| failed("An object cannot be deleted", &error))
+    }
+}
+
+/// Bytes and name.
+pub struct Sealed(Arc<(Vec<u8>, String)>);
+
+impl Sealed {
+    pub fn bytes(&self) -> u64 {
+        self.0.0.len() as u64
+    }
+}
+
+fn failed(what: &str, error: &io::Error) -> Error {
+    let text = error.to_string();
+    let shown = text.chars().take(ERROR_CHARS_MAX).map(|c| if c.is_control() { ' ' } else { c });
+    Error::Store(format!("{what}: {}", String::from_iter(shown)))
+}

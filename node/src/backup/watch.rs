@@ -1,0 +1,59 @@
+//! A term watches its place: that it is still the owner's, and that the other shards write there too.
+
+use super::term::{OWNER_LOOK, Sender, Target};
+use crate::env::Env;
+use backup::Error;
+use backup::name::Home;
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::time::Duration;
+
+impl<E: Env> Sender<'_, E> {
+    pub async fn watch_owner(&self, target: &Target<E>) {
+        loop {
+            _ = tokio::time::timeout(OWNER_LOOK, self.has_stalled.notified()).await;
+            if !self.is_owner(target).await {
+                return self.note_gap("the place has another owner, or was emptied");
+            }
+        }
+    }
+
+    /// Each shard looks for the objects of the next one. Nodes that have a directory each would otherwise all be content.
+    pub async fn watch_neighbour(&self, target: &Target<E>) -> Infallible {
+        let (mut missed, mut pause) = (None, Duration::ZERO);
+        loop {
+            tokio::time::sleep(pause).await;
+            let missing = self.missing_neighbour(target).await;
+            match missing.filter(|home| missed == Some(*home)) {
+                Some(home) => {
+                    let text = format!(
+                        "The place lacks {home}, of another shard. All nodes must write to the same directory or bucket"
+                    );
+                    self.show_trouble("neighbour", &Error::Damaged(text));
+                }
+                None => _ = self.shared.backup.report().troubles.remove("neighbour"),
+            }
+            missed = missing;
+            pause = if missing.is_some() {
+                (4 * self.settings.borrow().interval).clamp(Duration::from_secs(1), OWNER_LOOK)
+            } else {
+                OWNER_LOOK
+            };
+        }
+    }
+
+    async fn missing_neighbour(&self, target: &Target<E>) -> Option<Home> {
+        let shards =
+            BTreeSet::from_iter(self.shared.topology.load().as_ref()?.owners.iter().map(|owned| owned.shard));
+        let next = shards.iter().find(|shard| **shard > self.role.shard).or(shards.first())?;
+        let home = Some(Home { shard: *next, ..target.home }).filter(|home| *home != target.home)?;
+        let terms =
+            self.insist("neighbour-list", async || target.place.names(&format!("{home}term/")).await).await;
+        terms.is_empty().then_some(home)
+    }
+
+    pub async fn is_owner(&self, target: &Target<E>) -> bool {
+        let owners = self.insist("owner", async || target.place.owners().await).await;
+        owners.contains(&target.owner) && owners.iter().all(|owner| owner.number <= target.owner.number)
+    }
+}

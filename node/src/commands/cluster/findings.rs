@@ -1,0 +1,83 @@
+//! What CLUSTER EXPLAIN finds by asking the primaries for their state: full memory, and the age of the backup. Other findings name a
+//! primary that does not answer.
+
+use crate::commands::observe_state::{self, IS_FULL};
+use crate::env::Env;
+use crate::peer::primaries::{ask_other_primaries, field};
+use crate::shared::Shared;
+use gossip::explain::{Finding, Severity};
+use proto::resp::{Reply, Value, decode};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The code of the finding that says how old the backup is.
+pub(super) const BACKUP: &str = "backup";
+const PATIENCE: Duration = Duration::from_millis(500);
+/// The history from a moment in the far future on is empty. Its state is the present one.
+const STATE: &[&[u8]] = &[b"OBSERVE", b"HISTORY", b"60", b"99999999999"];
+
+pub(super) async fn of_primaries<E: Env>(shared: &Arc<Shared<E>>, user: &[u8]) -> Vec<Finding> {
+    let Some(view) = shared.view.load_full() else { return Vec::new() };
+    let (mut states, mut findings) = (Vec::new(), Vec::new());
+    if view.me().serves_slots() {
+        let mut own = Reply::new(true);
+        observe_state::write(shared, &mut own);
+        states.extend(
+            decode(own.as_bytes()).ok().flatten().map(|(state, _)| (view.me().client_address(), state)),
+        );
+    }
+    for (address, answer) in ask_other_primaries(shared, user, STATE, PATIENCE).await {
+        match answer {
+            Ok(all) => states.extend(field(&all, "state").map(|state| (address, state.clone()))),
+            Err(error) if error.starts_with("NOPERM") || error.starts_with("ERR") => {
+                let text = format!("It is not known whether {address} is full: {error}.");
+                findings.push(finding(Severity::Notice, "full-unknown", &address, text));
+            }
+            Err(_) => {}
+        }
+    }
+    for (address, _) in states.iter().filter(|(_, state)| text(state, "refuses_because") == IS_FULL) {
+        let text =
+            format!("{address} refuses writes: {IS_FULL}. Raise maxmemory, add shards or delete keys.");
+        findings.push(finding(Severity::Warning, "full", address, text));
+    }
+    findings.extend(backup(&states, view.nodes.iter().filter(|node| node.serves_slots()).count()));
+    findings
+}
+
+/// `count`: of the primaries, also those that have not answered.
+fn backup(states: &[(String, Value)], count: usize) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let is_on = states.iter().any(|(_, state)| !matches!(text(state, "backup"), "off" | ""));
+    for (address, state) in states {
+        let (word, error) = (text(state, "backup"), text(state, "backup_error"));
+        let (severity, text) = match word {
+            "failing" => (Severity::Warning, format!("The backup of {address} fails. {error}.")),
+            "foreign" => (Severity::Warning, format!("{address} writes no backup. {error}.")),
+            "off" | "" if is_on => (
+                Severity::Warning,
+                format!("{address} has no backup-to, so no moment of the cluster can be restored."),
+            ),
+            "ok" => continue,
+            _ if error.starts_with("restore-from") => (Severity::Warning, format!("{address}: {error}.")),
+            "starting" => (Severity::Notice, format!("The backup of {address} is starting.")),
+            _ => continue,
+        };
+        findings.push(finding(severity, "backup-state", address, text));
+    }
+    let ages: Option<Vec<i64>> =
+        states.iter().map(|(_, state)| field(state, "backup_age_ms")?.as_int()).collect();
+    if let Some(age_ms) = ages.filter(|ages| ages.len() == count).and_then(|ages| ages.into_iter().max()) {
+        let text = format!("The newest moment that can be restored is {:.1} s old.", age_ms as f64 / 1000.0);
+        findings.push(finding(Severity::Ok, BACKUP, "cluster", text));
+    }
+    findings
+}
+
+fn text<'a>(state: &'a Value, name: &str) -> &'a str {
+    field(state, name).and_then(Value::as_text).unwrap_or_default()
+}
+
+fn finding(severity: Severity, code: &str, subject: &str, text: String) -> Finding {
+    Finding { severity, code: code.into(), text, subject: subject.into(), since_ms: 0, remedy: String::new() }
+}

@@ -1,0 +1,148 @@
+//! Turns a plan into RDB files, one for each part. Slots are chosen after the replay, since RENAME and FLUSHALL reach across them.
+
+use super::Place;
+use super::expiry::{self, Expiry};
+use super::scratch::{Flash, Progress, Scratch};
+use crate::backup::bases::{RDB_VERSION, Temporary};
+use crate::env::Env;
+use crate::persist::slot_copy::{Restorer, SlotCopy};
+use crate::persist::{Applier, SnapshotRequest, SnapshotStart, snapshot};
+use ::search::definitions::Definitions;
+use backup::catalogue::Replay;
+use backup::plan::{Backup, Plan};
+use backup::{Error, Result, Stamp};
+use proto::resp::encode_command;
+use proto::{Slot, SlotRange};
+use storage::rdb::Format;
+
+#[derive(Clone)]
+pub struct Request {
+    pub expiry: Expiry,
+    pub flash: Option<Flash>,
+    /// Of the names of the files, which are made in the node's directory.
+    pub prefix: String,
+    /// `None`: all.
+    pub slots: Option<Vec<SlotRange>>,
+}
+
+/// One part. Its file is removed when this is dropped.
+pub struct Fetched {
+    pub file: Temporary,
+    pub slots: Vec<SlotRange>,
+    pub moment: Stamp,
+    pub keys: u64,
+    pub bytes: u64,
+    /// Keys that were alive at the moment, and are left out since their time has passed.
+    pub expired: u64,
+    pub(super) databases: u16,
+    pub(super) libraries: Vec<Vec<u8>>,
+    pub(super) definitions: Definitions,
+}
+
+pub async fn fetch<E: Env>(
+    place: &Place<E>,
+    backup: &Backup,
+    plan: &Plan,
+    request: &Request,
+    progress: &Progress,
+) -> Result<Vec<Fetched>> {
+    let is_wanted = membership(request.slots.as_deref().unwrap_or(&SlotRange::compact(Slot::all())));
+    let wanted = |slots: &[SlotRange]| {
+        SlotRange::compact(slots.iter().flat_map(|range| range.iter()).filter(|slot| is_wanted(*slot)))
+    };
+    let parts = Vec::from_iter(
+        plan.parts.iter().map(|part| (part, wanted(&part.slots))).filter(|(_, slots)| !slots.is_empty()),
+    );
+    for replay in
+        parts.iter().flat_map(|(part, _)| part.strays.iter().map(|(replay, _)| replay).chain([&part.replay]))
+    {
+        progress.expect(place, Some(replay.base), &replay.logs).await?;
+    }
+    let replayed = async |replay: &Replay| {
+        let mut scratch = Scratch::of_base(place, replay.base, request.flash.as_ref(), progress).await?;
+        scratch.replay(place, backup, replay, u64::MAX, progress).await.map(|()| scratch)
+    };
+    let mut fetched = Vec::new();
+    for (number, (part, slots)) in (1..).zip(parts) {
+        let mut strays = Strays::default();
+        for (replay, slots) in &part.strays {
+            strays.gather(&replayed(replay).await?, slots).await?;
+        }
+        let mut scratch = replayed(&part.replay).await?;
+        strays.add_to(&mut scratch)?;
+        scratch.keep_slots(membership(&slots));
+        let (moment, engine) = (part.replay.until, &scratch.shared.engine);
+        let expired = expiry::settle(&scratch, request.expiry, moment as i64);
+        let file = Temporary { disk: place.env.disk(), path: format!("{}{number}.rdb.part", request.prefix) };
+        let (keys, bytes) = scratch.save(&file).await?;
+        let libraries =
+            engine.scripts.libraries.set().libraries.values().map(|library| library.text.to_vec()).collect();
+        let (databases, definitions) = (engine.keyspace.databases(), engine.search.defined());
+        fetched.push(Fetched {
+            file,
+            slots,
+            moment,
+            keys,
+            bytes,
+            expired,
+            databases,
+            libraries,
+            definitions,
+        });
+    }
+    Ok(fetched)
+}
+
+fn membership(ranges: &[SlotRange]) -> impl Fn(Slot) -> bool + use<> {
+    let mut is_in = vec![false; Slot::COUNT];
+    ranges.iter().for_each(|range| is_in[range.first.index()..=range.last.index()].fill(true));
+    move |slot| is_in[slot.index()]
+}
+
+/// Keys that have gone to another shard one by one: database, key, and a command that makes it.
+#[derive(Default)]
+struct Strays(Vec<(u16, Vec<u8>, Vec<u8>)>);
+
+impl Strays {
+    async fn gather<E: Env>(&mut self, from: &Scratch<E>, slots: &[SlotRange]) -> Result<()> {
+        let request = SnapshotRequest {
+            slots: Some(slots.to_vec()),
+            version: Some(RDB_VERSION),
+            ..SnapshotRequest::default()
+        };
+        let mut copy = SlotCopy::new(Format { version: RDB_VERSION, ..Format::default() }, self);
+        snapshot(&from.shared, &request, &mut copy)
+            .await
+            .map(drop)
+            .map_err(|error| Error::Local(error.to_string()))
+    }
+
+    fn add_to<E: Env>(mut self, scratch: &mut Scratch<E>) -> Result<()> {
+        let keyspace = &scratch.shared.engine.keyspace;
+        let has = |db: u16, key: &[u8]| {
+            db < keyspace.databases()
+                && keyspace.lock_wait(Slot::of_key(key)).db(db).get(key, keyspace.hash(key)).is_some()
+        };
+        self.0.retain(|(db, key, _)| !has(*db, key));
+        let mut applier = Applier::new(scratch.shared.clone());
+        self.0
+            .iter()
+            .try_for_each(|(.., commands)| scratch.apply(&mut applier, commands))
+            .map_err(Error::Local)
+    }
+}
+
+impl Restorer for Strays {
+    fn begin(&mut self, _start: &SnapshotStart) {}
+
+    fn restore(&mut self, db: u16, args: &[&[u8]]) {
+        let mut commands = Vec::new();
+        encode_command(&["SELECT", &db.to_string()], &mut commands);
+        encode_command(args, &mut commands);
+        self.0.push((db, args[1].to_vec(), commands));
+    }
+
+    async fn send(&mut self, _is_last: bool) -> std::io::Result<()> {
+        Ok(())
+    }
+}

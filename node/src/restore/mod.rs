@@ -1,0 +1,135 @@
+//! Restoring from the place of a continuous backup. The base and the log of one shard at a time are replayed in a node that serves
+//! nobody, whose snapshot is the result.
+//!
+//! Invariant: a restore that lacks an object, finds a damaged one, or cannot carry out a write fails.
+
+pub(crate) mod at_start;
+pub(crate) mod cluster;
+mod expiry;
+mod fetch;
+mod history;
+mod scratch;
+pub mod tool;
+mod verify;
+
+pub use expiry::Expiry;
+pub use fetch::{Fetched, Request, fetch};
+pub use scratch::{Flash, Progress};
+pub use verify::verify;
+
+pub use crate::backup::place::Place;
+
+use crate::backup::owner;
+use crate::config::backup::{Settings, access};
+use crate::env::Env;
+use crate::shared::Shared;
+use backup::moment::Moment;
+use backup::name::{self, Name, OwnerId};
+use backup::{Error, Result};
+use std::sync::Arc;
+
+/// A node has this file from its first start until `restore-from` has filled it, so that a crash in between is no empty start.
+const PENDING_FILE: &str = "restore-pending";
+const TEMPORARY_PREFIX: &str = "temp-restore-";
+
+/// What the directives `restore-*` ask for.
+struct Wish {
+    access: crate::env::store::Access,
+    moment: Moment,
+    request: Request,
+    backup: Settings,
+}
+
+impl Wish {
+    /// `None`: `restore-from` is not set.
+    fn of<E: Env>(shared: &Shared<E>) -> Option<Wish> {
+        let config = shared.config();
+        let access = Some(access(&config, "restore-from")).filter(|access| !access.place.is_empty())?;
+        let flash = Some(config.get("cold-dir")).filter(|folder| !folder.is_empty());
+        let flash =
+            flash.map(|folder| Flash { folder: folder.into(), maxmemory: config.get("maxmemory").into() });
+        let expiry = if config.get("restore-expiry") == "shift" { Expiry::Shift } else { Expiry::Keep };
+        let request = Request { expiry, flash, prefix: TEMPORARY_PREFIX.into(), slots: None };
+        let moment = Moment::parse(config.get("restore-at")).expect("checked when it was set");
+        Some(Wish { access, moment, request, backup: Settings::of(&config) })
+    }
+
+    fn is_own_place(&self) -> bool {
+        use backup::store::Address;
+        Address::parse(&self.access.place) == Address::parse(&self.backup.access.place)
+    }
+
+    async fn open<E: Env>(&self, env: &E) -> Result<Place<E>> {
+        Place::open(env, &self.access, self.is_own_place()).await
+    }
+
+    /// `None`: the place has no backup, so this is a first start.
+    fn plan(&self, backup: &backup::plan::Backup) -> Result<Option<backup::plan::Plan>> {
+        match backup.plan(self.moment, false) {
+            Err(Error::Empty) if !matches!(self.moment, Moment::At(_)) => Ok(None),
+            plan => plan.map(Some),
+        }
+    }
+
+    /// Who is filled from the place of its own backup becomes its owner, unless the former one still writes.
+    async fn inherit<E: Env>(
+        &self,
+        place: &Place<E>,
+        backup: &backup::plan::Backup,
+        id: OwnerId,
+    ) -> Result<()> {
+        if !self.is_own_place() || place.owners().await?.last().is_none_or(|owner| owner.id == id) {
+            return Ok(());
+        }
+        let names: Vec<Name> = backup.shards.values().flat_map(|shard| shard.names()).copied().collect();
+        if !owner::is_written(place, name::ROOT, &names, self.backup.interval).await? {
+            owner::claim(place, id, true).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Runs long work on a thread of its own. That is given up when this future is dropped.
+async fn aside<E: Env, T: Send + 'static>(
+    shared: &Arc<Shared<E>>,
+    work: impl AsyncFnOnce(Arc<Shared<E>>) -> Result<T> + Send + 'static,
+) -> Result<T> {
+    let ((mut tell, told), own) = (tokio::sync::oneshot::channel(), shared.clone());
+    let main = move || -> std::pin::Pin<Box<dyn Future<Output = ()>>> {
+        Box::pin(async move {
+            tokio::select! {
+                biased;
+                () = tell.closed() => {}
+                result = work(own) => drop(tell.send(result)),
+            }
+        })
+    };
+    shared
+        .env
+        .try_spawn_thread("restore", Box::new(main))
+        .map_err(|refused| Error::Local(refused.to_string()))?;
+    told.await.unwrap_or_else(|_| Err(Error::Local("The restore has ended early".into())))
+}
+
+/// Shows the progress in INFO, as for any loading.
+fn shown_progress<E: Env>(shared: &Arc<Shared<E>>) -> Progress {
+    let shared = shared.clone();
+    Progress::new(move |done, total| {
+        if done == 0 {
+            shared.persist.progress.begin(shared.env.now().wall.0 / 1000, total);
+        }
+        shared.persist.progress.loaded.store(done, std::sync::atomic::Ordering::Relaxed);
+    })
+}
+
+/// Says why a restore waits, and waits.
+async fn wait_after<E: Env>(shared: &Shared<E>, error: &Error, failures: &mut u32) {
+    let mut report = shared.backup.report();
+    let text = format!("restore-from waits, and tries again. {error}");
+    if std::mem::replace(&mut report.last_error, text) != report.last_error {
+        tracing::warn!("{}", report.last_error);
+    }
+    drop(report);
+    *failures = (*failures + 1).min(7);
+    tokio::time::sleep(std::time::Duration::from_millis(100 << *failures)).await;
+}

@@ -1,0 +1,151 @@
+//! `shoal-server --backup-tool REQUEST`, which `shoal-cli backup` runs. The request is a JSON object. Each line of the output is one:
+//! `progress` any number of times, then `result` or `error`.
+
+use super::{Expiry, Flash, Place, Progress, Request, fetch, history, verify};
+use crate::backup::place::READS_MAX;
+use crate::env::store::Access;
+use crate::env::{Env, Real};
+use backup::moment::Moment;
+use backup::name::{Kind, Name};
+use backup::object::read_log;
+use backup::plan::Backup;
+use backup::{Error, Result, Stamp};
+use futures_util::TryStreamExt;
+use proto::SlotRange;
+use serde_json::{Value as Json, json};
+use std::collections::BTreeSet;
+use std::io::Write;
+use std::sync::Arc;
+
+/// `list` reads so many objects with a flush, the newest.
+const FLUSH_OBJECTS_MAX: usize = 200;
+/// Flushes at different shards within this time are taken for one: somebody may go from node to node.
+const FLUSH_SPREAD_MS: u64 = 60_000;
+
+/// Returns whether it has succeeded.
+pub fn run(request: &str) -> bool {
+    _ = tracing_subscriber::fmt()
+        .with_writer(std::io::stderr)
+        .with_max_level(tracing::Level::WARN)
+        .without_time()
+        .with_target(false)
+        .try_init();
+    let request: Json = serde_json::from_str(request).unwrap_or_default();
+    let env = Real::new(Arc::new(storage::RealDisk::new(request["folder"].as_str().unwrap_or("."))));
+    let result = match crate::env::threads::event_loop().build() {
+        Ok(runtime) => tokio::task::LocalSet::new().block_on(&runtime, answer(&env, &request)),
+        Err(error) => Err(Error::Local(error.to_string())),
+    };
+    print(
+        &result
+            .as_ref()
+            .map_or_else(|error| json!({"error": error.to_string()}), |result| json!({"result": result})),
+    );
+    result.is_ok()
+}
+
+/// Ends the process if `shoal-cli` is gone.
+fn print(line: &Json) {
+    if writeln!(std::io::stdout(), "{line}").is_err() {
+        std::process::exit(1);
+    }
+}
+
+async fn answer(env: &Real, request: &Json) -> Result<Json> {
+    let text = |name: &str| request[name].as_str().unwrap_or_default().to_string();
+    let access = Access {
+        place: text("place"),
+        key_file: text("key_file"),
+        credentials: text("credentials"),
+        ca_file: text("ca_file"),
+    };
+    crate::config::backup::check("backup-credentials", &access.credentials).map_err(Error::Local)?;
+    let flash = request["cold_dir"]
+        .is_string()
+        .then(|| Flash { folder: text("cold_dir"), maxmemory: text("maxmemory") });
+    let place = Place::open(env, &access, false).await?;
+    let (backup, progress) =
+        (place.survey().await?, Progress::new(|done, total| print(&json!({"progress": [done, total]}))));
+    match text("action").as_str() {
+        "list" => list(&place, &backup).await,
+        "verify" => verify(&place, &backup, flash.as_ref(), &progress)
+            .await
+            .map(|(objects, compared)| json!({"objects": objects, "compared": compared})),
+        "history" => {
+            let key: Vec<u8> = serde_json::from_value(request["key"].clone()).unwrap_or_default();
+            let (writes, is_cut) = history::of_key(&place, &backup, &key, &progress).await?;
+            let writes = Vec::from_iter(
+                writes
+                    .iter()
+                    .map(|write| json!({"at_ms": write.stamp, "db": write.db, "command": write.words})),
+            );
+            Ok(json!({"writes": writes, "is_cut": is_cut}))
+        }
+        "fetch" => {
+            let plan = backup
+                .plan(Moment::parse(&text("at")).map_err(Error::Local)?, request["allows_gaps"] == true)?;
+            let expiry = if text("expiry") == "shift" { Expiry::Shift } else { Expiry::Keep };
+            let parts = fetch(
+                &place,
+                &backup,
+                &plan,
+                &Request { expiry, flash, prefix: "shard-".into(), slots: None },
+                &progress,
+            )
+            .await?;
+            let file = |part: super::Fetched| {
+                let slots = Vec::from_iter(
+                    part.slots.iter().map(|SlotRange { first, last }| [first.number(), last.number()]),
+                );
+                json!({"name": part.file.keep(), "slots": slots, "at_ms": part.moment, "keys": part.keys, "expired": part.expired})
+            };
+            Ok(json!({"at_ms": plan.moment, "files": Vec::from_iter(parts.into_iter().map(file))}))
+        }
+        _ => Err(Error::Local("shoal-cli and shoal-server are of different releases".into())),
+    }
+}
+
+async fn list<E: Env>(place: &Place<E>, backup: &Backup) -> Result<Json> {
+    let (windows, damage) =
+        (backup.windows(), backup.shards.values().find_map(|shard| shard.check_all().err()));
+    if windows.is_empty() {
+        return Err(damage.unwrap_or_else(|| backup.why_no_window()));
+    }
+    let plan = backup.plan(Moment::Latest, true)?;
+    let size = Progress::new(|_, _| {});
+    for part in &plan.parts {
+        size.expect(place, Some(part.replay.base), &[]).await?;
+    }
+    let names = || backup.shards.values().flat_map(|shard| shard.names());
+    let mut flushing: Vec<Name> =
+        names().filter(|name| matches!(name.kind, Kind::Log { has_flush: true, .. })).copied().collect();
+    flushing.sort_by_key(|name| std::cmp::Reverse(name.stamp));
+    let (mut objects, mut flushes) =
+        (place.read_all(flushing.into_iter().take(FLUSH_OBJECTS_MAX), READS_MAX), BTreeSet::new());
+    while let Some((name, content)) = objects.try_next().await? {
+        flushes.extend(read_log(&name, &content)?.0.into_iter().map(|stamp| (stamp, name.home)));
+    }
+    let before = first_of_each(flushes).into_iter().map(|stamp| stamp.saturating_sub(1));
+    let branches = backup.shards.values().flat_map(|shard| shard.lost_branches());
+    Ok(json!({
+        "windows": Vec::from_iter(windows.iter().map(|window| json!({"from_ms": window.from, "to_ms": window.to}))),
+        "flushes": Vec::from_iter(before.filter(|at| windows.iter().any(|window| window.contains(*at))).map(|at| json!({"before_ms": at}))),
+        "failovers": Vec::from_iter(BTreeSet::from_iter(branches).into_iter().map(|at| json!({"at_ms": at}))),
+        "new_owners": Vec::from_iter(backup.owners_since().into_iter().skip(1).map(|at| json!({"from_ms": at}))),
+        "shards": plan.parts.len(),
+        "bytes": size.total(),
+        "damage": damage.map(|error| error.to_string()),
+    }))
+}
+
+/// Each shard of a cluster has its own flush.
+fn first_of_each(flushes: BTreeSet<(Stamp, backup::name::Home)>) -> Vec<Stamp> {
+    let (mut firsts, mut shards) = (Vec::<Stamp>::new(), BTreeSet::new());
+    for (stamp, shard) in flushes {
+        if !shards.insert(shard) || firsts.last().is_none_or(|first| stamp > first + FLUSH_SPREAD_MS) {
+            shards = BTreeSet::from([shard]);
+            firsts.push(stamp);
+        }
+    }
+    firsts
+}

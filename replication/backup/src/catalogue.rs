@@ -1,0 +1,291 @@
+//! What the names of one shard's objects say: its terms, and the moments for which it has a base and all of the log.
+
+use crate::name::{Fork, Home, Kind, Name, Term};
+use crate::{Error, Result, Stamp, moment};
+use std::collections::BTreeMap;
+
+/// The objects of one [`Home`].
+#[derive(Default)]
+pub struct Catalogue {
+    /// In the order in which they began.
+    pub(crate) terms: Vec<TermObjects>,
+}
+
+pub(crate) struct TermObjects {
+    pub term: Term,
+    /// That of its oldest object if the first one is missing.
+    pub begin_stamp: Stamp,
+    pub begin: Option<Name>,
+    pub is_ready: bool,
+    /// In the order of the stream.
+    pub logs: Vec<Name>,
+    /// Their ends.
+    pub bases: Vec<Name>,
+    pub all: Vec<Name>,
+    pub spans: Vec<Span>,
+}
+
+/// Moments that can be restored, both included.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Span {
+    pub from: Stamp,
+    pub to: Stamp,
+}
+
+/// The stream of a term, with what it has from its parents.
+#[derive(Default)]
+pub(crate) struct Chain {
+    pub begins: Vec<Name>,
+    pub bases: Vec<Name>,
+    pub logs: Vec<Name>,
+}
+
+/// What a restore of one shard reads.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Replay {
+    pub begins: Vec<Name>,
+    /// Its end.
+    pub base: Name,
+    /// Without a hole. The first may begin before the base.
+    pub logs: Vec<Name>,
+    /// Writes with higher stamps are left out.
+    pub until: Stamp,
+}
+
+impl Catalogue {
+    /// One for each home among these names.
+    pub fn of_all(names: impl IntoIterator<Item = Name>) -> BTreeMap<Home, Catalogue> {
+        let mut homes = BTreeMap::<Home, Vec<Name>>::new();
+        names.into_iter().for_each(|name| homes.entry(name.home).or_default().push(name));
+        homes.into_iter().map(|(home, names)| (home, Catalogue::of(names))).collect()
+    }
+
+    pub fn of(mut names: Vec<Name>) -> Catalogue {
+        names.sort_unstable_by_key(|name| (name.term, name.offsets(), name.stamp, name.kind));
+        names.dedup();
+        let mut terms: Vec<_> = names.chunk_by(|a, b| a.term == b.term).map(TermObjects::of).collect();
+        terms.sort_by_key(|term| (term.begin_stamp, term.term));
+        let mut catalogue = Catalogue { terms };
+        for at in 0..catalogue.terms.len() {
+            // From the beginning of the next term on, what this one says is out of date.
+            let last =
+                catalogue.terms.get(at + 1).map_or(Stamp::MAX, |next| next.begin_stamp.saturating_sub(1));
+            let spans = catalogue
+                .chain(at)
+                .spans()
+                .map(|span| Span { to: span.to.min(last), ..span })
+                .collect::<Vec<_>>();
+            catalogue.terms[at].spans = spans.into_iter().filter(|span| span.from <= span.to).collect();
+        }
+        catalogue
+    }
+
+    pub fn names(&self) -> impl Iterator<Item = &Name> {
+        self.terms.iter().flat_map(|term| &term.all)
+    }
+    /// Of any object; 0 without one.
+    pub fn newest_stamp(&self) -> Stamp {
+        self.names().map(|name| name.stamp).max().unwrap_or(0)
+    }
+    /// They may overlap.
+    pub fn spans(&self) -> impl Iterator<Item = Span> {
+        self.terms.iter().flat_map(|term| term.spans.iter().copied())
+    }
+    pub fn has(&self, moment: Stamp) -> bool {
+        self.spans().any(|span| span.contains(moment))
+    }
+    pub fn last_term(&self) -> Option<Term> {
+        self.terms.last().map(|term| term.term)
+    }
+    /// One for each term, the oldest first.
+    fn chains(&self) -> impl Iterator<Item = Chain> {
+        (0..self.terms.len()).map(|at| self.chain(at))
+    }
+
+    /// The replay from each base to the next one, or to the end of its log. Writes that a failover has lost are in none.
+    pub fn stretches(&self) -> Vec<(Replay, Option<Name>)> {
+        let is_parent = |at: usize| {
+            self.terms.iter().filter_map(TermObjects::fork).any(|fork| fork.parent == self.terms[at].term)
+        };
+        let mut stretches = Vec::new();
+        for chain in (0..self.terms.len()).filter(|at| !is_parent(*at)).map(|at| self.chain(at)) {
+            for (at, base) in chain.bases.iter().enumerate() {
+                let logs = chain.logs_behind(base);
+                let reach = |next: &Name| {
+                    Some((logs.iter().position(|log| log.offsets().1 >= next.offsets().0)? + 1, Some(*next)))
+                };
+                let (count, next) = chain.bases.get(at + 1).and_then(reach).unwrap_or((logs.len(), None));
+                let replay = Replay {
+                    begins: Vec::new(),
+                    base: *base,
+                    logs: logs[..count].to_vec(),
+                    until: Stamp::MAX,
+                };
+                if !stretches.iter().any(|(known, _): &(Replay, _)| *known == replay) {
+                    stretches.push((replay, next));
+                }
+            }
+        }
+        stretches.sort_by_key(|(replay, _)| replay.base.stamp);
+        stretches
+    }
+
+    /// When terms began whose parents had sent more than they went on from.
+    pub fn lost_branches(&self) -> impl Iterator<Item = Stamp> {
+        let has_more = |fork: Fork| {
+            let parent = self.terms.iter().find(|term| term.term == fork.parent);
+            parent.and_then(|parent| parent.logs.last()).is_some_and(|log| log.offsets().1 > fork.offset)
+        };
+        self.terms.iter().filter(move |term| term.fork().is_some_and(has_more)).map(|term| term.begin_stamp)
+    }
+
+    pub(crate) fn chain(&self, mut at: usize) -> Chain {
+        let (mut parts, mut end) = (vec![], u64::MAX);
+        loop {
+            let term = &self.terms[at];
+            parts.push((term, end));
+            let Some(fork) = term.fork() else { break };
+            // Only among earlier ones, so that there is no circle.
+            let Some(parent) = self.terms[..at].iter().position(|term| term.term == fork.parent) else {
+                break;
+            };
+            (at, end) = (parent, end.min(fork.offset));
+        }
+        let mut chain = Chain::default();
+        for (term, end) in parts.into_iter().rev() {
+            // A parent's empty objects at the fork say nothing of the stream that its successor has.
+            let is_within = |log: &&Name| log.offsets().1 <= end && log.offsets().0 < end;
+            chain.begins.extend(term.begin);
+            chain.bases.extend(term.bases.iter().filter(|base| base.offsets().0 <= end));
+            chain.logs.extend(term.logs.iter().filter(is_within));
+        }
+        chain
+    }
+
+    /// `None`: it has not that moment. Before a failover the former primary's log counts, as its clients saw it.
+    pub fn replay(&self, moment: Stamp) -> Option<Replay> {
+        let at = self.terms.iter().position(|term| term.spans.iter().any(|span| span.contains(moment)))?;
+        let chain = self.chain(at);
+        let of_base = |base: &Name| {
+            let logs = chain.logs_behind(base);
+            let count = logs.iter().position(|log| log.stamp >= moment)? + 1;
+            Some(Replay {
+                begins: chain.begins.clone(),
+                base: *base,
+                logs: logs[..count].to_vec(),
+                until: moment,
+            })
+        };
+        chain.bases.iter().rev().filter(|base| base.stamp <= moment).find_map(of_base)
+    }
+
+    /// Fails if an object is missing that the log's last moment needs.
+    pub fn check_end(&self) -> Result<()> {
+        let has_counted = |term: &TermObjects| {
+            !term.logs.is_empty()
+                && (term.is_ready || term.begin.is_none() || term.fork().is_some() || !term.spans.is_empty())
+        };
+        let Some(at) = self.terms.iter().rposition(has_counted) else { return Ok(()) };
+        let last = self.terms[at].logs.last().expect("it has counted");
+        match self.terms[at].begin.is_some() && self.chain(at).spans().any(|span| span.to >= last.stamp) {
+            true => Ok(()),
+            false => Err(self.damage(at, last.stamp)),
+        }
+    }
+
+    /// What is missing for a moment that the log has reached. `None`: the shard has a gap there.
+    pub fn damage_at(&self, moment: Stamp) -> Option<Error> {
+        let at = self.terms.iter().rposition(|term| term.begin_stamp <= moment)?;
+        let (term, chain) = (&self.terms[at], self.chain(at));
+        let has_base = chain.bases.iter().any(|base| base.stamp <= moment);
+        (has_base && term.logs.last()?.stamp >= moment && !self.has(moment)).then(|| self.damage(at, moment))
+    }
+
+    fn damage(&self, at: usize, moment: Stamp) -> Error {
+        let (term, chain) = (&self.terms[at], self.chain(at));
+        let (home, when) = (term.all[0].home, moment::text(moment));
+        let Some(base) =
+            chain.bases.iter().rfind(|base| base.stamp <= moment).filter(|_| term.begin.is_some())
+        else {
+            let what = if term.begin.is_none() { "term/" } else { "base/" };
+            return Error::Damaged(format!("An object in {home}{what} is missing, which {when} needs"));
+        };
+        let end = chain.logs_behind(base).last().unwrap_or(base).offsets().1;
+        Error::Damaged(format!(
+            "The object in {home}log/ that begins at offset {end:016x} is missing, which {when} needs"
+        ))
+    }
+
+    /// Fails if a log has a hole, at whatever moment.
+    pub fn check_all(&self) -> Result<()> {
+        for (at, chain) in self.chains().enumerate() {
+            for base in &chain.bases {
+                let reached = chain.logs_behind(base).last().unwrap_or(base).offsets().1;
+                if let Some(later) = chain.logs.iter().find(|log| log.offsets().0 > reached) {
+                    let hole = format!("offsets {reached:016x} to {:016x}", later.offsets().0);
+                    return Err(Error::Damaged(format!(
+                        "The objects in {}log/ for the {hole} are missing",
+                        base.home
+                    )));
+                }
+            }
+            if self.terms[at].begin.is_none() {
+                return Err(self.damage(at, self.terms[at].begin_stamp));
+            }
+        }
+        self.check_end()
+    }
+}
+
+impl TermObjects {
+    fn of(names: &[Name]) -> TermObjects {
+        let those = |is_meant: fn(&Kind) -> bool| {
+            Vec::from_iter(names.iter().copied().filter(|name| is_meant(&name.kind)))
+        };
+        let begin = those(|kind| matches!(kind, Kind::Begin(_))).pop();
+        TermObjects {
+            term: names[0].term,
+            begin_stamp: begin
+                .map(|name| name.stamp)
+                .or(names.iter().map(|name| name.stamp).min())
+                .unwrap_or(0),
+            begin,
+            is_ready: names.iter().any(|name| name.kind == Kind::Ready),
+            logs: those(|kind| matches!(kind, Kind::Log { .. })),
+            bases: those(|kind| matches!(kind, Kind::BaseEnd { .. })),
+            all: names.to_vec(),
+            spans: Vec::new(),
+        }
+    }
+
+    fn fork(&self) -> Option<Fork> {
+        let Kind::Begin(fork) = self.begin?.kind else { return None };
+        fork
+    }
+}
+
+impl Chain {
+    /// The objects that follow a base without a hole.
+    pub fn logs_behind(&self, base: &Name) -> &[Name] {
+        let offset = base.offsets().0;
+        let is_before =
+            |log: &Name| log.offsets().1 < offset || log.offsets().1 == offset && log.stamp < base.stamp;
+        let rest = &self.logs[self.logs.iter().position(|log| !is_before(log)).unwrap_or(self.logs.len())..];
+        if rest.first().is_none_or(|first| first.offsets().0 > offset) {
+            return &[];
+        }
+        let hole = rest.windows(2).position(|pair| pair[0].offsets().1 != pair[1].offsets().0);
+        &rest[..hole.map_or(rest.len(), |at| at + 1)]
+    }
+
+    fn spans(&self) -> impl Iterator<Item = Span> {
+        let of_base = |base: &Name| Some(Span { from: base.stamp, to: self.logs_behind(base).last()?.stamp });
+        self.bases.iter().filter_map(of_base).filter(|span| span.from <= span.to)
+    }
+}
+
+impl Span {
+    pub fn contains(self, moment: Stamp) -> bool {
+        (self.from..=self.to).contains(&moment)
+    }
+}

@@ -1,0 +1,510 @@
+//! Continuous backup to a directory, with real processes. `tests/stock/backup_s3.py` has S3, and the city has faults under load.
+
+use crate::backup::Folder;
+use serde_json::Value as Json;
+use std::path::{Path, PathBuf};
+use tests::cli::{self, text};
+use tests::cluster_node::ClusterNode;
+use tests::{Client, Cluster, Server, eventually, eventually_or};
+
+struct Place {
+    folder: Folder,
+    url: String,
+}
+
+impl Place {
+    fn new() -> Place {
+        let folder = Folder::new();
+        Place { url: format!("file://{}/place", folder.text()), folder }
+    }
+    fn path(&self, name: &str) -> String {
+        format!("{}/{name}", self.folder.text())
+    }
+    /// The directives of a server that writes there.
+    fn args<'a>(&'a self, more: &[&'a str]) -> Vec<&'a str> {
+        [&["--save", "", "--backup-to", &self.url, "--backup-interval-ms", "50"], more].concat()
+    }
+
+    fn tool(&self, command: &str, more: &[&str]) -> std::process::Output {
+        cli::backup(&[&[command, &self.url], more].concat()).output().expect("it runs")
+    }
+    fn json(&self, command: &str, more: &[&str]) -> Json {
+        let ended = self.tool(command, &[more, &["--json"]].concat());
+        assert!(ended.status.success(), "{}", text(&ended));
+        serde_json::from_slice(&ended.stdout).expect("it is JSON")
+    }
+    fn fails(&self, command: &str, more: &[&str]) -> String {
+        let ended = self.tool(command, more);
+        assert_eq!(ended.status.code(), Some(1), "{}", text(&ended));
+        text(&ended)
+    }
+    /// Waits until all that the server has answered can be restored, and returns such a moment.
+    fn reaches(&self, mut client: Client, more: &[&str]) -> String {
+        let now_ms = |client: &mut Client| {
+            client
+                .run("TIME")
+                .split(' ')
+                .zip([1_000_000, 1])
+                .map(|(n, unit)| n.parse::<u64>().unwrap() * unit)
+                .sum::<u64>()
+                / 1000
+        };
+        let (moment, list) = (now_ms(&mut client) + 20, || self.tool("list", &[more, &["--json"]].concat()));
+        let has_it = || {
+            let list: Json = serde_json::from_slice(&list().stdout).unwrap_or_default();
+            let end = list["windows"]
+                .as_array()
+                .and_then(|windows| windows.last())
+                .and_then(|window| window["to_ms"].as_u64());
+            end > Some(moment) && now_ms(&mut client) > moment
+        };
+        eventually_or("the backup has the moment", has_it, || text(&list()));
+        moment.to_string()
+    }
+    fn restored(&self, more: &[&str]) -> Server {
+        Server::shoal(&[&["--save", "", "--restore-from", &self.url], more].concat())
+    }
+    fn objects(&self, kind: &str) -> Vec<PathBuf> {
+        fn below(path: &Path) -> Vec<PathBuf> {
+            let entries = std::fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
+            entries.flat_map(|path| if path.is_dir() { below(&path) } else { vec![path] }).collect()
+        }
+        let mut all = below(Path::new(&self.path("place")));
+        all.retain(|path| path.to_str().unwrap().contains(kind) && path.extension().is_none());
+        all.sort();
+        all
+    }
+}
+
+fn waits_for_state(server: &Server, state: &str) {
+    eventually_or(state, || server.info("backup_state") == state, || server.log());
+}
+
+fn sending(place: &Place, more: &[&str]) -> Server {
+    let server = Server::shoal(&place.args(more));
+    waits_for_state(&server, "ok");
+    server
+}
+
+fn run_all(mut client: Client, lines: &[&str]) {
+    lines.iter().for_each(|line| _ = client.ok(line));
+}
+
+const LIBRARY: &str = "FUNCTION LOAD #!lua\tname=lib\nredis.register_function('one',function()return(1)end)";
+
+#[test]
+fn a_flushall_is_undone() {
+    let place = Place::new();
+    let server = sending(&place, &[]);
+    let writes = [
+        "SET cart:1 a",
+        "HSET cart:2 name anna",
+        "FT.CREATE carts PREFIX 1 cart: SCHEMA name TEXT",
+        LIBRARY,
+        "SET other 1",
+    ];
+    run_all(
+        server.client(),
+        &[&writes[..], &["SELECT 3", "RPUSH cart:3 x y", "FLUSHALL", "SELECT 0", "SET cart:1 newer"]]
+            .concat(),
+    );
+    place.reaches(server.client(), &[]);
+    let list = place.json("list", &[]);
+    assert_eq!(
+        (list["windows"].as_array().unwrap().len(), list["flushes"].as_array().unwrap().len()),
+        (1, 1),
+        "{list}"
+    );
+    let (moment, saved) = (list["flushes"][0]["before_ms"].to_string(), place.path("saved"));
+    assert_eq!(place.json("fetch", &[&saved, "--at", &moment])["keys"], 4);
+
+    let address = format!("127.0.0.1:{}", server.port);
+    cli::succeeds(cli::cluster(&[], &["restore", &saved, &address, "--match", "cart:*", "--keep"]));
+    let mut client = server.client();
+    assert_eq!(
+        ["GET cart:1", "HGET cart:2 name", "EXISTS other", "SELECT 3", "LLEN cart:3"]
+            .map(|line| client.run(line)),
+        ["newer", "anna", "0", "OK", "2"]
+    );
+
+    let old = place.restored(&["--restore-at", &moment]);
+    assert_eq!(["GET cart:1", "FCALL one 0", "DBSIZE"].map(|line| old.run(line)), ["a", "1", "3"]);
+    eventually("the index is filled", || old.run("FT.SEARCH carts anna NOCONTENT") == "1 cart:2");
+    assert!(
+        !old.files().iter().any(|name| name.contains("rdb") || name.contains("restore")),
+        "{:?}",
+        old.files()
+    );
+    let writes = place.json("history", &["cart:1"])["writes"].as_array().unwrap().clone();
+    let commands = Vec::from_iter(writes.iter().map(|write| write["command"][0].as_str().unwrap()));
+    assert_eq!(commands[..3], ["SET", "FLUSHALL", "SET"]);
+}
+
+#[test]
+fn times_to_live_are_kept_or_shifted() {
+    let place = Place::new();
+    let server = sending(&place, &[]);
+    // All at once, so that nothing expires before the flush.
+    let writes = [
+        "MULTI",
+        "SET stays 1 PX 1",
+        "PERSIST stays",
+        "SET long 1 EX 1000",
+        "SET short 1 PX 2000",
+        "HSET h a 1 b 2",
+        "HPEXPIRE h 2000 FIELDS 1 a",
+        "EXEC",
+        "FLUSHALL",
+    ];
+    run_all(server.client(), &writes);
+    server.client().ok("SET timer 1 PX 2100");
+    eventually("the short times have passed", || server.run("EXISTS timer") == "0");
+    let moment = place.json("list", &[])["flushes"][0]["before_ms"].to_string();
+    let kept = place.json("fetch", &[&place.path("kept"), "--at", &moment]);
+    assert_eq!((&kept["keys"], &kept["expired"]), (&3.into(), &1.into()));
+    assert_eq!(
+        place.json("fetch", &[&place.path("shifted"), "--at", &moment, "--expiry", "shift"])["keys"],
+        4
+    );
+    let [kept, shifted] = ["keep", "shift"]
+        .map(|expiry| place.restored(&["--restore-at", &moment, "--restore-expiry", expiry]));
+    assert_eq!(["TTL stays", "HKEYS h"].map(|line| kept.run(line)), ["-1", "b"]);
+    let [before, after] =
+        [&kept, &shifted].map(|server| server.run("PEXPIRETIME long").parse::<u64>().unwrap());
+    assert!(after > before + 2000, "{before} {after}");
+}
+
+#[test]
+fn a_damaged_missing_or_foreign_object_fails_the_restore() {
+    let place = Place::new();
+    let key_file = place.path("key");
+    std::fs::write(&key_file, "ab".repeat(32) + "\r\n").unwrap();
+    std::fs::write(place.path("other"), "cd".repeat(32)).unwrap();
+    let (mut server, key) =
+        (sending(&place, &["--backup-key-file", &key_file]), ["--key-file", key_file.as_str()]);
+    for line in ["SET a secret", "SET b 2", "SET c 3"] {
+        server.client().ok(line);
+        place.reaches(server.client(), &key);
+    }
+    server.shut_down("");
+    let (saved, logs) = (place.path("saved"), place.objects("/log/"));
+    let fetch_fails = |more: &[&str]| place.fails("fetch", &[&[saved.as_str()], more].concat());
+    assert!(fetch_fails(&[]).contains("no key file is given"));
+    assert!(
+        fetch_fails(&["--key-file", &place.path("other")]).contains("a key that the key file does not have")
+    );
+    assert!(
+        fetch_fails(&[&key[..], &["--at", "2001-01-01T00:00:00Z"]].concat())
+            .contains("2001-01-01T00:00:00.000Z is outside")
+    );
+    let has_bytes = |path: &&PathBuf| matches!(Vec::from_iter(path.to_str().unwrap().rsplit('-'))[..], [to, from, ..] if to != from);
+    for object in [logs.iter().find(has_bytes).unwrap(), &place.objects("/base/")[0]] {
+        let (name, whole) = (object.file_name().unwrap().to_str().unwrap(), std::fs::read(object).unwrap());
+        for wrong in [whole[..whole.len() - 1].to_vec(), std::fs::read(logs.last().unwrap()).unwrap()] {
+            std::fs::write(object, wrong).unwrap();
+            assert!(
+                fetch_fails(&key).contains(&format!("{name} is damaged"))
+                    && place.fails("verify", &key).contains(name)
+            );
+        }
+        std::fs::remove_file(object).unwrap();
+        assert!(fetch_fails(&key).contains("is missing") && place.fails("verify", &key).contains("missing"));
+        let (_, log) = Server::stopped().restart_to_fail(&[
+            "--restore-from",
+            &place.url,
+            "--backup-key-file",
+            &key_file,
+        ]);
+        assert!(log.contains("restore-from has failed") && !Path::new(&saved).exists(), "{log}");
+        std::fs::write(object, whole).unwrap();
+    }
+    place.json("verify", &key);
+    assert_eq!(place.json("fetch", &[&[saved.as_str()], &key[..]].concat())["keys"], 3);
+}
+
+#[test]
+fn a_server_that_ends_sends_its_last_writes_and_its_heir_owns_the_place() {
+    let place = Place::new();
+    let both = ["--restore-from", &place.url];
+    let mut first = sending(&place, &both);
+    first.client().ok("CONFIG SET backup-interval-ms 3600000");
+    first.client().ok("SET last 1");
+    first.shut_down("");
+    let mut heir = sending(&place, &both);
+    assert_eq!((heir.run("GET last").as_str(), place.objects("/owner/").len()), ("1", 2));
+    heir.client().ok("SET newer 1");
+    place.reaches(heir.client(), &[]);
+    heir.kill();
+    heir.start_again();
+    assert_eq!(heir.run("DBSIZE"), "2");
+    waits_for_state(&heir, "ok");
+    first.restart(&place.args(&[]));
+    waits_for_state(&first, "foreign");
+}
+
+#[test]
+fn a_copy_neither_writes_nor_deletes() {
+    let place = Place::new();
+    let mut original = sending(&place, &[]);
+    original.client().ok("SET k 1");
+    place.reaches(original.client(), &[]);
+    let mut twin = Server::stopped();
+    std::fs::copy(original.dir.join("backup-id"), twin.dir.join("backup-id")).unwrap();
+    twin.restart(&place.args(&["--backup-keep", "1", "--backup-base-every", "1"]));
+    let staging = Server::shoal(&place.args(&["--restore-from", &place.url]));
+    [&twin, &staging].into_iter().for_each(|copy| waits_for_state(copy, "foreign"));
+    assert_eq!(staging.run("GET k"), "1");
+    original.shut_down("");
+    twin.kill();
+    twin.start_again();
+    waits_for_state(&twin, "foreign");
+    assert_eq!([place.objects("/term/").len(), place.objects("/owner/").len()], [1, 1]);
+}
+
+#[test]
+fn a_store_that_is_away_leaves_a_gap_and_holds_up_nobody() {
+    let place = Place::new();
+    let server = sending(&place, &["--backup-buffer", "100kb"]);
+    let logs = place.objects("/log/")[0].parent().unwrap().to_owned();
+    let (away, mut client) = (logs.with_file_name("away"), server.client());
+    client.ok("SET early 1");
+    place.reaches(server.client(), &[]);
+    // The server is stopped meanwhile, or it would make the directory again.
+    server.freeze();
+    std::fs::rename(&logs, &away).and_then(|()| std::fs::write(&logs, "")).unwrap();
+    server.signal(libc::SIGCONT);
+    waits_for_state(&server, "failing");
+    assert!(server.info("backup_last_error").contains("cannot be written"));
+    (0..300).for_each(|number| _ = client.ok(&format!("SET k{number} {}", "v".repeat(1000))));
+    eventually("it has a gap", || server.info("backup_gaps") == "1");
+    server.freeze();
+    std::fs::remove_file(&logs).and_then(|()| std::fs::rename(&away, &logs)).unwrap();
+    server.signal(libc::SIGCONT);
+    place.reaches(server.client(), &[]);
+    let windows = place.json("list", &[])["windows"].clone();
+    let within = (windows[1]["from_ms"].as_u64().unwrap() - 1).to_string();
+    assert!(place.fails("fetch", &[&place.path("a"), "--at", &within]).contains("outside of the windows"));
+    let before = place.json("fetch", &[&place.path("a"), "--at", &within, "--allow-gaps"]);
+    assert_eq!((&before["keys"], &before["at_ms"]), (&1.into(), &windows[0]["to_ms"]));
+    assert_eq!(place.json("fetch", &[&place.path("b")])["keys"], 301);
+}
+
+#[test]
+fn old_objects_are_deleted_and_each_base_equals_its_replay() {
+    let place = Place::new();
+    let server = sending(&place, &["--backup-base-every", "1", "--backup-keep", "1"]);
+    let (first, mut client) = (place.objects("/base/")[0].clone(), server.client());
+    eventually("the first base is deleted", || client.ok("INCR count").as_int().is_some() && !first.exists());
+    client.ok("CONFIG SET backup-keep 0");
+    let bases = server.info("backup_bases");
+    eventually("there is another base", || server.info("backup_bases") != bases);
+    place.reaches(server.client(), &[]);
+    assert!(place.json("verify", &[])["compared"].as_u64() > Some(0));
+    assert_eq!(place.restored(&[]).run("GET count"), client.run("GET count"));
+}
+
+#[test]
+fn a_promoted_replica_goes_on_without_a_gap() {
+    let place = Place::new();
+    let (mut primary, replica) = (sending(&place, &[]), Server::shoal(&place.args(&[])));
+    primary.client().ok("CONFIG SET backup-interval-ms 3600000");
+    replica.replicate(&primary);
+    replica.catch_up(&primary);
+    waits_for_state(&replica, "ok");
+    eventually("the replica has its primary's id", || {
+        let [own, other] =
+            [&replica, &primary].map(|server| std::fs::read(server.dir.join("backup-id")).ok());
+        own == other
+    });
+    primary.client().ok("SET unsent 1");
+    replica.catch_up(&primary);
+    primary.kill();
+    run_all(replica.client(), &["REPLICAOF NO ONE", "SET later 1"]);
+    place.reaches(replica.client(), &[]);
+    assert_eq!(
+        (place.json("list", &[])["windows"].as_array().unwrap().len(), place.objects("/end").len()),
+        (1, 1)
+    );
+    assert_eq!(place.restored(&[]).run("MGET unsent later"), "1 1");
+}
+
+#[test]
+fn values_on_flash_are_saved_and_restored() {
+    let (place, small) =
+        (Place::new(), ["--cold-dir", "cold", "--maxmemory", "24mb", "--enable-debug-command", "yes"]);
+    let server = Server::shoal(&[&["--save", ""], &small[..]].concat());
+    let mut client = server.client();
+    let mut write = |numbers: std::ops::Range<usize>| {
+        numbers.for_each(|n| _ = client.ok(&format!("APPEND k{} {}", n % 300, n.to_string().repeat(40_000))))
+    };
+    write(100..400);
+    server.client().ok(&format!("CONFIG SET backup-interval-ms 50 backup-to {}", place.url));
+    waits_for_state(&server, "ok");
+    (0..300).step_by(7).for_each(|n| _ = server.client().ok(&format!("APPEND k{n} more")));
+    place.reaches(server.client(), &[]);
+    let mut restored = place.restored(&small);
+    restored.kill();
+    restored.start_again();
+    assert_ne!(restored.info("cold_keys"), "0");
+    assert_eq!(restored.run("DEBUG DIGEST"), server.run("DEBUG DIGEST"));
+    // One replay after the other uses the same folder.
+    server.client().ok("CONFIG SET backup-base-every 1");
+    let has_bases = || server.client().ok("INCR n").as_int().is_some() && place.objects("/end").len() > 2;
+    eventually("there are three bases", has_bases);
+    let checked = place.json("verify", &["--cold-dir", &place.path(""), "--maxmemory", "24mb"]);
+    assert!(checked["compared"].as_u64() > Some(1), "{checked}");
+}
+
+fn router(node: &ClusterNode) -> Client {
+    Client::connect(node.open_router()).expect("it listens")
+}
+
+#[test]
+fn a_cluster_comes_back_with_another_size() {
+    let place = Place::new();
+    let args = place.args(&["--restore-from", &place.url]);
+    let mut old = Cluster::new().shards(3).args(&args).start();
+    old.iter().for_each(|node| waits_for_state(&node.server, "ok"));
+    let mut client = router(&old[0]);
+    (0..200).for_each(|number| _ = client.ok(&format!("HSET h{number} name anna")));
+    for line in [
+        "FT.CREATE names SCHEMA name TEXT",
+        LIBRARY,
+        "GRAPH.QUERY g CREATE(:A)",
+        "TS.ADD t 1 1",
+        "SET e 1 EX 1000",
+    ] {
+        client.ok(line);
+    }
+    // One slot is on its way, and one of its two keys has moved.
+    let slot = proto::Slot::of_key(b"{b}");
+    run_all(old[0].client(), &["SET {b}1 1", "SET {b}2 2"]);
+    old[1].insist(&format!("CLUSTER SETSLOT {slot} IMPORTING {}", old[0].id));
+    old[0].insist(&format!("CLUSTER SETSLOT {slot} MIGRATING {}", old[1].id));
+    old[0].insist(&format!("MIGRATE 127.0.0.1 {} {{b}}1 0 5000", old[1].server.port));
+    place.reaches(old[0].client(), &[]);
+    let explained = old[2].client().run("CLUSTER EXPLAIN");
+    assert!(explained.contains("The newest moment that can be restored is"), "{explained}");
+    old.iter_mut().for_each(|node| node.server.kill());
+
+    let new = Cluster::new().shards(2).replicas(1).args(&args).start();
+    let (mut client, single) = (router(&new[0]), place.restored(&[]));
+    new.iter().for_each(|node| waits_for_state(&node.server, "ok"));
+    for mut client in [router(&new[1]), single.client()] {
+        assert_eq!(
+            ["DBSIZE", "MGET {b}1 {b}2", "FCALL one 0", "TS.GET t"].map(|line| client.run(line)),
+            ["205", "1 2", "1", "1 1"]
+        );
+        eventually("the index is filled", || client.run("FT.SEARCH names anna LIMIT 0 0") == "200");
+    }
+    (0..2).for_each(|shard| {
+        assert_eq!(new[shard].client().run("DBSIZE"), new[shard + 2].client().run("DBSIZE"))
+    });
+    client.ok("FLUSHALL");
+    place.reaches(new[0].client(), &[]);
+    let flushes = place.json("list", &[])["flushes"].clone();
+    assert_eq!(flushes.as_array().unwrap().len(), 1, "{flushes}");
+    let saved = place.path("saved");
+    assert_eq!(place.json("fetch", &[&saved, "--at", &flushes[0]["before_ms"].to_string()])["keys"], 205);
+    cli::succeeds(cli::cluster(&[], &["restore", &saved, &new[0].address(), "--keep"]));
+    assert_eq!(client.run("DBSIZE"), "205");
+}
+
+#[test]
+fn a_place_that_cannot_be_read_means_waiting() {
+    let (place, moved) = (Place::new(), Place::new());
+    let mut original = sending(&place, &[]);
+    original.client().ok("SET b 1");
+    original.shut_down("");
+    let (args, mut single) = (["--save", "", "--restore-from", moved.url.as_str()], Server::stopped());
+    single.restart_to_load(&args);
+    let mut nodes = Cluster::new().shards(3).args(&args).start();
+    nodes[0].restart();
+    eventually("the slots are closed", || nodes[0].client().run("GET b").contains("LOADING"));
+    assert!(single.run("GET b").contains("LOADING"));
+    std::fs::rename(place.path("place"), moved.path("place")).unwrap();
+    eventually("both are restored", || single.run("GET b") == "1" && nodes[0].client().run("GET b") == "1");
+}
+
+#[test]
+fn a_cluster_without_files_ends_at_once_and_comes_back_whole() {
+    let place = Place::new();
+    let args = place.args(&["--restore-from", &place.url]);
+    let mut nodes = Cluster::new().shards(3).replicas(1).args(&args).start();
+    nodes.iter().for_each(|node| waits_for_state(&node.server, "ok"));
+    nodes[0].client().ok("CONFIG SET backup-interval-ms 3600000");
+    let mut client = router(&nodes[0]);
+    (0..100).for_each(|number| _ = client.ok(&format!("SET k{number} 1")));
+    // The primaries hand over, and their successors send nothing.
+    nodes[..3].iter_mut().for_each(|node| node.server.shut_down(""));
+    nodes[3..].iter_mut().for_each(|node| node.server.kill());
+    assert_eq!(place.json("fetch", &[&place.path("saved"), "--at", "end"])["keys"], 100);
+    nodes.iter_mut().for_each(|node| node.server.start_again());
+    let count = |node: &ClusterNode| node.client().run("DBSIZE").parse().unwrap_or(0);
+    eventually("each shard has its keys twice", || nodes.iter().map(count).sum::<u32>() == 200);
+    let mut client = router(&nodes[0]);
+    eventually("all slots are open", || client.run("MGET k1 k2 k3") == "1 1 1");
+}
+
+#[test]
+fn nodes_that_do_not_share_the_directory_say_so() {
+    let nodes =
+        Cluster::new().shards(3).args(&["--backup-to", "file://own", "--backup-interval-ms", "50"]).start();
+    nodes.iter().for_each(|node| waits_for_state(&node.server, "failing"));
+    assert!(nodes[0].server.info("backup_last_error").contains("the same directory"));
+}
+
+#[test]
+fn a_former_primary_that_follows_again_is_no_copy() {
+    let place = Place::new();
+    let (mut first, second) = (sending(&place, &[]), Server::shoal(&place.args(&[])));
+    second.replicate(&first);
+    waits_for_state(&second, "ok");
+    first.kill();
+    second.client().ok("REPLICAOF NO ONE");
+    place.reaches(second.client(), &[]);
+    first.start_again();
+    waits_for_state(&first, "foreign");
+    first.replicate(&second);
+    eventually("it is no copy", || !first.dir.join("backup-copy").exists());
+    second.client().ok("FAILOVER");
+    eventually("it serves", || first.run("SET k 1") == "OK");
+    place.reaches(first.client(), &[]);
+    assert_eq!(place.restored(&[]).run("GET k"), "1");
+}
+
+#[test]
+fn a_server_that_has_stood_still_learns_at_once_that_its_place_is_taken_and_can_get_it_back() {
+    let place = Place::new();
+    let original = sending(&place, &[]);
+    original.freeze();
+    let mut heir = sending(&place, &["--restore-from", &place.url]);
+    original.signal(libc::SIGCONT);
+    waits_for_state(&original, "foreign");
+    assert_eq!(place.json("list", &[])["new_owners"].as_array().unwrap().len(), 1);
+    heir.kill();
+    std::fs::remove_file(&place.objects("/owner/")[1]).unwrap();
+    std::fs::remove_dir_all(place.path("place/v1/00000002")).unwrap();
+    original.client().ok("SET k 1");
+    // It looks again after a minute, or when the place is set.
+    original.client().ok(&format!("CONFIG SET backup-to {}/", place.url));
+    place.reaches(original.client(), &[]);
+    assert_eq!(place.restored(&[]).run("GET k"), "1");
+}
+
+/// The files of the first release that wrote this format.
+#[test]
+fn version_1_of_the_format_is_read() {
+    let place = Place::new();
+    let listing = include_str!("fixtures/backup-v1.txt");
+    for (name, hex) in listing.lines().filter_map(|line| line.split_once(' ')) {
+        let (path, byte) = (PathBuf::from(place.path(&format!("place/{name}"))), |at| {
+            u8::from_str_radix(&hex[at..at + 2], 16).unwrap()
+        });
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, Vec::from_iter((0..hex.len()).step_by(2).map(byte))).unwrap();
+    }
+    std::fs::write(place.path("key"), "ab".repeat(32)).unwrap();
+    let restored = place.restored(&["--backup-key-file", &place.path("key")]);
+    assert_eq!(restored.run("MGET base plain sealed"), "1 2 3");
+}
