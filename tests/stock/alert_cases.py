@@ -81,7 +81,11 @@ NODE_CASES = [
         [Series("shoal_backup_lag_milliseconds", 5000, 600_000)],
         "The newest moment in the backup of NODE of NAME is 10m 0s old",
     ),
-    Case("ShoalBackupGap", [Series("shoal_backup_gaps_total", 1, lambda minute: minute)], "The backup of NODE of NAME has a new gap"),
+    Case(
+        "ShoalBackupGap",
+        [Series("shoal_backup_gaps_total", 1, lambda minute: minute)],
+        "The backup of NODE of NAME has a new gap",
+    ),
     of_cluster("ShoalAllNodesDown", [Series("up", 1, None, NODES)], "No node of NAME answers"),
     of_cluster("ShoalAllNodesDown", [Series("up", 1, 0, NODES)], "No node of NAME answers"),
     of_cluster("ShoalAllNodesDown", [ONE_POD_IS_GONE], None),

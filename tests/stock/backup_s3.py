@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Continuous backup against a real MinIO on loopback: TLS, encryption, a store that is away, credentials that are renewed, and errors.
+"""Continuous backup against a real MinIO on loopback: TLS, encryption, a store that is away, renewed credentials, and errors.
 
 No check asks a metadata service: credentials come from the environment, a file, or a mock on loopback.
 """
@@ -132,7 +132,7 @@ def renewed_token(minio: Minio, folder: Path) -> None:
             self.end_headers()
             self.wfile.write(body)
 
-        def log_message(self, format: str, *args: Any) -> None:  # noqa: A002
+        def log_message(self, format: str, *args: Any) -> None:
             pass
 
     with HTTPServer(("127.0.0.1", 0), Agent) as agent:
