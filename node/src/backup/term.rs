@@ -91,11 +91,12 @@ pub struct Target<E> {
 /// Returns when the term has ended.
 pub async fn lead<E: Env>(shared: &Arc<Shared<E>>, role: Role, settings: &Settings, identity: &mut Identity) {
     let term = Term(if shared.env.lacks_rule("B7") { 0 } else { shared.env.rand() });
-    let mut kept = shared.backup.kept();
-    kept.take_if(|kept| kept.saved.is_none_or(|saved| saved.shard != role.shard));
-    kept.iter_mut().for_each(|kept| kept.sender = Some(term));
-    let parent = kept.as_ref().and_then(|kept| kept.saved);
-    drop(kept);
+    let parent = {
+        let mut kept = shared.backup.kept();
+        kept.take_if(|kept| kept.saved.is_none_or(|saved| saved.shard != role.shard));
+        kept.iter_mut().for_each(|kept| kept.sender = Some(term));
+        kept.as_ref().and_then(|kept| kept.saved)
+    };
     let (settings, has_stream) = (settings.clone().into(), parent.is_some().into());
     let newest_base = parent.map(|parent| parent.base).into();
     let sender = Sender {

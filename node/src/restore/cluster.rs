@@ -140,8 +140,8 @@ async fn step<E: Env>(shared: &Arc<Shared<E>>, has_lost_data: &mut bool) -> Resu
         return Ok(());
     };
     let (decided, shard) = (topology.setting(MOMENT), topology.shard_of(view.myself).map(|shard| shard.id));
-    let has_lease = shared.status(shared.env.now().mono).has_lease;
-    let leads = has_lease && topology.owners.first().map(|owned| owned.shard) == shard;
+    let status = shared.status(shared.env.now().mono);
+    let leads = status.has_lease && topology.owners.first().map(|owned| owned.shard) == shard;
     if decided == Some(DONE) {
         for (name, _) in topology.settings.iter().filter(|(name, _)| leads && name.starts_with("restored:")) {
             set(shared, name.clone(), None).await?;
@@ -149,20 +149,19 @@ async fn step<E: Env>(shared: &Arc<Shared<E>>, has_lost_data: &mut bool) -> Resu
         return step_again(shared, topology, shard, has_lost_data).await;
     }
     let is_done = |shard: ShardId| topology.setting(&done_setting(shard)).is_some();
-    // With keys before any restore, this node has joined a cluster that is in use.
-    let is_in_use = decided.is_none() && !shared.engine.keyspace.is_empty();
+    // With keys or former members before any restore, the cluster was in use when it got the directive.
+    let is_back = *has_lost_data && status.is_replica && status.is_link_up;
+    let is_in_use = decided.is_none() && (is_back || !shared.engine.keyspace.is_empty());
     if !*has_lost_data && shard.is_some_and(is_done) || is_in_use {
         *has_lost_data = false;
         set_pending(shared, false).await?;
     }
     let is_formed = Slot::all().all(|slot| topology.owner(slot).is_some());
-    let Some(shard) = shard.filter(|_| is_formed && has_lease) else { return Ok(()) };
+    let Some(shard) = shard.filter(|_| is_formed && status.has_lease) else { return Ok(()) };
     let is_pending = shared.backup.is_restoring.load(Ordering::SeqCst);
     match decided {
-        None if leads && is_pending && !*has_lost_data => {
-            set(shared, MOMENT.into(), Some(&choose(shared, &topology).await?)).await
-        }
-        None if leads => set(shared, MOMENT.into(), Some(DONE)).await,
+        None if *has_lost_data || leads && !is_pending => set(shared, MOMENT.into(), Some(DONE)).await,
+        None if leads => set(shared, MOMENT.into(), Some(&choose(shared, &topology).await?)).await,
         Some(moment) if !is_done(shard) && topology.has_slots(shard) => {
             if is_pending {
                 let (moment, topology) = (Moment::parse(moment).map_err(Error::Local)?, topology.clone());

@@ -124,12 +124,11 @@ fn shown_progress<E: Env>(shared: &Arc<Shared<E>>) -> Progress {
 
 /// Says why a restore waits, and waits.
 async fn wait_after<E: Env>(shared: &Shared<E>, error: &Error, failures: &mut u32) {
-    let mut report = shared.backup.report();
     let text = format!("restore-from waits, and tries again. {error}");
-    if std::mem::replace(&mut report.last_error, text) != report.last_error {
-        tracing::warn!("{}", report.last_error);
+    let last = std::mem::replace(&mut shared.backup.report().last_error, text.clone());
+    if last != text {
+        tracing::warn!("{text}");
     }
-    drop(report);
     *failures = (*failures + 1).min(7);
     tokio::time::sleep(std::time::Duration::from_millis(100 << *failures)).await;
 }

@@ -38,7 +38,7 @@ pub fn apply(builder: AmazonS3Builder, source: &str) -> Result<AmazonS3Builder, 
         return Ok(builder);
     }
     if let Some(path) = source.strip_prefix("file:") {
-        let file = CredentialFile(to_path(path).into());
+        let file = CredentialFile(to_path(path));
         return file.read().map(|_| builder.with_credentials(Arc::new(file)));
     }
     Ok(of_environment(&variable)?

@@ -31,7 +31,7 @@ pub(super) fn open(access: &Access) -> Result<Opened, String> {
         }
     };
     let store: Arc<dyn Store> = match Address::parse(&access.place)? {
-        Address::Directory(path) => Arc::new(directory::Directory(to_path(&path).into())),
+        Address::Directory(path) => Arc::new(directory::Directory(to_path(&path))),
         Address::S3 { bucket, prefix, endpoint, region } => {
             Arc::new(s3::S3::open(bucket, prefix, endpoint, region, access)?)
         }
