@@ -279,7 +279,7 @@ groups:
           description: "backup_state and backup_last_error in INFO backup say why, at the shard's primary."
 
       - alert: ShoalBackupGap
-        expr: increase(shoal_backup_gaps_total{job="shoal"}[1h]) > 0
+        expr: increase(shoal_backup_gaps_total{job="shoal"}[30m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "The backup of {{ $labels.instance }} of {{ $labels.shoal_cluster }} has a new gap"
