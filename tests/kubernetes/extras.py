@@ -99,6 +99,7 @@ def all_volumes_lost(release: Release) -> None:
             pass
         release.uninstall()
         release.kubectl("delete", "pvc", "--all")
+        release.kubectl("delete", "configmap", "shoal-volumes")
         release.install({"shards": 1, "replicas": 2})
         wait_for_backup(release)
         release.clients.verify()
