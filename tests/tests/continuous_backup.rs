@@ -304,6 +304,15 @@ fn old_objects_are_deleted_and_each_base_equals_its_replay() {
 }
 
 #[test]
+fn a_write_may_be_larger_than_an_object() {
+    let place = Place::new();
+    let server = sending(&place, &[]);
+    server.client().ok(&format!("SET large {}", "v".repeat(40 << 20)));
+    place.reaches(server.client(), &[]);
+    assert_eq!(place.restored(&[]).run("STRLEN large"), (40 << 20).to_string());
+}
+
+#[test]
 fn a_promoted_replica_goes_on_without_a_gap() {
     let place = Place::new();
     let (mut primary, replica) = (sending(&place, &[]), Server::shoal(&place.args(&[])));

@@ -59,10 +59,12 @@ impl Cuts {
         self.added.notify_one();
     }
 
-    /// The last one up to `released` that fits into an object, or else the first.
+    /// The last one up to `released` that fits into an object, or else the first behind `from`.
     fn next(&self, from: u64, released: u64, bytes_max: u64) -> Option<Cut> {
         let mut all = self.all.borrow_mut();
-        while all.get(1).is_some_and(|second| second.offset <= released.min(from + bytes_max)) {
+        while let Some(second) = all.get(1).filter(|second| second.offset <= released)
+            && (second.offset <= from + bytes_max || all[0].offset <= from)
+        {
             all.pop_front();
         }
         all.front().copied().filter(|cut| cut.offset <= released)

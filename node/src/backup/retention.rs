@@ -46,23 +46,26 @@ pub async fn delete_old<E: Env>(sender: &Sender<'_, E>, target: &Target<E>) -> b
     if !sender.is_owner(target).await {
         return false;
     }
-    delete(sender, target, &obsolete).await;
-    tracing::info!("The backup has deleted {} objects that were older than backup-keep", obsolete.len());
+    if delete(sender, target, &obsolete).await {
+        tracing::info!("The backup has deleted {} objects that were older than backup-keep", obsolete.len());
+    }
     true
 }
 
-/// One kind after the other. A bucket may forbid it, so a failure does not hold up the next base.
-async fn delete<E: Env>(sender: &Sender<'_, E>, target: &Target<E>, names: &[Name]) {
+/// One kind after the other. A bucket may forbid it, so a failure does not hold up the next base. Returns whether all are gone.
+async fn delete<E: Env>(sender: &Sender<'_, E>, target: &Target<E>, names: &[Name]) -> bool {
     for kind in names.chunk_by(|a, b| std::mem::discriminant(&a.kind) == std::mem::discriminant(&b.kind)) {
         let mut results =
             stream::iter(kind).map(|name| target.place.delete(name.to_string())).buffered(DELETES_MAX);
         while let Some(result) = results.next().await {
             if let Err(error) = result {
                 tracing::warn!("Old objects of the backup stay until after the next base. {error}");
-                return sender.shared.backup.report().last_error = error.to_string();
+                sender.shared.backup.report().last_error = error.to_string();
+                return false;
             }
         }
     }
+    true
 }
 
 /// What a simulation does in the place of B8.

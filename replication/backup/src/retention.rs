@@ -7,12 +7,13 @@ use crate::catalogue::Catalogue;
 use crate::name::{Kind, Name};
 use std::collections::BTreeSet;
 
-/// The oldest moment that has to stay. Age counts back from the newest stamp, and two bases always stay. `None`: there are fewer.
+/// The oldest moment that has to stay. Age counts back from the newest one that can be restored, for the log may be far behind the bases.
+/// Two bases always stay. `None`: there are fewer.
 pub fn horizon(shard: &Catalogue, keep_ms: u64) -> Option<Stamp> {
     let mut bases = Vec::from_iter(shard.terms.iter().flat_map(|term| &term.bases).map(|base| base.stamp));
     bases.sort_unstable();
     let second_newest = *bases.iter().nth_back(1)?;
-    Some(shard.newest_stamp().saturating_sub(keep_ms).min(second_newest))
+    Some(shard.spans().map(|span| span.to).max()?.saturating_sub(keep_ms).min(second_newest))
 }
 
 /// In the order in which they are to be deleted.

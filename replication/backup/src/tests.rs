@@ -334,3 +334,11 @@ fn a_place_that_has_lost_a_folder_is_not_empty() {
     assert_eq!(plan(&apart, Moment::End, false).unwrap(), ["a@200 0-9 1", "b@950 10-16383 2"]);
     assert_eq!(latest(&whole[..3]), Err(Error::Empty));
 }
+
+#[test]
+fn bases_that_the_log_has_not_reached_make_nothing_obsolete() {
+    let lines = ["a 1 90 term", "a 1 100 base 5", "a 1 200 log 0 9", "a 1 800 base 50", "a 1 900 base 60"];
+    let whole = backup(&lines);
+    let shard = whole.shards.values().next().unwrap();
+    assert_eq!(retention::obsolete(shard, retention::horizon(shard, 10).unwrap()), []);
+}

@@ -162,6 +162,8 @@ fn compare(quiet: &Quiet, keys: &Keys) -> Result<(), String> {
         .keys
         .keys()
         .chain(keys.keys())
+        // The keys of the stories have no hash tag. The model does not know them, nor any database but the first.
+        .filter(|key| key.contains(&b'{'))
         .find(|key| quiet.keys.get(*key).copied() != keys.get(*key).map(state))
     {
         Some(key) => {
