@@ -74,7 +74,8 @@ impl<'q> Planner<'_, 'q> {
             // Two searches meet half way.
             (Method::Reach, true) => (20.0 + 4.0 * paths.min(links).powf(0.75), arrivals.min(1.0)),
             (Method::Reach, false) => (paths.min(links), paths.min(self.members(Entity::Node, &[]))),
-            (Method::Paths, true) if is_endless => (2.0 * paths, arrivals),
+            // It may walk them all for each end, but is cheaper than a walk without an end if there are one or two.
+            (Method::Paths, true) if is_endless => (0.7 * paths, arrivals),
             // Paths that cannot arrive are left early.
             (Method::Paths, true) => (2.0 * paths.min(2.0 * links + 10.0 * arrivals), arrivals),
             (Method::Paths, false) => (2.0 * paths, paths),
