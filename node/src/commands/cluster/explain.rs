@@ -70,12 +70,10 @@ fn ask<E: Env>(
     let answer = Box::new(move |result: Result<Decided, Refusal>| {
         pending_reply.answer(|out| match result {
             Ok(Decided::Explained(mut findings)) => {
-                findings.extend(others);
                 // The core says that all is well by what it knows itself.
-                let is_well = findings.iter().all(|finding| finding.severity == Severity::Ok);
-                findings.retain(|finding| {
-                    is_well || finding.severity != Severity::Ok || finding.code == super::findings::BACKUP
-                });
+                let is_well = others.iter().all(|finding| finding.severity == Severity::Ok);
+                findings.retain(|finding| is_well || finding.severity != Severity::Ok);
+                findings.extend(others);
                 findings.sort_by_key(|finding| finding.severity);
                 out.array(findings.len());
                 findings.iter().for_each(|finding| write(out, finding));

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The code of the finding that says how old the backup is.
-pub(super) const BACKUP: &str = "backup";
+const BACKUP: &str = "backup";
 const PATIENCE: Duration = Duration::from_millis(500);
 /// The history from a moment in the far future on is empty. Its state is the present one.
 const STATE: &[&[u8]] = &[b"OBSERVE", b"HISTORY", b"60", b"99999999999"];
