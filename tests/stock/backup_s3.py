@@ -99,8 +99,8 @@ def retention(minio: Minio) -> None:
     with serving(KEYS, "--backup-to", place, "--backup-base-every", 1, "--backup-keep", 1) as server:
         waits_for(server, "ok")
         first = found("list", place)["windows"][0]["from_ms"]
-        wait("old objects to be deleted", lambda: "has deleted" in server.log())
-    check(found("list", place)["windows"][0]["from_ms"] > first, "the first base is still there")
+        # The first objects to go may be those of the log from before the first base.
+        wait("the first base to be deleted", lambda: found("list", place)["windows"][0]["from_ms"] > first)
 
 
 def renewed_file(minio: Minio, folder: Path) -> None:
