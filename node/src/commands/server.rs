@@ -293,12 +293,7 @@ fn checked<E: Env>(cx: &HostCx<E>, config: &Config) -> Result<(Pairs, Config), E
                 "CONFIG SET failed (possibly related to argument '{shown}') - duplicate parameter"
             )));
         }
-        if directive.is_protected && !cx.is_enabled_in(config, "enable-protected-configs") {
-            return Err(Error::err(&format!(
-                "CONFIG SET failed (possibly related to argument '{}') - can't set protected config",
-                name.to_lowercase()
-            )));
-        }
+        cx.check_protection(config, directive)?;
         let status = &cx.host.batch_state.status;
         if directive.is_for_loaded && (status.is_loading || status.is_async_loading) {
             return Err(Error::text("LOADING Redis is loading the dataset in memory"));
@@ -366,7 +361,7 @@ fn shutdown<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     if super::sentinel::is_asked(cx) {
         // Who ends a Sentinel does not mean the data.
         return Err(Error::text(
-            "ERR This Sentinel is part of a Shoal server: CONFIG SET sentinel-port 0 ends it",
+            "ERR This Sentinel is part of a Shoal server: CONFIG SET sentinel-port 0 turns it off",
         ));
     }
     let (mut how, mut hands_over, mut is_abort) = (HowToEnd::default(), false, false);

@@ -4,6 +4,7 @@ use super::connection::Connection;
 use crate::client::inbox::{PendingReply, Together, WorkerInbox};
 use crate::client::pubsub::Space;
 use crate::client::registry::{Client, Door};
+use crate::config::{Config, Directive};
 use crate::env::Env;
 use crate::observe::samples::Sample;
 use crate::persist::state::Emptied;
@@ -120,12 +121,22 @@ impl<E: Env> HostCx<'_, '_, E> {
         self.is_enabled_in(&self.shared().config(), directive)
     }
     /// As [`HostCx::is_enabled`], for who holds the configuration.
-    pub fn is_enabled_in(&self, config: &crate::config::Config, directive: &str) -> bool {
+    pub fn is_enabled_in(&self, config: &Config, directive: &str) -> bool {
         match config.get(directive) {
             "yes" => true,
             "local" => self.host.client.peer.ip().to_canonical().is_loopback(),
             _ => false,
         }
+    }
+    /// Fails if `enable-protected-configs` keeps this client from setting the directive.
+    pub(crate) fn check_protection(&self, config: &Config, directive: &Directive) -> Result<(), Error> {
+        if !directive.is_protected || self.is_enabled_in(config, "enable-protected-configs") {
+            return Ok(());
+        }
+        let name = directive.name;
+        Err(Error::err(&format!(
+            "CONFIG SET failed (possibly related to argument '{name}') - can't set protected config"
+        )))
     }
     /// Answers with the lines of a container's help.
     pub fn help(&mut self) -> Result<HostOutcome, Error> {
@@ -306,7 +317,7 @@ impl<E: Env> Host for CronHost<'_, E> {
         _out: &mut Reply,
     ) -> Result<HostOutcome, Error> {
         // A replication stream and a log hold only commands that change data.
-        Err(Error::err(&format!("'{}' does not belong into a stream of writes", spec.full_name)))
+        Err(Error::err(&format!("'{}' is not allowed in the replication stream", spec.full_name)))
     }
     fn invalidate(&mut self, changed: &[ChangedKey]) {
         crate::shared::invalidate::invalidate(self.shared, None, changed);

@@ -122,6 +122,7 @@ pub fn config<E: Env>(cx: &mut HostCx<E>) -> Outcome {
                 known.join(", ")
             )));
         };
+        cx.check_protection(&next, directive)?;
         next.reset_and_set(&name, &[from_bytes(cx.args[i + 1])]).map_err(|text| Error::Text(text.into()))?;
         values.push((directive.name, next.as_set(directive.name)));
     }
