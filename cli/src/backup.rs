@@ -27,7 +27,7 @@ struct Args {
     /// For S3: environment, file:PATH or instance.
     #[arg(long, global = true, value_name = "SOURCE", default_value = "environment")]
     credentials: String,
-    /// Authorities that are trusted for S3, beside those of the system.
+    /// CA certificates to trust for S3, in addition to those of the system.
     #[arg(long, global = true, value_name = "FILE")]
     ca_file: Option<String>,
     #[command(subcommand)]
@@ -148,7 +148,7 @@ fn ask_server(request: &Json, out: &Output) -> Result<Json> {
         (Some(error), _) => Err(AdminError::Refused(error.into())),
         (_, Some(result)) if status.success() => Ok(result.clone()),
         _ => Err(AdminError::Refused(format!(
-            "shoal-server has ended without a result ({status}). It needs the memory of one shard"
+            "shoal-server has exited without a result ({status}). It needs the memory of one shard"
         ))),
     }
 }
@@ -224,7 +224,7 @@ fn history(found: &Json, out: &Output) {
 fn verified(found: &Json, out: &Output) {
     ["objects", "compared"].into_iter().for_each(|name| out.set(name, found[name].clone()));
     out.done(format!(
-        "{} objects are whole, and the logs replay. {} bases equal the replay up to them.",
+        "{} objects are intact, and the logs can be replayed. {} bases equal the replay up to them.",
         found["objects"], found["compared"]
     ));
 }
@@ -259,7 +259,8 @@ fn fetch(folder: &Path, asked: &str, ask: impl FnOnce() -> Result<Json>, out: &O
         );
         let (text, at) = (ranges_text(&slots), time(&file["at_ms"]));
         if file["at_ms"].as_i64() != asked_ms.or(found["at_ms"].as_i64()) {
-            out.warn(format!("The slots {text} are as they were at {at}: the backup has a gap behind that."));
+            let why = if asked.eq_ignore_ascii_case("end") { "stops there" } else { "has a gap after that" };
+            out.warn(format!("The slots {text} are as they were at {at}: their backup {why}."));
         }
         let fields = [
             ("file", name.into()),

@@ -5,7 +5,7 @@ use serde_json::Value as Json;
 use std::path::{Path, PathBuf};
 use tests::cli::{self, text};
 use tests::cluster_node::ClusterNode;
-use tests::{Client, Cluster, Server, eventually, eventually_or};
+use tests::{Client, Cluster, Server, eventually, eventually_or, regions, wait_for};
 
 struct Place {
     folder: Folder,
@@ -499,6 +499,141 @@ fn a_server_that_has_stood_still_learns_at_once_that_its_place_is_taken_and_can_
     original.client().ok(&format!("CONFIG SET backup-to {}/", place.url));
     place.reaches(original.client(), &[]);
     assert_eq!(place.restored(&[]).run("GET k"), "1");
+}
+
+#[test]
+fn a_rolling_restart_keeps_the_window() {
+    let place = Place::new();
+    let mut nodes = Cluster::new().shards(1).replicas(2).args(&place.args(&["--appendonly", "yes"])).start();
+    nodes.iter().for_each(|node| waits_for_state(&node.server, "ok"));
+    // No upload is due by itself while the nodes restart.
+    nodes[0].client().ok("CONFIG SET backup-interval-ms 3600000");
+    nodes[0].client().ok("SET before 1");
+    let restart = cli::cluster(&[], &["restart", &nodes[0].address(), "--yes", "--timeout", "30"]);
+    let tool = std::thread::spawn(move || cli::succeeds(restart));
+    let mut left = Vec::from_iter(nodes.iter_mut());
+    while !left.is_empty() {
+        let has_stopped = |node: &&mut ClusterNode| Client::connect(node.server.port).is_err();
+        let stopped = wait_for("a node to stop", || left.iter().position(has_stopped));
+        let node = left.remove(stopped);
+        node.server.wait();
+        node.start_again();
+    }
+    tool.join().unwrap();
+    nodes[0].client().ok("SET after 2");
+    nodes[0].server.shut_down("");
+    let list = place.json("list", &[]);
+    assert_eq!((list["windows"].as_array().unwrap().len(), place.objects("/end").len()), (1, 1), "{list}");
+    assert_eq!(place.restored(&["--restore-at", "end"]).run("MGET before after"), "1 2");
+}
+
+#[test]
+fn each_region_has_the_writes_of_all_and_one_undoes_a_flush_everywhere() {
+    let places = [Place::new(), Place::new()];
+    let debug = ["--enable-debug-command", "yes"];
+    // One begins its backup before it is a region, and the other afterwards.
+    let (eu, us) = (sending(&places[0], &debug), Server::shoal(&[&["--save", ""], &debug[..]].concat()));
+    run_all(eu.client(), &["SET early 1", "RPUSH list a", "SET gone 1"]);
+    regions::unite(&[&eu, &us]);
+    regions::tool(&eu, &["set", "region-home", "graph:eu eu graph:us us"]);
+    us.client().ok(&format!("CONFIG SET backup-interval-ms 50 backup-to {}", places[1].url));
+    waits_for_state(&us, "ok");
+    regions::apart([&eu, &us], || {
+        for (server, name) in [(&eu, "eu"), (&us, "us")] {
+            let lines = [
+                "INCRBY count 2",
+                "SET last NAME EX 1000",
+                "HSET hash NAME 1 both NAME",
+                "SADD set NAME",
+                "ZINCRBY board 1 both",
+                "RPUSH list NAME",
+                "XADD stream * from NAME",
+                "JSON.SET NAME $ [1]",
+                "PFADD seen NAME",
+                "TS.ADD series:NAME 1 1",
+                "GRAPH.QUERY graph:NAME CREATE(:A)",
+                "DEL gone",
+            ];
+            lines.iter().for_each(|line| _ = server.client().ok(&line.replace("NAME", name)));
+        }
+    });
+    let (digest, keys) = (eu.run("DEBUG DIGEST"), eu.run("DBSIZE"));
+    for (place, server) in places.iter().zip([&eu, &us]) {
+        place.reaches(server.client(), &[]);
+        let restored = place.restored(&debug);
+        assert_eq!(restored.run("DEBUG DIGEST"), server.run("DEBUG DIGEST"));
+        assert_eq!([restored.run("GET count"), regions::status(&restored, "name")], ["4", ""]);
+        place.json("verify", &[]);
+    }
+    let (moment, saved) = (places[0].reaches(eu.client(), &[]), places[0].path("saved"));
+    us.client().ok("FLUSHALL");
+    regions::settle(&[&us], 1);
+    assert_eq!(eu.run("DBSIZE"), "0");
+    places[0].json("fetch", &[&saved, "--at", &moment]);
+    cli::succeeds(cli::cluster(&[], &["restore", &saved, &format!("127.0.0.1:{}", eu.port), "--keep"]));
+    regions::settle(&[&eu], 1);
+    assert_eq!([eu.run("DEBUG DIGEST"), us.run("DBSIZE"), us.run("GET count")], [digest, keys, "4".into()]);
+}
+
+#[test]
+fn a_region_that_has_lost_its_data_is_refilled_before_its_backup_goes_on() {
+    for is_cluster in [false, true] {
+        let (place, eu) = (Place::new(), Server::shoal(&["--save", ""]));
+        let args = place.args(&["--restore-from", &place.url]);
+        let mut nodes = if is_cluster { Cluster::new().args(&args).start() } else { Vec::new() };
+        let mut single = (!is_cluster).then(|| Server::shoal(&args));
+        let us = single.as_mut().unwrap_or_else(|| &mut nodes[0].server);
+        waits_for_state(us, "ok");
+        regions::unite(&[&eu, us]);
+        run_all(us.client(), &["INCRBY count 10", "SET gone 1"]);
+        regions::settle(&[us], 1);
+        place.reaches(us.client(), &[]);
+        us.kill();
+        run_all(eu.client(), &["INCRBY count 5", "DEL gone"]);
+        us.start_again();
+        eventually_or("it has the other's keys", || us.run("GET count") == "15", || us.log());
+        place.reaches(us.client(), &[]);
+        assert_eq!([us.run("EXISTS gone"), regions::status(us, "state")], ["0", "online"]);
+        assert!(us.log().contains("restore-from is skipped: this node gets its keys from the other regions"));
+        let first = place.json("list", &[])["windows"][1]["from_ms"].to_string();
+        assert_eq!(place.restored(&["--restore-at", &first]).run("GET count"), "15");
+    }
+}
+
+#[test]
+fn verify_goes_on_when_old_objects_are_deleted_meanwhile() {
+    let place = Place::new();
+    let mut server = sending(&place, &["--backup-base-every", "1"]);
+    eventually("there are two bases", || {
+        server.client().ok("INCR n").as_int().is_some() && place.objects("/end").len() > 1
+    });
+    server.shut_down("");
+    // The tool waits at this pipe, when it has listed the place.
+    let end = place.objects("/end").remove(0);
+    let content = std::fs::read(&end).unwrap();
+    std::fs::remove_file(&end).unwrap();
+    assert!(std::process::Command::new("mkfifo").arg(&end).status().unwrap().success());
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let mut pipe = std::fs::File::options().write(true).open(&end).unwrap();
+            std::fs::remove_dir_all(end.parent().unwrap()).unwrap();
+            std::io::Write::write_all(&mut pipe, &content).unwrap();
+        });
+        place.json("verify", &[]);
+    });
+}
+
+#[test]
+fn no_client_chooses_the_place_unless_that_is_enabled() {
+    let nodes = Cluster::new().args(&["--enable-protected-configs", "no"]).start();
+    for mut client in [nodes[0].client(), router(&nodes[0])] {
+        for command in ["CONFIG SET", "CLUSTER CONFIG SET"] {
+            assert_ne!(client.run(&format!("{command} backup-to file://elsewhere")), "OK", "{command}");
+        }
+    }
+    let refusal = nodes[0].client().run("CLUSTER CONFIG SET backup-to file://elsewhere");
+    assert!(refusal.ends_with("can't set protected config"), "{refusal}");
+    assert_eq!(nodes[0].server.info("backup_state"), "off");
 }
 
 /// The files of the first release that wrote this format.

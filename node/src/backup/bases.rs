@@ -10,9 +10,11 @@ use backup::name::Kind;
 use backup::object::{BaseEnd, PIECE_BYTES_MAX};
 use backup::slots::SlotTable;
 use backup::{Error, Result, Stamp};
+use proto::Slot;
 use std::cell::Cell;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::Disk;
 
@@ -26,7 +28,7 @@ const LOOK: Duration = Duration::from_secs(1);
 /// Ends if the place turns out to be another's.
 pub async fn send<E: Env>(sender: &Sender<'_, E>, target: &Target<E>) {
     loop {
-        while !sender.newest_base.get().is_none_or(|base| is_due(sender, base)) {
+        while !is_due(sender) {
             tokio::time::sleep(sender.shared.env.until_next(LOOK)).await;
         }
         if sender.shared.env.lacks_rule("B8") {
@@ -42,7 +44,9 @@ pub async fn send<E: Env>(sender: &Sender<'_, E>, target: &Target<E>) {
 }
 
 /// Shards have their turns at different times of the period.
-fn is_due<E: Env>(sender: &Sender<'_, E>, last: Base) -> bool {
+fn is_due<E: Env>(sender: &Sender<'_, E>) -> bool {
+    // No window begins while a region is being filled.
+    let Some(last) = sender.newest_base.get() else { return !may_lack_keys(sender.shared) };
     let (shared, period_ms) = (sender.shared, sender.settings.borrow().base_every_s.saturating_mul(1000));
     let own = u64::from_le_bytes(*sender.role.shard.0.first_chunk().expect("it has 20 bytes")) % period_ms;
     let period_of = |stamp: Stamp| (stamp + own) / period_ms;
@@ -50,6 +54,14 @@ fn is_due<E: Env>(sender: &Sender<'_, E>, last: Base) -> bool {
     let is_long = log_bytes > (4 * last.bytes).max(shared.env.scale().of(LOG_BYTES_MIN) as u64);
     let now_ms = shared.env.now().wall.0 as u64;
     is_long || period_of(now_ms) > period_of(last.stamp) && now_ms >= last.stamp + period_ms / 2
+}
+
+/// Whether some slots wait for their keys from another region, or the node does not know that yet.
+fn may_lack_keys<E: Env>(shared: &Shared<E>) -> bool {
+    let regions = &shared.regions.data;
+    shared.regions.is_starting.load(Ordering::Acquire)
+        || !regions.losses.is_empty()
+        || Slot::all().any(|slot| regions.is_unfilled(slot))
 }
 
 /// Fails only for what happens at this node.

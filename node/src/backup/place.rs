@@ -15,6 +15,8 @@ use std::sync::Arc;
 
 /// Small objects that are read at a time. Choice: a day of a quiet shard's log takes a minute at 30 ms for each.
 pub const READS_MAX: usize = 8;
+/// Damage that so many listings show is real.
+const SURVEYS_MAX: usize = 3;
 /// Of what a store has answered.
 const ERROR_CHARS_MAX: usize = 500;
 
@@ -66,8 +68,19 @@ impl<E: Env> Place<E> {
         Ok(owners)
     }
 
-    /// Lists everything, and reads who has had which slots.
+    /// Lists everything, and reads who has had which slots. Objects come and go during a listing, so one that shows damage is repeated.
     pub async fn survey(&self) -> Result<Backup> {
+        for _ in 1..SURVEYS_MAX {
+            match self.survey_once().await {
+                Ok(backup) if backup.shards.values().any(|shard| shard.check_all().is_err()) => {}
+                Err(Error::Damaged(_)) => {}
+                result => return result,
+            }
+        }
+        self.survey_once().await
+    }
+
+    async fn survey_once(&self) -> Result<Backup> {
         let shards = Catalogue::of_all(self.names(name::ROOT).await?);
         let table = |(name, content): (Name, Vec<u8>)| {
             let table = SlotTable::parse(&content)
@@ -138,4 +151,49 @@ fn failed(what: &str, error: &io::Error) -> Error {
     let text = error.to_string();
     let shown = text.chars().take(ERROR_CHARS_MAX).map(|c| if c.is_control() { ' ' } else { c });
     Error::Store(format!("{what}: {}", String::from_iter(shown)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::env::Real;
+    use backup::name::{Home, Kind, SINGLE, Term};
+    use std::sync::Mutex;
+
+    /// Each listing gives the next of these. No object can be read.
+    struct Listings(Mutex<Vec<Vec<Kind>>>);
+
+    impl Store for Listings {
+        fn list(&self, _: &str) -> io::Result<Vec<String>> {
+            let name =
+                |kind| Name { home: Home { number: 1, shard: SINGLE }, stamp: 10, term: Term(1), kind };
+            Ok(proto::lock(&self.0).remove(0).into_iter().map(|kind| name(kind).to_string()).collect())
+        }
+        fn get(&self, _: &str) -> io::Result<Vec<u8>> {
+            Err(io::ErrorKind::NotFound.into())
+        }
+        fn put(&self, _: &str, _: &[u8]) -> io::Result<()> {
+            unreachable!()
+        }
+        fn delete(&self, _: &str) -> io::Result<()> {
+            unreachable!()
+        }
+    }
+
+    async fn survey(listings: Vec<Vec<Kind>>) -> Result<Backup> {
+        let (env, store) = (Real::new(Arc::new(storage::MemDisk::new())), Listings(listings.into()));
+        Place { env, store: Arc::new(store), keys: Arc::default(), may_be_missing: false }.survey().await
+    }
+
+    #[tokio::test]
+    async fn objects_that_come_or_go_during_a_listing_are_no_damage() {
+        let log = |from, to| Kind::Log { from, to, has_flush: false };
+        let whole = vec![Kind::Begin(None), Kind::BaseEnd { offset: 0 }, log(0, 5)];
+        let [with_hole, with_deleted] =
+            [log(7, 9), Kind::Slots { offset: 0 }].map(|more| [&whole[..], &[more]].concat());
+        let found = survey(vec![with_hole, with_deleted.clone(), whole]).await.unwrap();
+        assert_eq!(Vec::from_iter(found.shards.values().map(|shard| shard.names().count())), [3]);
+        let lasting = survey(vec![with_deleted; SURVEYS_MAX]).await;
+        assert!(lasting.is_err_and(|error| error.to_string().contains("is missing")));
+    }
 }

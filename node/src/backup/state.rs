@@ -24,6 +24,8 @@ pub struct BackupState {
     pub last_stamp: AtomicU64,
     /// The slots of this node wait for `restore-from`.
     pub is_restoring: AtomicBool,
+    /// So may those of other shards, in a cluster that has just formed.
+    pub is_cluster_restoring: AtomicBool,
     /// The shard's term and what the last mark has said of its own slots.
     pub marked_slots: Mutex<Option<(proto::Epoch, backup::slots::SlotTable)>>,
 }
@@ -125,6 +127,7 @@ impl BackupState {
             settings_changes: AtomicU64::new(0),
             last_stamp: AtomicU64::new(0),
             is_restoring: AtomicBool::new(false),
+            is_cluster_restoring: AtomicBool::new(false),
             marked_slots: Mutex::default(),
         }
     }

@@ -6,6 +6,7 @@ use backup::Error;
 use backup::name::Home;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 impl<E: Env> Sender<'_, E> {
@@ -43,8 +44,12 @@ impl<E: Env> Sender<'_, E> {
     }
 
     async fn missing_neighbour(&self, target: &Target<E>) -> Option<Home> {
-        let shards =
-            BTreeSet::from_iter(self.shared.topology.load().as_ref()?.owners.iter().map(|owned| owned.shard));
+        // A shard begins its backup only when it is restored.
+        if self.shared.backup.is_cluster_restoring.load(Ordering::Relaxed) {
+            return None;
+        }
+        let topology = self.shared.topology.load_full()?;
+        let shards = BTreeSet::from_iter(topology.owners.iter().map(|owned| owned.shard));
         let next = shards.iter().find(|shard| **shard > self.role.shard).or(shards.first())?;
         let home = Some(Home { shard: *next, ..target.home }).filter(|home| *home != target.home)?;
         let terms =

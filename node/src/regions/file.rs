@@ -24,13 +24,22 @@ fn name<E: Env>(shared: &Shared<E>) -> String {
     format!("region-{}.conf", if settings.port > 0 { settings.port } else { settings.tls_port })
 }
 
+/// `None`: there is no such file.
+pub(crate) async fn read<E: Env>(shared: &Shared<E>) -> Result<Option<String>, String> {
+    let (disk, path) = (shared.env.disk(), name(shared));
+    match shared.env.blocking(move || disk.read(&path)).await {
+        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(format!("{} cannot be read: {error}", name(shared))),
+    }
+}
+
 /// When a single server has loaded its data.
 pub(crate) async fn take_up<E: Env>(shared: &Shared<E>) {
-    let (disk, path) = (shared.env.disk(), name(shared));
-    let text = match shared.env.blocking(move || disk.read(&path)).await {
-        Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return,
-        Err(error) => return tracing::warn!("{} cannot be read: {error}", name(shared)),
+    let text = match read(shared).await {
+        Ok(Some(text)) => text,
+        Ok(None) => return,
+        Err(why) => return tracing::warn!("{why}"),
     };
     if text.starts_with(DETACHED) {
         let is_meant = |loaded: &Arc<Registry>| detached_text(loaded).trim_end() == text.trim_end();

@@ -67,9 +67,7 @@ pub(super) fn end_start<E: Env>(shared: &Shared<E>) {
     if !shared.regions.is_starting.load(Ordering::Acquire) {
         return;
     }
-    let has_links = |own: &Arc<Registry>| {
-        own.exchanges() && !own.members().others.is_empty() && !own_slots(shared).is_empty()
-    };
+    let has_links = |own: &Arc<Registry>| is_refilled(own) && !own_slots(shared).is_empty();
     if let Some(registry) = shared.regions.data.registry().filter(has_links) {
         if !is_serving(shared) {
             return;
@@ -90,6 +88,11 @@ pub(super) fn end_start<E: Env>(shared: &Shared<E>) {
         }
     }
     shared.regions.is_starting.store(false, Ordering::Release);
+}
+
+/// Whether other regions refill what a node of this region has lost.
+pub(crate) fn is_refilled(registry: &Registry) -> bool {
+    registry.exchanges() && !registry.members().others.is_empty()
 }
 
 fn begin_survey<E: Env>(shared: &Shared<E>) {
@@ -122,7 +125,7 @@ pub(super) fn look<E: Env>(shared: &Arc<Shared<E>>, registry: &Registry, handing
             && shared.regions.data.sum_of(|own| own.ledger.has_let_lapse(registry.me).into()) > 0
         {
             tracing::warn!(
-                "Both sides of a cut have passed region-ledger-max. New keys and elements of this region are kept. Its other changes during the cut may be lost, and deleted keys may come back"
+                "Both sides of a network partition have exceeded region-ledger-max. New keys and elements of this region are kept. Its other changes during the partition may be lost, and deleted keys may come back"
             );
         }
         close(shared);
@@ -158,6 +161,9 @@ async fn hand_in_all<E: Env>(shared: Arc<Shared<E>>) {
     for ((source, address), slots) in by_primary {
         let handed_in = match &address {
             Some(address) => hand_in(&shared, source, address, &slots).await,
+            None if shared.regions.data.registry().is_some_and(|own| own.paused.contains(source)) => {
+                Err("the link to the region that has them is paused. Send REGION RESUME".into())
+            }
             None => Err("no primary of that region is known".into()),
         };
         is_done &= handed_in

@@ -25,7 +25,7 @@ mod limit;
 mod link;
 mod links;
 pub mod membership;
-mod mend;
+pub(crate) mod mend;
 pub(crate) mod messages;
 pub mod positions;
 pub mod registry;

@@ -1,13 +1,14 @@
 //! `restore-from` at a single server that has no data files. The result becomes its snapshot, which it then loads as any other.
 
 use super::scratch::Scratch;
-use super::{Fetched, PENDING_FILE, Wish, aside, fetch, shown_progress, wait_after};
+use super::{Fetched, PENDING_FILE, Wish, aside, fetch, leaves_it_to_regions, shown_progress, wait_after};
 use crate::backup::bases::Temporary;
 use crate::backup::owner::{self, Identity, unusable};
 use crate::env::Env;
 use crate::persist::{PersistInbox, PersistRequest};
 use crate::shared::Shared;
 use backup::{Error, Result, moment};
+use regions::Registry;
 use std::sync::Arc;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -54,7 +55,11 @@ async fn restore<E: Env>(shared: &Arc<Shared<E>>) -> Result<Start> {
         .await
         .map_err(Error::Local)?;
     if has_files && owner::read(&shared.env, PENDING_FILE).await?.is_none() {
-        tracing::info!("restore-from is passed over: this server has data files");
+        tracing::info!("restore-from is skipped: this server has data files");
+        return Ok(Start::Ordinary);
+    }
+    let region = crate::regions::file::read(shared).await.map_err(Error::Local)?;
+    if leaves_it_to_regions(region.and_then(|text| Registry::from_text(&text))) {
         return Ok(Start::Ordinary);
     }
     let mut failures = 0;

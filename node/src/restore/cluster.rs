@@ -1,14 +1,16 @@
 //! `restore-from` in a cluster that has just formed. The primary of slot 0 has the voters decide the moment. Each primary then restores
 //! the old shards that overlap its slots, and sends their keys to itself, as a slot migration would. So its files and replicas get them.
 //!
-//! Later, a shard whose primary has started without data files, and has no replica to take them from, restores its slots alone.
+//! Later, a shard whose primary has started without data files, and has no replica to take them from, restores its slots alone, unless
+//! other regions refill them.
 //!
 //! Invariant: a node restores only if it began without files, and its slots answer LOADING until the voters know that it is done. A
 //! successor begins again, which is harmless since nobody has written.
 
 use super::scratch::CHUNK_BYTES;
 use super::{
-    Fetched, PENDING_FILE, Request, TEMPORARY_PREFIX, Wish, aside, fetch, shown_progress, wait_after,
+    Fetched, PENDING_FILE, Request, TEMPORARY_PREFIX, Wish, aside, fetch, leaves_it_to_regions,
+    shown_progress, wait_after,
 };
 use crate::backup::bases::RDB_VERSION;
 use crate::backup::owner::{self, unusable};
@@ -23,6 +25,7 @@ use backup::{Error, Result};
 use gossip::Topology;
 use proto::resp::{Value, encode_command};
 use proto::{ShardId, Slot, SlotRange};
+use regions::Registry;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -124,6 +127,9 @@ async fn step_again<E: Env>(
     if is_begun || shard.is_none() || status.is_replica && status.is_link_up {
         *has_lost_data = false;
     }
+    if *has_lost_data && leaves_it_to_regions(Registry::read(|name| topology.setting(name))) {
+        *has_lost_data = false;
+    }
     set_pending(shared, is_begun || *has_lost_data).await?;
     let Some(shard) = shard.filter(|_| status.has_lease) else { return Ok(()) };
     if is_begun {
@@ -142,6 +148,7 @@ async fn step<E: Env>(shared: &Arc<Shared<E>>, has_lost_data: &mut bool) -> Resu
     let (decided, shard) = (topology.setting(MOMENT), topology.shard_of(view.myself).map(|shard| shard.id));
     let status = shared.status(shared.env.now().mono);
     let leads = status.has_lease && topology.owners.first().map(|owned| owned.shard) == shard;
+    shared.backup.is_cluster_restoring.store(decided.is_some_and(|moment| moment != DONE), Ordering::Relaxed);
     if decided == Some(DONE) {
         for (name, _) in topology.settings.iter().filter(|(name, _)| leads && name.starts_with("restored:")) {
             set(shared, name.clone(), None).await?;

@@ -89,6 +89,15 @@ impl Wish {
     }
 }
 
+/// Other regions have newer keys than any backup, and would not notice that old ones have taken their place.
+fn leaves_it_to_regions(registry: Option<::regions::Registry>) -> bool {
+    let is_refilled = registry.as_ref().is_some_and(crate::regions::mend::is_refilled);
+    if is_refilled {
+        tracing::info!("restore-from is skipped: this node gets its keys from the other regions");
+    }
+    is_refilled
+}
+
 /// Runs long work on a thread of its own. That is given up when this future is dropped.
 async fn aside<E: Env, T: Send + 'static>(
     shared: &Arc<Shared<E>>,
@@ -108,7 +117,7 @@ async fn aside<E: Env, T: Send + 'static>(
         .env
         .try_spawn_thread("restore", Box::new(main))
         .map_err(|refused| Error::Local(refused.to_string()))?;
-    told.await.unwrap_or_else(|_| Err(Error::Local("The restore has ended early".into())))
+    told.await.unwrap_or_else(|_| Err(Error::Local("The restore has stopped unexpectedly".into())))
 }
 
 /// Shows the progress in INFO, as for any loading.

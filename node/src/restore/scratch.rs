@@ -21,6 +21,7 @@ use backup::{Error, Result, Stamp};
 use futures_util::TryStreamExt;
 use proto::Slot;
 use std::cell::Cell;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::Disk;
@@ -283,9 +284,19 @@ fn take_mark(mark: &Mark, backup: &Backup, log: &Name, indexes: &mut Option<Defi
 impl<E: Env> Drop for Scratch<E> {
     fn drop(&mut self) {
         self.shared.cold.stop();
-        if let Some(disk) = self.shared.cold.disk.get() {
-            let names = disk.list("").unwrap_or_default();
-            names.iter().filter(|name| *name != LOCK).for_each(|name| _ = disk.remove(name));
+        if let Some(Err(error)) = self.shared.cold.disk.get().map(|disk| remove_values(&**disk)) {
+            tracing::warn!("The restore has left files in {RESTORE_FOLDER} of cold-dir: {error}");
         }
     }
+}
+
+/// The store's own threads may be removing files too.
+fn remove_values(disk: &dyn Disk) -> io::Result<()> {
+    for name in disk.list("")?.iter().filter(|name| *name != LOCK) {
+        match disk.remove(name) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
+    }
+    Ok(())
 }

@@ -6,7 +6,7 @@ use crate::backup::place::READS_MAX;
 use crate::env::store::Access;
 use crate::env::{Env, Real};
 use backup::moment::Moment;
-use backup::name::{Kind, Name};
+use backup::name::{Home, Kind, Name};
 use backup::object::read_log;
 use backup::plan::Backup;
 use backup::{Error, Result, Stamp};
@@ -17,6 +17,8 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::sync::Arc;
 
+/// Of a tool whose objects are deleted while it runs.
+const ATTEMPTS_MAX: usize = 3;
 /// `list` reads so many objects with a flush, the newest.
 const FLUSH_OBJECTS_MAX: usize = 200;
 /// Flushes at different shards within this time are taken for one: somebody may go from node to node.
@@ -60,20 +62,41 @@ async fn answer(env: &Real, request: &Json) -> Result<Json> {
         ca_file: text("ca_file"),
     };
     crate::config::backup::check("backup-credentials", &access.credentials).map_err(Error::Local)?;
+    let place = Place::open(env, &access, false).await?;
+    let mut backup = place.survey().await?;
+    for _ in 1..ATTEMPTS_MAX {
+        let result = act(&place, &backup, request).await;
+        if !matches!(result, Err(Error::Damaged(_))) {
+            return result;
+        }
+        // The owner may have deleted old objects meanwhile.
+        let later = place.survey().await?;
+        if names(&backup).is_subset(&names(&later)) {
+            return result;
+        }
+        backup = later;
+    }
+    act(&place, &backup, request).await
+}
+
+fn names(backup: &Backup) -> BTreeSet<&Name> {
+    backup.shards.values().flat_map(|shard| shard.names()).collect()
+}
+
+async fn act(place: &Place<Real>, backup: &Backup, request: &Json) -> Result<Json> {
+    let text = |name: &str| request[name].as_str().unwrap_or_default().to_string();
     let flash = request["cold_dir"]
         .is_string()
         .then(|| Flash { folder: text("cold_dir"), maxmemory: text("maxmemory") });
-    let place = Place::open(env, &access, false).await?;
-    let (backup, progress) =
-        (place.survey().await?, Progress::new(|done, total| print(&json!({"progress": [done, total]}))));
+    let progress = Progress::new(|done, total| print(&json!({"progress": [done, total]})));
     match text("action").as_str() {
-        "list" => list(&place, &backup).await,
-        "verify" => verify(&place, &backup, flash.as_ref(), &progress)
+        "list" => list(place, backup).await,
+        "verify" => verify(place, backup, flash.as_ref(), &progress)
             .await
             .map(|(objects, compared)| json!({"objects": objects, "compared": compared})),
         "history" => {
             let key: Vec<u8> = serde_json::from_value(request["key"].clone()).unwrap_or_default();
-            let (writes, is_cut) = history::of_key(&place, &backup, &key, &progress).await?;
+            let (writes, is_cut) = history::of_key(place, backup, &key, &progress).await?;
             let writes = Vec::from_iter(
                 writes
                     .iter()
@@ -86,8 +109,8 @@ async fn answer(env: &Real, request: &Json) -> Result<Json> {
                 .plan(Moment::parse(&text("at")).map_err(Error::Local)?, request["allows_gaps"] == true)?;
             let expiry = if text("expiry") == "shift" { Expiry::Shift } else { Expiry::Keep };
             let parts = fetch(
-                &place,
-                &backup,
+                place,
+                backup,
                 &plan,
                 &Request { expiry, flash, prefix: "shard-".into(), slots: None },
                 &progress,
@@ -116,9 +139,11 @@ async fn list<E: Env>(place: &Place<E>, backup: &Backup) -> Result<Json> {
     for part in &plan.parts {
         size.expect(place, Some(part.replay.base), &[]).await?;
     }
-    let names = || backup.shards.values().flat_map(|shard| shard.names());
-    let mut flushing: Vec<Name> =
-        names().filter(|name| matches!(name.kind, Kind::Log { has_flush: true, .. })).copied().collect();
+    let mut flushing: Vec<Name> = names(backup)
+        .into_iter()
+        .filter(|name| matches!(name.kind, Kind::Log { has_flush: true, .. }))
+        .copied()
+        .collect();
     flushing.sort_by_key(|name| std::cmp::Reverse(name.stamp));
     let (mut objects, mut flushes) =
         (place.read_all(flushing.into_iter().take(FLUSH_OBJECTS_MAX), READS_MAX), BTreeSet::new());
@@ -139,13 +164,36 @@ async fn list<E: Env>(place: &Place<E>, backup: &Backup) -> Result<Json> {
 }
 
 /// Each shard of a cluster has its own flush.
-fn first_of_each(flushes: BTreeSet<(Stamp, backup::name::Home)>) -> Vec<Stamp> {
+fn first_of_each(flushes: BTreeSet<(Stamp, Home)>) -> Vec<Stamp> {
     let (mut firsts, mut shards) = (Vec::<Stamp>::new(), BTreeSet::new());
     for (stamp, shard) in flushes {
-        if !shards.insert(shard) || firsts.last().is_none_or(|first| stamp > first + FLUSH_SPREAD_MS) {
+        let has_other_owner = shards.first().is_some_and(|other: &Home| other.number != shard.number);
+        if has_other_owner
+            || !shards.insert(shard)
+            || firsts.last().is_none_or(|first| stamp > first + FLUSH_SPREAD_MS)
+        {
             shards = BTreeSet::from([shard]);
             firsts.push(stamp);
         }
     }
     firsts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flushes_of_different_shards_count_as_one_unless_they_have_different_owners() {
+        let flush = |stamp, number, shard| (stamp, Home { number, shard: proto::ShardId([shard; 20]) });
+        let flushes = [
+            flush(1, 1, 1),
+            flush(2, 1, 2),
+            flush(3, 1, 1),
+            flush(4, 2, 3),
+            flush(5, 2, 4),
+            flush(70_000, 2, 5),
+        ];
+        assert_eq!(first_of_each(flushes.into()), [1, 3, 4, 70_000]);
+    }
 }

@@ -128,7 +128,7 @@ impl Backup {
                 return Error::Damaged(format!("The objects in {home}slots/ are missing"));
             }
             why = Error::Damaged(format!(
-                "No moment has all shards. {home} has a backup, but that of another is missing, or has ended long ago. The moment end takes each shard as far as it goes"
+                "No moment has all shards. {home} has a backup, but that of another is missing, or stopped long ago. --at end takes each shard as far as it goes"
             ));
         }
         why

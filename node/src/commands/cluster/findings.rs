@@ -67,7 +67,9 @@ fn backup(states: &[(String, Value)], count: usize) -> Vec<Finding> {
     }
     let ages: Option<Vec<i64>> =
         states.iter().map(|(_, state)| field(state, "backup_age_ms")?.as_int()).collect();
-    if let Some(age_ms) = ages.filter(|ages| ages.len() == count).and_then(|ages| ages.into_iter().max()) {
+    // With a warning, the shards may have no moment in common.
+    let ages = ages.filter(|ages| ages.len() == count && findings.is_empty());
+    if let Some(age_ms) = ages.and_then(|ages| ages.into_iter().max()) {
         let text = format!("The newest moment that can be restored is {:.1} s old.", age_ms as f64 / 1000.0);
         findings.push(finding(Severity::Ok, BACKUP, "cluster", text));
     }
