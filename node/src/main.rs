@@ -82,8 +82,12 @@ fn main() -> ExitCode {
 }
 
 fn print(what: &str) -> ExitCode {
-    let commands = || (what == "commands").then(node::commands::reference::page);
-    let Some(text) = manual::printed(what).or_else(commands) else {
+    let text = match what {
+        "commands" => Some(node::commands::reference::page()),
+        "metrics" => Some(node::node::metrics_reference()),
+        _ => manual::printed(what),
+    };
+    let Some(text) = text else {
         eprintln!("{}", manual::USAGE);
         return ExitCode::FAILURE;
     };
@@ -235,7 +239,7 @@ async fn listen_to_signals(node: tokio::sync::mpsc::UnboundedSender<node::node::
     let [term, int, hangup] =
         [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::hangup()].map(signal);
     let (Ok(mut term), Ok(mut int), Ok(_ignored)) = (term, int, hangup) else {
-        return tracing::warn!("The kernel refuses to tell of signals");
+        return tracing::warn!("Signal handlers cannot be installed");
     };
     let mut has_interrupted = false;
     loop {

@@ -75,6 +75,14 @@ pub fn check(env: crate::Real, mut config: Config) -> Result<Vec<String>, String
     Ok(warnings.iter().map(ToString::to_string).chain(of_places).collect())
 }
 
+/// What `shoal-server --print metrics` prints.
+#[doc(hidden)]
+pub fn metrics_reference() -> String {
+    let (env, config) = (crate::Real::new(Arc::new(storage::MemDisk::new())), Config::default());
+    let settings = NodeSettings::from(&config);
+    crate::http::metrics_reference::page(&build(env, config, settings, 1).0)
+}
+
 /// A request from outside to end.
 #[derive(Clone, Copy, Debug)]
 pub struct EndSignal {

@@ -287,7 +287,7 @@ fn every_directive_is_read_or_says_why_it_need_not_be() {
 
 #[test]
 fn the_references_are_what_the_server_prints() {
-    for page in ["commands", "directives"] {
+    for page in ["commands", "directives", "metrics"] {
         let printed =
             std::process::Command::new(tests::server::shoal_binary()).args(["--print", page]).output();
         let is_same = std::fs::read(root().join(format!("docs/{page}.md"))).ok()

@@ -466,6 +466,23 @@ fn a_node_without_a_cluster_is_not_ready() {
 }
 
 #[test]
+fn the_reference_has_each_metric_that_a_node_shows() {
+    let reference = include_str!("../../docs/metrics.md");
+    for args in [
+        &["--cluster-enabled", "yes"][..],
+        &["--cold-dir", "cold", "--maxmemory", "64mb", "--appendonly", "yes"],
+    ] {
+        let page = Site::start(args).get("/metrics", "");
+        let names =
+            Vec::from_iter(page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()));
+        assert!(names.len() > 150, "{page}");
+        let is_listed =
+            |name: &&str| ['`', '{'].iter().any(|end| reference.contains(&format!("| `{name}{end}")));
+        assert_eq!(Vec::from_iter(names.into_iter().filter(|name| !is_listed(name))), [""; 0]);
+    }
+}
+
+#[test]
 fn the_port_changes_at_run_time() {
     let site = Site::start(&[]);
     let mut client = site.server.client();

@@ -9,7 +9,7 @@ Usage: shoal-server [/path/to/shoal.conf] [--directive value ...] [-]
        shoal-server --check-config [/path/to/shoal.conf] [--directive value ...] [-]
        shoal-server --local-cluster NODES [--directive value ...]
        shoal-server --local-cluster NODES+NODES [--local-region-lag MS] [--directive value ...]
-       shoal-server --print config|manual|commands|directives|bash|zsh|fish
+       shoal-server --print config|manual|commands|directives|metrics|bash|zsh|fish
        shoal-server --version | --help";
 
 /// What `--print` shows under this name; `None`: there is no such thing.
@@ -155,7 +155,7 @@ const OPTIONS: [(&str, &str, &str); 6] = [
     (
         "local-cluster",
         "NODES",
-        "Start a cluster on this machine, for a trial. 3+3 starts two regions. Ctrl-C ends it.",
+        "Start a cluster on this machine, for a trial. 3+3 starts two regions. Ctrl-C stops it.",
     ),
     ("local-region-lag", "MS", "Delay what the regions on this machine send each other."),
     (

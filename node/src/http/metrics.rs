@@ -15,7 +15,7 @@ pub fn text<E: Env>(shared: &Shared<E>) -> String {
 }
 
 /// `info`: all sections of INFO.
-fn all<E: Env>(shared: &Shared<E>, info: &str) -> Metrics {
+pub(super) fn all<E: Env>(shared: &Shared<E>, info: &str) -> Metrics {
     let mut metrics = Metrics::default();
     metrics.add("up", Gauge, "The server answers.", &[], 1);
     metrics.add("start_time_seconds", Gauge, "Unix time of the start.", &[], shared.started.wall.0 / 1000);
@@ -200,10 +200,13 @@ mod tests {
         for (field, value) in info.lines().filter_map(|line| line.split_once(':')) {
             let of = |line: &str| {
                 let (name, from) = line.strip_prefix("# HELP ")?.split_once(' ')?;
-                (from == field).then(|| name.to_string())
+                (from.split(':').next() == Some(field)).then(|| name.to_string())
             };
             let name = page.lines().find_map(of);
             match name {
+                Some(name) if name.ends_with("_state") => {
+                    assert!(page.contains(&format!("\n{name}{{state=\"{value}\"}} 1\n")), "{field}\n{page}");
+                }
                 Some(name) => {
                     let value = match value {
                         "ok" => "1",

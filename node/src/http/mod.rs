@@ -13,6 +13,7 @@ mod connections;
 mod io;
 mod json;
 mod metrics;
+pub(crate) mod metrics_reference;
 mod pages;
 mod peers;
 mod ready;

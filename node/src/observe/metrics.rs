@@ -4,6 +4,7 @@
 //!
 //! Invariant: each number stands in a text that a command answers as well. Nothing is counted twice.
 
+use super::metric_names::{OF_REDIS, OWN};
 use Kind::{Counter as C, Gauge as G};
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
@@ -19,258 +20,6 @@ pub enum Kind {
     Summary,
     Histogram,
 }
-
-/// Fields of INFO and CLUSTER INFO that are one number: the field, the metric's name and its kind. Names that do not begin
-/// with `shoal_` get `redis_` before them. Of the fields that begin with `cluster_` all numbers are shown, and only those that
-/// have another name, or are yes or no, stand here.
-const FIELDS: &[(&str, &str, Kind)] = &[
-    // Server
-    ("uptime_in_seconds", "uptime_in_seconds", G),
-    ("process_id", "process_id", G),
-    ("hz", "hz", G),
-    ("configured_hz", "configured_hz", G),
-    ("io_threads_active", "io_threads_active", G),
-    ("workers", "shoal_workers", G),
-    ("workers_active", "shoal_workers_active", G),
-    ("tls_server_cert_expires_in_seconds", "shoal_tls_server_cert_expires_in_seconds", G),
-    ("tls_client_cert_expires_in_seconds", "shoal_tls_client_cert_expires_in_seconds", G),
-    ("tls_ca_cert_expires_in_seconds", "shoal_tls_ca_cert_expires_in_seconds", G),
-    // Clients
-    ("watching_clients", "watching_clients", G),
-    ("total_watched_keys", "total_watched_keys", G),
-    ("total_blocking_keys", "total_blocking_keys", G),
-    ("total_blocking_keys_on_nokey", "total_blocking_keys_on_nokey", G),
-    ("active_clients", "shoal_active_clients", G),
-    ("connected_clients", "connected_clients", G),
-    ("blocked_clients", "blocked_clients", G),
-    ("maxclients", "max_clients", G),
-    ("tracking_clients", "tracking_clients", G),
-    ("pubsub_clients", "pubsub_clients", G),
-    ("clients_in_timeout_table", "clients_in_timeout_table", G),
-    ("client_recent_max_input_buffer", "client_recent_max_input_buffer_bytes", G),
-    ("client_recent_max_output_buffer", "client_recent_max_output_buffer_bytes", G),
-    // Memory
-    ("used_memory", "memory_used_bytes", G),
-    ("used_memory_rss", "memory_used_rss_bytes", G),
-    ("used_memory_peak", "memory_used_peak_bytes", G),
-    ("used_memory_overhead", "memory_used_overhead_bytes", G),
-    ("used_memory_dataset", "memory_used_dataset_bytes", G),
-    ("used_memory_startup", "memory_used_startup_bytes", G),
-    ("used_memory_lua", "memory_used_lua_bytes", G),
-    ("used_memory_vm_eval", "memory_used_vm_eval_bytes", G),
-    ("used_memory_vm_functions", "memory_used_vm_functions_bytes", G),
-    ("used_memory_vm_total", "memory_used_vm_total", G),
-    ("used_memory_scripts_eval", "memory_used_scripts_eval_bytes", G),
-    ("used_memory_scripts", "memory_used_scripts_bytes", G),
-    ("used_memory_functions", "memory_used_functions_bytes", G),
-    ("number_of_cached_scripts", "number_of_cached_scripts", G),
-    ("number_of_functions", "number_of_functions", G),
-    ("number_of_libraries", "number_of_libraries", G),
-    ("total_system_memory", "total_system_memory_bytes", G),
-    ("memory_limit", "shoal_memory_limit_bytes", G),
-    ("maxmemory", "memory_max_bytes", G),
-    ("mem_fragmentation_ratio", "mem_fragmentation_ratio", G),
-    ("mem_fragmentation_bytes", "mem_fragmentation_bytes", G),
-    ("mem_not_counted_for_evict", "mem_not_counted_for_eviction_bytes", G),
-    ("mem_replication_backlog", "mem_replication_backlog_bytes", G),
-    ("mem_total_replication_buffers", "mem_total_replication_buffers_bytes", G),
-    ("mem_clients_slaves", "mem_clients_slaves", G),
-    ("mem_clients_normal", "mem_clients_normal", G),
-    ("mem_cluster_links", "mem_cluster_links_bytes", G),
-    ("mem_aof_buffer", "mem_aof_buffer_bytes", G),
-    ("cold_keys", "shoal_cold_keys", G),
-    ("cold_bytes", "shoal_cold_bytes", G),
-    ("cold_disk_bytes", "shoal_cold_disk_bytes", G),
-    ("cold_base_bytes", "shoal_cold_base_bytes", G),
-    ("cold_disk_limit", "shoal_cold_disk_limit_bytes", G),
-    ("cold_line_seconds", "shoal_cold_line_seconds", G),
-    ("cold_hits", "shoal_cold_hits_total", C),
-    ("cold_waited_reads", "shoal_cold_waited_reads_total", C),
-    ("cold_io_uring", "shoal_cold_io_uring", G),
-    ("cold_values_in_memory_perc", "shoal_cold_values_in_memory_perc", G),
-    ("cold_read_usec_p50", "shoal_cold_read_usec_p50", G),
-    ("cold_read_usec_p99", "shoal_cold_read_usec_p99", G),
-    ("cold_waiting_clients", "shoal_cold_waiting_clients", G),
-    ("cold_blocking_reads", "shoal_cold_blocking_reads_total", C),
-    ("cold_demoted", "shoal_cold_demoted_total", C),
-    ("cold_promoted", "shoal_cold_promoted_total", C),
-    ("cold_written_bytes", "shoal_cold_written_bytes_total", C),
-    ("cold_moved_bytes", "shoal_cold_moved_bytes_total", C),
-    ("cold_read_errors", "shoal_cold_read_errors_total", C),
-    ("cold_write_errors", "shoal_cold_write_errors_total", C),
-    ("allocator_allocated", "allocator_allocated_bytes", G),
-    ("allocator_active", "allocator_active_bytes", G),
-    ("allocator_resident", "allocator_resident_bytes", G),
-    ("allocator_frag_ratio", "allocator_frag_ratio", G),
-    ("allocator_frag_bytes", "allocator_frag_bytes", G),
-    ("allocator_rss_ratio", "allocator_rss_ratio", G),
-    ("allocator_rss_bytes", "allocator_rss_bytes", G),
-    ("active_defrag_running", "active_defrag_running", G),
-    ("lazyfree_pending_objects", "lazyfree_pending_objects", G),
-    ("lazyfreed_objects", "lazyfreed_objects", G),
-    // Persistence
-    ("loading", "loading_dump_file", G),
-    ("async_loading", "async_loading", G),
-    ("rdb_changes_since_last_save", "rdb_changes_since_last_save", G),
-    ("rdb_bgsave_in_progress", "rdb_bgsave_in_progress", G),
-    ("rdb_last_save_time", "rdb_last_save_timestamp_seconds", G),
-    ("rdb_last_bgsave_status", "rdb_last_bgsave_status", G),
-    ("rdb_last_bgsave_time_sec", "rdb_last_bgsave_duration_sec", G),
-    ("rdb_current_bgsave_time_sec", "rdb_current_bgsave_duration_sec", G),
-    ("rdb_saves", "rdb_saves_total", G),
-    ("rdb_last_cow_size", "rdb_last_cow_size_bytes", G),
-    ("rdb_last_load_keys_expired", "rdb_last_load_expired_keys", G),
-    ("rdb_last_load_keys_loaded", "rdb_last_load_loaded_keys", G),
-    ("aof_enabled", "aof_enabled", G),
-    ("aof_rewrite_in_progress", "aof_rewrite_in_progress", G),
-    ("aof_rewrite_scheduled", "aof_rewrite_scheduled", G),
-    ("aof_last_rewrite_time_sec", "aof_last_rewrite_duration_sec", G),
-    ("aof_current_rewrite_time_sec", "aof_current_rewrite_duration_sec", G),
-    ("aof_last_bgrewrite_status", "aof_last_bgrewrite_status", G),
-    ("aof_last_write_status", "aof_last_write_status", G),
-    ("aof_last_cow_size", "aof_last_cow_size_bytes", G),
-    ("aof_current_size", "aof_current_size_bytes", G),
-    ("aof_base_size", "aof_base_size_bytes", G),
-    ("aof_pending_rewrite", "aof_pending_rewrite", G),
-    ("aof_buffer_length", "aof_buffer_length", G),
-    ("aof_pending_bio_fsync", "aof_pending_bio_fsync", G),
-    ("aof_delayed_fsync", "aof_delayed_fsync", G),
-    ("module_fork_in_progress", "module_fork_in_progress", G),
-    ("module_fork_last_cow_size", "module_fork_last_cow_size", G),
-    // Stats
-    ("total_connections_received", "connections_received_total", C),
-    ("total_commands_processed", "commands_processed_total", C),
-    ("rejected_connections", "rejected_connections_total", C),
-    ("total_net_input_bytes", "net_input_bytes_total", C),
-    ("total_net_output_bytes", "net_output_bytes_total", C),
-    ("total_net_repl_input_bytes", "net_repl_input_bytes_total", C),
-    ("total_net_repl_output_bytes", "net_repl_output_bytes_total", C),
-    ("worker_rests", "shoal_worker_rests_total", C),
-    ("worker_moves", "shoal_worker_moves_total", C),
-    ("sync_full", "replica_resyncs_full", G),
-    ("sync_partial_ok", "replica_partial_resync_accepted", G),
-    ("sync_partial_err", "replica_partial_resync_denied", G),
-    ("expired_keys", "expired_keys_total", C),
-    ("expired_subkeys", "expired_subkeys_total", C),
-    ("expired_stale_perc", "expired_stale_percentage", G),
-    ("expired_time_cap_reached_count", "expired_time_cap_reached_total", C),
-    ("expire_cycle_cpu_milliseconds", "expire_cycle_cpu_time_ms_total", C),
-    ("instantaneous_eventloop_cycles_per_sec", "instantaneous_eventloop_cycles_per_sec", G),
-    ("instantaneous_eventloop_duration_usec", "instantaneous_eventloop_duration_usec", G),
-    ("evicted_scripts", "evicted_scripts_total", C),
-    ("eventloop_cycles", "eventloop_cycles_total", C),
-    ("client_query_buffer_limit_disconnections", "client_query_buffer_limit_disconnections_total", C),
-    ("client_output_buffer_limit_disconnections", "client_output_buffer_limit_disconnections_total", C),
-    ("eventloop_duration_sum", "eventloop_duration_sum_usec_total", C),
-    ("eventloop_duration_cmd_sum", "eventloop_duration_cmd_sum_usec_total", C),
-    ("acl_access_denied_db", "shoal_acl_access_denied_db_total", C),
-    ("acl_access_denied_tls_cert", "shoal_acl_access_denied_tls_cert_total", C),
-    ("slowlog_commands_count", "shoal_slowlog_commands_total", C),
-    ("evicted_keys", "evicted_keys_total", C),
-    ("evicted_clients", "evicted_clients_total", C),
-    ("total_eviction_exceeded_time", "eviction_exceeded_time_ms_total", C),
-    ("current_eviction_exceeded_time", "current_eviction_exceeded_time_ms", G),
-    ("keyspace_hits", "keyspace_hits_total", C),
-    ("keyspace_misses", "keyspace_misses_total", C),
-    ("pubsub_channels", "pubsub_channels", G),
-    ("pubsub_patterns", "pubsub_patterns", G),
-    ("pubsubshard_channels", "pubsubshard_channels", G),
-    ("latest_fork_usec", "latest_fork_seconds", G),
-    ("migrate_cached_sockets", "migrate_cached_sockets_total", G),
-    ("slave_expires_tracked_keys", "slave_expires_tracked_keys", G),
-    ("active_defrag_hits", "defrag_hits", G),
-    ("active_defrag_misses", "defrag_misses", G),
-    ("active_defrag_key_hits", "defrag_key_hits", G),
-    ("active_defrag_key_misses", "defrag_key_misses", G),
-    ("acl_access_denied_auth", "acl_access_denied_auth_total", C),
-    ("acl_access_denied_cmd", "acl_access_denied_cmd_total", C),
-    ("acl_access_denied_key", "acl_access_denied_key_total", C),
-    ("acl_access_denied_channel", "acl_access_denied_channel_total", C),
-    ("tracking_total_keys", "tracking_total_keys", G),
-    ("tracking_total_items", "tracking_total_items", G),
-    ("tracking_total_prefixes", "tracking_total_prefixes", G),
-    ("total_error_replies", "total_error_replies", C),
-    ("unexpected_error_replies", "unexpected_error_replies", C),
-    ("dump_payload_sanitizations", "dump_payload_sanitizations", C),
-    ("total_reads_processed", "total_reads_processed", C),
-    ("total_writes_processed", "total_writes_processed", C),
-    ("io_threaded_reads_processed", "io_threaded_reads_processed", C),
-    ("io_threaded_writes_processed", "io_threaded_writes_processed", C),
-    ("reply_buffer_shrinks", "reply_buffer_shrinks_total", C),
-    ("reply_buffer_expands", "reply_buffer_expands_total", C),
-    // Backup
-    ("backup_ok", "shoal_backup_ok", G),
-    ("backup_lag_ms", "shoal_backup_lag_milliseconds", G),
-    ("backup_gaps", "shoal_backup_gaps_total", C),
-    ("backup_bases", "shoal_backup_bases_total", C),
-    ("backup_sent_bytes", "shoal_backup_sent_bytes_total", C),
-    ("backup_buffer_bytes", "shoal_backup_buffer_bytes", G),
-    ("backup_clock_skew_ms", "shoal_backup_clock_skew_milliseconds", G),
-    // Mirror
-    ("mirror_percent", "shoal_mirror_percent", G),
-    ("mirror_slots", "shoal_mirror_slots", G),
-    ("mirror_queue_bytes", "shoal_mirror_queue_bytes", G),
-    ("mirror_slots_dropped", "shoal_mirror_slots_dropped_total", C),
-    ("mirror_same", "shoal_mirror_same_total", C),
-    ("mirror_different", "shoal_mirror_different_total", C),
-    ("mirror_unsure", "shoal_mirror_unsure_total", C),
-    ("mirror_refused", "shoal_mirror_refused_total", C),
-    // Regions
-    ("region_count", "shoal_region_count", G),
-    ("region_slots", "shoal_region_slots", G),
-    ("region_slots_filled", "shoal_region_slots_filled", G),
-    ("region_ledger_items", "shoal_region_ledger_items", G),
-    ("region_ledger_unsettled", "shoal_region_ledger_unsettled", G),
-    ("region_ledger_bytes", "shoal_region_ledger_bytes", G),
-    ("region_ledger_limit", "shoal_region_ledger_limit_bytes", G),
-    ("region_conflicts", "shoal_region_conflicts_total", C),
-    ("region_type_conflicts", "shoal_region_type_conflicts_total", C),
-    ("region_revived", "shoal_region_revived_total", C),
-    ("graph_running_queries", "shoal_graph_running_queries", G),
-    ("graph_waiting_queries", "shoal_graph_waiting_queries", G),
-    ("graph_long_queries", "shoal_graph_long_queries_total", C),
-    ("graph_restarted_queries", "shoal_graph_restarted_queries_total", C),
-    ("graph_timed_out_queries", "shoal_graph_timed_out_queries_total", C),
-    ("mem_graph_queries", "shoal_graph_queries_bytes", G),
-    ("mem_queries", "shoal_queries_bytes", G),
-    ("maxmemory_queries", "shoal_queries_max_bytes", G),
-    ("connected_priority_clients", "shoal_connected_priority_clients", G),
-    ("rejected_priority_connections", "shoal_rejected_priority_connections_total", C),
-    ("rejected_queries", "shoal_rejected_queries_total", C),
-    ("pubsub_dropped_messages", "shoal_pubsub_dropped_messages_total", C),
-    ("pubsub_loss_disconnections", "shoal_pubsub_loss_disconnections_total", C),
-    ("region_clock_ahead_ms", "shoal_region_clock_ahead_ms", G),
-    ("region_slots_refilled", "shoal_region_slots_refilled_total", C),
-    ("region_slots_to_refill", "shoal_region_slots_to_refill", G),
-    ("region_evicted_only_here", "shoal_region_evicted_only_here", G),
-    ("region_clock_error_ms", "shoal_region_clock_error_ms", G),
-    ("region_messages_dropped", "shoal_region_messages_dropped_total", C),
-    // Replication
-    ("connected_slaves", "connected_slaves", G),
-    ("slave_priority", "slave_priority", G),
-    ("in_sync_copies", "shoal_in_sync_copies", G),
-    ("master_repl_offset", "master_repl_offset", G),
-    ("second_repl_offset", "second_repl_offset", G),
-    ("repl_backlog_active", "repl_backlog_is_active", G),
-    ("repl_backlog_size", "replication_backlog_bytes", G),
-    ("repl_backlog_first_byte_offset", "repl_backlog_first_byte_offset", G),
-    ("repl_backlog_histlen", "repl_backlog_history_bytes", G),
-    // CPU
-    ("used_cpu_sys", "cpu_sys_seconds_total", C),
-    ("used_cpu_user", "cpu_user_seconds_total", C),
-    ("used_cpu_sys_children", "cpu_sys_children_seconds_total", C),
-    ("used_cpu_user_children", "cpu_user_children_seconds_total", C),
-    ("used_cpu_sys_main_thread", "cpu_sys_main_thread_seconds_total", C),
-    ("used_cpu_user_main_thread", "cpu_user_main_thread_seconds_total", C),
-    ("shoal_feature_level", "shoal_feature_level", G),
-    // CLUSTER INFO
-    ("cluster_feature_level", "shoal_cluster_feature_level", G),
-    ("cluster_stats_messages_sent", "cluster_messages_sent_total", G),
-    ("cluster_stats_messages_received", "cluster_messages_received_total", G),
-    ("cluster_can_fail_over", "shoal_cluster_can_fail_over", G),
-    ("cluster_can_lose_a_zone", "shoal_cluster_can_lose_a_zone", G),
-    ("cluster_bus_open", "shoal_cluster_bus_open", G),
-];
 
 /// Fields of INFO that `instance_info` has as labels.
 const INSTANCE: [&str; 11] = [
@@ -397,10 +146,12 @@ impl Metrics {
                 }
                 "Keyspace" => {}
                 "Cold" if *name == "cold_state" => {
-                    self.add("shoal_cold_state", G, "INFO cold_state", &[("state", value)], 1)
+                    let from = "cold_state: 1, with the state of cold-dir as its label.";
+                    self.add("shoal_cold_state", G, from, &[("state", value)], 1)
                 }
                 "Regions" if *name == "region_state" => {
-                    self.add("shoal_region_state", G, "INFO region_state", &[("state", value)], 1)
+                    let from = "region_state: 1, with the state of this region as its label.";
+                    self.add("shoal_region_state", G, from, &[("state", value)], 1)
                 }
                 "Regions" if !name.starts_with("region_") => self.add_region(value),
                 "Replication" if self.add_link(name, value, [get("master_host"), get("master_port")]) => {}
@@ -430,7 +181,10 @@ impl Metrics {
 
     fn add_field(&mut self, field: &str, value: &str) {
         let Some(value) = number(value) else { return };
-        match FIELDS.iter().find(|(name, ..)| *name == field) {
+        if let Some((_, name, kind, meaning)) = OWN.iter().find(|(name, ..)| *name == field) {
+            return self.add(name, *kind, &format!("{field}: {meaning}"), &[], value);
+        }
+        match OF_REDIS.iter().find(|(name, ..)| *name == field) {
             Some(("latest_fork_usec", name, kind)) => self.add(name, *kind, field, &[], per(value, 1e6)),
             Some((_, name, kind)) => self.add(name, *kind, field, &[], value),
             None if field.starts_with("cluster_") => self.add(field, G, field, &[], value),
@@ -504,17 +258,43 @@ impl Metrics {
 
     /// `value`: `name=us,state=online,lag_ms=84` and more, of another region.
     fn add_region(&mut self, value: &str) {
-        let (region, from) = (("region", part(value, "name")), "INFO regions");
+        let region = ("region", part(value, "name"));
+        let from = "state: 1, with the state of the link to another region as its label.";
         self.add("shoal_region_link_state", G, from, &[region, ("state", part(value, "state"))], 1);
-        for (field, name, kind) in [
-            ("lag_ms", "shoal_region_lag_ms", G),
-            ("rtt_ms", "shoal_region_rtt_ms", G),
-            ("missing_ms", "shoal_region_missing_ms", G),
-            ("clock_offset_ms", "shoal_region_clock_offset_ms", G),
-            ("sent_bytes", "shoal_region_sent_bytes_total", C),
-            ("received_bytes", "shoal_region_received_bytes_total", C),
+        for (field, name, kind, meaning) in [
+            (
+                "lag_ms",
+                "shoal_region_lag_ms",
+                G,
+                "Age of the oldest change that the region has not acknowledged.",
+            ),
+            ("rtt_ms", "shoal_region_rtt_ms", G, "Round-trip time to the region."),
+            (
+                "missing_ms",
+                "shoal_region_missing_ms",
+                G,
+                "How long the region's changes have not arrived; 0 below 5 s.",
+            ),
+            (
+                "clock_offset_ms",
+                "shoal_region_clock_offset_ms",
+                G,
+                "How far the region's clock is ahead of this node's.",
+            ),
+            (
+                "sent_bytes",
+                "shoal_region_sent_bytes_total",
+                C,
+                "Bytes sent to the region, after compression.",
+            ),
+            (
+                "received_bytes",
+                "shoal_region_received_bytes_total",
+                C,
+                "Bytes of changes from the region, uncompressed.",
+            ),
         ] {
-            self.add(name, kind, from, &[region], part(value, field));
+            self.add(name, kind, &format!("{field}: {meaning}"), &[region], part(value, field));
         }
     }
 

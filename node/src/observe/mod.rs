@@ -10,6 +10,7 @@ pub mod history;
 pub mod hot_keys;
 pub mod latency;
 pub mod log_format;
+pub(crate) mod metric_names;
 pub mod metrics;
 pub mod monitor;
 pub mod one_line;
