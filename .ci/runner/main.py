@@ -22,7 +22,9 @@ SEEDS = 10**9
 def arguments(script: str) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog=f".ci/{script}")
     parser.add_argument("--list", action="store_true", help="print the steps")
-    parser.add_argument("--jobs", type=int, default=len(os.sched_getaffinity(0)), help="steps at a time; one for each core")
+    # Many steps of .ci/run mostly wait for servers.
+    jobs = len(os.sched_getaffinity(0)) + (1 if script == "run" else 0)
+    parser.add_argument("--jobs", type=int, default=jobs, help=f"steps at a time; {jobs} on this machine")
     if script == "long":
         parser.add_argument("--oldest", type=float, metavar="MINUTES", help="the steps that passed longest ago, for this time")
     if script == "hunt":
