@@ -52,10 +52,10 @@ pub(crate) struct ConnectionOptions {
     /// Name to ask the server for; otherwise the host.
     #[arg(long, global = true)]
     pub sni: Option<String>,
-    /// File with the authorities to trust; otherwise those of the machine.
+    /// File with the CA certificates to trust; otherwise those of the system.
     #[arg(long, global = true)]
     pub cacert: Option<PathBuf>,
-    /// Folder with the authorities to trust.
+    /// Directory with the CA certificates to trust.
     #[arg(long, global = true)]
     pub cacertdir: Option<PathBuf>,
     /// Do not check the server's certificate.

@@ -205,7 +205,9 @@ impl ConditionalEventHandler for LeaveIfEmpty {
 pub fn run(mut session: Session, style: Style) -> i32 {
     match CtrlC::watch() {
         Ok(ctrl_c) => session.ctrl_c = Some(ctrl_c),
-        Err(error) => eprintln!("Ctrl-C will end the program, since signals cannot be taken: {error}"),
+        Err(error) => {
+            eprintln!("Ctrl-C will stop the program, since signal handlers cannot be installed: {error}")
+        }
     }
     let aimed = session.client.as_ref().map_or(Ok(()), |client| session.aim_ctrl_c(client));
     let docs = aimed.and_then(|()| load_docs(&mut session)).unwrap_or_else(|error| {

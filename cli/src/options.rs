@@ -85,10 +85,10 @@ pub struct Options {
     /// Name to ask the server for; otherwise the host.
     #[arg(long)]
     pub sni: Option<String>,
-    /// File with the authorities to trust; otherwise those of the machine.
+    /// File with the CA certificates to trust; otherwise those of the system.
     #[arg(long)]
     pub cacert: Option<PathBuf>,
-    /// Folder with the authorities to trust.
+    /// Directory with the CA certificates to trust.
     #[arg(long)]
     pub cacertdir: Option<PathBuf>,
     /// Do not check the server's certificate.
@@ -100,7 +100,7 @@ pub struct Options {
     /// Key of that certificate.
     #[arg(long)]
     pub key: Option<PathBuf>,
-    /// Answer 1 to the exit code for an error reply; kept for redis-cli's users: it is always so here.
+    /// Accepted as in redis-cli. shoal-cli always exits with 1 after an error reply.
     #[arg(short = 'e')]
     pub is_exit_code: bool,
     /// Print the manual page, the reference in Markdown, or completions for a shell.
@@ -121,7 +121,7 @@ fn repetitions(text: &str) -> Result<u64, std::num::ParseIntError> {
 
 fn after_help() -> String {
     format!(
-        "Administration of clusters: shoal-cli cluster COMMAND. With --help behind it a command says more.\n{}\n\
+        "Administration of clusters: shoal-cli cluster COMMAND. Add --help to a command for its options.\n{}\n\
          Administration of regions: shoal-cli region COMMAND.\n{}\n\
          Graphs: shoal-cli graph COMMAND.\n{}\n\
          Continuous backups: shoal-cli backup COMMAND.\n{}\n\

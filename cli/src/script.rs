@@ -41,7 +41,7 @@ pub enum End {
 
 const INTRODUCTION: &str = "The script is in the debugger. Type:
 help     to list the debugger's commands,
-restart  to read the file again and begin anew,
+restart  to read the file again and start over,
 quit     to leave.
 ";
 

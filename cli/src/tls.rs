@@ -162,7 +162,7 @@ fn authorities(options: &TlsOptions) -> Result<Vec<CertificateDer<'static>>, Str
 fn machines_own() -> Result<RootCertStore, String> {
     let chosen = std::env::var_os("SSL_CERT_FILE").map(PathBuf::from);
     let path = chosen.or_else(|| MACHINES_OWN.iter().map(PathBuf::from).find(|p| p.exists()));
-    let path = path.ok_or("This machine names no authorities to trust: give --cacert or --cacertdir")?;
+    let path = path.ok_or("This machine has no CA certificates: give --cacert or --cacertdir")?;
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates(&path)?);
     Ok(roots)

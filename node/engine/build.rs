@@ -36,7 +36,8 @@ const CORRECTIONS: &[(&str, &str, &str)] = &[
     ),
 ];
 
-/// As [`CORRECTIONS`]. No script gets another result by these. They call the functions of [`ADDITIONS`].
+/// As [`CORRECTIONS`]. They call the functions of [`ADDITIONS`]. Scripts get the same results, except that `pairs` may give names above 64
+/// bytes in another order.
 const SPEED_UPS: &[(&str, &str, &str)] = &[
     ("lvm.c", "    lua_number2str(s, n);", "    s[shoal_lua_write_number(n, s)] = 0;"),
     (

@@ -194,7 +194,7 @@ groups:
           summary: >-
             {{ $labels.instance }} of {{ $labels.shoal_cluster }} has dropped {{ $value }} writes of its primary or of its
             append-only file
-          description: "Its log says why. A read-only replica syncs anew by itself; any other copy still differs. CONFIG RESETSTAT ends this alert."
+          description: "Its log says why. A read-only replica makes a full sync automatically; any other copy still differs. CONFIG RESETSTAT clears this alert."
 
       # ------------------------------------------------------------ Memory and clients
       - alert: ShoalMemoryLimitNear

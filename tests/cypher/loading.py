@@ -31,7 +31,7 @@ def stays_in_its_folder(server: Server, folder: pathlib.Path) -> None:
         graph = Graph(client, "g")
         for name in ("people.csv", "/people.csv", "in.csv"):
             check(graph.column(f"{load(name)} RETURN row.id") == ["1", "2"], name)
-        for name, why in (("../outside.csv", "'..'"), (str(outside), "No such file"), ("out.csv", "out of the folder")):
+        for name, why in (("../outside.csv", "'..'"), (str(outside), "No such file"), ("out.csv", "out of the directory")):
             check(why in refusal(graph, f"{load(name)} RETURN row"), name)
         for words in (("CONFIG", "SET", "graph-import-folder"), ("GRAPH.CONFIG", "SET", "IMPORT_FOLDER")):
             check(isinstance(client.call(*words, str(folder.parent)), Error), f"{words} has moved the folder")

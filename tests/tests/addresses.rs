@@ -89,7 +89,7 @@ fn a_replica_from_an_older_snapshot_takes_over() {
     fill(&pods[0]);
     pods[1].server.shut_down("");
     older.start_again();
-    older.says("from an older copy of its folder");
+    older.says("from an older copy of its directory");
     older.waits_until_ready();
     pods[0].server.kill();
     serves_all(&older);

@@ -87,7 +87,7 @@ fn regions_that_have_both_passed_the_limit_keep_the_new_keys_and_elements_of_bot
     all_come_to(&[&eu, &us], "HMGET shared old eu us", "1 1 1");
     all_come_to(&[&eu, &us], "MGET only-eu only-us", "1 1");
     assert_ne!(eu.run("TTL only-us"), "-1");
-    assert!(us.log().contains("Both sides of a cut have passed region-ledger-max"));
+    assert!(us.log().contains("Both sides of a network partition have exceeded region-ledger-max"));
 }
 
 #[test]

@@ -20,7 +20,7 @@ pub fn run(folder: &Path, address: &Address, login: &Login, out: &Output) -> Res
     let fail = |error: std::io::Error| AdminError::Refused(format!("{}: {error}", folder.display()));
     if folder.exists() && !snapshots(folder).map_err(fail)?.is_empty() {
         return Err(AdminError::Refused(format!(
-            "{} holds a backup already. Take an empty folder",
+            "{} holds a backup already. Take an empty directory",
             folder.display()
         )));
     }
@@ -85,7 +85,7 @@ fn check_owner(client: &mut Client, primary: &Node) -> Result<()> {
     let own = own.filter(|own| own.id == primary.id && own.is_primary() && own.slots == primary.slots);
     match own.ok_or_else(other_owners)?.open_slots.first() {
         Some(slot) => Err(AdminError::Refused(format!(
-            "{} moves a slot key by key ({slot}), so no snapshot has all its keys. Make the backup when the move has ended, or \
+            "{} moves a slot key by key ({slot}), so no snapshot has all its keys. Make the backup when the migration has finished, or \
              after shoal-cli cluster fix",
             primary.address
         ))),
@@ -106,7 +106,7 @@ fn check_format(client: &mut Client, out: &Output) -> Result<()> {
 }
 
 fn other_owners() -> AdminError {
-    AdminError::Refused("Slots got other owners meanwhile. Make the backup again".into())
+    AdminError::Refused("Slots have moved during the backup. Make the backup again".into())
 }
 
 fn file_name(primary: &Node) -> String {

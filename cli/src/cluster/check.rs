@@ -94,8 +94,10 @@ pub fn look(nodes: &Nodes) -> Result<Findings> {
                     problems.push(format!("{} may lack the latest users and functions", node.address));
                 }
                 if state.contains("cluster_can_fail_over:no") {
-                    problems
-                        .push(format!("{}: a failed primary would not be replaced by itself", node.address));
+                    problems.push(format!(
+                        "{}: a failed primary would not be replaced automatically",
+                        node.address
+                    ));
                 }
                 if !node.is_primary()
                     && !text(&mut client, &["INFO", "replication"])?.contains("master_link_status:up")
@@ -116,8 +118,8 @@ pub fn look(nodes: &Nodes) -> Result<Findings> {
     }
     if is_sharing_pending {
         warnings.push(
-            "Users and functions are not shared yet. CONFIG SET cluster-share-users-and-functions yes begins it, or says what is \
-             in the way."
+            "Users and functions are not shared yet. CONFIG SET cluster-share-users-and-functions yes turns that on, or says \
+             what prevents it."
                 .into(),
         );
     }

@@ -61,7 +61,7 @@ pub fn run(addresses: &[Address], replicas: usize, yes: bool, login: &Login, out
         }
     }
     if addresses.len() < 3 {
-        out.warn("Fewer than three nodes vote: no failover by itself. Add a node, with data or without.");
+        out.warn("There are fewer than three voters, so there is no automatic failover. Add a node, with data or without.");
     }
     out.accept("Can I set the above configuration?", yes)?;
     let steps = (primaries + addresses.len() - 1 + addresses.len() - primaries + addresses.len()) as u64;

@@ -49,7 +49,7 @@ pub fn run(address: &Address, subject: &Subject, stops: bool, login: &Login, out
     out.begin()?;
     if stops {
         call(&mut client, &command("STOP"))?;
-        out.done("The mark is taken back. Roles that have moved stay where they are.");
+        out.done("Draining is stopped. Roles that have moved stay where they are.");
         return Ok(());
     }
     let interrupt = Interrupt::watch()?;
@@ -65,7 +65,7 @@ pub fn run(address: &Address, subject: &Subject, stops: bool, login: &Login, out
             State::Draining(_) => {}
             State::Unknown if said.is_empty() && begun.elapsed() < HEARD => {}
             State::Blocked(text) => {
-                return Err(AdminError::Refused(format!("{text}\nTo give it up: {how_to_stop}")));
+                return Err(AdminError::Refused(format!("{text}\nTo stop it: {how_to_stop}")));
             }
             State::Drained(text) => {
                 out.done(text);
@@ -78,7 +78,7 @@ pub fn run(address: &Address, subject: &Subject, stops: bool, login: &Login, out
         }
         if interrupt.wait(PAUSE) {
             return Err(AdminError::Refused(format!(
-                "The draining goes on, and nobody looks on any more. To stop it: {how_to_stop}"
+                "Draining continues in the background. To stop it: {how_to_stop}"
             )));
         }
     }

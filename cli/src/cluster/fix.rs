@@ -55,7 +55,7 @@ pub fn run(address: &Address, yes: bool, login: &Login, out: &Output) -> Result<
         give(&nodes, &lost, &all, &parts, out)?;
     }
     match is_waiting {
-        true => Err(AdminError::Refused("A shard has a copy that lives; see above".into())),
+        true => Err(AdminError::Refused("A shard still has a running copy; see above".into())),
         false => Ok(()),
     }
 }
@@ -65,7 +65,7 @@ fn settled(address: &Address, login: &Login) -> Result<Nodes> {
     const NOTICED: Duration = Duration::from_secs(30);
     let mut nodes = Nodes::load(address, login)?;
     let mut unreached = String::new();
-    let noticed = wait("the cluster to notice who is dead", NOTICED, || {
+    let noticed = wait("the cluster to detect the failed nodes", NOTICED, || {
         nodes = Nodes::load(address, login)?;
         let lost = nodes.all.iter().filter(|n| !n.is_failed()).find(|n| nodes.connect(n).is_err());
         unreached = lost.map_or(String::new(), |n| n.address.to_string());
@@ -165,7 +165,7 @@ fn give(
     if !lost.is_empty() {
         let mut client = nodes.connect(first)?;
         let mut refusal = String::new();
-        let given_up = wait("the leases of the dead nodes to end", PATIENCE, || {
+        let given_up = wait("the leases of the failed nodes to expire", PATIENCE, || {
             let reply = client.call(&words("DELSLOTSRANGE", lost))?;
             if let Value::Error(text) = &reply {
                 refusal.clone_from(text);
@@ -200,7 +200,7 @@ fn give(
     for (node, _) in parts {
         wait_for_owners(node, PATIENCE)?;
     }
-    out.done(format!("Slots {} have a primary that lives.", text(all)));
+    out.done(format!("Slots {} have a running primary.", text(all)));
     // A primary goes after its replicas.
     let (primaries, replicas): (Vec<&Node>, Vec<&Node>) =
         nodes.all.iter().filter(|n| n.is_failed() && !lost.is_empty()).partition(|n| n.is_primary());

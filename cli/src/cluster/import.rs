@@ -27,7 +27,7 @@ use std::time::{Duration, Instant};
 #[derive(clap::Args, Debug)]
 pub struct Options {
     /// Where the keys come from: host:port or redis://user:password@host:port/db of a server or of any node of a cluster, or a file
-    /// or folder as for restore.
+    /// or directory as for restore.
     #[arg(long, value_name = "SOURCE")]
     from: String,
     /// Also into a cluster that is not empty. The keys and indexes that come replace those of the same name, and the others stay.
@@ -61,7 +61,7 @@ pub struct Access {
     /// Speak TLS with the source.
     #[arg(long)]
     from_tls: bool,
-    /// File with the authorities to trust at the source; otherwise those of the machine.
+    /// File with the CA certificates to trust at the source; otherwise those of the system.
     #[arg(long, value_name = "FILE")]
     from_cacert: Option<PathBuf>,
     /// Name that the source's nodes are asked for, and that their certificates must have.
@@ -107,7 +107,7 @@ pub fn run(address: &Address, import: &Options, login: &Login, out: &Output) -> 
     let Some((from, from_login)) = import.access.source(&import.from, import.from_db)? else {
         let from = &import.from;
         return Err(AdminError::Usage(format!(
-            "{from} is no host:port, and there is no such file or folder"
+            "{from} is no host:port, and there is no such file or directory"
         )));
     };
     let source = source(&from, &from_login, import)?;

@@ -20,7 +20,9 @@ impl Interrupt {
     /// As [`Interrupt::watch`]. What the terminal needs to be as before is written if the process ends here.
     pub fn watch_and_restore(terminal: &'static str) -> Result<Interrupt> {
         let (sender, receiver) = channel();
-        let fail = |error: std::io::Error| AdminError::Refused(format!("Signals cannot be taken: {error}"));
+        let fail = |error: std::io::Error| {
+            AdminError::Refused(format!("Signal handlers cannot be installed: {error}"))
+        };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().map_err(fail)?;
         let (mut int, mut term) = {
             let _entered = runtime.enter();

@@ -69,7 +69,7 @@ impl AdminError {
         match self {
             AdminError::Refused(text) | AdminError::Usage(text) => harmless(text).to_string(),
             AdminError::Client(error) => error.to_string(),
-            AdminError::Timeout(what) => format!("Waited in vain for {what}"),
+            AdminError::Timeout(what) => format!("Timed out waiting for {what}"),
             AdminError::Planned => String::new(),
         }
     }
@@ -124,7 +124,7 @@ enum Sub {
         #[arg(long)]
         yes: bool,
     },
-    /// Looks whether all nodes agree, all slots are covered, and a failover would succeed.
+    /// Checks whether all nodes agree, all slots are covered, and a failover would succeed.
     Check {
         #[command(flatten)]
         at: At,
@@ -142,7 +142,7 @@ enum Sub {
     Explain {
         #[command(flatten)]
         at: At,
-        /// Only the shard of this slot or node. A node goes by its address or the beginning of its id.
+        /// Only the shard of this slot or node. Name a node by its address or the beginning of its id.
         #[arg(long, value_name = "SLOT_OR_ID", conflicts_with_all = ["loss", "loss_zone"])]
         shard: Option<String>,
         /// If this node were lost.
@@ -152,11 +152,11 @@ enum Sub {
         #[arg(long, value_name = "ZONE")]
         loss_zone: Option<String>,
     },
-    /// Shows the nodes and the slots on their way, drawn again each second. Ctrl-C ends it.
+    /// Shows the nodes and the migrating slots, updated each second. Ctrl-C stops it.
     Watch {
         #[command(flatten)]
         at: At,
-        /// Print one picture.
+        /// Print the view once.
         #[arg(long)]
         once: bool,
     },
@@ -173,7 +173,7 @@ enum Sub {
         #[command(flatten)]
         at: At,
     },
-    /// Gives the slots of shards that are lost for good to living primaries, and ends broken-off moves.
+    /// Gives the slots of shards that are lost for good to the remaining primaries, and finishes interrupted slot migrations.
     Fix {
         #[command(flatten)]
         at: At,
@@ -185,10 +185,10 @@ enum Sub {
     Reshard {
         #[command(flatten)]
         at: At,
-        /// Ids of the primaries that give, with commas between; `all`: every other one.
+        /// Ids of the source primaries, with commas between; `all`: every other one.
         #[arg(long, default_value = "all")]
         from: String,
-        /// Id of the primary that takes.
+        /// Id of the target primary.
         #[arg(long)]
         to: String,
         /// Number of slots.
@@ -202,7 +202,7 @@ enum Sub {
     Rebalance {
         #[command(flatten)]
         at: At,
-        /// What is made even: the number of slots, the memory of their keys, or the processor time of their commands.
+        /// What is balanced: the number of slots, the memory of their keys, or the processor time of their commands.
         #[arg(long, value_enum, default_value = "slots")]
         by: rebalance::By,
         /// Share of a primary in proportion to the others, which have 1; 0 empties it. ID may be the beginning of its id. Can
@@ -227,10 +227,10 @@ enum Sub {
         /// The replica; otherwise the node of -h and -p, -u or -s.
         #[arg(value_parser = address, value_name = "HOST:PORT")]
         node: Option<Address>,
-        /// The primary is dead or out of reach.
+        /// Use this if the primary is down or unreachable.
         #[arg(long)]
         force: bool,
-        /// Most voters are lost for good. What the other side decides meanwhile is given up.
+        /// Use this if most voters are lost for good. What they decide meanwhile is discarded.
         #[arg(long, conflicts_with = "force")]
         takeover: bool,
     },
@@ -238,30 +238,30 @@ enum Sub {
     Restart {
         #[command(flatten)]
         at: At,
-        /// Seconds that each node has to end, to come back, and to catch up.
+        /// Seconds that each node has to stop, to come back, and to catch up.
         #[arg(long, default_value_t = 600)]
         timeout: u64,
-        /// Command that starts a node which has ended, for nodes without a service manager that does. Runs on this machine,
+        /// Command that starts a node which has stopped, for nodes without a service manager that does. Runs on this machine,
         /// by sh, with the node's HOST and PORT in its environment.
         #[arg(long, value_name = "COMMAND")]
         start: Option<String>,
-        /// Leave out nodes that have started since this time, to go on with a restart that was broken off.
+        /// Leave out nodes that have started since this time, to continue a restart that was interrupted.
         #[arg(long, value_name = "TIME")]
         since: Option<jiff::Timestamp>,
         /// Do not ask.
         #[arg(long)]
         yes: bool,
     },
-    /// Saves a snapshot of each shard, and a list of them, into a folder of this machine.
+    /// Saves a snapshot of each shard, and a list of them, into a directory of this machine.
     Backup {
-        /// An empty folder, or a new one.
+        /// An empty directory, or a new one.
         folder: PathBuf,
         #[command(flatten)]
         at: At,
     },
     /// Puts the keys, functions and indexes of snapshots into a single server or a cluster, which may have other shards than the one that they come from.
     Restore {
-        /// Folder with RDB files of Shoal, Redis or Valkey, or one such file.
+        /// Directory with RDB files of Shoal, Redis or Valkey, or one such file.
         folder: PathBuf,
         #[command(flatten)]
         at: At,
@@ -307,7 +307,7 @@ enum Sub {
         /// Any node of the cluster; otherwise that of -h and -p, -u or -s.
         #[arg(value_name = "HOST:PORT")]
         first: Option<String>,
-        /// The node to remove: the beginning of its id, or behind HOST:PORT also its address.
+        /// The node to remove: the beginning of its id, or, after HOST:PORT, its address.
         id: Option<String>,
     },
     /// Lets the cluster move all roles away from a node or a zone, and waits until it holds nothing any more.
@@ -321,7 +321,7 @@ enum Sub {
         /// The node to empty: its address or the beginning of its id.
         #[arg(long, group = "subject")]
         id: Option<String>,
-        /// Take it back. What has moved stays where it is.
+        /// Stop draining. What has moved stays where it is.
         #[arg(long)]
         stop: bool,
     },
@@ -333,7 +333,7 @@ enum Sub {
         /// Leave out the others.
         #[arg(long, value_enum)]
         only: Option<call::Only>,
-        /// The command with its arguments. Options stand before it.
+        /// The command with its arguments. Put options before it.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         command: Vec<String>,
     },

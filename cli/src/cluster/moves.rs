@@ -51,7 +51,7 @@ pub fn carry_out(nodes: &Nodes, moves: &[Move], out: &Output) -> Result<usize> {
         for part in slots.chunks(PART_SLOTS) {
             move_slots(&mut client, &SlotRange::compact(part.iter().copied()), m.to).map_err(|error| {
                 AdminError::Refused(format!(
-                    "{} -> {}: {}\n{moved} of {total} slots have moved, and each slot has an owner. The same command goes on",
+                    "{} -> {}: {}\n{moved} of {total} slots have moved, and each slot has an owner. Run the same command again to continue",
                     m.from.address,
                     m.to.address,
                     error.reason()

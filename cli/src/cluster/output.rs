@@ -131,7 +131,7 @@ impl Output {
             return Ok(());
         }
         if self.mode.is_json {
-            let text = "With --json nobody is asked: add --yes, or --dry-run to see what would be done";
+            let text = "With --json there is no prompt: add --yes, or --dry-run to see what would be done";
             return Err(AdminError::Usage(text.into()));
         }
         self.say(format!("{question} (type 'yes' to accept): "));

@@ -41,7 +41,7 @@ pub fn weight(text: &str) -> std::result::Result<(String, f64), String> {
     let number = weight.parse().ok().filter(|w: &f64| w.is_finite() && *w >= 0.0);
     let number = number.ok_or_else(|| format!("'{weight}' is no weight: it is 0 or more"))?;
     match id.is_empty() {
-        true => Err("the id of a primary stands before the =".into()),
+        true => Err("put the id of a primary before the =".into()),
         false => Ok((id.to_string(), number)),
     }
 }
@@ -61,7 +61,7 @@ pub fn run(address: &Address, plan: &Plan, login: &Login, out: &Output) -> Resul
     let mut owned = measure(&nodes, &primaries, plan, out)?;
     let groups = match setting(&mut nodes.connect(primaries[0])?, slot_groups::DIRECTIVE) {
         Err(AdminError::Refused(reason)) => {
-            out.warn(format!("Slots that routers have moved together may be parted. {reason}"));
+            out.warn(format!("Slots that routers have moved together may be separated. {reason}"));
             Vec::new()
         }
         text => slot_groups::parse(&text?).unwrap_or_default(),
@@ -198,7 +198,7 @@ fn measure(nodes: &Nodes, primaries: &[&Node], plan: &Plan, out: &Output) -> Res
             let total: f64 = owned.iter().map(sum).sum();
             if total < LOAD_MIN {
                 return Err(AdminError::Refused(format!(
-                    "There is nothing to go by: all primaries together have a load of {}. Use --by memory or --by slots",
+                    "The load is too low to compare: all primaries together have a load of {}. Use --by memory or --by slots",
                     plan.by.amount(total)
                 )));
             }

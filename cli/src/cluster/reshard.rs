@@ -25,7 +25,7 @@ pub fn run(address: &Address, plan: &Plan, login: &Login, out: &Output) -> Resul
     };
     if sources.iter().any(|source| source.id == target.id) {
         return Err(AdminError::Usage(format!(
-            "{} both gives and takes: nothing would move",
+            "{} is both source and target: nothing would move",
             target.address
         )));
     }

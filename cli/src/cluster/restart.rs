@@ -52,9 +52,7 @@ pub fn run(address: &Address, plan: &Plan, login: &Login, out: &Output) -> Resul
     });
     if is_whole.is_err() {
         problems.iter().for_each(|p| out.warn(p));
-        return Err(AdminError::Refused(
-            "Nothing was restarted: the cluster must be whole before it begins".into(),
-        ));
+        return Err(AdminError::Refused("Nothing was restarted: the cluster must be healthy first".into()));
     }
     let mut turn: Vec<&Node> = Vec::new();
     for node in &nodes.all {
@@ -116,7 +114,7 @@ fn announce(nodes: &Nodes, turn: &[&Node], plan: &Plan, out: &Output) -> Result<
     }
     if plan.start.is_none() && !turn.is_empty() {
         out.say(
-            "Each node ends by SHUTDOWN. Its service manager must start it again (systemd does with Restart=always), or \
+            "Each node is stopped with SHUTDOWN. Its service manager must start it again (systemd does with Restart=always), or \
              the command of --start, or you.",
         );
     }
@@ -236,17 +234,17 @@ impl Restart<'_> {
         loop {
             match client.call(words) {
                 Err(ClientError::Broken(_, error)) if is_late(&error) => {
-                    return Err(AdminError::Refused(format!("{} does not end", node.address)));
+                    return Err(AdminError::Refused(format!("{} does not shut down", node.address)));
                 }
                 Err(ClientError::Broken(..)) => break,
                 Err(error) => return Err(error.into()),
                 Ok(Value::Error(text)) if text.starts_with("NOPERM") || Instant::now() > deadline => {
-                    return Err(AdminError::Refused(format!("{} does not end: {text}", node.address)));
+                    return Err(AdminError::Refused(format!("{} does not shut down: {text}", node.address)));
                 }
                 Ok(_) => std::thread::sleep(REFUSED),
             }
         }
-        self.wait(&mut format!("{} does not end", node.address), |_| {
+        self.wait(&mut format!("{} does not shut down", node.address), |_| {
             Ok(match connect(&node.address, self.login) {
                 Err(AdminError::Client(ClientError::Connect(..))) => true,
                 Err(_) => false,
@@ -263,7 +261,7 @@ impl Restart<'_> {
         self.wait(&mut late.clone(), |reason| {
             if !is_told && since.elapsed() > QUIET {
                 self.out.notice(format!(
-                    "{} has ended. Start it again if its service manager does not.",
+                    "{} has stopped. Start it again if its service manager does not.",
                     node.address
                 ));
                 is_told = true;
@@ -364,7 +362,7 @@ fn start(command: &str, address: &Address) -> Result<()> {
     match status {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => {
-            Err(AdminError::Refused(format!("The command that starts {address} ended with {status}")))
+            Err(AdminError::Refused(format!("The command that starts {address} has failed with {status}")))
         }
         Err(error) => Err(AdminError::Refused(format!("sh cannot be run: {error}"))),
     }

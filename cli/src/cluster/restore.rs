@@ -115,7 +115,7 @@ fn files(folder: &Path, out: &Output) -> Result<Vec<File>> {
     // Other shards may be complete, and would be restored alone.
     if let Some(part) = unfinished(folder).unwrap_or_default().first() {
         return Err(unchanged(format!(
-            "{} is the beginning of a backup that did not end. Make the backup again, into an empty folder",
+            "{} belongs to a backup that was not finished. Make the backup again, into an empty directory",
             part.display()
         )));
     }
@@ -143,7 +143,7 @@ fn files(folder: &Path, out: &Output) -> Result<Vec<File>> {
 fn check_database(address: &Address, login: &Login, name: &str, db: u32) -> Result<()> {
     match connect(address, &Login { db, ..login.clone() }) {
         Err(AdminError::Client(ClientError::Refused(..))) => Err(AdminError::Refused(format!(
-            "Nothing was changed: {name} has keys in database {db}, which the cluster has not. Raise 'cluster-databases'"
+            "Nothing was changed: {name} has keys in database {db}, which the cluster does not have. Raise 'cluster-databases'"
         ))),
         other => other.map(drop),
     }

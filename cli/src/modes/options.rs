@@ -69,10 +69,10 @@ pub(crate) struct ModeOptions {
     /// Print keys, memory, clients and requests, each second or as -i says.
     #[arg(long, group = "mode")]
     stat: bool,
-    /// Time PING, in ms. With --raw, --csv or --json, or without a terminal, it ends after a second or as -i says.
+    /// Time PING, in ms. With --raw, --csv or --json, or without a terminal, it stops after a second or as -i says.
     #[arg(long, group = "of_latency")]
     latency: bool,
-    /// Time PING without an end, and begin anew each 15 seconds or as -i says.
+    /// Time PING continuously, and start over each 15 seconds or as -i says.
     #[arg(long, group = "of_latency")]
     latency_history: bool,
 }

@@ -184,7 +184,7 @@ impl Check<'_> {
         out.set("keys", keys);
         out.set("left_out", left_out);
         if different >= limit {
-            out.warn(format!("The comparison has ended at --limit {limit}. More keys may differ."));
+            out.warn(format!("The comparison has stopped at --limit {limit}. More keys may differ."));
         }
         let left_out = format!("Left out, since they are on their way: {left_out}");
         if different > 0 || given_up > 0 {

@@ -92,7 +92,7 @@ pub fn leave(mut primaries: Primaries, way: &str, out: &Output) -> Result<()> {
     let what = if way == "LEAVE" {
         format!("Region {name} has left")
     } else {
-        format!("This belongs to region {name} no more, and no region was told")
+        format!("This copy no longer belongs to region {name}. The other regions were not contacted")
     };
     done(&name, format!("{what}. It keeps its data."), out)
 }

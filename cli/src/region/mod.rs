@@ -97,7 +97,7 @@ enum Sub {
         #[command(flatten)]
         others: Others,
     },
-    /// Gives up a region that is lost for good.
+    /// Removes a region that is lost for good.
     Forget {
         /// The name of the lost region.
         name: String,
@@ -111,7 +111,7 @@ enum Sub {
         #[command(flatten)]
         at: At,
     },
-    /// Sends to a paused region again. With its own name, a copy asks to speak for its region.
+    /// Sends to a paused region again. With its own name, a copy of a region takes the place of the lost original.
     Resume {
         /// The name of the paused region, or that of this one.
         name: String,

@@ -123,7 +123,7 @@ impl fmt::Display for Refusal {
             MeetTimeout => "ERR No answer from that node; check address and cluster bus port",
             JoinVoid => "ERR The other cluster has refused or removed this node; MEET again",
             HoldsKeys => "ERR CLUSTER RESET can't be called with master nodes containing keys",
-            Twin => "ERR This process runs on a copy of the folder of another node; see CLUSTER EXPLAIN",
+            Twin => "ERR This process runs on a copy of the directory of another node; see CLUSTER EXPLAIN",
             WasReset => "ERR The node was reset",
             SameZone => {
                 "ERR That primary is in the same zone, and cluster-placement is strict. Choose one in another zone, or set cluster-placement to prefer"

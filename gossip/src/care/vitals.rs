@@ -27,7 +27,7 @@ impl Vitals {
         (Vitals::LOG_FAILS, "its append-only file cannot be written"),
         (Vitals::DISK_FULL, "its disk is full or will be soon"),
         (Vitals::DISK_SLOW, "its disk has become slow"),
-        (Vitals::CPU_TAKEN, "its host gives the processor to others"),
+        (Vitals::CPU_TAKEN, "its host does not give it enough CPU time"),
         (Vitals::FLASH_FAILS, "the disk of its cold-dir fails (replace the node)"),
         (Vitals::WRITE_FAILS, "a write of its primary has failed there (its log names the command)"),
     ];

@@ -29,7 +29,7 @@ impl Report<'_> {
         let (core, name) = (self.core, self.here());
         let restored = core.hosts.restored.filter(|at| self.now.mono < *at + RESTORED_FOR);
         let restored = restored.map(|_| {
-            format!("{name} was started from an older copy of its folder. It goes on as a new copy (H7)")
+            format!("{name} was started from an older copy of its directory. It goes on as a new copy (H7)")
         });
         for (severity, code, text) in [
             (Severity::Error, "twin", core.own_twin(self.now.mono)),

@@ -16,7 +16,7 @@ pub fn unserved(topology: &Topology, wait: &Wait) -> String {
         false => format!("Slots {} are not served", slots),
     };
     text += &match wait.awaited.is_empty() {
-        true => ": no node has a copy that is known to be whole.".to_string(),
+        true => ": no node has a copy that is known to be complete.".to_string(),
         false => format!(": they wait for {}.", names(&wait.awaited)),
     };
     for node in &wait.unreached {

@@ -102,7 +102,7 @@ impl Core {
         self.end_generation(out);
         out.push(Effect::Adopted(self.record.topology.clone()));
         out.push(Effect::Tell(format!(
-            "Node {} was started from an older copy of its folder: this is its start {own}, and start {heard} was heard before. It \
+            "Node {} was started from an older copy of its directory: this is its start {own}, and start {heard} was heard before. It \
              goes on as a new copy of its shard, and votes again when the voters have agreed (H7)",
             self.record.node
         )));
@@ -112,8 +112,8 @@ impl Core {
     pub(crate) fn own_twin(&self, now: Mono) -> Option<String> {
         self.hosts.called_twin.filter(|at| self.is_halted() || now < *at + self.times.wait)?;
         Some(format!(
-            "This process is a twin: node {} runs elsewhere, on a copy of the same folder. The cluster ignores this process. Stop it. \
-             To make it a new node, start it with an empty folder (H6)",
+            "This process is a twin: node {} runs elsewhere, on a copy of the same directory. The cluster ignores this process. Stop it. \
+             To make it a new node, start it with an empty directory (H6)",
             self.record.node
         ))
     }
@@ -136,7 +136,7 @@ impl Core {
     fn twin_text(&self, node: NodeId, at: &BusAddress) -> String {
         let name = self.record.topology.place_of(node);
         format!(
-            "{name} has a twin: the process with the cluster bus at {at} runs on a copy of its folder. The cluster ignores that \
+            "{name} has a twin: the process with the cluster bus at {at} runs on a copy of its directory. The cluster ignores that \
              process. Stop it (H6)"
         )
     }

@@ -132,7 +132,7 @@ impl Core {
         let shape = self.config.shape.filter(|_| self.is_gathering())?;
         if self.offered_shape().is_none() {
             let text = "This node holds keys, and joins no cluster by itself since that would delete them. Start it with an empty \
-                        folder, or send it FLUSHALL";
+                        directory, or send it FLUSHALL";
             return Some(text.into());
         }
         let topo = &self.record.topology;

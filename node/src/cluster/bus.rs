@@ -191,7 +191,7 @@ impl<E: Env> Bus<E> {
                     let Some(stream) = self.adopt(socket) else { continue };
                     let ip = peer.ip().to_canonical().to_string();
                     if self.strangers.get() >= STRANGERS_MAX {
-                        self.refuse(&ip, "too many links that say nothing");
+                        self.refuse(&ip, "too many idle links");
                         continue;
                     }
                     tokio::task::spawn_local(self.clone().read_link(stream, ip));
@@ -248,7 +248,10 @@ impl<E: Env> Bus<E> {
                         );
                     }
                     Err(error) => {
-                        return self.refuse(&from_ip, &format!("bytes that are no frame of ours: {error:?}"));
+                        return self.refuse(
+                            &from_ip,
+                            &format!("bytes that are no frame of the cluster bus: {error:?}"),
+                        );
                     }
                 };
                 (count, taken, stranger) = (count + 1, taken + used, None);

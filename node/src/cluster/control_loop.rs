@@ -288,7 +288,7 @@ impl<E: Env> Driver<E> {
         if wants.is_discarding {
             // D10: the new generation is durable; under its name nothing was acknowledged.
             let generation = self.core.generation();
-            tracing::info!(generation = generation.0, "our copy is given up and synced anew");
+            tracing::info!(generation = generation.0, "this node's copy is discarded, and gets a full sync");
             self.shared.replication.let_discard(generation.0);
             self.roles.follow(&self.core, self.core.topology());
         }

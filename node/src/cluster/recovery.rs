@@ -33,7 +33,7 @@ pub(super) async fn read_record<E: Env>(
         None => Ok(None),
         Some(bytes) if is_of_redis(&bytes) => Err(format!(
             "The cluster configuration file {file} is that of a Redis or Valkey node. Keep it: that cluster needs it. Shoal cannot \
-             join such a cluster. Start Shoal in an empty folder, and copy the data with shoal-cli cluster import."
+             join such a cluster. Start Shoal in an empty directory, and copy the data with shoal-cli cluster import."
         )),
         Some(bytes) => {
             let record = Record::decode(&bytes).map_err(|e| unreadable(file, e))?;

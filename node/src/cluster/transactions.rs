@@ -63,7 +63,9 @@ async fn resolve<E: Env>(shared: &Shared<E>, record: Record<'_>) -> Option<()> {
 async fn outcome<E: Env>(shared: &Shared<E>, shard: &[u8], id: &[u8]) -> Option<Known> {
     let view = shared.view.load_full()?;
     let Some(member) = view.nodes.iter().find(|node| node.shard.to_string().as_bytes() == shard) else {
-        tracing::warn!("A transaction over several shards may be half done: one of its shards is no more");
+        tracing::warn!(
+            "A transaction over several shards may be half done: one of its shards no longer exists"
+        );
         return Some(Known::Nothing);
     };
     let mut link = open(shared, target(&view, To::Shard(member.shard), b"")?, None).await.ok()?;

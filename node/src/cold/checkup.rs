@@ -39,7 +39,7 @@ fn check_disk<E: Env>(shared: &Shared<E>) {
         && let Err(error) = folder
     {
         tracing::error!(
-            "cold-dir has lost files: {error}. Replace this node, or restart it with an empty folder"
+            "cold-dir has lost files: {error}. Replace this node, or restart it with an empty directory"
         );
     }
     let losses = keyspace.losses();

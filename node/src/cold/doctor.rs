@@ -170,7 +170,7 @@ impl Facts {
             Some(left) => {
                 format!("With {} more for values it would be about {:.1}.", human(more), now * left)
             }
-            None => "Idle times do not tell what more memory would bring.".into(),
+            None => "The effect of more memory cannot be estimated from idle times.".into(),
         };
         format!("In the last minute 100 commands read {now:.1} values from flash. {outlook}")
     }

@@ -171,7 +171,7 @@ pub const CLIENT: Command = Command {
         },
         Command {
             name: "no-evict",
-            summary: "Exempts this client from being disconnected for `maxmemory-clients`, or ends that.",
+            summary: "Exempts this client from being disconnected for `maxmemory-clients`, or undoes that.",
             since: "7.0.0",
             arity: 3,
             flags: ADMIN,
@@ -180,7 +180,7 @@ pub const CLIENT: Command = Command {
         },
         Command {
             name: "no-touch",
-            summary: "Lets this client use keys without that counting as an access, or ends that.",
+            summary: "Lets this client use keys without that counting as an access, or undoes that.",
             since: "7.2.0",
             arity: 3,
             args: &[Arg::one_of("enabled", &[Arg::word("on", "ON"), Arg::word("off", "OFF")])],

@@ -119,7 +119,7 @@ fn doctor<E: Env>(cx: &mut HostCx<E>) -> Outcome {
                 " * High total RSS: the process takes more than 1.4 times of what keys and values do.\n\n";
         }
         if ratio(f.active, f.allocated) > 1.1 && f.active.saturating_sub(f.allocated) > MUCH {
-            found += " * High allocator fragmentation: pages are more than a tenth empty. Tables are compacted by and by.\n\n";
+            found += " * High allocator fragmentation: pages are more than a tenth empty. Memory is defragmented in the background.\n\n";
         }
         if f.beside.clients / (cx.shared().clients.all().len() as u64).max(1) > 200 << 10 {
             found += " * Big client buffers: clients do not read their replies. See CLIENT LIST.\n\n";

@@ -46,7 +46,7 @@ pub static COMMANDS: &[Command] = &[Command {
         },
         Command {
             name: "reset",
-            summary: "Forgets what was compared, and copies all mirrored slots anew.",
+            summary: "Forgets what was compared, and copies all mirrored slots again.",
             ..SUB
         },
         Command {

@@ -76,7 +76,7 @@ pub static COMMANDS: &[Command] = &[
     Command {
         name: "publish",
         channels: Channels::one(channel::PUBLISH),
-        summary: "Sends a message to all who subscribe to a channel, by name or by pattern.",
+        summary: "Sends a message to all subscribers of a channel, by name or by pattern.",
         complexity: "O(N+M) where N is the number of receivers and M the number of patterns.",
         arity: 3,
         flags: flag::PUBSUB | flag::LOADING | flag::STALE | flag::FAST | flag::MAY_REPLICATE,

@@ -119,7 +119,7 @@ pub static COMMANDS: &[Command] = &[Command {
         Command { name: "replicas", summary: "Describes the replicas of a primary.", since: "5.0.0", ..SUB },
         Command {
             name: "reset",
-            summary: "Finds out again who belongs to a primary.",
+            summary: "Discovers the replicas and Sentinels of a primary again.",
             args: &[Arg::pattern("pattern")],
             ..SUB
         },

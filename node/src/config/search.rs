@@ -76,7 +76,7 @@ pub(super) const SCORERS: &[&str] = &[
     "DOCSCORE",
     "HAMMING",
 ];
-pub(super) const CLEANING: &str = "An index gives back the room of deleted documents by itself.";
+pub(super) const CLEANING: &str = "An index frees the memory of deleted documents automatically.";
 pub(super) const THREADS: &str = "Queries run on the workers, and long ones on their second threads.";
 pub(super) const FILLING: &str =
     "Indexes are filled in short steps between commands, until they are complete.";

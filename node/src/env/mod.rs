@@ -386,7 +386,7 @@ impl Real {
         if let Some(socket) = &self.supervisor
             && let Err(error) = supervisor::tell(socket, state)
         {
-            tracing::warn!("The service manager cannot be told: {error}");
+            tracing::warn!("The service manager cannot be notified: {error}");
         }
     }
     fn remove_pid_file(&self) {

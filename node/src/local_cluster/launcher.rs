@@ -35,7 +35,7 @@ impl Launcher {
             self.poll("a node to answer", || {
                 if let Ok(Some(status)) = node.process.try_wait() {
                     return Err(format!(
-                        "node {} ended with {status}:\n{}",
+                        "node {} exited with {status}:\n{}",
                         node.port,
                         last_lines(&node.dir)
                     ));
@@ -118,14 +118,14 @@ impl Launcher {
         let deadline = Instant::now() + PATIENCE;
         while Instant::now() < deadline {
             if self.is_over() {
-                return Err("it was told to end".into());
+                return Err("it was interrupted".into());
             }
             if is_done()? {
                 return Ok(());
             }
             std::thread::sleep(LOOK);
         }
-        Err(format!("waited in vain for {what}"))
+        Err(format!("timed out waiting for {what}"))
     }
 
     pub fn call(&self, port: u16, words: &[&str]) -> Result<Value, String> {

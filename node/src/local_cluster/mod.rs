@@ -36,7 +36,7 @@ pub fn run_with(args: &[String]) -> Result<(), String> {
     let is_over = catch_signals().map_err(|e| e.to_string())?;
     let dir = match &plan.dir {
         Some(dir) => dir.clone(),
-        None => fresh_dir().map_err(|e| format!("no folder for temporary files: {e}"))?,
+        None => fresh_dir().map_err(|e| format!("no directory for temporary files: {e}"))?,
     };
     let launcher = Launcher { password: plan.password().map(String::from), is_over };
     let result = serve(&launcher, &plan, &dir);

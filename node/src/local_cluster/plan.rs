@@ -56,7 +56,7 @@ impl Plan {
                     plan.first_http_port =
                         Some(port.ok_or("--http-port needs the HTTP port of the first node")?);
                 }
-                "--dir" => plan.dir = Some(args.next().ok_or("--dir needs a folder")?.into()),
+                "--dir" => plan.dir = Some(args.next().ok_or("--dir needs a directory")?.into()),
                 "--local-region-lag" if plan.has_regions() => {
                     let ms = args.next().and_then(|ms| ms.parse().ok()).filter(|ms| *ms <= LAG_MAX_MS);
                     let ms = ms.ok_or(format!("--local-region-lag takes 0 to {LAG_MAX_MS} milliseconds"))?;

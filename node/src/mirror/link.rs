@@ -165,7 +165,7 @@ impl Link {
         judge: &impl Fn(Awaited, &[u8], Duration) -> Result<(), String>,
     ) -> Result<(), String> {
         let mut waiting = self.waiting.borrow_mut();
-        let first = waiting.front_mut().ok_or("it answers what nobody has asked")?;
+        let first = waiting.front_mut().ok_or("it sends a reply without a request")?;
         first.replies -= 1;
         if first.replies > 0 {
             return Ok(());

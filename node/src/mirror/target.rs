@@ -86,7 +86,7 @@ pub async fn connect<E: Env>(
 
 /// What CLUSTER SLOTS says, asked at `host`: the primaries, and by slot which of them. All `nodes` are noted.
 fn owners(slots: &Value, host: &str, nodes: &mut Vec<Address>) -> Result<(Vec<Address>, Box<[u16]>), String> {
-    const ODD: &str = "CLUSTER SLOTS is odd";
+    const ODD: &str = "its reply to CLUSTER SLOTS cannot be read";
     let (mut primaries, mut owners) = (Vec::new(), vec![u16::MAX; Slot::COUNT].into_boxed_slice());
     nodes.clear();
     for range in slots.as_list().unwrap_or_default() {

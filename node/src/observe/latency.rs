@@ -160,10 +160,10 @@ pub fn report(events: &[(&'static str, Series)], now_s: i64, threshold_ms: u64, 
         } else {
             advice.push("Look at SLOWLOG GET for the commands that are slow.".into());
         }
-        advice.push("Commands on many elements take as long as they have elements: split large values, or read them in parts with SCAN and its kin.".into());
+        advice.push("Commands on many elements take as long as they have elements: split large values, or read them in parts with SCAN, HSCAN, SSCAN or ZSCAN.".into());
     }
     if has("fast-command") {
-        advice.push("Commands that cannot be slow were: the system did not give this process the processor. Lower its load, or look for noisy neighbours.".into());
+        advice.push("Commands that are always fast were slow: the system did not give this process enough CPU time. Lower its load, or look for noisy neighbours.".into());
     }
     if has("expire-cycle") {
         advice.push("Many keys expire at the same time: spread their times.".into());

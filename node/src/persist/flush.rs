@@ -72,7 +72,7 @@ impl<E: Env> Persist<E> {
 
     async fn give_up_older(&mut self, at: Mono) {
         if self.saving.as_ref().is_some_and(|job| job.began <= at) {
-            tracing::warn!("Background saving given up: everything was flushed");
+            tracing::warn!("Background saving aborted: all data were flushed");
             self.give_up_save(GIVEN_UP).await;
         }
     }

@@ -534,7 +534,7 @@ fn do_without_log<E: Env>(shared: &Shared<E>, error: &LoadError) {
     clear(shared);
     drop(closed);
     shared.state.is_partial.store(true, Ordering::Release);
-    let advice = "Put the folder back. If another node or a backup has the data, remove the append only file and empty cold-dir.";
+    let advice = "Put the directory back. If another node or a backup has the data, remove the append only file and empty cold-dir.";
     _ = shared.persist.lacking.set(format!("{text}. {advice}"));
 }
 
@@ -548,7 +548,7 @@ pub fn note<E: Env>(shared: &Shared<E>, loaded: &Loaded) {
 fn fatal(error: &LoadError) -> String {
     let text = match error {
         LoadError::Ended => {
-            tracing::info!("Loading is given up, since the node ends.");
+            tracing::info!("Loading is aborted, since the server shuts down.");
             return error.to_string();
         }
         LoadError::Aof(AofError::Truncated { file, offset }) => format!(

@@ -230,7 +230,7 @@ fn report_unknown(errors: &mut Failures, why: &str, is_transaction: bool) {
         let why = crate::observe::user_data::shown(why);
         let (what, count) = (if is_transaction { "whole transaction" } else { "command" }, errors.count);
         tracing::error!(
-            "== CRITICAL == This replica is sending an error to its master: '{why}' (unexpected error {count}). What the {what} wrote is missing here: let this replica sync anew with a release that knows it"
+            "== CRITICAL == This replica is sending an error to its master: '{why}' (unexpected error {count}). What the {what} wrote is missing here: upgrade this replica to a release that knows it, and let it sync again"
         );
     }
 }

@@ -52,7 +52,9 @@ impl<E: Env> Persist<E> {
                 if let Some(view) = self.shared.view.load().as_deref() {
                     let who = if asked.is_signal { "a signal" } else { "a client" };
                     let place = view.me().client_address();
-                    self.shared.control.note(format!("{place} is about to end: {who} has asked for it"));
+                    self.shared
+                        .control
+                        .note(format!("{place} is about to shut down: {who} has asked for it"));
                 }
                 self.shared.persist.shutdown.begin();
                 self.asked = Some(asked);
@@ -313,7 +315,7 @@ impl<E: Env> Persist<E> {
         }
         let shared = self.shared.clone();
         let timeout = Duration::from_secs(shared.settings().shutdown_timeout_s);
-        tracing::info!("A replica takes over before this node ends.");
+        tracing::info!("A replica takes over before this node shuts down.");
         let (done, mut answer) = tokio::sync::oneshot::channel();
         let answered = Box::new(move |result| drop(done.send(result)));
         shared.control.ask(gossip::Command::ShutDown, answered);
@@ -358,7 +360,7 @@ impl<E: Env> Persist<E> {
         }
         if !commits.is_idle() {
             tracing::warn!(
-                "A transaction over several shards has not ended in time. Only some of its shards may have carried it out."
+                "A transaction over several shards has not finished in time. Only some of its shards may have carried it out."
             );
         }
     }
@@ -487,7 +489,7 @@ fn last_save<E: Env>(
     is_forced: bool,
 ) -> bool {
     if shared.state.is_partial.load(Ordering::Relaxed) {
-        tracing::warn!("A full sync has not finished: the snapshot of before stays as it is.");
+        tracing::warn!("A full sync has not finished: the previous snapshot is kept.");
         return true;
     }
     tracing::info!("Saving the final RDB snapshot before exiting.");

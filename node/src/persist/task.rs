@@ -495,7 +495,9 @@ impl<E: Env> Persist<E> {
 
     fn on_log_ended(&mut self, end: LogEnd) {
         let LogEnd::Failed(error) = end else { return };
-        tracing::error!("The append only file is given up and will begin anew: {error}");
+        tracing::error!(
+            "The append only file is abandoned, and will be written again from the start: {error}"
+        );
         *self.log.borrow_mut() = None;
         self.log_failed_at = Some(self.now());
         self.shared.state.is_log_failing.store(true, Ordering::Relaxed);
@@ -509,7 +511,7 @@ impl<E: Env> Persist<E> {
         if let Some(log) = log {
             let at = self.shared.feed.end().0;
             if let Err(error) = log.ask(|done| Order::Stop { at, done }).await {
-                tracing::warn!("Error syncing the append only file at its end: {error}");
+                tracing::warn!("Error syncing the append only file before it is closed: {error}");
             }
         }
         self.log_failed_at = None;

@@ -196,7 +196,7 @@ pub(super) async fn open_greeted<E: Env>(
     match registry.phase {
         _ if registry.is_copy() => Err(format!("{address} is a copy of it")),
         Phase::Behind => {
-            Err("it lacks changes that the other regions count on: REGION FORGET gives it up".into())
+            Err("it lacks changes that the other regions count on: REGION FORGET removes it".into())
         }
         _ if registry.forgotten.contains(own.me) => Err("it has forgotten this region".into()),
         _ => Ok((connection, Welcome { directory, level })),

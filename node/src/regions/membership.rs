@@ -229,7 +229,7 @@ async fn admit_at<E: Env>(
 /// The other side of [`ask_to_join`].
 pub fn admit(registry: &mut Registry, member: Member) -> Result<(), String> {
     if registry.find(&member.name).is_some() {
-        return Err(format!("ERR There is a region {} already. REGION FORGET gives it up", member.name));
+        return Err(format!("ERR There is a region {} already. REGION FORGET removes it", member.name));
     }
     match registry.free_number() {
         Some(number) => _ = registry.regions.insert(number, member),
@@ -254,7 +254,7 @@ pub async fn leave<E: Env>(shared: Arc<Shared<E>>) -> Result<(), String> {
     match registry.phase {
         Phase::Filling(_) if has_others => {
             return Err(
-                "ERR This region is still being filled. To give that up, say REGION FORGET in another region"
+                "ERR This region is still being filled. To cancel that, send REGION FORGET in another region"
                     .into(),
             );
         }
@@ -273,7 +273,7 @@ pub async fn leave<E: Env>(shared: Arc<Shared<E>>) -> Result<(), String> {
         Phase::Behind if has_others && !registry.is_copy() => {
             if let Err(why) = say_goodbye(&shared, &registry).await {
                 tracing::warn!(
-                    "No other region was told that this one leaves, so say REGION FORGET there: {why}"
+                    "No other region was told that this one leaves, so send REGION FORGET there: {why}"
                 );
             }
         }
@@ -346,7 +346,7 @@ async fn drain<E: Env>(shared: &Arc<Shared<E>>, registry: &Registry) -> Result<(
             return Ok(());
         }
     }
-    Err("ERR Another region lacks changes of this one. REGION STATUS says which, and REGION FORGET gives it up".into())
+    Err("ERR Another region lacks changes of this one. REGION STATUS says which, and REGION FORGET removes it".into())
 }
 
 /// Tells the other regions to forget this one. One is enough, since they tell each other.

@@ -40,7 +40,7 @@ pub async fn replace<E: Env>(
     for setting in Registry::changes(&known, after.as_ref()) {
         let (sender, decided) = tokio::sync::oneshot::channel();
         ask_voters(shared, vec![setting], move |result| _ = sender.send(result));
-        decided.await.map_err(|_| "ERR The node ends")??;
+        decided.await.map_err(|_| "ERR The server is shutting down")??;
     }
     Ok(())
 }

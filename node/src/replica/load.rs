@@ -441,7 +441,7 @@ async fn finish<S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin>(
                 rest.extend(wire.take());
             }
             if rest[..MARK_BYTES] != mark[..] {
-                return Err(LinkEnd::Protocol("the snapshot's end mark is another".into()));
+                return Err(LinkEnd::Protocol("the snapshot has a wrong end mark".into()));
             }
             wire.give_back(&rest[MARK_BYTES..]);
             Ok(())

@@ -61,9 +61,9 @@ impl fmt::Display for End {
                 write!(f, "{bytes} bytes behind, and this process has no memory for more. Lower maxmemory")
             }
             End::HistoryChanged => f.write_str("the replication history changed"),
-            End::BytesGone => f.write_str("what it needs is not held any more"),
+            End::BytesGone => f.write_str("the backlog no longer has what it needs"),
             End::OtherTenure => f.write_str("it follows another tenure"),
-            End::Diverged => f.write_str("its copy is not ours, and is given up first"),
+            End::Diverged => f.write_str("its data have diverged, and are discarded first"),
             End::LacksSeries => f.write_str("its release has no time series"),
             End::LacksGraphs => f.write_str("its release has no graphs"),
             End::SnapshotFailed => f.write_str("the snapshot failed"),

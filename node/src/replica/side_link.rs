@@ -42,7 +42,7 @@ pub(super) async fn run<E: Env>(
     let Some(token) = token else { return std::future::pending().await };
     loop {
         let Err(end) = talk(shared, target, token).await;
-        tracing::debug!("The second connection to the primary has ended: {end}");
+        tracing::debug!("The second connection to the primary was closed: {end}");
         tokio::time::sleep(REST).await;
     }
 }

@@ -411,7 +411,7 @@ impl<E: Env> Shared<E> {
             for client in slow.undecided.iter().filter(|client| client.kill()) {
                 let (id, bytes) = (client.id, channel.len());
                 tracing::warn!(
-                    "Client id={id} is closed: its pattern takes too long for a channel of {bytes} bytes"
+                    "Client id={id} is disconnected: its pattern takes too long for a channel of {bytes} bytes"
                 );
                 self.tell(client, ClientMessage::Kill { is_soft: false });
             }

@@ -192,7 +192,7 @@ impl Tls {
         let trust =
             trust.map_err(|e| format!("Failed to configure CA certificate(s) file/directory: {e}"))?;
         for name in protocols.unknown.iter().chain(&ciphers.unknown).chain(&suites.unknown) {
-            tracing::warn!("TLS: {name} is not supported and is passed over");
+            tracing::warn!("TLS: {name} is not supported and is ignored");
         }
         let make = Make { settings, provider, versions: protocols.chosen, trust: Arc::new(trust) };
         let complaints = Arc::new(Complaints::default());
@@ -273,7 +273,7 @@ impl Complaints {
             let count = std::mem::take(&mut state.1);
             state.0 = Some(Instant::now());
             drop(state);
-            tracing::warn!("Error accepting a client connection: {error} (addr={from}, {count} of late)");
+            tracing::warn!("Error accepting a client connection: {error} (addr={from}, {count} recently)");
         }
     }
 }

@@ -237,7 +237,7 @@ impl Relay {
                 Fate::Failed => {
                     let text = String::from_utf8_lossy(reply);
                     tracing::warn!(
-                        "A client of router-port is closed: the new primary refuses its setup: {}",
+                        "A client of router-port is disconnected: the new primary refuses its setup: {}",
                         crate::observe::user_data::shown(text.trim())
                     );
                     return Err(io::Error::other("it can't be taken over"));

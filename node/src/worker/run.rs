@@ -543,7 +543,7 @@ impl<E: Env> Worker<E> {
             None => engine.table.resolve(args),
         };
         if resolved.is_err() && is_cross_protocol(args[0]) {
-            tracing::warn!(client = connection.id, peer = %connection.client.peer, "closed: it speaks HTTP");
+            tracing::warn!(client = connection.id, peer = %connection.client.peer, "closed: the client has sent an HTTP request");
             connection.close(false);
             return Outcome::Done;
         }

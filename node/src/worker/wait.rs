@@ -155,7 +155,7 @@ impl<E: Env> Worker<E> {
     pub(super) fn refuse_the_rest(&self, connection: &Rc<Connection<E>>) {
         if matches!(connection.phase(), Phase::Ready | Phase::InBatch | Phase::Parked) {
             let mut out = Reply::new(false);
-            let error = Error::text("TRYAGAIN This node is about to end");
+            let error = Error::text("TRYAGAIN This node is shutting down");
             engine::execute::hop::refuse(&connection.session.borrow(), 0, &[], &error, &mut out);
             connection.send(out.as_bytes(), 0, self.released());
             connection.close(true);

@@ -171,7 +171,7 @@ fn parse_line(line: &[u8]) -> Result<AofFile, &'static str> {
         return Err("file, seq or type is missing");
     };
     if name.is_empty() || name.contains(['/', '\0']) || name == ".." || name == "." {
-        return Err("a file name with a folder in it");
+        return Err("a file name with a directory in it");
     }
     Ok(AofFile { name, seq, kind })
 }
@@ -300,7 +300,7 @@ mod tests {
             ("file a seq 0 type i", 1, "a sequence that is no number"),
             ("file a seq 1 type x", 1, "an unknown type of file"),
             ("file a seq 1", 1, "file, seq or type is missing"),
-            ("file ../a seq 1 type i", 1, "a file name with a folder in it"),
+            ("file ../a seq 1 type i", 1, "a file name with a directory in it"),
             ("file a seq", 1, "a name without its value"),
             ("file \"a seq 1 type i", 1, "unbalanced quotes or bytes that are not text"),
         ] {

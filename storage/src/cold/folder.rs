@@ -19,7 +19,7 @@ pub fn claim(disk: &dyn Disk) -> io::Result<(Box<dyn Send + Sync>, Option<List>)
         .collect();
     let is_ours = |name: &str| number_in_name(name).is_some() || name.strip_suffix(".tmp") == Some(LIST);
     if let Some(name) = names.iter().find(|name| !is_ours(name)) {
-        let text = format!("{name} is not a file of the cold tier, which needs a folder of its own");
+        let text = format!("{name} is not a file of the cold tier, which needs a directory of its own");
         return Err(io::Error::new(io::ErrorKind::AlreadyExists, text));
     }
     let list = List::read(disk)?;

@@ -148,7 +148,7 @@ fn check_path(path: &str) -> io::Result<()> {
     if bad {
         return Err(io::Error::new(
             io::ErrorKind::InvalidInput,
-            format!("path outside the data folder: {path:?}"),
+            format!("path outside the data directory: {path:?}"),
         ));
     }
     Ok(())

@@ -55,7 +55,7 @@ impl Disk for RealDisk {
         let root = self.root.canonicalize()?;
         let whole = self.path(path)?.canonicalize()?;
         let Ok(within) = whole.strip_prefix(&root) else {
-            return Err(io::Error::new(io::ErrorKind::PermissionDenied, "a link leads out of the folder"));
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, "a link leads out of the directory"));
         };
         // Part by part, so that a link which is made meanwhile is not followed. To open a pipe would wait for a writer.
         let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY;

@@ -52,7 +52,7 @@ pub const REFUSALS: &[Refusal] = &[
         OUTSIDE,
     ),
     of_any(
-        "AUTH, SELECT, HELLO, CLIENT, CONFIG, INFO, SUBSCRIBE and their like in a transaction on another node's keys",
+        "AUTH, SELECT, HELLO, CLIENT, CONFIG, INFO, SUBSCRIBE and similar commands in a transaction on another node's keys",
         &["is about this connection or node"],
         OUTSIDE,
     ),

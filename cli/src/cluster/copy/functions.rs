@@ -55,7 +55,7 @@ impl Functions {
                 if let Value::Error(text) =
                     to.with(address, |client| ask(client, &[&b"FUNCTION"[..], b"RESTORE", dump, b"APPEND"]))?
                 {
-                    left_out.add("functions", format!("Those that are there stay: {text}"));
+                    left_out.add("functions", format!("The existing ones are kept: {text}"));
                 }
             }
             Ok(())

@@ -26,7 +26,7 @@ const ELEMENT_NS: usize = 100;
 const TOO_LONG: Error = Error::text(meter::TOO_LONG);
 const TOO_LARGE: Error = Error::text("ERR The command needs more than its limit of 256 MiB of memory");
 pub(crate) const ABANDONED: Error =
-    Error::text("ERR The command was stopped: its client has left, or the server ends");
+    Error::text("ERR The command was stopped: its client has disconnected, or the server is shutting down");
 
 /// See the module's head.
 pub struct Budget {

@@ -42,10 +42,10 @@ fn log_change(before: Option<&Registry>, after: Option<&Registry>) {
     match after.phase {
         phase if before.is_some_and(|before| before.phase == phase) => {}
         _ if after.is_copy() => tracing::error!(
-            "This is a copy of region {name}, for which another process speaks. It takes no writes, and changes nothing in the regions. REGION DETACH makes it a plain server with its data. If the other process is gone for good, REGION RESUME {name} takes its place"
+            "This is a copy of region {name}, which runs in another process. It takes no writes, and changes nothing in the regions. REGION DETACH makes it a plain server with its data. If the other process is gone for good, REGION RESUME {name} takes its place"
         ),
         Phase::Behind => tracing::error!(
-            "Region {name} has lost changes that the other regions count on, or they have forgotten it. It takes no writes. To go on alone, say REGION LEAVE. To be a region again, empty it after that and say REGION JOIN"
+            "Region {name} has lost changes that the other regions count on, or they have forgotten it. It takes no writes. To continue alone, send REGION LEAVE. To be a region again, empty it after that and send REGION JOIN"
         ),
         phase => tracing::info!("Region {name} is {}", phase.name()),
     }

@@ -140,7 +140,7 @@ pub static COMMANDS: &[Command] = &[Command {
         },
         Command {
             name: "drain",
-            summary: "Makes the cluster take all roles from a node or a zone, or ends that.",
+            summary: "Makes the cluster take all roles from a node or a zone, or stops that.",
             since: "8.0.0",
             arity: -4,
             args: &[

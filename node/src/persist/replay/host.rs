@@ -70,7 +70,7 @@ impl Failures {
         match (self.lacks_value, self.has_failed_write) {
             (true, _) => Err(ApplyError::Unreadable),
             (_, true) => Err(ApplyError::Command(
-                "a write of the primary has failed here, so this replica syncs anew".into(),
+                "a write of the primary has failed here, so this replica makes a full sync".into(),
             )),
             _ => Ok(()),
         }
@@ -155,7 +155,7 @@ impl<E: Env> Host for StreamHost<'_, E> {
             // REPLCONF GETACK: a question of the primary, which stands in its stream.
             ("ping" | "replconf", _) => out.simple("PONG"),
             (name, _) => {
-                return Err(Error::err(&format!("'{name}' does not belong into a stream of writes")));
+                return Err(Error::err(&format!("'{name}' is not allowed in the replication stream")));
             }
         }
         Ok(HostOutcome::Done)

@@ -82,7 +82,7 @@ pub const SCRIPT: Command = Command {
     subcommands: &[
         Command {
             name: "debug",
-            summary: "Makes this client's next script run in the debugger, or ends that.",
+            summary: "Makes this client's next script run in the debugger, or turns that off.",
             since: "3.2.0",
             arity: 3,
             args: &[Arg::one_of(

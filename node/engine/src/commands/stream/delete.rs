@@ -182,7 +182,7 @@ pub(crate) fn reply_fates(cx: &mut Cx, fates: &[Fate]) {
 
 pub const XSETID: Command = Command {
     name: "xsetid",
-    summary: "Sets the last id of a stream and what it counts. Replicas are told with it.",
+    summary: "Sets the last id of a stream and what it counts. It is mainly used for replication.",
     arity: -3,
     flags: flag::WRITE | flag::DENYOOM | flag::FAST,
     keys: &[KeySpec::one(1, key::RW | key::UPDATE)],
