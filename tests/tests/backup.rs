@@ -127,7 +127,7 @@ fn a_file_that_cannot_be_read_changes_nothing() {
     client.ok("SAVE");
     std::fs::copy(source.dir.join("dump.rdb"), folder.0.join("b.rdb")).expect("it is ours");
     let told = fails(&["restore", folder.text(), &cluster[0].address()]);
-    assert!(told.contains("has keys in database 3, which the cluster has not"), "{told}");
+    assert!(told.contains("has keys in database 3, which the cluster does not have"), "{told}");
     assert_eq!(count(&cluster), 0);
 }
 
